@@ -9,20 +9,20 @@ mod support;
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-use cresset_audit::demand::{Demand, Fraction};
-use cresset_audit::replay::{Request, replay};
-use cresset_audit::source::InMemory;
+use cresset_audit::demand::{ConfirmationRequirement, QuorumFraction};
+use cresset_audit::replay::{ReplayRequest, replay};
+use cresset_audit::source::InMemoryBundle;
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::log::merkle::{leaf_hash, node_hash};
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use sha2::{Digest, Sha256};
 
-use support::story::Story;
+use support::story::AuditFixture;
 
 const LEAVES: u64 = 100_000;
 
 fn leaves_without_openings(c: &mut Criterion) {
-    let mut story = Story::begin();
+    let mut story = AuditFixture::begin();
     let more = LEAVES - story.logs[0].size();
     story.logs[0].noise(more);
     story.logs[0].checkpoint();
@@ -43,11 +43,11 @@ fn leaves_without_openings(c: &mut Criterion) {
     );
 }
 
-fn run(bundle: &InMemory, consortium: ConsortiumId) {
-    let report = replay(&Request {
+fn run(bundle: &InMemoryBundle, consortium: ConsortiumId) {
+    let report = replay(&ReplayRequest {
         sources: vec![bundle],
         consortium: Some(consortium),
-        demand: Demand::Fraction(Fraction::Majority),
+        demand: ConfirmationRequirement::Fraction(QuorumFraction::Majority),
         public_only: true,
         until: None,
         hubs: Vec::new(),
@@ -55,7 +55,7 @@ fn run(bundle: &InMemory, consortium: ConsortiumId) {
     assert_eq!(report.verdict, "SIGNED-ONLY", "{}", report.to_text());
 }
 
-fn floor(bundle: &InMemory) {
+fn floor(bundle: &InMemoryBundle) {
     for content in bundle.0.values() {
         black_box(Sha256::digest(content));
     }

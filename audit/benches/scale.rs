@@ -14,13 +14,13 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use cresset_protocol::envelope::{Addressing, Relay, header_digest_of_wire};
+use cresset_protocol::envelope::{Addressing, RelayScope, header_digest_of_wire};
 use cresset_protocol::ids::{AudienceId, Binding, Commitment, LeafIndex, UnixSeconds};
 use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
-use cresset_protocol::log::slot::{LeafRef, Outcome, Statement};
-use cresset_protocol::object::marking::{Handling, Marking, Tlp};
+use cresset_protocol::log::slot::{LeafRef, ReceiptOutcome, SlotStatement};
+use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
 
-use support::traffic::Traffic;
+use support::traffic::TrafficFixture;
 
 const LEAVES_LARGE: u64 = 1_000_000;
 const LEAVES_SMALL: u64 = 100_000;
@@ -38,7 +38,7 @@ fn main() {
     let leaves = if std::env::var_os("CRESSET_BENCH_LARGE").is_some() { LEAVES_LARGE } else { LEAVES_SMALL };
     let temporary = tempfile::tempdir().unwrap();
     let directory = temporary.path();
-    let mut traffic = Traffic::begin();
+    let mut traffic = TrafficFixture::begin();
     let [small, large] = [leaves / 10, leaves].map(|leaves| {
         grow(&mut traffic, leaves);
         let archive = directory.join(format!("{leaves}.tar"));
@@ -60,13 +60,14 @@ fn main() {
     println!("all its releases as CSV: {seconds:.1} s, {mib} MiB");
 }
 
-fn grow(traffic: &mut Traffic, leaves: u64) {
-    let size = |traffic: &Traffic| traffic.story.logs.iter().map(|log| log.size()).sum::<u64>();
+fn grow(traffic: &mut TrafficFixture, leaves: u64) {
+    let size = |traffic: &TrafficFixture| traffic.story.logs.iter().map(|log| log.size()).sum::<u64>();
     while size(traffic) < leaves {
         let end = size(traffic) + ROUND_LEAVES;
         for number in 0..ROUND_RELEASES {
             let unique = (number % UNIQUE_EVERY == 0).then(|| UnixSeconds(traffic.now + 1_000_000_000 + number));
-            let green = Marking::stated(Handling { destroy_by: unique, ..Handling::new(Tlp::Green) }).unwrap();
+            let green =
+                Marking::stated(HandlingRules { destroy_by: unique, ..HandlingRules::new(Tlp::Green) }).unwrap();
             match number % 20 {
                 1 => traffic.share(0, &[green, Marking::new(Tlp::Red)], &[1]),
                 2 | 3 => traffic.share(0, &[green, Marking::new(Tlp::Amber)], &[1, 2]),
@@ -83,10 +84,10 @@ fn grow(traffic: &mut Traffic, leaves: u64) {
 }
 
 /// Appends another hub's release as it appears in a mirror: a PRIVATE leaf, and a PUBLISH leaf with its header.
-fn mirrored_release(traffic: &mut Traffic, hub: usize) {
+fn mirrored_release(traffic: &mut TrafficFixture, hub: usize) {
     let log = &mut traffic.story.logs[hub];
     log.noise(1);
-    let header = log.header(Addressing::Audience { audience: AudienceId([1; 32]) }, Relay::Members);
+    let header = log.header(Addressing::Audience { audience: AudienceId([1; 32]) }, RelayScope::Members);
     let leaf = Leaf {
         kind: LeafKind::Publish,
         flags: LeafFlags { header_follows: true, ..LeafFlags::default() },
@@ -95,7 +96,12 @@ fn mirrored_release(traffic: &mut Traffic, hub: usize) {
         binding: Binding(header_digest_of_wire(&header, &log.consortium, &log.id).unwrap().0),
     };
     let target = LeafRef { log: log.id, index: LeafIndex(log.push(leaf, Some(header), None)), leaf: leaf.hash() };
-    traffic.waiting[0].push(Statement::Receive { target, outcome: Outcome::Admitted, at: leaf.time, reason: None });
+    traffic.waiting[0].push(SlotStatement::Receive {
+        target,
+        outcome: ReceiptOutcome::Admitted,
+        at: leaf.time,
+        reason: None,
+    });
 }
 
 /// Returns the seconds and peak resident MiB of one run, whose verdict must be WITNESSED.

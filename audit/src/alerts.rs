@@ -8,7 +8,7 @@ use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::membership::chain::RosterChain;
 use serde::Serialize;
 
-use crate::names::Names;
+use crate::names::HubNameTable;
 use crate::words::plain;
 
 /// Maximum number of alert steps kept per log. The oldest are dropped first.
@@ -19,24 +19,24 @@ const RELEASES_MAX: usize = 65_536;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct AlertReport {
     /// Sorted by the time of their first step.
-    pub(crate) timelines: Vec<Timeline>,
+    pub(crate) timelines: Vec<AlertTimeline>,
     /// The number of steps that were dropped as too old or could not be decoded.
     pub(crate) steps_omitted: u64,
 }
 
 /// One alert with its early warnings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct Timeline {
+pub(crate) struct AlertTimeline {
     pub(crate) alert: String,
     pub(crate) exercise: bool,
     /// When the sender claims to have become aware of the incident.
     pub(crate) aware: Option<u64>,
     /// Sorted by time.
-    pub(crate) steps: Vec<Step>,
+    pub(crate) steps: Vec<AlertTimelineStep>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct Step {
+pub(crate) struct AlertTimelineStep {
     /// The time of the RELEASE record if the bundle has it, otherwise the time of the step's own leaf.
     pub(crate) time: u64,
     /// Seconds since the sender became aware of the incident.
@@ -57,20 +57,20 @@ pub(crate) struct Step {
 
 #[derive(Default)]
 pub(crate) struct AlertRecords {
-    steps: VecDeque<Logged>,
+    steps: VecDeque<LoggedAlertStep>,
     omitted: u64,
-    releases: VecDeque<Release>,
+    releases: VecDeque<RecentRelease>,
 }
 
-struct Logged {
+struct LoggedAlertStep {
     share: AlertShare,
     index: u64,
     time: u64,
-    release: Option<Release>,
+    release: Option<RecentRelease>,
 }
 
 #[derive(Clone, Copy)]
-struct Release {
+struct RecentRelease {
     object: (ObjectUuid, ObjectVersion),
     index: u64,
     time: u64,
@@ -84,7 +84,7 @@ impl AlertRecords {
         }
         let object = (share.uuid, share.version);
         let has_recipients = share.views > 0;
-        self.releases.push_back(Release { object, index, time, has_recipients });
+        self.releases.push_back(RecentRelease { object, index, time, has_recipients });
     }
 
     /// Records an alert step. Steps do not affect the verdict, so one that fails to decode is only counted.
@@ -100,7 +100,7 @@ impl AlertRecords {
         let object = (share.warning.unwrap_or(share.alert), share.version);
         let find = || self.releases.iter().rev().find(|release| release.object == object).copied();
         let release = (share.step <= AlertStep::Cleared).then(find).flatten();
-        self.steps.push_back(Logged { share, index, time, release });
+        self.steps.push_back(LoggedAlertStep { share, index, time, release });
     }
 
     /// Keeps the steps that a valid checkpoint covers.
@@ -113,14 +113,15 @@ impl AlertRecords {
 impl AlertReport {
     /// Merges the alert records of all logs into timelines.
     pub(crate) fn of<'r>(logs: impl Iterator<Item = (HubId, &'r AlertRecords)>, chain: &RosterChain) -> Self {
-        let names = Names::of(chain);
+        let names = HubNameTable::of(chain);
         let mut alerts = BTreeMap::<_, Vec<_>>::new();
         let mut steps_omitted = 0;
         for (hub, records) in logs {
             steps_omitted += records.omitted;
             records.steps.iter().for_each(|step| alerts.entry(step.share.alert).or_default().push((hub, step)));
         }
-        let mut timelines: Vec<Timeline> = alerts.into_iter().map(|(id, steps)| timeline(id, steps, &names)).collect();
+        let mut timelines: Vec<AlertTimeline> =
+            alerts.into_iter().map(|(id, steps)| timeline(id, steps, &names)).collect();
         timelines.sort_by_key(|timeline| timeline.steps.first().map(|step| step.time));
         Self { timelines, steps_omitted }
     }
@@ -139,8 +140,8 @@ pub(crate) fn elapsed(seconds: u64) -> String {
     }
 }
 
-fn timeline(alert: ObjectUuid, mut logged: Vec<(HubId, &Logged)>, names: &Names) -> Timeline {
-    let time = |step: &Logged| step.release.map_or(step.time, |release| release.time);
+fn timeline(alert: ObjectUuid, mut logged: Vec<(HubId, &LoggedAlertStep)>, names: &HubNameTable) -> AlertTimeline {
+    let time = |step: &LoggedAlertStep| step.release.map_or(step.time, |release| release.time);
     logged.sort_by_key(|(hub, step)| (time(step), step.share.warning, step.share.step, *hub, step.index));
     // Both hubs log an acknowledgement. Drop the sender's record if the acknowledging hub's own record is available.
     let acknowledgement = |share: &AlertShare| (share.warning, share.version, share.hub);
@@ -150,7 +151,7 @@ fn timeline(alert: ObjectUuid, mut logged: Vec<(HubId, &Logged)>, names: &Names)
     let shares = || logged.iter().map(|(_, step)| &step.share);
     let first = shares().find(|share| share.step == AlertStep::Sent && share.warning.is_none()).or(shares().next());
     let aware = first.and_then(|share| share.aware).map(|aware| aware.0);
-    let step = |(hub, step): &(HubId, &Logged)| Step {
+    let step = |(hub, step): &(HubId, &LoggedAlertStep)| AlertTimelineStep {
         time: time(step),
         elapsed_s: aware.and_then(|aware| time(step).checked_sub(aware)),
         step: name(step.share.step),
@@ -161,7 +162,7 @@ fn timeline(alert: ObjectUuid, mut logged: Vec<(HubId, &Logged)>, names: &Names)
         release: step.release.map(|release| release.index),
     };
     let exercise = first.is_some_and(|share| share.exercise);
-    Timeline { alert: alert.hyphenated(), exercise, aware, steps: logged.iter().map(step).collect() }
+    AlertTimeline { alert: alert.hyphenated(), exercise, aware, steps: logged.iter().map(step).collect() }
 }
 
 const fn name(step: AlertStep) -> &'static str {
@@ -174,7 +175,7 @@ const fn name(step: AlertStep) -> &'static str {
     }
 }
 
-fn words(by: &HubId, Logged { share, release, .. }: &Logged, names: &Names) -> String {
+fn words(by: &HubId, LoggedAlertStep { share, release, .. }: &LoggedAlertStep, names: &HubNameTable) -> String {
     let hub = names.long(by);
     let object = if share.warning.is_some() { "the early warning" } else { "the alert" };
     let evidence = match release {

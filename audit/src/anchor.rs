@@ -9,18 +9,20 @@ use cresset_protocol::log::tile::TILE_WIDTH;
 use cresset_protocol::membership::chain::RosterChain;
 use serde::Serialize;
 
-use crate::context::Owner;
-use crate::demand::{Demand, Fraction, WitnessPolicy};
+use crate::context::LogOwner;
+use crate::demand::{ConfirmationRequirement, QuorumFraction, WitnessPolicy};
 use crate::log::LogReplay;
 use crate::replicas::Replica;
 
+pub use self::{ConfirmationTally as Anchoring, ConfirmationVote as Vote}; // former names
+
 /// Who has confirmed a log, up to which size.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Anchoring {
+pub struct ConfirmationTally {
     /// The name of the confirmation requirement, such as `majority`.
     pub demand: String,
     /// The votes of the Member States, or of the policy file's witnesses, sorted by name.
-    pub votes: Vec<Vote>,
+    pub votes: Vec<ConfirmationVote>,
     /// The number of other Member States with an active hub.
     pub of: usize,
     /// Votes needed; none if there are too few Member States for a quorum, or a policy file decides.
@@ -31,7 +33,7 @@ pub struct Anchoring {
 
 /// The confirmation of a log by one Member State or witness.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Vote {
+pub struct ConfirmationVote {
     /// Country code, or name of a witness.
     pub by: String,
     /// The largest log size whose root hash the voter signed.
@@ -43,11 +45,11 @@ pub(crate) fn anchoring(
     log: &LogReplay,
     all: &BTreeMap<LogId, LogReplay>,
     chain: Option<&RosterChain>,
-    demand: &Demand,
-) -> Anchoring {
+    demand: &ConfirmationRequirement,
+) -> ConfirmationTally {
     match demand {
-        Demand::Fraction(fraction) => by_states(log, all, chain, *fraction),
-        Demand::Policy(policy) => by_policy(log, all, chain, policy),
+        ConfirmationRequirement::Fraction(fraction) => by_states(log, all, chain, *fraction),
+        ConfirmationRequirement::Policy(policy) => by_policy(log, all, chain, policy),
     }
 }
 
@@ -76,8 +78,8 @@ fn by_states(
     log: &LogReplay,
     all: &BTreeMap<LogId, LogReplay>,
     chain: Option<&RosterChain>,
-    fraction: Fraction,
-) -> Anchoring {
+    fraction: QuorumFraction,
+) -> ConfirmationTally {
     let own = log.owner.as_ref().map(|owner| owner.country.clone());
     let states = other_states(own.as_deref(), chain);
     let mut votes: BTreeMap<String, u64> = BTreeMap::new();
@@ -91,7 +93,13 @@ fn by_states(
     let mut sizes: Vec<u64> = votes.values().copied().collect();
     sizes.sort_unstable_by(|a, b| b.cmp(a));
     let confirmed_size = needed.and_then(|needed| sizes.get(needed.checked_sub(1)?)).copied().unwrap_or(0);
-    Anchoring { demand: fraction.name().to_owned(), votes: listed(votes), of: states.len(), needed, confirmed_size }
+    ConfirmationTally {
+        demand: fraction.name().to_owned(),
+        votes: listed(votes),
+        of: states.len(),
+        needed,
+        confirmed_size,
+    }
 }
 
 fn by_policy(
@@ -99,7 +107,7 @@ fn by_policy(
     all: &BTreeMap<LogId, LogReplay>,
     chain: Option<&RosterChain>,
     policy: &WitnessPolicy,
-) -> Anchoring {
+) -> ConfirmationTally {
     let mut votes: BTreeMap<String, u64> = BTreeMap::new();
     for other in all.values().filter(|other| other.listed.log != log.listed.log) {
         let witness = policy.witness_of(other.listed.origin.as_str(), &other.keys);
@@ -123,13 +131,13 @@ fn by_policy(
     };
     let own = log.owner.as_ref().map(|owner| owner.country.clone());
     let of = other_states(own.as_deref(), chain).len();
-    Anchoring { demand: "policy file".to_owned(), votes: listed(votes), of, needed: None, confirmed_size }
+    ConfirmationTally { demand: "policy file".to_owned(), votes: listed(votes), of, needed: None, confirmed_size }
 }
 
 fn confirmations<'r>(
     log: &'r LogReplay,
     all: &'r BTreeMap<LogId, LogReplay>,
-) -> impl Iterator<Item = (&'r Owner, u64)> {
+) -> impl Iterator<Item = (&'r LogOwner, u64)> {
     let others = all.values().filter(|other| other.listed.log != log.listed.log);
     others.filter_map(|other| Some((other.owner.as_ref()?, *other.records.confirmed.get(&log.listed.log)?)))
 }
@@ -140,6 +148,6 @@ fn other_states(own: Option<&str>, chain: Option<&RosterChain>) -> BTreeSet<Stri
     active.filter(|country| Some(country.as_str()) != own).collect()
 }
 
-fn listed(votes: BTreeMap<String, u64>) -> Vec<Vote> {
-    votes.into_iter().map(|(by, size)| Vote { by, size }).collect()
+fn listed(votes: BTreeMap<String, u64>) -> Vec<ConfirmationVote> {
+    votes.into_iter().map(|(by, size)| ConfirmationVote { by, size }).collect()
 }

@@ -10,8 +10,10 @@ use cresset_protocol::limits::BUNDLE_FILES_MAX;
 use cresset_protocol::log::bundle::MANIFEST_PATH;
 use thiserror::Error;
 
-use crate::source::{Source, SourceError, may_be_in_bundle};
+use crate::source::{BundleSource, SourceError, may_be_in_bundle};
 use crate::words::plain;
+
+pub use self::TarBundle as Archive; // former name
 
 /// Maximum number of archive entries. Leaves room for directories and for entries that archivers add.
 const ENTRIES_MAX: usize = 2 * BUNDLE_FILES_MAX;
@@ -22,20 +24,20 @@ const HEADER_BYTES_MAX: usize = 64 << 10;
 
 /// A bundle in an uncompressed tar file.
 #[derive(Debug)]
-pub struct Archive {
+pub struct TarBundle {
     file: File,
     /// Sorted by path, relative to the manifest's directory.
-    members: Vec<Member>,
+    members: Vec<BundleArchiveEntry>,
 }
 
 #[derive(Debug)]
-struct Member {
+struct BundleArchiveEntry {
     path: String,
     offset: u64,
     bytes: u64,
 }
 
-impl Archive {
+impl TarBundle {
     /// Reads the archive's table of contents. The bundle may be in any directory of it.
     ///
     /// # Errors
@@ -64,10 +66,10 @@ impl Archive {
     }
 }
 
-fn regular_files(file: &File) -> Result<Vec<Member>, ArchiveError> {
+fn regular_files(file: &File) -> Result<Vec<BundleArchiveEntry>, ArchiveError> {
     let size = file.metadata().map_err(|error| ArchiveError::Io(error.kind()))?.len();
     let budget = Cell::new(HEADER_BYTES_MAX);
-    let mut archive = tar::Archive::new(Budgeted { file, budget: &budget });
+    let mut archive = tar::Archive::new(BudgetedFileReader { file, budget: &budget });
     let mut members = Vec::new();
     let mut end = 0;
     for (count, entry) in archive.entries_with_seek().map_err(|_| ArchiveError::Damaged(0))?.enumerate() {
@@ -87,13 +89,13 @@ fn regular_files(file: &File) -> Result<Vec<Member>, ArchiveError> {
             && name.len() <= NAME_BYTES_MAX
             && entry.header().entry_type().is_file()
         {
-            members.push(Member { path: name.trim_start_matches("./").to_owned(), offset, bytes });
+            members.push(BundleArchiveEntry { path: name.trim_start_matches("./").to_owned(), offset, bytes });
         }
     }
     Ok(members)
 }
 
-impl Source for Archive {
+impl BundleSource for TarBundle {
     fn paths(&self, max: usize) -> Result<BTreeSet<String>, SourceError> {
         if self.members.len() > max {
             return Err(SourceError::TooMany(max));
@@ -114,12 +116,12 @@ impl Source for Archive {
 }
 
 /// Fails once more bytes are read than the budget allows. Seeking is free.
-struct Budgeted<'b> {
+struct BudgetedFileReader<'b> {
     file: &'b File,
     budget: &'b Cell<usize>,
 }
 
-impl Read for Budgeted<'_> {
+impl Read for BudgetedFileReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.file.read(buffer)?;
         self.budget.set(self.budget.get().checked_sub(read).ok_or(io::ErrorKind::InvalidData)?);
@@ -127,7 +129,7 @@ impl Read for Budgeted<'_> {
     }
 }
 
-impl Seek for Budgeted<'_> {
+impl Seek for BudgetedFileReader<'_> {
     fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
         self.file.seek(position)
     }

@@ -4,68 +4,68 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::ids::{HubId, ObjectUuid};
 
-use crate::facts::{Hubs, intern};
+use crate::facts::{SharedHubSet, intern};
 
 const MEDIA_TYPE: &str = "application/vnd.cresset.attachment+json";
 
 /// Identifies a RELEASE record by its object and leaf index.
-type Key = (ObjectUuid, u64);
+type AttachmentReleaseKey = (ObjectUuid, u64);
 
 /// A log's Fetch records, and the releases that may concern attachments.
 #[derive(Default)]
 pub(crate) struct AttachmentRecords {
     /// A release stays here unless one of its views shows another format.
-    releases: BTreeMap<Key, Given>,
+    releases: BTreeMap<AttachmentReleaseKey, AttachmentRelease>,
     /// Maps the leaf index of each view that is not withdrawn to its release.
-    views: BTreeMap<u64, Key>,
-    hub_sets: BTreeSet<Hubs>,
-    pub(crate) fetches: Vec<Fetch>,
+    views: BTreeMap<u64, AttachmentReleaseKey>,
+    hub_sets: BTreeSet<SharedHubSet>,
+    pub(crate) fetches: Vec<FetchRecord>,
 }
 
-struct Given {
+struct AttachmentRelease {
     /// The recipients, or `None` if they are unknown. A separate finding then reports why.
-    hubs: Option<Hubs>,
+    hubs: Option<SharedHubSet>,
     /// The number of views that are not withdrawn.
     standing: u32,
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct Fetch {
+pub(crate) struct FetchRecord {
     pub(crate) leaf: u64,
     pub(crate) time: u64,
     pub(crate) object: ObjectUuid,
     pub(crate) hub: HubId,
     /// The best justification among the earlier leaves of the same log; `None` if none of them releases the attachment.
-    pub(crate) ground: Option<Ground>,
+    pub(crate) ground: Option<FetchJustification>,
     /// Whether the bundle contains the private openings of all earlier leaves.
     pub(crate) is_all_shown: bool,
 }
 
 /// The release that best justifies a fetch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Ground {
-    pub(crate) standing: Standing,
+pub(crate) struct FetchJustification {
+    pub(crate) standing: FetchPermission,
     pub(crate) release: u64,
 }
 
 /// Whether a release permits a fetch, ordered from worst to best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Standing {
+pub(crate) enum FetchPermission {
     NotGiven,
     Withdrawn,
     Given,
 }
 
 impl AttachmentRecords {
-    pub(crate) fn note_release(&mut self, key: Key, views: u32, hubs: Option<BTreeSet<HubId>>) {
+    pub(crate) fn note_release(&mut self, key: AttachmentReleaseKey, views: u32, hubs: Option<BTreeSet<HubId>>) {
         if views > 0 {
             let hubs = hubs.map(|hubs| intern(&mut self.hub_sets, hubs));
-            self.releases.insert(key, Given { hubs, standing: views });
+            self.releases.insert(key, AttachmentRelease { hubs, standing: views });
         }
     }
 
     /// Records a view. `media_type` is `None` if the bundle lacks the view's opening.
-    pub(crate) fn note_view(&mut self, key: Key, leaf: u64, media_type: Option<&str>) {
+    pub(crate) fn note_view(&mut self, key: AttachmentReleaseKey, leaf: u64, media_type: Option<&str>) {
         if media_type.is_some_and(|media_type| media_type != MEDIA_TYPE) {
             self.releases.remove(&key);
         } else {
@@ -80,17 +80,17 @@ impl AttachmentRecords {
     }
 
     /// Returns the release recorded so far that best justifies serving `object` to `hub`.
-    pub(crate) fn ground(&self, object: ObjectUuid, hub: &HubId) -> Option<Ground> {
-        let standing = |given: &Given| {
+    pub(crate) fn ground(&self, object: ObjectUuid, hub: &HubId) -> Option<FetchJustification> {
+        let standing = |given: &AttachmentRelease| {
             if given.hubs.as_ref().is_some_and(|hubs| !hubs.contains(hub)) {
-                Standing::NotGiven
+                FetchPermission::NotGiven
             } else if given.standing == 0 {
-                Standing::Withdrawn
+                FetchPermission::Withdrawn
             } else {
-                Standing::Given
+                FetchPermission::Given
             }
         };
         let releases = self.releases.range((object, 0)..=(object, u64::MAX));
-        releases.map(|((_, release), given)| Ground { standing: standing(given), release: *release }).max()
+        releases.map(|((_, release), given)| FetchJustification { standing: standing(given), release: *release }).max()
     }
 }

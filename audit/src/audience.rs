@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::rc::Rc;
 
-use cresset_protocol::envelope::{Addressing, EnvelopeHeader, HeaderError, KeyGrantShare, Relay};
+use cresset_protocol::envelope::{Addressing, EnvelopeHeader, HeaderError, KeyGrantShare, RelayScope};
 use cresset_protocol::ids::{AudienceId, ConsortiumId, HubId, LogId};
 
 use crate::facts::intern;
@@ -14,9 +14,9 @@ use crate::views::PermittedView;
 use crate::words::chain;
 
 /// The permitted recipients of each view, by leaf index. `None` means unknown; a separate finding then reports why.
-pub(crate) type Recipients = BTreeMap<u64, Option<Rc<BTreeSet<HubId>>>>;
+pub(crate) type RecipientsByView = BTreeMap<u64, Option<Rc<BTreeSet<HubId>>>>;
 
-pub(crate) struct Audiences {
+pub(crate) struct AudienceChecker {
     consortium: ConsortiumId,
     log: LogId,
     /// `None` if no roster lists the log.
@@ -24,22 +24,22 @@ pub(crate) struct Audiences {
     /// The members of each audience, excluding the log's own hub.
     grants: BTreeMap<AudienceId, Rc<BTreeSet<HubId>>>,
     /// Views that precede their key grant. An urgent view can overtake its grant in the writer's queue.
-    before_grant: Vec<Announced>,
-    recipients: Recipients,
+    before_grant: Vec<AudienceView>,
+    recipients: RecipientsByView,
     /// Deduplicated hub sets: a million views share only a handful of audiences.
     interned: BTreeSet<Rc<BTreeSet<HubId>>>,
     confirmed: u64,
 }
 
 /// A view that is encrypted with an audience key.
-struct Announced {
+struct AudienceView {
     index: u64,
     audience: AudienceId,
-    relay: Relay,
+    relay: RelayScope,
     permitted: Vec<PermittedView>,
 }
 
-impl Audiences {
+impl AudienceChecker {
     pub(crate) fn new(consortium: ConsortiumId, log: LogId, origin: Option<HubId>) -> Self {
         Self {
             consortium,
@@ -47,7 +47,7 @@ impl Audiences {
             origin,
             grants: BTreeMap::new(),
             before_grant: Vec::new(),
-            recipients: Recipients::new(),
+            recipients: RecipientsByView::new(),
             interned: BTreeSet::new(),
             confirmed: 0,
         }
@@ -96,12 +96,12 @@ impl Audiences {
                 "the envelope header of this PUBLISH is not addressed to an audience",
             );
         };
-        let view = Announced { index, audience, relay: header.terms().relay, permitted };
+        let view = AudienceView { index, audience, relay: header.terms().relay, permitted };
         if self.grants.contains_key(&audience) { self.check(&view, findings) } else { self.before_grant.push(view) }
     }
 
     /// Checks the deferred views. Returns the recipients of every view, and how many audiences matched their decision.
-    pub(crate) fn finish(&mut self, period: &Range<u64>, findings: &mut Findings) -> (Recipients, u64) {
+    pub(crate) fn finish(&mut self, period: &Range<u64>, findings: &mut Findings) -> (RecipientsByView, u64) {
         for view in std::mem::take(&mut self.before_grant) {
             // Outside the audited period, a grant may be missing.
             if period.contains(&view.index) || self.grants.contains_key(&view.audience) {
@@ -111,7 +111,7 @@ impl Audiences {
         (std::mem::take(&mut self.recipients), self.confirmed)
     }
 
-    fn check(&mut self, view: &Announced, findings: &mut Findings) {
+    fn check(&mut self, view: &AudienceView, findings: &mut Findings) {
         let mut report = |verdict, what: &str| findings.of_leaf(verdict, &self.log, view.index, what);
         let Some(members) = self.grants.get(&view.audience) else {
             return report(Verdict::Incomplete, "the KEYGRANT of this view is not shown, so its audience is unknown");

@@ -17,13 +17,15 @@ use cresset_protocol::log::leaf::LEAF_BYTES;
 use cresset_protocol::log::tile::{TILE_WIDTH, TileId, parse_number_path};
 use thiserror::Error;
 
-use crate::progress::{Observer, Progress, Stage};
-use crate::source::{Source, SourceError};
+use crate::progress::{ProgressObserver, ReplayStage, StageProgress};
+use crate::source::{BundleSource, SourceError};
 use crate::verdict::Verdict;
+
+pub use self::BundleReadError as BundleFault; // former name
 
 /// A bundle whose files all match the digests in its manifest.
 pub struct Bundle<'s> {
-    source: &'s dyn Source,
+    source: &'s dyn BundleSource,
     manifest: BundleManifest,
     digest: [u8; 32],
     signature: Option<Vec<u8>>,
@@ -33,22 +35,25 @@ impl<'s> Bundle<'s> {
     /// Opens a bundle, and verifies its manifest, its list of files and the digest of every file.
     ///
     /// # Errors
-    /// Returns a [`BundleFault`] for the first mismatch with the manifest.
-    pub fn open(source: &'s dyn Source) -> Result<Self, BundleFault> {
+    /// Returns a [`BundleReadError`] for the first mismatch with the manifest.
+    pub fn open(source: &'s dyn BundleSource) -> Result<Self, BundleReadError> {
         Self::open_observed(source, None)
     }
 
-    pub(crate) fn open_observed(source: &'s dyn Source, observer: Option<Observer<'_>>) -> Result<Self, BundleFault> {
+    pub(crate) fn open_observed(
+        source: &'s dyn BundleSource,
+        observer: Option<ProgressObserver<'_>>,
+    ) -> Result<Self, BundleReadError> {
         let bytes = source.read(MANIFEST_PATH, BUNDLE_MANIFEST_BYTES_MAX)?;
         let manifest = BundleManifest::decode(&bytes)?;
         let digest = file_digest(&bytes);
         drop(bytes);
         if manifest.logs.iter().filter(|log| log.own).count() > 1 {
-            return Err(BundleFault::TwoOwners);
+            return Err(BundleReadError::TwoOwners);
         }
         let found = source.paths(BUNDLE_FILES_MAX + 2)?;
         let signature = found.get(SIGNATURE_PATH).map(|path| source.read(path, SIGNATURE_BYTES_MAX)).transpose()?;
-        let progress = Progress::new(observer, Stage::Files, manifest.files.len() as u64);
+        let progress = StageProgress::new(observer, ReplayStage::Files, manifest.files.len() as u64);
         let bundle = Self { source, manifest, digest, signature };
         let mut missing = Vec::new();
         for BundledFile { path, .. } in &bundle.manifest.files {
@@ -65,11 +70,13 @@ impl<'s> Bundle<'s> {
         }
         match missing.as_slice() {
             [] => {}
-            [only] => return Err(BundleFault::Missing(only.clone())),
-            [first, rest @ ..] => return Err(BundleFault::SeveralMissing { first: first.clone(), more: rest.len() }),
+            [only] => return Err(BundleReadError::Missing(only.clone())),
+            [first, rest @ ..] => {
+                return Err(BundleReadError::SeveralMissing { first: first.clone(), more: rest.len() });
+            }
         }
         match found.iter().find(|path| bundle.is_withheld(path)) {
-            Some(path) => Err(BundleFault::Surplus(path.clone())),
+            Some(path) => Err(BundleReadError::Surplus(path.clone())),
             None => Ok(bundle),
         }
     }
@@ -117,20 +124,20 @@ impl<'s> Bundle<'s> {
     /// Reads a file and verifies its digest again, since it may have changed. `None` if the manifest does not list it.
     ///
     /// # Errors
-    /// Returns a [`BundleFault`] if the file is unreadable or does not match the manifest.
-    pub fn read(&self, path: &str) -> Result<Option<Vec<u8>>, BundleFault> {
+    /// Returns a [`BundleReadError`] if the file is unreadable or does not match the manifest.
+    pub fn read(&self, path: &str) -> Result<Option<Vec<u8>>, BundleReadError> {
         let Some(file) = self.manifest.file(path) else { return Ok(None) };
-        let max = self.bytes_max(path).ok_or_else(|| BundleFault::Unknown(path.to_owned()))?;
+        let max = self.bytes_max(path).ok_or_else(|| BundleReadError::Unknown(path.to_owned()))?;
         let content = self.source.read(path, max)?;
-        if matches(file, &content) { Ok(Some(content)) } else { Err(BundleFault::Digest(path.to_owned())) }
+        if matches(file, &content) { Ok(Some(content)) } else { Err(BundleReadError::Digest(path.to_owned())) }
     }
 
     /// Reads a file that the manifest must list.
     ///
     /// # Errors
-    /// As [`Bundle::read`], and [`BundleFault::Missing`].
-    pub fn require(&self, path: &str) -> Result<Vec<u8>, BundleFault> {
-        self.read(path)?.ok_or_else(|| BundleFault::Missing(path.to_owned()))
+    /// As [`Bundle::read`], and [`BundleReadError::Missing`].
+    pub fn require(&self, path: &str) -> Result<Vec<u8>, BundleReadError> {
+        self.read(path)?.ok_or_else(|| BundleReadError::Missing(path.to_owned()))
     }
 
     /// Returns the listed paths that start with `prefix`, in ascending order.
@@ -147,7 +154,7 @@ impl<'s> Bundle<'s> {
         }
         let (top, rest) = path.split_once('/')?;
         match top {
-            "roster" => (numbered(rest, 8) || is_twin(rest)).then_some(ROSTER_FRAME_BYTES_MAX),
+            "roster" => (numbered(rest, 8) || is_conflicting_roster_name(rest)).then_some(ROSTER_FRAME_BYTES_MAX),
             "policy" => PolicyDigest::from_hex(rest.strip_suffix(".cbor")?).ok().map(|_| POLICY_BYTES_MAX),
             "logs" => {
                 let (id, rest) = rest.split_once('/')?;
@@ -211,7 +218,7 @@ const KEPT_BACKUP_BYTES_MAX: usize = BACKUP_BYTES_MAX + (1 << 20);
 pub(crate) const AUDIT_FRAME_BYTES: usize = 64;
 
 /// Whether `name` is the file name of a conflicting roster: `<version>.twin-<number>.cbor`.
-fn is_twin(name: &str) -> bool {
+fn is_conflicting_roster_name(name: &str) -> bool {
     let Some((version, number)) = name.split_once(".twin-") else { return false };
     numbered(&format!("{version}.cbor"), 8) && numbered(number, 1)
 }
@@ -224,7 +231,7 @@ fn numbered(name: &str, digits: usize) -> bool {
 /// An error in opening or reading a bundle.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub enum BundleFault {
+pub enum BundleReadError {
     /// A file cannot be read.
     #[error(transparent)]
     Source(#[from] SourceError),
@@ -256,7 +263,7 @@ pub enum BundleFault {
     TwoOwners,
 }
 
-impl BundleFault {
+impl BundleReadError {
     /// Whether the cause is the auditor's copy or program, and not what the bundle contains.
     pub fn is_unreadable(&self) -> bool {
         matches!(

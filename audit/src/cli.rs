@@ -13,25 +13,25 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
 use cresset_audit::evidence;
-use cresset_audit::flip::{POSITIONS_PER_FILE, Plan, flip_test};
+use cresset_audit::flip::{FlipTestPlan, POSITIONS_PER_FILE, flip_test};
 use cresset_audit::keys::policy_lines;
-use cresset_audit::replay::{Request, replay};
+use cresset_audit::replay::{ReplayRequest, replay};
 use cresset_audit::report::Report;
-use cresset_audit::source::Source;
-use cresset_cli::{FileKind, Help};
+use cresset_audit::source::BundleSource;
+use cresset_cli::{FileKind, HelpLayout};
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 
-use self::questions::{Journey, Matches, Members, Policies, Releases, Transfers};
-use self::replay::Replay;
-use self::rosters::{DOES_NOT_VERIFY, Rosters};
-use self::static_log::Tiles;
+use self::questions::{JourneyArgs, MatchesArgs, MembersArgs, PoliciesArgs, ReleasesArgs, TransfersArgs};
+use self::replay::ReplayArgs;
+use self::rosters::{DOES_NOT_VERIFY, RosterSourceArgs};
+use self::static_log::VerifyTilesArgs;
 use self::streams::{print, read};
-use self::terms::{Terms, parse_consortium};
-use self::timestamps::Timestamps;
+use self::terms::{RequirementArgs, parse_consortium};
+use self::timestamps::TimestampsArgs;
 use crate::locate::locate;
 
-pub(crate) const HELP: Help = Help {
+pub(crate) const HELP: HelpLayout = HelpLayout {
     groups: &[
         ("Audit a hub", &["replay", "timestamps", "tiles", "keys"]),
         ("Ask a question", &["releases", "journey", "transfers", "matches", "members", "policies"]),
@@ -71,50 +71,50 @@ enum Command {
     ///
     /// Exit codes: 0 WITNESSED, 10 SIGNED-ONLY, 11 STALE, 12 INCOMPLETE, 13 RECOVERED, 20 UNANCHORED, 30 DIVERGED,
     /// 40 INVALID; 1 if the replay itself fails, 2 for wrong usage, such as a path that is not a readable bundle.
-    Replay(Replay),
+    Replay(ReplayArgs),
     /// List the objects that hubs released to each other, and the state of each copy.
     ///
     /// Releases are in the sender's bundle, receipts in the recipient's. The exit code is the verdict, as for `replay`.
-    Releases(Releases),
+    Releases(ReleasesArgs),
     /// Show where an object went, and who has destroyed it.
     ///
     /// Needs its owner's bundle, and each recipient's for that hub's statements; with `--partner-bundle` it follows the
     /// object into another consortium. The exit code is the verdict, as for `replay`, or 5 if no bundle shows the object.
-    Journey(Journey),
+    Journey(JourneyArgs),
     /// List exports to and imports from other consortia and isolated networks.
     ///
     /// Needs the own bundle of each hub that sends or imports. The exit code is the verdict, as for `replay`.
-    Transfers(Transfers),
+    Transfers(TransfersArgs),
     /// List the messages of private matching, with their hubs, times and sizes.
     ///
     /// Queries are in the querying hub's bundle; offers, responses and rejections are in the queried hub's. No bundle contains
     /// values or results. The exit code is the verdict, as for `replay`.
-    Matches(Matches),
+    Matches(MatchesArgs),
     /// List the hubs, associates and officers, and when their status changed.
-    Members(Members),
+    Members(MembersArgs),
     /// List the policies that each hub had in force.
-    Policies(Policies),
+    Policies(PoliciesArgs),
     /// Verify a bundle's RFC 3161 time stamps, and list the gaps.
     ///
     /// Exit codes: 0 if every leaf was stamped in time, 12 for gaps, 40 for a time stamp that is damaged or does not match the
     /// leaves.
-    Timestamps(Timestamps),
+    Timestamps(TimestampsArgs),
     /// Verify a static log: the signatures of its checkpoint, every leaf and every tile.
     ///
     /// Exit codes: 0 if it verifies, 9 if it does not.
-    Tiles(Tiles),
+    Tiles(VerifyTilesArgs),
     /// Print the hubs' log keys, as lines for a witness policy file.
-    Keys(Keys),
+    Keys(LogKeysArgs),
     /// Verify proof that a hub signed two different histories of its log.
     #[command(subcommand)]
-    Evidence(Evidence),
+    Evidence(ForkEvidenceCommand),
     /// Flip single bits of a bundle, and check that each flip changes the verdict.
     #[command(hide = true)]
-    FlipTest(FlipTest),
+    FlipTest(FlipTestArgs),
 }
 
 #[derive(Args)]
-struct Keys {
+struct LogKeysArgs {
     /// Bundle archive or directory.
     bundle: PathBuf,
     /// Consortium id, from a source that you trust: hexadecimal, digits, or a file.
@@ -123,27 +123,27 @@ struct Keys {
 }
 
 #[derive(Subcommand)]
-enum Evidence {
+enum ForkEvidenceCommand {
     /// Verify a file from `cresset evidence --write`.
     ///
     /// Exit codes: 0 if it proves that the log signed two histories, 9 if it does not.
-    Verify(EvidenceVerify),
+    Verify(EvidenceVerifyArgs),
 }
 
 #[derive(Args)]
-struct EvidenceVerify {
+struct EvidenceVerifyArgs {
     /// Evidence file.
     file: PathBuf,
     #[command(flatten)]
-    rosters: Rosters,
+    rosters: RosterSourceArgs,
 }
 
 #[derive(Args)]
-struct FlipTest {
+struct FlipTestArgs {
     /// Bundle archive or directory.
     bundle: PathBuf,
     #[command(flatten)]
-    terms: Terms,
+    terms: RequirementArgs,
     /// Minimum number of bits to flip.
     #[arg(long, default_value_t = 2_000)]
     flips: u64,
@@ -175,13 +175,13 @@ impl Cli {
                 print(&if self.json { format!("{:#}\n", serde_json::json!({ "policy": text })) } else { text })?;
                 Ok(0)
             }
-            Command::Evidence(Evidence::Verify(args)) => args.run(self.json),
+            Command::Evidence(ForkEvidenceCommand::Verify(args)) => args.run(self.json),
             Command::FlipTest(args) => args.run(),
         }
     }
 }
 
-impl EvidenceVerify {
+impl EvidenceVerifyArgs {
     fn run(self, json: bool) -> Result<u8> {
         let chain = self.rosters.chain()?;
         let bytes = read(&self.file, SHARE_BYTES_MAX)?;
@@ -194,11 +194,11 @@ impl EvidenceVerify {
     }
 }
 
-impl FlipTest {
+impl FlipTestArgs {
     fn run(self) -> Result<u8> {
         let terms = self.terms.request(Vec::new())?;
-        let mut once = |source: &dyn Source| -> Report {
-            replay(&Request {
+        let mut once = |source: &dyn BundleSource| -> Report {
+            replay(&ReplayRequest {
                 sources: vec![source],
                 consortium: terms.consortium,
                 demand: terms.demand.clone(),
@@ -207,7 +207,8 @@ impl FlipTest {
                 hubs: terms.hubs.clone(),
             })
         };
-        let plan = Plan { flips: self.flips, per_file: self.per_file, seed: self.seed, resealed: self.resealed };
+        let plan =
+            FlipTestPlan { flips: self.flips, per_file: self.per_file, seed: self.seed, resealed: self.resealed };
         let report = flip_test(&*locate(&self.bundle)?, plan, &mut once)?;
         print(&(serde_json::to_string_pretty(&report)? + "\n"))?;
         Ok(u8::from(!report.unnoticed.is_empty()))
@@ -224,7 +225,7 @@ mod tests {
     fn every_command_has_a_group_and_an_example_that_parses() {
         let id = "ab".repeat(32);
         let examples = HELP.examples.iter().map(|example| &*example.replace("$ID", &id).leak());
-        let help = Help { examples: examples.collect::<Vec<_>>().leak(), ..HELP };
+        let help = HelpLayout { examples: examples.collect::<Vec<_>>().leak(), ..HELP };
         assert_eq!(help.problems(&Cli::command()), [""; 0]);
     }
 }

@@ -7,39 +7,39 @@ use cresset_protocol::ids::{ConsortiumId, HubId, LogId};
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::membership::chain::RosterChain;
 
-use crate::facts::Keep;
+use crate::facts::RetainedData;
 use crate::finding::Findings;
-use crate::journey::{Journeys, Statements};
-use crate::partners::Agreements;
-use crate::progress::Progress;
-use crate::scope::Scope;
-use crate::signature::Signed;
+use crate::journey::{DeferredStatements, JourneyIndex};
+use crate::partners::PartnerAgreements;
+use crate::progress::StageProgress;
+use crate::scope::AuditScope;
+use crate::signature::VerifiedBundleSignature;
 use crate::suspensions::Suspensions;
 use crate::tiles::ReplayedTree;
 
 /// The read-only inputs against which every log of a replay is checked.
-pub(crate) struct Context<'a> {
+pub(crate) struct ReplayContext<'a> {
     pub(crate) consortium: ConsortiumId,
     pub(crate) chain: Option<RosterChain>,
-    pub(crate) scope: Scope,
+    pub(crate) scope: AuditScope,
     /// The logs whose owner's bundle, with the private records, is available.
     pub(crate) opened: BTreeSet<LogId>,
     /// The longest replica of every log, which other logs' statements are compared with.
     pub(crate) trees: BTreeMap<LogId, ReplayedTree<'a>>,
     pub(crate) policies: BundleSet,
     pub(crate) suspensions: Suspensions,
-    pub(crate) agreements: Agreements,
+    pub(crate) agreements: PartnerAgreements,
     pub(crate) public_only: bool,
     pub(crate) period: Period,
-    /// See [`crate::replay::Options::concerning`].
+    /// See [`crate::replay::ReplayOptions::concerning`].
     pub(crate) concerning: Vec<HubId>,
     /// Verified signatures by the digest of their bundle.
-    pub(crate) signatures: BTreeMap<[u8; 32], Signed>,
-    pub(crate) keep: Keep,
-    pub(crate) progress: Progress<'a>,
+    pub(crate) signatures: BTreeMap<[u8; 32], VerifiedBundleSignature>,
+    pub(crate) keep: RetainedData,
+    pub(crate) progress: StageProgress<'a>,
 }
 
-impl Context<'_> {
+impl ReplayContext<'_> {
     /// Whether the verdict covers the completeness of the log's private records.
     pub(crate) fn is_audited(&self, log: &LogId) -> bool {
         !self.public_only && self.scope.contains(log)
@@ -48,14 +48,14 @@ impl Context<'_> {
 
 /// The results accumulated across all logs of a replay.
 #[derive(Default)]
-pub(crate) struct Gathered {
+pub(crate) struct ReplayAccumulator {
     pub(crate) findings: Findings,
-    pub(crate) journeys: Journeys,
-    pub(crate) statements: Statements,
+    pub(crate) journeys: JourneyIndex,
+    pub(crate) statements: DeferredStatements,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Owner {
+pub(crate) struct LogOwner {
     pub(crate) hub: HubId,
     pub(crate) domain: String,
     pub(crate) country: String,

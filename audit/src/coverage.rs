@@ -7,7 +7,7 @@ use cresset_protocol::log::bundle::{LogPaths, decode_leaves, leaf_bundles};
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::tile::TILE_WIDTH;
 
-use crate::context::Context;
+use crate::context::ReplayContext;
 use crate::finding::Findings;
 use crate::log::LogReplay;
 use crate::membership::log_entry;
@@ -18,10 +18,15 @@ use crate::words::when;
 /// A log is stale if its newest checkpoint is more than this many seconds older than the bundle.
 pub const STALE_SECONDS: u64 = 30 * 60;
 
-type Replays = BTreeMap<LogId, LogReplay>;
+type ReplaysByLog = BTreeMap<LogId, LogReplay>;
 
 /// Reports missing parts of the logs in scope, and stale logs.
-pub(crate) fn check(cx: &Context<'_>, replicas: &Replicas<'_>, replays: &mut Replays, findings: &mut Findings) {
+pub(crate) fn check(
+    cx: &ReplayContext<'_>,
+    replicas: &Replicas<'_>,
+    replays: &mut ReplaysByLog,
+    findings: &mut Findings,
+) {
     for (log, origin) in &cx.scope.logs {
         let Some(longest) = replicas.longest(log) else {
             findings.of_bundle(Verdict::Incomplete, format!("log {origin} is in scope, and no bundle has it"));
@@ -72,7 +77,7 @@ fn only_a_replica(replay: &LogReplay) -> String {
 }
 
 /// Reports leaves that another bundle has and the hub's own lacks. Ignores HEADS leaves, which a hub adds every few minutes.
-fn later_leaves(cx: &Context<'_>, replay: &LogReplay, longest: &Replica<'_>) -> Option<String> {
+fn later_leaves(cx: &ReplayContext<'_>, replay: &LogReplay, longest: &Replica<'_>) -> Option<String> {
     let end = replay.listed.size.0;
     let paths = LogPaths(replay.listed.log);
     let mut kinds: BTreeMap<&str, u64> = BTreeMap::new();
@@ -101,7 +106,7 @@ fn later_leaves(cx: &Context<'_>, replay: &LogReplay, longest: &Replica<'_>) -> 
 }
 
 /// Reports if another hub confirmed more of the log than any bundle contains.
-fn later_heads(replay: &LogReplay, longest: &Replica<'_>, replays: &Replays) -> Option<String> {
+fn later_heads(replay: &LogReplay, longest: &Replica<'_>, replays: &ReplaysByLog) -> Option<String> {
     let named = replays.values().filter_map(|other| Some((*other.named_anywhere.get(&replay.listed.log)?, other)));
     let (size, other) = named.max_by_key(|(size, _)| *size).filter(|(size, _)| *size > longest.listed.size.0)?;
     let by = other.listed.origin.domain();
@@ -110,7 +115,7 @@ fn later_heads(replay: &LogReplay, longest: &Replica<'_>, replays: &Replays) -> 
 }
 
 /// Reports receipts for leaves beyond the hub's own bundle. Uses the receivers' clocks, so post-dating a leaf cannot hide it.
-fn later_receipts(cx: &Context<'_>, replay: &LogReplay, replays: &Replays) -> Option<String> {
+fn later_receipts(cx: &ReplayContext<'_>, replay: &LogReplay, replays: &ReplaysByLog) -> Option<String> {
     let all = replays.values().flat_map(|other| other.records.receipts.iter().map(move |receipt| (other, receipt)));
     let mut later = all.filter(|(_, receipt)| {
         let is_later = receipt.log == replay.listed.log && receipt.index >= replay.listed.size.0;
@@ -126,7 +131,7 @@ fn later_receipts(cx: &Context<'_>, replay: &LogReplay, replays: &Replays) -> Op
     ))
 }
 
-fn ends_before_period(cx: &Context<'_>, replay: &LogReplay) -> Option<String> {
+fn ends_before_period(cx: &ReplayContext<'_>, replay: &LogReplay) -> Option<String> {
     let until = cx.period.until?.0;
     let newest = replay.newest_anywhere.0;
     (should_grow(replay) && until.saturating_sub(newest) > STALE_SECONDS).then(|| {
@@ -135,7 +140,12 @@ fn ends_before_period(cx: &Context<'_>, replay: &LogReplay) -> Option<String> {
 }
 
 /// Reports replicas that are missing or shorter than the hub's HEADS leaves state. They could hide evidence of a fork.
-fn short_replicas(cx: &Context<'_>, replay: &LogReplay, replicas: &Replicas<'_>, replays: &Replays) -> Vec<String> {
+fn short_replicas(
+    cx: &ReplayContext<'_>,
+    replay: &LogReplay,
+    replicas: &Replicas<'_>,
+    replays: &ReplaysByLog,
+) -> Vec<String> {
     let fault = |(log, named): (&LogId, &u64)| {
         // Hubs truncate a log at the point from which its next generation continues.
         let cut = replays.values().filter_map(|other| other.prologue.as_ref()).find(|before| before.log == *log);

@@ -2,39 +2,41 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_federation::{Link, Receiver};
+use cresset_federation::{PartnerLinkKind, ReceivingHub};
 use cresset_protocol::ids::{ConsortiumId, HubId, LogId};
 use cresset_protocol::object::marking::Tlp;
 
-use crate::context::Context;
+use crate::context::ReplayContext;
 use crate::finding::Findings;
-use crate::history::{History, shown_until};
+use crate::history::{AuditHistory, shown_until};
 use crate::log::LogReplay;
-use crate::names::Names;
+use crate::names::HubNameTable;
 use crate::partners::GRACE_SECONDS;
-use crate::transfers::{Abroad, Export, Identity, Import, Ledger, LogTransfers, Sent};
+use crate::transfers::{
+    ExportedItem, LogTransfers, LoggedExport, LoggedImport, PartnerConsortium, TransferLedger, TransferredObjectId,
+};
 use crate::verdict::Verdict;
 use crate::words::count;
 
 /// Moves the transfer records out of `replays`, and checks them against each other and against the partners' records.
 pub(crate) fn check(
-    cx: &Context<'_>,
+    cx: &ReplayContext<'_>,
     replays: &mut BTreeMap<LogId, LogReplay>,
-    partners: &mut [History],
+    partners: &mut [AuditHistory],
     findings: &mut Findings,
-) -> Ledger {
+) -> TransferLedger {
     let mut ledger = ledger(cx, replays);
     check_exports(&ledger, findings);
     let Some(chain) = &cx.chain else { return ledger };
     let complete = shown_until(chain, &cx.opened, replays);
-    let hubs = Names::of(chain).all();
+    let hubs = HubNameTable::of(chain).all();
     for partner in partners {
         let name = cx.agreements.name(&partner.transfers.consortium);
-        let sent = Sending::of(&partner.transfers, partner.names.all(), &partner.complete, cx.consortium);
+        let sent = ExportIndex::of(&partner.transfers, partner.names.all(), &partner.complete, cx.consortium);
         for fault in sent.compare(&format!("`{name}`"), &mut ledger, cx.public_only) {
             findings.of_leaf(fault.verdict, &fault.log, fault.leaf, fault.what);
         }
-        let sent = Sending::of(&ledger, hubs.clone(), &complete, partner.transfers.consortium);
+        let sent = ExportIndex::of(&ledger, hubs.clone(), &complete, partner.transfers.consortium);
         for fault in sent.compare("this consortium", &mut partner.transfers, cx.public_only) {
             let place = format!("log {}, leaf {} of partner `{name}`", fault.log, fault.leaf);
             findings.of_bundle(fault.verdict, format!("{place}: {}", fault.what));
@@ -43,7 +45,7 @@ pub(crate) fn check(
     ledger
 }
 
-fn ledger(cx: &Context<'_>, replays: &mut BTreeMap<LogId, LogReplay>) -> Ledger {
+fn ledger(cx: &ReplayContext<'_>, replays: &mut BTreeMap<LogId, LogReplay>) -> TransferLedger {
     let take = |(log, replay): (&LogId, &mut LogReplay)| {
         let hub = replay.owner.as_ref()?.hub;
         let records = std::mem::take(&mut replay.records.transfers);
@@ -66,19 +68,20 @@ fn ledger(cx: &Context<'_>, replays: &mut BTreeMap<LogId, LogReplay>) -> Ledger 
     }
     let abroad = |consortium: ConsortiumId| {
         let entries = cx.agreements.entries().filter(|partner| partner.consortium == consortium);
-        let roster = cx.agreements.chains.get(&consortium).map(|chain| (chain.current().version(), Names::of(chain)));
+        let roster =
+            cx.agreements.chains.get(&consortium).map(|chain| (chain.current().version(), HubNameTable::of(chain)));
         let name = cx.agreements.name(&consortium);
         let served_by = entries.map(|partner| partner.hub).collect();
-        (consortium, Abroad { name, served_by, roster })
+        (consortium, PartnerConsortium { name, served_by, roster })
     };
-    Ledger { consortium: cx.consortium, logs, partners: named.into_iter().map(abroad).collect() }
+    TransferLedger { consortium: cx.consortium, logs, partners: named.into_iter().map(abroad).collect() }
 }
 
 /// Checks that each object sent over a bridge was allowed to leave. Needs the origin's bundle, as Transfer records have no labels.
-fn check_exports(ledger: &Ledger, findings: &mut Findings) {
+fn check_exports(ledger: &TransferLedger, findings: &mut Findings) {
     for (log, sender) in &ledger.logs {
-        for export in sender.records.exports.iter().filter(|export| export.link == Link::Bridge) {
-            let Sent::View { root, origin, ceiling, .. } = &export.item else { continue };
+        for export in sender.records.exports.iter().filter(|export| export.link == PartnerLinkKind::Bridge) {
+            let ExportedItem::View { root, origin, ceiling, .. } = &export.item else { continue };
             let Some(LogTransfers { records: origin, .. }) = ledger.logs.get(origin) else { continue };
             let container = origin.containers.get(&(export.object, export.version));
             let fault = match container.filter(|tlp| *tlp > ceiling) {
@@ -97,10 +100,10 @@ fn check_exports(ledger: &Ledger, findings: &mut Findings) {
 }
 
 /// The exports from one consortium to another, according to the sender's logs.
-struct Sending {
+struct ExportIndex {
     consortium: ConsortiumId,
     /// The exported views by receiving hub and object, earliest file first.
-    views: BTreeMap<(HubId, Identity), Vec<SentView>>,
+    views: BTreeMap<(HubId, TransferredObjectId), Vec<SentView>>,
     hubs: Vec<HubId>,
     /// The hubs that the sender's rosters assign to the receiving consortium.
     bridges: BTreeSet<HubId>,
@@ -114,20 +117,20 @@ struct SentView {
     ceiling: Tlp,
 }
 
-struct Fault {
+struct ImportFinding {
     verdict: Verdict,
     log: LogId,
     leaf: u64,
     what: String,
 }
 
-impl Sending {
-    fn of(ledger: &Ledger, hubs: Vec<HubId>, complete: &BTreeMap<HubId, u64>, to: ConsortiumId) -> Self {
+impl ExportIndex {
+    fn of(ledger: &TransferLedger, hubs: Vec<HubId>, complete: &BTreeMap<HubId, u64>, to: ConsortiumId) -> Self {
         let mut views = BTreeMap::<_, Vec<_>>::new();
         for log in ledger.logs.values() {
             for export in log.records.exports.iter().filter(|export| export.receiver.consortium == to) {
-                let Export { receiver: Receiver { hub, .. }, object, version, file, .. } = *export;
-                if let Sent::View { root, ceiling, .. } = export.item {
+                let LoggedExport { receiver: ReceivingHub { hub, .. }, object, version, file, .. } = *export;
+                if let ExportedItem::View { root, ceiling, .. } = export.item {
                     let view = SentView { by: log.hub, file, ceiling };
                     views.entry((hub, (object, version, root))).or_default().push(view);
                 }
@@ -138,12 +141,12 @@ impl Sending {
     }
 
     /// Matches each import in `receiving` with an export of this consortium. `name` denotes this consortium in findings.
-    fn compare(&self, name: &str, receiving: &mut Ledger, public_only: bool) -> Vec<Fault> {
+    fn compare(&self, name: &str, receiving: &mut TransferLedger, public_only: bool) -> Vec<ImportFinding> {
         let mut faults = Vec::new();
         for (log, importer) in &mut receiving.logs {
             let hub = importer.hub;
             let mut unmatched = Vec::new();
-            let mut fault = |verdict, leaf, what: String| faults.push(Fault { verdict, log: *log, leaf, what });
+            let mut fault = |verdict, leaf, what: String| faults.push(ImportFinding { verdict, log: *log, leaf, what });
             for (identity, import) in &mut importer.records.imports {
                 if import.partner != self.consortium {
                     continue;
@@ -175,10 +178,10 @@ impl Sending {
     }
 
     /// Whether the records of every possible sender of `import` are complete up to the time of the import.
-    fn shows_all_before(&self, import: &Import) -> bool {
+    fn shows_all_before(&self, import: &LoggedImport) -> bool {
         let senders: Vec<HubId> = match import.sender {
             Some(sender) => vec![sender],
-            None if import.link == Some(Link::Bridge) && !self.bridges.is_empty() => {
+            None if import.link == Some(PartnerLinkKind::Bridge) && !self.bridges.is_empty() => {
                 self.bridges.iter().copied().collect()
             }
             None => self.hubs.clone(),

@@ -7,18 +7,20 @@ use thiserror::Error;
 
 use crate::vkey::NamedKey;
 
+pub use self::{ConfirmationRequirement as Demand, QuorumFraction as Fraction, WitnessPolicyError as DemandError}; // former names
+
 /// The confirmations that a leaf needs to count as witnessed.
 #[derive(Clone, Debug)]
-pub enum Demand {
+pub enum ConfirmationRequirement {
     /// A fraction of the other Member States with an active hub. Each has one vote.
-    Fraction(Fraction),
+    Fraction(QuorumFraction),
     /// The quorum of a witness policy file.
     Policy(WitnessPolicy),
 }
 
 /// The fraction of the votes that is required.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Fraction {
+pub enum QuorumFraction {
     /// At least one.
     Any,
     /// More than half.
@@ -30,7 +32,7 @@ pub enum Fraction {
 /// Minimum number of other Member States for the `majority` and `full` thresholds.
 const QUORUM_STATES_MIN: usize = 3;
 
-impl Fraction {
+impl QuorumFraction {
     /// Returns how many of `m` votes are needed, or `None` if `m` is too small for a quorum.
     pub fn needed(self, m: usize) -> Option<usize> {
         match self {
@@ -70,13 +72,13 @@ impl WitnessPolicy {
     ///
     /// # Errors
     /// Fails if the file is too large, has an invalid line, or has no quorum line.
-    pub fn parse(text: &str) -> Result<Self, DemandError> {
-        let mut parser = Parser::default();
+    pub fn parse(text: &str) -> Result<Self, WitnessPolicyError> {
+        let mut parser = WitnessPolicyParser::default();
         if text.len() > POLICY_FILE_BYTES_MAX {
-            return Err(DemandError::TooLarge(text.len()));
+            return Err(WitnessPolicyError::TooLarge(text.len()));
         }
         for (number, line) in (1usize..).zip(text.split('\n')) {
-            let refused = |reason| DemandError::Line { number, reason };
+            let refused = |reason| WitnessPolicyError::Line { number, reason };
             if line.bytes().any(|b| b < 0x20 && b != b'\t' || b == 0x7f) {
                 return Err(refused("control character"));
             }
@@ -86,7 +88,7 @@ impl WitnessPolicy {
             }
             parser.line(&words).map_err(refused)?;
         }
-        let quorum = parser.quorum.ok_or(DemandError::NoQuorum)?;
+        let quorum = parser.quorum.ok_or(WitnessPolicyError::NoQuorum)?;
         let quorum = (quorum != NOBODY).then_some(quorum);
         Ok(Self { logs: parser.logs, witnesses: parser.witnesses, groups: parser.groups, quorum })
     }
@@ -118,7 +120,7 @@ impl WitnessPolicy {
 }
 
 #[derive(Default)]
-struct Parser {
+struct WitnessPolicyParser {
     logs: Vec<NamedKey>,
     witnesses: BTreeMap<String, NamedKey>,
     groups: BTreeMap<String, (usize, Vec<String>)>,
@@ -126,7 +128,7 @@ struct Parser {
     quorum: Option<String>,
 }
 
-impl Parser {
+impl WitnessPolicyParser {
     fn line(&mut self, words: &[&str]) -> Result<(), &'static str> {
         if self.logs.len() + self.witnesses.len() + self.groups.len() >= DEFINITIONS_MAX {
             return Err("too many definitions");
@@ -195,7 +197,7 @@ impl Parser {
 /// An error in parsing a witness policy file.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub enum DemandError {
+pub enum WitnessPolicyError {
     /// The file exceeds the size limit.
     #[error("policy file of {0} bytes is over the limit of {POLICY_FILE_BYTES_MAX}")]
     TooLarge(usize),
@@ -226,7 +228,7 @@ mod tests {
         format!("hub{n}.example/prov/1")
     }
 
-    fn policy(rest: &str) -> Result<WitnessPolicy, DemandError> {
+    fn policy(rest: &str) -> Result<WitnessPolicy, WitnessPolicyError> {
         let mut text = format!("# members\n\nlog {}\n", vkey::to_text(&origin(0), &keys(0)));
         for n in 1..=4 {
             text.push_str(&format!("\twitness  W{n} {} https://w.example\n", vkey::to_text(&origin(n), &keys(n))));
@@ -255,7 +257,7 @@ mod tests {
     #[test]
     fn every_wrong_line_is_refused_by_name() {
         let check = |rest: &str, reason: &'static str| match policy(rest) {
-            Err(DemandError::Line { reason: found, .. }) => assert_eq!(found, reason, "{rest}"),
+            Err(WitnessPolicyError::Line { reason: found, .. }) => assert_eq!(found, reason, "{rest}"),
             other => panic!("{rest}: {other:?}"),
         };
         check("quorum W9\n", "unknown name");
@@ -273,16 +275,16 @@ mod tests {
         check("quorum\x07 W1\n", "control character");
         let twice = format!("witness W9 {}\n", vkey::to_text(&origin(1), &keys(1)));
         check(&twice, "duplicate witness key");
-        assert_eq!(policy("").unwrap_err(), DemandError::NoQuorum);
+        assert_eq!(policy("").unwrap_err(), WitnessPolicyError::NoQuorum);
     }
 
     #[test]
     fn fractions_of_few_states_are_no_quorum() {
-        let check = |fraction: Fraction, expected: [Option<usize>; 6]| {
+        let check = |fraction: QuorumFraction, expected: [Option<usize>; 6]| {
             assert_eq!([0, 1, 2, 3, 4, 26].map(|m| fraction.needed(m)), expected, "{fraction:?}");
         };
-        check(Fraction::Any, [None, Some(1), Some(1), Some(1), Some(1), Some(1)]);
-        check(Fraction::Majority, [None, None, None, Some(2), Some(3), Some(14)]);
-        check(Fraction::Full, [None, None, None, Some(3), Some(3), Some(18)]);
+        check(QuorumFraction::Any, [None, Some(1), Some(1), Some(1), Some(1), Some(1)]);
+        check(QuorumFraction::Majority, [None, None, None, Some(2), Some(3), Some(14)]);
+        check(QuorumFraction::Full, [None, None, None, Some(3), Some(3), Some(18)]);
     }
 }

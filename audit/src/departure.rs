@@ -3,29 +3,31 @@
 use std::collections::BTreeSet;
 
 use cresset_protocol::ids::{LeafIndex, LogId};
-use cresset_protocol::log::public::Destruction;
-use cresset_protocol::log::slot::{Outcome, Statement};
+use cresset_protocol::log::public::DestructionStatus;
+use cresset_protocol::log::slot::{ReceiptOutcome, SlotStatement};
 use serde::Serialize;
 
 use crate::verdict::Verdict;
+
+pub use self::{DepartureDeclaration as Departure, DisposalCounts as Account}; // former names
 
 /// Maximum number of objects tracked in each set.
 const OBJECTS_MAX: usize = 1 << 20;
 
 /// The declaration that a hub logged when it left the consortium.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Departure {
+pub struct DepartureDeclaration {
     /// Index of the CLOSE leaf.
     pub index: u64,
     /// Whether the hub declares that it keeps some objects of other hubs on legal grounds.
     pub some_kept: bool,
     /// Totals of the hub's logged statements, if the bundle contains them.
-    pub account: Option<Account>,
+    pub account: Option<DisposalCounts>,
 }
 
 /// Counts of what a departing hub did with the objects that it had received.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Account {
+pub struct DisposalCounts {
     /// Objects reported as destroyed.
     pub destroyed: u64,
     /// Objects reported as kept on a legal ground.
@@ -36,19 +38,19 @@ pub struct Account {
 
 /// Collects a log's statements about objects received from other hubs.
 #[derive(Default)]
-pub(crate) struct Accounts {
+pub(crate) struct DisposalTracker {
     taken: BTreeSet<(LogId, LeafIndex)>,
     destroyed: BTreeSet<(LogId, LeafIndex)>,
     kept: BTreeSet<(LogId, LeafIndex)>,
 }
 
-impl Accounts {
-    pub(crate) fn note(&mut self, statement: &Statement) {
+impl DisposalTracker {
+    pub(crate) fn note(&mut self, statement: &SlotStatement) {
         let target = (statement.target().log, statement.target().index);
         let list = match statement {
-            Statement::Receive { outcome: Outcome::Admitted | Outcome::Held, .. } => &mut self.taken,
-            Statement::Erase { kept_on: None, .. } => &mut self.destroyed,
-            Statement::Erase { kept_on: Some(_), .. } => &mut self.kept,
+            SlotStatement::Receive { outcome: ReceiptOutcome::Admitted | ReceiptOutcome::Held, .. } => &mut self.taken,
+            SlotStatement::Erase { kept_on: None, .. } => &mut self.destroyed,
+            SlotStatement::Erase { kept_on: Some(_), .. } => &mut self.kept,
             _ => return,
         };
         if list.len() < OBJECTS_MAX {
@@ -57,12 +59,12 @@ impl Accounts {
     }
 
     /// Compares the hub's declaration with its statements. `gaps` is true if the bundle lacks some statements.
-    pub(crate) fn judge(&self, declared: Destruction, gaps: bool) -> (Account, Vec<(Verdict, String)>) {
+    pub(crate) fn judge(&self, declared: DestructionStatus, gaps: bool) -> (DisposalCounts, Vec<(Verdict, String)>) {
         let is_open = |target: &&(LogId, LeafIndex)| !self.destroyed.contains(target) && !self.kept.contains(target);
         let mut open = self.taken.iter().filter(is_open);
         let first = open.next();
         let kept = self.kept.difference(&self.destroyed).count() as u64;
-        let account = Account {
+        let account = DisposalCounts {
             destroyed: self.destroyed.len() as u64,
             kept,
             unaccounted: open.count() as u64 + u64::from(first.is_some()),
@@ -76,7 +78,7 @@ impl Accounts {
             let is_partial = gaps || self.taken.len() == OBJECTS_MAX;
             faults.push((if is_partial { Verdict::Incomplete } else { Verdict::Invalid }, what));
         }
-        let keeps = declared == Destruction::SomeKept;
+        let keeps = declared == DestructionStatus::SomeKept;
         if keeps != (kept > 0) && !gaps {
             let declares = if keeps { "keeps some objects of other hubs" } else { "keeps no objects of other hubs" };
             let what = format!("CLOSE declares that the hub {declares}, but its statements show that it keeps {kept}");
@@ -86,7 +88,7 @@ impl Accounts {
     }
 }
 
-impl Departure {
+impl DepartureDeclaration {
     pub(crate) fn words(&self) -> String {
         let declares = if self.some_kept {
             "declares that it destroyed the objects of other hubs, except some that it keeps on a legal ground"
@@ -94,7 +96,7 @@ impl Departure {
             "declares that it destroyed all objects of other hubs"
         };
         let account = self.account.as_ref().map_or("its statements are not in this bundle".to_owned(), |account| {
-            let Account { destroyed, kept, unaccounted } = account;
+            let DisposalCounts { destroyed, kept, unaccounted } = account;
             format!("its log states {destroyed} objects destroyed, {kept} kept, {unaccounted} unaccounted for")
         });
         format!("left with leaf {}: {declares}; {account}", self.index)

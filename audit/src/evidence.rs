@@ -13,7 +13,7 @@ use cresset_protocol::membership::RosterFile;
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::digest::consortium_id;
 use cresset_protocol::membership::snapshot::VerifiedRoster;
-use cresset_protocol::sync::directory::Directory;
+use cresset_protocol::sync::directory::LogDirectory;
 use data_encoding::HEXLOWER;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -21,8 +21,10 @@ use sha2::{Digest, Sha256};
 use crate::bundle::Bundle;
 use crate::finding::Findings;
 use crate::membership;
-use crate::source::Source;
+use crate::source::BundleSource;
 use crate::words::chain as words;
+
+pub use self::{EvidenceCheckpoint as Signed, TreeSummary as Tree}; // former names
 
 /// A time far in the future. The verifier has no clock, so it rejects no roster as not yet valid.
 const ANY_TIME: UnixSeconds = UnixSeconds(u64::MAX >> 1);
@@ -39,9 +41,9 @@ pub struct EvidenceReport {
     /// The accused log, if it could be identified.
     pub log: Option<AccusedLog>,
     /// The two conflicting checkpoints, the smaller first. Empty unless the fork is proven.
-    pub checkpoints: Vec<Signed>,
+    pub checkpoints: Vec<EvidenceCheckpoint>,
     /// The common prefix of both histories, if the evidence shows it. These leaves remain valid.
-    pub common: Option<Tree>,
+    pub common: Option<TreeSummary>,
 }
 
 /// The log that evidence is about.
@@ -59,16 +61,16 @@ pub struct AccusedLog {
 
 /// A checkpoint signed with both of the log's keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Signed {
+pub struct EvidenceCheckpoint {
     /// The signed time stamp, in POSIX seconds.
     pub time: u64,
     /// The signed tree size and root hash.
-    pub tree: Tree,
+    pub tree: TreeSummary,
 }
 
 /// The size and root hash of a Merkle tree.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Tree {
+pub struct TreeSummary {
     /// The number of leaves.
     pub size: u64,
     /// Hexadecimal root.
@@ -79,7 +81,7 @@ pub struct Tree {
 ///
 /// # Errors
 /// Returns a message if the bundle cannot be opened or has no valid roster chain.
-pub fn chain_of_bundle(source: &dyn Source, consortium: &ConsortiumId) -> Result<RosterChain, String> {
+pub fn chain_of_bundle(source: &dyn BundleSource, consortium: &ConsortiumId) -> Result<RosterChain, String> {
     let bundle = Bundle::open(source).map_err(|error| words(&error))?;
     let mut findings = Findings::default();
     let why = |findings: Findings| findings.into_parts().0.into_iter().map(|finding| finding.what).next();
@@ -120,7 +122,7 @@ pub fn verify(bytes: &[u8], chain: &RosterChain) -> EvidenceReport {
         let reason = format!("no roster lists the log {}", share.log);
         return EvidenceReport { reason: Some(reason), ..nothing };
     };
-    let directory = Directory::from_roster(roster.consortium(), roster.body());
+    let directory = LogDirectory::from_roster(roster.consortium(), roster.body());
     let Some(known) = directory.log(&share.log) else { return nothing };
     let log = Some(AccusedLog {
         id: share.log.to_string(),
@@ -132,8 +134,8 @@ pub fn verify(bytes: &[u8], chain: &RosterChain) -> EvidenceReport {
         Ok(fork) => EvidenceReport {
             proven: true,
             log,
-            checkpoints: [&fork.older, &fork.newer].map(Signed::of).to_vec(),
-            common: fork.common.map(|common| Tree::of(common.size(), common.root())),
+            checkpoints: [&fork.older, &fork.newer].map(EvidenceCheckpoint::of).to_vec(),
+            common: fork.common.map(|common| TreeSummary::of(common.size(), common.root())),
             ..nothing
         },
         Err(reason) => EvidenceReport { reason: Some(reason), log, ..nothing },
@@ -178,13 +180,13 @@ impl EvidenceReport {
     }
 }
 
-impl Signed {
+impl EvidenceCheckpoint {
     fn of(signed: &SignedCheckpoint) -> Self {
-        Self { time: signed.timestamp.0, tree: Tree::of(signed.checkpoint.size, signed.checkpoint.root) }
+        Self { time: signed.timestamp.0, tree: TreeSummary::of(signed.checkpoint.size, signed.checkpoint.root) }
     }
 }
 
-impl Tree {
+impl TreeSummary {
     fn of(size: TreeSize, root: NodeHash) -> Self {
         Self { size: size.0, root: root.to_string() }
     }

@@ -10,15 +10,15 @@ use cresset_protocol::ids::{HubId, LogId, ObjectUuid, ObjectVersion};
 use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::log::public::EraseCause;
-use cresset_protocol::log::slot::{Outcome, Statement};
+use cresset_protocol::log::slot::{ReceiptOutcome, SlotStatement};
 use cresset_protocol::object::marking::Tlp;
 
-use crate::matching::Message;
+use crate::matching::MatchMessageSummary;
 use crate::words::plain;
 
 /// The data that a replay retains for later queries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Keep {
+pub enum RetainedData {
     /// Nothing.
     #[default]
     Nothing,
@@ -31,10 +31,10 @@ pub enum Keep {
 }
 
 /// A set of hubs, shared because many releases have the same recipients.
-pub(crate) type Hubs = Rc<BTreeSet<HubId>>;
+pub(crate) type SharedHubSet = Rc<BTreeSet<HubId>>;
 
 /// One decision to share a version of an object.
-pub(crate) struct Release {
+pub(crate) struct ReleaseFacts {
     pub(crate) leaf: u64,
     pub(crate) time: u64,
     pub(crate) object: ObjectUuid,
@@ -43,16 +43,16 @@ pub(crate) struct Release {
     /// The format stated by the views; `None` if the bundle has the opening of no view.
     pub(crate) format: Option<Rc<str>>,
     /// Set if all views are the same private-matching message.
-    pub(crate) message: Option<Message>,
+    pub(crate) message: Option<MatchMessageSummary>,
     /// The hubs that the publisher explicitly named as recipients.
-    pub(crate) named: Hubs,
-    pub(crate) portions: Vec<Portion>,
+    pub(crate) named: SharedHubSet,
+    pub(crate) portions: Vec<ReleasedPortion>,
     /// The leaf index of each view, with its TLP label if the bundle has its opening.
     pub(crate) views: Vec<(u64, Option<Tlp>)>,
-    pub(crate) reasons: Option<Box<Reasons>>,
+    pub(crate) reasons: Option<Box<ReleaseReasons>>,
 }
 
-impl Release {
+impl ReleaseFacts {
     /// Whether the release contains only a private-matching message.
     pub(crate) fn is_message(&self) -> bool {
         self.message.is_some() && self.portions.iter().all(|portion| portion.tlp == Tlp::AmberStrict)
@@ -65,15 +65,15 @@ impl Release {
 }
 
 /// The part of an object that some hubs get.
-pub(crate) struct Portion {
-    pub(crate) hubs: Hubs,
+pub(crate) struct ReleasedPortion {
+    pub(crate) hubs: SharedHubSet,
     /// The strictest label among these units.
     pub(crate) tlp: Tlp,
     pub(crate) units: u64,
 }
 
 /// The approvals, overrides and rules behind a release.
-pub(crate) struct Reasons {
+pub(crate) struct ReleaseReasons {
     /// Whether re-evaluation reproduced every logged decision.
     pub(crate) is_confirmed: bool,
     pub(crate) approval: Option<Approval>,
@@ -83,18 +83,18 @@ pub(crate) struct Reasons {
 }
 
 /// A hub's logged statement about a leaf of its own or another hub's log.
-pub(crate) struct Event {
+pub(crate) struct LeafEvent {
     pub(crate) target: u64,
     pub(crate) by: HubId,
     /// The index of the leaf in the log of `by` that records the event.
     pub(crate) leaf: u64,
     pub(crate) time: u64,
-    pub(crate) kind: EventKind,
+    pub(crate) kind: LeafEventKind,
 }
 
-pub(crate) enum EventKind {
+pub(crate) enum LeafEventKind {
     /// The hub received the view. The text names the rule or error if the view was not admitted.
-    Received(Outcome, Option<Box<str>>),
+    Received(ReceiptOutcome, Option<Box<str>>),
     /// The owner withdrew the view, optionally with a reason.
     Withdrawn(WithdrawReason, Option<Box<str>>),
     StoppedServing,
@@ -105,42 +105,42 @@ pub(crate) enum EventKind {
     Served(HubId),
 }
 
-impl EventKind {
+impl LeafEventKind {
     /// Converts a statement into an event kind and its time.
-    pub(crate) fn of(statement: &Statement) -> (Self, u64) {
+    pub(crate) fn of(statement: &SlotStatement) -> (Self, u64) {
         match statement {
-            Statement::Receive { outcome, at, reason, .. } => {
+            SlotStatement::Receive { outcome, at, reason, .. } => {
                 (Self::Received(*outcome, reason.as_deref().map(|reason| plain(reason).into())), at.0)
             }
-            Statement::Erase { kept_on: Some(ground), at, .. } => (Self::Kept(plain(ground).into()), at.0),
-            Statement::Erase { cause, at, .. } => (Self::Destroyed(*cause), at.0),
-            Statement::Ack { at, .. } => (Self::StoppedServing, at.0),
+            SlotStatement::Erase { kept_on: Some(ground), at, .. } => (Self::Kept(plain(ground).into()), at.0),
+            SlotStatement::Erase { cause, at, .. } => (Self::Destroyed(*cause), at.0),
+            SlotStatement::Ack { at, .. } => (Self::StoppedServing, at.0),
         }
     }
 }
 
 #[derive(Default)]
-pub(crate) struct Facts {
-    keep: Keep,
+pub(crate) struct LogFacts {
+    keep: RetainedData,
     /// Sorted by leaf index.
-    pub(crate) releases: Vec<Release>,
+    pub(crate) releases: Vec<ReleaseFacts>,
     /// Keyed by the log that contains the event's target.
-    pub(crate) events: BTreeMap<LogId, Vec<Event>>,
-    hub_sets: BTreeSet<Hubs>,
+    pub(crate) events: BTreeMap<LogId, Vec<LeafEvent>>,
+    hub_sets: BTreeSet<SharedHubSet>,
     formats: BTreeSet<Rc<str>>,
 }
 
-impl Facts {
-    pub(crate) fn new(keep: Keep) -> Self {
+impl LogFacts {
+    pub(crate) fn new(keep: RetainedData) -> Self {
         Self { keep, ..Self::default() }
     }
 
     /// Records a RELEASE. `at` is its leaf index and time.
-    pub(crate) fn release(&mut self, at: (u64, u64), share: &ReleaseShare, table: &Table<'_>) {
+    pub(crate) fn release(&mut self, at: (u64, u64), share: &ReleaseShare, table: &CheckedDecisionTable<'_>) {
         let reasons = match self.keep {
-            Keep::Releases => None,
-            Keep::Object(uuid) if uuid == share.uuid => Some(Box::new(Reasons::of(table))),
-            Keep::Object(_) | Keep::Rosters | Keep::Nothing => return,
+            RetainedData::Releases => None,
+            RetainedData::Object(uuid) if uuid == share.uuid => Some(Box::new(ReleaseReasons::of(table))),
+            RetainedData::Object(_) | RetainedData::Rosters | RetainedData::Nothing => return,
         };
         let audit = table.audit;
         let groups = if share.views == 0 { BTreeMap::new() } else { audit.groups_of_recipients() };
@@ -149,9 +149,9 @@ impl Facts {
                 classes.keys().filter_map(|class| audit.classes.get(*class as usize)).map(|class| class.tlp).max()?;
             let runs = audit.units.iter().filter(|run| classes.contains_key(&run.class));
             let units = runs.map(|run| u64::from(run.count)).sum();
-            Some(Portion { hubs: self.intern(hubs.into_iter().collect()), tlp, units })
+            Some(ReleasedPortion { hubs: self.intern(hubs.into_iter().collect()), tlp, units })
         });
-        let mut portions: Vec<Portion> = portions.collect();
+        let mut portions: Vec<ReleasedPortion> = portions.collect();
         portions.shrink_to_fit();
         let (leaf, time) = at;
         let named = self.intern(audit.named.clone());
@@ -161,12 +161,19 @@ impl Facts {
         let format = None;
         let message = None;
         let views = Vec::new();
-        let release = Release { leaf, time, object, version, units, format, message, named, portions, views, reasons };
+        let release =
+            ReleaseFacts { leaf, time, object, version, units, format, message, named, portions, views, reasons };
         self.releases.push(release);
     }
 
     /// Records a view of the RELEASE at index `release`. `shown` has its label and format if the bundle has its opening.
-    pub(crate) fn view(&mut self, release: u64, leaf: u64, shown: Option<(Tlp, &str)>, message: Option<Message>) {
+    pub(crate) fn view(
+        &mut self,
+        release: u64,
+        leaf: u64,
+        shown: Option<(Tlp, &str)>,
+        message: Option<MatchMessageSummary>,
+    ) {
         let at = self.releases.binary_search_by_key(&release, |release| release.leaf);
         if let Some(release) = at.ok().and_then(|at| self.releases.get_mut(at)) {
             release.message = message.filter(|_| release.views.is_empty() || release.message == message);
@@ -179,8 +186,8 @@ impl Facts {
     }
 
     /// Records an event whose target is in the log `about`.
-    pub(crate) fn event(&mut self, about: LogId, event: Event) {
-        if matches!(self.keep, Keep::Releases | Keep::Object(_)) {
+    pub(crate) fn event(&mut self, about: LogId, event: LeafEvent) {
+        if matches!(self.keep, RetainedData::Releases | RetainedData::Object(_)) {
             self.events.entry(about).or_default().push(event);
         }
     }
@@ -191,13 +198,13 @@ impl Facts {
         self.events.values_mut().for_each(|events| events.retain(|event| event.leaf < size));
     }
 
-    fn intern(&mut self, hubs: BTreeSet<HubId>) -> Hubs {
+    fn intern(&mut self, hubs: BTreeSet<HubId>) -> SharedHubSet {
         intern(&mut self.hub_sets, hubs)
     }
 }
 
 /// Returns the shared copy of `hubs`, adding it to `known` if necessary.
-pub(crate) fn intern(known: &mut BTreeSet<Hubs>, hubs: BTreeSet<HubId>) -> Hubs {
+pub(crate) fn intern(known: &mut BTreeSet<SharedHubSet>, hubs: BTreeSet<HubId>) -> SharedHubSet {
     known.get(&hubs).cloned().unwrap_or_else(|| {
         let hubs = Rc::new(hubs);
         known.insert(hubs.clone());
@@ -205,14 +212,14 @@ pub(crate) fn intern(known: &mut BTreeSet<Hubs>, hubs: BTreeSet<HubId>) -> Hubs 
     })
 }
 
-pub(crate) struct Table<'t> {
+pub(crate) struct CheckedDecisionTable<'t> {
     pub(crate) audit: &'t ReleaseAudit,
     pub(crate) bytes: &'t [u8],
     pub(crate) is_confirmed: bool,
 }
 
-impl Reasons {
-    fn of(table: &Table<'_>) -> Self {
+impl ReleaseReasons {
+    fn of(table: &CheckedDecisionTable<'_>) -> Self {
         let audit = table.audit;
         let rules = |recipient: usize| {
             let answers = (0u32..).zip(&audit.classes).filter_map(|(class, _)| audit.answer(class, recipient));

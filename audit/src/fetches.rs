@@ -4,17 +4,21 @@ use std::collections::BTreeMap;
 
 use cresset_protocol::ids::LogId;
 
-use crate::attachments::{Fetch, Ground, Standing};
-use crate::context::{Context, Gathered};
-use crate::facts::{Event, EventKind};
-use crate::journey::Step;
+use crate::attachments::{FetchJustification, FetchPermission, FetchRecord};
+use crate::context::{ReplayAccumulator, ReplayContext};
+use crate::facts::{LeafEvent, LeafEventKind};
+use crate::journey::JourneyStep;
 use crate::log::LogReplay;
-use crate::names::Names;
+use crate::names::HubNameTable;
 use crate::verdict::Verdict;
 
 /// Checks every Fetch record, and adds it to the journey of its object.
-pub(crate) fn check(cx: &Context<'_>, replays: &mut BTreeMap<LogId, LogReplay>, gathered: &mut Gathered) {
-    let Some(names) = cx.chain.as_ref().map(Names::of) else { return };
+pub(crate) fn check(
+    cx: &ReplayContext<'_>,
+    replays: &mut BTreeMap<LogId, LogReplay>,
+    gathered: &mut ReplayAccumulator,
+) {
+    let Some(names) = cx.chain.as_ref().map(HubNameTable::of) else { return };
     let mut events = Vec::new();
     for (log, replay) in &*replays {
         let Some(owner) = &replay.owner else { continue };
@@ -25,12 +29,13 @@ pub(crate) fn check(cx: &Context<'_>, replays: &mut BTreeMap<LogId, LogReplay>, 
                 let what = format!("{hub} was served the attachment {}, but {fault}", fetch.object.hyphenated());
                 gathered.findings.of_leaf(verdict, log, fetch.leaf, what);
             }
-            let Some((Ground { release, .. }, about)) = found else { continue };
+            let Some((FetchJustification { release, .. }, about)) = found else { continue };
             let leaf = fetch.leaf;
             let time = fetch.time;
             let what = format!("content served to {hub}");
-            gathered.journeys.about(&about, release, Step { by: owner.domain.clone(), index: leaf, time, what });
-            let event = Event { target: release, by: owner.hub, leaf, time, kind: EventKind::Served(fetch.hub) };
+            gathered.journeys.about(&about, release, JourneyStep { by: owner.domain.clone(), index: leaf, time, what });
+            let event =
+                LeafEvent { target: release, by: owner.hub, leaf, time, kind: LeafEventKind::Served(fetch.hub) };
             events.extend((leaf < replay.records.signed_size).then_some((*log, about, event)));
         }
     }
@@ -42,7 +47,11 @@ pub(crate) fn check(cx: &Context<'_>, replays: &mut BTreeMap<LogId, LogReplay>, 
 }
 
 /// Finds the release that best justifies a fetch, in the same log or an earlier generation. Also returns that log's id.
-fn ground(replay: &LogReplay, fetch: &Fetch, replays: &BTreeMap<LogId, LogReplay>) -> Option<(Ground, LogId)> {
+fn ground(
+    replay: &LogReplay,
+    fetch: &FetchRecord,
+    replays: &BTreeMap<LogId, LogReplay>,
+) -> Option<(FetchJustification, LogId)> {
     let hub = |replay: &LogReplay| replay.owner.as_ref().map(|owner| owner.hub);
     let earlier = replays.values().filter(|other| {
         hub(other) == hub(replay) && other.listed.origin.generation() < replay.listed.origin.generation()
@@ -52,13 +61,19 @@ fn ground(replay: &LogReplay, fetch: &Fetch, replays: &BTreeMap<LogId, LogReplay
     earlier.chain(fetch.ground.map(|ground| (ground, replay.listed.log))).max()
 }
 
-fn fault(replay: &LogReplay, fetch: &Fetch, standing: Option<Standing>) -> Option<(Verdict, &'static str)> {
+fn fault(
+    replay: &LogReplay,
+    fetch: &FetchRecord,
+    standing: Option<FetchPermission>,
+) -> Option<(Verdict, &'static str)> {
     // A recovery may have lost the end of the earlier generation.
     let is_proven = fetch.is_all_shown && replay.prologue.is_none();
     match (standing, is_proven) {
-        (Some(Standing::Given), _) => None,
-        (Some(Standing::Withdrawn), true) => Some((Verdict::Invalid, "it had already been withdrawn")),
-        (Some(Standing::NotGiven) | None, true) => Some((Verdict::Invalid, "no earlier RELEASE gives it to that hub")),
+        (Some(FetchPermission::Given), _) => None,
+        (Some(FetchPermission::Withdrawn), true) => Some((Verdict::Invalid, "it had already been withdrawn")),
+        (Some(FetchPermission::NotGiven) | None, true) => {
+            Some((Verdict::Invalid, "no earlier RELEASE gives it to that hub"))
+        }
         (_, false) if !replay.records.selection.period.contains(&fetch.leaf) => None,
         (_, false) => {
             Some((Verdict::Incomplete, "no RELEASE in the bundle permits that: ask for all records since its release"))

@@ -9,8 +9,10 @@ use serde::Serialize;
 use thiserror::Error;
 
 use crate::report::Report;
-use crate::source::{Altered, InMemory, Source, SourceError};
+use crate::source::{AlteredBundle, BundleSource, InMemoryBundle, SourceError};
 use crate::verdict::Verdict;
+
+pub use self::{BitFlip as Flip, FlipTestPlan as Plan}; // former names
 
 /// Default number of positions to flip in each file, in addition to its first and last byte.
 pub const POSITIONS_PER_FILE: u64 = 50;
@@ -19,7 +21,7 @@ const BUNDLE_BYTES_MAX: usize = 1 << 30;
 
 /// The parameters of a bit-flip test.
 #[derive(Clone, Copy, Debug)]
-pub struct Plan {
+pub struct FlipTestPlan {
     /// Minimum total number of bits to flip.
     pub flips: u64,
     /// Positions to flip in each file, in addition to its first and last byte.
@@ -44,12 +46,12 @@ pub struct FlipReport {
     /// How often each verdict occurred for the damaged bundles.
     pub verdicts: BTreeMap<&'static str, u64>,
     /// Positions whose damage did not change the verdict.
-    pub unnoticed: Vec<Flip>,
+    pub unnoticed: Vec<BitFlip>,
 }
 
 /// The position of a flipped bit.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub struct Flip {
+pub struct BitFlip {
     /// The path of the file.
     pub path: String,
     /// The byte offset in the file.
@@ -63,11 +65,11 @@ pub struct Flip {
 /// # Errors
 /// [`FlipError`] if the bundle cannot be read, is not valid to begin with, or gives two results.
 pub fn flip_test(
-    source: &dyn Source,
-    plan: Plan,
-    replay: &mut dyn FnMut(&dyn Source) -> Report,
+    source: &dyn BundleSource,
+    plan: FlipTestPlan,
+    replay: &mut dyn FnMut(&dyn BundleSource) -> Report,
 ) -> Result<FlipReport, FlipError> {
-    let mut memory = InMemory::load(source, BUNDLE_FILES_MAX + 2, BUNDLE_BYTES_MAX)?;
+    let mut memory = InMemoryBundle::load(source, BUNDLE_FILES_MAX + 2, BUNDLE_BYTES_MAX)?;
     if plan.resealed {
         // Remove the signature: it would detect every change, so the content checks would go untested.
         memory.0.remove(SIGNATURE_PATH);
@@ -102,7 +104,7 @@ pub fn flip_test(
     })
 }
 
-fn positions(memory: &InMemory, plan: Plan) -> BTreeSet<Flip> {
+fn positions(memory: &InMemoryBundle, plan: FlipTestPlan) -> BTreeSet<BitFlip> {
     let mut random = SplitMix(plan.seed);
     let mut flips = BTreeSet::new();
     let eligible = |path: &str| !plan.resealed || path != MANIFEST_PATH;
@@ -112,8 +114,8 @@ fn positions(memory: &InMemory, plan: Plan) -> BTreeSet<Flip> {
         .map(|(path, content)| (path, content.len() as u64))
         .filter(|(path, len)| eligible(path) && *len > 0)
         .collect();
-    let add = |path: &str, offset: u64, random: &mut SplitMix, flips: &mut BTreeSet<Flip>| {
-        flips.insert(Flip { path: path.to_owned(), offset, bit: (random.next() % 8) as u8 });
+    let add = |path: &str, offset: u64, random: &mut SplitMix, flips: &mut BTreeSet<BitFlip>| {
+        flips.insert(BitFlip { path: path.to_owned(), offset, bit: (random.next() % 8) as u8 });
     };
     for (path, len) in &files {
         add(path, 0, &mut random, &mut flips);
@@ -138,7 +140,7 @@ fn positions(memory: &InMemory, plan: Plan) -> BTreeSet<Flip> {
     flips
 }
 
-fn turn<'m>(memory: &'m InMemory, flip: &Flip, resealed: bool) -> Option<Altered<'m>> {
+fn turn<'m>(memory: &'m InMemoryBundle, flip: &BitFlip, resealed: bool) -> Option<AlteredBundle<'m>> {
     let mut content = memory.0.get(&flip.path)?.clone();
     *content.get_mut(usize::try_from(flip.offset).ok()?)? ^= 1 << flip.bit;
     let mut replaced = BTreeMap::new();
@@ -146,10 +148,10 @@ fn turn<'m>(memory: &'m InMemory, flip: &Flip, resealed: bool) -> Option<Altered
         replaced.insert(MANIFEST_PATH.to_owned(), reseal(memory, &flip.path, &content)?);
     }
     replaced.insert(flip.path.clone(), content);
-    Some(Altered { base: memory, replaced })
+    Some(AlteredBundle { base: memory, replaced })
 }
 
-fn reseal(memory: &InMemory, path: &str, content: &[u8]) -> Option<Vec<u8>> {
+fn reseal(memory: &InMemoryBundle, path: &str, content: &[u8]) -> Option<Vec<u8>> {
     let mut manifest = BundleManifest::decode(memory.0.get(MANIFEST_PATH)?).ok()?;
     let file = manifest.files.iter_mut().find(|file| file.path == path)?;
     *file = BundledFile::of(path, content);

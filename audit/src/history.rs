@@ -5,29 +5,31 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_policy::BundleSet;
 use cresset_protocol::ids::{HubId, LogId};
 use cresset_protocol::log::leaf::WithdrawReason;
-use cresset_protocol::log::slot::Outcome;
+use cresset_protocol::log::slot::ReceiptOutcome;
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::object::marking::Tlp;
 
-use crate::audience::Recipients;
-use crate::facts::{Event, EventKind, Release};
+use crate::audience::RecipientsByView;
+use crate::facts::{LeafEvent, LeafEventKind, ReleaseFacts};
 use crate::log::LogReplay;
-use crate::names::Names;
-use crate::transfers::Ledger;
+use crate::names::HubNameTable;
+use crate::transfers::TransferLedger;
+
+pub use self::AuditHistory as History; // former name
 
 /// The history of objects and members, reconstructed from the bundles of one replay.
-pub struct History {
+pub struct AuditHistory {
     pub(crate) chain: RosterChain,
-    pub(crate) names: Names,
+    pub(crate) names: HubNameTable,
     pub(crate) policies: BundleSet,
     /// The logs whose owner's bundle is available.
     pub(crate) logs: BTreeMap<LogId, LogHistory>,
     /// The hubs whose private records are all available, and up to which time.
     pub(crate) complete: BTreeMap<HubId, u64>,
-    pub(crate) transfers: Ledger,
+    pub(crate) transfers: TransferLedger,
     /// The histories of partner consortia, from their own bundles.
-    pub(crate) partners: Vec<History>,
+    pub(crate) partners: Vec<AuditHistory>,
 }
 
 pub(crate) struct LogHistory {
@@ -35,13 +37,13 @@ pub(crate) struct LogHistory {
     pub(crate) hub: HubId,
     /// Whether the verdict covers the completeness of this log's private records.
     is_audited: bool,
-    releases: Vec<Release>,
-    recipients: Recipients,
+    releases: Vec<ReleaseFacts>,
+    recipients: RecipientsByView,
     /// The events of all hubs that refer to this log's leaves, sorted by target index.
-    events: Vec<Event>,
+    events: Vec<LeafEvent>,
 }
 
-pub(crate) struct Holding<'h> {
+pub(crate) struct RecipientCopy<'h> {
     pub(crate) hub: HubId,
     pub(crate) tlp: Tlp,
     pub(crate) units: Option<u64>,
@@ -53,12 +55,12 @@ pub(crate) struct Holding<'h> {
     pub(crate) stopped: Option<u64>,
     pub(crate) destroyed: Option<u64>,
     pub(crate) kept_on: Option<&'h str>,
-    pub(crate) state: State,
+    pub(crate) state: RecipientCopyState,
 }
 
 /// The last known state of a copy. If a hub has several copies of an object, the greatest state is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum State {
+pub(crate) enum RecipientCopyState {
     NoReceipt,
     Refused,
     Destroyed,
@@ -71,7 +73,7 @@ pub(crate) enum State {
     Unanswered,
 }
 
-impl State {
+impl RecipientCopyState {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::NoReceipt => "no receipt logged",
@@ -102,18 +104,18 @@ pub(crate) fn shown_until(
     roster.hubs().iter().filter_map(|hub| Some((hub.id, until(hub)?))).collect()
 }
 
-impl History {
+impl AuditHistory {
     pub(crate) fn join(
         chain: RosterChain,
         policies: BundleSet,
         opened: &BTreeSet<LogId>,
         replays: BTreeMap<LogId, LogReplay>,
-        transfers: Ledger,
+        transfers: TransferLedger,
         partners: Vec<Self>,
     ) -> Self {
         let mut logs = BTreeMap::new();
         let complete = shown_until(&chain, opened, &replays);
-        let mut events: BTreeMap<LogId, Vec<Event>> = BTreeMap::new();
+        let mut events: BTreeMap<LogId, Vec<LeafEvent>> = BTreeMap::new();
         for (log, replay) in replays {
             let (Some(owner), records) = (replay.owner, replay.records) else { continue };
             for (about, list) in records.facts.events {
@@ -140,12 +142,12 @@ impl History {
             history.events = events.remove(log).unwrap_or_default();
             history.events.sort_by_key(|event| (event.target, event.time));
         }
-        Self { complete, names: Names::of(&chain), chain, policies, logs, transfers, partners }
+        Self { complete, names: HubNameTable::of(&chain), chain, policies, logs, transfers, partners }
     }
 
     /// Interprets a missing statement: returns `meaning` if the hub's records are complete beyond `time`, otherwise `Unknown`.
-    fn silence(&self, hub: &HubId, time: u64, meaning: State) -> State {
-        if self.complete.get(hub).is_some_and(|until| time < *until) { meaning } else { State::Unknown }
+    fn state_without_statement(&self, hub: &HubId, time: u64, meaning: RecipientCopyState) -> RecipientCopyState {
+        if self.complete.get(hub).is_some_and(|until| time < *until) { meaning } else { RecipientCopyState::Unknown }
     }
 
     /// Returns the hubs, or single log generations, whose own bundle is not available.
@@ -171,14 +173,14 @@ impl History {
     }
 
     /// [`Self::all_releases`] without the messages of private matching, which share nothing.
-    pub(crate) fn releases(&self) -> Vec<(&LogHistory, &Release)> {
+    pub(crate) fn releases(&self) -> Vec<(&LogHistory, &ReleaseFacts)> {
         let mut releases = self.all_releases();
         releases.retain(|(_, release)| !release.is_message());
         releases
     }
 
     /// Returns every release in the audited logs, oldest first.
-    pub(crate) fn all_releases(&self) -> Vec<(&LogHistory, &Release)> {
+    pub(crate) fn all_releases(&self) -> Vec<(&LogHistory, &ReleaseFacts)> {
         let of_logs = self
             .logs
             .values()
@@ -190,8 +192,8 @@ impl History {
     }
 
     /// Returns the copies of a release: those of its recipients, and those of any other hub that logged a receipt.
-    pub(crate) fn holdings<'h>(&'h self, log: &'h LogHistory, release: &'h Release) -> Vec<Holding<'h>> {
-        let new = |hub, tlp, units: Option<u64>| Holding {
+    pub(crate) fn holdings<'h>(&'h self, log: &'h LogHistory, release: &'h ReleaseFacts) -> Vec<RecipientCopy<'h>> {
+        let new = |hub, tlp, units: Option<u64>| RecipientCopy {
             hub,
             tlp,
             units,
@@ -202,7 +204,7 @@ impl History {
             stopped: None,
             destroyed: None,
             kept_on: None,
-            state: self.silence(&hub, release.time, State::NoReceipt),
+            state: self.state_without_statement(&hub, release.time, RecipientCopyState::NoReceipt),
         };
         let mut holdings = BTreeMap::new();
         for portion in &release.portions {
@@ -214,13 +216,13 @@ impl History {
             let may_have =
                 |hub: &HubId| log.recipients.get(leaf).and_then(Option::as_ref).is_none_or(|hubs| hubs.contains(hub));
             for event in log.events_about(*leaf) {
-                if let EventKind::Withdrawn(class, _) = event.kind {
+                if let LeafEventKind::Withdrawn(class, _) = event.kind {
                     for holding in holdings.values_mut().filter(|holding| may_have(&holding.hub)) {
                         holding.withdrawn = Some((holding.withdrawn.map_or(event.time, |(first, _)| first), class));
                     }
                     continue;
                 }
-                if matches!(event.kind, EventKind::Received(..)) {
+                if matches!(event.kind, LeafEventKind::Received(..)) {
                     let tlp = tlp.unwrap_or(strictest);
                     let holding = holdings.entry(event.by).or_insert_with(|| new(event.by, tlp, None));
                     if !may_have(&event.by) {
@@ -232,10 +234,12 @@ impl History {
                 }
             }
         }
-        let mut holdings: Vec<Holding<'_>> = holdings.into_values().collect();
+        let mut holdings: Vec<RecipientCopy<'_>> = holdings.into_values().collect();
         for holding in &mut holdings {
-            if let (Some((time, _)), State::Received | State::Held) = (holding.withdrawn, holding.state) {
-                holding.state = self.silence(&holding.hub, time, State::Unanswered);
+            if let (Some((time, _)), RecipientCopyState::Received | RecipientCopyState::Held) =
+                (holding.withdrawn, holding.state)
+            {
+                holding.state = self.state_without_statement(&holding.hub, time, RecipientCopyState::Unanswered);
             }
         }
         holdings.sort_by_key(|holding| self.names.short(&holding.hub));
@@ -245,7 +249,7 @@ impl History {
 
 impl LogHistory {
     /// Returns the events that refer to a release or its views.
-    pub(crate) fn events_of<'h>(&'h self, release: &'h Release) -> impl Iterator<Item = &'h Event> {
+    pub(crate) fn events_of<'h>(&'h self, release: &'h ReleaseFacts) -> impl Iterator<Item = &'h LeafEvent> {
         let leaves = release.views.iter().map(|(leaf, _)| *leaf).chain([release.leaf]);
         leaves.flat_map(|leaf| self.events_about(leaf))
     }
@@ -253,43 +257,46 @@ impl LogHistory {
     /// When and why a view was first withdrawn.
     pub(crate) fn withdrawal_of(&self, view: u64) -> Option<(u64, WithdrawReason)> {
         self.events_about(view).find_map(|event| match event.kind {
-            EventKind::Withdrawn(class, _) => Some((event.time, class)),
+            LeafEventKind::Withdrawn(class, _) => Some((event.time, class)),
             _ => None,
         })
     }
 
-    fn events_about(&self, leaf: u64) -> impl Iterator<Item = &Event> {
+    fn events_about(&self, leaf: u64) -> impl Iterator<Item = &LeafEvent> {
         let from = self.events.partition_point(|event| event.target < leaf);
         self.events.get(from..).unwrap_or_default().iter().take_while(move |event| event.target == leaf)
     }
 }
 
-impl<'h> Holding<'h> {
+impl<'h> RecipientCopy<'h> {
     /// Applies an event. Statements may repeat after a restore or have equal times, so keep the first time and ignore their order.
-    fn note(&mut self, event: &'h Event) {
+    fn note(&mut self, event: &'h LeafEvent) {
         let mut state = self.state;
         match &event.kind {
-            EventKind::Received(outcome, _) => {
+            LeafEventKind::Received(outcome, _) => {
                 let stated = match outcome {
-                    Outcome::Admitted => State::Received,
-                    Outcome::Held => State::Held,
-                    Outcome::RefusedByPolicy | Outcome::RefusedInvalid => State::Refused,
+                    ReceiptOutcome::Admitted => RecipientCopyState::Received,
+                    ReceiptOutcome::Held => RecipientCopyState::Held,
+                    ReceiptOutcome::RefusedByPolicy | ReceiptOutcome::RefusedInvalid => RecipientCopyState::Refused,
                 };
                 // A held copy is later admitted or rejected.
-                if self.received.is_none() || state == State::Held || stated == State::Received {
+                if self.received.is_none()
+                    || state == RecipientCopyState::Held
+                    || stated == RecipientCopyState::Received
+                {
                     state = stated;
                 }
                 self.received.get_or_insert(event.time);
             }
-            EventKind::StoppedServing => self.stopped = self.stopped.or(Some(event.time)),
-            EventKind::Kept(ground) => self.kept_on = Some(ground),
-            EventKind::Destroyed(_) => self.destroyed = self.destroyed.or(Some(event.time)),
-            EventKind::Withdrawn(..) | EventKind::Served(_) => {}
+            LeafEventKind::StoppedServing => self.stopped = self.stopped.or(Some(event.time)),
+            LeafEventKind::Kept(ground) => self.kept_on = Some(ground),
+            LeafEventKind::Destroyed(_) => self.destroyed = self.destroyed.or(Some(event.time)),
+            LeafEventKind::Withdrawn(..) | LeafEventKind::Served(_) => {}
         }
         self.state = match (self.destroyed, self.kept_on, self.stopped) {
-            (Some(_), ..) => State::Destroyed,
-            (None, Some(_), _) => State::Kept,
-            (None, None, Some(_)) => State::StoppedServing,
+            (Some(_), ..) => RecipientCopyState::Destroyed,
+            (None, Some(_), _) => RecipientCopyState::Kept,
+            (None, None, Some(_)) => RecipientCopyState::StoppedServing,
             (None, None, None) => state,
         };
     }

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use cresset_protocol::ids::{LogId, ObjectUuid, ObjectVersion, UnixSeconds};
 use serde::Serialize;
 
+pub use self::{JourneyStep as Step, ObjectJourney as Journey}; // former names
+
 /// Maximum number of objects in a report. Further ones are only counted.
 pub const JOURNEYS_MAX: usize = 10_000;
 /// Maximum number of steps in a journey. Further ones are only counted.
@@ -12,7 +14,7 @@ pub const STEPS_MAX: usize = 512;
 
 /// The journey of one version of an object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Journey {
+pub struct ObjectJourney {
     /// UUID of the object.
     pub object: String,
     /// Its version.
@@ -20,14 +22,14 @@ pub struct Journey {
     /// The log that publishes it.
     pub log: String,
     /// The steps, grouped by log, starting with the owner's.
-    pub steps: Vec<Step>,
+    pub steps: Vec<JourneyStep>,
     /// The number of steps omitted because of the limit.
     pub steps_omitted: u64,
 }
 
 /// One step of a journey, from a leaf or from a statement that a leaf commits to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Step {
+pub struct JourneyStep {
     /// The domain of the hub that logged the step, or the log id if no roster lists the log.
     pub by: String,
     /// The leaf index in that hub's log.
@@ -40,15 +42,15 @@ pub struct Step {
 
 /// All journeys, indexed by object version and by leaf.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Journeys {
-    by_object: BTreeMap<ObjectKey, Journey>,
+pub(crate) struct JourneyIndex {
+    by_object: BTreeMap<ObjectKey, ObjectJourney>,
     by_leaf: BTreeMap<(LogId, u64), ObjectKey>,
     omitted: u64,
 }
 
 pub(crate) type ObjectKey = (LogId, ObjectUuid, ObjectVersion);
 
-impl Journeys {
+impl JourneyIndex {
     /// Adds a leaf of the owner's log.
     pub(crate) fn leaf(&mut self, key: ObjectKey, by: &str, index: u64, time: UnixSeconds, what: String) {
         if !self.by_object.contains_key(&key) && self.by_object.len() >= JOURNEYS_MAX {
@@ -56,14 +58,14 @@ impl Journeys {
             return;
         }
         self.by_leaf.insert((key.0, index), key);
-        let journey = self.by_object.entry(key).or_insert_with(|| Journey {
+        let journey = self.by_object.entry(key).or_insert_with(|| ObjectJourney {
             object: key.1.hyphenated(),
             version: key.2.0,
             log: key.0.to_string(),
             steps: Vec::new(),
             steps_omitted: 0,
         });
-        journey.add(Step { by: by.to_owned(), index, time: time.0, what });
+        journey.add(JourneyStep { by: by.to_owned(), index, time: time.0, what });
     }
 
     /// Drops a journey that has only its RELEASE so far. Returns whether nothing of the object is left.
@@ -83,7 +85,7 @@ impl Journeys {
     }
 
     /// Adds a step to the journey of the object that leaf `target` of `log` publishes.
-    pub(crate) fn about(&mut self, log: &LogId, target: u64, step: Step) {
+    pub(crate) fn about(&mut self, log: &LogId, target: u64, step: JourneyStep) {
         let key = self.object_of(log, target);
         if let Some(journey) = key.and_then(|key| self.by_object.get_mut(&key)) {
             journey.add(step);
@@ -91,13 +93,13 @@ impl Journeys {
     }
 
     /// Returns the sorted journeys, and the number of leaves omitted.
-    pub(crate) fn into_parts(self) -> (Vec<Journey>, u64) {
+    pub(crate) fn into_parts(self) -> (Vec<ObjectJourney>, u64) {
         (self.by_object.into_values().collect(), self.omitted)
     }
 }
 
-impl Journey {
-    fn add(&mut self, step: Step) {
+impl ObjectJourney {
+    fn add(&mut self, step: JourneyStep) {
         if self.steps.len() < STEPS_MAX {
             self.steps.push(step);
         } else {
@@ -108,15 +110,15 @@ impl Journey {
 
 /// Statements about objects, kept until every log has been replayed.
 #[derive(Default)]
-pub(crate) struct Statements {
-    pub(crate) list: Vec<(LogId, u64, Step)>,
+pub(crate) struct DeferredStatements {
+    pub(crate) list: Vec<(LogId, u64, JourneyStep)>,
     pub(crate) omitted: u64,
 }
 
 const STATEMENTS_MAX: usize = 200_000;
 
-impl Statements {
-    pub(crate) fn add(&mut self, log: LogId, index: u64, step: Step) {
+impl DeferredStatements {
+    pub(crate) fn add(&mut self, log: LogId, index: u64, step: JourneyStep) {
         if self.list.len() < STATEMENTS_MAX {
             self.list.push((log, index, step));
         } else {

@@ -7,14 +7,14 @@ use cresset_protocol::ids::ConsortiumId;
 use crate::bundle::Bundle;
 use crate::finding::Findings;
 use crate::membership;
-use crate::source::Source;
+use crate::source::BundleSource;
 use crate::vkey;
 
 /// Returns `log` and `witness` lines for the current log of each active hub in the bundle's verified roster.
 ///
 /// # Errors
 /// Returns a message if the bundle cannot be opened or has no valid roster chain.
-pub fn policy_lines(source: &dyn Source, consortium: &ConsortiumId) -> Result<String, String> {
+pub fn policy_lines(source: &dyn BundleSource, consortium: &ConsortiumId) -> Result<String, String> {
     let bundle = Bundle::open(source).map_err(|e| crate::words::chain(&e))?;
     let mut findings = Findings::default();
     let chain = membership::verify(&bundle, consortium, &mut findings);

@@ -3,9 +3,9 @@
 use std::io::{ErrorKind, Read};
 use std::path::Path;
 
-use cresset_audit::archive::{Archive, ArchiveError};
-use cresset_audit::bundle::BundleFault;
-use cresset_audit::source::{Directory, Source, SourceError};
+use cresset_audit::archive::{ArchiveError, TarBundle};
+use cresset_audit::bundle::BundleReadError;
+use cresset_audit::source::{BundleSource, DirectoryBundle, SourceError};
 use cresset_protocol::log::bundle::MANIFEST_PATH;
 use thiserror::Error;
 
@@ -37,13 +37,13 @@ const NOT_FOUND: u8 = 5;
 /// A usage error. It ends the program without a verdict.
 #[derive(Debug, Error)]
 #[error("{cause}")]
-pub(crate) struct Misuse {
+pub(crate) struct AuditUsageError {
     cause: String,
     hint: String,
     exit_code: u8,
 }
 
-impl Misuse {
+impl AuditUsageError {
     fn new(path: &Path, cause: impl std::fmt::Display, hint: impl Into<String>) -> Self {
         Self::usage(&format!("`{}` {cause}", path.display()), &hint.into())
     }
@@ -65,30 +65,32 @@ impl Misuse {
     }
 
     /// Creates the error for a bundle that exists but cannot be read.
-    pub(crate) fn unreadable(path: &Path, fault: &BundleFault) -> Self {
+    pub(crate) fn unreadable(path: &Path, fault: &BundleReadError) -> Self {
         let hint = match fault {
-            BundleFault::Source(SourceError::Io { kind: ErrorKind::PermissionDenied, .. }) => PERMISSIONS,
-            BundleFault::Source(SourceError::NotPlain(_)) => "links are not followed: copy the bundle with `cp -rL`",
-            BundleFault::Layout(_) => "use a cresset-audit that is at least as new as the hub",
+            BundleReadError::Source(SourceError::Io { kind: ErrorKind::PermissionDenied, .. }) => PERMISSIONS,
+            BundleReadError::Source(SourceError::NotPlain(_)) => {
+                "links are not followed: copy the bundle with `cp -rL`"
+            }
+            BundleReadError::Layout(_) => "use a cresset-audit that is at least as new as the hub",
             _ => "copy the bundle to a local disk and try again",
         };
         Self::new(path, format_args!("cannot be replayed: {fault}"), hint)
     }
 }
 
-pub(crate) fn locate(path: &Path) -> Result<Box<dyn Source>, Misuse> {
+pub(crate) fn locate(path: &Path) -> Result<Box<dyn BundleSource>, AuditUsageError> {
     let failed = |error: std::io::Error| match error.kind() {
-        ErrorKind::NotFound | ErrorKind::NotADirectory => Misuse::new(
+        ErrorKind::NotFound | ErrorKind::NotADirectory => AuditUsageError::new(
             path,
             "does not exist",
             "check the path; a bundle is the archive or directory that `cresset export` wrote",
         ),
-        kind => Misuse::new(path, format_args!("cannot be read: {kind}"), PERMISSIONS),
+        kind => AuditUsageError::new(path, format_args!("cannot be read: {kind}"), PERMISSIONS),
     };
     let metadata = std::fs::metadata(path).map_err(failed)?;
     if metadata.is_dir() {
         match std::fs::symlink_metadata(path.join(MANIFEST_PATH)) {
-            Ok(_) => return Ok(Box::new(Directory::new(path))),
+            Ok(_) => return Ok(Box::new(DirectoryBundle::new(path))),
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => return Err(failed(error)),
         }
@@ -98,7 +100,7 @@ pub(crate) fn locate(path: &Path) -> Result<Box<dyn Source>, Misuse> {
         let has = |(at, magic): (usize, &[u8])| start.get(at..).is_some_and(|rest| rest.starts_with(magic));
         // A tar file starts with a file name, which may look like another format's magic bytes.
         if !has(TAR) && COMPRESSED.into_iter().any(has) {
-            return Err(Misuse::new(path, "is an archive in another format than plain tar", UNPACK));
+            return Err(AuditUsageError::new(path, "is an archive in another format than plain tar", UNPACK));
         }
         if has(TAR) || path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("tar")) {
             return open_archive(path);
@@ -109,7 +111,7 @@ pub(crate) fn locate(path: &Path) -> Result<Box<dyn Source>, Misuse> {
     } else {
         "is a file, and not a tar archive".to_owned()
     };
-    Err(Misuse::new(path, cause, hint(path)))
+    Err(AuditUsageError::new(path, cause, hint(path)))
 }
 
 fn hint(path: &Path) -> String {
@@ -139,11 +141,11 @@ fn bundles_below(directory: &Path, depth: usize, found: &mut Vec<String>) {
     }
 }
 
-fn open_archive(path: &Path) -> Result<Box<dyn Source>, Misuse> {
-    match Archive::open(path) {
+fn open_archive(path: &Path) -> Result<Box<dyn BundleSource>, AuditUsageError> {
+    match TarBundle::open(path) {
         Ok(archive) => Ok(Box::new(archive)),
-        Err(error @ ArchiveError::SeveralBundles) => Err(Misuse::new(path, error, UNPACK)),
-        Err(error) => Err(Misuse::new(path, error, "copy the archive again, or ask the hub for a new export")),
+        Err(error @ ArchiveError::SeveralBundles) => Err(AuditUsageError::new(path, error, UNPACK)),
+        Err(error) => Err(AuditUsageError::new(path, error, "copy the archive again, or ask the hub for a new export")),
     }
 }
 

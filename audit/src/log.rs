@@ -9,7 +9,7 @@ use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::log::bundle::{BundleError, BundledLog, LogPaths, Sidecar, decode_leaves, leaf_bundles};
 use cresset_protocol::log::checkpoint::{NoteError, SignedCheckpoint};
 use cresset_protocol::log::key_period::LogKeyPeriod;
-use cresset_protocol::log::manifest::{LogManifest, Prologue, log_id_of};
+use cresset_protocol::log::manifest::{LogManifest, PreviousGeneration, log_id_of};
 use cresset_protocol::log::public::GenesisShare;
 use cresset_protocol::log::tile::TILE_WIDTH;
 use cresset_protocol::membership::chain::RosterChain;
@@ -17,18 +17,18 @@ use cresset_protocol::membership::roster::{HubEntry, HubStatus, LogEntry};
 use cresset_protocol::signing::LogKeys;
 use thiserror::Error;
 
-use crate::bundle::{Bundle, BundleFault};
-use crate::context::{Context, Gathered, Owner};
+use crate::bundle::{Bundle, BundleReadError};
+use crate::context::{LogOwner, ReplayAccumulator, ReplayContext};
 use crate::membership::log_entry;
-use crate::records::{Records, RecordsReplay};
-use crate::tiles::{TreeBuilder, TreeFault, raw_leaves};
+use crate::records::{RecordChecker, RecordsReplay};
+use crate::tiles::{TreeBuilder, TreeReplayError, raw_leaves};
 use crate::verdict::Verdict;
 use crate::words::chain;
 
 /// A log that was replayed to its end.
 pub(crate) struct LogReplay {
     pub(crate) listed: BundledLog,
-    pub(crate) owner: Option<Owner>,
+    pub(crate) owner: Option<LogOwner>,
     pub(crate) keys: LogKeys,
     pub(crate) root: NodeHash,
     pub(crate) checkpoints: u64,
@@ -39,20 +39,20 @@ pub(crate) struct LogReplay {
     /// For each other log, the largest size recorded in the HEADS leaves of any replica of this log.
     pub(crate) named_anywhere: BTreeMap<LogId, u64>,
     /// The previous log generation, which this log continues.
-    pub(crate) prologue: Option<Prologue>,
+    pub(crate) prologue: Option<PreviousGeneration>,
     pub(crate) records: RecordsReplay,
 }
 
 /// Replays a log. Adds a finding and returns `None` if it cannot be replayed to its end.
 pub(crate) fn replay<'a>(
-    cx: &Context<'a>,
+    cx: &ReplayContext<'a>,
     bundle: &'a Bundle<'a>,
     listed: &BundledLog,
-    gathered: &mut Gathered,
+    gathered: &mut ReplayAccumulator,
 ) -> Option<LogReplay> {
-    match Replay::start(cx, bundle, listed, gathered).and_then(|replay| replay.run(gathered)) {
+    match LogReplayer::start(cx, bundle, listed, gathered).and_then(|replay| replay.run(gathered)) {
         Ok(replay) => Some(replay),
-        Err(LogFault::Bundle(fault) | LogFault::Tree(TreeFault::Bundle(fault))) => {
+        Err(LogReplayError::Bundle(fault) | LogReplayError::Tree(TreeReplayError::Bundle(fault))) => {
             gathered.findings.of_log(fault.verdict(), &listed.log, chain(&fault));
             gathered.findings.weigh_in_any_scope(fault.verdict());
             None
@@ -64,14 +64,14 @@ pub(crate) fn replay<'a>(
     }
 }
 
-struct Replay<'a, 'c> {
-    cx: &'c Context<'a>,
+struct LogReplayer<'a, 'c> {
+    cx: &'c ReplayContext<'a>,
     bundle: &'a Bundle<'a>,
     listed: BundledLog,
     paths: LogPaths,
     manifest: LogManifest,
     entry: Option<LogEntry>,
-    owner: Option<Owner>,
+    owner: Option<LogOwner>,
     tree: TreeBuilder<'a>,
     checkpoints: u64,
     newest: Option<(SignedCheckpoint, Vec<u8>)>,
@@ -79,20 +79,20 @@ struct Replay<'a, 'c> {
     late: Option<Vec<u8>>,
 }
 
-impl<'a, 'c> Replay<'a, 'c> {
+impl<'a, 'c> LogReplayer<'a, 'c> {
     fn start(
-        cx: &'c Context<'a>,
+        cx: &'c ReplayContext<'a>,
         bundle: &'a Bundle<'a>,
         listed: &BundledLog,
-        gathered: &mut Gathered,
-    ) -> Result<Self, LogFault> {
+        gathered: &mut ReplayAccumulator,
+    ) -> Result<Self, LogReplayError> {
         let paths = LogPaths(listed.log);
         let manifest = genesis(bundle, listed)?;
         if manifest.consortium != cx.consortium {
-            return Err(LogFault::Genesis("its manifest names another consortium"));
+            return Err(LogReplayError::Genesis("its manifest names another consortium"));
         }
         if manifest.origin != listed.origin || !manifest.is_coherent() {
-            return Err(LogFault::Genesis("its manifest is inconsistent or does not match its origin"));
+            return Err(LogReplayError::Genesis("its manifest is inconsistent or does not match its origin"));
         }
         let rostered = cx.chain.as_ref().and_then(|chain| log_entry(chain, &listed.log));
         let mut owner = None;
@@ -100,14 +100,14 @@ impl<'a, 'c> Replay<'a, 'c> {
         if let Some((hub, log)) = rostered {
             let first = log.keys.first().map(|period| &period.keys);
             if log.origin != listed.origin.as_str() || hub.id != manifest.hub || first != Some(&manifest.keys) {
-                return Err(LogFault::Genesis("its manifest does not match the roster"));
+                return Err(LogReplayError::Genesis("its manifest does not match the roster"));
             }
             let current = cx.chain.as_ref().map(RosterChain::current);
             let is_active = |hub: &HubEntry| {
                 hub.status == HubStatus::Active && hub.current_log().is_some_and(|log| log.id == listed.log)
             };
             let active = current.and_then(|roster| roster.hub(&hub.id).map(is_active));
-            owner = Some(Owner {
+            owner = Some(LogOwner {
                 hub: hub.id,
                 domain: hub.domain.clone(),
                 country: hub.country.to_string(),
@@ -122,22 +122,28 @@ impl<'a, 'c> Replay<'a, 'c> {
         Ok(Self { cx, bundle, listed, paths, manifest, entry, owner, tree, checkpoints: 0, newest: None, late: None })
     }
 
-    fn run(mut self, gathered: &mut Gathered) -> Result<LogReplay, LogFault> {
+    fn run(mut self, gathered: &mut ReplayAccumulator) -> Result<LogReplay, LogReplayError> {
         let prefix = format!("logs/{}/checkpoints/", self.listed.log);
         let mut checkpoints = self.bundle.below(&prefix).map(str::to_owned).peekable();
         let by = self.owner.as_ref().map_or_else(|| self.listed.log.to_string(), |owner| owner.domain.clone());
-        let mut records =
-            Records::new(self.cx, self.bundle, &self.listed, by, self.owner.clone(), self.manifest.prologue.clone());
+        let mut records = RecordChecker::new(
+            self.cx,
+            self.bundle,
+            &self.listed,
+            by,
+            self.owner.clone(),
+            self.manifest.prologue.clone(),
+        );
         for (number, width) in leaf_bundles(self.listed.size) {
             let bytes = self.bundle.require(&self.paths.leaves(number, width))?;
             let leaves = decode_leaves(&bytes)?;
             if leaves.len() as u64 != width {
-                return Err(LogFault::Layout(BundleError::Count(leaves.len())));
+                return Err(LogReplayError::Layout(BundleError::Count(leaves.len())));
             }
             let sidecar = self.bundle.read(&self.paths.sidecar(number, width))?;
             let sidecar = sidecar.map(|bytes| Sidecar::decode(&bytes)).transpose()?;
             if sidecar.iter().flat_map(|sidecar| &sidecar.items).any(|item| u64::from(item.position) >= width) {
-                return Err(LogFault::Layout(BundleError::Sidecar));
+                return Err(LogReplayError::Layout(BundleError::Sidecar));
             }
             for (position, (leaf, raw)) in (0u8..=u8::MAX).zip(leaves.iter().zip(raw_leaves(&bytes))) {
                 self.tree.append(raw)?;
@@ -154,17 +160,17 @@ impl<'a, 'c> Replay<'a, 'c> {
             self.cx.progress.advance(width);
         }
         if let Some(path) = checkpoints.next() {
-            return Err(LogFault::StrayCheckpoint(path));
+            return Err(LogReplayError::StrayCheckpoint(path));
         }
         self.tree.finish()?;
         let newest = self.bundle.require(&self.paths.checkpoint())?;
-        let (checkpoint, note) = self.newest.take().ok_or(LogFault::NoCheckpoint)?;
+        let (checkpoint, note) = self.newest.take().ok_or(LogReplayError::NoCheckpoint)?;
         let covered = checkpoint.checkpoint.size;
         if self.late.as_ref() == Some(&newest) {
             let what = format!("leaves from {covered} on are covered only by checkpoints signed with superseded keys");
             gathered.findings.of_log(Verdict::Incomplete, &self.listed.log, what);
         } else if note != newest || covered != self.listed.size {
-            return Err(LogFault::NoCheckpoint);
+            return Err(LogReplayError::NoCheckpoint);
         }
         let keys = self.keys_at(checkpoint.timestamp).cloned().unwrap_or_else(|| self.manifest.keys.clone());
         let records = records.finish(gathered)?;
@@ -183,14 +189,14 @@ impl<'a, 'c> Replay<'a, 'c> {
     }
 
     /// Verifies that a checkpoint is signed with both keys valid at its time, and covers exactly the leaves read so far.
-    fn checkpoint(&mut self, path: &str) -> Result<(), LogFault> {
-        let refused = |source| LogFault::Checkpoint { path: path.to_owned(), source };
+    fn checkpoint(&mut self, path: &str) -> Result<(), LogReplayError> {
+        let refused = |source| LogReplayError::Checkpoint { path: path.to_owned(), source };
         let bytes = self.bundle.require(path)?;
         let note = std::str::from_utf8(&bytes).map_err(|_| refused(NoteError::Checkpoint))?;
         let (_, time) = SignedCheckpoint::claims(note).map_err(refused)?;
-        let keys = self.keys_at(time).ok_or_else(|| LogFault::NoKeys { path: path.to_owned(), time })?;
+        let keys = self.keys_at(time).ok_or_else(|| LogReplayError::NoKeys { path: path.to_owned(), time })?;
         let signed = match SignedCheckpoint::open(note, &self.listed.origin, keys, &Verifier) {
-            Err(_) if self.came_too_late(note, time) => {
+            Err(_) if self.is_signed_with_expired_keys(note, time) => {
                 self.late = Some(bytes);
                 return Ok(());
             }
@@ -201,7 +207,7 @@ impl<'a, 'c> Replay<'a, 'c> {
             return Ok(());
         }
         if signed.checkpoint.size.0 != self.tree.size() || signed.checkpoint.root != self.tree.root()? {
-            return Err(LogFault::Root(path.to_owned()));
+            return Err(LogReplayError::Root(path.to_owned()));
         }
         self.checkpoints += 1;
         self.newest = Some((signed, bytes));
@@ -215,7 +221,7 @@ impl<'a, 'c> Replay<'a, 'c> {
     }
 
     /// Whether a checkpoint was signed with expired keys, as by a hub that missed a key change. Such a checkpoint is ignored.
-    fn came_too_late(&self, note: &str, time: UnixSeconds) -> bool {
+    fn is_signed_with_expired_keys(&self, note: &str, time: UnixSeconds) -> bool {
         let periods = self.entry.iter().flat_map(|entry| &entry.keys);
         let mut ended = periods.filter(|period| period.until.is_some_and(|until| until <= time));
         ended.any(|period| SignedCheckpoint::open(note, &self.listed.origin, &period.keys, &Verifier).is_ok())
@@ -235,33 +241,33 @@ fn size_of(path: &str) -> Option<u64> {
 }
 
 /// Reads the log manifest from the first leaf's opening. The opening is verified later, with all others.
-fn genesis(bundle: &Bundle<'_>, listed: &BundledLog) -> Result<LogManifest, LogFault> {
+fn genesis(bundle: &Bundle<'_>, listed: &BundledLog) -> Result<LogManifest, LogReplayError> {
     let paths = LogPaths(listed.log);
     let Some((number, width)) = leaf_bundles(listed.size).next() else {
-        return Err(LogFault::Genesis("it has no leaves"));
+        return Err(LogReplayError::Genesis("it has no leaves"));
     };
     let sidecar = Sidecar::decode(&bundle.require(&paths.sidecar(number, width))?)?;
     let opening = sidecar.get(0).and_then(|item| item.opening.as_ref());
-    let opening = opening.ok_or(LogFault::Genesis("the opening of its first leaf is missing"))?;
+    let opening = opening.ok_or(LogReplayError::Genesis("the opening of its first leaf is missing"))?;
     let share: GenesisShare = codec::decode(&opening.share, SHARE_BYTES_MAX)
-        .map_err(|_| LogFault::Genesis("its first leaf is not a GENESIS"))?;
+        .map_err(|_| LogReplayError::Genesis("its first leaf is not a GENESIS"))?;
     if log_id_of(&share.manifest) != listed.log {
-        return Err(LogFault::Genesis("its manifest belongs to another log"));
+        return Err(LogReplayError::Genesis("its manifest belongs to another log"));
     }
     let manifest = LogManifest::decode(&share.manifest);
-    Ok(manifest.map_err(|_| LogFault::Genesis("its manifest cannot be read"))?.into_value())
+    Ok(manifest.map_err(|_| LogReplayError::Genesis("its manifest cannot be read"))?.into_value())
 }
 
 /// An error that stops the replay of a log.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub(crate) enum LogFault {
+pub(crate) enum LogReplayError {
     #[error(transparent)]
-    Bundle(#[from] BundleFault),
+    Bundle(#[from] BundleReadError),
     #[error(transparent)]
     Layout(#[from] BundleError),
     #[error(transparent)]
-    Tree(#[from] TreeFault),
+    Tree(#[from] TreeReplayError),
     #[error("invalid start of the log: {0}")]
     Genesis(&'static str),
     #[error("checkpoint `{path}`")]

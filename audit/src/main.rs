@@ -14,9 +14,9 @@ fn main() -> ExitCode {
     let cli: cli::Cli = cresset_cli::parse(&cli::HELP);
     let json = cli.json;
     ExitCode::from(cli.run().unwrap_or_else(|error| {
-        let misuse = error.downcast_ref::<locate::Misuse>();
-        let code = misuse.map_or(FAILURE, locate::Misuse::exit_code);
-        cresset_cli::print_error(json, &*error, misuse.map(locate::Misuse::hint), code);
+        let misuse = error.downcast_ref::<locate::AuditUsageError>();
+        let code = misuse.map_or(FAILURE, locate::AuditUsageError::exit_code);
+        cresset_cli::print_error(json, &*error, misuse.map(locate::AuditUsageError::hint), code);
         code
     }))
 }

@@ -9,21 +9,21 @@ const TAGS_PER_ATTRIBUTE: u64 = 1_024;
 const SMALLEST_OFFER: u64 = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Message {
-    pub(crate) kind: Kind,
+pub(crate) struct MatchMessageSummary {
+    pub(crate) kind: MatchSummaryKind,
     /// The element count of a query or response, or an offer's maximum tag count, including padding. 0 for a rejection.
     pub(crate) size: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum MatchSummaryKind {
     Offer,
     Query,
     Answer,
     Refusal,
 }
 
-impl Message {
+impl MatchMessageSummary {
     /// Requires the exact format and marking of a message, so that no other object can pose as one and escape the release lists.
     pub(crate) fn of(share: &PublishShare) -> Option<Self> {
         let marking = &share.marking;
@@ -32,20 +32,22 @@ impl Message {
         }
         let name = marking.purposes.first()?.strip_prefix("match-")?;
         let kind =
-            [Kind::Offer, Kind::Query, Kind::Answer, Kind::Refusal].into_iter().find(|kind| kind.name() == name)?;
+            [MatchSummaryKind::Offer, MatchSummaryKind::Query, MatchSummaryKind::Answer, MatchSummaryKind::Refusal]
+                .into_iter()
+                .find(|kind| kind.name() == name)?;
         // The padded count is four times the number of data attributes: the other fields double it, and so do the system leaves.
         let attributes = share.padded_count / 4;
         let size = match kind {
-            Kind::Offer if share.padded_count <= SMALLEST_OFFER => 2 * TAGS_PER_ATTRIBUTE,
-            Kind::Offer => attributes * TAGS_PER_ATTRIBUTE,
-            Kind::Query | Kind::Answer => attributes,
-            Kind::Refusal => 0,
+            MatchSummaryKind::Offer if share.padded_count <= SMALLEST_OFFER => 2 * TAGS_PER_ATTRIBUTE,
+            MatchSummaryKind::Offer => attributes * TAGS_PER_ATTRIBUTE,
+            MatchSummaryKind::Query | MatchSummaryKind::Answer => attributes,
+            MatchSummaryKind::Refusal => 0,
         };
         Some(Self { kind, size })
     }
 }
 
-impl Kind {
+impl MatchSummaryKind {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Offer => "offer",

@@ -9,10 +9,10 @@ use cresset_protocol::limits::ROSTER_FRAME_BYTES_MAX;
 use cresset_protocol::log::bundle::roster_path;
 use cresset_protocol::log::evidence::{EvidenceShare, ProvenFork};
 use cresset_protocol::log::public::KeyEpochShare;
-use cresset_protocol::membership::chain::{Accepted, RosterChain};
+use cresset_protocol::membership::chain::{RosterAcceptance, RosterChain};
 use cresset_protocol::membership::roster::{HubEntry, LogEntry, SignedRoster};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
-use cresset_protocol::sync::directory::{Directory, KnownLog};
+use cresset_protocol::sync::directory::{KnownLog, LogDirectory};
 
 use crate::bundle::Bundle;
 use crate::finding::Findings;
@@ -67,10 +67,14 @@ fn take(
     let first = roster_path(chain.current().version());
     // The file name must match the roster's version, or it could hide a missing version.
     match accepted {
-        Accepted::Known | Accepted::Rescued(_) => Err("duplicate roster".to_owned()),
-        Accepted::Newer(_) if path == first => Ok(chain),
-        Accepted::Twin(_) if first.strip_suffix("cbor").is_some_and(|version| path.starts_with(version)) => Ok(chain),
-        Accepted::Newer(_) | Accepted::Twin(_) => Err("the roster's version does not match the file name".to_owned()),
+        RosterAcceptance::Known | RosterAcceptance::Rescued(_) => Err("duplicate roster".to_owned()),
+        RosterAcceptance::Newer(_) if path == first => Ok(chain),
+        RosterAcceptance::Twin(_) if first.strip_suffix("cbor").is_some_and(|version| path.starts_with(version)) => {
+            Ok(chain)
+        }
+        RosterAcceptance::Newer(_) | RosterAcceptance::Twin(_) => {
+            Err("the roster's version does not match the file name".to_owned())
+        }
     }
 }
 
@@ -109,7 +113,7 @@ pub(crate) fn log_entry<'c>(chain: &'c RosterChain, log: &LogId) -> Option<(&'c 
 /// Returns the error message for the newest of those rosters.
 pub(crate) fn judge(chain: &RosterChain, share: &EvidenceShare) -> Result<ProvenFork, String> {
     let listed = |roster: &Arc<VerifiedRoster>| {
-        Directory::from_roster(roster.consortium(), roster.body()).log(&share.log).cloned()
+        LogDirectory::from_roster(roster.consortium(), roster.body()).log(&share.log).cloned()
     };
     let mut versions: Vec<KnownLog> = chain.in_force().into_iter().filter_map(listed).collect();
     versions.dedup();

@@ -12,19 +12,19 @@ use crate::words::plain;
 const UNLISTED: &str = "unlisted hub";
 
 /// The names of all hubs that any roster in force has listed.
-pub(crate) struct Names(BTreeMap<HubId, Name>);
+pub(crate) struct HubNameTable(BTreeMap<HubId, HubNameEntry>);
 
-struct Name {
+struct HubNameEntry {
     country: String,
     domain: String,
     is_only_one_of_country: bool,
 }
 
-impl Names {
+impl HubNameTable {
     pub(crate) fn of(chain: &RosterChain) -> Self {
         let hubs: BTreeMap<HubId, &HubEntry> =
             chain.in_force().into_iter().flat_map(|roster| roster.hubs()).map(|hub| (hub.id, hub)).collect();
-        let name = |hub: &HubEntry| Name {
+        let name = |hub: &HubEntry| HubNameEntry {
             country: hub.country.to_string(),
             domain: plain(&hub.domain),
             is_only_one_of_country: hubs.values().filter(|other| other.country == hub.country).count() == 1,
@@ -58,7 +58,7 @@ impl Names {
     pub(crate) fn find(&self, typed: &[String]) -> Result<Vec<HubId>, String> {
         let mut found = Vec::new();
         for text in typed {
-            let fits = |(id, name): &(&HubId, &Name)| {
+            let fits = |(id, name): &(&HubId, &HubNameEntry)| {
                 [&name.country, &name.domain, &id.to_string()].iter().any(|known| known.eq_ignore_ascii_case(text))
             };
             let before = found.len();

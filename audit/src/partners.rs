@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cresset_federation::{Link, Partner, Partners, RememberingVerifier};
+use cresset_federation::{CachingVerifier, Partner, PartnerLinkKind, Partners};
 use cresset_protocol::ids::{ConsortiumId, HubId, RosterVersion, UnixSeconds};
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_protocol::membership::chain::RosterChain;
@@ -23,30 +23,30 @@ const ID_DIGITS: usize = 12;
 
 /// The partner entries of every roster in force, and the available roster chains of the partners.
 #[derive(Default)]
-pub(crate) struct Agreements {
+pub(crate) struct PartnerAgreements {
     /// Sorted by roster version.
     versions: Vec<(Arc<VerifiedRoster>, Partners)>,
     pub(crate) chains: BTreeMap<ConsortiumId, RosterChain>,
-    pub(crate) verifier: RememberingVerifier,
+    pub(crate) verifier: CachingVerifier,
     pub(crate) has_bridge: bool,
 }
 
 /// The hub, time and roster version of a logged import or export.
 #[derive(Clone, Copy)]
-pub(crate) struct Occasion {
+pub(crate) struct TransferContext {
     pub(crate) hub: HubId,
     pub(crate) time: u64,
     /// The newest roster version that the hub must have adopted by that time.
     pub(crate) known: RosterVersion,
 }
 
-impl Agreements {
+impl PartnerAgreements {
     pub(crate) fn of(chain: Option<&RosterChain>) -> Self {
         let rosters = chain.map(RosterChain::in_force).unwrap_or_default();
         // A roster with a malformed extension is valid, and has no partners.
         let version = |roster: &Arc<VerifiedRoster>| (roster.clone(), Partners::of_roster(roster).unwrap_or_default());
         let mut agreements = Self { versions: rosters.into_iter().map(version).collect(), ..Self::default() };
-        let has_bridge = agreements.entries().any(|partner| partner.link == Link::Bridge);
+        let has_bridge = agreements.entries().any(|partner| partner.link == PartnerLinkKind::Bridge);
         agreements.has_bridge = has_bridge;
         agreements
     }
@@ -98,7 +98,11 @@ impl Agreements {
     ///
     /// # Errors
     /// Returns the reason if no entry permits the transfer.
-    pub(crate) fn permit(&self, occasion: &Occasion, consortium: &ConsortiumId) -> Result<&Partner, &'static str> {
+    pub(crate) fn permit(
+        &self,
+        occasion: &TransferContext,
+        consortium: &ConsortiumId,
+    ) -> Result<&Partner, &'static str> {
         let listed = self.followed(occasion).filter_map(|(roster, all)| Some((roster, all.of_consortium(consortium)?)));
         let mut listed: Vec<_> = listed.collect();
         if listed.is_empty() {
@@ -118,12 +122,13 @@ impl Agreements {
     }
 
     /// Whether a roster that the hub may have used gives it the role for this kind of link.
-    pub(crate) fn has_role_for(&self, occasion: &Occasion, link: Link) -> bool {
-        self.followed(occasion).any(|(roster, _)| roster.hub(&occasion.hub).is_some_and(|hub| Link::of(hub) == link))
+    pub(crate) fn has_role_for(&self, occasion: &TransferContext, link: PartnerLinkKind) -> bool {
+        self.followed(occasion)
+            .any(|(roster, _)| roster.hub(&occasion.hub).is_some_and(|hub| PartnerLinkKind::of(hub) == link))
     }
 
     /// The rosters that the hub may have used: the version that it had logged, and any issued since.
-    fn followed(&self, occasion: &Occasion) -> impl Iterator<Item = &(Arc<VerifiedRoster>, Partners)> {
+    fn followed(&self, occasion: &TransferContext) -> impl Iterator<Item = &(Arc<VerifiedRoster>, Partners)> {
         let known = occasion.known;
         let latest = occasion.time.saturating_add(GRACE_SECONDS);
         self.versions.iter().filter(move |(roster, _)| {

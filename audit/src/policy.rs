@@ -36,13 +36,13 @@ pub struct BundleInForce {
 
 /// The policy changes recorded by a log's POLICY leaves.
 #[derive(Default)]
-pub(crate) struct Policies {
+pub(crate) struct PolicyTracker {
     in_force: Option<Vec<PolicyDigest>>,
     pub(crate) changes: Vec<PolicyInForce>,
     pub(crate) omitted: u64,
 }
 
-impl Policies {
+impl PolicyTracker {
     pub(crate) fn take(&mut self, from: u64, time: u64, share: PolicyShare, known: &BundleSet) {
         if self.changes.len() < POLICIES_MAX {
             let bundles = share.bundles.iter().map(|digest| BundleInForce::of(digest, known)).collect();

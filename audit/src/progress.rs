@@ -2,9 +2,11 @@
 
 use std::cell::Cell;
 
+pub use self::{ProgressObserver as Observer, ReplayStage as Stage}; // former names
+
 /// The current stage of a replay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
+pub enum ReplayStage {
     /// Comparing the files of one bundle with its manifest.
     Files,
     /// Replaying the leaves of all bundles.
@@ -12,17 +14,17 @@ pub enum Stage {
 }
 
 /// A progress callback. It receives the stage, the work done and the stage's total work.
-pub type Observer<'o> = &'o dyn Fn(Stage, u64, u64);
+pub type ProgressObserver<'o> = &'o dyn Fn(ReplayStage, u64, u64);
 
-pub(crate) struct Progress<'o> {
-    observer: Option<Observer<'o>>,
-    stage: Stage,
+pub(crate) struct StageProgress<'o> {
+    observer: Option<ProgressObserver<'o>>,
+    stage: ReplayStage,
     done: Cell<u64>,
     total: u64,
 }
 
-impl<'o> Progress<'o> {
-    pub(crate) fn new(observer: Option<Observer<'o>>, stage: Stage, total: u64) -> Self {
+impl<'o> StageProgress<'o> {
+    pub(crate) fn new(observer: Option<ProgressObserver<'o>>, stage: ReplayStage, total: u64) -> Self {
         Self { observer, stage, done: Cell::new(0), total }
     }
 

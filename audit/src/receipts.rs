@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use cresset_protocol::ids::{HubId, LogId};
 
-use crate::context::Context;
+use crate::context::ReplayContext;
 use crate::finding::Findings;
 use crate::log::LogReplay;
 use crate::records::Receipt;
 use crate::verdict::Verdict;
 
 /// Checks every receipt whose sender's bundle is available. [`crate::coverage`] handles receipts for leaves beyond that bundle.
-pub(crate) fn check(cx: &Context<'_>, replays: &mut BTreeMap<LogId, LogReplay>, findings: &mut Findings) {
+pub(crate) fn check(cx: &ReplayContext<'_>, replays: &mut BTreeMap<LogId, LogReplay>, findings: &mut Findings) {
     let mut confirmed: BTreeMap<LogId, u64> = BTreeMap::new();
     for receiver in replays.values() {
         let Some(owner) = &receiver.owner else { continue };
@@ -46,7 +46,7 @@ pub(crate) fn check(cx: &Context<'_>, replays: &mut BTreeMap<LogId, LogReplay>, 
 }
 
 /// Whether a receipt proves that an omitted record is in scope. Uses the receiver's clock, so post-dating cannot hide a release.
-fn is_left_out(cx: &Context<'_>, sender: &LogReplay, receiver: &HubId, receipt: &Receipt) -> bool {
+fn is_left_out(cx: &ReplayContext<'_>, sender: &LogReplay, receiver: &HubId, receipt: &Receipt) -> bool {
     let selection = &sender.records.selection;
     let is_in_period = selection.period.contains(&receipt.index);
     let is_post_dated = receipt.index >= selection.period.end && cx.period.contains(receipt.time);

@@ -1,7 +1,7 @@
 //! Re-evaluates the decision table of a RELEASE, and compares its inputs with the roster.
 
 use cresset_policy::release::ReleaseError;
-use cresset_policy::replay::{Replayed, replay};
+use cresset_policy::replay::{ReplayResult, replay};
 use cresset_policy::{BundleSet, HubPrincipal, Interventions, Lane, ReleaseAudit};
 use cresset_protocol::ids::{HubId, LeafIndex, UnixSeconds};
 use cresset_protocol::log::leaf::Leaf;
@@ -33,7 +33,7 @@ pub(crate) const CLAIMED_INPUTS: [&str; 4] = [
     "members of sharing groups",
 ];
 
-pub(crate) struct Judged {
+pub(crate) struct ReleaseEvaluation {
     pub(crate) open: OpenRelease,
     pub(crate) table: Option<ReleaseAudit>,
     /// The number of decisions that were reproduced; `None` if re-evaluation failed or gave another result.
@@ -54,8 +54,8 @@ pub(crate) fn judge(
     origin: Option<&HubId>,
     chain: Option<&RosterChain>,
     policies: &BundleSet,
-) -> Judged {
-    let failed = |share, verdict, what: String| Judged {
+) -> ReleaseEvaluation {
+    let failed = |share, verdict, what: String| ReleaseEvaluation {
         open: OpenRelease::new(index, share, None),
         table: None,
         decisions: None,
@@ -93,15 +93,15 @@ pub(crate) fn judge(
     faults.extend(table.check_approval().err().map(|error| (Verdict::Invalid, error.to_string())));
     let mut decisions = None;
     match replay(&table, policies) {
-        Replayed::Confirmed { decisions: count } => decisions = Some(count as u64),
-        Replayed::Differs { class, hub, logged, found } => {
+        ReplayResult::Confirmed { decisions: count } => decisions = Some(count as u64),
+        ReplayResult::Differs { class, hub, logged, found } => {
             let whom = hub.map_or("carriers".to_owned(), |hub| format!("hub {hub}"));
             let what =
                 format!("decision on class {class} for {whom} was logged as `{logged}` but evaluates to `{found}`");
             faults.push((Verdict::Invalid, what));
         }
-        Replayed::Malformed { reason } => faults.push((Verdict::Invalid, format!("decision table: {reason}"))),
-        Replayed::NotReplayed { reason } => faults.push((Verdict::Incomplete, format!("NOT-REPLAYED: {reason}"))),
+        ReplayResult::Malformed { reason } => faults.push((Verdict::Invalid, format!("decision table: {reason}"))),
+        ReplayResult::NotReplayed { reason } => faults.push((Verdict::Incomplete, format!("NOT-REPLAYED: {reason}"))),
     }
     let hubs = (0..table.recipients.len()).filter(|at| !table.released_classes(*at).is_empty()).count();
     let replayed = if decisions.is_some() { "every decision was reproduced" } else { "NOT confirmed" };
@@ -119,7 +119,7 @@ pub(crate) fn judge(
     };
     let left_out = table.recipients.iter().filter(is_left_out).map(|recipient| recipient.hub).collect();
     let left_out = (left_out, table.situation.now);
-    Judged {
+    ReleaseEvaluation {
         open: OpenRelease::new(index, share, Some(&table)),
         table: Some(table),
         decisions,

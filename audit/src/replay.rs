@@ -11,68 +11,73 @@ use thiserror::Error;
 
 use crate::alerts::AlertReport;
 use crate::anchor::{anchoring, confirmed_until};
-use crate::bundle::{Bundle, BundleFault};
-use crate::context::{Context, Gathered};
+use crate::bundle::{Bundle, BundleReadError};
+use crate::context::{ReplayAccumulator, ReplayContext};
 pub use crate::coverage::STALE_SECONDS;
-use crate::demand::{Demand, Fraction};
-pub use crate::facts::Keep;
-use crate::history::History;
+use crate::demand::{ConfirmationRequirement, QuorumFraction};
+pub use crate::facts::RetainedData;
+use crate::history::AuditHistory;
 use crate::log::LogReplay;
-use crate::names::Names;
-use crate::partners::Agreements;
-use crate::progress::{Progress, Stage};
+use crate::names::HubNameTable;
+use crate::partners::PartnerAgreements;
+use crate::progress::{ReplayStage, StageProgress};
 use crate::replicas::{Replica, Replicas};
-use crate::report::{BundleReport, LogReport, PartnerReport, PartnerResults, Replayed, Report, RosterReport};
-pub use crate::request::{Options, PartnerEvidence, Request};
-use crate::scope::Scope;
-use crate::signature::Signed;
-use crate::source::Source;
+use crate::report::{BundleReport, LogReport, PartnerReport, PartnerResults, Report, ReportParts, RosterReport};
+pub use crate::request::{PartnerEvidence, ReplayOptions, ReplayRequest};
+use crate::scope::AuditScope;
+use crate::signature::VerifiedBundleSignature;
+use crate::source::BundleSource;
 use crate::suspensions::Suspensions;
-use crate::titles::Titles;
+use crate::titles::ObjectTitles;
 use crate::verdict::Verdict;
 use crate::words::chain;
 use crate::{coverage, crossings, fetches, membership, receipts};
 
+pub use self::{
+    ReplayOptions as Options, ReplayOutput as Examined, ReplayRequest as Request, RetainedData as Keep,
+    UnreadableBundle as Unreadable,
+}; // former names
+
 /// The error for a bundle that cannot be read at all. It does not imply any misbehaviour of the hub.
 #[derive(Debug, Error)]
 #[error("{fault}")]
-pub struct Unreadable {
-    /// Its position in [`Request::sources`].
+pub struct UnreadableBundle {
+    /// Its position in [`ReplayRequest::sources`].
     pub position: usize,
     /// The cause.
-    pub fault: BundleFault,
+    pub fault: BundleReadError,
 }
 
 /// The report of a replay, with the data retained for queries.
-pub struct Examined {
+pub struct ReplayOutput {
     /// The result.
     pub report: Report,
     /// `None` if nothing was kept, or the replay did not get as far as a verified roster.
-    pub history: Option<History>,
+    pub history: Option<AuditHistory>,
 }
 
 /// Replays bundles. Every error becomes a finding in the report; an unreadable bundle is INCOMPLETE.
-pub fn replay(request: &Request<'_>) -> Report {
+pub fn replay(request: &ReplayRequest<'_>) -> Report {
     try_replay(request).unwrap_or_else(|unreadable| {
-        let mut gathered = Gathered::default();
+        let mut gathered = ReplayAccumulator::default();
         gathered.findings.of_bundle(Verdict::Incomplete, chain(&unreadable));
-        not_replayed(request, &Options::default(), gathered)
+        not_replayed(request, &ReplayOptions::default(), gathered)
     })
 }
 
 /// Replays bundles, but returns an error for a bundle that cannot be read.
 ///
 /// # Errors
-/// Returns [`Unreadable`] for an I/O error, a link in place of a file, or the bundle layout of a newer version.
-pub fn try_replay(request: &Request<'_>) -> Result<Report, Unreadable> {
-    examine(request, &Options::default()).map(|examined| examined.report)
+/// Returns [`UnreadableBundle`] for an I/O error, a link in place of a file, or the bundle layout of a newer version.
+pub fn try_replay(request: &ReplayRequest<'_>) -> Result<Report, UnreadableBundle> {
+    examine(request, &ReplayOptions::default()).map(|examined| examined.report)
 }
 
 /// [`try_replay`] with options.
 ///
 /// # Errors
 /// As [`try_replay`].
-pub fn examine(request: &Request<'_>, options: &Options<'_>) -> Result<Examined, Unreadable> {
+pub fn examine(request: &ReplayRequest<'_>, options: &ReplayOptions<'_>) -> Result<ReplayOutput, UnreadableBundle> {
     examine_across(request, options, &PartnerEvidence::default())
 }
 
@@ -81,11 +86,11 @@ pub fn examine(request: &Request<'_>, options: &Options<'_>) -> Result<Examined,
 /// # Errors
 /// As [`try_replay`]. The positions of the partners' bundles follow those of the request's.
 pub fn examine_across(
-    request: &Request<'_>,
-    options: &Options<'_>,
+    request: &ReplayRequest<'_>,
+    options: &ReplayOptions<'_>,
     partners: &PartnerEvidence<'_>,
-) -> Result<Examined, Unreadable> {
-    let mut gathered = Gathered::default();
+) -> Result<ReplayOutput, UnreadableBundle> {
+    let mut gathered = ReplayAccumulator::default();
     if request.sources.is_empty() {
         gathered.findings.of_bundle(Verdict::Incomplete, "no bundle");
     }
@@ -94,9 +99,9 @@ pub fn examine_across(
     let consortium = consortium(request, &bundles, &mut gathered);
     // Stop if any bundle is altered or belongs to another consortium.
     let Some(consortium) = consortium.filter(|_| gathered.findings.worst_of_bundles().is_none()) else {
-        return Ok(Examined { report: not_replayed(request, options, gathered), history: None });
+        return Ok(ReplayOutput { report: not_replayed(request, options, gathered), history: None });
     };
-    let mut home = Side::of(consortium, bundles, gathered);
+    let mut home = ConsortiumBundles::of(consortium, bundles, gathered);
     let mut abroad = home.partners(foreign, &partners.consortia);
     // A roster chain authenticates itself by its consortium id, so all sides can use it regardless of its source.
     let own_chains = abroad.iter().chain([&home]).filter_map(|side| side.chain.clone());
@@ -107,7 +112,7 @@ pub fn examine_across(
     for side in abroad {
         let id = side.consortium;
         let name = home.agreements.name(&side.consortium);
-        let Examined { report, history } = side.replay_as_partner(request, options);
+        let ReplayOutput { report, history } = side.replay_as_partner(request, options);
         if report.verdict() > Verdict::Witnessed {
             let cause = report.findings.iter().find(|finding| finding.verdict == report.verdict);
             let cause = cause.map_or(report.verdict().words().to_owned(), |cause| report.finding_in_words(cause));
@@ -121,18 +126,18 @@ pub fn examine_across(
 }
 
 /// The opened bundles of one consortium, with their rosters.
-struct Side<'s> {
+struct ConsortiumBundles<'s> {
     consortium: ConsortiumId,
     bundles: Vec<Bundle<'s>>,
     chain: Option<RosterChain>,
-    agreements: Agreements,
-    gathered: Gathered,
+    agreements: PartnerAgreements,
+    gathered: ReplayAccumulator,
 }
 
-impl<'s> Side<'s> {
-    fn of(consortium: ConsortiumId, bundles: Vec<Bundle<'s>>, mut gathered: Gathered) -> Self {
+impl<'s> ConsortiumBundles<'s> {
+    fn of(consortium: ConsortiumId, bundles: Vec<Bundle<'s>>, mut gathered: ReplayAccumulator) -> Self {
         let chain = rosters(&bundles, &consortium, &mut gathered);
-        let mut agreements = Agreements::of(chain.as_ref());
+        let mut agreements = PartnerAgreements::of(chain.as_ref());
         agreements.read_chains(&bundles, &mut gathered.findings);
         Self { consortium, bundles, chain, agreements, gathered }
     }
@@ -145,7 +150,7 @@ impl<'s> Side<'s> {
         for (id, bundles) in sorted {
             let is_known = named.contains(&id) || self.agreements.entries().any(|partner| partner.consortium == id);
             if is_known && id != self.consortium {
-                sides.push(Self::of(id, bundles, Gathered::default()));
+                sides.push(Self::of(id, bundles, ReplayAccumulator::default()));
             } else {
                 let what = format!(
                     "a partner's bundle is of consortium {id}, which no roster lists as a partner: check the bundle, or name that \
@@ -164,37 +169,37 @@ impl<'s> Side<'s> {
     }
 
     /// Replays a partner's bundles for the same period. The auditor's choice of hubs and witnesses does not apply to partners.
-    fn replay_as_partner(self, request: &Request<'_>, options: &Options<'_>) -> Examined {
+    fn replay_as_partner(self, request: &ReplayRequest<'_>, options: &ReplayOptions<'_>) -> ReplayOutput {
         let demand = match request.demand {
-            Demand::Fraction(fraction) => Demand::Fraction(fraction),
-            Demand::Policy(_) => Demand::Fraction(Fraction::Majority),
+            ConfirmationRequirement::Fraction(fraction) => ConfirmationRequirement::Fraction(fraction),
+            ConfirmationRequirement::Policy(_) => ConfirmationRequirement::Fraction(QuorumFraction::Majority),
         };
         let consortium = Some(self.consortium);
         let public_only = request.public_only;
         let until = request.until;
-        let request = Request { sources: Vec::new(), consortium, demand, public_only, until, hubs: Vec::new() };
+        let request = ReplayRequest { sources: Vec::new(), consortium, demand, public_only, until, hubs: Vec::new() };
         // Only the `journey` query needs a partner's releases. Transfers are always retained.
-        let keep = if matches!(options.keep, Keep::Object(_)) { options.keep } else { Keep::Rosters };
-        let options = Options { since: options.since, concerning: Vec::new(), keep, observer: options.observer };
+        let keep = if matches!(options.keep, RetainedData::Object(_)) { options.keep } else { RetainedData::Rosters };
+        let options = ReplayOptions { since: options.since, concerning: Vec::new(), keep, observer: options.observer };
         replay_side(&request, &options, self, Vec::new(), &PartnerResults::new())
     }
 }
 
 fn replay_side(
-    request: &Request<'_>,
-    options: &Options<'_>,
-    side: Side<'_>,
-    mut partners: Vec<History>,
+    request: &ReplayRequest<'_>,
+    options: &ReplayOptions<'_>,
+    side: ConsortiumBundles<'_>,
+    mut partners: Vec<AuditHistory>,
     results: &PartnerResults,
-) -> Examined {
-    let Side { consortium, bundles, chain, agreements, mut gathered } = side;
+) -> ReplayOutput {
+    let ConsortiumBundles { consortium, bundles, chain, agreements, mut gathered } = side;
     let replicas = Replicas::of(&bundles);
     let leaves = bundles.iter().flat_map(|bundle| &bundle.manifest().logs).map(|listed| listed.size.0);
-    let cx = Context {
+    let cx = ReplayContext {
         consortium,
         policies: policies(&bundles, &mut gathered),
         suspensions: Suspensions::read(&bundles, chain.as_ref(), &mut gathered.findings),
-        scope: Scope::of(request, &bundles, chain.as_ref(), &mut gathered.findings),
+        scope: AuditScope::of(request, &bundles, chain.as_ref(), &mut gathered.findings),
         signatures: signatures(&bundles, chain.as_ref(), &mut gathered),
         concerning: concerning(options, chain.as_ref(), &mut gathered),
         chain,
@@ -204,13 +209,13 @@ fn replay_side(
         public_only: request.public_only,
         period: Period { since: options.since, until: request.until },
         keep: options.keep,
-        progress: Progress::new(options.observer, Stage::Leaves, leaves.fold(0, u64::saturating_add)),
+        progress: StageProgress::new(options.observer, ReplayStage::Leaves, leaves.fold(0, u64::saturating_add)),
     };
     let mut replays = replicas.replay(&cx, &mut gathered);
     for (log, index, step) in std::mem::take(&mut gathered.statements.list) {
         gathered.journeys.about(&log, index, step);
     }
-    anchors_named(request, &cx.scope, &replays, &mut gathered);
+    check_trust_anchors(request, &cx.scope, &replays, &mut gathered);
     receipts::check(&cx, &mut replays, &mut gathered.findings);
     fetches::check(&cx, &mut replays, &mut gathered);
     let transfers = crossings::check(&cx, &mut replays, &mut partners, &mut gathered.findings);
@@ -233,7 +238,7 @@ fn replay_side(
     let rosters = cx.chain.as_ref().map(|chain| RosterReport::of(chain, &cx.suspensions));
     let records = replays.values().filter_map(|replay| Some((replay.owner.as_ref()?.hub, &replay.records.alerts)));
     let alerts = cx.chain.as_ref().map(|chain| AlertReport::of(records, chain)).unwrap_or_default();
-    let replayed = Replayed {
+    let replayed = ReportParts {
         consortium: Some(consortium),
         bundles: named,
         chosen_by: Some(cx.scope.chosen_by),
@@ -241,26 +246,26 @@ fn replay_side(
         rosters,
         alerts,
         transfers: PartnerReport::all_of(&transfers, &cx.period, results),
-        titles: Titles::of(&bundles),
+        titles: ObjectTitles::of(&bundles),
     };
-    let chain = cx.chain.filter(|_| options.keep != Keep::Nothing);
-    let history = chain.map(|chain| History::join(chain, cx.policies, &cx.opened, replays, transfers, partners));
-    Examined { report: Report::conclude(request, options, replayed, gathered), history }
+    let chain = cx.chain.filter(|_| options.keep != RetainedData::Nothing);
+    let history = chain.map(|chain| AuditHistory::join(chain, cx.policies, &cx.opened, replays, transfers, partners));
+    ReplayOutput { report: Report::conclude(request, options, replayed, gathered), history }
 }
 
-fn not_replayed(request: &Request<'_>, options: &Options<'_>, gathered: Gathered) -> Report {
-    Report::conclude(request, options, Replayed::default(), gathered)
+fn not_replayed(request: &ReplayRequest<'_>, options: &ReplayOptions<'_>, gathered: ReplayAccumulator) -> Report {
+    Report::conclude(request, options, ReportParts::default(), gathered)
 }
 
 fn signatures(
     bundles: &[Bundle<'_>],
     chain: Option<&RosterChain>,
-    gathered: &mut Gathered,
-) -> BTreeMap<[u8; 32], Signed> {
+    gathered: &mut ReplayAccumulator,
+) -> BTreeMap<[u8; 32], VerifiedBundleSignature> {
     let mut verified = BTreeMap::new();
     let Some(chain) = chain else { return verified };
     for bundle in bundles {
-        match Signed::verify(bundle, chain) {
+        match VerifiedBundleSignature::verify(bundle, chain) {
             Ok(signed) => verified.extend(signed.map(|signed| (bundle.digest(), signed))),
             Err(why) => gathered.findings.of_bundle(Verdict::Invalid, format!("invalid bundle signature: {why}")),
         }
@@ -268,8 +273,12 @@ fn signatures(
     verified
 }
 
-fn concerning(options: &Options<'_>, chain: Option<&RosterChain>, gathered: &mut Gathered) -> Vec<HubId> {
-    let found = chain.map_or(Ok(Vec::new()), |chain| Names::of(chain).find(&options.concerning));
+fn concerning(
+    options: &ReplayOptions<'_>,
+    chain: Option<&RosterChain>,
+    gathered: &mut ReplayAccumulator,
+) -> Vec<HubId> {
+    let found = chain.map_or(Ok(Vec::new()), |chain| HubNameTable::of(chain).find(&options.concerning));
     found.unwrap_or_else(|unknown| {
         gathered.findings.of_bundle(Verdict::Incomplete, unknown);
         Vec::new()
@@ -278,17 +287,17 @@ fn concerning(options: &Options<'_>, chain: Option<&RosterChain>, gathered: &mut
 
 /// `first` is the position of the first source.
 fn open<'s>(
-    sources: &[&'s dyn Source],
+    sources: &[&'s dyn BundleSource],
     first: usize,
-    options: &Options<'_>,
-    gathered: &mut Gathered,
-) -> Result<Vec<Bundle<'s>>, Unreadable> {
+    options: &ReplayOptions<'_>,
+    gathered: &mut ReplayAccumulator,
+) -> Result<Vec<Bundle<'s>>, UnreadableBundle> {
     let mut bundles = Vec::new();
     let mut faults = BTreeSet::new();
     for (position, source) in (first..).zip(sources) {
         match Bundle::open_observed(*source, options.observer) {
             Ok(bundle) => bundles.push(bundle),
-            Err(fault) if fault.is_unreadable() => return Err(Unreadable { position, fault }),
+            Err(fault) if fault.is_unreadable() => return Err(UnreadableBundle { position, fault }),
             Err(fault) => faults.extend([(fault.verdict(), chain(&fault))]),
         }
     }
@@ -303,7 +312,11 @@ fn open<'s>(
 }
 
 /// Returns the consortium id to verify against. A mismatch is UNANCHORED, since it suggests a typo or mix-up, not tampering.
-fn consortium(request: &Request<'_>, bundles: &[Bundle<'_>], gathered: &mut Gathered) -> Option<ConsortiumId> {
+fn consortium(
+    request: &ReplayRequest<'_>,
+    bundles: &[Bundle<'_>],
+    gathered: &mut ReplayAccumulator,
+) -> Option<ConsortiumId> {
     let expected = request.consortium.or(bundles.first().map(|bundle| bundle.manifest().consortium))?;
     let others: BTreeSet<ConsortiumId> = bundles.iter().map(|bundle| bundle.manifest().consortium).collect();
     for found in others.into_iter().filter(|found| *found != expected) {
@@ -316,7 +329,7 @@ fn consortium(request: &Request<'_>, bundles: &[Bundle<'_>], gathered: &mut Gath
 }
 
 /// Returns the longest roster chain in the bundles, and reports chains that diverge.
-fn rosters(bundles: &[Bundle<'_>], consortium: &ConsortiumId, gathered: &mut Gathered) -> Option<RosterChain> {
+fn rosters(bundles: &[Bundle<'_>], consortium: &ConsortiumId, gathered: &mut ReplayAccumulator) -> Option<RosterChain> {
     let mut longest: Option<RosterChain> = None;
     for bundle in bundles {
         let Some(chain) = membership::verify(bundle, consortium, &mut gathered.findings) else { continue };
@@ -337,7 +350,7 @@ fn rosters(bundles: &[Bundle<'_>], consortium: &ConsortiumId, gathered: &mut Gat
     longest
 }
 
-fn policies(bundles: &[Bundle<'_>], gathered: &mut Gathered) -> BundleSet {
+fn policies(bundles: &[Bundle<'_>], gathered: &mut ReplayAccumulator) -> BundleSet {
     let mut policies = BundleSet::with_baseline();
     for bundle in bundles {
         for path in bundle.below("policy/") {
@@ -358,11 +371,16 @@ fn policies(bundles: &[Bundle<'_>], gathered: &mut Gathered) -> BundleSet {
 }
 
 /// Reports logs without a trust anchor. Only a consortium id or policy file from the auditor counts, never the bundle itself.
-fn anchors_named(request: &Request<'_>, scope: &Scope, replays: &BTreeMap<LogId, LogReplay>, gathered: &mut Gathered) {
+fn check_trust_anchors(
+    request: &ReplayRequest<'_>,
+    scope: &AuditScope,
+    replays: &BTreeMap<LogId, LogReplay>,
+    gathered: &mut ReplayAccumulator,
+) {
     for replay in replays.values() {
         let named = match &request.demand {
-            Demand::Policy(policy) => policy.names_log(replay.listed.origin.as_str(), &replay.keys),
-            Demand::Fraction(_) => None,
+            ConfirmationRequirement::Policy(policy) => policy.names_log(replay.listed.origin.as_str(), &replay.keys),
+            ConfirmationRequirement::Fraction(_) => None,
         };
         let log = &replay.listed.log;
         match (named, request.consortium) {

@@ -6,7 +6,7 @@ use cresset_protocol::ids::LogId;
 use cresset_protocol::log::bundle::BundledLog;
 
 use crate::bundle::Bundle;
-use crate::context::{Context, Gathered};
+use crate::context::{ReplayAccumulator, ReplayContext};
 use crate::log::LogReplay;
 use crate::tiles::ReplayedTree;
 use crate::verdict::Verdict;
@@ -58,14 +58,21 @@ impl<'b> Replicas<'b> {
     }
 
     /// Replays every replica. Returns the result for each primary, merged with newer confirmations from the other replicas.
-    pub(crate) fn replay(&self, cx: &Context<'b>, gathered: &mut Gathered) -> BTreeMap<LogId, LogReplay> {
+    pub(crate) fn replay(
+        &self,
+        cx: &ReplayContext<'b>,
+        gathered: &mut ReplayAccumulator,
+    ) -> BTreeMap<LogId, LogReplay> {
         let mut replays = BTreeMap::new();
         for (log, replicas) in &self.0 {
             let Some((primary, others)) = replicas.split_first() else { continue };
             let mut counting = replay_one(cx, primary, gathered);
             for other in others {
                 // Discard the journeys and statements of secondary replicas, which would be duplicates.
-                let mut again = Gathered { findings: std::mem::take(&mut gathered.findings), ..Gathered::default() };
+                let mut again = ReplayAccumulator {
+                    findings: std::mem::take(&mut gathered.findings),
+                    ..ReplayAccumulator::default()
+                };
                 let replay = replay_one(cx, other, &mut again);
                 gathered.findings = again.findings;
                 if let Some((counting, replay)) = counting.as_mut().zip(replay) {
@@ -81,7 +88,11 @@ impl<'b> Replicas<'b> {
     }
 }
 
-fn replay_one<'b>(cx: &Context<'b>, replica: &Replica<'b>, gathered: &mut Gathered) -> Option<LogReplay> {
+fn replay_one<'b>(
+    cx: &ReplayContext<'b>,
+    replica: &Replica<'b>,
+    gathered: &mut ReplayAccumulator,
+) -> Option<LogReplay> {
     let BundledLog { log, size, .. } = replica.listed;
     let replay = crate::log::replay(cx, replica.bundle, replica.listed, gathered)?;
     // Tiles that are missing from the longest replica are reported separately.

@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::bundle::Bundle;
 use crate::finding::Findings;
 use crate::membership::log_entry;
-use crate::request::Request;
+use crate::request::ReplayRequest;
 use crate::verdict::Verdict;
 use crate::words::plain;
 
@@ -21,7 +21,7 @@ use crate::words::plain;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
-pub enum ChosenBy {
+pub enum ScopeSource {
     /// The auditor specified hubs, and all their logs are in scope.
     Auditor,
     /// Every bundle proves which log it was exported for. Those logs and their later generations are in scope.
@@ -31,15 +31,15 @@ pub enum ChosenBy {
 }
 
 /// The logs in scope, whether or not a bundle has them.
-pub(crate) struct Scope {
-    pub(crate) chosen_by: ChosenBy,
+pub(crate) struct AuditScope {
+    pub(crate) chosen_by: ScopeSource,
     /// The origin string of each log.
     pub(crate) logs: BTreeMap<LogId, String>,
 }
 
-impl Scope {
+impl AuditScope {
     pub(crate) fn of(
-        request: &Request<'_>,
+        request: &ReplayRequest<'_>,
         bundles: &[Bundle<'_>],
         chain: Option<&RosterChain>,
         findings: &mut Findings,
@@ -55,15 +55,15 @@ impl Scope {
                 }
                 logs.extend(named);
             }
-            return Self { chosen_by: ChosenBy::Auditor, logs };
+            return Self { chosen_by: ScopeSource::Auditor, logs };
         }
-        let mut chosen_by = ChosenBy::Bundles;
+        let mut chosen_by = ScopeSource::Bundles;
         for bundle in bundles {
             if let Some(own) = bundle.proven_own_log() {
                 logs.extend(successors(own, chain).into_iter().chain([entry(own)]));
                 continue;
             }
-            chosen_by = ChosenBy::Default;
+            chosen_by = ScopeSource::Default;
             logs.extend(listed().map(entry));
             if !request.public_only {
                 let what = format!(

@@ -10,9 +10,11 @@ use crate::bundle::Bundle;
 use crate::membership::log_entry;
 use crate::words::{chain as causes, when};
 
+pub use self::VerifiedBundleSignature as Signed; // former name
+
 /// The verified content of a bundle's signature.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Signed {
+pub struct VerifiedBundleSignature {
     /// Domain of the hub.
     pub by: String,
     /// When it was exported, by that hub's clock.
@@ -27,7 +29,7 @@ pub struct Signed {
     hubs: Vec<HubId>,
 }
 
-impl Signed {
+impl VerifiedBundleSignature {
     /// Verifies a bundle's signature. Returns `None` if it is unsigned, or signed with keys that were not valid at export time.
     pub(crate) fn verify(bundle: &Bundle<'_>, chain: &RosterChain) -> Result<Option<Self>, String> {
         let Some(bytes) = bundle.signature() else { return Ok(None) };

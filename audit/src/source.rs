@@ -8,13 +8,17 @@ use cresset_protocol::log::bundle::MANIFEST_PATH;
 use cresset_protocol::log::bundle_signature::SIGNATURE_PATH;
 use thiserror::Error;
 
+pub use self::{
+    AlteredBundle as Altered, BundleSource as Source, DirectoryBundle as Directory, InMemoryBundle as InMemory,
+}; // former names
+
 /// The titles that the exporting hub may add. The manifest does not list them.
 pub(crate) const TITLES_PATH: &str = "titles.jsonl";
 /// Where the exporting hub may add its partners' roster chains. The manifest does not list them either.
 pub(crate) const PARTNERS_DIRECTORY: &str = "partners";
 
 /// Provides a bundle's files by `/`-separated path. The caller sets a limit for every read.
-pub trait Source {
+pub trait BundleSource {
     /// All paths that could be part of a bundle, at most `max`.
     ///
     /// # Errors
@@ -30,12 +34,12 @@ pub trait Source {
 
 /// A bundle on disk.
 #[derive(Clone, Debug)]
-pub struct Directory(PathBuf);
+pub struct DirectoryBundle(PathBuf);
 
 /// Maximum directory depth that is searched. The bundle layout is shallower.
 const DEPTH_MAX: usize = 12;
 
-impl Directory {
+impl DirectoryBundle {
     /// Creates a source for the bundle in the directory `path`.
     pub fn new(path: &Path) -> Self {
         Self(path.to_owned())
@@ -71,7 +75,7 @@ pub(crate) fn may_be_in_bundle(name: &str, depth: usize) -> bool {
         && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'.' || b == b'-')
 }
 
-impl Source for Directory {
+impl BundleSource for DirectoryBundle {
     fn paths(&self, max: usize) -> Result<BTreeSet<String>, SourceError> {
         let mut out = BTreeSet::new();
         self.walk("", 0, max, &mut out)?;
@@ -101,14 +105,14 @@ fn io(path: &str, error: &std::io::Error) -> SourceError {
 
 /// A bundle in memory.
 #[derive(Clone, Debug, Default)]
-pub struct InMemory(pub BTreeMap<String, Vec<u8>>);
+pub struct InMemoryBundle(pub BTreeMap<String, Vec<u8>>);
 
-impl InMemory {
+impl InMemoryBundle {
     /// Copies a bundle of at most `files_max` files and `bytes_max` bytes into memory.
     ///
     /// # Errors
     /// Returns a [`SourceError`] if the bundle exceeds a limit or cannot be read.
-    pub fn load(source: &dyn Source, files_max: usize, bytes_max: usize) -> Result<Self, SourceError> {
+    pub fn load(source: &dyn BundleSource, files_max: usize, bytes_max: usize) -> Result<Self, SourceError> {
         let mut out = BTreeMap::new();
         let mut left = bytes_max;
         for path in source.paths(files_max)? {
@@ -120,7 +124,7 @@ impl InMemory {
     }
 }
 
-impl Source for InMemory {
+impl BundleSource for InMemoryBundle {
     fn paths(&self, max: usize) -> Result<BTreeSet<String>, SourceError> {
         if self.0.len() > max { Err(SourceError::TooMany(max)) } else { Ok(self.0.keys().cloned().collect()) }
     }
@@ -138,14 +142,14 @@ impl Source for InMemory {
 }
 
 /// A bundle with some files replaced.
-pub struct Altered<'s> {
+pub struct AlteredBundle<'s> {
     /// The original bundle.
-    pub base: &'s dyn Source,
+    pub base: &'s dyn BundleSource,
     /// The replacement contents, by path.
     pub replaced: BTreeMap<String, Vec<u8>>,
 }
 
-impl Source for Altered<'_> {
+impl BundleSource for AlteredBundle<'_> {
     fn paths(&self, max: usize) -> Result<BTreeSet<String>, SourceError> {
         self.base.paths(max)
     }

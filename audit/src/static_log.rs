@@ -10,7 +10,7 @@ use cresset_protocol::log::tile::{TILE_WIDTH, TileId, number_path};
 use cresset_protocol::membership::chain::RosterChain;
 use serde::Serialize;
 
-use crate::source::Source;
+use crate::source::BundleSource;
 use crate::words::chain as words;
 
 /// Maximum size of a checkpoint, tile or entry bundle.
@@ -34,7 +34,7 @@ pub struct StaticLog {
 ///
 /// # Errors
 /// Returns a message about the first file that is missing or invalid.
-pub fn verify(source: &dyn Source, chain: &RosterChain) -> Result<StaticLog, String> {
+pub fn verify(source: &dyn BundleSource, chain: &RosterChain) -> Result<StaticLog, String> {
     let note = source.read("checkpoint", FILE_BYTES_MAX).map_err(|error| words(&error))?;
     let note = String::from_utf8_lossy(&note);
     let invalid = |error| format!("invalid checkpoint: {}", words(&error));
@@ -70,7 +70,7 @@ pub fn verify(source: &dyn Source, chain: &RosterChain) -> Result<StaticLog, Str
 }
 
 /// Compares a tile with the hashes that it must hold; returns its root if it is full.
-fn compare(source: &dyn Source, tile: TileId, hashes: &[NodeHash]) -> Result<Option<NodeHash>, String> {
+fn compare(source: &dyn BundleSource, tile: TileId, hashes: &[NodeHash]) -> Result<Option<NodeHash>, String> {
     let width = hashes.len() as u64;
     let found = read(source, |width| tile.path(width), width, NodeHash::LEN)?;
     if !found.into_iter().eq(hashes.iter().flat_map(|hash| hash.0)) {
@@ -80,7 +80,12 @@ fn compare(source: &dyn Source, tile: TileId, hashes: &[NodeHash]) -> Result<Opt
 }
 
 /// A partial tile may have been replaced by the full one while the log was copied.
-fn read(source: &dyn Source, path: impl Fn(u64) -> String, width: u64, item_bytes: usize) -> Result<Vec<u8>, String> {
+fn read(
+    source: &dyn BundleSource,
+    path: impl Fn(u64) -> String,
+    width: u64,
+    item_bytes: usize,
+) -> Result<Vec<u8>, String> {
     source.read(&path(width), FILE_BYTES_MAX).or_else(|error| {
         let mut full = source.read(&path(TILE_WIDTH), FILE_BYTES_MAX).map_err(|_| words(&error))?;
         full.truncate(width as usize * item_bytes);

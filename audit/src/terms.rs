@@ -9,7 +9,7 @@ use cresset_protocol::membership::snapshot::VerifiedRoster;
 use crate::words::plain;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Standing {
+pub(crate) struct MemberListing {
     pub(crate) kind: MemberKind,
     pub(crate) country: Option<String>,
     pub(crate) name: String,
@@ -25,8 +25,8 @@ pub(crate) enum MemberKind {
 }
 
 /// A period in which consecutive rosters list a member with the same status and roles.
-pub(crate) struct Term {
-    pub(crate) standing: Standing,
+pub(crate) struct MembershipPeriod {
+    pub(crate) standing: MemberListing,
     /// The first roster version of the period. `since` is its issue time.
     pub(crate) roster: u64,
     pub(crate) since: u64,
@@ -35,15 +35,20 @@ pub(crate) struct Term {
 }
 
 /// Returns all membership periods, sorted by kind, country, name and time.
-pub(crate) fn terms(chain: &RosterChain) -> Vec<Term> {
-    let mut terms: Vec<Term> = Vec::new();
-    let mut open: BTreeMap<Standing, usize> = BTreeMap::new();
+pub(crate) fn terms(chain: &RosterChain) -> Vec<MembershipPeriod> {
+    let mut terms: Vec<MembershipPeriod> = Vec::new();
+    let mut open: BTreeMap<MemberListing, usize> = BTreeMap::new();
     for roster in chain.in_force() {
         let issued = roster.body().issued.0;
         let mut before = std::mem::take(&mut open);
-        for standing in standings(roster) {
+        for standing in member_listings(roster) {
             let at = before.remove(&standing).unwrap_or_else(|| {
-                terms.push(Term { standing: standing.clone(), roster: roster.version().0, since: issued, until: None });
+                terms.push(MembershipPeriod {
+                    standing: standing.clone(),
+                    roster: roster.version().0,
+                    since: issued,
+                    until: None,
+                });
                 terms.len() - 1
             });
             open.insert(standing, at);
@@ -54,13 +59,15 @@ pub(crate) fn terms(chain: &RosterChain) -> Vec<Term> {
             }
         }
     }
-    terms.sort_by_cached_key(|Term { standing, .. }| (standing.kind, standing.country.clone(), standing.name.clone()));
+    terms.sort_by_cached_key(|MembershipPeriod { standing, .. }| {
+        (standing.kind, standing.country.clone(), standing.name.clone())
+    });
     terms
 }
 
-fn standings(roster: &VerifiedRoster) -> impl Iterator<Item = Standing> {
+fn member_listings(roster: &VerifiedRoster) -> impl Iterator<Item = MemberListing> {
     let body = roster.body();
-    let active = |kind, country, name: &str, roles: String| Standing {
+    let active = |kind, country, name: &str, roles: String| MemberListing {
         kind,
         country,
         name: plain(name),
@@ -75,7 +82,7 @@ fn standings(roster: &VerifiedRoster) -> impl Iterator<Item = Standing> {
             HubStatus::Left => "left",
         };
         let roles: Vec<String> = hub.roles.iter().map(|role| plain(role)).collect();
-        Standing { status, ..active(MemberKind::Hub, Some(hub.country.to_string()), &hub.domain, roles.join(" ")) }
+        MemberListing { status, ..active(MemberKind::Hub, Some(hub.country.to_string()), &hub.domain, roles.join(" ")) }
     });
     let associates = body.associates.iter().map(move |associate| {
         let country = Some(associate.jurisdiction.to_string());

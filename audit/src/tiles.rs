@@ -10,13 +10,13 @@ use cresset_protocol::log::merkle::{Frontier, MerkleError, NodeSource, leaf_hash
 use cresset_protocol::log::tile::{TILE_HEIGHT, TILE_LEVEL_MAX, TILE_WIDTH, TileId};
 use thiserror::Error;
 
-use crate::bundle::{Bundle, BundleFault};
+use crate::bundle::{Bundle, BundleReadError};
 
 /// Builds the tree tile by tile. Memory: one row of at most 256 hashes for every tile level.
 pub(crate) struct TreeBuilder<'a> {
     bundle: &'a Bundle<'a>,
     paths: LogPaths,
-    rows: Vec<Row>,
+    rows: Vec<PartialTile>,
     /// The frontier over the roots of complete level-0 tiles, which is equivalent to one over their leaves.
     complete: Frontier,
     /// The frontier over the leaves of the current, incomplete tile.
@@ -24,14 +24,14 @@ pub(crate) struct TreeBuilder<'a> {
 }
 
 #[derive(Default)]
-struct Row {
+struct PartialTile {
     tile: u64,
     hashes: Vec<NodeHash>,
 }
 
 impl<'a> TreeBuilder<'a> {
     pub(crate) fn new(bundle: &'a Bundle<'a>, paths: LogPaths) -> Self {
-        let rows = (0..=TILE_LEVEL_MAX).map(|_| Row::default()).collect();
+        let rows = (0..=TILE_LEVEL_MAX).map(|_| PartialTile::default()).collect();
         Self { bundle, paths, rows, complete: Frontier::new(), open: Frontier::new() }
     }
 
@@ -40,7 +40,7 @@ impl<'a> TreeBuilder<'a> {
     }
 
     /// Appends a leaf and returns its hash. If that completes a tile, compares it with the stored tile.
-    pub(crate) fn append(&mut self, leaf: &[u8]) -> Result<NodeHash, TreeFault> {
+    pub(crate) fn append(&mut self, leaf: &[u8]) -> Result<NodeHash, TreeReplayError> {
         let hash = leaf_hash(leaf);
         self.open.append(hash);
         if let Some(row) = self.rows.first_mut() {
@@ -56,13 +56,13 @@ impl<'a> TreeBuilder<'a> {
         Ok(hash)
     }
 
-    pub(crate) fn root(&self) -> Result<NodeHash, TreeFault> {
+    pub(crate) fn root(&self) -> Result<NodeHash, TreeReplayError> {
         let hashes = [self.complete.hashes(), self.open.hashes()].concat();
         Ok(Frontier::from_parts(TreeSize(self.size()), hashes)?.root())
     }
 
     /// Compares the partial tiles at the end of the log.
-    pub(crate) fn finish(&self) -> Result<(), TreeFault> {
+    pub(crate) fn finish(&self) -> Result<(), TreeReplayError> {
         for (level, row) in (0u8..).zip(&self.rows) {
             if !row.hashes.is_empty() {
                 self.compare(level, row)?;
@@ -82,7 +82,7 @@ impl<'a> TreeBuilder<'a> {
         read_tile(self.bundle, self.paths, tile, TILE_WIDTH)?.get(position).copied()
     }
 
-    fn close(&mut self, level: u8, root: NodeHash) -> Result<(), TreeFault> {
+    fn close(&mut self, level: u8, root: NodeHash) -> Result<(), TreeReplayError> {
         let Some(row) = self.rows.get_mut(usize::from(level)) else { return Ok(()) };
         let full = std::mem::take(row);
         row.tile = full.tile + 1;
@@ -96,13 +96,13 @@ impl<'a> TreeBuilder<'a> {
         Ok(())
     }
 
-    fn compare(&self, level: u8, row: &Row) -> Result<(), TreeFault> {
+    fn compare(&self, level: u8, row: &PartialTile) -> Result<(), TreeReplayError> {
         let tile = TileId { level, index: row.tile };
         let path = self.paths.tile(tile, row.hashes.len() as u64);
         let bytes = self.bundle.require(&path)?;
         let same = bytes.len() == row.hashes.len() * NodeHash::LEN
             && bytes.chunks_exact(NodeHash::LEN).zip(&row.hashes).all(|(found, hash)| found == hash.0);
-        if same { Ok(()) } else { Err(TreeFault::Tile(path)) }
+        if same { Ok(()) } else { Err(TreeReplayError::Tile(path)) }
     }
 }
 
@@ -212,9 +212,9 @@ fn read_tile(bundle: &Bundle<'_>, paths: LogPaths, tile: TileId, width: u64) -> 
 /// An error in rebuilding the Merkle tree or comparing its tiles.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub(crate) enum TreeFault {
+pub(crate) enum TreeReplayError {
     #[error(transparent)]
-    Bundle(#[from] BundleFault),
+    Bundle(#[from] BundleReadError),
     #[error("tree cannot be built")]
     Merkle(#[from] MerkleError),
     #[error("tile `{0}` does not match the leaves")]

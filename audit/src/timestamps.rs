@@ -8,22 +8,27 @@ use cresset_protocol::limits::{BUNDLE_FILES_MAX, CLOCK_SKEW_SECONDS_MAX};
 use cresset_protocol::log::bundle::{BundledLog, LogPaths, decode_leaves, leaf_bundles};
 use cresset_protocol::log::checkpoint::Checkpoint;
 use cresset_protocol::log::merkle::Frontier;
-pub use cresset_timestamp::Authorities;
-use cresset_timestamp::{RESPONSE_BYTES_MAX, TimestampError, Token};
+pub use cresset_timestamp::TimestampAuthorities;
+use cresset_timestamp::{RESPONSE_BYTES_MAX, TimestampError, TimestampToken};
 use serde::Serialize;
 use thiserror::Error;
 
-use crate::bundle::{Bundle, BundleFault};
-use crate::source::{Source, SourceError};
+use crate::bundle::{Bundle, BundleReadError};
+use crate::source::{BundleSource, SourceError};
 use crate::verdict::Verdict;
 use crate::words::when;
+
+pub use self::{
+    RejectedTimestamp as Rejected, TimestampAudit as Timestamps, TimestampAuthorities as Authorities,
+    TimestampGap as Gap, VerifiedTimestamp as Stamp,
+}; // former names
 
 /// Maximum number of gaps and of rejected tokens per log in the text output. The JSON output lists all.
 const LINES_MAX: usize = 20;
 
 /// The time stamps of a bundle.
 #[derive(Clone, Debug, Serialize)]
-pub struct Timestamps {
+pub struct TimestampAudit {
     /// Seconds within which a leaf had to be stamped.
     pub within: u64,
     /// The exporting hub's log, and every other log that has tokens.
@@ -38,16 +43,16 @@ pub struct StampedLog {
     /// The number of its leaves in the bundle.
     pub size: u64,
     /// The valid time-stamp tokens, sorted by log size.
-    pub stamps: Vec<Stamp>,
+    pub stamps: Vec<VerifiedTimestamp>,
     /// The tokens that failed verification.
-    pub rejected: Vec<Rejected>,
+    pub rejected: Vec<RejectedTimestamp>,
     /// Ranges of leaves whose claimed time is not backed by a token.
-    pub gaps: Vec<Gap>,
+    pub gaps: Vec<TimestampGap>,
 }
 
 /// The first `size` leaves existed at `time`.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub struct Stamp {
+pub struct VerifiedTimestamp {
     /// Size of the checkpoint.
     pub size: u64,
     /// The authority's time.
@@ -56,7 +61,7 @@ pub struct Stamp {
 
 /// A time-stamp token that was rejected.
 #[derive(Clone, Debug, Serialize)]
-pub struct Rejected {
+pub struct RejectedTimestamp {
     /// The path of the token file.
     pub path: String,
     /// Why the token was rejected.
@@ -67,7 +72,7 @@ pub struct Rejected {
 
 /// Consecutive leaves with the same defect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct Gap {
+pub struct TimestampGap {
     /// What is wrong.
     pub kind: GapKind,
     /// Index of the first leaf.
@@ -96,7 +101,11 @@ pub enum GapKind {
 ///
 /// # Errors
 /// Fails if the bundle cannot be read or does not match its manifest.
-pub fn verify(source: &dyn Source, authorities: &Authorities, within: u64) -> Result<Timestamps, TimestampsError> {
+pub fn verify(
+    source: &dyn BundleSource,
+    authorities: &TimestampAuthorities,
+    within: u64,
+) -> Result<TimestampAudit, TimestampsError> {
     let bundle = Bundle::open(source)?;
     let mut sizes: BTreeMap<LogId, BTreeSet<TreeSize>> = BTreeMap::new();
     for (log, size) in source.paths(2 * BUNDLE_FILES_MAX)?.iter().filter_map(|path| cresset_timestamp::parse_path(path))
@@ -120,7 +129,7 @@ pub fn verify(source: &dyn Source, authorities: &Authorities, within: u64) -> Re
                 }
             }
         }
-        log.rejected.extend(due.into_iter().map(|size| Rejected {
+        log.rejected.extend(due.into_iter().map(|size| RejectedTimestamp {
             path: cresset_timestamp::path(&listed.log, size),
             reason: "it covers leaves that the bundle lacks".to_owned(),
             invalid: false,
@@ -128,32 +137,40 @@ pub fn verify(source: &dyn Source, authorities: &Authorities, within: u64) -> Re
         log.gaps = gaps(&times, &log.stamps, bundle.manifest().created.0, within);
         logs.push(log);
     }
-    Ok(Timestamps { within, logs })
+    Ok(TimestampAudit { within, logs })
 }
 
 impl StampedLog {
-    fn add_token(&mut self, source: &dyn Source, log: &BundledLog, checkpoint: &Checkpoint, trusted: &Authorities) {
+    fn add_token(
+        &mut self,
+        source: &dyn BundleSource,
+        log: &BundledLog,
+        checkpoint: &Checkpoint,
+        trusted: &TimestampAuthorities,
+    ) {
         let path = cresset_timestamp::path(&log.log, checkpoint.size);
         let response = match source.read(&path, RESPONSE_BYTES_MAX) {
             Ok(response) => response,
-            Err(error) => return self.rejected.push(Rejected { path, reason: error.to_string(), invalid: true }),
+            Err(error) => {
+                return self.rejected.push(RejectedTimestamp { path, reason: error.to_string(), invalid: true });
+            }
         };
-        let verified = Token::from_response(&response)
+        let verified = TimestampToken::from_response(&response)
             .and_then(|token| token.covers(checkpoint).and_then(|()| token.is_from(trusted)).map(|()| token.time));
         match verified {
-            Ok(time) => self.stamps.push(Stamp { size: checkpoint.size.0, time: time.0 }),
+            Ok(time) => self.stamps.push(VerifiedTimestamp { size: checkpoint.size.0, time: time.0 }),
             Err(error) => {
                 let invalid = !matches!(error, TimestampError::Untrusted(_));
-                self.rejected.push(Rejected { path, reason: error.to_string(), invalid });
+                self.rejected.push(RejectedTimestamp { path, reason: error.to_string(), invalid });
             }
         }
     }
 }
 
 /// Finds the gaps, given each leaf's time. The export time is only a claim, so the newest leaf's time is used if later.
-fn gaps(times: &[u64], stamps: &[Stamp], exported: u64, within: u64) -> Vec<Gap> {
+fn gaps(times: &[u64], stamps: &[VerifiedTimestamp], exported: u64, within: u64) -> Vec<TimestampGap> {
     let end = times.iter().copied().fold(exported, u64::max);
-    let mut gaps = Vec::<Gap>::new();
+    let mut gaps = Vec::<TimestampGap>::new();
     let mut later_stamps = stamps.iter().rev().peekable();
     let mut stamped = None::<u64>;
     for (index, &dated) in (0..times.len() as u64).rev().zip(times.iter().rev()) {
@@ -168,14 +185,14 @@ fn gaps(times: &[u64], stamps: &[Stamp], exported: u64, within: u64) -> Vec<Gap>
         };
         match gaps.last_mut().filter(|gap| (gap.kind, gap.stamped, gap.first) == (kind, stamped, index + 1)) {
             Some(gap) => (gap.first, gap.dated) = (index, dated),
-            None => gaps.push(Gap { kind, first: index, last: index, dated, stamped }),
+            None => gaps.push(TimestampGap { kind, first: index, last: index, dated, stamped }),
         }
     }
     gaps.reverse();
     gaps
 }
 
-impl Timestamps {
+impl TimestampAudit {
     /// `None` if every leaf was stamped in time; INVALID for a forged or damaged token; otherwise INCOMPLETE.
     pub fn defect(&self) -> Option<Verdict> {
         if self.logs.iter().flat_map(|log| &log.rejected).any(|token| token.invalid) {
@@ -187,11 +204,11 @@ impl Timestamps {
     }
 }
 
-fn is_beyond(token: &Rejected, size: u64) -> bool {
+fn is_beyond(token: &RejectedTimestamp, size: u64) -> bool {
     cresset_timestamp::parse_path(&token.path).is_some_and(|(_, stamped)| stamped.0 > size)
 }
 
-impl fmt::Display for Timestamps {
+impl fmt::Display for TimestampAudit {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.defect() {
             None => writeln!(out, "STAMPED: every leaf that is due has a time stamp within {} s", self.within)?,
@@ -232,7 +249,7 @@ impl fmt::Display for Timestamps {
 pub enum TimestampsError {
     /// The bundle is unreadable or altered.
     #[error(transparent)]
-    Bundle(#[from] BundleFault),
+    Bundle(#[from] BundleReadError),
     /// Its files cannot be listed.
     #[error(transparent)]
     Source(#[from] SourceError),
@@ -247,7 +264,8 @@ mod tests {
 
     #[test]
     fn a_leaf_is_judged_by_the_earliest_stamp_over_it() {
-        let stamps = [(2, 1_100), (5, 5_050), (6, 9_000), (7, 6_000)].map(|(size, time)| Stamp { size, time });
+        let stamps =
+            [(2, 1_100), (5, 5_050), (6, 9_000), (7, 6_000)].map(|(size, time)| VerifiedTimestamp { size, time });
         let times = [1_000, 1_050, 2_000, 3_000, 5_000, 5_950, 7_000, 8_000, 9_950];
         let found: Vec<_> = gaps(&times, &stamps, 0, 100).iter().map(|gap| (gap.kind, gap.first, gap.last)).collect();
         assert_eq!(found, [(GapKind::Late, 2, 3), (GapKind::Postdated, 6, 6), (GapKind::Unstamped, 7, 7)]);

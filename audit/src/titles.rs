@@ -13,19 +13,19 @@ const FILE_BYTES_MAX: usize = 256 << 20;
 
 /// Titles by the log that released the object. A hub can supply titles only for its own objects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Titles {
+pub(crate) struct ObjectTitles {
     by_log: BTreeMap<LogId, BTreeMap<ObjectUuid, String>>,
     /// Why a hub's titles are not shown.
     faults: BTreeSet<String>,
 }
 
 #[derive(Deserialize)]
-struct Line {
+struct TitleEntry {
     object: String,
     title: String,
 }
 
-impl Titles {
+impl ObjectTitles {
     pub(crate) fn of(bundles: &[Bundle<'_>]) -> Self {
         let mut titles = Self::default();
         for bundle in bundles {
@@ -65,7 +65,7 @@ impl Titles {
 fn parse(file: &[u8]) -> Result<Vec<(ObjectUuid, String)>, String> {
     let lines = (1u64..).zip(file.split(|byte| *byte == b'\n')).filter(|(_, line)| !line.is_empty());
     let entry = |(number, line): (u64, &[u8])| {
-        let entry = serde_json::from_slice::<Line>(line).ok();
+        let entry = serde_json::from_slice::<TitleEntry>(line).ok();
         let entry = entry.and_then(|line| Some((ObjectUuid::parse_hyphenated(&line.object).ok()?, plain(&line.title))));
         entry.ok_or_else(|| format!("line {number} of `{TITLES_PATH}` is not a UUID with a title"))
     };

@@ -2,21 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_federation::{Link, Receiver};
+use cresset_federation::{PartnerLinkKind, ReceivingHub};
 use cresset_protocol::ids::{ConsortiumId, HubId, LogId, ObjectRoot, ObjectUuid, ObjectVersion, RosterVersion};
 use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::object::marking::Tlp;
 
-use crate::names::Names;
+use crate::names::HubNameTable;
 
 /// Identifies a version of an object and its exact content.
-pub(crate) type Identity = (ObjectUuid, ObjectVersion, ObjectRoot);
+pub(crate) type TransferredObjectId = (ObjectUuid, ObjectVersion, ObjectRoot);
 
 #[derive(Default)]
 pub(crate) struct TransferRecords {
     /// Sorted by leaf index.
-    pub(crate) exports: Vec<Export>,
-    pub(crate) imports: BTreeMap<Identity, Import>,
+    pub(crate) exports: Vec<LoggedExport>,
+    pub(crate) imports: BTreeMap<TransferredObjectId, LoggedImport>,
     /// The number of files sent to each consortium in the audited period, including heartbeats.
     pub(crate) files: BTreeMap<ConsortiumId, u64>,
     /// The label of each released object's container, which every export must include. Recorded only if there is a bridge.
@@ -24,18 +24,18 @@ pub(crate) struct TransferRecords {
 }
 
 /// One item of a Transfer record.
-pub(crate) struct Export {
+pub(crate) struct LoggedExport {
     pub(crate) leaf: u64,
     pub(crate) time: u64,
-    pub(crate) receiver: Receiver,
-    pub(crate) link: Link,
+    pub(crate) receiver: ReceivingHub,
+    pub(crate) link: PartnerLinkKind,
     pub(crate) file: u64,
     pub(crate) object: ObjectUuid,
     pub(crate) version: ObjectVersion,
-    pub(crate) item: Sent,
+    pub(crate) item: ExportedItem,
 }
 
-pub(crate) enum Sent {
+pub(crate) enum ExportedItem {
     View {
         root: ObjectRoot,
         format: Box<str>,
@@ -48,7 +48,7 @@ pub(crate) enum Sent {
 }
 
 /// An object version that a hub published with proof of its origin in another consortium.
-pub(crate) struct Import {
+pub(crate) struct LoggedImport {
     /// The leaf index of its first view, or of its RELEASE if no other hub received it.
     pub(crate) leaf: u64,
     pub(crate) time: u64,
@@ -56,20 +56,20 @@ pub(crate) struct Import {
     pub(crate) latest: u64,
     pub(crate) partner: ConsortiumId,
     /// The kind of link in the roster's partner entry; `None` if there is no entry.
-    pub(crate) link: Option<Link>,
+    pub(crate) link: Option<PartnerLinkKind>,
     /// If set, the only partner hub from which files are accepted.
     pub(crate) sender: Option<HubId>,
     /// The strictest label of its views.
     pub(crate) tlp: Tlp,
     pub(crate) format: Box<str>,
-    pub(crate) proof: Proof,
+    pub(crate) proof: OriginProofStatus,
     /// The sending hub and the number of its file, where the partner's bundles show them.
     pub(crate) file: Option<(HubId, u64)>,
 }
 
 /// The result of verifying an origin proof, ordered from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Proof {
+pub(crate) enum OriginProofStatus {
     /// This hub of the partner logged the object.
     Verified(HubId),
     /// The partner's roster is unavailable, or too old to verify the proof.
@@ -77,7 +77,7 @@ pub(crate) enum Proof {
     Invalid,
 }
 
-impl Proof {
+impl OriginProofStatus {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Verified(_) => "verified",
@@ -89,7 +89,7 @@ impl Proof {
 
 impl TransferRecords {
     /// Records a view of an import. If a version has several views, the worst proof result is kept.
-    pub(crate) fn note_import(&mut self, identity: Identity, view: Import) {
+    pub(crate) fn note_import(&mut self, identity: TransferredObjectId, view: LoggedImport) {
         match self.imports.get_mut(&identity) {
             Some(first) => {
                 (first.latest, first.tlp) = (view.latest, first.tlp.max(view.tlp));
@@ -108,11 +108,11 @@ impl TransferRecords {
     }
 }
 
-pub(crate) struct Ledger {
+pub(crate) struct TransferLedger {
     pub(crate) consortium: ConsortiumId,
     pub(crate) logs: BTreeMap<LogId, LogTransfers>,
     /// Every consortium that the rosters or the records name.
-    pub(crate) partners: BTreeMap<ConsortiumId, Abroad>,
+    pub(crate) partners: BTreeMap<ConsortiumId, PartnerConsortium>,
 }
 
 pub(crate) struct LogTransfers {
@@ -124,15 +124,15 @@ pub(crate) struct LogTransfers {
     pub(crate) records: TransferRecords,
 }
 
-pub(crate) struct Abroad {
+pub(crate) struct PartnerConsortium {
     pub(crate) name: String,
     /// Our hubs that any roster version assigns to this partner.
     pub(crate) served_by: BTreeSet<HubId>,
     /// The partner's newest available roster version, and the names of its hubs.
-    pub(crate) roster: Option<(RosterVersion, Names)>,
+    pub(crate) roster: Option<(RosterVersion, HubNameTable)>,
 }
 
-impl Ledger {
+impl TransferLedger {
     /// The audited logs. Queries use only these.
     pub(crate) fn audited(&self) -> impl Iterator<Item = (&LogId, &LogTransfers)> {
         self.logs.iter().filter(|(_, log)| log.is_audited)
@@ -148,10 +148,10 @@ impl Ledger {
     }
 
     /// The short name of the hub that an import's proof shows to be its origin.
-    pub(crate) fn origin_of(&self, import: &Import) -> Option<&str> {
+    pub(crate) fn origin_of(&self, import: &LoggedImport) -> Option<&str> {
         match &import.proof {
-            Proof::Verified(hub) => self.hub_abroad(&import.partner, hub),
-            Proof::NotChecked | Proof::Invalid => None,
+            OriginProofStatus::Verified(hub) => self.hub_abroad(&import.partner, hub),
+            OriginProofStatus::NotChecked | OriginProofStatus::Invalid => None,
         }
     }
 }

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+pub use self::RequiredVerdict as Required; // former name
+
 /// The outcome of a replay, in order of increasing severity. The worst verdict wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verdict {
@@ -81,7 +83,7 @@ impl Verdict {
     }
 
     /// Returns 0 if this verdict is at least as good as `required`, otherwise its usual exit code.
-    pub fn exit_code_for(self, required: Option<Required>) -> u8 {
+    pub fn exit_code_for(self, required: Option<RequiredVerdict>) -> u8 {
         match required {
             Some(required) if self <= required.verdict() => 0,
             _ => self.exit_code(),
@@ -97,7 +99,7 @@ impl fmt::Display for Verdict {
 
 /// The values of `--require`, best first. No verdict worse than STALE can be accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Required {
+pub enum RequiredVerdict {
     /// WITNESSED.
     Witnessed,
     /// RECOVERED or better.
@@ -108,7 +110,7 @@ pub enum Required {
     Stale,
 }
 
-impl Required {
+impl RequiredVerdict {
     const fn verdict(self) -> Verdict {
         match self {
             Self::Witnessed => Verdict::Witnessed,
@@ -133,15 +135,15 @@ mod tests {
     #[test]
     fn a_required_level_or_better_is_success() {
         let check = |verdict: Verdict, required, expected| assert_eq!(verdict.exit_code_for(Some(required)), expected);
-        check(Verdict::Witnessed, Required::Witnessed, 0);
-        check(Verdict::Recovered, Required::Witnessed, 13);
-        check(Verdict::Recovered, Required::SignedOnly, 0);
-        check(Verdict::SignedOnly, Required::Recovered, 10);
-        check(Verdict::Stale, Required::Stale, 0);
-        check(Verdict::Incomplete, Required::Stale, 12);
-        check(Verdict::Unanchored, Required::Stale, 20);
-        check(Verdict::Diverged, Required::Stale, 30);
-        check(Verdict::Invalid, Required::Stale, 40);
+        check(Verdict::Witnessed, RequiredVerdict::Witnessed, 0);
+        check(Verdict::Recovered, RequiredVerdict::Witnessed, 13);
+        check(Verdict::Recovered, RequiredVerdict::SignedOnly, 0);
+        check(Verdict::SignedOnly, RequiredVerdict::Recovered, 10);
+        check(Verdict::Stale, RequiredVerdict::Stale, 0);
+        check(Verdict::Incomplete, RequiredVerdict::Stale, 12);
+        check(Verdict::Unanchored, RequiredVerdict::Stale, 20);
+        check(Verdict::Diverged, RequiredVerdict::Stale, 30);
+        check(Verdict::Invalid, RequiredVerdict::Stale, 40);
         assert_eq!(Verdict::SignedOnly.exit_code_for(None), 10);
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cresset_policy::ReleaseAudit;
-use cresset_protocol::envelope::Relay;
+use cresset_protocol::envelope::RelayScope;
 use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid, ObjectVersion};
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::private::{PublishAudit, ReleaseShare};
@@ -15,7 +15,7 @@ pub(crate) struct PermittedView {
     tlp: Tlp,
     pap: Pap,
     /// The widest set of hubs that may relay the encrypted view.
-    pub(crate) relay: Relay,
+    pub(crate) relay: RelayScope,
     pub(crate) hubs: BTreeSet<HubId>,
 }
 

@@ -10,12 +10,12 @@ const TYPE_UNASSIGNED: u8 = 0xff;
 pub(crate) struct NamedKey {
     /// Key name: the origin of a log.
     pub(crate) name: String,
-    pub(crate) key: Key,
+    pub(crate) key: VerifierPublicKey,
 }
 
 /// A public key. Keys of unsupported types are kept, but never match.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Key {
+pub(crate) enum VerifierPublicKey {
     P384(P384PublicKey),
     MlDsa65(MlDsa65PublicKey),
     Foreign(Vec<u8>),
@@ -29,13 +29,13 @@ impl NamedKey {
         let data = data_encoding::BASE64.decode(data.as_bytes()).ok()?;
         let (kind, body) = data.split_first()?;
         let (key, expected) = if *kind == TYPE_UNASSIGNED
-            && let Some((long_id, key)) = of_ours(body)
+            && let Some((long_id, key)) = parse_supported_key(body)
         {
             let expected = KeyHint::of(name, long_id, body.get(long_id.len()..)?);
             (key, Some(expected))
         } else {
             // Other key types compute their ids differently. Such keys never match, so their ids are not checked.
-            (Key::Foreign(data.clone()), None)
+            (VerifierPublicKey::Foreign(data.clone()), None)
         };
         let id = data_encoding::HEXLOWER.decode(id.as_bytes()).ok().filter(|id| id.len() == 4)?;
         let fits = expected.is_none_or(|expected| expected.0.as_slice() == id);
@@ -45,9 +45,9 @@ impl NamedKey {
     /// Whether this key is named `origin` and is one of `keys`.
     pub(crate) fn is_of(&self, origin: &str, keys: &LogKeys) -> bool {
         let same = match &self.key {
-            Key::P384(key) => *key == keys.p384,
-            Key::MlDsa65(key) => *key == keys.ml_dsa_65,
-            Key::Foreign(_) => false,
+            VerifierPublicKey::P384(key) => *key == keys.p384,
+            VerifierPublicKey::MlDsa65(key) => *key == keys.ml_dsa_65,
+            VerifierPublicKey::Foreign(_) => false,
         };
         same && self.name == origin
     }
@@ -61,12 +61,12 @@ pub(crate) fn to_text(origin: &str, keys: &LogKeys) -> String {
     format!("{origin}+{id}+{}", data_encoding::BASE64.encode(&data))
 }
 
-fn of_ours(body: &[u8]) -> Option<(&'static str, Key)> {
+fn parse_supported_key(body: &[u8]) -> Option<(&'static str, VerifierPublicKey)> {
     if let Some(key) = body.strip_prefix(LONG_ID_P384.as_bytes()) {
-        return Some((LONG_ID_P384, Key::P384(P384PublicKey::try_from(key).ok()?)));
+        return Some((LONG_ID_P384, VerifierPublicKey::P384(P384PublicKey::try_from(key).ok()?)));
     }
     let key = body.strip_prefix(LONG_ID_ML_DSA_65.as_bytes())?;
-    Some((LONG_ID_ML_DSA_65, Key::MlDsa65(MlDsa65PublicKey::try_from(key).ok()?)))
+    Some((LONG_ID_ML_DSA_65, VerifierPublicKey::MlDsa65(MlDsa65PublicKey::try_from(key).ok()?)))
 }
 
 #[cfg(test)]
@@ -93,7 +93,7 @@ mod tests {
     #[test]
     fn foreign_keys_are_read_and_match_nothing() {
         let key = NamedKey::parse("witness.example+00000000+AQID").unwrap();
-        assert_eq!(key.key, Key::Foreign(vec![1, 2, 3]));
+        assert_eq!(key.key, VerifierPublicKey::Foreign(vec![1, 2, 3]));
         assert!(!key.is_of("witness.example", &keys()));
     }
 }

@@ -6,10 +6,10 @@ use std::hint::black_box;
 use std::io::Cursor;
 
 use cresset_crypto::Verifier;
-use cresset_crypto::envelope::{AudienceKey, Draft, encrypt_for_audience, open_for_audience};
+use cresset_crypto::envelope::{AudienceKey, EnvelopeDraft, encrypt_for_audience, open_for_audience};
 use cresset_interop::Format;
 use cresset_interop::misp::MispFormat;
-use cresset_protocol::envelope::Relay;
+use cresset_protocol::envelope::RelayScope;
 use cresset_protocol::ids::{Binding, ConsortiumId, GrantSerial, LeafIndex, LogId, UnixSeconds};
 use cresset_protocol::log::checkpoint::{Checkpoint, Origin};
 use cresset_protocol::log::entry::Entry;
@@ -47,8 +47,13 @@ fn published(n: u64, audience: &AudienceKey) -> (Entry, Vec<u8>) {
     let inner_mac = empty_audit(Blinding::new([4; 32])).inner_mac();
     let opening = Opening { r: Blinding::new([3; 32]), share, inner_mac };
     let payload = tree.full_view().to_bytes();
-    let draft =
-        Draft { consortium: &CONSORTIUM, log: &LOG, relay: Relay::Europe, opening: &opening, payload: &payload };
+    let draft = EnvelopeDraft {
+        consortium: &CONSORTIUM,
+        log: &LOG,
+        relay: RelayScope::Europe,
+        opening: &opening,
+        payload: &payload,
+    };
     let mut body = Vec::new();
     let header = encrypt_for_audience(&draft, audience, &mut body).unwrap();
     let flags = LeafFlags { header_follows: true, ..LeafFlags::default() };

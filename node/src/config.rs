@@ -11,17 +11,22 @@ use cresset_analysis::exploited;
 use cresset_attachments::AttachmentsConfig;
 use cresset_csaf::{ProviderConfig, SourceConfig};
 use cresset_gateway::config::GatewayConfig;
-use cresset_hub::config::{Certificate, HubConfig, Log, Network, Policy, Publish, Review, Storage, Withdrawal};
-use cresset_hub::review::quality::{Checks, ListsError};
+use cresset_hub::config::{
+    CertificateConfig, HubConfig, HubNetworkConfig, LogConfig, PolicyConfig, PublishConfig, ReviewConfig,
+    StorageConfig, WithdrawalConfig,
+};
+use cresset_hub::review::quality::{LoadWarningListsError, QualityChecks};
 use cresset_misp::connector::{ConnectorConfig, FeedConfig, ServerConfig};
-use cresset_policy::detectors::{Detectors, Internal, InternalError, NationalSources, NetworkTable, NetworkTableError};
+use cresset_policy::detectors::{
+    Detectors, InternalAssetError, InternalAssets, NationalSources, NetworkTable, NetworkTableError,
+};
 use cresset_token::pin::PromptSource;
 use cresset_token::{KeyStoreConfig, PinSource};
 
 use serde::Deserialize;
 use thiserror::Error;
 
-use crate::timestamps::{Authority, TimestampConfig};
+use crate::timestamps::{TimestampAuthorityClient, TimestampConfig};
 
 pub(crate) const DEFAULT_PATH: &str = "/etc/cresset/cresset.toml";
 
@@ -30,11 +35,11 @@ pub(crate) const EXAMPLE: &str = include_str!("../../deploy/config/cresset.toml"
 
 /// The whole file, with the sections of the hub in one place.
 #[derive(Clone, Debug, Deserialize)]
-#[serde(from = "File")]
+#[serde(from = "RawConfigFile")]
 pub(crate) struct Config {
     pub(crate) hub: HubConfig,
-    pub(crate) api: Api,
-    pub(crate) metrics: Metrics,
+    pub(crate) api: ControlApiConfig,
+    pub(crate) metrics: MetricsConfig,
     pub(crate) timestamps: Option<TimestampConfig>,
     /// The HTTPS API for the hub's organisation and constituents.
     pub(crate) national: GatewayConfig,
@@ -68,23 +73,23 @@ pub(crate) struct Config {
 /// The file as it is written. `serde(flatten)` would lose unknown keys and the positions of errors.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct File {
+struct RawConfigFile {
     data_dir: PathBuf,
     keys: KeyStoreConfig,
     former_keys: Option<KeyStoreConfig>,
     #[serde(default)]
-    network: Network,
+    network: HubNetworkConfig,
     #[serde(default)]
-    api: Api,
+    api: ControlApiConfig,
     #[serde(default)]
-    metrics: Metrics,
+    metrics: MetricsConfig,
     timestamps: Option<TimestampConfig>,
     #[serde(default)]
-    log: Log,
+    log: LogConfig,
     #[serde(default)]
-    storage: Storage,
+    storage: StorageConfig,
     #[serde(default)]
-    certificate: Certificate,
+    certificate: CertificateConfig,
     #[serde(default)]
     national: GatewayConfig,
     #[serde(default)]
@@ -115,17 +120,17 @@ struct File {
     #[serde(default)]
     transfer_in: Vec<cresset_transfer::ImportConfig>,
     #[serde(default)]
-    publish: Publish,
+    publish: PublishConfig,
     #[serde(default)]
-    review: Review,
+    review: ReviewConfig,
     #[serde(default)]
-    withdrawal: Withdrawal,
+    withdrawal: WithdrawalConfig,
     #[serde(default)]
-    policy: Policy,
+    policy: PolicyConfig,
 }
 
-impl From<File> for Config {
-    fn from(file: File) -> Self {
+impl From<RawConfigFile> for Config {
+    fn from(file: RawConfigFile) -> Self {
         Self {
             hub: HubConfig {
                 data_dir: file.data_dir,
@@ -165,24 +170,24 @@ impl From<File> for Config {
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub(crate) struct Api {
+pub(crate) struct ControlApiConfig {
     /// Unix socket of the control API; its directory's permissions are the access control.
     pub(crate) socket: PathBuf,
 }
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub(crate) struct Metrics {
+pub(crate) struct MetricsConfig {
     pub(crate) listen: SocketAddr,
 }
 
-impl Default for Api {
+impl Default for ControlApiConfig {
     fn default() -> Self {
         Self { socket: PathBuf::from("/run/cresset/cresset.sock") }
     }
 }
 
-impl Default for Metrics {
+impl Default for MetricsConfig {
     fn default() -> Self {
         Self { listen: SocketAddr::from(([127, 0, 0, 1], 9464)) }
     }
@@ -248,7 +253,7 @@ impl Config {
         self.misp.iter().map(Into::into).chain(self.feed.iter().map(Into::into)).collect()
     }
 
-    pub(crate) fn timestamp_authority(&self) -> Result<Option<Authority>, ConfigError> {
+    pub(crate) fn timestamp_authority(&self) -> Result<Option<TimestampAuthorityClient>, ConfigError> {
         self.timestamps.as_ref().map(TimestampConfig::authority).transpose().map_err(ConfigError::Timestamps)
     }
 
@@ -268,7 +273,7 @@ impl Config {
     }
 
     pub(crate) fn detectors(&self) -> Result<Detectors, ConfigError> {
-        let internal = Internal::new(&self.hub.policy.internal_networks, &self.hub.policy.internal_domains)?;
+        let internal = InternalAssets::new(&self.hub.policy.internal_networks, &self.hub.policy.internal_domains)?;
         let networks = self.hub.policy.networks_file.as_deref().map(networks).transpose()?.unwrap_or_default();
         let sources = NationalSources {
             telemetry: self.hub.policy.telemetry_sources.clone(),
@@ -278,8 +283,8 @@ impl Config {
     }
 
     /// Loads the checks that run before a release.
-    pub(crate) fn checks(&self) -> Result<Checks, ConfigError> {
-        Checks::load(&self.hub.publish).map_err(ConfigError::Warninglists)
+    pub(crate) fn checks(&self) -> Result<QualityChecks, ConfigError> {
+        QualityChecks::load(&self.hub.publish).map_err(ConfigError::Warninglists)
     }
 }
 
@@ -291,7 +296,7 @@ fn networks(path: &Path) -> Result<NetworkTable, ConfigError> {
 #[derive(Debug, Error)]
 pub(crate) enum ConfigError {
     #[error("the warning lists of [publish] cannot be used")]
-    Warninglists(#[source] ListsError),
+    Warninglists(#[source] LoadWarningListsError),
     #[error(transparent)]
     Notify(#[from] cresset_notify::ConfigError),
     #[error("[timestamps] cannot be used")]
@@ -318,26 +323,26 @@ pub(crate) enum ConfigError {
     SameName { path: PathBuf, name: String },
     /// `[policy]` contains an invalid network or domain.
     #[error(transparent)]
-    Internal(#[from] InternalError),
+    Internal(#[from] InternalAssetError),
     #[error("`{}` is not a valid network table", path.display())]
     Networks { path: PathBuf, source: NetworkTableError },
 }
 
 #[cfg(test)]
 mod tests {
-    use cresset_hub::config::Demands;
+    use cresset_hub::config::QualityRequirements;
 
     use super::*;
 
     #[test]
     fn the_example_that_init_writes_parses_to_the_defaults() {
         let config = Config::parse(EXAMPLE).unwrap();
-        assert_eq!(config.hub.network.listen, Network::default().listen);
-        assert_eq!(config.api.socket, Api::default().socket);
-        assert_eq!(config.metrics.listen, Metrics::default().listen);
+        assert_eq!(config.hub.network.listen, HubNetworkConfig::default().listen);
+        assert_eq!(config.api.socket, ControlApiConfig::default().socket);
+        assert_eq!(config.metrics.listen, MetricsConfig::default().listen);
         assert_eq!((config.hub.log.sign_wait_s, config.hub.log.gate_wait_s), (15, 20));
-        assert_eq!(config.hub.storage.relay_retention_days, Storage::default().relay_retention_days);
-        assert_eq!(config.hub.storage.relay_bytes, Storage::default().relay_bytes);
+        assert_eq!(config.hub.storage.relay_retention_days, StorageConfig::default().relay_retention_days);
+        assert_eq!(config.hub.storage.relay_bytes, StorageConfig::default().relay_bytes);
     }
 
     #[test]
@@ -354,10 +359,10 @@ mod tests {
         ];
         let text = uncommented.iter().fold(EXAMPLE.to_owned(), |text, (from, to)| text.replace(from, to));
         let config = Config::parse(&text).unwrap();
-        assert_eq!(config.hub.network.networks, Network::default().networks);
+        assert_eq!(config.hub.network.networks, HubNetworkConfig::default().networks);
         assert_eq!((config.hub.storage.relay_retention_days, config.hub.storage.relay_bytes), (7, 10 << 30));
         assert_eq!((config.hub.publish.hold, config.hub.review.due, config.hub.review.units_max), (0, 86_400, 250_000));
-        assert_eq!((config.hub.publish.hold_listed, config.hub.publish.quality), (0, Demands::default()));
+        assert_eq!((config.hub.publish.hold_listed, config.hub.publish.quality), (0, QualityRequirements::default()));
     }
 
     #[test]

@@ -8,9 +8,9 @@ mod provider;
 mod roles;
 
 use axum::http::StatusCode;
-use cresset_control::policy::types::AdoptRequest;
+use cresset_control::policy::types::AdoptPolicyRequest;
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::fixture::Right::{Cleared, Publishes};
+use cresset_gateway::fixture::TestPermission::{Cleared, Publishes};
 use cresset_gateway::submissions::NewSubmission;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_policy::ReleaseAudit;
@@ -52,7 +52,7 @@ impl Bench {
         let name = "national".into();
         let policies = FOUR_EYES.into();
         let reason = "the act".into();
-        let request = AdoptRequest { name, version: None, policies, reason };
+        let request = AdoptPolicyRequest { name, version: None, policies, reason };
         self.hub.node.control.policies.adopt_policy(OPERATOR, request).await.unwrap();
     }
 
@@ -286,13 +286,13 @@ async fn a_review_is_answered_held_undone_released_and_withdrawn() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plan_is_forgotten_when_it_expires_or_a_data_subject_is_erased() {
-    use cresset_hub::subject::{GatewayData, Needle};
+    use cresset_hub::subject::{GatewayData, SubjectValueMatcher};
 
     let bench = Bench::start().await;
     let operator = bench.person(&[Publishes]).await;
     let erased = operator.submit("/release", &[("text", &event(1, "green", &[""]))]).await;
     let kept = operator.submit("/release", &[("text", &event(2, "green", &[""]))]).await;
-    let needle = Needle::new("host1-0.example.org").unwrap();
+    let needle = SubjectValueMatcher::new("host1-0.example.org").unwrap();
     bench.hub.node.pending.search(&needle, &mut |_| Ok(true)).unwrap();
     assert_eq!([operator.get(&erased).await.status, operator.get(&kept).await.status], [404, 200]);
     bench.hub.pass(8 * 3_600);

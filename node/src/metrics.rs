@@ -7,9 +7,9 @@ mod values;
 
 use std::fmt;
 
-use cresset_control::status::figures::Figures;
+use cresset_control::status::figures::HubMetricsSnapshot;
 use cresset_gateway::TargetStatus;
-use cresset_hub::sync::evidence::LogStanding;
+use cresset_hub::sync::evidence::MirroredLogStatus;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
@@ -22,7 +22,7 @@ use self::values::{Labels, signed};
 const DISK_TROUBLES: [&str; 3] = ["full", "damaged", "refused"];
 
 /// The page in the OpenMetrics text format.
-pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
+pub(crate) fn render(figures: &HubMetricsSnapshot) -> Result<String, fmt::Error> {
     let mut registry = Registry::with_prefix("cresset");
     register_gauges(&mut registry, figures);
     for (name, help, value) in [
@@ -55,8 +55,8 @@ pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
     let frozen = Family::<Labels, Gauge>::default();
     for (domain, standing) in &figures.standings {
         let peer = vec![("peer", domain.clone())];
-        stale.get_or_create(&peer).set(i64::from(*standing == LogStanding::Stale));
-        frozen.get_or_create(&peer).set(i64::from(matches!(standing, LogStanding::Frozen(_))));
+        stale.get_or_create(&peer).set(i64::from(*standing == MirroredLogStatus::Stale));
+        frozen.get_or_create(&peer).set(i64::from(matches!(standing, MirroredLogStatus::Frozen(_))));
     }
     registry.register("peer_log_stale", "Whether the hub's log has not grown for half an hour", stale);
     registry.register("peer_log_frozen", "Whether the hub's log signed two histories", frozen);
@@ -96,7 +96,7 @@ pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
 }
 
 /// The gauges without labels.
-fn register_gauges(registry: &mut Registry, figures: &Figures) {
+fn register_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) {
     let mut gauge = |name: &str, help: &str, value: u64| registry.register(name, help, ConstGauge::new(signed(value)));
     let connected = figures.peers.iter().filter(|(_, connected, _)| *connected).count();
     let oldest = figures.review.oldest.map_or(0, |oldest| oldest.0);
@@ -203,7 +203,7 @@ fn register_targets(registry: &mut Registry, targets: &[TargetStatus]) {
     );
 }
 
-fn register_attachments(registry: &mut Registry, figures: &cresset_attachments::Figures) {
+fn register_attachments(registry: &mut Registry, figures: &cresset_attachments::AttachmentMetrics) {
     for (name, help, value) in [
         ("attachments_own_bytes", "Disk space used by own attachments and uploads", figures.own_bytes),
         ("attachments_copy_bytes", "Disk space used by fetched attachments and running fetches", figures.copy_bytes),
@@ -234,20 +234,20 @@ fn register_attachments(registry: &mut Registry, figures: &cresset_attachments::
 
 #[cfg(test)]
 mod tests {
-    use cresset_hub::review::Waiting;
+    use cresset_hub::review::ReviewBacklog;
     use cresset_protocol::ids::{TreeSize, UnixSeconds};
 
     use super::*;
 
     #[test]
     fn figures_become_openmetrics_text() {
-        let figures = Figures {
+        let figures = HubMetricsSnapshot {
             leaves: 9,
             signed_leaves: 8,
             sign_us: 2_300,
             lag: 3,
             peers: vec![("ee.hub.example".into(), true, 7), ("lu.hub.example".into(), false, 0)],
-            standings: vec![("ee.hub.example".into(), LogStanding::Frozen(TreeSize(4)))],
+            standings: vec![("ee.hub.example".into(), MirroredLogStatus::Frozen(TreeSize(4)))],
             writer_outstanding: 1,
             outbox: 2,
             envelopes_missing: 4,
@@ -257,14 +257,14 @@ mod tests {
             envelope_bytes: 4_096,
             json_parsed_bytes: 1_087,
             not_taken: [("fork", 2), ("policy", 0)].into(),
-            review: Waiting { received: 1, own: 2, overdue: 1, oldest: Some(UnixSeconds(1_790_000_000)) },
+            review: ReviewBacklog { received: 1, own: 2, overdue: 1, oldest: Some(UnixSeconds(1_790_000_000)) },
             holds: 1,
             blocklist_waiting: 12_000,
             refused: [("bad-signature".to_owned(), 5)].into(),
             disk_trouble: Some("full"),
             gaps: 6,
-            attachments: cresset_attachments::Figures { missing: 1, served_bytes: 52, ..Default::default() },
-            unreadable: cresset_provenance::unreadable::Unreadable { objects: 7, documents: 0 },
+            attachments: cresset_attachments::AttachmentMetrics { missing: 1, served_bytes: 52, ..Default::default() },
+            unreadable: cresset_provenance::unreadable::UnreadableCounts { objects: 7, documents: 0 },
             certificate_expires: 1_800_000_000,
             barred: ["lu.hub.example".to_owned()].into(),
             stopped: true,

@@ -8,8 +8,8 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use cresset_control::status::Status;
-use cresset_gateway::forwarding::View;
+use cresset_control::status::StatusService;
+use cresset_gateway::forwarding::ReadOnlyDatabaseView;
 use cresset_protocol::diagnostic::Problem;
 use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::metrics::family::Family;
@@ -24,11 +24,11 @@ const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=
 const NOT_RUNNING: &str = "the hub is starting or stopping";
 
 #[derive(Clone)]
-pub(crate) enum Role {
+pub(crate) enum ProcessRole {
     /// Starting or stopping.
     Changing,
     /// Running the hub.
-    Writer(Box<Status>),
+    Writer(Box<StatusService>),
     /// Waiting to become the writer.
     Standby {
         /// Why it could not take over now, even if the writer were gone.
@@ -38,7 +38,7 @@ pub(crate) enum Role {
     Gateway(Arc<ReplicaView>),
 }
 
-pub(crate) fn router(role: watch::Receiver<Role>) -> Router {
+pub(crate) fn router(role: watch::Receiver<ProcessRole>) -> Router {
     Router::new()
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))
@@ -46,15 +46,15 @@ pub(crate) fn router(role: watch::Receiver<Role>) -> Router {
         .with_state(role)
 }
 
-async fn ready(State(role): State<watch::Receiver<Role>>) -> Response {
+async fn ready(State(role): State<watch::Receiver<ProcessRole>>) -> Response {
     let role = role.borrow().clone();
     let reasons = match role {
-        Role::Changing => vec![NOT_RUNNING],
-        Role::Writer(status) => status.not_ready(),
-        Role::Standby { fault: None } => vec!["standby: another process is the writer"],
-        Role::Standby { fault: Some(_) } => vec!["standby: the database cannot be used; see `cresset status`"],
-        Role::Gateway(view) if view.is_current() => Vec::new(),
-        Role::Gateway(_) => vec!["this gateway process is behind the database"],
+        ProcessRole::Changing => vec![NOT_RUNNING],
+        ProcessRole::Writer(status) => status.not_ready(),
+        ProcessRole::Standby { fault: None } => vec!["standby: another process is the writer"],
+        ProcessRole::Standby { fault: Some(_) } => vec!["standby: the database cannot be used; see `cresset status`"],
+        ProcessRole::Gateway(view) if view.is_current() => Vec::new(),
+        ProcessRole::Gateway(_) => vec!["this gateway process is behind the database"],
     };
     match reasons.as_slice() {
         [] => "ok\n".into_response(),
@@ -62,12 +62,12 @@ async fn ready(State(role): State<watch::Receiver<Role>>) -> Response {
     }
 }
 
-async fn scrape(State(role): State<watch::Receiver<Role>>) -> Response {
+async fn scrape(State(role): State<watch::Receiver<ProcessRole>>) -> Response {
     let role = role.borrow().clone();
     let rest = match &role {
-        Role::Changing => return (StatusCode::SERVICE_UNAVAILABLE, format!("{NOT_RUNNING}\n")).into_response(),
-        Role::Writer(status) => metrics::render(&status.figures()),
-        Role::Standby { .. } | Role::Gateway(_) => Ok("# EOF\n".to_owned()),
+        ProcessRole::Changing => return (StatusCode::SERVICE_UNAVAILABLE, format!("{NOT_RUNNING}\n")).into_response(),
+        ProcessRole::Writer(status) => metrics::render(&status.figures()),
+        ProcessRole::Standby { .. } | ProcessRole::Gateway(_) => Ok("# EOF\n".to_owned()),
     };
     match (role_metrics(&role), rest) {
         (Ok(role), Ok(rest)) => ([(header::CONTENT_TYPE, OPENMETRICS)], role + &rest).into_response(),
@@ -76,11 +76,11 @@ async fn scrape(State(role): State<watch::Receiver<Role>>) -> Response {
 }
 
 /// The metrics that every process has.
-fn role_metrics(role: &Role) -> Result<String, fmt::Error> {
+fn role_metrics(role: &ProcessRole) -> Result<String, fmt::Error> {
     let (current, is_cut_off, lag_s) = match role {
-        Role::Changing | Role::Writer(_) => ("writer", false, 0.0),
-        Role::Standby { fault } => ("standby", fault.is_some(), 0.0),
-        Role::Gateway(view) => {
+        ProcessRole::Changing | ProcessRole::Writer(_) => ("writer", false, 0.0),
+        ProcessRole::Standby { fault } => ("standby", fault.is_some(), 0.0),
+        ProcessRole::Gateway(view) => {
             ("gateway", !view.is_current(), view.lag().map_or(f64::INFINITY, |lag| lag.as_secs_f64()))
         }
     };
@@ -90,7 +90,7 @@ fn role_metrics(role: &Role) -> Result<String, fmt::Error> {
     }
     let cut_off = ConstGauge::new(i64::from(is_cut_off));
     let lag = ConstGauge::<f64>::new(lag_s);
-    let lease = if let Role::Writer(status) = role { status.lease.as_ref() } else { None };
+    let lease = if let ProcessRole::Writer(status) = role { status.lease.as_ref() } else { None };
     let epoch = ConstGauge::<i64>::new(lease.map_or(0, |lease| lease.epoch().try_into().unwrap_or(i64::MAX)));
     let mut registry = Registry::with_prefix("cresset");
     registry.register("role", "Whether this process is the writer, a standby or a gateway process", roles);

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use cresset_gateway::accounts::{AccountError, Accounts};
-use cresset_gateway::forwarding::View;
+use cresset_gateway::forwarding::ReadOnlyDatabaseView;
 use cresset_hub::startup::StartError as HubStartError;
-use cresset_hub::state::backend::Backend;
+use cresset_hub::state::backend::StorageBackend;
 use cresset_hub::state::data_dir::DataDirError;
-use cresset_hub::state::folder::Folder;
+use cresset_hub::state::folder::StateDirectory;
 use cresset_provenance::postgres::{Postgres, PostgresError, ReadFrom, Replica};
 use cresset_token::KeyStore;
 use parking_lot::Mutex;
@@ -34,7 +34,7 @@ pub(crate) struct ReplicaView {
     /// The files that `node` was built from.
     membership: Vec<(String, Vec<u8>)>,
     is_outdated: AtomicBool,
-    pending: Arc<Pending>,
+    pending: Arc<PendingReloads>,
     /// Held during a refresh. It holds the error that was last logged.
     refreshing: Mutex<Option<String>>,
     /// Every commit before this is in the view.
@@ -43,7 +43,7 @@ pub(crate) struct ReplicaView {
 
 /// What the writer has changed since the last refresh.
 #[derive(Default)]
-struct Pending {
+struct PendingReloads {
     anything: AtomicBool,
     files: AtomicBool,
     drafts: AtomicBool,
@@ -52,9 +52,13 @@ struct Pending {
 
 impl ReplicaView {
     /// Connects to the database and loads the view. Blocks the thread.
-    pub(crate) fn open(config: &Config, postgres: &Postgres, keys: Arc<dyn KeyStore>) -> Result<Self, OpenError> {
+    pub(crate) fn open(
+        config: &Config,
+        postgres: &Postgres,
+        keys: Arc<dyn KeyStore>,
+    ) -> Result<Self, ReplicaOpenError> {
         let replica = postgres.follow(ReadFrom::Standby)?;
-        let pending = Arc::new(Pending { anything: true.into(), ..Pending::default() });
+        let pending = Arc::new(PendingReloads { anything: true.into(), ..PendingReloads::default() });
         let noted = pending.clone();
         replica.on_change(move |changes| {
             noted.files.fetch_or(changes.files, Ordering::SeqCst);
@@ -63,7 +67,7 @@ impl ReplicaView {
             noted.changed.notify_one();
         });
         let membership = membership_files(&replica)?;
-        let backend = Backend::Replica(replica.clone());
+        let backend = StorageBackend::Replica(replica.clone());
         let accounts = Arc::new(Accounts::open(backend.national(&config.hub))?);
         let node = Node::read_only(config, backend, keys)?;
         let view = Self {
@@ -81,7 +85,7 @@ impl ReplicaView {
     }
 
     /// The folder with the HTTPS certificate and its key.
-    pub(crate) fn national(&self, config: &Config) -> Folder {
+    pub(crate) fn national(&self, config: &Config) -> StateDirectory {
         let services = &self.node.services;
         services.backend.national(&config.hub).with_store(services.store.clone())
     }
@@ -135,7 +139,7 @@ impl ReplicaView {
     }
 }
 
-impl View for ReplicaView {
+impl ReadOnlyDatabaseView for ReplicaView {
     fn is_current(&self) -> bool {
         self.lag().is_some_and(|lag| lag <= LAG_MAX)
     }
@@ -155,7 +159,7 @@ fn membership_files(replica: &Replica) -> Result<Vec<(String, Vec<u8>)>, Postgre
 }
 
 #[derive(Debug, Error)]
-pub(crate) enum OpenError {
+pub(crate) enum ReplicaOpenError {
     #[error(transparent)]
     Postgres(#[from] PostgresError),
     #[error(transparent)]
@@ -166,7 +170,7 @@ pub(crate) enum OpenError {
     Feature(#[from] FeatureError),
 }
 
-impl OpenError {
+impl ReplicaOpenError {
     /// Whether a retry may succeed: the database is failing over or needs a repair, or no writer has run yet.
     pub(crate) const fn is_transient(&self) -> bool {
         matches!(

@@ -8,9 +8,9 @@ use axum::routing::post;
 use axum::{Extension, Json, Router};
 use cresset_api::caller::Caller;
 use cresset_api::error::ErrorCode;
-use cresset_api::http::{Answer, REQUEST_BYTES_MAX, Refusal, read_json, refuse};
+use cresset_api::http::{ApiError, ApiResult, REQUEST_BYTES_MAX, read_json, refuse};
 use cresset_console::Console;
-use cresset_control::console::types::Link;
+use cresset_control::console::types::SignInLink;
 use cresset_hub::error::ServiceError;
 
 use crate::features::Features;
@@ -25,7 +25,7 @@ pub(crate) fn router(node: &Node, features: &Features, console: Option<Arc<Conso
         .iter()
         .fold(own, |router, feature| router.merge(feature.clone().control_routes()))
         .merge(Router::new().route("/v1/console/link", post(link)).with_state(console))
-        .fallback(|| async { Refusal::from(ServiceError::not_found("that route")) })
+        .fallback(|| async { ApiError::from(ServiceError::not_found("that route")) })
         .method_not_allowed_fallback(|| async {
             refuse(ErrorCode::Refused, 405, "this route does not support this method")
         })
@@ -33,7 +33,7 @@ pub(crate) fn router(node: &Node, features: &Features, console: Option<Arc<Conso
         .layer(Extension(control.plans.clone()))
 }
 
-async fn link(State(console): State<Option<Arc<Console>>>, caller: Caller, body: Body) -> Answer<Link> {
+async fn link(State(console): State<Option<Arc<Console>>>, caller: Caller, body: Body) -> ApiResult<SignInLink> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     let user = caller.person()?;
     let console = console.ok_or_else(|| {

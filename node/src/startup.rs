@@ -5,14 +5,14 @@ pub(crate) mod fixture;
 
 use std::sync::Arc;
 
-use cresset_attachments::Attachments;
+use cresset_attachments::AttachmentService;
 use cresset_console::operations::PendingPlans;
-use cresset_control::Control;
+use cresset_control::ControlServices;
 use cresset_gateway::HubInfo;
-use cresset_gateway::storage::Storage;
+use cresset_gateway::storage::GatewayStorage;
 use cresset_gateway::submissions::SubmissionQueue;
-use cresset_hub::startup::{self, Services, Setup};
-use cresset_hub::state::backend::Backend;
+use cresset_hub::startup::{self, HubDependencies, HubServices};
+use cresset_hub::state::backend::StorageBackend;
 use cresset_hub::state::clock::system_clock;
 use cresset_interop::Formats;
 use cresset_misp::contributions::{Contributions, DraftLookup};
@@ -23,54 +23,63 @@ use thiserror::Error;
 use crate::config::{Config, ConfigError};
 
 pub(crate) struct Node {
-    pub(crate) control: Control,
+    pub(crate) control: ControlServices,
     /// MISP events that accounts have drafted or submitted.
     pub(crate) contributions: Arc<Contributions>,
     /// Documents that accounts have submitted in other formats.
     pub(crate) submissions: Arc<SubmissionQueue>,
     /// The content of attachments.
-    pub(crate) attachments: Arc<Attachments>,
+    pub(crate) attachments: Arc<AttachmentService>,
     /// The plans that were made in the console.
     pub(crate) pending: Arc<PendingPlans>,
-    pub(crate) services: Services,
+    pub(crate) services: HubServices,
 }
 
 impl Node {
-    pub(crate) async fn start(config: &Config, backend: Backend, keys: Arc<dyn KeyStore>) -> Result<Self, StartError> {
+    pub(crate) async fn start(
+        config: &Config,
+        backend: StorageBackend,
+        keys: Arc<dyn KeyStore>,
+    ) -> Result<Self, StartError> {
         Self::start_at(config, backend, keys, system_clock()).await
     }
 
     pub(crate) async fn start_at(
         config: &Config,
-        backend: Backend,
+        backend: StorageBackend,
         keys: Arc<dyn KeyStore>,
         clock: Clock,
     ) -> Result<Self, StartError> {
         let drafts = Arc::new(DraftLookup::default());
-        let services = Services::start(&config.hub, setup(config, backend, keys, clock, drafts.clone())?).await?;
+        let services = HubServices::start(&config.hub, setup(config, backend, keys, clock, drafts.clone())?).await?;
         let node = Self::around(config, services, &drafts);
         // Not fatal, because a hub must start even on a full disk. Until this succeeds, changes to those events need an operator.
-        if let Err(error) = node.contributions.register_owners(&Storage::of(&node.services)) {
+        if let Err(error) = node.contributions.register_owners(&GatewayStorage::of(&node.services)) {
             tracing::error!(%error, "cannot register the owners of earlier MISP events; the next start tries again");
         }
         Ok(node)
     }
 
-    /// The node of a gateway process; see [`Services::read_only`].
-    pub(crate) fn read_only(config: &Config, backend: Backend, keys: Arc<dyn KeyStore>) -> Result<Self, StartError> {
+    /// The node of a gateway process; see [`HubServices::read_only`].
+    pub(crate) fn read_only(
+        config: &Config,
+        backend: StorageBackend,
+        keys: Arc<dyn KeyStore>,
+    ) -> Result<Self, StartError> {
         let drafts = Arc::new(DraftLookup::default());
-        let services = Services::read_only(&config.hub, setup(config, backend, keys, system_clock(), drafts.clone())?)?;
+        let services =
+            HubServices::read_only(&config.hub, setup(config, backend, keys, system_clock(), drafts.clone())?)?;
         Ok(Self::around(config, services, &drafts))
     }
 
-    fn around(config: &Config, services: Services, drafts: &DraftLookup) -> Self {
-        let queue = Storage::of(&services).contributions();
+    fn around(config: &Config, services: HubServices, drafts: &DraftLookup) -> Self {
+        let queue = GatewayStorage::of(&services).contributions();
         let contributions =
             Arc::new(Contributions::new(HubInfo::new(&services.log), services.publisher.clone(), queue));
         drafts.attach(&contributions);
         let submissions = Arc::new(SubmissionQueue::new(&services));
-        let attachments = Arc::new(Attachments::new(&services, &config.attachments, &config.hub.data_dir));
-        let control = Control::new(&services, &contributions, &submissions, &attachments);
+        let attachments = Arc::new(AttachmentService::new(&services, &config.attachments, &config.hub.data_dir));
+        let control = ControlServices::new(&services, &contributions, &submissions, &attachments);
         Self { control, contributions, submissions, attachments, pending: Arc::default(), services }
     }
 
@@ -83,14 +92,14 @@ impl Node {
 
 fn setup(
     config: &Config,
-    backend: Backend,
+    backend: StorageBackend,
     keys: Arc<dyn KeyStore>,
     clock: Clock,
     drafts: Arc<DraftLookup>,
-) -> Result<Setup, ConfigError> {
+) -> Result<HubDependencies, ConfigError> {
     let checks = config.checks()?;
     let detectors = config.detectors()?;
-    Ok(Setup { backend, keys, clock, formats: Formats::default(), detectors, checks, drafts })
+    Ok(HubDependencies { backend, keys, clock, formats: Formats::default(), detectors, checks, drafts })
 }
 
 #[derive(Debug, Error)]

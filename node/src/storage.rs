@@ -5,8 +5,8 @@ pub(crate) mod files;
 
 use cresset_gateway::listener::Listener;
 use cresset_gateway::{GatewayContext, forwarding};
-use cresset_hub::config::{BackendKind, Database, HubConfig};
-use cresset_hub::state::backend::Backend;
+use cresset_hub::config::{BackendKind, DatabaseConfig, HubConfig};
+use cresset_hub::state::backend::StorageBackend;
 use cresset_provenance::StoreError;
 use cresset_provenance::postgres::{
     DatabaseSettings, DatabaseStatus, Lease, Postgres, PostgresError, ReadFrom, Settings,
@@ -20,8 +20,8 @@ pub(crate) const CONSOLE: &str = "console";
 
 /// The configured databases, whichever back end is selected. Does not connect.
 pub(crate) fn databases(config: &HubConfig) -> Result<Postgres, StorageError> {
-    let settings = |database: &Database| {
-        let Database { hosts, name, schema, user, password_file, ca_file } = database.clone();
+    let settings = |database: &DatabaseConfig| {
+        let DatabaseConfig { hosts, name, schema, user, password_file, ca_file } = database.clone();
         DatabaseSettings { hosts, name, schema, user, password_file, ca_file }
     };
     let storage = &config.storage;
@@ -43,8 +43,8 @@ pub(crate) fn selected(config: &HubConfig) -> Result<Option<Postgres>, StorageEr
 }
 
 /// Becomes the writer, or returns `None` while another process is. A hub that was enrolled on this disk moves into an empty database.
-pub(crate) fn try_acquire(postgres: &Postgres, config: &HubConfig) -> Result<Option<Backend>, StorageError> {
-    let Some(backend) = postgres.try_acquire()?.map(Backend::Writer) else { return Ok(None) };
+pub(crate) fn try_acquire(postgres: &Postgres, config: &HubConfig) -> Result<Option<StorageBackend>, StorageError> {
+    let Some(backend) = postgres.try_acquire()?.map(StorageBackend::Writer) else { return Ok(None) };
     files::adopt(config, &backend)?;
     Ok(Some(backend))
 }
@@ -55,21 +55,21 @@ pub(crate) fn acquire(config: &HubConfig) -> Result<Lease, StorageError> {
 }
 
 /// The back end for a command that works while the hub is stopped.
-pub(crate) fn for_writing(config: &HubConfig) -> Result<Backend, StorageError> {
+pub(crate) fn for_writing(config: &HubConfig) -> Result<StorageBackend, StorageError> {
     match selected(config)? {
-        None => Ok(Backend::Embedded),
+        None => Ok(StorageBackend::Embedded),
         Some(postgres) => try_acquire(&postgres, config)?.ok_or(StorageError::WriterRuns),
     }
 }
 
 /// Where the hub's files are now, for a command that only reads them.
-pub(crate) fn for_reading(config: &HubConfig) -> Result<Backend, StorageError> {
-    let Some(postgres) = selected(config)? else { return Ok(Backend::Embedded) };
+pub(crate) fn for_reading(config: &HubConfig) -> Result<StorageBackend, StorageError> {
+    let Some(postgres) = selected(config)? else { return Ok(StorageBackend::Embedded) };
     let backend = match postgres.follow(ReadFrom::Primary) {
-        Err(PostgresError::Empty { .. }) => return Ok(Backend::Embedded),
-        replica => Backend::Replica(replica?),
+        Err(PostgresError::Empty { .. }) => return Ok(StorageBackend::Embedded),
+        replica => StorageBackend::Replica(replica?),
     };
-    Ok(if files::has_hub(config, &backend)? { backend } else { Backend::Embedded })
+    Ok(if files::has_hub(config, &backend)? { backend } else { StorageBackend::Embedded })
 }
 
 /// Checks that the databases are configured for durability, and describes each. Empty for the embedded back end.

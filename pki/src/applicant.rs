@@ -9,7 +9,7 @@ use cresset_protocol::limits::ENROLMENT_BYTES_MAX;
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::approval::Approval;
 use cresset_protocol::membership::associate::{AssociateRequest, CheckedAssociate};
-use cresset_protocol::membership::enrolment::{CheckedRequest, EnrolmentRequest};
+use cresset_protocol::membership::enrolment::{CheckedEnrolment, EnrolmentRequest};
 use cresset_protocol::membership::roster::RosterBody;
 
 use crate::certificate::check_request;
@@ -19,7 +19,7 @@ use crate::{clock, files};
 /// A request whose form, age and proofs have been checked.
 #[derive(Clone)]
 pub(crate) enum Applicant {
-    Hub(Box<CheckedRequest>),
+    Hub(Box<CheckedEnrolment>),
     Associate(CheckedAssociate),
 }
 
@@ -91,7 +91,7 @@ pub(crate) fn read_request(path: &Path) -> Result<Vec<u8>, PkiError> {
 }
 
 /// Parses a hub's request and checks its format, age, proofs of possession and PKCS#10 request.
-pub(crate) fn hub(bytes: &[u8], consortium: &ConsortiumId, now: UnixSeconds) -> Result<CheckedRequest, PkiError> {
+pub(crate) fn hub(bytes: &[u8], consortium: &ConsortiumId, now: UnixSeconds) -> Result<CheckedEnrolment, PkiError> {
     let checked = EnrolmentRequest::from_bytes(bytes)?.check(consortium, now, &Verifier)?;
     check_request(&checked.body().csr, &checked.body().tls_key)?;
     Ok(checked)

@@ -108,7 +108,7 @@ pub(crate) fn hub_certificate(
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Revoked {
+pub(crate) struct CrlEntry {
     pub(crate) serial: Vec<u8>,
     pub(crate) at: UnixSeconds,
     pub(crate) reason: RevocationReason,
@@ -119,7 +119,7 @@ pub(crate) fn revocation_list(
     issuing: &AuthorityKey<'_>,
     consortium: &str,
     number: u64,
-    revoked: &[Revoked],
+    revoked: &[CrlEntry],
     now: UnixSeconds,
     days: u64,
 ) -> Result<Vec<u8>, PkiError> {

@@ -5,7 +5,7 @@ use clap::{Parser, Subcommand};
 use crate::associate::AssociateCommand;
 use crate::ceremony::CeremonyCommand;
 use crate::crl::CrlArguments;
-use crate::desk::DeskArguments;
+use crate::desk::IssuingServiceArguments;
 use crate::inspect::InspectArguments;
 use crate::issue::IssueArguments;
 use crate::issuing_renewal::IssuingCommand;
@@ -64,7 +64,7 @@ pub(crate) enum Command {
     /// Revoke certificates, and write the revocation list.
     Crl(CrlArguments),
     /// Run the service at which hubs renew their certificates automatically.
-    Desk(DeskArguments),
+    Desk(IssuingServiceArguments),
     /// Propose, sign and show roster versions.
     #[command(subcommand)]
     Roster(RosterCommand),

@@ -19,13 +19,13 @@ use x509_cert::der::pem::LineEnding;
 use x509_cert::der::{Decode, Encode, EncodePem};
 use x509_cert::ext::pkix::{CrlNumber, CrlReason};
 
-use crate::authority::{HUB_DAYS, Revoked, revocation_list};
+use crate::authority::{CrlEntry, HUB_DAYS, revocation_list};
 use crate::certificate::{CertificateError, check_issued, parse_crl, parse_pem, public_key};
 use crate::clock::{self, DAY};
 use crate::error::PkiError;
 use crate::issuing::{AuthorityArguments, IssuingAuthority, PEM_BYTES_MAX};
 use crate::membership::ChainArguments;
-use crate::report::Report;
+use crate::report::CommandReport;
 use crate::{files, membership};
 
 /// The newest list, among the public files of the ceremony.
@@ -45,13 +45,13 @@ pub(crate) struct CrlArguments {
     #[arg(long, value_name = "SERIAL|FILE|HUB")]
     revoke: Vec<String>,
     /// Reason for the revocation.
-    #[arg(long, value_enum, default_value_t = Cause::Unspecified, requires = "revoke")]
-    reason: Cause,
+    #[arg(long, value_enum, default_value_t = RevocationReasonArgument::Unspecified, requires = "revoke")]
+    reason: RevocationReasonArgument,
 }
 
 /// Reasons that a hub's certificate can be revoked for (RFC 5280 section 5.3.1).
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Cause {
+enum RevocationReasonArgument {
     Unspecified,
     KeyCompromise,
     AffiliationChanged,
@@ -59,7 +59,7 @@ enum Cause {
     CessationOfOperation,
 }
 
-pub(crate) fn run(arguments: &CrlArguments) -> Result<Report, PkiError> {
+pub(crate) fn run(arguments: &CrlArguments) -> Result<CommandReport, PkiError> {
     let chain = membership::load(&arguments.chain)?;
     let authority = IssuingAuthority::open(&arguments.authority)?;
     let path = arguments.authority.ceremony.join(FILE);
@@ -75,7 +75,7 @@ pub(crate) fn run(arguments: &CrlArguments) -> Result<Report, PkiError> {
         for serial in serials(text, &chain.current(), &authority)? {
             if !revoked.iter().any(|entry| entry.serial == serial) {
                 added.push(HEXLOWER_PERMISSIVE.encode(&serial));
-                revoked.push(Revoked { serial, at: now, reason: reason_code(arguments.reason) });
+                revoked.push(CrlEntry { serial, at: now, reason: reason_code(arguments.reason) });
             }
         }
     }
@@ -94,7 +94,7 @@ pub(crate) fn run(arguments: &CrlArguments) -> Result<Report, PkiError> {
     let json = json!({
         "number": number, "entries": revoked.len(), "added": added, "next_update": until.0, "file": path,
     });
-    Ok(Report::new(lines, json))
+    Ok(CommandReport::new(lines, json))
 }
 
 /// The newest list, if there ever was one.
@@ -106,8 +106,8 @@ pub(crate) fn newest(path: &Path, authority: &IssuingAuthority) -> Result<Option
     }
 }
 
-pub(crate) fn entries(list: &CertificateList) -> Vec<Revoked> {
-    let entry = |entry: &RevokedCert| Revoked {
+pub(crate) fn entries(list: &CertificateList) -> Vec<CrlEntry> {
+    let entry = |entry: &RevokedCert| CrlEntry {
         serial: entry.serial_number.as_bytes().to_vec(),
         at: UnixSeconds(entry.revocation_date.to_unix_duration().as_secs()),
         reason: reason_of(entry),
@@ -132,13 +132,13 @@ fn reason_of(entry: &RevokedCert) -> RevocationReason {
     }
 }
 
-fn reason_code(cause: Cause) -> RevocationReason {
+fn reason_code(cause: RevocationReasonArgument) -> RevocationReason {
     match cause {
-        Cause::Unspecified => RevocationReason::Unspecified,
-        Cause::KeyCompromise => RevocationReason::KeyCompromise,
-        Cause::AffiliationChanged => RevocationReason::AffiliationChanged,
-        Cause::Superseded => RevocationReason::Superseded,
-        Cause::CessationOfOperation => RevocationReason::CessationOfOperation,
+        RevocationReasonArgument::Unspecified => RevocationReason::Unspecified,
+        RevocationReasonArgument::KeyCompromise => RevocationReason::KeyCompromise,
+        RevocationReasonArgument::AffiliationChanged => RevocationReason::AffiliationChanged,
+        RevocationReasonArgument::Superseded => RevocationReason::Superseded,
+        RevocationReasonArgument::CessationOfOperation => RevocationReason::CessationOfOperation,
     }
 }
 

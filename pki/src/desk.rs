@@ -31,13 +31,13 @@ use tokio::sync::Semaphore;
 use x509_cert::Certificate;
 use x509_cert::der::Encode;
 
-use self::callers::Callers;
+use self::callers::ConnectionLimitListener;
 use crate::certificate::{CertificateError, public_key};
 use crate::clock::{self, DAY};
 use crate::error::PkiError;
 use crate::issuing::{AuthorityArguments, IssuingAuthority};
 use crate::membership::ChainArguments;
-use crate::report::Report;
+use crate::report::CommandReport;
 use crate::{crl, membership};
 
 /// Maximum concurrent requests; others get 503.
@@ -48,7 +48,7 @@ const PAUSE_SECONDS: u64 = DAY;
 const RETRY_AFTER_SECONDS: &str = "60";
 
 #[derive(Clone, Debug, Args)]
-pub(crate) struct DeskArguments {
+pub(crate) struct IssuingServiceArguments {
     #[command(flatten)]
     authority: AuthorityArguments,
     /// The chain is read again when its file changes.
@@ -62,16 +62,16 @@ pub(crate) struct DeskArguments {
 /// Modification time and size, to detect changes to a file.
 type FileState = (SystemTime, u64);
 
-struct Desk {
+struct IssuingService {
     authority: IssuingAuthority,
-    arguments: DeskArguments,
+    arguments: IssuingServiceArguments,
     /// Cached because verifying the chain is expensive and anybody can send requests.
     chain: Mutex<Option<(FileState, Arc<RosterChain>)>>,
     places: Semaphore,
 }
 
-pub(crate) fn run(arguments: &DeskArguments) -> Result<Report, PkiError> {
-    let desk = Desk {
+pub(crate) fn run(arguments: &IssuingServiceArguments) -> Result<CommandReport, PkiError> {
+    let desk = IssuingService {
         authority: IssuingAuthority::open(&arguments.authority)?,
         arguments: arguments.clone(),
         chain: Mutex::default(),
@@ -85,11 +85,11 @@ pub(crate) fn run(arguments: &DeskArguments) -> Result<Report, PkiError> {
     let address = arguments.listen;
     let serving = tokio::runtime::Runtime::new().and_then(|runtime| runtime.block_on(serve(Arc::new(desk), address)));
     serving.map_err(|source| PkiError::Serve { address, source })?;
-    Ok(Report::new(vec!["The issuing service has stopped.".to_owned()], json!({ "listen": address })))
+    Ok(CommandReport::new(vec!["The issuing service has stopped.".to_owned()], json!({ "listen": address })))
 }
 
-async fn serve(desk: Arc<Desk>, address: SocketAddr) -> std::io::Result<()> {
-    let callers = Callers::listen(address).await?;
+async fn serve(desk: Arc<IssuingService>, address: SocketAddr) -> std::io::Result<()> {
+    let callers = ConnectionLimitListener::listen(address).await?;
     let mut interrupted = signal(SignalKind::interrupt())?;
     let mut ended = signal(SignalKind::terminate())?;
     tracing::info!(address = %axum::serve::Listener::local_addr(&callers)?, "the issuing desk is open");
@@ -109,7 +109,7 @@ async fn serve(desk: Arc<Desk>, address: SocketAddr) -> std::io::Result<()> {
 }
 
 async fn certificate(
-    State(desk): State<Arc<Desk>>,
+    State(desk): State<Arc<IssuingService>>,
     ConnectInfo(from): ConnectInfo<SocketAddr>,
     body: Body,
 ) -> Response {
@@ -121,7 +121,10 @@ async fn certificate(
     }
 }
 
-async fn revocation_list(State(desk): State<Arc<Desk>>, ConnectInfo(from): ConnectInfo<SocketAddr>) -> Response {
+async fn revocation_list(
+    State(desk): State<Arc<IssuingService>>,
+    ConnectInfo(from): ConnectInfo<SocketAddr>,
+) -> Response {
     match work(desk, |desk| desk.revocation_list()).await {
         Ok(Some(list)) => ([(header::CONTENT_TYPE, "application/pkix-crl")], list).into_response(),
         Ok(None) => StatusCode::NOT_FOUND.into_response(),
@@ -131,8 +134,8 @@ async fn revocation_list(State(desk): State<Arc<Desk>>, ConnectInfo(from): Conne
 
 /// Runs a blocking task, or returns `Busy` if no slot is free.
 async fn work<T: Send + 'static>(
-    desk: Arc<Desk>,
-    task: impl FnOnce(&Desk) -> Result<T, PkiError> + Send + 'static,
+    desk: Arc<IssuingService>,
+    task: impl FnOnce(&IssuingService) -> Result<T, PkiError> + Send + 'static,
 ) -> Result<T, PkiError> {
     let run = move || {
         let _place = desk.places.try_acquire().map_err(|_| PkiError::Busy)?;
@@ -155,7 +158,7 @@ fn refuse(error: &PkiError, from: SocketAddr) -> Response {
     }
 }
 
-impl Desk {
+impl IssuingService {
     /// Handles a renewal request and returns the encoded certificate chain, leaf first.
     fn answer(&self, request: &[u8]) -> Result<Vec<u8>, PkiError> {
         let request = RenewalRequest::from_bytes(request)?;

@@ -1,8 +1,8 @@
 //! The groups and examples of `--help`. The examples assume a working directory.
 
-use cresset_cli::Help;
+use cresset_cli::HelpLayout;
 
-pub(crate) const HELP: Help = Help {
+pub(crate) const HELP: HelpLayout = HelpLayout {
     groups: &[
         ("Every day, in your working directory", &["init", "status", "continue"]),
         ("Found a consortium", &["token", "ceremony"]),

@@ -10,7 +10,7 @@ use cresset_protocol::codec;
 use cresset_protocol::limits::{ENROLMENT_BYTES_MAX, ROSTER_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX, STATEMENT_BYTES_MAX};
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::membership::RosterFile;
-use cresset_protocol::membership::approval::{Approval, ApprovalBody, Verdict};
+use cresset_protocol::membership::approval::{Approval, ApprovalBody, ApprovalVerdict};
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest};
 use cresset_protocol::membership::renewal::{RenewalBody, RenewalRequest};
@@ -18,8 +18,8 @@ use cresset_protocol::membership::roster::{RosterBody, RosterSignature};
 use cresset_protocol::membership::rules::check_body;
 use cresset_protocol::membership::succession::SuccessionRequest;
 use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody};
-use cresset_protocol::membership::twins::TwinEvidence;
-use cresset_protocol::membership::welcome::Welcome;
+use cresset_protocol::membership::twins::RosterConflictEvidence;
+use cresset_protocol::membership::welcome::WelcomeBundle;
 use data_encoding::HEXLOWER;
 use serde_json::json;
 use x509_cert::crl::CertificateList;
@@ -29,8 +29,8 @@ use crate::associate::inspect as associate;
 use crate::ceremony::inspect as ceremony;
 use crate::certificate::{CertificateError, check_request, parse_pem, public_key};
 use crate::error::PkiError;
-use crate::packet::Packet;
-use crate::report::{Reading, Report};
+use crate::packet::OfficerPacket;
+use crate::report::{CommandReport, InspectResult};
 use crate::roster::inspect::{endorsement, offer, proven_leaf};
 use crate::{clock, crl, files, journal, membership, policy, request, roster};
 
@@ -49,7 +49,7 @@ pub(crate) struct InspectArguments {
     consortium: Option<String>,
 }
 
-pub(crate) fn run(arguments: &InspectArguments) -> Result<Report, PkiError> {
+pub(crate) fn run(arguments: &InspectArguments) -> Result<CommandReport, PkiError> {
     let bytes = files::read(&arguments.file, ROSTER_CHAIN_BYTES_MAX)?;
     let readers = [
         certificate,
@@ -82,7 +82,7 @@ pub(crate) fn run(arguments: &InspectArguments) -> Result<Report, PkiError> {
             let verdict = judge(arguments, &bytes)?;
             lines.push(format!("Verdict: {verdict}"));
             let json = json!({ "kind": kind, "text": lines, "verdict": verdict });
-            return Ok(Report::new(lines, json));
+            return Ok(CommandReport::new(lines, json));
         }
     }
     Err(PkiError::UnknownDocument { path: arguments.file.clone() })
@@ -98,7 +98,7 @@ fn judge(arguments: &InspectArguments, bytes: &[u8]) -> Result<String, PkiError>
         .unwrap_or_else(|| "well-formed; no roster check applies to this file type".to_owned()))
 }
 
-fn certificate(_: &Path, bytes: &[u8]) -> Reading {
+fn certificate(_: &Path, bytes: &[u8]) -> InspectResult {
     if !bytes.starts_with(PEM_MARK) {
         return Ok(None);
     }
@@ -114,7 +114,7 @@ fn certificate(_: &Path, bytes: &[u8]) -> Reading {
     Ok(Some(("certificate", lines)))
 }
 
-fn revocation_list(_: &Path, bytes: &[u8]) -> Reading {
+fn revocation_list(_: &Path, bytes: &[u8]) -> InspectResult {
     if !bytes.starts_with(CRL_MARK) {
         return Ok(None);
     }
@@ -131,8 +131,8 @@ fn revocation_list(_: &Path, bytes: &[u8]) -> Reading {
     Ok(Some(("revocation-list", lines)))
 }
 
-fn packet(path: &Path, bytes: &[u8]) -> Reading {
-    let Some(packet) = Packet::from_bytes(bytes) else { return Ok(None) };
+fn packet(path: &Path, bytes: &[u8]) -> InspectResult {
+    let Some(packet) = OfficerPacket::from_bytes(bytes) else { return Ok(None) };
     let mut parts = packet.decisions.iter().map(|decision| approval(path, &decision.to_bytes())).collect::<Vec<_>>();
     if let Some(signed) = &packet.signed {
         parts.extend([body(path, &signed.body), signature(path, &codec::encode(&signed.signature))]);
@@ -144,7 +144,7 @@ fn packet(path: &Path, bytes: &[u8]) -> Reading {
     Ok(Some(("packet", lines)))
 }
 
-fn chain(path: &Path, bytes: &[u8]) -> Reading {
+fn chain(path: &Path, bytes: &[u8]) -> InspectResult {
     if RosterFile::from_bytes(bytes).is_err() {
         return Ok(None);
     }
@@ -152,13 +152,13 @@ fn chain(path: &Path, bytes: &[u8]) -> Reading {
     let mut lines = vec![format!("Roster chain of {} versions, internally consistent", chain.iter().count())];
     lines.extend(roster::describe(
         &chain,
-        &roster::Suspended::find(&chain, &[], &[files::parent(path)])?,
+        &roster::SuspendedHubs::find(&chain, &[], &[files::parent(path)])?,
         clock::now(),
     ));
     Ok(Some(("roster-chain", lines)))
 }
 
-fn enrolment(_: &Path, bytes: &[u8]) -> Reading {
+fn enrolment(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = codec::decode::<EnrolmentRequest>(bytes, ENROLMENT_BYTES_MAX) else { return Ok(None) };
     // A renewal request has the same outer structure, so check the body too.
     let Ok(body) = codec::decode::<EnrolmentBody>(&parsed.body, ENROLMENT_BYTES_MAX) else { return Ok(None) };
@@ -170,7 +170,7 @@ fn enrolment(_: &Path, bytes: &[u8]) -> Reading {
     Ok(Some(("enrolment-request", lines)))
 }
 
-fn renewal(_: &Path, bytes: &[u8]) -> Reading {
+fn renewal(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = RenewalRequest::from_bytes(bytes) else { return Ok(None) };
     let Ok(body) = codec::decode::<RenewalBody>(&parsed.body, ENROLMENT_BYTES_MAX) else { return Ok(None) };
     let periods = body.encryption_keys.iter().map(|key| key.period.to_string()).collect::<Vec<_>>().join(", ");
@@ -191,7 +191,7 @@ fn renewal(_: &Path, bytes: &[u8]) -> Reading {
     Ok(Some(("renewal-request", lines)))
 }
 
-fn succession(_: &Path, bytes: &[u8]) -> Reading {
+fn succession(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = SuccessionRequest::from_bytes(bytes) else { return Ok(None) };
     let Ok(manifest) = LogManifest::decode(&parsed.manifest) else { return Ok(None) };
     let log = manifest.value();
@@ -206,8 +206,8 @@ fn succession(_: &Path, bytes: &[u8]) -> Reading {
 }
 
 /// Two rosters of one version, signed by a quorum each.
-fn twins(_: &Path, bytes: &[u8]) -> Reading {
-    let Ok(twins) = codec::decode::<TwinEvidence>(bytes, 2 * ROSTER_BYTES_MAX) else { return Ok(None) };
+fn twins(_: &Path, bytes: &[u8]) -> InspectResult {
+    let Ok(twins) = codec::decode::<RosterConflictEvidence>(bytes, 2 * ROSTER_BYTES_MAX) else { return Ok(None) };
     let mut lines = vec![
         "Evidence that officers signed two rosters of one version (verifying it needs the roster chain)".to_owned(),
     ];
@@ -218,7 +218,7 @@ fn twins(_: &Path, bytes: &[u8]) -> Reading {
     Ok(Some(("twin-evidence", lines)))
 }
 
-fn signing_journal(_: &Path, bytes: &[u8]) -> Reading {
+fn signing_journal(_: &Path, bytes: &[u8]) -> InspectResult {
     let Some(signed) = journal::read(bytes) else { return Ok(None) };
     let mut lines =
         vec!["Signing journal of an officer: keep it, it guards against signing two rosters of one version".to_owned()];
@@ -226,10 +226,10 @@ fn signing_journal(_: &Path, bytes: &[u8]) -> Reading {
     Ok(Some(("signing-journal", lines)))
 }
 
-fn approval(_: &Path, bytes: &[u8]) -> Reading {
+fn approval(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = codec::decode::<Approval>(bytes, STATEMENT_BYTES_MAX) else { return Ok(None) };
     let Ok(body) = codec::decode::<ApprovalBody>(&parsed.body, STATEMENT_BYTES_MAX) else { return Ok(None) };
-    let word = if body.verdict == Verdict::Approve { "Approval" } else { "Rejection" };
+    let word = if body.verdict == ApprovalVerdict::Approve { "Approval" } else { "Rejection" };
     let mut lines = vec![
         format!("{word} by `{}` (signature not checked: that needs the roster)", body.role),
         format!("  request     {}", HEXLOWER.encode(&body.request)),
@@ -244,7 +244,7 @@ fn approval(_: &Path, bytes: &[u8]) -> Reading {
     Ok(Some(("approval", lines)))
 }
 
-fn suspension(_: &Path, bytes: &[u8]) -> Reading {
+fn suspension(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = codec::decode::<SignedSuspension>(bytes, STATEMENT_BYTES_MAX) else { return Ok(None) };
     let Ok(body) = codec::decode::<SuspensionBody>(&parsed.body, STATEMENT_BYTES_MAX) else { return Ok(None) };
     let lines = vec![
@@ -257,7 +257,7 @@ fn suspension(_: &Path, bytes: &[u8]) -> Reading {
     Ok(Some(("suspension", lines)))
 }
 
-fn signature(_: &Path, bytes: &[u8]) -> Reading {
+fn signature(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = codec::decode::<RosterSignature>(bytes, STATEMENT_BYTES_MAX) else { return Ok(None) };
     Ok(Some((
         "roster-signature",
@@ -265,8 +265,8 @@ fn signature(_: &Path, bytes: &[u8]) -> Reading {
     )))
 }
 
-fn welcome(_: &Path, bytes: &[u8]) -> Reading {
-    let Ok(parsed) = Welcome::from_bytes(bytes) else { return Ok(None) };
+fn welcome(_: &Path, bytes: &[u8]) -> InspectResult {
+    let Ok(parsed) = WelcomeBundle::from_bytes(bytes) else { return Ok(None) };
     let lines = vec![
         "Welcome bundle, encrypted".to_owned(),
         format!("  hub         {}", parsed.hub),
@@ -276,7 +276,7 @@ fn welcome(_: &Path, bytes: &[u8]) -> Reading {
     Ok(Some(("welcome", lines)))
 }
 
-fn body(_: &Path, bytes: &[u8]) -> Reading {
+fn body(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = codec::decode::<RosterBody>(bytes, ROSTER_BYTES_MAX) else { return Ok(None) };
     check_body(&parsed)?;
     let lines = vec![

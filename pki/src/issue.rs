@@ -8,7 +8,7 @@ use cresset_crypto::{Verifier, encryption_key_id, hpke_seal};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::ENROLMENT_BYTES_MAX;
 use cresset_protocol::membership::renewal::RenewalRequest;
-use cresset_protocol::membership::welcome::{CertificateDer, Welcome, WelcomeContent};
+use cresset_protocol::membership::welcome::{CertificateDer, WelcomeBundle, WelcomeContent};
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use cresset_protocol::signing::{EncryptionPublicKey, P384PublicKey};
 use cresset_protocol::suite::Suite;
@@ -19,7 +19,7 @@ use crate::certificate::to_pem;
 use crate::error::PkiError;
 use crate::issuing::{AuthorityArguments, IssuingAuthority};
 use crate::membership::ChainArguments;
-use crate::report::Report;
+use crate::report::CommandReport;
 use crate::{applicant, clock, files, membership};
 
 #[derive(Debug, Args)]
@@ -39,11 +39,12 @@ pub(crate) struct IssueArguments {
     pub(crate) welcome: Option<PathBuf>,
 }
 
-pub(crate) fn run(arguments: &IssueArguments) -> Result<Report, PkiError> {
+pub(crate) fn run(arguments: &IssueArguments) -> Result<CommandReport, PkiError> {
     let chain = membership::load(&arguments.chain)?;
     let roster = chain.settled()?;
     let kinds = [FileKind::EnrolmentRequest, FileKind::RenewalRequest];
-    let applicant = Applicant::read(&files::read_as(&arguments.request, ENROLMENT_BYTES_MAX, &kinds)?, &roster)?;
+    let applicant =
+        CertificateApplicant::read(&files::read_as(&arguments.request, ENROLMENT_BYTES_MAX, &kinds)?, &roster)?;
     let authority = IssuingAuthority::open(&arguments.authority)?;
     let certificates = authority.certify(&chain, &applicant.hub, &applicant.tls_key)?;
     let hub = roster.hub(&applicant.hub).ok_or_else(|| no_key(&applicant.hub))?;
@@ -66,7 +67,7 @@ pub(crate) fn run(arguments: &IssueArguments) -> Result<Report, PkiError> {
         "hub": hub.id.to_string(), "domain": hub.domain, "days": HUB_DAYS,
         "certificate": arguments.certificate, "welcome": arguments.welcome,
     });
-    Ok(Report::new(lines, json))
+    Ok(CommandReport::new(lines, json))
 }
 
 pub(crate) fn welcome_file(
@@ -74,19 +75,19 @@ pub(crate) fn welcome_file(
     chain: &RosterChain,
     request: &[u8],
 ) -> Result<Vec<u8>, PkiError> {
-    let applicant = Applicant::read(request, &*chain.settled()?)?;
+    let applicant = CertificateApplicant::read(request, &*chain.settled()?)?;
     let certificates = authority.certify(chain, &applicant.hub, &applicant.tls_key)?;
     Ok(welcome(chain, &applicant, certificates)?.to_bytes())
 }
 
 /// The requesting hub, the key to certify, and the key to encrypt the response to.
-struct Applicant {
+struct CertificateApplicant {
     hub: HubId,
     tls_key: P384PublicKey,
     encryption_key: EncryptionPublicKey,
 }
 
-impl Applicant {
+impl CertificateApplicant {
     /// Reads an enrolment request, or the renewal of an enrolled hub.
     fn read(bytes: &[u8], roster: &VerifiedRoster) -> Result<Self, PkiError> {
         let now = clock::now();
@@ -109,13 +110,17 @@ fn no_key(hub: &HubId) -> PkiError {
 }
 
 /// Certificates and chain, encrypted to the hub: opening it shows that the hub holds the key.
-fn welcome(chain: &RosterChain, applicant: &Applicant, certificates: [Vec<u8>; 3]) -> Result<Welcome, PkiError> {
+fn welcome(
+    chain: &RosterChain,
+    applicant: &CertificateApplicant,
+    certificates: [Vec<u8>; 3],
+) -> Result<WelcomeBundle, PkiError> {
     let consortium = chain.founding().consortium();
-    let Applicant { hub, encryption_key, .. } = applicant;
+    let CertificateApplicant { hub, encryption_key, .. } = applicant;
     let key = encryption_key_id(encryption_key);
     let certificates = certificates.into_iter().map(CertificateDer).collect();
     let content = WelcomeContent { certificates, rosters: chain.to_file() };
-    let info = Welcome::info(Suite::Hybrid2026, &consortium, hub, &key);
+    let info = WelcomeBundle::info(Suite::Hybrid2026, &consortium, hub, &key);
     let sealed = hpke_seal(encryption_key, &info, &[], &content.to_bytes())?;
-    Ok(Welcome { consortium, hub: *hub, key, sealed })
+    Ok(WelcomeBundle { consortium, hub: *hub, key, sealed })
 }

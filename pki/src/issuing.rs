@@ -10,7 +10,7 @@ use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
-use cresset_protocol::membership::snapshot::Validity;
+use cresset_protocol::membership::snapshot::RosterValidity;
 use cresset_protocol::signing::P384PublicKey;
 use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
@@ -80,7 +80,7 @@ impl IssuingAuthority {
         key: &P384PublicKey,
     ) -> Result<[Vec<u8>; 3], PkiError> {
         let roster = chain.settled()?;
-        if roster.validity(clock::now()) == Validity::Expired {
+        if roster.validity(clock::now()) == RosterValidity::Expired {
             return Err(PkiError::RosterExpired(roster.version()));
         }
         let entry = active(roster.hub_by_spki(&p384_spki_digest(key)), hub)?;

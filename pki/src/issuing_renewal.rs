@@ -21,7 +21,7 @@ use crate::error::PkiError;
 use crate::issuing::PEM_BYTES_MAX;
 use crate::keyholder::Keyholder;
 use crate::membership::ChainArguments;
-use crate::report::Report;
+use crate::report::CommandReport;
 use crate::{clock, consent, files, membership};
 
 #[derive(Debug, Subcommand)]
@@ -62,14 +62,14 @@ pub(crate) struct CertifyArguments {
     out: PathBuf,
 }
 
-pub(crate) fn run(command: &IssuingCommand) -> Result<Report, PkiError> {
+pub(crate) fn run(command: &IssuingCommand) -> Result<CommandReport, PkiError> {
     match command {
         IssuingCommand::Request(arguments) => request(arguments),
         IssuingCommand::Certify(arguments) => certify(arguments),
     }
 }
 
-fn request(arguments: &RequestArguments) -> Result<Report, PkiError> {
+fn request(arguments: &RequestArguments) -> Result<CommandReport, PkiError> {
     let holder = Keyholder::open(&arguments.issuing)?;
     let key = match AuthorityKey::open(holder.store()?, ISSUING_KEY) {
         Err(PkiError::Token(KeyStoreError::NotFound { .. })) => AuthorityKey::create(holder.store()?, ISSUING_KEY)?,
@@ -83,10 +83,10 @@ fn request(arguments: &RequestArguments) -> Result<Report, PkiError> {
         format!("  written to {}", arguments.out.display()),
         "Next: read the key's digest to the holder of the root, who runs `cresset-pki issuing certify`.".to_owned(),
     ];
-    Ok(Report::new(lines, json!({ "key": digest, "file": arguments.out })))
+    Ok(CommandReport::new(lines, json!({ "key": digest, "file": arguments.out })))
 }
 
-fn certify(arguments: &CertifyArguments) -> Result<Report, PkiError> {
+fn certify(arguments: &CertifyArguments) -> Result<CommandReport, PkiError> {
     let chain = membership::load(&arguments.chain)?;
     let roster = chain.settled()?;
     let root = parse_pem(&files::read(&arguments.ceremony.join(ROOT_FILE), PEM_BYTES_MAX)?)?;
@@ -116,5 +116,5 @@ fn certify(arguments: &CertifyArguments) -> Result<Report, PkiError> {
         format!("  written to {}", arguments.out.display()),
         "Next: the issuing CA replaces issuing.pem with it and restarts `cresset-pki desk`.".to_owned(),
     ];
-    Ok(Report::new(lines, json!({ "key": digest, "file": arguments.out })))
+    Ok(CommandReport::new(lines, json!({ "key": digest, "file": arguments.out })))
 }

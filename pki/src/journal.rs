@@ -25,12 +25,12 @@ const JOURNAL_BYTES_MAX: usize = 1 << 20;
 #[cbor(map)]
 struct JournalFile {
     #[n(0)]
-    signed: Vec<Signed>,
+    signed: Vec<SignedRosterRecord>,
 }
 
 #[derive(Debug, Encode, Decode)]
 #[cbor(array)]
-struct Signed {
+struct SignedRosterRecord {
     #[n(0)]
     version: RosterVersion,
     #[n(1)]
@@ -44,13 +44,13 @@ pub(crate) fn read(bytes: &[u8]) -> Option<Vec<(RosterVersion, RosterDigest)>> {
 }
 
 #[derive(Debug)]
-pub(crate) struct Journal {
+pub(crate) struct SigningJournal {
     _lock: File,
     path: PathBuf,
     signed: BTreeMap<RosterVersion, RosterDigest>,
 }
 
-impl Journal {
+impl SigningJournal {
     /// Opens the journal, waiting for any other process that has it open. The file does not exist before the first signature.
     pub(crate) fn open(directory: &Path) -> Result<Self, PkiError> {
         let lock = lock(directory.join(LOCK_FILE))?;
@@ -80,7 +80,10 @@ impl Journal {
             None => {}
         }
         self.signed.insert(version, digest);
-        let entry = |(version, digest): (&RosterVersion, &RosterDigest)| Signed { version: *version, digest: *digest };
+        let entry = |(version, digest): (&RosterVersion, &RosterDigest)| SignedRosterRecord {
+            version: *version,
+            digest: *digest,
+        };
         let file = JournalFile { signed: self.signed.iter().map(entry).collect() };
         files::write_secret(&self.path, &codec::encode(&file))
     }
@@ -100,7 +103,7 @@ mod tests {
     #[test]
     fn an_open_journal_is_locked_until_it_is_dropped() {
         let directory = tempfile::tempdir().unwrap();
-        let journal = Journal::open(directory.path()).unwrap();
+        let journal = SigningJournal::open(directory.path()).unwrap();
         let other = File::open(directory.path().join(LOCK_FILE)).unwrap();
         assert!(other.try_lock().is_err());
         drop(journal);
@@ -112,15 +115,15 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         // A symlink loop exists but cannot be opened.
         std::os::unix::fs::symlink(FILE, directory.path().join(FILE)).unwrap();
-        assert!(matches!(Journal::open(directory.path()), Err(PkiError::Read { .. })));
+        assert!(matches!(SigningJournal::open(directory.path()), Err(PkiError::Read { .. })));
     }
 
     #[test]
     fn a_second_digest_of_one_version_is_refused_after_reopening() {
         let directory = tempfile::tempdir().unwrap();
         let version = RosterVersion(4);
-        Journal::open(directory.path()).unwrap().commit(version, RosterDigest([1; 32])).unwrap();
-        let mut journal = Journal::open(directory.path()).unwrap();
+        SigningJournal::open(directory.path()).unwrap().commit(version, RosterDigest([1; 32])).unwrap();
+        let mut journal = SigningJournal::open(directory.path()).unwrap();
         journal.commit(version, RosterDigest([1; 32])).unwrap();
         let refused = journal.commit(version, RosterDigest([2; 32]));
         assert!(matches!(refused, Err(PkiError::SecondDigest { .. })));

@@ -45,7 +45,7 @@ use clap::CommandFactory;
 
 use crate::cli::{Cli, Command};
 use crate::error::PkiError;
-use crate::report::Report;
+use crate::report::CommandReport;
 use crate::workdir::Workdir;
 
 fn main() -> ExitCode {
@@ -70,7 +70,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(command: &Command, workdir: Option<&Workdir>) -> Result<Report, PkiError> {
+fn run(command: &Command, workdir: Option<&Workdir>) -> Result<CommandReport, PkiError> {
     match command {
         Command::Init(arguments) => workdir::init::run(arguments),
         Command::Status => workdir::status::run(),

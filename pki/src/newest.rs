@@ -20,7 +20,7 @@ const BYTES_MAX: usize = 64;
 
 #[derive(Encode, Decode)]
 #[cbor(array)]
-struct Newest {
+struct NewestRosterRecord {
     #[n(0)]
     version: RosterVersion,
     #[n(1)]
@@ -33,7 +33,7 @@ pub(crate) fn check(holder: &Keyholder, chain: &RosterChain) -> Result<(), PkiEr
     let current = chain.current();
     match files::read(&path, BYTES_MAX) {
         Ok(bytes) => {
-            let known: Newest = codec::decode(&bytes, BYTES_MAX)?;
+            let known: NewestRosterRecord = codec::decode(&bytes, BYTES_MAX)?;
             let Some(offered) = chain.version(known.version) else {
                 return Err(PkiError::OldChain { known: known.version, offered: current.version() });
             };
@@ -51,6 +51,6 @@ pub(crate) fn check(holder: &Keyholder, chain: &RosterChain) -> Result<(), PkiEr
         Err(PkiError::Read { source, .. }) if source.kind() == ErrorKind::NotFound => {}
         Err(error) => return Err(error),
     }
-    let newest = Newest { version: current.version(), digest: current.digest() };
+    let newest = NewestRosterRecord { version: current.version(), digest: current.digest() };
     files::write_secret(&path, &codec::encode(&newest))
 }

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::error::PkiError;
 use crate::keyholder::Keyholder;
-use crate::report::Report;
+use crate::report::CommandReport;
 use crate::roster::officer_words;
 use crate::{clock, files, membership, officer};
 
@@ -32,13 +32,13 @@ pub(crate) struct OfferArguments {
     out: PathBuf,
 }
 
-pub(crate) fn run(command: &OfficerCommand) -> Result<Report, PkiError> {
+pub(crate) fn run(command: &OfficerCommand) -> Result<CommandReport, PkiError> {
     match command {
         OfficerCommand::Offer(arguments) => offer(arguments),
     }
 }
 
-fn offer(arguments: &OfferArguments) -> Result<Report, PkiError> {
+fn offer(arguments: &OfferArguments) -> Result<CommandReport, PkiError> {
     let consortium = membership::parse_id(&arguments.consortium)?;
     let holder = Keyholder::open(&arguments.officer)?;
     let body = OfferBody { consortium, officer: officer::prepare(&holder)?, created: clock::now() };
@@ -50,5 +50,5 @@ fn offer(arguments: &OfferArguments) -> Result<Report, PkiError> {
     lines.extend(keys.iter().map(|key| format!("  {key}")));
     lines.push(format!("  written to {}", arguments.out.display()));
     lines.push("Read the digests to the officers over a second channel; they see them before they sign.".to_owned());
-    Ok(Report::new(lines, json!({ "role": body.officer.role, "keys": keys, "file": arguments.out })))
+    Ok(CommandReport::new(lines, json!({ "role": body.officer.role, "keys": keys, "file": arguments.out })))
 }

@@ -9,7 +9,7 @@ use cresset_token::{KeyName, KeyStoreError};
 
 use crate::encryption_key;
 use crate::error::PkiError;
-use crate::journal::Journal;
+use crate::journal::SigningJournal;
 use crate::keyholder::Keyholder;
 
 const P384: &str = "officer-p384";
@@ -18,7 +18,7 @@ const ML_DSA: &str = "officer-ml-dsa";
 /// Creates an officer's keys, or reuses those of an interrupted ceremony. Fails if they have already signed a roster.
 pub(crate) fn prepare(holder: &Keyholder) -> Result<Officer, PkiError> {
     let role = holder.role()?.to_owned();
-    if !Journal::open(&holder.directory)?.is_empty() {
+    if !SigningJournal::open(&holder.directory)?.is_empty() {
         return Err(PkiError::InOffice { role });
     }
     let store = holder.store()?;
@@ -51,7 +51,7 @@ pub(crate) fn sign_roster(
     let role = holder.role()?.to_owned();
     // Log in before writing the journal: a mistyped PIN must not commit the officer to a digest.
     holder.store()?;
-    let mut journal = Journal::open(&holder.directory)?;
+    let mut journal = SigningJournal::open(&holder.directory)?;
     journal.commit(version, digest)?;
     let signatures = sign(holder, &roster_signing_bytes(consortium, version, &digest))?;
     // Hold the journal lock until signing is done, to exclude concurrent signers.
@@ -68,12 +68,12 @@ pub(crate) fn sign(holder: &Keyholder, message: &[u8]) -> Result<OfficerSignatur
 }
 
 /// Checks that the roster lists this officer with the keys in this key store.
-pub(crate) fn check_seat(holder: &Keyholder, roster: &VerifiedRoster) -> Result<(), PkiError> {
-    check_seat_among(holder, &roster.body().officers)
+pub(crate) fn check_is_officer(holder: &Keyholder, roster: &VerifiedRoster) -> Result<(), PkiError> {
+    check_is_among_officers(holder, &roster.body().officers)
 }
 
 /// Checks that `officers` lists this officer with the keys in this key store.
-pub(crate) fn check_seat_among(holder: &Keyholder, officers: &[Officer]) -> Result<(), PkiError> {
+pub(crate) fn check_is_among_officers(holder: &Keyholder, officers: &[Officer]) -> Result<(), PkiError> {
     let role = holder.role()?;
     let stranger = || PkiError::NotAnOfficer { role: role.to_owned() };
     let officer = officers.iter().find(|officer| officer.role == role).ok_or_else(stranger)?;

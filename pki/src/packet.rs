@@ -20,7 +20,7 @@ const FORMAT: &str = "cresset officer packet 1";
 
 #[derive(Debug, Encode, Decode)]
 #[cbor(map)]
-pub(crate) struct Packet {
+pub(crate) struct OfficerPacket {
     #[n(0)]
     format: String,
     #[n(1)]
@@ -39,7 +39,7 @@ pub(crate) struct SignedProposal {
     pub(crate) signature: RosterSignature,
 }
 
-impl Packet {
+impl OfficerPacket {
     pub(crate) fn new(decisions: Vec<Approval>, signed: Option<SignedProposal>) -> Self {
         Self { format: FORMAT.to_owned(), decisions, signed }
     }
@@ -58,7 +58,7 @@ impl Packet {
 
 /// The body of a roster version, from its own file or from a packet.
 pub(crate) fn read_body(path: &Path) -> Result<Vec<u8>, PkiError> {
-    match Packet::read(path).and_then(|packet| packet.signed) {
+    match OfficerPacket::read(path).and_then(|packet| packet.signed) {
         Some(signed) => Ok(signed.body),
         None => files::read_as(path, ROSTER_BYTES_MAX, &[FileKind::RosterProposal]),
     }
@@ -66,7 +66,7 @@ pub(crate) fn read_body(path: &Path) -> Result<Vec<u8>, PkiError> {
 
 /// An officer's signature, from its own file or from a packet.
 pub(crate) fn read_signature(path: &Path) -> Result<RosterSignature, PkiError> {
-    if let Some(signed) = Packet::read(path).and_then(|packet| packet.signed) {
+    if let Some(signed) = OfficerPacket::read(path).and_then(|packet| packet.signed) {
         return Ok(signed.signature);
     }
     Ok(codec::decode(&files::read_as(path, STATEMENT_BYTES_MAX, &[FileKind::RosterSignature])?, STATEMENT_BYTES_MAX)?)

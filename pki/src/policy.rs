@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use cresset_policy::bundle::BUNDLE_BYTES_MAX;
-use cresset_policy::{Engine, Layer, PolicyBundle, Source};
+use cresset_policy::{Engine, Layer, PolicyBundle, PolicySourceText};
 use cresset_protocol::ids::PolicyDigest;
 use serde_json::json;
 
 use crate::error::PkiError;
 use crate::files;
-use crate::report::{Reading, Report};
+use crate::report::{CommandReport, InspectResult};
 
 /// The `--policy` value that removes the policy bundle.
 const NONE: &str = "none";
@@ -36,9 +36,9 @@ pub(crate) struct BundleArguments {
     out: PathBuf,
 }
 
-pub(crate) fn run(command: &PolicyCommand) -> Result<Report, PkiError> {
+pub(crate) fn run(command: &PolicyCommand) -> Result<CommandReport, PkiError> {
     let PolicyCommand::Bundle(arguments) = command;
-    let source = Source::read(&arguments.policies)?;
+    let source = PolicySourceText::read(&arguments.policies)?;
     let bundle = source.bundle(&arguments.name, arguments.version, Layer::Consortium);
     // A bundle that fails to load would stop releases at every hub.
     Engine::with_bundles(&[PolicyBundle::baseline(), bundle.clone()])?;
@@ -50,7 +50,7 @@ pub(crate) fn run(command: &PolicyCommand) -> Result<Report, PkiError> {
         format!("  written to {}; `roster next --policy` takes this file", arguments.out.display()),
     ];
     let json = json!({ "name": bundle.name, "version": bundle.version, "digest": digest, "file": arguments.out });
-    Ok(Report::new(lines, json))
+    Ok(CommandReport::new(lines, json))
 }
 
 /// Resolves `--policy` to a digest. Requires the bundle file, because a bare digest could not be validated.
@@ -67,7 +67,7 @@ pub(crate) fn named(text: &str) -> Result<Option<PolicyDigest>, PkiError> {
     Ok(Some(bundle.digest()))
 }
 
-pub(crate) fn inspect(_: &Path, bytes: &[u8]) -> Reading {
+pub(crate) fn inspect(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(bundle) = PolicyBundle::from_bytes(bytes) else { return Ok(None) };
     let mut lines = vec![
         format!("Policy bundle {} version {}, {} layer", visible(&bundle.name), bundle.version, bundle.layer.name()),

@@ -8,17 +8,17 @@ use serde_json::Value;
 use crate::error::{INTEGRITY, PkiError, TOKEN};
 
 /// The kind of a document and its description; `None` if the bytes are no such document.
-pub(crate) type Reading = Result<Option<(&'static str, Vec<String>)>, PkiError>;
+pub(crate) type InspectResult = Result<Option<(&'static str, Vec<String>)>, PkiError>;
 
 /// The result of a command in both forms.
 #[derive(Debug)]
-pub(crate) struct Report {
+pub(crate) struct CommandReport {
     lines: Vec<String>,
     json: Value,
     code: u8,
 }
 
-impl Report {
+impl CommandReport {
     pub(crate) fn new(lines: Vec<String>, json: Value) -> Self {
         Self { lines, json, code: 0 }
     }

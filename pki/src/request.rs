@@ -7,8 +7,8 @@ use cresset_cli::country;
 use cresset_crypto::Verifier;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::RosterChain;
-use cresset_protocol::membership::approval::{Approval, ApprovalBody, Verdict};
-use cresset_protocol::membership::enrolment::{CheckedRequest, Evidence};
+use cresset_protocol::membership::approval::{Approval, ApprovalBody, ApprovalVerdict};
+use cresset_protocol::membership::enrolment::{CheckedEnrolment, VettingEvidence};
 use cresset_protocol::membership::roster::PqCustody;
 use data_encoding::HEXLOWER;
 use serde_json::json;
@@ -18,7 +18,7 @@ use crate::clock::DAY;
 use crate::error::PkiError;
 use crate::keyholder::Keyholder;
 use crate::membership::ChainArguments;
-use crate::report::Report;
+use crate::report::CommandReport;
 use crate::{clock, files, membership, newest, officer};
 
 /// A hub is vetted again after a year, unless an officer says otherwise.
@@ -64,32 +64,32 @@ pub(crate) struct RejectArguments {
     out: Option<PathBuf>,
 }
 
-pub(crate) fn approve(arguments: &ApproveArguments) -> Result<Report, PkiError> {
+pub(crate) fn approve(arguments: &ApproveArguments) -> Result<CommandReport, PkiError> {
     let evidence = arguments.evidence.iter().map(|text| evidence(text)).collect::<Result<_, _>>()?;
-    let usual = Decision::approval();
+    let usual = OfficerDecision::approval();
     let vet_again = arguments.vet_again.or(usual.vet_again);
-    let decision = Decision { reason: arguments.reason.clone(), vet_again, evidence, ..usual };
+    let decision = OfficerDecision { reason: arguments.reason.clone(), vet_again, evidence, ..usual };
     decide(&arguments.request, &arguments.chain, &arguments.officer, arguments.out.as_deref(), decision)
 }
 
-pub(crate) fn reject(arguments: &RejectArguments) -> Result<Report, PkiError> {
+pub(crate) fn reject(arguments: &RejectArguments) -> Result<CommandReport, PkiError> {
     let reason = Some(arguments.reason.clone());
-    let decision = Decision { verdict: Verdict::Reject, reason, vet_again: None, evidence: Vec::new() };
+    let decision = OfficerDecision { verdict: ApprovalVerdict::Reject, reason, vet_again: None, evidence: Vec::new() };
     decide(&arguments.request, &arguments.chain, &arguments.officer, arguments.out.as_deref(), decision)
 }
 
-pub(crate) struct Decision {
-    verdict: Verdict,
+pub(crate) struct OfficerDecision {
+    verdict: ApprovalVerdict,
     reason: Option<String>,
     vet_again: Option<UnixSeconds>,
-    evidence: Vec<Evidence>,
+    evidence: Vec<VettingEvidence>,
 }
 
-impl Decision {
+impl OfficerDecision {
     /// An approval without remarks.
     pub(crate) fn approval() -> Self {
         let next_year = UnixSeconds(clock::now().0.saturating_add(VETTING_DAYS * DAY));
-        Self { verdict: Verdict::Approve, reason: None, vet_again: Some(next_year), evidence: Vec::new() }
+        Self { verdict: ApprovalVerdict::Approve, reason: None, vet_again: Some(next_year), evidence: Vec::new() }
     }
 }
 
@@ -98,15 +98,15 @@ pub(crate) fn sign(
     holder: &Keyholder,
     chain: &RosterChain,
     request: &Applicant,
-    decision: Decision,
+    decision: OfficerDecision,
 ) -> Result<(ApprovalBody, Approval), PkiError> {
     let roster = chain.settled()?;
-    if decision.verdict == Verdict::Approve {
+    if decision.verdict == ApprovalVerdict::Approve {
         request.check_against(&roster)?;
     }
     newest::check(holder, chain)?;
-    officer::check_seat(holder, &roster)?;
-    let Decision { verdict, reason, vet_again, evidence } = decision;
+    officer::check_is_officer(holder, &roster)?;
+    let OfficerDecision { verdict, reason, vet_again, evidence } = decision;
     let body = ApprovalBody {
         consortium: roster.consortium(),
         request: *request.digest(),
@@ -127,16 +127,16 @@ fn decide(
     chain: &ChainArguments,
     officer: &Path,
     out: Option<&Path>,
-    decision: Decision,
-) -> Result<Report, PkiError> {
+    decision: OfficerDecision,
+) -> Result<CommandReport, PkiError> {
     let chain = membership::load(chain)?;
     let roster = chain.settled()?;
     let request = Applicant::load(path, &roster.consortium())?;
     let verdict = decision.verdict;
     let (body, approval) = sign(&Keyholder::open(officer)?, &chain, &request, decision)?;
     let (word, ending) = match verdict {
-        Verdict::Approve => ("approved", "approval"),
-        Verdict::Reject => ("rejected", "rejection"),
+        ApprovalVerdict::Approve => ("approved", "approval"),
+        ApprovalVerdict::Reject => ("rejected", "rejection"),
     };
     let out = out.map_or_else(|| path.with_extension(format!("{}.{ending}", body.role)), Path::to_owned);
     files::write(&out, &approval.to_bytes())?;
@@ -146,27 +146,27 @@ fn decide(
     ];
     lines.extend(body.vet_again.map(|due| format!("  to be vetted again {}", clock::words(due))));
     lines.push(match verdict {
-        Verdict::Approve => format!(
+        ApprovalVerdict::Approve => format!(
             "Next: once {} officers have approved, one of them runs `cresset-pki roster next --request ... --approval ...`.",
             roster.body().quorum
         ),
-        Verdict::Reject => "Next: give it to the other officers. One rejection stops the request.".to_owned(),
+        ApprovalVerdict::Reject => "Next: give it to the other officers. One rejection stops the request.".to_owned(),
     });
     let json = json!({
         "role": body.role, "verdict": word, "request": HEXLOWER.encode(&body.request), "file": out,
         "vet_again": body.vet_again.map(|due| due.0),
     });
-    Ok(Report::new(lines, json))
+    Ok(CommandReport::new(lines, json))
 }
 
 /// `NAME=FILE`
-fn evidence(text: &str) -> Result<Evidence, PkiError> {
+fn evidence(text: &str) -> Result<VettingEvidence, PkiError> {
     let bad = || PkiError::BadValue { what: "piece of evidence (NAME=FILE)", value: text.to_owned() };
     let (kind, path) = text.split_once('=').ok_or_else(bad)?;
-    Ok(Evidence { kind: kind.to_owned(), digest: files::digest(Path::new(path))? })
+    Ok(VettingEvidence { kind: kind.to_owned(), digest: files::digest(Path::new(path))? })
 }
 
-pub(crate) fn describe(request: &CheckedRequest) -> Vec<String> {
+pub(crate) fn describe(request: &CheckedEnrolment) -> Vec<String> {
     let body = request.body();
     let mut lines = vec![
         format!("Enrolment request of {} ({})", body.domain, body.country),

@@ -12,7 +12,7 @@ use cresset_protocol::limits::{ENROLMENT_BYTES_MAX, ENROLMENT_SECONDS_MAX};
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::associate::{AssociateRequest, CheckedAssociate, MANDATE};
 use cresset_protocol::membership::enrolment::{
-    CheckedRequest, DESIGNATION, EnrolmentBody, EnrolmentError, EnrolmentRequest, Evidence,
+    CheckedEnrolment, DESIGNATION, EnrolmentBody, EnrolmentError, EnrolmentRequest, VettingEvidence,
 };
 use cresset_protocol::membership::roster::PqCustody;
 use data_encoding::HEXLOWER;
@@ -22,7 +22,7 @@ use crate::certificate::check_request;
 use crate::clock::DAY;
 use crate::error::PkiError;
 use crate::membership::ChainArguments;
-use crate::report::Report;
+use crate::report::CommandReport;
 use crate::{applicant, clock, files, membership, request};
 
 #[derive(Debug, Args)]
@@ -38,23 +38,23 @@ pub(crate) struct ReviewArguments {
 
 const FORM: &str = "conforms to the specification";
 
-enum Outcome {
+enum RequestCheckOutcome {
     Passed(String),
     /// Needs the officer's judgement.
     Look(String),
     Failed(String),
 }
 
-struct Check {
+struct JoinRequestCheck {
     what: &'static str,
-    outcome: Outcome,
+    outcome: RequestCheckOutcome,
 }
 
-pub(crate) fn run(arguments: &ReviewArguments) -> Result<Report, PkiError> {
+pub(crate) fn run(arguments: &ReviewArguments) -> Result<CommandReport, PkiError> {
     let roster = membership::load(&arguments.chain)?.current();
     let bytes = applicant::read_request(&arguments.request)?;
-    let Review { digest, mut lines, checks, is_fit } =
-        examine(&bytes, &roster, &Document::read_all(&arguments.evidence)?)?;
+    let JoinRequestReview { digest, mut lines, checks, is_fit } =
+        examine(&bytes, &roster, &EvidenceDocument::read_all(&arguments.evidence)?)?;
     let refused = !is_fit;
     lines.push(if refused {
         "Next: ask for a new request, or `cresset-pki reject` with the reason.".to_owned()
@@ -64,50 +64,54 @@ pub(crate) fn run(arguments: &ReviewArguments) -> Result<Report, PkiError> {
     let json = json!({
         "digest": HEXLOWER.encode(&digest),
         "roster_version": roster.version().0, "fit": !refused,
-        "checks": checks.iter().map(Check::to_json).collect::<Vec<_>>(),
+        "checks": checks.iter().map(JoinRequestCheck::to_json).collect::<Vec<_>>(),
     });
-    let report = Report::new(lines, json);
+    let report = CommandReport::new(lines, json);
     Ok(if refused { report.refused() } else { report })
 }
 
 /// A document that the officer got from its issuer.
-pub(crate) struct Document {
+pub(crate) struct EvidenceDocument {
     path: PathBuf,
     digest: [u8; 32],
 }
 
-impl Document {
+impl EvidenceDocument {
     pub(crate) fn read_all(paths: &[PathBuf]) -> Result<Vec<Self>, PkiError> {
         paths.iter().map(|path| Ok(Self { path: path.clone(), digest: files::digest(path)? })).collect()
     }
 }
 
 /// A request with its digest, and the result of each check.
-pub(crate) struct Review {
+pub(crate) struct JoinRequestReview {
     digest: [u8; 32],
     pub(crate) lines: Vec<String>,
-    checks: Vec<Check>,
+    checks: Vec<JoinRequestCheck>,
     /// No check has failed.
     pub(crate) is_fit: bool,
 }
 
-impl Review {
-    fn new(digest: [u8; 32], mut lines: Vec<String>, checks: Vec<Check>) -> Self {
-        lines.extend(checks.iter().map(Check::line));
-        let is_fit = !checks.iter().any(|check| matches!(check.outcome, Outcome::Failed(_)));
+impl JoinRequestReview {
+    fn new(digest: [u8; 32], mut lines: Vec<String>, checks: Vec<JoinRequestCheck>) -> Self {
+        lines.extend(checks.iter().map(JoinRequestCheck::line));
+        let is_fit = !checks.iter().any(|check| matches!(check.outcome, RequestCheckOutcome::Failed(_)));
         Self { digest, lines, checks, is_fit }
     }
 }
 
 /// Makes every check of a hub's or an associate's request.
-pub(crate) fn examine(bytes: &[u8], roster: &VerifiedRoster, evidence: &[Document]) -> Result<Review, PkiError> {
+pub(crate) fn examine(
+    bytes: &[u8],
+    roster: &VerifiedRoster,
+    evidence: &[EvidenceDocument],
+) -> Result<JoinRequestReview, PkiError> {
     match AssociateRequest::from_bytes(bytes) {
         Ok(request) => Ok(associate(bytes, request.created, roster, evidence)),
         Err(_) => hub(bytes, roster, evidence),
     }
 }
 
-fn hub(bytes: &[u8], roster: &VerifiedRoster, evidence: &[Document]) -> Result<Review, PkiError> {
+fn hub(bytes: &[u8], roster: &VerifiedRoster, evidence: &[EvidenceDocument]) -> Result<JoinRequestReview, PkiError> {
     let parsed = EnrolmentRequest::from_bytes(bytes)?;
     // Age is checked separately, so that an expired request is still shown in full.
     let made = codec::decode::<EnrolmentBody>(&parsed.body, ENROLMENT_BYTES_MAX)?.created;
@@ -118,10 +122,15 @@ fn hub(bytes: &[u8], roster: &VerifiedRoster, evidence: &[Document]) -> Result<R
         }
         Err(error) => (Vec::new(), vec![failed("form", &error)]),
     };
-    Ok(Review::new(domain::ENROLMENT.digest(&[&parsed.body]), lines, checks))
+    Ok(JoinRequestReview::new(domain::ENROLMENT.digest(&[&parsed.body]), lines, checks))
 }
 
-fn associate(bytes: &[u8], made: UnixSeconds, roster: &VerifiedRoster, evidence: &[Document]) -> Review {
+fn associate(
+    bytes: &[u8],
+    made: UnixSeconds,
+    roster: &VerifiedRoster,
+    evidence: &[EvidenceDocument],
+) -> JoinRequestReview {
     let (lines, checks) = match CheckedAssociate::read(bytes, &roster.consortium(), made) {
         Ok(checked) => {
             let rights = checked.request().role.rights();
@@ -130,16 +139,24 @@ fn associate(bytes: &[u8], made: UnixSeconds, roster: &VerifiedRoster, evidence:
                 judged("age", checked.check_age(clock::now()), &days_left(made, clock::now())),
                 judged("new to the roster", checked.check_against(roster), "name and key"),
                 document("mandate", MANDATE, &checked.request().evidence, evidence),
-                Check { what: "will be able to read", outcome: Outcome::Look(rights.to_owned()) },
+                JoinRequestCheck {
+                    what: "will be able to read",
+                    outcome: RequestCheckOutcome::Look(rights.to_owned()),
+                },
             ];
             (crate::associate::describe(&checked), checks)
         }
         Err(error) => (Vec::new(), vec![failed("form", &error)]),
     };
-    Review::new(domain::ASSOCIATE.digest(&[bytes]), lines, checks)
+    JoinRequestReview::new(domain::ASSOCIATE.digest(&[bytes]), lines, checks)
 }
 
-fn all(request: &CheckedRequest, roster: &VerifiedRoster, evidence: &[Document], now: UnixSeconds) -> Vec<Check> {
+fn all(
+    request: &CheckedEnrolment,
+    roster: &VerifiedRoster,
+    evidence: &[EvidenceDocument],
+    now: UnixSeconds,
+) -> Vec<JoinRequestCheck> {
     let body = request.body();
     vec![
         passed("form", FORM),
@@ -153,26 +170,34 @@ fn all(request: &CheckedRequest, roster: &VerifiedRoster, evidence: &[Document],
     ]
 }
 
-fn one_per_country(request: &CheckedRequest, roster: &VerifiedRoster) -> Check {
+fn one_per_country(request: &CheckedEnrolment, roster: &VerifiedRoster) -> JoinRequestCheck {
     let country = request.body().country;
     let outcome = match roster.hubs_in(country).next() {
-        None if !country::is_member_state(country.as_str()) => Outcome::Look(country::describe(country.as_str())),
-        None => Outcome::Passed(format!("{country} has no other")),
-        Some(hub) => Outcome::Look(format!("{country} has {}; a second one needs `--exception`", hub.domain)),
+        None if !country::is_member_state(country.as_str()) => {
+            RequestCheckOutcome::Look(country::describe(country.as_str()))
+        }
+        None => RequestCheckOutcome::Passed(format!("{country} has no other")),
+        Some(hub) => {
+            RequestCheckOutcome::Look(format!("{country} has {}; a second one needs `--exception`", hub.domain))
+        }
     };
-    Check { what: "one hub per country", outcome }
+    JoinRequestCheck { what: "one hub per country", outcome }
 }
 
 /// Compares the request's evidence digest with documents that the officer obtained independently from their issuer.
-fn document(what: &'static str, kind: &str, named: &[Evidence], held: &[Document]) -> Check {
+fn document(what: &'static str, kind: &str, named: &[VettingEvidence], held: &[EvidenceDocument]) -> JoinRequestCheck {
     let same = held.iter().find(|held| named.iter().any(|named| named.kind == kind && named.digest == held.digest));
     let outcome = match (same, held.is_empty()) {
         // Show the file name, because the request might match another member's document.
-        (Some(same), _) => Outcome::Passed(format!("the document that you have: {}", files::shown(&same.path))),
-        (None, true) => Outcome::Look("compare it: `--evidence FILE`, with the document that you were sent".to_owned()),
-        (None, false) => Outcome::Failed("matches none of the documents that you have".to_owned()),
+        (Some(same), _) => {
+            RequestCheckOutcome::Passed(format!("the document that you have: {}", files::shown(&same.path)))
+        }
+        (None, true) => {
+            RequestCheckOutcome::Look("compare it: `--evidence FILE`, with the document that you were sent".to_owned())
+        }
+        (None, false) => RequestCheckOutcome::Failed("matches none of the documents that you have".to_owned()),
     };
-    Check { what, outcome }
+    JoinRequestCheck { what, outcome }
 }
 
 fn days_left(made: UnixSeconds, now: UnixSeconds) -> String {
@@ -180,35 +205,35 @@ fn days_left(made: UnixSeconds, now: UnixSeconds) -> String {
     format!("valid for another {left} days")
 }
 
-fn custody(pq: PqCustody) -> Check {
+fn custody(pq: PqCustody) -> JoinRequestCheck {
     let outcome = match pq {
-        PqCustody::Token => Outcome::Passed("on the hub's token".to_owned()),
-        PqCustody::Software => Outcome::Look("in software, wrapped by a key of the hub's token".to_owned()),
+        PqCustody::Token => RequestCheckOutcome::Passed("on the hub's token".to_owned()),
+        PqCustody::Software => RequestCheckOutcome::Look("in software, wrapped by a key of the hub's token".to_owned()),
     };
-    Check { what: "post-quantum keys", outcome }
+    JoinRequestCheck { what: "post-quantum keys", outcome }
 }
 
-fn passed(what: &'static str, meaning: &str) -> Check {
-    Check { what, outcome: Outcome::Passed(meaning.to_owned()) }
+fn passed(what: &'static str, meaning: &str) -> JoinRequestCheck {
+    JoinRequestCheck { what, outcome: RequestCheckOutcome::Passed(meaning.to_owned()) }
 }
 
-fn failed(what: &'static str, error: &dyn std::error::Error) -> Check {
-    Check { what, outcome: Outcome::Failed(error.to_string()) }
+fn failed(what: &'static str, error: &dyn std::error::Error) -> JoinRequestCheck {
+    JoinRequestCheck { what, outcome: RequestCheckOutcome::Failed(error.to_string()) }
 }
 
-fn judged<E: std::error::Error>(what: &'static str, result: Result<(), E>, meaning: &str) -> Check {
+fn judged<E: std::error::Error>(what: &'static str, result: Result<(), E>, meaning: &str) -> JoinRequestCheck {
     match result {
         Ok(()) => passed(what, meaning),
         Err(error) => failed(what, &error),
     }
 }
 
-impl Check {
+impl JoinRequestCheck {
     fn parts(&self) -> (&'static str, &str) {
         match &self.outcome {
-            Outcome::Passed(text) => ("ok", text),
-            Outcome::Look(text) => ("LOOK", text),
-            Outcome::Failed(text) => ("FAIL", text),
+            RequestCheckOutcome::Passed(text) => ("ok", text),
+            RequestCheckOutcome::Look(text) => ("LOOK", text),
+            RequestCheckOutcome::Failed(text) => ("FAIL", text),
         }
     }
 

@@ -15,7 +15,7 @@ use serde_json::json;
 use crate::error::PkiError;
 use crate::keyholder::Keyholder;
 use crate::membership::ChainArguments;
-use crate::report::Report;
+use crate::report::CommandReport;
 use crate::{clock, files, membership, officer};
 
 #[derive(Debug, Args)]
@@ -52,7 +52,7 @@ pub(crate) struct ReinstateArguments {
     pub(crate) out: PathBuf,
 }
 
-pub(crate) fn run(arguments: &SuspendArguments) -> Result<Report, PkiError> {
+pub(crate) fn run(arguments: &SuspendArguments) -> Result<CommandReport, PkiError> {
     // Never overwrite: an earlier suspension's file is needed to lift it.
     if arguments.out.exists() {
         return Err(PkiError::Exists { path: arguments.out.clone() });
@@ -81,11 +81,11 @@ pub(crate) fn run(arguments: &SuspendArguments) -> Result<Report, PkiError> {
             arguments.out.display()
         ),
     ];
-    Ok(Report::new(lines, json!({ "hub": hub.id.to_string(), "until": body.until.0, "file": arguments.out })))
+    Ok(CommandReport::new(lines, json!({ "hub": hub.id.to_string(), "until": body.until.0, "file": arguments.out })))
 }
 
 /// Lifts a suspension by signing it again with the current time as its end.
-pub(crate) fn reinstate(arguments: &ReinstateArguments) -> Result<Report, PkiError> {
+pub(crate) fn reinstate(arguments: &ReinstateArguments) -> Result<CommandReport, PkiError> {
     let chain = membership::load(&arguments.chain)?;
     let before = SignedSuspension::from_bytes(&files::read_as(
         &arguments.suspension,
@@ -108,11 +108,11 @@ pub(crate) fn reinstate(arguments: &ReinstateArguments) -> Result<Report, PkiErr
             arguments.out.display()
         ),
     ];
-    Ok(Report::new(lines, json!({ "hub": body.hub.to_string(), "until": body.until.0, "file": arguments.out })))
+    Ok(CommandReport::new(lines, json!({ "hub": body.hub.to_string(), "until": body.until.0, "file": arguments.out })))
 }
 
 fn sign(holder: &Keyholder, chain: &RosterChain, body: SuspensionBody) -> Result<SignedSuspension, PkiError> {
-    officer::check_seat(holder, &chain.current())?;
+    officer::check_is_officer(holder, &chain.current())?;
     let signatures = officer::sign(holder, &body.signing_bytes())?;
     let signed = body.sign_with(signatures);
     signed.verify(chain, clock::now(), &Verifier)?;

@@ -10,7 +10,7 @@ use cresset_token::{InitToken, InitialisedToken, KeyStoreError, Pin, PinSource, 
 use serde_json::json;
 
 use crate::error::PkiError;
-use crate::report::Report;
+use crate::report::CommandReport;
 
 /// Length of the label field in PKCS#11.
 const LABEL_BYTES_MAX: usize = 32;
@@ -49,17 +49,17 @@ pub(crate) struct NewToken {
     pub(crate) pin_file: Option<PathBuf>,
 }
 
-pub(crate) fn run(command: &TokenCommand) -> Result<Report, PkiError> {
+pub(crate) fn run(command: &TokenCommand) -> Result<CommandReport, PkiError> {
     match command {
         TokenCommand::Init(arguments) => init(arguments),
         TokenCommand::Doctor(arguments) => doctor::run(arguments),
     }
 }
 
-fn init(arguments: &TokenInitArguments) -> Result<Report, PkiError> {
+fn init(arguments: &TokenInitArguments) -> Result<CommandReport, PkiError> {
     let (token, _) = initialise(&arguments.module, &arguments.label, &arguments.new)?;
     let json = json!({ "label": arguments.label, "slot": token.slot, "serial": token.serial.trim() });
-    Ok(Report::new(vec![ready(&arguments.label, &token)], json))
+    Ok(CommandReport::new(vec![ready(&arguments.label, &token)], json))
 }
 
 /// Initialises an empty token, and returns it with its user PIN.

@@ -59,13 +59,13 @@ impl Account {
     /// Creates the account on a running hub. Returns its API key, which is also written to `NAME.key` in the hub's directory.
     pub(crate) fn add(&self, hub: Hub<'_>) -> Result<String> {
         #[derive(Deserialize)]
-        struct Added {
+        struct AccountAddOutput {
             key: String,
         }
         let mut arguments = vec!["--json", "account", "add", &self.name, "--organisation", &self.organisation];
         arguments.extend(self.options.split_whitespace());
         let output = hub.run(&arguments, &[0])?;
-        let added: Added = serde_json::from_slice(&output.stdout).context("`account add` printed no key")?;
+        let added: AccountAddOutput = serde_json::from_slice(&output.stdout).context("`account add` printed no key")?;
         let path = hub.site.directory.join(format!("{}.key", self.name));
         let file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(&path);
         file.and_then(|mut file| writeln!(file, "{}", added.key))

@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 /// `cresset publish`.
 #[derive(Clone, Debug, Deserialize)]
-pub(crate) struct Published {
+pub(crate) struct PublishOutput {
     pub(crate) objects: Vec<PublishedObject>,
 }
 
@@ -104,7 +104,7 @@ pub(crate) struct EvidenceItem {
 
 /// `cresset show`.
 #[derive(Clone, Debug, Deserialize)]
-pub(crate) struct Shown {
+pub(crate) struct ShowOutput {
     pub(crate) summary: Summary,
     pub(crate) units: Vec<Unit>,
     pub(crate) anchoring: Anchoring,
@@ -124,19 +124,19 @@ pub(crate) struct Anchoring {
 
 /// `cresset list`.
 #[derive(Clone, Debug, Deserialize)]
-pub(crate) struct List {
-    pub(crate) objects: Vec<Listed>,
+pub(crate) struct ListOutput {
+    pub(crate) objects: Vec<ListOutputEntry>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
-pub(crate) struct Listed {
+pub(crate) struct ListOutputEntry {
     pub(crate) uuid: String,
     pub(crate) version: u64,
 }
 
 /// `cresset search`.
 #[derive(Clone, Debug, Deserialize)]
-pub(crate) struct Found {
+pub(crate) struct SearchCommandJson {
     pub(crate) values: Vec<FoundValue>,
 }
 
@@ -173,7 +173,7 @@ pub(crate) struct Leaf {
 pub(crate) struct Fsck {
     pub(crate) findings: Vec<Finding>,
     /// Present after a repair.
-    pub(crate) repair: Option<Repaired>,
+    pub(crate) repair: Option<RepairOutput>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -195,7 +195,7 @@ impl fmt::Display for Finding {
 }
 
 #[derive(Clone, Debug, Deserialize)]
-pub(crate) struct Repaired {
+pub(crate) struct RepairOutput {
     pub(crate) corrected: Vec<String>,
     pub(crate) dropped: Vec<String>,
     pub(crate) set_aside: Option<PathBuf>,
@@ -203,21 +203,21 @@ pub(crate) struct Repaired {
 
 /// `cresset export`.
 #[derive(Clone, Debug, Deserialize)]
-pub(crate) struct Exported {
+pub(crate) struct ExportOutput {
     pub(crate) files: u64,
     pub(crate) leaves: u64,
 }
 
 /// `cresset recover`.
 #[derive(Clone, Debug, Deserialize)]
-pub(crate) struct Recovered {
+pub(crate) struct RecoverOutput {
     pub(crate) leaves: u64,
-    pub(crate) openings: Openings,
-    pub(crate) envelopes: Envelopes,
+    pub(crate) openings: OpeningRecoveryCounts,
+    pub(crate) envelopes: EnvelopeRecoveryCounts,
 }
 
 #[derive(Clone, Debug, Deserialize)]
-pub(crate) struct Openings {
+pub(crate) struct OpeningRecoveryCounts {
     pub(crate) backups: u64,
     pub(crate) private: u64,
     pub(crate) held: u64,
@@ -226,7 +226,7 @@ pub(crate) struct Openings {
 }
 
 #[derive(Clone, Debug, Deserialize)]
-pub(crate) struct Envelopes {
+pub(crate) struct EnvelopeRecoveryCounts {
     pub(crate) back: u64,
     pub(crate) missing: u64,
 }

@@ -16,19 +16,19 @@ use crate::network::Network;
 use crate::process::run;
 
 pub(crate) const MIB: u64 = 1 << 20;
-/// Marker at the start of every mebibyte of a [`Recording`].
+/// Marker at the start of every mebibyte of a [`SparseTestFile`].
 pub(crate) const CANARY: &str = "canary-hydrophone";
 /// Exit code: try again later.
 pub(crate) const BUSY: i32 = 6;
 const ARRIVAL_DEADLINE: Duration = Duration::from_secs(60);
 
 /// A sparse file, which takes little room however large it is. Dropping it deletes it.
-pub(crate) struct Recording {
+pub(crate) struct SparseTestFile {
     pub(crate) path: PathBuf,
     pub(crate) bytes: u64,
 }
 
-impl Recording {
+impl SparseTestFile {
     /// A little longer than `mib`, so that its last chunk is short. No two chunks are equal.
     pub(crate) fn write(path: PathBuf, mib: u64) -> Result<Self> {
         let file = File::create(&path).with_context(|| format!("cannot write `{}`", path.display()))?;
@@ -51,7 +51,7 @@ impl Recording {
     }
 }
 
-impl Drop for Recording {
+impl Drop for SparseTestFile {
     fn drop(&mut self) {
         // On failure, the file is removed later with the network's directory.
         let _ = std::fs::remove_file(&self.path);

@@ -22,7 +22,7 @@ const FINDINGS_SHOWN: usize = 5;
 
 /// The result of `cresset-audit replay`.
 #[derive(Clone, Debug)]
-pub(crate) struct Replay {
+pub(crate) struct AuditRunResult {
     pub(crate) verdict: String,
     pub(crate) code: i32,
     report: Value,
@@ -30,7 +30,12 @@ pub(crate) struct Replay {
 
 /// Replays bundles. With `until`, requires one other Member State's confirmation up to that time, because a majority needs at least
 /// four hubs.
-pub(crate) fn replay(programs: &Programs, bundles: &[PathBuf], consortium: &str, until: Option<u64>) -> Result<Replay> {
+pub(crate) fn replay(
+    programs: &Programs,
+    bundles: &[PathBuf],
+    consortium: &str,
+    until: Option<u64>,
+) -> Result<AuditRunResult> {
     match until {
         Some(until) => {
             replay_with(programs, bundles, consortium, &["--confirmed-by", "any", "--until", &until.to_string()])
@@ -45,7 +50,7 @@ pub(crate) fn replay_with(
     bundles: &[PathBuf],
     consortium: &str,
     options: &[&str],
-) -> Result<Replay> {
+) -> Result<AuditRunResult> {
     let mut arguments: Vec<OsString> = bundles.iter().map(Into::into).collect();
     arguments.extend(["--json", "--consortium", consortium].map(Into::into));
     arguments.extend(options.iter().map(Into::into));
@@ -58,7 +63,7 @@ pub(crate) fn replay_with(
     let report: Value = serde_json::from_slice(&output.stdout).context("the audit report is not valid JSON")?;
     let verdict = report.get("verdict").and_then(Value::as_str).context("the audit report has no verdict")?.to_owned();
     compare_with_second_verifier(&arguments, &verdict, code)?;
-    Ok(Replay { verdict, code, report })
+    Ok(AuditRunResult { verdict, code, report })
 }
 
 /// Writes the HTML report of a replay as [`replay`] makes it.
@@ -152,7 +157,7 @@ pub(crate) fn wait_until_witnessed(
     Ok(bundles)
 }
 
-impl Replay {
+impl AuditRunResult {
     pub(crate) fn mentions(&self, text: &str) -> bool {
         self.report.to_string().contains(text)
     }
@@ -171,7 +176,7 @@ impl Replay {
 
 /// A bit that was flipped, and what it was before.
 #[derive(Clone, Debug)]
-pub(crate) struct Flip {
+pub(crate) struct FlippedBit {
     /// The file, relative to the bundle.
     pub(crate) name: String,
     pub(crate) position: usize,
@@ -182,7 +187,7 @@ pub(crate) struct Flip {
 }
 
 /// Flips one bit at a seeded place of a bundle.
-pub(crate) fn flip(bundle: &Path, random: &mut SeededRandom) -> Result<Flip> {
+pub(crate) fn flip(bundle: &Path, random: &mut SeededRandom) -> Result<FlippedBit> {
     let files: Vec<PathBuf> = files_below(bundle)?.into_iter().filter(|path| len(path) > 0).collect();
     if files.is_empty() {
         bail!("bundle `{}` is empty", bundle.display());
@@ -194,10 +199,10 @@ pub(crate) fn flip(bundle: &Path, random: &mut SeededRandom) -> Result<Flip> {
     bytes[position] ^= 1 << random.below(8);
     std::fs::write(&path, &bytes)?;
     let name = path.strip_prefix(bundle).unwrap_or(&path).display().to_string();
-    Ok(Flip { name, position, len: before.len(), path, before })
+    Ok(FlippedBit { name, position, len: before.len(), path, before })
 }
 
-impl Flip {
+impl FlippedBit {
     pub(crate) fn undo(&self) -> Result<()> {
         std::fs::write(&self.path, &self.before).context("cannot restore the bundle")
     }

@@ -16,7 +16,7 @@ use crate::scenario::{
     policy, policy_examples, renewal, restore, restrictions, ring, standing, token_faults, transfer_ring, transfers,
     upgrade, withdrawal,
 };
-use crate::sim::command::{self as simulate, Simulate};
+use crate::sim::command::{self as simulate, SimulateArgs};
 use crate::topology::{absolute, default_directory};
 use crate::torture::{self, Plan as TorturePlan, Torture};
 use crate::up;
@@ -55,7 +55,7 @@ enum Command {
         /// The hub's country, such as AT.
         country: String,
         #[command(subcommand)]
-        action: detached::Action,
+        action: detached::DetachedHubAction,
         /// Directory of the network.
         #[arg(long, global = true, value_name = "DIRECTORY", default_value_os_t = default_directory())]
         dir: PathBuf,
@@ -145,7 +145,7 @@ enum Command {
     /// Run real hubs in network namespaces with delay, loss and partitions, while one floods. Needs root.
     FullSize {
         #[command(flatten)]
-        options: full_size::Options,
+        options: full_size::FullSizeOptions,
         /// Directory of the network; a new temporary one by default.
         #[arg(long, value_name = "DIRECTORY")]
         dir: Option<PathBuf>,
@@ -154,7 +154,7 @@ enum Command {
         keep: bool,
     },
     /// Run the writers, sync engines and heartbeats of many hubs over simulated disks and networks that fail.
-    Simulate(Simulate),
+    Simulate(SimulateArgs),
     /// Freeze a release, or check the current programs against a frozen one.
     #[command(subcommand)]
     Release(ReleaseCommand),

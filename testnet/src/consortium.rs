@@ -6,12 +6,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use crate::answers::Shown;
+use crate::answers::ShowOutput;
 use crate::hub::Hub;
 use crate::network::Network;
 use crate::officers::Officers;
-use crate::process::{Lifetime, Programs, run};
-use crate::story::Story;
+use crate::process::{DaemonLifetime, Programs, run};
+use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::{audit, founding};
 
@@ -43,7 +43,7 @@ pub(crate) fn lay_out(directory: &Path, name: &str, countries: &[&str]) -> Resul
 
 impl<'a> Consortium<'a> {
     pub(crate) fn start(name: &'static str, programs: &'a Programs, topology: &'a Topology) -> Result<Self> {
-        let id = founding::found(&Story::silent(), programs, topology, None)?.consortium;
+        let id = founding::found(&StepReporter::silent(), programs, topology, None)?.consortium;
         Self::start_founded(name, id, programs, topology)
     }
 
@@ -54,7 +54,7 @@ impl<'a> Consortium<'a> {
         programs: &'a Programs,
         topology: &'a Topology,
     ) -> Result<Self> {
-        let mut network = Network::start(programs, topology, Lifetime::Story)?;
+        let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
         Ok(Self { name, id, network, programs, topology, version: 1 })
     }
@@ -113,7 +113,7 @@ impl<'a> Consortium<'a> {
     }
 
     /// Waits until a hub serves an object.
-    pub(crate) fn arrives(&mut self, n: usize, uuid: &str) -> Result<Shown> {
+    pub(crate) fn arrives(&mut self, n: usize, uuid: &str) -> Result<ShowOutput> {
         self.network.wait(n, &format!("object {uuid}"), DEADLINE, |hub| hub.show(uuid))
     }
 
@@ -141,7 +141,7 @@ impl<'a> Consortium<'a> {
     }
 
     /// Replays bundles with these options. Heartbeats confirm logs once a minute, and nothing here waits for them.
-    pub(crate) fn verify(&self, bundles: &[PathBuf], options: &[&str]) -> Result<audit::Replay> {
+    pub(crate) fn verify(&self, bundles: &[PathBuf], options: &[&str]) -> Result<audit::AuditRunResult> {
         let replay = audit::replay_with(self.programs, bundles, &self.id, options)?;
         let name = self.name;
         let verdict = &replay.verdict;

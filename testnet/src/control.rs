@@ -14,13 +14,13 @@ use tokio::net::UnixStream;
 
 use crate::topology::HubSite;
 
-pub(crate) struct Control {
+pub(crate) struct ControlConnection {
     sender: SendRequest<Full<Bytes>>,
 }
 
 /// An error response from the hub, as opposed to a transport failure.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Refusal {
+pub(crate) struct HubErrorResponse {
     /// Stable code.
     pub(crate) code: String,
     pub(crate) error: String,
@@ -29,7 +29,7 @@ pub(crate) struct Refusal {
     pub(crate) hint: Option<String>,
 }
 
-impl Control {
+impl ControlConnection {
     /// Connects to a running hub.
     pub(crate) async fn connect(site: &HubSite) -> Result<Self> {
         let stream =
@@ -55,18 +55,19 @@ impl Control {
         let status = answer.status();
         let bytes = answer.into_body().collect().await?.to_bytes();
         if !status.is_success() {
-            let refusal: Refusal = serde_json::from_slice(&bytes).with_context(|| format!("{target}: {status}"))?;
+            let refusal: HubErrorResponse =
+                serde_json::from_slice(&bytes).with_context(|| format!("{target}: {status}"))?;
             return Err(refusal.into());
         }
         serde_json::from_slice(&bytes).context("unexpected JSON response")
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for HubErrorResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.code, self.error)?;
         self.hint.as_ref().map_or(Ok(()), |hint| write!(f, "\nhint: {hint}"))
     }
 }
 
-impl std::error::Error for Refusal {}
+impl std::error::Error for HubErrorResponse {}

@@ -26,12 +26,12 @@ const ACKNOWLEDGED_DEADLINE: Duration = Duration::from_secs(120);
 
 /// When to kill a hub: `then_ms` after the given number of acknowledgements.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Moment {
+pub(crate) struct KillPoint {
     pub(crate) acknowledged: usize,
     pub(crate) then_ms: u64,
 }
 
-impl Moment {
+impl KillPoint {
     /// A seeded moment within a series of publishes.
     pub(crate) fn within(publishes: usize, random: &mut SeededRandom) -> Self {
         let latest = publishes.saturating_sub(CLIENTS).max(1) as u64;
@@ -41,14 +41,14 @@ impl Moment {
 
 /// The outcome of the publishes around a kill.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Promises {
+pub(crate) struct AcknowledgedPublishes {
     /// Acknowledged objects.
     pub(crate) objects: Vec<PublishedObject>,
     /// Publishes that got no acknowledgement.
     pub(crate) unanswered: usize,
 }
 
-impl Promises {
+impl AcknowledgedPublishes {
     pub(crate) fn leaf_hashes(&self) -> BTreeSet<&str> {
         self.objects.iter().flat_map(PublishedObject::leaves).filter_map(|leaf| leaf.leaf_hash.as_deref()).collect()
     }
@@ -65,12 +65,12 @@ pub(crate) fn kill_while_publishing(
     network: &mut Network<'_>,
     victim: usize,
     files: &[PathBuf],
-    moment: Moment,
-) -> Result<Promises> {
+    moment: KillPoint,
+) -> Result<AcknowledgedPublishes> {
     let hub = network.hub(victim);
     let next = AtomicUsize::new(0);
     let acknowledged = AtomicUsize::new(0);
-    let promises = Mutex::new(Promises::default());
+    let promises = Mutex::new(AcknowledgedPublishes::default());
     let killed = std::thread::scope(|scope| {
         let clients: Vec<_> = (0..CLIENTS)
             .map(|_| {
@@ -106,7 +106,11 @@ pub(crate) fn kill_while_publishing(
 }
 
 /// Checks that every acknowledged leaf and object is present at every hub.
-pub(crate) fn check_promises(network: &mut Network<'_>, publisher: usize, promises: &Promises) -> Result<()> {
+pub(crate) fn check_promises(
+    network: &mut Network<'_>,
+    publisher: usize,
+    promises: &AcknowledgedPublishes,
+) -> Result<()> {
     let country = &network.hub(publisher).site.country;
     for n in 0..network.hubs().count() {
         let hub = network.hub(n);
@@ -132,9 +136,9 @@ mod tests {
     fn a_moment_lies_within_the_publishes() {
         let mut random = SeededRandom::new(3);
         for _ in 0..1_000 {
-            let moment = Moment::within(12, &mut random);
+            let moment = KillPoint::within(12, &mut random);
             assert!((1..=9).contains(&moment.acknowledged) && moment.then_ms < THEN_MS_MAX);
         }
-        assert_eq!(Moment::within(1, &mut random).acknowledged, 1);
+        assert_eq!(KillPoint::within(1, &mut random).acknowledged, 1);
     }
 }

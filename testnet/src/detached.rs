@@ -9,13 +9,13 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::eventually::eventually;
 use crate::hub::Hub;
 use crate::network::Network;
-use crate::process::{Lifetime, Programs, STOP_DEADLINE};
+use crate::process::{DaemonLifetime, Programs, STOP_DEADLINE};
 use crate::topology::{HubSite, Topology, absolute};
 use crate::{description, founding};
 
 /// What to do with one hub.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Action {
+pub(crate) enum DetachedHubAction {
     /// Shut the hub down gracefully, and wait until it has exited.
     Stop,
     /// Kill the hub with SIGKILL, as in a crash.
@@ -37,24 +37,24 @@ pub(crate) enum Action {
 }
 
 /// Acts on the hub of a country, and prints its description.
-pub(crate) fn act(directory: &Path, country: &str, action: &Action) -> Result<()> {
+pub(crate) fn act(directory: &Path, country: &str, action: &DetachedHubAction) -> Result<()> {
     let mut topology = Topology::load(&absolute(directory)?)?;
     let n = topology.hubs.iter().position(|site| site.country.eq_ignore_ascii_case(country));
     let n = n.with_context(|| format!("the network in `{}` has no hub `{country}`", directory.display()))?;
     let mut site = topology.hubs[n].clone();
     match action {
-        Action::Stop => end(&mut site, Signal::TERM)?,
-        Action::Kill => end(&mut site, Signal::KILL)?,
-        Action::Start => start(&topology, &mut site)?,
-        Action::Restart => {
+        DetachedHubAction::Stop => end(&mut site, Signal::TERM)?,
+        DetachedHubAction::Kill => end(&mut site, Signal::KILL)?,
+        DetachedHubAction::Start => start(&topology, &mut site)?,
+        DetachedHubAction::Restart => {
             end(&mut site, Signal::TERM)?;
             start(&topology, &mut site)?;
         }
-        Action::Configure { toml } => {
+        DetachedHubAction::Configure { toml } => {
             site.append_config(toml)?;
             process_of(&site).map(|process| kill_process(process, Signal::HUP)).transpose()?;
         }
-        Action::AddMachine { directory } => {
+        DetachedHubAction::AddMachine { directory } => {
             println!("{:#}", description::of_hub(&site.add_machine(absolute(directory)?)?));
             return Ok(());
         }
@@ -120,7 +120,7 @@ fn start(topology: &Topology, site: &mut HubSite) -> Result<()> {
     // The hub's configuration names its token.
     let programs = Programs::with_keys_in_files()?;
     let alone = Topology { hubs: vec![site.clone()], ..topology.clone() };
-    site.pid = Network::start(&programs, &alone, Lifetime::Detached)?.detach().pop().flatten();
+    site.pid = Network::start(&programs, &alone, DaemonLifetime::Detached)?.detach().pop().flatten();
     Ok(())
 }
 

@@ -8,8 +8,8 @@ use anyhow::{Context, Result};
 use serde::Deserialize;
 
 use crate::hub::Hub;
-use crate::process::{Daemon, Lifetime, Programs, run};
-use crate::story::Story;
+use crate::process::{Daemon, DaemonLifetime, Programs, run};
+use crate::story::StepReporter;
 use crate::token;
 use crate::topology::{HubSite, Topology, keystore_toml};
 
@@ -25,7 +25,7 @@ pub(crate) struct GroupPlan<'a> {
 
 /// A founded consortium with all hubs enrolled.
 #[derive(Clone, Debug)]
-pub(crate) struct Founded {
+pub(crate) struct FoundedConsortiumIds {
     pub(crate) consortium: String,
     /// Hexadecimal id of the group that was asked for.
     pub(crate) group: Option<String>,
@@ -33,20 +33,20 @@ pub(crate) struct Founded {
 
 /// Creates the consortium and enrols its hubs, without starting them.
 pub(crate) fn found(
-    story: &Story,
+    story: &StepReporter,
     programs: &Programs,
     topology: &Topology,
     group: Option<GroupPlan<'_>>,
-) -> Result<Founded> {
-    let office = Office { programs, topology };
+) -> Result<FoundedConsortiumIds> {
+    let office = TestPkiAdmin { programs, topology };
     let consortium = story.step("Create a consortium", || office.ceremony(story))?;
     let hubs = topology.hubs.iter().map(|site| site.name.as_str()).collect::<Vec<_>>().join(", ");
     let group = story.step(&format!("Enrol {hubs}"), || office.enrol_all(story, &consortium, group))?;
-    Ok(Founded { consortium, group })
+    Ok(FoundedConsortiumIds { consortium, group })
 }
 
 /// Drafts, signs and assembles a version of the roster, and returns the chain's file.
-fn next_roster(office: &Office<'_>, consortium: &str, version: u64, options: &[&OsStr]) -> Result<PathBuf> {
+fn next_roster(office: &TestPkiAdmin<'_>, consortium: &str, version: u64, options: &[&OsStr]) -> Result<PathBuf> {
     let body = office.topology.root.join(format!("roster-{version}.body.cbor"));
     let mut next = office.programs.command("cresset-pki");
     next.args(["roster", "next"]).args(options).arg("--out").arg(&body);
@@ -63,7 +63,12 @@ pub(crate) fn list_generation(
     version: u64,
     request: &Path,
 ) -> Result<PathBuf> {
-    next_roster(&Office { programs, topology }, consortium, version, &["--generation".as_ref(), request.as_os_str()])
+    next_roster(
+        &TestPkiAdmin { programs, topology },
+        consortium,
+        version,
+        &["--generation".as_ref(), request.as_os_str()],
+    )
 }
 
 /// Adds a hub's new keys to the roster. Returns the roster file.
@@ -76,7 +81,7 @@ pub(crate) fn list_renewal(
     changeover: &str,
 ) -> Result<PathBuf> {
     next_roster(
-        &Office { programs, topology },
+        &TestPkiAdmin { programs, topology },
         consortium,
         version,
         &["--changeover".as_ref(), changeover.as_ref(), "--renewal".as_ref(), request.as_os_str()],
@@ -92,7 +97,7 @@ pub(crate) fn issue_again(
     site: &HubSite,
     request: &Path,
 ) -> Result<()> {
-    let welcome = Office { programs, topology }.issue(site, consortium, version, request, "renewed")?;
+    let welcome = TestPkiAdmin { programs, topology }.issue(site, consortium, version, request, "renewed")?;
     std::fs::rename(welcome, site.directory.join("welcome.cbor")).context("cannot replace the welcome bundle")
 }
 
@@ -103,7 +108,7 @@ pub(crate) fn extend_roster(
     consortium: &str,
     version: u64,
 ) -> Result<PathBuf> {
-    next_roster(&Office { programs, topology }, consortium, version, &["--renew".as_ref()])
+    next_roster(&TestPkiAdmin { programs, topology }, consortium, version, &["--renew".as_ref()])
 }
 
 /// Assigns a role to a hub. Returns the roster file.
@@ -125,7 +130,7 @@ pub(crate) fn change_roster(
     version: u64,
     options: &[&str],
 ) -> Result<PathBuf> {
-    let office = Office { programs, topology };
+    let office = TestPkiAdmin { programs, topology };
     let body = topology.root.join(format!("roster-{version}.body.cbor"));
     let mut next = programs.command("cresset-pki");
     next.args(["roster", "next"]).args(options).arg("--out").arg(&body);
@@ -143,7 +148,7 @@ pub(crate) fn revoke(
     version: u64,
     hub: &str,
 ) -> Result<PathBuf> {
-    let office = Office { programs, topology };
+    let office = TestPkiAdmin { programs, topology };
     let mut command = programs.command("cresset-pki");
     command.args(["crl", "--revoke", hub, "--reason", "key-compromise"]);
     command.arg("--issuing").arg(keyholder(&topology.issuing_authority));
@@ -154,8 +159,8 @@ pub(crate) fn revoke(
 
 /// Starts the issuing service, which follows the roster installed by [`show_desk`].
 pub(crate) fn open_desk(programs: &Programs, topology: &Topology, consortium: &str, port: u16) -> Result<Daemon> {
-    let office = Office { programs, topology };
-    let mut command = programs.daemon_command("cresset-pki", Lifetime::Story);
+    let office = TestPkiAdmin { programs, topology };
+    let mut command = programs.daemon_command("cresset-pki", DaemonLifetime::Story);
     command.arg("desk").arg("--issuing").arg(keyholder(&topology.issuing_authority));
     command.arg("--ceremony").arg(office.ceremony_directory()).arg("--roster").arg(desk_roster(topology));
     command.args(["--consortium", consortium, "--listen", &format!("127.0.0.1:{port}")]);
@@ -175,18 +180,18 @@ fn desk_roster(topology: &Topology) -> PathBuf {
 }
 
 /// The officers' side, with all their tokens on this machine.
-pub(crate) struct Office<'a> {
+pub(crate) struct TestPkiAdmin<'a> {
     pub(crate) programs: &'a Programs,
     pub(crate) topology: &'a Topology,
 }
 
-impl Office<'_> {
+impl TestPkiAdmin<'_> {
     /// Officers whose signatures make a roster valid: the smallest majority.
     fn quorum(&self) -> usize {
         self.topology.officers.len() / 2 + 1
     }
 
-    fn ceremony(&self, story: &Story) -> Result<String> {
+    fn ceremony(&self, story: &StepReporter) -> Result<String> {
         let authorities = [&self.topology.root_authority, &self.topology.issuing_authority];
         let holders: Vec<&Path> =
             authorities.into_iter().chain(&self.topology.officers).map(PathBuf::as_path).collect();
@@ -222,7 +227,12 @@ impl Office<'_> {
         Ok(id)
     }
 
-    fn enrol_all(&self, story: &Story, consortium: &str, group: Option<GroupPlan<'_>>) -> Result<Option<String>> {
+    fn enrol_all(
+        &self,
+        story: &StepReporter,
+        consortium: &str,
+        group: Option<GroupPlan<'_>>,
+    ) -> Result<Option<String>> {
         for site in &self.topology.hubs {
             self.request(site, consortium)
                 .with_context(|| format!("cannot create the enrolment request of {}", site.name))?;
@@ -384,10 +394,10 @@ pub(crate) fn roster_file(topology: &Topology, version: u64) -> PathBuf {
 /// The id of the new group, from the changes that `roster next` names.
 fn group_id(written: &Output) -> Result<String> {
     #[derive(Deserialize)]
-    struct Written {
+    struct RosterNextOutput {
         changes: Vec<String>,
     }
-    let written: Written =
+    let written: RosterNextOutput =
         serde_json::from_slice(&written.stdout).context("unexpected output of `roster next --json`")?;
     let id = written.changes.iter().find_map(|change| change.strip_prefix("+ sharing group "));
     Ok(id.context("the new roster has no sharing group")?.trim().to_owned())

@@ -7,8 +7,8 @@ use anyhow::{Context, Result};
 use serde::de::DeserializeOwned;
 
 use crate::answers::{
-    Evidence, EvidenceItem, Exported, Found, Fsck, Leaf, List, Listed, Log, Peer, Peers, Published, Recovered, Shown,
-    Status,
+    Evidence, EvidenceItem, ExportOutput, Fsck, Leaf, ListOutput, ListOutputEntry, Log, Peer, Peers, PublishOutput,
+    RecoverOutput, SearchCommandJson, ShowOutput, Status,
 };
 use crate::process::{Programs, output, run};
 use crate::token;
@@ -35,7 +35,7 @@ pub(crate) struct Hub<'a> {
 #[derive(Clone, Debug)]
 pub(crate) enum PublishOutcome {
     /// Exit code 0 or 3: the object is durable.
-    Acknowledged(Published),
+    Acknowledged(PublishOutput),
     /// Any other result: the object may or may not be stored.
     Refused,
 }
@@ -80,7 +80,7 @@ impl<'a> Hub<'a> {
     }
 
     /// Publishes a file, and fails unless it is acknowledged.
-    pub(crate) fn publish(&self, file: &Path, options: &[&str]) -> Result<Published> {
+    pub(crate) fn publish(&self, file: &Path, options: &[&str]) -> Result<PublishOutput> {
         let output = run(&mut self.publish_command(file, options), &[0, PENDING]).with_context(|| self.failed())?;
         parse(&output)
     }
@@ -95,21 +95,21 @@ impl<'a> Hub<'a> {
     }
 
     /// The object as this hub holds it; `None` if it does not.
-    pub(crate) fn show(&self, uuid: &str) -> Result<Option<Shown>> {
+    pub(crate) fn show(&self, uuid: &str) -> Result<Option<ShowOutput>> {
         let output = self.run(&["--json", "show", uuid], &[0, NOT_FOUND])?;
         if output.status.success() { parse(&output).map(Some) } else { Ok(None) }
     }
 
     /// The newest thousand objects that the hub serves.
-    pub(crate) fn list(&self) -> Result<Vec<Listed>> {
-        Ok(self.ask::<List>(&["list", "--limit", "1000"])?.objects)
+    pub(crate) fn list(&self) -> Result<Vec<ListOutputEntry>> {
+        Ok(self.ask::<ListOutput>(&["list", "--limit", "1000"])?.objects)
     }
 
     /// How many objects with this value the hub holds.
     pub(crate) fn search(&self, value: &str) -> Result<usize> {
         let output = self.run(&["--json", "search", value], &[0, NOT_FOUND])?;
         if output.status.success() {
-            Ok(parse::<Found>(&output)?.values.iter().map(|value| value.objects.len()).sum())
+            Ok(parse::<SearchCommandJson>(&output)?.values.iter().map(|value| value.objects.len()).sum())
         } else {
             Ok(0)
         }
@@ -135,7 +135,7 @@ impl<'a> Hub<'a> {
         }
     }
 
-    pub(crate) fn export(&self, directory: &Path) -> Result<Exported> {
+    pub(crate) fn export(&self, directory: &Path) -> Result<ExportOutput> {
         let mut command = self.command(&["--json", "export"]);
         parse(&run(command.arg(directory), &[0]).with_context(|| self.failed())?)
     }
@@ -160,7 +160,7 @@ impl<'a> Hub<'a> {
     }
 
     /// Brings back a hub whose data directory is gone.
-    pub(crate) fn recover(&self) -> Result<Recovered> {
+    pub(crate) fn recover(&self) -> Result<RecoverOutput> {
         let mut command = self.command(&["--json", "recover"]);
         command.arg("--recovery-key").arg(self.site.directory.join("recovery.key"));
         command.arg("--welcome").arg(self.site.directory.join("welcome.cbor"));

@@ -18,19 +18,19 @@ const DEADLINE: Duration = Duration::from_secs(90);
 pub(crate) struct Query {
     pub(crate) id: String,
     pub(crate) verdict: String,
-    pub(crate) values: Vec<Asked>,
-    pub(crate) hubs: Vec<Holder>,
+    pub(crate) values: Vec<QueriedValueOutput>,
+    pub(crate) hubs: Vec<QueriedHubOutput>,
 }
 
 #[derive(Debug, Deserialize)]
-pub(crate) struct Asked {
+pub(crate) struct QueriedValueOutput {
     pub(crate) value: String,
     pub(crate) verdict: String,
     pub(crate) hubs: Vec<Name>,
 }
 
 #[derive(Debug, Deserialize)]
-pub(crate) struct Holder {
+pub(crate) struct QueriedHubOutput {
     pub(crate) hub: Name,
     pub(crate) state: String,
     pub(crate) matches: usize,
@@ -45,7 +45,7 @@ pub(crate) struct Name {
 impl Query {
     /// Checks the verdict, and what each hub has said, as in `EE refused quota, LU no-match`.
     pub(crate) fn expect(self, verdict: &str, hubs: &str) -> Result<Self> {
-        let said = |holder: &Holder| {
+        let said = |holder: &QueriedHubOutput| {
             let words = [&holder.hub.country, &holder.state].into_iter().chain(&holder.cause);
             Vec::from_iter(words.map(String::as_str)).join(" ")
         };

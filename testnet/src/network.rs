@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::eventually::eventually;
 use crate::hub::Hub;
-use crate::process::{Daemon, Lifetime, Programs, in_namespace};
+use crate::process::{Daemon, DaemonLifetime, Programs, in_namespace};
 use crate::topology::{HubSite, Topology};
 
 /// How long a hub may take to open its database, check itself and answer.
@@ -24,12 +24,12 @@ pub(crate) struct Network<'a> {
     programs: Vec<&'a Programs>,
     topology: &'a Topology,
     daemons: Vec<Option<Daemon>>,
-    lifetime: Lifetime,
+    lifetime: DaemonLifetime,
 }
 
 impl<'a> Network<'a> {
     /// Starts every hub for as long as this process lives.
-    pub(crate) fn start(programs: &'a Programs, topology: &'a Topology, lifetime: Lifetime) -> Result<Self> {
+    pub(crate) fn start(programs: &'a Programs, topology: &'a Topology, lifetime: DaemonLifetime) -> Result<Self> {
         let daemons = topology.hubs.iter().map(|_| None).collect();
         let mut network = Self { programs: vec![programs; topology.hubs.len()], topology, daemons, lifetime };
         for n in 0..topology.hubs.len() {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
-use crate::founding::{Office, keyholder};
+use crate::founding::{TestPkiAdmin, keyholder};
 use crate::process::{Programs, run as run_program};
 use crate::topology::{HubSite, Topology};
 
@@ -53,7 +53,7 @@ impl Officers<'_> {
         office.run_as(holder, office.with_chain(&mut command, self.version, self.consortium)).map(drop)
     }
 
-    fn office(&self) -> Office<'_> {
-        Office { programs: self.programs, topology: self.topology }
+    fn office(&self) -> TestPkiAdmin<'_> {
+        TestPkiAdmin { programs: self.programs, topology: self.topology }
     }
 }

@@ -25,7 +25,7 @@ pub(crate) const STOP_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Whether a daemon ends with this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lifetime {
+pub(crate) enum DaemonLifetime {
     /// The daemon is killed when this process exits.
     Story,
     /// The daemon keeps running (`cresset-testnet up`).
@@ -96,10 +96,10 @@ impl Programs {
         command
     }
 
-    pub(crate) fn daemon_command(&self, program: &str, lifetime: Lifetime) -> Command {
+    pub(crate) fn daemon_command(&self, program: &str, lifetime: DaemonLifetime) -> Command {
         let mut command = match lifetime {
-            Lifetime::Story => mortal_command(&self.directory.join(program)),
-            Lifetime::Detached => self.command(program),
+            DaemonLifetime::Story => command_killed_with_parent(&self.directory.join(program)),
+            DaemonLifetime::Detached => self.command(program),
         };
         command.envs(service_environment());
         command.envs(self.reports_allocations.then_some(("MALLOC_CONF", "stats_print:true,stats_print_opts:gdablxeh")));
@@ -115,7 +115,7 @@ fn service_environment() -> impl Iterator<Item = (&'static str, &'static str)> {
 }
 
 /// Builds a command that is killed when this process dies, if `setpriv` is installed, so that an interrupted run leaves no orphans.
-pub(crate) fn mortal_command(program: &Path) -> Command {
+pub(crate) fn command_killed_with_parent(program: &Path) -> Command {
     let setpriv = Path::new("/usr/bin/setpriv");
     let mut command = Command::new(if setpriv.is_file() { setpriv } else { program });
     if setpriv.is_file() {

@@ -5,11 +5,11 @@ use anyhow::Result;
 use crate::accounts::DUTY_OFFICER;
 use crate::fixture::{self, BEACON_UUID, GREEN_VALUE};
 use crate::network::Network;
-use crate::story::Story;
+use crate::story::StepReporter;
 use crate::topology::Topology;
 
 /// Publishes the sample event from the first hub to the group and the last hub.
-pub(crate) fn publish(story: &Story, network: &mut Network<'_>, topology: &Topology, group: &str) -> Result<()> {
+pub(crate) fn publish(story: &StepReporter, network: &mut Network<'_>, topology: &Topology, group: &str) -> Result<()> {
     let event = fixture::write_beacon(&topology.root, group)?;
     let mut options = vec!["--group", group];
     if let [_, .., last] = topology.hubs.as_slice() {

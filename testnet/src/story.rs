@@ -10,13 +10,13 @@ const WIDTH: usize = 100;
 const INDENT: &str = "    ";
 
 #[derive(Debug)]
-pub(crate) struct Story {
+pub(crate) struct StepReporter {
     began: Instant,
     steps: Cell<usize>,
     print: fn(&str),
 }
 
-impl Story {
+impl StepReporter {
     pub(crate) fn new() -> Self {
         Self { began: Instant::now(), steps: Cell::new(0), print: |line| println!("{line}") }
     }

@@ -8,8 +8,8 @@ use clap::Args;
 use crate::accounts::Account;
 use crate::founding::{self, GroupPlan};
 use crate::network::Network;
-use crate::process::{Lifetime, Programs};
-use crate::story::Story;
+use crate::process::{DaemonLifetime, Programs};
+use crate::story::StepReporter;
 use crate::topology::{Topology, absolute, default_directory};
 use crate::{description, fixture, month, samples, token};
 
@@ -60,7 +60,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         Topology::of_countries(&root, &countries, OFFICERS)?
     };
     programs.clock = options.month.then(|| month::clock(&topology.root)).transpose()?;
-    let story = if options.json { Story::on_stderr() } else { Story::new() };
+    let story = if options.json { StepReporter::on_stderr() } else { StepReporter::new() };
     let members: Vec<&str> = topology.hubs.iter().map(|site| site.country.as_str()).collect();
     let founded =
         founding::found(&story, &programs, &topology, Some(GroupPlan { name: &options.group, members: &members }))?;
@@ -74,7 +74,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
     let mut running = topology.clone();
     let mut network = story.step("Start the hubs", || {
-        let mut network = Network::start(&programs, &topology, Lifetime::Detached)?;
+        let mut network = Network::start(&programs, &topology, DaemonLifetime::Detached)?;
         // Saved now, so that `down` finds the hubs if the rest is interrupted.
         running.hubs.iter_mut().enumerate().for_each(|(n, site)| site.pid = network.pid(n));
         running.save()?;

@@ -9,12 +9,12 @@ use serde_json::Value;
 use crate::fixture;
 use crate::hub::Hub;
 use crate::network::Network;
-use crate::story::Story;
+use crate::story::StepReporter;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// The first of three hubs withdraws an event; the second destroys its copy, and the third keeps it under a legal hold.
-pub(crate) fn demonstrate(story: &Story, network: &mut Network<'_>, directory: &Path) -> Result<()> {
+pub(crate) fn demonstrate(story: &StepReporter, network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let (uuid, file) = fixture::write_small(directory, "mistake")?;
     network.hub(0).publish(&file, &["--lane", "urgent"])?;
     for n in [1, 2] {

@@ -2,17 +2,17 @@
 
 use anyhow::Result;
 use clap::Args;
-use cresset_audit::questions::{Format, MatchFilter, Question, QuestionError, ReleaseFilter};
-use cresset_audit::replay::Keep;
+use cresset_audit::questions::{AuditQuery, AuditQueryError, MatchFilter, QueryOutputFormat, ReleaseFilter};
+use cresset_audit::replay::RetainedData;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 
 use super::streams::print_with;
-use super::terms::Audit;
-use crate::locate::Misuse;
+use super::terms::AuditArgs;
+use crate::locate::AuditUsageError;
 
 #[derive(Args)]
-pub(super) struct Releases {
+pub(super) struct ReleasesArgs {
     /// The sender: country, domain or id. Repeatable.
     #[arg(long, value_name = "HUB", value_delimiter = ',')]
     from: Vec<String>,
@@ -26,20 +26,20 @@ pub(super) struct Releases {
     #[arg(long)]
     unnamed: bool,
     #[command(flatten)]
-    asked: Asked,
+    asked: CommonQueryArgs,
 }
 
 #[derive(Args)]
-pub(super) struct Journey {
+pub(super) struct JourneyArgs {
     /// The object, such as the UUID of a MISP event.
     #[arg(value_name = "UUID", value_parser = ObjectUuid::parse_hyphenated)]
     object: ObjectUuid,
     #[command(flatten)]
-    asked: Asked,
+    asked: CommonQueryArgs,
 }
 
 #[derive(Args)]
-pub(super) struct Matches {
+pub(super) struct MatchesArgs {
     /// The querying hub: country, domain or id. Repeatable.
     #[arg(long, value_name = "HUB", value_delimiter = ',')]
     asker: Vec<String>,
@@ -50,35 +50,35 @@ pub(super) struct Matches {
     #[arg(long)]
     daily: bool,
     #[command(flatten)]
-    asked: Asked,
+    asked: CommonQueryArgs,
 }
 
 #[derive(Args)]
-pub(super) struct Transfers {
+pub(super) struct TransfersArgs {
     #[command(flatten)]
-    asked: Asked,
+    asked: CommonQueryArgs,
 }
 
 #[derive(Args)]
-pub(super) struct Members {
+pub(super) struct MembersArgs {
     #[command(flatten)]
-    asked: Asked,
+    asked: CommonQueryArgs,
 }
 
 #[derive(Args)]
-pub(super) struct Policies {
+pub(super) struct PoliciesArgs {
     /// List the rules of each policy with their descriptions.
     #[arg(long)]
     rules: bool,
     #[command(flatten)]
-    asked: Asked,
+    asked: CommonQueryArgs,
 }
 
 /// Options shared by all query commands.
 #[derive(Args)]
-struct Asked {
+struct CommonQueryArgs {
     #[command(flatten)]
-    audit: Audit,
+    audit: AuditArgs,
     /// Print every column as CSV; the summary and the evidence go to standard error.
     #[arg(long)]
     csv: bool,
@@ -87,7 +87,7 @@ struct Asked {
     unverified: bool,
 }
 
-impl Releases {
+impl ReleasesArgs {
     pub(super) fn run(self, json: bool) -> Result<u8> {
         let Self { from, to, tlp, unnamed, mut asked } = self;
         // Require each sender's own bundle, so that a missing bundle is not mistaken for "nothing was released".
@@ -98,69 +98,72 @@ impl Releases {
             concerning.extend(to.iter().filter(|hub| !concerning.contains(hub)).cloned().collect::<Vec<_>>());
         }
         let period = asked.audit.period();
-        asked.run(&Question::Releases(ReleaseFilter { from, to, period, tlp, unnamed }), json)
+        asked.run(&AuditQuery::Releases(ReleaseFilter { from, to, period, tlp, unnamed }), json)
     }
 }
 
-impl Journey {
+impl JourneyArgs {
     pub(super) fn run(self, json: bool) -> Result<u8> {
-        self.asked.run(&Question::Journey(self.object), json)
+        self.asked.run(&AuditQuery::Journey(self.object), json)
     }
 }
 
-impl Matches {
+impl MatchesArgs {
     pub(super) fn run(self, json: bool) -> Result<u8> {
         let mut filter = MatchFilter::default();
         (filter.askers, filter.holders) = (self.asker, self.holder);
         (filter.period, filter.daily) = (self.asked.audit.period(), self.daily);
-        self.asked.run(&Question::Matches(filter), json)
+        self.asked.run(&AuditQuery::Matches(filter), json)
     }
 }
 
-impl Transfers {
+impl TransfersArgs {
     pub(super) fn run(self, json: bool) -> Result<u8> {
-        let question = Question::Transfers(self.asked.audit.period());
+        let question = AuditQuery::Transfers(self.asked.audit.period());
         self.asked.run(&question, json)
     }
 }
 
-impl Members {
+impl MembersArgs {
     pub(super) fn run(self, json: bool) -> Result<u8> {
-        let question = Question::Members(self.asked.audit.period());
+        let question = AuditQuery::Members(self.asked.audit.period());
         self.asked.run(&question, json)
     }
 }
 
-impl Policies {
+impl PoliciesArgs {
     pub(super) fn run(self, json: bool) -> Result<u8> {
-        let question = if self.rules { Question::Rules } else { Question::Policies };
+        let question = if self.rules { AuditQuery::Rules } else { AuditQuery::Policies };
         let question = question(self.asked.audit.period(), self.asked.audit.terms.hub.clone());
         self.asked.run(&question, json)
     }
 }
 
-impl Asked {
-    fn run(mut self, question: &Question, json: bool) -> Result<u8> {
+impl CommonQueryArgs {
+    fn run(mut self, question: &AuditQuery, json: bool) -> Result<u8> {
         let format = match (json, self.csv) {
-            (true, true) => return Err(Misuse::usage("--json and --csv cannot be used together", "choose one").into()),
-            (true, false) => Format::Json,
-            (false, true) => Format::Csv,
-            (false, false) => Format::Table,
+            (true, true) => {
+                return Err(AuditUsageError::usage("--json and --csv cannot be used together", "choose one").into());
+            }
+            (true, false) => QueryOutputFormat::Json,
+            (false, true) => QueryOutputFormat::Csv,
+            (false, false) => QueryOutputFormat::Table,
         };
-        let is_public = question.needs() == Keep::Rosters;
+        let is_public = question.needs() == RetainedData::Rosters;
         if self.audit.terms.public_only && !is_public {
-            return Err(Misuse::usage("this question needs private records", "leave out --public-only").into());
+            return Err(AuditUsageError::usage("this question needs private records", "leave out --public-only").into());
         }
         self.audit.terms.public_only = is_public;
         let examined = self.audit.examine(question.needs())?;
         let answer = question.answer(&examined, self.unverified).map_err(|error| match &error {
-            QuestionError::UnknownObject(cause) => {
-                Misuse::not_found(cause, "check the UUID, and add its owner's bundle for the time of its release")
-            }
-            _ => Misuse::usage(&error.to_string(), "name a hub by its country code or its domain"),
+            AuditQueryError::UnknownObject(cause) => AuditUsageError::not_found(
+                cause,
+                "check the UUID, and add its owner's bundle for the time of its release",
+            ),
+            _ => AuditUsageError::usage(&error.to_string(), "name a hub by its country code or its domain"),
         })?;
         print_with(|out| answer.write(format, out))?;
-        if format == Format::Csv {
+        if format == QueryOutputFormat::Csv {
             eprint!("{}", answer.remarks());
         }
         Ok(examined.report.verdict().exit_code_for(self.audit.require))

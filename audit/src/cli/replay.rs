@@ -5,16 +5,16 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use clap::Args;
 use cresset_audit::page;
-use cresset_audit::replay::Keep;
+use cresset_audit::replay::RetainedData;
 use cresset_audit::verdict::Verdict;
 
 use super::streams::print;
-use super::terms::Audit;
+use super::terms::AuditArgs;
 
 #[derive(Args)]
-pub(super) struct Replay {
+pub(super) struct ReplayArgs {
     #[command(flatten)]
-    audit: Audit,
+    audit: AuditArgs,
     /// Write the readable report to a file.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
@@ -23,9 +23,10 @@ pub(super) struct Replay {
     html: Option<PathBuf>,
 }
 
-impl Replay {
+impl ReplayArgs {
     pub(super) fn run(self, json: bool) -> Result<u8> {
-        let examined = self.audit.examine(if self.html.is_some() { Keep::Releases } else { Keep::Nothing })?;
+        let examined =
+            self.audit.examine(if self.html.is_some() { RetainedData::Releases } else { RetainedData::Nothing })?;
         let report = &examined.report;
         self.report.as_deref().map(|path| write(path, "report", &report.to_text())).transpose()?;
         self.html.as_deref().map(|path| write(path, "page", &page::render(&examined))).transpose()?;

@@ -18,7 +18,7 @@ use crate::locate::locate;
 pub(super) const DOES_NOT_VERIFY: u8 = 9;
 
 #[derive(Args)]
-pub(super) struct Rosters {
+pub(super) struct RosterSourceArgs {
     /// Consortium id, from a source that you trust: hexadecimal, digits, or a file.
     #[arg(long, value_name = "ID", value_parser = parse_consortium)]
     consortium: ConsortiumId,
@@ -30,7 +30,7 @@ pub(super) struct Rosters {
     roster: Option<PathBuf>,
 }
 
-impl Rosters {
+impl RosterSourceArgs {
     pub(super) fn chain(&self) -> Result<RosterChain> {
         let chain = match (&self.bundle, &self.roster) {
             (Some(bundle), _) => evidence::chain_of_bundle(&*locate(bundle)?, &self.consortium),

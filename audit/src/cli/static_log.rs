@@ -4,32 +4,34 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Args;
-use cresset_audit::source::Directory;
+use cresset_audit::source::DirectoryBundle;
 use cresset_audit::static_log;
 use jiff::Timestamp;
 use serde_json::json;
 
-use super::rosters::{DOES_NOT_VERIFY, Rosters};
+use super::rosters::{DOES_NOT_VERIFY, RosterSourceArgs};
 use super::streams::print;
-use crate::locate::Misuse;
+use crate::locate::AuditUsageError;
 
 #[derive(Args)]
-pub(super) struct Tiles {
+pub(super) struct VerifyTilesArgs {
     /// The directory with `checkpoint` and `tile`, from `cresset log export-tiles` or a copy of a bucket.
     directory: PathBuf,
     #[command(flatten)]
-    rosters: Rosters,
+    rosters: RosterSourceArgs,
 }
 
-impl Tiles {
+impl VerifyTilesArgs {
     pub(super) fn run(self, json: bool) -> Result<u8> {
         if !self.directory.join("checkpoint").is_file() {
             let cause = format!("`{}` contains no checkpoint", self.directory.display());
-            return Err(
-                Misuse::usage(&cause, "in a copy of a bucket, specify the directory DOMAIN/prov/GENERATION").into()
-            );
+            return Err(AuditUsageError::usage(
+                &cause,
+                "in a copy of a bucket, specify the directory DOMAIN/prov/GENERATION",
+            )
+            .into());
         }
-        let result = static_log::verify(&Directory::new(&self.directory), &self.rosters.chain()?);
+        let result = static_log::verify(&DirectoryBundle::new(&self.directory), &self.rosters.chain()?);
         print(&match &result {
             _ if json => {
                 let log = result.as_ref().ok();

@@ -4,12 +4,14 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use clap::Args;
-use cresset_audit::demand::{Demand, Fraction, POLICY_FILE_BYTES_MAX, WitnessPolicy};
+use cresset_audit::demand::{ConfirmationRequirement, POLICY_FILE_BYTES_MAX, QuorumFraction, WitnessPolicy};
 use cresset_audit::evidence::chain_of_any_file;
-use cresset_audit::progress::Stage;
-use cresset_audit::replay::{Examined, Keep, Options, PartnerEvidence, Request, examine_across};
-use cresset_audit::source::Source;
-use cresset_audit::verdict::Required;
+use cresset_audit::progress::ReplayStage;
+use cresset_audit::replay::{
+    PartnerEvidence, ReplayOptions, ReplayOutput, ReplayRequest, RetainedData, examine_across,
+};
+use cresset_audit::source::BundleSource;
+use cresset_audit::verdict::RequiredVerdict;
 use cresset_cli::period;
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
@@ -19,19 +21,19 @@ use cresset_protocol::membership::spoken::read_consortium_id;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::streams::read;
-use crate::locate::{Misuse, locate};
+use crate::locate::{AuditUsageError, locate};
 
 /// Maximum size of a file that contains a consortium id.
 const ID_FILE_BYTES_MAX: usize = 256;
 
 /// The bundles to audit, and the requirements that they must meet.
 #[derive(Args)]
-pub(super) struct Audit {
+pub(super) struct AuditArgs {
     /// Archives or directories that `cresset export` wrote.
     #[arg(required = true, value_name = "BUNDLE")]
     bundles: Vec<PathBuf>,
     #[command(flatten)]
-    pub(super) terms: Terms,
+    pub(super) terms: RequirementArgs,
     /// Start of the audited period: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC. Earlier private records may be missing.
     #[arg(long, value_name = "TIME", value_parser = period::start)]
     since: Option<UnixSeconds>,
@@ -49,11 +51,11 @@ pub(super) struct Audit {
     partner_consortium: Vec<ConsortiumId>,
     /// Exit with 0 for this verdict or a better one.
     #[arg(long, value_name = "LEVEL")]
-    pub(super) require: Option<Required>,
+    pub(super) require: Option<RequiredVerdict>,
 }
 
 #[derive(Args)]
-pub(super) struct Terms {
+pub(super) struct RequirementArgs {
     /// Consortium id, from a source that you trust: hexadecimal, digits, or a file. Without it the result is UNANCHORED.
     #[arg(long, value_name = "ID", value_parser = parse_consortium)]
     consortium: Option<ConsortiumId>,
@@ -62,7 +64,7 @@ pub(super) struct Terms {
     policy: Option<PathBuf>,
     /// Fraction of the other Member States that must have confirmed a log.
     #[arg(long, value_name = "FRACTION", default_value = "majority")]
-    confirmed_by: Fraction,
+    confirmed_by: QuorumFraction,
     /// Audit only the public records; the bundle need not contain the hub's private ones.
     #[arg(long)]
     pub(super) public_only: bool,
@@ -74,21 +76,21 @@ pub(super) struct Terms {
     pub(super) hub: Vec<String>,
 }
 
-impl Audit {
+impl AuditArgs {
     pub(super) fn period(&self) -> Period {
         Period { since: self.since, until: self.terms.until }
     }
 
     /// Replays the bundles, with a progress bar if stderr is a terminal.
-    pub(super) fn examine(&self, keep: Keep) -> Result<Examined> {
+    pub(super) fn examine(&self, keep: RetainedData) -> Result<ReplayOutput> {
         if self.since.zip(self.terms.until).is_some_and(|(since, until)| since > until) {
-            return Err(Misuse::usage("the period ends before it begins", "swap --since and --until").into());
+            return Err(AuditUsageError::usage("the period ends before it begins", "swap --since and --until").into());
         }
         let located: Vec<_> = self.bundles.iter().map(|path| locate(path)).collect::<Result<_, _>>()?;
         let request = self.terms.request(located.iter().map(|source| &**source).collect())?;
         let abroad: Vec<_> = self.partner_bundle.iter().map(|path| locate(path)).collect::<Result<_, _>>()?;
         let mut partners = PartnerEvidence::default();
-        partners.sources.extend(abroad.iter().map(|source| &**source as &dyn Source));
+        partners.sources.extend(abroad.iter().map(|source| &**source as &dyn BundleSource));
         partners.consortia.clone_from(&self.partner_consortium);
         for path in &self.partner_roster {
             partners.rosters.push(read_roster(path)?);
@@ -99,12 +101,12 @@ impl Audit {
             if bar.length() != Some(total) || done < bar.position() {
                 bar.reset();
                 bar.set_length(total);
-                bar.set_prefix(if stage == Stage::Files { "Checking files" } else { "Replaying leaves" });
+                bar.set_prefix(if stage == ReplayStage::Files { "Checking files" } else { "Replaying leaves" });
             }
             bar.set_position(done);
         };
         let options =
-            Options { since: self.since, concerning: self.concerning.clone(), keep, observer: Some(&observer) };
+            ReplayOptions { since: self.since, concerning: self.concerning.clone(), keep, observer: Some(&observer) };
         let examined = examine_across(&request, &options, &partners);
         bar.finish_and_clear();
         let examined = examined.map_err(|unreadable| {
@@ -114,7 +116,7 @@ impl Audit {
                 .chain(&self.partner_bundle)
                 .nth(unreadable.position)
                 .map_or(Path::new(""), PathBuf::as_path);
-            Misuse::unreadable(path, &unreadable.fault)
+            AuditUsageError::unreadable(path, &unreadable.fault)
         })?;
         if (1..self.bundles.len()).contains(&examined.report.bundles.len()) {
             eprintln!("note: the same bundle was named more than once, and counts once");
@@ -123,13 +125,13 @@ impl Audit {
     }
 }
 
-impl Terms {
-    pub(super) fn request<'s>(&self, sources: Vec<&'s dyn Source>) -> Result<Request<'s>> {
+impl RequirementArgs {
+    pub(super) fn request<'s>(&self, sources: Vec<&'s dyn BundleSource>) -> Result<ReplayRequest<'s>> {
         let demand = match &self.policy {
-            Some(path) => Demand::Policy(WitnessPolicy::parse(&read_policy(path)?)?),
-            None => Demand::Fraction(self.confirmed_by),
+            Some(path) => ConfirmationRequirement::Policy(WitnessPolicy::parse(&read_policy(path)?)?),
+            None => ConfirmationRequirement::Fraction(self.confirmed_by),
         };
-        Ok(Request {
+        Ok(ReplayRequest {
             sources,
             consortium: self.consortium,
             demand,

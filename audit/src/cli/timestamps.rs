@@ -4,18 +4,18 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Args;
-use cresset_audit::timestamps::{self, Authorities, TimestampsError};
+use cresset_audit::timestamps::{self, TimestampAuthorities, TimestampsError};
 use cresset_audit::verdict::Verdict;
 use jiff::SignedDuration;
 
 use super::streams::{print, read};
-use crate::locate::{Misuse, locate};
+use crate::locate::{AuditUsageError, locate};
 
 /// Maximum size of the certificate file. A system's whole trust store has about 250 kB.
 const AUTHORITIES_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Args)]
-pub(super) struct Timestamps {
+pub(super) struct TimestampsArgs {
     /// Bundle archive or directory.
     bundle: PathBuf,
     /// Certificates of the time-stamp authority or its CA (PEM or DER), from a source that you trust.
@@ -31,14 +31,15 @@ fn seconds(text: &str) -> Result<u64, String> {
     seconds.ok_or_else(|| "invalid duration; use a form like 90s, 5m or 24h".to_owned())
 }
 
-impl Timestamps {
+impl TimestampsArgs {
     pub(super) fn run(self, json: bool) -> Result<u8> {
-        let authorities = Authorities::parse(&read(&self.authority, AUTHORITIES_BYTES_MAX)?).ok_or_else(|| {
-            let cause = format!("`{}` contains no valid certificate", self.authority.display());
-            Misuse::usage(&cause, "get the time-stamp authority's certificate, or its CA's, in PEM or DER")
-        })?;
+        let authorities =
+            TimestampAuthorities::parse(&read(&self.authority, AUTHORITIES_BYTES_MAX)?).ok_or_else(|| {
+                let cause = format!("`{}` contains no valid certificate", self.authority.display());
+                AuditUsageError::usage(&cause, "get the time-stamp authority's certificate, or its CA's, in PEM or DER")
+            })?;
         let result = match timestamps::verify(&*locate(&self.bundle)?, &authorities, self.within) {
-            Err(TimestampsError::Bundle(fault)) => return Err(Misuse::unreadable(&self.bundle, &fault).into()),
+            Err(TimestampsError::Bundle(fault)) => return Err(AuditUsageError::unreadable(&self.bundle, &fault).into()),
             other => other?,
         };
         let code = result.defect().map_or(0, Verdict::exit_code);

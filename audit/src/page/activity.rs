@@ -7,11 +7,11 @@ use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::object::marking::Tlp;
 
-use crate::facts::Release;
-use crate::history::{History, Holding, State};
+use crate::facts::ReleaseFacts;
+use crate::history::{AuditHistory, RecipientCopy, RecipientCopyState};
 
-pub(super) struct Activity<'h> {
-    pub(super) history: &'h History,
+pub(super) struct SharingActivity<'h> {
+    pub(super) history: &'h AuditHistory,
     pub(super) period: Period,
     /// The time and strictest label of every release with at least one recipient, oldest first.
     pub(super) releases: Vec<(u64, Tlp)>,
@@ -27,23 +27,23 @@ pub(super) struct Activity<'h> {
 pub(super) struct Withdrawal<'h> {
     pub(super) owner: HubId,
     /// The earliest withdrawn release of the object.
-    pub(super) release: &'h Release,
+    pub(super) release: &'h ReleaseFacts,
     pub(super) time: u64,
     pub(super) class: WithdrawReason,
     /// Recipients that have, or may have, a copy.
-    pub(super) holders: BTreeMap<HubId, Response<'h>>,
+    pub(super) holders: BTreeMap<HubId, WithdrawalCompliance<'h>>,
 }
 
 /// What one recipient did about a withdrawal. Delays are in seconds, for its slowest copy.
-pub(super) struct Response<'h> {
-    pub(super) state: State,
+pub(super) struct WithdrawalCompliance<'h> {
+    pub(super) state: RecipientCopyState,
     pub(super) stopped_after: Option<u64>,
     pub(super) destroyed_after: Option<u64>,
     pub(super) kept_on: Option<&'h str>,
 }
 
-impl<'h> Activity<'h> {
-    pub(super) fn of(history: &'h History, period: Period) -> Self {
+impl<'h> SharingActivity<'h> {
+    pub(super) fn of(history: &'h AuditHistory, period: Period) -> Self {
         let mut releases = Vec::new();
         let mut objects = BTreeSet::new();
         let mut red_to_unnamed = 0;
@@ -81,22 +81,23 @@ impl<'h> Activity<'h> {
     }
 
     /// The hubs whose response to any withdrawal is in this state.
-    pub(super) fn hubs_in(&self, state: State) -> BTreeSet<&'h str> {
+    pub(super) fn hubs_in(&self, state: RecipientCopyState) -> BTreeSet<&'h str> {
         let hubs = self.withdrawals.iter().flat_map(|withdrawal| withdrawal.hubs_in(state));
         hubs.map(|hub| self.history.names.long(hub)).collect()
     }
 }
 
 impl<'h> Withdrawal<'h> {
-    pub(super) fn hubs_in(&self, state: State) -> impl Iterator<Item = &HubId> {
+    pub(super) fn hubs_in(&self, state: RecipientCopyState) -> impl Iterator<Item = &HubId> {
         self.holders.iter().filter(move |(_, response)| response.state == state).map(|(hub, _)| hub)
     }
 
-    fn note(&mut self, holding: &Holding<'h>, withdrawn: u64) {
-        if matches!(holding.state, State::NoReceipt | State::Refused) {
+    fn note(&mut self, holding: &RecipientCopy<'h>, withdrawn: u64) {
+        if matches!(holding.state, RecipientCopyState::NoReceipt | RecipientCopyState::Refused) {
             return;
         }
-        let none = Response { state: holding.state, stopped_after: None, destroyed_after: None, kept_on: None };
+        let none =
+            WithdrawalCompliance { state: holding.state, stopped_after: None, destroyed_after: None, kept_on: None };
         let response = self.holders.entry(holding.hub).or_insert(none);
         // Two hubs' clocks may differ by more than the delay.
         let after = |time: Option<u64>| time.map(|time| time.saturating_sub(withdrawn));

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use askama::Template;
 
 use super::text::formatted;
-use crate::alerts::{AlertReport, Timeline, elapsed};
+use crate::alerts::{AlertReport, AlertTimeline, elapsed};
 use crate::words::{count, thousands};
 
 /// Maximum number of alerts on the page. Those with an early warning come first, then the latest.
@@ -17,7 +17,7 @@ const STEPS_MAX: usize = 100;
 struct AlertsSection<'a> {
     alerts: String,
     warnings: String,
-    timelines: Vec<&'a Timeline>,
+    timelines: Vec<&'a AlertTimeline>,
     is_truncated: bool,
 }
 
@@ -25,8 +25,8 @@ pub(super) fn render(report: &AlertReport) -> String {
     if report.timelines.is_empty() {
         return String::new();
     }
-    let has_warning = |timeline: &Timeline| timeline.steps.iter().any(|step| step.warning.is_some());
-    let mut timelines: Vec<&Timeline> = report.timelines.iter().rev().collect();
+    let has_warning = |timeline: &AlertTimeline| timeline.steps.iter().any(|step| step.warning.is_some());
+    let mut timelines: Vec<&AlertTimeline> = report.timelines.iter().rev().collect();
     timelines.sort_by_key(|timeline| (timeline.exercise, Reverse(has_warning(timeline))));
     let alerts = count(timelines.len() as u64, "alert");
     let warnings = thousands(timelines.iter().filter(|timeline| has_warning(timeline)).count() as u64);
@@ -37,7 +37,7 @@ pub(super) fn render(report: &AlertReport) -> String {
 }
 
 /// The time, the time since awareness and the description of each step.
-fn rows(timeline: &Timeline) -> Vec<(String, String, &str)> {
+fn rows(timeline: &AlertTimeline) -> Vec<(String, String, &str)> {
     let time = |seconds: u64| formatted(seconds, "%-d %b %Y, %H:%M:%S");
     let mut rows = Vec::from_iter(timeline.aware.map(|aware| (time(aware), String::new(), "The sender becomes aware")));
     for step in timeline.steps.iter().take(STEPS_MAX) {

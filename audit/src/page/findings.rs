@@ -2,9 +2,9 @@
 
 use askama::Template;
 
-use super::activity::Activity;
+use super::activity::SharingActivity;
 use super::verdict::tone;
-use crate::history::State;
+use crate::history::RecipientCopyState;
 use crate::report::Report;
 use crate::verdict::Verdict;
 use crate::words::{count, list};
@@ -25,7 +25,7 @@ struct FindingCard<'a> {
     details: Vec<String>,
 }
 
-pub(super) fn render(report: &Report, activity: Option<&Activity<'_>>) -> String {
+pub(super) fn render(report: &Report, activity: Option<&SharingActivity<'_>>) -> String {
     let mut cards: Vec<_> = Verdict::ALL.into_iter().rev().filter_map(|verdict| of_verdict(report, verdict)).collect();
     let has_faults = !cards.is_empty();
     if let Some(activity) = activity {
@@ -87,7 +87,7 @@ fn of_verdict(report: &Report, verdict: Verdict) -> Option<FindingCard<'_>> {
     Some(FindingCard { tone: tone(verdict), title: title.to_owned(), action, details })
 }
 
-fn of_activity(activity: &Activity<'_>) -> Vec<FindingCard<'static>> {
+fn of_activity(activity: &SharingActivity<'_>) -> Vec<FindingCard<'static>> {
     let mut cards = Vec::new();
     if activity.red_to_unnamed > 0 {
         let action = "List the cases with `cresset-audit releases --tlp red --unnamed`, and ask the sender.";
@@ -95,13 +95,13 @@ fn of_activity(activity: &Activity<'_>) -> Vec<FindingCard<'static>> {
     }
     let states = [
         (
-            State::Unanswered,
+            RecipientCopyState::Unanswered,
             "open",
             "A withdrawal is not answered by",
             "Ask whether the material is still in use. A hub that was offline complies when it returns.",
         ),
         (
-            State::Kept,
+            RecipientCopyState::Kept,
             "note",
             "Withdrawn material is kept on a legal ground by",
             "Ask whether that ground still applies.",

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use askama::Template;
 use cresset_protocol::ids::UnixSeconds;
 
-use super::activity::Activity;
+use super::activity::SharingActivity;
 use super::text;
-use crate::facts::Release;
+use crate::facts::ReleaseFacts;
 use crate::history::LogHistory;
-use crate::names::Names;
-use crate::titles::Titles;
+use crate::names::HubNameTable;
+use crate::titles::ObjectTitles;
 
 /// Maximum number of objects listed. Older ones are only counted.
 const ROWS_MAX: usize = 20;
@@ -18,14 +18,14 @@ const ROWS_MAX: usize = 20;
 #[derive(Template)]
 #[template(path = "items.html")]
 struct ItemsSection<'a> {
-    names: &'a Names,
-    titles: &'a Titles,
-    latest: Vec<(&'a LogHistory, &'a Release)>,
+    names: &'a HubNameTable,
+    titles: &'a ObjectTitles,
+    latest: Vec<(&'a LogHistory, &'a ReleaseFacts)>,
     omitted: u64,
 }
 
 /// Returns an empty string unless a bundle has titles, because bare UUIDs are of no use to non-technical readers.
-pub(super) fn render(activity: &Activity<'_>, titles: &Titles) -> String {
+pub(super) fn render(activity: &SharingActivity<'_>, titles: &ObjectTitles) -> String {
     if titles.is_empty() {
         return String::new();
     }

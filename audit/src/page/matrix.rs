@@ -6,7 +6,7 @@ use askama::Template;
 use cresset_protocol::ids::HubId;
 use cresset_protocol::object::marking::Tlp;
 
-use super::activity::Activity;
+use super::activity::SharingActivity;
 use super::text;
 use crate::words::thousands;
 
@@ -18,12 +18,12 @@ const SHADES: u64 = 4;
 #[derive(Template)]
 #[template(path = "matrix.html")]
 struct MatrixSection<'a> {
-    activity: &'a Activity<'a>,
+    activity: &'a SharingActivity<'a>,
     hubs: Vec<HubId>,
     size: &'static str,
 }
 
-pub(super) fn render(activity: &Activity<'_>) -> String {
+pub(super) fn render(activity: &SharingActivity<'_>) -> String {
     let hubs = activity.history.names.all();
     let size = match hubs.len() {
         count if count <= SMALL_HUBS_MAX => "small",

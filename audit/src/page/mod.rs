@@ -14,9 +14,9 @@ use askama::Template;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::log::bundle_signature::Period;
 
-use self::activity::Activity;
+use self::activity::SharingActivity;
 use self::text::day;
-use crate::replay::Examined;
+use crate::replay::ReplayOutput;
 use crate::report::Report;
 use crate::verdict::Verdict;
 use crate::words::{list, plain};
@@ -24,9 +24,9 @@ use crate::words::{list, plain};
 /// `verdict_html`, `findings_html` and the `render` functions give the output of other templates, which is already escaped.
 #[derive(Template)]
 #[template(path = "page.html")]
-struct Page<'a> {
+struct AuditPage<'a> {
     report: &'a Report,
-    activity: Option<&'a Activity<'a>>,
+    activity: Option<&'a SharingActivity<'a>>,
     style: &'static str,
     consortium: String,
     scope: String,
@@ -37,14 +37,15 @@ struct Page<'a> {
     has_matching: bool,
 }
 
-/// Renders the page for a replay with [`Keep::Releases`](crate::replay::Keep::Releases). Omits statistics if verification failed.
-pub fn render(examined: &Examined) -> String {
+/// Renders the page for a replay with [`RetainedData::Releases`](crate::replay::RetainedData::Releases). Omits statistics if verification failed.
+pub fn render(examined: &ReplayOutput) -> String {
     let report = &examined.report;
     let period = Period { since: report.since.map(UnixSeconds), until: report.until.map(UnixSeconds) };
     let history = examined.history.as_ref().filter(|_| report.verdict() < Verdict::Diverged);
-    let activity = history.filter(|history| !history.senders().is_empty()).map(|history| Activity::of(history, period));
+    let activity =
+        history.filter(|history| !history.senders().is_empty()).map(|history| SharingActivity::of(history, period));
     let activity = activity.as_ref();
-    let page = Page {
+    let page = AuditPage {
         report,
         activity,
         style: include_str!("style.css"),

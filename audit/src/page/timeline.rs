@@ -6,7 +6,7 @@ use askama::Template;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
 
-use super::activity::Activity;
+use super::activity::SharingActivity;
 use super::text;
 use super::withdrawals::ground;
 use crate::report::Report;
@@ -45,7 +45,7 @@ struct BarChart {
     ticks: [String; 3],
 }
 
-pub(super) fn render(report: &Report, activity: &Activity<'_>) -> String {
+pub(super) fn render(report: &Report, activity: &SharingActivity<'_>) -> String {
     let mut events = events(report, activity);
     events.sort_by_key(|(time, _)| *time);
     let earlier = events.len().saturating_sub(EVENTS_MAX);
@@ -54,7 +54,7 @@ pub(super) fn render(report: &Report, activity: &Activity<'_>) -> String {
     TimelineSection { chart: chart(activity), omitted, events }.to_string()
 }
 
-fn chart(activity: &Activity<'_>) -> Option<BarChart> {
+fn chart(activity: &SharingActivity<'_>) -> Option<BarChart> {
     let first = activity.releases.first()?.0;
     let last = activity.releases.last()?.0;
     let (step, unit, format) = INTERVALS.into_iter().find(|(step, ..)| last / step - first / step < BARS_MAX)?;
@@ -74,7 +74,7 @@ fn chart(activity: &Activity<'_>) -> Option<BarChart> {
     Some(BarChart { unit, highest, labels, bars: (0..bars).map(segments).collect(), ticks })
 }
 
-fn events(report: &Report, activity: &Activity<'_>) -> Vec<(u64, String)> {
+fn events(report: &Report, activity: &SharingActivity<'_>) -> Vec<(u64, String)> {
     let history = activity.history;
     let country = |code: Option<&str>, name: &str| code.and_then(cresset_cli::country::name).unwrap_or(name).to_owned();
     let mut events = vec![(history.chain.founding().body().issued.0, "The consortium is founded.".to_owned())];

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use askama::Template;
 use cresset_protocol::object::marking::Tlp;
 
-use super::activity::Activity;
+use super::activity::SharingActivity;
 use super::text;
 use crate::report::Report;
 use crate::verdict::Verdict;
@@ -53,7 +53,7 @@ pub(super) fn audited(report: &Report) -> String {
     }
 }
 
-pub(super) fn render(report: &Report, activity: Option<&Activity<'_>>) -> String {
+pub(super) fn render(report: &Report, activity: Option<&SharingActivity<'_>>) -> String {
     let verdict = report.verdict();
     let figures = activity.map(|activity| KeyFigures {
         objects: activity.objects,

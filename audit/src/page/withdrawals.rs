@@ -5,10 +5,10 @@ use std::cmp::Reverse;
 use askama::Template;
 use cresset_protocol::log::leaf::WithdrawReason;
 
-use super::activity::{Activity, Response, Withdrawal};
+use super::activity::{SharingActivity, Withdrawal, WithdrawalCompliance};
 use super::text::{self, within};
-use crate::history::State;
-use crate::names::Names;
+use crate::history::RecipientCopyState;
+use crate::names::HubNameTable;
 use crate::words::{count, list, thousands};
 
 /// Maximum number of table rows. Unanswered withdrawals come first, then the latest.
@@ -48,7 +48,7 @@ pub(super) const fn ground(class: WithdrawReason) -> &'static str {
     }
 }
 
-pub(super) fn render(activity: &Activity<'_>) -> String {
+pub(super) fn render(activity: &SharingActivity<'_>) -> String {
     let mut withdrawals: Vec<&Withdrawal<'_>> = activity.withdrawals.iter().collect();
     let responses = || activity.withdrawals.iter().flat_map(|withdrawal| withdrawal.holders.values());
     let mut delays: Vec<u64> =
@@ -66,41 +66,49 @@ pub(super) fn render(activity: &Activity<'_>) -> String {
         (_, Some(slowest)) => format!(", each within {}.", within(*slowest)),
         _ => ".".to_owned(),
     };
-    let unknown = responses().filter(|response| response.state == State::Unknown).count() as u64;
+    let unknown = responses().filter(|response| response.state == RecipientCopyState::Unknown).count() as u64;
     if unknown > 0 {
         lead += &format!(" In {} the recipient's records are not available.", count(unknown, "case"));
     }
-    withdrawals
-        .sort_by_key(|withdrawal| (withdrawal.hubs_in(State::Unanswered).next().is_none(), Reverse(withdrawal.time)));
+    withdrawals.sort_by_key(|withdrawal| {
+        (withdrawal.hubs_in(RecipientCopyState::Unanswered).next().is_none(), Reverse(withdrawal.time))
+    });
     let rows = withdrawals.iter().take(ROWS_MAX).map(|withdrawal| row(&activity.history.names, withdrawal)).collect();
     WithdrawalsSection { lead, rows, omitted: withdrawals.len().saturating_sub(ROWS_MAX) as u64 }.to_string()
 }
 
-fn has_stopped(response: &Response<'_>) -> bool {
-    matches!(response.state, State::StoppedServing | State::Kept | State::Destroyed)
+fn has_stopped(response: &WithdrawalCompliance<'_>) -> bool {
+    matches!(
+        response.state,
+        RecipientCopyState::StoppedServing | RecipientCopyState::Kept | RecipientCopyState::Destroyed
+    )
 }
 
 fn compliance(delays: &[Option<u64>]) -> Compliance {
     Compliance { hubs: delays.len(), slowest: delays.iter().flatten().max().copied().map(within) }
 }
 
-fn row<'a>(names: &'a Names, withdrawal: &'a Withdrawal<'a>) -> WithdrawalRow<'a> {
+fn row<'a>(names: &'a HubNameTable, withdrawal: &'a Withdrawal<'a>) -> WithdrawalRow<'a> {
     let responses = || withdrawal.holders.values();
     let stopped = responses().filter(|response| has_stopped(response)).map(|response| response.stopped_after);
-    let destroyed =
-        responses().filter(|response| response.state == State::Destroyed).map(|response| response.destroyed_after);
+    let destroyed = responses()
+        .filter(|response| response.state == RecipientCopyState::Destroyed)
+        .map(|response| response.destroyed_after);
     let stopped = compliance(&Vec::from_iter(stopped));
     let destroyed = compliance(&Vec::from_iter(destroyed));
     let must_destroy = withdrawal.class != WithdrawReason::Error;
     let mut open = Vec::new();
-    for (state, class, words) in [(State::Unanswered, "alert", "No response"), (State::Unknown, "", "No evidence")] {
+    for (state, class, words) in
+        [(RecipientCopyState::Unanswered, "alert", "No response"), (RecipientCopyState::Unknown, "", "No evidence")]
+    {
         let hubs = list(withdrawal.hubs_in(state).map(|hub| names.short(hub)));
         open.extend((!hubs.is_empty()).then(|| (class, format!("{words}: {hubs}"))));
     }
-    for (hub, response) in withdrawal.holders.iter().filter(|(_, response)| response.state == State::Kept) {
+    for (hub, response) in withdrawal.holders.iter().filter(|(_, response)| response.state == RecipientCopyState::Kept)
+    {
         open.push(("", format!("{} keeps it: {}", names.short(hub), response.kept_on.unwrap_or_default())));
     }
-    let waiting = list(withdrawal.hubs_in(State::StoppedServing).map(|hub| names.short(hub)));
+    let waiting = list(withdrawal.hubs_in(RecipientCopyState::StoppedServing).map(|hub| names.short(hub)));
     if !waiting.is_empty() && must_destroy {
         open.push(("", format!("Not yet destroyed: {waiting}")));
     }

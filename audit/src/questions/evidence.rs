@@ -4,22 +4,22 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 
-use crate::history::History;
-use crate::report::{Confirmation, Report};
+use crate::history::AuditHistory;
+use crate::report::{ConfirmationSummary, Report};
 use crate::words::{list, when};
 
 /// Maximum number of findings in a query result. `cresset-audit replay` lists more.
 const FINDINGS_SHOWN: usize = 10;
 
 #[derive(Serialize)]
-pub(super) struct Evidence {
+pub(super) struct QueryEvidence {
     pub(super) verdict: &'static str,
     meaning: &'static str,
     /// The period and hubs that the auditor asked for.
     scope: Option<String>,
     /// The logs on which the result is based.
-    logs: Vec<Covered>,
-    confirmation: Option<Confirmation>,
+    logs: Vec<CoveredLog>,
+    confirmation: Option<ConfirmationSummary>,
     /// Notes on how reliable the object titles are, or why there are none.
     titles: Vec<String>,
     #[serde(skip)]
@@ -34,19 +34,19 @@ pub(super) struct Evidence {
 }
 
 #[derive(Serialize)]
-struct Covered {
+struct CoveredLog {
     log: String,
     /// Time of its newest checkpoint.
     until: String,
 }
 
-impl Evidence {
+impl QueryEvidence {
     /// `history` is given for a question about objects, which needs private records.
-    pub(super) fn of(report: &Report, history: Option<&History>) -> Self {
+    pub(super) fn of(report: &Report, history: Option<&AuditHistory>) -> Self {
         let is_opened = |id: &str| history.is_none_or(|history| history.logs.keys().any(|log| log.to_string() == id));
         let shown = report.logs.iter().filter(|log| is_opened(&log.log));
-        let mut logs: Vec<Covered> =
-            shown.filter_map(|log| Some(Covered { log: log.origin.clone(), until: when(log.newest?) })).collect();
+        let mut logs: Vec<CoveredLog> =
+            shown.filter_map(|log| Some(CoveredLog { log: log.origin.clone(), until: when(log.newest?) })).collect();
         logs.sort_by(|a, b| a.log.cmp(&b.log));
         // Put the findings that caused the verdict first, so that truncation never hides the cause.
         let mut findings: Vec<_> = report.findings.iter().collect();
@@ -59,7 +59,7 @@ impl Evidence {
             confirmation: report.confirmation.clone(),
             titles: history.map(|_| report.titles.notes()).unwrap_or_default(),
             has_titles: !report.titles.is_empty(),
-            without_private_records: history.map(History::without_records).unwrap_or_default(),
+            without_private_records: history.map(AuditHistory::without_records).unwrap_or_default(),
             findings_omitted: report.findings_omitted + findings.len().saturating_sub(FINDINGS_SHOWN) as u64,
             findings: findings.iter().take(FINDINGS_SHOWN).map(|finding| report.finding_in_words(finding)).collect(),
             limits: report.limits.0.clone(),
@@ -72,7 +72,8 @@ impl Evidence {
         if self.findings_omitted > 0 {
             lines.push(format!("{} more findings: `cresset-audit replay` lists them.", self.findings_omitted));
         }
-        lines.extend(self.confirmation.iter().filter(|it| it.remedy.is_some()).flat_map(Confirmation::sentences));
+        lines
+            .extend(self.confirmation.iter().filter(|it| it.remedy.is_some()).flat_map(ConfirmationSummary::sentences));
         let kind = if self.is_about_objects { "Private" } else { "Public" };
         if let Some(until) = self.logs.iter().map(|covered| &covered.until).min() {
             let logs = list(self.logs.iter().map(|covered| covered.log.trim_end_matches("/prov/1")));

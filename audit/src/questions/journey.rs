@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::ids::{ConsortiumId, HubId, ObjectUuid};
 use cresset_protocol::log::public::EraseCause;
-use cresset_protocol::log::slot::Outcome;
+use cresset_protocol::log::slot::ReceiptOutcome;
 
-use super::table::{QuestionError, Table, listed, time};
-use crate::facts::{Event, EventKind, Release};
-use crate::history::{History, Holding, LogHistory, State};
-use crate::names::Names;
+use super::table::{AuditQueryError, QueryTable, listed, time};
+use crate::facts::{LeafEvent, LeafEventKind, ReleaseFacts};
+use crate::history::{AuditHistory, LogHistory, RecipientCopy, RecipientCopyState};
+use crate::names::HubNameTable;
 use crate::report::Report;
-use crate::transfers::{Ledger, LogTransfers, Sent};
+use crate::transfers::{ExportedItem, LogTransfers, TransferLedger};
 use crate::words::{class_name, count, list, when};
 
 const COLUMNS: &[&str] = &["time", "hub", "version", "step", "detail", "domain", "leaf", "format", "unverified_title"];
@@ -19,7 +19,7 @@ const MAIN_COLUMNS: &[&str] = &["time", "hub", "version", "step", "detail"];
 
 /// The kind of a step. Steps within the same second are listed in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Kind {
+enum JourneyRowKind {
     Imported,
     Approved,
     Decided,
@@ -37,9 +37,9 @@ enum Kind {
     Destroyed,
 }
 
-struct Step {
+struct JourneyRow {
     time: u64,
-    kind: Kind,
+    kind: JourneyRowKind,
     /// The hub that logged the step, at index `leaf`.
     hub: HubId,
     leaf: u64,
@@ -50,37 +50,42 @@ struct Step {
 }
 
 /// The part of the object's journey that one consortium recorded.
-struct Side<'h> {
-    history: &'h History,
+struct ConsortiumJourney<'h> {
+    history: &'h AuditHistory,
     /// The partner's name, or `None` for the audited consortium.
     partner: Option<&'h str>,
-    releases: Vec<(&'h LogHistory, &'h Release)>,
-    steps: Vec<Step>,
-    states: BTreeMap<&'h str, State>,
+    releases: Vec<(&'h LogHistory, &'h ReleaseFacts)>,
+    steps: Vec<JourneyRow>,
+    states: BTreeMap<&'h str, RecipientCopyState>,
 }
 
-pub(super) fn table<'h>(history: &History, object: &ObjectUuid, report: &Report) -> Result<Table<'h>, QuestionError> {
+pub(super) fn table<'h>(
+    history: &AuditHistory,
+    object: &ObjectUuid,
+    report: &Report,
+) -> Result<QueryTable<'h>, AuditQueryError> {
     let abroad = history.partners.iter().map(|it| (it, Some(history.transfers.name(&it.transfers.consortium))));
     let all = std::iter::once((history, None)).chain(abroad);
-    let mut sides: Vec<Side<'_>> = all.map(|(history, partner)| Side::of(history, partner, object)).collect();
+    let mut sides: Vec<ConsortiumJourney<'_>> =
+        all.map(|(history, partner)| ConsortiumJourney::of(history, partner, object)).collect();
     sides.retain(|side| !side.releases.is_empty() || !side.steps.is_empty());
     if sides.is_empty() {
         let hubs: BTreeSet<&str> = history.senders().iter().map(|hub| history.names.short(hub)).collect();
         let records = if hubs.is_empty() { "any hub".to_owned() } else { list(hubs) };
         let uuid = object.hyphenated();
         let verdict = report.verdict();
-        return Err(QuestionError::UnknownObject(format!(
+        return Err(AuditQueryError::UnknownObject(format!(
             "no release of {uuid} is shown in the records of {records} ({verdict})"
         )));
     }
     // List the sending consortium first, even if both sides' steps have the same time.
-    sides.sort_by_key(|side| !side.steps.iter().any(|step| step.kind == Kind::Transferred));
+    sides.sort_by_key(|side| !side.steps.iter().any(|step| step.kind == JourneyRowKind::Transferred));
     let releases: Vec<_> = sides.iter().flat_map(|side| side.releases.iter().copied()).collect();
     let format = releases.iter().rev().find_map(|(_, release)| release.format.as_deref());
     let title = releases.iter().find_map(|(log, _)| report.titles.get(&log.id, object));
     let mut steps: Vec<_> = sides.iter().flat_map(|side| side.steps.iter().map(move |step| (side, step))).collect();
     steps.sort_by_key(|(_, step)| (step.time, step.version));
-    let row = |(side, step): (&Side<'_>, &Step)| {
+    let row = |(side, step): (&ConsortiumJourney<'_>, &JourneyRow)| {
         let names = &side.history.names;
         let hub = names.short(&step.hub);
         vec![
@@ -96,22 +101,22 @@ pub(super) fn table<'h>(history: &History, object: &ObjectUuid, report: &Report)
         ]
     };
     let mut paragraphs = vec![description(object, &releases, format, title)];
-    paragraphs.extend(sides.iter().map(Side::summary));
+    paragraphs.extend(sides.iter().map(ConsortiumJourney::summary));
     let rows = listed(steps.into_iter().map(row).collect());
-    Ok(Table { summary: paragraphs.join("\n"), columns: COLUMNS, main_columns: MAIN_COLUMNS, rows })
+    Ok(QueryTable { summary: paragraphs.join("\n"), columns: COLUMNS, main_columns: MAIN_COLUMNS, rows })
 }
 
-impl<'h> Side<'h> {
-    fn of(history: &'h History, partner: Option<&'h str>, object: &ObjectUuid) -> Self {
+impl<'h> ConsortiumJourney<'h> {
+    fn of(history: &'h AuditHistory, partner: Option<&'h str>, object: &ObjectUuid) -> Self {
         let names = &history.names;
         let mut releases = history.all_releases();
         releases.retain(|(_, release)| release.object == *object);
         let mut steps = crossings(&history.transfers, object);
-        let mut states: BTreeMap<&str, State> = BTreeMap::new();
+        let mut states: BTreeMap<&str, RecipientCopyState> = BTreeMap::new();
         for (log, release) in &releases {
             let holdings = history.holdings(log, release);
             steps.extend(decision(names, log, release, &holdings));
-            steps.extend(log.events_of(release).map(|event| Step::of(names, event, release)));
+            steps.extend(log.events_of(release).map(|event| JourneyRow::of(names, event, release)));
             for holding in holdings {
                 let state = states.entry(names.short(&holding.hub)).or_insert(holding.state);
                 *state = holding.state.max(*state);
@@ -121,7 +126,8 @@ impl<'h> Side<'h> {
         // Remove duplicates: each view has its own withdrawal and erasure leaf, and a hub may repeat statements after a restore.
         let mut seen = BTreeSet::new();
         steps.retain(|step| {
-            step.kind <= Kind::Withheld || seen.insert((step.hub, step.version, step.kind, step.detail.clone()))
+            step.kind <= JourneyRowKind::Withheld
+                || seen.insert((step.hub, step.version, step.kind, step.detail.clone()))
         });
         Self { history, partner, releases, steps, states }
     }
@@ -129,33 +135,35 @@ impl<'h> Side<'h> {
     fn summary(&self) -> String {
         let names = &self.history.names;
         // Use the latest step for each hub and partner, because an object can be exported several times.
-        let latest = |kind: Kind, verb: &str| {
+        let latest = |kind: JourneyRowKind, verb: &str| {
             let of_kind = self.steps.iter().filter(|step| step.kind == kind);
             let last = BTreeMap::from_iter(of_kind.map(|step| ((names.short(&step.hub), step.abroad), step)));
             Vec::from_iter(last.into_iter().map(|((hub, _), step)| format!("{hub} {verb} {}.", step.detail)))
         };
-        let mut lines = latest(Kind::Imported, "imported it");
+        let mut lines = latest(JourneyRowKind::Imported, "imported it");
         if !self.releases.is_empty() {
             lines.push(summary(names, &self.releases, &self.steps, &self.states));
         }
-        lines.extend(latest(Kind::Transferred, "transferred it"));
-        lines.extend(latest(Kind::WithdrawalTransferred, "transferred its withdrawal"));
+        lines.extend(latest(JourneyRowKind::Transferred, "transferred it"));
+        lines.extend(latest(JourneyRowKind::WithdrawalTransferred, "transferred its withdrawal"));
         let place = self.partner.map(|partner| format!("In `{partner}`: ")).unwrap_or_default();
         format!("{place}{}", lines.join("\n"))
     }
 }
 
 /// Returns the steps that exported or imported the object, or exported its withdrawal.
-fn crossings(ledger: &Ledger, object: &ObjectUuid) -> Vec<Step> {
+fn crossings(ledger: &TransferLedger, object: &ObjectUuid) -> Vec<JourneyRow> {
     let mut steps = Vec::new();
     for (_, LogTransfers { hub, records, .. }) in ledger.audited() {
         for export in records.exports.iter().filter(|export| export.object == *object) {
             let to = format!("to `{}` in file {}", ledger.name(&export.receiver.consortium), export.file);
             let (kind, detail) = match export.item {
-                Sent::View { .. } => (Kind::Transferred, to),
-                Sent::Withdrawal(class) => (Kind::WithdrawalTransferred, format!("{to}, as {}", class_name(class))),
+                ExportedItem::View { .. } => (JourneyRowKind::Transferred, to),
+                ExportedItem::Withdrawal(class) => {
+                    (JourneyRowKind::WithdrawalTransferred, format!("{to}, as {}", class_name(class)))
+                }
             };
-            steps.push(Step {
+            steps.push(JourneyRow {
                 time: export.time,
                 kind,
                 hub: *hub,
@@ -175,7 +183,15 @@ fn crossings(ledger: &Ledger, object: &ObjectUuid) -> Vec<Step> {
             let time = import.time;
             let leaf = import.leaf;
             let abroad = Some(import.partner);
-            steps.push(Step { time, kind: Kind::Imported, hub: *hub, leaf, version: version.0, detail, abroad });
+            steps.push(JourneyRow {
+                time,
+                kind: JourneyRowKind::Imported,
+                hub: *hub,
+                leaf,
+                version: version.0,
+                detail,
+                abroad,
+            });
         }
     }
     steps
@@ -184,7 +200,7 @@ fn crossings(ledger: &Ledger, object: &ObjectUuid) -> Vec<Step> {
 /// Describes the object with its verified details and its unverified title.
 fn description(
     object: &ObjectUuid,
-    releases: &[(&LogHistory, &Release)],
+    releases: &[(&LogHistory, &ReleaseFacts)],
     format: Option<&str>,
     title: Option<&str>,
 ) -> String {
@@ -197,24 +213,25 @@ fn description(
 }
 
 fn summary(
-    names: &Names,
-    releases: &[(&LogHistory, &Release)],
-    steps: &[Step],
-    states: &BTreeMap<&str, State>,
+    names: &HubNameTable,
+    releases: &[(&LogHistory, &ReleaseFacts)],
+    steps: &[JourneyRow],
+    states: &BTreeMap<&str, RecipientCopyState>,
 ) -> String {
     let owners = list(releases.iter().map(|(log, _)| names.short(&log.hub)).collect::<BTreeSet<_>>());
     let recipients = if states.is_empty() { "nobody".to_owned() } else { list(states.keys()) };
     let mut sentences = vec![format!("{owners} gave it to {recipients}.")];
     let events = releases.iter().flat_map(|(log, release)| log.events_of(release));
     let served = events.filter_map(|event| match &event.kind {
-        EventKind::Served(hub) => Some(names.short(hub)),
+        LeafEventKind::Served(hub) => Some(names.short(hub)),
         _ => None,
     });
     let served: BTreeSet<&str> = served.collect();
     sentences.extend((!served.is_empty()).then(|| format!("It served the content to {}.", list(&served))));
     let versions: BTreeSet<u64> = releases.iter().map(|(_, release)| release.version.0).collect();
     let owners_did = |kind| {
-        let by_owner = |step: &&Step| step.kind == kind && releases.first().is_some_and(|(log, _)| log.hub == step.hub);
+        let by_owner =
+            |step: &&JourneyRow| step.kind == kind && releases.first().is_some_and(|(log, _)| log.hub == step.hub);
         let done: BTreeSet<u64> = steps.iter().filter(by_owner).map(|step| step.version).collect();
         let what = if done == versions {
             "it".to_owned()
@@ -223,18 +240,24 @@ fn summary(
         };
         steps.iter().rfind(by_owner).map(|last| (what, when(last.time)))
     };
-    sentences.extend(owners_did(Kind::Withdrew).map(|(what, time)| format!("It withdrew {what} at {time}.")));
-    sentences.extend(owners_did(Kind::Destroyed).map(|(what, time)| format!("It destroyed {what} at {time}.")));
-    let mut by_state: BTreeMap<State, Vec<&str>> = BTreeMap::new();
+    sentences.extend(owners_did(JourneyRowKind::Withdrew).map(|(what, time)| format!("It withdrew {what} at {time}.")));
+    sentences
+        .extend(owners_did(JourneyRowKind::Destroyed).map(|(what, time)| format!("It destroyed {what} at {time}.")));
+    let mut by_state: BTreeMap<RecipientCopyState, Vec<&str>> = BTreeMap::new();
     states.iter().for_each(|(hub, state)| by_state.entry(*state).or_default().push(hub));
-    let destroyed = by_state.remove(&State::Destroyed).map_or("none".to_owned(), list);
+    let destroyed = by_state.remove(&RecipientCopyState::Destroyed).map_or("none".to_owned(), list);
     let lines = by_state.into_iter().rev().map(|(state, hubs)| format!("\n  {}: {}", state.name(), list(hubs)));
     format!("{} The recipients' copies:\n  destroyed: {destroyed}{}", sentences.join(" "), lines.collect::<String>())
 }
 
 /// The steps that the RELEASE itself records.
-fn decision(names: &Names, log: &LogHistory, release: &Release, holdings: &[Holding<'_>]) -> Vec<Step> {
-    let step = |kind, detail| Step {
+fn decision(
+    names: &HubNameTable,
+    log: &LogHistory,
+    release: &ReleaseFacts,
+    holdings: &[RecipientCopy<'_>],
+) -> Vec<JourneyRow> {
+    let step = |kind, detail| JourneyRow {
         time: release.time,
         kind,
         hub: log.hub,
@@ -249,18 +272,22 @@ fn decision(names: &Names, log: &LogHistory, release: &Release, holdings: &[Hold
     if let Some(approval) = &reasons.approval {
         decided.push(format!("published by user {}", approval.publisher));
         let approvers = approval.approvers.iter();
-        steps
-            .extend(approvers.map(|by| Step { time: by.at.0, ..step(Kind::Approved, format!("by user {}", by.user)) }));
+        steps.extend(
+            approvers.map(|by| JourneyRow {
+                time: by.at.0,
+                ..step(JourneyRowKind::Approved, format!("by user {}", by.user))
+            }),
+        );
     }
     decided.extend(reasons.overrides.map(|overrides| overrides.to_string()));
     decided.push(
         if reasons.is_confirmed { "the replay confirms every decision" } else { "NOT confirmed by the replay" }
             .to_owned(),
     );
-    steps.push(step(Kind::Decided, decided.join("; ")));
+    steps.push(step(JourneyRowKind::Decided, decided.join("; ")));
 
     let rules = |hub: &HubId| reasons.withheld.get(hub).filter(|rules| !rules.is_empty()).map(list);
-    let mut alike: BTreeMap<(Kind, String), Vec<&str>> = BTreeMap::new();
+    let mut alike: BTreeMap<(JourneyRowKind, String), Vec<&str>> = BTreeMap::new();
     for holding in holdings {
         let named = if holding.is_named { "named" } else { "not named" };
         let what = match (holding.units, rules(&holding.hub)) {
@@ -269,36 +296,38 @@ fn decision(names: &Names, log: &LogHistory, release: &Release, holdings: &[Hold
             (Some(units), Some(rules)) => format!("{}, the rest withheld by {rules}", count(units, "unit")),
         };
         alike
-            .entry((Kind::Gave, format!("({named}): {}, {what}", holding.tlp)))
+            .entry((JourneyRowKind::Gave, format!("({named}): {}, {what}", holding.tlp)))
             .or_default()
             .push(names.short(&holding.hub));
     }
     for hub in reasons.withheld.keys().filter(|hub| holdings.iter().all(|holding| holding.hub != **hub)) {
         let why = rules(hub).map_or("(nothing was published)".to_owned(), |rules| format!("by {rules}"));
-        alike.entry((Kind::Withheld, why)).or_default().push(names.short(hub));
+        alike.entry((JourneyRowKind::Withheld, why)).or_default().push(names.short(hub));
     }
     steps.extend(alike.into_iter().map(|((kind, what), mut hubs)| {
         hubs.sort_unstable();
-        step(kind, format!("{} {} {what}", if kind == Kind::Gave { "to" } else { "from" }, list(hubs)))
+        step(kind, format!("{} {} {what}", if kind == JourneyRowKind::Gave { "to" } else { "from" }, list(hubs)))
     }));
     steps
 }
 
-impl Step {
-    fn of(names: &Names, event: &Event, release: &Release) -> Self {
+impl JourneyRow {
+    fn of(names: &HubNameTable, event: &LeafEvent, release: &ReleaseFacts) -> Self {
         let text = |text: &Option<Box<str>>| text.as_deref().unwrap_or_default().to_owned();
         let (kind, detail) = match &event.kind {
-            EventKind::Received(Outcome::Admitted, _) => (Kind::Received, String::new()),
-            EventKind::Received(Outcome::Held, reason) => (Kind::Held, text(reason)),
-            EventKind::Received(Outcome::RefusedByPolicy | Outcome::RefusedInvalid, reason) => {
-                (Kind::Refused, text(reason))
+            LeafEventKind::Received(ReceiptOutcome::Admitted, _) => (JourneyRowKind::Received, String::new()),
+            LeafEventKind::Received(ReceiptOutcome::Held, reason) => (JourneyRowKind::Held, text(reason)),
+            LeafEventKind::Received(ReceiptOutcome::RefusedByPolicy | ReceiptOutcome::RefusedInvalid, reason) => {
+                (JourneyRowKind::Refused, text(reason))
             }
-            EventKind::Withdrawn(class, None) => (Kind::Withdrew, class_name(*class).to_owned()),
-            EventKind::Withdrawn(class, Some(reason)) => (Kind::Withdrew, format!("{}: {reason}", class_name(*class))),
-            EventKind::Served(hub) => (Kind::Served, format!("the content to {}", names.short(hub))),
-            EventKind::StoppedServing => (Kind::Stopped, String::new()),
-            EventKind::Kept(ground) => (Kind::Kept, ground.to_string()),
-            EventKind::Destroyed(cause) => (Kind::Destroyed, cause_in_words(*cause).to_owned()),
+            LeafEventKind::Withdrawn(class, None) => (JourneyRowKind::Withdrew, class_name(*class).to_owned()),
+            LeafEventKind::Withdrawn(class, Some(reason)) => {
+                (JourneyRowKind::Withdrew, format!("{}: {reason}", class_name(*class)))
+            }
+            LeafEventKind::Served(hub) => (JourneyRowKind::Served, format!("the content to {}", names.short(hub))),
+            LeafEventKind::StoppedServing => (JourneyRowKind::Stopped, String::new()),
+            LeafEventKind::Kept(ground) => (JourneyRowKind::Kept, ground.to_string()),
+            LeafEventKind::Destroyed(cause) => (JourneyRowKind::Destroyed, cause_in_words(*cause).to_owned()),
         };
         Self {
             time: event.time,
@@ -312,7 +341,7 @@ impl Step {
     }
 }
 
-impl Kind {
+impl JourneyRowKind {
     const fn name(self) -> &'static str {
         match self {
             Self::Imported => "imported",
@@ -322,14 +351,14 @@ impl Kind {
             Self::Decided => "decided",
             Self::Gave => "gave",
             Self::Withheld => "withheld",
-            Self::Held => State::Held.name(),
-            Self::Refused => State::Refused.name(),
-            Self::Received => State::Received.name(),
+            Self::Held => RecipientCopyState::Held.name(),
+            Self::Refused => RecipientCopyState::Refused.name(),
+            Self::Received => RecipientCopyState::Received.name(),
             Self::Served => "served",
             Self::Withdrew => "withdrew",
-            Self::Stopped => State::StoppedServing.name(),
-            Self::Kept => State::Kept.name(),
-            Self::Destroyed => State::Destroyed.name(),
+            Self::Stopped => RecipientCopyState::StoppedServing.name(),
+            Self::Kept => RecipientCopyState::Kept.name(),
+            Self::Destroyed => RecipientCopyState::Destroyed.name(),
         }
     }
 }

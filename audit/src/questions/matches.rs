@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::log::bundle_signature::Period;
 
-use super::table::{QuestionError, Row, Table, admits, listed, time};
-use crate::facts::Release;
-use crate::history::{History, LogHistory};
-use crate::matching::{Kind, Message};
-use crate::names::Names;
+use super::table::{AuditQueryError, QueryTable, Row, admits, listed, time};
+use crate::facts::ReleaseFacts;
+use crate::history::{AuditHistory, LogHistory};
+use crate::matching::{MatchMessageSummary, MatchSummaryKind};
+use crate::names::HubNameTable;
 use crate::report::Report;
 use crate::words::{count, list, thousands, when};
 
@@ -34,15 +34,15 @@ pub struct MatchFilter {
 }
 
 /// A message between two hubs. An offer is a single row without `asker`, regardless of how many hubs receive it.
-struct Line<'h> {
-    release: &'h Release,
-    message: Message,
+struct MatchMessageRow<'h> {
+    release: &'h ReleaseFacts,
+    message: MatchMessageSummary,
     asker: Option<HubId>,
     holder: HubId,
 }
 
 #[derive(Clone, Copy, Default)]
-struct Total {
+struct MatchCounts {
     queries: u64,
     asked: u64,
     answers: u64,
@@ -51,31 +51,31 @@ struct Total {
 }
 
 /// Totals by day, querying hub and queried hub.
-type Totals<'h> = BTreeMap<(u64, &'h str, &'h str), Total>;
+type DailyMatchCounts<'h> = BTreeMap<(u64, &'h str, &'h str), MatchCounts>;
 
 pub(super) fn table<'h>(
-    history: &'h History,
+    history: &'h AuditHistory,
     filter: &MatchFilter,
     report: &Report,
-) -> Result<Table<'h>, QuestionError> {
+) -> Result<QueryTable<'h>, AuditQueryError> {
     let names = &history.names;
-    let find = |typed: &[String]| names.find(typed).map_err(QuestionError::UnknownHub);
+    let find = |typed: &[String]| names.find(typed).map_err(AuditQueryError::UnknownHub);
     let askers = find(&filter.askers)?;
     let holders = find(&filter.holders)?;
     let mut releases = history.all_releases();
     releases.retain(|(_, release)| filter.period.contains(UnixSeconds(release.time)));
-    let is_wanted = |line: &Line<'_>| {
+    let is_wanted = |line: &MatchMessageRow<'_>| {
         admits(&holders, &line.holder) && line.asker.map_or(askers.is_empty(), |asker| admits(&askers, &asker))
     };
-    let lines: Vec<Line<'h>> =
+    let lines: Vec<MatchMessageRow<'h>> =
         releases.into_iter().flat_map(|(log, release)| lines_of(log, release)).filter(is_wanted).collect();
     let totals = totals(names, &lines);
     let summary = summary(history, report, &lines, &totals);
     if filter.daily {
         let rows = listed(totals.iter().map(|(key, total)| daily_row(*key, total)).collect());
-        return Ok(Table { summary, columns: DAILY_COLUMNS, main_columns: DAILY_COLUMNS, rows });
+        return Ok(QueryTable { summary, columns: DAILY_COLUMNS, main_columns: DAILY_COLUMNS, rows });
     }
-    Ok(Table {
+    Ok(QueryTable {
         summary,
         columns: COLUMNS,
         main_columns: MAIN_COLUMNS,
@@ -83,53 +83,60 @@ pub(super) fn table<'h>(
     })
 }
 
-fn lines_of<'h>(log: &LogHistory, release: &'h Release) -> Vec<Line<'h>> {
+fn lines_of<'h>(log: &LogHistory, release: &'h ReleaseFacts) -> Vec<MatchMessageRow<'h>> {
     let Some(message) = release.message else { return Vec::new() };
-    let line = |asker, holder| Line { release, message, asker, holder };
+    let line = |asker, holder| MatchMessageRow { release, message, asker, holder };
     let recipients = release.portions.iter().flat_map(|portion| portion.hubs.iter().copied());
     match message.kind {
-        Kind::Offer => vec![line(None, log.hub)],
-        Kind::Query => recipients.map(|holder| line(Some(log.hub), holder)).collect(),
-        Kind::Answer | Kind::Refusal => recipients.map(|asker| line(Some(asker), log.hub)).collect(),
+        MatchSummaryKind::Offer => vec![line(None, log.hub)],
+        MatchSummaryKind::Query => recipients.map(|holder| line(Some(log.hub), holder)).collect(),
+        MatchSummaryKind::Answer | MatchSummaryKind::Refusal => {
+            recipients.map(|asker| line(Some(asker), log.hub)).collect()
+        }
     }
 }
 
-fn totals<'h>(names: &'h Names, lines: &[Line<'_>]) -> Totals<'h> {
-    let mut totals = Totals::new();
+fn totals<'h>(names: &'h HubNameTable, lines: &[MatchMessageRow<'_>]) -> DailyMatchCounts<'h> {
+    let mut totals = DailyMatchCounts::new();
     for line in lines {
         let Some(asker) = &line.asker else { continue };
         let key = (line.release.time / DAY_SECONDS, names.short(asker), names.short(&line.holder));
         let total = totals.entry(key).or_default();
         let size = line.message.size;
         match line.message.kind {
-            Kind::Query => (total.queries, total.asked) = (total.queries + 1, total.asked + size),
-            Kind::Answer => (total.answers, total.answered) = (total.answers + 1, total.answered + size),
-            Kind::Refusal => total.refusals += 1,
-            Kind::Offer => {}
+            MatchSummaryKind::Query => (total.queries, total.asked) = (total.queries + 1, total.asked + size),
+            MatchSummaryKind::Answer => (total.answers, total.answered) = (total.answers + 1, total.answered + size),
+            MatchSummaryKind::Refusal => total.refusals += 1,
+            MatchSummaryKind::Offer => {}
         }
     }
     totals
 }
 
-fn summary(history: &History, report: &Report, lines: &[Line<'_>], totals: &Totals<'_>) -> String {
+fn summary(
+    history: &AuditHistory,
+    report: &Report,
+    lines: &[MatchMessageRow<'_>],
+    totals: &DailyMatchCounts<'_>,
+) -> String {
     let senders: BTreeSet<&str> = history.senders().iter().map(|hub| history.names.short(hub)).collect();
     if senders.is_empty() {
         return "Unknown: no bundle has a hub's own records.".to_owned();
     }
-    let sent = |kind: Kind| {
+    let sent = |kind: MatchSummaryKind| {
         let of_kind = lines.iter().filter(|line| line.message.kind == kind);
         of_kind.map(|line| line.release.object).collect::<BTreeSet<_>>().len() as u64
     };
-    let queries = sent(Kind::Query);
+    let queries = sent(MatchSummaryKind::Query);
     let scope = report.narrowed_to().map(|scope| format!(" ({scope})")).unwrap_or_default();
     let mut text = format!(
         "{} sent {}, {} {}, {} and {}{scope}.",
         list(senders),
-        count(sent(Kind::Offer), "offer"),
+        count(sent(MatchSummaryKind::Offer), "offer"),
         thousands(queries),
         if queries == 1 { "query" } else { "queries" },
-        count(sent(Kind::Answer), "answer"),
-        count(sent(Kind::Refusal), "refusal"),
+        count(sent(MatchSummaryKind::Answer), "answer"),
+        count(sent(MatchSummaryKind::Refusal), "refusal"),
     );
     let busiest = totals.iter().filter(|(_, total)| total.answered > 0).max_by_key(|(_, total)| total.answered);
     if let Some(((day, asker, holder), total)) = busiest {
@@ -140,7 +147,7 @@ fn summary(history: &History, report: &Report, lines: &[Line<'_>], totals: &Tota
     text + "\nSizes include padding. The records hold neither the values nor whether any matched."
 }
 
-fn row(names: &Names, line: &Line<'_>) -> Row {
+fn row(names: &HubNameTable, line: &MatchMessageRow<'_>) -> Row {
     vec![
         time(line.release.time),
         line.message.kind.name().into(),
@@ -154,7 +161,7 @@ fn row(names: &Names, line: &Line<'_>) -> Row {
     ]
 }
 
-fn daily_row((day, asker, holder): (u64, &str, &str), total: &Total) -> Row {
+fn daily_row((day, asker, holder): (u64, &str, &str), total: &MatchCounts) -> Row {
     let mut row: Row = vec![date(day).into(), asker.into(), holder.into()];
     row.extend(
         [total.queries, total.asked, total.answers, total.answered, total.refusals].map(serde_json::Value::from),

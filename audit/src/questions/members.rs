@@ -3,15 +3,15 @@
 use cresset_protocol::log::bundle_signature::Period;
 use serde_json::Value;
 
-use super::table::{Row, Table, listed, overlaps, time};
-use crate::history::History;
+use super::table::{QueryTable, Row, listed, overlaps, time};
+use crate::history::AuditHistory;
 use crate::report::Report;
-use crate::terms::{MemberKind, Term, terms};
+use crate::terms::{MemberKind, MembershipPeriod, terms};
 use crate::words::{count, plain, when};
 
 const COLUMNS: &[&str] = &["kind", "country", "name", "status", "since", "until", "roster", "note"];
 
-pub(super) fn table<'h>(history: &History, report: &Report, period: &Period) -> Table<'h> {
+pub(super) fn table<'h>(history: &AuditHistory, report: &Report, period: &Period) -> QueryTable<'h> {
     let roster = history.chain.current();
     let terms = terms(&history.chain).into_iter().filter(|term| overlaps(period, term.since, term.until));
     let mut rows: Vec<Row> = terms.map(row).collect();
@@ -36,10 +36,10 @@ pub(super) fn table<'h>(history: &History, report: &Report, period: &Period) -> 
         count(body.associates.len() as u64, "associate"),
         count(body.officers.len() as u64, "officer"),
     );
-    Table { summary, columns: COLUMNS, main_columns: COLUMNS, rows: listed(rows) }
+    QueryTable { summary, columns: COLUMNS, main_columns: COLUMNS, rows: listed(rows) }
 }
 
-fn row(Term { standing, roster, since, until }: Term) -> Row {
+fn row(MembershipPeriod { standing, roster, since, until }: MembershipPeriod) -> Row {
     let kind = match standing.kind {
         MemberKind::Hub => "hub",
         MemberKind::Associate => "associate",

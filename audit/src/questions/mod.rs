@@ -16,19 +16,23 @@ mod transfers;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::log::bundle_signature::Period;
 
-use self::evidence::Evidence;
+use self::evidence::QueryEvidence;
 pub use self::matches::MatchFilter;
-pub use self::output::{Answer, Format};
+pub use self::output::{AuditQueryResult, QueryOutputFormat};
 pub use self::releases::ReleaseFilter;
-pub use self::table::QuestionError;
-use self::table::Table;
-use crate::replay::{Examined, Keep};
+pub use self::table::AuditQueryError;
+use self::table::QueryTable;
+use crate::replay::{ReplayOutput, RetainedData};
 use crate::verdict::Verdict;
+
+pub use self::{
+    AuditQuery as Question, AuditQueryError as QuestionError, AuditQueryResult as Answer, QueryOutputFormat as Format,
+}; // former names
 
 /// A query over the replayed records.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub enum Question {
+pub enum AuditQuery {
     /// Which hub released which object to whom.
     Releases(ReleaseFilter),
     /// Where an object went, and what became of each copy.
@@ -45,30 +49,39 @@ pub enum Question {
     Transfers(Period),
 }
 
-impl Question {
+impl AuditQuery {
     /// Returns the data that a replay must retain to answer this question.
-    pub fn needs(&self) -> Keep {
+    pub fn needs(&self) -> RetainedData {
         match self {
-            Self::Releases(_) | Self::Matches(_) | Self::Transfers(_) => Keep::Releases,
-            Self::Journey(object) => Keep::Object(*object),
-            Self::Members(_) | Self::Policies(..) | Self::Rules(..) => Keep::Rosters,
+            Self::Releases(_) | Self::Matches(_) | Self::Transfers(_) => RetainedData::Releases,
+            Self::Journey(object) => RetainedData::Object(*object),
+            Self::Members(_) | Self::Policies(..) | Self::Rules(..) => RetainedData::Rosters,
         }
     }
 
     /// Answers from a replay that retained the [needed data](Self::needs). With `unverified`, even failed bundles yield rows.
     ///
     /// # Errors
-    /// Returns a [`QuestionError`] for an unknown hub or object.
-    pub fn answer<'e>(&'e self, examined: &'e Examined, unverified: bool) -> Result<Answer<'e>, QuestionError> {
-        let Examined { report, history } = examined;
+    /// Returns a [`AuditQueryError`] for an unknown hub or object.
+    pub fn answer<'e>(
+        &'e self,
+        examined: &'e ReplayOutput,
+        unverified: bool,
+    ) -> Result<AuditQueryResult<'e>, AuditQueryError> {
+        let ReplayOutput { report, history } = examined;
         let verdict = report.verdict();
         let is_sound = verdict < Verdict::Diverged;
-        let about_objects = history.as_ref().filter(|_| self.needs() != Keep::Rosters);
-        let evidence = Evidence::of(report, about_objects);
+        let about_objects = history.as_ref().filter(|_| self.needs() != RetainedData::Rosters);
+        let evidence = QueryEvidence::of(report, about_objects);
         let Some(history) = history.as_ref().filter(|_| is_sound || unverified) else {
             let remedy = if history.is_some() { " `--unverified` shows what the records claim." } else { "" };
             let summary = format!("No answer: the verdict on these bundles is {verdict}.{remedy}");
-            return Ok(Answer { question: self.name(), is_answered: false, table: Table::empty(summary), evidence });
+            return Ok(AuditQueryResult {
+                question: self.name(),
+                is_answered: false,
+                table: QueryTable::empty(summary),
+                evidence,
+            });
         };
         let mut table = match self {
             Self::Releases(filter) => releases::table(history, filter, report)?,
@@ -86,7 +99,7 @@ impl Question {
             _ => "",
         };
         table.summary.insert_str(0, warning);
-        Ok(Answer { question: self.name(), is_answered: true, table, evidence })
+        Ok(AuditQueryResult { question: self.name(), is_answered: true, table, evidence })
     }
 
     const fn name(&self) -> &'static str {

@@ -4,40 +4,40 @@ use std::io::{self, Write};
 
 use serde_json::Value;
 
-use super::evidence::Evidence;
-use super::table::Table;
+use super::evidence::QueryEvidence;
+use super::table::QueryTable;
 
 const FORMAT: &str = "cresset-audit-answer/1";
 
 /// The output format of a query result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
+pub enum QueryOutputFormat {
     /// The summary, the main columns, and the evidence.
     Table,
-    /// RFC 4180: every column, and the verdict in each row. [`Answer::remarks`] has the rest.
+    /// RFC 4180: every column, and the verdict in each row. [`AuditQueryResult::remarks`] has the rest.
     Csv,
     /// One document with everything.
     Json,
 }
 
-/// The answer to a [question](super::Question).
-pub struct Answer<'h> {
+/// The answer to a [question](super::AuditQuery).
+pub struct AuditQueryResult<'h> {
     pub(super) question: &'static str,
     pub(super) is_answered: bool,
-    pub(super) table: Table<'h>,
-    pub(super) evidence: Evidence,
+    pub(super) table: QueryTable<'h>,
+    pub(super) evidence: QueryEvidence,
 }
 
-impl Answer<'_> {
+impl AuditQueryResult<'_> {
     /// Writes the answer.
     ///
     /// # Errors
     /// Returns any I/O error from `out`.
-    pub fn write(&self, format: Format, out: &mut dyn Write) -> io::Result<()> {
+    pub fn write(&self, format: QueryOutputFormat, out: &mut dyn Write) -> io::Result<()> {
         match format {
-            Format::Table => self.write_table(out),
-            Format::Csv => self.write_csv(out),
-            Format::Json => self.write_json(out),
+            QueryOutputFormat::Table => self.write_table(out),
+            QueryOutputFormat::Csv => self.write_csv(out),
+            QueryOutputFormat::Json => self.write_json(out),
         }
     }
 
@@ -47,7 +47,7 @@ impl Answer<'_> {
     }
 
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
-        let Table { summary, columns, main_columns, rows } = &self.table;
+        let QueryTable { summary, columns, main_columns, rows } = &self.table;
         let shown: Vec<usize> =
             main_columns.iter().filter_map(|main| columns.iter().position(|name| name == main)).collect();
         let cells =

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::{HubId, PolicyDigest};
 use cresset_protocol::log::bundle_signature::Period;
 
-use super::table::{QuestionError, Row, Table, listed, overlaps, time};
-use crate::history::History;
+use super::table::{AuditQueryError, QueryTable, Row, listed, overlaps, time};
+use crate::history::AuditHistory;
 use crate::policy::PolicyInForce;
 use crate::report::Report;
 use crate::words::{count, plain};
@@ -18,39 +18,39 @@ const MAIN_RULE_COLUMNS: &[&str] = &["policy", "rule", "clause", "says"];
 /// How many hexadecimal digits of its digest are displayed for a policy bundle that is not available.
 const DIGITS_SHOWN: usize = 12;
 
-struct InForce<'r> {
+struct HubPolicyPeriod<'r> {
     hub: HubId,
     policy: &'r PolicyInForce,
     until: Option<u64>,
 }
 
 fn in_force<'r>(
-    history: &History,
+    history: &AuditHistory,
     report: &'r Report,
     period: &Period,
     hubs: &[String],
-) -> Result<Vec<InForce<'r>>, QuestionError> {
-    let wanted = history.names.find(hubs).map_err(QuestionError::UnknownHub)?;
+) -> Result<Vec<HubPolicyPeriod<'r>>, AuditQueryError> {
+    let wanted = history.names.find(hubs).map_err(AuditQueryError::UnknownHub)?;
     let mut all = Vec::new();
     for hub in history.names.all().into_iter().filter(|hub| wanted.is_empty() || wanted.contains(hub)) {
         let mut logs: Vec<_> = report.logs.iter().filter(|log| log.hub == Some(hub.to_string())).collect();
         logs.sort_by_key(|log| log.newest);
         let policies: Vec<&PolicyInForce> = logs.iter().flat_map(|log| &log.policies).collect();
         let ends = policies.iter().skip(1).map(|next| Some(next.time)).chain([None]);
-        all.extend(policies.iter().zip(ends).map(|(policy, until)| InForce { hub, policy, until }));
+        all.extend(policies.iter().zip(ends).map(|(policy, until)| HubPolicyPeriod { hub, policy, until }));
     }
     all.retain(|term| overlaps(period, term.policy.time, term.until));
     Ok(all)
 }
 
 pub(super) fn table<'h>(
-    history: &History,
+    history: &AuditHistory,
     report: &Report,
     period: &Period,
     hubs: &[String],
-) -> Result<Table<'h>, QuestionError> {
+) -> Result<QueryTable<'h>, AuditQueryError> {
     let terms = in_force(history, report, period, hubs)?;
-    let row = |InForce { hub, policy, until }: &InForce<'_>| -> Row {
+    let row = |HubPolicyPeriod { hub, policy, until }: &HubPolicyPeriod<'_>| -> Row {
         let unknown = |digest: &str| format!("{} (text not available)", digest.get(..DIGITS_SHOWN).unwrap_or(digest));
         let names: Vec<String> = policy
             .bundles
@@ -78,15 +78,20 @@ pub(super) fn table<'h>(
         count(bundles.len() as u64, "policy bundle"),
         omitted(report)
     );
-    Ok(Table { summary, columns: COLUMNS, main_columns: MAIN_COLUMNS, rows: listed(terms.iter().map(row).collect()) })
+    Ok(QueryTable {
+        summary,
+        columns: COLUMNS,
+        main_columns: MAIN_COLUMNS,
+        rows: listed(terms.iter().map(row).collect()),
+    })
 }
 
 pub(super) fn rules<'h>(
-    history: &History,
+    history: &AuditHistory,
     report: &Report,
     period: &Period,
     hubs: &[String],
-) -> Result<Table<'h>, QuestionError> {
+) -> Result<QueryTable<'h>, AuditQueryError> {
     let terms = in_force(history, report, period, hubs)?;
     let mut rules: BTreeMap<_, Vec<Row>> = BTreeMap::new();
     let mut seen = BTreeSet::new();
@@ -124,7 +129,7 @@ pub(super) fn rules<'h>(
         summary +=
             &format!(" The text of {} more is only in the audit bundles of the hubs that use it.", unreadable.len());
     }
-    Ok(Table { summary, columns: RULE_COLUMNS, main_columns: MAIN_RULE_COLUMNS, rows: listed(rows) })
+    Ok(QueryTable { summary, columns: RULE_COLUMNS, main_columns: MAIN_RULE_COLUMNS, rows: listed(rows) })
 }
 
 fn omitted(report: &Report) -> String {

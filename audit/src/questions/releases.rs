@@ -6,11 +6,11 @@ use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::object::marking::Tlp;
 
-use super::table::{QuestionError, Row, Table, admits, time};
-use crate::facts::Release;
-use crate::history::{History, Holding, LogHistory};
+use super::table::{AuditQueryError, QueryTable, Row, admits, time};
+use crate::facts::ReleaseFacts;
+use crate::history::{AuditHistory, LogHistory, RecipientCopy};
 use crate::report::Report;
-use crate::titles::Titles;
+use crate::titles::ObjectTitles;
 use crate::words::{count, list, thousands};
 
 const COLUMNS: &[&str] = &[
@@ -56,20 +56,20 @@ pub struct ReleaseFilter {
     pub unnamed: bool,
 }
 
-struct Selected<'h> {
-    history: &'h History,
+struct SelectedReleases<'h> {
+    history: &'h AuditHistory,
     filter: &'h ReleaseFilter,
     from: Vec<HubId>,
     to: Vec<HubId>,
-    releases: Vec<(&'h LogHistory, &'h Release)>,
+    releases: Vec<(&'h LogHistory, &'h ReleaseFacts)>,
 }
 
 pub(super) fn table<'h>(
-    history: &'h History,
+    history: &'h AuditHistory,
     filter: &'h ReleaseFilter,
     report: &'h Report,
-) -> Result<Table<'h>, QuestionError> {
-    let find = |names| history.names.find(names).map_err(QuestionError::UnknownHub);
+) -> Result<QueryTable<'h>, AuditQueryError> {
+    let find = |names| history.names.find(names).map_err(AuditQueryError::UnknownHub);
     let from = find(&filter.from)?;
     let to = find(&filter.to)?;
     let mut releases = history.all_releases();
@@ -82,9 +82,9 @@ pub(super) fn table<'h>(
             format!("\nNot counted: {} of private matching. See `cresset-audit matches`.", count(left_out, "message"))
         }
     };
-    let selected = Selected { history, filter, from, to, releases };
+    let selected = SelectedReleases { history, filter, from, to, releases };
     let titles = &report.titles;
-    Ok(Table {
+    Ok(QueryTable {
         summary: selected.summary(report) + &left_out,
         columns: COLUMNS,
         main_columns: if titles.is_empty() { MAIN_COLUMNS } else { TITLED_COLUMNS },
@@ -95,9 +95,9 @@ pub(super) fn table<'h>(
     })
 }
 
-impl<'h> Selected<'h> {
+impl<'h> SelectedReleases<'h> {
     /// The copies that match the recipient and TLP filters. The `unnamed` filter is not applied.
-    fn holdings(&self) -> impl Iterator<Item = (&'h LogHistory, &'h Release, Holding<'h>)> {
+    fn holdings(&self) -> impl Iterator<Item = (&'h LogHistory, &'h ReleaseFacts, RecipientCopy<'h>)> {
         let all = self.releases.iter().flat_map(|&(log, release)| {
             self.history.holdings(log, release).into_iter().map(move |holding| (log, release, holding))
         });
@@ -147,7 +147,13 @@ impl<'h> Selected<'h> {
     }
 }
 
-fn row(history: &History, titles: &Titles, log: &LogHistory, release: &Release, holding: &Holding<'_>) -> Row {
+fn row(
+    history: &AuditHistory,
+    titles: &ObjectTitles,
+    log: &LogHistory,
+    release: &ReleaseFacts,
+    holding: &RecipientCopy<'_>,
+) -> Row {
     let names = &history.names;
     vec![
         time(release.time),

@@ -10,25 +10,25 @@ use crate::words::when;
 
 /// One value for every column.
 pub(super) type Row = Vec<Value>;
-pub(super) type Sink<'s> = &'s mut dyn FnMut(&[Value]) -> io::Result<()>;
+pub(super) type QueryRowSink<'s> = &'s mut dyn FnMut(&[Value]) -> io::Result<()>;
 /// Generates the rows again on each call, so that millions of them need not be held in memory.
-pub(super) type Rows<'h> = Box<dyn Fn(Sink<'_>) -> io::Result<()> + 'h>;
+pub(super) type RowGenerator<'h> = Box<dyn Fn(QueryRowSink<'_>) -> io::Result<()> + 'h>;
 
-pub(super) struct Table<'h> {
+pub(super) struct QueryTable<'h> {
     pub(super) summary: String,
     pub(super) columns: &'static [&'static str],
     /// The subset of the columns that is shown in a terminal.
     pub(super) main_columns: &'static [&'static str],
-    pub(super) rows: Rows<'h>,
+    pub(super) rows: RowGenerator<'h>,
 }
 
-impl Table<'_> {
+impl QueryTable<'_> {
     pub(super) fn empty(summary: String) -> Self {
         Self { summary, columns: &[], main_columns: &[], rows: listed(Vec::new()) }
     }
 }
 
-pub(super) fn listed<'h>(rows: Vec<Row>) -> Rows<'h> {
+pub(super) fn listed<'h>(rows: Vec<Row>) -> RowGenerator<'h> {
     Box::new(move |sink| rows.iter().try_for_each(|row| sink(row)))
 }
 
@@ -51,7 +51,7 @@ pub(super) fn overlaps(period: &Period, since: u64, until: Option<u64>) -> bool 
 /// Why a question cannot be answered.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub enum QuestionError {
+pub enum AuditQueryError {
     /// No roster lists a hub of this name.
     #[error("{0}")]
     UnknownHub(String),

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use cresset_federation::Link;
+use cresset_federation::PartnerLinkKind;
 use cresset_protocol::ids::{HubId, LogId, UnixSeconds};
 use cresset_protocol::log::bundle_signature::Period;
 use serde_json::Value;
 
-use super::table::{Row, Table, time};
-use crate::history::History;
+use super::table::{QueryTable, Row, time};
+use crate::history::AuditHistory;
 use crate::membership::log_entry;
 use crate::report::{PartnerReport, Report};
-use crate::transfers::{Export, Identity, Import, Sent};
+use crate::transfers::{ExportedItem, LoggedExport, LoggedImport, TransferredObjectId};
 use crate::words::{class_name, list};
 
 const COLUMNS: &[&str] = &[
@@ -38,28 +38,28 @@ const MAIN_COLUMNS: &[&str] =
     &["time", "direction", "hub", "partner", "file", "item", "object", "version", "origin", "proof"];
 
 #[derive(Clone, Copy)]
-enum Crossing<'h> {
-    Left(&'h Export),
-    Arrived(&'h LogId, &'h Identity, &'h Import),
+enum TransferEvent<'h> {
+    Left(&'h LoggedExport),
+    Arrived(&'h LogId, &'h TransferredObjectId, &'h LoggedImport),
 }
 
-pub(super) fn table<'h>(history: &'h History, period: &Period, report: &Report) -> Table<'h> {
-    let mut crossings: Vec<(u64, HubId, u64, Crossing<'h>)> = Vec::new();
+pub(super) fn table<'h>(history: &'h AuditHistory, period: &Period, report: &Report) -> QueryTable<'h> {
+    let mut crossings: Vec<(u64, HubId, u64, TransferEvent<'h>)> = Vec::new();
     for (id, log) in history.transfers.audited() {
         let exports = log.records.exports.iter();
         let imports = log.records.imports.iter();
-        crossings.extend(exports.map(|export| (export.time, log.hub, export.leaf, Crossing::Left(export))));
+        crossings.extend(exports.map(|export| (export.time, log.hub, export.leaf, TransferEvent::Left(export))));
         crossings.extend(
-            imports.map(|(what, import)| (import.time, log.hub, import.leaf, Crossing::Arrived(id, what, import))),
+            imports.map(|(what, import)| (import.time, log.hub, import.leaf, TransferEvent::Arrived(id, what, import))),
         );
     }
     crossings.retain(|(time, ..)| period.contains(UnixSeconds(*time)));
     crossings.sort_by_key(|(time, hub, leaf, _)| (*time, *hub, *leaf));
-    let row = move |hub: &HubId, crossing: Crossing<'h>| match crossing {
-        Crossing::Left(export) => left(history, hub, export),
-        Crossing::Arrived(log, what, import) => arrived(history, (hub, log), what, import),
+    let row = move |hub: &HubId, crossing: TransferEvent<'h>| match crossing {
+        TransferEvent::Left(export) => left(history, hub, export),
+        TransferEvent::Arrived(log, what, import) => arrived(history, (hub, log), what, import),
     };
-    Table {
+    QueryTable {
         summary: summary(history, report),
         columns: COLUMNS,
         main_columns: MAIN_COLUMNS,
@@ -67,7 +67,7 @@ pub(super) fn table<'h>(history: &'h History, period: &Period, report: &Report) 
     }
 }
 
-fn summary(history: &History, report: &Report) -> String {
+fn summary(history: &AuditHistory, report: &Report) -> String {
     let senders = history.senders();
     let hubs: BTreeSet<&str> = senders.iter().map(|hub| history.names.short(hub)).collect();
     if hubs.is_empty() {
@@ -90,15 +90,15 @@ fn summary(history: &History, report: &Report) -> String {
     lines.join("\n")
 }
 
-fn left(history: &History, hub: &HubId, export: &Export) -> Row {
+fn left(history: &AuditHistory, hub: &HubId, export: &LoggedExport) -> Row {
     let names = &history.names;
     let receiver = &export.receiver.consortium;
     let (item, origin, format, class) = match &export.item {
-        Sent::View { origin, format, .. } => {
+        ExportedItem::View { origin, format, .. } => {
             let origin = log_entry(&history.chain, origin).map(|(hub, _)| names.short(&hub.id));
             ("object", origin, Some(&**format), None)
         }
-        Sent::Withdrawal(class) => ("withdrawal", None, None, Some(class_name(*class))),
+        ExportedItem::Withdrawal(class) => ("withdrawal", None, None, Some(class_name(*class))),
     };
     vec![
         time(export.time),
@@ -122,7 +122,12 @@ fn left(history: &History, hub: &HubId, export: &Export) -> Row {
     ]
 }
 
-fn arrived(history: &History, (hub, log): (&HubId, &LogId), (object, version, _): &Identity, import: &Import) -> Row {
+fn arrived(
+    history: &AuditHistory,
+    (hub, log): (&HubId, &LogId),
+    (object, version, _): &TransferredObjectId,
+    import: &LoggedImport,
+) -> Row {
     let names = &history.names;
     let ledger = &history.transfers;
     let (withdrawn, class) = history.logs.get(log).and_then(|log| log.withdrawal_of(import.latest)).unzip();
@@ -137,7 +142,7 @@ fn arrived(history: &History, (hub, log): (&HubId, &LogId), (object, version, _)
         version.0.into(),
         ledger.origin_of(import).into(),
         import.proof.name().into(),
-        import.link.map(Link::word).into(),
+        import.link.map(PartnerLinkKind::word).into(),
         Value::from(&*import.format),
         import.tlp.label().into(),
         class.map(class_name).into(),

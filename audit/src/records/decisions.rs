@@ -9,17 +9,23 @@ use cresset_protocol::log::private::{PublishAudit, ReleaseShare};
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::object::publish_share::PublishShare;
 
-use super::{Place, Records};
-use crate::attachments::Fetch;
-use crate::context::Gathered;
-use crate::facts::Table;
-use crate::matching::Message;
+use super::{IndexedLeaf, RecordChecker};
+use crate::attachments::FetchRecord;
+use crate::context::ReplayAccumulator;
+use crate::facts::CheckedDecisionTable;
+use crate::matching::MatchMessageSummary;
 use crate::release::judge;
 use crate::views::OpenRelease;
 use crate::words::{chain, format_name, plain};
 
-impl Records<'_, '_> {
-    pub(super) fn release(&mut self, at: &Place<'_>, opening: &Opening, audit: Option<&[u8]>, gathered: &mut Gathered) {
+impl RecordChecker<'_, '_> {
+    pub(super) fn release(
+        &mut self,
+        at: &IndexedLeaf<'_>,
+        opening: &Opening,
+        audit: Option<&[u8]>,
+        gathered: &mut ReplayAccumulator,
+    ) {
         let share = match ReleaseShare::decode(&opening.share) {
             Ok(share) => share,
             Err(error) => return self.invalid(at, gathered, chain(&error)),
@@ -52,7 +58,7 @@ impl Records<'_, '_> {
         }
         if let Some((audit, bytes)) = judged.table.as_ref().zip(audit) {
             self.note_container(audit);
-            let table = Table { audit, bytes, is_confirmed: judged.decisions.is_some() };
+            let table = CheckedDecisionTable { audit, bytes, is_confirmed: judged.decisions.is_some() };
             self.out.facts.release((at.index, at.leaf.time.0), judged.open.share(), &table);
         }
         let (left_out, decided) = &judged.left_out;
@@ -72,7 +78,13 @@ impl Records<'_, '_> {
         self.close_if_complete(&at.leaf.commitment);
     }
 
-    pub(super) fn publish(&mut self, at: &Place<'_>, opening: &Opening, audit: Option<&[u8]>, gathered: &mut Gathered) {
+    pub(super) fn publish(
+        &mut self,
+        at: &IndexedLeaf<'_>,
+        opening: &Opening,
+        audit: Option<&[u8]>,
+        gathered: &mut ReplayAccumulator,
+    ) {
         let share = match PublishShare::from_bytes(&opening.share) {
             Ok(share) => share,
             Err(error) => return self.invalid(at, gathered, chain(&error)),
@@ -82,7 +94,7 @@ impl Records<'_, '_> {
         let marking = &share.marking;
         let format = format_name(&share.media_type);
         let imported = self.import(at, &share, gathered).map(|words| format!("; {words}")).unwrap_or_default();
-        let message = Message::of(&share);
+        let message = MatchMessageSummary::of(&share);
         // Omit private-matching messages: they go to every hub daily, and would crowd shared objects out of the report.
         if message.is_some() && gathered.journeys.forget(&key) {
             self.out.counts.matching_views += 1;
@@ -119,7 +131,7 @@ impl Records<'_, '_> {
     }
 
     /// Counts a leaf whose RELEASE is unknown as a view of the current RELEASE, if that still expects a view.
-    pub(super) fn unopened_view(&mut self, at: &Place<'_>, gathered: &mut Gathered) {
+    pub(super) fn unopened_view(&mut self, at: &IndexedLeaf<'_>, gathered: &mut ReplayAccumulator) {
         if at.leaf.kind == LeafKind::KeyGrant {
             return;
         }
@@ -144,7 +156,7 @@ impl Records<'_, '_> {
         self.audiences.view(at.index, at.header, permitted, &mut gathered.findings);
     }
 
-    pub(super) fn key_grant(&mut self, at: &Place<'_>, opening: &Opening, gathered: &mut Gathered) {
+    pub(super) fn key_grant(&mut self, at: &IndexedLeaf<'_>, opening: &Opening, gathered: &mut ReplayAccumulator) {
         match codec::decode(&opening.share, KeyGrantShare::BYTES_MAX) {
             Ok(share) => self.audiences.grant(at.index, at.header, share, &mut gathered.findings),
             Err(error) => self.invalid(at, gathered, chain(&error)),
@@ -152,7 +164,7 @@ impl Records<'_, '_> {
     }
 
     /// Stores a Fetch record with the best earlier release in this log. [`crate::fetches`] checks it across log generations.
-    pub(super) fn fetch(&mut self, at: &Place<'_>, opening: &Opening, gathered: &mut Gathered) {
+    pub(super) fn fetch(&mut self, at: &IndexedLeaf<'_>, opening: &Opening, gathered: &mut ReplayAccumulator) {
         let FetchShare { object, hub, .. } = match FetchShare::decode(&opening.share) {
             Ok(share) => share,
             Err(error) => return self.invalid(at, gathered, chain(&error)),
@@ -161,7 +173,7 @@ impl Records<'_, '_> {
         let time = at.leaf.time.0;
         let is_all_shown = self.is_all_shown();
         let ground = self.out.attachments.ground(object, &hub);
-        self.out.attachments.fetches.push(Fetch { leaf, time, object, hub, ground, is_all_shown });
+        self.out.attachments.fetches.push(FetchRecord { leaf, time, object, hub, ground, is_all_shown });
     }
 
     /// Whether the bundle contains the private openings of all leaves so far.
@@ -170,7 +182,7 @@ impl Records<'_, '_> {
     }
 
     /// Reports released views without a PUBLISH leaf, and checks views that precede their key grant.
-    pub(super) fn finish_views(&mut self, gathered: &mut Gathered) {
+    pub(super) fn finish_views(&mut self, gathered: &mut ReplayAccumulator) {
         (self.out.recipients, self.out.counts.audiences_confirmed) =
             self.audiences.finish(&self.out.selection.period, &mut gathered.findings);
         if !self.shown {

@@ -19,24 +19,24 @@ use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::heads::HeadsTable;
 use cresset_protocol::log::kinds::RecordKind;
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
-use cresset_protocol::log::manifest::Prologue;
-use cresset_protocol::log::public::Destruction;
+use cresset_protocol::log::manifest::PreviousGeneration;
+use cresset_protocol::log::public::DestructionStatus;
 use cresset_protocol::log::record::{AuditPart, Opening};
 use serde::Serialize;
 
-use self::openings::Openings;
+use self::openings::AbsentOpenings;
 use self::roster_order::RosterOrder;
-use self::selection::Selection;
+use self::selection::ExpectedRecords;
 pub(crate) use self::slots::Receipt;
 use crate::alerts::AlertRecords;
 use crate::attachments::AttachmentRecords;
-use crate::audience::{Audiences, Recipients};
-use crate::bundle::{AUDIT_FRAME_BYTES, Bundle, BundleFault};
-use crate::context::{Context, Gathered, Owner};
-use crate::departure::{Accounts, Departure};
-use crate::facts::{Event, EventKind, Facts};
-use crate::policy::Policies;
-use crate::signature::Signed;
+use crate::audience::{AudienceChecker, RecipientsByView};
+use crate::bundle::{AUDIT_FRAME_BYTES, Bundle, BundleReadError};
+use crate::context::{LogOwner, ReplayAccumulator, ReplayContext};
+use crate::departure::{DepartureDeclaration, DisposalTracker};
+use crate::facts::{LeafEvent, LeafEventKind, LogFacts};
+use crate::policy::PolicyTracker;
+use crate::signature::VerifiedBundleSignature;
 use crate::tiles::TreeBuilder;
 use crate::transfers::TransferRecords;
 use crate::verdict::Verdict;
@@ -51,7 +51,7 @@ pub(crate) struct RecordsReplay {
     /// For each other log, the largest size in this log's HEADS leaves, even if no bundle has that many leaves.
     pub(crate) named: BTreeMap<LogId, u64>,
     /// The permitted recipients of each view, according to the decision tables.
-    pub(crate) recipients: Recipients,
+    pub(crate) recipients: RecipientsByView,
     /// The hub's receipts for logs that are in scope or whose owner's bundle is available.
     pub(crate) receipts: Vec<Receipt>,
     /// The leaves whose private opening is missing and was not erased, formatted as ranges.
@@ -61,10 +61,10 @@ pub(crate) struct RecordsReplay {
     /// Leaves below this index require confirmation.
     pub(crate) scope_end: u64,
     pub(crate) closed: bool,
-    pub(crate) departure: Option<Departure>,
-    pub(crate) policies: Policies,
-    pub(crate) selection: Selection,
-    pub(crate) facts: Facts,
+    pub(crate) departure: Option<DepartureDeclaration>,
+    pub(crate) policies: PolicyTracker,
+    pub(crate) selection: ExpectedRecords,
+    pub(crate) facts: LogFacts,
     pub(crate) alerts: AlertRecords,
     pub(crate) attachments: AttachmentRecords,
     pub(crate) transfers: TransferRecords,
@@ -111,8 +111,8 @@ fn is_zero(count: &u64) -> bool {
     *count == 0
 }
 
-pub(crate) struct Records<'a, 'c> {
-    cx: &'c Context<'a>,
+pub(crate) struct RecordChecker<'a, 'c> {
+    cx: &'c ReplayContext<'a>,
     bundle: &'a Bundle<'a>,
     log: LogId,
     size: u64,
@@ -122,39 +122,39 @@ pub(crate) struct Records<'a, 'c> {
     /// Whether the bundle has any audit part of this log.
     has_audit: bool,
     by: String,
-    owner: Option<Owner>,
-    prologue: Option<Prologue>,
+    owner: Option<LogOwner>,
+    prologue: Option<PreviousGeneration>,
     heads: HeadsTable,
     releases: BTreeMap<Commitment, OpenRelease>,
     /// The RELEASE whose key grants and views are being read. A hub appends them consecutively.
     current_release: Option<Commitment>,
-    audiences: Audiences,
+    audiences: AudienceChecker,
     roster_order: RosterOrder,
-    openings: Openings,
+    openings: AbsentOpenings,
     /// Confirmations in leaves that no valid checkpoint covers yet.
     unsigned: BTreeMap<LogId, u64>,
     withdrawn: BTreeMap<NodeHash, u64>,
     closed_at: Option<u64>,
-    left: Option<Destruction>,
-    accounts: Accounts,
+    left: Option<DestructionStatus>,
+    accounts: DisposalTracker,
     out: RecordsReplay,
 }
 
-struct Place<'l> {
+struct IndexedLeaf<'l> {
     index: u64,
     leaf: &'l Leaf,
     /// Envelope header in wire form, for the kinds that carry one.
     header: Option<&'l [u8]>,
 }
 
-impl<'a, 'c> Records<'a, 'c> {
+impl<'a, 'c> RecordChecker<'a, 'c> {
     pub(crate) fn new(
-        cx: &'c Context<'a>,
+        cx: &'c ReplayContext<'a>,
         bundle: &'a Bundle<'a>,
         listed: &BundledLog,
         by: String,
-        owner: Option<Owner>,
-        prologue: Option<Prologue>,
+        owner: Option<LogOwner>,
+        prologue: Option<PreviousGeneration>,
     ) -> Self {
         Self {
             cx,
@@ -164,7 +164,7 @@ impl<'a, 'c> Records<'a, 'c> {
             shown: listed.own && !cx.public_only,
             own: listed.own,
             has_audit: bundle.has_audit_parts(&listed.log),
-            audiences: Audiences::new(cx.consortium, listed.log, owner.as_ref().map(|owner| owner.hub)),
+            audiences: AudienceChecker::new(cx.consortium, listed.log, owner.as_ref().map(|owner| owner.hub)),
             by,
             owner,
             prologue,
@@ -172,15 +172,15 @@ impl<'a, 'c> Records<'a, 'c> {
             releases: BTreeMap::new(),
             current_release: None,
             roster_order: RosterOrder::new(cx.chain.as_ref()),
-            openings: Openings::default(),
+            openings: AbsentOpenings::default(),
             unsigned: BTreeMap::new(),
             withdrawn: BTreeMap::new(),
             closed_at: None,
             left: None,
-            accounts: Accounts::default(),
+            accounts: DisposalTracker::default(),
             out: RecordsReplay {
-                selection: Selection::of(cx, bundle, listed),
-                facts: Facts::new(cx.keep),
+                selection: ExpectedRecords::of(cx, bundle, listed),
+                facts: LogFacts::new(cx.keep),
                 ..RecordsReplay::default()
             },
         }
@@ -192,11 +192,11 @@ impl<'a, 'c> Records<'a, 'c> {
         leaf: &Leaf,
         item: Option<&SidecarItem>,
         tree: &TreeBuilder<'_>,
-        gathered: &mut Gathered,
-    ) -> Result<(), BundleFault> {
+        gathered: &mut ReplayAccumulator,
+    ) -> Result<(), BundleReadError> {
         *self.out.counts.leaves.entry(leaf.kind.name()).or_default() += 1;
-        let place = Place { index, leaf, header: item.and_then(|item| item.header.as_deref()) };
-        let invalid = |gathered: &mut Gathered, what: String| {
+        let place = IndexedLeaf { index, leaf, header: item.and_then(|item| item.header.as_deref()) };
+        let invalid = |gathered: &mut ReplayAccumulator, what: String| {
             gathered.findings.of_leaf(Verdict::Invalid, &self.log, index, what);
         };
         if let Some(kind) = misplaced(index, leaf.kind, self.prologue.is_some()) {
@@ -259,7 +259,7 @@ impl<'a, 'c> Records<'a, 'c> {
     }
 
     /// Runs the checks that need the whole log.
-    pub(crate) fn finish(mut self, gathered: &mut Gathered) -> Result<RecordsReplay, BundleFault> {
+    pub(crate) fn finish(mut self, gathered: &mut ReplayAccumulator) -> Result<RecordsReplay, BundleReadError> {
         let log = self.log;
         if let Some(at) = self.closed_at {
             self.out.closed = true;
@@ -279,26 +279,31 @@ impl<'a, 'c> Records<'a, 'c> {
     }
 
     /// Records an event about leaf `target` of `log`, if the bundle of that log's owner is available.
-    fn note_event(&mut self, at: &Place<'_>, (log, target): (LogId, LeafIndex), (kind, time): (EventKind, u64)) {
+    fn note_event(
+        &mut self,
+        at: &IndexedLeaf<'_>,
+        (log, target): (LogId, LeafIndex),
+        (kind, time): (LeafEventKind, u64),
+    ) {
         if let Some(owner) = self.owner.as_ref().filter(|_| self.cx.opened.contains(&log)) {
-            self.out.facts.event(log, Event { target: target.0, by: owner.hub, leaf: at.index, time, kind });
+            self.out.facts.event(log, LeafEvent { target: target.0, by: owner.hub, leaf: at.index, time, kind });
         }
     }
 
     /// Reports data from a newer version as INCOMPLETE: the log's signatures cover it, but its content cannot be checked.
-    fn unknown(&self, at: &Place<'_>, gathered: &mut Gathered, what: &str) {
+    fn unknown(&self, at: &IndexedLeaf<'_>, gathered: &mut ReplayAccumulator, what: &str) {
         let what = format!("{what} is not known to this auditor and was not replayed; use a newer cresset-audit");
         gathered.findings.of_leaf(Verdict::Incomplete, &self.log, at.index, what);
     }
 
     /// Reports that a private record is missing, unless the leaf that needs it is outside the audited period.
-    fn not_shown(&self, index: u64, gathered: &mut Gathered, what: &str) {
+    fn not_shown(&self, index: u64, gathered: &mut ReplayAccumulator, what: &str) {
         if self.out.selection.period.contains(&index) {
             gathered.findings.of_leaf(Verdict::Incomplete, &self.log, index, what);
         }
     }
 
-    fn account_for_openings(&mut self, gathered: &mut Gathered) {
+    fn account_for_openings(&mut self, gathered: &mut ReplayAccumulator) {
         let account = self.openings.account();
         self.out.counts.erased = account.erased;
         self.out.unopened_count = account.missing + account.erased + self.out.counts.openings_out_of_scope;
@@ -309,7 +314,9 @@ impl<'a, 'c> Records<'a, 'c> {
                 let leaves = &account.ranges;
                 let what = format!("{count} private openings are neither shown nor erased: leaves {leaves}");
                 gathered.findings.of_log(Verdict::Incomplete, &self.log, what);
-                if let Some(options) = self.cx.signatures.get(&self.bundle.digest()).and_then(Signed::scope_options) {
+                if let Some(options) =
+                    self.cx.signatures.get(&self.bundle.digest()).and_then(VerifiedBundleSignature::scope_options)
+                {
                     let what = format!(
                         "its hub exported only a part: ask for a whole bundle, or audit that part with `{options}`"
                     );
@@ -327,11 +334,11 @@ impl<'a, 'c> Records<'a, 'c> {
 
     fn private(
         &mut self,
-        at: &Place<'_>,
+        at: &IndexedLeaf<'_>,
         opening: &Opening,
         tree: &TreeBuilder<'_>,
-        gathered: &mut Gathered,
-    ) -> Result<Option<RecordKind>, BundleFault> {
+        gathered: &mut ReplayAccumulator,
+    ) -> Result<Option<RecordKind>, BundleReadError> {
         if !self.own {
             self.invalid(at, gathered, "unexpected private opening for another hub's log".to_owned());
             return Ok(None);
@@ -384,7 +391,11 @@ impl<'a, 'c> Records<'a, 'c> {
         Ok(Some(kind))
     }
 
-    fn audit_part(&self, at: &Place<'_>, opening: &Opening) -> Result<Result<Option<AuditPart>, String>, BundleFault> {
+    fn audit_part(
+        &self,
+        at: &IndexedLeaf<'_>,
+        opening: &Opening,
+    ) -> Result<Result<Option<AuditPart>, String>, BundleReadError> {
         let path = LogPaths(self.log).audit(LeafIndex(at.index));
         let Some(bytes) = self.bundle.read(&path)? else { return Ok(Ok(None)) };
         let part: Result<AuditPart, _> = codec::decode(&bytes, RELEASE_AUDIT_BYTES_MAX + AUDIT_FRAME_BYTES);
@@ -394,7 +405,7 @@ impl<'a, 'c> Records<'a, 'c> {
         }))
     }
 
-    fn invalid(&self, at: &Place<'_>, gathered: &mut Gathered, what: String) {
+    fn invalid(&self, at: &IndexedLeaf<'_>, gathered: &mut ReplayAccumulator, what: String) {
         gathered.findings.of_leaf(Verdict::Invalid, &self.log, at.index, plain(&what));
     }
 }

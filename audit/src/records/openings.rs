@@ -9,7 +9,7 @@ const RANGES_NAMED: usize = 12;
 
 /// The leaves of one log whose private opening is absent.
 #[derive(Default)]
-pub(super) struct Openings {
+pub(super) struct AbsentOpenings {
     /// Ascending half-open ranges.
     runs: Vec<(u64, u64)>,
     overflow: u64,
@@ -19,7 +19,7 @@ pub(super) struct Openings {
     erased: BTreeSet<u64>,
 }
 
-pub(super) struct Account {
+pub(super) struct AbsentOpeningsSummary {
     /// The number of absent openings without an ERASE record.
     pub(super) missing: u64,
     /// The first missing leaf indexes, formatted like `4-6, 9`.
@@ -30,7 +30,7 @@ pub(super) struct Account {
     pub(super) unexcused: Vec<u64>,
 }
 
-impl Openings {
+impl AbsentOpenings {
     /// Must be called with ascending indexes.
     pub(super) fn note_missing(&mut self, index: u64) {
         if let Some((_, end)) = self.runs.last_mut().filter(|(_, end)| *end == index) {
@@ -58,11 +58,11 @@ impl Openings {
         self.runs.is_empty()
     }
 
-    pub(super) fn account(&self) -> Account {
+    pub(super) fn account(&self) -> AbsentOpeningsSummary {
         let absent: u64 = self.runs.iter().map(|(start, end)| end - start).sum();
         let erased = self.erased.len() as u64;
         let unexcused = self.erased.difference(&self.views).copied().collect();
-        Account { missing: absent - erased + self.overflow, ranges: self.ranges(), erased, unexcused }
+        AbsentOpeningsSummary { missing: absent - erased + self.overflow, ranges: self.ranges(), erased, unexcused }
     }
 
     fn ranges(&self) -> String {
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn an_erase_counts_only_for_an_absent_opening_and_excuses_only_a_view() {
-        let mut openings = Openings::default();
+        let mut openings = AbsentOpenings::default();
         [4, 5, 6, 7, 9, 12].into_iter().for_each(|index| openings.note_missing(index));
         openings.note_view(6);
         [6, 8, 12, 13].into_iter().for_each(|index| openings.note_erased(index));

@@ -8,20 +8,20 @@ use cresset_protocol::log::heads::LogHead;
 use cresset_protocol::log::public::{PublicShare, ShareError};
 use cresset_protocol::log::record::Opening;
 
-use super::{Place, Records};
-use crate::bundle::BundleFault;
-use crate::context::Gathered;
+use super::{IndexedLeaf, RecordChecker};
+use crate::bundle::BundleReadError;
+use crate::context::ReplayAccumulator;
 use crate::tiles::TreeBuilder;
 use crate::verdict::Verdict;
 use crate::words::chain;
 
-impl Records<'_, '_> {
+impl RecordChecker<'_, '_> {
     pub(super) fn public(
         &mut self,
-        at: &Place<'_>,
+        at: &IndexedLeaf<'_>,
         opening: &Opening,
         tree: &TreeBuilder<'_>,
-        gathered: &mut Gathered,
+        gathered: &mut ReplayAccumulator,
     ) {
         let share = match PublicShare::decode(at.leaf, &self.log, &opening.share) {
             Ok(share) => share,
@@ -74,7 +74,7 @@ impl Records<'_, '_> {
         }
     }
 
-    fn heads(&mut self, at: &Place<'_>, heads: &[LogHead], gathered: &mut Gathered) {
+    fn heads(&mut self, at: &IndexedLeaf<'_>, heads: &[LogHead], gathered: &mut ReplayAccumulator) {
         for head in heads {
             if self.heads.get(&head.log).is_some_and(|known| known.size > head.size) {
                 self.invalid(at, gathered, format!("HEADS reports a smaller size than before for log {}", head.log));
@@ -88,7 +88,7 @@ impl Records<'_, '_> {
     }
 
     /// Compares a head that this log confirms with the replica of the confirmed log.
-    fn compare_head(&mut self, at: &Place<'_>, head: &LogHead, gathered: &mut Gathered) {
+    fn compare_head(&mut self, at: &IndexedLeaf<'_>, head: &LogHead, gathered: &mut ReplayAccumulator) {
         self.out.named.insert(head.log, head.size.0);
         let Some(root) = self.cx.trees.get(&head.log).and_then(|tree| tree.root_at(head.size)) else {
             self.out.counts.heads_not_compared += 1;
@@ -104,7 +104,13 @@ impl Records<'_, '_> {
         }
     }
 
-    fn roster(&mut self, at: &Place<'_>, version: RosterVersion, digest: RosterDigest, gathered: &mut Gathered) {
+    fn roster(
+        &mut self,
+        at: &IndexedLeaf<'_>,
+        version: RosterVersion,
+        digest: RosterDigest,
+        gathered: &mut ReplayAccumulator,
+    ) {
         let Some(rosters) = self.cx.chain.as_ref() else { return };
         self.roster_order.note(version, digest, at.index, at.leaf.time);
         if let Err((verdict, what)) = crate::membership::named(rosters, version, digest) {
@@ -117,7 +123,7 @@ impl Records<'_, '_> {
     }
 
     /// Verifies fork evidence. Valid evidence marks the accused log as DIVERGED, whichever log contains it.
-    fn evidence(&mut self, index: Option<u64>, share: &EvidenceShare, gathered: &mut Gathered) {
+    fn evidence(&mut self, index: Option<u64>, share: &EvidenceShare, gathered: &mut ReplayAccumulator) {
         let rosters = self.cx.chain.as_ref().ok_or_else(|| "no roster is available to verify it".to_owned());
         match rosters.and_then(|rosters| crate::membership::judge(rosters, share)) {
             Ok(fork) => {
@@ -136,7 +142,7 @@ impl Records<'_, '_> {
         }
     }
 
-    pub(super) fn check_evidence_files(&mut self, gathered: &mut Gathered) -> Result<(), BundleFault> {
+    pub(super) fn check_evidence_files(&mut self, gathered: &mut ReplayAccumulator) -> Result<(), BundleReadError> {
         let prefix = format!("logs/{}/evidence/", self.log);
         for path in self.bundle.below(&prefix) {
             let bytes = self.bundle.require(path)?;
@@ -151,7 +157,14 @@ impl Records<'_, '_> {
         Ok(())
     }
 
-    fn predecessor(&mut self, at: &Place<'_>, log: &LogId, size: TreeSize, root: NodeHash, gathered: &mut Gathered) {
+    fn predecessor(
+        &mut self,
+        at: &IndexedLeaf<'_>,
+        log: &LogId,
+        size: TreeSize,
+        root: NodeHash,
+        gathered: &mut ReplayAccumulator,
+    ) {
         let known = self.cx.trees.get(log).and_then(|tree| tree.root_at(size));
         if known.is_some_and(|known| known != root) {
             let what = format!("leaf {} of its successor continues another root at size {size}", at.index);

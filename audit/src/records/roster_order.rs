@@ -12,11 +12,11 @@ const OVERTAKING_HEADS_MAX: u64 = 3;
 pub(super) struct RosterOrder {
     /// Conflicting rosters are left out: a hub that learns of a conflict rightly returns to the version before.
     in_force: BTreeSet<RosterDigest>,
-    first_named: BTreeMap<RosterVersion, Named>,
+    first_named: BTreeMap<RosterVersion, RosterMention>,
     heads: u64,
 }
 
-struct Named {
+struct RosterMention {
     index: u64,
     time: UnixSeconds,
     heads_before: u64,
@@ -32,7 +32,7 @@ impl RosterOrder {
     pub(super) fn note(&mut self, version: RosterVersion, digest: RosterDigest, index: u64, time: UnixSeconds) {
         let is_newer = self.first_named.last_key_value().is_none_or(|(newest, _)| version > *newest);
         if is_newer && self.in_force.contains(&digest) {
-            self.first_named.insert(version, Named { index, time, heads_before: self.heads });
+            self.first_named.insert(version, RosterMention { index, time, heads_before: self.heads });
         }
     }
 

@@ -5,19 +5,19 @@ use std::ops::Range;
 use cresset_protocol::log::bundle::{BundledLog, LogPaths, decode_leaves, leaf_bundles};
 
 use crate::bundle::Bundle;
-use crate::context::Context;
+use crate::context::ReplayContext;
 
 /// The private records that the bundle of a log's owner must contain.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Selection {
+pub(crate) struct ExpectedRecords {
     /// The leaves of the audited period.
     pub(crate) period: Range<u64>,
     /// Whether the auditor accepts the hub's signed claim that the omitted records concern none of the selected hubs.
     pub(crate) is_by_hub: bool,
 }
 
-impl Selection {
-    pub(super) fn of(cx: &Context<'_>, bundle: &Bundle<'_>, listed: &BundledLog) -> Self {
+impl ExpectedRecords {
+    pub(super) fn of(cx: &ReplayContext<'_>, bundle: &Bundle<'_>, listed: &BundledLog) -> Self {
         if !listed.own {
             return Self { period: 0..listed.size.0, is_by_hub: false };
         }

@@ -3,15 +3,15 @@
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LogId, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
-use cresset_protocol::log::public::Destruction;
+use cresset_protocol::log::public::DestructionStatus;
 use cresset_protocol::log::record::Opening;
-use cresset_protocol::log::slot::{Outcome, SlotAudit, SlotShare, Statement};
+use cresset_protocol::log::slot::{ReceiptOutcome, SlotAudit, SlotShare, SlotStatement};
 
-use super::{Place, Records};
-use crate::context::Gathered;
-use crate::departure::Departure;
-use crate::facts::EventKind;
-use crate::journey::Step;
+use super::{IndexedLeaf, RecordChecker};
+use crate::context::ReplayAccumulator;
+use crate::departure::DepartureDeclaration;
+use crate::facts::LeafEventKind;
+use crate::journey::JourneyStep;
 use crate::verdict::Verdict;
 use crate::words::{chain, plain};
 
@@ -27,8 +27,14 @@ pub(crate) struct Receipt {
     pub(crate) accepted: bool,
 }
 
-impl Records<'_, '_> {
-    pub(super) fn slot(&mut self, at: &Place<'_>, opening: &Opening, audit: Option<&[u8]>, gathered: &mut Gathered) {
+impl RecordChecker<'_, '_> {
+    pub(super) fn slot(
+        &mut self,
+        at: &IndexedLeaf<'_>,
+        opening: &Opening,
+        audit: Option<&[u8]>,
+        gathered: &mut ReplayAccumulator,
+    ) {
         let share: SlotShare = match codec::decode(&opening.share, SHARE_BYTES_MAX) {
             Ok(share) => share,
             Err(error) => return self.invalid(at, gathered, chain(&error)),
@@ -51,7 +57,7 @@ impl Records<'_, '_> {
     }
 
     /// Records a statement about a leaf of another log, and checks the leaf's hash if that log is available.
-    fn statement(&mut self, at: &Place<'_>, statement: &Statement, gathered: &mut Gathered) {
+    fn statement(&mut self, at: &IndexedLeaf<'_>, statement: &SlotStatement, gathered: &mut ReplayAccumulator) {
         self.out.counts.statements += 1;
         self.accounts.note(statement);
         let target = *statement.target();
@@ -62,36 +68,36 @@ impl Records<'_, '_> {
                 format!("a hub's statement has a different hash for leaf {} than log {}", target.index.0, target.log);
             gathered.findings.of_leaf(Verdict::Diverged, &target.log, target.index.0, what);
         }
-        if let Statement::Receive { outcome, at: time, .. } = statement
+        if let SlotStatement::Receive { outcome, at: time, .. } = statement
             && (self.cx.scope.contains(&target.log) || self.cx.opened.contains(&target.log))
         {
-            let accepted = matches!(outcome, Outcome::Admitted | Outcome::Held);
+            let accepted = matches!(outcome, ReceiptOutcome::Admitted | ReceiptOutcome::Held);
             let log = target.log;
             let index = target.index.0;
             self.out.receipts.push(Receipt { log, index, slot: at.index, time: *time, accepted });
         }
-        self.note_event(at, (target.log, target.index), EventKind::of(statement));
+        self.note_event(at, (target.log, target.index), LeafEventKind::of(statement));
         // Journeys exist only for logs whose owner's bundle is available.
         if !self.cx.opened.contains(&target.log) {
             return;
         }
         let (what, time) = match statement {
-            Statement::Receive { outcome, at, reason, .. } => {
+            SlotStatement::Receive { outcome, at, reason, .. } => {
                 let reason = reason.as_deref().map_or(String::new(), |reason| format!(" ({})", plain(reason)));
                 (format!("received: {outcome:?}{reason}"), at)
             }
-            Statement::Erase { extent, cause, at, kept_on, .. } => {
+            SlotStatement::Erase { extent, cause, at, kept_on, .. } => {
                 let kept = kept_on.as_deref().map_or(String::new(), |on| format!(", kept on {}", plain(on)));
                 (format!("erased: {extent:?}, {cause:?}{kept}"), at)
             }
-            Statement::Ack { at, .. } => ("acknowledged".to_owned(), at),
+            SlotStatement::Ack { at, .. } => ("acknowledged".to_owned(), at),
         };
-        let step = Step { by: self.by.clone(), index: at.index, time: time.0, what };
+        let step = JourneyStep { by: self.by.clone(), index: at.index, time: time.0, what };
         gathered.statements.add(target.log, target.index.0, step);
     }
 
     /// Checks the declaration of a departing hub against its own statements.
-    pub(super) fn departure(&self, gathered: &mut Gathered) -> Option<Departure> {
+    pub(super) fn departure(&self, gathered: &mut ReplayAccumulator) -> Option<DepartureDeclaration> {
         let (index, declared) = self.closed_at.zip(self.left)?;
         let account = self.shown.then(|| {
             let (account, faults) = self
@@ -102,6 +108,6 @@ impl Records<'_, '_> {
             }
             account
         });
-        Some(Departure { index, some_kept: declared == Destruction::SomeKept, account })
+        Some(DepartureDeclaration { index, some_kept: declared == DestructionStatus::SomeKept, account })
     }
 }

@@ -7,23 +7,23 @@ use cresset_protocol::log::public::{EraseShare, ErasedExtent};
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::slot::LeafRef;
 
-use super::{Place, Records};
-use crate::context::Gathered;
-use crate::facts::EventKind;
-use crate::journey::Step;
+use super::{IndexedLeaf, RecordChecker};
+use crate::context::ReplayAccumulator;
+use crate::facts::LeafEventKind;
+use crate::journey::JourneyStep;
 use crate::membership::log_entry;
 use crate::tiles::{ReplayedTree, TreeBuilder};
 use crate::verdict::Verdict;
 use crate::words::{chain, plain};
 
-impl Records<'_, '_> {
+impl RecordChecker<'_, '_> {
     pub(super) fn withdraw(
         &mut self,
-        at: &Place<'_>,
+        at: &IndexedLeaf<'_>,
         opening: &Opening,
         audit: Option<&[u8]>,
         tree: &TreeBuilder<'_>,
-        gathered: &mut Gathered,
+        gathered: &mut ReplayAccumulator,
     ) {
         let share = match WithdrawShare::decode(&opening.share) {
             Ok(share) => share,
@@ -38,7 +38,7 @@ impl Records<'_, '_> {
             return;
         }
         let reason = audit.filter(|text| !text.is_empty()).map(|text| plain(&String::from_utf8_lossy(text)).into());
-        let event = (EventKind::Withdrawn(share.reason.0, reason), at.leaf.time.0);
+        let event = (LeafEventKind::Withdrawn(share.reason.0, reason), at.leaf.time.0);
         self.note_event(at, (share.target_log.unwrap_or(self.log), share.target), event);
         if share.target_log.is_none() {
             self.out.attachments.note_withdrawal(share.target.0);
@@ -48,16 +48,16 @@ impl Records<'_, '_> {
 
     pub(super) fn erase(
         &mut self,
-        at: &Place<'_>,
+        at: &IndexedLeaf<'_>,
         share: &EraseShare,
         tree: &TreeBuilder<'_>,
-        gathered: &mut Gathered,
+        gathered: &mut ReplayAccumulator,
     ) {
         let target = LeafRef { log: self.log, index: share.target, leaf: NodeHash(at.leaf.binding.0) };
         if !self.target(at, &target, share.target_log, tree, gathered) {
             return;
         }
-        let event = (EventKind::Destroyed(share.cause), share.erased.0);
+        let event = (LeafEventKind::Destroyed(share.cause), share.erased.0);
         self.note_event(at, (share.target_log.unwrap_or(self.log), share.target), event);
         if share.target_log.is_none() {
             if share.extent == ErasedExtent::PayloadAndOpening {
@@ -70,11 +70,11 @@ impl Records<'_, '_> {
     /// Checks that the target hash of an ERASE or WITHDRAW matches an earlier leaf of this log or of an earlier generation.
     fn target(
         &mut self,
-        at: &Place<'_>,
+        at: &IndexedLeaf<'_>,
         target: &LeafRef,
         elsewhere: Option<LogId>,
         tree: &TreeBuilder<'_>,
-        gathered: &mut Gathered,
+        gathered: &mut ReplayAccumulator,
     ) -> bool {
         let fits = match elsewhere {
             None => target.index.0 < at.index && tree.earlier(target.index) == Some(target.leaf),
@@ -97,7 +97,7 @@ impl Records<'_, '_> {
     }
 
     /// Checks that the public target hash of each WITHDRAW leaf belongs to an earlier leaf of the log.
-    pub(super) fn check_withdrawals(&mut self, gathered: &mut Gathered) {
+    pub(super) fn check_withdrawals(&mut self, gathered: &mut ReplayAccumulator) {
         // If the log continues an earlier generation, the target may be in that generation.
         if self.withdrawn.is_empty() || self.prologue.is_some() {
             return;
@@ -116,8 +116,8 @@ impl Records<'_, '_> {
         }
     }
 
-    fn about_own(&self, at: &Place<'_>, target: u64, what: String, gathered: &mut Gathered) {
-        let step = Step { by: self.by.clone(), index: at.index, time: at.leaf.time.0, what };
+    fn about_own(&self, at: &IndexedLeaf<'_>, target: u64, what: String, gathered: &mut ReplayAccumulator) {
+        let step = JourneyStep { by: self.by.clone(), index: at.index, time: at.leaf.time.0, what };
         gathered.journeys.about(&self.log, target, step);
     }
 }

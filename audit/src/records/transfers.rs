@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use cresset_federation::{Item, Link, OriginProof, Receiver, TransferAudit, TransferShare, kept_share};
+use cresset_federation::{
+    OriginProof, PartnerLinkKind, ReceivingHub, TransferAudit, TransferItem, TransferShare, kept_share,
+};
 use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
 use cresset_protocol::log::private::ReleaseShare;
@@ -10,20 +12,20 @@ use cresset_protocol::log::record::Opening;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::publish_share::PublishShare;
 
-use super::{Place, Records};
-use crate::context::Gathered;
-use crate::partners::{GRACE_SECONDS, Occasion};
-use crate::transfers::{Export, Import, Proof, Sent};
+use super::{IndexedLeaf, RecordChecker};
+use crate::context::ReplayAccumulator;
+use crate::partners::{GRACE_SECONDS, TransferContext};
+use crate::transfers::{ExportedItem, LoggedExport, LoggedImport, OriginProofStatus};
 use crate::verdict::Verdict;
 use crate::words::{chain, count, format_name};
 
-impl Records<'_, '_> {
+impl RecordChecker<'_, '_> {
     pub(super) fn transfer(
         &mut self,
-        at: &Place<'_>,
+        at: &IndexedLeaf<'_>,
         opening: &Opening,
         audit: Option<&[u8]>,
-        gathered: &mut Gathered,
+        gathered: &mut ReplayAccumulator,
     ) {
         let share = match TransferShare::decode(&opening.share) {
             Ok(share) => share,
@@ -40,7 +42,7 @@ impl Records<'_, '_> {
             *self.out.transfers.files.entry(receiver.consortium).or_default() += 1;
         }
         // Withdrawals may be transferred even without an agreement.
-        let has_objects = items.iter().any(|item| matches!(item, Item::Object(_)));
+        let has_objects = items.iter().any(|item| matches!(item, TransferItem::Object(_)));
         let occasion = self.occasion(at).filter(|_| has_objects);
         let ceiling = occasion.map_or(Ok(link.ceiling_max()), |occasion| self.ceiling(&occasion, &share));
         let ceiling = ceiling.unwrap_or_else(|why| {
@@ -50,28 +52,30 @@ impl Records<'_, '_> {
         });
         for item in items {
             let (object, version, item) = match item {
-                Item::Object(view) => {
+                TransferItem::Object(view) => {
                     let root = view.object_root;
                     let origin = view.origin.map_or(self.log, |origin| origin.log);
                     let format = format_name(&view.media_type).into();
-                    (view.uuid, view.version, Sent::View { root, format, origin, ceiling })
+                    (view.uuid, view.version, ExportedItem::View { root, format, origin, ceiling })
                 }
-                Item::Withdrawal(taken) => (taken.uuid, taken.version, Sent::Withdrawal(taken.class.0)),
+                TransferItem::Withdrawal(taken) => (taken.uuid, taken.version, ExportedItem::Withdrawal(taken.class.0)),
             };
             let leaf = at.index;
             let time = at.leaf.time.0;
-            self.out.transfers.exports.push(Export { leaf, time, receiver, link, file, object, version, item });
+            self.out.transfers.exports.push(LoggedExport { leaf, time, receiver, link, file, object, version, item });
         }
     }
 
     /// Returns the strictest label that this transfer file was allowed to carry.
-    fn ceiling(&self, occasion: &Occasion, share: &TransferShare) -> Result<Tlp, &'static str> {
+    fn ceiling(&self, occasion: &TransferContext, share: &TransferShare) -> Result<Tlp, &'static str> {
         if !self.cx.agreements.has_role_for(occasion, share.link) {
             return Err("the hub's roles in the roster do not fit this kind of link");
         }
         match share.link {
-            Link::Bridge => self.cx.agreements.permit(occasion, &share.receiver.consortium).map(|entry| entry.ceiling),
-            Link::AirGap => Ok(Link::AirGap.ceiling_max()),
+            PartnerLinkKind::Bridge => {
+                self.cx.agreements.permit(occasion, &share.receiver.consortium).map(|entry| entry.ceiling)
+            }
+            PartnerLinkKind::AirGap => Ok(PartnerLinkKind::AirGap.ceiling_max()),
         }
     }
 
@@ -87,10 +91,10 @@ impl Records<'_, '_> {
     /// Runs [`Self::import`] for a RELEASE without views. Its decision table may embed the `PublishShare` of the hub's own copy.
     pub(super) fn kept_import(
         &mut self,
-        at: &Place<'_>,
+        at: &IndexedLeaf<'_>,
         release: &ReleaseShare,
         table: &[u8],
-        gathered: &mut Gathered,
+        gathered: &mut ReplayAccumulator,
     ) -> Option<String> {
         let bytes = Some(table).filter(|_| release.views == 0).and_then(kept_share)?;
         let is_its_own = |share: &PublishShare| (share.uuid, share.version) == (release.uuid, release.version);
@@ -106,7 +110,12 @@ impl Records<'_, '_> {
     }
 
     /// Checks a view that has an origin proof, and describes where it is from.
-    pub(super) fn import(&mut self, at: &Place<'_>, share: &PublishShare, gathered: &mut Gathered) -> Option<String> {
+    pub(super) fn import(
+        &mut self,
+        at: &IndexedLeaf<'_>,
+        share: &PublishShare,
+        gathered: &mut ReplayAccumulator,
+    ) -> Option<String> {
         let proof = match OriginProof::of_share(share) {
             Ok(proof) => proof?,
             Err(error) => {
@@ -127,8 +136,8 @@ impl Records<'_, '_> {
         for fault in [entry.err().map(str::to_owned), above, verified.clone().err()].into_iter().flatten() {
             self.invalid(at, gathered, format!("it was imported from `{name}`, but {fault}"));
         }
-        let proof = verified.unwrap_or(Proof::Invalid);
-        let import = Import {
+        let proof = verified.unwrap_or(OriginProofStatus::Invalid);
+        let import = LoggedImport {
             leaf: at.index,
             time: occasion.time,
             latest: at.index,
@@ -148,34 +157,37 @@ impl Records<'_, '_> {
         &self,
         proof: &OriginProof,
         share: &PublishShare,
-        occasion: &Occasion,
-        link: Option<Link>,
-    ) -> Result<Proof, String> {
+        occasion: &TransferContext,
+        link: Option<PartnerLinkKind>,
+    ) -> Result<OriginProofStatus, String> {
         if share.parents != Some(vec![proof.leaf()]) {
             return Err("its origin's leaf is not its only parent".to_owned());
         }
         let agreements = &self.cx.agreements;
-        let Some(rosters) = agreements.chains.get(&proof.consortium()) else { return Ok(Proof::NotChecked) };
+        let Some(rosters) = agreements.chains.get(&proof.consortium()) else {
+            return Ok(OriginProofStatus::NotChecked);
+        };
         let origin = match proof.verify(share, rosters, &agreements.verifier) {
             Ok(origin) => origin,
-            Err(error) if error.needs_newer_roster() => return Ok(Proof::NotChecked),
+            Err(error) if error.needs_newer_roster() => return Ok(OriginProofStatus::NotChecked),
             Err(error) => return Err(format!("its origin is not proven: {}", chain(&error))),
         };
-        let here = Receiver { consortium: self.cx.consortium, hub: occasion.hub };
+        let here = ReceivingHub { consortium: self.cx.consortium, hub: occasion.hub };
         if origin.sent_to.is_some_and(|receiver| receiver != here) {
             return Err("its origin sent it to another hub".to_owned());
         }
-        if link == Some(Link::Bridge) && origin.imported_from.is_some() {
+        if link == Some(PartnerLinkKind::Bridge) && origin.imported_from.is_some() {
             return Err("the partner had itself imported it, and a bridge allows only one hop".to_owned());
         }
-        Ok(Proof::Verified(origin.hub))
+        Ok(OriginProofStatus::Verified(origin.hub))
     }
 
     /// Adds one finding per partner with the number of imports whose origin could not be checked.
-    pub(super) fn finish_transfers(&mut self, gathered: &mut Gathered) {
+    pub(super) fn finish_transfers(&mut self, gathered: &mut ReplayAccumulator) {
         self.out.transfers.truncate(self.out.signed_size);
         let mut unchecked = BTreeMap::<ConsortiumId, u64>::new();
-        for import in self.out.transfers.imports.values().filter(|import| import.proof == Proof::NotChecked) {
+        for import in self.out.transfers.imports.values().filter(|import| import.proof == OriginProofStatus::NotChecked)
+        {
             *unchecked.entry(import.partner).or_default() += 1;
         }
         for (partner, imports) in unchecked.into_iter().filter(|_| self.shown) {
@@ -193,10 +205,10 @@ impl Records<'_, '_> {
     }
 
     /// `None` for a log that no roster lists.
-    fn occasion(&self, at: &Place<'_>) -> Option<Occasion> {
+    fn occasion(&self, at: &IndexedLeaf<'_>) -> Option<TransferContext> {
         let hub = self.owner.as_ref()?.hub;
         let time = at.leaf.time.0;
         let known = self.roster_order.named_before(UnixSeconds(time.saturating_sub(GRACE_SECONDS)));
-        Some(Occasion { hub, time, known })
+        Some(TransferContext { hub, time, known })
     }
 }

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use super::LogReport;
-use crate::anchor::Anchoring;
-use crate::demand::Demand;
+use crate::anchor::ConfirmationTally;
+use crate::demand::ConfirmationRequirement;
 use crate::words::when;
 
 /// Sentences that describe the confirmation status. Command-line options in them are enclosed in backticks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct Confirmation {
+pub(crate) struct ConfirmationSummary {
     pub(crate) rule: String,
     /// One description for each log in scope.
     pub(crate) logs: Vec<String>,
@@ -19,11 +19,11 @@ pub(crate) struct Confirmation {
     pub(crate) remedy: Option<String>,
 }
 
-impl Confirmation {
+impl ConfirmationSummary {
     /// `None` if no log in scope was replayed.
-    pub(super) fn of(demand: &Demand, logs: &[LogReport]) -> Option<Self> {
+    pub(super) fn of(demand: &ConfirmationRequirement, logs: &[LogReport]) -> Option<Self> {
         let in_scope = logs.iter().filter(|log| log.in_scope);
-        let logs: Vec<(&LogReport, &Anchoring)> =
+        let logs: Vec<(&LogReport, &ConfirmationTally)> =
             in_scope.filter_map(|log| Some((log, log.confirmations.as_ref()?))).collect();
         let rules: BTreeSet<String> = logs.iter().map(|(_, votes)| rule(demand, votes)).collect();
         let short: Vec<_> = logs.iter().copied().filter(|(log, votes)| votes.confirmed_size < log.scope_end).collect();
@@ -39,8 +39,8 @@ impl Confirmation {
     }
 }
 
-fn rule(demand: &Demand, votes: &Anchoring) -> String {
-    let Demand::Fraction(fraction) = demand else {
+fn rule(demand: &ConfirmationRequirement, votes: &ConfirmationTally) -> String {
+    let ConfirmationRequirement::Fraction(fraction) = demand else {
         return "A leaf is confirmed once the quorum of the policy file has recorded it.".to_owned();
     };
     let name = fraction.name();
@@ -58,7 +58,7 @@ fn rule(demand: &Demand, votes: &Anchoring) -> String {
     }
 }
 
-fn extent(log: &LogReport, votes: &Anchoring) -> String {
+fn extent(log: &LogReport, votes: &ConfirmationTally) -> String {
     let origin = &log.origin;
     let reached = match (votes.confirmed_size.min(log.size).checked_sub(1), log.confirmed_until) {
         (Some(last), Some(until)) => {
@@ -74,9 +74,9 @@ fn extent(log: &LogReport, votes: &Anchoring) -> String {
     format!("{reached} It must be confirmed up to leaf {}.{}", log.scope_end - 1, single.unwrap_or_default())
 }
 
-fn remedy(demand: &Demand, short: &[(&LogReport, &Anchoring)]) -> String {
+fn remedy(demand: &ConfirmationRequirement, short: &[(&LogReport, &ConfirmationTally)]) -> String {
     let without_quorum = short.iter().find(|(_, votes)| votes.needed.is_none());
-    match without_quorum.filter(|_| matches!(demand, Demand::Fraction(_))) {
+    match without_quorum.filter(|_| matches!(demand, ConfirmationRequirement::Fraction(_))) {
         Some((_, votes)) if votes.of == 0 => {
             "A new export does not help. Accept the signatures alone with `--require signed-only`.".to_owned()
         }

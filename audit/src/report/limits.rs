@@ -1,12 +1,12 @@
 //! The report's list of limitations: what a replay cannot prove.
 
-use super::{Limits, LogReport};
+use super::{AuditLimitations, LogReport};
 use crate::release::{CLAIMED_INPUTS, VERIFIED_INPUTS};
-use crate::request::{Options, Request};
+use crate::request::{ReplayOptions, ReplayRequest};
 use crate::words::{plain, when};
 
-impl Limits {
-    pub(crate) fn of(request: &Request<'_>, options: &Options<'_>, logs: &[LogReport]) -> Self {
+impl AuditLimitations {
+    pub(crate) fn of(request: &ReplayRequest<'_>, options: &ReplayOptions<'_>, logs: &[LogReport]) -> Self {
         let mut list = vec![
             "Times come from each hub's own clock; only the order within a log is proved.".to_owned(),
             "Payloads were not seen: a commitment shows that a record was not changed, not that it is true.".to_owned(),

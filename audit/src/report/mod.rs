@@ -12,26 +12,28 @@ use data_encoding::HEXLOWER;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-pub(crate) use self::confirmation::Confirmation;
+pub(crate) use self::confirmation::ConfirmationSummary;
 pub(crate) use self::transfers::{PartnerReport, PartnerResults};
 use crate::alerts::AlertReport;
-use crate::anchor::Anchoring;
+use crate::anchor::ConfirmationTally;
 use crate::bundle::Bundle;
-use crate::context::Gathered;
-use crate::departure::Departure;
+use crate::context::ReplayAccumulator;
+use crate::departure::DepartureDeclaration;
 use crate::finding::Finding;
-use crate::journey::Journey;
+use crate::journey::ObjectJourney;
 use crate::log::LogReplay;
 use crate::policy::PolicyInForce;
 use crate::records::RecordCounts;
 use crate::release::{CLAIMED_INPUTS, VERIFIED_INPUTS};
-use crate::request::{Options, Request};
-pub use crate::scope::ChosenBy;
-use crate::signature::Signed;
+use crate::request::{ReplayOptions, ReplayRequest};
+pub use crate::scope::ScopeSource;
+use crate::signature::VerifiedBundleSignature;
 use crate::suspensions::{SuspensionReport, Suspensions};
-use crate::titles::Titles;
+use crate::titles::ObjectTitles;
 use crate::verdict::Verdict;
 use crate::words::plain;
+
+pub use self::{AuditLimitations as Limits, ScopeSource as ChosenBy}; // former names
 
 /// The identifier and version of the JSON format.
 pub const FORMAT: &str = "cresset-audit/1";
@@ -58,7 +60,7 @@ pub struct Report {
     /// End of the audited period, if specified.
     pub until: Option<u64>,
     /// Who chose the logs in scope; none if no bundle could be opened.
-    pub scope_chosen_by: Option<ChosenBy>,
+    pub scope_chosen_by: Option<ScopeSource>,
     /// The bundles, sorted by digest.
     pub bundles: Vec<BundleReport>,
     /// The roster chain.
@@ -67,9 +69,9 @@ pub struct Report {
     pub logs: Vec<LogReport>,
     /// `None` if the verdict is UNANCHORED or worse.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) confirmation: Option<Confirmation>,
+    pub(crate) confirmation: Option<ConfirmationSummary>,
     /// The objects' journeys, sorted by log, UUID and version.
-    pub objects: Vec<Journey>,
+    pub objects: Vec<ObjectJourney>,
     /// The number of leaves whose objects were omitted because of the limit.
     pub objects_omitted: u64,
     #[serde(skip_serializing_if = "AlertReport::is_empty")]
@@ -83,9 +85,9 @@ pub struct Report {
     /// Where the inputs of the decisions come from.
     pub decision_inputs: DecisionInputs,
     /// What the replay cannot prove.
-    pub limits: Limits,
+    pub limits: AuditLimitations,
     #[serde(skip)]
-    pub(crate) titles: Titles,
+    pub(crate) titles: ObjectTitles,
     #[serde(skip)]
     worst: Verdict,
 }
@@ -112,7 +114,7 @@ pub struct BundleReport {
     pub own_log: Option<String>,
     /// The exporting hub's signed statement, if the bundle is signed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub signed: Option<Signed>,
+    pub signed: Option<VerifiedBundleSignature>,
 }
 
 /// The summary of the roster chain.
@@ -160,11 +162,11 @@ pub struct LogReport {
     /// Leaves before this index need confirmation.
     pub scope_end: u64,
     /// The confirmations by other hubs.
-    pub confirmations: Option<Anchoring>,
+    pub confirmations: Option<ConfirmationTally>,
     /// All leaves dated up to this time have the required confirmations; `None` if no leaf has them.
     pub confirmed_until: Option<u64>,
     /// The hub's final declaration, if it closed its log and left the consortium.
-    pub departure: Option<Departure>,
+    pub departure: Option<DepartureDeclaration>,
     /// The policies that were in force, oldest first.
     pub policies: Vec<PolicyInForce>,
     /// The number of policy changes omitted because of the limit.
@@ -177,23 +179,23 @@ pub struct LogReport {
 
 /// Sentences that state what the replay cannot prove.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Limits(pub Vec<String>);
+pub struct AuditLimitations(pub Vec<String>);
 
 /// The parts of a report that exist only if the bundles could be opened.
 #[derive(Default)]
-pub(crate) struct Replayed {
+pub(crate) struct ReportParts {
     pub(crate) consortium: Option<ConsortiumId>,
     pub(crate) bundles: Vec<BundleReport>,
-    pub(crate) chosen_by: Option<ChosenBy>,
+    pub(crate) chosen_by: Option<ScopeSource>,
     pub(crate) logs: Vec<LogReport>,
     pub(crate) rosters: Option<RosterReport>,
     pub(crate) alerts: AlertReport,
     pub(crate) transfers: Vec<PartnerReport>,
-    pub(crate) titles: Titles,
+    pub(crate) titles: ObjectTitles,
 }
 
 impl BundleReport {
-    pub(crate) fn of(bundle: &Bundle<'_>, signed: Option<&Signed>) -> Self {
+    pub(crate) fn of(bundle: &Bundle<'_>, signed: Option<&VerifiedBundleSignature>) -> Self {
         let manifest = bundle.manifest();
         Self {
             digest: HEXLOWER.encode(&bundle.digest()),
@@ -225,7 +227,7 @@ impl LogReport {
     pub(crate) fn of(
         replay: &LogReplay,
         in_scope: bool,
-        confirmations: Anchoring,
+        confirmations: ConfirmationTally,
         confirmed_until: Option<u64>,
         worst: Option<Verdict>,
     ) -> Self {
@@ -288,12 +290,12 @@ impl LogReport {
 impl Report {
     /// Builds the report. Its verdict is the worst among the bundles, the logs in scope, and any fork or forgery in other logs.
     pub(crate) fn conclude(
-        request: &Request<'_>,
-        options: &Options<'_>,
-        replayed: Replayed,
-        mut gathered: Gathered,
+        request: &ReplayRequest<'_>,
+        options: &ReplayOptions<'_>,
+        replayed: ReportParts,
+        mut gathered: ReplayAccumulator,
     ) -> Self {
-        let Replayed { consortium, bundles, chosen_by: scope_chosen_by, logs, rosters, alerts, transfers, titles } =
+        let ReportParts { consortium, bundles, chosen_by: scope_chosen_by, logs, rosters, alerts, transfers, titles } =
             replayed;
         if logs.is_empty() && gathered.findings.worst_of_bundles().is_none() {
             gathered.findings.of_bundle(Verdict::Incomplete, "there is no log to replay");
@@ -303,9 +305,9 @@ impl Report {
         let worst = [gathered.findings.worst_of_bundles(), grave, in_scope].into_iter().flatten().max();
         // No verdict at all means that nothing was verified, which must not pass.
         let worst = worst.unwrap_or(Verdict::Incomplete);
-        let mut limits = Limits::of(request, options, &logs);
+        let mut limits = AuditLimitations::of(request, options, &logs);
         limits.0.extend((!transfers.is_empty()).then(|| self::transfers::LIMIT.to_owned()));
-        let confirmation = Confirmation::of(&request.demand, &logs).filter(|_| worst < Verdict::Unanchored);
+        let confirmation = ConfirmationSummary::of(&request.demand, &logs).filter(|_| worst < Verdict::Unanchored);
         let (objects, objects_omitted) = gathered.journeys.into_parts();
         let (findings, findings_omitted) = gathered.findings.into_parts();
         Self {
@@ -342,7 +344,7 @@ impl Report {
 
     /// Describes the confirmation rule, how far each log in scope meets it, and what to do if a log falls short.
     pub fn confirmation_in_words(&self) -> Vec<String> {
-        self.confirmation.as_ref().map(Confirmation::sentences).unwrap_or_default()
+        self.confirmation.as_ref().map(ConfirmationSummary::sentences).unwrap_or_default()
     }
 
     /// Renders the report as JSON. [`Self::digest`] hashes exactly these bytes.

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use cresset_protocol::ids::{LogId, ObjectUuid};
 
-use super::{ChosenBy, LogReport, Report};
+use super::{LogReport, Report, ScopeSource};
 use crate::alerts::elapsed;
 use crate::finding::Finding;
 use crate::records::RecordCounts;
@@ -72,9 +72,9 @@ impl Report {
     fn write_scope(&self, out: &mut String) -> std::fmt::Result {
         let Some(chosen_by) = self.scope_chosen_by else { return Ok(()) };
         let how = match chosen_by {
-            ChosenBy::Auditor => "named by the auditor",
-            ChosenBy::Bundles => "the hubs that exported the bundles; if you expected another, name it with --hub",
-            ChosenBy::Default => "every log, because a bundle does not prove which hub exported it",
+            ScopeSource::Auditor => "named by the auditor",
+            ScopeSource::Bundles => "the hubs that exported the bundles; if you expected another, name it with --hub",
+            ScopeSource::Default => "every log, because a bundle does not prove which hub exported it",
         };
         writeln!(out, "\nScope ({how})")?;
         if let Some(scope) = self.narrowed_to() {

@@ -6,7 +6,7 @@ use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
 use cresset_protocol::log::bundle_signature::Period;
 use serde::Serialize;
 
-use crate::transfers::{Ledger, Proof, Sent};
+use crate::transfers::{ExportedItem, OriginProofStatus, TransferLedger};
 use crate::words::{count, thousands};
 
 /// The limitations that the report states for transfers.
@@ -38,7 +38,7 @@ pub(crate) type PartnerResults = BTreeMap<ConsortiumId, (&'static str, String)>;
 
 impl PartnerReport {
     /// Returns one report per partner, sorted by name. Partners with neither a transfer nor a bundle are omitted.
-    pub(crate) fn all_of(ledger: &Ledger, period: &Period, results: &PartnerResults) -> Vec<Self> {
+    pub(crate) fn all_of(ledger: &TransferLedger, period: &Period, results: &PartnerResults) -> Vec<Self> {
         let mut sums: BTreeMap<ConsortiumId, Self> = results.keys().map(|id| (*id, Self::default())).collect();
         for (_, log) in ledger.audited() {
             for (receiver, files) in &log.records.files {
@@ -47,14 +47,14 @@ impl PartnerReport {
             for export in log.records.exports.iter().filter(|export| period.contains(UnixSeconds(export.time))) {
                 let sum = sums.entry(export.receiver.consortium).or_default();
                 match export.item {
-                    Sent::View { .. } => sum.objects_left += 1,
-                    Sent::Withdrawal(_) => sum.withdrawals_left += 1,
+                    ExportedItem::View { .. } => sum.objects_left += 1,
+                    ExportedItem::Withdrawal(_) => sum.withdrawals_left += 1,
                 }
             }
             for import in log.records.imports.values().filter(|import| period.contains(UnixSeconds(import.time))) {
                 let sum = sums.entry(import.partner).or_default();
                 sum.objects_arrived += 1;
-                sum.origins_verified += u64::from(matches!(import.proof, Proof::Verified(_)));
+                sum.origins_verified += u64::from(matches!(import.proof, OriginProofStatus::Verified(_)));
                 sum.records_found += u64::from(import.file.is_some());
             }
         }

@@ -1,36 +1,36 @@
 //! Honest bundles of different age and origin: missing data is reported if, and only if, it is in scope.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
-use cresset_audit::replay::Request;
+use cresset_audit::replay::ReplayRequest;
 use cresset_audit::report::Report;
-use cresset_audit::source::InMemory;
+use cresset_audit::source::InMemoryBundle;
 use cresset_audit::verdict::Verdict;
 use cresset_protocol::ids::UnixSeconds;
 
 use crate::support::log::START;
-use crate::support::story::Story;
+use crate::support::story::AuditFixture;
 use crate::support::{expect, expect_clean, replay};
 
-fn of_austria(story: &Story, bundles: &[&InMemory], until: Option<u64>) -> Report {
+fn of_austria(story: &AuditFixture, bundles: &[&InMemoryBundle], until: Option<u64>) -> Report {
     let hubs = vec!["AT".to_owned()];
     let until = until.map(UnixSeconds);
-    replay(&Request { hubs, until, ..story.consortium.request(bundles) })
+    replay(&ReplayRequest { hubs, until, ..story.consortium.request(bundles) })
 }
 
 #[test]
 fn a_replica_is_no_audit_of_its_hub() {
-    let story = Story::told();
+    let story = AuditFixture::told();
     let of_luxembourg = story.export(1);
     let report = of_austria(&story, &[&of_luxembourg], None);
     expect(&report, Verdict::Incomplete, "no decision was replayed and 4 private openings are missing (leaves 4, 6-8)");
-    let request = Request { hubs: vec!["AT".to_owned()], ..story.consortium.request(&[&of_luxembourg]) };
-    expect_clean(&replay(&Request { public_only: true, ..request }), Verdict::Witnessed);
+    let request = ReplayRequest { hubs: vec!["AT".to_owned()], ..story.consortium.request(&[&of_luxembourg]) };
+    expect_clean(&replay(&ReplayRequest { public_only: true, ..request }), Verdict::Witnessed);
     expect_clean(&of_austria(&story, &[&of_luxembourg, &story.export(0)], None), Verdict::Witnessed);
 }
 
 #[test]
 fn heartbeats_between_two_exports_are_no_finding() {
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     let earlier = story.export(0);
     story.confirm();
     story.confirm();
@@ -39,7 +39,7 @@ fn heartbeats_between_two_exports_are_no_finding() {
 
 #[test]
 fn an_old_bundle_covers_its_own_period_only() {
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     let old = story.export(0);
     let end = story.logs[0].now().0 - 1;
     story.publish();
@@ -56,7 +56,7 @@ fn an_old_bundle_covers_its_own_period_only() {
 
 #[test]
 fn a_receipt_proves_a_release_that_no_replica_shows() {
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     let old = story.export(0);
     let size = story.logs[0].size();
     story.publish();
@@ -70,7 +70,7 @@ fn a_receipt_proves_a_release_that_no_replica_shows() {
 
 #[test]
 fn an_early_date_in_the_manifest_does_not_hide_a_standstill() {
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     let root = story.logs[1].tree.root();
     story.logs[1].checkpoint_of(root, UnixSeconds(START + 7_200));
     expect(&of_austria(&story, &[&story.export(0)], None), Verdict::Stale, "older than the bundle");

@@ -3,25 +3,25 @@
 
 use cresset_audit::report::Report;
 use cresset_audit::verdict::Verdict;
-use cresset_protocol::envelope::{Addressing, Relay};
+use cresset_protocol::envelope::{Addressing, RelayScope};
 use cresset_protocol::ids::AudienceId;
 use cresset_protocol::object::marking::{Marking, Tlp};
 
-use crate::support::story::{Story, plan};
+use crate::support::story::{AuditFixture, plan};
 use crate::support::{expect, expect_clean, hub_id, replay};
 
 const AUDIENCE: AudienceId = AudienceId([0xaa; 32]);
 
 /// Replays the bundles of these hubs.
-fn audit(story: &mut Story, hubs: &[usize]) -> Report {
+fn audit(story: &mut AuditFixture, hubs: &[usize]) -> Report {
     story.logs.iter_mut().for_each(crate::support::log::Log::checkpoint);
     let bundles: Vec<_> = hubs.iter().map(|n| story.export(*n)).collect();
     replay(&story.consortium.request(&bundles.iter().collect::<Vec<_>>()))
 }
 
 /// Logs an honest decision and its TLP:RED view for Luxembourg. `green_view` logs the TLP:GREEN view for Estonia and Finland.
-fn released(green_view: impl FnOnce(&mut Story, &Marking)) -> Report {
-    let mut story = Story::begin();
+fn released(green_view: impl FnOnce(&mut AuditFixture, &Marking)) -> Report {
+    let mut story = AuditFixture::begin();
     let plan = story.plan();
     story.decide(&plan, &plan.audit.to_bytes().unwrap(), 2, &story.roster());
     story.view(&plan.views[0].marking, None);
@@ -29,12 +29,12 @@ fn released(green_view: impl FnOnce(&mut Story, &Marking)) -> Report {
     audit(&mut story, &[0])
 }
 
-fn announce(story: &mut Story, marking: &Marking, relay: Relay) {
+fn announce(story: &mut AuditFixture, marking: &Marking, relay: RelayScope) {
     let header = story.logs[0].header(Addressing::Audience { audience: AUDIENCE }, relay);
     story.view(marking, Some(header));
 }
 
-fn to(hubs: &[u8], relay: Relay) -> Report {
+fn to(hubs: &[u8], relay: RelayScope) -> Report {
     released(|story, marking| {
         story.grant_as(AUDIENCE, &hubs.iter().map(|n| hub_id(*n)).collect::<Vec<_>>());
         announce(story, marking, relay);
@@ -43,19 +43,19 @@ fn to(hubs: &[u8], relay: Relay) -> Report {
 
 #[test]
 fn an_audience_is_exactly_the_hubs_that_were_decided_on() {
-    let honest = to(&[2, 3], Relay::Europe);
+    let honest = to(&[2, 3], RelayScope::Europe);
     expect_clean(&honest, Verdict::SignedOnly);
     assert_eq!(honest.logs.iter().map(|log| log.records.audiences_confirmed).sum::<u64>(), 1);
-    expect(&to(&[2, 3, 7], Relay::Europe), Verdict::Invalid, &format!("includes hub {}", hub_id(7)));
-    expect(&to(&[2], Relay::Europe), Verdict::Invalid, "is not the set of hubs");
-    expect(&to(&[2, 3], Relay::Members), Verdict::Invalid, "lets more hubs relay it");
+    expect(&to(&[2, 3, 7], RelayScope::Europe), Verdict::Invalid, &format!("includes hub {}", hub_id(7)));
+    expect(&to(&[2], RelayScope::Europe), Verdict::Invalid, "is not the set of hubs");
+    expect(&to(&[2, 3], RelayScope::Members), Verdict::Invalid, "lets more hubs relay it");
 }
 
 #[test]
 fn a_grant_may_follow_its_view_but_neither_be_absent_nor_be_widened() {
     let granted_later = |grants: &[&[u8]]| {
         released(|story, marking| {
-            announce(story, marking, Relay::Europe);
+            announce(story, marking, RelayScope::Europe);
             for hubs in grants {
                 story.grant_as(AUDIENCE, &hubs.iter().map(|n| hub_id(*n)).collect::<Vec<_>>());
             }
@@ -82,29 +82,29 @@ fn a_view_cannot_evade_the_audience_check() {
 
 #[test]
 fn a_receipt_needs_a_decision_that_permits_it() {
-    let honest = audit(&mut Story::told(), &[0, 1, 2, 3]);
+    let honest = audit(&mut AuditFixture::told(), &[0, 1, 2, 3]);
     expect_clean(&honest, Verdict::SignedOnly);
     assert_eq!(honest.logs.iter().map(|log| log.records.receipts_confirmed).sum::<u64>(), 3);
-    let estonia_received = |mut story: Story, leaf: fn(&Story) -> u64| {
+    let estonia_received = |mut story: AuditFixture, leaf: fn(&AuditFixture) -> u64| {
         story.slot(2, story.leaf(leaf(&story)));
         audit(&mut story, &[0, 2])
     };
     let published = || {
-        let mut story = Story::begin();
+        let mut story = AuditFixture::begin();
         story.publish();
         story
     };
     let leaked = "hub.ee.example logged it as received";
     expect(&estonia_received(published(), |story| story.views[0]), Verdict::Invalid, leaked);
     // Erasing the TLP:RED view does not cover the leak up.
-    expect(&estonia_received(Story::told(), |story| story.views[0]), Verdict::Invalid, leaked);
+    expect(&estonia_received(AuditFixture::told(), |story| story.views[0]), Verdict::Invalid, leaked);
     expect(&estonia_received(published(), |story| story.release), Verdict::Invalid, "not a view of any RELEASE");
 }
 
 #[test]
 fn a_release_does_not_go_back_to_an_older_roster() {
     let under_old_roster = |heads: usize, backdated: bool| {
-        let mut story = Story::begin();
+        let mut story = AuditFixture::begin();
         let old = story.roster();
         story.consortium.change(|body| body.name = "renamed".to_owned());
         let new = story.roster();
@@ -127,8 +127,8 @@ fn a_release_does_not_go_back_to_an_older_roster() {
 
 #[test]
 fn an_erase_excuses_a_view_and_nothing_else() {
-    let erased = |leaves: fn(&mut Story) -> Vec<u64>| {
-        let mut story = Story::begin();
+    let erased = |leaves: fn(&mut AuditFixture) -> Vec<u64>| {
+        let mut story = AuditFixture::begin();
         story.publish();
         leaves(&mut story).into_iter().for_each(|index| story.erase(index));
         audit(&mut story, &[0])
@@ -137,7 +137,7 @@ fn an_erase_excuses_a_view_and_nothing_else() {
     let unexcused = "erased, and it is not a view";
     expect(&erased(|story| (story.release..story.logs[0].size()).collect()), Verdict::Incomplete, unexcused);
     expect(&erased(|story| vec![story.views[1] - 1]), Verdict::Incomplete, unexcused);
-    let slot = |story: &mut Story| vec![story.state(0, Vec::new())];
+    let slot = |story: &mut AuditFixture| vec![story.state(0, Vec::new())];
     expect(&erased(slot), Verdict::Incomplete, unexcused);
 }
 

@@ -13,7 +13,7 @@ use cresset_protocol::membership::RosterFile;
 use cresset_protocol::suite::Suite;
 
 use crate::support::log::{Log, START};
-use crate::support::story::Story;
+use crate::support::story::AuditFixture;
 
 /// Builds evidence from Austria's log and a fork of it after `common` leaves, signed with the same keys.
 fn forked(log: &Log, common: u64) -> EvidenceShare {
@@ -38,7 +38,7 @@ fn forked(log: &Log, common: u64) -> EvidenceShare {
 
 #[test]
 fn a_proof_names_the_log_and_what_both_histories_share() {
-    let story = Story::told();
+    let story = AuditFixture::told();
     let log = &story.logs[0];
     let chain = story.consortium.chain();
     let file = codec::encode(&forked(log, 3));
@@ -53,7 +53,7 @@ fn a_proof_names_the_log_and_what_both_histories_share() {
 
 #[test]
 fn what_proves_nothing_says_why() {
-    let story = Story::told();
+    let story = AuditFixture::told();
     let log = &story.logs[0];
     let chain = story.consortium.chain();
     let check = |change: &dyn Fn(&mut EvidenceShare), why: &str| {
@@ -72,7 +72,7 @@ fn what_proves_nothing_says_why() {
 
 #[test]
 fn the_command_takes_rosters_from_a_file_or_a_bundle() {
-    let story = Story::told();
+    let story = AuditFixture::told();
     let dir = tempfile::tempdir().unwrap();
     let at = |name: &str| dir.path().join(name);
     let good = codec::encode(&forked(&story.logs[0], 3));

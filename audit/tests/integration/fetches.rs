@@ -6,14 +6,14 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::log::leaf::{LeafKind, WithdrawReason};
 use cresset_protocol::object::marking::{Marking, Tlp};
 
-use crate::support::traffic::Traffic;
+use crate::support::traffic::TrafficFixture;
 use crate::support::{expect, expect_clean, replay};
 
 const NOT_GIVEN: &str = "no earlier RELEASE gives it to that hub";
 
 /// Runs `deeds`, then replays Austria's bundle.
-fn after(deeds: impl FnOnce(&mut Traffic)) -> Report {
-    let mut traffic = Traffic::begin();
+fn after(deeds: impl FnOnce(&mut TrafficFixture)) -> Report {
+    let mut traffic = TrafficFixture::begin();
     deeds(&mut traffic);
     traffic.heartbeat();
     replay(&traffic.story.consortium.request(&[&traffic.export(0)]))

@@ -1,8 +1,8 @@
 //! Logs whose keys changed.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
-use cresset_audit::demand::{Demand, Fraction};
-use cresset_audit::replay::Request;
+use cresset_audit::demand::{ConfirmationRequirement, QuorumFraction};
+use cresset_audit::replay::ReplayRequest;
 use cresset_audit::report::Report;
 use cresset_audit::verdict::Verdict;
 use cresset_protocol::ids::{Binding, UnixSeconds};
@@ -14,10 +14,10 @@ use cresset_protocol::suite::Suite;
 
 use crate::support::replay;
 use crate::support::signers::Signer;
-use crate::support::story::Story;
+use crate::support::story::AuditFixture;
 
 /// Schedules new keys for Austria's log from its next leaf on, and returns their signer. The log still signs with the old keys.
-fn announce_change(story: &mut Story) -> Signer {
+fn announce_change(story: &mut AuditFixture) -> Signer {
     let changeover = UnixSeconds(story.logs[0].now().0 + 1);
     let next = Signer::log();
     let period = LogKeyPeriod { from: changeover, until: None, keys: next.log_keys() };
@@ -30,7 +30,7 @@ fn announce_change(story: &mut Story) -> Signer {
 }
 
 /// Appends an arbitrary leaf with a valid opening.
-fn note_roster(story: &mut Story) {
+fn note_roster(story: &mut AuditFixture) {
     let roster = story.roster();
     let version = roster.version();
     let digest = roster.digest();
@@ -38,7 +38,7 @@ fn note_roster(story: &mut Story) {
     story.logs[0].public(PublicShare::Roster(share));
 }
 
-fn epoch(story: &mut Story, keys: LogKeys) {
+fn epoch(story: &mut AuditFixture, keys: LogKeys) {
     let roster = story.roster();
     let share = PublicShare::KeyEpoch(KeyEpochShare {
         kind: KindTag,
@@ -51,12 +51,12 @@ fn epoch(story: &mut Story, keys: LogKeys) {
     story.logs[0].public_bound(share, Binding([0; 32]));
 }
 
-fn audit(story: &Story) -> Report {
+fn audit(story: &AuditFixture) -> Report {
     let bundle = story.export(0);
-    replay(&Request {
+    replay(&ReplayRequest {
         sources: vec![&bundle],
         consortium: Some(story.consortium.id),
-        demand: Demand::Fraction(Fraction::Majority),
+        demand: ConfirmationRequirement::Fraction(QuorumFraction::Majority),
         public_only: false,
         until: None,
         hubs: Vec::new(),
@@ -69,7 +69,7 @@ fn has(report: &Report, words: &str) -> bool {
 
 #[test]
 fn a_log_goes_on_under_its_new_keys() {
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     let next = announce_change(&mut story);
     note_roster(&mut story);
     // The hub has not learned of the key change yet, so its checkpoint is genuine but ignored.
@@ -88,7 +88,7 @@ fn a_log_goes_on_under_its_new_keys() {
 
 #[test]
 fn keys_that_no_roster_lists_are_found() {
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     let next = announce_change(&mut story);
     note_roster(&mut story);
     epoch(&mut story, Signer::log().log_keys());
@@ -99,7 +99,7 @@ fn keys_that_no_roster_lists_are_found() {
     assert_eq!(report.verdict(), Verdict::Invalid);
     assert!(has(&report, "KEY_EPOCH names a key"), "{}", report.to_text());
 
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     announce_change(&mut story);
     note_roster(&mut story);
     story.logs[0].signer = Signer::log();
@@ -109,7 +109,7 @@ fn keys_that_no_roster_lists_are_found() {
 
 #[test]
 fn old_keys_add_no_leaves_by_dating_back() {
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     let next = announce_change(&mut story);
     let before = UnixSeconds(story.logs[0].now().0);
     note_roster(&mut story);

@@ -3,7 +3,7 @@
 //! Set `CRESSET_OMISSIONS_SEED` to manipulate other records.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
-use cresset_audit::source::InMemory;
+use cresset_audit::source::InMemoryBundle;
 use cresset_audit::verdict::Verdict::{self, Incomplete, Invalid, Unanchored};
 use cresset_policy::PolicyBundle;
 use cresset_protocol::ids::{LeafIndex, RosterVersion, TreeSize, UnixSeconds};
@@ -12,24 +12,24 @@ use cresset_protocol::log::bundle::{
 };
 use cresset_protocol::log::kinds::RecordKind;
 use cresset_protocol::log::leaf::LeafKind;
-use cresset_protocol::log::slot::{LeafRef, Statement};
+use cresset_protocol::log::slot::{LeafRef, SlotStatement};
 use sha2::{Digest, Sha256};
 
 use crate::support::log::START;
-use crate::support::story::Story;
+use crate::support::story::AuditFixture;
 use crate::support::{expect_clean, replay, reseal, with_manifest};
 
 /// The number of seeds tried for each manipulation.
 const SEEDS: u64 = 2;
 
 /// A dishonest operator who manipulates Austria's bundle.
-struct Operator<'s> {
-    story: &'s Story,
-    bundle: InMemory,
+struct DishonestOperator<'s> {
+    story: &'s AuditFixture,
+    bundle: InMemoryBundle,
     seed: u64,
 }
 
-impl Operator<'_> {
+impl DishonestOperator<'_> {
     fn pick<T>(&mut self, choices: impl IntoIterator<Item = T>) -> T {
         self.seed = u64::from_be_bytes(Sha256::digest(self.seed.to_be_bytes())[..8].try_into().unwrap());
         let mut choices: Vec<T> = choices.into_iter().collect();
@@ -136,12 +136,12 @@ impl Operator<'_> {
 }
 
 /// A test case: name, expected verdict, expected text of a finding, and the manipulation.
-type Way = (&'static str, Verdict, &'static str, fn(&mut Operator<'_>));
+type TamperingCase = (&'static str, Verdict, &'static str, fn(&mut DishonestOperator<'_>));
 
 const MISSING: &str = "neither shown nor erased: leaves ";
 const NO_RECORDS: &str = "has no private records of the hub that exported it";
 
-const OMISSIONS: &[Way] = &[
+const OMISSIONS: &[TamperingCase] = &[
     ("all private records, with the own flag", Incomplete, NO_RECORDS, |o| o.strip(None)),
     ("all private records, own flag kept", Incomplete, MISSING, |o| o.strip(Some(0))),
     ("a RELEASE", Incomplete, MISSING, |o| o.drop_one(RecordKind::Release)),
@@ -201,7 +201,7 @@ const OMISSIONS: &[Way] = &[
     ("all rosters", Unanchored, "has no roster chain", |o| o.drop_files("roster/")),
 ];
 
-const SWAPS: &[Way] = &[
+const SWAPS: &[TamperingCase] = &[
     ("the own flag, to another hub", Incomplete, NO_RECORDS, |o| {
         let hub = o.other_hub();
         o.strip(Some(hub));
@@ -258,13 +258,13 @@ const SWAPS: &[Way] = &[
 ];
 
 /// Three releases, a withdrawal, an erasure, slots, and two roster changes of which Austria has named one.
-fn history() -> Story {
-    let mut story = Story::told();
+fn history() -> AuditFixture {
+    let mut story = AuditFixture::told();
     story.consortium.change(|body| body.name = "second".to_owned());
     for _ in 0..2 {
         story.publish();
         let target = LeafRef { log: story.logs[1].id, index: LeafIndex(4), leaf: story.logs[1].hash(4) };
-        story.state(0, vec![Statement::Ack { target, at: UnixSeconds(START + 100) }]);
+        story.state(0, vec![SlotStatement::Ack { target, at: UnixSeconds(START + 100) }]);
         story.logs[0].checkpoint();
         story.confirm();
     }
@@ -275,7 +275,7 @@ fn history() -> Story {
     story
 }
 
-fn try_all(ways: &[Way]) {
+fn try_all(ways: &[TamperingCase]) {
     let first = std::env::var("CRESSET_OMISSIONS_SEED").map_or(1, |seed| seed.parse().unwrap());
     let story = history();
     let honest = story.export(0);
@@ -283,7 +283,7 @@ fn try_all(ways: &[Way]) {
     for ((name, verdict, words, manipulate), seed) in
         ways.iter().flat_map(|way| (first..first + SEEDS).map(move |seed| (way, seed)))
     {
-        let mut operator = Operator { story: &story, bundle: honest.clone(), seed };
+        let mut operator = DishonestOperator { story: &story, bundle: honest.clone(), seed };
         manipulate(&mut operator);
         reseal(&mut operator.bundle);
         let report = replay(&story.consortium.request(&[&operator.bundle]));
@@ -300,7 +300,7 @@ fn no_swap_keeps_the_clean_verdict() {
 #[test]
 fn a_stripped_bundle_does_not_hide_behind_honest_ones() {
     let story = history();
-    let mut operator = Operator { story: &story, bundle: story.export(0), seed: 0 };
+    let mut operator = DishonestOperator { story: &story, bundle: story.export(0), seed: 0 };
     operator.strip(None);
     reseal(&mut operator.bundle);
     let report = replay(&story.consortium.request(&[&operator.bundle, &story.export(1), &story.export(2)]));

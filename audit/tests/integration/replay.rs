@@ -1,22 +1,22 @@
 //! The honest fixture replays deterministically to WITNESSED, and any corruption changes the verdict.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
-use cresset_audit::demand::{Demand, Fraction};
-use cresset_audit::flip::{POSITIONS_PER_FILE, Plan, flip_test};
-use cresset_audit::replay::Request;
+use cresset_audit::demand::{ConfirmationRequirement, QuorumFraction};
+use cresset_audit::flip::{FlipTestPlan, POSITIONS_PER_FILE, flip_test};
+use cresset_audit::replay::ReplayRequest;
 use cresset_audit::report::Report;
-use cresset_audit::source::Source;
+use cresset_audit::source::BundleSource;
 use cresset_audit::verdict::Verdict;
 use cresset_protocol::ids::ConsortiumId;
 
 use crate::support::replay;
-use crate::support::story::Story;
+use crate::support::story::AuditFixture;
 
-fn audit(sources: Vec<&dyn Source>, consortium: ConsortiumId) -> Report {
-    replay(&Request {
+fn audit(sources: Vec<&dyn BundleSource>, consortium: ConsortiumId) -> Report {
+    replay(&ReplayRequest {
         sources,
         consortium: Some(consortium),
-        demand: Demand::Fraction(Fraction::Majority),
+        demand: ConfirmationRequirement::Fraction(QuorumFraction::Majority),
         public_only: false,
         until: None,
         hubs: Vec::new(),
@@ -25,7 +25,7 @@ fn audit(sources: Vec<&dyn Source>, consortium: ConsortiumId) -> Report {
 
 #[test]
 fn the_told_story_is_witnessed_and_gives_one_result() {
-    let story = Story::told();
+    let story = AuditFixture::told();
     let bundle = story.export(0);
     let first = audit(vec![&bundle], story.consortium.id);
     assert_eq!(first.verdict(), Verdict::Witnessed, "{}", first.to_text());
@@ -43,7 +43,7 @@ fn the_told_story_is_witnessed_and_gives_one_result() {
 
 #[test]
 fn several_bundles_tell_one_journey_in_any_order() {
-    let story = Story::told();
+    let story = AuditFixture::told();
     let at = story.export(0);
     let lu = story.export(1);
     let ee = story.export(2);
@@ -58,10 +58,10 @@ fn several_bundles_tell_one_journey_in_any_order() {
 
 #[test]
 fn every_turned_bit_changes_the_verdict() {
-    let story = Story::told();
+    let story = AuditFixture::told();
     let bundle = story.export(0);
-    let mut once = |source: &dyn Source| audit(vec![source], story.consortium.id);
-    let plan = Plan { flips: 2_000, per_file: POSITIONS_PER_FILE, seed: 7, resealed: false };
+    let mut once = |source: &dyn BundleSource| audit(vec![source], story.consortium.id);
+    let plan = FlipTestPlan { flips: 2_000, per_file: POSITIONS_PER_FILE, seed: 7, resealed: false };
     let report = flip_test(&bundle, plan, &mut once).unwrap();
     assert!(report.flips >= 2_000 && report.flips >= report.files * 40, "{report:?}");
     assert_eq!(report.unnoticed, [], "{report:?}");
@@ -73,10 +73,10 @@ mod slow {
     /// The forger updates the file's digest in the manifest, so only content checks can detect the change.
     #[test]
     fn every_turned_bit_behind_a_new_digest_changes_the_verdict() {
-        let story = Story::told();
+        let story = AuditFixture::told();
         let bundle = story.export(0);
-        let mut once = |source: &dyn Source| audit(vec![source], story.consortium.id);
-        let plan = Plan { flips: 0, per_file: 8, seed: 11, resealed: true };
+        let mut once = |source: &dyn BundleSource| audit(vec![source], story.consortium.id);
+        let plan = FlipTestPlan { flips: 0, per_file: 8, seed: 11, resealed: true };
         let report = flip_test(&bundle, plan, &mut once).unwrap();
         assert_eq!(report.unnoticed, [], "{report:?}");
     }

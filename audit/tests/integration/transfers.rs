@@ -2,9 +2,9 @@
 #![allow(clippy::indexing_slicing, reason = "tests fail loudly")]
 
 use cresset_audit::report::Report;
-use cresset_audit::source::InMemory;
+use cresset_audit::source::InMemoryBundle;
 use cresset_audit::verdict::Verdict;
-use cresset_federation::{Draft, Link, TransferShare};
+use cresset_federation::{PartnerLinkKind, TransferDraft, TransferShare};
 use cresset_protocol::ids::{ConsortiumId, NodeHash, ObjectUuid};
 use cresset_protocol::log::leaf::{LeafKind, WithdrawReason};
 use cresset_protocol::membership::RosterFile;
@@ -15,7 +15,7 @@ use crate::support::{expect, expect_clean, hub_id, replay};
 
 const FI: usize = 3;
 
-fn of_south(bridge: &Bridge, bundle: &InMemory) -> Report {
+fn of_south(bridge: &Bridge, bundle: &InMemoryBundle) -> Report {
     replay(&bridge.south.story.consortium.request(&[bundle]))
 }
 
@@ -117,7 +117,7 @@ fn an_import_needs_an_entry_for_its_hub_and_its_label() {
     expect(&imported(unlisted, Tlp::Green), Verdict::Invalid, "the roster lists no such partner");
     let other_hub = Bridge::build_with(|_, inward| inward.hub = hub_id(2));
     expect(&imported(other_hub, Tlp::Green), Verdict::Invalid, "the roster names another hub");
-    let other_link = Bridge::build_with(|_, inward| inward.link = Link::AirGap);
+    let other_link = Bridge::build_with(|_, inward| inward.link = PartnerLinkKind::AirGap);
     expect(&imported(other_link, Tlp::Green), Verdict::Invalid, "its roles do not fit the link");
     expect(&imported(Bridge::build(), Tlp::Amber), Verdict::Invalid, "TLP:AMBER is above the ceiling, TLP:GREEN");
     let higher = Bridge::build_with(|_, inward| inward.ceiling = Tlp::Amber);
@@ -148,7 +148,7 @@ fn an_import_may_be_logged_just_after_the_agreement_ends_and_no_later() {
 #[test]
 fn a_transfer_record_has_the_items_of_its_audit_part() {
     let mut bridge = Bridge::build();
-    let (closed, _) = bridge.log_file(Draft::default());
+    let (closed, _) = bridge.log_file(TransferDraft::default());
     expect_clean(&north(&mut bridge, &[BRIDGE]), Verdict::Witnessed);
     let record = &closed.records()[0];
     let share = TransferShare { root: NodeHash([1; 32]), ..TransferShare::decode(&record.share).unwrap() };
@@ -165,7 +165,7 @@ fn objects_leave_a_bridge_only_under_its_entry_and_withdrawals_always() {
     let unlisted = Bridge::build_with(|outward, _| outward.consortium = ConsortiumId([1; 32]));
     expect(&exported(unlisted), Verdict::Invalid, "has objects, but the roster lists no such partner");
     let mut disguised = Bridge::build();
-    disguised.link = Link::AirGap;
+    disguised.link = PartnerLinkKind::AirGap;
     expect(&exported(disguised), Verdict::Invalid, "do not fit this kind of link");
 
     let mut ended = Bridge::build();

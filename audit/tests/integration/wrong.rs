@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 use std::slice;
 
-use cresset_audit::demand::{Demand, WitnessPolicy};
-use cresset_audit::departure::Account;
-use cresset_audit::replay::Request;
+use cresset_audit::demand::{ConfirmationRequirement, WitnessPolicy};
+use cresset_audit::departure::DisposalCounts;
+use cresset_audit::replay::ReplayRequest;
 use cresset_audit::report::Report;
-use cresset_audit::source::InMemory;
+use cresset_audit::source::InMemoryBundle;
 use cresset_audit::verdict::Verdict;
 use cresset_policy::plan::approval::{Approval, Approver};
 use cresset_policy::{Layer, PolicyBundle};
@@ -22,12 +22,12 @@ use cresset_protocol::log::evidence::EvidenceShare;
 use cresset_protocol::log::heads::LogHead;
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::leaf::LeafKind;
-use cresset_protocol::log::manifest::{EndReason, Prologue};
+use cresset_protocol::log::manifest::{EndReason, PreviousGeneration};
 use cresset_protocol::log::private::PublishAudit;
 use cresset_protocol::log::public::{
-    CloseShare, ContinuesShare, Destruction, EraseCause, ErasedExtent, PolicyShare, PublicShare,
+    CloseShare, ContinuesShare, DestructionStatus, EraseCause, ErasedExtent, PolicyShare, PublicShare,
 };
-use cresset_protocol::log::slot::{LeafRef, Statement};
+use cresset_protocol::log::slot::{LeafRef, SlotStatement};
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::roster::RosterBody;
 use cresset_protocol::membership::suspension::SuspensionBody;
@@ -35,18 +35,18 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::suite::Suite;
 
 use crate::support::log::{Log, START};
-use crate::support::story::{Story, policy};
+use crate::support::story::{AuditFixture, policy};
 use crate::support::{domain, expect, hub_id, replay, reseal, with_manifest};
 
-fn request<'s>(story: &Story, bundle: &'s InMemory) -> Request<'s> {
+fn request<'s>(story: &AuditFixture, bundle: &'s InMemoryBundle) -> ReplayRequest<'s> {
     story.consortium.request(&[bundle])
 }
 
-fn audit(story: &Story, bundle: &InMemory) -> Report {
+fn audit(story: &AuditFixture, bundle: &InMemoryBundle) -> Report {
     replay(&request(story, bundle))
 }
 
-fn altered(story: &Story, change: impl FnOnce(&mut InMemory), verdict: Verdict, words: &str) {
+fn altered(story: &AuditFixture, change: impl FnOnce(&mut InMemoryBundle), verdict: Verdict, words: &str) {
     let mut bundle = story.export(0);
     change(&mut bundle);
     expect(&audit(story, &bundle), verdict, words);
@@ -54,18 +54,18 @@ fn altered(story: &Story, change: impl FnOnce(&mut InMemory), verdict: Verdict, 
 
 #[test]
 fn the_directory_is_what_the_manifest_says() {
-    let story = Story::told();
+    let story = AuditFixture::told();
     let paths = LogPaths(story.logs[0].id);
     altered(&story, |b| drop(b.0.remove(&paths.checkpoint())), Verdict::Incomplete, "is missing");
     altered(&story, |b| drop(b.0.remove(MANIFEST_PATH)), Verdict::Incomplete, "cannot be read");
     altered(&story, |b| drop(b.0.insert(paths.evidence(0), vec![])), Verdict::Incomplete, "not listed");
-    let missing_and_changed = |b: &mut InMemory| {
+    let missing_and_changed = |b: &mut InMemoryBundle| {
         b.0.remove(&paths.checkpoint());
         b.0.get_mut(&roster_path(RosterVersion(1))).unwrap().push(0);
     };
     altered(&story, missing_and_changed, Verdict::Invalid, "match its digest");
     altered(&story, |b| b.0.get_mut(&paths.checkpoint()).unwrap().push(0), Verdict::Invalid, "match its digest");
-    let listed = |b: &mut InMemory, path: &str| {
+    let listed = |b: &mut InMemoryBundle, path: &str| {
         b.0.insert(path.to_owned(), vec![]);
         reseal(b);
     };
@@ -85,32 +85,32 @@ fn the_directory_is_what_the_manifest_says() {
 
 #[test]
 fn the_consortium_is_the_one_that_the_auditor_named() {
-    let story = Story::told();
-    let other = Story::told();
-    let report = replay(&Request { consortium: Some(other.consortium.id), ..request(&story, &story.export(0)) });
+    let story = AuditFixture::told();
+    let other = AuditFixture::told();
+    let report = replay(&ReplayRequest { consortium: Some(other.consortium.id), ..request(&story, &story.export(0)) });
     expect(&report, Verdict::Unanchored, "another consortium");
-    let report = replay(&Request { consortium: None, ..request(&story, &story.export(0)) });
+    let report = replay(&ReplayRequest { consortium: None, ..request(&story, &story.export(0)) });
     expect(&report, Verdict::Unanchored, "named neither");
     let ours = story.export(0);
     let theirs = other.export(0);
-    let report = replay(&Request { sources: vec![&ours, &theirs], consortium: None, ..request(&story, &ours) });
+    let report = replay(&ReplayRequest { sources: vec![&ours, &theirs], consortium: None, ..request(&story, &ours) });
     expect(&report, Verdict::Unanchored, "another consortium");
 }
 
 #[test]
 fn rosters_are_an_unbroken_signed_chain() {
-    let story = Story::told();
-    let drop_roster = |b: &mut InMemory, version| {
+    let story = AuditFixture::told();
+    let drop_roster = |b: &mut InMemoryBundle, version| {
         b.0.remove(&roster_path(RosterVersion(version)));
         reseal(b);
     };
     altered(&story, |b| drop_roster(b, 0), Verdict::Unanchored, "has no roster chain");
-    let mut forged = Story::told();
+    let mut forged = AuditFixture::told();
     let body = forged.consortium.rosters[1].body.clone();
     let body = codec::decode(&body, 1 << 20).unwrap();
     forged.consortium.rosters[1] = forged.consortium.sign(&body, 1);
     expect(&audit(&forged, &forged.export(0)), Verdict::Invalid, "1 officers have signed, 2 are needed");
-    let mut longer = Story::told();
+    let mut longer = AuditFixture::told();
     let logs: Vec<Vec<&Log>> = longer.logs.iter().map(|log| vec![log]).collect();
     for _ in 0..2 {
         longer.consortium.admit(&logs.iter().map(Vec::as_slice).collect::<Vec<_>>());
@@ -123,7 +123,7 @@ fn rosters_are_an_unbroken_signed_chain() {
 /// The bundle contains both conflicting rosters, which are needed to verify the version that resolves them.
 #[test]
 fn twins_weigh_until_they_are_resolved() {
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     let verdict = audit(&story, &story.export(0)).verdict();
     let first = story.consortium.rosters.last().unwrap().clone();
     let body: RosterBody = codec::decode(&first.body, 1 << 20).unwrap();
@@ -141,7 +141,7 @@ fn twins_weigh_until_they_are_resolved() {
 
 #[test]
 fn suspensions_are_shown_if_an_officer_signed_them() {
-    let story = Story::told();
+    let story = AuditFixture::told();
     let body = SuspensionBody {
         consortium: story.consortium.id,
         roster: story.roster().digest(),
@@ -167,12 +167,12 @@ fn suspensions_are_shown_if_an_officer_signed_them() {
 
 #[test]
 fn tiles_leaves_and_checkpoints_are_one_tree() {
-    let story = Story::told();
+    let story = AuditFixture::told();
     let log = &story.logs[0];
     let paths = LogPaths(log.id);
     let size = TreeSize(log.size());
     let resealed = |path: String, change: fn(&mut Vec<u8>), words: &str| {
-        let alter = |b: &mut InMemory| {
+        let alter = |b: &mut InMemoryBundle| {
             change(b.0.get_mut(&path).unwrap());
             reseal(b);
         };
@@ -185,7 +185,7 @@ fn tiles_leaves_and_checkpoints_are_one_tree() {
     resealed(paths.checkpoint_at(size), |note| *note = b"note".to_vec(), "not a signed note");
     resealed(paths.checkpoint(), |note| note.push(b'\n'), "newest checkpoint");
     resealed(paths.sidecar(0, size.0), |sidecar| *sidecar = Sidecar::default().to_bytes(), "first leaf is missing");
-    let stray = |b: &mut InMemory| {
+    let stray = |b: &mut InMemoryBundle| {
         b.0.insert(paths.checkpoint_at(TreeSize(0)), b.0[&paths.checkpoint()].clone());
         reseal(b);
     };
@@ -194,16 +194,16 @@ fn tiles_leaves_and_checkpoints_are_one_tree() {
 
 #[test]
 fn checkpoints_are_signed_by_the_keys_of_their_time() {
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     let root = story.logs[0].tree.root();
     let before = UnixSeconds(START - 1);
     story.logs[0].checkpoint_of(root, before);
     expect(&audit(&story, &story.export(0)), Verdict::Invalid, "outside every key period");
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     story.logs[0].signer = crate::support::signers::Signer::log();
     story.logs[0].checkpoint();
     expect(&audit(&story, &story.export(0)), Verdict::Invalid, "signature line of a log key is missing");
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     story.logs[0].checkpoint_of(NodeHash([1; 32]), UnixSeconds(START + 99));
     expect(&audit(&story, &story.export(0)), Verdict::Invalid, "the root of the leaves");
 }
@@ -214,7 +214,7 @@ fn checkpoint_at(log: &Log) -> Checkpoint {
 
 #[test]
 fn two_signed_roots_for_one_size_are_a_fork() {
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     let log = &story.logs[0];
     let checkpoint = |root| Checkpoint { origin: log.origin.clone(), size: TreeSize(log.size()), root };
     let older = log.note(checkpoint(log.tree.root()), UnixSeconds(START + 90));
@@ -240,7 +240,7 @@ fn two_signed_roots_for_one_size_are_a_fork() {
 
 #[test]
 fn replicas_that_differ_are_a_fork() {
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     let theirs = story.export(1);
     // Fork the log: a different last leaf, signed with the same keys.
     let at = story.logs[0].size() as usize - 1;
@@ -248,33 +248,33 @@ fn replicas_that_differ_are_a_fork() {
     story.logs[0].tree = story.logs[0].leaves.iter().map(|leaf| leaf.hash()).collect();
     story.logs[0].checkpoint();
     let ours = story.export(0);
-    let report = replay(&Request { sources: vec![&ours, &theirs], ..request(&story, &ours) });
+    let report = replay(&ReplayRequest { sources: vec![&ours, &theirs], ..request(&story, &ours) });
     expect(&report, Verdict::Diverged, "different roots");
 }
 
 #[test]
 fn heads_and_slots_of_others_agree_with_the_log() {
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     let roster = story.roster();
     let head = LogHead { log: story.logs[0].id, size: TreeSize(story.logs[0].size() - 1), root: NodeHash([1; 32]) };
     story.logs[1].state_heads(vec![head], &roster);
     story.logs[1].checkpoint();
     expect(&audit(&story, &story.export(0)), Verdict::Diverged, "confirms another root");
 
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     let head = LogHead { log: story.logs[0].id, size: TreeSize(9_999), root: NodeHash([1; 32]) };
     let roster = story.roster();
     story.logs[1].state_heads(vec![head], &roster);
     story.logs[1].checkpoint();
     expect(&audit(&story, &story.export(0)), Verdict::Incomplete, "but the bundle ends at");
 
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     let target = LeafRef { log: story.logs[0].id, index: LeafIndex(3), leaf: NodeHash([1; 32]) };
     story.slot(1, target);
     story.logs[1].checkpoint();
     expect(&audit(&story, &story.export(1)), Verdict::Diverged, "statement has a different hash");
 
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     let back = LogHead { log: story.logs[1].id, size: TreeSize(1), root: story.logs[1].hash(0) };
     let roster = story.roster();
     story.logs[0].state_heads(vec![back], &roster);
@@ -285,7 +285,7 @@ fn heads_and_slots_of_others_agree_with_the_log() {
 #[test]
 fn decisions_come_out_as_logged_or_the_release_is_not_confirmed() {
     let tampered = |change: fn(&mut cresset_policy::ReleaseAudit), verdict, words: &str| {
-        let mut story = Story::begin();
+        let mut story = AuditFixture::begin();
         let mut plan = story.plan();
         change(&mut plan.audit);
         let table = codec::encode(&plan.audit);
@@ -328,7 +328,7 @@ fn decisions_come_out_as_logged_or_the_release_is_not_confirmed() {
         a.approval = Some(Approval { plan, roster, content, publisher: 1, approvers });
     };
     tampered(elsewhere, Verdict::Invalid, "approved under a roster");
-    let mut story = Story::begin();
+    let mut story = AuditFixture::begin();
     let plan = story.plan();
     let table = plan.audit.to_bytes().unwrap();
     story.publish_as(&plan, b"another table", plan.views.len() as u32);
@@ -349,7 +349,7 @@ fn decisions_are_made_under_the_policy_of_log_and_roster() {
     let alone = policy(slice::from_ref(&baseline));
     let both = policy(&[baseline, agreed.clone()]);
     let released = |logged: &[PolicyShare], decided: &PolicyShare, named: bool| {
-        let mut story = Story::begin_under(logged);
+        let mut story = AuditFixture::begin_under(logged);
         if named {
             story.consortium.change(|body| body.policy = Some(agreed.digest()));
         }
@@ -381,29 +381,29 @@ fn decisions_are_made_under_the_policy_of_log_and_roster() {
 
 #[test]
 fn views_are_those_that_were_released() {
-    let with = |change: fn(&mut Story), verdict, words: &str| {
-        let mut story = Story::begin();
+    let with = |change: fn(&mut AuditFixture), verdict, words: &str| {
+        let mut story = AuditFixture::begin();
         story.publish();
         change(&mut story);
         story.logs[0].checkpoint();
         expect(&audit(&story, &story.export(0)), verdict, words);
     };
-    let one_more = |s: &mut Story| {
+    let one_more = |s: &mut AuditFixture| {
         let header = s.grant(&[hub_id(2), hub_id(3)]);
         s.view(&Marking::new(Tlp::Green), Some(header));
     };
     with(one_more, Verdict::Invalid, "no RELEASE before it");
-    let unknown = |s: &mut Story| {
+    let unknown = |s: &mut AuditFixture| {
         let audit = PublishAudit { release: Commitment([1; 32]), strictest: Marking::new(Tlp::Red) };
         s.view_under(&Marking::new(Tlp::Red), None, &audit.to_bytes());
     };
     with(unknown, Verdict::Invalid, "no RELEASE before it");
-    let hidden = |s: &mut Story| {
+    let hidden = |s: &mut AuditFixture| {
         let last = *s.views.last().unwrap();
         s.logs[0].audits.remove(&last);
     };
     with(hidden, Verdict::Incomplete, "which names its RELEASE, is not shown");
-    let mut story = Story::begin();
+    let mut story = AuditFixture::begin();
     let plan = story.plan();
     let table = plan.audit.to_bytes().unwrap();
     story.publish_as(&plan, &table, plan.views.len() as u32 + 1);
@@ -416,17 +416,17 @@ fn views_are_those_that_were_released() {
 
 #[test]
 fn openings_are_there_or_erased() {
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     let release = story.release;
     story.logs[0].beside.remove(&release);
     expect(&audit(&story, &story.export(0)), Verdict::Invalid, "audit part has no opening");
     story.logs[0].audits.remove(&release);
     let report = audit(&story, &story.export(0));
     expect(&report, Verdict::Incomplete, "neither shown nor erased");
-    let public = replay(&Request { public_only: true, ..request(&story, &story.export(0)) });
+    let public = replay(&ReplayRequest { public_only: true, ..request(&story, &story.export(0)) });
     assert_eq!(public.verdict(), Verdict::Incomplete, "the PUBLISH that are shown name a RELEASE that is not");
 
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     let index = story.views[1];
     let opening = story.logs[0].beside[&index].opening.clone();
     let copied = story.logs[0].beside.get_mut(&story.release).unwrap();
@@ -439,7 +439,7 @@ fn openings_are_there_or_erased() {
 
 #[test]
 fn targets_are_leaves_of_the_log() {
-    let mut story = Story::begin();
+    let mut story = AuditFixture::begin();
     story.publish();
     let flags = cresset_protocol::log::leaf::LeafFlags {
         withdraw: Some(cresset_protocol::log::leaf::WithdrawReason::Error),
@@ -455,7 +455,7 @@ fn targets_are_leaves_of_the_log() {
 
 #[test]
 fn a_log_ends_with_its_close_and_stands_still_only_then() {
-    let close = |story: &mut Story| {
+    let close = |story: &mut AuditFixture| {
         let share = CloseShare {
             kind: KindTag,
             suite: Suite::Hybrid2026,
@@ -465,8 +465,9 @@ fn a_log_ends_with_its_close_and_stands_still_only_then() {
         };
         story.logs[0].public(PublicShare::Close(share));
     };
-    let later = |bundle: &mut InMemory| with_manifest(bundle, |manifest| manifest.created = UnixSeconds(START + 9_999));
-    let mut story = Story::told();
+    let later =
+        |bundle: &mut InMemoryBundle| with_manifest(bundle, |manifest| manifest.created = UnixSeconds(START + 9_999));
+    let mut story = AuditFixture::told();
     let mut bundle = story.export(0);
     later(&mut bundle);
     expect(&audit(&story, &bundle), Verdict::Stale, "older than the bundle");
@@ -483,14 +484,14 @@ fn a_log_ends_with_its_close_and_stands_still_only_then() {
 /// Luxembourg received one object. Its declaration on leaving must match its statements about that object.
 #[test]
 fn a_hub_that_leaves_accounts_for_what_it_held() {
-    let leave = |kept_on: Option<Option<&str>>, destruction: Destruction| {
-        let mut story = Story::told();
+    let leave = |kept_on: Option<Option<&str>>, destruction: DestructionStatus| {
+        let mut story = AuditFixture::told();
         let target = story.leaf(story.views[0]);
         if let Some(kept_on) = kept_on {
             let extent = ErasedExtent::PayloadAndOpening;
             let cause = EraseCause::Leaving;
             let at = UnixSeconds(START + 200);
-            story.state(1, vec![Statement::Erase { target, extent, cause, at, kept_on: kept_on.map(Into::into) }]);
+            story.state(1, vec![SlotStatement::Erase { target, extent, cause, at, kept_on: kept_on.map(Into::into) }]);
         }
         let reason = EndReason::Planned;
         let successor = None;
@@ -505,23 +506,23 @@ fn a_hub_that_leaves_accounts_for_what_it_held() {
         log.departure.clone().unwrap().account.unwrap()
     };
     for (kept_on, destruction, expected) in [
-        (None, Destruction::Complete, Account { destroyed: 1, kept: 0, unaccounted: 0 }),
-        (Some("order 7/26"), Destruction::SomeKept, Account { destroyed: 0, kept: 1, unaccounted: 0 }),
+        (None, DestructionStatus::Complete, DisposalCounts { destroyed: 1, kept: 0, unaccounted: 0 }),
+        (Some("order 7/26"), DestructionStatus::SomeKept, DisposalCounts { destroyed: 0, kept: 1, unaccounted: 0 }),
     ] {
         let report = leave(Some(kept_on), destruction);
         assert_eq!((report.verdict(), account(&report)), (Verdict::SignedOnly, expected), "{}", report.to_text());
         assert!(report.to_text().contains("left with leaf"));
     }
-    expect(&leave(None, Destruction::Complete), Verdict::Invalid, "accounting for 1 objects");
-    expect(&leave(Some(Some("order 7/26")), Destruction::Complete), Verdict::Invalid, "keeps no objects");
-    expect(&leave(Some(None), Destruction::SomeKept), Verdict::Invalid, "keeps some objects");
+    expect(&leave(None, DestructionStatus::Complete), Verdict::Invalid, "accounting for 1 objects");
+    expect(&leave(Some(Some("order 7/26")), DestructionStatus::Complete), Verdict::Invalid, "keeps no objects");
+    expect(&leave(Some(None), DestructionStatus::SomeKept), Verdict::Invalid, "keeps some objects");
 }
 
 #[test]
 fn a_later_generation_is_recovered_if_a_roster_lists_it() {
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     let before = &story.logs[0];
-    let prologue = Prologue {
+    let prologue = PreviousGeneration {
         log: before.id,
         origin: before.origin.clone(),
         size: TreeSize(before.size()),
@@ -563,7 +564,7 @@ fn a_later_generation_is_recovered_if_a_roster_lists_it() {
         log.checkpoint();
     }
     let size = next.size();
-    let all = |story: &Story, next: &Log| {
+    let all = |story: &AuditFixture, next: &Log| {
         let mut logs: Vec<_> = story.logs.iter().map(|log| (log, log.size(), false)).collect();
         logs.push((next, size, true));
         story.consortium.bundle(&logs)
@@ -575,8 +576,9 @@ fn a_later_generation_is_recovered_if_a_roster_lists_it() {
     // Auditing the hub needs both generations, each from its own bundle. The old log must not pass as the current one.
     let ended = story.export(0);
     let present = all(&story, &next);
-    let of_hub =
-        |bundles: &[&InMemory]| replay(&Request { hubs: vec!["AT".to_owned()], ..story.consortium.request(bundles) });
+    let of_hub = |bundles: &[&InMemoryBundle]| {
+        replay(&ReplayRequest { hubs: vec!["AT".to_owned()], ..story.consortium.request(bundles) })
+    };
     expect(&of_hub(&[&present]), Verdict::Incomplete, "log's own hub was not provided");
     assert_eq!(of_hub(&[&ended, &present]).verdict(), Verdict::Recovered);
     expect(&audit(&story, &ended), Verdict::Incomplete, "hub.at.example/prov/2 is in scope, and no bundle has it");
@@ -584,40 +586,45 @@ fn a_later_generation_is_recovered_if_a_roster_lists_it() {
 
 #[test]
 fn a_policy_file_says_who_must_confirm() {
-    let story = Story::told();
+    let story = AuditFixture::told();
     let bundle = story.export(0);
     let lines = cresset_audit::keys::policy_lines(&bundle, &story.consortium.id).unwrap();
     let with = |rest: &str| {
         let policy = WitnessPolicy::parse(&format!("{lines}{rest}")).unwrap();
-        replay(&Request { demand: Demand::Policy(policy), consortium: None, ..request(&story, &bundle) }).verdict()
+        replay(&ReplayRequest {
+            demand: ConfirmationRequirement::Policy(policy),
+            consortium: None,
+            ..request(&story, &bundle)
+        })
+        .verdict()
     };
     assert_eq!(with("group all all hub.lu.example hub.ee.example hub.fi.example\nquorum all\n"), Verdict::Witnessed);
     assert_eq!(with("quorum hub.at.example\n"), Verdict::SignedOnly, "nobody confirms itself");
     assert_eq!(with("quorum none\n"), Verdict::Witnessed);
-    let other = Story::begin();
+    let other = AuditFixture::begin();
     let lines = cresset_audit::keys::policy_lines(&other.export(0), &other.consortium.id).unwrap();
     let policy = WitnessPolicy::parse(&format!("{lines}quorum none\n")).unwrap();
-    let report = replay(&Request { demand: Demand::Policy(policy), ..request(&story, &bundle) });
+    let report = replay(&ReplayRequest { demand: ConfirmationRequirement::Policy(policy), ..request(&story, &bundle) });
     expect(&report, Verdict::Unanchored, "does not list this log");
 }
 
 #[test]
 fn scope_is_what_was_asked_for() {
-    let story = Story::told();
+    let story = AuditFixture::told();
     let bundle = story.export(0);
     let of = |hubs: &[&str]| {
-        replay(&Request { hubs: hubs.iter().map(|hub| (*hub).to_owned()).collect(), ..request(&story, &bundle) })
+        replay(&ReplayRequest { hubs: hubs.iter().map(|hub| (*hub).to_owned()).collect(), ..request(&story, &bundle) })
     };
     assert_eq!(of(&["at"]).verdict(), Verdict::Witnessed);
     expect(&of(&["hub.lu.example"]), Verdict::Incomplete, "log's own hub was not provided");
     expect(&of(&["SE"]), Verdict::Incomplete, "no log of hub");
-    let mut unconfirmed = Story::told();
+    let mut unconfirmed = AuditFixture::told();
     unconfirmed.record(0, LeafKind::Private, &[0xa1, 0x00, 0x18, 0x25], &[]);
     unconfirmed.logs[0].checkpoint();
     let bundle = unconfirmed.export(0);
     assert_eq!(audit(&unconfirmed, &bundle).verdict(), Verdict::SignedOnly);
     let until = unconfirmed.logs[0].leaves[unconfirmed.logs[0].size() as usize - 2].time;
-    let report = replay(&Request { until: Some(until), ..request(&unconfirmed, &bundle) });
+    let report = replay(&ReplayRequest { until: Some(until), ..request(&unconfirmed, &bundle) });
     assert_eq!(report.verdict(), Verdict::Witnessed);
 }
 
@@ -626,7 +633,7 @@ fn what_a_later_version_wrote_is_incomplete_and_is_still_checked_against_its_lea
     let unknown = |code, flags| LeafKind::Unknown { code, flags };
     // A private kind, a public kind, a flag on a known kind, and a record kind behind a PRIVATE leaf.
     for kind in [unknown(33, 0), unknown(10, 0), unknown(32, 0x0004), LeafKind::Private] {
-        let mut story = Story::begin();
+        let mut story = AuditFixture::begin();
         story.publish();
         let flags = cresset_protocol::log::leaf::LeafFlags::default();
         let share = &[0xa1, 0x00, 0x18, 0x63];
@@ -643,7 +650,7 @@ mod slow {
 
     #[test]
     fn hostile_bytes_never_panic() {
-        let story = Story::told();
+        let story = AuditFixture::told();
         let bundle = story.export(0);
         // Replace each file in turn with short garbage, and update its digest.
         for path in bundle.0.keys().filter(|path| *path != MANIFEST_PATH) {

@@ -1,10 +1,11 @@
 //! Two consortia, each with Luxembourg as its bridge. The north sends, and the south imports.
 
-use cresset_audit::source::InMemory;
+use cresset_audit::source::InMemoryBundle;
 use cresset_crypto::{EncryptionKeyPair, Verifier};
 use cresset_federation::{
-    BRIDGE_ROLE, Closed, Draft, Header, Heads, Known, Link, LogState, Logged, OriginProof, Partner, Partners, Receiver,
-    ReceiverKeyPair, Withdrawal, add_kept_share, verify,
+    BRIDGE_ROLE, ClosedTransfer, ImportContext, LogState, LoggedLeaf, OriginProof, Partner, PartnerLinkKind,
+    PartnerLogHeads, Partners, ReceiverKeyPair, ReceivingHub, TransferDraft, TransferHeader, Withdrawal,
+    add_kept_share, verify,
 };
 use cresset_policy::Engine;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion, UnixSeconds};
@@ -15,28 +16,28 @@ use cresset_protocol::object::publish_share::PublishShare;
 use super::hub_id;
 use super::log::{Log, START};
 use super::story::{Event, plan_event};
-use super::traffic::{Shared, Traffic};
+use super::traffic::{SharedTestObject, TrafficFixture};
 
 pub const BRIDGE: usize = 1;
 /// The first second after both agreements have expired.
 pub const END: u64 = START + 5_000;
 
 pub struct Bridge {
-    pub north: Traffic,
-    pub south: Traffic,
+    pub north: TrafficFixture,
+    pub south: TrafficFixture,
     /// The kind of link that the north's transfer files state.
-    pub link: Link,
+    pub link: PartnerLinkKind,
     key: ReceiverKeyPair,
     files: u64,
 }
 
 /// An entry for a bridge up to TLP:GREEN.
-pub fn entry(name: &str, partner: &Traffic) -> Partner {
+pub fn entry(name: &str, partner: &TrafficFixture) -> Partner {
     Partner {
         name: name.to_owned(),
         consortium: partner.story.consortium.id,
         hub: hub_id(BRIDGE as u8),
-        link: Link::Bridge,
+        link: PartnerLinkKind::Bridge,
         agreement: [8; 32],
         ceiling: Tlp::Green,
         until: UnixSeconds(END),
@@ -45,7 +46,7 @@ pub fn entry(name: &str, partner: &Traffic) -> Partner {
 }
 
 /// Issues the next roster with these partners.
-pub fn agree(traffic: &mut Traffic, partners: Vec<Partner>) {
+pub fn agree(traffic: &mut TrafficFixture, partners: Vec<Partner>) {
     traffic.story.consortium.change_with(&Partners::new(partners).unwrap(), |body| {
         body.hubs[BRIDGE].roles.insert(BRIDGE_ROLE.to_owned());
     });
@@ -59,8 +60,8 @@ impl Bridge {
 
     /// `terms` changes the north's entry for the south, and the south's for the north.
     pub fn build_with(terms: impl FnOnce(&mut Partner, &mut Partner)) -> Self {
-        let mut north = Traffic::begin();
-        let mut south = Traffic::begin();
+        let mut north = TrafficFixture::begin();
+        let mut south = TrafficFixture::begin();
         let mut outward = entry("south", &south);
         let mut inward = entry("north", &north);
         terms(&mut outward, &mut inward);
@@ -74,10 +75,10 @@ impl Bridge {
         Self::between(self.south, self.north)
     }
 
-    fn between(north: Traffic, south: Traffic) -> Self {
-        let receiver = Receiver { consortium: south.story.consortium.id, hub: hub_id(BRIDGE as u8) };
+    fn between(north: TrafficFixture, south: TrafficFixture) -> Self {
+        let receiver = ReceivingHub { consortium: south.story.consortium.id, hub: hub_id(BRIDGE as u8) };
         let key = ReceiverKeyPair { receiver, pair: EncryptionKeyPair::generate().unwrap() };
-        let mut bridge = Self { north, south, link: Link::Bridge, key, files: 0 };
+        let mut bridge = Self { north, south, link: PartnerLinkKind::Bridge, key, files: 0 };
         bridge.set_clocks(START + 1_000);
         bridge
     }
@@ -88,12 +89,12 @@ impl Bridge {
     }
 
     /// A hub of the north shares an object with the bridge, or the bridge with Austria.
-    pub fn share(&mut self, sender: usize, tlp: Tlp) -> Shared {
+    pub fn share(&mut self, sender: usize, tlp: Tlp) -> SharedTestObject {
         self.north.share(sender, &[Marking::new(tlp)], &[u8::from(sender != BRIDGE)])
     }
 
     /// Sends an object, and returns the proof that the south gets with it.
-    pub fn send(&mut self, shared: &Shared) -> OriginProof {
+    pub fn send(&mut self, shared: &SharedTestObject) -> OriginProof {
         let (closed, records) = self.log_file(self.draft_of(shared));
         let logs = &mut self.north.story.logs;
         logs.iter_mut().for_each(Log::checkpoint);
@@ -101,22 +102,22 @@ impl Bridge {
         let mut file = Vec::new();
         closed.write(&records, &states, &mut file).unwrap();
         let partner = entry("north", &self.north);
-        let heads = Heads::default();
+        let heads = PartnerLogHeads::default();
         let now = UnixSeconds(self.north.now);
-        let known = Known { partner: &partner, chain: None, heads: &heads, now, verifier: &Verifier };
+        let known = ImportContext { partner: &partner, chain: None, heads: &heads, now, verifier: &Verifier };
         verify(file.as_slice(), &self.key, &known).unwrap().objects[0].origin_proof()
     }
 
     /// Returns a valid origin proof for another hub's object, without leaving a Transfer record in the bridge's log.
-    pub fn proof_without_a_record(&mut self, shared: &Shared) -> OriginProof {
+    pub fn proof_without_a_record(&mut self, shared: &SharedTestObject) -> OriginProof {
         let size = self.north.story.logs[BRIDGE].size();
         let proof = self.send(shared);
         self.north.story.logs[BRIDGE].truncate(size);
         proof
     }
 
-    pub fn draft_of(&self, shared: &Shared) -> Draft {
-        let mut draft = Draft::default();
+    pub fn draft_of(&self, shared: &SharedTestObject) -> TransferDraft {
+        let mut draft = TransferDraft::default();
         draft.add_rosters(self.north.story.consortium.chain().iter().cloned()).unwrap();
         let view = logged(&self.north.story.logs[shared.sender], shared.views[0].0.index.0);
         let share = PublishShare::from_bytes(&view.opening.share).unwrap();
@@ -125,18 +126,19 @@ impl Bridge {
     }
 
     pub fn send_withdrawal(&mut self, object: ObjectUuid, class: WithdrawReason) {
-        let mut draft = Draft::default();
+        let mut draft = TransferDraft::default();
         draft.add_withdrawal(Withdrawal::new(object, ObjectVersion(1), class)).unwrap();
         self.log_file(draft);
     }
 
     /// The north's bridge logs the records of a file.
-    pub fn log_file(&mut self, draft: Draft) -> (Closed, Vec<Logged>) {
+    pub fn log_file(&mut self, draft: TransferDraft) -> (ClosedTransfer, Vec<LoggedLeaf>) {
         self.files += 1;
         let to = self.key.public();
         let roster = self.north.story.roster();
         let time = UnixSeconds(self.north.now);
-        let header = Header { to: &to, link: self.link, roster: &roster, number: self.files, time, fills: None };
+        let header =
+            TransferHeader { to: &to, link: self.link, roster: &roster, number: self.files, time, fills: None };
         let closed = draft.close(&header).unwrap();
         let mut records = Vec::new();
         for record in closed.records() {
@@ -147,7 +149,7 @@ impl Bridge {
     }
 
     /// A hub of the south publishes an object with a proof of origin.
-    pub fn import(&mut self, hub: usize, object: ObjectUuid, tlp: Tlp, proof: &OriginProof) -> Shared {
+    pub fn import(&mut self, hub: usize, object: ObjectUuid, tlp: Tlp, proof: &OriginProof) -> SharedTestObject {
         self.south.story.origin_proof = Some(proof.clone());
         let shared = self.south.share_as(hub, object, &[Marking::new(tlp)], &[0]);
         self.south.story.origin_proof = None;
@@ -171,7 +173,7 @@ impl Bridge {
     }
 
     /// Transfers an object of Finland with this label. Returns the north's and the south's copy.
-    pub fn cross(&mut self, tlp: Tlp) -> (Shared, Shared) {
+    pub fn cross(&mut self, tlp: Tlp) -> (SharedTestObject, SharedTestObject) {
         let shared = self.share(3, tlp);
         let proof = self.send(&shared);
         let imported = self.import(BRIDGE, shared.object, tlp, &proof);
@@ -192,16 +194,16 @@ impl Bridge {
     }
 
     /// The bundle of a hub of the south, with the north's roster chain.
-    pub fn export_south(&self, hub: usize) -> InMemory {
+    pub fn export_south(&self, hub: usize) -> InMemoryBundle {
         let mut bundle = self.south.export(hub);
         bundle.0.insert(self.north_roster_path(), self.north_roster_file());
         bundle
     }
 }
 
-fn logged(log: &Log, index: u64) -> Logged {
+fn logged(log: &Log, index: u64) -> LoggedLeaf {
     let opening = log.beside[&index].opening.clone().unwrap();
-    Logged { log: log.id, index: LeafIndex(index), leaf: log.leaves[index as usize], opening }
+    LoggedLeaf { log: log.id, index: LeafIndex(index), leaf: log.leaves[index as usize], opening }
 }
 
 fn state(log: &Log) -> LogState<'_> {

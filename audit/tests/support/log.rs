@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cresset_protocol::codec::{self, Canonical};
-use cresset_protocol::envelope::{Addressing, HeaderTerms, Relay, header_digest_of_wire};
+use cresset_protocol::envelope::{Addressing, HeaderParams, RelayScope, header_digest_of_wire};
 use cresset_protocol::ids::{
     Binding, Commitment, ConsortiumId, HubId, KeyCommitment, LeafIndex, LogId, NodeHash, SegmentRoot, TreeSize,
     UnixSeconds,
@@ -13,7 +13,7 @@ use cresset_protocol::log::checkpoint::{Checkpoint, Origin, SignedCheckpoint};
 use cresset_protocol::log::heads::{HeadsTable, LogHead};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
-use cresset_protocol::log::manifest::{LogManifest, Prologue};
+use cresset_protocol::log::manifest::{LogManifest, PreviousGeneration};
 use cresset_protocol::log::merkle::{MemoryTree, NodeSource, root_of};
 use cresset_protocol::log::public::{GenesisShare, HeadsShare, PublicShare};
 use cresset_protocol::log::record::{AuditPart, Blinding, Opening, empty_audit};
@@ -54,7 +54,7 @@ pub struct Record<'r> {
 }
 
 impl Log {
-    pub fn plan(consortium: ConsortiumId, hub: HubId, domain: &str, prologue: Option<Prologue>) -> Self {
+    pub fn plan(consortium: ConsortiumId, hub: HubId, domain: &str, prologue: Option<PreviousGeneration>) -> Self {
         let signer = Signer::log();
         let generation = prologue.as_ref().map_or(1, |before| before.origin.generation() + 1);
         let origin = Origin::new(domain, generation).unwrap();
@@ -154,11 +154,11 @@ impl Log {
     }
 
     /// An envelope header in wire form. No test opens the envelope.
-    pub fn header(&self, addressing: Addressing, relay: Relay) -> Vec<u8> {
+    pub fn header(&self, addressing: Addressing, relay: RelayScope) -> Vec<u8> {
         let consortium = self.consortium;
         let log = self.id;
         let suite = Suite::Hybrid2026.code();
-        let terms = HeaderTerms { consortium, log, suite, relay, addressing, salt: [3; 32], padded_bytes: 4_096 };
+        let terms = HeaderParams { consortium, log, suite, relay, addressing, salt: [3; 32], padded_bytes: 4_096 };
         terms.complete(KeyCommitment([4; 32]), SegmentRoot([5; 32])).unwrap().to_wire()
     }
 

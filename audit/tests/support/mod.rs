@@ -18,10 +18,10 @@ pub mod traffic;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use cresset_audit::demand::{Demand, Fraction};
-use cresset_audit::replay::Request;
+use cresset_audit::demand::{ConfirmationRequirement, QuorumFraction};
+use cresset_audit::replay::ReplayRequest;
 use cresset_audit::report::Report;
-use cresset_audit::source::{InMemory, Source};
+use cresset_audit::source::{BundleSource, InMemoryBundle};
 use cresset_audit::verdict::Verdict;
 use cresset_crypto::Verifier;
 use cresset_federation::Partners;
@@ -91,11 +91,11 @@ impl Consortium {
     }
 
     /// Builds a replay request for these bundles with the default requirements.
-    pub fn request<'s>(&self, bundles: &[&'s InMemory]) -> Request<'s> {
-        Request {
-            sources: bundles.iter().map(|bundle| *bundle as &dyn Source).collect(),
+    pub fn request<'s>(&self, bundles: &[&'s InMemoryBundle]) -> ReplayRequest<'s> {
+        ReplayRequest {
+            sources: bundles.iter().map(|bundle| *bundle as &dyn BundleSource).collect(),
             consortium: Some(self.id),
-            demand: Demand::Fraction(Fraction::Majority),
+            demand: ConfirmationRequirement::Fraction(QuorumFraction::Majority),
             public_only: false,
             until: None,
             hubs: Vec::new(),
@@ -152,7 +152,7 @@ impl Consortium {
     }
 
     /// A bundle of these logs: (log, size, own).
-    pub fn bundle(&self, logs: &[(&Log, u64, bool)]) -> InMemory {
+    pub fn bundle(&self, logs: &[(&Log, u64, bool)]) -> InMemoryBundle {
         let mut files = BTreeMap::new();
         let version = |roster: &SignedRoster| codec::decode::<RosterBody>(&roster.body, 1 << 20).unwrap().version;
         for twins in self.rosters.chunk_by(|a, b| version(a) == version(b)) {
@@ -177,7 +177,7 @@ impl Consortium {
             files: files.iter().map(|(path, content)| BundledFile::of(path, content)).collect(),
         };
         files.insert(MANIFEST_PATH.to_owned(), manifest.to_bytes());
-        InMemory(files)
+        InMemoryBundle(files)
     }
 }
 
@@ -234,7 +234,7 @@ fn hub_entry(n: u8, logs: &[&Log]) -> HubEntry {
 }
 
 /// Recomputes the manifest's digests after a change, as a forger would.
-pub fn reseal(bundle: &mut InMemory) {
+pub fn reseal(bundle: &mut InMemoryBundle) {
     let mut manifest = BundleManifest::decode(&bundle.0[MANIFEST_PATH]).unwrap();
     manifest.files = bundle
         .0
@@ -246,7 +246,7 @@ pub fn reseal(bundle: &mut InMemory) {
 }
 
 /// Writes a bundle as a tar file, with the manifest last, as a hub does.
-pub fn write_archive(bundle: &InMemory, path: &Path) {
+pub fn write_archive(bundle: &InMemoryBundle, path: &Path) {
     let mut builder = tar::Builder::new(std::io::BufWriter::new(std::fs::File::create(path).unwrap()));
     let (manifest, others): (Vec<_>, Vec<_>) = bundle.0.iter().partition(|(name, _)| *name == MANIFEST_PATH);
     for (name, content) in others.into_iter().chain(manifest) {
@@ -259,7 +259,7 @@ pub fn write_archive(bundle: &InMemory, path: &Path) {
 }
 
 /// Changes the manifest, as a forger would.
-pub fn with_manifest(bundle: &mut InMemory, change: impl FnOnce(&mut BundleManifest)) {
+pub fn with_manifest(bundle: &mut InMemoryBundle, change: impl FnOnce(&mut BundleManifest)) {
     let mut manifest = BundleManifest::decode(&bundle.0[MANIFEST_PATH]).unwrap();
     change(&mut manifest);
     bundle.0.insert(MANIFEST_PATH.to_owned(), manifest.to_bytes());

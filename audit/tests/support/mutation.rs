@@ -5,28 +5,28 @@
 
 use std::sync::LazyLock;
 
-use cresset_audit::demand::{Demand, Fraction};
-use cresset_audit::replay::Request;
+use cresset_audit::demand::{ConfirmationRequirement, QuorumFraction};
+use cresset_audit::replay::ReplayRequest;
 use cresset_audit::report::Report;
-use cresset_audit::source::{InMemory, Source};
+use cresset_audit::source::{BundleSource, InMemoryBundle};
 use cresset_audit::verdict::Verdict;
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::log::bundle::MANIFEST_PATH;
 use sha2::{Digest, Sha256};
 
 use super::reseal;
-use super::story::Story;
+use super::story::AuditFixture;
 
 /// One edit: file, operation, offset (two bytes), value.
 pub const EDIT_BYTES: usize = 5;
 
-static HONEST: LazyLock<(ConsortiumId, InMemory)> = LazyLock::new(|| {
-    let story = Story::told();
+static HONEST: LazyLock<(ConsortiumId, InMemoryBundle)> = LazyLock::new(|| {
+    let story = AuditFixture::told();
     (story.consortium.id, story.export(0))
 });
 
 /// The honest bundle after the edits, with every digest and the seal recomputed as a forger would.
-fn mutated(script: &[u8]) -> InMemory {
+fn mutated(script: &[u8]) -> InMemoryBundle {
     let mut bundle = HONEST.1.clone();
     let paths: Vec<String> = bundle.0.keys().cloned().collect();
     let edits = script.chunks_exact(EDIT_BYTES).map(|edit| (&paths[usize::from(edit[0]) % paths.len()], edit));
@@ -60,13 +60,13 @@ fn apply(content: &mut Vec<u8>, edit: &[u8]) {
 }
 
 /// The replay does not panic, and no edit of a listed file leaves the verdict at WITNESSED.
-pub fn check_bundle(script: &[u8], replay: fn(&Request<'_>) -> Report) {
+pub fn check_bundle(script: &[u8], replay: fn(&ReplayRequest<'_>) -> Report) {
     let (consortium, honest) = &*HONEST;
     let bundle = mutated(script);
-    let report = replay(&Request {
-        sources: vec![&bundle as &dyn Source],
+    let report = replay(&ReplayRequest {
+        sources: vec![&bundle as &dyn BundleSource],
         consortium: Some(*consortium),
-        demand: Demand::Fraction(Fraction::Majority),
+        demand: ConfirmationRequirement::Fraction(QuorumFraction::Majority),
         public_only: false,
         until: None,
         hubs: Vec::new(),

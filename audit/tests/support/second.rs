@@ -5,10 +5,10 @@ use std::path::Path;
 use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::{LazyLock, Mutex, PoisonError};
 
-use cresset_audit::demand::{Demand, Fraction};
-use cresset_audit::replay::Request;
+use cresset_audit::demand::{ConfirmationRequirement, QuorumFraction};
+use cresset_audit::replay::ReplayRequest;
 use cresset_audit::report::Report;
-use cresset_audit::source::InMemory;
+use cresset_audit::source::InMemoryBundle;
 use serde_json::{Value, json};
 
 /// Identifies the only finding that requires Cedar, which the Python verifier lacks.
@@ -52,7 +52,7 @@ pub fn compare_command(directory: &Path, arguments: &str, exit_code: i32) {
 
 /// Replays with both verifiers, and asserts that they agree on the verdict and on how far each log is confirmed.
 #[track_caller]
-pub fn replay(request: &Request<'_>) -> Report {
+pub fn replay(request: &ReplayRequest<'_>) -> Report {
     let report = cresset_audit::replay::replay(request);
     let Some(second) = second_result(request) else { return report };
     let verdict = report.verdict().name();
@@ -74,18 +74,19 @@ pub fn replay(request: &Request<'_>) -> Report {
     report
 }
 
-fn second_result(request: &Request<'_>) -> Option<Value> {
+fn second_result(request: &ReplayRequest<'_>) -> Option<Value> {
     let demand = match request.demand {
-        Demand::Fraction(Fraction::Any) => "any",
-        Demand::Fraction(Fraction::Majority) => "majority",
-        Demand::Fraction(Fraction::Full) => "full",
+        ConfirmationRequirement::Fraction(QuorumFraction::Any) => "any",
+        ConfirmationRequirement::Fraction(QuorumFraction::Majority) => "majority",
+        ConfirmationRequirement::Fraction(QuorumFraction::Full) => "full",
         // The Python verifier does not read witness policy files.
-        Demand::Policy(_) => return None,
+        ConfirmationRequirement::Policy(_) => return None,
     };
     let mut worker = WORKER.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner);
-    let bundles: Vec<InMemory> =
-        request.sources.iter().map(|source| InMemory::load(*source, 1 << 20, 1 << 30).unwrap()).collect();
-    let lengths = |bundle: &InMemory| bundle.0.iter().map(|(path, content)| json!([path, content.len()])).collect();
+    let bundles: Vec<InMemoryBundle> =
+        request.sources.iter().map(|source| InMemoryBundle::load(*source, 1 << 20, 1 << 30).unwrap()).collect();
+    let lengths =
+        |bundle: &InMemoryBundle| bundle.0.iter().map(|(path, content)| json!([path, content.len()])).collect();
     let header = json!({
         "bundles": bundles.iter().map(lengths).collect::<Vec<Vec<Value>>>(),
         "consortium": request.consortium.map(|id| id.to_string()),

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use cresset_audit::source::InMemory;
+use cresset_audit::source::InMemoryBundle;
 use cresset_federation::OriginProof;
-use cresset_policy::plan::{Origin, Recipient};
-use cresset_policy::{Addressing, Carriage, Engine, Lane, PolicyBundle, ReleasePlan, plan_release};
+use cresset_policy::plan::{Recipient, ReleaseOrigin};
+use cresset_policy::{Addressing, DeliveryMode, Engine, Lane, PolicyBundle, ReleasePlan, plan_release};
 use cresset_protocol::codec;
-use cresset_protocol::envelope::{self, KeyGrantShare, Relay, StanzaTerms};
+use cresset_protocol::envelope::{self, KeyGrantShare, RelayScope, StanzaParams};
 use cresset_protocol::ids::{
     AudienceId, Binding, Country, GrantSerial, HubId, KeyPeriod, LeafIndex, ObjectRoot, ObjectUuid, ObjectVersion,
     UnixSeconds,
@@ -18,7 +18,7 @@ use cresset_protocol::log::leaf::{LeafFlags, LeafKind, WithdrawReason};
 use cresset_protocol::log::private::{PublishAudit, ReleaseShare, WithdrawCode, WithdrawShare};
 use cresset_protocol::log::public::{EraseCause, EraseShare, ErasedExtent, PolicyShare, PublicShare, RosterShare};
 use cresset_protocol::log::record::Blinding;
-use cresset_protocol::log::slot::{LeafRef, Outcome, SlotAudit, Statement};
+use cresset_protocol::log::slot::{LeafRef, ReceiptOutcome, SlotAudit, SlotStatement};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_protocol::object::cti::{CtiObject, ObjectKind, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
@@ -33,7 +33,7 @@ pub const UUID: ObjectUuid = ObjectUuid([0x11; 16]);
 /// Media type and padded count.
 pub const EVENT: (&str, u64) = ("application/vnd.misp.event+json", 8);
 
-pub struct Story {
+pub struct AuditFixture {
     pub consortium: Consortium,
     /// In the order of [`super::COUNTRIES`].
     pub logs: Vec<Log>,
@@ -49,7 +49,7 @@ pub struct Story {
     pub origin_proof: Option<OriginProof>,
 }
 
-impl Story {
+impl AuditFixture {
     pub fn begin() -> Self {
         Self::begin_under(&[policy(&[PolicyBundle::baseline()])])
     }
@@ -111,7 +111,7 @@ impl Story {
     pub fn publish_as(&mut self, plan: &ReleasePlan, table: &[u8], views: u32) {
         self.decide(plan, table, views, &self.roster());
         for view in &plan.views {
-            let audience = (view.carriage == Carriage::Audience).then(|| self.grant(&view.hubs));
+            let audience = (view.carriage == DeliveryMode::Audience).then(|| self.grant(&view.hubs));
             let at = self.view(&view.marking, audience);
             self.views.push(at);
         }
@@ -138,7 +138,7 @@ impl Story {
     pub fn grant(&mut self, hubs: &[HubId]) -> Vec<u8> {
         let audience = AudienceId(Sha256::digest(self.logs[self.sender].size().to_be_bytes()).into());
         self.grant_as(audience, hubs);
-        self.logs[self.sender].header(envelope::Addressing::Audience { audience }, Relay::Nobody)
+        self.logs[self.sender].header(envelope::Addressing::Audience { audience }, RelayScope::Nobody)
     }
 
     pub fn grant_as(&mut self, audience: AudienceId, hubs: &[HubId]) {
@@ -154,14 +154,14 @@ impl Story {
             use_until: UnixSeconds(START + 86_400),
             replaces: None,
         };
-        let stanzas = StanzaTerms {
+        let stanzas = StanzaParams {
             roster_version: roster.version(),
             roster_digest: roster.digest(),
             period: KeyPeriod(1),
             count: 4,
         };
-        let header =
-            self.logs[self.sender].header(envelope::Addressing::Grant { audience, serial, stanzas }, Relay::Members);
+        let header = self.logs[self.sender]
+            .header(envelope::Addressing::Grant { audience, serial, stanzas }, RelayScope::Members);
         self.announced(LeafKind::KeyGrant, &codec::encode(&share), &[], header);
     }
 
@@ -220,11 +220,11 @@ impl Story {
 
     pub fn slot(&mut self, log: usize, target: LeafRef) -> u64 {
         let at = UnixSeconds(START + 100);
-        self.state(log, vec![Statement::Receive { target, outcome: Outcome::Admitted, at, reason: None }])
+        self.state(log, vec![SlotStatement::Receive { target, outcome: ReceiptOutcome::Admitted, at, reason: None }])
     }
 
     /// A slot leaf with statements.
-    pub fn state(&mut self, log: usize, statements: Vec<Statement>) -> u64 {
+    pub fn state(&mut self, log: usize, statements: Vec<SlotStatement>) -> u64 {
         let part = SlotAudit { seed: Blinding::new([6; 32]), statements };
         let share = part.slot(UnixSeconds(START)).unwrap().share(Suite::Hybrid2026);
         self.record(log, LeafKind::Private, &codec::encode(&share), &part.to_bytes())
@@ -280,7 +280,7 @@ impl Story {
     }
 
     /// What hub `n` exports: its own log in full, the others as replicas.
-    pub fn export(&self, n: usize) -> InMemory {
+    pub fn export(&self, n: usize) -> InMemoryBundle {
         let logs: Vec<_> = (0..4).map(|at| (&self.logs[at], self.logs[at].size(), at == n)).collect();
         self.consortium.bundle(&logs)
     }
@@ -349,7 +349,7 @@ pub fn plan_event(engine: &Engine, roster: &VerifiedRoster, event: &Event<'_>) -
         native_digest: [2; 32],
     };
     let addressing = Addressing { to: event.named.iter().copied().map(hub_id).collect(), ..Addressing::default() };
-    let origin = Origin {
+    let origin = ReleaseOrigin {
         hub: hub_id(event.sender as u8),
         country: Country::parse(COUNTRIES[event.sender]).unwrap(),
         now: UnixSeconds(event.time),

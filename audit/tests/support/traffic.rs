@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cresset_audit::source::InMemory;
-use cresset_policy::{Carriage, Engine};
+use cresset_audit::source::InMemoryBundle;
+use cresset_policy::{DeliveryMode, Engine};
 use cresset_protocol::ids::{Binding, HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::bundle::{MANIFEST_PATH, file_digest};
 use cresset_protocol::log::bundle_signature::{ExportStatement, Period, SIGNATURE_PATH};
@@ -13,20 +13,20 @@ use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::leaf::{LeafFlags, LeafKind, WithdrawReason};
 use cresset_protocol::log::private::{WithdrawCode, WithdrawShare};
 use cresset_protocol::log::public::{EraseCause, EraseShare, ErasedExtent, PublicShare};
-use cresset_protocol::log::slot::{LeafRef, Outcome, Statement};
+use cresset_protocol::log::slot::{LeafRef, ReceiptOutcome, SlotStatement};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::suite::Suite;
 
 use super::hub_id;
 use super::log::{Log, Record, START};
-use super::story::{EVENT, Event, Story, plan_event};
+use super::story::{AuditFixture, EVENT, Event, plan_event};
 
-pub struct Traffic {
-    pub story: Story,
+pub struct TrafficFixture {
+    pub story: AuditFixture,
     pub now: u64,
     /// What each hub will state in its next slot.
-    pub waiting: [Vec<Statement>; 4],
+    pub waiting: [Vec<SlotStatement>; 4],
     engine: Engine,
     roster: Arc<VerifiedRoster>,
     /// Headers by sender and audience.
@@ -35,22 +35,22 @@ pub struct Traffic {
 }
 
 /// An object that was published.
-pub struct Shared {
+pub struct SharedTestObject {
     pub sender: usize,
     pub object: ObjectUuid,
     /// Its views with their recipients.
     pub views: Vec<(LeafRef, Vec<HubId>)>,
 }
 
-impl Shared {
+impl SharedTestObject {
     pub fn view_of(&self, hub: usize) -> Option<LeafRef> {
         self.views.iter().find(|(_, hubs)| hubs.contains(&hub_id(hub as u8))).map(|(leaf, _)| *leaf)
     }
 }
 
-impl Traffic {
+impl TrafficFixture {
     pub fn begin() -> Self {
-        let story = Story::begin();
+        let story = AuditFixture::begin();
         let engine = Engine::baseline().unwrap();
         let mut traffic = Self {
             roster: story.roster(),
@@ -71,29 +71,35 @@ impl Traffic {
     }
 
     /// Publishes a new object, which every recipient admits a second later.
-    pub fn share(&mut self, sender: usize, markings: &[Marking], named: &[u8]) -> Shared {
+    pub fn share(&mut self, sender: usize, markings: &[Marking], named: &[u8]) -> SharedTestObject {
         self.objects += 1;
         let object = ObjectUuid(self.objects.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835).to_be_bytes());
         self.share_as(sender, object, markings, named)
     }
 
-    pub fn share_as(&mut self, sender: usize, object: ObjectUuid, markings: &[Marking], named: &[u8]) -> Shared {
+    pub fn share_as(
+        &mut self,
+        sender: usize,
+        object: ObjectUuid,
+        markings: &[Marking],
+        named: &[u8],
+    ) -> SharedTestObject {
         let story = &mut self.story;
         let roster = self.roster.clone();
         (story.sender, story.object) = (sender, object);
         let plan = plan_event(&self.engine, &roster, &Event { sender, object, markings, named, time: self.now });
         story.decide(&plan, &plan.audit.to_bytes().unwrap(), plan.views.len() as u32, &roster);
-        let mut shared = Shared { sender, object, views: Vec::new() };
+        let mut shared = SharedTestObject { sender, object, views: Vec::new() };
         for view in plan.views {
-            let key = (view.carriage == Carriage::Audience).then(|| (sender, view.hubs.clone()));
+            let key = (view.carriage == DeliveryMode::Audience).then(|| (sender, view.hubs.clone()));
             let header = key.map(|key| self.grants.entry(key).or_insert_with(|| story.grant(&view.hubs)).clone());
             let index = story.view(&view.marking, header);
             shared.views.push((story.leaf(index), view.hubs));
         }
         for hub in 0..4 {
-            let outcome = Outcome::Admitted;
+            let outcome = ReceiptOutcome::Admitted;
             let at = UnixSeconds(self.now + 1);
-            self.waiting[hub].extend(shared.view_of(hub).map(|target| Statement::Receive {
+            self.waiting[hub].extend(shared.view_of(hub).map(|target| SlotStatement::Receive {
                 target,
                 outcome,
                 at,
@@ -104,12 +110,12 @@ impl Traffic {
     }
 
     /// Publishes the TLP:AMBER manifest of a new attachment.
-    pub fn attach(&mut self, sender: usize, named: &[u8]) -> Shared {
+    pub fn attach(&mut self, sender: usize, named: &[u8]) -> SharedTestObject {
         self.objects += 1;
         self.attach_as(sender, ObjectUuid(self.objects.to_be_bytes()), named)
     }
 
-    pub fn attach_as(&mut self, sender: usize, object: ObjectUuid, named: &[u8]) -> Shared {
+    pub fn attach_as(&mut self, sender: usize, object: ObjectUuid, named: &[u8]) -> SharedTestObject {
         self.story.format = ("application/vnd.cresset.attachment+json", 32);
         let shared = self.share_as(sender, object, &[Marking::new(Tlp::Amber)], named);
         self.story.format = EVENT;
@@ -129,7 +135,7 @@ impl Traffic {
     }
 
     /// Withdraws every view. Each withdrawal leaf is public or private like its view.
-    pub fn withdraw(&mut self, shared: &Shared, class: WithdrawReason, reason: &str) {
+    pub fn withdraw(&mut self, shared: &SharedTestObject, class: WithdrawReason, reason: &str) {
         let log = &mut self.story.logs[shared.sender];
         for (view, _) in &shared.views {
             let target = view.index;
@@ -163,17 +169,17 @@ impl Traffic {
         }
     }
 
-    pub fn stop_serving(&mut self, shared: &Shared, hub: usize, after: u64) {
+    pub fn stop_serving(&mut self, shared: &SharedTestObject, hub: usize, after: u64) {
         self.waiting[hub]
-            .push(Statement::Ack { target: shared.view_of(hub).unwrap(), at: UnixSeconds(self.now + after) });
+            .push(SlotStatement::Ack { target: shared.view_of(hub).unwrap(), at: UnixSeconds(self.now + after) });
     }
 
     /// A recipient destroys its copy, or keeps it on a legal ground.
-    pub fn destroy(&mut self, shared: &Shared, hub: usize, kept_on: Option<&str>) {
+    pub fn destroy(&mut self, shared: &SharedTestObject, hub: usize, kept_on: Option<&str>) {
         let target = shared.view_of(hub).unwrap();
         let at = UnixSeconds(self.now);
         let kept_on = kept_on.map(str::to_owned);
-        self.waiting[hub].push(Statement::Erase {
+        self.waiting[hub].push(SlotStatement::Erase {
             target,
             extent: ErasedExtent::Payload,
             cause: EraseCause::Withdrawn,
@@ -182,7 +188,7 @@ impl Traffic {
         });
     }
 
-    pub fn destroy_own(&mut self, shared: &Shared) {
+    pub fn destroy_own(&mut self, shared: &SharedTestObject) {
         for (view, _) in &shared.views {
             let extent = ErasedExtent::Payload;
             let cause = EraseCause::Withdrawn;
@@ -215,12 +221,12 @@ impl Traffic {
     }
 
     /// A hub's whole bundle, signed.
-    pub fn export(&self, hub: usize) -> InMemory {
+    pub fn export(&self, hub: usize) -> InMemoryBundle {
         self.export_part(hub, Period::default(), &[])
     }
 
     /// Exports a signed bundle that states a limited scope. The caller must remove the other records.
-    pub fn export_part(&self, hub: usize, period: Period, concerning: &[u8]) -> InMemory {
+    pub fn export_part(&self, hub: usize, period: Period, concerning: &[u8]) -> InMemoryBundle {
         let mut bundle = self.story.export(hub);
         super::with_manifest(&mut bundle, |manifest| manifest.created = UnixSeconds(self.now));
         sign(&mut bundle, &self.story.logs[hub], period, concerning);
@@ -228,7 +234,7 @@ impl Traffic {
     }
 }
 
-pub fn sign(bundle: &mut InMemory, log: &Log, period: Period, concerning: &[u8]) {
+pub fn sign(bundle: &mut InMemoryBundle, log: &Log, period: Period, concerning: &[u8]) {
     let manifest = file_digest(&bundle.0[MANIFEST_PATH]);
     let hubs = concerning.iter().copied().map(hub_id).collect();
     let statement = ExportStatement { manifest, log: log.id, period, hubs };

@@ -11,7 +11,7 @@ use cresset_protocol::membership::roster::{RosterBody, RosterSignature};
 use cresset_protocol::membership::spoken::read_consortium_id;
 use cresset_protocol::membership::succession::SuccessionRequest;
 use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody};
-use cresset_protocol::membership::welcome::Welcome;
+use cresset_protocol::membership::welcome::WelcomeBundle;
 
 /// A kind of file that users pass to the programs, on purpose or by mistake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ impl FileKind {
             Approval,
             Suspension,
             RosterSignature,
-            Welcome,
+            WelcomeBundle,
             ConsortiumId,
             Text,
         ]
@@ -79,7 +79,7 @@ impl FileKind {
                 .is_ok_and(|outer| decode::<ApprovalBody>(&outer.body, STATEMENT_BYTES_MAX).is_ok()),
             Self::Suspension => SignedSuspension::from_bytes(bytes)
                 .is_ok_and(|outer| decode::<SuspensionBody>(&outer.body, STATEMENT_BYTES_MAX).is_ok()),
-            Self::Welcome => Welcome::from_bytes(bytes).is_ok(),
+            Self::Welcome => WelcomeBundle::from_bytes(bytes).is_ok(),
             Self::ConsortiumId => str::from_utf8(bytes).is_ok_and(|text| read_consortium_id(text).is_ok()),
             Self::Pdf => bytes.starts_with(b"%PDF-"),
             Self::Text => {

@@ -7,14 +7,14 @@ pub(crate) const COMPLETIONS: &str = "completions";
 
 /// What a program adds to the help that clap derives.
 #[derive(Clone, Copy, Debug)]
-pub struct Help {
+pub struct HelpLayout {
     /// Headings of the top-level help, each with its commands. Commands that are not named appear under "Other".
     pub groups: &'static [(&'static str, &'static [&'static str])],
     /// Whole command lines, with the command directly after the program's name. Each is shown in the help of that command.
     pub examples: &'static [&'static str],
 }
 
-impl Help {
+impl HelpLayout {
     /// No groups and no examples.
     pub const NONE: Self = Self { groups: &[], examples: &[] };
 
@@ -124,7 +124,8 @@ mod tests {
 
     use super::*;
 
-    const HELP: Help = Help { groups: &[("Keys", &["key"])], examples: &["tool key new \"two words\" > out"] };
+    const HELP: HelpLayout =
+        HelpLayout { groups: &[("Keys", &["key"])], examples: &["tool key new \"two words\" > out"] };
 
     fn tool() -> Command {
         let key = Command::new("key").about("Manage keys").subcommand(Command::new("new").arg(Arg::new("name")));
@@ -149,7 +150,7 @@ mod tests {
     fn gaps_and_wrong_examples_are_found() {
         assert_eq!(HELP.problems(&tool()), [""; 0]);
         assert_eq!(HELP.problems(&tool().subcommand(Command::new("keys"))).len(), 2);
-        assert_eq!(Help { examples: &["tool key new --size 3"], ..HELP }.problems(&tool()).len(), 1);
+        assert_eq!(HelpLayout { examples: &["tool key new --size 3"], ..HELP }.problems(&tool()).len(), 1);
     }
 
     #[test]

@@ -16,14 +16,14 @@ use clap_complete::Shell;
 
 pub use error::{print_error, wants_json};
 pub use file_kind::FileKind;
-pub use help::Help;
+pub use help::HelpLayout;
 
 /// Parses the program's arguments. Ends the process after `--help`, `completions` and a usage error.
-pub fn parse<C: Parser>(help: &Help) -> C {
+pub fn parse<C: Parser>(help: &HelpLayout) -> C {
     from_matches(&matches(help.apply(C::command())))
 }
 
-/// Parses the arguments without converting them, for a program that changes its command after [`Help::apply`].
+/// Parses the arguments without converting them, for a program that changes its command after [`HelpLayout::apply`].
 pub fn matches(command: Command) -> ArgMatches {
     let matches = command.clone().try_get_matches().unwrap_or_else(|error| error::exit_with_usage(&error));
     if let Some(shell) = matches.subcommand_matches(help::COMPLETIONS).and_then(|sub| sub.get_one::<Shell>("shell")) {

@@ -6,7 +6,7 @@
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
 use cresset_protocol::membership::group::{
-    GroupFault, SealedDocument, StanzaRecipient, document_aad, plan_stanzas, stanza_info,
+    GroupDocumentError, SealedDocument, StanzaRecipient, document_aad, plan_stanzas, stanza_info,
 };
 use cresset_protocol::membership::roster::{GroupDocument, GroupEntry, RosterBody};
 use cresset_protocol::suite::Suite;
@@ -74,7 +74,7 @@ pub fn open_group_document(
 /// When a document was encrypted: tells a hub which of its encryption keys to use.
 ///
 /// # Errors
-/// [`GroupFault::Layout`].
+/// [`GroupDocumentError::Layout`].
 pub fn encrypted_at(entry: &GroupEntry) -> Result<UnixSeconds, GroupError> {
     Ok(SealedDocument::parse(&entry.document)?.sealed_at)
 }
@@ -104,7 +104,7 @@ fn zero_nonce() -> Nonce {
 pub enum GroupError {
     /// The layout, padding, commitment or member list is invalid.
     #[error(transparent)]
-    Fault(#[from] GroupFault),
+    Fault(#[from] GroupDocumentError),
     /// A stanza cannot be encrypted or decrypted.
     #[error("group stanza: {0}")]
     Hpke(#[from] HpkeError),

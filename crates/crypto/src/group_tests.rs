@@ -109,7 +109,7 @@ fn members_and_officers_read_and_nobody_else() {
     let all = encrypt_group_document(&world.body, &CONSORTIUM, &document(&[1, 3]), NOW).unwrap();
     assert_eq!(all.document.len(), entry.document.len(), "the number of members shows");
     let removed = encrypt_group_document(&world.body, &CONSORTIUM, &document(&[2]), NOW);
-    assert_eq!(removed, Err(GroupError::Fault(GroupFault::UnknownMember(HubId([2; 16])))));
+    assert_eq!(removed, Err(GroupError::Fault(GroupDocumentError::UnknownMember(HubId([2; 16])))));
 }
 
 #[test]
@@ -125,10 +125,10 @@ fn every_change_to_a_document_is_noticed() {
     check(&|entry| entry.document[ciphertext] ^= 1, GroupError::Open);
     check(&|entry| *entry.document.last_mut().unwrap() ^= 1, GroupError::Open);
     check(&|entry| entry.document[ciphertext - 3 * STANZA_BYTES + 100] ^= 1, GroupError::Hpke(HpkeError::Open));
-    check(&|entry| entry.document.truncate(ciphertext), GroupError::Fault(GroupFault::Layout));
+    check(&|entry| entry.document.truncate(ciphertext), GroupError::Fault(GroupDocumentError::Layout));
     check(&|entry| entry.version = 2, GroupError::Hpke(HpkeError::Open));
     check(&|entry| entry.id = GroupId([0; 16]), GroupError::Hpke(HpkeError::Open));
-    check(&|entry| entry.commitment = [0; 32], GroupError::Fault(GroupFault::Commitment));
+    check(&|entry| entry.commitment = [0; 32], GroupError::Fault(GroupDocumentError::Commitment));
     let foreign = ConsortiumId([2; 32]);
     let recipient = StanzaRecipient::Hub(HubId([1; 16]));
     let opened = open_group_document(&world.body, &foreign, &entry, &recipient, &world.hubs[0]);

@@ -15,13 +15,13 @@ pub(crate) fn hkdf_expand<const N: usize>(key: &[u8; 32], info: &[&[u8]]) -> Opt
 
 fn fill<const N: usize>(prk: &Prk, info: &[&[u8]]) -> Option<Zeroizing<[u8; N]>> {
     let mut out = Zeroizing::new([0; N]);
-    prk.expand(info, Length(N)).and_then(|okm| okm.fill(out.as_mut_slice())).ok()?;
+    prk.expand(info, OutputLength(N)).and_then(|okm| okm.fill(out.as_mut_slice())).ok()?;
     Some(out)
 }
 
-struct Length(usize);
+struct OutputLength(usize);
 
-impl KeyType for Length {
+impl KeyType for OutputLength {
     fn len(&self) -> usize {
         self.0
     }

@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::Path;
 
-use cresset_crypto::envelope::{AudienceKey, Draft, Payload, encrypt_for_audience, open_for_audience};
-use cresset_protocol::envelope::Relay;
+use cresset_crypto::envelope::{AudienceKey, EnvelopeDraft, Payload, encrypt_for_audience, open_for_audience};
+use cresset_protocol::envelope::RelayScope;
 use cresset_protocol::ids::{Binding, ConsortiumId, GrantSerial, LogId, UnixSeconds};
 use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
 use cresset_protocol::log::record::{Blinding, Opening};
@@ -39,8 +39,13 @@ fn a_large_envelope_needs_little_memory() {
     let log = LogId([2; 32]);
     let audience = AudienceKey::generate(&consortium, &log, GrantSerial(1)).unwrap();
     let opening = Opening { r: Blinding::new([3; 32]), share: vec![4; 200], inner_mac: [5; 32] };
-    let draft =
-        Draft { consortium: &consortium, log: &log, relay: Relay::Europe, opening: &opening, payload: &Counted };
+    let draft = EnvelopeDraft {
+        consortium: &consortium,
+        log: &log,
+        relay: RelayScope::Europe,
+        opening: &opening,
+        payload: &Counted,
+    };
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("large-envelope");
     let before = peak_kb();
 

@@ -9,21 +9,21 @@ use cresset_protocol::domain;
 use cresset_protocol::envelope::{SEGMENT_TAG_BYTES, STANZA_BYTES, padme, segment_nonce};
 use cresset_protocol::limits::SEGMENT_BYTES;
 
-use crate::error::{Damage, FileError, Foreign};
+use crate::error::{DamagedFileError, FileError, ForeignFileError};
 use crate::key::{Fingerprint, ReceiverKey, ReceiverKeyPair};
 use crate::limits::FILE_BYTES_MAX;
 
 const MAGIC: [u8; 4] = *b"CRT1";
 
 /// The cipher state for the segments of one file.
-struct Segments {
+struct FileCipher {
     key: LessSafeKey,
     number: u32,
     /// Bytes of plaintext in the segments to come.
     left: u64,
 }
 
-impl Segments {
+impl FileCipher {
     fn new(key: &[u8], padded: u64) -> Option<Self> {
         Some(Self { key: LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key).ok()?), number: 0, left: padded })
     }
@@ -46,13 +46,13 @@ fn context(fingerprint: &Fingerprint, padded: u64) -> Vec<u8> {
 }
 
 /// Encrypts a plaintext whose length is known, one segment at a time.
-pub(crate) struct Encrypted<W> {
+pub(crate) struct EncryptingWriter<W> {
     out: W,
-    segments: Segments,
+    segments: FileCipher,
     segment: Vec<u8>,
 }
 
-impl<W: Write> Encrypted<W> {
+impl<W: Write> EncryptingWriter<W> {
     pub(crate) fn start(mut out: W, to: &ReceiverKey, len: u64) -> io::Result<Self> {
         let padded = padme(len).filter(|padded| *padded <= FILE_BYTES_MAX).ok_or(io::ErrorKind::FileTooLarge)?;
         let key = random_secret::<32>().map_err(io::Error::other)?;
@@ -60,7 +60,7 @@ impl<W: Write> Encrypted<W> {
         let stanza =
             hpke_seal(&to.key, &context(&fingerprint, padded), &[], key.as_slice()).map_err(io::Error::other)?;
         out.write_all(&[MAGIC.as_slice(), &fingerprint.0, &padded.to_be_bytes(), &stanza].concat())?;
-        let segments = Segments::new(key.as_slice(), padded).ok_or_else(cipher_failed)?;
+        let segments = FileCipher::new(key.as_slice(), padded).ok_or_else(cipher_failed)?;
         Ok(Self { out, segments, segment: Vec::new() })
     }
 
@@ -72,7 +72,7 @@ impl<W: Write> Encrypted<W> {
     }
 }
 
-impl<W: Write> Write for Encrypted<W> {
+impl<W: Write> Write for EncryptingWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let room = self.segments.next_len() - self.segment.len();
         let (taken, _) = bytes.split_at(room.min(bytes.len()));
@@ -97,32 +97,33 @@ fn cipher_failed() -> io::Error {
 }
 
 /// The plaintext of a file, padding included. Anybody can encrypt to a receiver: it proves nothing until it is verified.
-pub struct Decrypted<R> {
+pub struct DecryptingReader<R> {
     file: R,
-    segments: Segments,
+    segments: FileCipher,
     segment: Vec<u8>,
     /// The decrypted part of the segment that nobody has read yet.
     unread: Range<usize>,
 }
 
-impl<R: Read> Decrypted<R> {
+impl<R: Read> DecryptingReader<R> {
     /// Reads the header.
     ///
     /// # Errors
     /// The input is not a transfer file, is too large, or is not encrypted to this key.
     pub fn open(mut file: R, key: &ReceiverKeyPair) -> Result<Self, FileError> {
         if array::<4>(&mut file)? != MAGIC {
-            return Err(Foreign::Format.into());
+            return Err(ForeignFileError::Format.into());
         }
         let fingerprint = Fingerprint(array(&mut file)?);
         if fingerprint != key.public().fingerprint() {
-            return Err(Foreign::Key(fingerprint).into());
+            return Err(ForeignFileError::Key(fingerprint).into());
         }
         let padded = u64::from_be_bytes(array(&mut file)?);
         FileError::at_most("bytes", padded, FILE_BYTES_MAX)?;
         let stanza = array::<STANZA_BYTES>(&mut file)?;
-        let secret = hpke_open(&key.pair, &context(&fingerprint, padded), &[], &stanza).map_err(|_| Damage::Header)?;
-        let segments = Segments::new(&secret, padded).ok_or(Damage::Header)?;
+        let secret =
+            hpke_open(&key.pair, &context(&fingerprint, padded), &[], &stanza).map_err(|_| DamagedFileError::Header)?;
+        let segments = FileCipher::new(&secret, padded).ok_or(DamagedFileError::Header)?;
         Ok(Self { file, segments, segment: Vec::new(), unread: 0..0 })
     }
 
@@ -132,16 +133,19 @@ impl<R: Read> Decrypted<R> {
         self.segment.resize(len + SEGMENT_TAG_BYTES, 0);
         self.file.read_exact(&mut self.segment)?;
         let nonce = self.segments.next_nonce();
-        self.segments.key.open_in_place(nonce, Aad::empty(), &mut self.segment).map_err(|_| Damage::Segment(number))?;
+        self.segments
+            .key
+            .open_in_place(nonce, Aad::empty(), &mut self.segment)
+            .map_err(|_| DamagedFileError::Segment(number))?;
         if self.segments.left == 0 && self.file.read(&mut [0])? > 0 {
-            return Err(Damage::Surplus.into());
+            return Err(DamagedFileError::Surplus.into());
         }
         self.unread = 0..len;
         Ok(())
     }
 }
 
-impl<R: Read> Read for Decrypted<R> {
+impl<R: Read> Read for DecryptingReader<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         if self.unread.is_empty() && self.segments.left > 0 {
             self.next_segment().map_err(io::Error::other)?;

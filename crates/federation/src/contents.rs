@@ -10,8 +10,8 @@ use cresset_protocol::membership::suspension::SignedSuspension;
 use minicbor::{Decode, Encode};
 
 use crate::blind::BlindWithdrawal;
-use crate::error::{Damage, FileError};
-use crate::inclusion::Included;
+use crate::error::{DamagedFileError, FileError};
+use crate::inclusion::LeafWithProof;
 use crate::record::{TransferAudit, Withdrawal};
 
 /// Major type 2 in the first byte of a CBOR head.
@@ -20,7 +20,7 @@ const BYTE_STRING: u8 = 0x40;
 /// File numbers, both ends included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(array)]
-pub struct Numbers {
+pub struct FileNumberRange {
     /// The first file number.
     #[n(0)]
     pub first: u64,
@@ -48,7 +48,7 @@ pub(crate) struct Manifest {
     #[n(4)]
     pub(crate) repeated: Vec<Withdrawal>,
     #[n(5)]
-    pub(crate) fills: Option<Numbers>,
+    pub(crate) fills: Option<FileNumberRange>,
     /// Fields from 1000 up are extensions, which release 0.3.0 ignores.
     #[n(1000)]
     pub(crate) blind_withdrawals: Option<Vec<BlindWithdrawal>>,
@@ -59,11 +59,11 @@ pub(crate) struct Manifest {
 /// Checkpoints and inclusion proofs. They exist only after the records are logged, so the manifest does not cover them.
 #[derive(Debug, Encode, Decode)]
 #[cbor(map)]
-pub(crate) struct Proofs {
+pub(crate) struct FileProofs {
     #[n(0)]
     pub(crate) logs: Vec<LogProof>,
     #[n(1)]
-    pub(crate) records: Vec<Included>,
+    pub(crate) records: Vec<LeafWithProof>,
 }
 
 /// A log's checkpoint, with consistency proofs from earlier sizes. A file has one per log.
@@ -75,13 +75,13 @@ pub(crate) struct LogProof {
     #[n(1)]
     pub(crate) note: String,
     #[n(2)]
-    pub(crate) earlier: Vec<Consistency>,
+    pub(crate) earlier: Vec<EarlierSizeProof>,
 }
 
 /// A consistency proof from which the earlier root can be recomputed, so a mismatch is unforgeable evidence of a fork.
 #[derive(Debug, Encode, Decode)]
 #[cbor(map)]
-pub(crate) struct Consistency {
+pub(crate) struct EarlierSizeProof {
     #[n(0)]
     pub(crate) size: TreeSize,
     #[n(1)]
@@ -91,13 +91,13 @@ pub(crate) struct Consistency {
 /// The metadata that precedes each view in a file.
 #[derive(Debug, Encode, Decode)]
 #[cbor(map)]
-pub(crate) struct ObjectFront {
+pub(crate) struct ObjectPreamble {
     /// The encoded `PublishShare` of the view as transferred.
     #[cbor(n(0), with = "minicbor::bytes")]
     pub(crate) share: Vec<u8>,
     /// The origin's PUBLISH record, unless the sender is the origin.
     #[n(1)]
-    pub(crate) origin: Option<Included>,
+    pub(crate) origin: Option<LeafWithProof>,
 }
 
 pub(crate) fn manifest_digest(manifest: &[u8]) -> [u8; 32] {
@@ -127,22 +127,22 @@ pub(crate) fn write_part(out: &mut impl Write, part: &[u8]) -> io::Result<()> {
     out.write_all(part)
 }
 
-pub(crate) struct Parts<R>(pub(crate) R);
+pub(crate) struct PartReader<R>(pub(crate) R);
 
-impl<R: Read> Parts<R> {
+impl<R: Read> PartReader<R> {
     /// The next part, which has at most `max` bytes.
     pub(crate) fn bytes(&mut self, what: &'static str, max: usize) -> Result<Vec<u8>, FileError> {
         let mut start = self.exactly(what, 1)?;
         let width = match start.first().map(|first| first ^ BYTE_STRING) {
             Some(0..24) => 0,
             Some(info @ 24..28) => 1 << (info - 24),
-            _ => return Err(Damage::Missing(what).into()),
+            _ => return Err(DamagedFileError::Missing(what).into()),
         };
         start.extend(self.exactly(what, width)?);
-        let (len, _) = codec::bytes_head(&start).ok_or(Damage::Missing(what))?;
+        let (len, _) = codec::bytes_head(&start).ok_or(DamagedFileError::Missing(what))?;
         FileError::at_most(what, len, max as u64)?;
         if head(len as usize) != start {
-            return Err(Damage::Missing(what).into());
+            return Err(DamagedFileError::Missing(what).into());
         }
         self.exactly(what, len as usize)
     }
@@ -151,7 +151,7 @@ impl<R: Read> Parts<R> {
     where
         T: Encode<()> + for<'b> Decode<'b, ()>,
     {
-        Ok(codec::decode(&self.bytes(what, max)?, max).map_err(|error| Damage::Codec(what, error))?)
+        Ok(codec::decode(&self.bytes(what, max)?, max).map_err(|error| DamagedFileError::Codec(what, error))?)
     }
 
     /// Reads the padding, and with it the last segment.
@@ -160,7 +160,7 @@ impl<R: Read> Parts<R> {
         loop {
             match self.0.read(&mut padding)? {
                 0 => return Ok(()),
-                _ if padding.iter().any(|byte| *byte != 0) => return Err(Damage::Surplus.into()),
+                _ if padding.iter().any(|byte| *byte != 0) => return Err(DamagedFileError::Surplus.into()),
                 _ => {}
             }
         }
@@ -169,6 +169,6 @@ impl<R: Read> Parts<R> {
     fn exactly(&mut self, what: &'static str, len: usize) -> Result<Vec<u8>, FileError> {
         let mut bytes = Vec::with_capacity(len);
         self.0.by_ref().take(len as u64).read_to_end(&mut bytes)?;
-        if bytes.len() == len { Ok(bytes) } else { Err(Damage::Missing(what).into()) }
+        if bytes.len() == len { Ok(bytes) } else { Err(DamagedFileError::Missing(what).into()) }
     }
 }

@@ -22,18 +22,19 @@ use cresset_protocol::suite::Suite;
 use thiserror::Error;
 
 use crate::blind::BlindWithdrawal;
-use crate::cipher::Encrypted;
+use crate::cipher::EncryptingWriter;
 use crate::contents::{
-    Consistency, LogProof, Manifest, Numbers, ObjectFront, Proofs, manifest_digest, part_len, view_digest, write_part,
+    EarlierSizeProof, FileNumberRange, FileProofs, LogProof, Manifest, ObjectPreamble, manifest_digest, part_len,
+    view_digest, write_part,
 };
-use crate::inclusion::{Included, Logged};
+use crate::inclusion::{LeafWithProof, LoggedLeaf};
 use crate::key::ReceiverKey;
 use crate::limits::{
     FILE_BLIND_WITHDRAWALS_MAX, FILE_BYTES_CLOSED, FILE_ITEMS_MAX, FILE_LOGS_MAX, FILE_REPEATS_MAX,
     FILE_SUSPENSIONS_MAX, LOG_EARLIER_MAX, ORIGIN_SHARE_BYTES_MAX, RECORD_ITEMS_MAX,
 };
-use crate::partners::Link;
-use crate::record::{Item, ObjectItem, RecordError, TransferAudit, TransferShare, Withdrawal};
+use crate::partners::PartnerLinkKind;
+use crate::record::{ObjectItem, RecordError, TransferAudit, TransferItem, TransferShare, Withdrawal};
 
 /// Upper bound on an object's size beyond its view and shares: its item, a leaf and an inclusion path.
 const OBJECT_OVERHEAD_BYTES: usize = 2 << 10;
@@ -42,10 +43,10 @@ const AUDIT_OVERHEAD_BYTES: usize = 64;
 
 /// A file that is being filled. One that stays empty is a heartbeat.
 #[derive(Default)]
-pub struct Draft {
+pub struct TransferDraft {
     rosters: Vec<Arc<VerifiedRoster>>,
-    items: Vec<Item>,
-    objects: Vec<Outgoing>,
+    items: Vec<TransferItem>,
+    objects: Vec<DraftObject>,
     repeated: Vec<Withdrawal>,
     blind_withdrawals: Vec<BlindWithdrawal>,
     suspensions: Vec<SignedSuspension>,
@@ -53,19 +54,19 @@ pub struct Draft {
     bytes: u64,
 }
 
-struct Outgoing {
+struct DraftObject {
     share: Vec<u8>,
     view: Vec<u8>,
-    origin: Option<Logged>,
+    origin: Option<LoggedLeaf>,
 }
 
 /// The metadata of an outgoing file.
 #[derive(Clone, Copy, Debug)]
-pub struct Header<'a> {
+pub struct TransferHeader<'a> {
     /// The receiver's public key.
     pub to: &'a ReceiverKey,
-    /// [`Link::of`] the sending hub.
-    pub link: Link,
+    /// [`PartnerLinkKind::of`] the sending hub.
+    pub link: PartnerLinkKind,
     /// The roster in force at the sender.
     pub roster: &'a VerifiedRoster,
     /// The file's sequence number, starting at 1.
@@ -73,10 +74,10 @@ pub struct Header<'a> {
     /// The creation time.
     pub time: UnixSeconds,
     /// In the last file of a resend: the earlier files that the receiver no longer needs.
-    pub fills: Option<Numbers>,
+    pub fills: Option<FileNumberRange>,
 }
 
-impl Draft {
+impl TransferDraft {
     /// Adds roster versions in the order of `RosterChain::iter`: the new ones, or the whole chain. Call it before any object is added.
     ///
     /// # Errors
@@ -119,7 +120,7 @@ impl Draft {
         &mut self,
         mut share: PublishShare,
         view: Vec<u8>,
-        origin: Option<Logged>,
+        origin: Option<LoggedLeaf>,
     ) -> Result<(), DraftError> {
         (share.parents, share.origin_proof) = (None, None);
         let share_bytes = share.to_bytes();
@@ -133,7 +134,8 @@ impl Draft {
         if !self.has_room_for(view.len()) {
             return Err(DraftError::Full);
         }
-        let item = ObjectItem::new(&share, view_digest(&share_bytes, &view), origin.as_ref().map(Logged::reference));
+        let item =
+            ObjectItem::new(&share, view_digest(&share_bytes, &view), origin.as_ref().map(LoggedLeaf::reference));
         // One invalid share would make the receiver reject the whole file.
         let is_sound = |bytes: &[u8]| PublishShare::from_bytes(bytes).is_ok_and(|share| item.describes(&share));
         if !is_sound(&share_bytes) || origin.as_ref().is_some_and(|origin| !is_sound(&origin.opening.share)) {
@@ -141,8 +143,8 @@ impl Draft {
         }
         self.bytes += (view.len() + share_bytes.len() + origin_len + OBJECT_OVERHEAD_BYTES) as u64;
         self.origin_logs.extend(origin.as_ref().map(|origin| origin.log));
-        self.items.push(Item::Object(item));
-        self.objects.push(Outgoing { share: share_bytes, view, origin });
+        self.items.push(TransferItem::Object(item));
+        self.objects.push(DraftObject { share: share_bytes, view, origin });
         Ok(())
     }
 
@@ -154,7 +156,7 @@ impl Draft {
         if !self.has_room_for_item() {
             return Err(DraftError::Full);
         }
-        self.items.push(Item::Withdrawal(withdrawal));
+        self.items.push(TransferItem::Withdrawal(withdrawal));
         Ok(())
     }
 
@@ -179,7 +181,7 @@ impl Draft {
     ///
     /// # Errors
     /// [`DraftError::Randomness`].
-    pub fn close(self, header: &Header<'_>) -> Result<Closed, DraftError> {
+    pub fn close(self, header: &TransferHeader<'_>) -> Result<ClosedTransfer, DraftError> {
         let mut audits = Vec::new();
         for items in batches(self.items) {
             audits.push(TransferAudit { seed: Blinding::new(random_bytes()?), items });
@@ -210,12 +212,12 @@ impl Draft {
                 manifest: digest,
                 root: audit.root()?,
             };
-            records.push(Record { share: share.to_bytes(), audit: audit.to_bytes() });
+            records.push(EncodedTransferRecord { share: share.to_bytes(), audit: audit.to_bytes() });
         }
         let rosters = self.rosters;
         let objects = self.objects;
         let origin_logs = self.origin_logs;
-        Ok(Closed { to: header.to.clone(), manifest: bytes, records, rosters, objects, origin_logs })
+        Ok(ClosedTransfer { to: header.to.clone(), manifest: bytes, records, rosters, objects, origin_logs })
     }
 }
 
@@ -224,7 +226,7 @@ fn roster_len(roster: &VerifiedRoster) -> u64 {
 }
 
 /// Splits items into batches that fit a record's limits on count and size.
-fn batches(items: Vec<Item>) -> Vec<Vec<Item>> {
+fn batches(items: Vec<TransferItem>) -> Vec<Vec<TransferItem>> {
     let mut full = Vec::new();
     let mut open = Vec::new();
     let mut bytes = 0;
@@ -243,7 +245,7 @@ fn batches(items: Vec<Item>) -> Vec<Vec<Item>> {
 
 /// A Transfer record, to be logged as a PRIVATE leaf with a random binding.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Record {
+pub struct EncodedTransferRecord {
     /// Bytes of a [`TransferShare`].
     pub share: Vec<u8>,
     /// Bytes of a [`TransferAudit`].
@@ -263,18 +265,18 @@ pub struct LogState<'a> {
 }
 
 /// A file whose contents are fixed.
-pub struct Closed {
+pub struct ClosedTransfer {
     to: ReceiverKey,
     manifest: Vec<u8>,
-    records: Vec<Record>,
+    records: Vec<EncodedTransferRecord>,
     rosters: Vec<Arc<VerifiedRoster>>,
-    objects: Vec<Outgoing>,
+    objects: Vec<DraftObject>,
     origin_logs: BTreeSet<LogId>,
 }
 
-impl Closed {
+impl ClosedTransfer {
     /// The records to log before the file is written.
-    pub fn records(&self) -> &[Record] {
+    pub fn records(&self) -> &[EncodedTransferRecord] {
         &self.records
     }
 
@@ -283,18 +285,18 @@ impl Closed {
         &self.origin_logs
     }
 
-    /// Writes the encrypted file. `records` are those of [`Closed::records`] as they were logged, in that order.
+    /// Writes the encrypted file. `records` are those of [`ClosedTransfer::records`] as they were logged, in that order.
     ///
     /// # Errors
     /// A record or log is missing, a checkpoint does not cover a leaf, or `out` fails.
-    pub fn write(&self, records: &[Logged], logs: &[LogState<'_>], out: impl Write) -> Result<(), DraftError> {
+    pub fn write(&self, records: &[LoggedLeaf], logs: &[LogState<'_>], out: impl Write) -> Result<(), DraftError> {
         let (proofs, fronts) = self.prove(records, logs)?;
         let mut len = 0;
         self.each_part(&proofs, &fronts, |part| {
             len += part_len(part);
             Ok(())
         })?;
-        let mut out = Encrypted::start(out, &self.to, len)?;
+        let mut out = EncryptingWriter::start(out, &self.to, len)?;
         self.each_part(&proofs, &fronts, |part| write_part(&mut out, part))?;
         Ok(out.finish()?)
     }
@@ -317,8 +319,8 @@ impl Closed {
         Ok(())
     }
 
-    /// Encodes the proofs and each view's `ObjectFront`.
-    fn prove(&self, records: &[Logged], logs: &[LogState<'_>]) -> Result<(Vec<u8>, Vec<Vec<u8>>), DraftError> {
+    /// Encodes the proofs and each view's `ObjectPreamble`.
+    fn prove(&self, records: &[LoggedLeaf], logs: &[LogState<'_>]) -> Result<(Vec<u8>, Vec<Vec<u8>>), DraftError> {
         if !records.iter().map(|logged| &logged.opening.share).eq(self.records.iter().map(|record| &record.share)) {
             return Err(DraftError::Records);
         }
@@ -327,18 +329,18 @@ impl Closed {
         for state in logs.iter().filter(|state| is_shown(&state.log)) {
             trees.insert(state.log, (state, SignedCheckpoint::claims(&state.note)?.0.size));
         }
-        let include = |logged: &Logged| -> Result<Included, DraftError> {
+        let include = |logged: &LoggedLeaf| -> Result<LeafWithProof, DraftError> {
             let (state, size) = trees.get(&logged.log).ok_or(DraftError::Log(logged.log))?;
-            Ok(Included { logged: logged.clone(), path: prove_inclusion(state.nodes, logged.index, *size)? })
+            Ok(LeafWithProof { logged: logged.clone(), path: prove_inclusion(state.nodes, logged.index, *size)? })
         };
-        let proofs = Proofs {
+        let proofs = FileProofs {
             logs: trees.values().map(|(state, size)| log_proof(state, *size)).collect::<Result<_, _>>()?,
             records: records.iter().map(include).collect::<Result<_, _>>()?,
         };
         let mut fronts = Vec::with_capacity(self.objects.len());
-        for Outgoing { share, origin, .. } in &self.objects {
+        for DraftObject { share, origin, .. } in &self.objects {
             let origin = origin.as_ref().map(include).transpose()?;
-            fronts.push(codec::encode(&ObjectFront { share: share.clone(), origin }));
+            fronts.push(codec::encode(&ObjectPreamble { share: share.clone(), origin }));
         }
         Ok((codec::encode(&proofs), fronts))
     }
@@ -348,7 +350,7 @@ fn log_proof(state: &LogState<'_>, now: TreeSize) -> Result<LogProof, ProveError
     let sizes = state.earlier.iter().rev().filter(|size| size.0 > 0 && **size < now).take(LOG_EARLIER_MAX);
     let mut earlier = Vec::new();
     for size in sizes {
-        earlier.push(Consistency { size: *size, hashes: prove_explicit_consistency(state.nodes, *size, now)? });
+        earlier.push(EarlierSizeProof { size: *size, hashes: prove_explicit_consistency(state.nodes, *size, now)? });
     }
     Ok(LogProof { log: state.log, note: state.note.clone(), earlier })
 }

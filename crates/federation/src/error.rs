@@ -11,8 +11,8 @@ use thiserror::Error;
 use crate::inclusion::ProofError;
 use crate::key::Fingerprint;
 use crate::origin::OriginError;
-use crate::partners::Link;
-use crate::record::{Receiver, RecordError};
+use crate::partners::PartnerLinkKind;
+use crate::record::{ReceivingHub, RecordError};
 
 /// Why a transfer file was rejected. None of its content may be used.
 #[derive(Debug, Error)]
@@ -25,10 +25,10 @@ pub enum FileError {
     Incomplete,
     /// The file was modified, or its sender violated the format.
     #[error("the file is damaged: {0}")]
-    Damaged(#[from] Damage),
+    Damaged(#[from] DamagedFileError),
     /// The file was not sent by this partner to this hub.
     #[error("the file does not belong to this import: {0}")]
-    Foreign(#[from] Foreign),
+    Foreign(#[from] ForeignFileError),
     /// The file or one of its parts exceeds a limit.
     #[error("the file is too large: {what}: {len} exceeds the limit of {max}")]
     TooLarge {
@@ -61,7 +61,7 @@ pub enum FileError {
 
 /// The kinds of [`FileError`], by what the importer does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Cause {
+pub enum FileErrorKind {
     /// Try again.
     Unreadable,
     /// Retry while the file grows, then quarantine it.
@@ -78,7 +78,7 @@ pub enum Cause {
     TwoHistories,
 }
 
-impl Cause {
+impl FileErrorKind {
     /// The name used in metrics and JSON.
     pub const fn word(self) -> &'static str {
         match self {
@@ -95,15 +95,15 @@ impl Cause {
 
 impl FileError {
     /// The kind of this error.
-    pub const fn cause(&self) -> Cause {
+    pub const fn cause(&self) -> FileErrorKind {
         match self {
-            Self::Unreadable(_) => Cause::Unreadable,
-            Self::Incomplete => Cause::Incomplete,
-            Self::Damaged(_) => Cause::Damaged,
-            Self::Foreign(_) => Cause::Foreign,
-            Self::TooLarge { .. } => Cause::TooLarge,
-            Self::MissingRoster(_) | Self::EarlyRoster(_) => Cause::MissingRoster,
-            Self::TwoHistories { .. } => Cause::TwoHistories,
+            Self::Unreadable(_) => FileErrorKind::Unreadable,
+            Self::Incomplete => FileErrorKind::Incomplete,
+            Self::Damaged(_) => FileErrorKind::Damaged,
+            Self::Foreign(_) => FileErrorKind::Foreign,
+            Self::TooLarge { .. } => FileErrorKind::TooLarge,
+            Self::MissingRoster(_) | Self::EarlyRoster(_) => FileErrorKind::MissingRoster,
+            Self::TwoHistories { .. } => FileErrorKind::TwoHistories,
         }
     }
 
@@ -130,7 +130,7 @@ impl Diagnostic for FileError {
             Self::Incomplete | Self::Damaged(_) => {
                 "check the program that moves the files, then copy the file again or ask the sender to run `cresset transfer resend`"
             }
-            Self::Foreign(Foreign::Key(_)) => {
+            Self::Foreign(ForeignFileError::Key(_)) => {
                 "compare the fingerprint of the sender's key file with that of `cresset transfer key`"
             }
             Self::Foreign(_) => {
@@ -149,7 +149,7 @@ impl Diagnostic for FileError {
 
 /// What is wrong with a damaged file.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Damage {
+pub enum DamagedFileError {
     /// The file key cannot be decrypted.
     #[error("its header does not decrypt")]
     Header,
@@ -193,7 +193,7 @@ pub enum Damage {
 
 /// Why a file does not belong to this import.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Foreign {
+pub enum ForeignFileError {
     /// The file does not start with this version's magic bytes.
     #[error("it is not a transfer file")]
     Format,
@@ -205,10 +205,10 @@ pub enum Foreign {
     Consortium(ConsortiumId),
     /// Its sender logged it for another hub.
     #[error("it was written for hub {} of consortium {}", .0.hub, .0.consortium)]
-    Receiver(Receiver),
+    Receiver(ReceivingHub),
     /// The two ends disagree about the link.
     #[error("its link type ({0}) differs from the one in our roster")]
-    Link(Link),
+    Link(PartnerLinkKind),
     /// Its sender is not active, has the wrong role, or is not the one that our roster names.
     #[error("hub {0} of the partner may not send over this link")]
     Sender(HubId),

@@ -7,14 +7,14 @@ use cresset_protocol::log::key_period::LogKeyPeriod;
 use cresset_protocol::log::merkle::explicit_consistency_roots;
 use minicbor::{Decode, Encode};
 
-use crate::contents::Consistency;
-use crate::error::{Damage, FileError};
-use crate::inclusion::Signed;
+use crate::contents::EarlierSizeProof;
+use crate::error::{DamagedFileError, FileError};
+use crate::inclusion::PartnerCheckpoint;
 
 /// A checkpoint that came in a verified file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Head {
+pub struct PartnerLogHead {
     /// The log.
     #[n(0)]
     pub log: LogId,
@@ -31,9 +31,9 @@ pub struct Head {
 
 /// The largest checkpoint of each log of one partner.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Heads(Vec<Head>);
+pub struct PartnerLogHeads(Vec<PartnerLogHead>);
 
-impl Heads {
+impl PartnerLogHeads {
     /// The bytes to store.
     pub fn to_bytes(&self) -> Vec<u8> {
         codec::encode(&self.0)
@@ -42,14 +42,14 @@ impl Heads {
     /// Reads stored bytes.
     ///
     /// # Errors
-    /// The bytes were not produced by [`Heads::to_bytes`].
+    /// The bytes were not produced by [`PartnerLogHeads::to_bytes`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
         // A head is smaller than its log's entry in the roster.
         codec::decode(bytes, ROSTER_BYTES_MAX).map(Self)
     }
 
     /// All heads.
-    pub fn all(&self) -> &[Head] {
+    pub fn all(&self) -> &[PartnerLogHead] {
         &self.0
     }
 
@@ -59,15 +59,19 @@ impl Heads {
     }
 
     /// Checks a checkpoint against the known one and keeps the larger. After a lost file, there may be no proof to check.
-    pub(crate) fn advance(&mut self, signed: &Signed<'_>, earlier: &[Consistency]) -> Result<(), FileError> {
+    pub(crate) fn advance(
+        &mut self,
+        signed: &PartnerCheckpoint<'_>,
+        earlier: &[EarlierSizeProof],
+    ) -> Result<(), FileError> {
         let tree = &signed.checkpoint.checkpoint;
         let log = signed.log.id;
-        let new = Head { log, size: tree.size, root: tree.root, time: signed.checkpoint.timestamp };
+        let new = PartnerLogHead { log, size: tree.size, root: tree.root, time: signed.checkpoint.timestamp };
         let mut roots = vec![(new.size, new.root)];
         for proof in earlier {
             match explicit_consistency_roots(proof.size, new.size, &proof.hashes) {
                 Ok((old, root)) if root == new.root => roots.push((proof.size, old)),
-                _ => return Err(Damage::Consistency(log).into()),
+                _ => return Err(DamagedFileError::Consistency(log).into()),
             }
         }
         let Some(known) = self.0.iter_mut().find(|head| head.log == log) else {
@@ -77,11 +81,11 @@ impl Heads {
         // Checked first: a thief of retired keys must not be able to stop the import.
         let has_retired_keys = !LogKeyPeriod::may_extend(&signed.log.keys, known.time, new.time);
         if has_retired_keys && new.size > known.size {
-            return Err(Damage::RetiredKeys(log).into());
+            return Err(DamagedFileError::RetiredKeys(log).into());
         }
         if roots.iter().any(|(size, root)| *size == known.size && *root != known.root) {
             return Err(match has_retired_keys {
-                true => Damage::RetiredKeys(log).into(),
+                true => DamagedFileError::RetiredKeys(log).into(),
                 false => FileError::TwoHistories { log, origin: signed.log.origin.clone(), size: known.size },
             });
         }

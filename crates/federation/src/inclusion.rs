@@ -15,7 +15,7 @@ use thiserror::Error;
 /// A leaf with its position in a log and its opening.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Logged {
+pub struct LoggedLeaf {
     /// The log.
     #[n(0)]
     pub log: LogId,
@@ -30,7 +30,7 @@ pub struct Logged {
     pub opening: Opening,
 }
 
-impl Logged {
+impl LoggedLeaf {
     pub(crate) fn reference(&self) -> ParentRef {
         ParentRef { log: self.log, leaf: self.leaf.hash() }
     }
@@ -39,15 +39,15 @@ impl Logged {
 /// An opened leaf with its inclusion proof. The checkpoint is sent separately.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub(crate) struct Included {
+pub(crate) struct LeafWithProof {
     #[n(0)]
-    pub(crate) logged: Logged,
+    pub(crate) logged: LoggedLeaf,
     #[n(1)]
     pub(crate) path: Vec<NodeHash>,
 }
 
 /// A checkpoint whose signatures have been verified against the roster.
-pub(crate) struct Signed<'r> {
+pub(crate) struct PartnerCheckpoint<'r> {
     pub(crate) consortium: ConsortiumId,
     pub(crate) hub: &'r HubEntry,
     pub(crate) log: &'r LogEntry,
@@ -55,7 +55,7 @@ pub(crate) struct Signed<'r> {
     keys: &'r LogKeys,
 }
 
-impl<'r> Signed<'r> {
+impl<'r> PartnerCheckpoint<'r> {
     pub(crate) fn open(
         log: &LogId,
         note: &str,
@@ -79,8 +79,8 @@ impl<'r> Signed<'r> {
     }
 
     /// Verifies the leaf's inclusion in this checkpoint and its opening, and returns the record's share.
-    pub(crate) fn share_of<'i>(&self, included: &'i Included) -> Result<&'i [u8], ProofError> {
-        let Included { logged, path } = included;
+    pub(crate) fn share_of<'i>(&self, included: &'i LeafWithProof) -> Result<&'i [u8], ProofError> {
+        let LeafWithProof { logged, path } = included;
         let tree = &self.checkpoint.checkpoint;
         if logged.log != self.log.id {
             return Err(ProofError::OtherLog(logged.log));

@@ -10,7 +10,7 @@ use data_encoding::{BASE64, HEXLOWER};
 use thiserror::Error;
 
 use crate::limits::KEY_FILE_BYTES_MAX;
-use crate::record::Receiver;
+use crate::record::ReceivingHub;
 
 const FIRST_LINE: &str = "cresset-transfer-key/1";
 
@@ -28,7 +28,7 @@ impl fmt::Display for Fingerprint {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceiverKey {
     /// The hub.
-    pub receiver: Receiver,
+    pub receiver: ReceivingHub,
     /// Its hybrid key.
     pub key: EncryptionPublicKey,
 }
@@ -36,13 +36,13 @@ pub struct ReceiverKey {
 impl ReceiverKey {
     /// The fingerprint.
     pub fn fingerprint(&self) -> Fingerprint {
-        let Receiver { consortium, hub } = &self.receiver;
+        let ReceivingHub { consortium, hub } = &self.receiver;
         Fingerprint(domain::TRANSFER.digest(&[&[0], &consortium.0, &hub.0, self.key.as_bytes()]))
     }
 
     /// The text of the key file.
     pub fn to_text(&self) -> String {
-        let Receiver { consortium, hub } = &self.receiver;
+        let ReceivingHub { consortium, hub } = &self.receiver;
         format!("{FIRST_LINE}\nconsortium {consortium}\nhub {hub}\nkey {}\n", BASE64.encode(self.key.as_bytes()))
     }
 
@@ -64,7 +64,7 @@ impl ReceiverKey {
             let encoded: String = words.collect();
             EncryptionPublicKey::try_from(BASE64.decode(encoded.as_bytes()).ok()?.as_slice()).ok()
         })?;
-        Ok(Self { receiver: Receiver { consortium, hub }, key })
+        Ok(Self { receiver: ReceivingHub { consortium, hub }, key })
     }
 }
 
@@ -80,7 +80,7 @@ fn value<'t, T>(
 #[derive(Debug)]
 pub struct ReceiverKeyPair {
     /// This hub.
-    pub receiver: Receiver,
+    pub receiver: ReceivingHub,
     /// Its key pair.
     pub pair: EncryptionKeyPair,
 }

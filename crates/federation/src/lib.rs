@@ -1,6 +1,6 @@
 //! Partners, transfer files and proofs of origin: formats and their verification (`protocol-spec/18-transfers.md`).
 //!
-//! An exporter fills a [`Draft`], closes it, logs its [`Record`]s and writes the [`Closed`] file. An importer calls [`verify`] and gets a
+//! An exporter fills a [`TransferDraft`], closes it, logs its [`EncodedTransferRecord`]s and writes the [`ClosedTransfer`] file. An importer calls [`verify`] and gets a
 //! [`Transfer`], whose objects each have an [`OriginProof`] for the hubs that receive them later. [`Partners`] says who may do either.
 //!
 //! There is no store and no clock here. The crate is internal to Cresset's programs: its API may change in any release.
@@ -26,20 +26,20 @@ mod remembering;
 mod verify;
 
 pub use blind::{BlindWithdrawal, PublicationDigest};
-pub use cipher::Decrypted;
-pub use contents::Numbers;
-pub use draft::{Closed, Draft, DraftError, Header, LogState, Record};
-pub use error::{Cause, Damage, FileError, Foreign};
-pub use heads::{Head, Heads};
-pub use inclusion::{Logged, ProofError};
+pub use cipher::DecryptingReader;
+pub use contents::FileNumberRange;
+pub use draft::{ClosedTransfer, DraftError, EncodedTransferRecord, LogState, TransferDraft, TransferHeader};
+pub use error::{DamagedFileError, FileError, FileErrorKind, ForeignFileError};
+pub use heads::{PartnerLogHead, PartnerLogHeads};
+pub use inclusion::{LoggedLeaf, ProofError};
 pub use kept::{add_kept_share, kept_share};
 pub use key::{Fingerprint, KeyFileError, ReceiverKey, ReceiverKeyPair};
 pub use name::{file_name, is_file_name, partial_file_name};
-pub use origin::{Origin, OriginError, OriginProof};
-pub use partners::{BRIDGE_ROLE, Barred, Link, Partner, Partners, PartnersError};
-pub use record::{Item, ObjectItem, Receiver, RecordError, TransferAudit, TransferShare, Withdrawal};
-pub use remembering::RememberingVerifier;
-pub use verify::{Arrived, Known, Sender, Transfer, verify, verify_plaintext};
+pub use origin::{OriginError, OriginProof, VerifiedOrigin};
+pub use partners::{BRIDGE_ROLE, Partner, PartnerLinkKind, Partners, PartnersError, TransferDenial};
+pub use record::{ObjectItem, ReceivingHub, RecordError, TransferAudit, TransferItem, TransferShare, Withdrawal};
+pub use remembering::CachingVerifier;
+pub use verify::{ImportContext, SendingHub, Transfer, TransferredObject, verify, verify_plaintext};
 
 #[cfg(test)]
 mod tests;

@@ -2,17 +2,17 @@
 
 use cresset_protocol::ids::HubId;
 
-use crate::record::Receiver;
+use crate::record::ReceivingHub;
 
 const ENDING: &str = ".transfer";
 
 /// `<sender>-<receiver>-<number>.transfer`, with the first eight digits of each hub id.
-pub fn file_name(sender: &HubId, receiver: &Receiver, number: u64) -> String {
+pub fn file_name(sender: &HubId, receiver: &ReceivingHub, number: u64) -> String {
     format!("{:.8}-{:.8}-{number:012}{ENDING}", sender.to_string(), receiver.hub.to_string())
 }
 
 /// The temporary name of a file that is being written. Importers skip it.
-pub fn partial_file_name(sender: &HubId, receiver: &Receiver, number: u64) -> String {
+pub fn partial_file_name(sender: &HubId, receiver: &ReceivingHub, number: u64) -> String {
     format!(".{}.part", file_name(sender, receiver, number))
 }
 

@@ -10,9 +10,9 @@ use cresset_protocol::signing::SignatureVerifier;
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 
-use crate::inclusion::{Included, ProofError, Signed};
+use crate::inclusion::{LeafWithProof, PartnerCheckpoint, ProofError};
 use crate::limits::ORIGIN_PROOF_BYTES_MAX;
-use crate::record::{Item, ObjectItem, ProvenItem, Receiver, RecordError, TransferShare};
+use crate::record::{ObjectItem, ProvenItem, ReceivingHub, RecordError, TransferItem, TransferShare};
 
 /// Unverified evidence of an object's origin: its PUBLISH record or Transfer item, with a signed checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -21,7 +21,7 @@ pub struct OriginProof {
     #[n(0)]
     pub(crate) consortium: ConsortiumId,
     #[n(1)]
-    pub(crate) included: Included,
+    pub(crate) included: LeafWithProof,
     #[n(2)]
     pub(crate) note: String,
     #[n(3)]
@@ -30,7 +30,7 @@ pub struct OriginProof {
 
 /// The verified origin of an imported object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Origin {
+pub struct VerifiedOrigin {
     /// The hub's consortium.
     pub consortium: ConsortiumId,
     /// The hub.
@@ -48,7 +48,7 @@ pub struct Origin {
     /// Time of that leaf.
     pub time: UnixSeconds,
     /// The file's receiver, if the leaf is a Transfer record.
-    pub sent_to: Option<Receiver>,
+    pub sent_to: Option<ReceivingHub>,
     /// The consortium from which the origin hub claims to have imported the object, if any. Not verified.
     pub imported_from: Option<ConsortiumId>,
 }
@@ -107,12 +107,12 @@ impl OriginProof {
         share: &PublishShare,
         chain: &RosterChain,
         verifier: &dyn SignatureVerifier,
-    ) -> Result<Origin, OriginError> {
+    ) -> Result<VerifiedOrigin, OriginError> {
         let roster = chain.effective();
         if self.consortium != roster.consortium() {
             return Err(OriginError::Consortium(self.consortium));
         }
-        let signed = Signed::open(&self.included.logged.log, &self.note, &roster, verifier)?;
+        let signed = PartnerCheckpoint::open(&self.included.logged.log, &self.note, &roster, verifier)?;
         origin_of(share, &signed, &self.included, self.item.as_ref())
     }
 }
@@ -120,10 +120,10 @@ impl OriginProof {
 /// Verifies an origin proof against an already verified checkpoint.
 pub(crate) fn origin_of(
     share: &PublishShare,
-    signed: &Signed<'_>,
-    included: &Included,
+    signed: &PartnerCheckpoint<'_>,
+    included: &LeafWithProof,
     item: Option<&ProvenItem>,
-) -> Result<Origin, OriginError> {
+) -> Result<VerifiedOrigin, OriginError> {
     let opened = signed.share_of(included)?;
     let logged = &included.logged;
     let (is_described, sent_to, imported_from) = match (item, logged.leaf.kind) {
@@ -135,7 +135,9 @@ pub(crate) fn origin_of(
         (Some(item), LeafKind::Private) => {
             let record = TransferShare::decode(opened)?;
             match item.verify(&record)? {
-                Item::Object(own) if own.origin.is_none() => (own.describes(share), Some(record.receiver), None),
+                TransferItem::Object(own) if own.origin.is_none() => {
+                    (own.describes(share), Some(record.receiver), None)
+                }
                 _ => return Err(OriginError::NoOrigin),
             }
         }
@@ -144,7 +146,7 @@ pub(crate) fn origin_of(
     if !is_described {
         return Err(OriginError::OtherObject);
     }
-    Ok(Origin {
+    Ok(VerifiedOrigin {
         consortium: signed.consortium,
         hub: signed.hub.id,
         country: signed.hub.country,

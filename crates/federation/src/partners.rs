@@ -22,7 +22,7 @@ const EXTENSION_KEY: u64 = 1000;
 /// The kind of link between two consortia.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
-pub enum Link {
+pub enum PartnerLinkKind {
     /// Two hubs with the role `bridge`, under an agreement.
     #[n(0)]
     Bridge,
@@ -31,7 +31,7 @@ pub enum Link {
     AirGap,
 }
 
-impl Link {
+impl PartnerLinkKind {
     /// The kind of link that this hub's roles allow.
     pub fn of(hub: &HubEntry) -> Self {
         if hub.roles.contains(BRIDGE_ROLE) { Self::Bridge } else { Self::AirGap }
@@ -54,7 +54,7 @@ impl Link {
     }
 }
 
-impl fmt::Display for Link {
+impl fmt::Display for PartnerLinkKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.word())
     }
@@ -75,7 +75,7 @@ pub struct Partner {
     pub hub: HubId,
     /// The kind of link. Explicit, so that a hub that loses the role `bridge` does not become the end of an air gap.
     #[n(3)]
-    pub link: Link,
+    pub link: PartnerLinkKind,
     /// SHA-256 of the agreement.
     #[cbor(n(4), with = "minicbor::bytes")]
     pub agreement: [u8; 32],
@@ -106,7 +106,7 @@ impl Partner {
         }
         match body.hubs.iter().find(|hub| hub.id == self.hub && hub.status == HubStatus::Active) {
             None => Err(PartnersError::HubNotActive { name: self.name.clone(), hub: self.hub }),
-            Some(hub) if Link::of(hub) != self.link => {
+            Some(hub) if PartnerLinkKind::of(hub) != self.link => {
                 Err(PartnersError::Role { name: self.name.clone(), link: self.link, domain: hub.domain.clone() })
             }
             Some(_) => Ok(()),
@@ -114,22 +114,22 @@ impl Partner {
     }
 
     /// Returns why the agreement forbids transferring content with this marking, or `None` if it is allowed.
-    pub fn bars(&self, marking: &Marking, now: UnixSeconds) -> Option<Barred> {
+    pub fn bars(&self, marking: &Marking, now: UnixSeconds) -> Option<TransferDenial> {
         let ceiling = self.ceiling.min(self.link.ceiling_max());
         let names_members = marking.groups.is_some() || !marking.not_releasable_to_hubs.is_empty();
         if !self.is_in_force(now) {
-            Some(Barred::Ended)
+            Some(TransferDenial::Ended)
         } else if marking.tlp > ceiling {
-            Some(Barred::AboveCeiling { tlp: marking.tlp, ceiling })
+            Some(TransferDenial::AboveCeiling { tlp: marking.tlp, ceiling })
         } else {
-            (self.link == Link::Bridge && names_members).then_some(Barred::NamesMembers)
+            (self.link == PartnerLinkKind::Bridge && names_members).then_some(TransferDenial::NamesMembers)
         }
     }
 }
 
 /// Why an object may not be transferred, even in a valid file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub enum Barred {
+pub enum TransferDenial {
     /// The agreement has ended.
     #[error("the agreement with the partner has ended")]
     Ended,
@@ -307,7 +307,7 @@ pub enum PartnersError {
         /// The partner.
         name: String,
         /// Its link.
-        link: Link,
+        link: PartnerLinkKind,
     },
     /// The entry names our own consortium.
     #[error("partner `{0}` has the id of this consortium")]
@@ -339,7 +339,7 @@ pub enum PartnersError {
         /// The partner.
         name: String,
         /// Its link.
-        link: Link,
+        link: PartnerLinkKind,
         /// Our hub.
         domain: String,
     },

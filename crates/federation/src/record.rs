@@ -20,7 +20,7 @@ use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use crate::limits::RECORD_ITEMS_MAX;
-use crate::partners::Link;
+use crate::partners::PartnerLinkKind;
 
 /// Every record's tree is padded to this size, so that an inclusion proof does not reveal the number of items.
 const TREE_LEAVES: u64 = 128;
@@ -28,7 +28,7 @@ const TREE_LEAVES: u64 = 128;
 /// The hub that a file is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
-pub struct Receiver {
+pub struct ReceivingHub {
     /// Its consortium.
     #[n(0)]
     pub consortium: ConsortiumId,
@@ -49,10 +49,10 @@ pub struct TransferShare {
     pub suite: Suite,
     /// The hub that the file is for.
     #[n(2)]
-    pub receiver: Receiver,
+    pub receiver: ReceivingHub,
     /// The kind of link, according to the sender.
     #[n(3)]
-    pub link: Link,
+    pub link: PartnerLinkKind,
     /// Number of the file among those from this sender to this receiver, from 1.
     #[n(4)]
     pub number: u64,
@@ -92,7 +92,7 @@ impl TransferShare {
 /// An entry of a Transfer record.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(flat)]
-pub enum Item {
+pub enum TransferItem {
     /// A view of an object.
     #[n(0)]
     Object(#[n(0)] ObjectItem),
@@ -171,7 +171,7 @@ pub struct TransferAudit {
     pub seed: Blinding,
     /// The items; none in a heartbeat.
     #[n(1)]
-    pub items: Vec<Item>,
+    pub items: Vec<TransferItem>,
 }
 
 impl TransferAudit {
@@ -228,7 +228,7 @@ impl ItemTree {
         self.tree.root()
     }
 
-    pub(crate) fn prove(&self, items: Vec<Item>) -> impl Iterator<Item = ProvenItem> {
+    pub(crate) fn prove(&self, items: Vec<TransferItem>) -> impl Iterator<Item = ProvenItem> {
         self.places.iter().zip(items).map(|(&(salt, index), item)| {
             let path = prove_inclusion(&self.tree, index, TreeSize(TREE_LEAVES)).expect("the tree has all its leaves");
             ProvenItem { index, salt, item, path }
@@ -245,13 +245,13 @@ pub(crate) struct ProvenItem {
     #[cbor(n(1), with = "minicbor::bytes")]
     salt: [u8; 32],
     #[n(2)]
-    pub(crate) item: Item,
+    pub(crate) item: TransferItem,
     #[n(3)]
     path: Vec<NodeHash>,
 }
 
 impl ProvenItem {
-    pub(crate) fn verify(&self, share: &TransferShare) -> Result<&Item, RecordError> {
+    pub(crate) fn verify(&self, share: &TransferShare) -> Result<&TransferItem, RecordError> {
         let hash = item_hash(&self.salt, Some(&self.item));
         verify_inclusion(&hash, self.index, TreeSize(TREE_LEAVES), &self.path, &share.root)
             .map_err(|_| RecordError::Root)?;
@@ -260,7 +260,7 @@ impl ProvenItem {
 }
 
 /// `item` is `None` for a padding leaf.
-fn item_hash(salt: &[u8; 32], item: Option<&Item>) -> NodeHash {
+fn item_hash(salt: &[u8; 32], item: Option<&TransferItem>) -> NodeHash {
     leaf_hash(&domain::TRANSFER_ITEM.message(&[salt, &item.map(codec::encode).unwrap_or_default()]))
 }
 

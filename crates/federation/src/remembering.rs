@@ -15,9 +15,9 @@ const REMEMBERED_MAX: usize = 4_096;
 
 /// A signature verifier that caches valid log signatures.
 #[derive(Debug, Default)]
-pub struct RememberingVerifier(Mutex<BTreeSet<[u8; 32]>>);
+pub struct CachingVerifier(Mutex<BTreeSet<[u8; 32]>>);
 
-impl RememberingVerifier {
+impl CachingVerifier {
     /// Keys and signatures have a fixed length per algorithm, so their concatenation is unambiguous.
     fn once(&self, algorithm: u8, [key, signature, message]: [&[u8]; 3], verify: impl FnOnce() -> bool) -> bool {
         let digest = sha256(&[&[algorithm], key, signature, message]);
@@ -37,7 +37,7 @@ impl RememberingVerifier {
     }
 }
 
-impl SignatureVerifier for RememberingVerifier {
+impl SignatureVerifier for CachingVerifier {
     fn verify_p384(&self, key: &P384PublicKey, message: &[u8], signature: &P384Signature) -> bool {
         self.once(0, [key.as_bytes(), signature.as_bytes(), message], || Verifier.verify_p384(key, message, signature))
     }

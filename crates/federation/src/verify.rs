@@ -8,10 +8,10 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::{Country, HubId, LogId, RosterVersion, UnixSeconds};
 use cresset_protocol::limits::{OBJECT_BYTES_MAX, ROSTER_BYTES_MAX, ROSTER_CHAIN_MAX, ROSTER_FRAME_BYTES_MAX};
 use cresset_protocol::log::leaf::LeafKind;
-use cresset_protocol::membership::chain::Accepted;
+use cresset_protocol::membership::chain::RosterAcceptance;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus, RosterBody, SignedRoster};
-use cresset_protocol::membership::snapshot::Validity;
+use cresset_protocol::membership::snapshot::RosterValidity;
 use cresset_protocol::membership::suspension::SignedSuspension;
 use cresset_protocol::membership::verify::RosterError;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
@@ -19,30 +19,32 @@ use cresset_protocol::object::publish_share::{ParentRef, PublishShare};
 use cresset_protocol::signing::SignatureVerifier;
 
 use crate::blind::{BlindWithdrawal, PublicationDigest};
-use crate::cipher::Decrypted;
-use crate::contents::{Manifest, Numbers, ObjectFront, Parts, Proofs, manifest_digest, view_digest};
-use crate::error::{Damage, FileError, Foreign};
-use crate::heads::Heads;
-use crate::inclusion::{Included, ProofError, Signed};
+use crate::cipher::DecryptingReader;
+use crate::contents::{
+    FileNumberRange, FileProofs, Manifest, ObjectPreamble, PartReader, manifest_digest, view_digest,
+};
+use crate::error::{DamagedFileError, FileError, ForeignFileError};
+use crate::heads::PartnerLogHeads;
+use crate::inclusion::{LeafWithProof, PartnerCheckpoint, ProofError};
 use crate::key::ReceiverKeyPair;
 use crate::limits::{
     FILE_BLIND_WITHDRAWALS_MAX, FILE_ITEMS_MAX, FILE_LOGS_MAX, FILE_RECORDS_MAX, FILE_REPEATS_MAX,
     FILE_SUSPENSIONS_MAX, LOG_EARLIER_MAX, MANIFEST_BYTES_MAX, OBJECT_FRONT_BYTES_MAX, ORIGIN_SHARE_BYTES_MAX,
     PROOFS_BYTES_MAX,
 };
-use crate::origin::{Origin, OriginProof, origin_of};
-use crate::partners::{Barred, Link, Partner};
-use crate::record::{Item, ItemTree, ObjectItem, ProvenItem, Receiver, TransferShare, Withdrawal};
+use crate::origin::{OriginProof, VerifiedOrigin, origin_of};
+use crate::partners::{Partner, PartnerLinkKind, TransferDenial};
+use crate::record::{ItemTree, ObjectItem, ProvenItem, ReceivingHub, TransferItem, TransferShare, Withdrawal};
 
 /// What the importer knows before it reads a file.
 #[derive(Clone, Copy)]
-pub struct Known<'a> {
+pub struct ImportContext<'a> {
     /// Our roster's entry, from `Partners::entry_for`.
     pub partner: &'a Partner,
     /// The partner's roster chain, or `None` before the first import.
     pub chain: Option<&'a RosterChain>,
     /// The heads of the partner's logs.
-    pub heads: &'a Heads,
+    pub heads: &'a PartnerLogHeads,
     /// The current time.
     pub now: UnixSeconds,
     /// Verifies signatures.
@@ -51,7 +53,7 @@ pub struct Known<'a> {
 
 /// The hub that wrote a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sender {
+pub struct SendingHub {
     /// Its id in the partner's consortium.
     pub hub: HubId,
     /// Its country.
@@ -64,7 +66,7 @@ pub struct Sender {
 #[derive(Debug)]
 pub struct Transfer {
     /// The sending hub. If it is suspended, only the file's withdrawals may be applied.
-    pub sender: Sender,
+    pub sender: SendingHub,
     /// Its number, from 1.
     pub number: u64,
     /// When it was closed, by the sender's clock.
@@ -72,7 +74,7 @@ pub struct Transfer {
     /// Digest of the manifest, which uniquely identifies the file.
     pub digest: [u8; 32],
     /// Earlier files that are no longer needed.
-    pub fills: Option<Numbers>,
+    pub fills: Option<FileNumberRange>,
     /// The partner's chain with what the file added.
     pub chain: RosterChain,
     /// Whether the file extended the chain. If so, the caller must store it.
@@ -80,7 +82,7 @@ pub struct Transfer {
     /// The sender's current roster version, if it is unknown here. Verification succeeded without it.
     pub missing_roster: Option<RosterVersion>,
     /// The heads to store.
-    pub heads: Heads,
+    pub heads: PartnerLogHeads,
     /// New and repeated withdrawals. Apply them before the objects.
     pub withdrawals: Vec<Withdrawal>,
     /// Withdrawals of objects that a sender restored from backup may have sent.
@@ -88,27 +90,27 @@ pub struct Transfer {
     /// Officers' statements about the sender. Their signatures are not verified yet.
     pub suspensions: Vec<SignedSuspension>,
     /// Objects, in the sender's order.
-    pub objects: Vec<Arrived>,
+    pub objects: Vec<TransferredObject>,
 }
 
 /// An object of a verified file.
-pub struct Arrived {
+pub struct TransferredObject {
     /// Describes the view as transferred, without parents or origin proof.
     pub share: PublishShare,
     /// The payload that the sender logged. It must still pass `object::view::verify` with the share.
     pub view: Vec<u8>,
     /// The hub that originally published the object.
-    pub origin: Origin,
+    pub origin: VerifiedOrigin,
     /// The sender's Transfer record that lists it.
     pub record: ParentRef,
     /// Why the object must not be imported, or `None` if it may be.
-    pub barred: Option<Barred>,
-    included: Included,
+    pub barred: Option<TransferDenial>,
+    included: LeafWithProof,
     note: Arc<str>,
     item: Option<ProvenItem>,
 }
 
-impl Arrived {
+impl TransferredObject {
     /// The digest by which a blind withdrawal identifies this object.
     pub fn publication(&self) -> PublicationDigest {
         match self.item {
@@ -125,7 +127,7 @@ impl Arrived {
     }
 }
 
-impl std::fmt::Debug for Arrived {
+impl std::fmt::Debug for TransferredObject {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Arrived({}, version {})", self.share.uuid, self.share.version)
     }
@@ -135,23 +137,27 @@ impl std::fmt::Debug for Arrived {
 ///
 /// # Errors
 /// The first check of 18.8 that fails.
-pub fn verify(file: impl Read, key: &ReceiverKeyPair, known: &Known<'_>) -> Result<Transfer, FileError> {
-    verify_plaintext(Decrypted::open(file, key)?, &key.receiver, known)
+pub fn verify(file: impl Read, key: &ReceiverKeyPair, known: &ImportContext<'_>) -> Result<Transfer, FileError> {
+    verify_plaintext(DecryptingReader::open(file, key)?, &key.receiver, known)
 }
 
-/// Like [`verify`], for plaintext already read through [`Decrypted`].
+/// Like [`verify`], for plaintext already read through [`DecryptingReader`].
 ///
 /// # Errors
 /// As [`verify`].
-pub fn verify_plaintext(plaintext: impl Read, receiver: &Receiver, known: &Known<'_>) -> Result<Transfer, FileError> {
-    let mut parts = Parts(plaintext);
+pub fn verify_plaintext(
+    plaintext: impl Read,
+    receiver: &ReceivingHub,
+    known: &ImportContext<'_>,
+) -> Result<Transfer, FileError> {
+    let mut parts = PartReader(plaintext);
     let (manifest, digest) = read_manifest(&mut parts, known.partner)?;
-    let proofs: Proofs = parts.item("the list of proofs", PROOFS_BYTES_MAX)?;
+    let proofs: FileProofs = parts.item("the list of proofs", PROOFS_BYTES_MAX)?;
     check_counts(&manifest, &proofs)?;
     let (chain, chain_changed) = read_rosters(&mut parts, &manifest, known)?;
     let roster = chain.effective();
     let missing_roster = (manifest.roster > roster.version()).then_some(manifest.roster);
-    let logs = Logs::open(&proofs, &roster, missing_roster, known.verifier)?;
+    let logs = FileCheckpoints::open(&proofs, &roster, missing_roster, known.verifier)?;
     let (sender, share, trees) = check_records(&proofs, &manifest, &digest, &logs)?;
     check_ends(sender, &share, receiver, &chain, known.partner)?;
     let mut heads = known.heads.clone();
@@ -159,23 +165,23 @@ pub fn verify_plaintext(plaintext: impl Read, receiver: &Receiver, known: &Known
         heads.advance(&logs.of(&proof.log)?.0, &proof.earlier)?;
     }
 
-    let has_expired = roster.validity(known.now) == Validity::Expired;
+    let has_expired = roster.validity(known.now) == RosterValidity::Expired;
     let mut withdrawals = manifest.repeated;
     let mut objects = Vec::new();
     for ((audit, tree), record) in manifest.records.into_iter().zip(trees).zip(&proofs.records) {
         for proven in tree.prove(audit.items) {
             match &proven.item {
-                Item::Withdrawal(withdrawal) => withdrawals.push(*withdrawal),
-                Item::Object(item) => {
+                TransferItem::Withdrawal(withdrawal) => withdrawals.push(*withdrawal),
+                TransferItem::Object(item) => {
                     let object = read_object(&mut parts, item, (record, &proven), &logs)?;
-                    objects.push(Arrived { barred: barred(&object, has_expired, known), ..object });
+                    objects.push(TransferredObject { barred: barred(&object, has_expired, known), ..object });
                 }
             }
         }
     }
     parts.end()?;
     Ok(Transfer {
-        sender: Sender { hub: sender.id, country: sender.country, domain: sender.domain.clone() },
+        sender: SendingHub { hub: sender.id, country: sender.country, domain: sender.domain.clone() },
         number: share.number,
         time: share.time,
         digest,
@@ -191,17 +197,18 @@ pub fn verify_plaintext(plaintext: impl Read, receiver: &Receiver, known: &Known
     })
 }
 
-fn read_manifest(parts: &mut Parts<impl Read>, partner: &Partner) -> Result<(Manifest, [u8; 32]), FileError> {
+fn read_manifest(parts: &mut PartReader<impl Read>, partner: &Partner) -> Result<(Manifest, [u8; 32]), FileError> {
     const WHAT: &str = "the manifest";
     let bytes = parts.bytes(WHAT, MANIFEST_BYTES_MAX)?;
-    let manifest: Manifest = codec::decode(&bytes, MANIFEST_BYTES_MAX).map_err(|error| Damage::Codec(WHAT, error))?;
+    let manifest: Manifest =
+        codec::decode(&bytes, MANIFEST_BYTES_MAX).map_err(|error| DamagedFileError::Codec(WHAT, error))?;
     if manifest.consortium != partner.consortium {
-        return Err(Foreign::Consortium(manifest.consortium).into());
+        return Err(ForeignFileError::Consortium(manifest.consortium).into());
     }
     Ok((manifest, manifest_digest(&bytes)))
 }
 
-fn check_counts(manifest: &Manifest, proofs: &Proofs) -> Result<(), FileError> {
+fn check_counts(manifest: &Manifest, proofs: &FileProofs) -> Result<(), FileError> {
     let items: usize = manifest.records.iter().map(|audit| audit.items.len()).sum();
     let earlier = proofs.logs.iter().map(|log| log.earlier.len()).max().unwrap_or(0);
     let counts = [
@@ -219,16 +226,16 @@ fn check_counts(manifest: &Manifest, proofs: &Proofs) -> Result<(), FileError> {
 
 /// Extends the known chain with the file's roster versions. Also returns whether the chain changed.
 fn read_rosters(
-    parts: &mut Parts<impl Read>,
+    parts: &mut PartReader<impl Read>,
     manifest: &Manifest,
-    known: &Known<'_>,
+    known: &ImportContext<'_>,
 ) -> Result<(RosterChain, bool), FileError> {
     let mut chain = known.chain.cloned();
     let mut changed = false;
     for digest in &manifest.rosters {
         let signed: SignedRoster = parts.item("a roster version", ROSTER_FRAME_BYTES_MAX)?;
         if roster_digest(&signed.body) != *digest {
-            return Err(Damage::NotLogged("a roster version").into());
+            return Err(DamagedFileError::NotLogged("a roster version").into());
         }
         changed |= accept_roster(&mut chain, &signed, known)?;
     }
@@ -236,10 +243,14 @@ fn read_rosters(
 }
 
 /// Skips a version whose predecessors were in a lost file, because the rest of this file may not need it.
-fn accept_roster(chain: &mut Option<RosterChain>, signed: &SignedRoster, known: &Known<'_>) -> Result<bool, FileError> {
+fn accept_roster(
+    chain: &mut Option<RosterChain>,
+    signed: &SignedRoster,
+    known: &ImportContext<'_>,
+) -> Result<bool, FileError> {
     let accepted = match chain {
         Some(chain) => {
-            chain.accept(signed, known.now, known.verifier).map(|accepted| !matches!(accepted, Accepted::Known))
+            chain.accept(signed, known.now, known.verifier).map(|accepted| !matches!(accepted, RosterAcceptance::Known))
         }
         None => RosterChain::found(&known.partner.consortium, signed, known.verifier).map(|founded| {
             *chain = Some(founded);
@@ -254,15 +265,15 @@ fn accept_roster(chain: &mut Option<RosterChain>, signed: &SignedRoster, known: 
             let body = codec::decode::<RosterBody>(&signed.body, ROSTER_BYTES_MAX);
             Err(FileError::EarlyRoster(body.map(|body| body.version).unwrap_or_default()))
         }
-        Err(error) => Err(Damage::Roster(error).into()),
+        Err(error) => Err(DamagedFileError::Roster(error).into()),
     }
 }
 
-struct Logs<'r>(BTreeMap<LogId, (Signed<'r>, Arc<str>)>);
+struct FileCheckpoints<'r>(BTreeMap<LogId, (PartnerCheckpoint<'r>, Arc<str>)>);
 
-impl<'r> Logs<'r> {
+impl<'r> FileCheckpoints<'r> {
     fn open(
-        proofs: &Proofs,
+        proofs: &FileProofs,
         roster: &'r VerifiedRoster,
         missing_roster: Option<RosterVersion>,
         verifier: &dyn SignatureVerifier,
@@ -270,36 +281,38 @@ impl<'r> Logs<'r> {
         let mut logs = BTreeMap::new();
         for proof in &proofs.logs {
             let signed =
-                Signed::open(&proof.log, &proof.note, roster, verifier).map_err(|error| match missing_roster {
-                    Some(version) if error.needs_newer_roster() => FileError::MissingRoster(version),
-                    _ => Damage::Proof(error).into(),
-                })?;
+                PartnerCheckpoint::open(&proof.log, &proof.note, roster, verifier).map_err(
+                    |error| match missing_roster {
+                        Some(version) if error.needs_newer_roster() => FileError::MissingRoster(version),
+                        _ => DamagedFileError::Proof(error).into(),
+                    },
+                )?;
             let note = Arc::from(signed.note());
             if logs.insert(proof.log, (signed, note)).is_some() {
-                return Err(Damage::Consistency(proof.log).into());
+                return Err(DamagedFileError::Consistency(proof.log).into());
             }
         }
         Ok(Self(logs))
     }
 
-    fn of(&self, log: &LogId) -> Result<&(Signed<'r>, Arc<str>), Damage> {
-        self.0.get(log).ok_or(Damage::Proof(ProofError::OtherLog(*log)))
+    fn of(&self, log: &LogId) -> Result<&(PartnerCheckpoint<'r>, Arc<str>), DamagedFileError> {
+        self.0.get(log).ok_or(DamagedFileError::Proof(ProofError::OtherLog(*log)))
     }
 }
 
 /// Checks that one log has a record for each part of this manifest. Returns the log's hub, the first share and the item trees.
 fn check_records<'r>(
-    proofs: &Proofs,
+    proofs: &FileProofs,
     manifest: &Manifest,
     digest: &[u8; 32],
-    logs: &Logs<'r>,
-) -> Result<(&'r HubEntry, TransferShare, Vec<ItemTree>), Damage> {
-    let first = proofs.records.first().ok_or(Damage::Missing("the Transfer record"))?;
+    logs: &FileCheckpoints<'r>,
+) -> Result<(&'r HubEntry, TransferShare, Vec<ItemTree>), DamagedFileError> {
+    let first = proofs.records.first().ok_or(DamagedFileError::Missing("the Transfer record"))?;
     let (signed, _) = logs.of(&first.logged.log)?;
     let first = TransferShare::decode(signed.share_of(first)?)?;
     let parts = first.parts as usize;
     if first.manifest != *digest || parts != manifest.records.len() || parts != proofs.records.len() {
-        return Err(Damage::NotLogged("the manifest"));
+        return Err(DamagedFileError::NotLogged("the manifest"));
     }
     let mut trees = Vec::with_capacity(parts);
     for ((part, record), audit) in (0..).zip(&proofs.records).zip(&manifest.records) {
@@ -307,7 +320,7 @@ fn check_records<'r>(
         let tree = audit.tree()?;
         let expected = TransferShare { part, root: tree.root(), ..first.clone() };
         if record.logged.leaf.kind != LeafKind::Private || share != expected {
-            return Err(Damage::NotLogged("a Transfer record"));
+            return Err(DamagedFileError::NotLogged("a Transfer record"));
         }
         trees.push(tree);
     }
@@ -318,36 +331,40 @@ fn check_records<'r>(
 fn check_ends(
     sender: &HubEntry,
     share: &TransferShare,
-    receiver: &Receiver,
+    receiver: &ReceivingHub,
     chain: &RosterChain,
     partner: &Partner,
-) -> Result<(), Foreign> {
+) -> Result<(), ForeignFileError> {
     if share.receiver != *receiver || partner.hub != receiver.hub {
-        return Err(Foreign::Receiver(share.receiver));
+        return Err(ForeignFileError::Receiver(share.receiver));
     }
     if share.link != partner.link {
-        return Err(Foreign::Link(share.link));
+        return Err(ForeignFileError::Link(share.link));
     }
     let is_member = matches!(sender.status, HubStatus::Active | HubStatus::Suspended)
         && !chain.taken_out_by_twins().contains(&sender.id);
     let is_named = partner.sender.is_none_or(|named| named == sender.id);
-    if is_member && is_named && Link::of(sender) == share.link { Ok(()) } else { Err(Foreign::Sender(sender.id)) }
+    if is_member && is_named && PartnerLinkKind::of(sender) == share.link {
+        Ok(())
+    } else {
+        Err(ForeignFileError::Sender(sender.id))
+    }
 }
 
 fn read_object(
-    parts: &mut Parts<impl Read>,
+    parts: &mut PartReader<impl Read>,
     item: &ObjectItem,
-    (record, proven): (&Included, &ProvenItem),
-    logs: &Logs<'_>,
-) -> Result<Arrived, FileError> {
-    let front: ObjectFront = parts.item("an object's share", OBJECT_FRONT_BYTES_MAX)?;
+    (record, proven): (&LeafWithProof, &ProvenItem),
+    logs: &FileCheckpoints<'_>,
+) -> Result<TransferredObject, FileError> {
+    let front: ObjectPreamble = parts.item("an object's share", OBJECT_FRONT_BYTES_MAX)?;
     let view = parts.bytes("an object's view", OBJECT_BYTES_MAX as usize)?;
     let is_logged = view_digest(&front.share, &view) == item.view
         && front.origin.as_ref().map(|origin| origin.logged.reference()) == item.origin;
     let is_bare = |share: &PublishShare| share.parents.is_none() && share.origin_proof.is_none();
     let share = PublishShare::from_bytes(&front.share).ok();
     let share = share.filter(|share| is_logged && item.describes(share) && is_bare(share));
-    let share = share.ok_or(Damage::Object(item.uuid))?;
+    let share = share.ok_or(DamagedFileError::Object(item.uuid))?;
     let (included, proven) = match front.origin {
         Some(origin) => (origin, None),
         None => (record.clone(), Some(proven.clone())),
@@ -355,14 +372,16 @@ fn read_object(
     let origin_len = included.logged.opening.share.len() as u64;
     FileError::at_most("bytes of an origin's share", origin_len, ORIGIN_SHARE_BYTES_MAX as u64)?;
     let (signed, note) = logs.of(&included.logged.log)?;
-    let origin =
-        origin_of(&share, signed, &included, proven.as_ref()).map_err(|error| Damage::Origin(item.uuid, error))?;
+    let origin = origin_of(&share, signed, &included, proven.as_ref())
+        .map_err(|error| DamagedFileError::Origin(item.uuid, error))?;
     let record = record.logged.reference();
-    Ok(Arrived { share, view, origin, record, barred: None, included, note: Arc::clone(note), item: proven })
+    Ok(TransferredObject { share, view, origin, record, barred: None, included, note: Arc::clone(note), item: proven })
 }
 
-fn barred(object: &Arrived, roster_has_expired: bool, known: &Known<'_>) -> Option<Barred> {
-    let is_second_hop = known.partner.link == Link::Bridge && object.origin.imported_from.is_some();
+fn barred(object: &TransferredObject, roster_has_expired: bool, known: &ImportContext<'_>) -> Option<TransferDenial> {
+    let is_second_hop = known.partner.link == PartnerLinkKind::Bridge && object.origin.imported_from.is_some();
     let by_agreement = known.partner.bars(&object.share.marking, known.now);
-    by_agreement.or(is_second_hop.then_some(Barred::SecondHop)).or(roster_has_expired.then_some(Barred::RosterExpired))
+    by_agreement
+        .or(is_second_hop.then_some(TransferDenial::SecondHop))
+        .or(roster_has_expired.then_some(TransferDenial::RosterExpired))
 }

@@ -7,11 +7,11 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::queues::Queue;
 
-use crate::catalog::{Change, ChangeKind, Current, Follower};
+use crate::catalog::{Change, ChangeKind, CurrentVersion, Follower};
 use crate::error::ServiceError;
 use crate::publish::Publisher;
 use crate::publish::hold::{self, HoldError};
-use crate::review::{self, Case};
+use crate::review::{self, ReviewQueueCase};
 
 pub(crate) async fn run(publisher: Arc<Publisher>) {
     Follower::new(publisher.catalog.clone(), "cleanup")
@@ -41,14 +41,14 @@ fn clear(publisher: &Publisher, changes: &[Change]) -> Result<(), ServiceError> 
         }
     }
     // The case of a received object was already removed when the object was hidden.
-    let is_over = |case: &Case| matches!(case, Case::Own(_)) && covers_own(&case.object());
+    let is_over = |case: &ReviewQueueCase| matches!(case, ReviewQueueCase::Own(_)) && covers_own(&case.object());
     let cases = review::cases(&publisher.review)?.into_iter().filter(|(_, case)| is_over(case));
     let cases: Vec<_> = cases.map(|(number, _)| number).collect();
     if !cases.is_empty() {
         publisher.store.queues.remove(Queue::Review, &cases)?;
     }
     for uuid in erased.iter().map(|record| record.object.uuid).collect::<BTreeSet<_>>() {
-        if !matches!(publisher.catalog.current(&uuid)?, Current::Live(_)) {
+        if !matches!(publisher.catalog.current(&uuid)?, CurrentVersion::Live(_)) {
             publisher.store.sightings.remove_event_sightings(&uuid)?;
         }
     }

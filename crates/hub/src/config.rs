@@ -20,21 +20,21 @@ pub struct HubConfig {
     /// The previous key store, while the hub moves to another token.
     pub former_keys: Option<KeyStoreConfig>,
     /// Connections to other hubs.
-    pub network: Network,
+    pub network: HubNetworkConfig,
     /// The log writer.
-    pub log: Log,
+    pub log: LogConfig,
     /// The store.
-    pub storage: Storage,
+    pub storage: StorageConfig,
     /// Renewal of the certificate.
-    pub certificate: Certificate,
+    pub certificate: CertificateConfig,
     /// Publishing.
-    pub publish: Publish,
+    pub publish: PublishConfig,
     /// The review queue.
-    pub review: Review,
+    pub review: ReviewConfig,
     /// What this hub does about withdrawals.
-    pub withdrawal: Withdrawal,
+    pub withdrawal: WithdrawalConfig,
     /// Settings of the detectors.
-    pub policy: Policy,
+    pub policy: PolicyConfig,
     /// Every path that the configuration file names. A migration leaves such files where they are.
     pub configured_paths: Vec<PathBuf>,
 }
@@ -46,14 +46,14 @@ impl HubConfig {
             data_dir,
             keys,
             former_keys: None,
-            network: Network::default(),
-            log: Log::default(),
-            storage: Storage::default(),
-            certificate: Certificate::default(),
-            publish: Publish::default(),
-            review: Review::default(),
-            withdrawal: Withdrawal::default(),
-            policy: Policy::default(),
+            network: HubNetworkConfig::default(),
+            log: LogConfig::default(),
+            storage: StorageConfig::default(),
+            certificate: CertificateConfig::default(),
+            publish: PublishConfig::default(),
+            review: ReviewConfig::default(),
+            withdrawal: WithdrawalConfig::default(),
+            policy: PolicyConfig::default(),
             configured_paths: Vec::new(),
         }
     }
@@ -77,14 +77,14 @@ impl HubConfig {
 /// `[network]`
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Network {
+pub struct HubNetworkConfig {
     /// Addresses to listen on; empty for a hub that only dials.
     pub listen: Vec<SocketAddr>,
     /// Labels of the networks that this hub is on, the preferred one first: endpoints on others are not dialled.
     pub networks: Vec<String>,
 }
 
-impl Default for Network {
+impl Default for HubNetworkConfig {
     fn default() -> Self {
         Self { listen: vec![SocketAddr::from(([0, 0, 0, 0], 7443))], networks: vec![DEFAULT_NETWORK.into()] }
     }
@@ -93,7 +93,7 @@ impl Default for Network {
 /// `[log]`
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Log {
+pub struct LogConfig {
     /// Seconds that a publish waits for its signature before it reports `pending`.
     pub sign_wait_s: u64,
     /// How long a restarted node waits for a peer before it signs, in seconds.
@@ -102,7 +102,7 @@ pub struct Log {
     pub fence_dir: Option<PathBuf>,
 }
 
-impl Default for Log {
+impl Default for LogConfig {
     fn default() -> Self {
         Self { sign_wait_s: 15, gate_wait_s: 20, fence_dir: None }
     }
@@ -111,7 +111,7 @@ impl Default for Log {
 /// `[storage]`
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Storage {
+pub struct StorageConfig {
     /// Days to keep envelopes that are relayed for other hubs.
     pub relay_retention_days: u32,
     /// Maximum total size of relayed envelopes. The oldest are deleted first.
@@ -119,16 +119,16 @@ pub struct Storage {
     /// The storage back end.
     pub backend: BackendKind,
     /// The PostgreSQL database.
-    pub database: Option<Database>,
+    pub database: Option<DatabaseConfig>,
     /// A separate database for the data keys.
-    pub key_database: Option<Database>,
+    pub key_database: Option<DatabaseConfig>,
     /// Accepts PostgreSQL without a synchronous standby.
     pub single_server: bool,
     /// The name or address at which gateway processes reach this machine while it is the writer.
     pub advertise: Option<String>,
 }
 
-impl Default for Storage {
+impl Default for StorageConfig {
     fn default() -> Self {
         Self {
             relay_retention_days: 7,
@@ -155,7 +155,7 @@ pub enum BackendKind {
 /// `[storage.database]` and `[storage.key_database]`
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Database {
+pub struct DatabaseConfig {
     /// Every server of the cluster.
     pub hosts: Vec<String>,
     /// Name of the database.
@@ -170,7 +170,7 @@ pub struct Database {
     pub ca_file: Option<PathBuf>,
 }
 
-impl Default for Database {
+impl Default for DatabaseConfig {
     fn default() -> Self {
         let [name, schema, user] = ["cresset"; 3].map(str::to_owned);
         Self { hosts: Vec::new(), name, schema, user, password_file: None, ca_file: None }
@@ -180,7 +180,7 @@ impl Default for Database {
 /// `[certificate]`
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Certificate {
+pub struct CertificateConfig {
     /// HOST:PORT of the issuing service that renews the certificate. Without it an operator exchanges files.
     pub desk: Option<String>,
 }
@@ -188,7 +188,7 @@ pub struct Certificate {
 /// `[publish]`
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Publish {
+pub struct PublishConfig {
     /// Seconds in which a publish can be cancelled. The URGENT lane does not wait.
     #[serde(deserialize_with = "duration::deserialize")]
     pub hold: u64,
@@ -198,17 +198,17 @@ pub struct Publish {
     #[serde(deserialize_with = "duration::deserialize")]
     pub hold_listed: u64,
     /// The quality requirements for published objects.
-    pub quality: Demands,
+    pub quality: QualityRequirements,
     /// Retention classes by name: how long every holder may keep what is published under one.
-    pub retention: BTreeMap<String, Period>,
+    pub retention: BTreeMap<String, RetentionPeriod>,
     /// How to handle an indicator list with unrecognised text. By default, a person is asked and a script gets a warning.
-    pub unread_text: Option<UnreadText>,
+    pub unread_text: Option<UnreadTextAction>,
 }
 
 /// How to handle an indicator list with unrecognised text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum UnreadText {
+pub enum UnreadTextAction {
     /// The publisher reads the text and decides.
     Ask,
     /// The list waits for a review.
@@ -217,14 +217,14 @@ pub enum UnreadText {
     Warn,
 }
 
-impl UnreadText {
+impl UnreadTextAction {
     /// Whether the list waits for a review if nobody is there to ask.
     pub fn holds_unattended(self) -> bool {
         self != Self::Warn
     }
 }
 
-impl std::str::FromStr for UnreadText {
+impl std::str::FromStr for UnreadTextAction {
     type Err = serde::de::value::Error;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -235,9 +235,9 @@ impl std::str::FromStr for UnreadText {
 /// A retention period in seconds, written like `90d` or `12h`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
-pub struct Period(pub u64);
+pub struct RetentionPeriod(pub u64);
 
-impl TryFrom<String> for Period {
+impl TryFrom<String> for RetentionPeriod {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
@@ -250,7 +250,7 @@ impl TryFrom<String> for Period {
 /// `[review]`
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Review {
+pub struct ReviewConfig {
     /// Seconds after which a case is overdue.
     #[serde(deserialize_with = "duration::deserialize")]
     pub due: u64,
@@ -258,7 +258,7 @@ pub struct Review {
     pub units_max: u64,
 }
 
-impl Default for Review {
+impl Default for ReviewConfig {
     fn default() -> Self {
         Self { due: 24 * 3_600, units_max: 250_000 }
     }
@@ -267,7 +267,7 @@ impl Default for Review {
 /// `[withdrawal]`
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Withdrawal {
+pub struct WithdrawalConfig {
     /// Seconds from a withdrawal to the destruction of this hub's copy: the time in which a legal hold can be placed.
     #[serde(deserialize_with = "duration::deserialize")]
     pub destroy_after: u64,
@@ -276,7 +276,7 @@ pub struct Withdrawal {
     pub start_wait: u64,
 }
 
-impl Default for Withdrawal {
+impl Default for WithdrawalConfig {
     fn default() -> Self {
         Self { destroy_after: 72 * 3_600, start_wait: 10 }
     }
@@ -285,7 +285,7 @@ impl Default for Withdrawal {
 /// `[policy]`
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Policy {
+pub struct PolicyConfig {
     /// The hub's own networks: addresses in them count as a victim's.
     pub internal_networks: Vec<String>,
     /// The hub's own domains, subdomains included.
@@ -297,13 +297,13 @@ pub struct Policy {
     /// Sources of victims' notifications: their objects stay national by default.
     pub notification_sources: BTreeSet<String>,
     /// Who may approve when a rule requires a second person.
-    pub second_person: SecondPerson,
+    pub second_person: SecondPersonRule,
 }
 
 /// `[policy] second_person`
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum SecondPerson {
+pub enum SecondPersonRule {
     /// Unix users, and console accounts however they signed in.
     #[default]
     Any,
@@ -314,26 +314,26 @@ pub enum SecondPerson {
 /// `[publish.quality]`
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Demands {
+pub struct QualityRequirements {
     /// How to handle an object that misses a requirement.
-    pub(crate) gate: Gate,
+    pub(crate) gate: QualityEnforcement,
     /// Required fields, besides labels.
-    pub(crate) needs: BTreeSet<Need>,
+    pub(crate) needs: BTreeSet<RequiredField>,
     /// Taxonomies from which an object must have a label. `|` separates alternatives.
     pub(crate) labels: Vec<String>,
 }
 
-impl Default for Demands {
+impl Default for QualityRequirements {
     fn default() -> Self {
-        let needs = BTreeSet::from([Need::Title, Need::Confidence, Need::Seen]);
-        Self { gate: Gate::Off, needs, labels: vec!["rsit".to_owned()] }
+        let needs = BTreeSet::from([RequiredField::Title, RequiredField::Confidence, RequiredField::Seen]);
+        Self { gate: QualityEnforcement::Off, needs, labels: vec!["rsit".to_owned()] }
     }
 }
 
 /// How to handle an object that misses a quality requirement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Gate {
+pub(crate) enum QualityEnforcement {
     /// Quality is not checked.
     #[default]
     Off,
@@ -345,7 +345,7 @@ pub(crate) enum Gate {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Need {
+pub(crate) enum RequiredField {
     Title,
     Confidence,
     /// When its indicators were seen.

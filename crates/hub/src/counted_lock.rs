@@ -13,15 +13,15 @@ pub struct CountedLock {
 
 /// Holds a [`CountedLock`] until it is dropped.
 #[must_use]
-pub struct Guard<'a> {
+pub struct CountedLockGuard<'a> {
     releases: &'a AtomicU64,
     _held: MutexGuard<'a, ()>,
 }
 
 impl CountedLock {
     /// Waits for the lock.
-    pub fn lock(&self) -> Guard<'_> {
-        Guard { releases: &self.releases, _held: self.mutex.lock() }
+    pub fn lock(&self) -> CountedLockGuard<'_> {
+        CountedLockGuard { releases: &self.releases, _held: self.mutex.lock() }
     }
 
     /// How often the lock was released. If the count is the same later, under the lock, the protected data has not changed.
@@ -30,7 +30,7 @@ impl CountedLock {
     }
 }
 
-impl Drop for Guard<'_> {
+impl Drop for CountedLockGuard<'_> {
     fn drop(&mut self) {
         self.releases.fetch_add(1, Ordering::SeqCst);
     }

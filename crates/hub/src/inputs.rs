@@ -22,7 +22,7 @@ const QUOTED_CHARS_MAX: usize = 64;
 /// An object that another one is derived from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(map)]
-pub struct Input {
+pub struct DerivationInput {
     /// The object.
     #[n(0)]
     pub uuid: ObjectUuid,
@@ -35,7 +35,7 @@ pub struct Input {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
 #[cbor(transparent)]
 #[serde(try_from = "String", into = "String")]
-pub struct Inputs(#[n(0)] pub BTreeSet<Input>);
+pub struct DerivationInputs(#[n(0)] pub BTreeSet<DerivationInput>);
 
 /// An error in parsing a list of inputs.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -56,7 +56,7 @@ pub enum InputListError {
     TooMany,
 }
 
-impl Input {
+impl DerivationInput {
     fn parse(entry: &str) -> Option<Self> {
         let (uuid, version) = match entry.split_once('@') {
             Some((uuid, version)) => (uuid, Some(ObjectVersion(version.parse().ok()?))),
@@ -66,21 +66,21 @@ impl Input {
     }
 }
 
-impl Inputs {
+impl DerivationInputs {
     /// The inputs that were named when a plan was made.
     pub fn of_plan(plan: &PlanFile) -> Option<Self> {
         let named = plan.derived_from.as_ref()?;
-        Some(named.iter().map(|&(uuid, version)| Input { uuid, version: Some(version) }).collect())
+        Some(named.iter().map(|&(uuid, version)| DerivationInput { uuid, version: Some(version) }).collect())
     }
 }
 
-impl FromIterator<Input> for Inputs {
-    fn from_iter<I: IntoIterator<Item = Input>>(inputs: I) -> Self {
+impl FromIterator<DerivationInput> for DerivationInputs {
+    fn from_iter<I: IntoIterator<Item = DerivationInput>>(inputs: I) -> Self {
         Self(inputs.into_iter().collect())
     }
 }
 
-impl FromStr for Inputs {
+impl FromStr for DerivationInputs {
     type Err = InputListError;
 
     fn from_str(text: &str) -> Result<Self, InputListError> {
@@ -93,7 +93,7 @@ impl FromStr for Inputs {
             let content = content.split_once('#').map_or(content, |(entries, _)| entries);
             for entry in content.split(',').flat_map(str::split_whitespace) {
                 let invalid = || InputListError::Entry { line, entry: entry.chars().take(QUOTED_CHARS_MAX).collect() };
-                inputs.insert(Input::parse(entry).ok_or_else(invalid)?);
+                inputs.insert(DerivationInput::parse(entry).ok_or_else(invalid)?);
                 if inputs.len() > INPUTS_MAX {
                     return Err(InputListError::TooMany);
                 }
@@ -103,7 +103,7 @@ impl FromStr for Inputs {
     }
 }
 
-impl fmt::Display for Inputs {
+impl fmt::Display for DerivationInputs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0.is_empty() {
             return f.write_str(NONE);
@@ -118,7 +118,7 @@ impl fmt::Display for Inputs {
     }
 }
 
-impl TryFrom<String> for Inputs {
+impl TryFrom<String> for DerivationInputs {
     type Error = InputListError;
 
     fn try_from(text: String) -> Result<Self, InputListError> {
@@ -126,8 +126,8 @@ impl TryFrom<String> for Inputs {
     }
 }
 
-impl From<Inputs> for String {
-    fn from(inputs: Inputs) -> Self {
+impl From<DerivationInputs> for String {
+    fn from(inputs: DerivationInputs) -> Self {
         inputs.to_string()
     }
 }
@@ -141,19 +141,22 @@ mod tests {
 
     #[test]
     fn a_list_is_read_however_it_is_separated() {
-        let inputs: Inputs =
+        let inputs: DerivationInputs =
             format!("\u{feff}# week 7\r\n{SECOND}@17, {FIRST}\r\n\r\n{FIRST} # again").parse().unwrap();
         assert_eq!(inputs.to_string(), format!("{FIRST},{SECOND}@17"));
-        assert_eq!(inputs.to_string().parse::<Inputs>(), Ok(inputs));
-        assert_eq!(Inputs::default().to_string().parse::<Inputs>(), Ok(Inputs::default()));
+        assert_eq!(inputs.to_string().parse::<DerivationInputs>(), Ok(inputs));
+        assert_eq!(
+            DerivationInputs::default().to_string().parse::<DerivationInputs>(),
+            Ok(DerivationInputs::default())
+        );
     }
 
     #[test]
     fn a_bad_list_is_refused_with_its_line() {
-        let error = format!("{FIRST}\n{SECOND}@new").parse::<Inputs>().unwrap_err();
+        let error = format!("{FIRST}\n{SECOND}@new").parse::<DerivationInputs>().unwrap_err();
         assert_eq!(error, InputListError::Entry { line: 2, entry: format!("{SECOND}@new") });
-        assert_eq!("# nothing\n".parse::<Inputs>(), Err(InputListError::Empty));
+        assert_eq!("# nothing\n".parse::<DerivationInputs>(), Err(InputListError::Empty));
         let long = Vec::from_iter((0..=INPUTS_MAX).map(|version| format!("{FIRST}@{version}"))).join("\n");
-        assert_eq!(long.parse::<Inputs>(), Err(InputListError::TooMany));
+        assert_eq!(long.parse::<DerivationInputs>(), Err(InputListError::TooMany));
     }
 }

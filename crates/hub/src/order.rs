@@ -10,12 +10,12 @@ use cresset_policy::{Addressing, Lane, Overrides};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use minicbor::{Decode, Encode};
 
-use crate::inputs::Inputs;
+use crate::inputs::DerivationInputs;
 
 /// The options of a publish, resolved against the roster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct PublishOrder {
+pub struct PublishParameters {
     /// Addressed groups and hubs.
     #[n(0)]
     pub addressing: Addressing,
@@ -33,16 +33,16 @@ pub struct PublishOrder {
     pub retain_s: Option<u64>,
     /// What the objects are derived from. If absent, a new version keeps the inputs of the earlier one.
     #[n(5)]
-    pub derived_from: Option<Box<Inputs>>,
+    pub derived_from: Option<Box<DerivationInputs>>,
     /// Whether the objects' values may be offered for private matching. They are then stored even if no other hub gets them.
     #[cbor(n(6), skip_if = "Not::not")]
     pub matchable: bool,
     /// How the operator's options changed the document. Stored with each decision table instead of here.
     #[cbor(skip)]
-    pub amendments: Amendments,
+    pub amendments: EventAmendments,
 }
 
-impl PublishOrder {
+impl PublishParameters {
     /// Reconstructs the options from a decision table.
     pub fn of(table: &ReleaseAudit, overrides: Option<Overrides>) -> Self {
         let asked = &table.situation;
@@ -56,23 +56,33 @@ impl PublishOrder {
     pub(crate) fn without_amendments(&self) -> Self {
         let addressing = self.addressing.clone();
         let media_type = self.media_type.clone();
-        Self { addressing, media_type, derived_from: self.derived_from.clone(), amendments: Amendments::new(), ..*self }
+        Self {
+            addressing,
+            media_type,
+            derived_from: self.derived_from.clone(),
+            amendments: EventAmendments::new(),
+            ..*self
+        }
     }
 
     pub(crate) fn amendments_of(
         table: &ReleaseAudit,
         overrides: Option<Overrides>,
-    ) -> impl Iterator<Item = ((ObjectUuid, ObjectVersion), Amended)> {
-        let amended =
-            Amended { overrides, warning: None, destroy_by: destroy_by_of(table), matchable: is_matchable(table) };
-        let amended = Some(amended).filter(|amended| *amended != Amended::default());
+    ) -> impl Iterator<Item = ((ObjectUuid, ObjectVersion), EventAmendment)> {
+        let amended = EventAmendment {
+            overrides,
+            warning: None,
+            destroy_by: destroy_by_of(table),
+            matchable: is_matchable(table),
+        };
+        let amended = Some(amended).filter(|amended| *amended != EventAmendment::default());
         amended.map(|amended| ((table.object, table.version), amended)).into_iter()
     }
 }
 
 /// How the publish options changed one event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Amended {
+pub struct EventAmendment {
     /// The overrides to log in the release record.
     pub overrides: Option<Overrides>,
     /// Why an option had no effect.
@@ -95,7 +105,7 @@ pub(crate) fn destroy_by_of(table: &ReleaseAudit) -> Option<UnixSeconds> {
 }
 
 /// The changes made by publish options, by event and version.
-pub type Amendments = BTreeMap<(ObjectUuid, ObjectVersion), Amended>;
+pub type EventAmendments = BTreeMap<(ObjectUuid, ObjectVersion), EventAmendment>;
 
 /// Describes a MISP distribution of 0 or 1.
 pub(crate) fn distribution_words(level: u8) -> String {

@@ -7,8 +7,8 @@ use rayon::prelude::*;
 use rayon::{ThreadPool, ThreadPoolBuilder};
 
 /// Publishing and ingest have separate pools, so that incoming objects do not queue behind a large publish.
-pub(crate) static PUBLISH: Pool = Pool(LazyLock::new(|| threads("publish")));
-pub(crate) static INGEST: Pool = Pool(LazyLock::new(|| threads("ingest")));
+pub(crate) static PUBLISH: LazyThreadPool = LazyThreadPool(LazyLock::new(|| threads("publish")));
+pub(crate) static INGEST: LazyThreadPool = LazyThreadPool(LazyLock::new(|| threads("ingest")));
 
 /// Fewer items are done in the caller's thread, so that a single object never waits for the pool.
 const ITEMS_MIN: usize = 16;
@@ -22,20 +22,20 @@ thread_local! {
 /// Runs work. If it is urgent, its batches stay in this thread: they neither queue in a pool nor lose priority.
 pub(crate) fn with_urgency<T>(is_urgent: bool, work: impl FnOnce() -> T) -> T {
     /// Restores the flag even after a panic, because the thread is reused.
-    struct Restore(bool);
-    impl Drop for Restore {
+    struct UrgencyResetGuard(bool);
+    impl Drop for UrgencyResetGuard {
         fn drop(&mut self) {
             IS_URGENT.set(self.0);
         }
     }
-    let _restore = Restore(IS_URGENT.replace(is_urgent));
+    let _restore = UrgencyResetGuard(IS_URGENT.replace(is_urgent));
     work()
 }
 
 /// A thread pool that starts with the first batch. If no threads can be created, the caller does the work.
-pub(crate) struct Pool(LazyLock<Option<ThreadPool>>);
+pub(crate) struct LazyThreadPool(LazyLock<Option<ThreadPool>>);
 
-impl Pool {
+impl LazyThreadPool {
     /// Applies a function to every item. The results are in the order of the items.
     pub(crate) fn map<T: Send, U: Send>(&self, items: Vec<T>, function: impl Fn(T) -> U + Send + Sync) -> Vec<U> {
         match (items.len() >= ITEMS_MIN && !IS_URGENT.get()).then(|| self.0.as_ref()).flatten() {

@@ -15,13 +15,15 @@ use crate::misp::server::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, has_rules, rules_f
 use crate::observable::{Observable, plain_value};
 use crate::warninglist::WarningLists;
 
+pub use self::{BlockListEntry as Entry, BlockListForm as Form, BlockListSyntax as Syntax, BlockListValue as Value}; // former names
+
 /// Longest name in a zone. DNS allows 253 characters together with a wildcard and the zone's own name, and one longer name would keep
 /// the whole zone from loading.
 const ZONE_NAME_BYTES_MAX: usize = 190;
 
 /// How a list is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Syntax {
+pub enum BlockListSyntax {
     /// One value per line.
     Text,
     /// A DNS response policy zone.
@@ -35,7 +37,7 @@ pub const KINDS: [&str; 7] = ["ip", "domain", "url", "email", "md5", "sha1", "sh
 
 /// What one value adds to a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub struct BlockListEntry {
     /// One of [`KINDS`], or `other` for values that only Suricata rules can express.
     pub kind: &'static str,
     /// The TLP, made stricter if the value has other recipient limits, which a list cannot express.
@@ -48,18 +50,18 @@ pub struct Entry {
 
 /// A value of an indicator, from which its lines in every syntax can be written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Value {
+pub struct BlockListValue {
     /// In canonical form, without a port.
     pub text: String,
     /// What its Suricata rules look for, such as the address with its port; empty if that is `text`.
     pub pattern: String,
     /// How the value is written in each syntax.
-    pub form: Form,
+    pub form: BlockListForm,
 }
 
-/// The kind of a [`Value`], and which lines it has in each syntax. It takes five bytes, so that millions can be cached.
+/// The kind of a [`BlockListValue`], and which lines it has in each syntax. It takes five bytes, so that millions can be cached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Form {
+pub struct BlockListForm {
     /// Index into [`KINDS`]; out of range for `other`.
     kind: u8,
     in_text: bool,
@@ -69,7 +71,7 @@ pub struct Form {
     rule_type: u8,
 }
 
-impl Form {
+impl BlockListForm {
     const NONE: Self = Self { kind: u8::MAX, in_text: false, in_zone: false, and_below: false, rule_type: u8::MAX };
 
     /// One of [`KINDS`], or `other` for values that only Suricata rules can express.
@@ -78,11 +80,11 @@ impl Form {
     }
 
     /// Identifies how the value is written in `syntax`; `None` if it cannot be. In a zone, the highest variant covers the others.
-    pub fn variant(self, syntax: Syntax) -> Option<u8> {
+    pub fn variant(self, syntax: BlockListSyntax) -> Option<u8> {
         match syntax {
-            Syntax::Text => self.in_text.then_some(0),
-            Syntax::Rpz => self.in_zone.then_some(u8::from(self.and_below)),
-            Syntax::Suricata => self.rule_type().map(|_| self.rule_type),
+            BlockListSyntax::Text => self.in_text.then_some(0),
+            BlockListSyntax::Rpz => self.in_zone.then_some(u8::from(self.and_below)),
+            BlockListSyntax::Suricata => self.rule_type().map(|_| self.rule_type),
         }
     }
 
@@ -92,22 +94,22 @@ impl Form {
 }
 
 /// The values of an indicator that some syntax can express, whether or not it is fit for detection.
-pub fn values(indicator: &Indicator) -> Vec<Value> {
+pub fn values(indicator: &Indicator) -> Vec<BlockListValue> {
     let type_name = indicator.type_name.as_str();
     let listed = |observable: &Observable| {
         let value = without_port(observable);
         let kind = kind_of(&value)?;
         let text = value.to_string();
-        let form = Form {
+        let form = BlockListForm {
             kind: position(&KINDS, kind),
             in_text: is_plain_line(&text),
             in_zone: kind == "ip" || (kind == "domain" && is_zone_name(&text)),
             and_below: kind == "domain" && !type_name.starts_with("hostname"),
-            ..Form::NONE
+            ..BlockListForm::NONE
         };
-        Some(Value { text, pattern: String::new(), form })
+        Some(BlockListValue { text, pattern: String::new(), form })
     };
-    let mut values: Vec<Value> = indicator.observables.iter().filter_map(listed).collect();
+    let mut values: Vec<BlockListValue> = indicator.observables.iter().filter_map(listed).collect();
     if type_name == "domain|ip" {
         // Each half has rules of its own, so that one can leave the list without the other.
         for value in &mut values {
@@ -122,7 +124,11 @@ pub fn values(indicator: &Indicator) -> Vec<Value> {
             first.form.rule_type = rule_type;
             first.pattern = if first.text == plain { String::new() } else { plain };
         } else {
-            values.push(Value { text: plain, pattern: String::new(), form: Form { rule_type, ..Form::NONE } });
+            values.push(BlockListValue {
+                text: plain,
+                pattern: String::new(),
+                form: BlockListForm { rule_type, ..BlockListForm::NONE },
+            });
         }
     }
     values
@@ -132,14 +138,14 @@ fn position(names: &[&str], name: &str) -> u8 {
     names.iter().position(|known| *known == name).and_then(|at| u8::try_from(at).ok()).unwrap_or(u8::MAX)
 }
 
-impl Syntax {
+impl BlockListSyntax {
     /// A line that loaders skip. `text` must be one line.
     pub fn comment(self, text: &str) -> String {
         format!("{} {text}\n", if self == Self::Rpz { ';' } else { '#' })
     }
 
-    /// Appends the lines of a [`Value`], given by its fields.
-    pub fn write(self, form: Form, text: &str, pattern: &str, lines: &mut String) {
+    /// Appends the lines of a [`BlockListValue`], given by its fields.
+    pub fn write(self, form: BlockListForm, text: &str, pattern: &str, lines: &mut String) {
         match self {
             Self::Text if form.in_text => lines.extend([text, "\n"]),
             Self::Rpz if form.in_zone && form.kind() == "ip" => lines.extend(zone_network(text)),
@@ -171,13 +177,13 @@ impl Syntax {
     }
 
     /// The entries for a view's detection indicators. Unlike a hub, which uses [`values`], this applies no guard and no scores.
-    pub fn entries(self, schema: &dyn Schema, view: &VerifiedView, warnings: &WarningLists) -> Vec<Entry> {
+    pub fn entries(self, schema: &dyn Schema, view: &VerifiedView, warnings: &WarningLists) -> Vec<BlockListEntry> {
         let mut entries = Vec::new();
         for indicator in indicators(schema, view).filter(|indicator| indicator.to_detect) {
             let is_harmless = is_false_positive(&indicator, warnings);
             let tlp = listed_tlp(&indicator);
             let valid_until = indicator.valid_until;
-            let entry = |(kind, lines): (_, String)| Entry {
+            let entry = |(kind, lines): (_, String)| BlockListEntry {
                 kind,
                 tlp,
                 valid_until,
@@ -189,7 +195,7 @@ impl Syntax {
     }
 
     fn lines(self, indicator: &Indicator) -> Vec<(&'static str, String)> {
-        let written = |Value { text, pattern, form }: Value| {
+        let written = |BlockListValue { text, pattern, form }: BlockListValue| {
             let mut lines = String::new();
             self.write(form, &text, &pattern, &mut lines);
             (!lines.is_empty()).then(|| (form.kind(), lines))
@@ -282,7 +288,7 @@ mod tests {
     use crate::misp::MispFormat;
     use crate::warninglist::WarningList;
 
-    fn written(syntax: Syntax, type_name: &str, value: &str) -> String {
+    fn written(syntax: BlockListSyntax, type_name: &str, value: &str) -> String {
         let event = json!({ "Event": {
             "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1", "Tag": [{ "name": "tlp:green" }],
             "Attribute": [{ "type": type_name, "value": value, "to_ids": true }],
@@ -297,16 +303,22 @@ mod tests {
 
     #[test]
     fn values_are_written_in_canonical_form() {
-        assert_eq!(written(Syntax::Text, "domain|ip", "Evil[.]example|203.0.113.7"), "evil.example\n203.0.113.7\n");
-        assert_eq!(written(Syntax::Text, "url", "hxxp://evil.example/a b"), "http://evil.example/a%20b\n");
-        assert_eq!(written(Syntax::Rpz, "domain", "Evil.example."), "evil.example CNAME .\n*.evil.example CNAME .\n");
-        assert_eq!(written(Syntax::Rpz, "hostname", "a.evil.example"), "a.evil.example CNAME .\n");
-        assert_eq!(written(Syntax::Rpz, "ip-dst", "203.0.113.7/24"), "24.0.113.0.203.rpz-ip CNAME .\n");
-        assert_eq!(written(Syntax::Rpz, "ip-dst", "2001:db8::1"), "128.1.zz.db8.2001.rpz-ip CNAME .\n");
-        assert_eq!(written(Syntax::Rpz, "ip-dst", "2001:db8::/32"), "32.zz.db8.2001.rpz-ip CNAME .\n");
-        assert_eq!(written(Syntax::Rpz, "url", "http://shared.example/a"), "");
+        assert_eq!(
+            written(BlockListSyntax::Text, "domain|ip", "Evil[.]example|203.0.113.7"),
+            "evil.example\n203.0.113.7\n"
+        );
+        assert_eq!(written(BlockListSyntax::Text, "url", "hxxp://evil.example/a b"), "http://evil.example/a%20b\n");
+        assert_eq!(
+            written(BlockListSyntax::Rpz, "domain", "Evil.example."),
+            "evil.example CNAME .\n*.evil.example CNAME .\n"
+        );
+        assert_eq!(written(BlockListSyntax::Rpz, "hostname", "a.evil.example"), "a.evil.example CNAME .\n");
+        assert_eq!(written(BlockListSyntax::Rpz, "ip-dst", "203.0.113.7/24"), "24.0.113.0.203.rpz-ip CNAME .\n");
+        assert_eq!(written(BlockListSyntax::Rpz, "ip-dst", "2001:db8::1"), "128.1.zz.db8.2001.rpz-ip CNAME .\n");
+        assert_eq!(written(BlockListSyntax::Rpz, "ip-dst", "2001:db8::/32"), "32.zz.db8.2001.rpz-ip CNAME .\n");
+        assert_eq!(written(BlockListSyntax::Rpz, "url", "http://shared.example/a"), "");
         assert!(
-            written(Syntax::Suricata, "ip-src", "203.0.113.7")
+            written(BlockListSyntax::Suricata, "ip-src", "203.0.113.7")
                 .starts_with("alert ip 203.0.113.7 any -> $HOME_NET any (")
         );
     }
@@ -327,9 +339,9 @@ mod tests {
             ("filename", "invoice.exe"),
             ("email-attachment", "invoice.exe"),
         ] {
-            assert_eq!(Some(written(Syntax::Suricata, type_name, value)), rules_for_value(type_name, value));
+            assert_eq!(Some(written(BlockListSyntax::Suricata, type_name, value)), rules_for_value(type_name, value));
         }
-        assert_eq!(written(Syntax::Suricata, "domain|ip", "evil.example|203.0.113.7").lines().count(), 4);
+        assert_eq!(written(BlockListSyntax::Suricata, "domain|ip", "evil.example|203.0.113.7").lines().count(), 4);
     }
 
     #[test]
@@ -337,7 +349,7 @@ mod tests {
         for value in
             ["127.0.0.1", "10.1.2.3", "0.0.0.0/0", "128.0.0.0/1", "255.255.255.255", "::1", "fe80::1", "9.9.9.9"]
         {
-            for syntax in [Syntax::Text, Syntax::Rpz, Syntax::Suricata] {
+            for syntax in [BlockListSyntax::Text, BlockListSyntax::Rpz, BlockListSyntax::Suricata] {
                 assert_eq!(written(syntax, "ip-dst", value), "", "{syntax:?} {value}");
             }
         }
@@ -349,11 +361,11 @@ mod tests {
         for value in
             ["a.example CNAME .\n*", "a.example\n$INCLUDE zone", "0.0.0.0.0.rpz-client-ip", "*.example", "@", &long]
         {
-            assert_eq!(written(Syntax::Rpz, "domain", value), "", "{value}");
+            assert_eq!(written(BlockListSyntax::Rpz, "domain", value), "", "{value}");
         }
-        assert_eq!(written(Syntax::Text, "email-src", "=cmd@evil.example"), "");
-        assert!(written(Syntax::Text, "url", "http://evil.example/a\ngood.example").lines().count() <= 1);
-        let rule = written(Syntax::Suricata, "user-agent", "a\"; sid:1;)\npass ip any any -> any any (");
+        assert_eq!(written(BlockListSyntax::Text, "email-src", "=cmd@evil.example"), "");
+        assert!(written(BlockListSyntax::Text, "url", "http://evil.example/a\ngood.example").lines().count() <= 1);
+        let rule = written(BlockListSyntax::Suricata, "user-agent", "a\"; sid:1;)\npass ip any any -> any any (");
         assert!(rule.lines().count() == 1 && rule.matches("sid:").count() == 1, "{rule}");
     }
 }

@@ -9,7 +9,7 @@ use crate::attachment::AttachmentFormat;
 use crate::csaf::CsafFormat;
 use crate::error::RebuildError;
 use crate::files::{FileFormat, FileKind};
-use crate::format::Category;
+use crate::format::FormatCategory;
 use crate::intelmq::IntelMqFormat;
 use crate::matching::MatchFormat;
 use crate::misp::MispFormat;
@@ -36,7 +36,7 @@ impl Default for Formats {
 }
 
 /// [`Formats::category`] with the built-in formats.
-pub fn category(media_type: &str) -> Category {
+pub fn category(media_type: &str) -> FormatCategory {
     static FORMATS: LazyLock<Formats> = LazyLock::new(Formats::default);
     FORMATS.category(media_type)
 }

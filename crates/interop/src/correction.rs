@@ -24,7 +24,7 @@ pub enum Correction {
 
 /// A corrected document.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Corrected {
+pub struct CorrectedDocument {
     /// The document.
     pub native: Vec<u8>,
     /// Instructions for making the same change at the source, so that later versions include it.
@@ -34,7 +34,7 @@ pub struct Corrected {
 /// Why a correction has to be made at the source.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub enum CorrectError {
+pub enum CorrectionError {
     /// The document does not parse.
     #[error("invalid JSON")]
     Json(#[from] JsonError),

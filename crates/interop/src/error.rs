@@ -93,13 +93,13 @@ pub struct JsonError {
     /// Byte offset in the document.
     pub offset: usize,
     /// The kind of error.
-    pub fault: JsonFault,
+    pub fault: JsonErrorKind,
 }
 
 /// The kind of a JSON parse error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub enum JsonFault {
+pub enum JsonErrorKind {
     /// The document exceeds the object size limit.
     #[error("document exceeds {OBJECT_BYTES_MAX} bytes")]
     TooLarge,

@@ -9,9 +9,11 @@ use crate::json::keys;
 use crate::observable::{Observable, mentioned_in, of_typed_value, values_in};
 use crate::topic::{Topic, TopicKind, topics};
 
+pub use self::{CorrelationEffect as Bearing, CorrelationFeature as Feature}; // former names
+
 /// A value or technique that objects can have in common.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Feature {
+pub enum CorrelationFeature {
     /// A value other than free text.
     Value(Observable),
     /// A technique of ATT&CK.
@@ -20,7 +22,7 @@ pub enum Feature {
 
 /// Whether an occurrence of a feature relates its object to others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Bearing {
+pub enum CorrelationEffect {
     /// The occurrence links its object to others.
     Relates,
     /// The occurrence only counts towards frequency: it is deleted, exempt from correlation, or a name in prose (usually a source).
@@ -28,16 +30,20 @@ pub enum Bearing {
 }
 
 /// The features of a unit, under which its object is indexed.
-pub fn features(schema: &dyn Schema, unit: &Unit) -> Vec<(Feature, Bearing)> {
+pub fn features(schema: &dyn Schema, unit: &Unit) -> Vec<(CorrelationFeature, CorrelationEffect)> {
     let is_muted = schema.is_deleted(unit) || is_exempt(unit);
-    let bearing = |relates: bool| if relates && !is_muted { Bearing::Relates } else { Bearing::Counts };
-    let stated = stated_values(schema, unit).map(|value| (Feature::Value(value), bearing(true)));
+    let bearing =
+        |relates: bool| if relates && !is_muted { CorrelationEffect::Relates } else { CorrelationEffect::Counts };
+    let stated = stated_values(schema, unit).map(|value| (CorrelationFeature::Value(value), bearing(true)));
     let mentioned = mentioned_in(schema, unit).into_iter().map(|value| {
         let relates = matches!(value, Observable::Address(_) | Observable::Digest(_) | Observable::Vulnerability(_));
-        (Feature::Value(value), bearing(relates))
+        (CorrelationFeature::Value(value), bearing(relates))
     });
     let techniques = topics(schema, unit).into_iter().filter(|topic| topic.kind == TopicKind::Technique);
-    stated.chain(mentioned).chain(techniques.map(|topic| (Feature::Technique(topic), bearing(true)))).collect()
+    stated
+        .chain(mentioned)
+        .chain(techniques.map(|topic| (CorrelationFeature::Technique(topic), bearing(true))))
+        .collect()
 }
 
 /// The value of an indicator and its parts, such as the host of a URL, without free text and without coarser forms.
@@ -58,7 +64,7 @@ pub fn event_in_batch(unit: &Unit) -> Option<&PathStep> {
     unit.attributes.first()?.path.iter().skip_while(|step| !is_list(step)).nth(1)
 }
 
-impl Feature {
+impl CorrelationFeature {
     /// A human-readable name for the kind of feature.
     pub fn kind(&self) -> &'static str {
         match self {
@@ -68,7 +74,7 @@ impl Feature {
     }
 }
 
-impl Display for Feature {
+impl Display for CorrelationFeature {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Value(value) => value.fmt(out),

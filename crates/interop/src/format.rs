@@ -9,9 +9,11 @@ use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::schema::{NoRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 
-use crate::correction::{CorrectError, Corrected, Correction};
+use crate::correction::{CorrectedDocument, Correction, CorrectionError};
 pub use crate::error::{Loss, ParseError, RebuildError};
-use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, StatedLabel, Summary};
+use crate::intake::{
+    Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel,
+};
 pub use crate::warning::Warning;
 
 /// Media type of a batch of IntelMQ events.
@@ -32,7 +34,7 @@ pub enum TransferScope {
 /// How the objects of a format are presented to readers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Category {
+pub enum FormatCategory {
     /// Objects that are listed, searched, counted and exported.
     Content,
     /// Objects that refer to another object and are shown with it, such as receipts and sightings.
@@ -52,12 +54,12 @@ pub trait Format {
     }
 
     /// How this format's objects are presented to readers. The default is `Content`.
-    fn category(&self) -> Category {
-        Category::Content
+    fn category(&self) -> FormatCategory {
+        FormatCategory::Content
     }
 
     /// Whether a file is meant to be of this format. Judge by shape, not validity: an invalid file then gets this format's error.
-    fn recognises(&self, _sample: &Sample<'_>) -> bool {
+    fn recognises(&self, _sample: &FileSample<'_>) -> bool {
         false
     }
 
@@ -98,7 +100,7 @@ pub trait Format {
     ///
     /// # Errors
     /// The first error in the document, with its position.
-    fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError>;
+    fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError>;
 
     /// Propagates the detectors' restrictions to dependent units, such as relationships. It only tightens markings.
     ///
@@ -154,17 +156,17 @@ pub trait Format {
     ///
     /// # Errors
     /// A file that is not of this format.
-    fn normalise(&self, text: Vec<u8>, _hub: &Context<'_>) -> Result<Normalised, IntakeError> {
-        Ok(Normalised { document: text, lacks_timestamp: false })
+    fn normalise(&self, text: Vec<u8>, _hub: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
+        Ok(NormalisedDocument { document: text, lacks_timestamp: false })
     }
 
     /// Identity, version and label of each object of a normalised document, in order.
     ///
     /// # Errors
     /// As [`Format::normalise`].
-    fn summarise(&self, document: &[u8]) -> Result<Vec<Summary>, IntakeError> {
+    fn summarise(&self, document: &[u8]) -> Result<Vec<IntakeSummary>, IntakeError> {
         let objects = self.parse_all(document).map_err(|error| IntakeError::new(error.to_string(), AT_THE_SOURCE))?;
-        let summary = |Parsed { object, .. }| Summary {
+        let summary = |ParsedObject { object, .. }| IntakeSummary {
             uuid: Some(object.uuid),
             timestamp: Some(object.version.0),
             digest: None,
@@ -192,9 +194,9 @@ pub trait Format {
     /// Applies a reviewer's correction to a single-object document, producing its next version.
     ///
     /// # Errors
-    /// Fails if the source must make the correction. On [`CorrectError::Unsupported`] (the default), the hub stores it separately.
-    fn correct(&self, _native: &[u8], _correction: &Correction) -> Result<Corrected, CorrectError> {
-        Err(CorrectError::Unsupported)
+    /// Fails if the source must make the correction. On [`CorrectionError::Unsupported`] (the default), the hub stores it separately.
+    fn correct(&self, _native: &[u8], _correction: &Correction) -> Result<CorrectedDocument, CorrectionError> {
+        Err(CorrectionError::Unsupported)
     }
 
     /// Splits a document into one per object, keyed by [`CtiObject::native_digest`], because the review queue stores each
@@ -243,8 +245,9 @@ pub trait Format {
     ///
     /// # Errors
     /// As [`Format::parse`].
-    fn parse_one(&self, native: &[u8]) -> Result<Parsed, ParseError> {
-        let [one] = <[Parsed; 1]>::try_from(self.parse_all(native)?).map_err(|all| ParseError::Several(all.len()))?;
+    fn parse_one(&self, native: &[u8]) -> Result<ParsedObject, ParseError> {
+        let [one] =
+            <[ParsedObject; 1]>::try_from(self.parse_all(native)?).map_err(|all| ParseError::Several(all.len()))?;
         Ok(one)
     }
 }
@@ -264,7 +267,7 @@ const AT_THE_SOURCE: &str = "correct it at the source and export it again";
 
 /// A parsed object, with warnings for its publisher.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Parsed {
+pub struct ParsedObject {
     /// The object.
     pub object: CtiObject,
     /// The warnings, in document order.

@@ -7,7 +7,8 @@ use cresset_protocol::object::marking::{Marking, Pap, Tlp};
 use crate::format::ParseError;
 use crate::json::{self, Kind, Value};
 use crate::labelling::{
-    LIMITS, MarkedDocument, Part, Reading, Written, colour_loss, four_colours, losses, narrowest_tlp, read_term,
+    LIMITS, LabelCollector, MarkedDocument, MarkingPart, WrittenLabels, colour_loss, four_colours, losses,
+    narrowest_tlp, read_term,
 };
 
 /// Reads a policy.
@@ -27,13 +28,13 @@ pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, Pars
         return Err(ParseError::NotThisFormat { format: "IEP", reason: "it has no `iep_version`" });
     }
     let mut warnings = Vec::new();
-    let mut reading = Reading::new("policy", &mut warnings);
+    let mut reading = LabelCollector::new("policy", &mut warnings);
     read_policy(document, &mut reading);
     let marking = Some(reading.finish().marking()?);
     Ok(MarkedDocument { format: "IEP", name: "policy".to_owned(), marking, elements: Vec::new(), warnings })
 }
 
-pub(crate) fn read_policy(policy: &Value<'_>, reading: &mut Reading<'_>) {
+pub(crate) fn read_policy(policy: &Value<'_>, reading: &mut LabelCollector<'_>) {
     let Kind::Object(fields) = &policy.kind else { return reading.malformed("iep") };
     for (field, value) in fields {
         match value.text_or_number() {
@@ -62,10 +63,10 @@ pub struct IepTerms {
 }
 
 /// The parts of a marking that IEP can express besides TLP.
-pub const SAYABLE: [Part; 2] = [Part::Pap, Part::Attribution];
+pub const SAYABLE: [MarkingPart; 2] = [MarkingPart::Pap, MarkingPart::Attribution];
 
 /// Converts a marking to IEP terms. Terms that the marking does not determine get the stricter value.
-pub fn write_labels(marking: &Marking) -> Written<IepTerms> {
+pub fn write_labels(marking: &Marking) -> WrittenLabels<IepTerms> {
     let tlp = narrowest_tlp(marking, &SAYABLE);
     let mut losses = losses(marking, &SAYABLE);
     losses.extend(colour_loss(tlp));
@@ -87,12 +88,12 @@ pub fn write_labels(marking: &Marking) -> Written<IepTerms> {
         unmodified_resale: "must-not",
         encrypt_in_transit: if tlp == Tlp::Clear { "may" } else { "must" },
     };
-    Written { labels: terms, losses }
+    WrittenLabels { labels: terms, losses }
 }
 
 #[cfg(test)]
 mod tests {
-    use cresset_protocol::object::marking::Handling;
+    use cresset_protocol::object::marking::HandlingRules;
 
     use super::*;
 
@@ -110,8 +111,8 @@ mod tests {
             "unmodified_resale": "must-not", "encrypt_in_transit": "may", "affected_party_notifications": "may",
         }));
         let licences = ["do not resell unmodified".to_owned()].into();
-        let green = Handling::new(Tlp::Green);
-        let expected = Handling { pap: Pap::Green, strip_attribution: true, licences, ..green };
+        let green = HandlingRules::new(Tlp::Green);
+        let expected = HandlingRules { pap: Pap::Green, strip_attribution: true, licences, ..green };
         assert_eq!(marking, Marking::stated(expected).unwrap());
         assert_eq!(warnings, 0);
         for least in ["none", "contact-for-instruction", "internally-visible-actions"] {

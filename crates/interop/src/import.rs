@@ -3,8 +3,8 @@
 use crate::extract::{self, CodePage, LegacyText};
 use crate::files::{FILE_BYTES_MAX, FileKind, intended_kind};
 use crate::format::Format;
-use crate::intake::{IntakeError, Sample, decode, is_markup};
-use crate::list::{self, ColumnChoice, Kind, Layout, List};
+use crate::intake::{FileSample, IntakeError, decode, is_markup};
+use crate::list::{self, ColumnChoice, ImportedList, ListFileKind, ListLayout};
 use crate::misp::{self, MispFormat};
 use crate::registry::Formats;
 
@@ -31,7 +31,7 @@ const SIGNATURES: [(&[u8], &str); 10] = [
 
 /// The publisher's options for importing a file.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct About<'a> {
+pub struct FileImportOptions<'a> {
     /// The name or media type of its format. Without one it is recognised by its content.
     pub format: Option<&'a str>,
     /// The title of a list, a rule file or a signed file.
@@ -64,7 +64,7 @@ impl ListOptions {
 }
 
 /// The document produced by importing a file.
-pub struct Imported<'f> {
+pub struct ImportedDocument<'f> {
     /// The format of the document.
     pub format: &'f (dyn Format + Send + Sync),
     /// What the file was read as: the name of that format, or `list`.
@@ -78,9 +78,9 @@ pub struct Imported<'f> {
 }
 
 /// An imported document and, for a list, a report on how each column and line was read.
-pub type WithLayout<'f> = (Imported<'f>, Option<Layout>);
+pub type DocumentWithLayout<'f> = (ImportedDocument<'f>, Option<ListLayout>);
 
-impl<'f> Imported<'f> {
+impl<'f> ImportedDocument<'f> {
     fn of(format: &'f (dyn Format + Send + Sync), document: Vec<u8>) -> Self {
         Self { format, name: format.name(), document, notes: Vec::new(), list_text: None }
     }
@@ -96,7 +96,12 @@ impl Formats {
     ///
     /// # Errors
     /// Fails if the format is unknown or cannot be detected, or if a title is given for a document that has its own.
-    pub fn import(&self, file: Vec<u8>, about: About<'_>, bytes_max: usize) -> Result<Imported<'_>, IntakeError> {
+    pub fn import(
+        &self,
+        file: Vec<u8>,
+        about: FileImportOptions<'_>,
+        bytes_max: usize,
+    ) -> Result<ImportedDocument<'_>, IntakeError> {
         self.import_with_columns(file, about, &[], bytes_max).map(|(imported, _)| imported)
     }
 
@@ -107,10 +112,10 @@ impl Formats {
     pub fn import_with_columns(
         &self,
         file: Vec<u8>,
-        about: About<'_>,
+        about: FileImportOptions<'_>,
         columns: &[ColumnChoice],
         bytes_max: usize,
-    ) -> Result<WithLayout<'_>, IntakeError> {
+    ) -> Result<DocumentWithLayout<'_>, IntakeError> {
         self.import_with_options(
             file,
             about,
@@ -126,10 +131,10 @@ impl Formats {
     pub fn import_with_options(
         &self,
         file: Vec<u8>,
-        about: About<'_>,
+        about: FileImportOptions<'_>,
         list: &ListOptions,
         bytes_max: usize,
-    ) -> Result<WithLayout<'_>, IntakeError> {
+    ) -> Result<DocumentWithLayout<'_>, IntakeError> {
         let columns = list.columns.as_slice();
         let title = about.title.or(about.file_name).unwrap_or("Untitled");
         if title.trim().is_empty() || title.chars().count() > TITLE_CHARS_MAX {
@@ -141,8 +146,12 @@ impl Formats {
         if file.is_empty() {
             return Err(IntakeError::new("the file is empty", "check that it was saved or copied whole"));
         }
-        let options =
-            list::Options { title, file_name: about.file_name.unwrap_or_default(), columns, encoding: list.encoding };
+        let options = list::ListReadOptions {
+            title,
+            file_name: about.file_name.unwrap_or_default(),
+            columns,
+            encoding: list.encoding,
+        };
         let is_list = about.format.is_some_and(|name| name.eq_ignore_ascii_case(LIST));
         let (format, text) = match about.format {
             Some(_) if is_list && list::is_container(&file) => return of_list(list::read(&file, options)?),
@@ -165,7 +174,7 @@ impl Formats {
                 // A vendor's README can quote rules beside its indicators.
                 match self.recognise(&text).filter(|_| !is_markdown(&text)) {
                     Some(format) if format.media_type() == FileKind::File.media_type() => {
-                        return Ok((Imported::of(format, text), None));
+                        return Ok((ImportedDocument::of(format, text), None));
                     }
                     Some(format) => (format, text),
                     None if list::has_records(&text) => return of_list(list::read(&text, options)?),
@@ -202,7 +211,7 @@ impl Formats {
                 let cause = format!("a document of the format `{}` has its own title", format.name());
                 Err(IntakeError::new(cause, "leave out `--title`, and change the title at the source"))
             }
-            (document, _) => Ok((Imported { list_text, ..Imported::of(format, document) }, None)),
+            (document, _) => Ok((ImportedDocument { list_text, ..ImportedDocument::of(format, document) }, None)),
         }
     }
 
@@ -222,7 +231,7 @@ impl Formats {
         let lines = text.split_inclusive(|byte| *byte == b'\n').take(LINES_MAX);
         let before = lines.take_while(|line| !matches!(line.trim_ascii_start().first(), Some(b'{' | b'[')));
         let (prefix, rest) = text.split_at(before.map(<[u8]>::len).sum());
-        let is_prefixed = !prefix.trim_ascii().is_empty() && Sample::of(rest).object().is_some();
+        let is_prefixed = !prefix.trim_ascii().is_empty() && FileSample::of(rest).object().is_some();
         let name =
             || self.recognise(rest).map(|format| format.name()).or_else(|| list::has_records(rest).then_some("n6"));
         match is_prefixed.then(name).flatten() {
@@ -257,13 +266,17 @@ impl Formats {
 }
 
 /// Text is a list if at least half of its lines are indicators, or if it is evidently a report that has some.
-fn as_list(text: &[u8], options: list::Options<'_>, may_be_report: bool) -> Result<WithLayout<'static>, IntakeError> {
+fn as_list(
+    text: &[u8],
+    options: list::ListReadOptions<'_>,
+    may_be_report: bool,
+) -> Result<DocumentWithLayout<'static>, IntakeError> {
     refuse_known_binaries(text)?;
     if text.contains(&0) && !list::is_container(text) {
         return Err(IntakeError::new("it is binary data", AS_FILE));
     }
     let list = list::read(text, options)?;
-    let may_be_prose = matches!(list.kind, Kind::Text | Kind::Pdf);
+    let may_be_prose = matches!(list.kind, ListFileKind::Text | ListFileKind::Pdf);
     if may_be_prose
         && list.understood > 0
         && list.understood < list.other_lines
@@ -277,20 +290,23 @@ fn as_list(text: &[u8], options: list::Options<'_>, may_be_report: bool) -> Resu
     of_list(list)
 }
 
-fn of_list(list: List) -> Result<WithLayout<'static>, IntakeError> {
+fn of_list(list: ImportedList) -> Result<DocumentWithLayout<'static>, IntakeError> {
     if list.understood == 0 {
         let hint =
             "a list has one indicator a line, or a CSV column `value`; `--format file` shares any file unchanged";
         let cause = match list.kind {
-            Kind::Workbook => "it is a spreadsheet without indicators",
-            Kind::Mail => "it is a mail without a list of indicators",
-            Kind::Pdf => "it is a PDF document without a list of indicators",
-            Kind::Text | Kind::Records => NO_LIST,
+            ListFileKind::Workbook => "it is a spreadsheet without indicators",
+            ListFileKind::Mail => "it is a mail without a list of indicators",
+            ListFileKind::Pdf => "it is a PDF document without a list of indicators",
+            ListFileKind::Text | ListFileKind::Records => NO_LIST,
         };
         return Err(IntakeError::new(cause, hint));
     }
-    let List { event, notes, layout, text, .. } = list;
-    Ok((Imported { format: &MispFormat, name: LIST, document: event, notes, list_text: Some(text) }, Some(layout)))
+    let ImportedList { event, notes, layout, text, .. } = list;
+    Ok((
+        ImportedDocument { format: &MispFormat, name: LIST, document: event, notes, list_text: Some(text) },
+        Some(layout),
+    ))
 }
 
 /// Whether a text begins with a heading of Markdown or AsciiDoc and has a block of code.

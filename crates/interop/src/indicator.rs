@@ -60,14 +60,14 @@ pub fn indicators<'v>(schema: &'v dyn Schema, view: &'v VerifiedView) -> impl It
     let is_misp = media_type == MISP_MEDIA_TYPE;
     let is_intelmq = media_type == INTELMQ_MEDIA_TYPE;
     // Values inherit times from their MISP object or IntelMQ event, whose unit comes before theirs.
-    let mut enclosing = HashMap::<PathStep, Times>::new();
+    let mut enclosing = HashMap::<PathStep, IndicatorTimes>::new();
     view.units().iter().filter_map(move |unit| {
         let indicator = of_unit(schema, view, &unit);
         let place = place_of(&unit).filter(|_| is_misp || is_intelmq);
         let Some(place) = place else { return indicator };
         let is_enclosing = if is_misp { unit.kind == UnitKind::Object } else { unit.uuid.is_some() };
         if is_enclosing {
-            enclosing.insert(place.clone(), Times::of(&unit));
+            enclosing.insert(place.clone(), IndicatorTimes::of(&unit));
             return indicator;
         }
         let around = enclosing.get(place).copied().unwrap_or_default();
@@ -87,13 +87,13 @@ fn is_list_of_elements(step: &PathStep) -> bool {
 
 /// The times that a unit states under the keys of MISP and IntelMQ.
 #[derive(Clone, Copy, Default)]
-struct Times {
+struct IndicatorTimes {
     first_seen: Option<u64>,
     last_seen: Option<u64>,
     valid_until: Option<u64>,
 }
 
-impl Times {
+impl IndicatorTimes {
     fn of(unit: &Unit) -> Self {
         let last_seen = time_under(unit, &LAST_SEEN);
         // Some feeds give the time of their export as `time.source`.
@@ -171,9 +171,9 @@ pub(crate) fn of_unit(schema: &dyn Schema, view: &VerifiedView, unit: &Unit) -> 
     let type_name = if is_misp_type { unit.type_name.as_str() } else { observables.first().map_or("text", misp_type) };
     let time = |role| first(role).and_then(|text| seconds(&text));
     let share = view.share();
-    let Times { first_seen, last_seen, valid_until } = match share.media_type == INTELMQ_MEDIA_TYPE {
-        true => Times::of(unit),
-        false => Times {
+    let IndicatorTimes { first_seen, last_seen, valid_until } = match share.media_type == INTELMQ_MEDIA_TYPE {
+        true => IndicatorTimes::of(unit),
+        false => IndicatorTimes {
             first_seen: time(FieldRoles::FIRST_SEEN),
             last_seen: time(FieldRoles::LAST_SEEN),
             valid_until: time_under(unit, &VALID_UNTIL),

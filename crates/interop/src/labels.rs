@@ -6,8 +6,10 @@
 
 use crate::format::ParseError;
 use crate::json;
-pub use crate::labelling::{MarkedDocument, MarkedElement, Part, Written};
+pub use crate::labelling::{MarkedDocument, MarkedElement, MarkingPart, WrittenLabels};
 use crate::{csaf, iep, intelmq, misp, stix};
+
+pub use self::{MarkingPart as Part, WrittenLabels as Written}; // former names
 
 /// Reads the labels of a MISP (one result per event), STIX, CSAF, IntelMQ or IEP document.
 ///

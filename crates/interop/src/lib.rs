@@ -55,11 +55,19 @@ mod warning;
 pub mod words;
 
 pub use builtin::{category, check, rebuild};
-pub use correction::{CorrectError, Corrected, Correction};
-pub use format::{Category, Format, Loss, ParseError, Parsed, RebuildError, TransferScope, Warning, short_name};
-pub use import::{About, Imported, ListOptions, WithLayout};
-pub use list::{ColumnChoice, ColumnUse, Layout, LineOutcome, LineRun, Row, Rows, read_rows};
+pub use correction::{CorrectedDocument, Correction, CorrectionError};
+pub use format::{
+    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, Warning, short_name,
+};
+pub use import::{DocumentWithLayout, FileImportOptions, ImportedDocument, ListOptions};
+pub use list::{ColumnChoice, ColumnUse, LineOutcome, LineRun, ListLayout, Row, TableRows, read_rows};
 pub use list::{ListDate, UnreadLine, date_list, hold_list};
 pub use misp::warninglist;
 pub use moment::typed_time;
 pub use registry::Formats;
+
+pub use self::{
+    CorrectedDocument as Corrected, CorrectionError as CorrectError, DocumentWithLayout as WithLayout,
+    FileImportOptions as About, FormatCategory as Category, ImportedDocument as Imported, ListLayout as Layout,
+    ParsedObject as Parsed, TableRows as Rows,
+}; // former names

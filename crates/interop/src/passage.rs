@@ -14,6 +14,8 @@ use cresset_protocol::object::schema::{FieldRoles, Schema};
 use crate::fields::text;
 use crate::json::keys;
 
+pub use self::PassageKind as Place; // former name
+
 /// Longest id of a technique. `T1059.001` has nine bytes.
 const TECHNIQUE_ID_BYTES_MAX: usize = 16;
 
@@ -21,14 +23,14 @@ const TECHNIQUE_ID_BYTES_MAX: usize = 16;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Passage<'u> {
     /// The kind of passage.
-    pub place: Place,
+    pub place: PassageKind,
     /// The text.
     pub text: Cow<'u, str>,
 }
 
 /// The kind of a passage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum PassageKind {
     /// The title of the object.
     Title,
     /// A tag or a classification.
@@ -60,13 +62,13 @@ pub enum TopicKind {
 
 /// Caches lookups of a unit's other fields, since a unit can have a long list of texts that need them.
 #[derive(Default)]
-struct Siblings<'u> {
+struct SiblingFieldCache<'u> {
     galaxy: OnceCell<Option<TopicKind>>,
     has_category: OnceCell<bool>,
     technique_id: OnceCell<Option<Cow<'u, str>>>,
 }
 
-impl Place {
+impl PassageKind {
     /// Its name in responses.
     pub const fn name(self) -> &'static str {
         match self {
@@ -105,7 +107,7 @@ impl TopicKind {
 /// The passages of a unit, in the order of its fields. A deleted element has none.
 pub fn passages<'u>(schema: &dyn Schema, unit: &'u Unit) -> Vec<Passage<'u>> {
     let mut found = Vec::new();
-    let siblings = Siblings::default();
+    let siblings = SiblingFieldCache::default();
     for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
         let key = keys(field).next_back().unwrap_or_default();
         // Skip the most common fields early, because looking up their roles would dominate the cost.
@@ -144,13 +146,19 @@ pub(crate) fn kind_of_galaxy(galaxy: &str) -> Option<TopicKind> {
     })
 }
 
-fn place_of(unit: &Unit, siblings: &Siblings<'_>, field: &Attribute, key: &str, roles: FieldRoles) -> Option<Place> {
+fn place_of(
+    unit: &Unit,
+    siblings: &SiblingFieldCache<'_>,
+    field: &Attribute,
+    key: &str,
+    roles: FieldRoles,
+) -> Option<PassageKind> {
     let has = |role| roles.has(role);
     if has(FieldRoles::TITLE) {
-        return Some(Place::Title);
+        return Some(PassageKind::Title);
     }
     if has(FieldRoles::LABEL) {
-        return Some(Place::Tag);
+        return Some(PassageKind::Tag);
     }
     if has(FieldRoles::VALUE) {
         return place_of_value(unit, siblings, field, roles);
@@ -162,57 +170,67 @@ fn place_of(unit: &Unit, siblings: &Siblings<'_>, field: &Attribute, key: &str, 
     match key {
         // A rule's values are covered by value search.
         "mentions" => None,
-        _ if is_prose || has(FieldRoles::COMMENT) => Some(Place::Description),
+        _ if is_prose || has(FieldRoles::COMMENT) => Some(PassageKind::Description),
         "name" if is_of_stix_object() => place_of_stix_name(&unit.type_name, roles),
-        "name" if unit.type_name == "EventReport" => Some(Place::Name),
+        "name" if unit.type_name == "EventReport" => Some(PassageKind::Name),
         "value" if unit.type_name == "GalaxyCluster" && keys(field).nth_back(1) == Some("GalaxyCluster") => {
             let kind =
                 *siblings.galaxy.get_or_init(|| text_of(unit, "type").and_then(|galaxy| kind_of_galaxy(&galaxy)));
-            Some(kind.map_or(Place::Name, Place::Topic))
+            Some(kind.map_or(PassageKind::Name, PassageKind::Topic))
         }
-        "malware.name" => Some(Place::Topic(TopicKind::Malware)),
-        "classification.type" | "classification.identifier" | "extra.tags" => Some(Place::Tag),
-        "synonyms" | "x_mitre_aliases" | "external_id" => Some(Place::Name),
-        _ => (has(FieldRoles::NAME) && !has(FieldRoles::PROSE) && !is_creator).then_some(Place::Name),
+        "malware.name" => Some(PassageKind::Topic(TopicKind::Malware)),
+        "classification.type" | "classification.identifier" | "extra.tags" => Some(PassageKind::Tag),
+        "synonyms" | "x_mitre_aliases" | "external_id" => Some(PassageKind::Name),
+        _ => (has(FieldRoles::NAME) && !has(FieldRoles::PROSE) && !is_creator).then_some(PassageKind::Name),
     }
 }
 
 /// Only names and free text are passages. Addresses, hashes and the like are covered by value search.
-fn place_of_value(unit: &Unit, siblings: &Siblings<'_>, field: &Attribute, roles: FieldRoles) -> Option<Place> {
+fn place_of_value(
+    unit: &Unit,
+    siblings: &SiblingFieldCache<'_>,
+    field: &Attribute,
+    roles: FieldRoles,
+) -> Option<PassageKind> {
     // An advisory repeats a product for each version and build.
     let has_category = || *siblings.has_category.get_or_init(|| text_of(unit, "category").is_some());
     let is_listed_product = || has_category() || keys(field).any(|key| key == "full_product_names");
     let has_space = || text(field).is_some_and(|text| text.contains(|c: char| c.is_whitespace() || c.is_control()));
     Some(match unit.type_name.as_str() {
-        "threat-actor" => Place::Topic(TopicKind::Actor),
-        "malware-type" => Place::Topic(TopicKind::Malware),
-        "campaign-name" => Place::Topic(TopicKind::Campaign),
-        "vulnerability" => Place::Topic(TopicKind::Vulnerability),
-        "cpe" => Place::Topic(TopicKind::Product),
-        "product" if is_listed_product() => Place::Topic(TopicKind::Product),
-        "product" | "vendor" | "advisory-id" | "campaign-id" => Place::Name,
-        _ if roles.has(FieldRoles::FREE_TEXT) || has_space() => Place::Description,
+        "threat-actor" => PassageKind::Topic(TopicKind::Actor),
+        "malware-type" => PassageKind::Topic(TopicKind::Malware),
+        "campaign-name" => PassageKind::Topic(TopicKind::Campaign),
+        "vulnerability" => PassageKind::Topic(TopicKind::Vulnerability),
+        "cpe" => PassageKind::Topic(TopicKind::Product),
+        "product" if is_listed_product() => PassageKind::Topic(TopicKind::Product),
+        "product" | "vendor" | "advisory-id" | "campaign-id" => PassageKind::Name,
+        _ if roles.has(FieldRoles::FREE_TEXT) || has_space() => PassageKind::Description,
         _ => return None,
     })
 }
 
-fn place_of_stix_name(type_name: &str, roles: FieldRoles) -> Option<Place> {
+fn place_of_stix_name(type_name: &str, roles: FieldRoles) -> Option<PassageKind> {
     Some(match type_name {
-        "threat-actor" | "intrusion-set" => Place::Topic(TopicKind::Actor),
-        "malware" | "tool" => Place::Topic(TopicKind::Malware),
-        "campaign" => Place::Topic(TopicKind::Campaign),
-        "attack-pattern" => Place::Topic(TopicKind::Technique),
-        "vulnerability" => Place::Topic(TopicKind::Vulnerability),
-        "software" => Place::Topic(TopicKind::Product),
-        "course-of-action" | "location" => Place::Name,
-        _ if roles.has(FieldRoles::NAME) => Place::Name,
+        "threat-actor" | "intrusion-set" => PassageKind::Topic(TopicKind::Actor),
+        "malware" | "tool" => PassageKind::Topic(TopicKind::Malware),
+        "campaign" => PassageKind::Topic(TopicKind::Campaign),
+        "attack-pattern" => PassageKind::Topic(TopicKind::Technique),
+        "vulnerability" => PassageKind::Topic(TopicKind::Vulnerability),
+        "software" => PassageKind::Topic(TopicKind::Product),
+        "course-of-action" | "location" => PassageKind::Name,
+        _ if roles.has(FieldRoles::NAME) => PassageKind::Name,
         _ => return None,
     })
 }
 
 /// Appends a technique's id to its name, since STIX stores them separately.
-fn with_id<'u>(unit: &'u Unit, siblings: &Siblings<'u>, place: Place, name: Cow<'u, str>) -> Cow<'u, str> {
-    if place != Place::Topic(TopicKind::Technique) {
+fn with_id<'u>(
+    unit: &'u Unit,
+    siblings: &SiblingFieldCache<'u>,
+    place: PassageKind,
+    name: Cow<'u, str>,
+) -> Cow<'u, str> {
+    if place != PassageKind::Topic(TopicKind::Technique) {
         return name;
     }
     let id = siblings.technique_id.get_or_init(|| {

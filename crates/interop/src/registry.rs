@@ -6,8 +6,8 @@ use std::sync::Arc;
 use cresset_protocol::object::schema::{NoRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 
-use crate::format::{Category, Format, RebuildError};
-use crate::intake::Sample;
+use crate::format::{Format, FormatCategory, RebuildError};
+use crate::intake::FileSample;
 use crate::misp::MispFormat;
 
 /// A registry of formats. The default holds the built-in ones; clones are cheap.
@@ -29,27 +29,27 @@ impl Formats {
         self.0.iter().map(|format| format.media_type())
     }
 
-    /// The media types of the formats whose objects are [content](Category::Content).
+    /// The media types of the formats whose objects are [content](FormatCategory::Content).
     pub fn content_types(&self) -> impl Iterator<Item = &'static str> {
-        self.0.iter().filter(|format| format.category() == Category::Content).map(|format| format.media_type())
+        self.0.iter().filter(|format| format.category() == FormatCategory::Content).map(|format| format.media_type())
     }
 
-    /// The names of all formats but the [internal](Category::Internal) ones.
+    /// The names of all formats but the [internal](FormatCategory::Internal) ones.
     pub fn names(&self) -> impl Iterator<Item = &'static str> {
-        self.0.iter().filter(|format| format.category() != Category::Internal).map(|format| format.name())
+        self.0.iter().filter(|format| format.category() != FormatCategory::Internal).map(|format| format.name())
     }
 
     /// The category of an object, by its media type. In an unknown format it is content.
-    pub fn category(&self, media_type: &str) -> Category {
+    pub fn category(&self, media_type: &str) -> FormatCategory {
         let format = self.0.iter().find(|format| format.media_type() == media_type);
-        format.map_or(Category::Content, |format| format.category())
+        format.map_or(FormatCategory::Content, |format| format.category())
     }
 
     /// The format with this name or media type, in any case, unless it is internal.
     pub fn named(&self, name: &str) -> Option<&(dyn Format + Send + Sync)> {
         let is_it = |known: &str| known.eq_ignore_ascii_case(name);
         let found = self.0.iter().find(|format| is_it(format.name()) || is_it(format.media_type()));
-        found.filter(|format| format.category() != Category::Internal).map(Arc::as_ref)
+        found.filter(|format| format.category() != FormatCategory::Internal).map(Arc::as_ref)
     }
 
     /// The first format that recognises a decoded file.
@@ -62,7 +62,7 @@ impl Formats {
         {
             return self.get(MispFormat.media_type()).ok();
         }
-        let sample = Sample::of(text);
+        let sample = FileSample::of(text);
         self.0.iter().find(|format| format.recognises(&sample)).map(Arc::as_ref)
     }
 

@@ -16,12 +16,14 @@
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
-use cresset_protocol::object::marking::{Handling, Marking, Pap, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 use cresset_protocol::object::schema::{MispSchema, Schema};
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
-use crate::format::{Category, Format, Loss, ParseError, Parsed, RebuildError, TransferScope, check_media_type};
+use crate::format::{
+    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, check_media_type,
+};
 use crate::json::DocumentBuilder;
 
 /// Media type of batches.
@@ -39,15 +41,15 @@ impl Format for SightingsFormat {
         SIGHTINGS_MEDIA_TYPE
     }
 
-    fn category(&self) -> Category {
-        Category::Reference
+    fn category(&self) -> FormatCategory {
+        FormatCategory::Reference
     }
 
     fn transfer_scope(&self) -> TransferScope {
         TransferScope::AirGaps
     }
 
-    fn parse_all(&self, _: &[u8]) -> Result<Vec<Parsed>, ParseError> {
+    fn parse_all(&self, _: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
         Err(ParseError::NotThisFormat { format: "publishable", reason: "sightings are reported, not published" })
     }
 
@@ -126,7 +128,7 @@ pub struct MarkedSighting {
 /// Creates a batch. `exercise` applies to all of it, since exercise data is never mixed with real data.
 pub fn batch(uuid: ObjectUuid, made: UnixSeconds, exercise: bool, sightings: &[MarkedSighting]) -> CtiObject {
     // The container reveals only that a batch exists.
-    let empty = Handling { pap: Pap::Clear, exercise, ..Handling::new(Tlp::Clear) };
+    let empty = HandlingRules { pap: Pap::Clear, exercise, ..HandlingRules::new(Tlp::Clear) };
     let marking = Marking::stated(empty).expect("it has no list or text that could be too long");
     let key = |name: &str| PathStep::Key(name.into());
     let text = |path: Vec<PathStep>, text: String| Attribute { path, value: format!("\"{text}\"") };

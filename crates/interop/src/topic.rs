@@ -8,7 +8,7 @@ use cresset_protocol::object::schema::Schema;
 
 use crate::observable::CveId;
 pub use crate::passage::TopicKind;
-use crate::passage::{Passage, Place, kind_of_galaxy, passages};
+use crate::passage::{Passage, PassageKind, kind_of_galaxy, passages};
 use crate::words::each_word;
 
 /// Longer texts are descriptions, not names.
@@ -75,9 +75,9 @@ impl Topic {
     /// The topic that a passage is the name of, and the CVE and ATT&CK ids that it mentions.
     pub fn all_in(passage: &Passage<'_>) -> Vec<Self> {
         let named = match passage.place {
-            Place::Topic(kind) => Self::new(kind, &passage.text),
-            Place::Tag => of_tag(&passage.text),
-            Place::Title | Place::Name | Place::Description => None,
+            PassageKind::Topic(kind) => Self::new(kind, &passage.text),
+            PassageKind::Tag => of_tag(&passage.text),
+            PassageKind::Title | PassageKind::Name | PassageKind::Description => None,
         };
         let mentioned = tokens(&passage.text).filter_map(|token| match token.as_bytes().first()? {
             b'C' | b'c' => Self::new(TopicKind::Vulnerability, &cve_id(token)?),

@@ -3,7 +3,7 @@
 use cresset_protocol::object::marking::Tlp;
 use thiserror::Error;
 
-use crate::extract::Unread;
+use crate::extract::ExtractionError;
 use crate::intake::IntakeError;
 
 /// Identifies a unit or a sign by its content, in every version of its object that leaves it unchanged.
@@ -284,7 +284,7 @@ pub enum Warning {
     })]
     NotInspected {
         /// Why the file could not be read.
-        reason: Unread,
+        reason: ExtractionError,
         /// Whether the publisher has accepted that.
         is_accepted: bool,
     },

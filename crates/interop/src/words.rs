@@ -11,12 +11,14 @@ use unicode_normalization::char::{decompose_compatible, is_combining_mark};
 
 use crate::observable::is_invisible;
 
+pub use self::NormalisedWords as Words; // former name
+
 /// Longer words are compared by their beginning.
 const WORD_BYTES_MAX: usize = 64;
 
 /// Calls `visit` with each word of a text and its byte range.
 pub fn each_word(text: &str, visit: impl FnMut(&str, Range<usize>)) {
-    let mut cutter = Cutter { word: String::new(), source: 0..0, letters: 0, has_digit: false, visit };
+    let mut cutter = WordSplitter { word: String::new(), source: 0..0, letters: 0, has_digit: false, visit };
     for (at, character) in text.char_indices() {
         let source = at..at + character.len_utf8();
         if character.is_ascii() {
@@ -34,9 +36,9 @@ pub fn each_word(text: &str, visit: impl FnMut(&str, Range<usize>)) {
 
 /// The words of a text, for comparing it with many phrases, and for sorting.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Words(String);
+pub struct NormalisedWords(String);
 
-impl Words {
+impl NormalisedWords {
     /// Cuts a text into words.
     pub fn of(text: &str) -> Self {
         // With a space on both sides of each word, a phrase is found as a substring.
@@ -59,7 +61,7 @@ pub struct Phrase(String);
 impl Phrase {
     /// The whole words of a text; `None` if it has none.
     pub fn of(text: &str) -> Option<Self> {
-        let Words(spaced) = Words::of(text);
+        let NormalisedWords(spaced) = NormalisedWords::of(text);
         (spaced.len() > 1).then_some(Self(spaced))
     }
 
@@ -82,7 +84,7 @@ impl Phrase {
 
     /// The byte range of the phrase's first occurrence in `text`.
     pub fn find(&self, text: &str) -> Option<Range<usize>> {
-        let Words(spaced) = Words::of(text);
+        let NormalisedWords(spaced) = NormalisedWords::of(text);
         let first = spaced.get(..spaced.find(&self.0)?)?.matches(' ').count();
         let numbers = first..first + self.words().count();
         let mut number = 0;
@@ -102,7 +104,7 @@ pub fn beginning(text: &str, chars: usize) -> &str {
     text.char_indices().nth(chars).and_then(|(end, _)| text.get(..end)).unwrap_or(text)
 }
 
-struct Cutter<V> {
+struct WordSplitter<V> {
     word: String,
     source: Range<usize>,
     letters: usize,
@@ -110,7 +112,7 @@ struct Cutter<V> {
     visit: V,
 }
 
-impl<V: FnMut(&str, Range<usize>)> Cutter<V> {
+impl<V: FnMut(&str, Range<usize>)> WordSplitter<V> {
     fn push(&mut self, character: char, source: Range<usize>) {
         let is_digit = character.is_ascii_digit();
         if !character.is_alphanumeric() {
@@ -178,7 +180,7 @@ mod tests {
     use super::*;
 
     fn words(text: &str) -> String {
-        Words::of(text).0.trim().to_owned()
+        NormalisedWords::of(text).0.trim().to_owned()
     }
 
     #[test]
@@ -211,7 +213,7 @@ mod tests {
         assert_eq!(found(whole("log4").to_prefix(usize::MAX)), Some("Log4Shell"));
         assert_eq!(found(whole("angriffswelle").to_prefix(7)), Some("Angriffe"));
         for absent in ["apt2", "angriff", "28 apt", "apt nutzt"] {
-            assert!(found(whole(absent)).is_none() && !Words::of(text).contain(&whole(absent)), "{absent}");
+            assert!(found(whole(absent)).is_none() && !NormalisedWords::of(text).contain(&whole(absent)), "{absent}");
         }
         assert_eq!(Phrase::of("?!"), None);
     }

@@ -9,7 +9,7 @@ use std::process::Command;
 
 use cresset_interop::check;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
-use cresset_interop::misp::server::{DocumentWriter, Fields, IndexEntry, Organisation, Portions, ServerContext};
+use cresset_interop::misp::server::{DocumentWriter, EventPortions, Fields, IndexEntry, Organisation, ServerContext};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
@@ -94,7 +94,7 @@ fn serve(folder: &Path) {
     began = tell("checked", began);
     let host = Organisation { uuid: ObjectUuid([8; 16]), name: "AT hub.at.example".to_owned() };
     let context = ServerContext { host: &host, creator: &host, published: UnixSeconds(1_795_000_000) };
-    let portions = Portions::new(view, context).unwrap();
+    let portions = EventPortions::new(view, context).unwrap();
     began = tell("planned", began);
     let mut out = Counted(0);
     let mut document = DocumentWriter::new(&mut out).unwrap();

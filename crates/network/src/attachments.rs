@@ -20,8 +20,8 @@ use tokio::task::JoinSet;
 use crate::behaviour::ATTACHMENTS_PROTOCOL;
 use crate::frame::{self, Frame, FrameError};
 use crate::handle::{NetworkHandle, RequestError};
-use crate::messages::{AttachmentRequest, ChunkRange, Refusal};
-use crate::rate_limit::{RateLimits, Resource};
+use crate::messages::{AttachmentRequest, ChunkRange, RequestRejection};
+use crate::rate_limit::{RateLimitedResource, RateLimits};
 use crate::streams::{STREAM_LIFETIME_MAX, refuse};
 
 /// Maximum number of chunks per request.
@@ -32,7 +32,7 @@ pub const STREAMS_PER_HUB_MAX: usize = 2;
 const READ_AHEAD: usize = 3;
 
 /// A piece to send, or how its stream ends.
-type Answer = ControlFlow<Result<Frame, FrameError>, Bytes>;
+type PieceOrEnd = ControlFlow<Result<Frame, FrameError>, Bytes>;
 
 /// The part of an attachment that is read and sent in one step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ pub trait AttachmentSource: Send + Sync + 'static {
         hub: HubId,
         object: ObjectUuid,
         piece: AttachmentPiece,
-    ) -> BoxFuture<'static, Result<Bytes, Refusal>>;
+    ) -> BoxFuture<'static, Result<Bytes, RequestRejection>>;
 }
 
 /// A stream to the hub that published an attachment. Its methods fail with [`RequestError`].
@@ -102,7 +102,7 @@ impl NetworkHandle {
             let Some(hub) = self.peers.by_peer(&peer).filter(|peer| !peer.limited).map(|peer| peer.hub) else {
                 continue;
             };
-            if !self.rate_limits.allow(hub, Resource::Streams, 1) {
+            if !self.rate_limits.allow(hub, RateLimitedResource::Streams, 1) {
                 continue;
             }
             let of_hub = places.entry(hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)));
@@ -111,7 +111,7 @@ impl NetworkHandle {
             let limits = self.rate_limits.clone();
             running.spawn(async move {
                 let serving = async {
-                    let Ok(place) = place else { return refuse(&mut stream, Refusal::Busy).await };
+                    let Ok(place) = place else { return refuse(&mut stream, RequestRejection::Busy).await };
                     let last = answer_all(source, &limits, hub, &mut stream).await?;
                     drop(place);
                     frame::write(&mut stream, &last).await?;
@@ -152,7 +152,7 @@ async fn next_answers(
     limits: &RateLimits,
     hub: HubId,
     reader: &mut (impl AsyncRead + Unpin),
-) -> Vec<BoxFuture<'static, Answer>> {
+) -> Vec<BoxFuture<'static, PieceOrEnd>> {
     let end = |end| vec![ready(Break(end)).boxed()];
     let payload = match frame::read(reader).await {
         Ok(Frame::Data(payload)) => payload,
@@ -160,13 +160,14 @@ async fn next_answers(
     };
     let request = codec::decode::<AttachmentRequest>(&payload, FRAME_BYTES_MAX).ok();
     let Some((object, pieces)) = request.and_then(|request| Some((request.object, pieces(&request)?))) else {
-        return end(Ok(Frame::Refused(Refusal::Invalid)));
+        return end(Ok(Frame::Refused(RequestRejection::Invalid)));
     };
-    if !limits.allow(hub, Resource::AttachmentRequests, 1) {
-        return end(Ok(Frame::Refused(Refusal::Busy)));
+    if !limits.allow(hub, RateLimitedResource::AttachmentRequests, 1) {
+        return end(Ok(Frame::Refused(RequestRejection::Busy)));
     }
-    let answer =
-        |read: Result<Bytes, Refusal>| read.map_or_else(|refusal| Break(Ok(Frame::Refused(refusal))), Continue);
+    let answer = |read: Result<Bytes, RequestRejection>| {
+        read.map_or_else(|refusal| Break(Ok(Frame::Refused(refusal))), Continue)
+    };
     pieces.into_iter().map(|piece| source.clone().piece(hub, object, piece).map(answer).boxed()).collect()
 }
 

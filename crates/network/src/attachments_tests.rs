@@ -19,9 +19,9 @@ impl AttachmentSource for Numbers {
         _: HubId,
         object: ObjectUuid,
         piece: AttachmentPiece,
-    ) -> BoxFuture<'static, Result<Bytes, Refusal>> {
+    ) -> BoxFuture<'static, Result<Bytes, RequestRejection>> {
         let answer = match piece {
-            _ if object != OBJECT => Err(Refusal::NotFound),
+            _ if object != OBJECT => Err(RequestRejection::NotFound),
             AttachmentPiece::Digests => Ok(vec![9; 64]),
             AttachmentPiece::Chunk(number) => Ok(vec![number as u8; PIECE_BYTES]),
         };
@@ -67,15 +67,18 @@ async fn requests_are_answered_in_order_and_within_their_limits() {
         }
     };
     for invalid in [chunks(0, 0), chunks(0, 5), chunks(u32::MAX, 2)] {
-        assert_eq!(refusal(invalid).await, Refusal::Invalid);
+        assert_eq!(refusal(invalid).await, RequestRejection::Invalid);
     }
-    assert_eq!(refusal(AttachmentRequest { object: ObjectUuid([6; 16]), chunks: None }).await, Refusal::NotFound);
+    assert_eq!(
+        refusal(AttachmentRequest { object: ObjectUuid([6; 16]), chunks: None }).await,
+        RequestRejection::NotFound
+    );
 
     let mut second = asker.fetch_attachments(origin).await.unwrap();
     second.ask(&chunks(0, 1)).await.unwrap();
     second.piece(PIECE_BYTES).await.unwrap();
-    assert_eq!(refusal(chunks(0, 1)).await, Refusal::Busy, "a third stream");
+    assert_eq!(refusal(chunks(0, 1)).await, RequestRejection::Busy, "a third stream");
     first.close().await;
-    assert_eq!(refusal(chunks(0, 0)).await, Refusal::Invalid, "its place is free again");
+    assert_eq!(refusal(chunks(0, 0)).await, RequestRejection::Invalid, "its place is free again");
     serving.abort();
 }

@@ -14,10 +14,10 @@ use libp2p::swarm::NetworkBehaviour;
 use libp2p::{StreamProtocol, gossipsub, ping};
 
 use super::codec::CborCodec;
-use super::gated::Gated;
+use super::gated::FullSessionsOnly;
 use super::messages::{LogRequest, LogResponse, RosterRequest, RosterResponse};
 use super::{NetworkError, gossip};
-use crate::transport::{IDLE_TIMEOUT, MembershipReader, Sessions};
+use crate::transport::{CompletedHellos, IDLE_TIMEOUT, MembershipReader};
 
 pub(crate) const LOG_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/log/1");
 pub(crate) const ROSTER_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/roster/1");
@@ -38,7 +38,7 @@ pub(crate) struct Behaviour {
     limits: connection_limits::Behaviour,
     pub(crate) allowed: allow_block_list::Behaviour<AllowedPeers>,
     ping: ping::Behaviour,
-    pub(crate) full: Gated<Full>,
+    pub(crate) full: FullSessionsOnly<Full>,
     /// Must be last: it treats a connection as established as soon as it sees it. If a later behaviour denied the connection,
     /// requests would be routed to that dead connection forever.
     pub(crate) roster: request_response::Behaviour<CborCodec<RosterRequest, RosterResponse>>,
@@ -55,7 +55,7 @@ pub(crate) struct Full {
 impl Behaviour {
     pub(crate) fn new(
         consortium: &ConsortiumId,
-        sessions: Sessions,
+        sessions: CompletedHellos,
         membership: MembershipReader,
     ) -> Result<Self, NetworkError> {
         let config = || {
@@ -81,7 +81,7 @@ impl Behaviour {
                 [(ROSTER_PROTOCOL, ProtocolSupport::Full)],
                 config(),
             ),
-            full: Gated::new(full, sessions, membership),
+            full: FullSessionsOnly::new(full, sessions, membership),
         })
     }
 }

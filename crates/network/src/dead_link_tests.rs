@@ -43,12 +43,12 @@ mod slow {
         nodes[0].wait_for("session", is_up(direct)).await;
         nodes[0].wait_for("session", is_up(proxied)).await;
         let me = nodes[0].network.handle.clone();
-        assert_eq!(me.compare_heads(proxied, everything()).await.unwrap(), Comparison::Same);
+        assert_eq!(me.compare_heads(proxied, everything()).await.unwrap(), HeadsComparison::Same);
 
         cut.send_replace(());
         nodes[0].wait_for("end of the dead session", |event| *event == NetworkEvent::PeerDown(proxied)).await;
         nodes[0].wait_for("new session", is_up(proxied)).await;
-        assert_eq!(me.compare_heads(proxied, everything()).await.unwrap(), Comparison::Same);
+        assert_eq!(me.compare_heads(proxied, everything()).await.unwrap(), HeadsComparison::Same);
         assert!(!nodes[0].seen.contains(&NetworkEvent::PeerDown(direct)), "the idle connection was closed");
         proxy.abort();
     }

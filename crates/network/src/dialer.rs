@@ -13,11 +13,11 @@ const HEAD_START: Duration = Duration::from_millis(1_500);
 
 pub(crate) struct Dialer {
     me: HubId,
-    targets: BTreeMap<HubId, Target>,
+    targets: BTreeMap<HubId, DialTarget>,
 }
 
 #[derive(Clone, Copy)]
-struct Target {
+struct DialTarget {
     failures: u32,
     not_before: Instant,
     dialling: bool,
@@ -33,7 +33,7 @@ impl Dialer {
         let mut old = std::mem::take(&mut self.targets);
         for hub in hubs.filter(|hub| *hub != self.me) {
             let not_before = if self.me < hub { now } else { now + HEAD_START };
-            let fresh = Target { failures: 0, not_before, dialling: false };
+            let fresh = DialTarget { failures: 0, not_before, dialling: false };
             self.targets.insert(hub, old.remove(&hub).unwrap_or(fresh));
         }
     }
@@ -54,7 +54,8 @@ impl Dialer {
     pub(crate) fn failed(&mut self, hub: &HubId, now: Instant) {
         if let Some(target) = self.targets.get_mut(hub) {
             let pause = backoff(hub, target.failures);
-            *target = Target { failures: target.failures.saturating_add(1), not_before: now + pause, dialling: false };
+            *target =
+                DialTarget { failures: target.failures.saturating_add(1), not_before: now + pause, dialling: false };
         }
     }
 

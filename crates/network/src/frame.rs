@@ -8,7 +8,7 @@ use cresset_protocol::limits::FRAME_BYTES_MAX;
 use futures::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use minicbor::{Decode, Encode};
 
-use super::messages::Refusal;
+use super::messages::RequestRejection;
 
 /// A peer that is silent for this long counts as stalled.
 pub(crate) const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
@@ -27,7 +27,7 @@ pub(crate) enum Frame {
     /// A message or a piece of one.
     Data(Vec<u8>),
     /// End of the stream, with a reason.
-    Refused(Refusal),
+    Refused(RequestRejection),
 }
 
 /// Reads one frame of at most [`FRAME_BYTES_MAX`] payload bytes; the limit is checked before allocating.
@@ -211,7 +211,7 @@ pub enum FrameError {
     Stalled,
     /// The peer refused the request.
     #[error(transparent)]
-    Refused(Refusal),
+    Refused(RequestRejection),
 }
 
 #[cfg(test)]

@@ -8,7 +8,8 @@ async fn read_all(bytes: &[u8]) -> Result<Frame, FrameError> {
 
 #[tokio::test]
 async fn frames_round_trip() {
-    for frame in [Frame::End, Frame::Data(vec![7; 70_000]), Frame::Data(vec![]), Frame::Refused(Refusal::Busy)] {
+    for frame in [Frame::End, Frame::Data(vec![7; 70_000]), Frame::Data(vec![]), Frame::Refused(RequestRejection::Busy)]
+    {
         let mut wire = Cursor::new(Vec::new());
         write(&mut wire, &frame).await.unwrap();
         assert_eq!(read_all(&wire.into_inner()).await.unwrap(), frame);

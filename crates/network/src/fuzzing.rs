@@ -12,7 +12,7 @@ use cresset_protocol::ids::{
 use cresset_protocol::limits::{FRAME_BYTES_MAX, HELLO_FRAME_BYTES_MAX};
 use cresset_protocol::log::leaf::Leaf;
 use cresset_protocol::membership::roster::SignedRoster;
-use cresset_protocol::sync::comparison::{Comparison, Stretch, WantedNote};
+use cresset_protocol::sync::comparison::{HeadRangeDigest, HeadsComparison, WantedNote};
 use futures::io::Cursor;
 use minicbor::{Decode, Encode};
 use tokio::runtime::{Builder, Runtime};
@@ -23,7 +23,7 @@ use crate::transport::fixture::{Consortium, NOW, name};
 use crate::transport::{EXPORTER_BYTES, Hello, HelloAgreed, HelloProof, Membership, Role, ShownCertificate};
 use crate::{
     AttachmentRequest, ChunkRange, DeliveryAck, DeliveryHead, EntriesRequest, EnvelopeRange, EnvelopesRequest, Head,
-    LogRequest, LogResponse, RangeHead, Receipt, ReceiptsRequest, Refusal, RosterRequest, RosterResponse,
+    LogRequest, LogResponse, RangeHead, Receipt, ReceiptsRequest, RequestRejection, RosterRequest, RosterResponse,
 };
 
 /// One end of a TLS session, before the hello.
@@ -97,9 +97,9 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
     let index = LeafIndex(7);
     let note = "note".to_owned();
     let messages = [
-        codec::encode(&LogRequest::Heads(Stretch { after: Some(log), through: log, digest: hash })),
+        codec::encode(&LogRequest::Heads(HeadRangeDigest { after: Some(log), through: log, digest: hash })),
         codec::encode(&LogRequest::Notes(vec![WantedNote { log, size: Some(TreeSize(300)) }])),
-        codec::encode(&LogResponse::Heads(Comparison::Same)),
+        codec::encode(&LogResponse::Heads(HeadsComparison::Same)),
         codec::encode(&LogResponse::Notes(vec![Head { log, note: note.clone() }])),
         codec::encode(&RosterRequest::After(RosterVersion(3))),
         codec::encode(&RosterResponse::Rosters(vec![SignedRoster::new(vec![0xa0], Vec::new())])),
@@ -118,7 +118,7 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
         codec::encode(&ReceiptsRequest { views: vec![(log, index)] }),
         codec::encode(&vec![Receipt::Destroyed(NOW), Receipt::Held("order".to_owned())]),
     ];
-    let ends = [Frame::End, Frame::Refused(Refusal::Busy)].into_iter().cycle();
+    let ends = [Frame::End, Frame::Refused(RequestRejection::Busy)].into_iter().cycle();
     messages.into_iter().zip(ends).map(|(message, end)| [wire(&Frame::Data(message)), wire(&end)].concat()).collect()
 }
 

@@ -15,15 +15,15 @@ use libp2p::swarm::{
     THandlerOutEvent, ToSwarm, dummy,
 };
 
-use crate::transport::{Authenticated, MembershipReader, Route, Sessions, peer_id};
+use crate::transport::{AuthenticatedPeer, CompletedHellos, ConnectionRoute, MembershipReader, peer_id};
 
 /// Enables the behaviour `B` only on connections with a full session.
-pub(crate) struct Gated<B> {
+pub(crate) struct FullSessionsOnly<B> {
     pub(crate) inner: B,
-    sessions: Sessions,
+    sessions: CompletedHellos,
     membership: MembershipReader,
     /// The hello result of every connection. The inner behaviour only sees those with a full session.
-    connections: BTreeMap<(PeerId, ConnectionId), Authenticated>,
+    connections: BTreeMap<(PeerId, ConnectionId), AuthenticatedPeer>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,26 +33,31 @@ enum Gate {
 }
 
 impl Gate {
-    fn of(session: &Authenticated) -> Self {
+    fn of(session: &AuthenticatedPeer) -> Self {
         if session.limited { Self::Shut } else { Self::Open }
     }
 }
 
-impl<B> Gated<B> {
-    pub(crate) fn new(inner: B, sessions: Sessions, membership: MembershipReader) -> Self {
+impl<B> FullSessionsOnly<B> {
+    pub(crate) fn new(inner: B, sessions: CompletedHellos, membership: MembershipReader) -> Self {
         Self { inner, sessions, membership, connections: BTreeMap::new() }
     }
 
     /// The result of an admitted connection's hello.
-    pub(crate) fn session(&self, peer: PeerId, connection: ConnectionId) -> Option<&Authenticated> {
+    pub(crate) fn session(&self, peer: PeerId, connection: ConnectionId) -> Option<&AuthenticatedPeer> {
         self.connections.get(&(peer, connection))
     }
 
     /// Checks a finished hello again, since the roster may have changed after its first frame.
-    fn admit(&mut self, peer: PeerId, connection: ConnectionId, route: &Route) -> Result<Gate, ConnectionDenied> {
+    fn admit(
+        &mut self,
+        peer: PeerId,
+        connection: ConnectionId,
+        route: &ConnectionRoute,
+    ) -> Result<Gate, ConnectionDenied> {
         let session = self.sessions.take(route).filter(|session| peer_id(&session.key) == peer);
         let session = session.filter(|session| session.stands(&self.membership.borrow()));
-        let session = session.ok_or_else(|| ConnectionDenied::new(Outdated))?;
+        let session = session.ok_or_else(|| ConnectionDenied::new(OutdatedHelloError))?;
         let gate = Gate::of(&session);
         self.connections.insert((peer, connection), session);
         Ok(gate)
@@ -63,13 +68,13 @@ impl<B> Gated<B> {
     }
 
     /// Counts the peer's limited connections other than `except`.
-    fn shut_beside(&self, peer: PeerId, except: ConnectionId) -> usize {
-        let shut = |session: &Authenticated| Gate::of(session) == Gate::Shut;
+    fn other_limited_connections(&self, peer: PeerId, except: ConnectionId) -> usize {
+        let shut = |session: &AuthenticatedPeer| Gate::of(session) == Gate::Shut;
         self.connections.iter().filter(|((p, c), session)| *p == peer && *c != except && shut(session)).count()
     }
 
     fn open_connection(&self, peer: PeerId) -> Option<ConnectionId> {
-        let open = |session: &Authenticated| Gate::of(session) == Gate::Open;
+        let open = |session: &AuthenticatedPeer| Gate::of(session) == Gate::Open;
         let mut open = self.connections.iter().filter(|((p, _), session)| *p == peer && open(session));
         open.next().map(|((_, connection), _)| *connection)
     }
@@ -79,7 +84,7 @@ impl<B> Gated<B> {
     }
 }
 
-impl<B: NetworkBehaviour> NetworkBehaviour for Gated<B> {
+impl<B: NetworkBehaviour> NetworkBehaviour for FullSessionsOnly<B> {
     type ConnectionHandler = Either<THandler<B>, dummy::ConnectionHandler>;
     type ToSwarm = B::ToSwarm;
 
@@ -99,7 +104,7 @@ impl<B: NetworkBehaviour> NetworkBehaviour for Gated<B> {
         local: &Multiaddr,
         remote: &Multiaddr,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        let route = Route::Accepted { local: local.clone(), remote: remote.clone() };
+        let route = ConnectionRoute::Accepted { local: local.clone(), remote: remote.clone() };
         match self.admit(peer, id, &route)? {
             Gate::Shut => Ok(Either::Right(dummy::ConnectionHandler)),
             Gate::Open => self.inner.handle_established_inbound_connection(id, peer, local, remote).map(Either::Left),
@@ -124,7 +129,7 @@ impl<B: NetworkBehaviour> NetworkBehaviour for Gated<B> {
         role: Endpoint,
         port_use: PortUse,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        match self.admit(peer, id, &Route::Dialled(address.clone()))? {
+        match self.admit(peer, id, &ConnectionRoute::Dialled(address.clone()))? {
             Gate::Shut => Ok(Either::Right(dummy::ConnectionHandler)),
             Gate::Open => {
                 self.inner.handle_established_outbound_connection(id, peer, address, role, port_use).map(Either::Left)
@@ -137,7 +142,7 @@ impl<B: NetworkBehaviour> NetworkBehaviour for Gated<B> {
         match event {
             FromSwarm::ConnectionEstablished(mut event) => {
                 if !self.is_shut(event.peer_id, event.connection_id) {
-                    let hidden = self.shut_beside(event.peer_id, event.connection_id);
+                    let hidden = self.other_limited_connections(event.peer_id, event.connection_id);
                     event.other_established = event.other_established.saturating_sub(hidden);
                     self.inner.on_swarm_event(FromSwarm::ConnectionEstablished(event));
                 }
@@ -148,7 +153,7 @@ impl<B: NetworkBehaviour> NetworkBehaviour for Gated<B> {
                 let shut = self.is_shut(peer, connection);
                 self.forget(connection);
                 if !shut {
-                    let hidden = self.shut_beside(peer, connection);
+                    let hidden = self.other_limited_connections(peer, connection);
                     event.remaining_established = event.remaining_established.saturating_sub(hidden);
                     self.inner.on_swarm_event(FromSwarm::ConnectionClosed(event));
                 }
@@ -162,7 +167,7 @@ impl<B: NetworkBehaviour> NetworkBehaviour for Gated<B> {
                         self.forget(failure.connection_id);
                         let local = failure.local_addr.clone();
                         let remote = failure.send_back_addr.clone();
-                        self.sessions.take(&Route::Accepted { local, remote });
+                        self.sessions.take(&ConnectionRoute::Accepted { local, remote });
                     }
                     _ => {}
                 }
@@ -197,7 +202,7 @@ impl<B: NetworkBehaviour> NetworkBehaviour for Gated<B> {
 /// The hello would have another result under the current roster.
 #[derive(Debug, thiserror::Error)]
 #[error("the roster changed during the hello")]
-struct Outdated;
+struct OutdatedHelloError;
 
 #[cfg(test)]
 #[path = "gated_tests.rs"]

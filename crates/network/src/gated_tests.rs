@@ -7,12 +7,12 @@ use tokio::sync::watch;
 use super::*;
 use crate::behaviour::Behaviour;
 use crate::transport::fixture::Consortium;
-use crate::transport::{Authenticated, Membership, RosterRelation, Serial, peer_id};
+use crate::transport::{AuthenticatedPeer, Membership, RosterRelation, Serial, peer_id};
 
-fn hello(consortium: &Consortium) -> Authenticated {
+fn hello(consortium: &Consortium) -> AuthenticatedPeer {
     let membership = consortium.membership();
     let hub = &consortium.roster.hubs[1];
-    Authenticated {
+    AuthenticatedPeer {
         hub: hub.id,
         key: hub.tls_keys[0],
         certificate: Serial::default(),
@@ -26,18 +26,18 @@ fn hello(consortium: &Consortium) -> Authenticated {
 }
 
 /// A distinct inbound route for each `number`.
-fn route(number: usize) -> Route {
+fn route(number: usize) -> ConnectionRoute {
     let address = |port| format!("/ip4/192.0.2.1/tcp/{port}").parse().unwrap();
-    Route::Accepted { local: address(1), remote: address(number + 2) }
+    ConnectionRoute::Accepted { local: address(1), remote: address(number + 2) }
 }
 
-fn gated(membership: Membership, hellos: &[&Authenticated]) -> (Gated<dummy::Behaviour>, PeerId) {
-    let sessions = Sessions::default();
+fn gated(membership: Membership, hellos: &[&AuthenticatedPeer]) -> (FullSessionsOnly<dummy::Behaviour>, PeerId) {
+    let sessions = CompletedHellos::default();
     for (number, hello) in hellos.iter().enumerate() {
         sessions.insert(route(number), (*hello).clone());
     }
     let (_sender, reader) = watch::channel(Arc::new(membership));
-    (Gated::new(dummy::Behaviour, sessions, reader), peer_id(&hellos[0].key))
+    (FullSessionsOnly::new(dummy::Behaviour, sessions, reader), peer_id(&hellos[0].key))
 }
 
 /// The hello ended under one roster, and the node has another when the connection is established.
@@ -76,9 +76,9 @@ fn a_finished_hello_is_judged_by_the_roster_of_its_admission() {
 fn a_limited_session_ends_when_a_new_hello_would_be_full() {
     let mut consortium = Consortium::found(2);
     let full = hello(&consortium);
-    let suspended = Authenticated { limited: true, ..full.clone() };
+    let suspended = AuthenticatedPeer { limited: true, ..full.clone() };
     assert!(!suspended.stands(&consortium.membership()), "reinstated");
-    let ahead = Authenticated {
+    let ahead = AuthenticatedPeer {
         roster: RosterRelation::PeerAhead,
         roster_version: RosterVersion(full.roster_version.0 + 1),
         ..suspended.clone()
@@ -86,9 +86,9 @@ fn a_limited_session_ends_when_a_new_hello_would_be_full() {
     assert!(ahead.stands(&consortium.membership()), "we have not caught up");
     consortium.roster.version.0 += 1;
     let caught_up = consortium.membership();
-    let disputed = Authenticated { roster_digest: RosterDigest([0xdd; 32]), ..ahead.clone() };
+    let disputed = AuthenticatedPeer { roster_digest: RosterDigest([0xdd; 32]), ..ahead.clone() };
     assert!(disputed.stands(&caught_up), "a twin stays limited");
-    let same = Authenticated { roster_digest: caught_up.digest, ..ahead };
+    let same = AuthenticatedPeer { roster_digest: caught_up.digest, ..ahead };
     assert!(!same.stands(&caught_up));
     consortium.roster.version.0 += 1;
     assert!(!same.stands(&consortium.membership()), "suspended by the peer's roster, and reinstated by the next");
@@ -100,7 +100,7 @@ fn each_connection_is_judged_by_its_own_hello() {
     let consortium = Consortium::found(3);
     let full = hello(&consortium);
     let roster_version = RosterVersion(full.roster_version.0 - 1);
-    let thief = Authenticated { limited: true, roster: RosterRelation::PeerBehind, roster_version, ..full.clone() };
+    let thief = AuthenticatedPeer { limited: true, roster: RosterRelation::PeerBehind, roster_version, ..full.clone() };
     for (first, gates) in [(&thief, [Gate::Shut, Gate::Open]), (&full, [Gate::Open, Gate::Shut])] {
         let second = if first == &thief { &full } else { &thief };
         let (mut gated, peer) = gated(consortium.membership(), &[first, second]);
@@ -122,12 +122,12 @@ async fn a_refused_connection_takes_no_requests() {
             consortium.roster.hubs[1].status = HubStatus::Suspended;
             consortium.roster.version.0 += 1;
         }
-        let sessions = Sessions::default();
+        let sessions = CompletedHellos::default();
         sessions.insert(route(0), known.clone());
         let (_sender, reader) = watch::channel(Arc::new(consortium.membership()));
         let mut all = Behaviour::new(&consortium_id, sessions, reader).unwrap();
         all.allowed.allow_peer(peer);
-        let Route::Accepted { local, remote } = route(0) else { unreachable!() };
+        let ConnectionRoute::Accepted { local, remote } = route(0) else { unreachable!() };
         let id = ConnectionId::new_unchecked(1);
         assert_eq!(all.handle_established_inbound_connection(id, peer, &local, &remote).is_err(), is_refused);
         assert_eq!(all.roster.is_connected(&peer), !is_refused);

@@ -6,8 +6,8 @@ use cresset_protocol::limits::{ENVELOPE_RANGE_BYTES_MAX, FRAME_BYTES_MAX};
 use cresset_protocol::log::evidence::LeafPath;
 use cresset_protocol::membership::roster::SignedRoster;
 use cresset_protocol::membership::suspension::SignedSuspension;
-use cresset_protocol::sync::comparison::{Comparison, Stretch, WantedNote};
-use cresset_protocol::sync::engine::{MessageId, Verdict};
+use cresset_protocol::sync::comparison::{HeadRangeDigest, HeadsComparison, WantedNote};
+use cresset_protocol::sync::engine::{GossipVerdict, MessageId};
 use libp2p::{Multiaddr, Stream, StreamProtocol};
 use libp2p_stream::{Control, OpenStreamError};
 use std::io::{self, Write};
@@ -18,7 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::frame::{self, Frame, FrameError};
 use super::messages::{
     Delivery, DeliveryAck, EntriesRequest, EnvelopeRange, EnvelopesRequest, Head, LogRequest, LogResponse, PathRequest,
-    RangeHead, Receipt, ReceiptsRequest, Refusal, RosterRequest, RosterResponse, RosterStanding,
+    PeerRosterState, RangeHead, Receipt, ReceiptsRequest, RequestRejection, RosterRequest, RosterResponse,
 };
 use super::peers::{Peer, Peers};
 use super::serve::EnvelopeBytes;
@@ -45,7 +45,7 @@ pub struct NetworkHandle {
 /// A command for the swarm task. A dropped reply channel means that it has stopped.
 pub(crate) enum Command {
     Publish { bytes: Vec<u8>, reply: oneshot::Sender<Result<(), RequestError>> },
-    Report { id: MessageId, from: HubId, verdict: Verdict },
+    Report { id: MessageId, from: HubId, verdict: GossipVerdict },
     Log { hub: HubId, request: LogRequest, reply: oneshot::Sender<Result<LogResponse, RequestError>> },
     Roster { hub: HubId, request: RosterRequest, reply: oneshot::Sender<Result<RosterResponse, RequestError>> },
     Disconnect { hub: HubId },
@@ -122,7 +122,12 @@ impl NetworkHandle {
     ///
     /// # Errors
     /// [`RequestError::Stopped`].
-    pub async fn report_validation(&self, id: MessageId, from: HubId, verdict: Verdict) -> Result<(), RequestError> {
+    pub async fn report_validation(
+        &self,
+        id: MessageId,
+        from: HubId,
+        verdict: GossipVerdict,
+    ) -> Result<(), RequestError> {
         self.send(Command::Report { id, from, verdict }).await
     }
 
@@ -138,7 +143,7 @@ impl NetworkHandle {
     ///
     /// # Errors
     /// [`RequestError`] if the request fails or is rejected.
-    pub async fn compare_heads(&self, hub: HubId, stretch: Stretch) -> Result<Comparison, RequestError> {
+    pub async fn compare_heads(&self, hub: HubId, stretch: HeadRangeDigest) -> Result<HeadsComparison, RequestError> {
         match self.log(hub, LogRequest::Heads(stretch)).await? {
             LogResponse::Heads(comparison) if comparison.answers(&stretch) => Ok(comparison),
             LogResponse::Refused(refusal) => Err(RequestError::Refused(refusal)),
@@ -204,7 +209,7 @@ impl NetworkHandle {
     ///
     /// # Errors
     /// [`RequestError`] if the request fails or is rejected.
-    pub async fn push_roster(&self, hub: HubId, rosters: Vec<SignedRoster>) -> Result<RosterStanding, RequestError> {
+    pub async fn push_roster(&self, hub: HubId, rosters: Vec<SignedRoster>) -> Result<PeerRosterState, RequestError> {
         self.push(hub, RosterRequest::Push(rosters)).await
     }
 
@@ -216,11 +221,11 @@ impl NetworkHandle {
         &self,
         hub: HubId,
         suspensions: Vec<SignedSuspension>,
-    ) -> Result<RosterStanding, RequestError> {
+    ) -> Result<PeerRosterState, RequestError> {
         self.push(hub, RosterRequest::Suspensions(suspensions)).await
     }
 
-    async fn push(&self, hub: HubId, request: RosterRequest) -> Result<RosterStanding, RequestError> {
+    async fn push(&self, hub: HubId, request: RosterRequest) -> Result<PeerRosterState, RequestError> {
         match self.roster(hub, request).await? {
             RosterResponse::Standing(standing) => Ok(standing),
             RosterResponse::Refused(refusal) => Err(RequestError::Refused(refusal)),
@@ -249,7 +254,7 @@ impl NetworkHandle {
         &self,
         hub: HubId,
         ranges: Vec<EnvelopeRange>,
-    ) -> Result<Vec<Result<EnvelopeBytes, Refusal>>, RequestError> {
+    ) -> Result<Vec<Result<EnvelopeBytes, RequestRejection>>, RequestError> {
         // The timeout keeps a very slow peer from holding one of its few request slots forever.
         let fetched = tokio::time::timeout(ENVELOPES_TIMEOUT, self.fetch_ranges(hub, ranges));
         fetched.await.map_err(|_| RequestError::TimedOut)?
@@ -259,7 +264,7 @@ impl NetworkHandle {
         &self,
         hub: HubId,
         ranges: Vec<EnvelopeRange>,
-    ) -> Result<Vec<Result<EnvelopeBytes, Refusal>>, RequestError> {
+    ) -> Result<Vec<Result<EnvelopeBytes, RequestRejection>>, RequestError> {
         let request = EnvelopesRequest { ranges };
         if !envelopes_request_is_valid(&request) {
             return Err(RequestError::TooLarge);
@@ -421,7 +426,7 @@ pub enum RequestError {
     UnexpectedAnswer,
     /// The peer refused the request.
     #[error(transparent)]
-    Refused(Refusal),
+    Refused(RequestRejection),
     /// The response cannot be written to disk.
     #[error("cannot store the hub's response")]
     NotKept(#[source] io::Error),

@@ -52,11 +52,13 @@ pub use frame::FrameError;
 pub use handle::{NetworkHandle, Packages, RequestError, roster_push_bytes};
 pub use messages::{
     AttachmentRequest, ChunkRange, Delivery, DeliveryAck, DeliveryHead, EntriesRequest, EnvelopeRange,
-    EnvelopesRequest, Head, LogRequest, LogResponse, PathRequest, RECEIPTS_PER_REQUEST_MAX, RangeHead, Receipt,
-    ReceiptsRequest, Refusal, RosterRequest, RosterResponse, RosterStanding,
+    EnvelopesRequest, Head, LogRequest, LogResponse, PathRequest, PeerRosterState, RECEIPTS_PER_REQUEST_MAX, RangeHead,
+    Receipt, ReceiptsRequest, RequestRejection, RosterRequest, RosterResponse,
 };
 pub use peers::Peer;
 pub use serve::{EnvelopeBytes, Serve};
+
+pub use self::{PeerRosterState as RosterStanding, RequestRejection as Refusal}; // former names
 
 /// Capacity of the event channel. Excess announcements are dropped: gossip is lossy, and replication repairs it.
 const EVENTS_WAITING_MAX: usize = 1_024;

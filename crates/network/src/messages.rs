@@ -10,7 +10,7 @@ use cresset_protocol::log::evidence::LeafPath;
 use cresset_protocol::log::leaf::Leaf;
 use cresset_protocol::membership::roster::SignedRoster;
 use cresset_protocol::membership::suspension::SignedSuspension;
-use cresset_protocol::sync::comparison::{Comparison, Stretch, WantedNote};
+use cresset_protocol::sync::comparison::{HeadRangeDigest, HeadsComparison, WantedNote};
 use minicbor::{Decode, Encode};
 
 /// Request of `/cresset/log/1`.
@@ -18,7 +18,7 @@ use minicbor::{Decode, Encode};
 pub enum LogRequest {
     /// Compares the peer's heads for a range of logs with the requester's.
     #[n(0)]
-    Heads(#[n(0)] Stretch),
+    Heads(#[n(0)] HeadRangeDigest),
     /// The newest note of one log.
     #[n(1)]
     Checkpoint(#[n(0)] LogId),
@@ -53,7 +53,7 @@ pub struct PathRequest {
 pub enum LogResponse {
     /// Response to [`LogRequest::Heads`].
     #[n(0)]
-    Heads(#[n(0)] Comparison),
+    Heads(#[n(0)] HeadsComparison),
     /// Response to [`LogRequest::Checkpoint`].
     #[n(1)]
     Checkpoint(#[n(0)] Head),
@@ -62,7 +62,7 @@ pub enum LogResponse {
     Notes(#[n(0)] Vec<Head>),
     /// The request is refused.
     #[n(3)]
-    Refused(#[n(0)] Refusal),
+    Refused(#[n(0)] RequestRejection),
     /// Response to [`LogRequest::Path`].
     #[n(4)]
     Path(#[n(0)] LeafPath),
@@ -105,10 +105,10 @@ pub enum RosterResponse {
     Rosters(#[n(0)] Vec<SignedRoster>),
     /// Response to [`RosterRequest::Push`] and [`RosterRequest::Suspensions`]: the resulting roster state.
     #[n(1)]
-    Standing(#[n(0)] RosterStanding),
+    Standing(#[n(0)] PeerRosterState),
     /// The request is refused.
     #[n(2)]
-    Refused(#[n(0)] Refusal),
+    Refused(#[n(0)] RequestRejection),
     /// Response to [`RosterRequest::Policy`]: the bundle's canonical bytes.
     #[n(3)]
     Policy(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
@@ -117,7 +117,7 @@ pub enum RosterResponse {
 /// A hub's membership state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct RosterStanding {
+pub struct PeerRosterState {
     /// Version of the hub's current roster.
     #[n(0)]
     pub version: RosterVersion,
@@ -183,7 +183,7 @@ pub struct RangeHead {
     pub length: u64,
     /// The reason, if the range was rejected.
     #[n(2)]
-    pub refusal: Option<Refusal>,
+    pub refusal: Option<RequestRejection>,
 }
 
 /// First frame of `/cresset/deliver/1`: a leaf for its recipient, with everything that proves it.
@@ -303,7 +303,7 @@ pub struct ChunkRange {
 /// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, thiserror::Error)]
 #[cbor(index_only)]
-pub enum Refusal {
+pub enum RequestRejection {
     /// No such log, checkpoint, entries or envelope here.
     #[n(0)]
     #[error("the peer does not have the requested data")]

@@ -17,8 +17,8 @@ use cresset_protocol::limits::{DELIVERY_BYTES_MAX, ENVELOPE_RANGE_BYTES_MAX};
 use cresset_protocol::log::heads::HeadsTable;
 use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
 use cresset_protocol::membership::roster::{HubStatus, SignedRoster};
-use cresset_protocol::sync::comparison::{Comparison, NOTES_PER_REQUEST_MAX, Stretch, WantedNote};
-use cresset_protocol::sync::engine::Verdict;
+use cresset_protocol::sync::comparison::{HeadRangeDigest, HeadsComparison, NOTES_PER_REQUEST_MAX, WantedNote};
+use cresset_protocol::sync::engine::GossipVerdict;
 use tokio::sync::watch;
 
 use super::*;
@@ -37,9 +37,9 @@ struct Echo {
 impl Serve for Echo {
     fn log(&self, _: &Peer, request: LogRequest) -> LogResponse {
         match request {
-            LogRequest::Heads(_) => LogResponse::Heads(Comparison::Same),
-            LogRequest::Checkpoint(_) => LogResponse::Refused(Refusal::NotFound),
-            LogRequest::Path(_) => LogResponse::Refused(Refusal::NotFound),
+            LogRequest::Heads(_) => LogResponse::Heads(HeadsComparison::Same),
+            LogRequest::Checkpoint(_) => LogResponse::Refused(RequestRejection::NotFound),
+            LogRequest::Path(_) => LogResponse::Refused(RequestRejection::NotFound),
             LogRequest::Notes(wanted) => {
                 LogResponse::Notes(wanted.iter().map(|one| Head { log: one.log, note: "note\n".into() }).collect())
             }
@@ -53,37 +53,41 @@ impl Serve for Echo {
             RosterRequest::Suspensions(suspensions) => RosterVersion(suspensions.len() as u64),
             RosterRequest::Policy(_) => return RosterResponse::Policy(vec![7; BUNDLE_BYTES_MAX]),
         };
-        RosterResponse::Standing(RosterStanding { version, digest: RosterDigest([2; 32]), kept_out: None })
+        RosterResponse::Standing(PeerRosterState { version, digest: RosterDigest([2; 32]), kept_out: None })
     }
 
-    fn package(&self, _: &Peer, _: &EntriesRequest, at: LeafIndex) -> Result<(Vec<u8>, LeafIndex), Refusal> {
-        if at.0 >= 1_024 { Err(Refusal::NotFound) } else { Ok((vec![at.0 as u8; 300_000], LeafIndex(at.0 + 256))) }
+    fn package(&self, _: &Peer, _: &EntriesRequest, at: LeafIndex) -> Result<(Vec<u8>, LeafIndex), RequestRejection> {
+        if at.0 >= 1_024 {
+            Err(RequestRejection::NotFound)
+        } else {
+            Ok((vec![at.0 as u8; 300_000], LeafIndex(at.0 + 256)))
+        }
     }
 
-    fn envelope(&self, _: &Peer, range: &EnvelopeRange) -> Result<EnvelopeBytes, Refusal> {
+    fn envelope(&self, _: &Peer, range: &EnvelopeRange) -> Result<EnvelopeBytes, RequestRejection> {
         const TOTAL: u64 = 5 << 20;
         if range.header != HeaderDigest([3; 32]) {
-            return Err(Refusal::NotAllowed);
+            return Err(RequestRejection::NotAllowed);
         }
         let length = range.length.min(TOTAL - range.offset);
         Ok(EnvelopeBytes { total: TOTAL, bytes: vec![8; length as usize] })
     }
 
-    fn deliver(&self, _: &Peer, delivery: Delivery) -> Result<DeliveryAck, Refusal> {
+    fn deliver(&self, _: &Peer, delivery: Delivery) -> Result<DeliveryAck, RequestRejection> {
         assert_eq!(delivery.envelope.len() as u64, delivery.head.envelope_bytes);
         let before = self.deliveries.fetch_add(1, Ordering::SeqCst);
         Ok(if before == 0 { DeliveryAck::Stored } else { DeliveryAck::Known })
     }
 }
 
-struct Running {
+struct RunningNetwork {
     network: Network,
     membership: watch::Sender<Arc<Membership>>,
     /// Events that a test skipped while it waited for another.
     seen: Vec<NetworkEvent>,
 }
 
-impl Running {
+impl RunningNetwork {
     async fn wait_for(&mut self, what: &str, wanted: impl Fn(&NetworkEvent) -> bool) -> NetworkEvent {
         if let Some(at) = self.seen.iter().position(&wanted) {
             return self.seen.remove(at);
@@ -116,11 +120,11 @@ fn on_loopback(n: u8) -> (Consortium, Vec<SocketAddr>) {
     (consortium, addresses)
 }
 
-fn start(consortium: &Consortium, hub: usize, listen: Vec<SocketAddr>, membership: Membership) -> Running {
+fn start(consortium: &Consortium, hub: usize, listen: Vec<SocketAddr>, membership: Membership) -> RunningNetwork {
     start_as(consortium.identity(hub), listen, membership)
 }
 
-fn start_as(identity: Identity, listen: Vec<SocketAddr>, membership: Membership) -> Running {
+fn start_as(identity: Identity, listen: Vec<SocketAddr>, membership: Membership) -> RunningNetwork {
     let (sender, reader) = watch::channel(Arc::new(membership));
     let network = Network::start(NetworkParts {
         identity,
@@ -131,16 +135,16 @@ fn start_as(identity: Identity, listen: Vec<SocketAddr>, membership: Membership)
         listen,
         networks: vec![],
     });
-    Running { network: network.unwrap(), membership: sender, seen: vec![] }
+    RunningNetwork { network: network.unwrap(), membership: sender, seen: vec![] }
 }
 
-fn start_all(consortium: &Consortium, addresses: &[SocketAddr]) -> Vec<Running> {
+fn start_all(consortium: &Consortium, addresses: &[SocketAddr]) -> Vec<RunningNetwork> {
     let one = |(hub, address): (usize, &SocketAddr)| start(consortium, hub, vec![*address], consortium.membership());
     addresses.iter().enumerate().map(one).collect()
 }
 
-fn everything() -> Stretch {
-    Stretch::whole(&HeadsTable::new())
+fn everything() -> HeadRangeDigest {
+    HeadRangeDigest::whole(&HeadsTable::new())
 }
 
 fn delivery(envelope: Vec<u8>) -> Delivery {
@@ -174,11 +178,11 @@ async fn two_hubs_connect_and_every_protocol_answers() {
     let other = consortium.hubs[1].id;
     assert_eq!(me.peers().iter().map(|peer| peer.hub).collect::<Vec<_>>(), [other]);
 
-    assert_eq!(me.compare_heads(other, everything()).await.unwrap(), Comparison::Same);
+    assert_eq!(me.compare_heads(other, everything()).await.unwrap(), HeadsComparison::Same);
     let wanted = vec![WantedNote { log: LOG, size: None }; NOTES_PER_REQUEST_MAX];
     assert_eq!(me.request_notes(other, wanted).await.unwrap().len(), NOTES_PER_REQUEST_MAX);
     let missing = me.request_checkpoint(other, LOG).await;
-    assert!(matches!(missing, Err(RequestError::Refused(Refusal::NotFound))));
+    assert!(matches!(missing, Err(RequestError::Refused(RequestRejection::NotFound))));
     let rosters = vec![SignedRoster::new(vec![1; 1_000], vec![]); 3];
     assert_eq!(me.push_roster(other, rosters).await.unwrap().version, RosterVersion(3));
     let bundle = me.roster(other, RosterRequest::Policy(PolicyDigest([4; 32]))).await.unwrap();
@@ -193,13 +197,13 @@ async fn two_hubs_connect_and_every_protocol_answers() {
     assert_eq!(sizes, [300_000; 4]);
     let beyond = EntriesRequest { from: LeafIndex(1_024), to: LeafIndex(1_025), ..request };
     let mut packages = me.fetch_entries(other, beyond).await.unwrap();
-    assert!(matches!(packages.next().await, Err(RequestError::Refused(Refusal::NotFound))));
+    assert!(matches!(packages.next().await, Err(RequestError::Refused(RequestRejection::NotFound))));
     assert!(packages.next().await.unwrap().is_none());
 
     let range = |header: u8| EnvelopeRange { header: HeaderDigest([header; 32]), offset: 10, length: 1_000 };
     let answers = me.fetch_envelopes(other, vec![range(3), range(9), range(3)]).await.unwrap();
     assert_eq!(answers[0].as_ref().unwrap().bytes, [8; 1_000]);
-    assert_eq!(answers[1], Err(Refusal::NotAllowed));
+    assert_eq!(answers[1], Err(RequestRejection::NotAllowed));
     assert!(answers[2].is_ok());
     let mut whole = Vec::new();
     me.fetch_envelope(other, HeaderDigest([3; 32]), 8 << 20, &mut whole).await.unwrap();
@@ -259,7 +263,7 @@ async fn announcements_travel_only_after_a_verdict() {
         let event = node.wait_for("announcement", is_announcement).await;
         let NetworkEvent::Announcement { id, from, bytes } = event else { unreachable!() };
         assert_eq!(bytes.len(), 900_000);
-        node.network.handle.report_validation(id, from, Verdict::Accept).await.unwrap();
+        node.network.handle.report_validation(id, from, GossipVerdict::Accept).await.unwrap();
     }
     sending.abort();
 }
@@ -274,11 +278,11 @@ async fn a_hub_that_only_dials_is_reached_over_its_own_connection() {
     dialer.wait_up(false).await;
     assert_eq!(
         listener.network.handle.compare_heads(consortium.hubs[1].id, everything()).await.unwrap(),
-        Comparison::Same
+        HeadsComparison::Same
     );
     assert_eq!(
         dialer.network.handle.compare_heads(consortium.hubs[0].id, everything()).await.unwrap(),
-        Comparison::Same
+        HeadsComparison::Same
     );
 }
 

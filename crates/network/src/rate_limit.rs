@@ -6,7 +6,7 @@ use cresset_protocol::ids::HubId;
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Resource {
+pub(crate) enum RateLimitedResource {
     /// Gossip messages that a neighbour forwards, whoever wrote them.
     GossipMessages,
     /// Gossip volume in KiB.
@@ -47,14 +47,14 @@ impl Default for RateLimits {
 
 impl RateLimits {
     /// Charges `amount` to a peer, and returns whether that is within its limit.
-    pub(crate) fn allow(&self, peer: HubId, resource: Resource, amount: usize) -> bool {
+    pub(crate) fn allow(&self, peer: HubId, resource: RateLimitedResource, amount: usize) -> bool {
         let limiter = match resource {
-            Resource::GossipMessages => &self.gossip_messages,
-            Resource::GossipKib => &self.gossip_kib,
-            Resource::LogRequests => &self.log_requests,
-            Resource::RosterRequests => &self.roster_requests,
-            Resource::Streams => &self.streams,
-            Resource::AttachmentRequests => &self.attachment_requests,
+            RateLimitedResource::GossipMessages => &self.gossip_messages,
+            RateLimitedResource::GossipKib => &self.gossip_kib,
+            RateLimitedResource::LogRequests => &self.log_requests,
+            RateLimitedResource::RosterRequests => &self.roster_requests,
+            RateLimitedResource::Streams => &self.streams,
+            RateLimitedResource::AttachmentRequests => &self.attachment_requests,
         };
         let amount = NonZeroU32::new(u32::try_from(amount).unwrap_or(u32::MAX));
         amount.is_none_or(|amount| matches!(limiter.check_key_n(&peer, amount), Ok(Ok(()))))
@@ -70,10 +70,10 @@ mod tests {
         let a = HubId([1; 16]);
         let b = HubId([2; 16]);
         let limits = RateLimits::default();
-        assert!(!limits.allow(a, Resource::RosterRequests, 61), "more than the burst");
-        assert!(limits.allow(a, Resource::RosterRequests, 60));
-        assert!(!limits.allow(a, Resource::RosterRequests, 60));
-        assert!(limits.allow(b, Resource::RosterRequests, 60));
-        assert!(limits.allow(a, Resource::LogRequests, 1));
+        assert!(!limits.allow(a, RateLimitedResource::RosterRequests, 61), "more than the burst");
+        assert!(limits.allow(a, RateLimitedResource::RosterRequests, 60));
+        assert!(!limits.allow(a, RateLimitedResource::RosterRequests, 60));
+        assert!(limits.allow(b, RateLimitedResource::RosterRequests, 60));
+        assert!(limits.allow(a, RateLimitedResource::LogRequests, 1));
     }
 }

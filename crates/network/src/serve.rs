@@ -6,8 +6,8 @@ use cresset_protocol::ids::LeafIndex;
 use tokio::sync::Semaphore;
 
 use super::messages::{
-    Delivery, DeliveryAck, EntriesRequest, EnvelopeRange, LogRequest, LogResponse, Receipt, ReceiptsRequest, Refusal,
-    RosterRequest, RosterResponse,
+    Delivery, DeliveryAck, EntriesRequest, EnvelopeRange, LogRequest, LogResponse, Receipt, ReceiptsRequest,
+    RequestRejection, RosterRequest, RosterResponse,
 };
 use super::peers::Peer;
 
@@ -25,27 +25,32 @@ pub trait Serve: Send + Sync + 'static {
     /// The encoded package that starts at `at`, and the index after its last entry.
     ///
     /// # Errors
-    /// A [`Refusal`] ends the stream.
-    fn package(&self, peer: &Peer, request: &EntriesRequest, at: LeafIndex) -> Result<(Vec<u8>, LeafIndex), Refusal>;
+    /// A [`RequestRejection`] ends the stream.
+    fn package(
+        &self,
+        peer: &Peer,
+        request: &EntriesRequest,
+        at: LeafIndex,
+    ) -> Result<(Vec<u8>, LeafIndex), RequestRejection>;
 
     /// A range of an envelope. Decides from its header's relay byte whether this peer may have it.
     ///
     /// # Errors
-    /// A [`Refusal`] rejects only this range.
-    fn envelope(&self, peer: &Peer, range: &EnvelopeRange) -> Result<EnvelopeBytes, Refusal>;
+    /// A [`RequestRejection`] rejects only this range.
+    fn envelope(&self, peer: &Peer, range: &EnvelopeRange) -> Result<EnvelopeBytes, RequestRejection>;
 
     /// Stores a delivery durably.
     ///
     /// # Errors
-    /// A [`Refusal`]; only `Busy` and `Failed` make the sender try again.
-    fn deliver(&self, peer: &Peer, delivery: Delivery) -> Result<DeliveryAck, Refusal>;
+    /// A [`RequestRejection`]; only `Busy` and `Failed` make the sender try again.
+    fn deliver(&self, peer: &Peer, delivery: Delivery) -> Result<DeliveryAck, RequestRejection>;
 
     /// Returns receipts for views that the peer has withdrawn, in request order.
     ///
     /// # Errors
-    /// [`Refusal::NotAllowed`] for a view of another hub; by default for every request.
-    fn receipts(&self, _peer: &Peer, _request: &ReceiptsRequest) -> Result<Vec<Receipt>, Refusal> {
-        Err(Refusal::NotAllowed)
+    /// [`RequestRejection::NotAllowed`] for a view of another hub; by default for every request.
+    fn receipts(&self, _peer: &Peer, _request: &ReceiptsRequest) -> Result<Vec<Receipt>, RequestRejection> {
+        Err(RequestRejection::NotAllowed)
     }
 }
 

@@ -19,11 +19,11 @@ use super::behaviour::{DELIVER_PROTOCOL, ENTRIES_PROTOCOL, ENVELOPES_PROTOCOL, R
 use super::frame::{self, Frame, FrameError};
 use super::messages::{
     Delivery, DeliveryHead, EntriesRequest, EnvelopeRange, EnvelopesRequest, RECEIPTS_PER_REQUEST_MAX, RangeHead,
-    ReceiptsRequest, Refusal,
+    ReceiptsRequest, RequestRejection,
 };
 use super::peers::{Peer, Peers};
 use super::serve::{EnvelopeBytes, Serve, Server};
-use crate::rate_limit::{RateLimits, Resource};
+use crate::rate_limit::{RateLimitedResource, RateLimits};
 
 /// Larger envelope requests use the bulk pool, so that they do not delay deliveries, entries or alerts.
 const BULK_REQUEST_BYTES: u64 = 64 << 10;
@@ -86,7 +86,7 @@ impl StreamServer {
         // Peers without a full session get a reset, which dropping the stream sends.
         let Some(peer) = self.peers.by_peer(&peer).filter(|peer| !peer.limited) else { return };
         let count = open.entry(peer.hub).or_default();
-        let allowed = self.rate_limits.allow(peer.hub, Resource::Streams, 1);
+        let allowed = self.rate_limits.allow(peer.hub, RateLimitedResource::Streams, 1);
         if *count >= STREAMS_PER_PEER_MAX || !allowed {
             tracing::debug!(hub = %peer.hub, kind = ?self.kind, "stream refused: over its rate limit");
             return;
@@ -116,18 +116,18 @@ impl StreamServer {
 async fn serve_entries(server: &Server, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
     let request: EntriesRequest = frame::read_message(stream).await?;
     if !entries_request_is_valid(&request) {
-        return refuse(stream, Refusal::Invalid).await;
+        return refuse(stream, RequestRejection::Invalid).await;
     }
     let mut at = request.from;
     while at < request.to {
         let answer = server.call(move |serve| serve.package(&peer, &request, at)).await;
-        match answer.unwrap_or(Err(Refusal::Failed)) {
+        match answer.unwrap_or(Err(RequestRejection::Failed)) {
             // A package that does not advance would loop for ever.
             Ok((package, next)) if next > at => {
                 frame::write(stream, &Frame::Data(package)).await?;
                 at = next;
             }
-            Ok(_) => return refuse(stream, Refusal::Failed).await,
+            Ok(_) => return refuse(stream, RequestRejection::Failed).await,
             Err(refusal) => return refuse(stream, refusal).await,
         }
     }
@@ -143,7 +143,7 @@ pub(crate) fn entries_request_is_valid(request: &EntriesRequest) -> bool {
 async fn serve_envelopes(server: &Server, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
     let request: EnvelopesRequest = frame::read_message(stream).await?;
     if !envelopes_request_is_valid(&request) {
-        return refuse(stream, Refusal::Invalid).await;
+        return refuse(stream, RequestRejection::Invalid).await;
     }
     let mut ranges = request.ranges;
     let bytes = ranges.iter().map(|range| range.length).fold(0, u64::saturating_add);
@@ -152,7 +152,7 @@ async fn serve_envelopes(server: &Server, peer: Peer, stream: &mut Stream) -> Re
     while !ranges.is_empty() {
         let answered = server.call(move |serve| answer_some(serve, &peer, ranges)).await;
         let Some((answers, rest)) = answered else {
-            return finish(&mut buffered, &Frame::Refused(Refusal::Failed)).await;
+            return finish(&mut buffered, &Frame::Refused(RequestRejection::Failed)).await;
         };
         ranges = rest;
         for answer in answers {
@@ -175,13 +175,13 @@ fn answer_some(
     serve: &dyn Serve,
     peer: &Peer,
     mut ranges: Vec<EnvelopeRange>,
-) -> (Vec<Result<EnvelopeBytes, Refusal>>, Vec<EnvelopeRange>) {
+) -> (Vec<Result<EnvelopeBytes, RequestRejection>>, Vec<EnvelopeRange>) {
     let mut answers = Vec::new();
     let mut read = 0u64;
     for range in &ranges {
         let answer = serve.envelope(peer, range).and_then(|found| {
             read = read.saturating_add(found.total);
-            if found.bytes.len() as u64 <= range.length { Ok(found) } else { Err(Refusal::Failed) }
+            if found.bytes.len() as u64 <= range.length { Ok(found) } else { Err(RequestRejection::Failed) }
         });
         answers.push(answer);
         if read >= ENVELOPE_RANGE_BYTES_MAX {
@@ -203,11 +203,11 @@ pub(crate) fn envelopes_request_is_valid(request: &EnvelopesRequest) -> bool {
 async fn serve_delivery(server: &Server, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
     let head: DeliveryHead = frame::read_message(stream).await?;
     if !delivery_is_valid(&head) {
-        return refuse(stream, Refusal::Invalid).await;
+        return refuse(stream, RequestRejection::Invalid).await;
     }
     let envelope = frame::read_bytes(stream, head.envelope_bytes).await?;
     let delivery = Delivery { head, envelope };
-    match server.call(move |serve| serve.deliver(&peer, delivery)).await.unwrap_or(Err(Refusal::Failed)) {
+    match server.call(move |serve| serve.deliver(&peer, delivery)).await.unwrap_or(Err(RequestRejection::Failed)) {
         Ok(ack) => {
             frame::write_message(stream, &ack).await?;
             finish(stream, &Frame::End).await
@@ -226,9 +226,9 @@ pub(crate) fn delivery_is_valid(head: &DeliveryHead) -> bool {
 async fn serve_receipts(server: &Server, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
     let request: ReceiptsRequest = frame::read_message(stream).await?;
     if request.views.len() > RECEIPTS_PER_REQUEST_MAX {
-        return refuse(stream, Refusal::Invalid).await;
+        return refuse(stream, RequestRejection::Invalid).await;
     }
-    match server.call(move |serve| serve.receipts(&peer, &request)).await.unwrap_or(Err(Refusal::Failed)) {
+    match server.call(move |serve| serve.receipts(&peer, &request)).await.unwrap_or(Err(RequestRejection::Failed)) {
         Ok(receipts) => {
             frame::write_message(stream, &receipts).await?;
             finish(stream, &Frame::End).await
@@ -237,7 +237,7 @@ async fn serve_receipts(server: &Server, peer: Peer, stream: &mut Stream) -> Res
     }
 }
 
-pub(crate) async fn refuse(stream: &mut Stream, refusal: Refusal) -> Result<(), FrameError> {
+pub(crate) async fn refuse(stream: &mut Stream, refusal: RequestRejection) -> Result<(), FrameError> {
     finish(stream, &Frame::Refused(refusal)).await
 }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::{CONNECTION_AGE_HOURS_MAX, ROSTERS_PER_MESSAGE_MAX, SUSPENSIONS_PER_MESSAGE_MAX};
-use cresset_protocol::sync::engine::{MessageId, Verdict};
+use cresset_protocol::sync::engine::{GossipVerdict, MessageId};
 use futures::StreamExt;
 use libp2p::gossipsub::{self, MessageAcceptance, PublishError};
 use libp2p::request_response::{self, OutboundFailure, OutboundRequestId, ResponseChannel};
@@ -21,13 +21,13 @@ use tokio::task::JoinSet;
 use super::behaviour::{Behaviour, BehaviourEvent, FullEvent};
 use super::dialer::Dialer;
 use super::handle::{Command, RequestError};
-use super::messages::{LogRequest, LogResponse, Refusal, RosterRequest, RosterResponse};
+use super::messages::{LogRequest, LogResponse, RequestRejection, RosterRequest, RosterResponse};
 use super::peers::{Peer, Peers};
 use super::serve::Server;
 use super::streams::{StreamKind, StreamServer};
 use super::{EVENTS_WAITING_MAX, NetworkError, NetworkEvent, gossip, multiaddr, resolve};
-use crate::rate_limit::{RateLimits, Resource};
-use crate::transport::{Authenticated, Built, Member, MembershipReader, peer_id};
+use crate::rate_limit::{RateLimitedResource, RateLimits};
+use crate::transport::{AuthenticatedPeer, BuiltTransport, Member, MembershipReader, peer_id};
 
 const TICK: Duration = Duration::from_millis(250);
 /// Longer than the maximum connection age, which `on_tick` enforces.
@@ -38,7 +38,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 const ANSWERS_PENDING_MAX: usize = 256;
 
 pub(crate) struct SwarmParts {
-    pub(crate) built: Built,
+    pub(crate) built: BuiltTransport,
     pub(crate) behaviour: Behaviour,
     pub(crate) me: HubId,
     pub(crate) membership: MembershipReader,
@@ -64,25 +64,25 @@ pub(crate) struct SwarmTask {
     control: Control,
     dialer: Dialer,
     allowed: BTreeSet<PeerId>,
-    connections: BTreeMap<ConnectionId, Live>,
+    connections: BTreeMap<ConnectionId, EstablishedConnection>,
     dialling: BTreeMap<ConnectionId, HubId>,
     /// Events not yet delivered to the node. Announcements are limited by [`EVENTS_WAITING_MAX`]. `PeerUp` and `PeerDown` are never
     /// dropped; the roster and the back-off bound their number.
     waiting: VecDeque<NetworkEvent>,
     log_requests: HashMap<OutboundRequestId, oneshot::Sender<Result<LogResponse, RequestError>>>,
     roster_requests: HashMap<OutboundRequestId, oneshot::Sender<Result<RosterResponse, RequestError>>>,
-    answers: JoinSet<Answer>,
+    answers: JoinSet<OutgoingResponse>,
     resolving: JoinSet<(HubId, PeerId, Vec<SocketAddr>)>,
 }
 
 /// An established connection and the result of its hello.
-struct Live {
+struct EstablishedConnection {
     since: Instant,
     peer: PeerId,
-    session: Authenticated,
+    session: AuthenticatedPeer,
 }
 
-enum Answer {
+enum OutgoingResponse {
     Log(ResponseChannel<LogResponse>, LogResponse),
     Roster(ResponseChannel<RosterResponse>, RosterResponse),
 }
@@ -197,7 +197,7 @@ impl SwarmTask {
     }
 
     /// Closes the matching connections individually, because a hub has several peer ids during a key rotation.
-    fn close(&mut self, unwanted: impl Fn(&Live) -> bool) {
+    fn close(&mut self, unwanted: impl Fn(&EstablishedConnection) -> bool) {
         let unwanted = self.connections.iter().filter(|(_, live)| unwanted(live)).map(|(connection, _)| *connection);
         for connection in unwanted.collect::<Vec<_>>() {
             self.swarm.close_connection(connection);
@@ -296,7 +296,7 @@ impl SwarmTask {
             return;
         };
         let hub = session.hub;
-        self.connections.insert(connection, Live { since: Instant::now(), peer, session });
+        self.connections.insert(connection, EstablishedConnection { since: Instant::now(), peer, session });
         self.show(hub);
     }
 
@@ -352,8 +352,8 @@ impl SwarmTask {
     }
 
     fn gossip_is_allowed(&self, hub: HubId, bytes: usize) -> bool {
-        self.rate_limits.allow(hub, Resource::GossipMessages, 1)
-            && self.rate_limits.allow(hub, Resource::GossipKib, bytes.div_ceil(1_024))
+        self.rate_limits.allow(hub, RateLimitedResource::GossipMessages, 1)
+            && self.rate_limits.allow(hub, RateLimitedResource::GossipKib, bytes.div_ceil(1_024))
     }
 
     fn report(&mut self, id: &gossipsub::MessageId, from: &PeerId, acceptance: MessageAcceptance) {
@@ -364,15 +364,18 @@ impl SwarmTask {
         match event {
             request_response::Event::Message { peer, message, .. } => match message {
                 request_response::Message::Request { request, channel, .. } => {
-                    match self.admit(&peer, Resource::LogRequests) {
+                    match self.admit(&peer, RateLimitedResource::LogRequests) {
                         Ok(peer) => {
                             let server = self.server.clone();
                             self.answers.spawn(async move {
                                 let answer = server.call(move |serve| serve.log(&peer, request)).await;
-                                Answer::Log(channel, answer.unwrap_or(LogResponse::Refused(Refusal::Failed)))
+                                OutgoingResponse::Log(
+                                    channel,
+                                    answer.unwrap_or(LogResponse::Refused(RequestRejection::Failed)),
+                                )
                             });
                         }
-                        Err(refusal) => self.send_answer(Answer::Log(channel, LogResponse::Refused(refusal))),
+                        Err(refusal) => self.send_answer(OutgoingResponse::Log(channel, LogResponse::Refused(refusal))),
                     }
                 }
                 request_response::Message::Response { request_id, response } => {
@@ -401,12 +404,15 @@ impl SwarmTask {
                             let server = self.server.clone();
                             self.answers.spawn(async move {
                                 let answer = server.call(move |serve| serve.roster(&peer, request)).await;
-                                Answer::Roster(channel, answer.unwrap_or(RosterResponse::Refused(Refusal::Failed)))
+                                OutgoingResponse::Roster(
+                                    channel,
+                                    answer.unwrap_or(RosterResponse::Refused(RequestRejection::Failed)),
+                                )
                             });
                         }
                         refused => {
-                            let refusal = refused.err().unwrap_or(Refusal::Invalid);
-                            self.send_answer(Answer::Roster(channel, RosterResponse::Refused(refusal)));
+                            let refusal = refused.err().unwrap_or(RequestRejection::Invalid);
+                            self.send_answer(OutgoingResponse::Roster(channel, RosterResponse::Refused(refusal)));
                         }
                     }
                 }
@@ -422,22 +428,22 @@ impl SwarmTask {
     }
 
     /// The requesting peer, if it is within the concurrency and rate limits.
-    fn admit(&self, peer: &PeerId, on: Resource) -> Result<Peer, Refusal> {
-        let peer = self.peers.by_peer(peer).ok_or(Refusal::Busy)?;
+    fn admit(&self, peer: &PeerId, on: RateLimitedResource) -> Result<Peer, RequestRejection> {
+        let peer = self.peers.by_peer(peer).ok_or(RequestRejection::Busy)?;
         if self.answers.len() < ANSWERS_PENDING_MAX && self.rate_limits.allow(peer.hub, on, 1) {
             Ok(peer)
         } else {
-            Err(Refusal::Busy)
+            Err(RequestRejection::Busy)
         }
     }
 
-    fn send_answer(&mut self, answer: Answer) {
+    fn send_answer(&mut self, answer: OutgoingResponse) {
         // An error only means that the peer has gone or waited too long.
         match answer {
-            Answer::Log(channel, response) => {
+            OutgoingResponse::Log(channel, response) => {
                 let _ = self.swarm.behaviour_mut().full.inner.log.send_response(channel, response);
             }
-            Answer::Roster(channel, response) => {
+            OutgoingResponse::Roster(channel, response) => {
                 let _ = self.swarm.behaviour_mut().roster.send_response(channel, response);
             }
         }
@@ -450,9 +456,9 @@ impl SwarmTask {
             }
             Command::Report { id, from, verdict } => {
                 let acceptance = match verdict {
-                    Verdict::Accept => MessageAcceptance::Accept,
-                    Verdict::Ignore => MessageAcceptance::Ignore,
-                    Verdict::Reject => MessageAcceptance::Reject,
+                    GossipVerdict::Accept => MessageAcceptance::Accept,
+                    GossipVerdict::Ignore => MessageAcceptance::Ignore,
+                    GossipVerdict::Reject => MessageAcceptance::Reject,
                 };
                 // A disconnected neighbour cannot be scored, but the message can still be forwarded.
                 let source = self.peers.get(&from).map_or(*self.swarm.local_peer_id(), |peer| peer.peer);
@@ -492,14 +498,14 @@ impl SwarmTask {
 }
 
 /// An empty push only reads this hub's state, so it counts as a cheap request.
-fn cost(request: &RosterRequest) -> Resource {
+fn cost(request: &RosterRequest) -> RateLimitedResource {
     match request {
-        RosterRequest::Suspensions(all) if all.is_empty() => Resource::LogRequests,
-        _ => Resource::RosterRequests,
+        RosterRequest::Suspensions(all) if all.is_empty() => RateLimitedResource::LogRequests,
+        _ => RateLimitedResource::RosterRequests,
     }
 }
 
-fn peer_of(peer: PeerId, session: &Authenticated) -> Peer {
+fn peer_of(peer: PeerId, session: &AuthenticatedPeer) -> Peer {
     Peer { hub: session.hub, peer, limited: session.limited, roster_version: session.roster_version }
 }
 

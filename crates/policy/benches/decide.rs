@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::hint::black_box;
 
 use cresset_policy::{
-    Addressing, BundleSet, DecisionInput, Engine, HubPrincipal, Lane, MarkingClass, Recipient, Situation, plan,
+    Addressing, BundleSet, DecisionContext, DecisionInput, Engine, HubPrincipal, Lane, MarkingClass, Recipient, plan,
     plan_release, replay,
 };
 use cresset_protocol::ids::{Country, HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::membership::roster::{HubStatus, PqCustody};
 use cresset_protocol::object::cti::{CtiObject, ObjectKind, Unit, UnitKind};
-use cresset_protocol::object::marking::{Handling, Marking, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
 use criterion::{Criterion, criterion_group, criterion_main};
 
 const NOW: UnixSeconds = UnixSeconds(1_790_000_000);
@@ -33,7 +33,7 @@ fn inputs() -> Vec<DecisionInput> {
         refused_by: BTreeSet::new(),
     };
     let ask = |class: usize, n: u8| {
-        DecisionInput::release(MarkingClass::from(&marking(class)), hub(n), Situation::new(NOW, country("AT")))
+        DecisionInput::release(MarkingClass::from(&marking(class)), hub(n), DecisionContext::new(NOW, country("AT")))
     };
     (0..100).flat_map(|class| (1..=30).map(move |n| ask(class, n))).collect()
 }
@@ -41,7 +41,7 @@ fn inputs() -> Vec<DecisionInput> {
 /// Every TLP but RED, each with one of 100 purposes.
 fn marking(n: usize) -> Marking {
     let purposes = BTreeSet::from([format!("p{}", n % 100)]);
-    Marking::stated(Handling { purposes, ..Handling::new(Tlp::ALL[n % 4]) }).expect("within limits")
+    Marking::stated(HandlingRules { purposes, ..HandlingRules::new(Tlp::ALL[n % 4]) }).expect("within limits")
 }
 
 fn recipients() -> Vec<Recipient> {
@@ -102,7 +102,7 @@ fn plans(c: &mut Criterion) {
     let engine = Engine::baseline().expect("the shipped baseline loads");
     let object = object();
     let recipients = recipients();
-    let origin = plan::Origin { hub: HubId([99; 16]), country: country("AT"), now: NOW, lane: Lane::Normal };
+    let origin = plan::ReleaseOrigin { hub: HubId([99; 16]), country: country("AT"), now: NOW, lane: Lane::Normal };
     let planned = || plan_release(&engine, &object, &recipients, &Addressing::default(), &origin).expect("plannable");
     c.bench_function("policy/plan_100_classes_30_hubs", |b| b.iter(planned));
     let audit = planned().audit;

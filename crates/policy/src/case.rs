@@ -11,31 +11,33 @@ use cresset_protocol::object::marking::Pap;
 use serde_json::{Map, Value};
 use thiserror::Error;
 
-use self::fields::Fields;
+use self::fields::CaseTableReader;
 use crate::decision::{Decision, Outcome};
-use crate::input::words::Word;
+use crate::input::words::PolicyEnum;
 use crate::input::{
-    CarrierScope, Client, ClientKind, DecisionInput, Findings, HubPrincipal, Lane, MarkingClass, ObjectFacts,
-    OriginHub, Principal, Question, Situation,
+    CarrierScope, Client, ClientKind, DecisionContext, DecisionInput, DetectorFindings, HubPrincipal, Lane,
+    MarkingClass, ObjectFacts, OriginHub, PolicyAction, Principal,
 };
 use crate::obligation::Obligation;
+
+pub use self::{ExpectedDecision as Expected, PolicyTestCase as Case}; // former names
 
 mod fields;
 
 /// A policy test case.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Case {
+pub struct PolicyTestCase {
     /// The author's description of the case.
     pub what: String,
     /// The input to decide.
     pub input: DecisionInput,
     /// The expected decision.
-    pub expected: Expected,
+    pub expected: ExpectedDecision,
 }
 
 /// The expected decision. Fields that are `None` are not checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Expected {
+pub struct ExpectedDecision {
     /// Released or held.
     pub outcome: Outcome,
     /// The id of a rule that must be among the deciding rules.
@@ -44,22 +46,22 @@ pub struct Expected {
     pub obligations: Option<BTreeSet<Obligation>>,
 }
 
-impl Case {
+impl PolicyTestCase {
     /// Reads a case.
     ///
     /// # Errors
     /// The first missing key, unknown key or invalid value.
     pub fn read(case: &Map<String, Value>) -> Result<Self, CaseError> {
-        let mut fields = Fields::of("", case);
+        let mut fields = CaseTableReader::of("", case);
         let what = fields.text("what")?.unwrap_or_default();
         let question = fields.text("question")?;
         let question = match &question {
-            None => Question::Release,
+            None => PolicyAction::Release,
             Some(name) => {
-                Question::ALL.into_iter().find(|one| one.action() == name).ok_or_else(|| CaseError::Value {
+                PolicyAction::ALL.into_iter().find(|one| one.action() == name).ok_or_else(|| CaseError::Value {
                     name: "question".to_owned(),
                     value: name.clone(),
-                    expected: Question::ALL.map(Question::action).join(", "),
+                    expected: PolicyAction::ALL.map(PolicyAction::action).join(", "),
                 })?
             }
         };
@@ -71,9 +73,9 @@ impl Case {
         let mut situation = situation(context)?;
         let marking = marking(resource, &mut situation)?;
         let principal = match question {
-            Question::Release | Question::Admit | Question::Withdraw => Principal::Hub(hub(principal)?),
-            Question::Relay => Principal::Carrier(carrier(principal)?),
-            Question::Serve | Question::Export | Question::Train | Question::Read => {
+            PolicyAction::Release | PolicyAction::Admit | PolicyAction::Withdraw => Principal::Hub(hub(principal)?),
+            PolicyAction::Relay => Principal::Carrier(carrier(principal)?),
+            PolicyAction::Serve | PolicyAction::Export | PolicyAction::Train | PolicyAction::Read => {
                 Principal::Client(client(principal)?)
             }
         };
@@ -83,7 +85,7 @@ impl Case {
     }
 }
 
-impl Expected {
+impl ExpectedDecision {
     /// Whether a decision is what was expected.
     pub fn is_met_by(&self, decision: &Decision) -> bool {
         let by_rule = self.rule.as_ref().is_none_or(|id| decision.rules.iter().any(|rule| rule.id == *id));
@@ -92,7 +94,7 @@ impl Expected {
     }
 }
 
-impl fmt::Display for Expected {
+impl fmt::Display for ExpectedDecision {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.outcome == Outcome::Permit { "released" } else { "held" })?;
         if let Some(rule) = &self.rule {
@@ -109,23 +111,23 @@ impl fmt::Display for Expected {
 }
 
 /// Parses `expect = "held by RULE"` and the optional `obligations = [...]`.
-fn expected(fields: &mut Fields<'_>) -> Result<Expected, CaseError> {
+fn expected(fields: &mut CaseTableReader<'_>) -> Result<ExpectedDecision, CaseError> {
     let text = fields.text("expect")?.ok_or_else(|| CaseError::Missing { name: "expect".to_owned() })?;
     let words: Vec<&str> = text.split_whitespace().collect();
     let (outcome, rule) = match words.as_slice() {
         ["released", rest @ ..] => (Outcome::Permit, rest),
         ["held", rest @ ..] => (Outcome::Forbid, rest),
-        _ => return Err(not_an_answer(&text)),
+        _ => return Err(invalid_expectation(&text)),
     };
     let rule = match rule {
         [] => None,
         ["by", rule] => Some((*rule).to_owned()),
-        _ => return Err(not_an_answer(&text)),
+        _ => return Err(invalid_expectation(&text)),
     };
-    Ok(Expected { outcome, rule, obligations: fields.obligations("obligations")? })
+    Ok(ExpectedDecision { outcome, rule, obligations: fields.obligations("obligations")? })
 }
 
-fn not_an_answer(text: &str) -> CaseError {
+fn invalid_expectation(text: &str) -> CaseError {
     let expected = "`held`, `released`, `held by RULE` or `released by RULE`".to_owned();
     CaseError::Value { name: "expect".to_owned(), value: text.to_owned(), expected }
 }
@@ -143,10 +145,10 @@ fn check_export(input: &DecisionInput) -> Result<(), CaseError> {
     }
 }
 
-fn situation(mut context: Fields<'_>) -> Result<Situation, CaseError> {
+fn situation(mut context: CaseTableReader<'_>) -> Result<DecisionContext, CaseError> {
     let own_country = context.country("ownCountry")?.ok_or_else(|| context.missing("ownCountry"))?;
     let now = context.seconds("now")?.unwrap_or(NOW);
-    let situation = Situation {
+    let situation = DecisionContext {
         lane: context.word("lane")?.unwrap_or(Lane::Normal),
         only: context.flag("only")?,
         addressed_groups: context.groups("addressedGroups")?.unwrap_or_default(),
@@ -155,7 +157,7 @@ fn situation(mut context: Fields<'_>) -> Result<Situation, CaseError> {
         exercise: context.flag("exercise")?,
         direct: context.flag("direct")?,
         owner: context.flag("owner")?,
-        ..Situation::new(now, own_country)
+        ..DecisionContext::new(now, own_country)
     };
     let situation = match context.word("surface")? {
         Some(destination) => situation.towards(destination),
@@ -168,7 +170,7 @@ fn situation(mut context: Fields<'_>) -> Result<Situation, CaseError> {
 /// The default time of a case: the start of 2026.
 const NOW: UnixSeconds = UnixSeconds(1_767_225_600);
 
-fn marking(mut resource: Fields<'_>, situation: &mut Situation) -> Result<MarkingClass, CaseError> {
+fn marking(mut resource: CaseTableReader<'_>, situation: &mut DecisionContext) -> Result<MarkingClass, CaseError> {
     let origin = match (resource.hub("origin")?, resource.country("originCountry")?) {
         (None, None) => None,
         (hub, country) => {
@@ -200,7 +202,7 @@ fn marking(mut resource: Fields<'_>, situation: &mut Situation) -> Result<Markin
         identifier_role: resource.word("role")?.unwrap_or_default(),
         tlp_is_default: resource.flag("tlpIsDefault")?,
         held: resource.word("held")?,
-        findings: Findings {
+        findings: DetectorFindings {
             personal_data: resource.words("personalData")?,
             victim_countries: resource.countries("victimCountries")?.unwrap_or_default(),
             victim_sectors: resource.words("victimSectors")?,
@@ -214,7 +216,7 @@ fn marking(mut resource: Fields<'_>, situation: &mut Situation) -> Result<Markin
 /// The default hub id of a case.
 const SOMEBODY: HubId = HubId([0; 16]);
 
-fn hub(mut principal: Fields<'_>) -> Result<HubPrincipal, CaseError> {
+fn hub(mut principal: CaseTableReader<'_>) -> Result<HubPrincipal, CaseError> {
     let country: Country = principal.country("country")?.ok_or_else(|| principal.missing("country"))?;
     let mut roles = principal.texts("roles")?;
     roles.extend(principal.tier("contribution")?.map(|tier| format!("contribution-{tier}")));
@@ -233,13 +235,13 @@ fn hub(mut principal: Fields<'_>) -> Result<HubPrincipal, CaseError> {
     Ok(hub)
 }
 
-fn carrier(mut principal: Fields<'_>) -> Result<CarrierScope, CaseError> {
+fn carrier(mut principal: CaseTableReader<'_>) -> Result<CarrierScope, CaseError> {
     let scope = principal.word("scope")?.ok_or_else(|| principal.missing("scope"))?;
     principal.end()?;
     Ok(scope)
 }
 
-fn client(mut principal: Fields<'_>) -> Result<Client, CaseError> {
+fn client(mut principal: CaseTableReader<'_>) -> Result<Client, CaseError> {
     let plain = Client::new(principal.word::<ClientKind>("kind")?.ok_or_else(|| principal.missing("kind"))?);
     let client = Client {
         cleared: principal.flag("cleared")?,

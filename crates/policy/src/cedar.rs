@@ -11,10 +11,10 @@ use cresset_protocol::ids::{Country, GroupId, HubId};
 use cresset_protocol::object::marking::Tlp;
 
 use crate::error::EngineError;
-use crate::input::words::Word;
+use crate::input::words::PolicyEnum;
 use crate::input::{
-    CONTRIBUTION_TIER_MAX, Client, DecisionInput, HubPrincipal, Lane, MarkingClass, ObjectFacts, Principal, Question,
-    Situation,
+    CONTRIBUTION_TIER_MAX, Client, DecisionContext, DecisionInput, HubPrincipal, Lane, MarkingClass, ObjectFacts,
+    PolicyAction, Principal,
 };
 
 /// The entity id of every `CtiObject`: rules decide about marking classes, never about individual objects.
@@ -23,7 +23,7 @@ pub(crate) const CLASS: &str = "class";
 pub(crate) const CONTENT: &str = "content";
 
 /// Builds Cedar entities from type names that are parsed only once.
-pub(crate) struct Vocabulary {
+pub(crate) struct EntityBuilder {
     hub: EntityTypeName,
     carrier: EntityTypeName,
     client: EntityTypeName,
@@ -32,21 +32,21 @@ pub(crate) struct Vocabulary {
     resource: EntityUid,
     unlabelled: EntityUid,
     /// Caches the most recent resource entity.
-    last: Mutex<Option<(Asked, Entity)>>,
+    last: Mutex<Option<(ResourceInputs, Entity)>>,
 }
 
 /// The inputs that determine a resource entity's attributes.
-struct Asked {
+struct ResourceInputs {
     class: MarkingClass,
     object: ObjectFacts,
     own_country: Country,
     embargoed: bool,
     expired: bool,
-    identifier: Identifier,
+    identifier: IdentifierForm,
 }
 
-impl Asked {
-    fn of(input: &DecisionInput, identifier: Identifier) -> Self {
+impl ResourceInputs {
+    fn of(input: &DecisionInput, identifier: IdentifierForm) -> Self {
         let class = &input.marking;
         let situation = &input.situation;
         Self {
@@ -60,7 +60,7 @@ impl Asked {
     }
 
     /// Whether `input` would produce the same resource entity.
-    fn is(&self, input: &DecisionInput, with: Identifier) -> bool {
+    fn is(&self, input: &DecisionInput, with: IdentifierForm) -> bool {
         let Self { class, object, own_country, embargoed: early, expired: late, identifier } = self;
         let marking = &input.marking;
         let situation = &input.situation;
@@ -71,7 +71,7 @@ impl Asked {
 }
 
 /// A decision input converted for Cedar, reusable for several actions.
-pub(crate) struct Case {
+pub(crate) struct CedarInput {
     principal: EntityUid,
     resource: EntityUid,
     context: Context,
@@ -81,12 +81,12 @@ pub(crate) struct Case {
 
 /// The form in which an identifier would be released.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Identifier {
+pub(crate) enum IdentifierForm {
     Exact,
     Generalised,
 }
 
-impl Case {
+impl CedarInput {
     /// Builds the request for `action`. Tests pass a schema so that Cedar validates the context.
     pub(crate) fn request(&self, action: &EntityUid, schema: Option<&Schema>) -> Result<Request, EngineError> {
         let principal = self.principal.clone();
@@ -95,7 +95,7 @@ impl Case {
     }
 }
 
-impl Vocabulary {
+impl EntityBuilder {
     pub(crate) fn new() -> Result<Self, EngineError> {
         let name = |text: &str| EntityTypeName::from_str(text).map_err(EngineError::cedar);
         Ok(Self {
@@ -118,13 +118,13 @@ impl Vocabulary {
     pub(crate) fn case(
         &self,
         input: &DecisionInput,
-        identifier: Identifier,
+        identifier: IdentifierForm,
         schema: Option<&Schema>,
-    ) -> Result<Case, EngineError> {
+    ) -> Result<CedarInput, EngineError> {
         let (principal, attributes) = self.principal(input);
         let asking = Entity::new(principal.clone(), attributes, HashSet::new()).map_err(EngineError::cedar)?;
         let both = [asking, self.resource(input, identifier)?];
-        Ok(Case {
+        Ok(CedarInput {
             principal,
             resource: self.resource.clone(),
             context: Context::from_pairs(self.context(input)).map_err(EngineError::cedar)?,
@@ -132,8 +132,8 @@ impl Vocabulary {
         })
     }
 
-    pub(crate) fn unlabelled(&self, source: &str) -> Case {
-        Case {
+    pub(crate) fn unlabelled(&self, source: &str) -> CedarInput {
+        CedarInput {
             principal: uid(&self.source, source),
             resource: self.unlabelled.clone(),
             context: Context::empty(),
@@ -150,22 +150,22 @@ impl Vocabulary {
     }
 
     /// Returns the resource entity. It is cached because a plan evaluates the same resource for each hub in turn.
-    fn resource(&self, input: &DecisionInput, identifier: Identifier) -> Result<Entity, EngineError> {
+    fn resource(&self, input: &DecisionInput, identifier: IdentifierForm) -> Result<Entity, EngineError> {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((asked, entity)) = last.as_ref()
             && asked.is(input, identifier)
         {
             return Ok(entity.clone());
         }
-        let asked = Asked::of(input, identifier);
+        let asked = ResourceInputs::of(input, identifier);
         let entity = Entity::new(self.resource.clone(), self.attributes(&asked), HashSet::new());
         let entity = entity.map_err(EngineError::cedar)?;
         *last = Some((asked, entity.clone()));
         Ok(entity)
     }
 
-    fn attributes(&self, asked: &Asked) -> HashMap<String, Expr> {
-        let Asked { class, object, own_country, embargoed, expired, identifier } = asked;
+    fn attributes(&self, asked: &ResourceInputs) -> HashMap<String, Expr> {
+        let ResourceInputs { class, object, own_country, embargoed, expired, identifier } = asked;
         let mut attributes = record([
             ("kind", word(object.kind)),
             ("originCountry", country(&object.origin.map_or(*own_country, |origin| origin.country))),
@@ -175,7 +175,7 @@ impl Vocabulary {
             ("notReleasableTo", countries(&class.not_releasable_to)),
             ("notReleasableToHubs", self.hubs(&class.not_releasable_to_hubs)),
             ("role", word(class.identifier_role)),
-            ("generalised", Expr::new_bool(*identifier == Identifier::Generalised)),
+            ("generalised", Expr::new_bool(*identifier == IdentifierForm::Generalised)),
             ("personalData", Expr::new_set(class.findings.personal_data.iter().map(|data| word(*data)))),
             ("victimCountries", countries(&class.findings.victim_countries)),
             ("victimSectors", Expr::new_set(class.findings.victim_sectors.iter().map(|sector| word(*sector)))),
@@ -215,21 +215,21 @@ impl Vocabulary {
         ]);
         let mut put = |key: &str, value| context.insert(key.to_owned(), value);
         match input.question {
-            Question::Release | Question::Relay => {
+            PolicyAction::Release | PolicyAction::Relay => {
                 put("only", Expr::new_bool(situation.only));
                 put("addressedGroups", groups(&situation.addressed_groups));
                 put("exercise", Expr::new_bool(situation.exercise));
             }
-            Question::Admit => {
+            PolicyAction::Admit => {
                 put("ownGroups", groups(&situation.own_groups));
                 put("direct", Expr::new_bool(situation.direct));
                 if let Some(hub) = &situation.own_hub {
                     put("ownHub", Expr::new_entity_uid(self.hub_uid(hub)));
                 }
             }
-            Question::Withdraw => drop(put("owner", Expr::new_bool(situation.owner))),
-            Question::Export => drop(put("surface", situation.destination().map_or_else(|| text(""), word))),
-            Question::Serve | Question::Train | Question::Read => {}
+            PolicyAction::Withdraw => drop(put("owner", Expr::new_bool(situation.owner))),
+            PolicyAction::Export => drop(put("surface", situation.destination().map_or_else(|| text(""), word))),
+            PolicyAction::Serve | PolicyAction::Train | PolicyAction::Read => {}
         }
         Vec::from_iter(context)
     }
@@ -243,18 +243,18 @@ impl Vocabulary {
     }
 }
 
-pub(crate) fn embargoed(class: &MarkingClass, situation: &Situation) -> bool {
+pub(crate) fn embargoed(class: &MarkingClass, situation: &DecisionContext) -> bool {
     class.not_before.is_some_and(|time| situation.now < time)
 }
 
-pub(crate) fn expired(class: &MarkingClass, situation: &Situation) -> bool {
+pub(crate) fn expired(class: &MarkingClass, situation: &DecisionContext) -> bool {
     class.destroy_by.is_some_and(|time| time <= situation.now)
 }
 
 /// The contribution tier that rules see. Every member is entitled to alerts, TLP:GREEN, TLP:CLEAR and content about victims in its
 /// own country, so for those every hub gets the top tier and no rule can withhold them by tier.
 fn counted_tier(input: &DecisionInput, hub: &HubPrincipal) -> u8 {
-    let owed = input.question == Question::Release
+    let owed = input.question == PolicyAction::Release
         && (input.situation.lane == Lane::Urgent
             || input.marking.tlp <= Tlp::Green
             || input.marking.findings.victim_countries.contains(&hub.country));
@@ -300,7 +300,7 @@ fn text(value: &str) -> Expr {
     Expr::new_string(value.to_owned())
 }
 
-fn word(value: impl Word) -> Expr {
+fn word(value: impl PolicyEnum) -> Expr {
     text(value.word())
 }
 

@@ -11,9 +11,11 @@ use serde::Serialize;
 
 use crate::bundle::{Layer, PolicyBundle};
 use crate::decision::Rule;
-use crate::engine::{AnnotationFault, EngineError, Loading, bounds, never_applies};
-use crate::source::Source;
+use crate::engine::{EngineBuilder, EngineError, RuleAnnotationError, bounds, never_applies};
+use crate::source::PolicySourceText;
 use crate::statement::{Statement, statements};
+
+pub use self::{PolicyCheckReport as Checked, PolicyFinding as Finding, SourceLocation as Place}; // former names
 
 mod dead;
 
@@ -29,7 +31,7 @@ pub enum Severity {
 
 /// Something wrong with the policies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Finding {
+pub struct PolicyFinding {
     /// Error or warning.
     pub severity: Severity,
     /// A description of the problem.
@@ -37,12 +39,12 @@ pub struct Finding {
     /// How to fix the problem.
     pub hint: String,
     /// The location in the source.
-    pub place: Place,
+    pub place: SourceLocation,
 }
 
 /// A span within one source line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Place {
+pub struct SourceLocation {
     /// The file.
     pub file: String,
     /// Line, from 1.
@@ -57,14 +59,14 @@ pub struct Place {
 
 /// The result of checking a policy layer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Checked {
+pub struct PolicyCheckReport {
     /// Rules that load, in the order of the files.
     pub rules: Vec<Arc<Rule>>,
     /// Errors and warnings, in source order.
-    pub findings: Vec<Finding>,
+    pub findings: Vec<PolicyFinding>,
 }
 
-impl Checked {
+impl PolicyCheckReport {
     /// Whether there is no error.
     pub fn is_ok(&self) -> bool {
         self.findings.iter().all(|finding| finding.severity == Severity::Warning)
@@ -75,12 +77,20 @@ impl Checked {
 ///
 /// # Errors
 /// The bundles below do not load.
-pub fn check(source: &Source, layer: Layer, below: &[PolicyBundle]) -> Result<Checked, EngineError> {
+pub fn check(
+    source: &PolicySourceText,
+    layer: Layer,
+    below: &[PolicyBundle],
+) -> Result<PolicyCheckReport, EngineError> {
     bounds::with_stack(|| check_here(source, layer, below))
 }
 
-fn check_here(source: &Source, layer: Layer, below: &[PolicyBundle]) -> Result<Checked, EngineError> {
-    let mut loading = Loading::begin(below.first().ok_or(EngineError::Layers)?)?;
+fn check_here(
+    source: &PolicySourceText,
+    layer: Layer,
+    below: &[PolicyBundle],
+) -> Result<PolicyCheckReport, EngineError> {
+    let mut loading = EngineBuilder::begin(below.first().ok_or(EngineError::Layers)?)?;
     let mut known = Vec::new();
     for bundle in below {
         loading.add(bundle)?;
@@ -89,42 +99,42 @@ fn check_here(source: &Source, layer: Layer, below: &[PolicyBundle]) -> Result<C
             known.extend(bundle.policies.parse::<PolicySet>().iter().flat_map(PolicySet::policies).cloned());
         }
     }
-    let mut checking = Checking { layer, loading, written: Vec::new(), found: Vec::new() };
+    let mut checking = PolicyChecker { layer, loading, written: Vec::new(), found: Vec::new() };
     statements(source.text()).into_iter().for_each(|statement| checking.statement(statement));
-    let Checking { loading, written, mut found, .. } = checking;
+    let PolicyChecker { loading, written, mut found, .. } = checking;
     found.extend(dead::faults(&written, &known));
     found.sort_by_key(|fault| fault.range.start);
     let ids = written.iter().filter_map(|one| one.policy.annotation("id"));
-    Ok(Checked {
+    Ok(PolicyCheckReport {
         rules: ids.filter_map(|id| loading.rule(layer, id)).collect(),
         findings: found.into_iter().map(|fault| fault.finding(source)).collect(),
     })
 }
 
 /// A finding whose byte range has not yet been resolved to a file and line.
-struct Fault {
+struct UnlocatedFinding {
     severity: Severity,
     message: String,
     hint: String,
     range: Range<usize>,
 }
 
-impl Fault {
-    fn finding(self, source: &Source) -> Finding {
+impl UnlocatedFinding {
+    fn finding(self, source: &PolicySourceText) -> PolicyFinding {
         let Self { severity, message, hint, range } = self;
         let place = place(source, range);
-        Finding { severity, message, hint, place }
+        PolicyFinding { severity, message, hint, place }
     }
 }
 
 /// Resolves a byte range to a location, truncated to its first line.
-fn place(source: &Source, range: Range<usize>) -> Place {
+fn place(source: &PolicySourceText, range: Range<usize>) -> SourceLocation {
     let text = source.text();
     let before = text.get(..range.start).unwrap_or(text);
     let line_start = before.rfind('\n').map_or(0, |at| at + 1);
     let (file, line) = source.file_at(before.matches('\n').count() + 1);
     let marked = text.get(range).and_then(|marked| marked.lines().next()).unwrap_or_default();
-    Place {
+    SourceLocation {
         file: file.display().to_string(),
         line,
         column: before.get(line_start..).unwrap_or_default().chars().count() + 1,
@@ -134,7 +144,7 @@ fn place(source: &Source, range: Range<usize>) -> Place {
 }
 
 /// A successfully loaded policy with its source statement.
-struct Written<'a> {
+struct ParsedPolicy<'a> {
     statement: Statement<'a>,
     policy: Policy,
 }
@@ -153,19 +163,19 @@ impl Statement<'_> {
     }
 }
 
-struct Checking<'a> {
+struct PolicyChecker<'a> {
     layer: Layer,
-    loading: Loading,
-    written: Vec<Written<'a>>,
-    found: Vec<Fault>,
+    loading: EngineBuilder,
+    written: Vec<ParsedPolicy<'a>>,
+    found: Vec<UnlocatedFinding>,
 }
 
-impl<'a> Checking<'a> {
+impl<'a> PolicyChecker<'a> {
     fn statement(&mut self, statement: Statement<'a>) {
         if let Some(excess) = bounds::excess(statement.text) {
             let hint = SPLIT.to_owned();
             let range = statement.head();
-            return self.found.push(Fault { severity: Severity::Error, message: excess, hint, range });
+            return self.found.push(UnlocatedFinding { severity: Severity::Error, message: excess, hint, range });
         }
         let parsed: PolicySet = match statement.text.parse() {
             Ok(parsed) => parsed,
@@ -188,13 +198,13 @@ impl<'a> Checking<'a> {
                 EngineError::Word { word, .. } => statement.find(word),
                 _ => statement.head(),
             };
-            return self.found.push(Fault { severity: Severity::Error, message, hint, range });
+            return self.found.push(UnlocatedFinding { severity: Severity::Error, message, hint, range });
         }
         for warning in result.validation_warnings() {
             self.add_cedar(Severity::Warning, statement, &DetailedError::from(warning));
         }
         for policy in parsed.policies() {
-            self.written.push(Written { statement, policy: policy.clone() });
+            self.written.push(ParsedPolicy { statement, policy: policy.clone() });
         }
     }
 
@@ -204,7 +214,7 @@ impl<'a> Checking<'a> {
         let range = label.map_or(statement.head(), |at| statement.start + at.loc.start..statement.start + at.loc.end);
         let hint = error.help.as_ref().or_else(|| label.and_then(|label| label.label.as_ref()));
         let hint = hint.map_or_else(|| GUIDE.to_owned(), |hint| tidy(hint));
-        self.found.push(Fault { severity, message: tidy(&error.message), hint, range });
+        self.found.push(UnlocatedFinding { severity, message: tidy(&error.message), hint, range });
         error.related.iter().for_each(|other| self.add_cedar(severity, statement, other));
     }
 }
@@ -238,18 +248,18 @@ fn words(error: &EngineError) -> (String, String) {
     (message, hint.to_owned())
 }
 
-const fn annotation_hint(fault: AnnotationFault) -> &'static str {
+const fn annotation_hint(fault: RuleAnnotationError) -> &'static str {
     match fault {
-        AnnotationFault::Id => r#"write @id("its-name") above it: log records refer to the rule by this id"#,
-        AnnotationFault::IdTwice => "choose another name",
-        AnnotationFault::Words => r#"write @words("why, in one line") above it: every plan shows them"#,
-        AnnotationFault::Rank => r#"@rank("30") is reported before @rank("40"), and unranked rules come last"#,
-        AnnotationFault::ObligationUnknown => "protocol-spec/06-policy.md lists the obligations",
-        AnnotationFault::ObligationNational => "each hub decides about its own victims, in its national bundle",
-        AnnotationFault::ObligationMisplaced => {
+        RuleAnnotationError::Id => r#"write @id("its-name") above it: log records refer to the rule by this id"#,
+        RuleAnnotationError::IdTwice => "choose another name",
+        RuleAnnotationError::Words => r#"write @words("why, in one line") above it: every plan shows them"#,
+        RuleAnnotationError::Rank => r#"@rank("30") is reported before @rank("40"), and unranked rules come last"#,
+        RuleAnnotationError::ObligationUnknown => "protocol-spec/06-policy.md lists the obligations",
+        RuleAnnotationError::ObligationNational => "each hub decides about its own victims, in its national bundle",
+        RuleAnnotationError::ObligationMisplaced => {
             r#"permit (principal, action == Action::"oblige", resource) adds an obligation"#
         }
-        AnnotationFault::TlpUnknown | AnnotationFault::TlpMisplaced => {
+        RuleAnnotationError::TlpUnknown | RuleAnnotationError::TlpMisplaced => {
             r#"permit (principal == Source::"its id", action == Action::"label", resource) labels what a source leaves unlabelled"#
         }
     }

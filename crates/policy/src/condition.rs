@@ -12,13 +12,13 @@ use serde_json::Value;
 
 /// A subexpression that must evaluate to `holds` for the rule to apply.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Term {
+pub(crate) struct ConditionTerm {
     pub(crate) expr: Arc<Expr>,
     pub(crate) holds: bool,
 }
 
 /// Splits a policy's condition into a conjunction of terms. Returns `None` if Cedar cannot produce a syntax tree.
-pub(crate) fn terms(policy: &Policy) -> Option<Vec<Term>> {
+pub(crate) fn terms(policy: &Policy) -> Option<Vec<ConditionTerm>> {
     let mut terms = Vec::new();
     for clause in policy.to_pst().ok()?.body().clauses().clone() {
         match clause {
@@ -33,7 +33,7 @@ fn clauses(policy: &Policy) -> Vec<Clause> {
     policy.to_pst().map(|policy| policy.body().clauses().clone()).unwrap_or_default()
 }
 
-fn split(expr: &Arc<Expr>, holds: bool, terms: &mut Vec<Term>) {
+fn split(expr: &Arc<Expr>, holds: bool, terms: &mut Vec<ConditionTerm>) {
     match (&**expr, holds) {
         (Expr::UnaryOp { op: UnaryOp::Not, expr }, _) => split(expr, !holds, terms),
         (Expr::BinaryOp { op: BinaryOp::And, left, right }, true)
@@ -43,9 +43,9 @@ fn split(expr: &Arc<Expr>, holds: bool, terms: &mut Vec<Term>) {
         }
         (Expr::BinaryOp { op: BinaryOp::NotEq, left, right }, _) => {
             let equal = Expr::BinaryOp { op: BinaryOp::Eq, left: left.clone(), right: right.clone() };
-            terms.push(Term { expr: Arc::new(equal), holds: !holds });
+            terms.push(ConditionTerm { expr: Arc::new(equal), holds: !holds });
         }
-        _ => terms.push(Term { expr: expr.clone(), holds }),
+        _ => terms.push(ConditionTerm { expr: expr.clone(), holds }),
     }
 }
 
@@ -67,12 +67,12 @@ fn variable(expr: &Expr) -> Option<&'static str> {
 }
 
 /// A Cedar request with its entities, against which subexpressions are evaluated.
-pub(crate) struct Asked<'a> {
+pub(crate) struct CedarRequest<'a> {
     pub(crate) request: &'a Request,
     pub(crate) entities: &'a Entities,
 }
 
-impl Asked<'_> {
+impl CedarRequest<'_> {
     /// The attributes that decided whether the policy applies, with their values; null for an absent one.
     pub(crate) fn decisive(&self, policy: &Policy) -> BTreeMap<String, Value> {
         let mut found = BTreeMap::new();

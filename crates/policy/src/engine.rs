@@ -10,9 +10,9 @@ use cresset_protocol::ids::PolicyDigest;
 use cresset_protocol::object::marking::{Marking, Tlp};
 
 use crate::bundle::PolicyBundle;
-use crate::cedar::{Case, Identifier, Vocabulary, embargoed, expired};
+use crate::cedar::{CedarInput, EntityBuilder, IdentifierForm, embargoed, expired};
 use crate::decision::{DEFAULT_DENY, Decision, EVALUATION_FAILED, Outcome, Rule};
-use crate::input::{CarrierScope, DecisionInput, MarkingClass, Situation};
+use crate::input::{CarrierScope, DecisionContext, DecisionInput, MarkingClass};
 use crate::obligation::Obligation;
 
 pub(crate) mod bounds;
@@ -20,8 +20,10 @@ mod literals;
 mod load;
 mod unlabelled;
 
-pub use crate::error::{AnnotationFault, EngineError};
-pub(crate) use load::{Loading, is_among, never_applies};
+pub use crate::error::{EngineError, RuleAnnotationError};
+pub(crate) use load::{EngineBuilder, is_among, never_applies};
+
+pub use self::RuleAnnotationError as AnnotationFault; // former name
 
 /// The engine version recorded with every decision. It identifies behaviour, so it is kept across a Cedar update that passes the
 /// `released_engines` test. If any decision changes, see [`mod@crate::replay`].
@@ -32,7 +34,7 @@ pub const DECISIONS_CACHED_MAX: usize = 1 << 16;
 
 /// Evaluates decision inputs against a set of loaded bundles.
 pub struct Engine {
-    rulebooks: BTreeMap<&'static str, Rulebook>,
+    rulebooks: BTreeMap<&'static str, ActionPolicies>,
     schema: Schema,
     rules: BTreeMap<String, Arc<Rule>>,
     obligations: BTreeMap<String, Obligation>,
@@ -44,20 +46,20 @@ pub struct Engine {
     schema_digest: [u8; 32],
     clock_matters: bool,
     reads_anchoring: bool,
-    vocabulary: Vocabulary,
+    vocabulary: EntityBuilder,
     cache: RwLock<HashMap<[u8; 32], Arc<Decision>>>,
 }
 
 /// The policies of one action. Split by action because Cedar evaluates every policy in a set.
-struct Rulebook {
+struct ActionPolicies {
     action: EntityUid,
     policies: PolicySet,
 }
 
 /// Obligations are evaluated on `exact`. The action is evaluated on `generalised` if they generalise the identifier.
-struct Cases {
-    exact: Case,
-    generalised: Option<Case>,
+struct CedarInputs {
+    exact: CedarInput,
+    generalised: Option<CedarInput>,
 }
 
 impl Engine {
@@ -114,13 +116,13 @@ impl Engine {
     }
 
     /// Returns a rule's action (the input's, or `oblige`), its policy, and the Cedar input that it was evaluated on.
-    pub(crate) fn asked(&self, input: &DecisionInput, rule: &str) -> Option<(&EntityUid, &Policy, Case)> {
+    pub(crate) fn asked(&self, input: &DecisionInput, rule: &str) -> Option<(&EntityUid, &Policy, CedarInput)> {
         let id = PolicyId::new(rule);
         let find = |action: &str| {
             let rulebook = self.rulebooks.get(action)?;
             Some((&rulebook.action, rulebook.policies.policy(&id)?))
         };
-        let Cases { exact, generalised } = self.cases(input, None)?;
+        let CedarInputs { exact, generalised } = self.cases(input, None)?;
         match find(input.question.action()) {
             Some((action, policy)) => Some((action, policy, generalised.unwrap_or(exact))),
             None => find(load::OBLIGE).map(|(action, policy)| (action, policy, exact)),
@@ -148,7 +150,7 @@ impl Engine {
     }
 
     /// The widest class of hubs that may carry ciphertext of this marking class.
-    pub fn relay(&self, marking: &MarkingClass, situation: &Situation) -> CarrierScope {
+    pub fn relay(&self, marking: &MarkingClass, situation: &DecisionContext) -> CarrierScope {
         let may_carry = |scope: CarrierScope| {
             self.decide(&DecisionInput::relay(marking.clone(), scope, situation.clone())).is_permit()
         };
@@ -161,7 +163,7 @@ impl Engine {
     }
 
     /// [`Engine::relay`] for a marking.
-    pub fn relay_of(&self, marking: &Marking, situation: &Situation) -> CarrierScope {
+    pub fn relay_of(&self, marking: &Marking, situation: &DecisionContext) -> CarrierScope {
         self.relay(&MarkingClass::from(marking), situation)
     }
 
@@ -173,7 +175,7 @@ impl Engine {
     /// `None` if any policy failed to evaluate.
     fn answer(&self, input: &DecisionInput, schema: Option<&Schema>) -> Option<Decision> {
         let question = input.question;
-        let Cases { exact, generalised } = self.cases(input, schema)?;
+        let CedarInputs { exact, generalised } = self.cases(input, schema)?;
         let response = self.ask(generalised.as_ref().unwrap_or(&exact), question.action(), schema)?;
         let mut ids = reasons(&response);
         match response.decision() {
@@ -190,17 +192,17 @@ impl Engine {
     }
 
     /// Converts an input for Cedar. Returns `None` if conversion or evaluation fails.
-    fn cases(&self, input: &DecisionInput, schema: Option<&Schema>) -> Option<Cases> {
-        let exact = self.vocabulary.case(input, Identifier::Exact, schema).ok()?;
+    fn cases(&self, input: &DecisionInput, schema: Option<&Schema>) -> Option<CedarInputs> {
+        let exact = self.vocabulary.case(input, IdentifierForm::Exact, schema).ok()?;
         let generalised = match self.leaves_generalised(input, &exact)? {
-            true => Some(self.vocabulary.case(input, Identifier::Generalised, schema).ok()?),
+            true => Some(self.vocabulary.case(input, IdentifierForm::Generalised, schema).ok()?),
             false => None,
         };
-        Some(Cases { exact, generalised })
+        Some(CedarInputs { exact, generalised })
     }
 
     /// Whether obligations generalise the identifier to a form that it has. Returns `None` if evaluation fails.
-    fn leaves_generalised(&self, input: &DecisionInput, case: &Case) -> Option<bool> {
+    fn leaves_generalised(&self, input: &DecisionInput, case: &CedarInput) -> Option<bool> {
         let coarser = &input.marking.findings.coarser;
         if !self.generalises || coarser.is_empty() || !input.question.hands_out() {
             return Some(false);
@@ -214,7 +216,7 @@ impl Engine {
     }
 
     /// Returns `None` if any policy fails to evaluate: Cedar skips it, and a skipped `forbid` could release too much.
-    fn ask(&self, case: &Case, action: &str, schema: Option<&Schema>) -> Option<Response> {
+    fn ask(&self, case: &CedarInput, action: &str, schema: Option<&Schema>) -> Option<Response> {
         let rulebook = self.rulebooks.get(action)?;
         let request = case.request(&rulebook.action, schema).ok()?;
         let response = Authorizer::new().is_authorized(&request, &rulebook.policies, &case.entities);

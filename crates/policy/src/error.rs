@@ -30,7 +30,7 @@ pub enum EngineError {
         /// The policy.
         policy: String,
         /// What is wrong.
-        fault: AnnotationFault,
+        fault: RuleAnnotationError,
     },
     /// A policy above the baseline could permit more than the layers below.
     #[error(
@@ -99,7 +99,7 @@ impl EngineError {
 
 /// What is wrong with the annotations of a policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub enum AnnotationFault {
+pub enum RuleAnnotationError {
     /// No usable `@id`.
     #[error("`@id` is missing or is not lower-case letters, digits and hyphens")]
     Id,

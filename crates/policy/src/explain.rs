@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use crate::condition::Asked;
+use crate::condition::CedarRequest;
 use crate::decision::{Outcome, Rule};
 use crate::engine::Engine;
 use crate::input::DecisionInput;
@@ -15,24 +15,26 @@ use crate::obligation::Obligation;
 use crate::plan::CONTAINER_HELD;
 use crate::release::ReleaseAudit;
 
+pub use self::{DecisionExplanation as Explained, RuleExplanation as Reason}; // former names
+
 const STRIP: Obligation = Obligation::StripAttribution;
 
 /// The explained decision on one marking class for one hub.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Explained {
+pub struct DecisionExplanation {
     /// Positions of the units in the object, ascending.
     pub units: Vec<u32>,
     /// Whether the hub gets them.
     pub outcome: Outcome,
     /// The deciding rules, ordered by rank.
-    pub reasons: Vec<Reason>,
+    pub reasons: Vec<RuleExplanation>,
     /// The obligations applied to the units before release.
     pub obligations: BTreeSet<Obligation>,
 }
 
 /// A rule, and why it applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Reason {
+pub struct RuleExplanation {
     /// The rule.
     pub rule: Arc<Rule>,
     /// Inputs that decided whether it applies, by the names that policies use (`resource.tlp`); null is an absent one.
@@ -42,7 +44,7 @@ pub struct Reason {
 /// Explains every decision on a recipient, in the order of the units.
 ///
 /// `engine` holds the bundles that the table names; rules that it does not know are left out.
-pub fn explain(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<Explained> {
+pub fn explain(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<DecisionExplanation> {
     let released = table.released_classes(recipient);
     let duties_of = |class| table.answer(class, recipient).map(|answer| &answer.obligations);
     // The container names the author, so if one unit requires stripping attribution, it is stripped from all.
@@ -58,9 +60,10 @@ pub fn explain(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<E
         } else {
             vec![CONTAINER_HELD.to_owned()]
         };
-        let reason =
-            |id: &String| Some(Reason { rule: engine.rule(id)?.clone(), inputs: decisive_inputs(engine, &input, id) });
-        explained.push(Explained {
+        let reason = |id: &String| {
+            Some(RuleExplanation { rule: engine.rule(id)?.clone(), inputs: decisive_inputs(engine, &input, id) })
+        };
+        explained.push(DecisionExplanation {
             units,
             outcome: if goes { Outcome::Permit } else { Outcome::Forbid },
             reasons: rules.iter().filter_map(reason).collect(),
@@ -88,7 +91,7 @@ pub(crate) fn units_by_class(table: &ReleaseAudit) -> BTreeMap<u32, Vec<u32>> {
 pub fn decisive_inputs(engine: &Engine, input: &DecisionInput, rule: &str) -> BTreeMap<String, Value> {
     let asked = engine.asked(input, rule).and_then(|(action, policy, case)| {
         let request = case.request(action, None).ok()?;
-        Some(Asked { request: &request, entities: &case.entities }.decisive(policy))
+        Some(CedarRequest { request: &request, entities: &case.entities }.decisive(policy))
     });
     asked.unwrap_or_default()
 }

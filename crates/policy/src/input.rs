@@ -10,18 +10,22 @@ mod sector;
 mod situation;
 pub(crate) mod words;
 
-pub use class::{Findings, MarkingClass, PersonalData};
+pub use class::{DetectorFindings, MarkingClass, PersonalData};
 pub use principal::{
     CONTRIBUTION_TIER_MAX, CarrierScope, Client, ClientKind, HubPrincipal, Principal, contribution_tier,
 };
 pub use sector::Sector;
-pub(crate) use situation::Destination;
-pub use situation::{Anchoring, Lane, ObjectFacts, OriginHub, Situation, Surface};
+pub(crate) use situation::ExportDestination;
+pub use situation::{Anchoring, DecisionContext, ExportSurface, Lane, ObjectFacts, OriginHub};
+
+pub use self::{
+    DecisionContext as Situation, DetectorFindings as Findings, ExportSurface as Surface, PolicyAction as Question,
+}; // former names
 
 /// The action that a decision is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
-pub enum Question {
+pub enum PolicyAction {
     /// May the content be sent to this hub?
     #[n(0)]
     Release,
@@ -37,7 +41,7 @@ pub enum Question {
     /// May this hub withdraw the object?
     #[n(4)]
     Withdraw,
-    /// May this client export the content for automated use? The situation names the [`Surface`].
+    /// May this client export the content for automated use? The situation names the [`ExportSurface`].
     #[n(5)]
     Export,
     /// May the content train a model whose output goes to this client?
@@ -48,7 +52,7 @@ pub enum Question {
     Read,
 }
 
-impl Question {
+impl PolicyAction {
     /// Every question.
     pub const ALL: [Self; 8] =
         [Self::Release, Self::Relay, Self::Admit, Self::Serve, Self::Withdraw, Self::Export, Self::Train, Self::Read];
@@ -79,7 +83,7 @@ impl Question {
 pub struct DecisionInput {
     /// The action.
     #[n(0)]
-    pub question: Question,
+    pub question: PolicyAction,
     /// The marking class of the content.
     #[n(1)]
     pub marking: MarkingClass,
@@ -88,57 +92,57 @@ pub struct DecisionInput {
     pub principal: Principal,
     /// The context of the decision.
     #[n(3)]
-    pub situation: Situation,
+    pub situation: DecisionContext,
 }
 
 impl DecisionInput {
     /// The input for releasing content to a hub.
-    pub fn release(marking: MarkingClass, hub: HubPrincipal, situation: Situation) -> Self {
-        Self { question: Question::Release, marking, principal: Principal::Hub(hub), situation }
+    pub fn release(marking: MarkingClass, hub: HubPrincipal, situation: DecisionContext) -> Self {
+        Self { question: PolicyAction::Release, marking, principal: Principal::Hub(hub), situation }
     }
 
     /// The input for relaying ciphertext through a class of hubs.
-    pub fn relay(marking: MarkingClass, carriers: CarrierScope, situation: Situation) -> Self {
-        Self { question: Question::Relay, marking, principal: Principal::Carrier(carriers), situation }
+    pub fn relay(marking: MarkingClass, carriers: CarrierScope, situation: DecisionContext) -> Self {
+        Self { question: PolicyAction::Relay, marking, principal: Principal::Carrier(carriers), situation }
     }
 
     /// Admission from a hub; `situation` says whether it came by direct delivery and which groups are ours.
-    pub fn admit(marking: MarkingClass, from: HubPrincipal, situation: Situation) -> Self {
-        Self { question: Question::Admit, marking, principal: Principal::Hub(from), situation }
+    pub fn admit(marking: MarkingClass, from: HubPrincipal, situation: DecisionContext) -> Self {
+        Self { question: PolicyAction::Admit, marking, principal: Principal::Hub(from), situation }
     }
 
     /// The input for showing content to a client of our hub.
-    pub fn serve(marking: MarkingClass, client: Client, situation: Situation) -> Self {
-        Self { question: Question::Serve, marking, principal: Principal::Client(client), situation }
+    pub fn serve(marking: MarkingClass, client: Client, situation: DecisionContext) -> Self {
+        Self { question: PolicyAction::Serve, marking, principal: Principal::Client(client), situation }
     }
 
-    /// The input for exporting to a client. Content that may not be served may not be exported either. [`Surface::Enrichment`]
+    /// The input for exporting to a client. Content that may not be served may not be exported either. [`ExportSurface::Enrichment`]
     /// reveals values to an external service, so it is always decided as for the public.
-    pub fn export(marking: MarkingClass, client: Client, surface: Surface, situation: Situation) -> Self {
-        let client = if surface == Surface::Enrichment { Client::new(ClientKind::Anyone) } else { client };
-        let situation = situation.towards(Destination::Surface(surface));
-        Self { question: Question::Export, marking, principal: Principal::Client(client), situation }
+    pub fn export(marking: MarkingClass, client: Client, surface: ExportSurface, situation: DecisionContext) -> Self {
+        let client = if surface == ExportSurface::Enrichment { Client::new(ClientKind::Anyone) } else { client };
+        let situation = situation.towards(ExportDestination::Surface(surface));
+        Self { question: PolicyAction::Export, marking, principal: Principal::Client(client), situation }
     }
 
     /// The input for exporting to a client's language-model assistant. Rules see the surface `assistant`.
-    pub fn export_to_assistant(marking: MarkingClass, client: Client, situation: Situation) -> Self {
-        let situation = situation.towards(Destination::Assistant);
-        Self { question: Question::Export, marking, principal: Principal::Client(client), situation }
+    pub fn export_to_assistant(marking: MarkingClass, client: Client, situation: DecisionContext) -> Self {
+        let situation = situation.towards(ExportDestination::Assistant);
+        Self { question: PolicyAction::Export, marking, principal: Principal::Client(client), situation }
     }
 
     /// The input for training a model, which may repeat the content to `audience`.
-    pub fn train(marking: MarkingClass, audience: Client, situation: Situation) -> Self {
-        Self { question: Question::Train, marking, principal: Principal::Client(audience), situation }
+    pub fn train(marking: MarkingClass, audience: Client, situation: DecisionContext) -> Self {
+        Self { question: PolicyAction::Train, marking, principal: Principal::Client(audience), situation }
     }
 
     /// Opening records about an object to an auditor, whose groups are the scope of the audit.
-    pub fn read(marking: MarkingClass, auditor: Client, situation: Situation) -> Self {
-        Self { question: Question::Read, marking, principal: Principal::Client(auditor), situation }
+    pub fn read(marking: MarkingClass, auditor: Client, situation: DecisionContext) -> Self {
+        Self { question: PolicyAction::Read, marking, principal: Principal::Client(auditor), situation }
     }
 
     /// A withdrawal that a hub asks for; `situation` says whether it owns the object.
-    pub fn withdraw(marking: MarkingClass, by: HubPrincipal, situation: Situation) -> Self {
-        Self { question: Question::Withdraw, marking, principal: Principal::Hub(by), situation }
+    pub fn withdraw(marking: MarkingClass, by: HubPrincipal, situation: DecisionContext) -> Self {
+        Self { question: PolicyAction::Withdraw, marking, principal: Principal::Hub(by), situation }
     }
 
     /// The canonical bytes.
@@ -154,11 +158,11 @@ impl DecisionInput {
     /// Whether the principal's type suits the action, an export has a destination, and enrichment is decided for the public.
     pub(crate) fn is_sound(&self) -> bool {
         match (self.question, &self.principal) {
-            (Question::Release | Question::Admit | Question::Withdraw, Principal::Hub(_))
-            | (Question::Relay, Principal::Carrier(_))
-            | (Question::Serve | Question::Train | Question::Read, Principal::Client(_)) => true,
-            (Question::Export, Principal::Client(client)) => match self.situation.destination() {
-                Some(Destination::Surface(Surface::Enrichment)) => client.kind == ClientKind::Anyone,
+            (PolicyAction::Release | PolicyAction::Admit | PolicyAction::Withdraw, Principal::Hub(_))
+            | (PolicyAction::Relay, Principal::Carrier(_))
+            | (PolicyAction::Serve | PolicyAction::Train | PolicyAction::Read, Principal::Client(_)) => true,
+            (PolicyAction::Export, Principal::Client(client)) => match self.situation.destination() {
+                Some(ExportDestination::Surface(ExportSurface::Enrichment)) => client.kind == ClientKind::Anyone,
                 destination => destination.is_some(),
             },
             _ => false,

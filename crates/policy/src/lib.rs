@@ -42,12 +42,17 @@ pub use bundle::{Layer, PolicyBundle};
 pub use decision::{Decision, Outcome, Rule};
 pub use engine::{Engine, EngineError};
 pub use input::{
-    CarrierScope, Client, ClientKind, DecisionInput, Findings, HubPrincipal, Lane, MarkingClass, ObjectFacts,
-    Principal, Question, Situation, Surface,
+    CarrierScope, Client, ClientKind, DecisionContext, DecisionInput, DetectorFindings, ExportSurface, HubPrincipal,
+    Lane, MarkingClass, ObjectFacts, PolicyAction, Principal,
 };
 pub use obligation::Obligation;
 pub use overrides::{Interventions, Overrides};
-pub use plan::{Addressing, Carriage, Recipient, ReleasePlan, plan_release, plan_release_in};
+pub use plan::{Addressing, DeliveryMode, Recipient, ReleasePlan, plan_release, plan_release_in};
 pub use release::ReleaseAudit;
-pub use replay::{BundleSet, Replayed, replay};
-pub use source::{Source, SourceError};
+pub use replay::{BundleSet, ReplayResult, replay};
+pub use source::{PolicySourceText, SourceError};
+
+pub use self::{
+    DecisionContext as Situation, DeliveryMode as Carriage, DetectorFindings as Findings, ExportSurface as Surface,
+    PolicyAction as Question, PolicySourceText as Source, ReplayResult as Replayed,
+}; // former names

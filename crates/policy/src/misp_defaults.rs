@@ -5,11 +5,11 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking};
 use cresset_protocol::object::schema::MispSchema;
 use cresset_protocol::object::units::Units;
 
-use crate::detectors::{DetectorError, Detectors, Repeats, Victims, findings_in, stated_kind_in};
+use crate::detectors::{DetectorError, Detectors, RepeatedValueReport, Victims, findings_in, stated_kind_in};
 use crate::engine::Engine;
-use crate::input::{Findings, MarkingClass};
+use crate::input::{DetectorFindings, MarkingClass};
 use crate::obligation::Obligation;
-use crate::plan::{Addressing, Origin, PlanError, PlannedView, Recipient, ReleasePlan, plan_release_in};
+use crate::plan::{Addressing, PlanError, PlannedView, Recipient, ReleaseOrigin, ReleasePlan, plan_release_in};
 
 /// [`plan_release_in`] for a MISP event.
 ///
@@ -20,13 +20,13 @@ pub fn plan_release(
     object: &CtiObject,
     recipients: &[Recipient],
     addressing: &Addressing,
-    origin: &Origin,
+    origin: &ReleaseOrigin,
 ) -> Result<ReleasePlan, PlanError> {
     plan_release_in(&MispSchema, engine, object, recipients, addressing, origin)
 }
 
 /// [`findings_in`] for a unit of a MISP event.
-pub fn findings(unit: &Unit, role: IdentifierRole, victims: &Victims) -> Findings {
+pub fn findings(unit: &Unit, role: IdentifierRole, victims: &Victims) -> DetectorFindings {
     findings_in(&MispSchema, unit, role, victims)
 }
 
@@ -48,7 +48,7 @@ impl Detectors {
     ///
     /// # Errors
     /// As [`Detectors::examine_in`].
-    pub fn examine_with_report(&self, object: &mut CtiObject) -> Result<Repeats, DetectorError> {
+    pub fn examine_with_report(&self, object: &mut CtiObject) -> Result<RepeatedValueReport, DetectorError> {
         self.examine_in(&MispSchema, object)
     }
 }

@@ -14,7 +14,7 @@ use thiserror::Error;
 
 use crate::decision::Rule;
 use crate::engine::Engine;
-use crate::input::{CarrierScope, Lane, ObjectFacts, Situation};
+use crate::input::{CarrierScope, DecisionContext, Lane, ObjectFacts};
 use crate::obligation::Obligation;
 use crate::release::{ReleaseAudit, ReleaseError};
 
@@ -26,7 +26,9 @@ mod unclear;
 
 pub use crate::decision::CONTAINER_HELD;
 pub use crate::misp_defaults::plan_release;
-pub use unclear::Unclear;
+pub use unclear::UnitsAwaitingReview;
+
+pub use self::{DeliveryMode as Carriage, ReleaseOrigin as Origin, UnitsAwaitingReview as Unclear}; // former names
 
 /// A possible recipient: one row of a roster snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,7 +70,7 @@ pub struct Addressing {
 
 /// Who publishes, when and how urgently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Origin {
+pub struct ReleaseOrigin {
     /// The publishing hub, which is excluded from the recipients.
     pub hub: HubId,
     /// Its Member State.
@@ -81,7 +83,7 @@ pub struct Origin {
 
 /// How a view is delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Carriage {
+pub enum DeliveryMode {
     /// Encrypted for an audience, announced and relayed.
     Audience,
     /// Direct delivery only: it holds TLP:RED.
@@ -96,7 +98,7 @@ pub struct PlannedView {
     /// Indices of the units in the object, ascending; the container is among them.
     pub units: Vec<u32>,
     /// How the view is delivered.
-    pub carriage: Carriage,
+    pub carriage: DeliveryMode,
     /// Who may relay the ciphertext: the narrowest scope among the view's units.
     pub relay: CarrierScope,
     /// Strictest marking of the view.
@@ -207,7 +209,7 @@ pub fn plan_release_in(
     object: &CtiObject,
     recipients: &[Recipient],
     addressing: &Addressing,
-    origin: &Origin,
+    origin: &ReleaseOrigin,
 ) -> Result<ReleasePlan, PlanError> {
     let recipients: BTreeMap<HubId, &Recipient> =
         recipients.iter().filter(|r| r.hub != origin.hub).map(|r| (r.hub, r)).collect();
@@ -239,13 +241,13 @@ fn planned_units(object: &CtiObject) -> Result<Vec<PlannedUnit>, PlanError> {
     Ok(planned.collect())
 }
 
-fn situation(object: &CtiObject, addressing: &Addressing, origin: &Origin) -> Situation {
-    Situation {
+fn situation(object: &CtiObject, addressing: &Addressing, origin: &ReleaseOrigin) -> DecisionContext {
+    DecisionContext {
         object: ObjectFacts { kind: object.kind, ..ObjectFacts::default() },
         lane: origin.lane,
         only: addressing.only,
         addressed_groups: addressing.groups.clone(),
-        ..Situation::new(origin.now, origin.country)
+        ..DecisionContext::new(origin.now, origin.country)
     }
 }
 
@@ -282,7 +284,7 @@ fn view(
     }
     let marking = markings.into_iter().cloned().reduce(|a, b| a.merge(&b)).unwrap_or_else(|| Marking::new(Tlp::Red));
     let relay = classes.keys().filter_map(|class| audit.relay.get(*class as usize)).min().copied();
-    let carriage = if marking.tlp == Tlp::Red { Carriage::Direct } else { Carriage::Audience };
+    let carriage = if marking.tlp == Tlp::Red { DeliveryMode::Direct } else { DeliveryMode::Audience };
     PlannedView { hubs, units: indices, carriage, relay: relay.unwrap_or(CarrierScope::Nobody), marking, obligations }
 }
 

@@ -10,9 +10,11 @@ use thiserror::Error;
 
 use crate::decision::Outcome;
 use crate::engine::ENGINE_VERSION;
-use crate::input::{CarrierScope, DecisionInput, HubPrincipal, MarkingClass, ObjectFacts, Situation};
+use crate::input::{CarrierScope, DecisionContext, DecisionInput, HubPrincipal, MarkingClass, ObjectFacts};
 use crate::obligation::Obligation;
 use crate::overrides::{Interventions, Overrides};
+
+pub use self::RecordedDecision as Answer; // former name
 
 /// The whole decision table of one publish call.
 ///
@@ -37,7 +39,7 @@ pub struct ReleaseAudit {
     pub version: ObjectVersion,
     /// The circumstances, the same for every decision.
     #[n(5)]
-    pub situation: Situation,
+    pub situation: DecisionContext,
     /// Hubs that the caller named with `--to`.
     #[n(6)]
     pub named: BTreeSet<HubId>,
@@ -52,7 +54,7 @@ pub struct ReleaseAudit {
     pub recipients: Vec<HubPrincipal>,
     /// The distinct decisions, in order of first use.
     #[n(10)]
-    pub answers: Vec<Answer>,
+    pub answers: Vec<RecordedDecision>,
     /// Index into `answers` for every marking class and recipient.
     #[n(11)]
     pub decisions: Vec<u32>,
@@ -82,7 +84,7 @@ pub struct UnitRun {
 /// A decision without its input.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(map)]
-pub struct Answer {
+pub struct RecordedDecision {
     /// Permit or forbid.
     #[n(0)]
     pub outcome: Outcome,
@@ -94,7 +96,7 @@ pub struct Answer {
     pub obligations: BTreeSet<Obligation>,
 }
 
-impl Answer {
+impl RecordedDecision {
     /// The obligations that change content.
     fn changes(&self) -> BTreeSet<Obligation> {
         self.obligations.iter().copied().filter(|duty| duty.changes_content()).collect()
@@ -165,7 +167,7 @@ impl ReleaseAudit {
     }
 
     /// The logged answer for a class and a recipient, by their indices.
-    pub fn answer(&self, class: u32, recipient: usize) -> Option<&Answer> {
+    pub fn answer(&self, class: u32, recipient: usize) -> Option<&RecordedDecision> {
         let at = usize::try_from(class).ok()?.checked_mul(self.recipients.len())?.checked_add(recipient)?;
         let answer = *self.decisions.get(at)?;
         self.answers.get(usize::try_from(answer).ok()?)
@@ -196,7 +198,7 @@ impl ReleaseAudit {
             let released: BTreeMap<u32, BTreeSet<Obligation>> = self
                 .released_classes(at)
                 .into_iter()
-                .map(|class| (class, self.answer(class, at).map(Answer::changes).unwrap_or_default()))
+                .map(|class| (class, self.answer(class, at).map(RecordedDecision::changes).unwrap_or_default()))
                 .collect();
             if !released.is_empty() {
                 groups.entry(released).or_default().push(recipient.hub);
@@ -237,14 +239,14 @@ impl ReleaseAudit {
 
     /// Checks that the situation is valid for a release of the hub's own object, and matches the table.
     fn check_situation(&self) -> Result<(), ReleaseError> {
-        let Situation { now, lane, only, addressed_groups, own_country, exercise, object, .. } = &self.situation;
-        let of_a_release = Situation {
+        let DecisionContext { now, lane, only, addressed_groups, own_country, exercise, object, .. } = &self.situation;
+        let of_a_release = DecisionContext {
             lane: *lane,
             only: *only,
             addressed_groups: addressed_groups.clone(),
             exercise: *exercise,
             object: ObjectFacts { kind: object.kind, ..ObjectFacts::default() },
-            ..Situation::new(*now, *own_country)
+            ..DecisionContext::new(*now, *own_country)
         };
         require(self.situation == of_a_release, "the decision context is invalid for a release")?;
         let container = self.container_class().and_then(|class| self.classes.get(class as usize));

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::decision::Rule;
 use crate::obligation::Obligation;
-use crate::plan::{Carriage, HubPlan, PlannedUnit, ReleasePlan};
+use crate::plan::{DeliveryMode, HubPlan, PlannedUnit, ReleasePlan};
 
 /// The JSON form of a release plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -163,8 +163,8 @@ fn how(plan: &ReleasePlan, hub: &HubPlan) -> String {
     let duties: BTreeSet<Obligation> = view.obligations.values().flatten().copied().collect();
     let done: String = duties.into_iter().map(|duty| format!(", {}", duty.done())).collect();
     match view.carriage {
-        Carriage::Audience => format!(": view {number}{shared}, relayed by {}{done}", view.relay.words()),
-        Carriage::Direct => format!(": view {number}{shared}, direct delivery only{done}"),
+        DeliveryMode::Audience => format!(": view {number}{shared}, relayed by {}{done}", view.relay.words()),
+        DeliveryMode::Direct => format!(": view {number}{shared}, direct delivery only{done}"),
     }
 }
 
@@ -229,8 +229,8 @@ fn view_json(view: &crate::plan::PlannedView) -> ViewJson {
     ViewJson {
         hubs: view.hubs.iter().map(ToString::to_string).collect(),
         carriage: match view.carriage {
-            Carriage::Audience => "audience",
-            Carriage::Direct => "direct",
+            DeliveryMode::Audience => "audience",
+            DeliveryMode::Direct => "direct",
         },
         relay: view.relay.words(),
         tlp: view.marking.tlp.label(),

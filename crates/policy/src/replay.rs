@@ -12,13 +12,15 @@ use cresset_protocol::ids::{HubId, PolicyDigest};
 
 use crate::bundle::PolicyBundle;
 use crate::engine::Engine;
-use crate::release::{Answer, ReleaseAudit};
+use crate::release::{RecordedDecision, ReleaseAudit};
+
+pub use self::ReplayResult as Replayed; // former name
 
 /// An engine that decisions can be replayed with.
 struct Evaluator {
     /// As recorded. A literal, so that changing the current name cannot rename a released engine.
     name: &'static str,
-    replay: fn(&ReleaseAudit, &BundleSet) -> Replayed,
+    replay: fn(&ReleaseAudit, &BundleSet) -> ReplayResult,
 }
 
 /// Every released engine, oldest first. Entries are never removed.
@@ -78,7 +80,7 @@ impl BundleSet {
 /// The result of replaying one record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
-pub enum Replayed {
+pub enum ReplayResult {
     /// Every decision matches the log.
     Confirmed {
         /// Decisions evaluated.
@@ -108,39 +110,39 @@ pub enum Replayed {
 }
 
 /// Evaluates every decision of a record again, with the engine and the bundles that it names.
-pub fn replay(audit: &ReleaseAudit, bundles: &BundleSet) -> Replayed {
+pub fn replay(audit: &ReleaseAudit, bundles: &BundleSet) -> ReplayResult {
     if let Err(error) = audit.check() {
-        return Replayed::Malformed { reason: error.to_string() };
+        return ReplayResult::Malformed { reason: error.to_string() };
     }
     match EVALUATORS.iter().find(|evaluator| evaluator.name == audit.engine) {
         Some(evaluator) => (evaluator.replay)(audit, bundles),
-        None => Replayed::NotReplayed { reason: format!("decided by engine `{}`", audit.engine) },
+        None => ReplayResult::NotReplayed { reason: format!("decided by engine `{}`", audit.engine) },
     }
 }
 
 /// [`replay`] with the evaluator that hubs use today.
-fn replay_current(audit: &ReleaseAudit, bundles: &BundleSet) -> Replayed {
+fn replay_current(audit: &ReleaseAudit, bundles: &BundleSet) -> ReplayResult {
     match bundles.engine(&audit.bundles) {
         Ok(engine) if engine.schema_digest() != audit.schema => {
-            Replayed::Malformed { reason: "the schema digest does not match the bundles".to_owned() }
+            ReplayResult::Malformed { reason: "the schema digest does not match the bundles".to_owned() }
         }
         Ok(engine) => replay_with(audit, &engine),
-        Err(reason) => Replayed::NotReplayed { reason },
+        Err(reason) => ReplayResult::NotReplayed { reason },
     }
 }
 
-fn replay_with(audit: &ReleaseAudit, engine: &Engine) -> Replayed {
+fn replay_with(audit: &ReleaseAudit, engine: &Engine) -> ReplayResult {
     let mut decisions = 0;
     for (class, marking) in (0u32..).zip(&audit.classes) {
         for (at, recipient) in audit.recipients.iter().enumerate() {
             let (Some(input), Some(logged)) = (audit.input(class, at), audit.answer(class, at)) else {
-                return Replayed::Malformed { reason: "a decision is missing".to_owned() };
+                return ReplayResult::Malformed { reason: "a decision is missing".to_owned() };
             };
-            let found = Answer::from(engine.decide(&input).as_ref());
+            let found = RecordedDecision::from(engine.decide(&input).as_ref());
             if found != *logged {
                 let logged = logged.to_string();
                 let found = found.to_string();
-                return Replayed::Differs { class, hub: Some(recipient.hub), logged, found };
+                return ReplayResult::Differs { class, hub: Some(recipient.hub), logged, found };
             }
             decisions += 1;
         }
@@ -148,14 +150,14 @@ fn replay_with(audit: &ReleaseAudit, engine: &Engine) -> Replayed {
         let logged = audit.relay.get(class as usize).copied();
         if logged != Some(found) {
             let logged = logged.map_or("nothing", |scope| scope.words()).to_owned();
-            return Replayed::Differs { class, hub: None, logged, found: found.words().to_owned() };
+            return ReplayResult::Differs { class, hub: None, logged, found: found.words().to_owned() };
         }
         decisions += 1;
     }
-    Replayed::Confirmed { decisions }
+    ReplayResult::Confirmed { decisions }
 }
 
-impl std::fmt::Display for Answer {
+impl std::fmt::Display for RecordedDecision {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{:?} by {}", self.outcome, self.rules.join(", "))?;
         let duties: Vec<&str> = self.obligations.iter().map(|duty| duty.name()).collect();

@@ -10,6 +10,8 @@ use thiserror::Error;
 
 use crate::bundle::{BUNDLE_BYTES_MAX, Layer, PolicyBundle};
 
+pub use self::PolicySourceText as Source; // former name
+
 /// Maximum number of files in a source.
 pub const SOURCE_FILES_MAX: usize = 64;
 /// Maximum total size of a source's text. The rest of a bundle is reserved for its schema and name.
@@ -18,13 +20,13 @@ const EXTENSION: &str = "cedar";
 
 /// The text of one or several files, in order of their names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Source {
+pub struct PolicySourceText {
     text: String,
     /// Each file with the number of lines that precede it in `text`.
     files: Vec<(usize, PathBuf)>,
 }
 
-impl Source {
+impl PolicySourceText {
     /// Reads a file, or every `*.cedar` file of a directory.
     ///
     /// # Errors
@@ -139,7 +141,7 @@ mod tests {
         write("b.cedar", "b1\nb2");
         write("a.cedar", "a1\n");
         write("cases.toml", "not a policy");
-        let source = Source::read(directory.path()).unwrap();
+        let source = PolicySourceText::read(directory.path()).unwrap();
         assert_eq!(source.text(), "a1\nb1\nb2\n");
         let name = |line| {
             let (path, line) = source.file_at(line);
@@ -152,13 +154,13 @@ mod tests {
     fn a_source_is_bounded() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a.cedar");
-        assert!(matches!(Source::read(directory.path()), Err(SourceError::Empty { .. })));
-        assert!(matches!(Source::read(&path), Err(SourceError::Read { .. })));
+        assert!(matches!(PolicySourceText::read(directory.path()), Err(SourceError::Empty { .. })));
+        assert!(matches!(PolicySourceText::read(&path), Err(SourceError::Read { .. })));
         fs::write(&path, "x".repeat(SOURCE_BYTES_MAX)).unwrap();
-        assert!(matches!(Source::read(&path), Err(SourceError::TooLarge { .. })));
+        assert!(matches!(PolicySourceText::read(&path), Err(SourceError::TooLarge { .. })));
         fs::write(&path, [0xff]).unwrap();
-        assert!(matches!(Source::read(&path), Err(SourceError::Read { .. })));
+        assert!(matches!(PolicySourceText::read(&path), Err(SourceError::Read { .. })));
         (0..SOURCE_FILES_MAX).for_each(|n| fs::write(directory.path().join(format!("{n}.cedar")), "").unwrap());
-        assert!(matches!(Source::read(directory.path()), Err(SourceError::TooMany { .. })));
+        assert!(matches!(PolicySourceText::read(directory.path()), Err(SourceError::TooMany { .. })));
     }
 }

@@ -35,29 +35,29 @@ pub(crate) fn bare_policies(text: &str) -> Vec<String> {
 /// The text with a blank for each byte of a comment or of something in quotes.
 fn without_quotes_and_comments(text: &str) -> String {
     #[derive(PartialEq)]
-    enum Within {
+    enum LexerState {
         Code,
         Quotes,
         Comment,
     }
-    let mut within = Within::Code;
+    let mut within = LexerState::Code;
     let mut bare = String::with_capacity(text.len());
     let mut characters = text.chars().peekable();
     while let Some(character) = characters.next() {
         let mut blank = character.len_utf8();
         within = match (within, character) {
-            (Within::Code, '"') => Within::Quotes,
-            (Within::Code, '/') if characters.peek() == Some(&'/') => Within::Comment,
-            (Within::Code, _) if character.is_ascii() => {
+            (LexerState::Code, '"') => LexerState::Quotes,
+            (LexerState::Code, '/') if characters.peek() == Some(&'/') => LexerState::Comment,
+            (LexerState::Code, _) if character.is_ascii() => {
                 bare.push(character);
                 blank = 0;
-                Within::Code
+                LexerState::Code
             }
-            (Within::Quotes, '\\') => {
+            (LexerState::Quotes, '\\') => {
                 blank += characters.next().map_or(0, char::len_utf8);
-                Within::Quotes
+                LexerState::Quotes
             }
-            (Within::Quotes, '"') | (Within::Comment, '\n') => Within::Code,
+            (LexerState::Quotes, '"') | (LexerState::Comment, '\n') => LexerState::Code,
             (within, _) => within,
         };
         bare.extend(std::iter::repeat_n(' ', blank));

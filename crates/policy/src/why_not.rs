@@ -12,9 +12,11 @@ use crate::explain::units_by_class;
 use crate::input::{DecisionInput, Principal};
 use crate::release::ReleaseAudit;
 
+pub use self::{ReleaseSuggestions as WhyNot, SuggestedChange as Change, SuggestionBudget as Tries}; // former names
+
 /// A change that might allow a release, ordered from least to most effort.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Change {
+pub enum SuggestedChange {
     /// Publish with `--to` this hub.
     NameHub,
     /// Publish with `--group`, naming a group that the hub is in.
@@ -47,11 +49,11 @@ pub enum Change {
 
 /// Ways for a hub to get the units of one marking class.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WhyNot {
+pub struct ReleaseSuggestions {
     /// Positions of the units, ascending.
     pub units: Vec<u32>,
     /// Minimal sets of changes that allow the release, easiest first. Empty if the search found none.
-    pub ways: Vec<Vec<Change>>,
+    pub ways: Vec<Vec<SuggestedChange>>,
 }
 
 /// Maximum number of changes in one suggestion.
@@ -64,15 +66,15 @@ const TRIES_MAX: usize = 10_000;
 
 /// The remaining number of change sets that the search may try.
 #[derive(Clone, Copy, Debug)]
-pub struct Tries(usize);
+pub struct SuggestionBudget(usize);
 
-impl Default for Tries {
+impl Default for SuggestionBudget {
     fn default() -> Self {
         Self(TRIES_MAX)
     }
 }
 
-impl Tries {
+impl SuggestionBudget {
     /// Whether the budget is spent, so that results may be incomplete.
     pub const fn are_used_up(&self) -> bool {
         self.0 == 0
@@ -85,8 +87,8 @@ pub fn why_not(
     table: &ReleaseAudit,
     recipient: usize,
     groups: &BTreeSet<GroupId>,
-    tries: &mut Tries,
-) -> Vec<WhyNot> {
+    tries: &mut SuggestionBudget,
+) -> Vec<ReleaseSuggestions> {
     let released = table.released_classes(recipient);
     let container = table.container_class().and_then(|class| table.input(class, recipient));
     let mut found = Vec::new();
@@ -95,18 +97,24 @@ pub fn why_not(
         // A unit is released only with its container, so the changes must permit both.
         let mut both: Vec<DecisionInput> = container.iter().filter(|one| **one != input).cloned().collect();
         both.push(input);
-        found.push(WhyNot { units, ways: ways(engine, &both, groups, tries) });
+        found.push(ReleaseSuggestions { units, ways: ways(engine, &both, groups, tries) });
     }
     found.sort_by(|a, b| a.units.cmp(&b.units));
     found
 }
 
 /// The smallest sets of changes under which everything is permitted.
-fn ways(engine: &Engine, inputs: &[DecisionInput], groups: &BTreeSet<GroupId>, tries: &mut Tries) -> Vec<Vec<Change>> {
-    let candidates: BTreeSet<Change> = inputs.iter().flat_map(|input| candidates(input, groups)).collect();
-    let candidates: Vec<Change> = candidates.into_iter().collect();
-    let permitted = |way: &[Change]| inputs.iter().all(|input| engine.evaluate(&changed(input, way)).is_permit());
-    let mut found: Vec<Vec<Change>> = Vec::new();
+fn ways(
+    engine: &Engine,
+    inputs: &[DecisionInput],
+    groups: &BTreeSet<GroupId>,
+    tries: &mut SuggestionBudget,
+) -> Vec<Vec<SuggestedChange>> {
+    let candidates: BTreeSet<SuggestedChange> = inputs.iter().flat_map(|input| candidates(input, groups)).collect();
+    let candidates: Vec<SuggestedChange> = candidates.into_iter().collect();
+    let permitted =
+        |way: &[SuggestedChange]| inputs.iter().all(|input| engine.evaluate(&changed(input, way)).is_permit());
+    let mut found: Vec<Vec<SuggestedChange>> = Vec::new();
     for size in 1..=CHANGES_MAX {
         for way in combinations(&candidates, size) {
             if found.len() == WAYS_MAX || tries.are_used_up() {
@@ -125,12 +133,12 @@ fn ways(engine: &Engine, inputs: &[DecisionInput], groups: &BTreeSet<GroupId>, t
 }
 
 /// Whether `way` has a change of the same variant. Once a stricter label suffices, laxer ones need not be suggested.
-fn has_kind(way: &[Change], change: &Change) -> bool {
+fn has_kind(way: &[SuggestedChange], change: &SuggestedChange) -> bool {
     way.iter().any(|one| std::mem::discriminant(one) == std::mem::discriminant(change))
 }
 
 /// Every choice of `size` items, in order, without two of one kind.
-fn combinations(items: &[Change], size: usize) -> Vec<Vec<Change>> {
+fn combinations(items: &[SuggestedChange], size: usize) -> Vec<Vec<SuggestedChange>> {
     if size == 0 {
         return vec![Vec::new()];
     }
@@ -144,41 +152,44 @@ fn combinations(items: &[Change], size: usize) -> Vec<Vec<Change>> {
 }
 
 /// Changes that could make a difference to this input.
-fn candidates(input: &DecisionInput, groups: &BTreeSet<GroupId>) -> Vec<Change> {
+fn candidates(input: &DecisionInput, groups: &BTreeSet<GroupId>) -> Vec<SuggestedChange> {
     let Principal::Hub(hub) = &input.principal else { return Vec::new() };
     let marking = &input.marking;
     let situation = &input.situation;
     let countries = &marking.releasable_to;
     let elsewhere = countries.as_ref().is_some_and(|list| !list.contains(&hub.country));
     let single = [
-        (!hub.named).then_some(Change::NameHub),
-        situation.only.then_some(Change::WithoutOnly),
-        marking.not_before.filter(|time| situation.now < *time).map(Change::Wait),
-        (marking.exercise && !situation.exercise).then_some(Change::WholeExercise),
+        (!hub.named).then_some(SuggestedChange::NameHub),
+        situation.only.then_some(SuggestedChange::WithoutOnly),
+        marking.not_before.filter(|time| situation.now < *time).map(SuggestedChange::Wait),
+        (marking.exercise && !situation.exercise).then_some(SuggestedChange::WholeExercise),
         (marking.identifier_role != IdentifierRole::Attacker || marking.held == Some(HeldReason::UnknownRole))
-            .then_some(Change::AttackersIdentifier),
+            .then_some(SuggestedChange::AttackersIdentifier),
         matches!(marking.held, Some(HeldReason::UnknownLabel | HeldReason::LookAlikeLabel))
-            .then_some(Change::CorrectLabel),
-        (elsewhere || marking.not_releasable_to.contains(&hub.country)).then_some(Change::AllowCountry(hub.country)),
+            .then_some(SuggestedChange::CorrectLabel),
+        (elsewhere || marking.not_releasable_to.contains(&hub.country))
+            .then_some(SuggestedChange::AllowCountry(hub.country)),
         (marking.releasable_to_hubs.is_some() || marking.not_releasable_to_hubs.contains(&hub.hub))
-            .then_some(Change::AllowHub),
-        marking.groups.is_some().then_some(Change::LiftGroups),
-        marking.destroy_by.filter(|time| *time <= situation.now).map(|_| Change::KeepLonger),
-        (hub.status != HubStatus::Active).then_some(Change::ActiveMember),
+            .then_some(SuggestedChange::AllowHub),
+        marking.groups.is_some().then_some(SuggestedChange::LiftGroups),
+        marking.destroy_by.filter(|time| *time <= situation.now).map(|_| SuggestedChange::KeepLonger),
+        (hub.status != HubStatus::Active).then_some(SuggestedChange::ActiveMember),
     ];
-    let addressed = groups.difference(&situation.addressed_groups).take(GROUPS_MAX).copied().map(Change::AddressGroup);
+    let addressed =
+        groups.difference(&situation.addressed_groups).take(GROUPS_MAX).copied().map(SuggestedChange::AddressGroup);
     let joined = marking.groups.iter().flat_map(|list| list.difference(&hub.groups)).take(GROUPS_MAX).copied();
-    let labels = Tlp::ALL.into_iter().filter(|tlp| *tlp < marking.tlp).map(|tlp| Change::Relabel(Reverse(tlp)));
-    single.into_iter().flatten().chain(addressed).chain(joined.map(Change::JoinGroup)).chain(labels).collect()
+    let labels =
+        Tlp::ALL.into_iter().filter(|tlp| *tlp < marking.tlp).map(|tlp| SuggestedChange::Relabel(Reverse(tlp)));
+    single.into_iter().flatten().chain(addressed).chain(joined.map(SuggestedChange::JoinGroup)).chain(labels).collect()
 }
 
-fn changed(input: &DecisionInput, way: &[Change]) -> DecisionInput {
+fn changed(input: &DecisionInput, way: &[SuggestedChange]) -> DecisionInput {
     let mut input = input.clone();
     way.iter().for_each(|change| change.apply(&mut input));
     input
 }
 
-impl Change {
+impl SuggestedChange {
     fn apply(&self, input: &mut DecisionInput) {
         let Principal::Hub(hub) = &mut input.principal else { return };
         let marking = &mut input.marking;

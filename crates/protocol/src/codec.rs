@@ -14,6 +14,8 @@ use thiserror::Error;
 
 use crate::limits::{CBOR_ITEMS_MAX, EXTENSION_KEY_MIN, NESTING_DEPTH_MAX};
 
+pub use self::CanonicalViolation as CanonicalFault; // former name
+
 /// A decoded value together with the only bytes that encode it.
 ///
 /// Digests and signatures cover [`Canonical::bytes`], never a re-encoding, so that extension keys stay covered.
@@ -63,7 +65,7 @@ impl<T: Encode<()> + for<'b> Decode<'b, ()>> Canonical<T> {
 pub fn encode<T: Encode<()>>(value: &T) -> Vec<u8> {
     // Most rows and records fit; growing from nothing would reallocate five times on the way.
     let mut out = Vec::with_capacity(128);
-    minicbor::encode(value, Appended(&mut out)).expect("writing to a Vec cannot fail");
+    minicbor::encode(value, VecWriter(&mut out)).expect("writing to a Vec cannot fail");
     out
 }
 
@@ -78,7 +80,7 @@ pub fn decode<T: Encode<()> + for<'b> Decode<'b, ()>>(bytes: &[u8], bytes_max: u
     let stripped = check_and_strip_extensions(bytes)?;
     let value: T = minicbor::decode(bytes).map_err(|e| CodecError::Shape(e.to_string()))?;
     // Whatever the type skipped (unknown keys, over-long arrays) is missing from the re-encoding.
-    let mut expected = Expected(&stripped);
+    let mut expected = ComparingWriter(&stripped);
     match minicbor::encode(&value, &mut expected) {
         Ok(()) if expected.0.is_empty() => Ok(value),
         // A type that knows an extension re-encodes it, so compare both sides without extensions.
@@ -91,15 +93,15 @@ pub fn decode<T: Encode<()> + for<'b> Decode<'b, ()>>(bytes: &[u8], bytes_max: u
 /// which proves it canonical. On `None`, fall back to [`decode`].
 pub(crate) fn decode_front<T: Encode<()> + for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Option<(T, usize)> {
     let value = minicbor::decode(bytes).ok()?;
-    let mut expected = Expected(bytes);
+    let mut expected = ComparingWriter(bytes);
     minicbor::encode(&value, &mut expected).ok()?;
     Some((value, bytes.len() - expected.0.len()))
 }
 
 /// Appends to a buffer. Unlike minicbor's writer it is inlined, because most writes for a large object are a single byte.
-pub(crate) struct Appended<'a>(pub(crate) &'a mut Vec<u8>);
+pub(crate) struct VecWriter<'a>(pub(crate) &'a mut Vec<u8>);
 
-impl minicbor::encode::Write for Appended<'_> {
+impl minicbor::encode::Write for VecWriter<'_> {
     type Error = std::convert::Infallible;
 
     #[inline]
@@ -110,9 +112,9 @@ impl minicbor::encode::Write for Appended<'_> {
 }
 
 /// A writer that compares its input with the expected bytes, to avoid copying a large object.
-struct Expected<'a>(&'a [u8]);
+struct ComparingWriter<'a>(&'a [u8]);
 
-impl minicbor::encode::Write for Expected<'_> {
+impl minicbor::encode::Write for ComparingWriter<'_> {
     type Error = ();
 
     #[inline]
@@ -131,7 +133,7 @@ pub fn bytes_head(bytes: &[u8]) -> Option<(u64, usize)> {
     head[0] ^= BYTE_STRING;
     let mut number = minicbor::Decoder::new(&head);
     let length = number.u64().ok()?;
-    Some((length, number.position())).filter(|(_, octets)| *octets <= bytes.len())
+    Some((length, number.position())).filter(|(_, size)| *size <= bytes.len())
 }
 
 /// Checks that `bytes` is exactly one item of the deterministic profile.
@@ -139,7 +141,7 @@ pub fn bytes_head(bytes: &[u8]) -> Option<(u64, usize)> {
 /// # Errors
 /// The first violation of the profile, with its offset.
 pub fn check_canonical(bytes: &[u8]) -> Result<(), CodecError> {
-    Walker::finds_extensions(bytes).map(drop)
+    CborValidator::finds_extensions(bytes).map(drop)
 }
 
 /// Returns the end offset of the first CBOR item, or `None` if the item is incomplete.
@@ -147,10 +149,10 @@ pub fn check_canonical(bytes: &[u8]) -> Result<(), CodecError> {
 /// # Errors
 /// As [`check_canonical`]. Fails at the first invalid byte, so the caller need not read the rest.
 pub(crate) fn item_end(bytes: &[u8]) -> Result<Option<usize>, CodecError> {
-    let mut walker = Walker::new(bytes, None);
+    let mut walker = CborValidator::new(bytes, None);
     match walker.item(0, true) {
         Ok(()) => Ok(Some(walker.at)),
-        Err(CodecError::NotCanonical { fault: CanonicalFault::Truncated, .. }) => Ok(None),
+        Err(CodecError::NotCanonical { fault: CanonicalViolation::Truncated, .. }) => Ok(None),
         Err(error) => Err(error),
     }
 }
@@ -173,7 +175,7 @@ pub enum CodecError {
         /// Offset of the offending item.
         offset: usize,
         /// What is wrong there.
-        fault: CanonicalFault,
+        fault: CanonicalViolation,
     },
     /// Canonical, but not of the expected shape.
     #[error("unexpected CBOR shape: {0}")]
@@ -193,7 +195,7 @@ impl CodecError {
 /// A violation of the deterministic CBOR profile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub enum CanonicalFault {
+pub enum CanonicalViolation {
     /// Input ends inside an item.
     #[error("truncated")]
     Truncated,
@@ -234,15 +236,15 @@ pub enum CanonicalFault {
 
 /// Validates one item and returns it without extension entries. Copies only if there are any.
 fn check_and_strip_extensions(bytes: &[u8]) -> Result<Cow<'_, [u8]>, CodecError> {
-    if !Walker::finds_extensions(bytes)? {
+    if !CborValidator::finds_extensions(bytes)? {
         return Ok(Cow::Borrowed(bytes));
     }
-    let mut walker = Walker::new(bytes, Some(Vec::with_capacity(bytes.len())));
+    let mut walker = CborValidator::new(bytes, Some(Vec::with_capacity(bytes.len())));
     walker.item(0, true)?;
     Ok(Cow::Owned(walker.out.unwrap_or_default()))
 }
 
-struct Walker<'a> {
+struct CborValidator<'a> {
     input: &'a [u8],
     at: usize,
     items: usize,
@@ -260,7 +262,7 @@ const MAJOR_MAP: u8 = 5;
 const MAJOR_TAG: u8 = 6;
 const SIMPLE_FALSE_TRUE_NULL: std::ops::RangeInclusive<u8> = 20..=22;
 
-impl<'a> Walker<'a> {
+impl<'a> CborValidator<'a> {
     fn new(input: &'a [u8], out: Option<Vec<u8>>) -> Self {
         Self { input, at: 0, items: 0, has_extensions: false, out }
     }
@@ -270,7 +272,7 @@ impl<'a> Walker<'a> {
         let mut walker = Self::new(bytes, None);
         walker.item(0, true)?;
         if walker.at != bytes.len() {
-            return Err(walker.fault(CanonicalFault::TrailingBytes));
+            return Err(walker.fault(CanonicalViolation::TrailingBytes));
         }
         Ok(walker.has_extensions)
     }
@@ -278,11 +280,11 @@ impl<'a> Walker<'a> {
     fn item(&mut self, depth: usize, keep: bool) -> Result<(), CodecError> {
         // The depth includes the outermost item and the innermost scalar.
         if depth >= NESTING_DEPTH_MAX {
-            return Err(self.fault(CanonicalFault::Depth));
+            return Err(self.fault(CanonicalViolation::Depth));
         }
         self.items += 1;
         if self.items > CBOR_ITEMS_MAX {
-            return Err(self.fault(CanonicalFault::Items));
+            return Err(self.fault(CanonicalViolation::Items));
         }
         let start = self.at;
         let (major, argument) = self.head()?;
@@ -291,7 +293,7 @@ impl<'a> Walker<'a> {
             MAJOR_BYTES | MAJOR_TEXT => {
                 let body = self.take(argument)?;
                 if major == MAJOR_TEXT && std::str::from_utf8(body).is_err() {
-                    return Err(self.fault(CanonicalFault::Utf8));
+                    return Err(self.fault(CanonicalViolation::Utf8));
                 }
                 self.copy_from(start, keep);
             }
@@ -302,7 +304,7 @@ impl<'a> Walker<'a> {
                 }
             }
             MAJOR_MAP => self.map(argument, depth, keep)?,
-            MAJOR_TAG => return Err(self.fault(CanonicalFault::Tag)),
+            MAJOR_TAG => return Err(self.fault(CanonicalViolation::Tag)),
             _ => self.copy_from(start, keep),
         }
         Ok(())
@@ -317,10 +319,10 @@ impl<'a> Walker<'a> {
             let key_start = self.at;
             let (major, key) = self.head()?;
             if major != MAJOR_UNSIGNED {
-                return Err(self.fault(CanonicalFault::KeyType));
+                return Err(self.fault(CanonicalViolation::KeyType));
             }
             if last_key.is_some_and(|last| last >= key) {
-                return Err(self.fault(CanonicalFault::KeyOrder));
+                return Err(self.fault(CanonicalViolation::KeyOrder));
             }
             last_key = Some(key);
             let keep_entry = keep && key < EXTENSION_KEY_MIN;
@@ -339,7 +341,7 @@ impl<'a> Walker<'a> {
 
     /// Reads one head and returns (major type, argument). Simple values come back with their value as argument.
     fn head(&mut self) -> Result<(u8, u64), CodecError> {
-        let first = *self.input.get(self.at).ok_or_else(|| self.fault(CanonicalFault::Truncated))?;
+        let first = *self.input.get(self.at).ok_or_else(|| self.fault(CanonicalViolation::Truncated))?;
         let major = first >> 5;
         let info = first & 0x1f;
         if major == 7 {
@@ -347,16 +349,16 @@ impl<'a> Walker<'a> {
                 self.at += 1;
                 return Ok((major, u64::from(info)));
             }
-            let fault = if info == 31 { CanonicalFault::Indefinite } else { CanonicalFault::Simple };
+            let fault = if info == 31 { CanonicalViolation::Indefinite } else { CanonicalViolation::Simple };
             return Err(self.fault(fault));
         }
         let width = match info {
             0..=23 => 0,
             24..=27 => 1usize << (info - 24),
-            31 => return Err(self.fault(CanonicalFault::Indefinite)),
-            _ => return Err(self.fault(CanonicalFault::Reserved)),
+            31 => return Err(self.fault(CanonicalViolation::Indefinite)),
+            _ => return Err(self.fault(CanonicalViolation::Reserved)),
         };
-        let truncated = || CodecError::NotCanonical { offset: self.at + 1, fault: CanonicalFault::Truncated };
+        let truncated = || CodecError::NotCanonical { offset: self.at + 1, fault: CanonicalViolation::Truncated };
         let tail = self.input.get(self.at + 1..self.at + 1 + width).ok_or_else(truncated)?;
         let argument =
             if width == 0 { u64::from(info) } else { tail.iter().fold(0, |acc, b| acc << 8 | u64::from(*b)) };
@@ -368,7 +370,7 @@ impl<'a> Walker<'a> {
             _ => 8,
         };
         if width != needed {
-            return Err(self.fault(CanonicalFault::NotShortest));
+            return Err(self.fault(CanonicalViolation::NotShortest));
         }
         self.at += 1 + width;
         Ok((major, argument))
@@ -376,8 +378,9 @@ impl<'a> Walker<'a> {
 
     fn take(&mut self, len: u64) -> Result<&[u8], CodecError> {
         let end = usize::try_from(len).ok().and_then(|len| self.at.checked_add(len));
-        let body =
-            end.and_then(|end| self.input.get(self.at..end)).ok_or_else(|| self.fault(CanonicalFault::Truncated))?;
+        let body = end
+            .and_then(|end| self.input.get(self.at..end))
+            .ok_or_else(|| self.fault(CanonicalViolation::Truncated))?;
         self.at += body.len();
         Ok(body)
     }
@@ -388,7 +391,7 @@ impl<'a> Walker<'a> {
         }
     }
 
-    fn fault(&self, fault: CanonicalFault) -> CodecError {
+    fn fault(&self, fault: CanonicalViolation) -> CodecError {
         CodecError::NotCanonical { offset: self.at, fault }
     }
 }

@@ -44,17 +44,17 @@ fn size_is_checked_first() {
 #[test]
 fn every_fault_has_its_name() {
     for (bytes, fault) in [
-        ("", CanonicalFault::Truncated),
-        ("18", CanonicalFault::Truncated),
-        ("1817", CanonicalFault::NotShortest),
-        ("0000", CanonicalFault::TrailingBytes),
-        ("9f00ff", CanonicalFault::Indefinite),
-        ("1c", CanonicalFault::Reserved),
-        ("c000", CanonicalFault::Tag),
-        ("f93c00", CanonicalFault::Simple),
-        ("61ff", CanonicalFault::Utf8),
-        ("a1616100", CanonicalFault::KeyType),
-        ("a200000000", CanonicalFault::KeyOrder),
+        ("", CanonicalViolation::Truncated),
+        ("18", CanonicalViolation::Truncated),
+        ("1817", CanonicalViolation::NotShortest),
+        ("0000", CanonicalViolation::TrailingBytes),
+        ("9f00ff", CanonicalViolation::Indefinite),
+        ("1c", CanonicalViolation::Reserved),
+        ("c000", CanonicalViolation::Tag),
+        ("f93c00", CanonicalViolation::Simple),
+        ("61ff", CanonicalViolation::Utf8),
+        ("a1616100", CanonicalViolation::KeyType),
+        ("a200000000", CanonicalViolation::KeyOrder),
     ] {
         match check_canonical(&hex(bytes)) {
             Err(CodecError::NotCanonical { fault: found, .. }) => assert_eq!(found, fault, "{bytes}"),
@@ -63,5 +63,5 @@ fn every_fault_has_its_name() {
     }
     let mut deep = vec![0x81; NESTING_DEPTH_MAX + 1];
     deep.push(0);
-    assert!(matches!(check_canonical(&deep), Err(CodecError::NotCanonical { fault: CanonicalFault::Depth, .. })));
+    assert!(matches!(check_canonical(&deep), Err(CodecError::NotCanonical { fault: CanonicalViolation::Depth, .. })));
 }

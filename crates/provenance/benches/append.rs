@@ -12,11 +12,11 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 
 use cresset_protocol::ids::{LeafIndex, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds};
-use cresset_protocol::log::writer::Pace;
+use cresset_protocol::log::writer::WriterTiming;
 use cresset_protocol::signing::LogKeys;
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
-use cresset_provenance::{AppendAnswer, NewLeaf};
+use cresset_provenance::{AppendResponse, NewLeaf};
 use cresset_token::{
     InitToken, KeyStore, Pin, PinSource, Pkcs11Config, Pkcs11KeyStore, TokenSelector, init_token,
     softtoken_configuration,
@@ -32,8 +32,8 @@ const CALL: u64 = 256;
 const ROUND: u64 = 8 * CALL;
 
 /// Lifts the rate limit, which would otherwise dominate the measured latency.
-fn bench_pace() -> Pace {
-    Pace { urgent_burst: 1_000_000, urgent_per_second: 1_000_000, ..Pace::default() }
+fn bench_pace() -> WriterTiming {
+    WriterTiming { urgent_burst: 1_000_000, urgent_per_second: 1_000_000, ..WriterTiming::default() }
 }
 
 fn new_leaf(n: u64) -> NewLeaf {
@@ -84,7 +84,7 @@ fn append(c: &mut Criterion, group: &str, dir: &Path, keys: &Arc<dyn KeyStore>, 
                 writer.append(leaves, Lane::Normal, Box::new(move |answer| drop(sender.send(answer))));
             }
             drop(sender);
-            assert!(answers.iter().all(|answer| matches!(answer, AppendAnswer::Signed { .. })));
+            assert!(answers.iter().all(|answer| matches!(answer, AppendResponse::Signed { .. })));
         });
     });
     group.bench_function("leaves_with_openings", |b| {
@@ -98,7 +98,7 @@ fn append(c: &mut Criterion, group: &str, dir: &Path, keys: &Arc<dyn KeyStore>, 
                 writer.append(leaves.collect(), Lane::Normal, Box::new(move |answer| drop(sender.send(answer))));
             }
             drop(sender);
-            assert!(answers.iter().all(|answer| matches!(answer, AppendAnswer::Signed { .. })));
+            assert!(answers.iter().all(|answer| matches!(answer, AppendResponse::Signed { .. })));
         });
     });
     let mut plain = std::fs::File::create(dir.join("plain")).unwrap();
@@ -116,7 +116,7 @@ fn append(c: &mut Criterion, group: &str, dir: &Path, keys: &Arc<dyn KeyStore>, 
         b.iter(|| {
             next += 1;
             let answer = writer.append_and_wait(vec![new_leaf(next)], Lane::Urgent);
-            assert!(matches!(answer, AppendAnswer::Signed { .. }));
+            assert!(matches!(answer, AppendResponse::Signed { .. }));
         });
     });
     group.bench_function("signing_alone", |b| {

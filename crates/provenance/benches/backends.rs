@@ -12,10 +12,10 @@ use std::sync::mpsc::channel;
 use std::time::Instant;
 
 use cresset_protocol::ids::{LeafIndex, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds};
-use cresset_provenance::catalog::{CatalogEntry, Query, Term};
+use cresset_provenance::catalog::{CatalogEntry, CatalogQuery, Term};
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
-use cresset_provenance::{AppendAnswer, NewLeaf, NewPayload, Store, StoreOptions};
+use cresset_provenance::{AppendResponse, NewLeaf, NewPayload, Store, StoreOptions};
 use zeroize::Zeroizing;
 
 use support::{HUB, LOG, backend, opening, prepared, publish, writer};
@@ -62,14 +62,14 @@ fn append(store: &Arc<Store>, dir: &Path, events: u64) {
             writer.append(leaves, Lane::Normal, Box::new(move |answer| drop(sender.send(answer))));
         }
         drop(sender);
-        answers.iter().for_each(|answer| assert!(matches!(answer, AppendAnswer::Signed { .. }), "{answer:?}"));
+        answers.iter().for_each(|answer| assert!(matches!(answer, AppendResponse::Signed { .. }), "{answer:?}"));
     }
 }
 
 /// Finds the event with a value and decrypts it.
 fn search_ms(store: &Store, event: u64) -> f64 {
     let started = Instant::now();
-    let query = Query { terms: vec![vec![term(store, event * VALUES_PER_EVENT)]], ..Query::default() };
+    let query = CatalogQuery { terms: vec![vec![term(store, event * VALUES_PER_EVENT)]], ..CatalogQuery::default() };
     let found = store
         .catalog
         .scan(query)

@@ -8,7 +8,7 @@ use cresset_protocol::ids::{LeafIndex, LogId, TreeSize, UnixSeconds};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::merkle::MemoryTree;
 use cresset_protocol::log::writer::Head;
-use cresset_protocol::sync::comparison::{Comparison, Stretch};
+use cresset_protocol::sync::comparison::{HeadRangeDigest, HeadsComparison};
 use cresset_protocol::{codec, domain};
 use cresset_provenance::Store;
 use cresset_provenance::logs::StoredHead;
@@ -34,14 +34,14 @@ fn nothing_differs(c: &mut Criterion) {
     let store = support::store(dir.path());
     (0..LOGS).for_each(|log| fill(&store, log));
     let table = store.logs.heads().unwrap();
-    let question = Stretch::whole(&table);
-    let answer = Comparison::answer(&table, &question);
-    assert_eq!((table.iter().count() as u64, &answer), (LOGS, &Comparison::Same));
-    println!("octets both ways: {}", codec::encode(&question).len() + codec::encode(&answer).len());
+    let question = HeadRangeDigest::whole(&table);
+    let answer = HeadsComparison::answer(&table, &question);
+    assert_eq!((table.iter().count() as u64, &answer), (LOGS, &HeadsComparison::Same));
+    println!("bytes both ways: {}", codec::encode(&question).len() + codec::encode(&answer).len());
     c.bench_function("compare_heads/1000_logs_of_1000_leaves", |b| {
         b.iter(|| {
-            let question = Stretch::whole(&store.logs.heads().unwrap());
-            assert_eq!(Comparison::answer(&store.logs.heads().unwrap(), &question), Comparison::Same);
+            let question = HeadRangeDigest::whole(&store.logs.heads().unwrap());
+            assert_eq!(HeadsComparison::answer(&store.logs.heads().unwrap(), &question), HeadsComparison::Same);
         });
     });
 }

@@ -22,20 +22,20 @@ use crate::error::{PostgresError, Result, StoreError};
 use crate::postgres::Databases;
 use crate::schema::{Cf, Key};
 
-pub(crate) use batch::{Batch, Position};
+pub(crate) use batch::{Batch, ChangePosition};
 use counts::Counters;
 pub use counts::StoreCounts;
-pub(crate) use damaged::{Hole, Mended, mend};
-use embedded::{Rocks, classify};
-pub(crate) use held::{Held, owner};
+pub(crate) use damaged::{FileRepairOutcome, UnreadableRange, repair_db_files};
+use embedded::{RocksBackend, classify};
+pub(crate) use held::{StoredBytes, owner};
 pub(crate) use lock::StoreLock;
-pub(crate) use moved::{MOVE_KEY, Move};
+pub(crate) use moved::{MOVE_KEY, MigrationMarker};
 pub use options::StoreOptions;
-pub(crate) use pieces::{Loose, PIECE_BYTES, PieceWriter, Pieces, PiecesId};
+pub(crate) use pieces::{PIECE_BYTES, PieceWriter, PiecesGuard, PiecesId, PiecesRef};
 pub use prefetch::Prefetch;
 pub(crate) use ranges::{KeyRange, Rows};
-pub use trouble::DiskTrouble;
-use trouble::Troubles;
+pub use trouble::StorageProblem;
+use trouble::StorageProblemTracker;
 
 /// Largest row that decoding accepts; everything larger is stored as raw bytes.
 const ROW_BYTES_MAX: usize = 32 << 20;
@@ -43,7 +43,7 @@ const ROW_BYTES_MAX: usize = 32 << 20;
 pub(crate) struct Db {
     backend: Backend,
     path: PathBuf,
-    troubles: Troubles,
+    troubles: StorageProblemTracker,
     pub(crate) counters: Counters,
     /// Serialises read-modify-write commits; the back end orders the batches themselves.
     commit: Mutex<()>,
@@ -56,13 +56,13 @@ pub(crate) struct Db {
 }
 
 enum Backend {
-    Embedded(Rocks),
+    Embedded(RocksBackend),
     Postgres(Databases),
 }
 
 /// How durable a batch is when its commit returns.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Commit {
+enum CommitMode {
     Synced,
     Unsynced,
     Unlogged,
@@ -72,7 +72,7 @@ pub(crate) type Row = (Box<[u8]>, Box<[u8]>);
 
 impl Db {
     pub(crate) fn open(path: &Path, options: &StoreOptions) -> Result<Self> {
-        Ok(Self::new(Backend::Embedded(Rocks::open(path, options)?), path))
+        Ok(Self::new(Backend::Embedded(RocksBackend::open(path, options)?), path))
     }
 
     pub(crate) fn postgres(databases: Databases, path: &Path) -> Self {
@@ -81,7 +81,7 @@ impl Db {
 
     fn new(backend: Backend, path: &Path) -> Self {
         let path = path.to_owned();
-        let troubles = Troubles::default();
+        let troubles = StorageProblemTracker::default();
         Self {
             backend,
             path,
@@ -107,11 +107,11 @@ impl Db {
     }
 
     /// The current storage problem, if any.
-    pub(crate) fn trouble(&self) -> Option<DiskTrouble> {
+    pub(crate) fn trouble(&self) -> Option<StorageProblem> {
         match self.databases().map(|databases| databases.main.ensure_held()) {
             None => self.troubles.current(),
             // Only a lost lease is persistent: a rejected statement does not affect the next one.
-            Some(held) => held.err().map(|lost| DiskTrouble::Refused { detail: lost.to_string() }),
+            Some(held) => held.err().map(|lost| StorageProblem::Refused { detail: lost.to_string() }),
         }
     }
 
@@ -215,7 +215,7 @@ impl Db {
         }
     }
 
-    fn flush_family(&self, rocks: &Rocks, cf: Cf) -> Result<()> {
+    fn flush_family(&self, rocks: &RocksBackend, cf: Cf) -> Result<()> {
         let flushed = rocks.flush(cf);
         self.troubles.wrote(&flushed);
         flushed
@@ -279,7 +279,7 @@ impl Db {
         }
     }
 
-    fn rocks(&self, what: &'static str) -> Result<&Rocks> {
+    fn rocks(&self, what: &'static str) -> Result<&RocksBackend> {
         match &self.backend {
             Backend::Embedded(rocks) => Ok(rocks),
             Backend::Postgres(_) => Err(PostgresError::EmbeddedOnly { what }.into()),

@@ -12,21 +12,24 @@ use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::heads::HeadsTable;
 use cresset_protocol::log::merkle::{Frontier, NodeSource};
 use cresset_protocol::log::record::{AuditPart, Opening};
-use cresset_protocol::sync::engine::History;
+use cresset_protocol::sync::engine::StoredLogTrees;
 use zeroize::Zeroizing;
 
-use crate::catalog::{CatalogEntry, Change, Current, Cursor, Details, Page, Query, Scan, Term, TermHasher, entry};
+use crate::catalog::{
+    CatalogEntry, CatalogQuery, CatalogScan, Change, CurrentVersion, Cursor, Page, Term, TermHasher, VersionDetails,
+    entry,
+};
 use crate::envelopes::EnvelopeStatus;
 use crate::error::Result;
 use crate::keys::AudienceKeyInfo;
-use crate::large::{Bulk, BulkReader, SpoolWriter};
-use crate::logs::inbox::{Awaits, InboxEntry};
-use crate::logs::peers::Observation;
+use crate::large::{CiphertextReader, SpoolWriter, SpooledBytes};
+use crate::logs::inbox::{InboxEntry, InboxWaitReason};
+use crate::logs::peers::HeadObservation;
 use crate::logs::tree::LogTree;
 use crate::logs::{LogRecord, StoredHead};
 use crate::objects::{NewPayload, PayloadReader, PayloadWriter, clipped};
-use crate::queues::deferred::Retry;
-use crate::queues::{Delivery, NewEntry, Ruling};
+use crate::queues::deferred::DeferredRetry;
+use crate::queues::{Delivery, HeldObjectDecision, NewQueueEntry};
 use crate::record::{ObjectRecord, ObjectRef, ObjectStatus, Queue, QueueNumber};
 use crate::schema::Cf;
 use crate::sightings::{NewSighting, SightingName};
@@ -68,9 +71,9 @@ impl Store {
     }
 }
 
-impl History for Store {
+impl StoredLogTrees for Store {
     fn tree(&self, log: &LogId) -> Option<Box<dyn NodeSource + '_>> {
-        History::tree(&*self.logs, log)
+        StoredLogTrees::tree(&*self.logs, log)
     }
 }
 
@@ -115,9 +118,9 @@ forward! { logs, "Use the field `logs`.":
     openings(log: &LogId, from: LeafIndex, limit: usize) -> Result<Vec<(LeafIndex, Opening)>>;
     audit_parts(log: &LogId, from: LeafIndex, limit: usize) -> Result<Vec<(LeafIndex, AuditPart)>>;
     erase_opening(log: &LogId, index: LeafIndex) -> Result<()>;
-    put_observation(hub: &HubId, log: &LogId, observation: &Observation) -> Result<()>;
-    observation(hub: &HubId, log: &LogId) -> Result<Option<Observation>>;
-    observations(log: &LogId) -> Result<Vec<(HubId, Observation)>>;
+    put_observation(hub: &HubId, log: &LogId, observation: &HeadObservation) -> Result<()>;
+    observation(hub: &HubId, log: &LogId) -> Result<Option<HeadObservation>>;
+    observations(log: &LogId) -> Result<Vec<(HubId, HeadObservation)>>;
     put_evidence(log: &LogId, size: TreeSize, evidence: &[u8]) -> Result<()>;
     is_behind_fork(log: &LogId, index: LeafIndex) -> Result<bool>;
     frozen_at(log: &LogId) -> Result<Option<TreeSize>>;
@@ -129,9 +132,9 @@ forward! { envelopes, "Use the field `envelopes`.":
     drop_damaged_envelope(header: &HeaderDigest) -> Result<()>;
     keep_backup(log: &LogId, header: &HeaderDigest, bytes: &[u8]) -> Result<()>;
     kept_backup(header: &HeaderDigest) -> Result<Option<(LogId, Vec<u8>)>>;
-    take_back_envelope(header: &HeaderDigest, bytes: Bulk) -> Result<()>;
+    take_back_envelope(header: &HeaderDigest, bytes: SpooledBytes) -> Result<()>;
     envelope(header: &HeaderDigest) -> Result<Option<Vec<u8>>>;
-    envelope_reader(header: &HeaderDigest) -> Result<Option<BulkReader<'static>>>;
+    envelope_reader(header: &HeaderDigest) -> Result<Option<CiphertextReader<'static>>>;
     envelope_range(header: &HeaderDigest, offset: u64, length: u64) -> Result<Option<(u64, Vec<u8>)>>;
     holds_envelope(header: &HeaderDigest) -> Result<bool>;
     envelope_standing(header: &HeaderDigest) -> Result<Option<EnvelopeStatus>> = status;
@@ -139,7 +142,7 @@ forward! { envelopes, "Use the field `envelopes`.":
     erase_envelopes(headers: &[HeaderDigest]) -> Result<()>;
     expire_envelopes(now: UnixSeconds, bytes_max: u64, limit: usize) -> Result<usize>;
     spool() -> Result<SpoolWriter>;
-    read_bulk<'a>(bulk: &'a Bulk) -> BulkReader<'a>;
+    read_bulk<'a>(bulk: &'a SpooledBytes) -> CiphertextReader<'a>;
 }
 
 forward! { keys, "Use the field `keys`.":
@@ -166,11 +169,11 @@ forward! { cursors, "Use the field `cursors`.":
 }
 
 forward! { catalog, "Use the field `catalog`.":
-    current(uuid: &ObjectUuid) -> Result<Current>;
+    current(uuid: &ObjectUuid) -> Result<CurrentVersion>;
     version_history(uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>>;
     object_records(uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>>;
-    details(record: &ObjectRecord) -> Result<Option<Details>>;
-    details_of(object: &ObjectRef) -> Result<Option<Details>>;
+    details(record: &ObjectRecord) -> Result<Option<VersionDetails>>;
+    details_of(object: &ObjectRef) -> Result<Option<VersionDetails>>;
     set_catalog_entry(object: &ObjectRef, title: String, entry: CatalogEntry) -> Result<()>;
     changes(after: Cursor, limit: usize) -> Result<Page<Change>>;
     changes_before(before: Cursor, limit: usize) -> Result<Page<Change>>;
@@ -185,7 +188,7 @@ forward! { catalog, "Use the field `catalog`.":
     unindexed(from: &ObjectUuid, limit: usize) -> Result<Vec<ObjectUuid>>;
     finish_indexing();
     catalog_rows_read() -> u64;
-    scan(query: Query) -> Result<Scan<'_>>;
+    scan(query: CatalogQuery) -> Result<CatalogScan<'_>>;
     term_hasher() -> Result<TermHasher<'_>>;
 }
 
@@ -206,7 +209,7 @@ forward! { objects, "Use the field `objects`.":
 forward! { queues, "Use the field `queues`.":
     put_inbox(rows: &[(LogId, LeafIndex, InboxEntry)]) -> Result<()>;
     inbox_entry(log: &LogId, index: LeafIndex) -> Result<Option<InboxEntry>>;
-    wake_inbox(log: &LogId, awaits: Awaits, limit: usize) -> Result<()>;
+    wake_inbox(log: &LogId, awaits: InboxWaitReason, limit: usize) -> Result<()>;
     remove_inbox(log: &LogId, index: LeafIndex) -> Result<()>;
     due_inbox(now: UnixSeconds, limit: usize) -> Result<Vec<(LogId, LeafIndex, InboxEntry)>>;
     put_delivery(delivery: &Delivery) -> Result<QueueNumber>;
@@ -216,11 +219,11 @@ forward! { queues, "Use the field `queues`.":
     finish_delivery(hub: &HubId, number: QueueNumber) -> Result<()>;
     statements(limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>>;
     remove_statements(numbers: &[QueueNumber]) -> Result<()>;
-    defer(log: &LogId, index: LeafIndex, retry: Retry) -> Result<()>;
+    defer(log: &LogId, index: LeafIndex, retry: DeferredRetry) -> Result<()>;
     deferred_count(limit: usize) -> Result<u64>;
     resume_deferred(limit: usize) -> Result<usize>;
     reopen_refused(log: &LogId, index: LeafIndex) -> Result<()>;
-    put_on_desk(queue: Queue, new: Vec<NewEntry>) -> Result<Vec<QueueNumber>> = enqueue;
+    put_on_desk(queue: Queue, new: Vec<NewQueueEntry>) -> Result<Vec<QueueNumber>> = enqueue;
     note_on_desk(queue: Queue, entry: &[u8]) -> Result<QueueNumber> = enqueue_note;
     on_desk(queue: Queue, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>> = list;
     desk_len(queue: Queue, limit: usize) -> Result<usize> = count;
@@ -230,7 +233,7 @@ forward! { queues, "Use the field `queues`.":
     read_desk_document(queue: Queue, number: QueueNumber) -> Result<Option<PayloadReader>> = read_document;
     close_desk_entry(queue: Queue, number: QueueNumber, entry: &[u8]) -> Result<()> = close_entry;
     clear_desk(queue: Queue, numbers: &[QueueNumber]) -> Result<()> = remove;
-    rule_on(number: QueueNumber, object: &ObjectRef, ruling: Ruling, statement: &[u8]) -> Result<()>;
+    rule_on(number: QueueNumber, object: &ObjectRef, ruling: HeldObjectDecision, statement: &[u8]) -> Result<()>;
     document_writer(queue: Queue) -> Result<PayloadWriter>;
     new_document(queue: Queue, parts: &[&[u8]]) -> Result<NewPayload>;
 }

@@ -7,19 +7,21 @@ use std::sync::Arc;
 use cresset_protocol::ids::{HeaderDigest, LogId, UnixSeconds};
 use minicbor::{Decode, Encode};
 
-use crate::db::{Batch, Db, Held};
+use crate::db::{Batch, Db, StoredBytes};
 use crate::error::{Result, StoreError};
 use crate::keys::Keys;
-use crate::large::{Bulk, BulkReader, MEMORY_BYTES_MAX, SpoolWriter};
+use crate::large::{CiphertextReader, MEMORY_BYTES_MAX, SpoolWriter, SpooledBytes};
 use crate::logs::Logs;
 use crate::schema::{Cf, Key};
 
-pub(crate) use relayed::{Relayed, Source};
+pub(crate) use relayed::{EnvelopeSourceLeaf, RelayedEnvelope};
+
+pub use self::EnvelopeRetention as EnvelopeHolding; // former name
 
 /// Why an envelope is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
-pub enum EnvelopeHolding {
+pub enum EnvelopeRetention {
     /// Published here: kept until ERASE.
     #[n(0)]
     Own,
@@ -40,7 +42,7 @@ pub enum EnvelopeHolding {
 pub struct EnvelopeStatus {
     /// Why the envelope is stored, or that it was erased.
     #[n(0)]
-    pub holding: EnvelopeHolding,
+    pub holding: EnvelopeRetention,
     /// Length in bytes.
     #[n(1)]
     pub len: u64,
@@ -54,13 +56,13 @@ pub struct EnvelopeStatus {
 #[cbor(map)]
 pub(crate) struct StatusRow {
     #[n(0)]
-    pub(crate) holding: EnvelopeHolding,
+    pub(crate) holding: EnvelopeRetention,
     #[n(1)]
     len: u64,
     #[n(2)]
     pub(crate) expires: Option<UnixSeconds>,
     #[n(3)]
-    pub(crate) source: Option<Source>,
+    pub(crate) source: Option<EnvelopeSourceLeaf>,
 }
 
 /// Former name of [`EnvelopeStatus`].
@@ -79,7 +81,7 @@ impl Envelopes {
     pub fn drop_damaged_envelope(&self, header: &HeaderDigest) -> Result<()> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        if self.status(header)?.is_some_and(|standing| standing.holding == EnvelopeHolding::Foreign) {
+        if self.status(header)?.is_some_and(|standing| standing.holding == EnvelopeRetention::Foreign) {
             batch.let_go(Cf::Envelope, header)?;
         }
         batch.commit_unsynced()
@@ -92,7 +94,7 @@ impl Envelopes {
             return Ok(());
         }
         let mut batch = self.db.batch();
-        let standing = EnvelopeStatus { holding: EnvelopeHolding::Kept, len: bytes.len() as u64, expires: None };
+        let standing = EnvelopeStatus { holding: EnvelopeRetention::Kept, len: bytes.len() as u64, expires: None };
         batch.put(Cf::Envelope, header, Key::bytes(log.as_bytes()).then(bytes));
         batch.put_row(Cf::EnvelopeMeta, header, &standing);
         batch.commit()
@@ -100,7 +102,7 @@ impl Envelopes {
 
     /// An opening backup that this hub keeps, with the log that it belongs to.
     pub fn kept_backup(&self, header: &HeaderDigest) -> Result<Option<(LogId, Vec<u8>)>> {
-        if self.status(header)?.is_none_or(|standing| standing.holding != EnvelopeHolding::Kept) {
+        if self.status(header)?.is_none_or(|standing| standing.holding != EnvelopeRetention::Kept) {
             return Ok(None);
         }
         let row = self.db.get(Cf::Envelope, header)?;
@@ -112,7 +114,7 @@ impl Envelopes {
     ///
     /// # Errors
     /// [`StoreError::Erased`] if a WITHDRAW or ERASE named it.
-    pub fn take_back_envelope(&self, header: &HeaderDigest, bytes: Bulk) -> Result<()> {
+    pub fn take_back_envelope(&self, header: &HeaderDigest, bytes: SpooledBytes) -> Result<()> {
         let bytes = self.spooled(bytes)?;
         let _commit = self.db.lock_commit();
         if self.is_erased(header)? {
@@ -129,11 +131,11 @@ impl Envelopes {
     }
 
     /// Returns a seekable reader for an envelope.
-    pub fn envelope_reader(&self, header: &HeaderDigest) -> Result<Option<BulkReader<'static>>> {
+    pub fn envelope_reader(&self, header: &HeaderDigest) -> Result<Option<CiphertextReader<'static>>> {
         Ok(match self.db.held(Cf::Envelope, header)? {
-            Some(Held::Whole(bytes)) => Some(BulkReader::whole(bytes.into())),
-            Some(Held::Pieces(pieces)) => Some(BulkReader::in_pieces(Arc::clone(&self.db), pieces)),
-            None => self.derive(header)?.map(|bytes| BulkReader::whole(bytes.into())),
+            Some(StoredBytes::Whole(bytes)) => Some(CiphertextReader::whole(bytes.into())),
+            Some(StoredBytes::Pieces(pieces)) => Some(CiphertextReader::in_pieces(Arc::clone(&self.db), pieces)),
+            None => self.derive(header)?.map(|bytes| CiphertextReader::whole(bytes.into())),
         })
     }
 
@@ -161,7 +163,7 @@ impl Envelopes {
 
     /// Whether an envelope was destroyed for good.
     pub fn is_erased(&self, header: &HeaderDigest) -> Result<bool> {
-        Ok(self.status(header)?.is_some_and(|status| status.holding == EnvelopeHolding::Erased))
+        Ok(self.status(header)?.is_some_and(|status| status.holding == EnvelopeRetention::Erased))
     }
 
     /// Erases an envelope, even one not yet received. It is never fetched, stored or served again.
@@ -200,7 +202,7 @@ impl Envelopes {
             batch.delete(Cf::EnvelopeExpiry, Key::number(expires.0).then(header.as_bytes()));
         }
         batch.let_go(Cf::Envelope, header)?;
-        let standing = EnvelopeStatus { holding: EnvelopeHolding::Erased, len: 0, expires: None };
+        let standing = EnvelopeStatus { holding: EnvelopeRetention::Erased, len: 0, expires: None };
         batch.put_row(Cf::EnvelopeMeta, header, &standing);
         self.db.holds(Cf::Envelope, header)
     }
@@ -210,8 +212,12 @@ impl Envelopes {
         self.db.bytes(Cf::Envelope) + self.db.bytes(Cf::Piece)
     }
 
-    pub(crate) fn put_own_envelope(batch: &mut Batch<'_>, header: impl AsRef<[u8]> + Copy, bytes: &Held) -> Result<()> {
-        let standing = EnvelopeStatus { holding: EnvelopeHolding::Own, len: bytes.len(), expires: None };
+    pub(crate) fn put_own_envelope(
+        batch: &mut Batch<'_>,
+        header: impl AsRef<[u8]> + Copy,
+        bytes: &StoredBytes,
+    ) -> Result<()> {
+        let standing = EnvelopeStatus { holding: EnvelopeRetention::Own, len: bytes.len(), expires: None };
         batch.hold(Cf::Envelope, header, bytes)?;
         batch.put_row(Cf::EnvelopeMeta, header, &standing);
         Ok(())
@@ -226,17 +232,17 @@ impl Envelopes {
     }
 
     /// Returns a reader for bytes that are not committed yet.
-    pub fn read_bulk<'a>(&self, bulk: &'a Bulk) -> BulkReader<'a> {
+    pub fn read_bulk<'a>(&self, bulk: &'a SpooledBytes) -> CiphertextReader<'a> {
         match &bulk.0 {
-            Held::Whole(bytes) => BulkReader::whole(bytes.into()),
-            Held::Pieces(pieces) => BulkReader::in_pieces(Arc::clone(&self.db), pieces.clone()),
+            StoredBytes::Whole(bytes) => CiphertextReader::whole(bytes.into()),
+            StoredBytes::Pieces(pieces) => CiphertextReader::in_pieces(Arc::clone(&self.db), pieces.clone()),
         }
     }
 
     /// Writes a large in-memory value to disk in pieces, which keeps batches small and range reads cheap.
-    pub(crate) fn spooled(&self, bulk: Bulk) -> Result<Held> {
+    pub(crate) fn spooled(&self, bulk: SpooledBytes) -> Result<StoredBytes> {
         let bytes = match bulk.0 {
-            Held::Whole(bytes) if bytes.len() > MEMORY_BYTES_MAX => bytes,
+            StoredBytes::Whole(bytes) if bytes.len() > MEMORY_BYTES_MAX => bytes,
             held => return Ok(held),
         };
         let mut spool = self.spool()?;

@@ -28,7 +28,7 @@ mod in_postgres;
 mod piece_cipher;
 pub(crate) mod segments;
 
-pub(crate) use context::Context;
+pub(crate) use context::EncryptionContext;
 pub(crate) use piece_cipher::PieceCipher;
 
 /// Names one data key; never re-used.

@@ -22,10 +22,12 @@ use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::tile::{TILE_WIDTH, tiles_of};
 
 use self::writer::BundleWriter;
-pub use self::writer::{Destination, UnfinishedBundle};
+pub use self::writer::{BundleDestination, UnfinishedBundle};
 use crate::error::{Result, StoreError};
 use crate::logs::{LogRecord, StoredHead};
 use crate::store::Store;
+
+pub use self::BundleDestination as Destination; // former name
 
 /// What goes into a bundle.
 #[derive(Clone, Debug)]
@@ -96,7 +98,7 @@ impl Store {
     /// [`StoreError::Foreign`] if `dir` is not empty, or an I/O or database error.
     pub fn export_bundle(&self, dir: &Path, scope: &BundleScope) -> Result<BundleManifest> {
         let all = RecordSelection { period: Period::default(), filter: &mut |_, _, _| Ok(true) };
-        self.write_bundle(Destination::Directory(dir), scope, all)?.finish()
+        self.write_bundle(BundleDestination::Directory(dir), scope, all)?.finish()
     }
 
     /// Writes all of a bundle but its manifest, so that the caller can sign it first.
@@ -105,7 +107,7 @@ impl Store {
     /// As [`Store::export_bundle`], and [`StoreError::BundleTooLarge`].
     pub fn write_bundle(
         &self,
-        destination: Destination<'_>,
+        destination: BundleDestination<'_>,
         scope: &BundleScope,
         mut selection: RecordSelection<'_>,
     ) -> Result<UnfinishedBundle> {

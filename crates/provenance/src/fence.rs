@@ -23,10 +23,10 @@ pub struct Fence {
     dir: PathBuf,
     file: PathBuf,
     origin: Origin,
-    medium: Medium,
+    medium: FenceBackend,
 }
 
-enum Medium {
+enum FenceBackend {
     /// The lock is held while the fence is open, so that a second writer fails at start.
     File {
         _lock: File,
@@ -36,7 +36,7 @@ enum Medium {
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-struct Slot {
+struct FenceSlot {
     #[n(0)]
     origin: Origin,
     #[n(1)]
@@ -65,17 +65,17 @@ impl Fence {
             std::fs::TryLockError::WouldBlock => StoreError::Locked { path: dir.to_owned() },
             std::fs::TryLockError::Error(source) => StoreError::Io { path: lock_path.clone(), source },
         })?;
-        Ok(Self::on(Medium::File { _lock: lock }, dir, origin))
+        Ok(Self::on(FenceBackend::File { _lock: lock }, dir, origin))
     }
 
     pub(crate) fn open_in(tables: &Tables, dir: &Path, origin: &Origin) -> Result<Self> {
         if tables.is_read_only() {
             return Err(PostgresError::ReadOnly.into());
         }
-        Ok(Self::on(Medium::Row(tables.clone()), dir, origin))
+        Ok(Self::on(FenceBackend::Row(tables.clone()), dir, origin))
     }
 
-    fn on(medium: Medium, dir: &Path, origin: &Origin) -> Self {
+    fn on(medium: FenceBackend, dir: &Path, origin: &Origin) -> Self {
         let file = dir.join(format!("prov-{}.fence", origin.generation()));
         Self { dir: dir.to_owned(), file, origin: origin.clone(), medium }
     }
@@ -100,8 +100,8 @@ impl Fence {
             return Err(StoreError::FenceConflict { path: self.file.clone() });
         }
         let sequence = newest.as_ref().map_or(0, |slot| slot.sequence + 1);
-        let slot = Slot { origin: self.origin.clone(), value: *new, sequence };
-        if let Medium::Row(tables) = &self.medium {
+        let slot = FenceSlot { origin: self.origin.clone(), value: *new, sequence };
+        if let FenceBackend::Row(tables) = &self.medium {
             // A row write is atomic, so the previous value is not needed. Both slots are filled to match the file format.
             return Ok(tables.put(FENCES, self.name(), &encode_slot(&slot).repeat(2))?);
         }
@@ -117,7 +117,7 @@ impl Fence {
     }
 
     /// Creates the file atomically, because a partial file would prevent the next start.
-    fn create(&self, slot: &Slot) -> std::io::Result<()> {
+    fn create(&self, slot: &FenceSlot) -> std::io::Result<()> {
         let temporary = self.file.with_extension("new");
         let file = private().create(true).truncate(true).open(&temporary)?;
         file.set_len(2 * SLOT_BYTES as u64)?;
@@ -134,12 +134,12 @@ impl Fence {
 
     fn content(&self) -> Result<Option<Vec<u8>>> {
         match &self.medium {
-            Medium::Row(tables) => Ok(tables.get(FENCES, self.name())?),
-            Medium::File { .. } => read_if_present(&self.file),
+            FenceBackend::Row(tables) => Ok(tables.get(FENCES, self.name())?),
+            FenceBackend::File { .. } => read_if_present(&self.file),
         }
     }
 
-    fn newest(&self) -> Result<Option<Slot>> {
+    fn newest(&self) -> Result<Option<FenceSlot>> {
         let Some(bytes) = self.content()? else { return Ok(None) };
         let (slots, rest) = bytes.as_chunks::<SLOT_BYTES>();
         if slots.len() != 2 || !rest.is_empty() {
@@ -161,7 +161,7 @@ impl Fence {
 }
 
 /// SHA-256 of the content, its length, the content, zeroes.
-fn encode_slot(slot: &Slot) -> [u8; SLOT_BYTES] {
+fn encode_slot(slot: &FenceSlot) -> [u8; SLOT_BYTES] {
     let content = codec::encode(slot);
     let length = u16::try_from(content.len()).unwrap_or(u16::MAX);
     let parts = [digest(&SHA256, &content).as_ref(), &length.to_be_bytes(), &content].concat();
@@ -171,7 +171,7 @@ fn encode_slot(slot: &Slot) -> [u8; SLOT_BYTES] {
     out
 }
 
-fn decode_slot(bytes: &[u8; SLOT_BYTES]) -> Option<Slot> {
+fn decode_slot(bytes: &[u8; SLOT_BYTES]) -> Option<FenceSlot> {
     let (expected, rest) = bytes.split_first_chunk::<DIGEST_BYTES>()?;
     let (length, rest) = rest.split_first_chunk::<LENGTH_BYTES>()?;
     let content = rest.get(..usize::from(u16::from_be_bytes(*length)))?;

@@ -14,7 +14,7 @@ pub(crate) const DIGEST_BYTES: usize = 32;
 pub(crate) const CHECKSUMMED_BYTES_MAX: usize = 64 << 20;
 
 /// A file that starts with the SHA-256 of the rest.
-pub(crate) struct Checksummed {
+pub(crate) struct ChecksummedFile {
     pub(crate) content: Vec<u8>,
     pub(crate) is_intact: bool,
 }
@@ -55,7 +55,7 @@ pub(crate) fn entries(folder: &Path) -> Result<Vec<fs::DirEntry>> {
 }
 
 /// `None` if there is no such file.
-pub(crate) fn read_checksummed(path: &Path) -> Result<Option<Checksummed>> {
+pub(crate) fn read_checksummed(path: &Path) -> Result<Option<ChecksummedFile>> {
     let file = match File::open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         file => file.map_err(StoreError::io(path))?,
@@ -63,7 +63,7 @@ pub(crate) fn read_checksummed(path: &Path) -> Result<Option<Checksummed>> {
     let mut bytes = Vec::new();
     file.take((CHECKSUMMED_BYTES_MAX + DIGEST_BYTES) as u64).read_to_end(&mut bytes).map_err(StoreError::io(path))?;
     let content = bytes.split_off(DIGEST_BYTES.min(bytes.len()));
-    Ok(Some(Checksummed { is_intact: digest::digest(&SHA256, &content).as_ref() == bytes, content }))
+    Ok(Some(ChecksummedFile { is_intact: digest::digest(&SHA256, &content).as_ref() == bytes, content }))
 }
 
 pub(crate) fn digest(path: &Path) -> Result<[u8; DIGEST_BYTES]> {

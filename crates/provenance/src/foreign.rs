@@ -6,7 +6,7 @@ use cresset_protocol::ids::{HubId, LeafIndex, LogId, NodeHash};
 use cresset_protocol::log::record::Opening;
 
 use crate::db::{Batch, decode_row};
-use crate::envelopes::{EnvelopeHolding, StatusRow};
+use crate::envelopes::{EnvelopeRetention, StatusRow};
 use crate::erasure::DataKeyId;
 use crate::error::Result;
 use crate::queues::statements;
@@ -14,11 +14,13 @@ use crate::record::{ObjectRecord, ObjectStatus};
 use crate::schema::{Cf, Key};
 use crate::store::Store;
 
+pub use self::{ForeignDataCounts as ForeignHoldings, ObjectDisposition as Fate}; // former names
+
 const ROWS_PER_BATCH: usize = 1_024;
 
 /// Counts of the stored data that belongs to other hubs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ForeignHoldings {
+pub struct ForeignDataCounts {
     /// Objects whose content is here, by the hub that published them.
     pub objects: BTreeMap<HubId, u64>,
     /// Encrypted envelopes kept for relaying.
@@ -31,7 +33,7 @@ pub struct ForeignHoldings {
 
 /// What to do with another hub's object when leaving the consortium.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum ObjectDisposition {
     /// Destroy the object, and queue this statement for the next slot leaf.
     Destroyed(Vec<u8>),
     /// Keep the object, and queue this statement for the next slot leaf.
@@ -42,8 +44,8 @@ pub enum Fate {
 
 impl Store {
     /// Counts the data of hubs other than `me`. `own` lists this hub's logs.
-    pub fn foreign_holdings(&self, me: &HubId, own: &BTreeSet<LogId>) -> Result<ForeignHoldings> {
-        let mut holdings = ForeignHoldings::default();
+    pub fn foreign_holdings(&self, me: &HubId, own: &BTreeSet<LogId>) -> Result<ForeignDataCounts> {
+        let mut holdings = ForeignDataCounts::default();
         for row in self.db.scan(Cf::Object, &[], None) {
             let record: ObjectRecord = decode_row(Cf::Object, &row?.1)?;
             if is_held_of_others(&record, me) {
@@ -53,9 +55,9 @@ impl Store {
         for row in self.db.scan(Cf::EnvelopeMeta, &[], None) {
             let standing: StatusRow = decode_row(Cf::EnvelopeMeta, &row?.1)?;
             match standing.holding {
-                EnvelopeHolding::Foreign => holdings.envelopes += 1,
-                EnvelopeHolding::Kept => holdings.backups += 1,
-                EnvelopeHolding::Own | EnvelopeHolding::Erased => {}
+                EnvelopeRetention::Foreign => holdings.envelopes += 1,
+                EnvelopeRetention::Kept => holdings.backups += 1,
+                EnvelopeRetention::Own | EnvelopeRetention::Erased => {}
             }
         }
         for log in self.logs.logs()?.iter().filter(|log| !own.contains(&log.id)) {
@@ -72,7 +74,7 @@ impl Store {
     pub fn destroy_foreign_objects(
         &self,
         me: &HubId,
-        mut fate: impl FnMut(&ObjectRecord, NodeHash) -> Fate,
+        mut fate: impl FnMut(&ObjectRecord, NodeHash) -> ObjectDisposition,
     ) -> Result<u64> {
         let mut destroyed = 0;
         let mut rows = self.db.scan(Cf::Object, &[], None);
@@ -108,11 +110,11 @@ impl Store {
         Ok(destroyed)
     }
 
-    fn settle_fates(&self, fates: Vec<(Box<[u8]>, Fate, ObjectRecord)>) -> Result<u64> {
+    fn settle_fates(&self, fates: Vec<(Box<[u8]>, ObjectDisposition, ObjectRecord)>) -> Result<u64> {
         let _commit = self.db.lock_commit();
         let mut keys: Vec<DataKeyId> = Vec::new();
         for (key, fate, record) in &fates {
-            if matches!(fate, Fate::Destroyed(_)) {
+            if matches!(fate, ObjectDisposition::Destroyed(_)) {
                 keys.extend(self.objects.own_data_key(key, record)?);
             }
         }
@@ -122,13 +124,13 @@ impl Store {
         let mut stated = Vec::new();
         for (_, fate, record) in fates {
             let statement = match fate {
-                Fate::Destroyed(statement) => {
+                ObjectDisposition::Destroyed(statement) => {
                     self.objects.empty_object(&mut batch, &record.object, ObjectStatus::Withdrawn)?;
                     destroyed += 1;
                     statement
                 }
-                Fate::Kept(statement) => statement,
-                Fate::Stated => continue,
+                ObjectDisposition::Kept(statement) => statement,
+                ObjectDisposition::Stated => continue,
             };
             stated.push(statement);
         }
@@ -156,7 +158,7 @@ impl Store {
         }
         self.delete_rows(Cf::EnvelopeMeta, |batch, key, value| {
             let standing: StatusRow = decode_row(Cf::EnvelopeMeta, value)?;
-            if matches!(standing.holding, EnvelopeHolding::Foreign | EnvelopeHolding::Kept) {
+            if matches!(standing.holding, EnvelopeRetention::Foreign | EnvelopeRetention::Kept) {
                 batch.let_go(Cf::Envelope, key)?;
                 batch.delete(Cf::EnvelopeMeta, key);
                 if let Some(expires) = standing.expires {

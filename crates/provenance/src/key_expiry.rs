@@ -9,7 +9,7 @@ use cresset_protocol::log::entry::Entry;
 use crate::error::{Result, StoreError};
 use crate::keys::{AUDIENCE_GRACE_S, AUDIENCE_LIFE_S, context};
 use crate::logs::bundles::BUNDLE_LEAVES;
-use crate::logs::inbox::{self, Awaits, InboxEntry};
+use crate::logs::inbox::{self, InboxEntry, InboxWaitReason};
 use crate::schema::{Cf, Key};
 use crate::store::Store;
 
@@ -97,7 +97,11 @@ impl Store {
         batch.delete(Cf::AudienceKey, context(log, audience));
         batch.delete(Cf::Cursor, expired_cursor(log, audience));
         if let Some(grant) = grant {
-            batch.put_row(Cf::Inbox, Key::leaf(self.logs.number(log)?, grant), &InboxEntry::new(Awaits::Envelope));
+            batch.put_row(
+                Cf::Inbox,
+                Key::leaf(self.logs.number(log)?, grant),
+                &InboxEntry::new(InboxWaitReason::Envelope),
+            );
         }
         batch.commit()
     }

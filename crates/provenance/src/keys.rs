@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 use crate::db::{Batch, Db, decode_row};
 use crate::erasure::{DataKeyId, DataKeys, KEK, segments};
 use crate::error::{Result, StoreError};
-use crate::record::Item;
+use crate::record::EncryptedItem;
 use crate::schema::{Cf, Key};
 
 pub(crate) mod private_rows;
@@ -52,7 +52,7 @@ pub struct Keys {
     pub(crate) data_keys: OnceLock<DataKeys>,
     /// Directory of the data keys, for a check without the token.
     pub(crate) locked_keys: OnceLock<PathBuf>,
-    pub(crate) unreadable: Mutex<BTreeSet<Item>>,
+    pub(crate) unreadable: Mutex<BTreeSet<EncryptedItem>>,
 }
 
 impl Keys {
@@ -139,7 +139,7 @@ impl Keys {
     }
 
     /// Records the outcome of a read.
-    pub(crate) fn note_read<T>(&self, item: Item, outcome: &Result<T>) {
+    pub(crate) fn note_read<T>(&self, item: EncryptedItem, outcome: &Result<T>) {
         match outcome {
             Ok(_) | Err(StoreError::Erased) => drop(self.unreadable_items().remove(&item)),
             Err(error) if error.is_of_one_payload() => drop(self.unreadable_items().insert(item)),
@@ -156,7 +156,7 @@ impl Keys {
         }
     }
 
-    pub(crate) fn unreadable_items(&self) -> MutexGuard<'_, BTreeSet<Item>> {
+    pub(crate) fn unreadable_items(&self) -> MutexGuard<'_, BTreeSet<EncryptedItem>> {
         self.unreadable.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -64,11 +64,11 @@ extern crate self as cresset_provenance;
 #[path = "../tests/support/backend.rs"]
 mod test_backend;
 
-pub use db::{DiskTrouble, Prefetch, StoreCounts};
+pub use db::{Prefetch, StorageProblem, StoreCounts};
 pub use error::StoreError;
-pub use large::{Bulk, NewPayload};
-pub use log_writer::{AppendAnswer, LogWriter, NewLeaf, WriterEvent};
-pub use reception::Reception;
+pub use large::{NewPayload, SpooledBytes};
+pub use log_writer::{AppendResponse, LogWriter, NewLeaf, WriterEvent};
+pub use reception::ProcessedLeaf;
 pub use rot::CorrectedByte;
 pub use schema::SCHEMA_VERSION;
 pub use store::{Store, StoreOptions};
@@ -76,7 +76,11 @@ pub use store::{Store, StoreOptions};
 // Paths of earlier releases.
 #[doc(hidden)]
 pub use {logs::gaps, logs::heads, logs::openings, logs::peers, logs::tree, policies as approvals, queues::deferred};
+
+pub use self::{
+    AppendResponse as AppendAnswer, ProcessedLeaf as Reception, SpooledBytes as Bulk, StorageProblem as DiskTrouble,
+}; // former names
 #[doc(hidden)]
 pub mod desk {
-    pub use crate::queues::{NewEntry, Queue as Desk, Ruling};
+    pub use crate::queues::{HeldObjectDecision as Ruling, NewQueueEntry as NewEntry, Queue as Desk};
 }

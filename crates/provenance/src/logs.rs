@@ -23,9 +23,9 @@ use minicbor::{Decode, Encode};
 use crate::db::{Batch, Db};
 use crate::error::{Result, StoreError};
 use crate::logs::bundles::BUNDLE_LEAVES;
-use crate::logs::tree::{Edges, LogTree};
+use crate::logs::tree::{EdgeTiles, LogTree};
 use crate::record::ObjectRef;
-use crate::schema::{Cf, Key, LocalLog, last_number};
+use crate::schema::{Cf, Key, LocalLogNumber, last_number};
 
 /// A registered log.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -66,8 +66,8 @@ pub(crate) const HEAD_PENDING: u8 = 1;
 /// fork evidence, methods fail with [`StoreError::UnknownLog`] for an unregistered log.
 pub struct Logs {
     pub(crate) db: Arc<Db>,
-    pub(crate) numbers: RwLock<BTreeMap<LogId, LocalLog>>,
-    pub(crate) edges: Mutex<BTreeMap<LocalLog, Edges>>,
+    pub(crate) numbers: RwLock<BTreeMap<LogId, LocalLogNumber>>,
+    pub(crate) edges: Mutex<BTreeMap<LocalLogNumber, EdgeTiles>>,
 }
 
 impl Logs {
@@ -85,7 +85,7 @@ impl Logs {
         let number = numbers.values().map(|log| log.0 + 1).max().unwrap_or(0);
         let record = LogRecord { number, id: *id, origin: origin.to_owned(), manifest: manifest.to_vec() };
         self.db.write(|batch| batch.put_row(Cf::Log, id, &record))?;
-        numbers.insert(*id, LocalLog(number));
+        numbers.insert(*id, LocalLogNumber(number));
         Ok(())
     }
 
@@ -241,7 +241,7 @@ impl Logs {
 
 /// Shared by mirrors and this hub's log.
 impl Logs {
-    pub(crate) fn number(&self, id: &LogId) -> Result<LocalLog> {
+    pub(crate) fn number(&self, id: &LogId) -> Result<LocalLogNumber> {
         self.find_log(|numbers| numbers.get(id).copied())?.ok_or(StoreError::UnknownLog { log: *id })
     }
 
@@ -249,13 +249,13 @@ impl Logs {
         self.find_log(|numbers| Some(numbers.keys().copied().collect())).ok().flatten()
     }
 
-    pub(crate) fn id_of(&self, number: LocalLog) -> Option<LogId> {
+    pub(crate) fn id_of(&self, number: LocalLogNumber) -> Option<LogId> {
         let id = self.find_log(|numbers| numbers.iter().find(|(_, known)| **known == number).map(|(id, _)| *id));
         id.ok().flatten()
     }
 
     /// A replica reloads the logs on a miss, because the writer may have registered a new one.
-    fn find_log<T>(&self, find: impl Fn(&BTreeMap<LogId, LocalLog>) -> Option<T>) -> Result<Option<T>> {
+    fn find_log<T>(&self, find: impl Fn(&BTreeMap<LogId, LocalLogNumber>) -> Option<T>) -> Result<Option<T>> {
         let found = find(&self.numbers.read().unwrap_or_else(PoisonError::into_inner));
         if found.is_some() || !self.db.is_read_only() {
             return Ok(found);
@@ -266,27 +266,27 @@ impl Logs {
         Ok(found)
     }
 
-    pub(crate) fn edges(&self, number: LocalLog) -> Result<Edges> {
+    pub(crate) fn edges(&self, number: LocalLogNumber) -> Result<EdgeTiles> {
         // A replica cannot cache edges, because it does not learn when they change.
         if self.db.is_read_only() {
-            return Edges::load(&self.db, number);
+            return EdgeTiles::load(&self.db, number);
         }
         let mut cache = self.edges.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(edges) = cache.get(&number) {
             return Ok(edges.clone());
         }
-        let edges = Edges::load(&self.db, number)?;
+        let edges = EdgeTiles::load(&self.db, number)?;
         cache.insert(number, edges.clone());
         Ok(edges)
     }
 
     /// The tree size, read without cloning the edges.
-    fn size(&self, number: LocalLog) -> Result<TreeSize> {
-        let cached = self.edges.lock().unwrap_or_else(PoisonError::into_inner).get(&number).map(Edges::size);
+    fn size(&self, number: LocalLogNumber) -> Result<TreeSize> {
+        let cached = self.edges.lock().unwrap_or_else(PoisonError::into_inner).get(&number).map(EdgeTiles::size);
         cached.map_or_else(|| Ok(self.edges(number)?.size()), Ok)
     }
 
-    pub(crate) fn set_edges(&self, number: LocalLog, edges: Edges) {
+    pub(crate) fn set_edges(&self, number: LocalLogNumber, edges: EdgeTiles) {
         self.edges.lock().unwrap_or_else(PoisonError::into_inner).insert(number, edges);
     }
 
@@ -294,10 +294,10 @@ impl Logs {
     pub(crate) fn put_entries(
         &self,
         batch: &mut Batch<'_>,
-        number: LocalLog,
+        number: LocalLogNumber,
         first: LeafIndex,
         entries: &[&Entry],
-    ) -> Result<Edges> {
+    ) -> Result<EdgeTiles> {
         let mut edges = self.edges(number)?;
         if edges.size().0 != first.0 {
             return Err(StoreError::NotContiguous { offered: first, size: edges.size() });
@@ -315,7 +315,7 @@ impl Logs {
         Ok(edges)
     }
 
-    fn put_head(&self, batch: &mut Batch<'_>, id: &LogId, number: LocalLog, head: &StoredHead) -> Result<bool> {
+    fn put_head(&self, batch: &mut Batch<'_>, id: &LogId, number: LocalLogNumber, head: &StoredHead) -> Result<bool> {
         let newer = self.head(id)?.is_none_or(|last| last.head.size < head.head.size);
         if newer {
             Self::put_own_head(batch, number, head);
@@ -324,13 +324,13 @@ impl Logs {
     }
 
     /// Puts this hub's log's note, which may repeat a size with a newer time.
-    pub(crate) fn put_own_head(batch: &mut Batch<'_>, number: LocalLog, head: &StoredHead) {
+    pub(crate) fn put_own_head(batch: &mut Batch<'_>, number: LocalLogNumber, head: &StoredHead) {
         batch.put_row(Cf::Head, Key::log(number).then_byte(HEAD_SIGNED), head);
         batch.put_row(Cf::Checkpoint, Key::log(number).then_number(head.head.size.0), head);
     }
 
     /// Deletes checkpoints larger than `size`, and makes the largest remaining one the head.
-    pub(crate) fn cut_heads(&self, batch: &mut Batch<'_>, number: LocalLog, size: TreeSize) -> Result<()> {
+    pub(crate) fn cut_heads(&self, batch: &mut Batch<'_>, number: LocalLogNumber, size: TreeSize) -> Result<()> {
         let mut newest = None;
         for row in self.db.scan(Cf::Checkpoint, Key::log(number).as_ref(), None) {
             let (key, value) = row?;
@@ -359,8 +359,8 @@ impl Logs {
     }
 }
 
-pub(crate) fn load_numbers(db: &Db) -> Result<BTreeMap<LogId, LocalLog>> {
-    Ok(load_records(db)?.into_iter().map(|record| (record.id, LocalLog(record.number))).collect())
+pub(crate) fn load_numbers(db: &Db) -> Result<BTreeMap<LogId, LocalLogNumber>> {
+    Ok(load_records(db)?.into_iter().map(|record| (record.id, LocalLogNumber(record.number))).collect())
 }
 
 fn load_records(db: &Db) -> Result<Vec<LogRecord>> {

@@ -4,12 +4,12 @@
 //! afterwards, as soon as the data keys are attached.
 
 use crate::catalog::entry::{StoredEntry, put_details};
-use crate::catalog::{Details, rebuild};
+use crate::catalog::{VersionDetails, rebuild};
 use crate::db::{Batch, Db, decode_row};
 use crate::error::{Result, StoreError};
 use crate::keys::private_rows::{PRIVATE_ROWS, is_sealed};
-use crate::own_log::Intake;
-use crate::progress::Progress;
+use crate::own_log::DurableAppend;
+use crate::progress::ProgressLogger;
 use crate::record::ObjectRecord;
 use crate::schema::{Cf, Key, SCHEMA_VERSION};
 use crate::store::Store;
@@ -115,7 +115,7 @@ impl Store {
         change: impl Fn(&mut Batch<'_>, &[u8], &[u8]) -> Result<()>,
     ) -> Result<()> {
         let mut batch = self.db.batch();
-        let mut progress = Progress::new("encrypting titles and values");
+        let mut progress = ProgressLogger::new("encrypting titles and values");
         for row in self.db.scan(cf, prefix, None) {
             let (key, value) = row?;
             change(&mut batch, &key, &value)?;
@@ -140,7 +140,7 @@ impl Store {
     }
 
     fn encrypt_intake(&self, batch: &mut Batch<'_>, key: &[u8], value: &[u8]) -> Result<()> {
-        let mut intake: Intake = decode_row(Cf::Intake, value)?;
+        let mut intake: DurableAppend = decode_row(Cf::Intake, value)?;
         for object in intake.leaves.iter_mut().filter_map(|leaf| leaf.object.as_mut()) {
             if object.entry.is_none() {
                 object.entry =
@@ -153,7 +153,7 @@ impl Store {
 
     /// Removes and encrypts a record's title and values. If the data key is lost they are dropped, as the payload also has them.
     fn take_plaintext(&self, record: &mut ObjectRecord) -> Result<Option<Vec<u8>>> {
-        let details = Details::take(record);
+        let details = VersionDetails::take(record);
         match self.catalog.seal_details(record, &details) {
             Err(error) if error.is_of_one_payload() => Ok(None),
             sealed => sealed.map(Some),

@@ -11,14 +11,14 @@ use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
 use crate::catalog::entry::{self, StoredEntry};
-use crate::catalog::{Catalog, ChangeKind, Details, feed};
-use crate::db::{Batch, Db, Held, decode_row};
-use crate::erasure::{Context, DataKeyId};
+use crate::catalog::{Catalog, ChangeKind, VersionDetails, feed};
+use crate::db::{Batch, Db, StoredBytes, decode_row};
+use crate::erasure::{DataKeyId, EncryptionContext};
 use crate::error::{Result, StoreError};
 use crate::keys::Keys;
 use crate::logs::Logs;
 use crate::record::time_key;
-use crate::schema::{Cf, Key, LocalLog};
+use crate::schema::{Cf, Key, LocalLogNumber};
 
 /// Deprecated name of [`ObjectStatus`]. Not a type alias, so that its variants can still be imported.
 pub use crate::record::ObjectStatus as ObjectStanding;
@@ -138,7 +138,7 @@ impl Objects {
         let before = ChangeKind::of(&record);
         entry::delete(batch, &key)?;
         batch.let_go(Cf::Payload, &key)?;
-        Details::take(&mut record);
+        VersionDetails::take(&mut record);
         put_changed(batch, &key, before, &ObjectRecord { data_key: None, marking: Vec::new(), standing, ..record })
     }
 
@@ -169,7 +169,7 @@ impl Objects {
     pub(crate) fn take_object(&self, batch: &mut Batch<'_>, object: &ObjectRef) -> Result<Option<EncryptedObject>> {
         let key = self.logs.object_key(object)?;
         let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(None) };
-        let Some(ciphertext) = batch.move_out(Cf::Payload, &key)? else { return Ok(None) };
+        let Some(ciphertext) = batch.take_stored_bytes(Cf::Payload, &key)? else { return Ok(None) };
         let entry = StoredEntry::read(&self.db, &key)?;
         delete_record(batch, &key, &record)?;
         Ok(Some(EncryptedObject { record, ciphertext, entry }))
@@ -185,7 +185,7 @@ impl Objects {
         if let Some(details) = self.catalog.details(&record)? {
             (record.title, record.observables) = (details.title, details.observables);
         }
-        self.catalog.as_it_counts(record)
+        self.catalog.with_fork_status(record)
     }
 
     /// An object's data key, or `None` if that key does not decrypt its payload. See [`Objects::is_own_key`].
@@ -204,20 +204,23 @@ pub(crate) struct EncryptedObject {
     #[n(0)]
     pub(crate) record: ObjectRecord,
     #[n(1)]
-    pub(crate) ciphertext: Held,
+    pub(crate) ciphertext: StoredBytes,
     /// Absent in rows of the durable queue from schema 5.
     #[n(2)]
     pub(crate) entry: Option<StoredEntry>,
 }
 
 /// Stores objects at their leaves. Call once per batch, because objects share catalog rows, and hold the commit lock.
-pub(crate) fn put_objects(batch: &mut Batch<'_>, objects: &[(LocalLog, LeafIndex, &EncryptedObject)]) -> Result<()> {
-    let key = |(log, index, object): &(LocalLog, LeafIndex, &EncryptedObject)| {
+pub(crate) fn put_objects(
+    batch: &mut Batch<'_>,
+    objects: &[(LocalLogNumber, LeafIndex, &EncryptedObject)],
+) -> Result<()> {
+    let key = |(log, index, object): &(LocalLogNumber, LeafIndex, &EncryptedObject)| {
         Key::object(&object.record.object.uuid, object.record.object.version, *log, *index)
     };
     let keys = Vec::from_iter(objects.iter().map(key));
     let unindexed = StoredEntry::unindexed(Vec::new());
-    batch.prepare_to_hold(Cf::Payload, keys.iter())?;
+    batch.prefetch_piece_refs(Cf::Payload, keys.iter())?;
     let mut entries = Vec::with_capacity(objects.len());
     let mut changes = Vec::with_capacity(objects.len());
     for (key, (_, index, object)) in keys.iter().zip(objects) {
@@ -255,8 +258,13 @@ pub(crate) fn delete_record(batch: &mut Batch<'_>, key: &Key, record: &ObjectRec
 }
 
 /// The index is not part of the context: an own object is encrypted before its leaf has one.
-pub(crate) fn payload_context(object: &ObjectRef) -> Context {
-    Context::new(&[b"payload", object.uuid.as_bytes(), &object.version.0.to_be_bytes(), object.log.as_bytes()])
+pub(crate) fn payload_context(object: &ObjectRef) -> EncryptionContext {
+    EncryptionContext::new(&[
+        b"payload",
+        object.uuid.as_bytes(),
+        &object.version.0.to_be_bytes(),
+        object.log.as_bytes(),
+    ])
 }
 
 pub(crate) fn clipped(value: &str) -> &str {

@@ -5,17 +5,17 @@ use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::merkle::Frontier;
 use cresset_protocol::log::record::{AuditPart, Opening};
-use cresset_protocol::log::writer::{Head, Lane, Pending};
+use cresset_protocol::log::writer::{Head, Lane, UnsignedHead};
 use minicbor::{Decode, Encode};
 
-use crate::db::{Batch, Held, Pieces, decode_row, next_number};
+use crate::db::{Batch, PiecesRef, StoredBytes, decode_row, next_number};
 use crate::envelopes::Envelopes;
 use crate::error::{Result, StoreError};
 use crate::logs::{HEAD_PENDING, Logs, StoredHead};
 use crate::objects::{EncryptedObject, put_objects};
 use crate::queues::{Delivery, delivery_number, outbox_key, statements};
 use crate::record::ObjectRef;
-use crate::schema::{Cf, Key, LocalLog, last_number};
+use crate::schema::{Cf, Key, LocalLogNumber, last_number};
 use crate::store::Store;
 
 /// The idempotency key of a publish: a digest over object, version and view, chosen by the caller.
@@ -38,7 +38,7 @@ pub struct PublishState {
 impl PublishState {
     pub(crate) const QUEUED: Self = Self { index: None, log: None };
 
-    pub(crate) const fn at(log: LocalLog, index: LeafIndex) -> Self {
+    pub(crate) const fn at(log: LocalLogNumber, index: LeafIndex) -> Self {
         Self { index: Some(index), log: Some(log.0) }
     }
 }
@@ -54,7 +54,7 @@ pub(crate) struct PreparedLeaf {
     #[n(2)]
     pub(crate) audit: Option<AuditPart>,
     #[n(3)]
-    pub(crate) envelope: Option<Held>,
+    pub(crate) envelope: Option<StoredBytes>,
     #[n(4)]
     pub(crate) object: Option<EncryptedObject>,
     #[n(5)]
@@ -66,11 +66,11 @@ pub(crate) struct PreparedLeaf {
 }
 
 impl PreparedLeaf {
-    pub(crate) fn pieces(&self) -> impl Iterator<Item = &Pieces> {
+    pub(crate) fn pieces(&self) -> impl Iterator<Item = &PiecesRef> {
         let payload = self.object.as_ref().map(|object| &object.ciphertext);
         self.envelope.iter().chain(payload).filter_map(|held| match held {
-            Held::Whole(_) => None,
-            Held::Pieces(pieces) => Some(pieces),
+            StoredBytes::Whole(_) => None,
+            StoredBytes::Pieces(pieces) => Some(pieces),
         })
     }
 
@@ -83,14 +83,14 @@ impl PreparedLeaf {
 /// Leaves of one append in the durable queue.
 #[derive(Clone, Debug, Encode, Decode)]
 #[cbor(map)]
-pub(crate) struct Intake {
+pub(crate) struct DurableAppend {
     #[n(0)]
     pub(crate) urgent: bool,
     #[n(1)]
     pub(crate) leaves: Vec<PreparedLeaf>,
 }
 
-impl Intake {
+impl DurableAppend {
     pub(crate) fn lane(&self) -> Lane {
         match self.urgent {
             true => Lane::Urgent,
@@ -110,13 +110,13 @@ pub(crate) struct PendingRow {
     pub(crate) first: LeafIndex,
     /// `None` if no leaf has an idempotency key or an object.
     #[n(2)]
-    pub(crate) taken: Option<Vec<Taken>>,
+    pub(crate) taken: Option<Vec<LeafUndoRecord>>,
 }
 
 /// The idempotency key and object stored with a pending leaf, recorded so that the flush can be undone.
 #[derive(Encode, Decode)]
 #[cbor(map)]
-pub(crate) struct Taken {
+pub(crate) struct LeafUndoRecord {
     #[n(0)]
     pub(crate) index: LeafIndex,
     #[n(1)]
@@ -125,7 +125,7 @@ pub(crate) struct Taken {
     pub(crate) object: Option<ObjectRef>,
 }
 
-impl Taken {
+impl LeafUndoRecord {
     fn by(index: LeafIndex, leaf: &PreparedLeaf) -> Option<Self> {
         let object = leaf.object.as_ref().map(|object| ObjectRef { index, ..object.record.object });
         let something = leaf.publish_key.is_some() || object.is_some();
@@ -134,10 +134,10 @@ impl Taken {
 }
 
 /// The state of this hub's log on disk.
-pub(crate) struct OwnState {
+pub(crate) struct StoredLogState {
     pub(crate) frontier: Frontier,
     pub(crate) signed: Option<StoredHead>,
-    pub(crate) pending: Option<Pending>,
+    pub(crate) pending: Option<UnsignedHead>,
 }
 
 /// Marks queue rows of a closed log generation, which the writer ignores.
@@ -160,14 +160,14 @@ impl Store {
         Ok(leaves.map(|leaf| leaf.entry).filter(|entry| entry.leaf.kind == kind).collect())
     }
 
-    pub(crate) fn own_state(&self, log: &LogId) -> Result<OwnState> {
+    pub(crate) fn own_state(&self, log: &LogId) -> Result<StoredLogState> {
         let number = self.logs.number(log)?;
         let frontier = self.logs.edges(number)?.frontier()?;
         let signed = self.logs.head(log)?;
         let pending = match self.pending_row(number)? {
             Some(row) => {
                 let before = self.logs.tree(log)?.frontier_at(TreeSize(row.first.0))?;
-                Some(Pending { head: row.head, before })
+                Some(UnsignedHead { head: row.head, before })
             }
             None => None,
         };
@@ -179,7 +179,7 @@ impl Store {
         if !agrees {
             return Err(StoreError::Inconsistent { what: "head of the own log" });
         }
-        Ok(OwnState { frontier, signed, pending })
+        Ok(StoredLogState { frontier, signed, pending })
     }
 
     /// Atomically stores leaves with their associated data, tiles, edges and the pending head, and deletes their queue rows.
@@ -200,19 +200,19 @@ impl Store {
             return Err(StoreError::RootMismatch { size: head.size });
         }
         let enveloped = leaves.iter().filter(|leaf| leaf.envelope.is_some());
-        batch.prepare_to_hold(Cf::Envelope, enveloped.map(|leaf| leaf.entry.leaf.binding))?;
+        batch.prefetch_piece_refs(Cf::Envelope, enveloped.map(|leaf| leaf.entry.leaf.binding))?;
         let objects =
             (first.0..).zip(leaves).filter_map(|(index, leaf)| Some((number, LeafIndex(index), leaf.object.as_ref()?)));
         put_objects(&mut batch, &Vec::from_iter(objects))?;
         for (index, leaf) in (first.0..).zip(leaves) {
-            put_companions(&mut batch, number, LeafIndex(index), leaf)?;
+            put_leaf_data(&mut batch, number, LeafIndex(index), leaf)?;
         }
         statements::remove(&mut batch, &leaves.iter().flat_map(|leaf| &leaf.statements).copied().collect())?;
         for intake in intakes {
             batch.delete(Cf::Intake, Key::number(*intake));
         }
-        let taken: Vec<Taken> =
-            (first.0..).zip(leaves).filter_map(|(index, leaf)| Taken::by(LeafIndex(index), leaf)).collect();
+        let taken: Vec<LeafUndoRecord> =
+            (first.0..).zip(leaves).filter_map(|(index, leaf)| LeafUndoRecord::by(LeafIndex(index), leaf)).collect();
         let taken = (!taken.is_empty()).then_some(taken);
         batch.put_row(Cf::Head, pending_key(number), &PendingRow { head, first, taken });
         batch.commit()?;
@@ -228,7 +228,7 @@ impl Store {
         batch.commit()
     }
 
-    pub(crate) fn pending_row(&self, number: LocalLog) -> Result<Option<PendingRow>> {
+    pub(crate) fn pending_row(&self, number: LocalLogNumber) -> Result<Option<PendingRow>> {
         self.db.get_row(Cf::Head, pending_key(number))
     }
 
@@ -243,7 +243,7 @@ impl Store {
         Ok(first)
     }
 
-    pub(crate) fn queue_intake(&self, intake: &Intake) -> Result<u64> {
+    pub(crate) fn queue_intake(&self, intake: &DurableAppend) -> Result<u64> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         let number = next_number(&mut batch, "intake")?;
@@ -272,7 +272,7 @@ impl Store {
     }
 
     /// Appends that wait for the writer, oldest first; not those of a closed generation.
-    pub(crate) fn intakes(&self) -> Result<Vec<(u64, Intake)>> {
+    pub(crate) fn intakes(&self) -> Result<Vec<(u64, DurableAppend)>> {
         let mut out = Vec::new();
         for row in self.db.scan(Cf::Intake, &[], None) {
             let (key, value) = row?;
@@ -287,9 +287,9 @@ impl Store {
 }
 
 /// Writes the data associated with a leaf, except its object. The caller removes the leaf's statements from their queue.
-pub(crate) fn put_companions(
+pub(crate) fn put_leaf_data(
     batch: &mut Batch<'_>,
-    number: LocalLog,
+    number: LocalLogNumber,
     index: LeafIndex,
     leaf: &PreparedLeaf,
 ) -> Result<()> {
@@ -313,6 +313,6 @@ pub(crate) fn put_companions(
     Ok(())
 }
 
-pub(crate) fn pending_key(number: LocalLog) -> Key {
+pub(crate) fn pending_key(number: LocalLogNumber) -> Key {
     Key::log(number).then_byte(HEAD_PENDING)
 }

@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 const PROGRESS_PERIOD: Duration = Duration::from_secs(5);
 
-pub(crate) struct Progress {
+pub(crate) struct ProgressLogger {
     step: &'static str,
     rows: u64,
     logged: Instant,
 }
 
-impl Progress {
+impl ProgressLogger {
     pub(crate) fn new(step: &'static str) -> Self {
         Self { step, rows: 0, logged: Instant::now() }
     }

@@ -14,11 +14,13 @@ use crate::error::Result;
 use crate::keys::Keys;
 use crate::logs::{Logs, inbox};
 use crate::objects::Objects;
-use crate::schema::{Cf, Key, LocalLog, last_number};
+use crate::schema::{Cf, Key, LocalLogNumber, last_number};
 
-pub use crate::logs::inbox::{Awaits, InboxEntry};
+pub use crate::logs::inbox::{InboxEntry, InboxWaitReason};
 pub use crate::record::{Queue, QueueNumber};
-pub use entries::{NewEntry, Ruling};
+pub use entries::{HeldObjectDecision, NewQueueEntry};
+
+pub use self::{HeldObjectDecision as Ruling, InboxWaitReason as Awaits, NewQueueEntry as NewEntry}; // former names
 
 /// A message that is sent directly to one hub, and retried until acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -66,7 +68,7 @@ impl Queues {
     }
 
     /// Among a log's first `limit` inbox entries, makes those waiting for `awaits` due now.
-    pub fn wake_inbox(&self, log: &LogId, awaits: Awaits, limit: usize) -> Result<()> {
+    pub fn wake_inbox(&self, log: &LogId, awaits: InboxWaitReason, limit: usize) -> Result<()> {
         let number = self.logs.number(log)?;
         let mut batch = self.db.batch();
         for row in inbox::scan(&self.db, number).take(limit) {
@@ -159,7 +161,7 @@ pub(crate) fn outbox_key(hub: &HubId, number: u64) -> Key {
 }
 
 /// The outbox number of a leaf's delivery. It is above all counter values, distinct per log generation, and ascends by leaf.
-pub(crate) fn delivery_number(log: LocalLog, index: LeafIndex, row: u64) -> u64 {
+pub(crate) fn delivery_number(log: LocalLogNumber, index: LeafIndex, row: u64) -> u64 {
     const BY_LEAF: u64 = 1 << 63;
     const LOG_BITS: u32 = 10;
     const INDEX_BITS: u32 = 41;

@@ -7,20 +7,22 @@ use cresset_protocol::log::record::Opening;
 use zeroize::Zeroizing;
 
 use crate::db::{Batch, Counter};
-use crate::envelopes::{Relayed, Source};
+use crate::envelopes::{EnvelopeSourceLeaf, RelayedEnvelope};
 use crate::error::Result;
 use crate::keys::AudienceKeyInfo;
-use crate::large::Bulk;
+use crate::large::SpooledBytes;
 use crate::logs::inbox::{self, InboxEntry};
 use crate::objects::{NewObject, put_objects};
 use crate::queues::statements;
 use crate::record::ObjectStatus;
-use crate::schema::{Cf, Key, LocalLog};
+use crate::schema::{Cf, Key, LocalLogNumber};
 use crate::store::Store;
+
+pub use self::ProcessedLeaf as Reception; // former name
 
 /// The result of processing one leaf of another hub.
 #[derive(Debug)]
-pub struct Reception {
+pub struct ProcessedLeaf {
     /// The log.
     pub log: LogId,
     /// The leaf.
@@ -49,7 +51,7 @@ pub struct ForeignEnvelope {
     /// Digest of its header.
     pub digest: HeaderDigest,
     /// The encrypted envelope.
-    pub bytes: Bulk,
+    pub bytes: SpooledBytes,
     /// When its retention ends.
     pub expires: UnixSeconds,
 }
@@ -65,7 +67,7 @@ pub struct NewAudienceKey {
     pub info: AudienceKeyInfo,
 }
 
-impl Reception {
+impl ProcessedLeaf {
     /// A result that stores nothing and removes the leaf from the inbox.
     pub const fn nothing(log: LogId, index: LeafIndex) -> Self {
         Self {
@@ -88,7 +90,7 @@ impl Store {
     ///
     /// # Errors
     /// [`crate::StoreError::DataKeys`] if no data keys are attached, [`crate::StoreError::UnknownLog`].
-    pub fn receive(&self, mut receptions: Vec<Reception>) -> Result<()> {
+    pub fn receive(&self, mut receptions: Vec<ProcessedLeaf>) -> Result<()> {
         let destroyed: BTreeSet<HeaderDigest> = receptions.iter().filter_map(|reception| reception.destroyed).collect();
         let envelopes = self.take_envelopes(&mut receptions, destroyed.clone())?;
         let objects: Vec<NewObject> = receptions.iter_mut().filter_map(|reception| reception.object.take()).collect();
@@ -133,7 +135,11 @@ impl Store {
     }
 
     /// Takes the envelopes out of the receptions, each once, except those in `seen`.
-    fn take_envelopes(&self, receptions: &mut [Reception], mut seen: BTreeSet<HeaderDigest>) -> Result<Vec<Relayed>> {
+    fn take_envelopes(
+        &self,
+        receptions: &mut [ProcessedLeaf],
+        mut seen: BTreeSet<HeaderDigest>,
+    ) -> Result<Vec<RelayedEnvelope>> {
         // Recreating an envelope needs the consortium id, and its leaf's header and opening.
         let is_bound = self.identity()?.is_some();
         let mut envelopes = Vec::new();
@@ -149,9 +155,9 @@ impl Store {
             let object = reception.object.as_mut();
             let object = object.filter(|object| is_derivable && object.record.standing == ObjectStatus::Admitted);
             let key = object.and_then(|object| object.payload.take_envelope_key());
-            let source = key.map(|key| Source { log, index, key });
+            let source = key.map(|key| EnvelopeSourceLeaf { log, index, key });
             let bytes = if source.is_some() { bytes.0 } else { self.envelopes.spooled(bytes)? };
-            envelopes.push(Relayed { digest, expires, bytes, source });
+            envelopes.push(RelayedEnvelope { digest, expires, bytes, source });
         }
         Ok(envelopes)
     }
@@ -159,8 +165,8 @@ impl Store {
     fn put_reception(
         &self,
         batch: &mut Batch<'_>,
-        log: LocalLog,
-        reception: &Reception,
+        log: LocalLogNumber,
+        reception: &ProcessedLeaf,
         reviews: &mut Counter,
     ) -> Result<()> {
         let leaf = Key::leaf(log, reception.index);

@@ -8,13 +8,13 @@ use minicbor::{Decode, Encode};
 use crate::erasure::DataKeyId;
 use crate::schema::Key;
 
-/// Key of the [`Identity`] in the family `meta`.
+/// Key of the [`StoreIdentity`] in the family `meta`.
 pub(crate) const IDENTITY_KEY: &[u8] = b"identity";
 
 /// The hub that a data directory belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Identity {
+pub struct StoreIdentity {
     /// The consortium.
     #[n(0)]
     pub consortium: ConsortiumId,
@@ -127,7 +127,7 @@ pub struct QueueNumber(pub u64);
 
 /// An object or document that has its own data key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Item {
+pub(crate) enum EncryptedItem {
     Object(ObjectRef),
     Document(Queue, QueueNumber),
 }

@@ -12,15 +12,19 @@ use crate::db::{Batch, decode_row, next_number};
 use crate::error::{Result, StoreError};
 use crate::logs::Logs;
 use crate::objects::put_objects;
-use crate::own_log::{CLOSED, Intake, PreparedLeaf, PublishKey, PublishState, Taken, pending_key, put_companions};
+use crate::own_log::{
+    CLOSED, DurableAppend, LeafUndoRecord, PreparedLeaf, PublishKey, PublishState, pending_key, put_leaf_data,
+};
 use crate::queues::{Delivery, delivery_number, statements};
 use crate::record::{ObjectRecord, QueueNumber};
-use crate::schema::{Cf, Key, LocalLog, last_number};
+use crate::schema::{Cf, Key, LocalLogNumber, last_number};
 use crate::store::Store;
+
+pub use self::QueueReconciliation as Settled; // former name
 
 /// The result of reconciling the durable queue with the recovered log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Settled {
+pub struct QueueReconciliation {
     /// Appends that are already in the recovered log, wholly or partly.
     pub found: usize,
     /// Appends that are still to be written.
@@ -71,7 +75,11 @@ impl Store {
                 batch.delete(Cf::PublishKey, key.0);
             }
             if leaf.object.is_some() {
-                batch.put_row(Cf::Intake, Key::number(CLOSED | next), &Intake { urgent: false, leaves: vec![leaf] });
+                batch.put_row(
+                    Cf::Intake,
+                    Key::number(CLOSED | next),
+                    &DurableAppend { urgent: false, leaves: vec![leaf] },
+                );
                 next += 1;
             } else {
                 leaf.let_go(&mut batch);
@@ -103,7 +111,7 @@ impl Store {
     /// # Errors
     /// [`crate::StoreError::DataKeys`] if it cannot be decrypted, [`crate::StoreError::Inconsistent`] if it is damaged or missing.
     pub fn closed_publish(&self, number: QueueNumber) -> Result<ClosedPublish> {
-        let row: Option<Intake> = self.db.get_row(Cf::Intake, Key::number(number.0))?;
+        let row: Option<DurableAppend> = self.db.get_row(Cf::Intake, Key::number(number.0))?;
         let leaf = row.and_then(|mut intake| intake.leaves.pop());
         let inconsistent = || StoreError::Inconsistent { what: "closed publish" };
         let (audit, object) = leaf.map_or((None, None), |leaf| (leaf.audit, leaf.object));
@@ -115,7 +123,7 @@ impl Store {
     /// Deletes a closed publish once it has been repeated.
     pub fn finish_closed_publish(&self, number: QueueNumber) -> Result<()> {
         let mut batch = self.db.batch();
-        if let Some(row) = self.db.get_row::<Intake>(Cf::Intake, Key::number(number.0))? {
+        if let Some(row) = self.db.get_row::<DurableAppend>(Cf::Intake, Key::number(number.0))? {
             row.leaves.iter().for_each(|leaf| leaf.let_go(&mut batch));
         }
         batch.delete(Cf::Intake, Key::number(number.0));
@@ -149,7 +157,7 @@ impl Store {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         let mut deliveries = self.take_deliveries(&mut batch, number, first)?;
-        let mut taken: BTreeMap<LeafIndex, Taken> =
+        let mut taken: BTreeMap<LeafIndex, LeafUndoRecord> =
             pending.taken.into_iter().flatten().map(|taken| (taken.index, taken)).collect();
         let mut leaves = Vec::with_capacity(entries.len());
         for (index, entry) in (first.0..).map(LeafIndex).zip(entries) {
@@ -162,7 +170,7 @@ impl Store {
         if !leaves.is_empty() {
             let urgent = leaves.iter().any(|leaf| leaf.entry.leaf.flags.urgent);
             let mut row = next_number(&mut batch, "intake")?;
-            batch.put_row(Cf::Intake, Key::number(row), &Intake { urgent, leaves });
+            batch.put_row(Cf::Intake, Key::number(row), &DurableAppend { urgent, leaves });
             for (old, intake) in since {
                 row += 1;
                 batch.delete(Cf::Intake, Key::number(old));
@@ -183,8 +191,8 @@ impl Store {
     ///
     /// # Errors
     /// [`crate::StoreError::UnknownLog`].
-    pub fn settle_queue(&self, log: &LogId) -> Result<Settled> {
-        let mut settled = Settled::default();
+    pub fn settle_queue(&self, log: &LogId) -> Result<QueueReconciliation> {
+        let mut settled = QueueReconciliation::default();
         let number = self.logs.number(log)?;
         let is_open = self.logs.log_size(log)? > TreeSize(0);
         for (row, intake) in self.intakes()? {
@@ -200,7 +208,7 @@ impl Store {
                 match self.logs.index_of(log, &leaf.entry.leaf.hash())? {
                     Some(index) => {
                         put_objects(&mut batch, leaf.object.as_ref().map(|object| (number, index, object)).as_slice())?;
-                        put_companions(&mut batch, number, index, &leaf)?;
+                        put_leaf_data(&mut batch, number, index, &leaf)?;
                         stated.extend(leaf.statements);
                     }
                     // The log already has a genesis, so report a retry of this leaf as a duplicate.
@@ -220,9 +228,11 @@ impl Store {
             settled.found += 1;
             match waiting.is_empty() {
                 true => batch.delete(Cf::Intake, Key::number(row)),
-                false => {
-                    batch.put_row(Cf::Intake, Key::number(row), &Intake { urgent: intake.urgent, leaves: waiting })
-                }
+                false => batch.put_row(
+                    Cf::Intake,
+                    Key::number(row),
+                    &DurableAppend { urgent: intake.urgent, leaves: waiting },
+                ),
             }
             batch.commit()?;
         }
@@ -240,7 +250,7 @@ impl Store {
         let mut batch = self.db.batch();
         let mut next = next_number(&mut batch, "intake")?;
         let mut taken = 0;
-        for (row, Intake { urgent, leaves }) in queued {
+        for (row, DurableAppend { urgent, leaves }) in queued {
             let all = leaves.len();
             let mut staying = Vec::with_capacity(all);
             // A decision comes before the views that it permits.
@@ -254,7 +264,7 @@ impl Store {
                 match leaf.publish_key {
                     _ if falls && is_decision => {
                         let row = Key::number(CLOSED | next);
-                        batch.put_row(Cf::Intake, row, &Intake { urgent: false, leaves: vec![leaf] });
+                        batch.put_row(Cf::Intake, row, &DurableAppend { urgent: false, leaves: vec![leaf] });
                         (next, taken) = (next + 1, taken + 1);
                     }
                     Some(key) if falls => {
@@ -266,7 +276,9 @@ impl Store {
             }
             match staying.len() {
                 0 => batch.delete(Cf::Intake, Key::number(row)),
-                some if some < all => batch.put_row(Cf::Intake, Key::number(row), &Intake { urgent, leaves: staying }),
+                some if some < all => {
+                    batch.put_row(Cf::Intake, Key::number(row), &DurableAppend { urgent, leaves: staying })
+                }
                 _ => {}
             }
         }
@@ -281,10 +293,10 @@ impl Store {
     fn take_leaf(
         &self,
         batch: &mut Batch<'_>,
-        number: LocalLog,
+        number: LocalLogNumber,
         index: LeafIndex,
         entry: Entry,
-        taken: Option<Taken>,
+        taken: Option<LeafUndoRecord>,
     ) -> Result<PreparedLeaf> {
         let key = Key::leaf(number, index);
         let opening = if entry.opening.is_some() { None } else { self.db.get_row(Cf::Opening, &key)? };
@@ -307,9 +319,13 @@ impl Store {
     }
 
     /// Finds the idempotency keys and objects of the leaves from `first` on, by a full scan.
-    pub(crate) fn taken_since(&self, number: LocalLog, first: LeafIndex) -> Result<BTreeMap<LeafIndex, Taken>> {
-        let mut out: BTreeMap<LeafIndex, Taken> = BTreeMap::new();
-        let empty = |index| Taken { index, publish_key: None, object: None };
+    pub(crate) fn taken_since(
+        &self,
+        number: LocalLogNumber,
+        first: LeafIndex,
+    ) -> Result<BTreeMap<LeafIndex, LeafUndoRecord>> {
+        let mut out: BTreeMap<LeafIndex, LeafUndoRecord> = BTreeMap::new();
+        let empty = |index| LeafUndoRecord { index, publish_key: None, object: None };
         for row in self.db.scan(Cf::PublishKey, &[], None) {
             let (key, value) = row?;
             let state: PublishState = decode_row(Cf::PublishKey, &value)?;
@@ -333,7 +349,7 @@ impl Store {
     pub(crate) fn take_deliveries(
         &self,
         batch: &mut Batch<'_>,
-        number: LocalLog,
+        number: LocalLogNumber,
         first: LeafIndex,
     ) -> Result<BTreeMap<LeafIndex, Vec<Delivery>>> {
         let of_these = delivery_number(number, first, 0)..delivery_number(number, LeafIndex(u64::MAX), 0);

@@ -42,7 +42,7 @@ pub struct NewSighting {
 /// The kind of row, stored as the first byte of the key.
 #[derive(Clone, Copy)]
 #[repr(u8)]
-enum Row {
+enum SightingRowKind {
     /// (event, reporter, time, sighting) -> content.
     Sighting = SIGHTING_ROW,
     /// Sighting -> (event, reporter, time, sighting).
@@ -51,10 +51,10 @@ enum Row {
     Due = 2,
 }
 
-/// A key of [`Row::Sighting`] without its first byte.
-type Place = Vec<u8>;
+/// A key of [`SightingRowKind::Sighting`] without its first byte.
+type SightingRowKey = Vec<u8>;
 
-impl Row {
+impl SightingRowKind {
     fn key(self, rest: &[u8]) -> Key {
         Key::bytes(&[self as u8]).then(rest)
     }
@@ -65,7 +65,7 @@ impl Row {
 }
 
 impl NewSighting {
-    fn place(&self) -> Place {
+    fn place(&self) -> SightingRowKey {
         let Self { name, reporter, seen, .. } = self;
         [name.event.as_bytes().as_slice(), reporter, &seen.0.to_be_bytes(), name.uuid.as_bytes()].concat()
     }
@@ -83,11 +83,13 @@ impl Sightings {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         let mut added = BTreeMap::new();
-        let mut kept = BTreeMap::<_, BTreeSet<Place>>::new();
+        let mut kept = BTreeMap::<_, BTreeSet<SightingRowKey>>::new();
         for sighting in new {
             let name = &sighting.name;
             let place = sighting.place();
-            if added.contains_key(&name.uuid) || self.db.contains(Cf::Sighting, Row::Place.key(name.uuid.as_bytes()))? {
+            if added.contains_key(&name.uuid)
+                || self.db.contains(Cf::Sighting, SightingRowKind::Place.key(name.uuid.as_bytes()))?
+            {
                 continue;
             }
             let places = match kept.entry((name.event, sighting.reporter)) {
@@ -103,9 +105,9 @@ impl Sightings {
                 }
             }
             added.insert(name.uuid, *name);
-            batch.put(Cf::Sighting, Row::Sighting.key(&place), &sighting.sighting);
-            batch.put(Cf::Sighting, Row::Place.key(name.uuid.as_bytes()), &place);
-            batch.put(Cf::Sighting, Row::due(name), []);
+            batch.put(Cf::Sighting, SightingRowKind::Sighting.key(&place), &sighting.sighting);
+            batch.put(Cf::Sighting, SightingRowKind::Place.key(name.uuid.as_bytes()), &place);
+            batch.put(Cf::Sighting, SightingRowKind::due(name), []);
         }
         if !added.is_empty() {
             batch.commit()?;
@@ -116,48 +118,49 @@ impl Sightings {
     }
 
     /// The keys of a reporter's sightings of one event, oldest first.
-    fn places(&self, event: &ObjectUuid, reporter: &[u8; 16]) -> Result<BTreeSet<Place>> {
-        let rows = self.db.scan(Cf::Sighting, Row::Sighting.key(event.as_bytes()).then(reporter).as_ref(), None);
+    fn places(&self, event: &ObjectUuid, reporter: &[u8; 16]) -> Result<BTreeSet<SightingRowKey>> {
+        let rows =
+            self.db.scan(Cf::Sighting, SightingRowKind::Sighting.key(event.as_bytes()).then(reporter).as_ref(), None);
         rows.map(|row| row.map(|(key, _)| key.get(1..).unwrap_or_default().to_vec())).collect()
     }
 
     /// The encoded sightings of an event.
     pub fn sightings(&self, event: &ObjectUuid) -> Result<Vec<Vec<u8>>> {
-        let rows = self.db.scan(Cf::Sighting, Row::Sighting.key(event.as_bytes()).as_ref(), None);
+        let rows = self.db.scan(Cf::Sighting, SightingRowKind::Sighting.key(event.as_bytes()).as_ref(), None);
         rows.map(|row| row.map(|(_, sighting)| sighting.into_vec())).collect()
     }
 
     /// One sighting.
     pub fn sighting(&self, name: &SightingName) -> Result<Option<Vec<u8>>> {
-        match self.db.get(Cf::Sighting, Row::Place.key(name.uuid.as_bytes()))? {
-            Some(place) => self.db.get(Cf::Sighting, Row::Sighting.key(&place)),
+        match self.db.get(Cf::Sighting, SightingRowKind::Place.key(name.uuid.as_bytes()))? {
+            Some(place) => self.db.get(Cf::Sighting, SightingRowKind::Sighting.key(&place)),
             None => Ok(None),
         }
     }
 
     /// Up to `limit` sighting names in UUID order, starting at `from`.
     pub fn sightings_from(&self, from: &ObjectUuid, limit: usize) -> Result<Vec<SightingName>> {
-        let start = Row::Place.key(from.as_bytes());
-        let rows = self.db.scan(Cf::Sighting, &[Row::Place as u8], Some(start.as_ref())).take(limit);
+        let start = SightingRowKind::Place.key(from.as_bytes());
+        let rows = self.db.scan(Cf::Sighting, &[SightingRowKind::Place as u8], Some(start.as_ref())).take(limit);
         rows.map(|row| name_of(&row?.1).ok_or(StoreError::Inconsistent { what: "sighting" })).collect()
     }
 
     /// Up to `limit` sightings that are not yet shared with other hubs, by event.
     pub fn sightings_due(&self, limit: usize) -> Result<Vec<SightingName>> {
-        let rows = self.db.scan(Cf::Sighting, &[Row::Due as u8], None).take(limit);
+        let rows = self.db.scan(Cf::Sighting, &[SightingRowKind::Due as u8], None).take(limit);
         let name = |key: &[u8]| name_of(key.get(1..)?);
         rows.map(|row| name(&row?.0).ok_or(StoreError::Inconsistent { what: "sighting" })).collect()
     }
 
     /// Marks sightings as no longer due for sharing.
     pub fn settle_sightings(&self, names: &[SightingName]) -> Result<()> {
-        self.db.write(|batch| names.iter().for_each(|name| batch.delete(Cf::Sighting, Row::due(name))))
+        self.db.write(|batch| names.iter().for_each(|name| batch.delete(Cf::Sighting, SightingRowKind::due(name))))
     }
 
     /// Deletes a sighting.
     pub fn remove_sighting(&self, name: &SightingName) -> Result<()> {
         let _commit = self.db.lock_commit();
-        let place = self.db.get(Cf::Sighting, Row::Place.key(name.uuid.as_bytes()))?;
+        let place = self.db.get(Cf::Sighting, SightingRowKind::Place.key(name.uuid.as_bytes()))?;
         let mut batch = self.db.batch();
         place.iter().for_each(|place| forget(&mut batch, place));
         batch.commit()?;
@@ -168,7 +171,7 @@ impl Sightings {
     /// [`Sightings::remove_sighting`], and rewrites the table files that have it.
     pub fn purge_sighting(&self, name: &SightingName) -> Result<()> {
         self.remove_sighting(name)?;
-        self.db.compact(Cf::Sighting, Row::Sighting.key(name.event.as_bytes()).as_ref());
+        self.db.compact(Cf::Sighting, SightingRowKind::Sighting.key(name.event.as_bytes()).as_ref());
         Ok(())
     }
 
@@ -176,7 +179,7 @@ impl Sightings {
     /// [`Keys::purge_deleted_rows`](crate::keys::Keys::purge_deleted_rows).
     pub fn remove_event_sightings(&self, event: &ObjectUuid) -> Result<bool> {
         let commit = self.db.lock_commit();
-        let prefix = Row::Sighting.key(event.as_bytes());
+        let prefix = SightingRowKind::Sighting.key(event.as_bytes());
         let mut batch = self.db.batch();
         let mut found = false;
         for row in self.db.scan(Cf::Sighting, prefix.as_ref(), None) {
@@ -204,8 +207,9 @@ impl Sightings {
     pub fn sighted_events(&self) -> Result<Vec<ObjectUuid>> {
         let mut events = Vec::new();
         let mut from = Some(0_u128);
-        while let Some(start) = from.map(|from| Row::Sighting.key(&from.to_be_bytes()))
-            && let Some(row) = self.db.scan(Cf::Sighting, &[Row::Sighting as u8], Some(start.as_ref())).next()
+        while let Some(start) = from.map(|from| SightingRowKind::Sighting.key(&from.to_be_bytes()))
+            && let Some(row) =
+                self.db.scan(Cf::Sighting, &[SightingRowKind::Sighting as u8], Some(start.as_ref())).next()
         {
             let name = row?.0.get(1..).and_then(name_of).ok_or(StoreError::Inconsistent { what: "sighting" })?;
             from = u128::from_be_bytes(name.event.0).checked_add(1);
@@ -230,10 +234,10 @@ impl Sightings {
 }
 
 fn forget(batch: &mut Batch<'_>, place: &[u8]) {
-    batch.delete(Cf::Sighting, Row::Sighting.key(place));
+    batch.delete(Cf::Sighting, SightingRowKind::Sighting.key(place));
     if let Some(name) = name_of(place) {
-        batch.delete(Cf::Sighting, Row::Place.key(name.uuid.as_bytes()));
-        batch.delete(Cf::Sighting, Row::due(&name));
+        batch.delete(Cf::Sighting, SightingRowKind::Place.key(name.uuid.as_bytes()));
+        batch.delete(Cf::Sighting, SightingRowKind::due(&name));
     }
 }
 

@@ -10,7 +10,7 @@ use cresset_token::keystore::{KeyName, KeyStore};
 
 use crate::catalog::Catalog;
 use crate::cursors::Cursors;
-use crate::db::{Db, DiskTrouble, StoreCounts};
+use crate::db::{Db, StorageProblem, StoreCounts};
 use crate::envelopes::Envelopes;
 use crate::erasure::DataKeys;
 use crate::error::{Result, StoreError};
@@ -26,7 +26,9 @@ use crate::schema::{Cf, Key};
 use crate::sightings::Sightings;
 
 pub use crate::db::StoreOptions;
-pub use crate::record::Identity;
+pub use crate::record::StoreIdentity;
+
+pub use self::StoreIdentity as Identity; // former name
 
 /// Everything that a hub keeps on disk. Cheap to share in an `Arc`; safe from many threads.
 ///
@@ -93,7 +95,7 @@ impl Store {
     ///
     /// # Errors
     /// [`StoreError::Foreign`].
-    pub fn bind(&self, identity: &Identity) -> Result<()> {
+    pub fn bind(&self, identity: &StoreIdentity) -> Result<()> {
         let _commit = self.db.lock_commit();
         match self.identity()? {
             Some(bound) if bound.consortium != identity.consortium => {
@@ -108,12 +110,12 @@ impl Store {
     }
 
     /// Whom the directory belongs to, if it is bound.
-    pub fn identity(&self) -> Result<Option<Identity>> {
+    pub fn identity(&self) -> Result<Option<StoreIdentity>> {
         self.db.get_row(Cf::Meta, Key::bytes(IDENTITY_KEY))
     }
 
     /// The current storage problem, if any.
-    pub fn trouble(&self) -> Option<DiskTrouble> {
+    pub fn trouble(&self) -> Option<StorageProblem> {
         self.db.trouble()
     }
 

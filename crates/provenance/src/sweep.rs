@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::db::{Pieces, PiecesId, decode_row, owner};
+use crate::db::{PiecesId, PiecesRef, decode_row, owner};
 use crate::error::Result;
-use crate::own_log::{Intake, PreparedLeaf};
+use crate::own_log::{DurableAppend, PreparedLeaf};
 use crate::schema::{Cf, prefix_end};
 use crate::store::Store;
 
@@ -38,10 +38,10 @@ impl Store {
     fn all_named_pieces(&self) -> Result<BTreeSet<PiecesId>> {
         let mut named = BTreeSet::new();
         for row in self.db.scan(Cf::Large, &[], None) {
-            named.insert(decode_row::<Pieces>(Cf::Large, &row?.1)?.id);
+            named.insert(decode_row::<PiecesRef>(Cf::Large, &row?.1)?.id);
         }
         for row in self.db.scan(Cf::Intake, &[], None) {
-            let intake: Intake = decode_row(Cf::Intake, &row?.1)?;
+            let intake: DurableAppend = decode_row(Cf::Intake, &row?.1)?;
             named.extend(intake.leaves.iter().flat_map(PreparedLeaf::pieces).map(|pieces| pieces.id));
         }
         Ok(named)
@@ -53,7 +53,7 @@ impl Store {
         let mut batch = self.db.batch();
         for row in self.db.scan(Cf::Large, &[], None) {
             let (key, value) = row?;
-            match (owner(&key), decode_row::<Pieces>(Cf::Large, &value)) {
+            match (owner(&key), decode_row::<PiecesRef>(Cf::Large, &value)) {
                 (Some(_), Ok(pieces)) if self.is_whole(&pieces) => {}
                 (Some((cf, key)), Ok(_)) => batch.let_go(cf, key)?,
                 // The next start deletes any pieces that this row referred to.
@@ -63,8 +63,8 @@ impl Store {
         batch.commit()?;
         let mut queue_is_torn = false;
         for row in self.db.scan(Cf::Intake, &[], None) {
-            let intake = decode_row::<Intake>(Cf::Intake, &row?.1);
-            let is_whole = |intake: Intake| {
+            let intake = decode_row::<DurableAppend>(Cf::Intake, &row?.1);
+            let is_whole = |intake: DurableAppend| {
                 intake.leaves.iter().flat_map(PreparedLeaf::pieces).all(|pieces| self.is_whole(pieces))
             };
             queue_is_torn |= !intake.is_ok_and(is_whole);
@@ -72,7 +72,7 @@ impl Store {
         Ok(queue_is_torn)
     }
 
-    fn is_whole(&self, pieces: &Pieces) -> bool {
+    fn is_whole(&self, pieces: &PiecesRef) -> bool {
         let is_there = |number| pieces.piece(&self.db, number).is_ok_and(|piece| piece.is_some());
         u32::try_from(pieces.count()).is_ok_and(|count| (0..count).all(is_there))
     }

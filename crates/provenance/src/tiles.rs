@@ -45,7 +45,7 @@ impl Store {
         let size = head.head.size;
         self.check_earlier_export(log, &directory.join(CHECKPOINT), &head)?;
         self.claim(log, &directory.join(ORIGIN))?;
-        let mut files = Files { directory, written: 0, kept: 0, folders: BTreeSet::new() };
+        let mut files = TileFileWriter { directory, written: 0, kept: 0, folders: BTreeSet::new() };
         for (number, width) in leaf_bundles(size) {
             files.add(&format!("tile/entries/{}", number_path(number, width)), width, || {
                 let start = number * TILE_WIDTH;
@@ -104,7 +104,7 @@ impl Store {
     }
 }
 
-struct Files<'a> {
+struct TileFileWriter<'a> {
     directory: &'a Path,
     written: u64,
     kept: u64,
@@ -112,7 +112,7 @@ struct Files<'a> {
     folders: BTreeSet<PathBuf>,
 }
 
-impl Files<'_> {
+impl TileFileWriter<'_> {
     fn add(&mut self, path: &str, width: u64, content: impl FnOnce() -> Result<Vec<u8>>) -> Result<()> {
         let target = self.directory.join(path);
         if target.is_file() {

@@ -3,7 +3,7 @@
 //! Everything is copied, then read back and compared. Only then is the source marked as moved and the target as usable, so that at no
 //! time both can sign. The source's data keys are deleted, because no erasure would reach them. An interrupted migration is run again.
 //!
-//! [`Files`](crate::postgres::Files) are not touched: the caller copies them first.
+//! [`PostgresFiles`](crate::postgres::PostgresFiles) are not touched: the caller copies them first.
 
 mod side;
 
@@ -12,20 +12,24 @@ use std::path::Path;
 use cresset_crypto::random_bytes;
 use thiserror::Error;
 
-use crate::db::Move;
+use crate::db::MigrationMarker;
 use crate::erasure::KEK;
 use crate::error::StoreError;
 use crate::postgres::Lease;
 use crate::postgres::Snapshot;
 use crate::schema::Cf;
-use side::{Part, Side};
+use side::{MigrationPart, MigrationSide};
+
+pub use self::{
+    EmbeddedStorePaths as Embedded, MigrationPhase as Phase, MigrationProgress as Progress, MigrationTotals as Totals,
+}; // former names
 
 /// Rows are written, and progress is reported, in steps of this size.
 const STEP_BYTES: usize = 2 << 20;
 
 /// The directories of an embedded store.
 #[derive(Clone, Copy, Debug)]
-pub struct Embedded<'a> {
+pub struct EmbeddedStorePaths<'a> {
     /// The database, `db/`.
     pub database: &'a Path,
     /// The data keys, `erase/`.
@@ -36,7 +40,7 @@ pub struct Embedded<'a> {
 
 /// The two passes over the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Phase {
+pub enum MigrationPhase {
     /// Writing the target.
     Copying,
     /// Comparing it with the source.
@@ -45,18 +49,18 @@ pub enum Phase {
 
 /// The progress of a migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Progress {
+pub struct MigrationProgress {
     /// The pass.
-    pub phase: Phase,
+    pub phase: MigrationPhase,
     /// The column family, `data keys` or `fences`.
     pub part: &'static str,
     /// Done in this pass.
-    pub done: Totals,
+    pub done: MigrationTotals,
 }
 
 /// An amount of data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Totals {
+pub struct MigrationTotals {
     /// Rows, data keys and fences.
     pub rows: u64,
     /// Bytes of their keys and values.
@@ -96,14 +100,14 @@ pub enum MigrateError {
 /// # Errors
 /// [`MigrateError`]; nothing is lost, and the call can be repeated.
 pub fn to_postgres(
-    source: &Embedded<'_>,
+    source: &EmbeddedStorePaths<'_>,
     target: &Lease,
-    progress: &mut dyn FnMut(Progress),
-) -> Result<Totals, MigrateError> {
+    progress: &mut dyn FnMut(MigrationProgress),
+) -> Result<MigrationTotals, MigrateError> {
     if !source.database.join("CURRENT").is_file() {
         return Err(MigrateError::NoSource);
     }
-    run(&Side::embedded(source)?, &Side::postgres(target, source.database), progress)
+    run(&MigrationSide::embedded(source)?, &MigrationSide::postgres(target, source.database), progress)
 }
 
 /// Moves a store from PostgreSQL into directories that are empty or hold a store that was moved away. Returns how much was verified.
@@ -112,15 +116,15 @@ pub fn to_postgres(
 /// As [`to_postgres`].
 pub fn to_embedded(
     source: &Lease,
-    target: &Embedded<'_>,
-    progress: &mut dyn FnMut(Progress),
-) -> Result<Totals, MigrateError> {
+    target: &EmbeddedStorePaths<'_>,
+    progress: &mut dyn FnMut(MigrationProgress),
+) -> Result<MigrationTotals, MigrateError> {
     let lease = source;
-    let source = Side::postgres(source, target.database);
+    let source = MigrationSide::postgres(source, target.database);
     if source.is_empty()? {
         return Err(MigrateError::NoSource);
     }
-    let totals = run(&source, &Side::embedded(target)?, progress)?;
+    let totals = run(&source, &MigrationSide::embedded(target)?, progress)?;
     // Scrub now, because no writer will run on this database again.
     if let Err(error) = lease.scrub() {
         tracing::warn!(%error, "deleted data keys are still in PostgreSQL's files; drop the schema");
@@ -135,15 +139,15 @@ pub fn to_embedded(
 ///
 /// # Errors
 /// [`MigrateError::TargetInUse`] if PostgreSQL holds a store; nothing is changed then.
-pub fn prepare_restore(target: &Lease, directories: &Embedded<'_>) -> Result<(), MigrateError> {
-    let side = Side::postgres(target, directories.database);
+pub fn prepare_restore(target: &Lease, directories: &EmbeddedStorePaths<'_>) -> Result<(), MigrateError> {
+    let side = MigrationSide::postgres(target, directories.database);
     if side.db.move_state()?.is_some() {
         return Ok(());
     }
-    if !side.has_none_of(Cf::ALL.iter().copied().map(Part::Family).chain([Part::Fences]))? {
+    if !side.has_none_of(Cf::ALL.iter().copied().map(MigrationPart::Family).chain([MigrationPart::Fences]))? {
         return Err(MigrateError::TargetInUse);
     }
-    let Some((_, kek)) = side.rows(Part::Kek)?.next().transpose()? else { return Ok(()) };
+    let Some((_, kek)) = side.rows(MigrationPart::Kek)?.next().transpose()? else { return Ok(()) };
     if std::fs::read(directories.data_keys.join(KEK)).is_ok_and(|other| other != kek) {
         return Err(MigrateError::TargetInUse);
     }
@@ -154,16 +158,22 @@ pub fn prepare_restore(target: &Lease, directories: &Embedded<'_>) -> Result<(),
 }
 
 /// Deletes the fences that a hub left on this disk when it moved to PostgreSQL. They are outdated, and would hide a restore.
-pub fn delete_outdated_fences(directories: &Embedded<'_>) -> Result<(), StoreError> {
+pub fn delete_outdated_fences(directories: &EmbeddedStorePaths<'_>) -> Result<(), StoreError> {
     side::delete_fences(directories.fences)
 }
 
-fn run(source: &Side<'_>, target: &Side<'_>, progress: &mut dyn FnMut(Progress)) -> Result<Totals, MigrateError> {
+fn run(
+    source: &MigrationSide<'_>,
+    target: &MigrationSide<'_>,
+    progress: &mut dyn FnMut(MigrationProgress),
+) -> Result<MigrationTotals, MigrateError> {
     let totals = match (source.db.move_state()?, target.db.move_state()?) {
         // Interrupted after the comparison.
-        (Some(Move::Left(id)), Some(Move::Arriving(arriving))) if id == arriving => Totals::default(),
-        (Some(Move::Left(_)), _) => return Err(MigrateError::AlreadyMoved),
-        (Some(Move::Arriving(_)), _) => return Err(MigrateError::NoSource),
+        (Some(MigrationMarker::Left(id)), Some(MigrationMarker::Arriving(arriving))) if id == arriving => {
+            MigrationTotals::default()
+        }
+        (Some(MigrationMarker::Left(_)), _) => return Err(MigrateError::AlreadyMoved),
+        (Some(MigrationMarker::Arriving(_)), _) => return Err(MigrateError::NoSource),
         (None, _) if source.is_empty()? => return Err(MigrateError::NoSource),
         (None, None) if !target.is_empty()? => return Err(MigrateError::TargetInUse),
         // It may be the only copy of another hub, whose migration was interrupted after the comparison.
@@ -171,14 +181,14 @@ fn run(source: &Side<'_>, target: &Side<'_>, progress: &mut dyn FnMut(Progress))
         (None, _) => {
             source.check_keys()?;
             let id = random_bytes().map_err(|_| StoreError::Inconsistent { what: "random source" })?;
-            target.db.set_move_state(Some(Move::Arriving(id)))?;
+            target.db.set_move_state(Some(MigrationMarker::Arriving(id)))?;
             target.clear()?;
             copy(source, target, progress)?;
             let totals = verify(source, target, progress)?;
             if source.is_restored()? {
                 target.mark_restored()?;
             }
-            source.db.set_move_state(Some(Move::Left(id)))?;
+            source.db.set_move_state(Some(MigrationMarker::Left(id)))?;
             totals
         }
     };
@@ -187,9 +197,13 @@ fn run(source: &Side<'_>, target: &Side<'_>, progress: &mut dyn FnMut(Progress))
     Ok(totals)
 }
 
-fn copy(source: &Side<'_>, target: &Side<'_>, progress: &mut dyn FnMut(Progress)) -> Result<(), StoreError> {
-    let mut done = Totals::default();
-    for part in Part::all() {
+fn copy(
+    source: &MigrationSide<'_>,
+    target: &MigrationSide<'_>,
+    progress: &mut dyn FnMut(MigrationProgress),
+) -> Result<(), StoreError> {
+    let mut done = MigrationTotals::default();
+    for part in MigrationPart::all() {
         let mut rows = source.rows(part)?.peekable();
         while rows.peek().is_some() {
             let mut step = Vec::new();
@@ -201,16 +215,20 @@ fn copy(source: &Side<'_>, target: &Side<'_>, progress: &mut dyn FnMut(Progress)
                 step.push(row);
             }
             target.write(part, &step)?;
-            progress(Progress { phase: Phase::Copying, part: part.name(), done });
+            progress(MigrationProgress { phase: MigrationPhase::Copying, part: part.name(), done });
         }
     }
     target.db.flush()
 }
 
-fn verify(source: &Side<'_>, target: &Side<'_>, progress: &mut dyn FnMut(Progress)) -> Result<Totals, MigrateError> {
-    let mut done = Totals::default();
+fn verify(
+    source: &MigrationSide<'_>,
+    target: &MigrationSide<'_>,
+    progress: &mut dyn FnMut(MigrationProgress),
+) -> Result<MigrationTotals, MigrateError> {
+    let mut done = MigrationTotals::default();
     let mut reported = 0;
-    for part in Part::all() {
+    for part in MigrationPart::all() {
         let mut originals = source.rows(part)?;
         let mut copies = target.rows(part)?;
         loop {
@@ -220,7 +238,7 @@ fn verify(source: &Side<'_>, target: &Side<'_>, progress: &mut dyn FnMut(Progres
             }
             original.iter().for_each(|row| done.add(row));
             if done.bytes - reported >= STEP_BYTES as u64 || (original.is_none() && done.bytes > reported) {
-                progress(Progress { phase: Phase::Verifying, part: part.name(), done });
+                progress(MigrationProgress { phase: MigrationPhase::Verifying, part: part.name(), done });
                 reported = done.bytes;
             }
             if original.is_none() {
@@ -231,7 +249,7 @@ fn verify(source: &Side<'_>, target: &Side<'_>, progress: &mut dyn FnMut(Progres
     Ok(done)
 }
 
-impl Totals {
+impl MigrationTotals {
     fn add(&mut self, (key, value): &(Vec<u8>, Vec<u8>)) {
         self.rows += 1;
         self.bytes += (key.len() + value.len()) as u64;

@@ -8,9 +8,11 @@ use std::path::PathBuf;
 use crate::db::decode_row;
 use crate::erasure::{DataKeyId, DataKeys};
 use crate::error::{Result, StoreError};
-use crate::record::{Item, ObjectRecord, ObjectStatus, Queue, QueueNumber};
+use crate::record::{EncryptedItem, ObjectRecord, ObjectStatus, Queue, QueueNumber};
 use crate::schema::{Cf, SLOTS_PER_SEGMENT, last_number};
 use crate::store::Store;
+
+pub use self::UnreadableCounts as Unreadable; // former name
 
 /// Cursor that only the current key-encryption key decrypts. It is set once everything was decrypted under that key.
 const VERIFIED: &str = "data-keys/verified";
@@ -19,7 +21,7 @@ const BATCH: usize = 256;
 
 /// How much of a store cannot be read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Unreadable {
+pub struct UnreadableCounts {
     /// Stored versions of objects.
     pub objects: u64,
     /// Drafts, publishes on hold and documents in review.
@@ -45,10 +47,10 @@ impl Store {
     }
 
     /// What is known to be unreadable: from [`Store::find_unreadable`], from [`Store::fsck`], and from reads that failed since.
-    pub fn unreadable(&self) -> Unreadable {
+    pub fn unreadable(&self) -> UnreadableCounts {
         let items = self.keys.unreadable_items();
-        let objects = items.iter().filter(|item| matches!(item, Item::Object(_))).count() as u64;
-        Unreadable { objects, documents: items.len() as u64 - objects }
+        let objects = items.iter().filter(|item| matches!(item, EncryptedItem::Object(_))).count() as u64;
+        UnreadableCounts { objects, documents: items.len() as u64 - objects }
     }
 
     /// Checks the data key of every object and document, until `go_on` returns `false`. Also decrypts payloads until one check has
@@ -56,7 +58,7 @@ impl Store {
     ///
     /// # Errors
     /// [`StoreError::DataKeys`] if no data keys are attached.
-    pub fn find_unreadable(&self, go_on: impl Fn() -> bool) -> Result<Unreadable> {
+    pub fn find_unreadable(&self, go_on: impl Fn() -> bool) -> Result<UnreadableCounts> {
         self.find_unreadable_in_passes(go_on, || {})
     }
 
@@ -68,7 +70,7 @@ impl Store {
         &self,
         go_on: impl Fn() -> bool,
         keys_checked: impl FnOnce(),
-    ) -> Result<Unreadable> {
+    ) -> Result<UnreadableCounts> {
         let keys = self.keys.data_keys()?;
         let marker = self.cursors.cursor(VERIFIED)?;
         let was_verified = marker.is_some_and(|marker| keys.unwrap(VERIFIED.as_bytes(), &marker).is_ok());
@@ -94,7 +96,7 @@ impl Store {
             self.check_payloads(go_on)?;
         }
         let found = self.unreadable();
-        let is_verified = found == Unreadable::default();
+        let is_verified = found == UnreadableCounts::default();
         if is_verified != was_verified {
             let marker = if is_verified { keys.wrap(VERIFIED.as_bytes(), &[])? } else { Vec::new() };
             // If this fails, as on a full disk, the next start decrypts everything again.
@@ -106,7 +108,7 @@ impl Store {
     }
 
     /// Tries everything unreadable again: it may have been received again or deleted.
-    pub fn recheck_unreadable(&self) -> Result<Unreadable> {
+    pub fn recheck_unreadable(&self) -> Result<UnreadableCounts> {
         let items = self.keys.unreadable_items().clone();
         items.into_iter().try_for_each(|item| self.check_item(item))?;
         Ok(self.unreadable())
@@ -116,15 +118,17 @@ impl Store {
     ///
     /// # Errors
     /// A database error; the call can be repeated.
-    pub fn discard_unreadable(&self) -> Result<Unreadable> {
+    pub fn discard_unreadable(&self) -> Result<UnreadableCounts> {
         let found = self.unreadable();
         let items = self.keys.unreadable_items().clone();
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         for item in &items {
             match item {
-                Item::Object(object) => self.objects.empty_object(&mut batch, object, ObjectStatus::Withdrawn)?,
-                Item::Document(queue, number) => queue.delete(&mut batch, *number)?,
+                EncryptedItem::Object(object) => {
+                    self.objects.empty_object(&mut batch, object, ObjectStatus::Withdrawn)?
+                }
+                EncryptedItem::Document(queue, number) => queue.delete(&mut batch, *number)?,
             }
         }
         // Also delete queue entries that were encrypted under a lost key.
@@ -156,10 +160,10 @@ impl Store {
     }
 
     /// Reads an item, which records whether it is readable.
-    fn check_item(&self, item: Item) -> Result<()> {
+    fn check_item(&self, item: EncryptedItem) -> Result<()> {
         let read = match item {
-            Item::Object(object) => self.objects.read_payload(&object),
-            Item::Document(queue, number) => self.queues.read_document(queue, number),
+            EncryptedItem::Object(object) => self.objects.read_payload(&object),
+            EncryptedItem::Document(queue, number) => self.queues.read_document(queue, number),
         };
         match read {
             Err(error) if !error.is_of_one_payload() => Err(error),
@@ -174,7 +178,7 @@ impl Store {
             let mut items = Vec::new();
             let mut keys = Vec::new();
             for keyed in keyed.by_ref().take(BATCH) {
-                let (item @ Item::Object(object), _) = keyed? else { continue };
+                let (item @ EncryptedItem::Object(object), _) = keyed? else { continue };
                 items.push(item);
                 keys.push(self.logs.object_key(&object)?);
             }
@@ -187,19 +191,20 @@ impl Store {
         Ok(())
     }
 
-    fn keyed_objects(&self) -> impl Iterator<Item = Result<(Item, DataKeyId)>> {
+    fn keyed_objects(&self) -> impl Iterator<Item = Result<(EncryptedItem, DataKeyId)>> {
         let records = self.db.scan(Cf::Object, &[], None).map(|row| decode_row::<ObjectRecord>(Cf::Object, &row?.1));
         records.filter_map(|record| {
-            record.map(|record| record.data_key.map(|id| (Item::Object(record.object), id))).transpose()
+            record.map(|record| record.data_key.map(|id| (EncryptedItem::Object(record.object), id))).transpose()
         })
     }
 
-    fn keyed_documents(&self) -> impl Iterator<Item = Result<(Item, DataKeyId)>> {
+    fn keyed_documents(&self) -> impl Iterator<Item = Result<(EncryptedItem, DataKeyId)>> {
         self.db.scan(Cf::Document, &[], None).map(|row| {
             let (key, value) = row?;
             let queue = Queue::ALL.into_iter().find(|queue| key.first() == Some(&(*queue as u8)));
             let id = value.first_chunk().map(|id| DataKeyId(u64::from_be_bytes(*id)));
-            let item = queue.zip(last_number(&key)).map(|(queue, number)| Item::Document(queue, QueueNumber(number)));
+            let item =
+                queue.zip(last_number(&key)).map(|(queue, number)| EncryptedItem::Document(queue, QueueNumber(number)));
             item.zip(id).ok_or(StoreError::Inconsistent { what: "document" })
         })
     }

@@ -8,12 +8,14 @@ use crate::record::{ObjectRecord, ObjectRef, ObjectStatus};
 use crate::schema::{Cf, Key};
 use crate::store::Store;
 
+pub use self::WithdrawalBatch as Update; // former name
+
 /// Up to this many erased objects are compacted away at once. More are left to the background compaction: their keys are gone.
 const COMPACTED_AT_ONCE_MAX: usize = 16;
 
 /// Changes that become durable together.
 #[derive(Debug, Default)]
-pub struct Update {
+pub struct WithdrawalBatch {
     /// New statuses of objects.
     pub standings: Vec<(ObjectRef, ObjectStatus)>,
     /// Objects to destroy, as [`Objects::erase_object`](crate::objects::Objects::erase_object) does.
@@ -29,7 +31,7 @@ impl Store {
     ///
     /// # Errors
     /// An I/O or database error; the call can be repeated.
-    pub fn update(&self, update: Update) -> Result<()> {
+    pub fn update(&self, update: WithdrawalBatch) -> Result<()> {
         let commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         for (object, standing) in update.standings {

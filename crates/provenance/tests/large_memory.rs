@@ -7,7 +7,7 @@ mod support;
 use std::io::{Read, Write};
 
 use cresset_protocol::ids::{HeaderDigest, LeafIndex, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds};
-use cresset_provenance::Reception;
+use cresset_provenance::ProcessedLeaf;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::reception::ForeignEnvelope;
 
@@ -61,7 +61,7 @@ mod slow {
         let envelope = Some(envelope);
         let object_in = Some(object_in);
         store
-            .receive(vec![Reception { envelope, object: object_in, ..Reception::nothing(LOG, LeafIndex(0)) }])
+            .receive(vec![ProcessedLeaf { envelope, object: object_in, ..ProcessedLeaf::nothing(LOG, LeafIndex(0)) }])
             .unwrap();
         let stored = peak() - before;
 

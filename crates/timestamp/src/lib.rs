@@ -15,7 +15,7 @@ use der::{Decode, Encode, Tag, Tagged};
 use sha2::{Digest, Sha256};
 use thiserror::Error;
 
-pub use signature::Authorities;
+pub use signature::TimestampAuthorities;
 
 use crate::asn1::{algorithm, members, sequence};
 use crate::signature::{SHA_256, Signer};
@@ -54,9 +54,9 @@ fn imprint(checkpoint: &Checkpoint) -> [u8; 32] {
     Sha256::digest(checkpoint.to_text()).into()
 }
 
-/// A time-stamp token verified against its embedded certificate. Use [`Token::is_from`] to check that the signer is trusted.
+/// A time-stamp token verified against its embedded certificate. Use [`TimestampToken::is_from`] to check that the signer is trusted.
 #[derive(Clone, Debug)]
-pub struct Token {
+pub struct TimestampToken {
     /// The authority's time, without fractions of a second.
     pub time: UnixSeconds,
     /// The request's nonce, if it has at most 64 bits.
@@ -66,7 +66,7 @@ pub struct Token {
     signer: Signer,
 }
 
-impl Token {
+impl TimestampToken {
     /// Reads a `TimeStampResp` and verifies its signature.
     ///
     /// # Errors
@@ -110,7 +110,7 @@ impl Token {
     ///
     /// # Errors
     /// [`TimestampError::Untrusted`].
-    pub fn is_from(&self, authorities: &Authorities) -> Result<(), TimestampError> {
+    pub fn is_from(&self, authorities: &TimestampAuthorities) -> Result<(), TimestampError> {
         self.signer.chains_to(authorities, self.time)
     }
 }

@@ -31,9 +31,9 @@ const CERTIFICATES_MAX: usize = 16;
 
 /// Certificates that an auditor trusts: of time-stamp authorities, or of those who certify them.
 #[derive(Clone, Debug)]
-pub struct Authorities(Vec<CertificateDer<'static>>);
+pub struct TimestampAuthorities(Vec<CertificateDer<'static>>);
 
-impl Authorities {
+impl TimestampAuthorities {
     /// Reads certificates in PEM, or one in DER. `None` if there is none, or one is invalid.
     pub fn parse(file: &[u8]) -> Option<Self> {
         let mut certificates = CertificateDer::pem_slice_iter(file).collect::<Result<Vec<_>, _>>().ok()?;
@@ -53,7 +53,7 @@ pub(crate) struct Signer {
 }
 
 impl Signer {
-    pub(crate) fn chains_to(&self, authorities: &Authorities, at: UnixSeconds) -> Result<(), TimestampError> {
+    pub(crate) fn chains_to(&self, authorities: &TimestampAuthorities, at: UnixSeconds) -> Result<(), TimestampError> {
         if authorities.0.contains(&self.certificate) {
             return Ok(());
         }
@@ -143,7 +143,7 @@ mod tests {
     fn only_the_signer_needs_the_key_usage() {
         let directory = tempfile::tempdir().unwrap();
         let Some(authority) = OpensslAuthority::with_intermediate(directory.path(), "") else { return };
-        let root = Authorities::parse(&std::fs::read(authority.root()).unwrap()).unwrap();
+        let root = TimestampAuthorities::parse(&std::fs::read(authority.root()).unwrap()).unwrap();
         let read = |name: &str| CertificateDer::from_pem_file(directory.path().join(name)).unwrap();
         for (usage, is_accepted) in [
             ("-addext extendedKeyUsage=timeStamping", true),

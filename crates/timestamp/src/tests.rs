@@ -12,8 +12,8 @@ fn checkpoint(size: u64) -> Checkpoint {
     }
 }
 
-fn trusted(file: &std::path::Path) -> Authorities {
-    Authorities::parse(&std::fs::read(file).unwrap()).unwrap()
+fn trusted(file: &std::path::Path) -> TimestampAuthorities {
+    TimestampAuthorities::parse(&std::fs::read(file).unwrap()).unwrap()
 }
 
 #[test]
@@ -24,14 +24,14 @@ fn tokens_of_openssl_verify_under_their_authority_and_no_other() {
         let authority = OpensslAuthority::create(&directory.path().join(name), key).unwrap();
         let response = authority.respond(&request(&checkpoint(9), u64::MAX).unwrap());
         assert!(authority.verifies(&response, checkpoint(9).to_text().as_bytes()));
-        let token = Token::from_response(&response).unwrap();
+        let token = TimestampToken::from_response(&response).unwrap();
         assert!(token.time.0.abs_diff(std::time::UNIX_EPOCH.elapsed().unwrap().as_secs()) < 3_600);
         assert_eq!((token.nonce, token.covers(&checkpoint(9))), (Some(u64::MAX), Ok(())));
         assert_eq!(token.covers(&checkpoint(8)), Err(TimestampError::OtherData));
         assert_eq!(token.is_from(&trusted(&authority.root())), Ok(()));
         assert_eq!(token.is_from(&trusted(&authority.certificate())), Ok(()));
         assert!(matches!(token.is_from(&trusted(&other.root())), Err(TimestampError::Untrusted(_))));
-        let before_its_certificate = Token { time: UnixSeconds(token.time.0 - 86_400), ..token };
+        let before_its_certificate = TimestampToken { time: UnixSeconds(token.time.0 - 86_400), ..token };
         assert!(before_its_certificate.is_from(&trusted(&authority.root())).is_err());
     }
 }
@@ -43,7 +43,11 @@ fn the_key_usage_of_an_intermediate_does_not_matter_as_in_openssl() {
         let Some(authority) = OpensslAuthority::with_intermediate(directory.path(), usage) else { return };
         let response = authority.respond(&request(&checkpoint(9), 7).unwrap());
         assert!(authority.verifies(&response, checkpoint(9).to_text().as_bytes()), "{usage}");
-        assert_eq!(Token::from_response(&response).unwrap().is_from(&trusted(&authority.root())), Ok(()), "{usage}");
+        assert_eq!(
+            TimestampToken::from_response(&response).unwrap().is_from(&trusted(&authority.root())),
+            Ok(()),
+            "{usage}"
+        );
     }
 }
 
@@ -53,16 +57,16 @@ fn no_changed_byte_changes_what_a_token_proves() {
     let Some(authority) = OpensslAuthority::create(directory.path(), RSA) else { return };
     let response = authority.respond(&request(&checkpoint(9), 7).unwrap());
     let root = trusted(&authority.root());
-    let honest = Token::from_response(&response).unwrap();
+    let honest = TimestampToken::from_response(&response).unwrap();
     let mut refused = 0;
     for at in 0..response.len() {
         let mut changed = response.clone();
         changed[at] ^= 1 << (at % 8);
-        match Token::from_response(&changed).and_then(|token| token.is_from(&root).map(|()| token)) {
+        match TimestampToken::from_response(&changed).and_then(|token| token.is_from(&root).map(|()| token)) {
             Ok(token) => assert_eq!((token.time, &token.imprint), (honest.time, &honest.imprint), "byte {at}"),
             Err(_) => refused += 1,
         }
-        assert!(Token::from_response(&response[..at]).is_err());
+        assert!(TimestampToken::from_response(&response[..at]).is_err());
     }
     assert!(refused > response.len() * 3 / 4, "only hints and parameters are unsigned: {refused}");
 }
@@ -71,10 +75,10 @@ fn no_changed_byte_changes_what_a_token_proves() {
 fn a_refusal_is_quoted_and_a_web_page_is_not_a_response() {
     let directory = tempfile::tempdir().unwrap();
     let Some(authority) = OpensslAuthority::create(directory.path(), P384) else { return };
-    let refusal = Token::from_response(&authority.respond(b"not a request")).unwrap_err();
+    let refusal = TimestampToken::from_response(&authority.respond(b"not a request")).unwrap_err();
     assert!(refusal.to_string().contains("status 2: Bad request format"), "{refusal}");
-    assert_eq!(Token::from_response(b"<html>").unwrap_err(), TimestampError::Malformed);
-    assert!(Authorities::parse(b"<html>").is_none());
+    assert_eq!(TimestampToken::from_response(b"<html>").unwrap_err(), TimestampError::Malformed);
+    assert!(TimestampAuthorities::parse(b"<html>").is_none());
 }
 
 #[test]

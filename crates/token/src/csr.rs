@@ -3,7 +3,7 @@
 //! The request holds a name, the key and a signature, no extension: an issuer takes nothing but the key from it.
 
 use cresset_protocol::membership::digest::p384_spki;
-use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest, Possession, possession_bytes};
+use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest, PossessionProofs, possession_bytes};
 use cresset_protocol::signing::{LogSignatures, P384Signature};
 
 use crate::error::KeyStoreError;
@@ -74,7 +74,7 @@ pub fn prove_possession(
     body: &EnrolmentBody,
 ) -> Result<EnrolmentRequest, KeyStoreError> {
     let message = possession_bytes(&body.digest());
-    let possession = Possession {
+    let possession = PossessionProofs {
         tls: store.sign_p384(&names.tls, &message)?,
         authentication: store.sign_ml_dsa_65(&names.authentication, &message)?,
         log: LogSignatures {

@@ -5,11 +5,11 @@ use std::sync::{Mutex, PoisonError};
 use crate::error::KeyStoreError;
 
 #[derive(Default)]
-pub(crate) struct Health {
+pub(crate) struct KeyStoreHealth {
     trouble: Mutex<Option<&'static str>>,
 }
 
-impl Health {
+impl KeyStoreHealth {
     /// Updates the status from the result of a call.
     pub(crate) fn note<T>(&self, result: &Result<T, KeyStoreError>) {
         let trouble = match result {

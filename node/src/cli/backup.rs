@@ -5,30 +5,32 @@ use std::io::Cursor;
 use std::path::PathBuf;
 
 use clap::Args;
-use cresset_api::client::{Client, ClientError, Query};
+use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
 use cresset_api::files::absolute;
 use cresset_api::{CommandError, Output};
 use cresset_control::disk;
 use cresset_control::disk::backup::{answer, back_up, journal_warning, restore_warnings};
-use cresset_control::disk::types::{BackupAnswer, BackupRequest};
+use cresset_control::disk::types::{BackupRequest, BackupResponse};
 use cresset_gateway::accounts::learn_revocations;
 use cresset_hub::config::{BackendKind, HubConfig};
-use cresset_hub::state::backend::Backend;
+use cresset_hub::state::backend::StorageBackend;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError};
-use cresset_hub::state::folder::Folder;
+use cresset_hub::state::folder::StateDirectory;
 use cresset_hub::state::journal;
 use cresset_hub::state::shared_keys::SharedKeys;
 use cresset_hub::state::software_keys::SoftwareKeys;
 use cresset_hub::suppression::learn_from_backups;
-use cresset_provenance::backup::{RestoreError, Staged, latest};
+use cresset_provenance::backup::{RestoreError, StagedRestore, latest};
 use cresset_provenance::postgres::Lease;
-use cresset_provenance::postgres::migrate::{Embedded, MigrateError, delete_outdated_fences, prepare_restore};
+use cresset_provenance::postgres::migrate::{
+    EmbeddedStorePaths, MigrateError, delete_outdated_fences, prepare_restore,
+};
 use cresset_provenance::{Store, StoreOptions};
 
 use super::init;
-use super::migrate::{self, Target};
-use crate::cli::error::{NodeError, Outcome};
+use super::migrate::{self, MigrationTarget};
+use crate::cli::error::{NodeCommandResult, NodeError};
 use crate::config::Config;
 use crate::storage::{self, StorageError, files};
 
@@ -51,13 +53,13 @@ pub(crate) struct RestoreArguments {
 }
 
 /// Backs up through the daemon if it is running, otherwise directly from the store.
-pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Output) -> Outcome {
+pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Output) -> NodeCommandResult {
     let directory = absolute(&arguments.directory)?;
     let request = BackupRequest { directory: directory.to_string_lossy().into_owned() };
-    let client = Client::new(&config.api.socket);
+    let client = ControlClient::new(&config.api.socket);
     let request = Cursor::new(serde_json::to_vec(&request).map_err(ClientError::Json)?);
     // Without a deadline: copying attachments may take hours.
-    let made: BackupAnswer = match client.send("/v1/backup", Query::default(), request) {
+    let made: BackupResponse = match client.send("/v1/backup", QueryStringBuilder::default(), request) {
         Err(ClientError::Unreachable { .. }) => {
             super::refuse_root(config)?;
             let store = open(&config.hub)?;
@@ -74,13 +76,13 @@ fn open(hub: &HubConfig) -> Result<Store, NodeError> {
     }
     let lease = storage::acquire(hub)?;
     // The last writer may have been another machine.
-    SharedKeys::restore(&Backend::Writer(lease.clone()), hub)?;
+    SharedKeys::restore(&StorageBackend::Writer(lease.clone()), hub)?;
     Ok(Store::open_postgres(&lease, &hub.database_dir())?)
 }
 
 /// Keeps this machine's fence, from which the node detects the restore. A hub on PostgreSQL is restored into the data directory,
 /// and migrated from there.
-pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Output) -> Outcome {
+pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Output) -> NodeCommandResult {
     let directory = absolute(&arguments.directory)?;
     let name = match &arguments.name {
         Some(name) => name.clone(),
@@ -93,7 +95,7 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
         (known, _) => known?,
     };
     // The backup is verified first, because preparing the target moves surviving data keys out of PostgreSQL.
-    let staged = Staged::new(&directory, Some(&name), &config.hub.data_dir, &consortium)?;
+    let staged = StagedRestore::new(&directory, Some(&name), &config.hub.data_dir, &consortium)?;
     let lease = prepare_target(&config.hub)?;
     let mut warnings = Vec::from_iter(journal_warning(&config.hub.fence_dir()));
     if let Err(error) = journal::restore(&directory, &config.hub.fence_dir(), &config.hub.data_dir) {
@@ -107,7 +109,9 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
     }
     // Accounts that were disabled between this backup and the newest stay disabled.
     let newest = directory.join(latest(&directory)?.0).join("national");
-    if let Err(error) = learn_revocations(&Folder::from(&newest), &Folder::from(&config.hub.fence_dir())) {
+    if let Err(error) =
+        learn_revocations(&StateDirectory::from(&newest), &StateDirectory::from(&config.hub.fence_dir()))
+    {
         warnings.push(format!("accounts and keys that were revoked after this backup may work again: {error}"));
     }
     if let Err(error) = learn_from_backups(&directory, &config.hub.fence_dir()) {
@@ -130,13 +134,13 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
     let is_fence = |file: DirEntry| file.path().extension().is_some_and(|extension| extension == "fence");
     let fenced = config.hub.fence_dir().read_dir().is_ok_and(|files| files.flatten().any(is_fence));
     if let Some(lease) = lease {
-        migrate::migrate(&config.hub, &lease, Target::Postgres)?;
+        migrate::migrate(&config.hub, &lease, MigrationTarget::Postgres)?;
         lease.release();
         let copy = config.hub.database_dir();
         std::fs::remove_dir_all(&copy).map_err(|source| CommandError::file(&copy, source))?;
     }
     let rolled_back = cresset_hub::datasets::restore_notes();
-    let answer = BackupAnswer { warnings, rolled_back, ..answer(&directory, &name, &restored.manifest, 0) };
+    let answer = BackupResponse { warnings, rolled_back, ..answer(&directory, &name, &restored.manifest, 0) };
     Ok(output.finish(&answer, |answer| disk::text::restored(answer, fenced))?)
 }
 
@@ -145,7 +149,7 @@ fn prepare_target(hub: &HubConfig) -> Result<Option<Lease>, NodeError> {
     let database = hub.database_dir();
     let data_keys = hub.erase_dir();
     let fences = hub.fence_dir();
-    let directories = Embedded { database: &database, data_keys: &data_keys, fences: &fences };
+    let directories = EmbeddedStorePaths { database: &database, data_keys: &data_keys, fences: &fences };
     if database.exists() {
         return Err(RestoreError::Occupied { path: database }.into());
     }

@@ -5,14 +5,14 @@ use std::path::Path;
 use clap::Subcommand;
 use cresset_api::output::bytes;
 use cresset_api::{ExitCode, Output, Table};
-use cresset_gateway::outbound::{Egress, Remote, read_secret};
+use cresset_gateway::outbound::{EgressSettings, OutboundClient, read_secret};
 use cresset_hub::config::BackendKind;
 use cresset_policy::detectors::Detectors;
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_token::KeyStoreConfig;
 use serde::Serialize;
 
-use crate::cli::error::Outcome;
+use crate::cli::error::NodeCommandResult;
 use crate::config::{Config, ConfigError};
 
 #[derive(Debug, Subcommand)]
@@ -22,14 +22,14 @@ pub(crate) enum ConfigCommand {
 }
 
 #[derive(Debug, Serialize)]
-struct Checked {
+struct ConfigCheckReport {
     config: String,
     settings: Vec<(&'static str, String)>,
     /// Problems that do not prevent a start, such as unusable connectors or data that a failover would lose.
     warnings: Vec<String>,
 }
 
-pub(crate) fn check(path: &Path, output: Output) -> Outcome {
+pub(crate) fn check(path: &Path, output: Output) -> NodeCommandResult {
     let config = Config::load(path)?;
     let detectors = config.detectors()?;
     config.checks()?;
@@ -57,7 +57,7 @@ pub(crate) fn check(path: &Path, output: Output) -> Outcome {
     warnings.extend(sources(&config, &mut settings));
     warnings.extend(transfers(&config, &mut settings)?);
     warnings.extend(local_attachments(config.hub.storage.backend, &config.attachments_dir(), &config.hub.data_dir));
-    let checked = Checked { config: path.display().to_string(), settings, warnings };
+    let checked = ConfigCheckReport { config: path.display().to_string(), settings, warnings };
     output.print(&checked, |checked| {
         let mut table = Table::new(2);
         checked.settings.iter().for_each(|(key, value)| table.row([key, value]));
@@ -124,11 +124,12 @@ fn subject_claims(config: &Config) -> Vec<String> {
 /// Adds the servers that the hub pulls from to `settings`, and says which of them it cannot use. Nothing is sent.
 fn sources(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Vec<String> {
     let mut warnings = Vec::new();
-    let mut add = |kind: &'static str, name: &str, url: &str, egress: Egress, key_file: Option<&Path>| {
+    let mut add = |kind: &'static str, name: &str, url: &str, egress: EgressSettings, key_file: Option<&Path>| {
         // A password that was wrongly written into the URL is not shown.
         let shown = url.rsplit_once('@').map_or(url, |(_, rest)| rest);
         settings.push((kind, format!("{name}: {shown}")));
-        let remote = Remote::new(url, &egress).err().map(|error| error.problem().one_line().replace(url, shown));
+        let remote =
+            OutboundClient::new(url, &egress).err().map(|error| error.problem().one_line().replace(url, shown));
         let key = key_file.and_then(|file| read_secret(file).err()).map(|error| error.to_string());
         for problem in remote.into_iter().chain(key) {
             warnings.push(format!("[[{kind}]] `{name}` cannot be used: {problem}"));

@@ -11,29 +11,29 @@ mod token;
 
 use std::path::Path;
 
-use cresset_api::client::Client;
+use cresset_api::client::ControlClient;
 use cresset_api::{ExitCode, Output, Table};
-use cresset_control::status::types::StatusAnswer;
+use cresset_control::status::types::StatusResponse;
 use cresset_hub::config::BackendKind;
 use cresset_hub::state::data_dir::DataDir;
-use cresset_token::{Check as Finding, Verdict};
+use cresset_token::{TokenCheck as Finding, TokenCheckStatus};
 use serde::Serialize;
 
-use crate::cli::error::Outcome;
+use crate::cli::error::NodeCommandResult;
 use crate::config::Config;
 
 #[derive(Debug, Serialize)]
-struct Report {
+struct DoctorOutput {
     config: String,
     checks: Vec<Finding>,
 }
 
 /// Checks everything; a failed check does not stop the others.
-pub(crate) fn run(path: &Path, output: Output) -> Outcome {
+pub(crate) fn run(path: &Path, output: Output) -> NodeCommandResult {
     let config = Config::load(path)?;
     let home = DataDir::on(&crate::storage::for_reading(&config.hub).unwrap_or_default(), &config.hub);
-    let client = Client::new(&config.api.socket);
-    let daemon = client.get::<StatusAnswer>("/v1/status");
+    let client = ControlClient::new(&config.api.socket);
+    let daemon = client.get::<StatusResponse>("/v1/status");
     let running = daemon.is_ok();
 
     let mut checks = vec![environment::daemon(&daemon)];
@@ -56,18 +56,18 @@ pub(crate) fn run(path: &Path, output: Output) -> Outcome {
         checks.extend(links::check(&client));
         checks.extend(blocklist::check(&client));
     }
-    let failed = checks.iter().any(|finding| finding.verdict == Verdict::Fail);
-    output.print(&Report { config: path.display().to_string(), checks }, text);
+    let failed = checks.iter().any(|finding| finding.verdict == TokenCheckStatus::Fail);
+    output.print(&DoctorOutput { config: path.display().to_string(), checks }, text);
     Ok(if failed { ExitCode::Failure } else { ExitCode::Ok })
 }
 
-fn text(report: &Report) -> String {
+fn text(report: &DoctorOutput) -> String {
     let mut table = Table::new(0);
     for finding in &report.checks {
         let verdict = match finding.verdict {
-            Verdict::Ok => "ok",
-            Verdict::Warn => "warn",
-            Verdict::Fail => "FAIL",
+            TokenCheckStatus::Ok => "ok",
+            TokenCheckStatus::Warn => "warn",
+            TokenCheckStatus::Fail => "FAIL",
         };
         table.row([verdict, finding.check, &finding.finding]);
         if let Some(remedy) = finding.remedy {

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use cresset_api::{Output, Table, files};
 use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
-use cresset_hub::lifecycle::enrol::request::{self as requests, Order, country, designation};
+use cresset_hub::lifecycle::enrol::request::{self as requests, EnrolmentParams, country, designation};
 use cresset_hub::lifecycle::enrol::{EnrolError, finish as welcome, recovery};
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
@@ -24,7 +24,7 @@ use data_encoding::HEXLOWER;
 use serde::Serialize;
 
 use super::init;
-use crate::cli::error::{NodeError, Outcome};
+use crate::cli::error::{NodeCommandResult, NodeError};
 use crate::config::Config;
 use crate::{key_stores, storage};
 
@@ -78,7 +78,7 @@ pub(crate) struct EnrolFinishArguments {
 }
 
 #[derive(Debug, Serialize)]
-struct Requested {
+struct EnrolRequestReport {
     request: String,
     digest: String,
     hub: String,
@@ -91,7 +91,7 @@ struct Requested {
 }
 
 #[derive(Debug, Serialize)]
-struct Finished {
+struct EnrolFinishReport {
     consortium: String,
     roster_version: u64,
     roster_expires: u64,
@@ -99,7 +99,7 @@ struct Finished {
     warnings: Vec<String>,
 }
 
-pub(crate) fn request(config: &Config, arguments: &EnrolRequestArguments, output: Output) -> Outcome {
+pub(crate) fn request(config: &Config, arguments: &EnrolRequestArguments, output: Output) -> NodeCommandResult {
     let now = system_clock()();
     if let Some(text) = &arguments.consortium {
         init::create_data_dir(config, &init::consortium(text)?)?;
@@ -127,7 +127,7 @@ pub(crate) fn request(config: &Config, arguments: &EnrolRequestArguments, output
     };
     let domain = arguments.domain.clone();
     let endpoints = arguments.endpoint.clone();
-    let order = Order { country, jurisdiction, domain, endpoints, designation, recovery_key };
+    let order = EnrolmentParams { country, jurisdiction, domain, endpoints, designation, recovery_key };
     let (request, checked) = requests::make(&home, &*keys, order, now)?;
     if let Some(roster) = roster.filter(|roster| roster.hub(&checked.body().hub).is_none()) {
         checked.check_against(&roster).map_err(EnrolError::from)?;
@@ -140,7 +140,7 @@ pub(crate) fn request(config: &Config, arguments: &EnrolRequestArguments, output
     }
     files::write(&arguments.out, &request.to_bytes())?;
     let recovery_file = arguments.recovery_key_out.display().to_string();
-    let answer = Requested {
+    let answer = EnrolRequestReport {
         request: arguments.out.display().to_string(),
         digest: HEXLOWER.encode(checked.digest()),
         hub: checked.body().hub.to_string(),
@@ -154,14 +154,14 @@ pub(crate) fn request(config: &Config, arguments: &EnrolRequestArguments, output
     Ok(output.finish(&answer, requested)?)
 }
 
-pub(crate) fn finish(config: &Config, arguments: &EnrolFinishArguments, output: Output) -> Outcome {
+pub(crate) fn finish(config: &Config, arguments: &EnrolFinishArguments, output: Output) -> NodeCommandResult {
     let now = system_clock()();
     let home = DataDir::on(&storage::for_writing(&config.hub)?, &config.hub);
     known_consortium(&home)?;
     let bundle = files::read_kind(&arguments.welcome, WELCOME_BYTES_MAX, FileKind::Welcome)?;
     let keys: Arc<dyn KeyStore> = key_stores::open(config)?;
-    let roster = welcome::finish(&home, &*keys, &bundle, now, welcome::Occasion::Enrolment)?;
-    let answer = Finished {
+    let roster = welcome::finish(&home, &*keys, &bundle, now, welcome::WelcomePurpose::Enrolment)?;
+    let answer = EnrolFinishReport {
         consortium: roster.consortium().to_string(),
         roster_version: roster.version().0,
         roster_expires: roster.body().expires.0,
@@ -193,7 +193,7 @@ fn enrolled_recovery_key(home: &DataDir, now: UnixSeconds) -> Option<EncryptionP
     roster.hub(&me).map(|hub| hub.recovery_key.clone())
 }
 
-fn requested(answer: &Requested) -> String {
+fn requested(answer: &EnrolRequestReport) -> String {
     let mut table = Table::new(2);
     table.row(["request", &answer.request]);
     table.row(["digest", &answer.digest]);
@@ -214,7 +214,7 @@ fn requested(answer: &Requested) -> String {
     )
 }
 
-fn finished(answer: &Finished) -> String {
+fn finished(answer: &EnrolFinishReport) -> String {
     let mut table = Table::new(2);
     table.row(["consortium", &answer.consortium]);
     table.row(["roster", &format!("version {}, until {}", answer.roster_version, time(answer.roster_expires))]);

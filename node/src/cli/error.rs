@@ -15,8 +15,8 @@ use cresset_hub::startup::StartError as HubStartError;
 use cresset_hub::state::data_dir::DataDirError;
 use cresset_hub::supervisor::TaskEnded;
 use cresset_hub::text::clean;
-use cresset_misp::OpenError;
-use cresset_protocol::membership::spoken::SpokenError;
+use cresset_misp::MispOpenError;
+use cresset_protocol::membership::spoken::SpokenIdError;
 use cresset_provenance::StoreError;
 use cresset_provenance::backup::RestoreError;
 use cresset_provenance::postgres::PostgresError;
@@ -30,7 +30,7 @@ use crate::features::FeatureError;
 use crate::startup::StartError;
 use crate::storage::StorageError;
 
-pub(crate) type Outcome = Result<ExitCode, NodeError>;
+pub(crate) type NodeCommandResult = Result<ExitCode, NodeError>;
 
 /// The error of any command, including those that run the hub or access its files directly.
 #[derive(Debug, Error)]
@@ -49,7 +49,7 @@ pub(crate) enum NodeError {
     Migrate(#[from] MigrateError),
     /// A gateway process cannot read the hub.
     #[error(transparent)]
-    Replica(#[from] crate::replica::OpenError),
+    Replica(#[from] crate::replica::ReplicaOpenError),
     #[error(transparent)]
     Restore(#[from] RestoreError),
     #[error("the hub is running; stop it before a repair")]
@@ -79,7 +79,7 @@ pub(crate) enum NodeError {
     #[error(transparent)]
     Accounts(#[from] AccountError),
     #[error(transparent)]
-    Misp(#[from] OpenError),
+    Misp(#[from] MispOpenError),
     /// `--json` without a command.
     #[error("a command is missing; see --help")]
     NoCommand,
@@ -93,7 +93,7 @@ pub(crate) enum NodeError {
     #[error("the data directory has no consortium id")]
     ConsortiumUnknown,
     #[error("`{text}` is neither a consortium id nor a file that contains one")]
-    ConsortiumId { text: String, source: SpokenError },
+    ConsortiumId { text: String, source: SpokenIdError },
     /// The recovery file is from an enrolment that was never completed.
     #[error("`{}` does not say which hub it belongs to", .0.display())]
     RecoveryFile(PathBuf),
@@ -158,7 +158,7 @@ impl NodeError {
             Self::Migrate(MigrateError::Differs { .. }) | Self::Storage(StorageError::Differs(_)) => {
                 ExitCode::Integrity
             }
-            Self::Replica(crate::replica::OpenError::Start(StartError::Hub(
+            Self::Replica(crate::replica::ReplicaOpenError::Start(StartError::Hub(
                 HubStartError::KeyStore(error) | HubStartError::DataDir(DataDirError::KeyStore(error)),
             ))) if error.forbids_login() => ExitCode::PinRefused,
             Self::Restore(RestoreError::Absent { .. }) => ExitCode::NotFound,
@@ -207,7 +207,7 @@ impl NodeError {
             Self::Listener(error) => error.hint(),
             Self::Console(_) => "see docs/guides/console.md",
             Self::Oidc(_) => "see docs/guides/accounts.md",
-            Self::Misp(OpenError::Taxonomies(_)) => "the hub's user must be able to read it; see [national]",
+            Self::Misp(MispOpenError::Taxonomies(_)) => "the hub's user must be able to read it; see [national]",
             _ => return None,
         };
         Some(hint.to_owned())

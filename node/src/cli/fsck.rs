@@ -2,34 +2,34 @@
 
 use std::time::Duration;
 
-use cresset_api::client::{Client, ClientError};
+use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::{ExitCode, Output};
 use cresset_control::disk;
-use cresset_control::disk::inspection::{Scope, answer, repair_answer};
-use cresset_control::disk::types::{FsckAnswer, FsckState};
+use cresset_control::disk::inspection::{StoreCheckScope, answer, repair_answer};
+use cresset_control::disk::types::{FsckResponse, FsckState};
 use cresset_control::log::commands::FsckArguments;
 use cresset_crypto::Verifier;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, wrapping_key};
 use cresset_protocol::log::manifest::LogManifest;
-use cresset_protocol::sync::directory::Directory;
+use cresset_protocol::sync::directory::LogDirectory;
 use cresset_provenance::erasure::DataKeys;
-use cresset_provenance::fsck::{Part, Progress};
-use cresset_provenance::unreadable::{KeyAccess, Unreadable};
+use cresset_provenance::fsck::{FsckProgress, StorePart};
+use cresset_provenance::unreadable::{KeyAccess, UnreadableCounts};
 use cresset_provenance::{Store, StoreError, StoreOptions};
 use indicatif::{ProgressBar, ProgressStyle};
 
-use crate::cli::error::{NodeError, Outcome};
+use crate::cli::error::{NodeCommandResult, NodeError};
 use crate::config::Config;
 use crate::{key_stores, storage};
 
 const POLL: Duration = Duration::from_millis(300);
 
-pub(crate) fn run(config: &Config, arguments: &FsckArguments, output: Output) -> Outcome {
+pub(crate) fn run(config: &Config, arguments: &FsckArguments, output: Output) -> NodeCommandResult {
     if arguments.repair {
         storage::require_embedded(&config.hub, "a repair")?;
     }
-    let client = Client::new(&config.api.socket);
+    let client = ControlClient::new(&config.api.socket);
     let bar = progress_bar();
     let daemon = match arguments.repair {
         true => client.get::<FsckState>("/v1/fsck"),
@@ -50,7 +50,7 @@ pub(crate) fn run(config: &Config, arguments: &FsckArguments, output: Output) ->
     Ok(if needs_a_person { ExitCode::Integrity } else { ExitCode::Ok })
 }
 
-fn through_daemon(client: &Client, mut state: FsckState, bar: &ProgressBar) -> Result<FsckAnswer, NodeError> {
+fn through_daemon(client: &ControlClient, mut state: FsckState, bar: &ProgressBar) -> Result<FsckResponse, NodeError> {
     while state.running {
         show(bar, &state.part, state.done, state.total);
         std::thread::sleep(POLL);
@@ -59,15 +59,15 @@ fn through_daemon(client: &Client, mut state: FsckState, bar: &ProgressBar) -> R
     state.report.ok_or(NodeError::Inspection(state.failure.unwrap_or_default()))
 }
 
-fn on_files(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Result<FsckAnswer, NodeError> {
+fn on_files(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Result<FsckResponse, NodeError> {
     super::refuse_root(config)?;
     let backend = storage::for_writing(&config.hub)?;
     let home = DataDir::on(&backend, &config.hub);
     let chain = home.chain(system_clock()(), &Verifier)?;
     let roster = chain.effective();
-    let directory = Directory::from_roster(roster.consortium(), roster.body());
-    let scope = Scope { directory: &directory, own: LogManifest::log_id(&home.manifest()?) };
-    let progress = |progress: Progress<'_>| show(bar, progress.part, progress.done, progress.total);
+    let directory = LogDirectory::from_roster(roster.consortium(), roster.body());
+    let scope = StoreCheckScope { directory: &directory, own: LogManifest::log_id(&home.manifest()?) };
+    let progress = |progress: FsckProgress<'_>| show(bar, progress.part, progress.done, progress.total);
     let path = config.hub.database_dir();
     if let Some(lease) = backend.lease() {
         let store = Store::open_postgres(lease, &path)?;
@@ -81,10 +81,13 @@ fn on_files(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Re
     let (keys, not_decrypted) = key_access(config)?;
     let found = if arguments.repair {
         let (store, mut repair) = scope.repair(&path, keys, &progress)?;
-        let mut discarded = Unreadable::default();
+        let mut discarded = UnreadableCounts::default();
         if arguments.discard_unreadable {
             discarded = store.discard_unreadable()?;
-            repair.left.findings.retain(|finding| !matches!(finding.part, Part::Objects | Part::Rows("document")));
+            repair
+                .left
+                .findings
+                .retain(|finding| !matches!(finding.part, StorePart::Objects | StorePart::Rows("document")));
         }
         repair_answer(&store, &repair, discarded.objects + discarded.documents)
     } else {
@@ -92,7 +95,7 @@ fn on_files(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Re
         store.attach_key_access(keys);
         answer(&store, &scope.look(&store, &progress)?)
     };
-    Ok(FsckAnswer { not_decrypted, ..found })
+    Ok(FsckResponse { not_decrypted, ..found })
 }
 
 /// Opens the data keys, or returns why they stay locked, so that a store can be checked even if the token is lost.

@@ -2,9 +2,10 @@
 
 use std::sync::LazyLock;
 
-use cresset_cli::Help;
+use cresset_cli::HelpLayout;
 
-pub(super) static HELP: LazyLock<Help> = LazyLock::new(|| Help { groups: GROUPS, examples: EXAMPLES.concat().leak() });
+pub(super) static HELP: LazyLock<HelpLayout> =
+    LazyLock::new(|| HelpLayout { groups: GROUPS, examples: EXAMPLES.concat().leak() });
 
 const EXAMPLES: &[&[&str]] = &[
     NODE_EXAMPLES,

@@ -14,7 +14,7 @@ use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::membership::spoken::read_consortium_id;
 use serde::Serialize;
 
-use crate::cli::error::{NodeError, Outcome};
+use crate::cli::error::{NodeCommandResult, NodeError};
 use crate::config::{Config, EXAMPLE};
 use crate::service::user::ServiceUser;
 
@@ -28,14 +28,14 @@ pub(crate) struct InitArguments {
 }
 
 #[derive(Debug, Serialize)]
-struct Initialised {
+struct InitReport {
     config: String,
     config_written: bool,
     data_dir: String,
     consortium: String,
 }
 
-pub(crate) fn run(path: &Path, arguments: &InitArguments, output: Output) -> Outcome {
+pub(crate) fn run(path: &Path, arguments: &InitArguments, output: Output) -> NodeCommandResult {
     let consortium = consortium(&arguments.consortium)?;
     let config_written = write_example(path)?;
     let config = Config::load(path)?;
@@ -44,7 +44,7 @@ pub(crate) fn run(path: &Path, arguments: &InitArguments, output: Output) -> Out
         Some(user) => repeat_as(user, path, &consortium)?,
         None => create_data_dir(&config, &consortium)?,
     }
-    let answer = Initialised {
+    let answer = InitReport {
         config: path.display().to_string(),
         config_written,
         data_dir: data_dir.display().to_string(),
@@ -77,7 +77,7 @@ fn repeat_as(user: ServiceUser, config: &Path, consortium: &ConsortiumId) -> Res
     Ok(())
 }
 
-fn text(done: &Initialised) -> String {
+fn text(done: &InitReport) -> String {
     let what = if done.config_written { "written, with every key explained" } else { "found and kept" };
     format!(
         "configuration  {} ({what})\ndata           {}\nconsortium     {}\n\nNext: read the configuration, then `cresset doctor` \

@@ -7,15 +7,17 @@ use clap::{Args, ValueEnum};
 use cresset_api::Output;
 use cresset_api::output::bytes;
 use cresset_hub::config::HubConfig;
-use cresset_hub::state::backend::Backend;
+use cresset_hub::state::backend::StorageBackend;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::shared_keys::SharedKeys;
 use cresset_provenance::postgres::Lease;
-use cresset_provenance::postgres::migrate::{self, Embedded, MigrateError, Phase, Progress, Totals};
+use cresset_provenance::postgres::migrate::{
+    self, EmbeddedStorePaths, MigrateError, MigrationPhase, MigrationProgress, MigrationTotals,
+};
 use cresset_provenance::{Store, StoreOptions};
 use serde::Serialize;
 
-use crate::cli::error::{NodeError, Outcome};
+use crate::cli::error::{NodeCommandResult, NodeError};
 use crate::config::Config;
 use crate::storage::{self, files};
 
@@ -23,12 +25,12 @@ use crate::storage::{self, files};
 pub(crate) struct MigrateArguments {
     /// The back end to move to. The PostgreSQL database is the one in [storage.database].
     #[arg(long, value_name = "BACKEND")]
-    to: Target,
+    to: MigrationTarget,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Target {
+pub(super) enum MigrationTarget {
     /// PostgreSQL.
     Postgres,
     /// RocksDB, in this machine's data directory.
@@ -36,14 +38,14 @@ pub(super) enum Target {
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct Migrated {
-    backend: Target,
+pub(super) struct MigrationSummary {
+    backend: MigrationTarget,
     rows: u64,
     bytes: u64,
     files: usize,
 }
 
-pub(crate) fn run(config: &Config, arguments: &MigrateArguments, output: Output) -> Outcome {
+pub(crate) fn run(config: &Config, arguments: &MigrateArguments, output: Output) -> NodeCommandResult {
     let lease = storage::acquire(&config.hub)?;
     let migrated = migrate(&config.hub, &lease, arguments.to)?;
     lease.release();
@@ -51,65 +53,67 @@ pub(crate) fn run(config: &Config, arguments: &MigrateArguments, output: Output)
 }
 
 /// Moves the store, and then the hub's files.
-pub(super) fn migrate(hub: &HubConfig, lease: &Lease, to: Target) -> Result<Migrated, NodeError> {
-    let database = Backend::Writer(lease.clone());
-    let disk = Backend::Embedded;
+pub(super) fn migrate(hub: &HubConfig, lease: &Lease, to: MigrationTarget) -> Result<MigrationSummary, NodeError> {
+    let database = StorageBackend::Writer(lease.clone());
+    let disk = StorageBackend::Embedded;
     files::require_same_hub(hub, &database)?;
     let path = hub.database_dir();
     let data_keys = hub.erase_dir();
     let fences = hub.fence_dir();
-    let embedded = Embedded { database: &path, data_keys: &data_keys, fences: &fences };
-    let (source, target) = if to == Target::Postgres { (&disk, &database) } else { (&database, &disk) };
+    let embedded = EmbeddedStorePaths { database: &path, data_keys: &data_keys, fences: &fences };
+    let (source, target) = if to == MigrationTarget::Postgres { (&disk, &database) } else { (&database, &disk) };
     files::check(hub, source, target)?;
     let moved = match to {
-        Target::Postgres => migrate::to_postgres(&embedded, lease, &mut reporter()),
-        Target::Embedded => migrate::to_embedded(lease, &embedded, &mut reporter()),
+        MigrationTarget::Postgres => migrate::to_postgres(&embedded, lease, &mut reporter()),
+        MigrationTarget::Embedded => migrate::to_embedded(lease, &embedded, &mut reporter()),
     };
     let (totals, files) = match moved {
         Err(MigrateError::AlreadyMoved) => {
             // Move the files only if the store was moved to this target. An empty store also opens, but has no identity.
             let store = match to {
-                Target::Postgres => Store::open_postgres(lease, &path),
+                MigrationTarget::Postgres => Store::open_postgres(lease, &path),
                 // Opening would create a new store on a machine that is not the target.
-                Target::Embedded if !path.join("CURRENT").exists() => return Err(MigrateError::AlreadyMoved.into()),
-                Target::Embedded => Store::open(&path, &StoreOptions::default()),
+                MigrationTarget::Embedded if !path.join("CURRENT").exists() => {
+                    return Err(MigrateError::AlreadyMoved.into());
+                }
+                MigrationTarget::Embedded => Store::open(&path, &StoreOptions::default()),
             };
             store.and_then(|store| store.identity()).ok().flatten().ok_or(MigrateError::AlreadyMoved)?;
-            (Totals::default(), files::resume(hub, source, target)?)
+            (MigrationTotals::default(), files::resume(hub, source, target)?)
         }
         moved => (moved?, files::replace(hub, source, target)?),
     };
     let software_keys = SharedKeys::restore(&database, hub)?;
     match to {
-        Target::Postgres => {
+        MigrationTarget::Postgres => {
             software_keys.map(|keys| keys.store(system_clock()())).transpose()?;
             files::mark(hub)?;
         }
-        Target::Embedded => {
+        MigrationTarget::Embedded => {
             SharedKeys::discard(&database, hub)?;
             files::unmark(hub)?;
         }
     }
-    Ok(Migrated { backend: to, rows: totals.rows, bytes: totals.bytes, files })
+    Ok(MigrationSummary { backend: to, rows: totals.rows, bytes: totals.bytes, files })
 }
 
 /// Reports on stderr: each phase at once, then every second at a terminal and less often in a log.
-fn reporter() -> impl FnMut(Progress) {
+fn reporter() -> impl FnMut(MigrationProgress) {
     let period = Duration::from_secs(if std::io::stderr().is_terminal() { 1 } else { 10 });
-    let mut last: Option<(Phase, Instant)> = None;
-    move |Progress { phase, part, done }| {
+    let mut last: Option<(MigrationPhase, Instant)> = None;
+    move |MigrationProgress { phase, part, done }| {
         if last.is_none_or(|(before, at)| before != phase || at.elapsed() >= period) {
-            let verb = if phase == Phase::Copying { "copying" } else { "verifying" };
+            let verb = if phase == MigrationPhase::Copying { "copying" } else { "verifying" };
             eprintln!("{verb}: {} rows, {} (at `{part}`)", done.rows, bytes(done.bytes));
             last = Some((phase, Instant::now()));
         }
     }
 }
 
-fn text(done: &Migrated) -> String {
+fn text(done: &MigrationSummary) -> String {
     let (place, setting, source) = match done.backend {
-        Target::Postgres => ("PostgreSQL", "postgres", "db/ in the data directory"),
-        Target::Embedded => ("the data directory", "embedded", "the schema in PostgreSQL"),
+        MigrationTarget::Postgres => ("PostgreSQL", "postgres", "db/ in the data directory"),
+        MigrationTarget::Embedded => ("the data directory", "embedded", "the schema in PostgreSQL"),
     };
     let moved = match (done.rows, done.files) {
         (0, 0) => format!("The hub is already in {place}."),

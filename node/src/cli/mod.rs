@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode as ProcessExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
-use cresset_api::client::Client;
+use cresset_api::client::ControlClient;
 use cresset_api::{ExitCode, Output};
 use cresset_control::log::commands::{LogArguments, LogCommand};
 use cresset_control::recovery::commands::GateCommand;
@@ -35,7 +35,7 @@ use cresset_control::{
 
 use self::config::ConfigCommand;
 use self::enrol::EnrolCommand;
-use self::error::{NodeError, Outcome};
+use self::error::{NodeCommandResult, NodeError};
 use self::help::HELP;
 use crate::config::{Config, DEFAULT_PATH};
 use crate::features::Features;
@@ -244,7 +244,7 @@ pub(crate) enum Command {
     Config(ConfigCommand),
 }
 
-fn run(command: &Command, config: &Path, output: Output) -> Outcome {
+fn run(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
     let outcome = match command {
         Command::Init(arguments) => return init::run(config, arguments, output),
         Command::Config(ConfigCommand::Check) => return config::check(config, output),
@@ -258,7 +258,12 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Signer => return signer::run(),
         Command::Publish(arguments) => {
             let config = Config::load(config)?;
-            publish::commands::run(&Client::new(&config.api.socket), arguments, config.hub.publish.unread_text, output)
+            publish::commands::run(
+                &ControlClient::new(&config.api.socket),
+                arguments,
+                config.hub.publish.unread_text,
+                output,
+            )
         }
         Command::Alert(command) => cresset_alerts::commands::run(&client(config)?, command, output),
         Command::Attachment(command) => cresset_attachments::commands::run(&client(config)?, command, output),
@@ -338,8 +343,8 @@ fn refuse_root(config: &Config) -> Result<(), NodeError> {
     }
 }
 
-fn client(config: &Path) -> Result<Client, NodeError> {
-    Ok(Client::new(&Config::load(config)?.api.socket))
+fn client(config: &Path) -> Result<ControlClient, NodeError> {
+    Ok(ControlClient::new(&Config::load(config)?.api.socket))
 }
 
 #[cfg(test)]

@@ -10,11 +10,11 @@ use cresset_control::disk::backup::journal_warning;
 use cresset_control::socket;
 use cresset_hub::lifecycle::current_log;
 use cresset_hub::lifecycle::enrol::{EnrolError, finish, recovery};
-use cresset_hub::lifecycle::recover::{self, Openings, Recovered};
+use cresset_hub::lifecycle::recover::{self, HubRecoveryReport, RecoveredOpenings};
 use cresset_hub::lifecycle::renewal::connection_keys::authentication_keys;
 use cresset_hub::lifecycle::renewal::request::certificate;
-use cresset_hub::lifecycle::renewal::supplement::Supplement;
-use cresset_hub::log::status::Envelopes;
+use cresset_hub::lifecycle::renewal::supplement::RecoverySupplement;
+use cresset_hub::log::status::RecoveredEnvelopeCounts;
 use cresset_hub::startup::find_log;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
@@ -26,7 +26,7 @@ use data_encoding::HEXLOWER;
 use serde::Serialize;
 
 use crate::cli::enrol::WELCOME_BYTES_MAX;
-use crate::cli::error::{NodeError, Outcome};
+use crate::cli::error::{NodeCommandResult, NodeError};
 use crate::config::Config;
 use crate::startup::{Node, StartError};
 use crate::{key_stores, storage};
@@ -50,12 +50,13 @@ pub(crate) struct RecoverArguments {
     pub(crate) welcome: Option<PathBuf>,
 }
 
-pub(crate) fn run(config: &Config, arguments: &RecoverArguments, output: Output) -> Outcome {
+pub(crate) fn run(config: &Config, arguments: &RecoverArguments, output: Output) -> NodeCommandResult {
     let home = DataDir::new(&config.hub);
     let mut file = recovery::read(&arguments.recovery_key).map_err(EnrolError::from)?;
     let mut snapshots = Vec::from_iter(file.software_keys.take());
     for path in &arguments.supplement {
-        let supplement = Supplement::from_bytes(&files::read(path, STATEMENT_BYTES_MAX)?).map_err(EnrolError::from)?;
+        let supplement =
+            RecoverySupplement::from_bytes(&files::read(path, STATEMENT_BYTES_MAX)?).map_err(EnrolError::from)?;
         file.encryption_keys.extend(supplement.open(&file.pair).map_err(EnrolError::from)?);
         snapshots.extend(supplement.software_keys);
     }
@@ -89,12 +90,13 @@ fn ask(
     arguments: &RecoverArguments,
     path: &Path,
     output: Output,
-) -> Outcome {
+) -> NodeCommandResult {
     let manifest = file.manifest.as_ref().ok_or_else(|| NodeError::RecoveryFile(arguments.recovery_key.clone()))?;
     let log = manifest.value();
     let request = certificate(keys, log.consortium, log.hub, system_clock()())?;
     files::write(path, &request.to_bytes())?;
-    let asked = Asked { request: path.display().to_string(), digest: HEXLOWER.encode(&request.digest()) };
+    let asked =
+        WelcomeRequestReport { request: path.display().to_string(), digest: HEXLOWER.encode(&request.digest()) };
     output.print(&asked, |asked| {
         format!(
             "{} written, digest {}.\nNext: the officers run `cresset-pki issue --request FILE --welcome WELCOME`; then `cresset recover` with \
@@ -106,7 +108,7 @@ fn ask(
 }
 
 #[derive(Serialize)]
-struct Asked {
+struct WelcomeRequestReport {
     request: String,
     digest: String,
 }
@@ -138,7 +140,7 @@ fn restore_files(
     };
     // Roster and certificate of a backup may be older than the keys on the token.
     let welcome = files::read(welcome, WELCOME_BYTES_MAX)?;
-    match finish::finish(home, keys, &welcome, system_clock()(), finish::Occasion::Recovery) {
+    match finish::finish(home, keys, &welcome, system_clock()(), finish::WelcomePurpose::Recovery) {
         Err(error) if is_needed => return Err(error.into()),
         Err(error) => eprintln!("the welcome bundle is not used, the certificate on this disk stays: {error}"),
         Ok(_) => {}
@@ -151,7 +153,7 @@ async fn recover(
     keys: Arc<dyn KeyStore>,
     file: &recovery::RecoveryFile,
     arguments: &RecoverArguments,
-) -> Result<Recovered, NodeError> {
+) -> Result<HubRecoveryReport, NodeError> {
     // Held so that no daemon starts beside this one.
     let _socket = socket::claim(&config.api.socket)?;
     restore_files(&DataDir::on(&storage::for_writing(&config.hub)?, &config.hub), &*keys, file, arguments)?;
@@ -174,8 +176,8 @@ async fn recover(
     }
 }
 
-fn text(done: &Recovered) -> String {
-    let Openings { backups, private, held, missing } = &done.openings;
+fn text(done: &HubRecoveryReport) -> String {
+    let RecoveredOpenings { backups, private, held, missing } = &done.openings;
     let mut table = Table::new(0);
     table.row(["log", &format!("{}: {} leaves", done.origin, done.leaves)]);
     table.row(["private openings", &format!("{held} of {private}, from {backups} backups")]);
@@ -187,7 +189,7 @@ fn text(done: &Recovered) -> String {
         let ranges = ranges.collect::<Vec<_>>().join(", ");
         table.row(["not recovered", &format!("openings of leaves {ranges}: made after the last backup, or erased")]);
     }
-    let Envelopes { back, missing } = done.envelopes;
+    let RecoveredEnvelopeCounts { back, missing } = done.envelopes;
     table.row(["published views", &format!("{back} recovered, {missing} that no connected hub keeps")]);
     done.warnings.iter().for_each(|warning| table.row(["warning", warning]));
     format!("{}\nNext: `cresset run`. Objects of other hubs are fetched again automatically.\n", table.render())

@@ -22,8 +22,8 @@ use cresset_gateway::listener::Listener;
 use cresset_gateway::oidc::TokenVerifier;
 use cresset_hub::config::BackendKind;
 use cresset_hub::lifecycle::{repair, succession};
-use cresset_hub::membership::Snapshot;
-use cresset_hub::state::backend::Backend;
+use cresset_hub::membership::MembershipSnapshot;
+use cresset_hub::state::backend::StorageBackend;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::DataDir;
 use cresset_token::KeyStore;
@@ -34,13 +34,13 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use self::signals::Signals;
-use self::standby::Occasion;
+use self::standby::StandbyCause;
 use super::signer;
-use crate::cli::error::{NodeError, Outcome};
+use crate::cli::error::{NodeCommandResult, NodeError};
 use crate::config::Config;
 use crate::features::Features;
 use crate::key_stores::KeyStores;
-use crate::monitoring::{self, Role};
+use crate::monitoring::{self, ProcessRole};
 use crate::service::notify::notify;
 use crate::startup::Node;
 use crate::storage;
@@ -69,7 +69,7 @@ pub(crate) struct RunArguments {
     gateway: bool,
 }
 
-pub(crate) fn run(config_file: &Path, config: Config, arguments: &RunArguments) -> Outcome {
+pub(crate) fn run(config_file: &Path, config: Config, arguments: &RunArguments) -> NodeCommandResult {
     if config.hub.storage.backend == BackendKind::Postgres {
         // A standby's disk may be new, and the key store makes its own directory but not the parents.
         DataDir::new(&config.hub).create()?;
@@ -85,18 +85,24 @@ pub(crate) fn run(config_file: &Path, config: Config, arguments: &RunArguments) 
     outcome
 }
 
-async fn serve(config_file: &Path, mut config: Config, keys: Arc<dyn KeyStore>, arguments: &RunArguments) -> Outcome {
+async fn serve(
+    config_file: &Path,
+    mut config: Config,
+    keys: Arc<dyn KeyStore>,
+    arguments: &RunArguments,
+) -> NodeCommandResult {
     let mut signals = Signals::install(config_file).map_err(NodeError::Runtime)?;
     let mut pause = Duration::ZERO;
     let mut before_reload = None;
-    let mut occasion = Occasion::Start;
+    let mut occasion = StandbyCause::Start;
     loop {
         let began = Instant::now();
         let end = match arguments.gateway {
             true => as_gateway(&config, keys.clone(), &mut signals).await,
             false => as_writer(&config, keys.clone(), &mut signals, pause, occasion).await,
         };
-        occasion = if matches!(end, Ok(End::LeaseLost(_))) { Occasion::LostLease } else { Occasion::Start };
+        occasion =
+            if matches!(end, Ok(NodeStopReason::LeaseLost(_))) { StandbyCause::LostLease } else { StandbyCause::Start };
         let end = match (end, before_reload.take()) {
             (Ok(end), _) => end,
             (Err(error), None) => return Err(error),
@@ -110,17 +116,19 @@ async fn serve(config_file: &Path, mut config: Config, keys: Arc<dyn KeyStore>, 
             }
         };
         match end {
-            End::Asked => return Ok(ExitCode::Ok),
-            End::Failed(error) => return Err(error),
-            End::Reload(next) => {
+            NodeStopReason::Asked => return Ok(ExitCode::Ok),
+            NodeStopReason::Failed(error) => return Err(error),
+            NodeStopReason::Reload(next) => {
                 tracing::info!("reloading the configuration");
                 before_reload = Some(std::mem::replace(&mut config, *next));
             }
-            End::NextGeneration => tracing::info!("the roster lists the next generation of this log: starting with it"),
-            End::LeaseLost(reason) => {
+            NodeStopReason::NextGeneration => {
+                tracing::info!("the roster lists the next generation of this log: starting with it")
+            }
+            NodeStopReason::LeaseLost(reason) => {
                 tracing::warn!(reason, "this process is no longer the writer, and becomes a standby")
             }
-            End::DiskIsBack => {
+            NodeStopReason::DiskIsBack => {
                 tracing::warn!("the disk works again after an error: reopening the database");
                 // A bad sector soon fails again, so back off and serve the stored data in between.
                 let again = began.elapsed() < pause + REOPENED_IN_VAIN;
@@ -130,7 +138,7 @@ async fn serve(config_file: &Path, mut config: Config, keys: Arc<dyn KeyStore>, 
     }
 }
 
-enum End {
+enum NodeStopReason {
     Asked,
     Reload(Box<Config>),
     Failed(NodeError),
@@ -139,7 +147,7 @@ enum End {
     LeaseLost(String),
 }
 
-impl End {
+impl NodeStopReason {
     fn after_signal(next: Option<Config>) -> Self {
         next.map_or(Self::Asked, |next| Self::Reload(Box::new(next)))
     }
@@ -151,39 +159,45 @@ async fn as_writer(
     keys: Arc<dyn KeyStore>,
     signals: &mut Signals,
     reopen_pause: Duration,
-    occasion: Occasion,
-) -> Result<End, NodeError> {
+    occasion: StandbyCause,
+) -> Result<NodeStopReason, NodeError> {
     let (control, _socket_file) = socket::claim(&config.api.socket)?;
     monitored(config, async |role| {
         let backend = tokio::select! {
             biased;
             backend = standby::wait(&config.hub, &control, role, occasion) => backend?,
-            next = signals.next(config, "localhost") => return Ok(End::after_signal(next)),
+            next = signals.next(config, "localhost") => return Ok(NodeStopReason::after_signal(next)),
         };
         let end = live(config, &backend, keys, control, role, signals, reopen_pause).await;
         let Some(lease) = backend.lease() else { return end };
         tokio::task::block_in_place(|| {
-            let lost =
-                matches!(end, Err(_) | Ok(End::Failed(_))).then(|| lease.wait_lost(LEASE_VERDICT_WAIT)).flatten();
+            let lost = matches!(end, Err(_) | Ok(NodeStopReason::Failed(_)))
+                .then(|| lease.wait_lost(LEASE_VERDICT_WAIT))
+                .flatten();
             lease.release();
-            lost.map_or(end, |reason| Ok(End::LeaseLost(reason)))
+            lost.map_or(end, |reason| Ok(NodeStopReason::LeaseLost(reason)))
         })
     })
     .await
 }
 
-async fn as_gateway(config: &Config, keys: Arc<dyn KeyStore>, signals: &mut Signals) -> Result<End, NodeError> {
-    monitored(config, async |role| gateway::serve(config, keys, role, signals).await.map(End::after_signal)).await
+async fn as_gateway(
+    config: &Config,
+    keys: Arc<dyn KeyStore>,
+    signals: &mut Signals,
+) -> Result<NodeStopReason, NodeError> {
+    monitored(config, async |role| gateway::serve(config, keys, role, signals).await.map(NodeStopReason::after_signal))
+        .await
 }
 
 /// Serves the monitoring endpoints while `work` runs, including start-up and shutdown.
 async fn monitored(
     config: &Config,
-    work: impl AsyncFnOnce(&watch::Sender<Role>) -> Result<End, NodeError>,
-) -> Result<End, NodeError> {
+    work: impl AsyncFnOnce(&watch::Sender<ProcessRole>) -> Result<NodeStopReason, NodeError>,
+) -> Result<NodeStopReason, NodeError> {
     let address = config.metrics.listen;
     let listener = TcpListener::bind(address).await.map_err(|source| NodeError::Metrics { address, source })?;
-    let (role, watched) = watch::channel(Role::Changing);
+    let (role, watched) = watch::channel(ProcessRole::Changing);
     let stop = CancellationToken::new();
     let pages =
         axum::serve(listener, monitoring::router(watched)).with_graceful_shutdown(stop.clone().cancelled_owned());
@@ -198,16 +212,16 @@ async fn monitored(
 /// Runs the node with its control API and gateways until it stops.
 async fn live(
     config: &Config,
-    backend: &Backend,
+    backend: &StorageBackend,
     keys: Arc<dyn KeyStore>,
     control: UnixListener,
-    role: &watch::Sender<Role>,
+    role: &watch::Sender<ProcessRole>,
     signals: &mut Signals,
     reopen_pause: Duration,
-) -> Result<End, NodeError> {
+) -> Result<NodeStopReason, NodeError> {
     let authority = config.timestamp_authority()?;
     let mut node = Node::start(config, backend.clone(), keys).await?;
-    let Opened { features, console, https } = match open_features(config, &node) {
+    let WriterFrontends { features, console, https } = match open_features(config, &node) {
         Ok(opened) => opened,
         Err(error) => {
             node.stop().await;
@@ -216,7 +230,7 @@ async fn live(
     };
     tracing::info!(socket = %config.api.socket.display(), metrics = %config.metrics.listen, "the hub runs");
 
-    role.send_replace(Role::Writer(Box::new(node.control.status.clone())));
+    role.send_replace(ProcessRole::Writer(Box::new(node.control.status.clone())));
     let stop = CancellationToken::new();
     let mut servers = JoinSet::new();
 
@@ -256,17 +270,17 @@ async fn live(
     );
     notify("READY=1");
     let end = tokio::select! {
-        next = signals.next(config, &domain) => End::after_signal(next),
-        reason = standby::lease_lost(backend) => End::LeaseLost(reason),
-        () = succession::listed(&node.services.lifecycle) => End::NextGeneration,
-        () = repair::disk_is_back(&node.services.lifecycle, reopen_pause), if backend.lease().is_none() => End::DiskIsBack,
-        ended = node.services.tasks.failure() => End::Failed(NodeError::Task(ended)),
-        _ = servers.join_next() => End::Failed(NodeError::Runtime(io::Error::other("a listener ended"))),
+        next = signals.next(config, &domain) => NodeStopReason::after_signal(next),
+        reason = standby::lease_lost(backend) => NodeStopReason::LeaseLost(reason),
+        () = succession::listed(&node.services.lifecycle) => NodeStopReason::NextGeneration,
+        () = repair::wait_for_disk_recovery(&node.services.lifecycle, reopen_pause), if backend.lease().is_none() => NodeStopReason::DiskIsBack,
+        ended = node.services.tasks.failure() => NodeStopReason::Failed(NodeError::Task(ended)),
+        _ = servers.join_next() => NodeStopReason::Failed(NodeError::Runtime(io::Error::other("a listener ended"))),
     };
-    notify(if matches!(end, End::Asked | End::Failed(_)) { "STOPPING=1" } else { "RELOADING=1" });
-    role.send_replace(Role::Changing);
+    notify(if matches!(end, NodeStopReason::Asked | NodeStopReason::Failed(_)) { "STOPPING=1" } else { "RELOADING=1" });
+    role.send_replace(ProcessRole::Changing);
     stop.cancel();
-    let deadline = if matches!(end, End::LeaseLost(_)) { LOST_DRAIN_DEADLINE } else { DRAIN_DEADLINE };
+    let deadline = if matches!(end, NodeStopReason::LeaseLost(_)) { LOST_DRAIN_DEADLINE } else { DRAIN_DEADLINE };
     https_handle.graceful_shutdown(Some(deadline));
     let drained = tokio::time::timeout(deadline, async { while servers.join_next().await.is_some() {} }).await;
     if drained.is_err() {
@@ -278,7 +292,7 @@ async fn live(
     Ok(end)
 }
 
-async fn follow_names(mut changes: watch::Receiver<Arc<Snapshot>>) {
+async fn follow_names(mut changes: watch::Receiver<Arc<MembershipSnapshot>>) {
     changes.mark_changed();
     while changes.changed().await.is_ok() {
         names::learn(&changes.borrow_and_update().roster);
@@ -289,14 +303,14 @@ fn domain(features: &Features) -> String {
     features.context.hub.domain().unwrap_or_else(|| "localhost".to_owned())
 }
 
-struct Opened {
+struct WriterFrontends {
     features: Features,
     console: Option<Arc<Console>>,
     /// The HTTPS listener with the verifier of its bearer tokens.
     https: Option<(Listener, Option<TokenVerifier>)>,
 }
 
-fn open_features(config: &Config, node: &Node) -> Result<Opened, NodeError> {
+fn open_features(config: &Config, node: &Node) -> Result<WriterFrontends, NodeError> {
     let folder = node.services.accounts_folder.clone();
     let accounts = Arc::new(Accounts::open_as_writer(folder.clone(), &config.hub.fence_dir())?);
     let features = Features::open(node, accounts, folder.clone(), config, config.connectors())?;
@@ -313,5 +327,5 @@ fn open_features(config: &Config, node: &Node) -> Result<Opened, NodeError> {
         .map(|listener| storage::announce(&config.hub, &features.context, storage::NATIONAL, listener))
         .transpose()?;
     let tokens = config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?;
-    Ok(Opened { features, console, https: listener.map(|listener| (listener, tokens)) })
+    Ok(WriterFrontends { features, console, https: listener.map(|listener| (listener, tokens)) })
 }

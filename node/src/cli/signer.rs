@@ -8,7 +8,7 @@ use cresset_token::isolated::ServeError;
 use rustix::process::{Signal, getpid, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::cli::error::{NodeError, Outcome};
+use crate::cli::error::{NodeCommandResult, NodeError};
 
 /// The command that starts the signer. `/proc/self/exe` is the running binary, even after an upgrade has replaced the file.
 pub(super) fn command() -> Command {
@@ -17,7 +17,7 @@ pub(super) fn command() -> Command {
     command
 }
 
-pub(super) fn run() -> Outcome {
+pub(super) fn run() -> NodeCommandResult {
     outlive_signals().map_err(NodeError::Runtime)?;
     match cresset_token::isolated::serve() {
         // The error was sent to the hub, which reports it.

@@ -7,7 +7,7 @@ use cresset_provenance::SCHEMA_VERSION;
 use serde::Serialize;
 
 #[derive(Debug, Serialize)]
-struct Version {
+struct VersionReport {
     version: &'static str,
     /// Lowest and highest wire version that this program speaks.
     protocol: u16,
@@ -17,7 +17,7 @@ struct Version {
 }
 
 pub(crate) fn run(output: Output) {
-    let version = Version {
+    let version = VersionReport {
         version: env!("CARGO_PKG_VERSION"),
         protocol: SUPPORTED_VERSIONS.min,
         protocol_max: SUPPORTED_VERSIONS.max,

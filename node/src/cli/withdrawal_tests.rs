@@ -1,11 +1,11 @@
 //! What the publisher is told about hubs that are sent no withdrawal.
 
 use cresset_api::caller::Caller;
-use cresset_api::orders::BrakeOrder;
+use cresset_api::orders::EmergencyStopRequest;
 use cresset_control::withdrawals::text::{list, one, withdrawn};
 use cresset_control::withdrawals::types::WithdrawRequest;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::withdrawal::Exclusion;
+use cresset_hub::withdrawal::UndeliveredReason;
 use cresset_protocol::membership::chain::RosterFile;
 use cresset_protocol::membership::roster::HubStatus;
 use serde_json::json;
@@ -23,7 +23,10 @@ async fn the_publisher_learns_which_recipients_are_sent_no_withdrawal() {
     let event =
         json!({ "Event": { "uuid": EVENT, "info": "Beacon", "timestamp": "1", "Tag": [{ "name": "tlp:green" }] }});
     control.publishing.publish(OPERATOR, event.to_string().into_bytes(), PublishQuery::default()).await.unwrap();
-    control.orders.brake(OPERATOR, BrakeOrder::Block { hub: "EE".into(), reason: "a stolen key".into() }).unwrap();
+    control
+        .orders
+        .brake(OPERATOR, EmergencyStopRequest::Block { hub: "EE".into(), reason: "a stolen key".into() })
+        .unwrap();
 
     let request = WithdrawRequest { object: EVENT.into(), class: "error".into(), reason: "wrong".into(), now: false };
     let answer = tokio::task::block_in_place(|| control.recalls.withdraw(OPERATOR, request)).unwrap();
@@ -40,17 +43,22 @@ async fn the_publisher_learns_which_recipients_are_sent_no_withdrawal() {
     log.membership.accept(&RosterFile::from_bytes(&hub.signed_roster(&roster)).unwrap().rosters, log.now()).unwrap();
     let listed = control.recalls.list(None, 10).await.unwrap();
     let reasons: Vec<_> = listed.own[0].hubs.iter().map(|hub| hub.undelivered).collect();
-    assert_eq!(reasons, [Some(Exclusion::Blocked), Some(Exclusion::Suspended)]);
+    assert_eq!(reasons, [Some(UndeliveredReason::Blocked), Some(UndeliveredReason::Suspended)]);
     assert!(list(&listed).contains("2 undelivered") && !one(&listed).contains("complies when it reconnects"));
 
     let recall = hub.node.services.withdrawals.recalls().unwrap().remove(0);
     let snapshot = log.membership.snapshot();
     let mut departed = snapshot.roster.find("LU").unwrap().clone();
-    for (status, reason) in [(HubStatus::Removed, Exclusion::Removed), (HubStatus::Left, Exclusion::Left)] {
+    for (status, reason) in
+        [(HubStatus::Removed, UndeliveredReason::Removed), (HubStatus::Left, UndeliveredReason::Left)]
+    {
         departed.status = status;
         assert_eq!(recall.exclusion(&snapshot, &departed), Some(reason));
     }
 
-    control.orders.brake(OPERATOR, BrakeOrder::Unblock { hub: "EE".into(), reason: "resolved".into() }).unwrap();
+    control
+        .orders
+        .brake(OPERATOR, EmergencyStopRequest::Unblock { hub: "EE".into(), reason: "resolved".into() })
+        .unwrap();
     assert_eq!(control.recalls.list(None, 10).await.unwrap().own[0].hubs[0].undelivered, None);
 }

@@ -12,7 +12,7 @@ use cresset_console::{Console, ConsoleConfig};
 use cresset_control::console::types::LinkRequest;
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::{Account, AccountAdmin, AccountKind, AccountOrganisation, AccountRequest, Accounts};
-use cresset_gateway::fixture::{Reply, Right};
+use cresset_gateway::fixture::{TestPermission, TestResponse};
 use cresset_hub::access::AccountId;
 use cresset_hub::config::HubConfig;
 use cresset_network::transport::spki_digest;
@@ -56,7 +56,7 @@ impl Bench {
         Self { context: features.context.clone(), console, hub }
     }
 
-    pub(super) fn account(&self, kind: AccountKind, rights: &[Right]) -> Arc<Account> {
+    pub(super) fn account(&self, kind: AccountKind, rights: &[TestPermission]) -> Arc<Account> {
         let request = AccountRequest::Add {
             name: "somebody".into(),
             kind,
@@ -66,11 +66,11 @@ impl Bench {
                 sector: None,
                 public_body: false,
             },
-            cleared: rights.contains(&Right::Cleared),
+            cleared: rights.contains(&TestPermission::Cleared),
             need_to_know: false,
             groups: Vec::new(),
             certificate: None,
-            publishes: rights.contains(&Right::Publishes),
+            publishes: rights.contains(&TestPermission::Publishes),
             contributes: false,
             administers: false,
             alerts: false,
@@ -84,12 +84,12 @@ impl Bench {
         self.context.accounts.snapshot().get(&id).unwrap().clone()
     }
 
-    pub(super) async fn person(&self, rights: &[Right]) -> Browser {
+    pub(super) async fn person(&self, rights: &[TestPermission]) -> Browser {
         self.sign_in(AccountKind::Person, rights).await
     }
 
     /// Creates an account and signs in with a link.
-    pub(super) async fn sign_in(&self, kind: AccountKind, rights: &[Right]) -> Browser {
+    pub(super) async fn sign_in(&self, kind: AccountKind, rights: &[TestPermission]) -> Browser {
         let id = self.account(kind, rights).id;
         let link = self.console.link(&LinkRequest { account: Some(id.to_string()) }).unwrap().url;
         let form = [("code", link.split_once("code=").unwrap().1)];
@@ -98,7 +98,7 @@ impl Bench {
 
     /// Creates a publisher's account and signs in with a client certificate.
     pub(super) async fn certified(&self) -> Browser {
-        let id = self.account(AccountKind::Person, &[Right::Publishes]).id;
+        let id = self.account(AccountKind::Person, &[TestPermission::Publishes]).id;
         let certificate = rcgen::generate_simple_self_signed(["staff.example".to_owned()]).unwrap().cert;
         let key = spki_digest(certificate.der()).unwrap();
         self.context.accounts.change(&id, |account| account.certificate = Some(key)).unwrap();
@@ -109,7 +109,7 @@ impl Bench {
 
     /// Creates a publisher's account and signs in through [`super::provider`].
     pub(super) async fn by_oidc(&self, subject: &str) -> Browser {
-        let id = self.account(AccountKind::Person, &[Right::Publishes]).id;
+        let id = self.account(AccountKind::Person, &[TestPermission::Publishes]).id;
         self.context.accounts.change(&id, |account| account.subject = Some(subject.to_owned())).unwrap();
         let mut browser = Browser::new(id, self.console.router());
         let redirect = browser.get("/signin/oidc").await;
@@ -131,22 +131,22 @@ impl Browser {
         Self { user: user_number(&account), account, router, cookie: String::new(), token: String::new() }
     }
 
-    fn keep_cookie(&mut self, reply: &Reply) {
+    fn keep_cookie(&mut self, reply: &TestResponse) {
         assert!(reply.status.is_redirection(), "{}", reply.text());
         self.cookie = reply.header("set-cookie").split(';').next().unwrap().to_owned();
     }
 
-    async fn with_session(mut self, signed_in: &Reply) -> Self {
+    async fn with_session(mut self, signed_in: &TestResponse) -> Self {
         self.keep_cookie(signed_in);
         self.token = between(&self.get("/log").await.text(), r#"name="token" value=""#, '"');
         self
     }
 
-    pub(super) async fn get(&self, target: &str) -> Reply {
+    pub(super) async fn get(&self, target: &str) -> TestResponse {
         self.send(Request::get(target), Body::empty()).await
     }
 
-    pub(super) async fn post(&self, target: &str, fields: &[(&str, &str)]) -> Reply {
+    pub(super) async fn post(&self, target: &str, fields: &[(&str, &str)]) -> TestResponse {
         let encode = |text: &str| text.bytes().map(|byte| format!("%{byte:02X}")).collect::<String>();
         let fields: String = fields.iter().map(|(name, value)| format!("&{name}={}", encode(value))).collect();
         self.send(Request::post(target), format!("token={}{fields}", encode(&self.token)).into()).await
@@ -164,11 +164,11 @@ impl Browser {
         between(&self.get(plan).await.text(), r#"<dt>Digest</dt><dd class="mono">"#, '<')
     }
 
-    async fn send(&self, request: axum::http::request::Builder, body: Body) -> Reply {
+    async fn send(&self, request: axum::http::request::Builder, body: Body) -> TestResponse {
         let request = request.header(header::HOST, "hub.example").header(header::ORIGIN, "https://hub.example");
         let request = request.header(header::COOKIE, &self.cookie).body(body).unwrap();
         let (parts, body) = self.router.clone().oneshot(request).await.unwrap().into_parts();
-        Reply {
+        TestResponse {
             status: parts.status,
             headers: parts.headers,
             body: axum::body::to_bytes(body, usize::MAX).await.unwrap(),

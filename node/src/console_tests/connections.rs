@@ -9,8 +9,8 @@ use axum::http::{StatusCode, Uri};
 use cresset_csaf::{CsafGateway, ProviderConfig, SourceConfig};
 use cresset_gateway::HubFeature;
 use cresset_gateway::outbound::fixture::TestServer;
-use cresset_transfer::Transfers;
-use cresset_ui::{Layout, Site, fixture};
+use cresset_transfer::TransferService;
+use cresset_ui::{ConsoleSite, Layout, fixture};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
@@ -77,8 +77,8 @@ async fn a_transfer_without_its_partner_shows_with_the_cause() {
     let person = bench.person(&[]).await;
     let node = &bench.hub.node;
     let section = serde_json::from_value(json!({ "partner": "north", "directory": "/nowhere" })).unwrap();
-    let transfers = Arc::new(Transfers::new(&bench.context, &node.services, &[], &[section]));
-    let site = Arc::new(Site::new(&bench.context, None, Layout::default()));
+    let transfers = Arc::new(TransferService::new(&bench.context, &node.services, &[], &[section]));
+    let site = Arc::new(ConsoleSite::new(&bench.context, None, Layout::default()));
     let pages = cresset_ui::router(&site, transfers.clone().pages(), Router::new());
     node.control.status.targets.register(&(transfers.clone() as Arc<dyn HubFeature>));
 

@@ -1,7 +1,7 @@
 //! Lists with text that the hub does not understand, in the console and through the control API.
 
-use cresset_gateway::fixture::Right::Publishes;
-use cresset_hub::config::UnreadText;
+use cresset_gateway::fixture::TestPermission::Publishes;
+use cresset_hub::config::UnreadTextAction;
 use cresset_hub::publish::request::PublishQuery;
 
 use super::browser::{Bench, OPERATOR};
@@ -24,8 +24,10 @@ async fn unread_text_is_shown_and_confirmed_before_a_release() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unread_text_is_held_as_configured_unless_the_request_says_otherwise() {
-    let bench = Bench::configured(|config| config.publish.unread_text = Some(UnreadText::Hold)).await;
-    for (unread_text, leaves) in [(None, false), (Some(UnreadText::Ask), false), (Some(UnreadText::Warn), true)] {
+    let bench = Bench::configured(|config| config.publish.unread_text = Some(UnreadTextAction::Hold)).await;
+    for (unread_text, leaves) in
+        [(None, false), (Some(UnreadTextAction::Ask), false), (Some(UnreadTextAction::Warn), true)]
+    {
         let query = PublishQuery { unread_text, dry_run: true, ..PublishQuery::default() };
         let answer = bench.hub.node.control.publishing.publish(OPERATOR, LIST.into(), query).await.unwrap();
         assert_eq!(answer.objects[0].hubs.iter().any(|hub| !hub.released.is_empty()), leaves, "{unread_text:?}");

@@ -1,7 +1,7 @@
 //! Confirming a withdrawal, destroying a copy, and an author's own TLP:RED.
 
 use axum::http::StatusCode;
-use cresset_gateway::fixture::Right::{Cleared, Publishes};
+use cresset_gateway::fixture::TestPermission::{Cleared, Publishes};
 
 use super::browser::Bench;
 use super::{event, uuid};

@@ -3,8 +3,8 @@
 use cresset_api::plans::PlanQuery;
 use cresset_control::policy::types::RollbackRequest;
 use cresset_gateway::accounts::{AccountAdmin, AccountRequest};
-use cresset_hub::config::SecondPerson;
-use cresset_hub::publish::response::PlanOut;
+use cresset_hub::config::SecondPersonRule;
+use cresset_hub::publish::response::EncodedPlanFile;
 use data_encoding::BASE64;
 
 use super::*;
@@ -33,7 +33,7 @@ async fn an_operator_grants_and_revokes_the_alert_role() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn links_and_unix_users_can_be_kept_from_counting_as_a_second_person() {
-    let bench = Bench::configured(|config| config.policy.second_person = SecondPerson::OidcOrCertificate).await;
+    let bench = Bench::configured(|config| config.policy.second_person = SecondPersonRule::OidcOrCertificate).await;
     bench.require_second_person().await;
     let linked = bench.person(&[Publishes]).await;
     let first = bench.certified().await;
@@ -58,7 +58,7 @@ async fn links_and_unix_users_can_be_kept_from_counting_as_a_second_person() {
     let control = &bench.hub.node.control;
     let document = event(2, "green", &[""]).into_bytes();
     let query = PublishQuery { dry_run: true, plan_out: true, ..PublishQuery::default() };
-    let PlanOut { file, .. } =
+    let EncodedPlanFile { file, .. } =
         control.publishing.publish(OPERATOR, document.clone(), query).await.unwrap().plan.unwrap();
     let file = BASE64.decode(file.as_bytes()).unwrap();
     let query = PlanQuery { plan_bytes: Some(file.len() as u64), ..PlanQuery::default() };
@@ -72,7 +72,7 @@ async fn links_and_unix_users_can_be_kept_from_counting_as_a_second_person() {
 async fn two_people_who_signed_in_by_oidc_count_as_two() {
     let (_provider, console) = provider::start();
     let bench =
-        Bench::with_console(&console, |config| config.policy.second_person = SecondPerson::OidcOrCertificate).await;
+        Bench::with_console(&console, |config| config.policy.second_person = SecondPersonRule::OidcOrCertificate).await;
     bench.require_second_person().await;
     let first = bench.by_oidc("analyst-1").await;
     let second = bench.by_oidc("analyst-2").await;

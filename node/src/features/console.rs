@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use cresset_console::operations::Operations;
+use cresset_console::operations::OperatorServices;
 use cresset_console::{Console, ConsoleServices, OpenError, server};
-use cresset_hub::state::folder::Folder;
+use cresset_hub::state::folder::StateDirectory;
 
 use super::Features;
 use crate::config::Config;
@@ -16,7 +16,7 @@ impl Features {
         &self,
         node: &Node,
         config: &Config,
-        folder: Folder,
+        folder: StateDirectory,
     ) -> Result<Option<Arc<Console>>, OpenError> {
         if let (Some(console), Some(api)) = (&config.console.oidc, &config.national.oidc)
             && (&console.issuer, &console.claim) != (&api.issuer, &api.claim)
@@ -36,7 +36,7 @@ impl Features {
     pub(crate) fn console_services(&self, node: &Node) -> ConsoleServices {
         let block_lists = self.block_lists.clone();
         let operations =
-            Operations::new(&node.services, &node.control, &self.context, block_lists, node.pending.clone());
+            OperatorServices::new(&node.services, &node.control, &self.context, block_lists, node.pending.clone());
         ConsoleServices {
             features: self.all.clone(),
             alerts: self.alerts.clone(),

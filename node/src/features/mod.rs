@@ -7,7 +7,7 @@ mod tests;
 use std::sync::Arc;
 
 use axum::Router;
-use cresset_alerts::Alerts;
+use cresset_alerts::AlertService;
 use cresset_analysis::AnalysisGateway;
 use cresset_analysis::exploited::ExploitedGateway;
 use cresset_attachments::AttachmentRoutes;
@@ -18,20 +18,20 @@ use cresset_feeds::{BlockLists, FeedsGateway};
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::oidc::TokenVerifier;
 use cresset_gateway::{GatewayContext, HubFeature};
-use cresset_hub::state::folder::Folder;
+use cresset_hub::state::folder::StateDirectory;
 use cresset_hub::subject::GatewayData;
 use cresset_intelmq::IntelMqGateway;
-use cresset_lake::Lakes;
-use cresset_matching::Matching;
+use cresset_lake::LakeService;
+use cresset_matching::MatchingService;
 use cresset_mcp::McpGateway;
 use cresset_misp::MispGateway;
 use cresset_misp::connector::ConnectorConfig;
 use cresset_notify::Notifier;
 use cresset_provenance::StoreError;
-use cresset_report::Reports;
+use cresset_report::ReportService;
 use cresset_siem::SiemGateway;
 use cresset_taxii::TaxiiGateway;
-use cresset_transfer::Transfers;
+use cresset_transfer::TransferService;
 use thiserror::Error;
 use utoipa::openapi::OpenApi;
 
@@ -47,16 +47,16 @@ pub(crate) struct Features {
     // The hub's own routes and pages also use these.
     pub(crate) misp: Arc<MispGateway>,
     pub(crate) block_lists: Arc<BlockLists>,
-    alerts: Arc<Alerts>,
-    matching: Arc<Matching>,
-    reports: Arc<Reports>,
+    alerts: Arc<AlertService>,
+    matching: Arc<MatchingService>,
+    reports: Arc<ReportService>,
 }
 
 /// A feature cannot load its stored state.
 #[derive(Debug, Error)]
 pub(crate) enum FeatureError {
     #[error(transparent)]
-    Misp(#[from] cresset_misp::OpenError),
+    Misp(#[from] cresset_misp::MispOpenError),
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -66,7 +66,7 @@ impl Features {
     pub(crate) fn open(
         node: &Node,
         accounts: Arc<Accounts>,
-        directory: impl Into<Folder>,
+        directory: impl Into<StateDirectory>,
         config: &Config,
         misp_connectors: Vec<ConnectorConfig>,
     ) -> Result<Self, FeatureError> {
@@ -81,11 +81,11 @@ impl Features {
         let misp = MispGateway::open(&context, node.contributions.clone(), directory, taxonomies, misp_connectors)?;
         let misp = Arc::new(misp.with_formats(&national.misp_formats));
         let intelmq = Arc::new(IntelMqGateway::new(&context));
-        let alerts = Arc::new(Alerts::new(&context));
-        let matching = Arc::new(Matching::new(&context, alerts.clone(), config.matching.clone()));
-        let reports = Arc::new(Reports::new(&context, alerts.clone()));
+        let alerts = Arc::new(AlertService::new(&context));
+        let matching = Arc::new(MatchingService::new(&context, alerts.clone(), config.matching.clone()));
+        let reports = Arc::new(ReportService::new(&context, alerts.clone()));
         let siem = Arc::new(SiemGateway::new(&context, &config.siem));
-        let transfers = Arc::new(Transfers::new(&context, services, &config.transfer_out, &config.transfer_in));
+        let transfers = Arc::new(TransferService::new(&context, services, &config.transfer_out, &config.transfer_in));
         let feeds = Arc::new(FeedsGateway::new(&context));
         let block_lists = feeds.block_lists.clone();
         let conditions =
@@ -109,7 +109,7 @@ impl Features {
             Arc::new(TaxiiGateway::new(&context, &config.taxii)),
             siem,
             Arc::new(CsafGateway::new(&context, config.csaf_provider.clone(), config.csaf.clone())),
-            Arc::new(Lakes::new(&context, &services.log, &config.lake)),
+            Arc::new(LakeService::new(&context, &services.log, &config.lake)),
             transfers,
             intelmq,
             Arc::new(McpGateway::new(&context, national)),
@@ -139,9 +139,9 @@ impl Features {
             CsafGateway::describe(),
             IntelMqGateway::describe(),
             McpGateway::describe(),
-            Alerts::describe(),
+            AlertService::describe(),
             ExploitedGateway::describe(),
-            Reports::describe(),
+            ReportService::describe(),
             FeedsGateway::describe(),
             ConstituentsGateway::describe(),
             AnalysisGateway::describe(),

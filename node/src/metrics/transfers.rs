@@ -1,7 +1,7 @@
 //! The metrics of transfers, with the labels `name` and `direction`.
 
 use cresset_transfer::TransferStatus;
-use cresset_transfer::import::Trouble;
+use cresset_transfer::import::ImportProblemKind;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -31,7 +31,7 @@ pub(super) fn register(registry: &mut Registry, status: &TransferStatus) {
         set_aside.get_or_create(&labels).set(signed(import.set_aside.len() as u64));
     }
     // All series are always exported, so that alert rules can rely on them.
-    for (kind, reason) in Trouble::ALL {
+    for (kind, reason) in ImportProblemKind::ALL {
         let count = status.incoming.iter().filter(|import| import.has(kind)).count();
         trouble.get_or_create(&vec![("reason", reason.to_owned())]).set(signed(count as u64));
     }
@@ -52,13 +52,13 @@ pub(super) fn register(registry: &mut Registry, status: &TransferStatus) {
 
 #[cfg(test)]
 mod tests {
-    use cresset_transfer::import::{ImportStatus, Missing};
+    use cresset_transfer::import::{ImportStatus, MissingFiles};
 
     use super::*;
 
     #[test]
     fn a_transfer_has_its_counts_and_its_troubles() {
-        let missing = Missing { sender: "lu".into(), files: 3, gaps: vec![(4, 6)], resend: String::new() };
+        let missing = MissingFiles { sender: "lu".into(), files: 3, gaps: vec![(4, 6)], resend: String::new() };
         let mut import = ImportStatus { last_imported: Some(17), missing: vec![missing], ..ImportStatus::default() };
         (import.target.name, import.totals.objects) = ("north".into(), 5);
         let mut registry = Registry::default();

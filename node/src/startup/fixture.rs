@@ -8,7 +8,7 @@ use cresset_hub::config::HubConfig;
 use cresset_hub::startup::fixture::{TestConsortium, until_signed};
 
 use super::Node;
-use crate::config::{Api, Config, Metrics};
+use crate::config::{Config, ControlApiConfig, MetricsConfig};
 
 pub(crate) struct TestNode {
     pub(crate) node: Node,
@@ -28,8 +28,8 @@ impl TestNode {
     }
 
     async fn run(consortium: TestConsortium) -> Self {
-        let api = Api::default();
-        let metrics = Metrics::default();
+        let api = ControlApiConfig::default();
+        let metrics = MetricsConfig::default();
         let national = GatewayConfig::default();
         let config = Config {
             hub: consortium.config.clone(),

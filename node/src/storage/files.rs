@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use cresset_hub::config::HubConfig;
-use cresset_hub::state::backend::Backend;
+use cresset_hub::state::backend::StorageBackend;
 use cresset_hub::state::data_dir::{self, DataDir, DataDirError, MANIFEST};
-use cresset_hub::state::folder::Folder;
+use cresset_hub::state::folder::StateDirectory;
 use cresset_provenance::postgres::FILE_BYTES_MAX;
 
 use super::error::StorageError;
@@ -58,83 +58,91 @@ pub(crate) fn mark(config: &HubConfig) -> Result<(), DataDirError> {
 }
 
 pub(crate) fn unmark(config: &HubConfig) -> Result<(), DataDirError> {
-    Folder::from(&config.data_dir).remove(MARKER)
+    StateDirectory::from(&config.data_dir).remove(MARKER)
 }
 
-pub(crate) fn has_hub(config: &HubConfig, backend: &Backend) -> Result<bool, DataDirError> {
+pub(crate) fn has_hub(config: &HubConfig, backend: &StorageBackend) -> Result<bool, DataDirError> {
     backend.keys(config).has(MANIFEST)
 }
 
 /// Whether a hub has run on this disk and has not been migrated.
 pub(super) fn has_embedded_hub(config: &HubConfig) -> bool {
-    config.database_dir().join("CURRENT").exists() && has_hub(config, &Backend::Embedded).unwrap_or(false)
+    config.database_dir().join("CURRENT").exists() && has_hub(config, &StorageBackend::Embedded).unwrap_or(false)
 }
 
-pub(crate) fn require_same_hub(config: &HubConfig, database: &Backend) -> Result<(), StorageError> {
+pub(crate) fn require_same_hub(config: &HubConfig, database: &StorageBackend) -> Result<(), StorageError> {
     let hub = |backend| match DataDir::on(backend, config).manifest() {
         Err(DataDirError::Missing { .. }) => Ok(None),
         manifest => manifest.map(|manifest| Some(manifest.value().hub)),
     };
-    match (hub(&Backend::Embedded)?, hub(database)?) {
+    match (hub(&StorageBackend::Embedded)?, hub(database)?) {
         (Some(here), Some(there)) if here != there => Err(StorageError::OtherHub),
         _ => Ok(()),
     }
 }
 
 /// Moves the files from `init` and `enrol` into a database that has no hub yet. This happens at most once per data directory.
-pub(super) fn adopt(config: &HubConfig, database: &Backend) -> Result<(), StorageError> {
+pub(super) fn adopt(config: &HubConfig, database: &StorageBackend) -> Result<(), StorageError> {
     require_same_hub(config, database)?;
     if has_hub(config, database)? || marker(config).exists() {
         return Ok(mark(config)?);
     }
-    let files = Listing::of(config, &Backend::Embedded)?;
+    let files = StateFileSet::of(config, &StorageBackend::Embedded)?;
     files.write(config, database)?;
     mark(config)?;
-    files.remove(config, &Backend::Embedded)
+    files.remove(config, &StorageBackend::Embedded)
 }
 
 /// Checks that the files can be moved. Call it before moving the store.
-pub(crate) fn check(config: &HubConfig, source: &Backend, target: &Backend) -> Result<(), StorageError> {
+pub(crate) fn check(config: &HubConfig, source: &StorageBackend, target: &StorageBackend) -> Result<(), StorageError> {
     if !has_hub(config, source)? && !has_hub(config, target)? {
         return Err(StorageError::NoFiles);
     }
-    Listing::of(config, source)?;
-    Listing::of(config, target)?;
+    StateFileSet::of(config, source)?;
+    StateFileSet::of(config, target)?;
     Ok(())
 }
 
 /// Moves the files after the store has been moved. Files that exist only in `target` are deleted.
-pub(crate) fn replace(config: &HubConfig, source: &Backend, target: &Backend) -> Result<usize, StorageError> {
+pub(crate) fn replace(
+    config: &HubConfig,
+    source: &StorageBackend,
+    target: &StorageBackend,
+) -> Result<usize, StorageError> {
     // An interrupted migration is being reversed: the files never left.
     if !has_hub(config, source)? {
         return if has_hub(config, target)? { Ok(0) } else { Err(StorageError::NoFiles) };
     }
-    let files = Listing::of(config, source)?;
-    Listing::of(config, target)?.remove(config, target)?;
+    let files = StateFileSet::of(config, source)?;
+    StateFileSet::of(config, target)?.remove(config, target)?;
     files.write(config, target)?;
     files.remove(config, source)?;
     Ok(files.0.len())
 }
 
 /// Finishes an interrupted [`replace`]. The target may have run since, so its files are never overwritten.
-pub(crate) fn resume(config: &HubConfig, source: &Backend, target: &Backend) -> Result<usize, StorageError> {
+pub(crate) fn resume(
+    config: &HubConfig,
+    source: &StorageBackend,
+    target: &StorageBackend,
+) -> Result<usize, StorageError> {
     if !has_hub(config, source)? {
         return Ok(0);
     }
     if !has_hub(config, target)? {
         return replace(config, source, target);
     }
-    let files = Listing::of(config, source)?;
+    let files = StateFileSet::of(config, source)?;
     files.verify(config, target)?;
     files.remove(config, source)?;
     Ok(files.0.len())
 }
 
 /// Contents by folder and name. The manifest sorts last, so it is the last to be written and the last to be removed.
-struct Listing(BTreeMap<(bool, usize, String), Vec<u8>>);
+struct StateFileSet(BTreeMap<(bool, usize, String), Vec<u8>>);
 
-impl Listing {
-    fn of(config: &HubConfig, backend: &Backend) -> Result<Self, DataDirError> {
+impl StateFileSet {
+    fn of(config: &HubConfig, backend: &StorageBackend) -> Result<Self, DataDirError> {
         let mut files = BTreeMap::new();
         for (number, (folder, own)) in folders(config, backend).iter().zip(NAMES).enumerate() {
             let is_state = |name: &str| matches(own, name) && !is_configured(config, &folder.directory().join(name));
@@ -147,7 +155,7 @@ impl Listing {
         Ok(Self(files))
     }
 
-    fn write(&self, config: &HubConfig, backend: &Backend) -> Result<(), StorageError> {
+    fn write(&self, config: &HubConfig, backend: &StorageBackend) -> Result<(), StorageError> {
         self.each(config, backend, |folder, name, content| {
             data_dir::create_private(folder.directory())?;
             Ok(folder.write(name, content)?)
@@ -155,7 +163,7 @@ impl Listing {
         self.verify(config, backend)
     }
 
-    fn verify(&self, config: &HubConfig, backend: &Backend) -> Result<(), StorageError> {
+    fn verify(&self, config: &HubConfig, backend: &StorageBackend) -> Result<(), StorageError> {
         self.each(config, backend, |folder, name, content| match folder.read(name, FILE_BYTES_MAX) {
             Ok(copy) if copy == content => Ok(()),
             Ok(_) | Err(DataDirError::Missing { .. }) => Err(StorageError::Differs(folder.path(name))),
@@ -163,7 +171,7 @@ impl Listing {
         })
     }
 
-    fn remove(&self, config: &HubConfig, backend: &Backend) -> Result<(), StorageError> {
+    fn remove(&self, config: &HubConfig, backend: &StorageBackend) -> Result<(), StorageError> {
         self.each(config, backend, |folder, name, _| match name == CERTIFICATE && !folder.is_shared() {
             true => Ok(()),
             false => Ok(folder.remove(name)?),
@@ -173,8 +181,8 @@ impl Listing {
     fn each(
         &self,
         config: &HubConfig,
-        backend: &Backend,
-        visit: impl Fn(&Folder, &str, &[u8]) -> Result<(), StorageError>,
+        backend: &StorageBackend,
+        visit: impl Fn(&StateDirectory, &str, &[u8]) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         let folders = folders(config, backend);
         let files =
@@ -184,7 +192,7 @@ impl Listing {
 }
 
 /// The roster is removed first, so that the remains of an interrupted removal cannot start a node.
-fn folders(config: &HubConfig, backend: &Backend) -> [Folder; 4] {
+fn folders(config: &HubConfig, backend: &StorageBackend) -> [StateDirectory; 4] {
     [backend.roster(config), backend.national(config), backend.fence(config), backend.keys(config)]
 }
 
@@ -220,9 +228,9 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, "").unwrap();
         }
-        let disk = Backend::Embedded;
+        let disk = StorageBackend::Embedded;
         assert!(matches!(replace(&config, &disk, &disk), Err(StorageError::NoFiles)));
-        let names: Vec<_> = Listing::of(&config, &disk).unwrap().0.into_keys().map(|(.., name)| name).collect();
+        let names: Vec<_> = StateFileSet::of(&config, &disk).unwrap().0.into_keys().map(|(.., name)| name).collect();
         assert_eq!(names, ["accounts.cbor", "log-1-begun"]);
     }
 }

@@ -7,9 +7,9 @@ use cresset_protocol::membership::snapshot::VerifiedRoster;
 use parking_lot::RwLock;
 
 /// Hexadecimal hub and log ids, with the hub's domain.
-type Names = BTreeMap<String, String>;
+type HubNamesById = BTreeMap<String, String>;
 
-static NAMES: RwLock<Names> = RwLock::new(Names::new());
+static NAMES: RwLock<HubNamesById> = RwLock::new(HubNamesById::new());
 
 /// Registers the names of a roster's hubs. Names from earlier rosters are kept.
 pub(crate) fn learn(roster: &VerifiedRoster) {
@@ -25,7 +25,7 @@ pub(super) fn annotate(line: &str) -> String {
     annotate_with(&NAMES.read(), line)
 }
 
-fn annotate_with(names: &Names, line: &str) -> String {
+fn annotate_with(names: &HubNamesById, line: &str) -> String {
     let mut added = String::new();
     if let Some(object) = line.strip_suffix('}').filter(|_| line.starts_with('{')) {
         // Quotes inside strings are escaped, so text from a peer cannot look like a field.

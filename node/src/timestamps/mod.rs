@@ -10,15 +10,17 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use cresset_control::export::timestamps::paths;
 use cresset_control::status::targets::TimestampStatus;
-use cresset_gateway::connector::{self, Connector, Failure, Handle, Progress, Schedule, Trigger};
-use cresset_gateway::outbound::{OutboundError, Remote};
-use cresset_gateway::{Direction, HubFeature, HubInfo, TargetStatus, outbound_section};
+use cresset_gateway::connector::{
+    self, Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
+};
+use cresset_gateway::outbound::{OutboundClient, OutboundError};
+use cresset_gateway::{ConnectorDirection, HubFeature, HubInfo, TargetStatus, outbound_section};
 use cresset_hub::log::LocalLog;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::{LogId, TreeSize};
 use cresset_protocol::log::checkpoint::Checkpoint;
 use cresset_provenance::{Store, StoreError};
-use cresset_timestamp::{RESPONSE_BYTES_MAX, TimestampError, Token};
+use cresset_timestamp::{RESPONSE_BYTES_MAX, TimestampError, TimestampToken};
 use futures::future::BoxFuture;
 use serde::Deserialize;
 use thiserror::Error;
@@ -46,37 +48,41 @@ const fn hourly() -> u64 {
 
 impl TimestampConfig {
     /// Validates the settings. Nothing is sent yet.
-    pub(crate) fn authority(&self) -> Result<Authority, OutboundError> {
+    pub(crate) fn authority(&self) -> Result<TimestampAuthorityClient, OutboundError> {
         let egress = self.egress();
-        Ok(Authority { remote: Remote::for_signed_responses(&self.url, &egress)?, every: self.every.max(1) })
+        Ok(TimestampAuthorityClient {
+            remote: OutboundClient::for_signed_responses(&self.url, &egress)?,
+            every: self.every.max(1),
+        })
     }
 }
 
-pub(crate) struct Authority {
-    remote: Remote,
+pub(crate) struct TimestampAuthorityClient {
+    remote: OutboundClient,
     every: u64,
 }
 
 /// The connector for `[timestamps]`, and the gateway that runs it.
 #[derive(Clone)]
 pub(crate) struct Timestamper {
-    authority: Arc<Authority>,
+    authority: Arc<TimestampAuthorityClient>,
     log: Arc<LocalLog>,
     store: Arc<Store>,
     status: Arc<TimestampStatus>,
-    handle: Handle,
+    handle: ConnectorHandle,
     has_started: bool,
 }
 
 impl Timestamper {
     pub(crate) fn new(
-        authority: Authority,
+        authority: TimestampAuthorityClient,
         log: Arc<LocalLog>,
         store: Arc<Store>,
         status: Arc<TimestampStatus>,
     ) -> Self {
-        let schedule = Schedule::every(authority.every);
-        let handle = Handle::new(&HubInfo::new(&log), "timestamps", "authority", Direction::Push, schedule);
+        let schedule = ConnectorSchedule::every(authority.every);
+        let handle =
+            ConnectorHandle::new(&HubInfo::new(&log), "timestamps", "authority", ConnectorDirection::Push, schedule);
         Self { authority: Arc::new(authority), log, store, status, handle, has_started: false }
     }
 }
@@ -92,7 +98,7 @@ impl HubFeature for Timestamper {
 }
 
 impl Connector for Timestamper {
-    async fn step(&mut self, _: Trigger) -> Result<Progress, Failure> {
+    async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         let every = self.authority.every;
         if !std::mem::replace(&mut self.has_started, true)
             && let Some(last) = newest_time(&self.store, &self.log.id)
@@ -101,23 +107,25 @@ impl Connector for Timestamper {
             self.status.last.store(last, Ordering::Relaxed);
             self.handle.set_last_success(Some(last));
             let pause = last.saturating_add(every).saturating_sub(self.log.now().0).min(every);
-            return Ok(Progress::Postponed(Duration::from_secs(pause)));
+            return Ok(StepProgress::Postponed(Duration::from_secs(pause)));
         }
         let outcome = self.authority.stamp(&self.log, &self.store).await;
         self.status.failing.store(outcome.is_err(), Ordering::Relaxed);
         match outcome {
             Ok(Some(time)) => {
                 self.status.last.store(time, Ordering::Relaxed);
-                Ok(Progress::Idle)
+                Ok(StepProgress::Idle)
             }
-            Ok(None) => Ok(Progress::Postponed(Duration::from_secs(every.min(RECHECK_SECONDS)))),
-            Err(error @ StampError::Status(_, retry_after)) => Err(Failure::new(&error).with_retry_after(retry_after)),
-            Err(error) => Err(Failure::new(&error)),
+            Ok(None) => Ok(StepProgress::Postponed(Duration::from_secs(every.min(RECHECK_SECONDS)))),
+            Err(error @ StampError::Status(_, retry_after)) => {
+                Err(ConnectorFailure::new(&error).with_retry_after(retry_after))
+            }
+            Err(error) => Err(ConnectorFailure::new(&error)),
         }
     }
 }
 
-impl Authority {
+impl TimestampAuthorityClient {
     /// Gets and stores a token for the newest checkpoint, unless it has one. Returns the authority's time.
     async fn stamp(&self, log: &LocalLog, store: &Store) -> Result<Option<u64>, StampError> {
         let Some(newest) = store.logs.head(&log.id)? else { return Ok(None) };
@@ -133,7 +141,7 @@ impl Authority {
         if !response.status.is_success() {
             return Err(StampError::Status(response.status, connector::retry_after(&response.headers)));
         }
-        let token = Token::from_response(&response.body)?;
+        let token = TimestampToken::from_response(&response.body)?;
         token.covers(&checkpoint)?;
         if token.nonce != Some(nonce) {
             return Err(StampError::Nonce);
@@ -145,7 +153,7 @@ impl Authority {
 
 fn newest_time(store: &Store, log: &LogId) -> Option<u64> {
     let response = store.cursors.cursor(paths(store, log, TreeSize(u64::MAX)).ok()?.last()?).ok()??;
-    Some(Token::from_response(&response).ok()?.time.0)
+    Some(TimestampToken::from_response(&response).ok()?.time.0)
 }
 
 #[derive(Debug, Error)]

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use cresset_interop::Format;
 use cresset_interop::misp::{Correction, MispFormat, correct};
-use cresset_policy::detectors::{Detectors, Repeats, answering_element};
-use cresset_policy::plan::{Addressing, Origin, Recipient, ReleasePlan, plan_release};
-use cresset_policy::replay::{BundleSet, Replayed, replay};
+use cresset_policy::detectors::{Detectors, RepeatedValueReport, answering_element};
+use cresset_policy::plan::{Addressing, Recipient, ReleaseOrigin, ReleasePlan, plan_release};
+use cresset_policy::replay::{BundleSet, ReplayResult, replay};
 use cresset_policy::{Engine, Lane};
 use cresset_protocol::ids::{Country, GroupId, HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::membership::roster::{HubStatus, PqCustody};
@@ -41,13 +41,13 @@ fn event(fields: Value) -> Value {
 }
 
 /// An event, planned for one other hub.
-struct Planned {
+struct PlannedEvent {
     object: CtiObject,
-    repeats: Repeats,
+    repeats: RepeatedValueReport,
     plan: ReleasePlan,
 }
 
-impl Planned {
+impl PlannedEvent {
     fn of(document: &Value) -> Self {
         Self::addressed(document.to_string().as_bytes(), &[])
     }
@@ -68,7 +68,8 @@ impl Planned {
             pq: PqCustody::Token,
             refused_by: BTreeSet::new(),
         };
-        let origin = Origin { hub: HubId([1; 16]), country: country("AT"), now: UnixSeconds(9), lane: Lane::Normal };
+        let origin =
+            ReleaseOrigin { hub: HubId([1; 16]), country: country("AT"), now: UnixSeconds(9), lane: Lane::Normal };
         let addressing = Addressing { to: to.iter().copied().collect(), ..Addressing::default() };
         let plan = plan_release(&ENGINE, &object, &[recipient], &addressing, &origin).unwrap();
         Self { object, repeats, plan }
@@ -104,7 +105,7 @@ fn a_repetition_is_held_by_the_same_rule_and_the_decision_replays() {
         ],
         "EventReport": [{ "uuid": uuid(4), "name": "Report", "content": "Second stage at hidden.example.org" }],
     }));
-    let planned = Planned::of(&document);
+    let planned = PlannedEvent::of(&document);
     assert_eq!(planned.held(), ["domain", "tag", "comment", "url", "tag", "EventReport"]);
     assert!(planned.plan.hubs[0].held.iter().all(|held| held.rules[0].id == "red-not-named"));
     let sent = planned.sent();
@@ -114,9 +115,9 @@ fn a_repetition_is_held_by_the_same_rule_and_the_decision_replays() {
     );
     let reasons = planned.repeats.listed.iter().map(|it| (it.type_name.as_str(), it.source, it.restriction.as_str()));
     assert!(reasons.eq(["comment", "url", "EventReport"].map(|name| (name, 2, "TLP:RED"))), "{:?}", planned.repeats);
-    assert!(matches!(replay(&planned.plan.audit, &BundleSet::with_baseline()), Replayed::Confirmed { .. }));
+    assert!(matches!(replay(&planned.plan.audit, &BundleSet::with_baseline()), ReplayResult::Confirmed { .. }));
 
-    let named = Planned::addressed(document.to_string().as_bytes(), &[LU]);
+    let named = PlannedEvent::addressed(document.to_string().as_bytes(), &[LU]);
     assert!(named.held().is_empty() && named.sent().contains("attribute_count"));
 }
 
@@ -136,7 +137,7 @@ fn a_value_is_found_in_its_other_forms() {
         ("comment", "Our source runs gate.example.", "gate.example"),
     ] {
         let hidden = attribute(1, type_name, value, tagged("tlp:amber"));
-        let planned = Planned::of(&event(json!({ "info": title, "Attribute": [hidden] })));
+        let planned = PlannedEvent::of(&event(json!({ "info": title, "Attribute": [hidden] })));
         assert_eq!(planned.held(), ["info", type_name, "tag"], "{value} in {title}");
     }
 }
@@ -155,7 +156,7 @@ fn short_and_common_values_hold_nothing_else() {
     ] {
         let attributes =
             [attribute(1, type_name, value, tagged("tlp:red")), attribute(2, "domain", "o.example", json!({}))];
-        let planned = Planned::of(&event(json!({ "info": title, "Attribute": attributes })));
+        let planned = PlannedEvent::of(&event(json!({ "info": title, "Attribute": attributes })));
         assert_eq!(planned.held(), [type_name, "tag"], "{value} in {title}");
     }
 }
@@ -168,7 +169,7 @@ fn a_restricted_report_may_discuss_open_indicators() {
     );
     let attributes = [attribute(1, "domain", "open.example", json!({ "comment": "calls inner.example" }))];
     let planned =
-        Planned::of(&event(json!({ "info": "open.example", "Attribute": attributes, "EventReport": [report] })));
+        PlannedEvent::of(&event(json!({ "info": "open.example", "Attribute": attributes, "EventReport": [report] })));
     assert_eq!(planned.held(), ["comment", "EventReport", "tag"]);
 }
 
@@ -177,7 +178,7 @@ fn an_attribute_that_is_held_as_a_repetition_releases_nothing_else() {
     let url = |number, fields| attribute(number, "url", "https://gate.example/path", fields);
     let document =
         event(json!({ "info": "gate.example", "Attribute": [url(1, tagged("tlp:red")), url(2, json!({}))] }));
-    assert_eq!(Planned::of(&document).held(), ["info", "url", "tag", "url"]);
+    assert_eq!(PlannedEvent::of(&document).held(), ["info", "url", "tag", "url"]);
 }
 
 #[test]
@@ -187,7 +188,7 @@ fn a_field_that_stays_at_home_holds_nothing_beside_it() {
     // The opinion has to follow `authors`, however the keys are sorted.
     let native =
         event(json!({ "Note": [note] })).to_string().replace(r#""replies":1"#, &format!(r#""Opinion":[{reply}]"#));
-    assert_eq!(Planned::addressed(native.as_bytes(), &[]).held(), ["authors"]);
+    assert_eq!(PlannedEvent::addressed(native.as_bytes(), &[]).held(), ["authors"]);
 }
 
 #[test]
@@ -195,7 +196,7 @@ fn an_attachment_is_read_like_any_other_text() {
     let data = data_encoding::BASE64.encode(b"\xff\xfeGET /?to=https%3A%2F%2Fgate%2Eexample");
     let attachment = attribute(2, "attachment", "proxy.log", json!({ "data": data }));
     let attributes = [attribute(1, "domain", "gate.example", tagged("tlp:red")), attachment];
-    assert_eq!(Planned::of(&event(json!({ "Attribute": attributes }))).held(), ["domain", "tag", "attachment"]);
+    assert_eq!(PlannedEvent::of(&event(json!({ "Attribute": attributes }))).held(), ["domain", "tag", "attachment"]);
 }
 
 /// Merged naively, the two markings would be TLP:AMBER for the group, which its members get.
@@ -207,7 +208,7 @@ fn a_sharing_group_does_not_address_the_amber_of_another_unit() {
             attribute(1, "domain", "gate.example", of_domain),
             attribute(2, "url", "https://gate.example/path", of_url),
         ];
-        assert!(!Planned::of(&event(json!({ "Attribute": attributes }))).sent().contains("/path"));
+        assert!(!PlannedEvent::of(&event(json!({ "Attribute": attributes }))).sent().contains("/path"));
     }
 }
 
@@ -215,7 +216,7 @@ fn a_sharing_group_does_not_address_the_amber_of_another_unit() {
 fn a_victim_is_looked_for_in_every_text() {
     let text =
         |number, relation: &str, value: &str| attribute(number, "text", value, json!({ "object_relation": relation }));
-    let planned = Planned::of(&event(json!({
+    let planned = PlannedEvent::of(&event(json!({
         "info": "Ransomware at Elmwood Clinic",
         "Orgc": { "name": "Elmwood Clinic", "uuid": uuid(9) },
         "Object": [{ "uuid": uuid(1), "name": "organization", "Attribute": [text(2, "name", "Elmwood Clinic"), text(3, "role", "Victim")] }],
@@ -239,7 +240,7 @@ fn a_restricted_cluster_restricts_its_name_and_not_its_elements() {
         json!({ "uuid": uuid(number), "value": name, "default": false, "distribution": distribution, "GalaxyElement": elements })
     };
     let clusters = [cluster(1, "Quiet Otter", "0"), cluster(2, "Loud Heron", "3")];
-    let planned = Planned::of(&event(json!({
+    let planned = PlannedEvent::of(&event(json!({
         "Attribute": [attribute(3, "domain", "one.example", json!({ "comment": "used by Quiet Otter" }))],
         "Galaxy": [{ "name": "Actors", "GalaxyCluster": clusters }],
     })));
@@ -251,7 +252,7 @@ fn a_restricted_cluster_restricts_its_name_and_not_its_elements() {
 #[test]
 fn the_chatham_house_rule_hides_the_source_everywhere() {
     let source = json!({ "name": "Quiet Source", "uuid": uuid(77) });
-    let planned = Planned::of(&event(json!({
+    let planned = PlannedEvent::of(&event(json!({
         "Tag": [{ "name": "tlp:green" }, { "name": "tlp:ex:chr" }], "Orgc": source, "orgc": "Quiet Source",
         "Attribute": [attribute(1, "domain", "one.example", json!({ "comment": "seen by Quiet Source" }))],
         "Note": [{ "uuid": uuid(2), "note": "confirmed", "org_uuid": uuid(77), "orgc_uuid": uuid(77), "authors": "Quiet", "Orgc": source }],
@@ -280,7 +281,7 @@ fn ordinary_indicators_are_nobodys_personal_data() {
         attribute(7, "github-username", "loader-dev", flagged("Social network")),
         attribute(8, "url", "https://cdn.example/logo@2x.png", json!({ "comment": "FileVersion: 10.0.2.15" })),
     ];
-    assert_eq!(Planned::of(&event(json!({ "Attribute": attributes }))).held(), [""; 0]);
+    assert_eq!(PlannedEvent::of(&event(json!({ "Attribute": attributes }))).held(), [""; 0]);
 }
 
 #[test]
@@ -295,7 +296,7 @@ fn whatever_a_detector_suspects_can_be_answered() {
         "Note": [{ "uuid": uuid(4), "note": TEXT }],
         "Object": [{ "uuid": uuid(5), "name": "file", "comment": TEXT, "ObjectReference": [reference] }],
     }));
-    let planned = Planned::of(&document);
+    let planned = PlannedEvent::of(&document);
     let [question] = &planned.plan.unclear()[..] else { panic!("{:?}", planned.plan.unclear()) };
     assert_eq!((question.units.len(), planned.held().len()), (8, 8), "{:?}", planned.held());
     let elements =
@@ -305,7 +306,7 @@ fn whatever_a_detector_suspects_can_be_answered() {
         });
     let answer = Correction::Role { elements: elements.collect(), role: IdentifierRole::Attacker };
     let corrected = correct(document.to_string().as_bytes(), &answer).unwrap();
-    assert_eq!(Planned::addressed(&corrected.native, &[]).held(), [""; 0]);
+    assert_eq!(PlannedEvent::addressed(&corrected.native, &[]).held(), [""; 0]);
 }
 
 #[test]
@@ -313,10 +314,10 @@ fn an_unreadable_label_waits_for_review_and_can_be_answered() {
     for (label, rule) in [("tl\u{440}:green", "look-alike-label"), ("TLP:PURPLE", "unknown-label")] {
         let inner = json!({ "Attribute": [attribute(1, "domain", "a.example", tagged(label))] });
         for document in [event(tagged(label)), event(inner)] {
-            let questions = Planned::of(&document).plan.unclear();
+            let questions = PlannedEvent::of(&document).plan.unclear();
             assert!(questions.iter().map(|question| question.rule.id.as_str()).eq([rule]), "{questions:?}");
             let corrected = correct(document.to_string().as_bytes(), &Correction::Label(Tlp::Green)).unwrap();
-            assert_eq!(Planned::addressed(&corrected.native, &[]).held(), [""; 0]);
+            assert_eq!(PlannedEvent::addressed(&corrected.native, &[]).held(), [""; 0]);
         }
     }
 }
@@ -331,6 +332,6 @@ fn many_restricted_values_are_found_in_many_texts() {
         let comment = json!({ "comment": format!("see h{}.example.org", 2 * number) });
         [hidden, attribute(2 * number + 2, "domain", &format!("o{number}.example.org"), comment)]
     };
-    let planned = Planned::of(&event(json!({ "Attribute": (0..PAIRS).flat_map(pair).collect::<Vec<_>>() })));
+    let planned = PlannedEvent::of(&event(json!({ "Attribute": (0..PAIRS).flat_map(pair).collect::<Vec<_>>() })));
     assert_eq!((planned.repeats.listed.len(), planned.repeats.further), (20, PAIRS as usize / 2 - 20));
 }

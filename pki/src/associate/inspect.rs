@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use cresset_protocol::membership::associate::{AssociateRequest, CheckedAssociate};
-use cresset_protocol::membership::contacts::DirectoryCopy;
+use cresset_protocol::membership::contacts::SealedContactDirectory;
 
 use crate::clock;
-use crate::report::Reading;
+use crate::report::InspectResult;
 
-pub(crate) fn request(_: &Path, bytes: &[u8]) -> Reading {
+pub(crate) fn request(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = AssociateRequest::from_bytes(bytes) else { return Ok(None) };
     let checked = CheckedAssociate::read(bytes, &parsed.consortium, clock::now())?;
     let mut lines = super::describe(&checked);
@@ -16,8 +16,8 @@ pub(crate) fn request(_: &Path, bytes: &[u8]) -> Reading {
     Ok(Some(("associate-request", lines)))
 }
 
-pub(crate) fn contacts(_: &Path, bytes: &[u8]) -> Reading {
-    let Ok(parsed) = DirectoryCopy::from_bytes(bytes) else { return Ok(None) };
+pub(crate) fn contacts(_: &Path, bytes: &[u8]) -> InspectResult {
+    let Ok(parsed) = SealedContactDirectory::from_bytes(bytes) else { return Ok(None) };
     let lines = vec![
         format!("Contacts of the hubs, encrypted to `{}`", parsed.to),
         format!("  from hub    {}", parsed.from),

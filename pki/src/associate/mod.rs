@@ -9,13 +9,13 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum};
 use cresset_protocol::ids::Country;
 use cresset_protocol::membership::associate::{AssociateRequest, AssociateRole, CheckedAssociate, MANDATE};
-use cresset_protocol::membership::enrolment::Evidence;
+use cresset_protocol::membership::enrolment::VettingEvidence;
 use data_encoding::HEXLOWER;
 use serde_json::json;
 
 use crate::error::PkiError;
 use crate::keyholder::Keyholder;
-use crate::report::Report;
+use crate::report::CommandReport;
 use crate::{clock, encryption_key, files, membership};
 
 #[derive(Debug, Subcommand)]
@@ -62,7 +62,7 @@ enum RoleArgument {
     Auditor,
 }
 
-pub(crate) fn run(command: &AssociateCommand) -> Result<Report, PkiError> {
+pub(crate) fn run(command: &AssociateCommand) -> Result<CommandReport, PkiError> {
     match command {
         AssociateCommand::Request(arguments) => request(arguments),
         AssociateCommand::Open(arguments) => open::run(arguments),
@@ -70,11 +70,11 @@ pub(crate) fn run(command: &AssociateCommand) -> Result<Report, PkiError> {
     }
 }
 
-fn request(arguments: &RequestArguments) -> Result<Report, PkiError> {
+fn request(arguments: &RequestArguments) -> Result<CommandReport, PkiError> {
     let consortium = membership::parse_id(&arguments.consortium)?;
     let bad = |_| PkiError::BadValue { what: "jurisdiction (two letters)", value: arguments.jurisdiction.clone() };
     let jurisdiction = Country::parse(&arguments.jurisdiction.to_ascii_uppercase()).map_err(bad)?;
-    let evidence = Evidence { kind: MANDATE.to_owned(), digest: files::digest(&arguments.evidence)? };
+    let evidence = VettingEvidence { kind: MANDATE.to_owned(), digest: files::digest(&arguments.evidence)? };
     let holder = Keyholder::open(&arguments.member)?;
     let request = AssociateRequest {
         consortium,
@@ -92,7 +92,7 @@ fn request(arguments: &RequestArguments) -> Result<Report, PkiError> {
     lines.push(format!("  written to {}", arguments.out.display()));
     lines.push("Next: send it to the officers, and read them the digest over a second channel.".to_owned());
     let json = json!({ "name": request.name, "digest": HEXLOWER.encode(checked.digest()), "file": arguments.out });
-    Ok(Report::new(lines, json))
+    Ok(CommandReport::new(lines, json))
 }
 
 pub(crate) fn describe(checked: &CheckedAssociate) -> Vec<String> {

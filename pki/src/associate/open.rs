@@ -7,14 +7,14 @@ use cresset_crypto::hpke_open;
 use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::{CONTACTS_BYTES_MAX, HUBS_MAX};
 use cresset_protocol::membership::VerifiedRoster;
-use cresset_protocol::membership::contacts::{Contact, ContactDirectory, DirectoryCopy};
+use cresset_protocol::membership::contacts::{Contact, ContactDirectory, SealedContactDirectory};
 use cresset_protocol::suite::Suite;
 use serde_json::json;
 
 use crate::error::PkiError;
 use crate::keyholder::Keyholder;
 use crate::membership::ChainArguments;
-use crate::report::Report;
+use crate::report::CommandReport;
 use crate::{clock, encryption_key, files, membership};
 
 const FILE_BYTES_MAX: usize = HUBS_MAX * CONTACTS_BYTES_MAX + (4 << 10);
@@ -30,14 +30,14 @@ pub(crate) struct OpenArguments {
     chain: ChainArguments,
 }
 
-pub(super) fn run(arguments: &OpenArguments) -> Result<Report, PkiError> {
+pub(super) fn run(arguments: &OpenArguments) -> Result<CommandReport, PkiError> {
     let chain = membership::load(&arguments.chain)?;
     let roster = chain.current();
-    let copy = DirectoryCopy::from_bytes(&files::read(&arguments.file, FILE_BYTES_MAX)?)?;
+    let copy = SealedContactDirectory::from_bytes(&files::read(&arguments.file, FILE_BYTES_MAX)?)?;
     let holder = Keyholder::open(&arguments.member)?;
-    let DirectoryCopy { from, to, sealed, .. } = &copy;
+    let SealedContactDirectory { from, to, sealed, .. } = &copy;
     // Use the verified chain's consortium id, not the file's.
-    let info = DirectoryCopy::info(Suite::Hybrid2026, &roster.consortium(), from, to);
+    let info = SealedContactDirectory::info(Suite::Hybrid2026, &roster.consortium(), from, to);
     let opened = hpke_open(&encryption_key::open(&holder)?, &info, &[], sealed)?;
     let directory = ContactDirectory::from_bytes(&opened)?;
     let mut lines = vec![format!("Contacts provided by {}", name(&roster, from))];
@@ -55,7 +55,7 @@ pub(super) fn run(arguments: &OpenArguments) -> Result<Report, PkiError> {
             "hub": hub.to_string(), "confirmed": card.confirmed.0, "contacts": contacts.collect::<Vec<_>>(),
         }));
     }
-    Ok(Report::new(lines, json!({ "from": from.to_string(), "hubs": hubs })))
+    Ok(CommandReport::new(lines, json!({ "from": from.to_string(), "hubs": hubs })))
 }
 
 fn name(roster: &VerifiedRoster, id: &HubId) -> String {

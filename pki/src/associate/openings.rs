@@ -24,7 +24,7 @@ use serde_json::json;
 use crate::error::PkiError;
 use crate::keyholder::Keyholder;
 use crate::membership::ChainArguments;
-use crate::report::Report;
+use crate::report::CommandReport;
 use crate::{encryption_key, files, membership};
 
 #[derive(Debug, Args)]
@@ -44,16 +44,16 @@ pub(crate) struct OpeningsArguments {
     out: PathBuf,
 }
 
-pub(super) fn run(arguments: &OpeningsArguments) -> Result<Report, PkiError> {
+pub(super) fn run(arguments: &OpeningsArguments) -> Result<CommandReport, PkiError> {
     if arguments.out.exists() {
         return Err(PkiError::Exists { path: arguments.out.clone() });
     }
     let roster = membership::load(&arguments.chain)?.current();
     let hub = roster.find(&arguments.hub)?;
     let log = hub.current_log().ok_or_else(|| PkiError::NotListed(hub.domain.clone()))?.id;
-    let bundle = Bundle::open(&arguments.bundle, &roster.consortium())?;
+    let bundle = AuditBundleDirectory::open(&arguments.bundle, &roster.consortium())?;
     let pair = encryption_key::open(&Keyholder::open(&arguments.member)?)?;
-    let Opened { leaves, backups, closed } = bundle.open_backups(&log, &pair)?;
+    let DecryptedBackups { leaves, backups, closed } = bundle.open_backups(&log, &pair)?;
     if leaves.is_empty() {
         return Err(PkiError::NoBackups { hub: hub.domain.clone(), closed });
     }
@@ -69,10 +69,10 @@ pub(super) fn run(arguments: &OpeningsArguments) -> Result<Report, PkiError> {
         "hub": hub.id.to_string(), "log": log.to_string(), "records": leaves.len(), "backups": backups, "closed": closed,
         "files": written, "directory": arguments.out,
     });
-    Ok(Report::new(lines, json))
+    Ok(CommandReport::new(lines, json))
 }
 
-struct Opened {
+struct DecryptedBackups {
     leaves: BTreeMap<u64, BackedUpLeaf>,
     backups: usize,
     /// Number of backups that the key cannot decrypt.
@@ -80,12 +80,12 @@ struct Opened {
 }
 
 /// A bundle on disk; files are compared with the manifest as they are read.
-struct Bundle {
+struct AuditBundleDirectory {
     directory: PathBuf,
     manifest: BundleManifest,
 }
 
-impl Bundle {
+impl AuditBundleDirectory {
     fn open(directory: &Path, consortium: &ConsortiumId) -> Result<Self, PkiError> {
         let bytes = files::read(&directory.join(MANIFEST_PATH), BUNDLE_MANIFEST_BYTES_MAX)?;
         let manifest = BundleManifest::decode(&bytes)?;
@@ -118,8 +118,8 @@ impl Bundle {
     }
 
     /// Decrypts a log's backups. A later backup's record of a slot leaf is more complete, so it replaces the slot's own opening.
-    fn open_backups(&self, log: &LogId, pair: &EncryptionKeyPair) -> Result<Opened, PkiError> {
-        let mut opened = Opened { leaves: BTreeMap::new(), backups: 0, closed: 0 };
+    fn open_backups(&self, log: &LogId, pair: &EncryptionKeyPair) -> Result<DecryptedBackups, PkiError> {
+        let mut opened = DecryptedBackups { leaves: BTreeMap::new(), backups: 0, closed: 0 };
         let prefix = LogPaths(*log).backup(LeafIndex(0));
         let prefix = prefix.rsplit_once('/').map_or("", |(folder, _)| folder);
         for file in self.manifest.files.iter().filter(|file| file.path.starts_with(prefix)) {
@@ -154,7 +154,7 @@ impl Bundle {
 
     /// Writes the bundle as the owner of `log` would: with its private openings instead of the exporter's.
     fn write_as(&self, log: &LogId, opened: &BTreeMap<u64, BackedUpLeaf>, out: &Path) -> Result<usize, PkiError> {
-        let mut writer = Writer { directory: out.to_owned(), files: BTreeMap::new() };
+        let mut writer = AuditBundleWriter { directory: out.to_owned(), files: BTreeMap::new() };
         let exporter = self.manifest.logs.iter().find(|listed| listed.own && listed.log != *log).map(|own| own.log);
         let folders: Vec<String> = exporter.iter().chain([log]).map(|log| format!("logs/{log}/")).collect();
         for file in &self.manifest.files {
@@ -167,9 +167,9 @@ impl Bundle {
             }
         }
         if let Some(exporter) = exporter {
-            self.write_beside(&mut writer, &exporter, &BTreeMap::new())?;
+            self.write_sidecars(&mut writer, &exporter, &BTreeMap::new())?;
         }
-        self.write_beside(&mut writer, log, opened)?;
+        self.write_sidecars(&mut writer, log, opened)?;
         for leaf in opened.values() {
             if let Some(audit) = &leaf.audit {
                 writer.add(&LogPaths(*log).audit(leaf.index), &codec::encode(audit))?;
@@ -181,9 +181,9 @@ impl Bundle {
     }
 
     /// Writes a log's sidecar files with headers, public openings, and only the private openings in `opened`.
-    fn write_beside(
+    fn write_sidecars(
         &self,
-        writer: &mut Writer,
+        writer: &mut AuditBundleWriter,
         log: &LogId,
         opened: &BTreeMap<u64, BackedUpLeaf>,
     ) -> Result<(), PkiError> {
@@ -213,12 +213,12 @@ impl Bundle {
     }
 }
 
-struct Writer {
+struct AuditBundleWriter {
     directory: PathBuf,
     files: BTreeMap<String, BundledFile>,
 }
 
-impl Writer {
+impl AuditBundleWriter {
     fn add(&mut self, path: &str, content: &[u8]) -> Result<(), PkiError> {
         self.write(path, content)?;
         self.files.insert(path.to_owned(), BundledFile::of(path, content));

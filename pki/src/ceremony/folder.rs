@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use cresset_protocol::codec;
 use cresset_token::KeyStoreError;
 
-use super::plan::{ISSUING, Plan, ROOT};
-use super::rounds::{Drafted, Seated};
-use super::step::{STEP_BYTES_MAX, Signer, Step};
+use super::plan::{CeremonyPlan, ISSUING, ROOT};
+use super::rounds::{CeremonyDraft, CeremonyKeys};
+use super::step::{STEP_BYTES_MAX, SignedCeremonyStep, StepSigner};
 use super::transcript::Transcript;
 use crate::error::{CeremonyError, PkiError};
 use crate::files;
@@ -16,20 +16,20 @@ use crate::files;
 pub(super) const PLAN_FILE: &str = "plan.toml";
 pub(super) const PLAN_BYTES_MAX: usize = 16 << 10;
 
-pub(super) struct Folder {
+pub(super) struct CeremonyDirectory {
     pub(super) path: PathBuf,
-    pub(super) plan: Plan,
+    pub(super) plan: CeremonyPlan,
 }
 
 /// A ceremony round. It determines the extension of the step files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Round {
+pub(super) enum CeremonyRound {
     Keys,
     Draft,
     Signature,
 }
 
-impl Round {
+impl CeremonyRound {
     fn ending(self) -> &'static str {
         match self {
             Self::Keys => "keys",
@@ -47,14 +47,14 @@ impl Round {
     }
 }
 
-impl Folder {
+impl CeremonyDirectory {
     pub(super) fn open(path: &Path) -> Result<Self, PkiError> {
         let text = files::read(&path.join(PLAN_FILE), PLAN_BYTES_MAX)?;
-        Ok(Self { path: path.to_owned(), plan: Plan::parse(&String::from_utf8_lossy(&text))? })
+        Ok(Self { path: path.to_owned(), plan: CeremonyPlan::parse(&String::from_utf8_lossy(&text))? })
     }
 
     /// Creates the directory, or reopens that of an interrupted ceremony with the same plan.
-    pub(super) fn create(path: &Path, plan: Plan) -> Result<Self, PkiError> {
+    pub(super) fn create(path: &Path, plan: CeremonyPlan) -> Result<Self, PkiError> {
         if path.exists() {
             let begun = Self::open(path).map_err(|_| PkiError::Exists { path: path.to_owned() })?;
             return if begun.plan == plan && !begun.is_finished() {
@@ -78,9 +78,9 @@ impl Folder {
     pub(super) fn add(
         &self,
         role: &str,
-        round: Round,
-        own_keys: impl FnOnce() -> Result<Signer, PkiError>,
-        make: impl FnOnce() -> Result<Step, PkiError>,
+        round: CeremonyRound,
+        own_keys: impl FnOnce() -> Result<StepSigner, PkiError>,
+        make: impl FnOnce() -> Result<SignedCeremonyStep, PkiError>,
     ) -> Result<PathBuf, PkiError> {
         let path = self.step_path(role, round);
         if !path.exists() {
@@ -96,24 +96,24 @@ impl Folder {
     }
 
     /// Loads and verifies the first round.
-    pub(super) fn seated(&self) -> Result<Seated, PkiError> {
-        let mut steps = self.steps(&self.seats(), Round::Keys)?;
+    pub(super) fn seated(&self) -> Result<CeremonyKeys, PkiError> {
+        let mut steps = self.steps(&self.seats(), CeremonyRound::Keys)?;
         let issuing = steps.pop().ok_or(CeremonyError::OtherOfficers)?;
-        Ok(Seated::check(self.plan.clone(), &steps, &issuing)?)
+        Ok(CeremonyKeys::check(self.plan.clone(), &steps, &issuing)?)
     }
 
     /// Loads and verifies the first two rounds.
-    pub(super) fn drafted(&self) -> Result<Drafted, PkiError> {
+    pub(super) fn drafted(&self) -> Result<CeremonyDraft, PkiError> {
         let seated = self.seated()?;
-        Ok(Drafted::check(&seated, &self.draft_step()?)?)
+        Ok(CeremonyDraft::check(&seated, &self.draft_step()?)?)
     }
 
     /// Loads all steps without verifying them.
     pub(super) fn transcript(&self) -> Result<Transcript, PkiError> {
-        let mut officers = self.steps(&self.seats(), Round::Keys)?;
+        let mut officers = self.steps(&self.seats(), CeremonyRound::Keys)?;
         let issuing = officers.pop().ok_or(CeremonyError::OtherOfficers)?;
         let draft = self.draft_step()?;
-        let signatures = self.steps(&self.officers(), Round::Signature)?;
+        let signatures = self.steps(&self.officers(), CeremonyRound::Signature)?;
         Ok(Transcript { plan: self.plan.text().to_owned(), officers, issuing, draft, signatures })
     }
 
@@ -121,16 +121,20 @@ impl Folder {
     pub(super) fn next(&self) -> Option<String> {
         let (round, roles) = self.waiting()?;
         let what = match round {
-            Round::Keys => "each run `cresset-pki ceremony keys`",
-            Round::Draft => "`cresset-pki ceremony draft`",
-            Round::Signature => "each run `cresset-pki ceremony sign`",
+            CeremonyRound::Keys => "each run `cresset-pki ceremony keys`",
+            CeremonyRound::Draft => "`cresset-pki ceremony draft`",
+            CeremonyRound::Signature => "each run `cresset-pki ceremony sign`",
         };
         Some(format!("{}: {what}", roles.join(", ")))
     }
 
     /// The first round that is not complete, and who is missing from it.
-    pub(super) fn waiting(&self) -> Option<(Round, Vec<String>)> {
-        let rounds = [(Round::Keys, self.seats()), (Round::Draft, vec![ROOT]), (Round::Signature, self.officers())];
+    pub(super) fn waiting(&self) -> Option<(CeremonyRound, Vec<String>)> {
+        let rounds = [
+            (CeremonyRound::Keys, self.seats()),
+            (CeremonyRound::Draft, vec![ROOT]),
+            (CeremonyRound::Signature, self.officers()),
+        ];
         rounds
             .into_iter()
             .map(|(round, roles)| (round, self.missing(&roles, round)))
@@ -146,11 +150,11 @@ impl Folder {
         self.officers().into_iter().chain([ISSUING]).collect()
     }
 
-    fn draft_step(&self) -> Result<Step, PkiError> {
-        self.steps(&[ROOT], Round::Draft)?.pop().ok_or_else(|| CeremonyError::OtherOfficers.into())
+    fn draft_step(&self) -> Result<SignedCeremonyStep, PkiError> {
+        self.steps(&[ROOT], CeremonyRound::Draft)?.pop().ok_or_else(|| CeremonyError::OtherOfficers.into())
     }
 
-    fn steps(&self, roles: &[&str], round: Round) -> Result<Vec<Step>, PkiError> {
+    fn steps(&self, roles: &[&str], round: CeremonyRound) -> Result<Vec<SignedCeremonyStep>, PkiError> {
         let missing = self.missing(roles, round);
         if !missing.is_empty() {
             return Err(CeremonyError::Missing { what: round.words(), who: missing }.into());
@@ -158,11 +162,11 @@ impl Folder {
         roles.iter().map(|role| self.read_step(&self.step_path(role, round))).collect()
     }
 
-    fn read_step(&self, path: &Path) -> Result<Step, PkiError> {
+    fn read_step(&self, path: &Path) -> Result<SignedCeremonyStep, PkiError> {
         Ok(codec::decode(&files::read(path, STEP_BYTES_MAX)?, STEP_BYTES_MAX)?)
     }
 
-    fn missing(&self, roles: &[&str], round: Round) -> Vec<String> {
+    fn missing(&self, roles: &[&str], round: CeremonyRound) -> Vec<String> {
         let absent = |role: &&&str| {
             let found = self.step_path(role, round).metadata();
             found.is_err_and(|error| error.kind() == ErrorKind::NotFound)
@@ -170,7 +174,7 @@ impl Folder {
         roles.iter().filter(absent).map(|role| (*role).to_owned()).collect()
     }
 
-    pub(super) fn step_path(&self, role: &str, round: Round) -> PathBuf {
+    pub(super) fn step_path(&self, role: &str, round: CeremonyRound) -> PathBuf {
         self.path.join(format!("{role}.{}", round.ending()))
     }
 }

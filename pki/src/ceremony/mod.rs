@@ -21,16 +21,16 @@ use serde_json::json;
 
 pub(crate) use self::arguments::CeremonyCommand;
 use self::arguments::{DraftArguments, FoundArguments, IdArguments, KeysArguments, SignArguments, VerifyArguments};
-use self::folder::{Folder, PLAN_BYTES_MAX};
+use self::folder::{CeremonyDirectory, PLAN_BYTES_MAX};
+use self::plan::{CeremonyPlan, CeremonyPlanFile};
 pub(crate) use self::plan::{ISSUING, ROOT};
-use self::plan::{Plan, Terms};
-pub(crate) use self::progress::{Progress, finish_if_complete, progress, take_turn};
-use self::rounds::Founded;
+pub(crate) use self::progress::{CeremonyProgress, finish_if_complete, progress, take_turn};
+use self::rounds::CompletedCeremony;
 use self::transcript::{TRANSCRIPT_BYTES_MAX, Transcript};
 use crate::certificate::to_pem;
 use crate::error::{CeremonyError, PkiError};
 use crate::keyholder::Keyholder;
-use crate::report::Report;
+use crate::report::CommandReport;
 use crate::{clock, consent, files, membership};
 
 pub(crate) const ID_FILE: &str = "consortium.id";
@@ -41,27 +41,29 @@ const TRANSCRIPT_FILE: &str = "transcript.cbor";
 const PAGE_FILE: &str = "summary.txt";
 const SIGN_QUESTION: &str = "Do all officers see these keys and this id, and do you sign?";
 
-pub(crate) fn run(command: &CeremonyCommand) -> Result<Report, PkiError> {
+pub(crate) fn run(command: &CeremonyCommand) -> Result<CommandReport, PkiError> {
     match command {
         CeremonyCommand::Found(arguments) => found(arguments),
         CeremonyCommand::Keys(arguments) => keys(arguments),
         CeremonyCommand::Draft(arguments) => draft(arguments),
         CeremonyCommand::Sign(arguments) => sign(arguments),
-        CeremonyCommand::Status(arguments) => Ok(status(&Folder::open(&arguments.folder)?, "Plan and steps so far.")),
-        CeremonyCommand::Finish(arguments) => finish(&Folder::open(&arguments.folder)?),
+        CeremonyCommand::Status(arguments) => {
+            Ok(status(&CeremonyDirectory::open(&arguments.folder)?, "Plan and steps so far."))
+        }
+        CeremonyCommand::Finish(arguments) => finish(&CeremonyDirectory::open(&arguments.folder)?),
         CeremonyCommand::Verify(arguments) => verify(arguments),
         CeremonyCommand::Id(arguments) => id(arguments),
     }
 }
 
-fn found(arguments: &FoundArguments) -> Result<Report, PkiError> {
+fn found(arguments: &FoundArguments) -> Result<CommandReport, PkiError> {
     let root = Keyholder::open(&arguments.root)?;
     let issuing = Keyholder::open(&arguments.issuing)?;
     let officers: Vec<_> = arguments.officer.iter().map(|path| Keyholder::open(path)).collect::<Result<_, _>>()?;
     let plan = agreed(arguments, &officers)?;
     // Every PIN is checked before the first key is made.
     [&root, &issuing].into_iter().chain(&officers).try_for_each(|holder| holder.store().map(drop))?;
-    let folder = Folder::create(&arguments.out, plan)?;
+    let folder = CeremonyDirectory::create(&arguments.out, plan)?;
     for officer in &officers {
         turns::officer_keys(&folder, officer)?;
     }
@@ -75,21 +77,26 @@ fn found(arguments: &FoundArguments) -> Result<Report, PkiError> {
 }
 
 /// Loads the plan file or builds a plan from the arguments, and checks that it lists exactly these officers.
-fn agreed(arguments: &FoundArguments, officers: &[Keyholder]) -> Result<Plan, PkiError> {
+fn agreed(arguments: &FoundArguments, officers: &[Keyholder]) -> Result<CeremonyPlan, PkiError> {
     let mut roles = officers.iter().map(|officer| officer.role().map(str::to_owned)).collect::<Result<Vec<_>, _>>()?;
     let plan = match (&arguments.plan, &arguments.name) {
-        (Some(path), _) => Plan::parse(&String::from_utf8_lossy(&files::read(path, PLAN_BYTES_MAX)?))?,
+        (Some(path), _) => CeremonyPlan::parse(&String::from_utf8_lossy(&files::read(path, PLAN_BYTES_MAX)?))?,
         (None, name) => {
             let name = name.clone().unwrap_or_default();
-            Plan::new(&Terms { name, officers: roles.clone(), quorum: arguments.quorum, days: arguments.days })?
+            CeremonyPlan::new(&CeremonyPlanFile {
+                name,
+                officers: roles.clone(),
+                quorum: arguments.quorum,
+                days: arguments.days,
+            })?
         }
     };
     roles.sort_unstable();
     if plan.officers == roles { Ok(plan) } else { Err(CeremonyError::OtherOfficers.into()) }
 }
 
-fn keys(arguments: &KeysArguments) -> Result<Report, PkiError> {
-    let folder = Folder::open(&arguments.folder)?;
+fn keys(arguments: &KeysArguments) -> Result<CommandReport, PkiError> {
+    let folder = CeremonyDirectory::open(&arguments.folder)?;
     let path = match (&arguments.officer, &arguments.issuing) {
         (Some(officer), _) => turns::officer_keys(&folder, &Keyholder::open(officer)?)?,
         (None, Some(issuing)) => turns::issuing_key(&folder, &Keyholder::open(issuing)?)?,
@@ -98,8 +105,8 @@ fn keys(arguments: &KeysArguments) -> Result<Report, PkiError> {
     Ok(status(&folder, &format!("Keys created. Give {} to the others.", path.display())))
 }
 
-fn draft(arguments: &DraftArguments) -> Result<Report, PkiError> {
-    let folder = Folder::open(&arguments.folder)?;
+fn draft(arguments: &DraftArguments) -> Result<CommandReport, PkiError> {
+    let folder = CeremonyDirectory::open(&arguments.folder)?;
     let path = turns::draft(&folder, &Keyholder::open(&arguments.root)?)?;
     words::draft(&folder.drafted()?).iter().for_each(|line| eprintln!("{line}"));
     let line = format!(
@@ -110,8 +117,8 @@ fn draft(arguments: &DraftArguments) -> Result<Report, PkiError> {
 }
 
 /// Shows the draft, so that the officer can compare it with the others, and signs after confirmation.
-fn sign(arguments: &SignArguments) -> Result<Report, PkiError> {
-    let folder = Folder::open(&arguments.folder)?;
+fn sign(arguments: &SignArguments) -> Result<CommandReport, PkiError> {
+    let folder = CeremonyDirectory::open(&arguments.folder)?;
     let draft = folder.drafted()?;
     let holder = Keyholder::open(&arguments.officer)?;
     turns::own_seat(&draft, &holder)?;
@@ -121,7 +128,7 @@ fn sign(arguments: &SignArguments) -> Result<Report, PkiError> {
     Ok(status(&folder, &format!("Signed. Give {} to the others.", path.display())))
 }
 
-fn status(folder: &Folder, line: &str) -> Report {
+fn status(folder: &CeremonyDirectory, line: &str) -> CommandReport {
     let next = folder.next();
     let turn = match &next {
         Some(turn) => turn,
@@ -130,10 +137,10 @@ fn status(folder: &Folder, line: &str) -> Report {
     };
     let json =
         json!({ "name": folder.plan.name, "officers": folder.plan.officers, "directory": folder.path, "next": next });
-    Report::new(vec![line.to_owned(), format!("Next: {turn}")], json)
+    CommandReport::new(vec![line.to_owned(), format!("Next: {turn}")], json)
 }
 
-fn finish(folder: &Folder) -> Result<Report, PkiError> {
+fn finish(folder: &CeremonyDirectory) -> Result<CommandReport, PkiError> {
     // Do not overwrite the roster chain, which may have grown since.
     if folder.is_finished() {
         return Err(PkiError::Exists { path: folder.path.join(ID_FILE) });
@@ -156,10 +163,10 @@ fn finish(folder: &Folder) -> Result<Report, PkiError> {
         "Give the consortium id to every hub over a second channel; all other files are verified against it."
             .to_owned(),
     );
-    Ok(Report::new(lines, to_json(&founded, &folder.path)))
+    Ok(CommandReport::new(lines, to_json(&founded, &folder.path)))
 }
 
-fn verify(arguments: &VerifyArguments) -> Result<Report, PkiError> {
+fn verify(arguments: &VerifyArguments) -> Result<CommandReport, PkiError> {
     let transcript = Transcript::from_bytes(&files::read(&arguments.transcript, TRANSCRIPT_BYTES_MAX)?)?;
     let founded = transcript.verify()?;
     let found = founded.draft.consortium();
@@ -175,18 +182,18 @@ fn verify(arguments: &VerifyArguments) -> Result<Report, PkiError> {
         }
         None => lines.push(format!("It founded consortium {found}: compare that with the id that you were given.")),
     }
-    Ok(Report::new(lines, to_json(&founded, &arguments.transcript)))
+    Ok(CommandReport::new(lines, to_json(&founded, &arguments.transcript)))
 }
 
-fn id(arguments: &IdArguments) -> Result<Report, PkiError> {
+fn id(arguments: &IdArguments) -> Result<CommandReport, PkiError> {
     let id = membership::parse_id(&arguments.consortium)?;
     let mut lines = vec![id.to_string(), String::new()];
     lines.extend(words::spoken(&id));
-    lines.extend(words::qr_code(&id, words::Surface::Terminal));
-    Ok(Report::new(lines, json!({ "consortium": id.to_string(), "spoken": spoken_groups(&id) })))
+    lines.extend(words::qr_code(&id, words::QrBackground::Terminal));
+    Ok(CommandReport::new(lines, json!({ "consortium": id.to_string(), "spoken": spoken_groups(&id) })))
 }
 
-fn to_json(founded: &Founded, place: &Path) -> serde_json::Value {
+fn to_json(founded: &CompletedCeremony, place: &Path) -> serde_json::Value {
     let body = &founded.draft.body;
     json!({
         "consortium": founded.draft.consortium().to_string(), "name": body.name,

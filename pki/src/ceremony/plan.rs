@@ -5,7 +5,7 @@ use cresset_protocol::limits::{OFFICERS_MAX, ROSTER_LIFETIME_SECONDS_MAX};
 use cresset_protocol::membership::syntax::{is_name, is_role};
 use serde::{Deserialize, Serialize};
 
-use super::step::Head;
+use super::step::TranscriptDigest;
 use crate::clock::DAY;
 use crate::error::CeremonyError;
 
@@ -17,7 +17,7 @@ const LIFE_DAYS: u64 = 365;
 /// The contents of `plan.toml`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Terms {
+pub(super) struct CeremonyPlanFile {
     pub(super) name: String,
     /// Roles of the officers.
     pub(super) officers: Vec<String>,
@@ -30,7 +30,7 @@ pub(super) struct Terms {
 
 /// A validated plan with its original text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Plan {
+pub(super) struct CeremonyPlan {
     text: String,
     pub(super) name: String,
     /// Sorted roles.
@@ -39,10 +39,10 @@ pub(super) struct Plan {
     pub(super) days: u64,
 }
 
-impl Plan {
+impl CeremonyPlan {
     /// Checks everything that can be wrong before any key is made.
     pub(super) fn parse(text: &str) -> Result<Self, CeremonyError> {
-        let terms: Terms = toml::from_str(text).map_err(|source| CeremonyError::Plan(Box::new(source)))?;
+        let terms: CeremonyPlanFile = toml::from_str(text).map_err(|source| CeremonyError::Plan(Box::new(source)))?;
         let mut officers = terms.officers;
         officers.sort_unstable();
         let count = u32::try_from(officers.len()).unwrap_or(u32::MAX);
@@ -69,7 +69,7 @@ impl Plan {
         Ok(Self { text: text.to_owned(), name: terms.name, officers, quorum, days: terms.days })
     }
 
-    pub(super) fn new(terms: &Terms) -> Result<Self, CeremonyError> {
+    pub(super) fn new(terms: &CeremonyPlanFile) -> Result<Self, CeremonyError> {
         Self::parse(
             &toml::to_string(terms).map_err(|_| CeremonyError::Term { what: "name", value: terms.name.clone() })?,
         )
@@ -80,8 +80,8 @@ impl Plan {
     }
 
     /// The initial transcript digest.
-    pub(super) fn head(&self) -> Head {
-        domain::TRANSCRIPT.digest(&[&Head::default(), self.text.as_bytes()])
+    pub(super) fn head(&self) -> TranscriptDigest {
+        domain::TRANSCRIPT.digest(&[&TranscriptDigest::default(), self.text.as_bytes()])
     }
 }
 
@@ -95,7 +95,8 @@ mod tests {
 
     #[test]
     fn a_plan_needs_a_name_and_a_majority() {
-        let plan = Plan::parse("name = \"Test\"\nofficers = [\"officer-2\", \"officer-1\", \"officer-3\"]").unwrap();
+        let plan =
+            CeremonyPlan::parse("name = \"Test\"\nofficers = [\"officer-2\", \"officer-1\", \"officer-3\"]").unwrap();
         assert_eq!((plan.quorum, plan.days, plan.officers[0].as_str()), (2, 365, "officer-1"));
         for (text, reason) in [
             ("name = \"Test\"\nofficers = []", "number of officers"),
@@ -108,7 +109,7 @@ mod tests {
             ("name = \"Test\"\nofficers = [\"a\"]\ndays = 401", "validity"),
             ("name = \"Test\"\nofficers = [\"a\"]\npin = \"1\"", "plan"),
         ] {
-            let error = Plan::parse(text).unwrap_err().to_string();
+            let error = CeremonyPlan::parse(text).unwrap_err().to_string();
             assert!(error.contains(reason), "{text}: {error}");
         }
     }

@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 
 use cresset_protocol::ids::ConsortiumId;
 
-use super::folder::{Folder, PLAN_FILE, Round};
+use super::folder::{CeremonyDirectory, CeremonyRound, PLAN_FILE};
 use super::plan::{ISSUING, ROOT};
 use super::{ID_FILE, SIGN_QUESTION, turns, words};
 use crate::error::PkiError;
 use crate::keyholder::Keyholder;
 use crate::{consent, files};
 
-pub(crate) struct Progress {
+pub(crate) struct CeremonyProgress {
     pub(crate) name: String,
     /// What is missing, and from whom; `None` when all steps are there.
     pub(crate) waiting: Option<(&'static str, Vec<String>)>,
@@ -20,10 +20,10 @@ pub(crate) struct Progress {
 }
 
 /// `None` if the folder holds no plan.
-pub(crate) fn progress(path: &Path) -> Result<Option<Progress>, PkiError> {
-    Ok(open(path)?.map(|folder| Progress {
+pub(crate) fn progress(path: &Path) -> Result<Option<CeremonyProgress>, PkiError> {
+    Ok(open(path)?.map(|folder| CeremonyProgress {
         waiting: folder.waiting().map(|(round, roles)| (round.words(), roles)),
-        is_first_step: folder.waiting().is_some_and(|(round, _)| round < Round::Signature),
+        is_first_step: folder.waiting().is_some_and(|(round, _)| round < CeremonyRound::Signature),
         name: folder.plan.name,
     }))
 }
@@ -33,19 +33,19 @@ pub(crate) fn progress(path: &Path) -> Result<Option<Progress>, PkiError> {
 pub(crate) fn take_turn(path: &Path, role: &str, holder: &Keyholder) -> Result<Vec<PathBuf>, PkiError> {
     // A key holder who arrives after the founding, for example with a new token, has no steps to run.
     let Some(folder) = open(path)?.filter(|folder| !folder.is_finished()) else { return Ok(Vec::new()) };
-    let rounds = [Round::Keys, Round::Draft, Round::Signature];
+    let rounds = [CeremonyRound::Keys, CeremonyRound::Draft, CeremonyRound::Signature];
     let mut added: Vec<_> =
         rounds.map(|round| folder.step_path(role, round)).into_iter().filter(|p| !p.exists()).collect();
     let has_reached = |round| folder.waiting().is_none_or(|(waiting, _)| waiting >= round);
     match role {
         ISSUING => {
             turns::issuing_key(&folder, holder)?;
-            if has_reached(Round::Signature) {
+            if has_reached(CeremonyRound::Signature) {
                 words::draft(&folder.drafted()?).iter().for_each(|line| eprintln!("{line}"));
                 eprintln!("This certifies your key. The officers must see the same.");
             }
         }
-        ROOT if has_reached(Round::Draft) => {
+        ROOT if has_reached(CeremonyRound::Draft) => {
             turns::draft(&folder, holder)?;
             let draft = folder.drafted()?;
             words::draft(&draft).iter().for_each(|line| eprintln!("{line}"));
@@ -54,7 +54,7 @@ pub(crate) fn take_turn(path: &Path, role: &str, holder: &Keyholder) -> Result<V
         }
         _ if folder.plan.officers.iter().any(|officer| officer == role) => {
             turns::officer_keys(&folder, holder)?;
-            if has_reached(Round::Signature) {
+            if has_reached(CeremonyRound::Signature) {
                 let draft = folder.drafted()?;
                 turns::own_seat(&draft, holder)?;
                 words::draft(&draft).iter().for_each(|line| eprintln!("{line}"));
@@ -82,6 +82,6 @@ pub(crate) fn finish_if_complete(path: &Path, consortium: &ConsortiumId) -> Resu
     super::finish(&folder).map(|_| true)
 }
 
-fn open(path: &Path) -> Result<Option<Folder>, PkiError> {
-    path.join(PLAN_FILE).exists().then(|| Folder::open(path)).transpose()
+fn open(path: &Path) -> Result<Option<CeremonyDirectory>, PkiError> {
+    path.join(PLAN_FILE).exists().then(|| CeremonyDirectory::open(path)).transpose()
 }

@@ -1,5 +1,5 @@
-//! The three rounds of a ceremony as typestates: [`Seated`] (keys created), [`Drafted`] (certificates and roster written) and
-//! [`Founded`] (roster signed).
+//! The three rounds of a ceremony as typestates: [`CeremonyKeys`] (keys created), [`CeremonyDraft`] (certificates and roster written) and
+//! [`CompletedCeremony`] (roster signed).
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
@@ -13,8 +13,8 @@ use cresset_protocol::signing::P384PublicKey;
 use cresset_protocol::suite::Suite;
 use sha2::{Digest, Sha256};
 
-use super::plan::{ISSUING, Plan, ROOT};
-use super::step::{Act, Head, Signer, Step, head_after};
+use super::plan::{CeremonyPlan, ISSUING, ROOT};
+use super::step::{CeremonyAction, SignedCeremonyStep, StepSigner, TranscriptDigest, head_after};
 use crate::certificate::{check_issued, parse, public_key};
 use crate::clock::DAY;
 use crate::error::CeremonyError;
@@ -23,36 +23,40 @@ use crate::error::CeremonyError;
 const PROTOCOL: VersionRange = VersionRange { min: 1, max: 1 };
 
 /// Every officer and the issuing CA have made their keys.
-pub(super) struct Seated {
-    pub(super) plan: Plan,
-    pub(super) head: Head,
+pub(super) struct CeremonyKeys {
+    pub(super) plan: CeremonyPlan,
+    pub(super) head: TranscriptDigest,
     pub(super) officers: Vec<Officer>,
     pub(super) issuing: P384PublicKey,
 }
 
-impl Seated {
+impl CeremonyKeys {
     /// Checks the first round: officers' steps in ascending role, and that of the issuing CA.
-    pub(super) fn check(plan: Plan, officers: &[Step], issuing: &Step) -> Result<Self, CeremonyError> {
+    pub(super) fn check(
+        plan: CeremonyPlan,
+        officers: &[SignedCeremonyStep],
+        issuing: &SignedCeremonyStep,
+    ) -> Result<Self, CeremonyError> {
         let start = plan.head();
         if officers.len() != plan.officers.len() {
             return Err(CeremonyError::OtherOfficers);
         }
         let mut seats = Vec::new();
         for (role, step) in plan.officers.iter().zip(officers) {
-            let Act::OfficerKeys(officer) = step.read(role, &start)?.act else {
+            let CeremonyAction::OfficerKeys(officer) = step.read(role, &start)?.act else {
                 return Err(CeremonyError::Act(role.clone()));
             };
             if officer.role != *role {
                 return Err(CeremonyError::Role { expected: role.clone(), found: officer.role });
             }
-            step.check_signature(role, &Signer::Officer(officer.keys.clone()))?;
+            step.check_signature(role, &StepSigner::Officer(officer.keys.clone()))?;
             seats.push(officer);
         }
-        let Act::IssuingKey(key) = issuing.read(ISSUING, &start)?.act else {
+        let CeremonyAction::IssuingKey(key) = issuing.read(ISSUING, &start)?.act else {
             return Err(CeremonyError::Act(ISSUING.to_owned()));
         };
-        issuing.check_signature(ISSUING, &Signer::Authority(key.clone()))?;
-        let round: Vec<&Step> = officers.iter().chain([issuing]).collect();
+        issuing.check_signature(ISSUING, &StepSigner::Authority(key.clone()))?;
+        let round: Vec<&SignedCeremonyStep> = officers.iter().chain([issuing]).collect();
         Ok(Self { plan, head: head_after(&start, &round), officers: seats, issuing: key })
     }
 
@@ -81,23 +85,23 @@ impl Seated {
 }
 
 /// The root has certified the issuing CA and written a roster version 0 that matches the plan and keys.
-pub(super) struct Drafted {
-    pub(super) head: Head,
+pub(super) struct CeremonyDraft {
+    pub(super) head: TranscriptDigest,
     pub(super) root: Vec<u8>,
     pub(super) issuing: Vec<u8>,
     pub(super) bytes: Vec<u8>,
     pub(super) body: RosterBody,
 }
 
-impl Drafted {
-    pub(super) fn check(seated: &Seated, step: &Step) -> Result<Self, CeremonyError> {
+impl CeremonyDraft {
+    pub(super) fn check(seated: &CeremonyKeys, step: &SignedCeremonyStep) -> Result<Self, CeremonyError> {
         let said = step.read(ROOT, &seated.head)?;
-        let Act::Draft { root, issuing, body: bytes } = said.act else {
+        let CeremonyAction::Draft { root, issuing, body: bytes } = said.act else {
             return Err(CeremonyError::Act(ROOT.to_owned()));
         };
         let root_certificate = parse(&root.0)?;
         let issuing_certificate = parse(&issuing.0)?;
-        step.check_signature(ROOT, &Signer::Authority(public_key(&root_certificate)?))?;
+        step.check_signature(ROOT, &StepSigner::Authority(public_key(&root_certificate)?))?;
         check_issued(&root_certificate, &root_certificate, said.at)?;
         check_issued(&issuing_certificate, &root_certificate, said.at)?;
         if public_key(&issuing_certificate)? != seated.issuing {
@@ -121,29 +125,29 @@ impl Drafted {
 }
 
 /// Every officer has signed: the consortium exists.
-pub(super) struct Founded {
+pub(super) struct CompletedCeremony {
     /// Digest of the whole transcript.
-    pub(super) head: Head,
-    pub(super) draft: Drafted,
+    pub(super) head: TranscriptDigest,
+    pub(super) draft: CeremonyDraft,
     pub(super) chain: RosterChain,
 }
 
-impl Founded {
+impl CompletedCeremony {
     /// Checks the third round: officers' steps in ascending role.
-    pub(super) fn check(draft: Drafted, steps: &[Step]) -> Result<Self, CeremonyError> {
+    pub(super) fn check(draft: CeremonyDraft, steps: &[SignedCeremonyStep]) -> Result<Self, CeremonyError> {
         let mut signatures = Vec::new();
         for (officer, step) in draft.body.officers.iter().zip(steps) {
             let role = &officer.role;
-            let Act::RosterSignature(given) = step.read(role, &draft.head)?.act else {
+            let CeremonyAction::RosterSignature(given) = step.read(role, &draft.head)?.act else {
                 return Err(CeremonyError::Act(role.clone()));
             };
-            step.check_signature(role, &Signer::Officer(officer.keys.clone()))?;
+            step.check_signature(role, &StepSigner::Officer(officer.keys.clone()))?;
             signatures.push(RosterSignature { role: role.clone(), signatures: given });
         }
         // Also rejects missing signatures: every officer must sign version 0.
         let signed = SignedRoster::new(draft.bytes.clone(), signatures);
         let chain = RosterChain::found(&draft.consortium(), &signed, &Verifier)?;
-        let round: Vec<&Step> = steps.iter().collect();
+        let round: Vec<&SignedCeremonyStep> = steps.iter().collect();
         Ok(Self { head: head_after(&draft.head, &round), draft, chain })
     }
 }

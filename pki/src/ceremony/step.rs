@@ -21,11 +21,11 @@ pub(super) const STEP_BYTES_MAX: usize = 256 << 10;
 const TOOL: &str = concat!("cresset-pki ", env!("CARGO_PKG_VERSION"));
 
 /// Digest of the transcript up to a round.
-pub(super) type Head = [u8; 32];
+pub(super) type TranscriptDigest = [u8; 32];
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(flat)]
-pub(super) enum Act {
+pub(super) enum CeremonyAction {
     /// An officer has made keys.
     #[n(0)]
     OfficerKeys(#[n(0)] Officer),
@@ -56,7 +56,7 @@ pub(super) enum Act {
 pub(super) struct StepBody {
     /// Transcript digest of all earlier rounds.
     #[cbor(n(0), with = "minicbor::bytes")]
-    pub(super) before: Head,
+    pub(super) before: TranscriptDigest,
     #[n(1)]
     pub(super) role: String,
     #[n(2)]
@@ -65,13 +65,13 @@ pub(super) struct StepBody {
     #[n(3)]
     pub(super) tool: String,
     #[n(4)]
-    pub(super) act: Act,
+    pub(super) act: CeremonyAction,
 }
 
 /// A signed step, as stored in its file.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub(super) struct Step {
+pub(super) struct SignedCeremonyStep {
     #[cbor(n(0), with = "minicbor::bytes")]
     body: Vec<u8>,
     #[n(1)]
@@ -82,13 +82,13 @@ pub(super) struct Step {
 }
 
 /// Whose signature a step must bear.
-pub(super) enum Signer {
+pub(super) enum StepSigner {
     Officer(OfficerKeys),
     Authority(P384PublicKey),
 }
 
 impl StepBody {
-    pub(super) fn new(before: Head, role: &str, act: Act) -> Self {
+    pub(super) fn new(before: TranscriptDigest, role: &str, act: CeremonyAction) -> Self {
         Self { before, role: role.to_owned(), at: clock::now(), tool: TOOL.to_owned(), act }
     }
 
@@ -96,18 +96,18 @@ impl StepBody {
         domain::CEREMONY.message(&[&codec::encode(self)])
     }
 
-    pub(super) fn signed_by_officer(&self, signatures: OfficerSignatures) -> Step {
-        Step { body: codec::encode(self), p384: signatures.p384, ml_dsa_87: Some(signatures.ml_dsa_87) }
+    pub(super) fn signed_by_officer(&self, signatures: OfficerSignatures) -> SignedCeremonyStep {
+        SignedCeremonyStep { body: codec::encode(self), p384: signatures.p384, ml_dsa_87: Some(signatures.ml_dsa_87) }
     }
 
-    pub(super) fn signed_by_authority(&self, signature: P384Signature) -> Step {
-        Step { body: codec::encode(self), p384: signature, ml_dsa_87: None }
+    pub(super) fn signed_by_authority(&self, signature: P384Signature) -> SignedCeremonyStep {
+        SignedCeremonyStep { body: codec::encode(self), p384: signature, ml_dsa_87: None }
     }
 }
 
-impl Step {
+impl SignedCeremonyStep {
     /// Decodes the body and checks its role and preceding digest. The caller must check the signature.
-    pub(super) fn read(&self, role: &str, before: &Head) -> Result<StepBody, CeremonyError> {
+    pub(super) fn read(&self, role: &str, before: &TranscriptDigest) -> Result<StepBody, CeremonyError> {
         let body = self.peek()?;
         if body.role != role {
             return Err(CeremonyError::Role { expected: role.to_owned(), found: body.role });
@@ -121,18 +121,18 @@ impl Step {
     /// Decodes the body without verifying it. Rejects text that is unsafe to print to a terminal.
     pub(super) fn peek(&self) -> Result<StepBody, CeremonyError> {
         let body: StepBody = codec::decode(&self.body, STEP_BYTES_MAX)?;
-        let seat = if let Act::OfficerKeys(officer) = &body.act { &officer.role } else { &body.role };
+        let seat = if let CeremonyAction::OfficerKeys(officer) = &body.act { &officer.role } else { &body.role };
         if is_role(&body.role) && is_role(seat) && is_name(&body.tool) { Ok(body) } else { Err(CeremonyError::Text) }
     }
 
-    pub(super) fn check_signature(&self, role: &str, signer: &Signer) -> Result<(), CeremonyError> {
+    pub(super) fn check_signature(&self, role: &str, signer: &StepSigner) -> Result<(), CeremonyError> {
         let message = domain::CEREMONY.message(&[&self.body]);
         let verifies = match (signer, &self.ml_dsa_87) {
-            (Signer::Officer(keys), Some(ml_dsa_87)) => {
+            (StepSigner::Officer(keys), Some(ml_dsa_87)) => {
                 let signatures = OfficerSignatures { p384: self.p384.clone(), ml_dsa_87: ml_dsa_87.clone() };
                 keys.verify(&Verifier, &message, &signatures)
             }
-            (Signer::Authority(key), None) => Verifier.verify_p384(key, &message, &self.p384),
+            (StepSigner::Authority(key), None) => Verifier.verify_p384(key, &message, &self.p384),
             _ => false,
         };
         if verifies { Ok(()) } else { Err(CeremonyError::Signature(role.to_owned())) }
@@ -140,7 +140,7 @@ impl Step {
 }
 
 /// The transcript's digest after one more round.
-pub(super) fn head_after(before: &Head, steps: &[&Step]) -> Head {
+pub(super) fn head_after(before: &TranscriptDigest, steps: &[&SignedCeremonyStep]) -> TranscriptDigest {
     let files: Vec<u8> = steps.iter().flat_map(|step| codec::encode(*step)).collect();
     domain::TRANSCRIPT.digest(&[before, &files])
 }

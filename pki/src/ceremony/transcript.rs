@@ -3,9 +3,9 @@
 use cresset_protocol::codec;
 use minicbor::{Decode, Encode};
 
-use super::plan::Plan;
-use super::rounds::{Drafted, Founded, Seated};
-use super::step::{Step, StepBody};
+use super::plan::CeremonyPlan;
+use super::rounds::{CeremonyDraft, CeremonyKeys, CompletedCeremony};
+use super::step::{SignedCeremonyStep, StepBody};
 use crate::error::CeremonyError;
 
 /// Enough for 32 officers with two steps each.
@@ -19,16 +19,16 @@ pub(super) struct Transcript {
     pub(super) plan: String,
     /// Officers' keys, by ascending role.
     #[n(1)]
-    pub(super) officers: Vec<Step>,
+    pub(super) officers: Vec<SignedCeremonyStep>,
     /// The issuing CA's key.
     #[n(2)]
-    pub(super) issuing: Step,
+    pub(super) issuing: SignedCeremonyStep,
     /// Certificates and version 0.
     #[n(3)]
-    pub(super) draft: Step,
+    pub(super) draft: SignedCeremonyStep,
     /// Officers' signatures, by ascending role.
     #[n(4)]
-    pub(super) signatures: Vec<Step>,
+    pub(super) signatures: Vec<SignedCeremonyStep>,
 }
 
 impl Transcript {
@@ -37,18 +37,18 @@ impl Transcript {
     }
 
     /// Verifies all three rounds.
-    pub(super) fn verify(&self) -> Result<Founded, CeremonyError> {
-        let seated = Seated::check(Plan::parse(&self.plan)?, &self.officers, &self.issuing)?;
-        let draft = Drafted::check(&seated, &self.draft)?;
+    pub(super) fn verify(&self) -> Result<CompletedCeremony, CeremonyError> {
+        let seated = CeremonyKeys::check(CeremonyPlan::parse(&self.plan)?, &self.officers, &self.issuing)?;
+        let draft = CeremonyDraft::check(&seated, &self.draft)?;
         if self.signatures.len() != self.officers.len() {
             return Err(CeremonyError::OtherOfficers);
         }
-        Founded::check(draft, &self.signatures)
+        CompletedCeremony::check(draft, &self.signatures)
     }
 
     /// What each step says, in the order of the rounds.
     pub(super) fn steps(&self) -> Result<Vec<StepBody>, CeremonyError> {
         let ordered = self.officers.iter().chain([&self.issuing, &self.draft]).chain(&self.signatures);
-        ordered.map(Step::peek).collect()
+        ordered.map(SignedCeremonyStep::peek).collect()
     }
 }

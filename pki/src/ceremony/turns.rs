@@ -10,53 +10,53 @@ use cresset_protocol::membership::welcome::CertificateDer;
 use cresset_token::{KeyName, KeyStoreError};
 
 use super::ID_FILE;
-use super::folder::{Folder, Round};
+use super::folder::{CeremonyDirectory, CeremonyRound};
 use super::plan::{ISSUING, ROOT};
-use super::rounds::Drafted;
-use super::step::{Act, Signer, Step, StepBody};
+use super::rounds::CeremonyDraft;
+use super::step::{CeremonyAction, SignedCeremonyStep, StepBody, StepSigner};
 use crate::authority::{AuthorityKey, ISSUING_KEY, ROOT_KEY, issuing_certificate, root_certificate};
 use crate::error::{CeremonyError, PkiError};
 use crate::keyholder::Keyholder;
 use crate::{clock, files, officer};
 
-pub(super) fn officer_keys(folder: &Folder, holder: &Keyholder) -> Result<PathBuf, PkiError> {
+pub(super) fn officer_keys(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf, PkiError> {
     let role = holder.role()?;
     if !folder.plan.officers.iter().any(|officer| officer == role) {
         return Err(CeremonyError::OtherOfficers.into());
     }
     folder.add(
         role,
-        Round::Keys,
+        CeremonyRound::Keys,
         || officer_signer(holder),
         || {
-            let step = StepBody::new(folder.plan.head(), role, Act::OfficerKeys(officer::prepare(holder)?));
+            let step = StepBody::new(folder.plan.head(), role, CeremonyAction::OfficerKeys(officer::prepare(holder)?));
             Ok(step.signed_by_officer(officer::sign(holder, &step.signing_bytes())?))
         },
     )
 }
 
-pub(super) fn issuing_key(folder: &Folder, holder: &Keyholder) -> Result<PathBuf, PkiError> {
+pub(super) fn issuing_key(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf, PkiError> {
     folder.add(
         ISSUING,
-        Round::Keys,
+        CeremonyRound::Keys,
         || authority_signer(holder, ISSUING_KEY),
         || {
             let key = authority_key(holder, ISSUING_KEY)?;
             sign_as_authority(
                 holder,
                 ISSUING_KEY,
-                &StepBody::new(folder.plan.head(), ISSUING, Act::IssuingKey(key.public().clone())),
+                &StepBody::new(folder.plan.head(), ISSUING, CeremonyAction::IssuingKey(key.public().clone())),
             )
         },
     )
 }
 
 /// Creates the root key, certifies the issuing CA and writes roster version 0. The root token is then locked away.
-pub(super) fn draft(folder: &Folder, holder: &Keyholder) -> Result<PathBuf, PkiError> {
+pub(super) fn draft(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf, PkiError> {
     let seated = folder.seated()?;
     folder.add(
         ROOT,
-        Round::Draft,
+        CeremonyRound::Draft,
         || authority_signer(holder, ROOT_KEY),
         || {
             let now = clock::now();
@@ -65,10 +65,13 @@ pub(super) fn draft(folder: &Folder, holder: &Keyholder) -> Result<PathBuf, PkiE
             let issuing = issuing_certificate(&key, &seated.issuing, &seated.plan.name, now)?;
             let body = seated.body(&root, random_bytes()?, now);
             check_body(&body)?;
-            let act =
-                Act::Draft { root: CertificateDer(root), issuing: CertificateDer(issuing), body: codec::encode(&body) };
+            let act = CeremonyAction::Draft {
+                root: CertificateDer(root),
+                issuing: CertificateDer(issuing),
+                body: codec::encode(&body),
+            };
             let step = sign_as_authority(holder, ROOT_KEY, &StepBody::new(seated.head, ROOT, act))?;
-            Drafted::check(&seated, &step)?;
+            CeremonyDraft::check(&seated, &step)?;
             Ok(step)
         },
     )
@@ -76,15 +79,19 @@ pub(super) fn draft(folder: &Folder, holder: &Keyholder) -> Result<PathBuf, PkiE
 
 /// Signs roster version 0, which the officer has confirmed. Saves the consortium id locally, since the shared directory is
 /// untrusted.
-pub(super) fn signature(folder: &Folder, draft: &Drafted, holder: &Keyholder) -> Result<PathBuf, PkiError> {
+pub(super) fn signature(
+    folder: &CeremonyDirectory,
+    draft: &CeremonyDraft,
+    holder: &Keyholder,
+) -> Result<PathBuf, PkiError> {
     let role = holder.role()?;
     let path = folder.add(
         role,
-        Round::Signature,
+        CeremonyRound::Signature,
         || officer_signer(holder),
         || {
             let signature = officer::sign_roster(holder, &draft.consortium(), draft.body.version, draft.digest())?;
-            let step = StepBody::new(draft.head, role, Act::RosterSignature(signature.signatures));
+            let step = StepBody::new(draft.head, role, CeremonyAction::RosterSignature(signature.signatures));
             Ok(step.signed_by_officer(officer::sign(holder, &step.signing_bytes())?))
         },
     )?;
@@ -93,7 +100,7 @@ pub(super) fn signature(folder: &Folder, draft: &Drafted, holder: &Keyholder) ->
 }
 
 /// The officer's entry in version 0, if its keys are in this key store.
-pub(super) fn own_seat<'a>(draft: &'a Drafted, holder: &Keyholder) -> Result<&'a Officer, PkiError> {
+pub(super) fn own_seat<'a>(draft: &'a CeremonyDraft, holder: &Keyholder) -> Result<&'a Officer, PkiError> {
     let role = holder.role()?;
     let seat = draft.body.officers.iter().find(|officer| officer.role == role);
     let stranger = || PkiError::NotAnOfficer { role: role.to_owned() };
@@ -109,15 +116,15 @@ fn authority_key<'a>(holder: &'a Keyholder, name: &str) -> Result<AuthorityKey<'
     }
 }
 
-fn officer_signer(holder: &Keyholder) -> Result<Signer, PkiError> {
-    Ok(Signer::Officer(officer::keys(holder)?))
+fn officer_signer(holder: &Keyholder) -> Result<StepSigner, PkiError> {
+    Ok(StepSigner::Officer(officer::keys(holder)?))
 }
 
-fn authority_signer(holder: &Keyholder, name: &str) -> Result<Signer, PkiError> {
-    Ok(Signer::Authority(AuthorityKey::open(holder.store()?, name)?.public().clone()))
+fn authority_signer(holder: &Keyholder, name: &str) -> Result<StepSigner, PkiError> {
+    Ok(StepSigner::Authority(AuthorityKey::open(holder.store()?, name)?.public().clone()))
 }
 
-fn sign_as_authority(holder: &Keyholder, key: &str, step: &StepBody) -> Result<Step, PkiError> {
+fn sign_as_authority(holder: &Keyholder, key: &str, step: &StepBody) -> Result<SignedCeremonyStep, PkiError> {
     Ok(step.signed_by_authority(holder.store()?.sign_p384(&KeyName::new(key)?, &step.signing_bytes())?))
 }
 
@@ -127,7 +134,7 @@ mod tests {
     use cresset_protocol::membership::roster::RosterBody;
     use cresset_protocol::signing::P384PublicKey;
 
-    use super::super::plan::Plan;
+    use super::super::plan::CeremonyPlan;
     use super::*;
 
     /// The root's holder writes the draft alone, so the officers must reject any deviation from the plan and keys.
@@ -140,8 +147,8 @@ mod tests {
             std::fs::write(&path, format!("{role}[keystore]\nkind = \"file\"\ndirectory = \"keys\"\n")).unwrap();
             Keyholder::open(&path).unwrap()
         };
-        let plan = Plan::parse("name = \"Test\"\nofficers = [\"officer-1\"]").unwrap();
-        let folder = Folder::create(&directory.path().join("folder"), plan).unwrap();
+        let plan = CeremonyPlan::parse("name = \"Test\"\nofficers = [\"officer-1\"]").unwrap();
+        let folder = CeremonyDirectory::create(&directory.path().join("folder"), plan).unwrap();
         officer_keys(&folder, &holder("officer-1", "role = \"officer-1\"\n")).unwrap();
         issuing_key(&folder, &holder("issuing", "")).unwrap();
         let seated = folder.seated().unwrap();
@@ -154,9 +161,13 @@ mod tests {
             let issuing = CertificateDer(issuing_certificate(&key, certified, "Test", now).unwrap());
             let mut body = seated.body(&certificate, [1; 32], now);
             change(&mut body);
-            let act = Act::Draft { root: CertificateDer(certificate.clone()), issuing, body: codec::encode(&body) };
+            let act = CeremonyAction::Draft {
+                root: CertificateDer(certificate.clone()),
+                issuing,
+                body: codec::encode(&body),
+            };
             let step = sign_as_authority(&root, ROOT_KEY, &StepBody::new(seated.head, ROOT, act)).unwrap();
-            Drafted::check(&seated, &step).err()
+            CeremonyDraft::check(&seated, &step).err()
         };
         assert!(draft(&seated.issuing, &|_| {}).is_none());
         assert!(matches!(draft(key.public(), &|_| {}), Some(CeremonyError::OtherIssuingKey)));

@@ -11,8 +11,8 @@ use qrcode::render::unicode::Dense1x2;
 use qrcode::{EcLevel, QrCode};
 use sha2::{Digest, Sha256};
 
-use super::rounds::{Drafted, Founded};
-use super::step::{Act, Head, StepBody};
+use super::rounds::{CeremonyDraft, CompletedCeremony};
+use super::step::{CeremonyAction, StepBody, TranscriptDigest};
 use crate::clock;
 
 const GROUPS_PER_LINE: usize = 4;
@@ -20,7 +20,7 @@ const GROUPS_PER_LINE: usize = 4;
 const SHOWN_BYTES: usize = 8;
 
 /// Describes roster version 0 and the CAs, for participants to compare before signing.
-pub(super) fn draft(draft: &Drafted) -> Vec<String> {
+pub(super) fn draft(draft: &CeremonyDraft) -> Vec<String> {
     let body = &draft.body;
     let consortium = draft.consortium();
     let mut lines = vec![
@@ -50,19 +50,19 @@ pub(super) fn spoken(id: &ConsortiumId) -> Vec<String> {
 
 /// The background of a QR code. Scanners need dark modules on a light background.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Surface {
+pub(super) enum QrBackground {
     /// Light text on a dark background.
     Terminal,
     Paper,
 }
 
 /// The id as a QR code of half-height blocks.
-pub(super) fn qr_code(id: &ConsortiumId, surface: Surface) -> Vec<String> {
+pub(super) fn qr_code(id: &ConsortiumId, surface: QrBackground) -> Vec<String> {
     // Upper case makes it smaller, and 64 alphanumeric characters always fit.
     let code = QrCode::with_error_correction_level(id.to_string().to_uppercase(), EcLevel::L);
     let (dark, light) = match surface {
-        Surface::Terminal => (Dense1x2::Light, Dense1x2::Dark),
-        Surface::Paper => (Dense1x2::Dark, Dense1x2::Light),
+        QrBackground::Terminal => (Dense1x2::Light, Dense1x2::Dark),
+        QrBackground::Paper => (Dense1x2::Dark, Dense1x2::Light),
     };
     let drawn = code.map(|code| code.render().dark_color(dark).light_color(light).build());
     drawn.unwrap_or_default().lines().map(|line| line.trim_end().to_owned()).collect()
@@ -71,20 +71,22 @@ pub(super) fn qr_code(id: &ConsortiumId, surface: Surface) -> Vec<String> {
 /// One step as a line of the transcript.
 pub(super) fn step(step: &StepBody) -> String {
     let what = match &step.act {
-        Act::OfficerKeys(officer) => format!("made keys: {}", seat(officer).trim_start_matches(&officer.role).trim()),
-        Act::IssuingKey(key) => format!("made its key: p-384 {}", shown(p384_spki_digest(key).as_bytes())),
-        Act::Draft { root, issuing, .. } => format!(
+        CeremonyAction::OfficerKeys(officer) => {
+            format!("made keys: {}", seat(officer).trim_start_matches(&officer.role).trim())
+        }
+        CeremonyAction::IssuingKey(key) => format!("made its key: p-384 {}", shown(p384_spki_digest(key).as_bytes())),
+        CeremonyAction::Draft { root, issuing, .. } => format!(
             "certified itself ({}) and the issuing CA ({}), wrote version 0",
             shown(&Sha256::digest(&root.0)),
             shown(&Sha256::digest(&issuing.0))
         ),
-        Act::RosterSignature(_) => "signed version 0".to_owned(),
+        CeremonyAction::RosterSignature(_) => "signed version 0".to_owned(),
     };
     format!("{}  {:<12} {what}  [{}]", clock::words(step.at), step.role, step.tool)
 }
 
 /// The page that is printed, signed by hand by everybody present, and kept with the root's token.
-pub(super) fn page(founded: &Founded) -> String {
+pub(super) fn page(founded: &CompletedCeremony) -> String {
     let roster = &founded.draft.body;
     let id = founded.draft.consortium();
     let mut page = String::new();
@@ -99,7 +101,7 @@ pub(super) fn page(founded: &Founded) -> String {
     let (first, second) = hex.split_at(hex.len() / 2);
     [first, second].into_iter().for_each(|half| line(&format!("  {half}")));
     spoken(&id).iter().for_each(|groups| line(&format!("  {groups}")));
-    qr_code(&id, Surface::Paper).iter().for_each(|row| line(row));
+    qr_code(&id, QrBackground::Paper).iter().for_each(|row| line(row));
     line(&format!("Root certificate, SHA-256  {}", shown(&roster.root_certificate)));
     line(&format!("Transcript, SHA-256        {}", shown(&founded.head)));
     line(&format!("Officers, {} of {} sign every roster:", roster.quorum, roster.officers.len()));
@@ -111,7 +113,7 @@ pub(super) fn page(founded: &Founded) -> String {
     page
 }
 
-pub(super) fn head(head: &Head) -> String {
+pub(super) fn head(head: &TranscriptDigest) -> String {
     HEXLOWER.encode(head)
 }
 

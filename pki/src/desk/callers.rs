@@ -21,45 +21,49 @@ const PER_SOURCE_MAX: usize = 16;
 /// Maximum lifetime of a connection. Hubs time out by then anyway.
 const LIFE: Duration = Duration::from_secs(30);
 
-pub(super) struct Callers {
+pub(super) struct ConnectionLimitListener {
     listener: TcpListener,
     places: Arc<Semaphore>,
-    sources: Sources,
+    sources: ConnectionsPerAddress,
 }
 
 #[derive(Clone, Default)]
-struct Sources(Arc<Mutex<BTreeMap<IpAddr, usize>>>);
+struct ConnectionsPerAddress(Arc<Mutex<BTreeMap<IpAddr, usize>>>);
 
 /// A connection whose I/O fails once its lifetime is over.
-pub(super) struct Caller {
+pub(super) struct DeadlineConnection {
     stream: TcpStream,
     end: Pin<Box<Sleep>>,
-    _counted: Counted,
+    _counted: ConnectionCountGuard,
     _place: OwnedSemaphorePermit,
 }
 
 /// One connection counted against its address until dropped.
-struct Counted(Sources, IpAddr);
+struct ConnectionCountGuard(ConnectionsPerAddress, IpAddr);
 
-impl Callers {
+impl ConnectionLimitListener {
     pub(super) async fn listen(address: SocketAddr) -> io::Result<Self> {
         let listener = TcpListener::bind(address).await?;
-        Ok(Self { listener, places: Arc::new(Semaphore::new(CONNECTIONS_MAX)), sources: Sources::default() })
+        Ok(Self {
+            listener,
+            places: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            sources: ConnectionsPerAddress::default(),
+        })
     }
 }
 
-impl Listener for Callers {
-    type Io = Caller;
+impl Listener for ConnectionLimitListener {
+    type Io = DeadlineConnection;
     type Addr = SocketAddr;
 
-    async fn accept(&mut self) -> (Caller, SocketAddr) {
+    async fn accept(&mut self) -> (DeadlineConnection, SocketAddr) {
         loop {
             // The semaphore is never closed, so this cannot fail.
             let Ok(place) = self.places.clone().acquire_owned().await else { return std::future::pending().await };
             let (stream, from) = Listener::accept(&mut self.listener).await;
             if let Some(counted) = self.sources.count(from.ip()) {
                 let end = Box::pin(tokio::time::sleep(LIFE));
-                return (Caller { stream, end, _counted: counted, _place: place }, from);
+                return (DeadlineConnection { stream, end, _counted: counted, _place: place }, from);
             }
         }
     }
@@ -69,19 +73,19 @@ impl Listener for Callers {
     }
 }
 
-impl Sources {
-    fn count(&self, source: IpAddr) -> Option<Counted> {
+impl ConnectionsPerAddress {
+    fn count(&self, source: IpAddr) -> Option<ConnectionCountGuard> {
         let mut sources = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let count = sources.entry(source).or_default();
         if *count >= PER_SOURCE_MAX {
             return None;
         }
         *count += 1;
-        Some(Counted(self.clone(), source))
+        Some(ConnectionCountGuard(self.clone(), source))
     }
 }
 
-impl Drop for Counted {
+impl Drop for ConnectionCountGuard {
     fn drop(&mut self) {
         let mut sources = self.0.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(count) = sources.get_mut(&self.1) {
@@ -93,7 +97,7 @@ impl Drop for Counted {
     }
 }
 
-impl Caller {
+impl DeadlineConnection {
     /// The connection, unless its time is over.
     fn stream(&mut self, context: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
         match self.end.as_mut().poll(context) {
@@ -103,13 +107,13 @@ impl Caller {
     }
 }
 
-impl AsyncRead for Caller {
+impl AsyncRead for DeadlineConnection {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         self.stream(cx)?.poll_read(cx, buffer)
     }
 }
 
-impl AsyncWrite for Caller {
+impl AsyncWrite for DeadlineConnection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.stream(cx)?.poll_write(cx, bytes)
     }
@@ -131,7 +135,7 @@ mod tests {
 
     #[tokio::test]
     async fn one_address_gets_only_its_share() {
-        let mut callers = Callers::listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
+        let mut callers = ConnectionLimitListener::listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let address = callers.local_addr().unwrap();
         let mut silent = Vec::new();
         for _ in 0..PER_SOURCE_MAX {

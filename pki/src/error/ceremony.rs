@@ -1,7 +1,7 @@
 //! Ceremony errors.
 
 use cresset_protocol::codec::CodecError;
-use cresset_protocol::membership::rules::RosterFault;
+use cresset_protocol::membership::rules::RosterBodyError;
 use cresset_protocol::membership::verify::RosterError;
 use thiserror::Error;
 
@@ -36,7 +36,7 @@ pub(crate) enum CeremonyError {
     #[error(transparent)]
     Codec(#[from] CodecError),
     #[error(transparent)]
-    Fault(#[from] RosterFault),
+    Fault(#[from] RosterBodyError),
     #[error(transparent)]
     Roster(#[from] RosterError),
     #[error(transparent)]

@@ -16,14 +16,14 @@ use cresset_protocol::membership::associate::AssociateError;
 use cresset_protocol::membership::chain::ChainError;
 use cresset_protocol::membership::contacts::ContactError;
 use cresset_protocol::membership::enrolment::EnrolmentError;
-use cresset_protocol::membership::group::GroupFault;
+use cresset_protocol::membership::group::GroupDocumentError;
 use cresset_protocol::membership::officer_offer::OfferError;
-use cresset_protocol::membership::proven_leaf::LeafFault;
+use cresset_protocol::membership::proven_leaf::ProvenLeafError;
 use cresset_protocol::membership::renewal::RenewalError;
 use cresset_protocol::membership::rescue::RescueError;
-use cresset_protocol::membership::rules::RosterFault;
+use cresset_protocol::membership::rules::RosterBodyError;
 use cresset_protocol::membership::snapshot::FindHubError;
-use cresset_protocol::membership::spoken::SpokenError;
+use cresset_protocol::membership::spoken::SpokenIdError;
 use cresset_protocol::membership::succession::SuccessionError;
 use cresset_protocol::membership::suspension::SuspensionError;
 use cresset_protocol::membership::verify::RosterError;
@@ -155,7 +155,7 @@ pub(crate) enum PkiError {
     #[error(transparent)]
     Roster(#[from] RosterError),
     #[error(transparent)]
-    Fault(#[from] RosterFault),
+    Fault(#[from] RosterBodyError),
     #[error(transparent)]
     Chain(#[from] ChainError),
     #[error(transparent)]
@@ -177,7 +177,7 @@ pub(crate) enum PkiError {
     #[error(transparent)]
     Rescue(#[from] RescueError),
     #[error(transparent)]
-    Departure(#[from] LeafFault),
+    Departure(#[from] ProvenLeafError),
     #[error(transparent)]
     Succession(#[from] SuccessionError),
     #[error(transparent)]
@@ -191,7 +191,7 @@ pub(crate) enum PkiError {
     #[error(transparent)]
     Policies(#[from] EngineError),
     #[error("invalid consortium id")]
-    ConsortiumId(#[from] SpokenError),
+    ConsortiumId(#[from] SpokenIdError),
     #[error(transparent)]
     Ceremony(#[from] CeremonyError),
     #[error("the keys of `{role}` have signed a roster already")]
@@ -288,7 +288,7 @@ impl PkiError {
                 Some("first put the hub into the roster: `cresset-pki roster next`, `sign`, `assemble`")
             }
             Self::OtherConsortium { .. } => Some("compare the consortium id over a second channel before you go on"),
-            Self::Roster(RosterError::Fault(RosterFault::Quorum { .. })) => {
+            Self::Roster(RosterError::Fault(RosterBodyError::Quorum { .. })) => {
                 Some("set another quorum with `--quorum`: more than half of the officers")
             }
             Self::Roster(RosterError::UnresolvedTwin(_)) => Some(
@@ -299,7 +299,7 @@ impl PkiError {
             ),
             Self::Partners(PartnersError::Ceiling { .. }) => Some("set a lower ceiling with `--ceiling`"),
             Self::Seated(_) => Some("use `--replace-officer` to change an officer's keys"),
-            Self::Group(GroupError::Fault(GroupFault::RefusedMember(_))) => {
+            Self::Group(GroupError::Fault(GroupDocumentError::RefusedMember(_))) => {
                 Some("omit the hub from `--group NAME=HUBS`, or allow such hubs with `--accept-software-keys NAME`")
             }
             Self::OldChain { .. } => Some("get the newest roster from any hub or officer"),

@@ -3,9 +3,9 @@
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
 use cresset_protocol::limits::{ENROLMENT_BYTES_MAX, ROSTER_BYTES_MAX, STATEMENT_BYTES_MAX};
-use cresset_protocol::membership::approval::{Approval, Verdict};
+use cresset_protocol::membership::approval::{Approval, ApprovalVerdict};
 use cresset_protocol::membership::associate::{AssociateRequest, CheckedAssociate};
-use cresset_protocol::membership::contacts::DirectoryCopy;
+use cresset_protocol::membership::contacts::SealedContactDirectory;
 use cresset_protocol::membership::digest::{consortium_id, p384_spki_digest};
 use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest};
 use cresset_protocol::membership::renewal::RenewalRequest;
@@ -13,7 +13,7 @@ use cresset_protocol::membership::roster::RosterBody;
 use cresset_protocol::membership::succession::SuccessionRequest;
 use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody};
 use cresset_protocol::membership::verify::check_unsigned;
-use cresset_protocol::membership::welcome::Welcome;
+use cresset_protocol::membership::welcome::WelcomeBundle;
 use cresset_protocol::membership::{RosterChain, RosterFile};
 
 use crate::certificate::{parse_pem, public_key};
@@ -51,7 +51,7 @@ pub(super) fn by_roster(bytes: &[u8], chain: &RosterChain) -> Result<Option<Stri
         CheckedAssociate::read(bytes, &roster.consortium(), now)?.check_against(&roster)?;
         return Ok(Some(format!("name and key are new to version {version}")));
     }
-    if let Ok(copy) = DirectoryCopy::from_bytes(bytes) {
+    if let Ok(copy) = SealedContactDirectory::from_bytes(bytes) {
         let reader = roster.body().associates.iter().find(|associate| associate.name == copy.to);
         return Ok(Some(reader.map_or_else(
             || format!("for somebody whom version {version} does not list"),
@@ -74,10 +74,10 @@ pub(super) fn by_roster(bytes: &[u8], chain: &RosterChain) -> Result<Option<Stri
     }
     if let Ok(approval) = Approval::from_bytes(bytes) {
         let body = approval.verify(&roster, now, &Verifier)?;
-        let word = if body.verdict == Verdict::Approve { "approval" } else { "rejection" };
+        let word = if body.verdict == ApprovalVerdict::Approve { "approval" } else { "rejection" };
         return Ok(Some(format!("{word} signed by the officer `{}`", body.role)));
     }
-    if let Ok(welcome) = Welcome::from_bytes(bytes) {
+    if let Ok(welcome) = WelcomeBundle::from_bytes(bytes) {
         let hub = roster.hub(&welcome.hub);
         return Ok(Some(hub.map_or_else(
             || format!("for a hub that version {version} does not list"),

@@ -5,28 +5,28 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::RosterDigest;
 use cresset_protocol::limits::STATEMENT_BYTES_MAX;
 use cresset_protocol::membership::VerifiedRoster;
-use cresset_protocol::membership::chain::Accepted;
+use cresset_protocol::membership::chain::RosterAcceptance;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::proven_leaf::PROVEN_LEAF_BYTES_MAX;
-use cresset_protocol::membership::rescue::{Consent, Endorsement, Rescue};
+use cresset_protocol::membership::rescue::{Consent, RescueProof, RootEndorsement};
 use cresset_protocol::membership::roster::SignedRoster;
 use serde_json::json;
 
 use super::arguments::{AssembleArguments, RescueFiles};
 use crate::error::PkiError;
-use crate::report::Report;
+use crate::report::CommandReport;
 use crate::{clock, files, membership, packet};
 
-pub(super) fn run(arguments: &AssembleArguments) -> Result<Report, PkiError> {
+pub(super) fn run(arguments: &AssembleArguments) -> Result<CommandReport, PkiError> {
     let mut chain = membership::load(&arguments.chain)?;
     let body = packet::read_body(&arguments.body)?;
     let signatures = arguments.signature.iter().map(|path| packet::read_signature(path)).collect::<Result<_, _>>()?;
     let rescue = read_rescue(&chain.effective(), &roster_digest(&body), &arguments.rescue)?;
     let signed = SignedRoster { rescue, ..SignedRoster::new(body, signatures) };
     let newest = match chain.accept(&signed, clock::now(), &Verifier)? {
-        Accepted::Newer(roster) | Accepted::Rescued(roster) => roster,
-        Accepted::Known => return Err(PkiError::NoChange),
-        Accepted::Twin(_) => {
+        RosterAcceptance::Newer(roster) | RosterAcceptance::Rescued(roster) => roster,
+        RosterAcceptance::Known => return Err(PkiError::NoChange),
+        RosterAcceptance::Twin(_) => {
             let current = chain.current();
             return Err(PkiError::SecondDigest { version: current.version(), signed: current.digest() });
         }
@@ -43,7 +43,7 @@ pub(super) fn run(arguments: &AssembleArguments) -> Result<Report, PkiError> {
     let json = json!({
         "version": newest.version().0, "digest": newest.digest().to_string(), "signed_by": roles, "file": arguments.out,
     });
-    Ok(Report::new(lines, json))
+    Ok(CommandReport::new(lines, json))
 }
 
 /// Keeps only as many valid hub consents as needed, so that the roster stays small. If there are too few, invalid ones are included
@@ -52,9 +52,10 @@ fn read_rescue(
     before: &VerifiedRoster,
     successor: &RosterDigest,
     files: &RescueFiles,
-) -> Result<Option<Rescue>, PkiError> {
+) -> Result<Option<RescueProof>, PkiError> {
     let Some(endorsement) = &files.endorsement else { return Ok(None) };
-    let endorsement: Endorsement = codec::decode(&files::read(endorsement, STATEMENT_BYTES_MAX)?, STATEMENT_BYTES_MAX)?;
+    let endorsement: RootEndorsement =
+        codec::decode(&files::read(endorsement, STATEMENT_BYTES_MAX)?, STATEMENT_BYTES_MAX)?;
     let mut consents = Vec::new();
     for path in &files.consent {
         let consent: Consent = codec::decode(&files::read(path, PROVEN_LEAF_BYTES_MAX)?, PROVEN_LEAF_BYTES_MAX)?;
@@ -71,5 +72,5 @@ fn read_rescue(
         consents.sort_by_key(|consent| consent.log);
         consents.dedup_by_key(|consent| consent.log);
     }
-    Ok(Some(Rescue { endorsement, consents }))
+    Ok(Some(RescueProof { endorsement, consents }))
 }

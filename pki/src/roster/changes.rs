@@ -23,7 +23,7 @@ use crate::request::custody;
 const SHOWN_BYTES: usize = 8;
 const NOTHING: &str = "none";
 
-type Field = (&'static str, String);
+type DisplayField = (&'static str, String);
 
 /// Lists the changes, except version, predecessors and times, which always change. `bytes` is the encoding of `new`, which also
 /// contains its partners.
@@ -189,14 +189,14 @@ fn partner_lines(before: &VerifiedRoster, body: &RosterBody, bytes: &[u8]) -> Ve
 }
 
 /// Both lists name the same fields in the same order.
-fn differences<'a>(old: &'a [Field], new: &'a [Field]) -> impl Iterator<Item = String> + 'a {
+fn differences<'a>(old: &'a [DisplayField], new: &'a [DisplayField]) -> impl Iterator<Item = String> + 'a {
     let pairs = old.iter().zip(new).filter(|(was, is)| was != is);
     pairs.map(|((what, was), (_, is))| format!("{what}: {was} -> {is}"))
 }
 
 // The patterns below name every field, so that a new one cannot be forgotten here.
 
-fn whole(body: &RosterBody) -> Vec<Field> {
+fn whole(body: &RosterBody) -> Vec<DisplayField> {
     let RosterBody {
         version: _,
         name,
@@ -228,7 +228,7 @@ fn whole(body: &RosterBody) -> Vec<Field> {
     ]
 }
 
-fn officer_fields(officer: &Officer) -> Vec<Field> {
+fn officer_fields(officer: &Officer) -> Vec<DisplayField> {
     let Officer { role: _, keys, encryption } = officer;
     vec![
         ("p-384 key", p384(&keys.p384)),
@@ -237,7 +237,7 @@ fn officer_fields(officer: &Officer) -> Vec<Field> {
     ]
 }
 
-fn associate_fields(associate: &Associate) -> Vec<Field> {
+fn associate_fields(associate: &Associate) -> Vec<DisplayField> {
     let Associate { name: _, role, jurisdiction, encryption, vet_again } = associate;
     vec![
         ("role", role.word().to_owned()),
@@ -248,7 +248,7 @@ fn associate_fields(associate: &Associate) -> Vec<Field> {
     ]
 }
 
-fn partner_fields(partner: &Partner, body: &RosterBody) -> Vec<Field> {
+fn partner_fields(partner: &Partner, body: &RosterBody) -> Vec<DisplayField> {
     let Partner { name: _, consortium, hub, link, agreement, ceiling, until: _, sender } = partner;
     let domain = body.hubs.iter().find(|entry| entry.id == *hub).map_or("unknown", |entry| entry.domain.as_str());
     vec![
@@ -262,7 +262,7 @@ fn partner_fields(partner: &Partner, body: &RosterBody) -> Vec<Field> {
     ]
 }
 
-fn hub_fields(hub: &HubEntry) -> Vec<Field> {
+fn hub_fields(hub: &HubEntry) -> Vec<DisplayField> {
     let HubEntry {
         id: _,
         country,

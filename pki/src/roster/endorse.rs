@@ -4,7 +4,7 @@
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
 use cresset_protocol::membership::digest::roster_digest;
-use cresset_protocol::membership::rescue::{Endorsement, rescue_signing_bytes};
+use cresset_protocol::membership::rescue::{RootEndorsement, rescue_signing_bytes};
 use cresset_token::KeyName;
 use serde_json::json;
 use x509_cert::der::Encode;
@@ -15,14 +15,14 @@ use crate::authority::ROOT_KEY;
 use crate::ceremony::ROOT_FILE;
 use crate::certificate::{CertificateError, parse_pem};
 use crate::error::PkiError;
-use crate::journal::Journal;
+use crate::journal::SigningJournal;
 use crate::keyholder::Keyholder;
-use crate::report::Report;
+use crate::report::CommandReport;
 use crate::{clock, consent, files, membership, newest, packet};
 
 const PEM_BYTES_MAX: usize = 64 << 10;
 
-pub(super) fn run(arguments: &EndorseArguments) -> Result<Report, PkiError> {
+pub(super) fn run(arguments: &EndorseArguments) -> Result<CommandReport, PkiError> {
     let chain = membership::load(&arguments.chain)?;
     let before = chain.effective();
     let bytes = packet::read_body(&arguments.body)?;
@@ -36,12 +36,12 @@ pub(super) fn run(arguments: &EndorseArguments) -> Result<Report, PkiError> {
     let certificate = parse_pem(&files::read(&arguments.ceremony.join(ROOT_FILE), PEM_BYTES_MAX)?)?;
     let root_certificate = certificate.to_der().map_err(CertificateError::from)?;
     let store = holder.store()?;
-    let mut journal = Journal::open(&holder.directory)?;
+    let mut journal = SigningJournal::open(&holder.directory)?;
     journal.commit(body.version, digest)?;
     let message = rescue_signing_bytes(&before.consortium(), body.version, &digest);
     let signature = store.sign_p384(&KeyName::new(ROOT_KEY)?, &message)?;
     drop(journal);
-    let endorsement = Endorsement { root_certificate, signature };
+    let endorsement = RootEndorsement { root_certificate, signature };
     endorsement.verify(&before, body.version, &digest, &Verifier)?;
     files::write(&arguments.out, &codec::encode(&endorsement))?;
     let lines = vec![
@@ -50,5 +50,5 @@ pub(super) fn run(arguments: &EndorseArguments) -> Result<Report, PkiError> {
         format!("  more than half of {} active hubs have to agree as well", before.active_hubs().count()),
     ];
     let json = json!({ "version": body.version.0, "digest": digest.to_string(), "file": arguments.out });
-    Ok(Report::new(lines, json))
+    Ok(CommandReport::new(lines, json))
 }

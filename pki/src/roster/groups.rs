@@ -6,21 +6,21 @@ use cresset_crypto::group::{encrypt_group_document, open_group_document};
 use cresset_crypto::random_bytes;
 use cresset_protocol::ids::{GroupId, HubId, ObjectUuid};
 use cresset_protocol::membership::group::StanzaRecipient;
-use cresset_protocol::membership::roster::{CustodyDemand, GroupDocument, RosterBody};
+use cresset_protocol::membership::roster::{CustodyRequirement, GroupDocument, RosterBody};
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use serde_json::json;
 
 use super::arguments::{GroupChanges, GroupsArguments};
-use super::opened::Words;
+use super::opened::GroupDescription;
 use crate::error::PkiError;
 use crate::keyholder::Keyholder;
-use crate::report::Report;
+use crate::report::CommandReport;
 use crate::{clock, encryption_key, membership, newest, officer};
 
 /// Decrypted group documents.
-type Documents = BTreeMap<GroupId, GroupDocument>;
+type GroupDocuments = BTreeMap<GroupId, GroupDocument>;
 
-pub(super) fn show(arguments: &GroupsArguments) -> Result<Report, PkiError> {
+pub(super) fn show(arguments: &GroupsArguments) -> Result<CommandReport, PkiError> {
     let chain = membership::load(&arguments.chain)?;
     let roster = chain.effective();
     let holder = Keyholder::open(&arguments.officer)?;
@@ -29,7 +29,7 @@ pub(super) fn show(arguments: &GroupsArguments) -> Result<Report, PkiError> {
     let mut lines = vec![format!("{} sharing groups in version {}", documents.len(), roster.version())];
     let mut groups = Vec::new();
     for document in documents.values() {
-        let words = Words::of(roster.body(), document);
+        let words = GroupDescription::of(roster.body(), document);
         let uuid = ObjectUuid(document.id.0).hyphenated();
         lines.push(format!("  `{}` ({}) version {}", words.name, document.id, document.version));
         lines.push(format!("      UUID: {uuid}"));
@@ -41,7 +41,7 @@ pub(super) fn show(arguments: &GroupsArguments) -> Result<Report, PkiError> {
             "history_from": document.history_from.0, "post_quantum_keys": words.custody,
         }));
     }
-    Ok(Report::new(lines, json!({ "version": roster.version().0, "groups": groups })))
+    Ok(CommandReport::new(lines, json!({ "version": roster.version().0, "groups": groups })))
 }
 
 /// Rebuilds the groups of `body`. Documents are always re-encrypted, so that each has one stanza per current hub and officer.
@@ -53,7 +53,7 @@ pub(super) fn rebuild(
 ) -> Result<(), PkiError> {
     let before = chain.effective();
     let known = if changes.dissolve_unread || before.body().groups.is_empty() {
-        Documents::new()
+        GroupDocuments::new()
     } else {
         open_all(&before, officer.ok_or(PkiError::Needs("--officer, to open the sharing groups,"))?)?
     };
@@ -79,7 +79,7 @@ pub(super) fn rebuild(
         set_history(&mut documents, text)?;
     }
     for name in &changes.refuse_software_keys {
-        find(&mut documents, name)?.demand = Some(CustodyDemand::OnToken);
+        find(&mut documents, name)?.demand = Some(CustodyRequirement::OnToken);
     }
     for name in &changes.accept_software_keys {
         find(&mut documents, name)?.demand = None;
@@ -93,12 +93,12 @@ pub(super) fn rebuild(
     Ok(())
 }
 
-fn open_all(roster: &VerifiedRoster, holder: &Keyholder) -> Result<Documents, PkiError> {
-    officer::check_seat(holder, roster)?;
+fn open_all(roster: &VerifiedRoster, holder: &Keyholder) -> Result<GroupDocuments, PkiError> {
+    officer::check_is_officer(holder, roster)?;
     let pair = encryption_key::open(holder)?;
     let role = holder.role()?.to_owned();
     let recipient = StanzaRecipient::Officer(role.clone());
-    let mut documents = Documents::new();
+    let mut documents = GroupDocuments::new();
     for entry in &roster.body().groups {
         let opened = open_group_document(roster.body(), &roster.consortium(), entry, &recipient, &pair)?;
         documents.insert(entry.id, opened.ok_or_else(|| PkiError::NotAnOfficer { role: role.clone() })?);
@@ -106,12 +106,12 @@ fn open_all(roster: &VerifiedRoster, holder: &Keyholder) -> Result<Documents, Pk
     Ok(documents)
 }
 
-fn find<'a>(documents: &'a mut Documents, name: &str) -> Result<&'a mut GroupDocument, PkiError> {
+fn find<'a>(documents: &'a mut GroupDocuments, name: &str) -> Result<&'a mut GroupDocument, PkiError> {
     let found = documents.values_mut().find(|document| document.name == name);
     found.ok_or_else(|| PkiError::UnknownGroup(name.to_owned()))
 }
 
-fn rename(documents: &mut Documents, text: &str) -> Result<(), PkiError> {
+fn rename(documents: &mut GroupDocuments, text: &str) -> Result<(), PkiError> {
     let (old, new) = pair(text, "new name of a group (OLD=NEW)")?;
     if documents.values().any(|document| document.name == new) {
         return Err(PkiError::GroupExists(new.to_owned()));
@@ -147,7 +147,7 @@ fn random_id() -> Result<GroupId, PkiError> {
 /// Applies `NAME=HUB,HUB`: creates the group or replaces its members.
 fn set_members(
     body: &RosterBody,
-    documents: &mut Documents,
+    documents: &mut GroupDocuments,
     text: &str,
     adopted: &mut BTreeMap<&str, GroupId>,
 ) -> Result<(), PkiError> {
@@ -164,7 +164,7 @@ fn set_members(
     Ok(())
 }
 
-fn set_history(documents: &mut Documents, text: &str) -> Result<(), PkiError> {
+fn set_history(documents: &mut GroupDocuments, text: &str) -> Result<(), PkiError> {
     let (name, date) = pair(text, "beginning of a group's history (NAME=DATE)")?;
     let from = clock::parse_date(date).map_err(|_| PkiError::BadValue { what: "date", value: date.to_owned() })?;
     find(documents, name)?.history_from = from;

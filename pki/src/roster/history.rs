@@ -10,10 +10,10 @@ use super::arguments::{DiffArguments, ShowArguments};
 use super::changes::{changes, proposed};
 use super::show;
 use crate::error::PkiError;
-use crate::report::Report;
+use crate::report::CommandReport;
 use crate::{clock, packet};
 
-pub(super) fn diff(arguments: &DiffArguments) -> Result<Report, PkiError> {
+pub(super) fn diff(arguments: &DiffArguments) -> Result<CommandReport, PkiError> {
     let chain = show::open(&arguments.chain)?;
     if let Some(path) = &arguments.body {
         return diff_unsigned(&chain, &packet::read_body(path)?);
@@ -25,11 +25,11 @@ pub(super) fn diff(arguments: &DiffArguments) -> Result<Report, PkiError> {
     let changes = changes(find(from)?, newer.body(), &newer.signed().body);
     let mut lines = vec![format!("Version {from} to {to}")];
     lines.extend(words(&changes));
-    Ok(Report::new(lines, json!({ "from": from.0, "to": to.0, "changes": changes })))
+    Ok(CommandReport::new(lines, json!({ "from": from.0, "to": to.0, "changes": changes })))
 }
 
 /// Shows the changes of an unsigned proposal.
-fn diff_unsigned(chain: &RosterChain, bytes: &[u8]) -> Result<Report, PkiError> {
+fn diff_unsigned(chain: &RosterChain, bytes: &[u8]) -> Result<CommandReport, PkiError> {
     let body = chain.check_unsigned(bytes, clock::now())?;
     let before = chain.effective();
     let digest = roster_digest(bytes);
@@ -40,11 +40,11 @@ fn diff_unsigned(chain: &RosterChain, bytes: &[u8]) -> Result<Report, PkiError> 
     let json = json!({
         "from": before.version().0, "to": body.version.0, "digest": digest.to_string(), "changes": changes,
     });
-    Ok(Report::new(lines, json))
+    Ok(CommandReport::new(lines, json))
 }
 
 /// Lists every version, including conflicting rosters.
-pub(super) fn all(arguments: &ShowArguments) -> Result<Report, PkiError> {
+pub(super) fn all(arguments: &ShowArguments) -> Result<CommandReport, PkiError> {
     let chain = show::open(arguments)?;
     let mut lines = Vec::new();
     let mut versions = Vec::new();
@@ -72,7 +72,7 @@ pub(super) fn all(arguments: &ShowArguments) -> Result<Report, PkiError> {
             "without_quorum": agreed_by, "changes": changes,
         }));
     }
-    Ok(Report::new(lines, Value::Array(versions)))
+    Ok(CommandReport::new(lines, Value::Array(versions)))
 }
 
 fn words(changes: &[String]) -> Vec<String> {

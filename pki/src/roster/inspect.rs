@@ -6,17 +6,17 @@ use cresset_crypto::Verifier;
 use cresset_protocol::codec;
 use cresset_protocol::limits::STATEMENT_BYTES_MAX;
 use cresset_protocol::log::proof_file::ProofFile;
-use cresset_protocol::log::public::{CloseShare, Destruction, PublicShare, RosterShare};
+use cresset_protocol::log::public::{CloseShare, DestructionStatus, PublicShare, RosterShare};
 use cresset_protocol::membership::officer_offer::{OfferBody, OfficerOffer};
 use cresset_protocol::membership::proven_leaf::{PROVEN_LEAF_BYTES_MAX, ProvenLeaf};
-use cresset_protocol::membership::rescue::Endorsement;
+use cresset_protocol::membership::rescue::RootEndorsement;
 
 use super::changes::officer_words;
 use crate::certificate::parse;
 use crate::clock;
-use crate::report::Reading;
+use crate::report::InspectResult;
 
-pub(crate) fn offer(_: &Path, bytes: &[u8]) -> Reading {
+pub(crate) fn offer(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = OfficerOffer::from_bytes(bytes) else { return Ok(None) };
     let Ok(body) = codec::decode::<OfferBody>(&parsed.body, STATEMENT_BYTES_MAX) else { return Ok(None) };
     let OfferBody { consortium, officer, created } = parsed.check(&body.consortium, clock::now(), &Verifier)?;
@@ -29,8 +29,8 @@ pub(crate) fn offer(_: &Path, bytes: &[u8]) -> Reading {
     Ok(Some(("officer-offer", lines)))
 }
 
-pub(crate) fn endorsement(_: &Path, bytes: &[u8]) -> Reading {
-    let Ok(parsed) = codec::decode::<Endorsement>(bytes, STATEMENT_BYTES_MAX) else { return Ok(None) };
+pub(crate) fn endorsement(_: &Path, bytes: &[u8]) -> InspectResult {
+    let Ok(parsed) = codec::decode::<RootEndorsement>(bytes, STATEMENT_BYTES_MAX) else { return Ok(None) };
     // A CA's ceremony step has the same outer structure, but no certificate in this field.
     if parse(&parsed.root_certificate).is_err() {
         return Ok(None);
@@ -40,7 +40,7 @@ pub(crate) fn endorsement(_: &Path, bytes: &[u8]) -> Reading {
 }
 
 /// A statement from a hub's log: its consent to a roster version, or its departure.
-pub(crate) fn proven_leaf(_: &Path, bytes: &[u8]) -> Reading {
+pub(crate) fn proven_leaf(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = codec::decode::<ProvenLeaf>(bytes, PROVEN_LEAF_BYTES_MAX) else { return Ok(None) };
     let leaf = ProofFile::parse(&parsed.proof).map(|proof| proof.leaf);
     let share = leaf.ok().and_then(|leaf| PublicShare::decode(&leaf, &parsed.log, &parsed.opening.share).ok());
@@ -69,9 +69,9 @@ pub(crate) fn proven_leaf(_: &Path, bytes: &[u8]) -> Reading {
 }
 
 /// Describes what a departed hub declares it did with other hubs' data.
-pub(super) fn destruction_words(destruction: Destruction) -> &'static str {
+pub(super) fn destruction_words(destruction: DestructionStatus) -> &'static str {
     match destruction {
-        Destruction::Complete => "all data from other hubs is destroyed",
-        Destruction::SomeKept => "data from other hubs is destroyed, except for some kept on legal grounds",
+        DestructionStatus::Complete => "all data from other hubs is destroyed",
+        DestructionStatus::SomeKept => "data from other hubs is destroyed, except for some kept on legal grounds",
     }
 }

@@ -27,14 +27,14 @@ pub(crate) use next::{draft, encrypt_groups};
 pub(crate) use partners::encode_next;
 pub(crate) use show::to_json;
 pub(crate) use sign::present;
-pub(crate) use suspended::Suspended;
+pub(crate) use suspended::SuspendedHubs;
 pub(crate) use words::describe;
 
 use crate::error::PkiError;
-use crate::report::Report;
+use crate::report::CommandReport;
 
 /// `exchange` is the exchange folder of the working directory, if there is one.
-pub(crate) fn run(command: &RosterCommand, exchange: Option<&Path>) -> Result<Report, PkiError> {
+pub(crate) fn run(command: &RosterCommand, exchange: Option<&Path>) -> Result<CommandReport, PkiError> {
     match command {
         RosterCommand::Next(arguments) => next::run(arguments),
         RosterCommand::Sign(arguments) => sign::run(arguments),

@@ -24,8 +24,8 @@ use crate::applicant::Applicant;
 use crate::clock::{self, DAY};
 use crate::error::PkiError;
 use crate::keyholder::Keyholder;
-use crate::packet::Packet;
-use crate::report::Report;
+use crate::packet::OfficerPacket;
+use crate::report::CommandReport;
 use crate::{files, membership, policy};
 
 /// The next version without any change, valid from now on.
@@ -39,7 +39,7 @@ pub(crate) fn encrypt_groups(chain: &RosterChain, body: &mut RosterBody, officer
     groups::rebuild(chain, body, &GroupChanges::default(), Some(officer))
 }
 
-pub(super) fn run(arguments: &NextArguments) -> Result<Report, PkiError> {
+pub(super) fn run(arguments: &NextArguments) -> Result<CommandReport, PkiError> {
     let chain = membership::load(&arguments.chain)?;
     let prev = chain.effective();
     let mut body = draft(&chain, arguments.days);
@@ -47,7 +47,7 @@ pub(super) fn run(arguments: &NextArguments) -> Result<Report, PkiError> {
 
     admit(&prev, &mut body, arguments)?;
     let mut notes = continue_logs(&prev, &mut body, arguments)?;
-    notes.extend(see_off(&prev, &mut body, arguments)?);
+    notes.extend(record_departures(&prev, &mut body, arguments)?);
     renew_keys(&chain, &mut body, arguments)?;
     set_status(&mut body, &arguments.suspend, HubStatus::Suspended)?;
     set_status(&mut body, &arguments.reinstate, HubStatus::Active)?;
@@ -96,14 +96,14 @@ pub(super) fn run(arguments: &NextArguments) -> Result<Report, PkiError> {
     let json = json!({
         "version": body.version.0, "digest": digest.to_string(), "changes": changes, "file": arguments.out,
     });
-    Ok(Report::new(lines, json))
+    Ok(CommandReport::new(lines, json))
 }
 
 fn admit(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<(), PkiError> {
     let mut approvals = Vec::new();
     let mut packed = Vec::new();
     for path in &arguments.approval {
-        match Packet::read(path) {
+        match OfficerPacket::read(path) {
             Some(packet) => packed.extend(packet.decisions),
             None => approvals.push(Approval::from_bytes(&files::read_as(
                 path,
@@ -165,7 +165,11 @@ fn continue_logs(
 }
 
 /// Records hubs' departures, and returns what each declares about the data that it held.
-fn see_off(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<Vec<String>, PkiError> {
+fn record_departures(
+    prev: &VerifiedRoster,
+    body: &mut RosterBody,
+    arguments: &NextArguments,
+) -> Result<Vec<String>, PkiError> {
     let mut words = Vec::new();
     for path in &arguments.left {
         let departure: Departure = codec::decode(&files::read(path, PROVEN_LEAF_BYTES_MAX)?, PROVEN_LEAF_BYTES_MAX)?;

@@ -6,7 +6,7 @@ use cresset_crypto::group::{GroupError, open_group_document};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::group::StanzaRecipient;
-use cresset_protocol::membership::roster::{CustodyDemand, GroupDocument, GroupEntry, RosterBody};
+use cresset_protocol::membership::roster::{CustodyRequirement, GroupDocument, GroupEntry, RosterBody};
 use serde_json::{Value, json};
 
 use super::changes::is_changed;
@@ -14,24 +14,24 @@ use crate::clock;
 use crate::error::PkiError;
 
 /// What a changed group is now, and what it was before.
-pub(super) struct OpenedGroup {
+pub(super) struct GroupChangeReview {
     entry: GroupEntry,
-    content: Content,
+    content: GroupChangeContent,
 }
 
-enum Content {
+enum GroupChangeContent {
     /// Not encrypted to this officer, because the proposal removes them or replaces their key.
     Closed,
-    Dissolved(Option<Words>),
+    Dissolved(Option<GroupDescription>),
     Open {
-        now: Words,
-        before: Option<Words>,
+        now: GroupDescription,
+        before: Option<GroupDescription>,
     },
 }
 
 /// A group document formatted for display.
 #[derive(PartialEq)]
-pub(super) struct Words {
+pub(super) struct GroupDescription {
     pub(super) name: String,
     /// By country and domain, in ascending hub id.
     pub(super) members: Vec<String>,
@@ -47,14 +47,14 @@ pub(super) fn open_changed(
     body: &RosterBody,
     role: &str,
     pair: &EncryptionKeyPair,
-) -> Result<Vec<OpenedGroup>, PkiError> {
+) -> Result<Vec<GroupChangeReview>, PkiError> {
     let consortium = prev.consortium();
     let recipient = StanzaRecipient::Officer(role.to_owned());
     let open = |of: &RosterBody, entry: &GroupEntry| open_group_document(of, &consortium, entry, &recipient, pair);
     // Only for comparison, so a failure here hides nothing.
     let before = |entry: &GroupEntry| {
         let document = open(prev.body(), prev.group(&entry.id)?).ok().flatten()?;
-        Some(Words::of(prev.body(), &document))
+        Some(GroupDescription::of(prev.body(), &document))
     };
     let stays = body.officers.iter().any(|officer| officer.role == role && officer.encryption == *pair.public());
     let mut opened = Vec::new();
@@ -62,40 +62,42 @@ pub(super) fn open_changed(
         let content = if stays {
             let document = open(body, entry)?.ok_or_else(|| PkiError::NotAnOfficer { role: role.to_owned() })?;
             document.check_members(body).map_err(GroupError::from)?;
-            Content::Open { now: Words::of(body, &document), before: before(entry) }
+            GroupChangeContent::Open { now: GroupDescription::of(body, &document), before: before(entry) }
         } else {
-            Content::Closed
+            GroupChangeContent::Closed
         };
-        opened.push(OpenedGroup { entry: entry.clone(), content });
+        opened.push(GroupChangeReview { entry: entry.clone(), content });
     }
     let gone = prev.body().groups.iter().filter(|old| !body.groups.iter().any(|group| group.id == old.id));
-    opened.extend(gone.map(|old| OpenedGroup { entry: old.clone(), content: Content::Dissolved(before(old)) }));
+    opened.extend(
+        gone.map(|old| GroupChangeReview { entry: old.clone(), content: GroupChangeContent::Dissolved(before(old)) }),
+    );
     Ok(opened)
 }
 
-impl OpenedGroup {
+impl GroupChangeReview {
     pub(super) fn lines(&self) -> Vec<String> {
         let id = &self.entry.id;
         let version = self.entry.version;
         match &self.content {
-            Content::Closed => {
+            GroupChangeContent::Closed => {
                 vec![format!(
                     "sharing group {id} version {version}: CLOSED to you, because this version removes you or replaces your key; ask a remaining officer"
                 )]
             }
-            Content::Dissolved(None) => vec![format!("sharing group {id}: dissolved; you cannot read it")],
-            Content::Dissolved(Some(before)) => {
+            GroupChangeContent::Dissolved(None) => vec![format!("sharing group {id}: dissolved; you cannot read it")],
+            GroupChangeContent::Dissolved(Some(before)) => {
                 vec![
                     format!("sharing group `{}` ({id}): dissolved", before.name),
                     format!("    members before: {}", before.members.join(", ")),
                 ]
             }
-            Content::Open { now, before } if before.as_ref() == Some(now) => {
+            GroupChangeContent::Open { now, before } if before.as_ref() == Some(now) => {
                 vec![format!("sharing group `{}` ({id}): re-encrypted, same content", now.name)]
             }
-            Content::Open { now, before } => {
+            GroupChangeContent::Open { now, before } => {
                 let mut lines = vec![format!("sharing group `{}` ({id}) version {version}", now.name)];
-                let fields = |words: &Words| {
+                let fields = |words: &GroupDescription| {
                     [
                         ("name", words.name.clone()),
                         ("members", words.members.join(", ")),
@@ -117,25 +119,25 @@ impl OpenedGroup {
     pub(super) fn to_json(&self) -> Value {
         let id = self.entry.id.to_string();
         let version = self.entry.version;
-        let words = |words: &Words| {
+        let words = |words: &GroupDescription| {
             json!({
                 "name": words.name, "members": words.members, "history_from": words.history_from,
                 "post_quantum_keys": words.custody,
             })
         };
         match &self.content {
-            Content::Closed => json!({ "id": id, "version": version, "readable": false }),
-            Content::Dissolved(before) => {
+            GroupChangeContent::Closed => json!({ "id": id, "version": version, "readable": false }),
+            GroupChangeContent::Dissolved(before) => {
                 json!({ "id": id, "dissolved": true, "before": before.as_ref().map(words) })
             }
-            Content::Open { now, before } => json!({
+            GroupChangeContent::Open { now, before } => json!({
                 "id": id, "version": version, "readable": true, "now": words(now), "before": before.as_ref().map(words),
             }),
         }
     }
 }
 
-impl Words {
+impl GroupDescription {
     pub(super) fn of(body: &RosterBody, document: &GroupDocument) -> Self {
         let name = |id: &HubId| match body.hubs.iter().find(|hub| hub.id == *id) {
             Some(hub) => format!("{} {}", hub.country, hub.domain),
@@ -147,7 +149,7 @@ impl Words {
             history_from: clock::words(document.history_from),
             custody: match document.demand {
                 None => "on tokens or in software",
-                Some(CustodyDemand::OnToken) => "on tokens only",
+                Some(CustodyRequirement::OnToken) => "on tokens only",
             },
         }
     }

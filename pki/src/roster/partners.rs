@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use cresset_federation::{Link, Partner, Partners, PartnersError};
+use cresset_federation::{Partner, PartnerLinkKind, Partners, PartnersError};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::membership::roster::RosterBody;
@@ -65,7 +65,7 @@ fn changed(
     changes: &PartnerChanges,
 ) -> Result<Partner, PkiError> {
     let consortium = term(name, &changes.partner, membership::parse_id)?;
-    let end = term(name, &changes.partner_hub, |text| end_at(body, text))?;
+    let end = term(name, &changes.partner_hub, |text| hub_and_link(body, text))?;
     let agreement = term(name, &changes.agreement, |path| files::digest(Path::new(path)))?;
     let ceiling = term(name, &changes.ceiling, parse_ceiling)?;
     let until = term(name, &changes.until, parse_last_day)?;
@@ -75,7 +75,8 @@ fn changed(
     let consortium = consortium.or(before.map(|old| old.consortium)).ok_or_else(|| needs("--partner"))?;
     let (hub, link) = end.or(before.map(|old| (old.hub, old.link))).ok_or_else(|| needs("--partner-hub"))?;
     // A new hub whose role was forgotten must not turn a bridge into an air gap.
-    let link = if before.is_some_and(|old| old.link == Link::Bridge) { Link::Bridge } else { link };
+    let link =
+        if before.is_some_and(|old| old.link == PartnerLinkKind::Bridge) { PartnerLinkKind::Bridge } else { link };
     let partner = Partner {
         name: name.to_owned(),
         consortium,
@@ -107,9 +108,9 @@ fn term<T>(
 }
 
 /// Finds our hub, and derives the link type from its roles.
-fn end_at(body: &RosterBody, text: &str) -> Result<(HubId, Link), PkiError> {
+fn hub_and_link(body: &RosterBody, text: &str) -> Result<(HubId, PartnerLinkKind), PkiError> {
     let id = find(body, text)?;
-    Ok((id, body.hubs.iter().find(|hub| hub.id == id).map_or(Link::AirGap, Link::of)))
+    Ok((id, body.hubs.iter().find(|hub| hub.id == id).map_or(PartnerLinkKind::AirGap, PartnerLinkKind::of)))
 }
 
 fn parse_ceiling(text: &str) -> Result<Tlp, PkiError> {

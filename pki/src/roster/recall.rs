@@ -18,7 +18,7 @@ pub(super) fn warning(known: &Partner, new: &Partners, body: &RosterBody) -> Opt
     if partner.hub == known.hub {
         return None;
     }
-    Some(match can_recall(known.hub, partner, body) {
+    Some(match can_process_withdrawals(known.hub, partner, body) {
         true => {
             let old = domain(known.hub, body);
             format!("! only {old} can withdraw what it imported from `{name}`: keep it, its role and its transfers")
@@ -37,7 +37,10 @@ pub(super) fn warnings_about_replaced_hubs(chain: &RosterChain, new: &Partners, 
             let Some((was, is)) = current.of_consortium(consortium).zip(new.of_consortium(consortium)) else {
                 continue;
             };
-            if was.hub != *hub && can_recall(*hub, was, before.body()) && !can_recall(*hub, is, body) {
+            if was.hub != *hub
+                && can_process_withdrawals(*hub, was, before.body())
+                && !can_process_withdrawals(*hub, is, body)
+            {
                 lines.insert(ends_at(*hub, &is.name, body));
             }
         }
@@ -45,7 +48,7 @@ pub(super) fn warnings_about_replaced_hubs(chain: &RosterChain, new: &Partners, 
     lines
 }
 
-fn can_recall(hub: HubId, partner: &Partner, body: &RosterBody) -> bool {
+fn can_process_withdrawals(hub: HubId, partner: &Partner, body: &RosterBody) -> bool {
     Partner { hub, ..partner.clone() }.check(body).is_ok()
 }
 

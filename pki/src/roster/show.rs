@@ -8,21 +8,21 @@ use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use serde_json::{Value, json};
 
 use super::arguments::{MembersArguments, ShowArguments, VerifyArguments};
-use super::suspended::Suspended;
+use super::suspended::SuspendedHubs;
 use super::{partners, words};
 use crate::error::PkiError;
-use crate::report::Report;
+use crate::report::CommandReport;
 use crate::{clock, files, membership};
 
-pub(super) fn show(arguments: &MembersArguments, exchange: Option<&Path>) -> Result<Report, PkiError> {
+pub(super) fn show(arguments: &MembersArguments, exchange: Option<&Path>) -> Result<CommandReport, PkiError> {
     let chain = open(&arguments.chain)?;
     let folders: Vec<_> = [files::parent(&arguments.chain.roster)].into_iter().chain(exchange).collect();
-    let suspended = Suspended::find(&chain, &arguments.suspension, &folders)?;
+    let suspended = SuspendedHubs::find(&chain, &arguments.suspension, &folders)?;
     let mut lines = words::describe(&chain, &suspended, clock::now());
     if arguments.chain.consortium.is_none() {
         lines.push("  note: internally consistent; pass --consortium to verify that it is yours".to_owned());
     }
-    Ok(Report::new(lines, to_json(&chain, &suspended, clock::now())))
+    Ok(CommandReport::new(lines, to_json(&chain, &suspended, clock::now())))
 }
 
 /// Verifies a chain, against the consortium id if one was given.
@@ -41,7 +41,7 @@ pub(super) fn signed_by(roster: &VerifiedRoster) -> String {
     format!("signed by {}", signers(roster).join(", "))
 }
 
-pub(super) fn verify(arguments: &VerifyArguments) -> Result<Report, PkiError> {
+pub(super) fn verify(arguments: &VerifyArguments) -> Result<CommandReport, PkiError> {
     let chain = membership::verify(&arguments.roster, &membership::parse_id(&arguments.consortium)?)?;
     let mut lines = Vec::new();
     for roster in chain.iter() {
@@ -50,10 +50,10 @@ pub(super) fn verify(arguments: &VerifyArguments) -> Result<Report, PkiError> {
     let current = chain.current();
     let word = words::validity_word(current.validity(clock::now()));
     lines.push(format!("The chain verifies; version {} is {word}.", current.version()));
-    Ok(Report::new(lines, to_json(&chain, &Suspended::default(), clock::now())))
+    Ok(CommandReport::new(lines, to_json(&chain, &SuspendedHubs::default(), clock::now())))
 }
 
-pub(crate) fn to_json(chain: &RosterChain, suspended: &Suspended, now: UnixSeconds) -> Value {
+pub(crate) fn to_json(chain: &RosterChain, suspended: &SuspendedHubs, now: UnixSeconds) -> Value {
     let roster: &VerifiedRoster = &chain.current();
     let hub = |hub: &cresset_protocol::membership::roster::HubEntry| {
         json!({

@@ -10,18 +10,18 @@ use serde_json::json;
 
 use super::arguments::SignArguments;
 use super::changes;
-use super::opened::{self, OpenedGroup};
+use super::opened::{self, GroupChangeReview};
 use crate::error::PkiError;
 use crate::keyholder::Keyholder;
-use crate::report::Report;
+use crate::report::CommandReport;
 use crate::{clock, consent, encryption_key, files, membership, newest, officer, packet};
 
 /// A proposal as it was shown to the officer.
-pub(crate) struct Presented {
+pub(crate) struct ReviewedProposal {
     body: RosterBody,
     digest: RosterDigest,
     changes: Vec<String>,
-    groups: Vec<OpenedGroup>,
+    groups: Vec<GroupChangeReview>,
 }
 
 /// Checks a body and the officer's right to sign it, and shows on stderr everything that it changes.
@@ -30,31 +30,31 @@ pub(crate) fn present(
     holder: &Keyholder,
     bytes: &[u8],
     is_rescue: bool,
-) -> Result<Presented, PkiError> {
+) -> Result<ReviewedProposal, PkiError> {
     // While a roster conflict is unresolved, the officers of the preceding version decide.
     let prev = chain.effective();
     newest::check(holder, chain)?;
     let body = chain.check_unsigned(bytes, clock::now())?;
     let digest = roster_digest(bytes);
-    officer::check_seat_among(holder, if is_rescue { &body.officers } else { &prev.body().officers })?;
+    officer::check_is_among_officers(holder, if is_rescue { &body.officers } else { &prev.body().officers })?;
     let changes = changes::proposed(chain, &body, bytes);
     let groups = opened_groups(holder, &prev, &body)?;
     show(&body, digest, &changes);
-    groups.iter().flat_map(OpenedGroup::lines).for_each(|line| eprintln!("  {line}"));
+    groups.iter().flat_map(GroupChangeReview::lines).for_each(|line| eprintln!("  {line}"));
     if let Some((hub, from)) = passed_changeover(prev.body(), &body, clock::now()) {
         eprintln!(
             "  warning: the log keys of hub {hub} change at {}, which has passed; its checkpoints are invalid until it receives this version",
             clock::words(from)
         );
     }
-    Ok(Presented { body, digest, changes, groups })
+    Ok(ReviewedProposal { body, digest, changes, groups })
 }
 
-pub(super) fn run(arguments: &SignArguments) -> Result<Report, PkiError> {
+pub(super) fn run(arguments: &SignArguments) -> Result<CommandReport, PkiError> {
     let chain = membership::load(&arguments.chain)?;
     let holder = Keyholder::open(&arguments.officer)?;
     let bytes = packet::read_body(&arguments.body)?;
-    let Presented { body, digest, changes, groups } = present(&chain, &holder, &bytes, arguments.rescue)?;
+    let ReviewedProposal { body, digest, changes, groups } = present(&chain, &holder, &bytes, arguments.rescue)?;
     consent::ask("Sign this version?", arguments.yes)?;
 
     let signature = officer::sign_roster(&holder, &chain.effective().consortium(), body.version, digest);
@@ -71,9 +71,9 @@ pub(super) fn run(arguments: &SignArguments) -> Result<Report, PkiError> {
     let json = json!({
         "role": signature.role, "version": body.version.0, "digest": digest.to_string(), "issued": body.issued.0,
         "expires": body.expires.0, "changes": changes,
-        "groups": groups.iter().map(OpenedGroup::to_json).collect::<Vec<_>>(), "file": out,
+        "groups": groups.iter().map(GroupChangeReview::to_json).collect::<Vec<_>>(), "file": out,
     });
-    Ok(Report::new(vec![line, format!("  written to {}", out.display())], json))
+    Ok(CommandReport::new(vec![line, format!("  written to {}", out.display())], json))
 }
 
 /// Shows on stderr what is about to be signed.
@@ -84,7 +84,11 @@ pub(super) fn show(body: &RosterBody, digest: RosterDigest, changes: &[String]) 
 }
 
 /// Decrypts the changed groups. Unwraps the encryption key only if a group has changed.
-fn opened_groups(holder: &Keyholder, prev: &VerifiedRoster, body: &RosterBody) -> Result<Vec<OpenedGroup>, PkiError> {
+fn opened_groups(
+    holder: &Keyholder,
+    prev: &VerifiedRoster,
+    body: &RosterBody,
+) -> Result<Vec<GroupChangeReview>, PkiError> {
     if body.groups == prev.body().groups {
         return Ok(Vec::new());
     }

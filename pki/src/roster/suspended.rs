@@ -16,12 +16,12 @@ use crate::{clock, files};
 
 /// The suspensions in force, evaluated by the same rules as at a hub.
 #[derive(Default)]
-pub(crate) struct Suspended {
+pub(crate) struct SuspendedHubs {
     by_officer: BTreeMap<HubId, SuspensionBody>,
     by_twins: Vec<HubId>,
 }
 
-impl Suspended {
+impl SuspendedHubs {
     /// Reads the named files, which must verify, and every valid suspension in the folders.
     pub(crate) fn find(chain: &RosterChain, named: &[PathBuf], folders: &[&Path]) -> Result<Self, PkiError> {
         let now = clock::now();

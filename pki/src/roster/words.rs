@@ -2,14 +2,14 @@
 
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::RosterChain;
-use cresset_protocol::membership::snapshot::Validity;
+use cresset_protocol::membership::snapshot::RosterValidity;
 
 use super::partners;
-use super::suspended::Suspended;
+use super::suspended::SuspendedHubs;
 use crate::clock;
 use crate::request::custody;
 
-pub(crate) fn describe(chain: &RosterChain, suspended: &Suspended, now: UnixSeconds) -> Vec<String> {
+pub(crate) fn describe(chain: &RosterChain, suspended: &SuspendedHubs, now: UnixSeconds) -> Vec<String> {
     let roster = chain.current();
     let body = roster.body();
     let roles: Vec<_> = body.officers.iter().map(|officer| officer.role.as_str()).collect();
@@ -56,10 +56,10 @@ pub(crate) fn describe(chain: &RosterChain, suspended: &Suspended, now: UnixSeco
     lines
 }
 
-pub(crate) fn validity_word(validity: Validity) -> &'static str {
+pub(crate) fn validity_word(validity: RosterValidity) -> &'static str {
     match validity {
-        Validity::Current => "in force",
-        Validity::Grace => "expired, in grace",
-        Validity::Expired => "expired",
+        RosterValidity::Current => "in force",
+        RosterValidity::Grace => "expired, in grace",
+        RosterValidity::Expired => "expired",
     }
 }

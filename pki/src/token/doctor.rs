@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use cresset_token::{Check, Examination, TokenSelector, Verdict};
+use cresset_token::{TokenCheck, TokenCheckStatus, TokenDiagnostics, TokenSelector};
 use serde_json::json;
 
 use super::read_pin;
 use crate::error::PkiError;
-use crate::report::Report;
+use crate::report::CommandReport;
 
 #[derive(Debug, Args)]
 pub(crate) struct TokenDoctorArguments {
@@ -32,34 +32,34 @@ pub(crate) struct TokenDoctorArguments {
     no_login: bool,
 }
 
-pub(super) fn run(arguments: &TokenDoctorArguments) -> Result<Report, PkiError> {
+pub(super) fn run(arguments: &TokenDoctorArguments) -> Result<CommandReport, PkiError> {
     let token = arguments.label.clone().map(TokenSelector::Label).or(arguments.slot.map(TokenSelector::Slot));
     let profile = arguments.profile.clone();
-    let examination = Examination::begin(&arguments.module, token, profile)?;
+    let examination = TokenDiagnostics::begin(&arguments.module, token, profile)?;
     let mut checks = examination.look()?;
     // Do not ask for a PIN if the token would reject it or a failed login could lock it.
-    let may_log_in = checks.iter().any(|check| check.check == "pin" && check.verdict != Verdict::Fail);
+    let may_log_in = checks.iter().any(|check| check.check == "pin" && check.verdict != TokenCheckStatus::Fail);
     if may_log_in && !arguments.no_login {
         let pin = read_pin(arguments.pin_file.as_deref(), &format!("the token with {}", examination.token()))?;
         checks.extend(examination.try_out(pin));
     }
-    let is_tried = checks.iter().any(|check| check.check == "login" && check.verdict == Verdict::Ok);
-    let verdict = Suitability::of(&checks, is_tried);
+    let is_tried = checks.iter().any(|check| check.check == "login" && check.verdict == TokenCheckStatus::Ok);
+    let verdict = TokenSuitability::of(&checks, is_tried);
     let settings = settings(&arguments.module, examination.token(), arguments.profile.as_deref(), &checks);
 
     let mut lines: Vec<String> = checks.iter().flat_map(words).collect();
     lines.extend([String::new(), verdict.words().to_owned()]);
-    if verdict != Suitability::Unfit {
+    if verdict != TokenSuitability::Unfit {
         lines.extend(["For `[keys]` of a hub or `[keystore]` of an officer:".to_owned(), String::new()]);
         lines.extend(settings.lines().map(|line| format!("    {line}")));
     }
     let json = json!({ "checks": checks, "suitability": verdict.name(), "settings": settings });
-    let report = Report::new(lines, json);
-    Ok(if verdict == Suitability::Unfit { report.of_unfit_token() } else { report })
+    let report = CommandReport::new(lines, json);
+    Ok(if verdict == TokenSuitability::Unfit { report.of_unfit_token() } else { report })
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Suitability {
+enum TokenSuitability {
     /// The token can hold every key.
     Full,
     /// The token can hold all but the ML-DSA keys.
@@ -69,9 +69,9 @@ enum Suitability {
     Unfit,
 }
 
-impl Suitability {
-    fn of(checks: &[Check], is_tried: bool) -> Self {
-        if checks.iter().any(|check| check.verdict == Verdict::Fail) {
+impl TokenSuitability {
+    fn of(checks: &[TokenCheck], is_tried: bool) -> Self {
+        if checks.iter().any(|check| check.verdict == TokenCheckStatus::Fail) {
             Self::Unfit
         } else if !is_tried {
             Self::Untried
@@ -104,21 +104,21 @@ impl Suitability {
     }
 }
 
-fn needs_software_keys(checks: &[Check]) -> bool {
-    checks.iter().any(|check| check.check == "ml-dsa" && check.verdict != Verdict::Ok)
+fn needs_software_keys(checks: &[TokenCheck]) -> bool {
+    checks.iter().any(|check| check.check == "ml-dsa" && check.verdict != TokenCheckStatus::Ok)
 }
 
-fn words(check: &Check) -> Vec<String> {
+fn words(check: &TokenCheck) -> Vec<String> {
     let verdict = match check.verdict {
-        Verdict::Ok => "ok",
-        Verdict::Warn => "warn",
-        Verdict::Fail => "FAIL",
+        TokenCheckStatus::Ok => "ok",
+        TokenCheckStatus::Warn => "warn",
+        TokenCheckStatus::Fail => "FAIL",
     };
     let found = format!("{verdict:<5}{:<15}{}", check.check, check.finding);
     std::iter::once(found).chain(check.remedy.map(|remedy| format!("{:<20}-> {remedy}", ""))).collect()
 }
 
-fn settings(module: &Path, token: &TokenSelector, profile: Option<&str>, checks: &[Check]) -> String {
+fn settings(module: &Path, token: &TokenSelector, profile: Option<&str>, checks: &[TokenCheck]) -> String {
     let token = match token {
         TokenSelector::Label(label) => format!("label = {label:?}"),
         TokenSelector::Slot(slot) => format!("slot = {slot}"),

@@ -16,7 +16,7 @@ use crate::issuing::{self, PEM_BYTES_MAX};
 use crate::{clock, crl, files};
 
 /// Something that needs action by a date.
-pub(super) struct Expiry {
+pub(super) struct ExpiryReminder {
     pub(super) at: UnixSeconds,
     pub(super) what: String,
     /// Who does what about it.
@@ -25,7 +25,7 @@ pub(super) struct Expiry {
     notice_days: u64,
 }
 
-impl Expiry {
+impl ExpiryReminder {
     pub(super) fn is_due(&self, now: UnixSeconds) -> bool {
         self.at.0 < now.0.saturating_add(self.notice_days * DAY)
     }
@@ -40,10 +40,10 @@ impl Expiry {
 }
 
 /// Earliest first.
-pub(super) fn all(workdir: &Workdir, roster: &VerifiedRoster) -> Result<Vec<Expiry>, PkiError> {
+pub(super) fn all(workdir: &Workdir, roster: &VerifiedRoster) -> Result<Vec<ExpiryReminder>, PkiError> {
     let mut all = Vec::new();
     let mut add = |at, notice_days, what: String, remedy: &str| {
-        all.push(Expiry { at, what, remedy: remedy.to_owned(), notice_days });
+        all.push(ExpiryReminder { at, what, remedy: remedy.to_owned(), notice_days });
     };
     add(roster.body().expires, 30, "the roster".to_owned(), "an officer runs `cresset-pki roster next --renew`");
     for hub in roster.active_hubs() {

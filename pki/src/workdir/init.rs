@@ -10,7 +10,7 @@ use toml::{Table, Value};
 use super::{HOLDER_FILE, SETTINGS_FILE, Workdir, steps};
 use crate::error::PkiError;
 use crate::keyholder::Keyholder;
-use crate::report::Report;
+use crate::report::CommandReport;
 use crate::token::{self, NewToken};
 use crate::{ceremony, files};
 
@@ -44,7 +44,7 @@ pub(crate) struct InitArguments {
     consortium: Option<String>,
 }
 
-pub(crate) fn run(arguments: &InitArguments) -> Result<Report, PkiError> {
+pub(crate) fn run(arguments: &InitArguments) -> Result<CommandReport, PkiError> {
     if !is_role(&arguments.role) {
         return Err(PkiError::BadValue {
             what: "role (lower-case letters, digits, hyphens)",
@@ -55,7 +55,7 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<Report, PkiError> {
     if let Some(other) = Workdir::find()?.filter(|other| other.role != workdir.role) {
         return Err(PkiError::OtherWorkdir(format!("`{}`", other.role)));
     }
-    let id = arguments.consortium.as_deref().map(|text| workdir.told_id(text)).transpose()?;
+    let id = arguments.consortium.as_deref().map(|text| workdir.parse_trusted_id(text)).transpose()?;
     // Reject a mistyped id before saving it.
     if let Some(id) = id.filter(|_| workdir.shared_roster().exists()) {
         crate::membership::verify(&workdir.shared_roster(), &id)?;

@@ -65,7 +65,7 @@ impl Workdir {
     }
 
     /// A consortium id from the command line. Anybody may have written a file in the exchange folder, so those are refused.
-    fn told_id(&self, text: &str) -> Result<ConsortiumId, PkiError> {
+    fn parse_trusted_id(&self, text: &str) -> Result<ConsortiumId, PkiError> {
         match (Path::new(text).canonicalize(), self.exchange.canonicalize()) {
             (Ok(file), Ok(exchange)) if file.starts_with(&exchange) => Err(PkiError::IdFromExchange),
             _ => membership::parse_id(text),

@@ -7,12 +7,12 @@ use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::roster::RosterBody;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 
-use super::pending::{Pending, Proposal, Request};
+use super::pending::{PendingExchangeFiles, PendingJoinRequest, PendingRosterProposal};
 use crate::error::PkiError;
 use crate::keyholder::Keyholder;
-use crate::packet::{Packet, SignedProposal};
-use crate::request::Decision;
-use crate::review::Document;
+use crate::packet::{OfficerPacket, SignedProposal};
+use crate::request::OfficerDecision;
+use crate::review::EvidenceDocument;
 use crate::{clock, consent, files, officer, request, review, roster};
 
 pub(super) struct OfficerSteps<'a> {
@@ -24,7 +24,11 @@ pub(super) struct OfficerSteps<'a> {
 
 impl OfficerSteps<'_> {
     /// Reviews each request that waits for this officer, and approves those that the officer confirms.
-    pub(super) fn approve(&mut self, pending: &mut Pending, evidence: &[Document]) -> Result<(), PkiError> {
+    pub(super) fn approve(
+        &mut self,
+        pending: &mut PendingExchangeFiles,
+        evidence: &[EvidenceDocument],
+    ) -> Result<(), PkiError> {
         let Ok(roster) = self.chain.settled() else { return Ok(()) };
         let role = self.holder.role()?;
         for at in 0..pending.requests.len() {
@@ -38,7 +42,12 @@ impl OfficerSteps<'_> {
             if !review.is_fit {
                 self.done.push(format!("Not approved: {name} fails a check."));
             } else if consent::agrees(&format!("Did {name} read you this digest, and do you approve?")) {
-                open.decisions.push(request::sign(self.holder, self.chain, &open.applicant, Decision::approval())?);
+                open.decisions.push(request::sign(
+                    self.holder,
+                    self.chain,
+                    &open.applicant,
+                    OfficerDecision::approval(),
+                )?);
                 self.done.push(format!("Approved {name}."));
                 self.write_packet(pending)?;
             }
@@ -47,7 +56,7 @@ impl OfficerSteps<'_> {
     }
 
     /// Offers the proposals of the folder for signing. If there is none, offers one that admits the approved requests.
-    pub(super) fn sign(&mut self, pending: &mut Pending) -> Result<(), PkiError> {
+    pub(super) fn sign(&mut self, pending: &mut PendingExchangeFiles) -> Result<(), PkiError> {
         let role = self.holder.role()?;
         let roster = self.chain.effective();
         if pending
@@ -99,7 +108,7 @@ impl OfficerSteps<'_> {
         Ok(())
     }
 
-    fn propose(&mut self, requests: &[Request]) -> Result<Option<Proposal>, PkiError> {
+    fn propose(&mut self, requests: &[PendingJoinRequest]) -> Result<Option<PendingRosterProposal>, PkiError> {
         let Ok(roster) = self.chain.settled() else { return Ok(None) };
         let approved: Vec<_> = requests.iter().filter(|request| request.is_approved(&roster)).collect();
         let mut body = roster::draft(self.chain, roster::LIFE_DAYS);
@@ -118,23 +127,28 @@ impl OfficerSteps<'_> {
             }
         }
         let bytes = roster::encode_next(self.chain, &body)?;
-        Ok(is_changed.then(|| Proposal { digest: roster_digest(&bytes), bytes, body, signatures: Default::default() }))
+        Ok(is_changed.then(|| PendingRosterProposal {
+            digest: roster_digest(&bytes),
+            bytes,
+            body,
+            signatures: Default::default(),
+        }))
     }
 
     /// Written after each signature: a later failure must not lose one that the signing journal has recorded.
-    fn write_packet(&self, pending: &Pending) -> Result<(), PkiError> {
+    fn write_packet(&self, pending: &PendingExchangeFiles) -> Result<(), PkiError> {
         let role = self.holder.role()?;
         let decisions = pending.requests.iter().flat_map(|request| &request.decisions);
         let own = decisions.filter(|(body, _)| body.role == role).map(|(_, decision)| decision.clone()).collect();
         let signed = pending.proposals.iter().find_map(|proposal| {
             Some(SignedProposal { signature: proposal.signatures.get(role)?.clone(), body: proposal.bytes.clone() })
         });
-        files::write(self.packet, &codec::encode(&Packet::new(own, signed)))
+        files::write(self.packet, &codec::encode(&OfficerPacket::new(own, signed)))
     }
 }
 
 /// Names the new members in `body` that do not exactly match an approved request.
-fn unapproved(body: &RosterBody, roster: &VerifiedRoster, requests: &[Request]) -> Vec<String> {
+fn unapproved(body: &RosterBody, roster: &VerifiedRoster, requests: &[PendingJoinRequest]) -> Vec<String> {
     let mut approved = roster.body().clone();
     // Ignore errors: an unapproved request adds no member, so it is reported below.
     requests.iter().for_each(|request| drop(request.admit(roster, &mut approved)));

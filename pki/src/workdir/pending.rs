@@ -8,47 +8,47 @@ use cresset_crypto::Verifier;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, RosterDigest};
 use cresset_protocol::limits::{ENROLMENT_BYTES_MAX, ROSTER_BYTES_MAX, STATEMENT_BYTES_MAX};
-use cresset_protocol::membership::approval::{Approval, ApprovalBody, Verdict};
+use cresset_protocol::membership::approval::{Approval, ApprovalBody, ApprovalVerdict};
 use cresset_protocol::membership::associate::AssociateRequest;
 use cresset_protocol::membership::digest::{p384_spki_digest, roster_digest, roster_signing_bytes};
 use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest};
 use cresset_protocol::membership::renewal::{RenewalBody, RenewalRequest};
 use cresset_protocol::membership::roster::{HubEntry, RosterBody, RosterSignature};
-use cresset_protocol::membership::welcome::Welcome;
+use cresset_protocol::membership::welcome::WelcomeBundle;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 
 use crate::applicant::{self, Applicant};
 use crate::error::PkiError;
-use crate::packet::{PACKET_BYTES_MAX, Packet};
+use crate::packet::{OfficerPacket, PACKET_BYTES_MAX};
 use crate::{clock, files};
 
 /// Maximum number of competing proposals to consider. Normally there is one.
 const PROPOSALS_MAX: usize = 8;
 
 #[derive(Default)]
-pub(super) struct Pending {
+pub(super) struct PendingExchangeFiles {
     /// Requests of hubs and associates that are not in the roster.
-    pub(super) requests: Vec<Request>,
+    pub(super) requests: Vec<PendingJoinRequest>,
     /// Bodies for the next version.
-    pub(super) proposals: Vec<Proposal>,
+    pub(super) proposals: Vec<PendingRosterProposal>,
     /// Enrolment requests of hubs that are now active in the roster.
-    pub(super) admitted: Vec<Admitted>,
+    pub(super) admitted: Vec<AdmittedHubRequest>,
     /// Renewal requests of members.
-    pub(super) renewals: Vec<Renewal>,
+    pub(super) renewals: Vec<PendingRenewalRequest>,
     /// Hubs for which the folder holds a welcome file.
     pub(super) welcomed: BTreeSet<HubId>,
     /// Files that were left out, and why.
     pub(super) warnings: Vec<String>,
 }
 
-pub(super) struct Request {
+pub(super) struct PendingJoinRequest {
     pub(super) path: PathBuf,
     pub(super) bytes: Vec<u8>,
     pub(super) applicant: Applicant,
     pub(super) decisions: Vec<(ApprovalBody, Approval)>,
 }
 
-pub(super) struct Proposal {
+pub(super) struct PendingRosterProposal {
     pub(super) bytes: Vec<u8>,
     pub(super) body: RosterBody,
     pub(super) digest: RosterDigest,
@@ -56,13 +56,13 @@ pub(super) struct Proposal {
     pub(super) signatures: BTreeMap<String, RosterSignature>,
 }
 
-pub(super) struct Admitted {
+pub(super) struct AdmittedHubRequest {
     pub(super) path: PathBuf,
     pub(super) bytes: Vec<u8>,
     pub(super) body: EnrolmentBody,
 }
 
-pub(super) struct Renewal {
+pub(super) struct PendingRenewalRequest {
     pub(super) path: PathBuf,
     pub(super) domain: String,
     pub(super) body: RenewalBody,
@@ -70,7 +70,7 @@ pub(super) struct Renewal {
     pub(super) has_new_keys: bool,
 }
 
-impl Pending {
+impl PendingExchangeFiles {
     pub(super) fn read(folder: &Path, chain: &RosterChain) -> Result<Self, PkiError> {
         let roster = chain.effective();
         let mut pending = Self::default();
@@ -79,7 +79,7 @@ impl Pending {
         for path in files::list(folder, PACKET_BYTES_MAX)? {
             let mut sort = || -> Result<(), PkiError> {
                 let bytes = files::read(&path, PACKET_BYTES_MAX)?;
-                if let Some(packet) = Packet::from_bytes(&bytes) {
+                if let Some(packet) = OfficerPacket::from_bytes(&bytes) {
                     decisions.extend(packet.decisions.into_iter().map(|decision| (path.clone(), decision)));
                     let Some(signed) = packet.signed else { return Ok(()) };
                     signatures.push(signed.signature);
@@ -93,7 +93,9 @@ impl Pending {
                     Some(FileKind::RosterProposal) => pending.add_proposal(bytes, chain)?,
                     Some(FileKind::Approval) => decisions.push((path.clone(), Approval::from_bytes(&bytes)?)),
                     Some(FileKind::RosterSignature) => signatures.push(codec::decode(&bytes, STATEMENT_BYTES_MAX)?),
-                    Some(FileKind::Welcome) => pending.welcomed.extend(Welcome::from_bytes(&bytes).map(|one| one.hub)),
+                    Some(FileKind::Welcome) => {
+                        pending.welcomed.extend(WelcomeBundle::from_bytes(&bytes).map(|one| one.hub))
+                    }
                     _ => {}
                 }
                 Ok(())
@@ -132,7 +134,7 @@ impl Pending {
                 let is_listed = roster.is_active(&hub.id) && hub.tls_keys.contains(&p384_spki_digest(&body.tls_key));
                 let is_new = !self.admitted.iter().any(|other| other.body.hub == hub.id);
                 if is_listed && is_new && applicant::hub(&bytes, &roster.consortium(), clock::now()).is_ok() {
-                    self.admitted.push(Admitted { path: path.to_owned(), bytes, body });
+                    self.admitted.push(AdmittedHubRequest { path: path.to_owned(), bytes, body });
                 }
                 return Ok(());
             }
@@ -140,7 +142,7 @@ impl Pending {
         let applicant = Applicant::read(&bytes, &roster.consortium())?;
         applicant.check_against(&roster)?;
         if !self.requests.iter().any(|other| other.applicant.digest() == applicant.digest()) {
-            self.requests.push(Request { path: path.to_owned(), bytes, applicant, decisions: Vec::new() });
+            self.requests.push(PendingJoinRequest { path: path.to_owned(), bytes, applicant, decisions: Vec::new() });
         }
         Ok(())
     }
@@ -151,7 +153,12 @@ impl Pending {
         let Ok(body) = request.authenticate(roster, clock::now(), &Verifier) else { return };
         let Some(hub) = roster.hub(&body.hub) else { return };
         let has_new_keys = asks_for_new_keys(&body, hub) && request.check(roster, clock::now(), &Verifier).is_ok();
-        self.renewals.push(Renewal { path: path.to_owned(), domain: hub.domain.clone(), body, has_new_keys });
+        self.renewals.push(PendingRenewalRequest {
+            path: path.to_owned(),
+            domain: hub.domain.clone(),
+            body,
+            has_new_keys,
+        });
     }
 
     fn add_proposal(&mut self, bytes: Vec<u8>, chain: &RosterChain) -> Result<(), PkiError> {
@@ -164,7 +171,7 @@ impl Pending {
             return Err(PkiError::TooMany { what: "proposals for the next version", max: PROPOSALS_MAX });
         }
         let body = chain.check_unsigned(&bytes, clock::now())?;
-        self.proposals.push(Proposal { bytes, body, digest, signatures: BTreeMap::new() });
+        self.proposals.push(PendingRosterProposal { bytes, body, digest, signatures: BTreeMap::new() });
         Ok(())
     }
 
@@ -179,15 +186,15 @@ impl Pending {
     }
 }
 
-impl Request {
+impl PendingJoinRequest {
     pub(super) fn approved_by(&self) -> BTreeSet<&str> {
-        let approvals = self.decisions.iter().filter(|(body, _)| body.verdict == Verdict::Approve);
+        let approvals = self.decisions.iter().filter(|(body, _)| body.verdict == ApprovalVerdict::Approve);
         approvals.map(|(body, _)| body.role.as_str()).collect()
     }
 
     /// One rejection stops a request.
     pub(super) fn rejection(&self) -> Option<&ApprovalBody> {
-        self.decisions.iter().map(|(body, _)| body).find(|body| body.verdict == Verdict::Reject)
+        self.decisions.iter().map(|(body, _)| body).find(|body| body.verdict == ApprovalVerdict::Reject)
     }
 
     /// Whether a quorum has approved and nobody has rejected.
@@ -204,7 +211,7 @@ impl Request {
     }
 }
 
-impl Proposal {
+impl PendingRosterProposal {
     /// Adds the signature if it is an officer's over this body. The directory may also hold signatures of earlier versions.
     pub(super) fn add_signature(&mut self, signature: &RosterSignature, roster: &VerifiedRoster) {
         let message = roster_signing_bytes(&roster.consortium(), self.body.version, &self.digest);

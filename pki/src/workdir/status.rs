@@ -9,31 +9,31 @@ use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use serde::Serialize;
 use serde_json::json;
 
-use super::pending::{Pending, Request};
+use super::pending::{PendingExchangeFiles, PendingJoinRequest};
 use super::{Workdir, expiry};
 use crate::authority::HUB_DAYS;
-use crate::ceremony::{self, ISSUING, Progress};
+use crate::ceremony::{self, CeremonyProgress, ISSUING};
 use crate::certificate::not_after;
 use crate::clock::DAY;
 use crate::error::PkiError;
-use crate::report::Report;
-use crate::roster::Suspended;
+use crate::report::CommandReport;
+use crate::roster::SuspendedHubs;
 use crate::{clock, files, issuing, roster};
 
 const CONTINUE: &str = "cresset-pki continue";
 /// Expiry dates shown in text output. Due dates are always shown, and `--json` lists all.
 const DATES_SHOWN: usize = 8;
 
-pub(crate) fn run() -> Result<Report, PkiError> {
+pub(crate) fn run() -> Result<CommandReport, PkiError> {
     let workdir = Workdir::require()?;
     let chain = workdir.chain()?;
     let now = clock::now();
-    let outlook = Outlook::of(&workdir, chain.as_ref())?;
+    let outlook = TaskOverview::of(&workdir, chain.as_ref())?;
     let mut lines = vec![format!("You are `{}`.", workdir.role)];
     let mut members = None;
     let mut dates = Vec::new();
     if let Some(chain) = &chain {
-        let suspended = Suspended::find(chain, &[], &[&workdir.exchange, Path::new(".")])?;
+        let suspended = SuspendedHubs::find(chain, &[], &[&workdir.exchange, Path::new(".")])?;
         lines.extend(roster::describe(chain, &suspended, now));
         members = Some(roster::to_json(chain, &suspended, now));
         let all = expiry::all(&workdir, &chain.effective())?;
@@ -48,26 +48,26 @@ pub(crate) fn run() -> Result<Report, PkiError> {
         "role": workdir.role, "roster": members, "expiry": dates, "waiting": outlook.waiting,
         "warnings": outlook.warnings, "next": outlook.next,
     });
-    Ok(Report::new(lines, json))
+    Ok(CommandReport::new(lines, json))
 }
 
 /// The pending tasks and this key holder's next command.
 #[derive(Default)]
-pub(super) struct Outlook {
-    pub(super) waiting: Vec<Waiting>,
+pub(super) struct TaskOverview {
+    pub(super) waiting: Vec<KeyholderTask>,
     pub(super) warnings: Vec<String>,
     pub(super) next: Option<String>,
 }
 
 #[derive(Serialize)]
-pub(super) struct Waiting {
+pub(super) struct KeyholderTask {
     what: String,
     /// Roles that can act.
     who: Vec<String>,
     command: Option<String>,
 }
 
-impl Outlook {
+impl TaskOverview {
     pub(super) fn of(workdir: &Workdir, chain: Option<&RosterChain>) -> Result<Self, PkiError> {
         let mut outlook = Self::default();
         match chain {
@@ -93,7 +93,7 @@ impl Outlook {
     }
 
     fn wait(&mut self, what: String, who: Vec<String>, command: Option<&str>) {
-        self.waiting.push(Waiting { what, who, command: command.map(str::to_owned) });
+        self.waiting.push(KeyholderTask { what, who, command: command.map(str::to_owned) });
     }
 
     fn add_founding(&mut self, workdir: &Workdir) -> Result<(), PkiError> {
@@ -101,7 +101,7 @@ impl Outlook {
         let folder = files::shown(&workdir.exchange);
         let is_confirmed = super::consortium()?.is_some();
         match ceremony::progress(&workdir.exchange)? {
-            Some(Progress { name, waiting: Some((what, who)), is_first_step })
+            Some(CeremonyProgress { name, waiting: Some((what, who)), is_first_step })
                 if is_confirmed || !workdir.shared_roster().exists() =>
             {
                 let is_new = is_first_step && !who.contains(&workdir.role);
@@ -125,7 +125,7 @@ impl Outlook {
 
     fn add_pending(&mut self, workdir: &Workdir, chain: &RosterChain) -> Result<(), PkiError> {
         let roster = chain.effective();
-        let pending = Pending::read(&workdir.exchange, chain)?;
+        let pending = PendingExchangeFiles::read(&workdir.exchange, chain)?;
         let officers = others(&roster, &BTreeSet::new());
         if chain.is_disputed() {
             let what = "two conflicting rosters were signed; the next version must resolve them".to_owned();
@@ -164,7 +164,7 @@ impl Outlook {
         Ok(())
     }
 
-    fn add_request(&mut self, request: &Request, roster: &VerifiedRoster, can_propose: bool) {
+    fn add_request(&mut self, request: &PendingJoinRequest, roster: &VerifiedRoster, can_propose: bool) {
         let name = request.applicant.name();
         let approved = request.approved_by();
         if let Some(rejection) = request.rejection() {

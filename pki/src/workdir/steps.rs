@@ -9,7 +9,7 @@ use cresset_protocol::membership::roster::SignedRoster;
 use serde_json::json;
 
 use super::officer_steps::OfficerSteps;
-use super::pending::Pending;
+use super::pending::PendingExchangeFiles;
 use super::status::{self, needs_certificate};
 use super::{HOLDER_FILE, Workdir};
 use crate::ceremony::{self, ISSUING, ROSTER_FILE};
@@ -17,8 +17,8 @@ use crate::error::PkiError;
 use crate::issuing::{AuthorityArguments, IssuingAuthority};
 use crate::keyholder::Keyholder;
 use crate::packet::PACKET_BYTES_MAX;
-use crate::report::Report;
-use crate::review::Document;
+use crate::report::CommandReport;
+use crate::review::EvidenceDocument;
 use crate::{clock, files, issue, membership};
 
 #[derive(Debug, Args)]
@@ -31,11 +31,11 @@ pub(crate) struct ContinueArguments {
     consortium: Option<String>,
 }
 
-pub(crate) fn run(arguments: &ContinueArguments) -> Result<Report, PkiError> {
+pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport, PkiError> {
     let workdir = Workdir::require()?;
-    let evidence = Document::read_all(&arguments.evidence)?;
+    let evidence = EvidenceDocument::read_all(&arguments.evidence)?;
     if let Some(text) = &arguments.consortium {
-        let id = workdir.told_id(text)?;
+        let id = workdir.parse_trusted_id(text)?;
         // Reject a mistyped id before saving it.
         if workdir.shared_roster().exists() {
             membership::verify(&workdir.shared_roster(), &id)?;
@@ -51,7 +51,7 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<Report, PkiError> {
         // Record the newest version: the issuing service reads the shared file, which a stale copy could replace.
         crate::newest::check(&holder, &chain)?;
     }
-    let mut pending = Pending::read(&workdir.exchange, &chain)?;
+    let mut pending = PendingExchangeFiles::read(&workdir.exchange, &chain)?;
     let packet = workdir.exchange.join(format!("{}.packet", workdir.role));
     let before = files::read(&packet, PACKET_BYTES_MAX).ok();
     if chain.effective().body().officers.iter().any(|officer| officer.role == workdir.role) {
@@ -91,14 +91,14 @@ pub(super) fn found(workdir: &Workdir, holder: &Keyholder, done: &mut Vec<String
 }
 
 /// Reports completed and pending steps.
-pub(super) fn report(workdir: &Workdir, done: Vec<String>) -> Result<Report, PkiError> {
-    let outlook = status::Outlook::of(workdir, workdir.chain()?.as_ref())?;
+pub(super) fn report(workdir: &Workdir, done: Vec<String>) -> Result<CommandReport, PkiError> {
+    let outlook = status::TaskOverview::of(workdir, workdir.chain()?.as_ref())?;
     let json = json!({ "done": done, "waiting": outlook.waiting, "warnings": outlook.warnings, "next": outlook.next });
-    Ok(Report::new([done, outlook.lines()].concat(), json))
+    Ok(CommandReport::new([done, outlook.lines()].concat(), json))
 }
 
 /// Adds the proposal that a quorum has signed to the chain.
-fn assemble(chain: &mut RosterChain, pending: &Pending) -> Result<bool, PkiError> {
+fn assemble(chain: &mut RosterChain, pending: &PendingExchangeFiles) -> Result<bool, PkiError> {
     let roster = chain.effective();
     let mut signed = pending.proposals.iter().filter(|proposal| proposal.has_quorum(&roster));
     let Some(proposal) = signed.next() else { return Ok(false) };
@@ -125,7 +125,7 @@ fn share(workdir: &Workdir) -> Result<(), PkiError> {
 /// Issues the first certificate of each hub that the roster has admitted.
 fn welcome(workdir: &Workdir, chain: &RosterChain, done: &mut Vec<String>) -> Result<(), PkiError> {
     let mut waiting = Vec::new();
-    for admitted in Pending::read(&workdir.exchange, chain)?.admitted {
+    for admitted in PendingExchangeFiles::read(&workdir.exchange, chain)?.admitted {
         if needs_certificate(&admitted.body.hub, admitted.body.created)? {
             waiting.push(admitted);
         }

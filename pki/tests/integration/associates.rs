@@ -7,7 +7,7 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::{ConsortiumId, HubId, UnixSeconds};
 use cresset_protocol::limits::ROSTER_BYTES_MAX;
 use cresset_protocol::membership::associate::{AssociateRequest, AssociateRole};
-use cresset_protocol::membership::contacts::{Contact, ContactCard, ContactDirectory, DirectoryCopy};
+use cresset_protocol::membership::contacts::{Contact, ContactCard, ContactDirectory, SealedContactDirectory};
 use cresset_protocol::membership::roster::RosterBody;
 use cresset_protocol::suite::Suite;
 
@@ -91,9 +91,9 @@ fn a_coordinator_opens_the_contacts_that_a_hub_copied_for_it() {
     let from = HubId([1; 16]);
     let directory = ContactDirectory { cards: vec![(from, ContactCard { confirmed: now(), contacts: vec![contact] })] };
     let copy = |to: &str, consortium: &ConsortiumId, key| {
-        let info = DirectoryCopy::info(Suite::Hybrid2026, consortium, &from, to);
+        let info = SealedContactDirectory::info(Suite::Hybrid2026, consortium, &from, to);
         let sealed = hpke_seal(key, &info, &[], &directory.to_bytes()).unwrap();
-        DirectoryCopy { consortium: *consortium, from, to: to.to_owned(), sealed }.to_bytes()
+        SealedContactDirectory { consortium: *consortium, from, to: to.to_owned(), sealed }.to_bytes()
     };
     let open = |bytes: &[u8], code: i32| {
         fs::write(consortium.path("contacts.copy"), bytes).unwrap();

@@ -168,7 +168,7 @@ fn no_changed_transcript_verifies() {
         bytes[place] ^= 1 << (seed % 8);
         fs::write(&path, bytes).unwrap();
         let text = ceremony.run("verify folder/transcript.cbor --consortium folder/consortium.id", 9);
-        assert!(text.contains("error: "), "octet {place}: {text}");
+        assert!(text.contains("error: "), "byte {place}: {text}");
     }
 }
 

@@ -76,16 +76,16 @@ fn openssl_accepts_chain_and_revocation_list() {
 }
 
 /// A running issuing service.
-struct Desk(Child, SocketAddr);
+struct IssuingServiceProcess(Child, SocketAddr);
 
-impl Drop for Desk {
+impl Drop for IssuingServiceProcess {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-impl Desk {
+impl IssuingServiceProcess {
     fn open(consortium: &Consortium) -> Self {
         let address = SocketAddr::from(([127, 0, 0, 1], cresset_test_support::ports::take().unwrap()));
         let arguments = format!(
@@ -149,7 +149,7 @@ fn renewal(hub: &Hub, created: UnixSeconds) -> RenewalRequest {
 #[test]
 fn the_desk_serves_active_hubs_only() {
     let (consortium, hubs) = enrolled();
-    let desk = Desk::open(&consortium);
+    let desk = IssuingServiceProcess::open(&consortium);
     let request = renewal(&hubs[0], now());
     let (status, answer) = desk.certificates(&request);
     assert_eq!(status, 200, "{}", String::from_utf8_lossy(&answer));

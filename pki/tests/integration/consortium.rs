@@ -8,7 +8,7 @@ use cresset_protocol::codec;
 use cresset_protocol::limits::ROSTER_BYTES_MAX;
 use cresset_protocol::membership::group::StanzaRecipient;
 use cresset_protocol::membership::roster::{HubStatus, RosterBody, SignedRoster};
-use cresset_protocol::membership::welcome::{Welcome, WelcomeContent};
+use cresset_protocol::membership::welcome::{WelcomeBundle, WelcomeContent};
 use cresset_protocol::membership::{RosterChain, RosterFile};
 use cresset_protocol::suite::Suite;
 use sha2::{Digest, Sha256};
@@ -55,8 +55,8 @@ fn three_hubs_join_share_a_group_and_one_is_removed() {
     openssl(&consortium.path("."), verify);
     openssl(&consortium.path("."), &verify.replace("sslserver", "sslclient"));
 
-    let welcome = Welcome::from_bytes(&fs::read(consortium.path("at.welcome")).unwrap()).unwrap();
-    let info = Welcome::info(Suite::Hybrid2026, &welcome.consortium, &welcome.hub, &welcome.key);
+    let welcome = WelcomeBundle::from_bytes(&fs::read(consortium.path("at.welcome")).unwrap()).unwrap();
+    let info = WelcomeBundle::info(Suite::Hybrid2026, &welcome.consortium, &welcome.hub, &welcome.key);
     let content = hpke_open(&hubs[0].encryption, &info, &[], &welcome.sealed).unwrap();
     let content = WelcomeContent::from_bytes(&content).unwrap();
     assert_eq!(content.certificates.len(), 3);

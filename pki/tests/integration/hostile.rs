@@ -8,9 +8,9 @@ use cresset_protocol::ids::{ConsortiumId, Country, HubId, RosterDigest, RosterVe
 use cresset_protocol::limits::{ENROLMENT_BYTES_MAX, ROSTER_BYTES_MAX};
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::membership::RosterFile;
-use cresset_protocol::membership::approval::{Approval, Verdict};
+use cresset_protocol::membership::approval::{Approval, ApprovalVerdict};
 use cresset_protocol::membership::digest::roster_digest;
-use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest, Evidence};
+use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest, VettingEvidence};
 use cresset_protocol::membership::roster::{HubStatus, RosterBody, SignedRoster};
 use cresset_token::csr::{HubKeyNames, prove_possession};
 use x509_cert::attr::Attribute;
@@ -22,13 +22,13 @@ use crate::support::forger::renamed;
 use crate::support::{Consortium, DAY, Hub, now, with_manifest};
 
 /// Asserts and counts rejections of crafted files.
-struct Court {
+struct RejectionHarness {
     consortium: Consortium,
     refused: Cell<usize>,
     faults: RefCell<Vec<String>>,
 }
 
-impl Court {
+impl RejectionHarness {
     /// The command must fail, and say why.
     fn refuse(&self, what: &str, arguments: &str, reason: &str) {
         let arguments = format!("{arguments} --roster public/roster.cbor --consortium public/consortium.id");
@@ -70,7 +70,7 @@ impl Court {
     }
 }
 
-fn requests_by_form(court: &Court, hub: &Hub) {
+fn requests_by_form(court: &RejectionHarness, hub: &Hub) {
     let refuse = |what: &str, change: &dyn Fn(&mut EnrolmentBody), reason: &str| {
         court.refuse_request(hub, what, change, reason);
     };
@@ -87,7 +87,7 @@ fn requests_by_form(court: &Court, hub: &Hub) {
     refuse("no designation act", &|body| body.evidence[0].kind = "letter".to_owned(), "`designation-act` is missing");
     refuse("no evidence", &|body| body.evidence.clear(), "`designation-act` is missing");
     refuse("too much evidence", &|body| body.evidence = vec![body.evidence[0].clone(); 17], limits);
-    let escape = Evidence { kind: "\u{1b}[2Jact".to_owned(), digest: [1; 32] };
+    let escape = VettingEvidence { kind: "\u{1b}[2Jact".to_owned(), digest: [1; 32] };
     refuse("terminal control in a name", &|body| body.evidence.push(escape.clone()), limits);
     for domain in ["FI.hub.example", "localhost", "f\u{456}.hub.example", "fi.hub.example.", "*.hub.example"] {
         refuse("bad domain", &|body| body.domain = domain.to_owned(), "invalid domain");
@@ -120,7 +120,7 @@ fn requests_by_form(court: &Court, hub: &Hub) {
     file("unknown key", &unknown, "unknown map key");
 }
 
-fn requests_by_keys(court: &Court, hub: &Hub, members: &[Hub; 3]) {
+fn requests_by_keys(court: &RejectionHarness, hub: &Hub, members: &[Hub; 3]) {
     let refuse = |what: &str, change: &dyn Fn(&mut EnrolmentBody), reason: &str| {
         court.refuse_request(hub, what, change, reason);
     };
@@ -180,7 +180,7 @@ fn requests_by_keys(court: &Court, hub: &Hub, members: &[Hub; 3]) {
     refuse("a member's recovery key", &stolen, "encryption key is in the roster already");
 }
 
-fn certificate_requests(court: &Court, hub: &Hub) {
+fn certificate_requests(court: &RejectionHarness, hub: &Hub) {
     let refuse = |what: &str, csr: Vec<u8>, reason: &str| {
         court.refuse_request(hub, what, |body| body.csr.clone_from(&csr), reason);
     };
@@ -224,7 +224,7 @@ fn replace(bytes: &[u8], old: &[u8], new: &[u8]) -> Vec<u8> {
     [&bytes[..at], new, &bytes[at + old.len()..]].concat()
 }
 
-fn approvals(court: &Court, hub: &Hub) {
+fn approvals(court: &RejectionHarness, hub: &Hub) {
     let consortium = &court.consortium;
     let next = |what: &str, second: &Approval, reason: &str| {
         court.write("good", &consortium.approval(&hub.body, "officer-1", |_| {}).to_bytes());
@@ -238,10 +238,10 @@ fn approvals(court: &Court, hub: &Hub) {
     next("from another consortium", &foreign, "approval of another consortium");
     let later = consortium.approval(&hub.body, "officer-2", |body| body.issued.0 += 3_600);
     next("from the future", &later, "approval is dated in the future");
-    let mute = consortium.approval(&hub.body, "officer-2", |body| body.verdict = Verdict::Reject);
+    let mute = consortium.approval(&hub.body, "officer-2", |body| body.verdict = ApprovalVerdict::Reject);
     next("a rejection without a reason", &mute, "reason is missing or invalid");
     let rejected = consortium.approval(&hub.body, "officer-3", |body| {
-        body.verdict = Verdict::Reject;
+        body.verdict = ApprovalVerdict::Reject;
         body.reason = Some("no designation act".to_owned());
     });
     next("a rejection", &rejected, "`officer-3` has rejected the request: no designation act");
@@ -254,7 +254,7 @@ fn approvals(court: &Court, hub: &Hub) {
     next("half a signature", &half, "signature of `officer-2` does not verify");
 }
 
-fn bodies(court: &Court) {
+fn bodies(court: &RejectionHarness) {
     court.consortium.on_chain("roster next --renew -o next.body", 0);
     let refuse = |what: &str, change: &dyn Fn(&mut RosterBody), reason: &str| court.refuse_body(what, change, reason);
     refuse("rollback", &|body| body.version = RosterVersion(2), "roster version 2: expected 3");
@@ -284,7 +284,7 @@ fn bodies(court: &Court) {
     refuse("no suite", &|body| body.suites.clear(), "suites are missing");
 }
 
-fn signatures_and_chains(court: &Court) {
+fn signatures_and_chains(court: &RejectionHarness) {
     let consortium = &court.consortium;
     let body: RosterBody = codec::decode(&fs::read(consortium.path("next.body")).unwrap(), ROSTER_BYTES_MAX).unwrap();
     let file = RosterFile::from_bytes(&fs::read(consortium.path("public/roster.cbor")).unwrap()).unwrap();
@@ -364,7 +364,7 @@ fn signatures_and_chains(court: &Court) {
     );
 }
 
-fn certificates(court: &Court) {
+fn certificates(court: &RejectionHarness) {
     let issue = "issue --ceremony public --certificate x --issuing";
     let not_listed = "is not active in the newest roster with this TLS key";
     court.refuse(
@@ -400,7 +400,7 @@ mod slow {
         consortium.next("--remove LU");
         let applicant = consortium.request("FI");
         let before = fs::read(consortium.path("public/roster.cbor")).unwrap();
-        let court = Court { consortium, refused: Cell::new(0), faults: RefCell::default() };
+        let court = RejectionHarness { consortium, refused: Cell::new(0), faults: RefCell::default() };
 
         requests_by_form(&court, &applicant);
         requests_by_keys(&court, &applicant, &hubs);

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use cresset_protocol::codec;
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::limits::ROSTER_BYTES_MAX;
-use cresset_protocol::membership::approval::Verdict;
+use cresset_protocol::membership::approval::ApprovalVerdict;
 use cresset_protocol::membership::enrolment::EnrolmentBody;
 use cresset_protocol::membership::roster::RosterBody;
 use cresset_token::FileKeyStore;
@@ -52,13 +52,13 @@ struct Decision {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Standing {
+enum ModelHubStatus {
     Active,
     Suspended,
     Removed,
 }
 
-type Members = BTreeMap<usize, Standing>;
+type Members = BTreeMap<usize, ModelHubStatus>;
 
 struct Draft {
     /// Index of the preceding draft; `None` if the predecessor is version 0.
@@ -174,7 +174,7 @@ impl World {
         let keys: BTreeSet<usize> = members.keys().map(|hub| self.applicants[*hub].keys_of).collect();
         let active: Vec<&str> = members
             .iter()
-            .filter(|(_, standing)| **standing == Standing::Active)
+            .filter(|(_, standing)| **standing == ModelHubStatus::Active)
             .map(|(hub, _)| self.applicants[*hub].country)
             .collect();
         let countries: BTreeSet<&str> = active.iter().copied().collect();
@@ -233,7 +233,7 @@ impl World {
             let approval = self.consortium.approval(body, OFFICERS[signer], |body| {
                 body.role = OFFICERS[officer].to_owned();
                 if !approves {
-                    body.verdict = Verdict::Reject;
+                    body.verdict = ApprovalVerdict::Reject;
                     body.reason = Some("no".to_owned());
                 }
             });
@@ -242,7 +242,7 @@ impl World {
             return;
         }
         let mut with = self.members();
-        let is_new = with.insert(about, Standing::Suspended).is_none();
+        let is_new = with.insert(about, ModelHubStatus::Suspended).is_none();
         let fits = is_new && self.are_compatible(&with);
         let agrees = self.applicants[about].is_sound && (fits || !approves);
         let verb = if approves { "approve" } else { "reject --reason no" };
@@ -263,7 +263,7 @@ impl World {
             let hub = ready.filter(|_| !self.one_in(4)).unwrap_or_else(|| self.recent());
             arguments += &format!(" --request request-{hub}");
             agrees &= self.applicants[hub].is_sound && admitted.insert(hub);
-            agrees &= members.insert(hub, Standing::Active).is_none();
+            agrees &= members.insert(hub, ModelHubStatus::Active).is_none();
         }
         let mut approved_by: BTreeMap<usize, BTreeSet<usize>> = BTreeMap::new();
         let stray = if self.one_in(6) { self.below(self.decisions.len().max(1)) } else { usize::MAX };
@@ -285,11 +285,13 @@ impl World {
         let known = self.members();
         if !known.is_empty() && self.one_in(4) {
             let hub = *known.keys().nth(self.below(known.len())).unwrap();
-            let (flag, standing) =
-                [("suspend", Standing::Suspended), ("reinstate", Standing::Active), ("remove", Standing::Removed)]
-                    [self.below(3)];
+            let (flag, standing) = [
+                ("suspend", ModelHubStatus::Suspended),
+                ("reinstate", ModelHubStatus::Active),
+                ("remove", ModelHubStatus::Removed),
+            ][self.below(3)];
             arguments += &format!(" --{flag} {}", self.applicants[hub].body.hub);
-            agrees &= known[&hub] != Standing::Removed;
+            agrees &= known[&hub] != ModelHubStatus::Removed;
             members.insert(hub, standing);
         }
         agrees &= members != known && self.are_compatible(&members);
@@ -376,7 +378,7 @@ impl World {
         let version = if self.one_in(5) { self.below(self.chain.len() + 1) } else { self.chain.len() };
         let members =
             version.checked_sub(1).map_or_else(Members::new, |at| self.drafts[self.chain[at]].members.clone());
-        let entitled = self.applicants[hub].is_sound && members.get(&hub) == Some(&Standing::Active);
+        let entitled = self.applicants[hub].is_sound && members.get(&hub) == Some(&ModelHubStatus::Active);
         let agrees = entitled && version >= self.authority_knows;
         let command = format!(
             "issue --issuing issuing/config.toml --ceremony public --request request-{hub} --certificate certificate \

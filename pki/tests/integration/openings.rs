@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use cresset_crypto::envelope::{DirectRecipients, Draft, RosterTerms, encrypt_direct};
+use cresset_crypto::envelope::{DirectRecipients, EnvelopeDraft, RosterKeyContext, encrypt_direct};
 use cresset_protocol::codec;
-use cresset_protocol::envelope::Relay;
+use cresset_protocol::envelope::RelayScope;
 use cresset_protocol::ids::{Binding, ConsortiumId, KeyPeriod, LeafIndex, LogId, RosterVersion, TreeSize};
 use cresset_protocol::log::backup::{BackedUpLeaf, Backup};
 use cresset_protocol::log::bundle::{
@@ -55,8 +55,14 @@ fn bundle(consortium: &Consortium, hubs: [&Hub; 2], readers: &[EncryptionPublicK
         BackedUpLeaf { index: LeafIndex(0), opening: hidden.opening.clone(), audit: Some(hidden.audit.clone()) };
     let backup = Backup { from: LeafIndex(0), to: TreeSize(1), leaves: vec![backed_up] };
     let payload = backup.to_payload(slot.opening.share.len()).unwrap();
-    let draft = Draft { consortium: &id, log: at, relay: Relay::Nobody, opening: &slot.opening, payload: &payload };
-    let roster = RosterTerms { version: RosterVersion(1), digest: [1; 32].into(), period: KeyPeriod(0) };
+    let draft = EnvelopeDraft {
+        consortium: &id,
+        log: at,
+        relay: RelayScope::Nobody,
+        opening: &slot.opening,
+        payload: &payload,
+    };
+    let roster = RosterKeyContext { version: RosterVersion(1), digest: [1; 32].into(), period: KeyPeriod(0) };
     let mut body = Vec::new();
     let header = encrypt_direct(&draft, &roster, DirectRecipients::Named(readers), &mut body).unwrap();
     let bound = leaf(&id, at, &slot.opening, Binding(header.digest().0));

@@ -4,7 +4,7 @@
 mod seeds;
 
 use cresset_interop::attachment::{ATTACHMENT_MEDIA_TYPE, AttachmentFormat, ContentKey, Manifest, without_key};
-use cresset_interop::json::{self, Part};
+use cresset_interop::json::{self, UnitSpec};
 use cresset_interop::{Format, Formats, convert};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
@@ -35,7 +35,7 @@ fuzz_target!(init: seeds::write("attachment", &[SEED.into()]), |data: &[u8]| {
 fn unchecked(data: &[u8]) -> Option<CtiObject> {
     let uuid = ObjectUuid([5; 16]);
     let marking = Marking::new(Tlp::Green);
-    let container = Part::new(UnitKind::Container, "attachment", marking.clone()).with_uuid(uuid);
+    let container = UnitSpec::new(UnitKind::Container, "attachment", marking.clone()).with_uuid(uuid);
     Some(CtiObject {
         uuid,
         version: ObjectVersion(1),

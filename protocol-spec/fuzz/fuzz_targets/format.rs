@@ -2,7 +2,7 @@
 //! a format; otherwise it is detected from the content.
 #![no_main]
 
-use cresset_interop::intake::{Context, decode};
+use cresset_interop::intake::{IntakeContext, decode};
 use cresset_interop::{Format, Formats, convert, indicator, observable};
 use cresset_policy::detectors::Detectors;
 use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
@@ -22,7 +22,7 @@ fuzz_target!(|data: &[u8]| {
     let Some(format) = format else { return };
     let Ok((document, _)) = format.wrap(text, "title") else { return };
     // Another hub need not have normalised or validated what it sends.
-    let normalised = format.normalise(document.clone(), &Context { secret: &[0; 32], groups: &[] });
+    let normalised = format.normalise(document.clone(), &IntakeContext { secret: &[0; 32], groups: &[] });
     let document = normalised.map_or(document, |normalised| normalised.document);
     for parsed in format.parse_all(&document).unwrap_or_default() {
         share(&formats, format, parsed.object);

@@ -7,8 +7,8 @@ mod seeds;
 
 use std::io::{Cursor, Write};
 
-use cresset_interop::intake::Context;
-use cresset_interop::{About, Formats, extract};
+use cresset_interop::intake::IntakeContext;
+use cresset_interop::{FileImportOptions, Formats, extract};
 use libfuzzer_sys::fuzz_target;
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipWriter};
@@ -43,9 +43,9 @@ T* [(Indicator) -9000 (Victim)] TJ (192.0.2.1)'",
 fuzz_target!(init: seeds::write("intake", &all_seeds()), |data: &[u8]| {
     let file = wrapped(data);
     extract::read(&file);
-    let about = About { format: Some("list"), ..About::default() };
+    let about = FileImportOptions { format: Some("list"), ..FileImportOptions::default() };
     if let Ok(list) = Formats::default().import(file, about, 1 << 24) {
-        let event = list.format.normalise(list.document, &Context { secret: &[0; 32], groups: &[] });
+        let event = list.format.normalise(list.document, &IntakeContext { secret: &[0; 32], groups: &[] });
         list.format.parse(&event.expect("the event is valid").document).expect("the event parses");
     }
 });

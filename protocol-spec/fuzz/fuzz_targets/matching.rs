@@ -2,7 +2,7 @@
 #![no_main]
 
 use cresset_interop::Format;
-use cresset_interop::matching::{Body, MatchFormat, MatchMessage};
+use cresset_interop::matching::{MatchBody, MatchFormat, MatchMessage};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
 use cresset_protocol::object::cti::CtiObject;
@@ -19,9 +19,9 @@ fuzz_target!(|data: &[u8]| {
     let [kind, field, token @ ..] = data else { return };
     let (id, elements) = (ObjectUuid([7; 16]), vec![[1; 32]; 16]);
     let body = match kind % 3 {
-        0 => Body::Offer { per_day: 1, needs_approval: false, tags: vec![0; 1_024] },
-        1 => Body::Query { elements },
-        _ => Body::Answer { query: id, offer: id, elements },
+        0 => MatchBody::Offer { per_day: 1, needs_approval: false, tags: vec![0; 1_024] },
+        1 => MatchBody::Query { elements },
+        _ => MatchBody::Answer { query: id, offer: id, elements },
     };
     let mut object = MatchFormat.parse(&MatchMessage::new(id, UnixSeconds(1), body).to_json()).expect("it is valid");
     object.units.change(|unit| {

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use cresset_interop::Formats;
-use cresset_interop::signs::{self, Signs};
+use cresset_interop::signs::{self, RestrictionSigns};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|data: &[u8]| {
     let text = String::from_utf8_lossy(data);
     let whole = signs::in_text(&text);
     assert!(whole.label <= whole.tlp);
-    assert_eq!(signs::by_line(&text).into_values().fold(Signs::default(), Signs::and), whole);
+    assert_eq!(signs::by_line(&text).into_values().fold(RestrictionSigns::default(), RestrictionSigns::and), whole);
     let (name, value) = text.split_once('=').unwrap_or((&text, ""));
     let _ = (signs::in_cell(&text), signs::in_field(name, value));
 

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use cresset_crypto::EncryptionKeyPair;
 use cresset_federation::{
-    Decrypted, FileError, Heads, Known, Link, Partner, Receiver, ReceiverKey, ReceiverKeyPair, RememberingVerifier,
+    DecryptingReader, FileError, PartnerLogHeads, ImportContext, PartnerLinkKind, Partner, ReceivingHub, ReceiverKey, ReceiverKeyPair, CachingVerifier,
     Transfer, verify_plaintext,
 };
 use cresset_protocol::ids::UnixSeconds;
@@ -17,9 +17,9 @@ use serde_json::Value;
 
 static VECTOR: LazyLock<Value> =
     LazyLock::new(|| serde_json::from_str(include_str!("../../vectors/transfer.json")).expect("a JSON file"));
-static RECEIVER: LazyLock<Receiver> =
+static RECEIVER: LazyLock<ReceivingHub> =
     LazyLock::new(|| ReceiverKey::parse(text("/receiver/key_file")).expect("a key file").receiver);
-pub static VERIFIER: LazyLock<RememberingVerifier> = LazyLock::new(RememberingVerifier::default);
+pub static VERIFIER: LazyLock<CachingVerifier> = LazyLock::new(CachingVerifier::default);
 /// The verified content of the test vector's transfer file.
 pub static HONEST: LazyLock<Transfer> = LazyLock::new(|| read(&plaintext(), None).expect("the vector verifies"));
 
@@ -37,7 +37,7 @@ pub fn plaintext() -> Vec<u8> {
     let key = ReceiverKeyPair { receiver: *RECEIVER, pair };
     let file = bytes("/file");
     let mut plaintext = Vec::new();
-    Decrypted::open(file.as_slice(), &key).expect("a header").read_to_end(&mut plaintext).expect("segments");
+    DecryptingReader::open(file.as_slice(), &key).expect("a header").read_to_end(&mut plaintext).expect("segments");
     plaintext
 }
 
@@ -46,13 +46,13 @@ pub fn read(plaintext: &[u8], chain: Option<&RosterChain>) -> Result<Transfer, F
         name: "north".into(),
         consortium: text("/consortium_id").parse().expect("an id"),
         hub: RECEIVER.hub,
-        link: Link::Bridge,
+        link: PartnerLinkKind::Bridge,
         agreement: [0; 32],
         ceiling: Tlp::Green,
         until: UnixSeconds(u64::MAX),
         sender: None,
     };
     let now = UnixSeconds(VECTOR["time"].as_u64().expect("a time"));
-    let known = Known { partner: &partner, chain, heads: &Heads::default(), now, verifier: &*VERIFIER };
+    let known = ImportContext { partner: &partner, chain, heads: &PartnerLogHeads::default(), now, verifier: &*VERIFIER };
     verify_plaintext(plaintext, &RECEIVER, &known)
 }

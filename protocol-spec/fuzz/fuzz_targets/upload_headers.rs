@@ -5,15 +5,15 @@
 mod headers;
 
 use data_encoding::BASE64;
-use headers::Wanted;
+use headers::RequestedRange;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|input: (&str, u64)| {
     let (text, size) = input;
-    if let Wanted::Part(range) = headers::wanted(text, size) {
+    if let RequestedRange::Part(range) = headers::wanted(text, size) {
         assert!(range.start < range.end && range.end <= size);
         let canonical = format!("bytes={}-{}", range.start, range.end - 1);
-        assert_eq!(headers::wanted(&canonical, size), Wanted::Part(range));
+        assert_eq!(headers::wanted(&canonical, size), RequestedRange::Part(range));
     }
     if let Ok(pairs) = headers::metadata(text) {
         let canonical = pairs.iter().map(|(key, value)| format!("{key} {}", BASE64.encode(value.as_bytes())));

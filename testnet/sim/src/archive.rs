@@ -36,7 +36,7 @@ struct Branch {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Released {
+pub(super) struct ArchiveUpdate {
     pub(super) branch: BranchNo,
     /// Whether the head contradicts an earlier release.
     pub(super) forks: bool,
@@ -50,7 +50,7 @@ impl Archive {
         first: LeafIndex,
         entries: &[Arc<Entry>],
         head: ReleasedHead,
-    ) -> Released {
+    ) -> ArchiveUpdate {
         if self.branches.is_empty() {
             self.branches.push(Branch::default());
         }
@@ -72,7 +72,7 @@ impl Archive {
         }
         let held = &mut self.branches[usize::from(branch.0)];
         held.heads.insert(head.signed.checkpoint.size.0, Arc::new(head));
-        Released { branch, forks }
+        ArchiveUpdate { branch, forks }
     }
 
     /// The branch on which these entries follow `first` leaves of `on`, if any was ever released.

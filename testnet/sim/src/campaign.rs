@@ -4,25 +4,25 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-use super::outcome::{Failure, Outcome};
-use super::plan::Plan;
+use super::outcome::{SimulationFailure, SimulationStats};
+use super::plan::SimulationPlan;
 use super::world::World;
 
 /// A campaign starts no further seed once both the seed count and the time are reached.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Until {
+pub(crate) struct StopCondition {
     pub(crate) seeds: u64,
     pub(crate) time: Instant,
 }
 
 /// A seed that broke an invariant.
 #[derive(Clone, Debug)]
-pub(crate) struct Failed {
-    pub(crate) plan: Plan,
-    pub(crate) failure: Failure,
+pub(crate) struct FailedSeed {
+    pub(crate) plan: SimulationPlan,
+    pub(crate) failure: SimulationFailure,
 }
 
-impl Until {
+impl StopCondition {
     #[cfg(test)]
     pub(crate) fn seeds(seeds: u64) -> Self {
         Self { seeds, time: Instant::now() }
@@ -35,12 +35,12 @@ impl Until {
 /// The smallest seed that failed; after a failure no further seed is begun.
 pub(crate) fn run(
     first: u64,
-    until: Until,
-    plan: impl Fn(u64) -> Plan + Sync,
-    heard: impl Fn(&Plan, &Outcome) + Sync,
-) -> Result<u64, Box<Failed>> {
+    until: StopCondition,
+    plan: impl Fn(u64) -> SimulationPlan + Sync,
+    heard: impl Fn(&SimulationPlan, &SimulationStats) + Sync,
+) -> Result<u64, Box<FailedSeed>> {
     let begun = AtomicU64::new(0);
-    let failed: Mutex<Option<Box<Failed>>> = Mutex::new(None);
+    let failed: Mutex<Option<Box<FailedSeed>>> = Mutex::new(None);
     let has_failed = || failed.lock().unwrap_or_else(PoisonError::into_inner).is_some();
     let work = || {
         loop {
@@ -55,7 +55,7 @@ pub(crate) fn run(
                 Err(failure) => {
                     let mut smallest = failed.lock().unwrap_or_else(PoisonError::into_inner);
                     if smallest.as_ref().is_none_or(|held| plan.seed < held.plan.seed) {
-                        *smallest = Some(Box::new(Failed { plan, failure }));
+                        *smallest = Some(Box::new(FailedSeed { plan, failure }));
                     }
                 }
             }

@@ -8,11 +8,14 @@ use anyhow::{Result, bail};
 use clap::Args;
 use serde::Serialize;
 
-use crate::{Failed, Outcome, Plan, SHOWN_DEFAULT, Sabotage, Until, World, kept_plans, run_seeds};
+use crate::{
+    FailedSeed, InjectedBug, SHOWN_DEFAULT, SimulationPlan, SimulationStats, StopCondition, World, kept_plans,
+    run_seeds,
+};
 
 /// What to simulate.
 #[derive(Debug, Args)]
-pub struct Simulate {
+pub struct SimulateArgs {
     /// Number of hubs.
     #[arg(long, default_value_t = 50)]
     hubs: usize,
@@ -33,7 +36,7 @@ pub struct Simulate {
     leaves_a_day: Option<u64>,
     /// Inject a bug, to check that the simulator detects it.
     #[arg(long, value_enum)]
-    sabotage: Option<Sabotage>,
+    sabotage: Option<InjectedBug>,
     /// Number of trace lines to show when a single seed fails.
     #[arg(long, default_value_t = SHOWN_DEFAULT)]
     lines: usize,
@@ -44,7 +47,7 @@ pub struct Simulate {
 
 /// Statistics summed over all seeds.
 #[derive(Debug, Default, Serialize)]
-struct Total {
+struct CampaignStats {
     seeds: u64,
     hubs: usize,
     first_seed: u64,
@@ -61,13 +64,13 @@ struct Total {
 }
 
 /// Runs the simulation. If an invariant is violated, prints the trace and returns an error with the seed.
-pub fn run(arguments: &Simulate) -> Result<()> {
+pub fn run(arguments: &SimulateArgs) -> Result<()> {
     if arguments.hubs < 2 {
         bail!("a simulation has at least 2 hubs");
     }
     let until = |minutes| {
         let time = Instant::now() + Duration::from_secs(60 * minutes);
-        Until { seeds: arguments.seeds.unwrap_or_default(), time }
+        StopCondition { seeds: arguments.seeds.unwrap_or_default(), time }
     };
     match (arguments.seeds, arguments.minutes) {
         _ if arguments.kept => kept(),
@@ -81,15 +84,15 @@ fn fresh_seed() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as u64)
 }
 
-fn plan(arguments: &Simulate, seed: u64) -> Plan {
+fn plan(arguments: &SimulateArgs, seed: u64) -> SimulationPlan {
     let plan = match arguments.leaves_a_day {
-        Some(leaves) => Plan::steady(seed, arguments.hubs, leaves),
-        None => Plan::chaos(seed, arguments.hubs),
+        Some(leaves) => SimulationPlan::steady(seed, arguments.hubs, leaves),
+        None => SimulationPlan::chaos(seed, arguments.hubs),
     };
     plan.with(arguments.sabotage)
 }
 
-fn one(arguments: &Simulate) -> Result<()> {
+fn one(arguments: &SimulateArgs) -> Result<()> {
     let plan = plan(arguments, arguments.seed.unwrap_or(1));
     let began = Instant::now();
     let show = std::io::stderr().is_terminal();
@@ -107,7 +110,7 @@ fn one(arguments: &Simulate) -> Result<()> {
     }
     let outcome = match outcome {
         Ok(outcome) => outcome,
-        Err(failure) => return Err(explain(&Failed { plan, failure })),
+        Err(failure) => return Err(explain(&FailedSeed { plan, failure })),
     };
     if arguments.json {
         println!("{}", serde_json::to_string_pretty(&outcome)?);
@@ -118,7 +121,7 @@ fn one(arguments: &Simulate) -> Result<()> {
     Ok(())
 }
 
-fn print(plan: &Plan, outcome: &Outcome) {
+fn print(plan: &SimulationPlan, outcome: &SimulationStats) {
     println!("{plan}: every hub ended with every log, nothing acknowledged was lost.");
     println!(
         "{} leaves, {} of them promised to publishers; {} events, {} gossip messages lost; equal {:.1} s after the last \
@@ -142,11 +145,11 @@ fn print(plan: &Plan, outcome: &Outcome) {
     println!("trace {}", outcome.trace);
 }
 
-fn many(arguments: &Simulate, first_seed: u64, until: Until) -> Result<()> {
+fn many(arguments: &SimulateArgs, first_seed: u64, until: StopCondition) -> Result<()> {
     let began = Instant::now();
     let show = std::io::stderr().is_terminal();
-    let total = Mutex::new(Total { hubs: arguments.hubs, first_seed, ..Total::default() });
-    let heard = |_: &Plan, outcome: &Outcome| {
+    let total = Mutex::new(CampaignStats { hubs: arguments.hubs, first_seed, ..CampaignStats::default() });
+    let heard = |_: &SimulationPlan, outcome: &SimulationStats| {
         let mut total = total.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         total.add(outcome);
         if show {
@@ -188,14 +191,14 @@ fn kept() -> Result<()> {
     for (plan, why) in kept_plans() {
         match World::new(plan).run(|_| ()) {
             Ok(_) => println!("{plan}: holds ({why})"),
-            Err(failure) => return Err(explain(&Failed { plan, failure })),
+            Err(failure) => return Err(explain(&FailedSeed { plan, failure })),
         }
     }
     Ok(())
 }
 
-impl Total {
-    fn add(&mut self, outcome: &Outcome) {
+impl CampaignStats {
+    fn add(&mut self, outcome: &SimulationStats) {
         self.seeds += 1;
         self.leaves += outcome.leaves;
         self.promised += outcome.promised;
@@ -209,7 +212,7 @@ impl Total {
     }
 }
 
-fn explain(failed: &Failed) -> anyhow::Error {
+fn explain(failed: &FailedSeed) -> anyhow::Error {
     let plan = &failed.plan;
     let failure = &failed.failure;
     eprint!("{}", failure.trace);

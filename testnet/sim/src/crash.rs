@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use cresset_protocol::log::writer::Output;
+use cresset_protocol::log::writer::LogWriterOutput;
 
 /// Commands with an effect that a crash can cut off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Command {
+pub(super) enum CrashableCommand {
     Queue,
     /// Leaves and pending head.
     Persist,
@@ -16,7 +16,7 @@ pub(super) enum Command {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Boundary {
+pub(super) enum CrashTiming {
     /// Nothing is done.
     Before,
     /// Written and not synced; for a signature, made and not handed over.
@@ -27,14 +27,14 @@ pub(super) enum Boundary {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct CrashPoint {
-    pub(super) command: Command,
-    pub(super) boundary: Boundary,
+    pub(super) command: CrashableCommand,
+    pub(super) boundary: CrashTiming,
 }
 
 impl CrashPoint {
     pub(super) const ALL: [Self; 15] = {
-        use Boundary::{After, Before, Torn};
-        use Command::{Fence, Persist, PersistNote, Queue, Sign};
+        use CrashTiming::{After, Before, Torn};
+        use CrashableCommand::{Fence, Persist, PersistNote, Queue, Sign};
         let mut all = [Self { command: Queue, boundary: Before }; 15];
         let commands = [Queue, Persist, Fence, Sign, PersistNote];
         let boundaries = [Before, Torn, After];
@@ -50,22 +50,22 @@ impl CrashPoint {
 impl fmt::Display for CrashPoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let when = match self.boundary {
-            Boundary::Before => "before",
-            Boundary::Torn => "within",
-            Boundary::After => "after",
+            CrashTiming::Before => "before",
+            CrashTiming::Torn => "within",
+            CrashTiming::After => "after",
         };
         write!(f, "{when} {:?}", self.command)
     }
 }
 
 /// Returns the command for a writer output that has an external effect.
-pub(super) const fn command_of(output: &Output) -> Option<Command> {
+pub(super) const fn command_of(output: &LogWriterOutput) -> Option<CrashableCommand> {
     match output {
-        Output::Queue(_) => Some(Command::Queue),
-        Output::Persist(_) => Some(Command::Persist),
-        Output::Fence { .. } => Some(Command::Fence),
-        Output::Sign { .. } => Some(Command::Sign),
-        Output::PersistNote(_) => Some(Command::PersistNote),
+        LogWriterOutput::Queue(_) => Some(CrashableCommand::Queue),
+        LogWriterOutput::Persist(_) => Some(CrashableCommand::Persist),
+        LogWriterOutput::Fence { .. } => Some(CrashableCommand::Fence),
+        LogWriterOutput::Sign { .. } => Some(CrashableCommand::Sign),
+        LogWriterOutput::PersistNote(_) => Some(CrashableCommand::PersistNote),
         _ => None,
     }
 }

@@ -17,12 +17,12 @@ use super::random::SeededRandom;
 /// A value that is written in atomic steps and synced later. A crash keeps some of the steps that were not synced: the
 /// operating system may have written them all the same.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Journaled<T> {
+pub(super) struct JournaledValue<T> {
     synced: T,
     unsynced: Vec<T>,
 }
 
-impl<T: Clone> Journaled<T> {
+impl<T: Clone> JournaledValue<T> {
     pub(super) fn new(value: T) -> Self {
         Self { synced: value, unsynced: Vec::new() }
     }
@@ -58,13 +58,13 @@ impl<T: Clone> Journaled<T> {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Disk {
     /// The own log's part of the database.
-    pub(super) own: Journaled<OwnLog>,
+    pub(super) own: JournaledValue<OwnLog>,
     /// Mirrors of all logs by number; each commit is synced before anything else happens.
     pub(super) mirrors: Vec<Mirror>,
     /// Fork evidence against other logs.
     pub(super) evidence: Vec<EvidenceShare>,
     /// The fence, apart from the database.
-    pub(super) fence: Journaled<Option<FenceValue>>,
+    pub(super) fence: JournaledValue<Option<FenceValue>>,
 }
 
 /// Stored state of the hub's own log. Released leaves are in the archive.
@@ -75,24 +75,24 @@ pub(super) struct OwnLog {
     /// Newest head with a note.
     pub(super) signed: Option<Head>,
     /// Persisted and without a note.
-    pub(super) pending: Option<Flushed>,
+    pub(super) pending: Option<FlushedBatch>,
     /// The flush under the newest note, to be released again after a crash.
-    pub(super) last: Option<(Flushed, Arc<ReleasedHead>)>,
+    pub(super) last: Option<(FlushedBatch, Arc<ReleasedHead>)>,
     /// Appends that wait for their place in the log.
-    pub(super) queue: BTreeMap<u64, Queued>,
+    pub(super) queue: BTreeMap<u64, QueuedLeaves>,
     /// Start of the last slot that was written.
     pub(super) last_slot: Option<UnixSeconds>,
 }
 
 /// Leaves of one flush.
 #[derive(Clone, Debug)]
-pub(super) struct Flushed {
+pub(super) struct FlushedBatch {
     pub(super) head: Head,
     pub(super) before: Frontier,
     pub(super) entries: Arc<[Arc<Entry>]>,
 }
 
-impl Flushed {
+impl FlushedBatch {
     /// Index of the first leaf.
     pub(super) fn first(&self) -> LeafIndex {
         LeafIndex(self.before.size().0)
@@ -101,7 +101,7 @@ impl Flushed {
 
 /// An append in the durable queue.
 #[derive(Clone, Debug)]
-pub(super) struct Queued {
+pub(super) struct QueuedLeaves {
     pub(super) entries: Arc<[Arc<Entry>]>,
     pub(super) urgent: bool,
 }
@@ -137,7 +137,7 @@ mod tests {
     fn a_crash_keeps_what_is_synced_and_a_prefix_of_the_rest() {
         let mut kept = [0; 4];
         for seed in 0..100 {
-            let mut value = Journaled::new(0);
+            let mut value = JournaledValue::new(0);
             value.write(|value| *value = 1);
             value.sync();
             value.write(|value| *value = 2);

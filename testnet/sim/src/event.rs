@@ -9,9 +9,9 @@ use std::sync::{Arc, OnceLock};
 use cresset_protocol::ids::{LeafIndex, NodeHash, TreeSize};
 use cresset_protocol::log::evidence::LeafPath;
 use cresset_protocol::sync::announcement::Announcement;
-use cresset_protocol::sync::comparison::{Comparison, Stretch, WantedNote};
-use cresset_protocol::sync::directory::Directory;
-use cresset_protocol::sync::engine::{Examined, Input, MessageId};
+use cresset_protocol::sync::comparison::{HeadRangeDigest, HeadsComparison, WantedNote};
+use cresset_protocol::sync::directory::LogDirectory;
+use cresset_protocol::sync::engine::{AnnouncementCheck, MessageId, SyncEngineInput};
 
 use super::archive::ReleasedHead;
 use super::crash::CrashPoint;
@@ -23,18 +23,18 @@ pub(super) type Millis = u64;
 
 /// Identifies one run of a writer. Increases with every restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Boot(pub(super) u32);
+pub(super) struct BootNumber(pub(super) u32);
 
 #[derive(Debug)]
 pub(super) enum Event {
     /// Timer for the sync engine and the heartbeat.
-    Tick(Boot),
+    Tick(BootNumber),
     /// A writer wanted to be woken.
-    Wake(Boot),
+    Wake(BootNumber),
     /// The disk finished the writer's command.
-    DiskDone(Boot),
+    DiskDone(BootNumber),
     /// The token finished a signature.
-    TokenDone(Boot),
+    TokenDone(BootNumber),
     Publish {
         leaves: u32,
         urgent: bool,
@@ -54,17 +54,17 @@ pub(super) enum Event {
     /// A message from the hub that scheduled the event.
     Message {
         session: u32,
-        body: Body,
+        body: SimMessage,
     },
 }
 
 /// What hubs send each other.
 #[derive(Clone, Debug)]
-pub(super) enum Body {
+pub(super) enum SimMessage {
     Gossip(Arc<Gossip>),
     /// The `log` request *heads*.
-    AskHeads(Box<Stretch>),
-    Heads(Box<Comparison>),
+    AskHeads(Box<HeadRangeDigest>),
+    Heads(Box<HeadsComparison>),
     /// The `log` request *notes*.
     AskNotes(Arc<[WantedNote]>),
     Notes(Arc<[(HubNo, Arc<ReleasedHead>)]>),
@@ -111,7 +111,7 @@ pub(super) struct Gossip {
     pub(super) id: MessageId,
     pub(super) bytes: Vec<u8>,
     /// Verification result, computed once for all hubs.
-    examined: OnceLock<Option<Examined>>,
+    examined: OnceLock<Option<AnnouncementCheck>>,
 }
 
 impl Gossip {
@@ -120,51 +120,51 @@ impl Gossip {
     }
 
     /// Converts the message into an input for the sync engine.
-    pub(super) fn input(&self, from: HubNo, directory: &Directory) -> Input {
+    pub(super) fn input(&self, from: HubNo, directory: &LogDirectory) -> SyncEngineInput {
         let examine = || {
             let log = Announcement::peek_log(&self.bytes)?;
-            Some(Examined { log, result: Announcement::verify(&self.bytes, directory, &KeyedHash) })
+            Some(AnnouncementCheck { log, result: Announcement::verify(&self.bytes, directory, &KeyedHash) })
         };
         let from = from.id();
         let id = self.id;
         match self.examined.get_or_init(examine) {
-            Some(examined) => Input::Examined { from, id, examined: Box::new(examined.clone()) },
+            Some(examined) => SyncEngineInput::Examined { from, id, examined: Box::new(examined.clone()) },
             // The message has no log id, so let the engine handle the raw bytes.
-            None => Input::Announcement { from, id, bytes: self.bytes.clone() },
+            None => SyncEngineInput::Announcement { from, id, bytes: self.bytes.clone() },
         }
     }
 }
 
 /// An event with its place in the order.
 #[derive(Debug)]
-pub(super) struct Scheduled {
+pub(super) struct ScheduledEvent {
     pub(super) at: Millis,
     pub(super) from: HubNo,
     pub(super) count: u32,
     pub(super) event: Event,
 }
 
-impl Scheduled {
+impl ScheduledEvent {
     fn key(&self) -> (Millis, HubNo, u32) {
         (self.at, self.from, self.count)
     }
 }
 
-impl PartialEq for Scheduled {
+impl PartialEq for ScheduledEvent {
     fn eq(&self, other: &Self) -> bool {
         self.key() == other.key()
     }
 }
 
-impl Eq for Scheduled {}
+impl Eq for ScheduledEvent {}
 
-impl PartialOrd for Scheduled {
+impl PartialOrd for ScheduledEvent {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Scheduled {
+impl Ord for ScheduledEvent {
     /// Reversed, because `BinaryHeap` is a max-heap.
     fn cmp(&self, other: &Self) -> Ordering {
         other.key().cmp(&self.key())
@@ -173,15 +173,15 @@ impl Ord for Scheduled {
 
 /// The pending events of one hub.
 #[derive(Debug, Default)]
-pub(super) struct Agenda {
-    ordered: BinaryHeap<Scheduled>,
+pub(super) struct SimEventQueue {
+    ordered: BinaryHeap<ScheduledEvent>,
     /// Events added since the hub last ran. Sorting is deferred so that hubs do it in parallel.
-    added: Vec<Scheduled>,
+    added: Vec<ScheduledEvent>,
     next_at: Option<Millis>,
 }
 
-impl Agenda {
-    pub(super) fn push(&mut self, scheduled: Scheduled) {
+impl SimEventQueue {
+    pub(super) fn push(&mut self, scheduled: ScheduledEvent) {
         self.next_at = Some(self.next_at.map_or(scheduled.at, |next| next.min(scheduled.at)));
         self.added.push(scheduled);
     }
@@ -191,7 +191,7 @@ impl Agenda {
     }
 
     /// The next event before `end`.
-    pub(super) fn pop_before(&mut self, end: Millis) -> Option<Scheduled> {
+    pub(super) fn pop_before(&mut self, end: Millis) -> Option<ScheduledEvent> {
         if self.next_at? >= end {
             return None;
         }

@@ -3,22 +3,22 @@
 use std::fmt;
 
 use cresset_protocol::ids::{NodeHash, TreeSize};
-use cresset_protocol::log::writer::{Answer, GateOpening, Head};
-use cresset_protocol::sync::engine::Offence;
-use cresset_protocol::sync::heartbeat::Due;
+use cresset_protocol::log::writer::{AppendOutcome, GateOpenReason, Head};
+use cresset_protocol::sync::engine::ProtocolViolation;
+use cresset_protocol::sync::heartbeat::DueLeaf;
 
 use super::crash::CrashPoint;
 use super::founding::HubNo;
 
 /// One thing that happened at a hub.
 #[derive(Clone, Debug)]
-pub(super) enum Fact {
+pub(super) enum HubObservation {
     Started,
     Stopped,
     /// Power failed around a command of the writer.
     Crashed(CrashPoint),
     /// The writer may sign.
-    GateOpened(GateOpening),
+    GateOpened(GateOpenReason),
     /// A note is on disk, and from now on others may see it.
     Released {
         size: u64,
@@ -28,14 +28,14 @@ pub(super) enum Fact {
     /// These leaves were acknowledged to a publisher.
     Promised {
         leaves: Vec<NodeHash>,
-        answer: Answer,
+        answer: AppendOutcome,
     },
     /// An acknowledgement gave the wrong leaf index.
     Misplaced {
         first: u64,
     },
     /// A heartbeat leaf is in the log.
-    Beat(Due),
+    Beat(DueLeaf),
     /// A peer holds more of this hub's log than its disk.
     Behind {
         peer: HubNo,
@@ -60,7 +60,7 @@ pub(super) enum Fact {
     /// A neighbour is said to have broken the protocol.
     Accused {
         peer: HubNo,
-        what: Offence,
+        what: ProtocolViolation,
     },
     /// A fork is proven, and the log is trusted only up to size `at`.
     Convicted {
@@ -89,7 +89,7 @@ pub(super) enum Fact {
     Lies(&'static str),
 }
 
-impl fmt::Display for Fact {
+impl fmt::Display for HubObservation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Started => f.write_str("starts"),

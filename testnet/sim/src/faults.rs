@@ -8,14 +8,14 @@ use cresset_protocol::log::writer::answers_needed;
 
 use super::archive::BranchNo;
 use super::crash::CrashPoint;
-use super::disk::{Disk, Journaled};
+use super::disk::{Disk, JournaledValue};
 use super::event::{Event, Millis};
-use super::fact::Fact;
+use super::fact::HubObservation;
 use super::founding::{self, HubNo};
-use super::liar::{Liar, Vice};
-use super::world::{Control, World};
+use super::liar::{MaliciousBehaviour, MaliciousHub};
+use super::world::{SimIntervention, World};
 
-impl Control {
+impl SimIntervention {
     const fn is_fault(&self) -> bool {
         matches!(
             self,
@@ -31,7 +31,7 @@ impl World {
     pub(super) fn schedule_plan(&mut self) {
         let active = self.plan.active_ms;
         for hub in founding::hubs(self.plan.hubs) {
-            self.control(0, Control::Start(hub));
+            self.control(0, SimIntervention::Start(hub));
         }
         for _ in 0..self.plan.publishes {
             let at = self.random.below(active);
@@ -44,54 +44,54 @@ impl World {
         }
         self.schedule_liars();
         self.schedule_faults();
-        self.control(active, Control::Calm);
+        self.control(active, SimIntervention::Calm);
     }
 
-    pub(super) fn do_control(&mut self, control: Control) {
+    pub(super) fn do_control(&mut self, control: SimIntervention) {
         match control {
             // Drop postponed faults once the fault phase has ended.
             fault if self.is_calm && fault.is_fault() => {}
-            Control::Start(hub) => self.start(hub),
-            Control::Leave(hub) => self.leave(hub),
-            Control::Split(side) if self.somebody_is_fragile() => self.later(Control::Split(side)),
-            Control::Split(side) => {
+            SimIntervention::Start(hub) => self.start(hub),
+            SimIntervention::Leave(hub) => self.leave(hub),
+            SimIntervention::Split(side) if self.somebody_is_fragile() => self.later(SimIntervention::Split(side)),
+            SimIntervention::Split(side) => {
                 self.note(None, format!("split: {} of {} hubs on one side", side.len(), self.plan.hubs));
                 self.side = side;
                 self.dial();
             }
-            Control::Heal => self.heal(),
-            Control::Copy(hub) => {
+            SimIntervention::Heal => self.heal(),
+            SimIntervention::Copy(hub) => {
                 let disk = &self.hubs[hub.index()].disk;
                 let own = disk.own.read().clone();
                 let fence = *disk.fence.read();
                 let mirrors = disk.mirrors.clone();
                 let evidence = disk.evidence.clone();
-                let copy = Disk { own: Journaled::new(own), mirrors, evidence, fence: Journaled::new(fence) };
+                let copy = Disk { own: JournaledValue::new(own), mirrors, evidence, fence: JournaledValue::new(fence) };
                 self.copies.insert(hub, copy);
             }
-            Control::Restore { hub, with_fence } => self.restore(hub, with_fence),
-            Control::AddTwin(hub) => self.add_twin(hub),
-            Control::EndTwin(hub) => self.end_twin(hub),
-            Control::OpenGate(hub) => self.open_gate(hub),
-            Control::Lie(hub, vice) => {
+            SimIntervention::Restore { hub, with_fence } => self.restore(hub, with_fence),
+            SimIntervention::AddTwin(hub) => self.add_twin(hub),
+            SimIntervention::EndTwin(hub) => self.end_twin(hub),
+            SimIntervention::OpenGate(hub) => self.open_gate(hub),
+            SimIntervention::Lie(hub, vice) => {
                 let size = self.hubs[hub.index()].disk.own.read().signed.map_or(0, |head| head.size.0);
-                self.hubs[hub.index()].liar = Some(Liar::new(vice, size));
-                self.tell(hub, Fact::Lies(vice.name()));
+                self.hubs[hub.index()].liar = Some(MaliciousHub::new(vice, size));
+                self.tell(hub, HubObservation::Lies(vice.name()));
             }
-            Control::Redial(a, b) => {
+            SimIntervention::Redial(a, b) => {
                 self.hung_up.remove(&(a, b));
                 self.dial();
             }
-            Control::Calm => {
+            SimIntervention::Calm => {
                 self.is_calm = true;
                 self.heal();
                 for hub in founding::hubs(self.plan.hubs) {
                     self.hubs[hub.index()].schedule(self.now, Event::Arm(None));
                     self.start(hub);
                 }
-                self.control(self.now + RETRY_MS, Control::Look);
+                self.control(self.now + RETRY_MS, SimIntervention::Look);
             }
-            Control::Look => self.look(),
+            SimIntervention::Look => self.look(),
         }
     }
 
@@ -107,8 +107,8 @@ impl World {
         }
         for hub in self.judge.liars.clone() {
             let at = self.random.below(active);
-            let vice = *self.random.pick(&Vice::ALL);
-            self.control(at, Control::Lie(hub, vice));
+            let vice = *self.random.pick(&MaliciousBehaviour::ALL);
+            self.control(at, SimIntervention::Lie(hub, vice));
         }
     }
 
@@ -124,13 +124,13 @@ impl World {
         for _ in 0..faults.absences {
             let at = self.random.below(active);
             let hub = self.any_hub();
-            self.control(at, Control::Leave(hub));
+            self.control(at, SimIntervention::Leave(hub));
         }
         for _ in 0..faults.partitions {
             let at = self.random.below(active);
             let side = founding::hubs(self.plan.hubs).filter(|_| self.random.chance(500)).collect();
-            self.control(at, Control::Split(side));
-            self.control_within(at, 5_000..60_000, Control::Heal);
+            self.control(at, SimIntervention::Split(side));
+            self.control_within(at, 5_000..60_000, SimIntervention::Heal);
         }
         for _ in 0..faults.clock_jumps {
             let at = self.random.below(active);
@@ -142,25 +142,25 @@ impl World {
             let hub = self.any_honest_hub();
             let with_fence = self.random.chance(500);
             let copied = self.random.below(active / 2);
-            self.control(copied, Control::Copy(hub));
-            self.control_within(copied, 5_000..active / 2, Control::Restore { hub, with_fence });
+            self.control(copied, SimIntervention::Copy(hub));
+            self.control_within(copied, 5_000..active / 2, SimIntervention::Restore { hub, with_fence });
         }
         for _ in 0..faults.twins {
             let at = self.random.below(active);
             let hub = self.any_honest_hub();
-            self.control(at, Control::AddTwin(hub));
-            self.control_within(at, 10_000..60_000, Control::EndTwin(hub));
+            self.control(at, SimIntervention::AddTwin(hub));
+            self.control_within(at, 10_000..60_000, SimIntervention::EndTwin(hub));
         }
     }
 
     fn leave(&mut self, hub: HubNo) {
         if self.somebody_is_fragile() {
-            return self.later(Control::Leave(hub));
+            return self.later(SimIntervention::Leave(hub));
         }
         if self.hubs[hub.index()].node.is_some() {
             self.hubs[hub.index()].stop(self.now);
             self.dial();
-            self.control_within(self.now, 1_000..60_000, Control::Start(hub));
+            self.control_within(self.now, 1_000..60_000, SimIntervention::Start(hub));
         }
     }
 
@@ -177,7 +177,7 @@ impl World {
         let alone = self.hubs[hub.index()].twin.is_none() && self.side.is_empty();
         let ready = alone && self.hubs[hub.index()].is_at_rest() && self.all_run() && !self.somebody_is_fragile();
         if !ready || !self.others_would_tell(hub, needed) {
-            return self.later(Control::Restore { hub, with_fence });
+            return self.later(SimIntervention::Restore { hub, with_fence });
         }
         let Some(copy) = self.copies.remove(&hub) else { return };
         self.hubs[hub.index()].stop(self.now);
@@ -185,10 +185,10 @@ impl World {
         let fence = if with_fence { copy.fence } else { disk.fence.clone() };
         *disk = Disk { fence, ..copy };
         let size = disk.own.read().signed.map_or(0, |head| head.size.0);
-        self.tell(hub, Fact::Restored { size, with_fence });
+        self.tell(hub, HubObservation::Restored { size, with_fence });
         self.fragile = Some(hub);
         self.dial();
-        self.control_within(self.now, 500..5_000, Control::Start(hub));
+        self.control_within(self.now, 500..5_000, SimIntervention::Start(hub));
     }
 
     fn add_twin(&mut self, hub: HubNo) {
@@ -205,13 +205,13 @@ impl World {
         }
         if !self.hubs[hub.index()].twin_is_idle() || !self.others_would_tell(hub, answers_needed(self.plan.hubs)) {
             // People wait for a second process to finish, however long it takes.
-            return self.control(self.now + RETRY_MS, Control::EndTwin(hub));
+            return self.control(self.now + RETRY_MS, SimIntervention::EndTwin(hub));
         }
         let this = &mut self.hubs[hub.index()];
         this.stop(self.now);
         this.stop_twin();
         self.dial();
-        self.control(self.now + RETRY_MS, Control::Start(hub));
+        self.control(self.now + RETRY_MS, SimIntervention::Start(hub));
     }
 
     /// Overrides the start-up check, but only if the missing head was never released.
@@ -224,7 +224,7 @@ impl World {
         if this.twin.is_none() && signed == self.surroundings.released(hub).size(BranchNo::default()) {
             self.hubs[hub.index()].schedule(self.now, Event::OpenGate);
         } else {
-            self.control(self.now + RETRY_MS, Control::OpenGate(hub));
+            self.control(self.now + RETRY_MS, SimIntervention::OpenGate(hub));
         }
     }
 
@@ -248,7 +248,7 @@ impl World {
         self.fragile.is_some()
     }
 
-    fn later(&mut self, control: Control) {
+    fn later(&mut self, control: SimIntervention) {
         if !self.is_calm {
             self.control(self.now + RETRY_MS, control);
         }

@@ -10,7 +10,7 @@ use cresset_protocol::log::key_period::LogKeyPeriod;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus, LogEntry, PqCustody, RosterBody, VersionRange};
 use cresset_protocol::signing::{EncryptionPublicKey, LogKeys, MlDsa65PublicKey};
 use cresset_protocol::suite::Suite;
-use cresset_protocol::sync::directory::Directory;
+use cresset_protocol::sync::directory::LogDirectory;
 
 use super::signature::log_keys;
 
@@ -72,7 +72,7 @@ pub(super) fn hubs(count: usize) -> impl Iterator<Item = HubNo> {
 }
 
 /// The logs of a consortium of `count` hubs.
-pub(super) fn directory(count: usize) -> Directory {
+pub(super) fn directory(count: usize) -> LogDirectory {
     let body = RosterBody {
         version: RosterVersion(1),
         name: "simulation".into(),
@@ -92,7 +92,7 @@ pub(super) fn directory(count: usize) -> Directory {
         exceptions: Vec::new(),
         associates: Vec::new(),
     };
-    Directory::from_roster(CONSORTIUM, &body)
+    LogDirectory::from_roster(CONSORTIUM, &body)
 }
 
 fn hub_entry(hub: HubNo) -> HubEntry {

@@ -1,39 +1,39 @@
 //! A hub's table of log heads, for comparison with peers.
 
 use cresset_protocol::log::heads::{HeadsTable, LogHead};
-use cresset_protocol::sync::comparison::{Comparison, FollowUp, Stretch};
+use cresset_protocol::sync::comparison::{ComparisonFollowUp, HeadRangeDigest, HeadsComparison};
 
 /// The newest complete head of each log, and a cached digest of them.
 #[derive(Default)]
-pub(super) struct Holdings {
+pub(super) struct AdvertisedHeads {
     table: HeadsTable,
     /// Pending updates, applied in one batch before the next read for cache locality.
     grown: Vec<LogHead>,
-    whole: Option<Stretch>,
+    whole: Option<HeadRangeDigest>,
 }
 
-impl Holdings {
+impl AdvertisedHeads {
     pub(super) fn advance(&mut self, head: LogHead) {
         self.grown.push(head);
     }
 
-    pub(super) fn question(&mut self) -> Stretch {
+    pub(super) fn question(&mut self) -> HeadRangeDigest {
         self.update();
-        *self.whole.get_or_insert_with(|| Stretch::whole(&self.table))
+        *self.whole.get_or_insert_with(|| HeadRangeDigest::whole(&self.table))
     }
 
-    pub(super) fn answer(&mut self, asked: &Stretch) -> Comparison {
+    pub(super) fn answer(&mut self, asked: &HeadRangeDigest) -> HeadsComparison {
         let whole = self.question();
         if (whole.after, whole.through) != (asked.after, asked.through) {
-            Comparison::answer(&self.table, asked)
+            HeadsComparison::answer(&self.table, asked)
         } else if whole == *asked {
-            Comparison::Same
+            HeadsComparison::Same
         } else {
-            Comparison::tell(&self.table, asked)
+            HeadsComparison::tell(&self.table, asked)
         }
     }
 
-    pub(super) fn follow_up(&mut self, answer: Comparison) -> FollowUp {
+    pub(super) fn follow_up(&mut self, answer: HeadsComparison) -> ComparisonFollowUp {
         self.update();
         answer.follow_up(&self.table)
     }
@@ -47,7 +47,7 @@ impl Holdings {
     }
 }
 
-impl FromIterator<LogHead> for Holdings {
+impl FromIterator<LogHead> for AdvertisedHeads {
     fn from_iter<I: IntoIterator<Item = LogHead>>(heads: I) -> Self {
         Self { table: heads.into_iter().collect(), ..Self::default() }
     }

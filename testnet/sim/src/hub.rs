@@ -11,24 +11,24 @@ use std::sync::Arc;
 
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
-use cresset_protocol::log::writer::Moment;
-use cresset_protocol::sync::engine::{Engine, Input, MirrorState};
+use cresset_protocol::log::writer::WriterTime;
+use cresset_protocol::sync::engine::{MirrorState, SyncEngine, SyncEngineInput};
 
 use super::archive::BranchNo;
 use super::crash::CrashPoint;
-use super::disk::{Disk, Journaled, OwnLog};
-use super::event::{Agenda, Body, Boot, Event, Gossip, Millis, Scheduled};
-use super::fact::Fact;
+use super::disk::{Disk, JournaledValue, OwnLog};
+use super::event::{BootNumber, Event, Gossip, Millis, ScheduledEvent, SimEventQueue, SimMessage};
+use super::fact::HubObservation;
 use super::founding::HubNo;
-use super::holdings::Holdings;
-use super::liar::Liar;
+use super::holdings::AdvertisedHeads;
+use super::liar::MaliciousHub;
 use super::log_writer::LogWriter;
 use super::network_card::NetworkCard;
-use super::pulse::{Pulse, private_entry};
+use super::pulse::{SimHeartbeat, private_entry};
 use super::random::SeededRandom;
 use super::recovery::Recovery;
 use super::signature::KeyedHash;
-use super::surroundings::Surroundings;
+use super::surroundings::SimEnvironment;
 
 /// Simulated POSIX time at the beginning.
 const EPOCH_S: u64 = 1_800_000_000;
@@ -45,22 +45,22 @@ pub(super) struct Hub {
     /// `None` while the hub is stopped.
     pub(super) node: Option<Node>,
     /// A second process with the same key and fence, and a database of its own.
-    pub(super) twin: Option<Twin>,
-    pub(super) agenda: Agenda,
+    pub(super) twin: Option<DuplicateWriter>,
+    pub(super) agenda: SimEventQueue,
     pub(super) card: NetworkCard,
     /// Observations that `World` has not collected yet.
-    pub(super) facts: Vec<(Millis, Fact)>,
+    pub(super) facts: Vec<(Millis, HubObservation)>,
     /// Number of events processed.
     pub(super) events: u64,
     /// Digest of the events processed.
     pub(super) trace: u64,
-    pub(super) liar: Option<Liar>,
+    pub(super) liar: Option<MaliciousHub>,
     now: Millis,
     clock_offset_s: i64,
     random: SeededRandom,
     armed: Option<CrashPoint>,
     boots: u32,
-    holdings: Holdings,
+    holdings: AdvertisedHeads,
     /// The head of this hub's log that each peer last reported.
     told: BTreeMap<HubNo, SignedCheckpoint>,
     /// Time of the last checkpoint request.
@@ -69,9 +69,9 @@ pub(super) struct Hub {
 
 /// The in-memory state of a running hub.
 pub(super) struct Node {
-    boot: Boot,
-    engine: Engine,
-    pulse: Pulse,
+    boot: BootNumber,
+    engine: SyncEngine,
+    pulse: SimHeartbeat,
     /// Temporarily `None` inside `with_writer`.
     writer: Option<LogWriter>,
     recovery: Option<Recovery>,
@@ -80,28 +80,28 @@ pub(super) struct Node {
 }
 
 /// A second writer process for the same log.
-pub(super) struct Twin {
-    own: Journaled<OwnLog>,
+pub(super) struct DuplicateWriter {
+    own: JournaledValue<OwnLog>,
     writer: Option<LogWriter>,
 }
 
 /// Selects the node's writer or the duplicate writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Seat {
+enum WriterInstance {
     Node,
     Twin,
 }
 
 impl Hub {
     /// A hub with an empty disk, switched off.
-    pub(super) fn new(no: HubNo, surroundings: &Surroundings, seed: u64) -> Self {
+    pub(super) fn new(no: HubNo, surroundings: &SimEnvironment, seed: u64) -> Self {
         let disk = Disk { mirrors: vec![Default::default(); surroundings.hubs], ..Disk::default() };
         Self {
             no,
             disk,
             node: None,
             twin: None,
-            agenda: Agenda::default(),
+            agenda: SimEventQueue::default(),
             card: NetworkCard::new(no, surroundings.hubs, SeededRandom::of(seed, u64::from(no.0) << 1 | 1)),
             facts: Vec::new(),
             events: 0,
@@ -112,14 +112,14 @@ impl Hub {
             random: SeededRandom::of(seed, u64::from(no.0) << 1),
             armed: None,
             boots: 0,
-            holdings: Holdings::default(),
+            holdings: AdvertisedHeads::default(),
             told: BTreeMap::new(),
             asked_at: 0,
         }
     }
 
     /// Processes all events before `end`.
-    pub(super) fn run(&mut self, end: Millis, surroundings: &Surroundings) {
+    pub(super) fn run(&mut self, end: Millis, surroundings: &SimEnvironment) {
         while let Some(scheduled) = self.agenda.pop_before(end) {
             self.now = scheduled.at;
             self.events += 1;
@@ -128,7 +128,7 @@ impl Hub {
         }
     }
 
-    pub(super) fn start(&mut self, at: Millis, surroundings: &Surroundings) {
+    pub(super) fn start(&mut self, at: Millis, surroundings: &SimEnvironment) {
         self.now = at;
         let boot = self.next_boot();
         let stored = surroundings.directory.logs().filter_map(|(log, _)| {
@@ -139,13 +139,13 @@ impl Hub {
                 .then(|| (*log, MirrorState { frontier: archive.frontier(mirror.branch, mirror.size), head }))
         });
         let mut engine =
-            Engine::new(self.no.id(), surroundings.directory.clone(), Arc::new(KeyedHash), stored.collect());
+            SyncEngine::new(self.no.id(), surroundings.directory.clone(), Arc::new(KeyedHash), stored.collect());
         self.disk.evidence.iter().for_each(|share| engine.resume_frozen(share));
         self.holdings = (0..).map(HubNo).zip(&self.disk.mirrors).filter_map(|(log, held)| held.newest(log)).collect();
         self.show_signed();
         let pulse = self.resume_pulse(surroundings);
         self.node = Some(Node { boot, engine, pulse, writer: None, recovery: None, asks_everybody: false });
-        self.report(Fact::Started);
+        self.report(HubObservation::Started);
         let first_tick = at + 1 + self.random.below(TICK_MS);
         self.schedule(first_tick, Event::Tick(boot));
         self.start_writer(surroundings);
@@ -158,16 +158,16 @@ impl Hub {
         self.card.close_all();
         self.disk.own.crash(&mut self.random);
         self.disk.fence.crash(&mut self.random);
-        self.report(Fact::Stopped);
+        self.report(HubObservation::Stopped);
     }
 
     pub(super) fn schedule(&mut self, at: Millis, event: Event) {
         let from = self.no;
         let count = self.card.next_count();
-        self.agenda.push(Scheduled { at, from, count, event });
+        self.agenda.push(ScheduledEvent { at, from, count, event });
     }
 
-    pub(super) fn report(&mut self, fact: Fact) {
+    pub(super) fn report(&mut self, fact: HubObservation) {
         self.facts.push((self.now, fact));
     }
 
@@ -183,7 +183,7 @@ impl Hub {
         }
     }
 
-    fn happen(&mut self, surroundings: &Surroundings, from: HubNo, event: Event) {
+    fn happen(&mut self, surroundings: &SimEnvironment, from: HubNo, event: Event) {
         match event {
             Event::Tick(boot) if self.node.as_ref().is_some_and(|node| node.boot == boot) => self.tick(surroundings),
             Event::Wake(boot) => self.wake(surroundings, boot),
@@ -194,15 +194,15 @@ impl Hub {
             Event::Arm(point) => self.armed = point,
             Event::SetClock { by_seconds } => {
                 self.clock_offset_s += by_seconds;
-                self.report(Fact::ClockSet(by_seconds));
+                self.report(HubObservation::ClockSet(by_seconds));
             }
             Event::PeerUp { peer, session } if self.node.is_some() => {
                 self.card.open(peer, session);
-                self.sync(surroundings, Input::PeerUp(peer.id()), None);
+                self.sync(surroundings, SyncEngineInput::PeerUp(peer.id()), None);
             }
             Event::PeerDown(peer) => {
                 self.card.close(peer);
-                self.sync(surroundings, Input::PeerDown(peer.id()), None);
+                self.sync(surroundings, SyncEngineInput::PeerDown(peer.id()), None);
             }
             Event::Message { session, body } if self.card.is_open(from, session) => {
                 self.receive(surroundings, from, body)
@@ -211,14 +211,14 @@ impl Hub {
         }
     }
 
-    fn tick(&mut self, surroundings: &Surroundings) {
+    fn tick(&mut self, surroundings: &SimEnvironment) {
         let wall = self.wall();
         if let Some(node) = &mut self.node {
             node.pulse.tick(wall);
             let boot = node.boot;
             self.schedule(self.now + TICK_MS, Event::Tick(boot));
         }
-        self.sync(surroundings, Input::Tick, None);
+        self.sync(surroundings, SyncEngineInput::Tick, None);
         self.ask_again(surroundings);
         self.mind_gate();
         self.go_on_recovering(surroundings);
@@ -229,15 +229,16 @@ impl Hub {
         }
     }
 
-    fn publish(&mut self, surroundings: &Surroundings, leaves: u32, urgent: bool) {
+    fn publish(&mut self, surroundings: &SimEnvironment, leaves: u32, urgent: bool) {
         let wall = self.wall();
         let entries = (0..leaves).map(|_| private_entry(wall, &mut self.random)).collect();
-        let seat = if self.twin.is_some() && self.random.chance(500) { Seat::Twin } else { Seat::Node };
+        let seat =
+            if self.twin.is_some() && self.random.chance(500) { WriterInstance::Twin } else { WriterInstance::Node };
         self.with_writer(surroundings, seat, |writer, desk, acts| writer.append(desk, entries, urgent, None, acts));
     }
 
-    fn gossip(&mut self, surroundings: &Surroundings, except: Option<HubNo>, message: &Arc<Gossip>) {
-        if self.liar.as_ref().is_some_and(Liar::withholds) {
+    fn gossip(&mut self, surroundings: &SimEnvironment, except: Option<HubNo>, message: &Arc<Gossip>) {
+        if self.liar.as_ref().is_some_and(MaliciousHub::withholds) {
             return;
         }
         let mut peers = self.card.peers();
@@ -246,11 +247,11 @@ impl Hub {
             peers.swap_remove(self.random.below(peers.len() as u64) as usize);
         }
         for peer in peers {
-            self.send(surroundings, peer, Body::Gossip(message.clone()));
+            self.send(surroundings, peer, SimMessage::Gossip(message.clone()));
         }
     }
 
-    fn send(&mut self, surroundings: &Surroundings, to: HubNo, body: Body) {
+    fn send(&mut self, surroundings: &SimEnvironment, to: HubNo, body: SimMessage) {
         let body = match &mut self.liar {
             Some(liar) => liar.twists(&mut self.card, body, &mut self.random),
             None => body,
@@ -258,7 +259,7 @@ impl Hub {
         self.card.send(surroundings, self.now, to, body);
     }
 
-    fn resume_pulse(&self, surroundings: &Surroundings) -> Pulse {
+    fn resume_pulse(&self, surroundings: &SimEnvironment) -> SimHeartbeat {
         let own = self.disk.own.read();
         let archive = surroundings.released(self.no);
         let released =
@@ -266,16 +267,16 @@ impl Hub {
         let pending = own.pending.iter().flat_map(|pending| pending.entries.iter());
         // Power may have failed before the newest flush was released.
         let last = own.last.iter().flat_map(|(flushed, _)| flushed.entries.iter());
-        Pulse::resume(self.no, released.chain(last).chain(pending).map(Arc::as_ref), own.last_slot)
+        SimHeartbeat::resume(self.no, released.chain(last).chain(pending).map(Arc::as_ref), own.last_slot)
     }
 
-    fn next_boot(&mut self) -> Boot {
+    fn next_boot(&mut self) -> BootNumber {
         self.boots += 1;
-        Boot(self.boots)
+        BootNumber(self.boots)
     }
 
-    fn moment(&self) -> Moment {
-        Moment { wall: self.wall(), millis: self.now }
+    fn moment(&self) -> WriterTime {
+        WriterTime { wall: self.wall(), millis: self.now }
     }
 
     /// What the hub's own clock shows.

@@ -5,19 +5,19 @@ use std::collections::BTreeSet;
 use cresset_protocol::ids::NodeHash;
 use cresset_protocol::log::heads::HeadsTable;
 use cresset_protocol::log::leaf::LeafKind;
-use cresset_protocol::sync::engine::Offence;
-use cresset_protocol::sync::heartbeat::{Due, HEADS_INTERVAL_S};
+use cresset_protocol::sync::engine::ProtocolViolation;
+use cresset_protocol::sync::heartbeat::{DueLeaf, HEADS_INTERVAL_S};
 use rayon::iter::{IntoParallelIterator, ParallelIterator};
 
 use super::archive::BranchNo;
 use super::event::Millis;
-use super::fact::Fact;
+use super::fact::HubObservation;
 use super::founding::{self, HubNo};
-use super::outcome::{Outcome, Violation};
+use super::outcome::{InvariantViolation, SimulationStats};
 use super::pulse::name_all;
-use super::surroundings::Surroundings;
+use super::surroundings::SimEnvironment;
 
-pub(super) struct Judge {
+pub(super) struct InvariantChecker {
     /// Hubs that lie, or will.
     pub(super) liars: BTreeSet<HubNo>,
     promised: Vec<(HubNo, NodeHash)>,
@@ -27,7 +27,7 @@ pub(super) struct Judge {
     stirred: BTreeSet<HubNo>,
 }
 
-impl Judge {
+impl InvariantChecker {
     pub(super) const fn new() -> Self {
         Self { liars: BTreeSet::new(), promised: Vec::new(), heads: None, stirred: BTreeSet::new() }
     }
@@ -36,33 +36,40 @@ impl Judge {
     ///
     /// # Errors
     /// The violated invariant.
-    pub(super) fn hear(&mut self, hub: HubNo, fact: &Fact, outcome: &mut Outcome) -> Result<(), Violation> {
+    pub(super) fn hear(
+        &mut self,
+        hub: HubNo,
+        fact: &HubObservation,
+        outcome: &mut SimulationStats,
+    ) -> Result<(), InvariantViolation> {
         let is_honest = |hub: &HubNo| !self.liars.contains(hub);
         let broken = match fact {
-            Fact::Released { forks: true, .. }
-            | Fact::Misplaced { .. }
-            | Fact::Disjoint { .. }
-            | Fact::Invented(_)
-            | Fact::Contradicted { .. } => is_honest(&hub),
+            HubObservation::Released { forks: true, .. }
+            | HubObservation::Misplaced { .. }
+            | HubObservation::Disjoint { .. }
+            | HubObservation::Invented(_)
+            | HubObservation::Contradicted { .. } => is_honest(&hub),
             // Honest peers can send late packages: the fetch was abandoned, or an announcement arrived first.
-            Fact::Accused { peer, what } => {
-                is_honest(&hub) && is_honest(peer) && !matches!(what, Offence::Unsolicited | Offence::Package)
+            HubObservation::Accused { peer, what } => {
+                is_honest(&hub)
+                    && is_honest(peer)
+                    && !matches!(what, ProtocolViolation::Unsolicited | ProtocolViolation::Package)
             }
-            Fact::Convicted { log, .. } => is_honest(&hub) && is_honest(log),
+            HubObservation::Convicted { log, .. } => is_honest(&hub) && is_honest(log),
             _ => false,
         };
         if broken {
-            return Err(Violation::Fact { hub: hub.0, what: fact.to_string() });
+            return Err(InvariantViolation::Fact { hub: hub.0, what: fact.to_string() });
         }
         outcome.count(fact);
         match fact {
-            Fact::Promised { leaves, .. } if is_honest(&hub) => {
+            HubObservation::Promised { leaves, .. } if is_honest(&hub) => {
                 self.promised.extend(leaves.iter().map(|leaf| (hub, *leaf)));
             }
-            Fact::Convicted { log, .. } if self.heads.is_some() => {
+            HubObservation::Convicted { log, .. } if self.heads.is_some() => {
                 self.stirred.insert(*log);
             }
-            Fact::Beat(Due::Heads) => {
+            HubObservation::Beat(DueLeaf::Heads) => {
                 if let Some(heads) = &mut self.heads {
                     heads[hub.index()] += 1;
                 }
@@ -83,23 +90,23 @@ impl Judge {
     /// The first invariant that does not hold.
     pub(super) fn at_rest(
         &self,
-        surroundings: &Surroundings,
+        surroundings: &SimEnvironment,
         quiet_ms: Millis,
         slot_times: u32,
-    ) -> Result<(), Violation> {
+    ) -> Result<(), InvariantViolation> {
         // Every slot of others makes a HEADS due, and so does the interval. EVIDENCE of one log may come in two minutes.
         let intervals = (quiet_ms / 1_000 / HEADS_INTERVAL_S) as u32 + 1;
         let allowed = intervals * (1 + slot_times) + 2 * self.stirred.len() as u32;
         let heads = self.heads.iter().flatten();
         if let Some((hub, heads)) = (0..).zip(heads).find(|(_, heads)| **heads > allowed) {
-            return Err(Violation::Restless { hub, heads: *heads, allowed });
+            return Err(InvariantViolation::Restless { hub, heads: *heads, allowed });
         }
         let honest: Vec<HubNo> = founding::hubs(surroundings.hubs).filter(|hub| !self.liars.contains(hub)).collect();
         // `find_map_first` makes the reported violation deterministic.
         honest.into_par_iter().find_map_first(|hub| self.log(surroundings, hub).err()).map_or(Ok(()), Err)
     }
 
-    fn log(&self, surroundings: &Surroundings, hub: HubNo) -> Result<(), Violation> {
+    fn log(&self, surroundings: &SimEnvironment, hub: HubNo) -> Result<(), InvariantViolation> {
         let archive = surroundings.released(hub);
         let mut leaves = BTreeSet::new();
         let mut table = HeadsTable::new();
@@ -107,10 +114,10 @@ impl Judge {
             leaves.insert(entry.leaf.hash());
             name_all(&mut table, hub, entry);
             if entry.leaf.kind == LeafKind::Heads && table.root() != entry.leaf.binding {
-                return Err(Violation::Unbound { hub: hub.0, index });
+                return Err(InvariantViolation::Unbound { hub: hub.0, index });
             }
         }
         let lost = self.promised.iter().filter(|(of, leaf)| *of == hub && !leaves.contains(leaf)).count();
-        if lost > 0 { Err(Violation::Lost { hub: hub.0, leaves: lost }) } else { Ok(()) }
+        if lost > 0 { Err(InvariantViolation::Lost { hub: hub.0, leaves: lost }) } else { Ok(()) }
     }
 }

@@ -6,9 +6,9 @@ use cresset_protocol::log::checkpoint::Checkpoint;
 use cresset_protocol::log::merkle::Frontier;
 
 use super::archive::ReleasedHead;
-use super::event::{Body, Gossip};
+use super::event::{Gossip, SimMessage};
 use super::founding::HubNo;
-use super::log_writer::Announced;
+use super::log_writer::SignedFlush;
 use super::network_card::NetworkCard;
 use super::pulse::private_entry;
 use super::random::SeededRandom;
@@ -16,7 +16,7 @@ use super::signature::sign;
 
 /// A kind of malicious behaviour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Vice {
+pub(super) enum MaliciousBehaviour {
     /// Tells half of the neighbours another history of its log.
     Fork,
     /// Shows nothing new of its log any more.
@@ -34,14 +34,14 @@ const LIES_PER_MILLE: u64 = 300;
 /// Messages that a liar keeps to repeat them.
 const KEPT_MAX: usize = 32;
 
-pub(super) struct Liar {
-    vice: Vice,
+pub(super) struct MaliciousHub {
+    vice: MaliciousBehaviour,
     /// Size of the hub's log when it became malicious.
     size: u64,
     kept: Vec<Arc<Gossip>>,
 }
 
-impl Vice {
+impl MaliciousBehaviour {
     pub(super) const ALL: [Self; 5] = [Self::Fork, Self::Freeze, Self::Replay, Self::Mutate, Self::Withhold];
 
     pub(super) const fn name(self) -> &'static str {
@@ -55,50 +55,50 @@ impl Vice {
     }
 }
 
-impl Liar {
-    pub(super) const fn new(vice: Vice, size: u64) -> Self {
+impl MaliciousHub {
+    pub(super) const fn new(vice: MaliciousBehaviour, size: u64) -> Self {
         Self { vice, size, kept: Vec::new() }
     }
 
     /// Whether it answers and forwards nothing.
     pub(super) fn withholds(&self) -> bool {
-        self.vice == Vice::Withhold
+        self.vice == MaliciousBehaviour::Withhold
     }
 
     /// Whether it announces nothing of its own.
     pub(super) fn is_frozen(&self) -> bool {
-        self.vice == Vice::Freeze
+        self.vice == MaliciousBehaviour::Freeze
     }
 
     /// The size that the hub claims for its own log.
     pub(super) fn told_size(&self, size: u64) -> u64 {
-        if matches!(self.vice, Vice::Freeze | Vice::Replay) { self.size } else { size }
+        if matches!(self.vice, MaliciousBehaviour::Freeze | MaliciousBehaviour::Replay) { self.size } else { size }
     }
 
     /// The mirror size that the hub reports to a log's owner; 0 for none.
     pub(super) fn told_of_others(&self, size: u64) -> u64 {
-        if matches!(self.vice, Vice::Freeze | Vice::Replay) { 0 } else { size }
+        if matches!(self.vice, MaliciousBehaviour::Freeze | MaliciousBehaviour::Replay) { 0 } else { size }
     }
 
     /// Returns the message to send, possibly corrupted.
-    pub(super) fn twists(&mut self, card: &mut NetworkCard, body: Body, random: &mut SeededRandom) -> Body {
-        if let (Vice::Replay, Body::Gossip(message)) = (self.vice, &body)
+    pub(super) fn twists(&mut self, card: &mut NetworkCard, body: SimMessage, random: &mut SeededRandom) -> SimMessage {
+        if let (MaliciousBehaviour::Replay, SimMessage::Gossip(message)) = (self.vice, &body)
             && self.kept.len() < KEPT_MAX
         {
             self.kept.push(message.clone());
         }
-        if self.vice != Vice::Mutate || !random.chance(LIES_PER_MILLE) {
+        if self.vice != MaliciousBehaviour::Mutate || !random.chance(LIES_PER_MILLE) {
             return body;
         }
         match body {
-            Body::Gossip(message) => {
+            SimMessage::Gossip(message) => {
                 let mut bytes = message.bytes.clone();
                 flip(&mut bytes, random);
-                Body::Gossip(card.make(bytes))
+                SimMessage::Gossip(card.make(bytes))
             }
-            Body::Package(mut package) => {
+            SimMessage::Package(mut package) => {
                 flip(&mut package.1, random);
-                Body::Package(package)
+                SimMessage::Package(package)
             }
             other => other,
         }
@@ -111,8 +111,13 @@ impl Liar {
     }
 
     /// Another signed history up to the size of this flush.
-    pub(super) fn other_history(&self, hub: HubNo, flush: &Announced, random: &mut SeededRandom) -> Option<Announced> {
-        if self.vice != Vice::Fork || !random.chance(LIES_PER_MILLE) {
+    pub(super) fn other_history(
+        &self,
+        hub: HubNo,
+        flush: &SignedFlush,
+        random: &mut SeededRandom,
+    ) -> Option<SignedFlush> {
+        if self.vice != MaliciousBehaviour::Fork || !random.chance(LIES_PER_MILLE) {
             return None;
         }
         let time = flush.head.signed.timestamp;
@@ -123,7 +128,7 @@ impl Liar {
         let checkpoint = Checkpoint { origin: hub.origin(), size: after.size(), root: after.root() };
         let signed = sign(&hub.keys(), checkpoint, time);
         let head = Arc::new(ReleasedHead { note: signed.to_note(&hub.keys()), signed });
-        Some(Announced { head, before: flush.before.clone(), entries: entries.into() })
+        Some(SignedFlush { head, before: flush.before.clone(), entries: entries.into() })
     }
 }
 

@@ -32,10 +32,10 @@ mod surroundings;
 mod weather;
 mod world;
 
-pub(crate) use campaign::{Failed, Until, run as run_seeds};
+pub(crate) use campaign::{FailedSeed, StopCondition, run as run_seeds};
 pub(crate) use kept::plans as kept_plans;
-pub(crate) use outcome::{Outcome, SHOWN_DEFAULT};
-pub(crate) use plan::{Plan, Sabotage};
+pub(crate) use outcome::{SHOWN_DEFAULT, SimulationStats};
+pub(crate) use plan::{InjectedBug, SimulationPlan};
 pub use random::SeededRandom;
 pub(crate) use world::World;
 

@@ -12,41 +12,41 @@ use cresset_protocol::log::key_period::LogKeyPeriod;
 use cresset_protocol::log::leaf::{LEAF_BYTES, LeafKind};
 use cresset_protocol::log::merkle::Frontier;
 use cresset_protocol::log::writer::{
-    Answer, BootId, Durability, FenceValue, Flush, Head, Input, Lane, Moment, Output, Pace, Pending, Resume, Step,
-    Ticket, Writer, WriterConfig,
+    AppendOutcome, AppendTicket, BootId, Durability, FenceValue, Flush, Head, Lane, LogWriterInput, LogWriterOutput,
+    UnsignedHead, Writer, WriterConfig, WriterResumeState, WriterStep, WriterTime, WriterTiming,
 };
 
 use super::archive::{BranchNo, ReleasedHead};
-use super::crash::{Boundary, Command, CrashPoint, command_of};
-use super::disk::{Flushed, Journaled, OwnLog, Queued};
-use super::event::{Boot, Event, Millis};
-use super::fact::Fact;
+use super::crash::{CrashPoint, CrashTiming, CrashableCommand, command_of};
+use super::disk::{FlushedBatch, JournaledValue, OwnLog, QueuedLeaves};
+use super::event::{BootNumber, Event, Millis};
+use super::fact::HubObservation;
 use super::founding::HubNo;
-use super::plan::Sabotage;
-use super::pulse::Beat;
+use super::plan::InjectedBug;
+use super::pulse::HeartbeatLeaf;
 use super::random::SeededRandom;
 use super::signature::{KeyedHash, sign};
-use super::surroundings::Surroundings;
+use super::surroundings::SimEnvironment;
 
 /// The hub state that a writer may access.
-pub(super) struct Desk<'a> {
+pub(super) struct SimWriterContext<'a> {
     pub(super) hub: HubNo,
-    pub(super) now: Moment,
-    pub(super) own: &'a mut Journaled<OwnLog>,
-    pub(super) fence: &'a mut Journaled<Option<FenceValue>>,
+    pub(super) now: WriterTime,
+    pub(super) own: &'a mut JournaledValue<OwnLog>,
+    pub(super) fence: &'a mut JournaledValue<Option<FenceValue>>,
     /// Where the power fails next.
     pub(super) armed: &'a mut Option<CrashPoint>,
     pub(super) random: &'a mut SeededRandom,
-    pub(super) surroundings: &'a Surroundings,
+    pub(super) surroundings: &'a SimEnvironment,
 }
 
 /// An action that a writer asks its hub to perform.
-pub(super) enum Act {
+pub(super) enum SimWriterAction {
     At(Millis, Event),
-    Announce(Announced),
+    Announce(SignedFlush),
     /// A heartbeat leaf was answered.
     Beat {
-        beat: Beat,
+        beat: HeartbeatLeaf,
         written: bool,
     },
     AskPeers,
@@ -57,25 +57,25 @@ pub(super) enum Act {
     },
     /// Power fails.
     Die(CrashPoint),
-    Report(Fact),
+    Report(HubObservation),
 }
 
 /// A signed flush.
-pub(super) struct Announced {
+pub(super) struct SignedFlush {
     pub(super) head: Arc<ReleasedHead>,
     pub(super) before: Frontier,
     pub(super) entries: Arc<[Arc<Entry>]>,
 }
 
 pub(super) struct LogWriter {
-    boot: Boot,
+    boot: BootNumber,
     started: Millis,
     writer: Writer,
-    messages: VecDeque<Input>,
-    commands: VecDeque<Output>,
-    writing: Option<Output>,
+    messages: VecDeque<LogWriterInput>,
+    commands: VecDeque<LogWriterOutput>,
+    writing: Option<LogWriterOutput>,
     signing: Option<(Checkpoint, UnixSeconds)>,
-    appends: BTreeMap<Ticket, Append>,
+    appends: BTreeMap<AppendTicket, Append>,
     tickets: u64,
     wakes_at: Option<Millis>,
     dead: bool,
@@ -85,15 +85,15 @@ struct Append {
     entries: Arc<[Arc<Entry>]>,
     urgent: bool,
     row: Option<u64>,
-    beat: Option<Beat>,
+    beat: Option<HeartbeatLeaf>,
     answered: bool,
 }
 
 impl LogWriter {
     /// Starts from what the disk holds.
-    pub(super) fn start(boot: Boot, desk: &mut Desk<'_>, acts: &mut Vec<Act>) -> Self {
+    pub(super) fn start(boot: BootNumber, desk: &mut SimWriterContext<'_>, acts: &mut Vec<SimWriterAction>) -> Self {
         // Drop queued HEADS leaves, as the node does: the heartbeat regenerates them.
-        let is_heads = |queued: &Queued| queued.entries.iter().all(|entry| entry.leaf.kind == LeafKind::Heads);
+        let is_heads = |queued: &QueuedLeaves| queued.entries.iter().all(|entry| entry.leaf.kind == LeafKind::Heads);
         if desk.own.read().queue.values().any(is_heads) {
             desk.own.write(|own| own.queue.retain(|_, queued| !is_heads(queued)));
             desk.own.sync();
@@ -103,8 +103,8 @@ impl LogWriter {
             // The note may have been persisted just before a crash, without being released.
             release(desk, flushed, head, acts);
         }
-        let pending = own.pending.map(|pending| Pending { head: pending.head, before: pending.before });
-        let resume = Resume {
+        let pending = own.pending.map(|pending| UnsignedHead { head: pending.head, before: pending.before });
+        let resume = WriterResumeState {
             frontier: own.frontier,
             signed: own.signed,
             // Clocks here jump by an hour, while hubs are off for minutes.
@@ -119,7 +119,7 @@ impl LogWriter {
             keys: vec![LogKeyPeriod::from_the_start(desk.surroundings.keys(desk.hub).clone())],
             boot: BootId(id),
             active_hubs: desk.surroundings.hubs,
-            pace: Pace::default(),
+            pace: WriterTiming::default(),
             verifier: Arc::new(KeyedHash),
         };
         let (writer, commands) = Writer::start(config, resume, desk.now);
@@ -136,8 +136,8 @@ impl LogWriter {
             wakes_at: None,
             dead: false,
         };
-        if desk.surroundings.sabotage == Some(Sabotage::Gate) {
-            this.messages.push_back(Input::Override);
+        if desk.surroundings.sabotage == Some(InjectedBug::Gate) {
+            this.messages.push_back(LogWriterInput::Override);
         }
         for (row, queued) in own.queue {
             let append =
@@ -148,7 +148,7 @@ impl LogWriter {
         this
     }
 
-    pub(super) const fn boot(&self) -> Boot {
+    pub(super) const fn boot(&self) -> BootNumber {
         self.boot
     }
 
@@ -159,7 +159,7 @@ impl LogWriter {
 
     /// Whether the start-up check is still waiting after the time in which a valid fence would have passed it.
     pub(super) fn waits_long(&self, now: Millis) -> bool {
-        !self.gate_is_open() && now > self.started + Pace::default().gate_wait_ms
+        !self.gate_is_open() && now > self.started + WriterTiming::default().gate_wait_ms
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -168,42 +168,47 @@ impl LogWriter {
 
     pub(super) fn append(
         &mut self,
-        desk: &mut Desk<'_>,
+        desk: &mut SimWriterContext<'_>,
         entries: Vec<Entry>,
         urgent: bool,
-        beat: Option<Beat>,
-        acts: &mut Vec<Act>,
+        beat: Option<HeartbeatLeaf>,
+        acts: &mut Vec<SimWriterAction>,
     ) {
         let entries = entries.into_iter().map(Arc::new).collect();
         self.push_append(Append { entries, urgent, row: None, beat, answered: false }, Durability::Volatile);
         self.work(desk, acts);
     }
 
-    pub(super) fn tell(&mut self, desk: &mut Desk<'_>, input: Input, acts: &mut Vec<Act>) {
+    pub(super) fn tell(
+        &mut self,
+        desk: &mut SimWriterContext<'_>,
+        input: LogWriterInput,
+        acts: &mut Vec<SimWriterAction>,
+    ) {
         self.messages.push_back(input);
         self.work(desk, acts);
     }
 
     /// The disk is done with the command under way.
-    pub(super) fn disk_done(&mut self, desk: &mut Desk<'_>, acts: &mut Vec<Act>) {
+    pub(super) fn disk_done(&mut self, desk: &mut SimWriterContext<'_>, acts: &mut Vec<SimWriterAction>) {
         let Some(output) = self.writing.take() else { return };
         let Some(command) = command_of(&output) else { return };
         let input = if desk.random.chance(desk.surroundings.weather.disk_errors_per_mille) {
-            Input::Failed(step_of(&output))
+            LogWriterInput::Failed(step_of(&output))
         } else {
             let input = self.write(desk, output);
-            if self.dies(desk, command, Boundary::Torn, acts) {
+            if self.dies(desk, command, CrashTiming::Torn, acts) {
                 return;
             }
             // The `WriteOrder` bug skips the sync, so that a crash loses announced leaves.
-            if desk.surroundings.sabotage != Some(Sabotage::WriteOrder) || command == Command::Fence {
+            if desk.surroundings.sabotage != Some(InjectedBug::WriteOrder) || command == CrashableCommand::Fence {
                 desk.own.sync();
                 desk.fence.sync();
             }
-            if self.dies(desk, command, Boundary::After, acts) {
+            if self.dies(desk, command, CrashTiming::After, acts) {
                 return;
             }
-            if let (Command::PersistNote, Some((flushed, head))) = (command, desk.own.read().last.clone()) {
+            if let (CrashableCommand::PersistNote, Some((flushed, head))) = (command, desk.own.read().last.clone()) {
                 release(desk, &flushed, &head, acts);
             }
             input
@@ -212,23 +217,26 @@ impl LogWriter {
         self.work(desk, acts);
     }
 
-    pub(super) fn token_done(&mut self, desk: &mut Desk<'_>, acts: &mut Vec<Act>) {
+    pub(super) fn token_done(&mut self, desk: &mut SimWriterContext<'_>, acts: &mut Vec<SimWriterAction>) {
         let Some((checkpoint, timestamp)) = self.signing.take() else { return };
-        if [Boundary::Torn, Boundary::After].into_iter().any(|at| self.dies(desk, Command::Sign, at, acts)) {
+        if [CrashTiming::Torn, CrashTiming::After]
+            .into_iter()
+            .any(|at| self.dies(desk, CrashableCommand::Sign, at, acts))
+        {
             return;
         }
         let input = if desk.random.chance(desk.surroundings.weather.disk_errors_per_mille) {
-            Input::Failed(Step::Sign)
+            LogWriterInput::Failed(WriterStep::Sign)
         } else {
-            Input::Signed(sign(desk.surroundings.keys(desk.hub), checkpoint, timestamp))
+            LogWriterInput::Signed(sign(desk.surroundings.keys(desk.hub), checkpoint, timestamp))
         };
         self.tell(desk, input, acts);
     }
 
     fn push_append(&mut self, append: Append, durability: Durability) {
         self.tickets += 1;
-        let ticket = Ticket(self.tickets);
-        self.messages.push_back(Input::Append {
+        let ticket = AppendTicket(self.tickets);
+        self.messages.push_back(LogWriterInput::Append {
             ticket,
             lane: if append.urgent { Lane::Urgent } else { Lane::Normal },
             leaves: append.entries.iter().map(|entry| entry.leaf.hash()).collect(),
@@ -239,7 +247,7 @@ impl LogWriter {
     }
 
     /// Processes commands first, then messages, until the disk is busy.
-    fn work(&mut self, desk: &mut Desk<'_>, acts: &mut Vec<Act>) {
+    fn work(&mut self, desk: &mut SimWriterContext<'_>, acts: &mut Vec<SimWriterAction>) {
         while self.writing.is_none() && !self.dead {
             if let Some(output) = self.commands.pop_front() {
                 self.carry_out(desk, output, acts);
@@ -251,97 +259,112 @@ impl LogWriter {
         }
     }
 
-    fn sleep(&mut self, desk: &Desk<'_>, acts: &mut Vec<Act>) {
+    fn sleep(&mut self, desk: &SimWriterContext<'_>, acts: &mut Vec<SimWriterAction>) {
         let Some(at) = self.writer.next_wakeup().map(|at| at.max(desk.now.millis + 1)) else { return };
         if self.wakes_at.is_none_or(|wakes| wakes <= desk.now.millis || at < wakes) {
             self.wakes_at = Some(at);
-            acts.push(Act::At(at, Event::Wake(self.boot)));
+            acts.push(SimWriterAction::At(at, Event::Wake(self.boot)));
         }
     }
 
-    fn carry_out(&mut self, desk: &mut Desk<'_>, output: Output, acts: &mut Vec<Act>) {
-        if command_of(&output).is_some_and(|command| self.dies(desk, command, Boundary::Before, acts)) {
+    fn carry_out(&mut self, desk: &mut SimWriterContext<'_>, output: LogWriterOutput, acts: &mut Vec<SimWriterAction>) {
+        if command_of(&output).is_some_and(|command| self.dies(desk, command, CrashTiming::Before, acts)) {
             return;
         }
         let now = desk.now.millis;
         match output {
-            Output::Queue(_) | Output::Persist(_) | Output::Fence { .. } | Output::PersistNote(_) => {
+            LogWriterOutput::Queue(_)
+            | LogWriterOutput::Persist(_)
+            | LogWriterOutput::Fence { .. }
+            | LogWriterOutput::PersistNote(_) => {
                 self.writing = Some(output);
-                acts.push(Act::At(now + desk.surroundings.weather.disk_ms(desk.random), Event::DiskDone(self.boot)));
+                acts.push(SimWriterAction::At(
+                    now + desk.surroundings.weather.disk_ms(desk.random),
+                    Event::DiskDone(self.boot),
+                ));
             }
-            Output::Sign { checkpoint, timestamp } => {
+            LogWriterOutput::Sign { checkpoint, timestamp } => {
                 self.signing = Some((checkpoint, timestamp));
-                acts.push(Act::At(now + desk.surroundings.weather.token_ms(desk.random), Event::TokenDone(self.boot)));
+                acts.push(SimWriterAction::At(
+                    now + desk.surroundings.weather.token_ms(desk.random),
+                    Event::TokenDone(self.boot),
+                ));
             }
-            Output::Answer { ticket, answer } => self.answer(desk, ticket, answer, acts),
-            Output::Announce { before, .. } => {
+            LogWriterOutput::Answer { ticket, answer } => self.answer(desk, ticket, answer, acts),
+            LogWriterOutput::Announce { before, .. } => {
                 if let Some((flushed, head)) = &desk.own.read().last {
                     let entries = flushed.entries.clone();
-                    acts.push(Act::Announce(Announced { head: head.clone(), before, entries }));
+                    acts.push(SimWriterAction::Announce(SignedFlush { head: head.clone(), before, entries }));
                 }
             }
-            Output::AskPeers => acts.push(Act::AskPeers),
-            Output::GateOpened(opening) => acts.push(Act::Report(Fact::GateOpened(opening))),
-            Output::Restored { hub, head } => acts.push(Act::PullBack { from: HubNo::of_hub(&hub), head }),
-            Output::Diverged { hub, head } => {
-                acts.push(Act::Report(Fact::Contradicted { peer: HubNo::of_hub(&hub), head }));
+            LogWriterOutput::AskPeers => acts.push(SimWriterAction::AskPeers),
+            LogWriterOutput::GateOpened(opening) => {
+                acts.push(SimWriterAction::Report(HubObservation::GateOpened(opening)))
             }
-            Output::Unaccounted { head } => acts.push(Act::Report(Fact::Unaccounted(head))),
-            Output::Halted => acts.push(Act::Report(Fact::Halted)),
+            LogWriterOutput::Restored { hub, head } => {
+                acts.push(SimWriterAction::PullBack { from: HubNo::of_hub(&hub), head })
+            }
+            LogWriterOutput::Diverged { hub, head } => {
+                acts.push(SimWriterAction::Report(HubObservation::Contradicted { peer: HubNo::of_hub(&hub), head }));
+            }
+            LogWriterOutput::Unaccounted { head } => {
+                acts.push(SimWriterAction::Report(HubObservation::Unaccounted(head)))
+            }
+            LogWriterOutput::Halted => acts.push(SimWriterAction::Report(HubObservation::Halted)),
         }
     }
 
     /// Performs one atomic, unsynced write and returns the writer's completion event.
-    fn write(&mut self, desk: &mut Desk<'_>, output: Output) -> Input {
+    fn write(&mut self, desk: &mut SimWriterContext<'_>, output: LogWriterOutput) -> LogWriterInput {
         match output {
-            Output::Queue(ticket) => {
+            LogWriterOutput::Queue(ticket) => {
                 self.queue(desk, ticket);
-                Input::Queued(ticket)
+                LogWriterInput::Queued(ticket)
             }
-            Output::Persist(flush) => {
+            LogWriterOutput::Persist(flush) => {
                 let head = flush.head;
                 self.persist(desk, flush);
-                Input::Persisted(head)
+                LogWriterInput::Persisted(head)
             }
-            Output::Fence { old, new } => {
+            LogWriterOutput::Fence { old, new } => {
                 let held = *desk.fence.read();
                 let expected = held == old || held == Some(new);
-                if !expected && desk.surroundings.sabotage != Some(Sabotage::Fence) {
-                    return Input::Failed(Step::FenceConflict);
+                if !expected && desk.surroundings.sabotage != Some(InjectedBug::Fence) {
+                    return LogWriterInput::Failed(WriterStep::FenceConflict);
                 }
                 desk.fence.write(|fence| *fence = Some(new));
-                Input::Fenced(new.head)
+                LogWriterInput::Fenced(new.head)
             }
-            Output::PersistNote(signed) => {
+            LogWriterOutput::PersistNote(signed) => {
                 let head = Head { size: signed.checkpoint.size, root: signed.checkpoint.root };
                 let note = signed.to_note(desk.surroundings.keys(desk.hub));
                 desk.own.write(|own| {
                     own.last = own.pending.take().map(|flushed| (flushed, Arc::new(ReleasedHead { signed, note })));
                     own.signed = Some(head);
                 });
-                Input::NotePersisted(head)
+                LogWriterInput::NotePersisted(head)
             }
-            _ => Input::Tick,
+            _ => LogWriterInput::Tick,
         }
     }
 
-    fn queue(&mut self, desk: &mut Desk<'_>, ticket: Ticket) {
+    fn queue(&mut self, desk: &mut SimWriterContext<'_>, ticket: AppendTicket) {
         let Some(append) = self.appends.get_mut(&ticket) else { return };
         let row = desk.own.read().queue.last_key_value().map_or(0, |(row, _)| row + 1);
         append.row = Some(row);
-        let queued = Queued { entries: append.entries.clone(), urgent: append.urgent };
+        let queued = QueuedLeaves { entries: append.entries.clone(), urgent: append.urgent };
         desk.own.write(|own| {
             own.queue.insert(row, queued);
         });
     }
 
-    fn persist(&mut self, desk: &mut Desk<'_>, flush: Flush) {
+    fn persist(&mut self, desk: &mut SimWriterContext<'_>, flush: Flush) {
         let appends = || flush.tickets.iter().filter_map(|ticket| self.appends.get(ticket));
         let rows: Vec<u64> = appends().filter_map(|append| append.row).collect();
         let entries = appends().flat_map(|append| append.entries.iter().cloned()).collect();
         desk.own.write(|own| {
             own.frontier = flush.after;
-            own.pending = Some(Flushed { head: flush.head, before: flush.before, entries });
+            own.pending = Some(FlushedBatch { head: flush.head, before: flush.before, entries });
             rows.iter().for_each(|row| drop(own.queue.remove(row)));
         });
         for ticket in flush.tickets {
@@ -351,58 +374,76 @@ impl LogWriter {
         }
     }
 
-    fn answer(&mut self, desk: &Desk<'_>, ticket: Ticket, answer: Answer, acts: &mut Vec<Act>) {
+    fn answer(
+        &mut self,
+        desk: &SimWriterContext<'_>,
+        ticket: AppendTicket,
+        answer: AppendOutcome,
+        acts: &mut Vec<SimWriterAction>,
+    ) {
         let Some(append) = self.appends.get_mut(&ticket) else { return };
         append.answered = true;
-        let promised = matches!(answer, Answer::Signed { .. } | Answer::Pending { .. } | Answer::Queued);
+        let promised =
+            matches!(answer, AppendOutcome::Signed { .. } | AppendOutcome::Pending { .. } | AppendOutcome::Queued);
         if let Some(beat) = append.beat.take() {
             // A HEADS leaf that timed out may still be written, so the next one must account for it.
-            let may_come = answer == Answer::Unavailable && matches!(beat, Beat::Heads(_));
-            return acts.push(Act::Beat { beat, written: promised || may_come });
+            let may_come = answer == AppendOutcome::Unavailable && matches!(beat, HeartbeatLeaf::Heads(_));
+            return acts.push(SimWriterAction::Beat { beat, written: promised || may_come });
         }
-        if let Answer::Signed { first, .. } = answer
+        if let AppendOutcome::Signed { first, .. } = answer
             && !is_at(desk, first, &append.entries)
         {
-            acts.push(Act::Report(Fact::Misplaced { first: first.0 }));
+            acts.push(SimWriterAction::Report(HubObservation::Misplaced { first: first.0 }));
         }
         if promised {
             let leaves = append.entries.iter().map(|entry| entry.leaf.hash()).collect();
-            acts.push(Act::Report(Fact::Promised { leaves, answer }));
+            acts.push(SimWriterAction::Report(HubObservation::Promised { leaves, answer }));
         }
-        if !matches!(answer, Answer::Pending { .. } | Answer::Queued | Answer::Unavailable) {
+        if !matches!(answer, AppendOutcome::Pending { .. } | AppendOutcome::Queued | AppendOutcome::Unavailable) {
             self.appends.remove(&ticket);
         }
     }
 
-    fn dies(&mut self, desk: &mut Desk<'_>, command: Command, boundary: Boundary, acts: &mut Vec<Act>) -> bool {
+    fn dies(
+        &mut self,
+        desk: &mut SimWriterContext<'_>,
+        command: CrashableCommand,
+        boundary: CrashTiming,
+        acts: &mut Vec<SimWriterAction>,
+    ) -> bool {
         let here = CrashPoint { command, boundary };
         self.dead |= desk.armed.take_if(|armed| *armed == here).is_some();
         if self.dead {
-            acts.push(Act::Die(here));
+            acts.push(SimWriterAction::Die(here));
         }
         self.dead
     }
 }
 
-fn release(desk: &Desk<'_>, flushed: &Flushed, head: &Arc<ReleasedHead>, acts: &mut Vec<Act>) {
+fn release(
+    desk: &SimWriterContext<'_>,
+    flushed: &FlushedBatch,
+    head: &Arc<ReleasedHead>,
+    acts: &mut Vec<SimWriterAction>,
+) {
     let forks = desk.surroundings.release(desk.hub, flushed.first(), &flushed.entries, head.as_ref().clone());
     let size = flushed.head.size.0;
     let leaves = flushed.entries.len();
-    acts.push(Act::Report(Fact::Released { size, leaves, forks }));
+    acts.push(SimWriterAction::Report(HubObservation::Released { size, leaves, forks }));
 }
 
-fn is_at(desk: &Desk<'_>, first: LeafIndex, entries: &[Arc<Entry>]) -> bool {
+fn is_at(desk: &SimWriterContext<'_>, first: LeafIndex, entries: &[Arc<Entry>]) -> bool {
     let archive = desk.surroundings.released(desk.hub);
     let there = archive.entries(BranchNo::default()).get(first.0 as usize..).unwrap_or_default();
     entries.len() <= there.len() && there.iter().zip(entries).all(|(there, entry)| there.leaf == entry.leaf)
 }
 
-const fn step_of(output: &Output) -> Step {
+const fn step_of(output: &LogWriterOutput) -> WriterStep {
     match output {
-        Output::Queue(ticket) => Step::Queue(*ticket),
-        Output::Fence { .. } => Step::Fence,
-        Output::PersistNote(_) => Step::PersistNote,
-        _ => Step::Persist,
+        LogWriterOutput::Queue(ticket) => WriterStep::Queue(*ticket),
+        LogWriterOutput::Fence { .. } => WriterStep::Fence,
+        LogWriterOutput::PersistNote(_) => WriterStep::PersistNote,
+        _ => WriterStep::Persist,
     }
 }
 

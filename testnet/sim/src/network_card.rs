@@ -6,10 +6,10 @@ use std::sync::Arc;
 use cresset_protocol::sync::engine::MessageId;
 use sha2::{Digest, Sha256};
 
-use super::event::{Body, Event, Gossip, Millis, Scheduled};
+use super::event::{Event, Gossip, Millis, ScheduledEvent, SimMessage};
 use super::founding::HubNo;
 use super::random::SeededRandom;
-use super::surroundings::Surroundings;
+use super::surroundings::SimEnvironment;
 
 /// Additional delay of a request or answer whose packets were lost: the connection sends them again.
 const RESENT_MS: Millis = 400;
@@ -18,12 +18,12 @@ pub(super) struct NetworkCard {
     no: HubNo,
     sessions: BTreeMap<HubNo, Session>,
     /// Messages that leave the hub, with their recipient.
-    pub(super) outbox: Vec<(HubNo, Scheduled)>,
+    pub(super) outbox: Vec<(HubNo, ScheduledEvent)>,
     /// Gossip that was lost on the way.
     pub(super) lost: u64,
     count: u32,
     made: u32,
-    seen: Vec<Seen>,
+    seen: Vec<DedupWindow>,
     random: SeededRandom,
 }
 
@@ -37,14 +37,14 @@ struct Session {
 
 /// Deduplication window for one sender: the newest message number, and a bit for each of the 64 before it.
 #[derive(Clone, Copy, Default)]
-struct Seen {
+struct DedupWindow {
     newest: u32,
     before: u64,
 }
 
 impl NetworkCard {
     pub(super) fn new(no: HubNo, hubs: usize, random: SeededRandom) -> Self {
-        let seen = vec![Seen::default(); hubs];
+        let seen = vec![DedupWindow::default(); hubs];
         Self { no, sessions: BTreeMap::new(), outbox: Vec::new(), lost: 0, count: 0, made: 0, seen, random }
     }
 
@@ -58,7 +58,7 @@ impl NetworkCard {
 
     pub(super) fn close_all(&mut self) {
         self.sessions.clear();
-        self.seen.fill(Seen::default());
+        self.seen.fill(DedupWindow::default());
     }
 
     /// Whether a message of that session may still arrive.
@@ -93,13 +93,13 @@ impl NetworkCard {
     }
 
     /// Sends something over an open session.
-    pub(super) fn send(&mut self, surroundings: &Surroundings, now: Millis, to: HubNo, body: Body) {
+    pub(super) fn send(&mut self, surroundings: &SimEnvironment, now: Millis, to: HubNo, body: SimMessage) {
         let weather = &surroundings.weather;
         let lost = self.random.chance(weather.loss_per_mille);
         let mut at = now + surroundings.links.latency_ms(self.no, to) + weather.jitter_ms(&mut self.random);
         let Some(session) = self.sessions.get_mut(&to) else { return };
         let number = session.number;
-        if matches!(body, Body::Gossip(_)) {
+        if matches!(body, SimMessage::Gossip(_)) {
             if lost {
                 self.lost += 1;
                 return;
@@ -121,13 +121,13 @@ impl NetworkCard {
         self.count
     }
 
-    fn post(&mut self, to: HubNo, at: Millis, session: u32, body: Body) {
+    fn post(&mut self, to: HubNo, at: Millis, session: u32, body: SimMessage) {
         let count = self.next_count();
-        self.outbox.push((to, Scheduled { at, from: self.no, count, event: Event::Message { session, body } }));
+        self.outbox.push((to, ScheduledEvent { at, from: self.no, count, event: Event::Message { session, body } }));
     }
 }
 
-impl Seen {
+impl DedupWindow {
     fn is_new(&mut self, number: u32) -> bool {
         if number > self.newest {
             let ahead = number - self.newest;
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn each_message_is_new_once() {
-        let mut seen = Seen::default();
+        let mut seen = DedupWindow::default();
         let order = [1, 3, 3, 2, 2, 1, 80, 17, 17, 15, 80, 79, 300, 299, 80];
         let new: Vec<bool> = order.into_iter().map(|number| seen.is_new(number)).collect();
         let expected =

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::collections::VecDeque;
 use std::fmt::{self, Write};
 
-use cresset_protocol::log::writer::GateOpening;
+use cresset_protocol::log::writer::GateOpenReason;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use super::event::Millis;
-use super::fact::Fact;
+use super::fact::HubObservation;
 use super::founding::HubNo;
 
 /// Lines of the trace that a failure shows unless told otherwise.
@@ -17,7 +17,7 @@ pub(crate) const SHOWN_DEFAULT: usize = 60;
 
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Violation {
+pub(crate) enum InvariantViolation {
     /// An honest hub reported something that must never happen.
     Fact { hub: u32, what: String },
     /// Acknowledged leaves are missing from the log.
@@ -30,7 +30,7 @@ pub(crate) enum Violation {
     Unequal(String),
 }
 
-impl fmt::Display for Violation {
+impl fmt::Display for InvariantViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Fact { hub, what } => write!(f, "honest hub {hub} {what}"),
@@ -48,7 +48,7 @@ impl fmt::Display for Violation {
 
 /// Statistics of a successful run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct Outcome {
+pub(crate) struct SimulationStats {
     /// Leaves in all honest logs together.
     pub(crate) leaves: u64,
     /// Leaves acknowledged to publishers.
@@ -79,18 +79,18 @@ pub(crate) struct Outcome {
     pub(crate) trace: String,
 }
 
-impl Outcome {
-    pub(super) fn count(&mut self, fact: &Fact) {
+impl SimulationStats {
+    pub(super) fn count(&mut self, fact: &HubObservation) {
         match fact {
-            Fact::Promised { leaves, .. } => self.promised += leaves.len() as u64,
-            Fact::Crashed(point) => *self.crashes.entry(point.to_string()).or_default() += 1,
-            Fact::Restored { with_fence, .. } => self.restores[usize::from(*with_fence)] += 1,
-            Fact::PulledBack { .. } => self.pulled_back += 1,
-            Fact::GateOpened(GateOpening::Override) => self.opened_by_operators += 1,
-            Fact::TwinStarted => self.twins += 1,
-            Fact::Halted => self.halted += 1,
-            Fact::Lies(_) => self.liars += 1,
-            Fact::Convicted { .. } => self.convictions += 1,
+            HubObservation::Promised { leaves, .. } => self.promised += leaves.len() as u64,
+            HubObservation::Crashed(point) => *self.crashes.entry(point.to_string()).or_default() += 1,
+            HubObservation::Restored { with_fence, .. } => self.restores[usize::from(*with_fence)] += 1,
+            HubObservation::PulledBack { .. } => self.pulled_back += 1,
+            HubObservation::GateOpened(GateOpenReason::Override) => self.opened_by_operators += 1,
+            HubObservation::TwinStarted => self.twins += 1,
+            HubObservation::Halted => self.halted += 1,
+            HubObservation::Lies(_) => self.liars += 1,
+            HubObservation::Convicted { .. } => self.convictions += 1,
             _ => {}
         }
     }
@@ -98,8 +98,8 @@ impl Outcome {
 
 /// A run that broke an invariant.
 #[derive(Clone, Debug)]
-pub(crate) struct Failure {
-    pub(crate) violation: Violation,
+pub(crate) struct SimulationFailure {
+    pub(crate) violation: InvariantViolation,
     /// What happened before, a line each.
     pub(crate) trace: String,
 }

@@ -4,10 +4,10 @@ use std::fmt;
 
 use super::event::Millis;
 use super::random::SeededRandom;
-use super::weather::Weather;
+use super::weather::FailureRates;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Plan {
+pub(crate) struct SimulationPlan {
     pub(crate) seed: u64,
     pub(crate) hubs: usize,
     /// Publishes spread over the active phase.
@@ -15,9 +15,9 @@ pub(crate) struct Plan {
     /// Most leaves of one publish.
     pub(super) leaves_max: u64,
     /// What goes wrong in the active phase.
-    pub(super) faults: Faults,
+    pub(super) faults: FaultCounts,
     /// Failure rates of networks, disks and tokens during the whole run.
-    pub(super) weather: Weather,
+    pub(super) weather: FailureRates,
     /// Length of the active phase.
     pub(super) active_ms: Millis,
     /// Time allowed for convergence after the active phase.
@@ -25,12 +25,12 @@ pub(crate) struct Plan {
     /// Length of the idle phase after convergence.
     pub(super) quiet_ms: Millis,
     /// An injected bug that the invariants must detect.
-    pub(super) sabotage: Option<Sabotage>,
+    pub(super) sabotage: Option<InjectedBug>,
 }
 
 /// The number of faults of each kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Faults {
+pub(crate) struct FaultCounts {
     /// Power failures around a command of a writer.
     pub(super) crashes: usize,
     /// Hubs that leave and come back.
@@ -46,7 +46,7 @@ pub(crate) struct Faults {
 
 /// Bugs to inject into the simulator, to show that the invariants detect them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Sabotage {
+pub(crate) enum InjectedBug {
     /// Skip the start-up check.
     Gate,
     /// Overwrite the fence without comparing its value.
@@ -64,13 +64,13 @@ const QUIET_MS: Millis = 700_000;
 const DAY_MS: u64 = 86_400_000;
 const PART: u64 = 0x706c_616e;
 
-impl Plan {
+impl SimulationPlan {
     /// A plan with all kinds of faults, in amounts chosen by the seed.
     pub(crate) fn chaos(seed: u64, hubs: usize) -> Self {
         let mut random = SeededRandom::of(seed, PART);
         // A few of everything in a small consortium, more of the ordinary faults in a large one.
         let mut some = |many: usize| random.below(many as u64 + 1) as usize;
-        let faults = Faults {
+        let faults = FaultCounts {
             crashes: 1 + some(4) + hubs / 8,
             absences: some(2) + hubs / 16,
             partitions: some(3),
@@ -79,7 +79,7 @@ impl Plan {
             twins: some(1),
             liars: some(hubs / 5),
         };
-        let weather = Weather {
+        let weather = FailureRates {
             loss_per_mille: random.below(100),
             duplicates_per_mille: random.below(50),
             late_per_mille: random.below(50),
@@ -109,8 +109,8 @@ impl Plan {
             hubs,
             publishes: publishes as usize,
             leaves_max: 1,
-            faults: Faults::default(),
-            weather: Weather { loss_per_mille: 5, ..Weather::FAIR },
+            faults: FaultCounts::default(),
+            weather: FailureRates { loss_per_mille: 5, ..FailureRates::FAIR },
             active_ms: STEADY_MS,
             settle_ms: 300_000,
             quiet_ms: 0,
@@ -118,12 +118,12 @@ impl Plan {
         }
     }
 
-    pub(crate) const fn with(self, sabotage: Option<Sabotage>) -> Self {
+    pub(crate) const fn with(self, sabotage: Option<InjectedBug>) -> Self {
         Self { sabotage, ..self }
     }
 }
 
-impl fmt::Display for Plan {
+impl fmt::Display for SimulationPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} hubs, seed {}", self.hubs, self.seed)
     }

@@ -11,37 +11,37 @@ use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
 use cresset_protocol::log::public::{HeadsShare, PublicShare};
 use cresset_protocol::log::record::{Blinding, Opening};
 use cresset_protocol::suite::Suite;
-use cresset_protocol::sync::heartbeat::{Due, Heartbeat};
+use cresset_protocol::sync::heartbeat::{DueLeaf, Heartbeat};
 
 use super::founding::{CONSORTIUM, HubNo};
 use super::random::SeededRandom;
 
 /// A heartbeat leaf on its way into the log.
-pub(super) enum Beat {
+pub(super) enum HeartbeatLeaf {
     /// HEADS, and the table after it.
     Heads(HeadsTable),
     /// A slot leaf, with the slot's start time.
     Slot(UnixSeconds),
 }
 
-impl Beat {
-    pub(super) const fn due(&self) -> Due {
+impl HeartbeatLeaf {
+    pub(super) const fn due(&self) -> DueLeaf {
         match self {
-            Self::Heads(_) => Due::Heads,
-            Self::Slot(start) => Due::Slot { start: *start },
+            Self::Heads(_) => DueLeaf::Heads,
+            Self::Slot(start) => DueLeaf::Slot { start: *start },
         }
     }
 }
 
 /// The heartbeat's pending leaves, and the heads that it has confirmed so far.
-pub(super) struct Pulse {
+pub(super) struct SimHeartbeat {
     heartbeat: Heartbeat,
     table: HeadsTable,
-    overdue: VecDeque<Due>,
+    overdue: VecDeque<DueLeaf>,
     writing: bool,
 }
 
-impl Pulse {
+impl SimHeartbeat {
     /// Resumes from the own log's leaves.
     pub(super) fn resume<'e>(
         hub: HubNo,
@@ -73,11 +73,11 @@ impl Pulse {
         now: UnixSeconds,
         heads: impl Iterator<Item = LogHead>,
         random: &mut SeededRandom,
-    ) -> Option<(Entry, Beat)> {
+    ) -> Option<(Entry, HeartbeatLeaf)> {
         let due = self.overdue.front().filter(|_| !self.writing)?;
         self.writing = true;
         Some(match due {
-            Due::Heads => {
+            DueLeaf::Heads => {
                 let mut table = self.table.clone();
                 let heads = table.name_moved(heads, HEADS_PER_LEAF_MAX);
                 let share = PublicShare::Heads(HeadsShare {
@@ -87,18 +87,18 @@ impl Pulse {
                     roster_version: RosterVersion(1),
                     roster_digest: RosterDigest([1; 32]),
                 });
-                (public_entry(hub, now, &share, table.root(), random), Beat::Heads(table))
+                (public_entry(hub, now, &share, table.root(), random), HeartbeatLeaf::Heads(table))
             }
-            Due::Slot { start } => (private_entry(now, random), Beat::Slot(*start)),
+            DueLeaf::Slot { start } => (private_entry(now, random), HeartbeatLeaf::Slot(*start)),
         })
     }
 
     /// Completes the pending append. If it failed, the leaf remains due.
-    pub(super) fn answered(&mut self, beat: Beat, written: bool) {
+    pub(super) fn answered(&mut self, beat: HeartbeatLeaf, written: bool) {
         self.writing = false;
         if written {
             self.overdue.pop_front();
-            if let Beat::Heads(table) = beat {
+            if let HeartbeatLeaf::Heads(table) = beat {
                 self.table = table;
             }
         }

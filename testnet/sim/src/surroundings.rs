@@ -6,27 +6,27 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use cresset_protocol::ids::LeafIndex;
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::signing::LogKeys;
-use cresset_protocol::sync::directory::Directory;
+use cresset_protocol::sync::directory::LogDirectory;
 
 use super::archive::{Archive, BranchNo, ReleasedHead};
 use super::founding::{self, HubNo};
 use super::links::Links;
-use super::plan::{Plan, Sabotage};
-use super::weather::Weather;
+use super::plan::{InjectedBug, SimulationPlan};
+use super::weather::FailureRates;
 
-pub(super) struct Surroundings {
+pub(super) struct SimEnvironment {
     pub(super) hubs: usize,
-    pub(super) directory: Arc<Directory>,
+    pub(super) directory: Arc<LogDirectory>,
     pub(super) links: Links,
-    pub(super) weather: Weather,
-    pub(super) sabotage: Option<Sabotage>,
+    pub(super) weather: FailureRates,
+    pub(super) sabotage: Option<InjectedBug>,
     keys: Vec<LogKeys>,
     archives: Vec<RwLock<Archive>>,
     forked: RwLock<BTreeSet<HubNo>>,
 }
 
-impl Surroundings {
-    pub(super) fn new(plan: &Plan) -> Self {
+impl SimEnvironment {
+    pub(super) fn new(plan: &SimulationPlan) -> Self {
         Self {
             hubs: plan.hubs,
             directory: Arc::new(founding::directory(plan.hubs)),

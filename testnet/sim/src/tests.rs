@@ -4,18 +4,19 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 use super::crash::CrashPoint;
-use super::plan::Plan;
+use super::plan::SimulationPlan;
 use super::*;
 
-fn run(plan: Plan) -> Outcome {
+fn run(plan: SimulationPlan) -> SimulationStats {
     World::new(plan).run(|_| ()).unwrap_or_else(|failure| panic!("{plan}: {}\n{}", failure.violation, failure.trace))
 }
 
 #[test]
 fn small_consortia_survive_many_seeds_and_every_crash_point() {
     let crashes = Mutex::new(BTreeSet::new());
-    let heard = |_: &Plan, outcome: &Outcome| crashes.lock().unwrap().extend(outcome.crashes.keys().cloned());
-    run_seeds(0, Until::seeds(200), |seed| Plan::chaos(seed, 3 + (seed % 5) as usize), heard)
+    let heard =
+        |_: &SimulationPlan, outcome: &SimulationStats| crashes.lock().unwrap().extend(outcome.crashes.keys().cloned());
+    run_seeds(0, StopCondition::seeds(200), |seed| SimulationPlan::chaos(seed, 3 + (seed % 5) as usize), heard)
         .unwrap_or_else(|failed| panic!("{}: {}\n{}", failed.plan, failed.failure.violation, failed.failure.trace));
     let all: BTreeSet<String> = CrashPoint::ALL.iter().map(ToString::to_string).collect();
     assert_eq!(crashes.into_inner().unwrap(), all);
@@ -23,13 +24,13 @@ fn small_consortia_survive_many_seeds_and_every_crash_point() {
 
 #[test]
 fn fifty_hubs_become_equal_despite_everything() {
-    let outcome = run(Plan::chaos(0x0043_5245_5353_4554, 50));
+    let outcome = run(SimulationPlan::chaos(0x0043_5245_5353_4554, 50));
     assert!(outcome.lost > 0 && outcome.leaves > 200, "{outcome:?}");
 }
 
 #[test]
 fn the_same_seed_gives_the_same_run_on_any_number_of_threads() {
-    let plan = |seed| Plan { publishes: 100, active_ms: 10_000, ..Plan::steady(seed, 100, 0) };
+    let plan = |seed| SimulationPlan { publishes: 100, active_ms: 10_000, ..SimulationPlan::steady(seed, 100, 0) };
     let one = run(plan(7));
     for threads in [2, 3] {
         let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build().unwrap();
@@ -41,9 +42,9 @@ fn the_same_seed_gives_the_same_run_on_any_number_of_threads() {
 /// Each deliberate fault of the executor breaks an invariant within a hundred seeds.
 #[test]
 fn every_sabotage_is_noticed() {
-    for sabotage in [Sabotage::Gate, Sabotage::Fence, Sabotage::WriteOrder, Sabotage::Heads] {
-        let plan = |seed| Plan::chaos(seed, 5).with(Some(sabotage));
-        let noticed = run_seeds(0, Until::seeds(100), plan, |_, _| ());
+    for sabotage in [InjectedBug::Gate, InjectedBug::Fence, InjectedBug::WriteOrder, InjectedBug::Heads] {
+        let plan = |seed| SimulationPlan::chaos(seed, 5).with(Some(sabotage));
+        let noticed = run_seeds(0, StopCondition::seeds(100), plan, |_, _| ());
         assert!(noticed.is_err(), "{sabotage:?} went unnoticed");
     }
 }

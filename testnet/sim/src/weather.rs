@@ -4,7 +4,7 @@ use super::event::Millis;
 use super::random::SeededRandom;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Weather {
+pub(crate) struct FailureRates {
     /// Gossip messages lost, in 1,000.
     pub(super) loss_per_mille: u64,
     /// Gossip messages that arrive twice, in 1,000.
@@ -22,7 +22,7 @@ const LATE_MS: Millis = 3_000;
 /// Longest time that a hanging disk or token takes.
 const HANG_MS: Millis = 25_000;
 
-impl Weather {
+impl FailureRates {
     /// Everything works.
     pub(super) const FAIR: Self = Self {
         loss_per_mille: 0,

@@ -2,23 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_protocol::log::writer::GateOpening;
-use cresset_protocol::sync::engine::Offence;
+use cresset_protocol::log::writer::GateOpenReason;
+use cresset_protocol::sync::engine::ProtocolViolation;
 use rayon::iter::{IndexedParallelIterator, IntoParallelIterator, ParallelIterator};
 
 use super::archive::BranchNo;
 use super::disk::Disk;
 use super::event::{Event, Millis};
-use super::fact::Fact;
+use super::fact::HubObservation;
 use super::founding::{self, HubNo};
 use super::hub::Hub;
-use super::judge::Judge;
-use super::liar::Vice;
+use super::judge::InvariantChecker;
+use super::liar::MaliciousBehaviour;
 use super::links::LATENCY_MIN_MS;
-use super::outcome::{Failure, Outcome, SHOWN_DEFAULT, Trace, Violation};
-use super::plan::Plan;
+use super::outcome::{InvariantViolation, SHOWN_DEFAULT, SimulationFailure, SimulationStats, Trace};
+use super::plan::SimulationPlan;
 use super::random::SeededRandom;
-use super::surroundings::Surroundings;
+use super::surroundings::SimEnvironment;
 
 const PART: u64 = 0x0077_6f72_6c64;
 /// Interval between convergence checks.
@@ -34,7 +34,7 @@ const BUSY_PER_TASK_MIN: usize = 8;
 
 /// A scheduled intervention in the simulation.
 #[derive(Clone, Debug)]
-pub(super) enum Control {
+pub(super) enum SimIntervention {
     Start(HubNo),
     /// Stops a hub temporarily.
     Leave(HubNo),
@@ -55,7 +55,7 @@ pub(super) enum Control {
     /// Operators override the start-up check of a hub whose fence names a head that no peer has.
     OpenGate(HubNo),
     /// A hub begins to lie.
-    Lie(HubNo, Vice),
+    Lie(HubNo, MaliciousBehaviour),
     /// Two hubs dial each other again.
     Redial(HubNo, HubNo),
     /// No more faults.
@@ -65,12 +65,12 @@ pub(super) enum Control {
 }
 
 pub(crate) struct World {
-    pub(super) plan: Plan,
-    pub(super) surroundings: Surroundings,
+    pub(super) plan: SimulationPlan,
+    pub(super) surroundings: SimEnvironment,
     pub(super) hubs: Vec<Hub>,
     pub(super) now: Millis,
     pub(super) random: SeededRandom,
-    pub(super) judge: Judge,
+    pub(super) judge: InvariantChecker,
     /// One side of a split network; empty if it is whole.
     pub(super) side: BTreeSet<HubNo>,
     /// Neighbours that do not talk at the moment.
@@ -79,19 +79,19 @@ pub(crate) struct World {
     /// A restored hub whose gate has not opened yet.
     pub(super) fragile: Option<HubNo>,
     pub(super) is_calm: bool,
-    controls: BTreeMap<(Millis, u32), Control>,
+    controls: BTreeMap<(Millis, u32), SimIntervention>,
     controls_made: u32,
     sessions: BTreeMap<(HubNo, HubNo), u32>,
     sessions_made: u32,
-    stage: Stage,
-    outcome: Outcome,
+    stage: SimulationPhase,
+    outcome: SimulationStats,
     trace: Trace,
     is_parallel: bool,
 }
 
 /// The phases after fault injection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum SimulationPhase {
     /// Waiting for the hubs to converge.
     Settling,
     /// Observing the idle network.
@@ -104,15 +104,15 @@ enum Stage {
 }
 
 impl World {
-    pub(crate) fn new(plan: Plan) -> Self {
-        let surroundings = Surroundings::new(&plan);
+    pub(crate) fn new(plan: SimulationPlan) -> Self {
+        let surroundings = SimEnvironment::new(&plan);
         let hubs = founding::hubs(plan.hubs).map(|no| Hub::new(no, &surroundings, plan.seed)).collect();
         let mut world = Self {
             surroundings,
             hubs,
             now: 0,
             random: SeededRandom::of(plan.seed, PART),
-            judge: Judge::new(),
+            judge: InvariantChecker::new(),
             side: BTreeSet::new(),
             hung_up: BTreeSet::new(),
             copies: BTreeMap::new(),
@@ -122,8 +122,8 @@ impl World {
             controls_made: 0,
             sessions: BTreeMap::new(),
             sessions_made: 0,
-            stage: Stage::Settling,
-            outcome: Outcome::default(),
+            stage: SimulationPhase::Settling,
+            outcome: SimulationStats::default(),
             trace: Trace::new(SHOWN_DEFAULT),
             is_parallel: false,
             plan,
@@ -147,7 +147,7 @@ impl World {
     ///
     /// # Errors
     /// The first invariant that broke, with what happened before.
-    pub(crate) fn run(mut self, mut progress: impl FnMut(Millis)) -> Result<Outcome, Failure> {
+    pub(crate) fn run(mut self, mut progress: impl FnMut(Millis)) -> Result<SimulationStats, SimulationFailure> {
         match self.live(&mut progress) {
             Ok(()) => {
                 self.outcome.leaves =
@@ -157,17 +157,17 @@ impl World {
                 self.outcome.trace = self.trace.finish(self.hubs.iter().map(|hub| hub.trace));
                 Ok(self.outcome)
             }
-            Err(violation) => Err(Failure { violation, trace: self.trace.render() }),
+            Err(violation) => Err(SimulationFailure { violation, trace: self.trace.render() }),
         }
     }
 
-    pub(super) fn control(&mut self, at: Millis, control: Control) {
+    pub(super) fn control(&mut self, at: Millis, control: SimIntervention) {
         self.controls_made += 1;
         self.controls.insert((at, self.controls_made), control);
     }
 
     /// Schedules `control` a random time in `wait` after `from`.
-    pub(super) fn control_within(&mut self, from: Millis, wait: std::ops::Range<Millis>, control: Control) {
+    pub(super) fn control_within(&mut self, from: Millis, wait: std::ops::Range<Millis>, control: SimIntervention) {
         let at = from + self.random.within(wait);
         self.control(at, control);
     }
@@ -203,7 +203,7 @@ impl World {
     }
 
     /// Records something that the simulator did to a hub.
-    pub(super) fn tell(&mut self, hub: HubNo, fact: Fact) {
+    pub(super) fn tell(&mut self, hub: HubNo, fact: HubObservation) {
         self.outcome.count(&fact);
         self.note(Some(hub), fact.to_string());
     }
@@ -214,29 +214,29 @@ impl World {
 
     pub(super) fn look(&mut self) {
         self.stage = match self.stage {
-            Stage::Settling if self.first_difference().is_none() => {
+            SimulationPhase::Settling if self.first_difference().is_none() => {
                 self.outcome.settled_ms = self.now - self.plan.active_ms;
                 self.judge.silence(self.plan.hubs);
                 self.note(None, "hubs converged; idle phase begins".into());
-                Stage::Quiet { until: self.now + self.plan.quiet_ms }
+                SimulationPhase::Quiet { until: self.now + self.plan.quiet_ms }
             }
-            Stage::Quiet { until } if self.now >= until => Stage::Closing,
-            Stage::Closing if self.first_difference().is_none() => Stage::Over,
+            SimulationPhase::Quiet { until } if self.now >= until => SimulationPhase::Closing,
+            SimulationPhase::Closing if self.first_difference().is_none() => SimulationPhase::Over,
             stage => stage,
         };
-        self.control(self.now + LOOK_MS, Control::Look);
+        self.control(self.now + LOOK_MS, SimIntervention::Look);
     }
 
-    fn live(&mut self, progress: &mut impl FnMut(Millis)) -> Result<(), Violation> {
+    fn live(&mut self, progress: &mut impl FnMut(Millis)) -> Result<(), InvariantViolation> {
         let end = self.plan.active_ms + 2 * self.plan.settle_ms + self.plan.quiet_ms;
-        while self.stage != Stage::Over {
+        while self.stage != SimulationPhase::Over {
             let control = self.controls.first_key_value().map(|((at, _), _)| *at);
             let event = self.hubs.iter().filter_map(|hub| hub.agenda.next_at()).min();
             let Some(next) = control.into_iter().chain(event).min() else { break };
-            let late = self.stage == Stage::Settling && next > self.plan.active_ms + self.plan.settle_ms;
+            let late = self.stage == SimulationPhase::Settling && next > self.plan.active_ms + self.plan.settle_ms;
             if late || next > end {
                 let what = self.first_difference().unwrap_or_else(|| "converged only after the last check".into());
-                return Err(Violation::Unequal(what));
+                return Err(InvariantViolation::Unequal(what));
             }
             self.now = next;
             progress(next);
@@ -267,7 +267,7 @@ impl World {
     }
 
     /// Delivers outgoing messages and checks the hubs' observations.
-    fn collect(&mut self) -> Result<(), Violation> {
+    fn collect(&mut self) -> Result<(), InvariantViolation> {
         let mut facts = Vec::new();
         for at in 0..self.hubs.len() {
             let hub = &mut self.hubs[at];
@@ -288,20 +288,21 @@ impl World {
         Ok(())
     }
 
-    fn react(&mut self, hub: HubNo, fact: &Fact) {
+    fn react(&mut self, hub: HubNo, fact: &HubObservation) {
         match fact {
-            Fact::Crashed(_) => {
+            HubObservation::Crashed(_) => {
                 self.dial();
-                self.control_within(self.now + LATENCY_MIN_MS, 500..30_000, Control::Start(hub));
+                self.control_within(self.now + LATENCY_MIN_MS, 500..30_000, SimIntervention::Start(hub));
             }
-            Fact::Waits | Fact::GateOpened(GateOpening::MajorityConfirmed | GateOpening::Override) => self.dial(),
-            Fact::Unaccounted(_) => self.control(self.now + PEOPLE_MS, Control::OpenGate(hub)),
+            HubObservation::Waits
+            | HubObservation::GateOpened(GateOpenReason::MajorityConfirmed | GateOpenReason::Override) => self.dial(),
+            HubObservation::Unaccounted(_) => self.control(self.now + PEOPLE_MS, SimIntervention::OpenGate(hub)),
             // The node closes the connection over a head that does not verify.
-            Fact::Accused { peer, what: Offence::Head } => {
+            HubObservation::Accused { peer, what: ProtocolViolation::Head } => {
                 let pair = (hub.min(*peer), hub.max(*peer));
                 self.hung_up.insert(pair);
                 self.dial();
-                self.control(self.now + REDIAL_MS, Control::Redial(pair.0, pair.1));
+                self.control(self.now + REDIAL_MS, SimIntervention::Redial(pair.0, pair.1));
             }
             _ => {}
         }

@@ -14,12 +14,12 @@ use tokio::runtime::Runtime;
 use self::traffic::{DELIVERY_DEADLINE, Role, Traffic};
 use self::wan::Wan;
 use crate::answers::Log;
-use crate::control::Control;
+use crate::control::ControlConnection;
 use crate::eventually::eventually;
 use crate::load::percentile;
 use crate::network::{Network, explain};
-use crate::process::{Lifetime, Programs};
-use crate::story::Story;
+use crate::process::{DaemonLifetime, Programs};
+use crate::story::StepReporter;
 use crate::topology::{HubSite, Topology};
 use crate::{figures, founding};
 
@@ -31,7 +31,7 @@ const CONVERGENCE_DEADLINE: Duration = Duration::from_secs(900);
 
 /// The size of the consortium, its load and its network.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct FullSizeOptions {
     /// Number of hubs. The last one floods the network.
     #[arg(long, default_value_t = 27, value_parser = value_parser!(u8).range(3..=27))]
     hubs: u8,
@@ -56,8 +56,8 @@ pub(crate) struct Options {
 }
 
 /// Runs in a new directory, prints the results, and fails if any is out of bounds.
-pub(crate) fn run(directory: &Path, options: &Options) -> Result<()> {
-    let story = Story::new();
+pub(crate) fn run(directory: &Path, options: &FullSizeOptions) -> Result<()> {
+    let story = StepReporter::new();
     let programs = Programs::with_keys_in_files()?;
     let hubs = usize::from(options.hubs);
     let mut topology = Topology::create(directory, hubs, OFFICERS)?;
@@ -66,12 +66,18 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<()> {
     topology.hubs.iter_mut().enumerate().for_each(|(n, site)| site.namespace = Some(wan.host(n)));
     founding::found(&story, &programs, &topology, None)?;
     let mut network = story.step("Start the hubs", || {
-        let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+        let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected().map(|()| network)
     })?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-    let run =
-        Run { options, sites: &topology.hubs, network: &network, wan: &wan, runtime, traffic: Traffic::default() };
+    let run = FullSizeRun {
+        options,
+        sites: &topology.hubs,
+        network: &network,
+        wan: &wan,
+        runtime,
+        traffic: Traffic::default(),
+    };
 
     let title = format!("Publish for {} min while {} floods", options.minutes, topology.hubs[hubs - 1].name);
     let samples = story.step(&title, || run.load(&story))?;
@@ -90,8 +96,8 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<()> {
     judged.and(network.stop_all())
 }
 
-struct Run<'a> {
-    options: &'a Options,
+struct FullSizeRun<'a> {
+    options: &'a FullSizeOptions,
     sites: &'a [HubSite],
     network: &'a Network<'a>,
     wan: &'a Wan,
@@ -99,10 +105,10 @@ struct Run<'a> {
     traffic: Traffic,
 }
 
-impl Run<'_> {
+impl FullSizeRun<'_> {
     /// Publishes and partitions; returns the samples of memory.
-    fn load(&self, story: &Story) -> Result<Vec<Vec<u64>>> {
-        let Options { minutes, every, flood, delay, loss, .. } = *self.options;
+    fn load(&self, story: &StepReporter) -> Result<Vec<Vec<u64>>> {
+        let FullSizeOptions { minutes, every, flood, delay, loss, .. } = *self.options;
         let began = Instant::now();
         let length = Duration::from_secs(minutes * 60);
         let period = Duration::from_secs(every);
@@ -217,7 +223,7 @@ impl Run<'_> {
 
     fn report(
         &self,
-        story: &Story,
+        story: &StepReporter,
         samples: &[Vec<u64>],
         converged: Option<Duration>,
         capacity_per_s: Option<f64>,
@@ -280,7 +286,7 @@ impl Run<'_> {
     }
 
     fn get<T: serde::de::DeserializeOwned>(&self, site: &HubSite, target: &str) -> Result<T> {
-        let call = async { Control::connect(site).await?.get(target).await };
+        let call = async { ControlConnection::connect(site).await?.get(target).await };
         self.runtime.block_on(async { tokio::time::timeout(CONVERGENCE_DEADLINE, call).await })?
     }
 

@@ -9,8 +9,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::MissedTickBehavior;
 
-use crate::answers::Published;
-use crate::control::Control;
+use crate::answers::PublishOutput;
+use crate::control::ControlConnection;
 use crate::fixture;
 use crate::topology::HubSite;
 
@@ -19,10 +19,10 @@ pub(super) const DELIVERY_DEADLINE: Duration = Duration::from_secs(120);
 
 /// The record of a run, shared by its tasks.
 #[derive(Clone, Default)]
-pub(super) struct Traffic(Arc<Mutex<Tally>>);
+pub(super) struct Traffic(Arc<Mutex<DeliveryStats>>);
 
 #[derive(Default)]
-pub(super) struct Tally {
+pub(super) struct DeliveryStats {
     /// When each honest event was handed to its hub, accepted or not.
     submitted: HashMap<String, Instant>,
     /// Delivery latency of each event to each other honest hub.
@@ -46,17 +46,17 @@ pub(super) enum Role {
 
 #[derive(Deserialize)]
 struct Page {
-    objects: Vec<Listed>,
+    objects: Vec<FeedListEntry>,
     latest: String,
 }
 
 #[derive(Deserialize)]
-struct Listed {
+struct FeedListEntry {
     uuid: String,
     own: bool,
 }
 
-impl Tally {
+impl DeliveryStats {
     /// The number of deliveries expected among `hubs` honest hubs.
     pub(super) fn owed(&self, hubs: usize) -> usize {
         self.submitted.len() * (hubs - 1)
@@ -68,7 +68,7 @@ impl Tally {
 }
 
 impl Traffic {
-    pub(super) fn tally(&self) -> MutexGuard<'_, Tally> {
+    pub(super) fn tally(&self) -> MutexGuard<'_, DeliveryStats> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -112,7 +112,7 @@ impl Traffic {
     }
 
     async fn follow(&self, site: &HubSite, role: Role, cursor: &mut String) -> Result<()> {
-        let mut client = Control::connect(site).await?;
+        let mut client = ControlConnection::connect(site).await?;
         loop {
             let page: Page = client.get(&format!("/v1/objects?after={cursor}&limit=1000&wait_s=10")).await?;
             *cursor = page.latest;
@@ -140,6 +140,7 @@ pub(super) fn feed(name: &str, events: usize) -> Value {
 
 /// Returns how many objects were released.
 pub(super) async fn publish(site: &HubSite, document: &Value) -> Result<u64> {
-    let published: Published = Control::connect(site).await?.post("/v1/publish", serde_json::to_vec(document)?).await?;
+    let published: PublishOutput =
+        ControlConnection::connect(site).await?.post("/v1/publish", serde_json::to_vec(document)?).await?;
     Ok(published.objects.iter().filter(|object| object.release.is_some()).count() as u64)
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use crate::eventually::eventually;
-use crate::process::{Daemon, in_namespace, mortal_command, run};
+use crate::process::{Daemon, command_killed_with_parent, in_namespace, run};
 use crate::topology::Namespace;
 
 const DELAY_LINE: &str = include_str!("delay_line.py");
@@ -79,7 +79,7 @@ impl Wan {
 
     /// Round-trip time between the first and last host, or `None` during a partition.
     pub(super) fn round_trip_ms(&self) -> Option<f64> {
-        let mut ping = in_namespace(self.hosts.first()?.pid(), &mortal_command(Path::new("ping")));
+        let mut ping = in_namespace(self.hosts.first()?.pid(), &command_killed_with_parent(Path::new("ping")));
         ping.args(["-nq", "-c", "3", "-i", "0.1", "-W", "1"]).arg(address(self.hosts.len() - 1, 2).to_string());
         let summary = String::from_utf8(run(&mut ping, &[0]).ok()?.stdout).ok()?;
         summary.rsplit_once(" = ")?.1.split('/').nth(1)?.parse().ok()
@@ -106,7 +106,7 @@ impl Wan {
 
     /// One process for the whole network, which each packet passes once.
     fn start_delay_line(&self, delays: &[String], log: &Path) -> Result<Daemon> {
-        let mut python = in_namespace(self.router.pid(), &mortal_command(Path::new("python3")));
+        let mut python = in_namespace(self.router.pid(), &command_killed_with_parent(Path::new("python3")));
         let line = Daemon::start(python.args(["-c", DELAY_LINE]).args(delays), log)?;
         eventually("the delay line", START_DEADLINE, || self.at_router("ip", &["link", "show", "delay"]).map(Some))?;
         let routes = "link set delay txqueuelen 10000 up\nroute add default dev delay table 100\n\
@@ -118,18 +118,23 @@ impl Wan {
     fn batch(&self, holder: &Daemon, program: &str, commands: &str) -> Result<()> {
         let file = self.directory.join("network.batch");
         std::fs::write(&file, commands)?;
-        run(in_namespace(holder.pid(), &mortal_command(Path::new(program))).arg("-batch").arg(file), &[0]).map(drop)
+        run(in_namespace(holder.pid(), &command_killed_with_parent(Path::new(program))).arg("-batch").arg(file), &[0])
+            .map(drop)
     }
 
     fn at_router(&self, program: &str, arguments: &[&str]) -> Result<String> {
-        let output = run(in_namespace(self.router.pid(), &mortal_command(Path::new(program))).args(arguments), &[0])?;
+        let output = run(
+            in_namespace(self.router.pid(), &command_killed_with_parent(Path::new(program))).args(arguments),
+            &[0],
+        )?;
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 }
 
 /// A process that holds a new namespace.
 fn namespace(log: &Path) -> Result<Daemon> {
-    let holder = Daemon::start(mortal_command(Path::new("unshare")).args(["--net", "sleep", "infinity"]), log)?;
+    let holder =
+        Daemon::start(command_killed_with_parent(Path::new("unshare")).args(["--net", "sleep", "infinity"]), log)?;
     // Wait for `unshare` to take effect, or later commands would change the host's own network.
     let own = std::fs::read_link("/proc/self/ns/net")?;
     eventually("a network namespace", START_DEADLINE, || {

@@ -15,7 +15,7 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 
 use super::{events, percentile};
-use crate::control::Control;
+use crate::control::ControlConnection;
 use crate::eventually::eventually;
 use crate::hub::Hub;
 use crate::network::Network;
@@ -33,16 +33,16 @@ const IMPORT_DEADLINE: Duration = Duration::from_secs(1_800);
 
 /// Alert latency, when idle and during an import.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(crate) struct Alerts {
-    pub(super) idle: Phase,
+pub(crate) struct AlertBenchResults {
+    pub(super) idle: AlertLatencies,
     /// While the sender imports events and the others receive them.
-    pub(super) bulk: Phase,
+    pub(super) bulk: AlertLatencies,
     pub(super) imported: usize,
 }
 
 /// Milliseconds until the last of the other hubs: median and 99th percentile.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(crate) struct Phase {
+pub(crate) struct AlertLatencies {
     pub(super) samples: usize,
     pub(super) webhook_ms: [f64; 2],
     pub(super) console_ms: [f64; 2],
@@ -67,11 +67,11 @@ pub(super) fn measure(
     webhooks: Vec<Webhook>,
     count: usize,
     imported: usize,
-) -> Result<Alerts> {
+) -> Result<AlertBenchResults> {
     let sender = network.hub(0);
     let others: Vec<_> = network.hubs().skip(1).collect();
     let consoles = others.iter().map(|hub| Console::sign_in(runtime, *hub)).collect::<Result<_>>()?;
-    let mut bench = Bench { runtime, sender, others: others.clone(), webhooks, consoles, sent: 0 };
+    let mut bench = AlertBench { runtime, sender, others: others.clone(), webhooks, consoles, sent: 0 };
     bench.phase(|n| n < WARM_UP)?;
     let idle = bench.phase(|n| n < count)?;
     let import = || {
@@ -91,10 +91,10 @@ pub(super) fn measure(
         let bulk = bench.phase(|n| n == 0 || (n < count && !import.is_finished()));
         import.join().ok().context("the import panicked")?.and(bulk)
     })?;
-    Ok(Alerts { idle, bulk, imported })
+    Ok(AlertBenchResults { idle, bulk, imported })
 }
 
-struct Bench<'a> {
+struct AlertBench<'a> {
     runtime: &'a Runtime,
     sender: Hub<'a>,
     others: Vec<Hub<'a>>,
@@ -103,8 +103,8 @@ struct Bench<'a> {
     sent: usize,
 }
 
-impl Bench<'_> {
-    fn phase(&mut self, goes_on: impl Fn(usize) -> bool) -> Result<Phase> {
+impl AlertBench<'_> {
+    fn phase(&mut self, goes_on: impl Fn(usize) -> bool) -> Result<AlertLatencies> {
         let mut webhook = Vec::new();
         let mut console = Vec::new();
         let mut stored = Vec::new();
@@ -117,7 +117,7 @@ impl Bench<'_> {
             std::thread::sleep(PAUSE);
         }
         let summary = |samples: &mut [Duration]| anyhow::Ok([percentile(samples, 50)?, percentile(samples, 99)?]);
-        Ok(Phase {
+        Ok(AlertLatencies {
             samples: stored.len(),
             webhook_ms: summary(&mut webhook)?,
             console_ms: summary(&mut console)?,
@@ -144,8 +144,8 @@ impl Bench<'_> {
     }
 
     async fn urgent_event(&self) -> Result<Duration> {
-        let mut others = try_join_all(self.others.iter().map(|hub| Control::connect(hub.site))).await?;
-        let mut sender = Control::connect(self.sender.site).await?;
+        let mut others = try_join_all(self.others.iter().map(|hub| ControlConnection::connect(hub.site))).await?;
+        let mut sender = ControlConnection::connect(self.sender.site).await?;
         let (uuid, event) = fixture::small(&format!("beside alert {}", self.sent));
         let target = format!("/v1/objects/{uuid}?wait_s={}", DEADLINE.as_secs());
         let began = Instant::now();
@@ -163,7 +163,7 @@ struct Console {
 }
 
 /// The event stream of an open page.
-struct Page {
+struct ConsoleEventStream {
     events: Response,
     unread: Vec<u8>,
     /// How many new alerts it announces.
@@ -195,16 +195,16 @@ impl Console {
     }
 
     /// Opens a new event stream. Each alert needs one, because a page's counter is capped.
-    async fn open(&self) -> Result<Page> {
+    async fn open(&self) -> Result<ConsoleEventStream> {
         let events = self.http.get(format!("{}/events", self.url)).header(COOKIE, &self.cookie).send().await?;
         ensure!(events.status().is_success(), "the console responds with {}", events.status());
-        let mut page = Page { events, unread: Vec::new(), new: 0 };
+        let mut page = ConsoleEventStream { events, unread: Vec::new(), new: 0 };
         page.new = page.next_count().await?;
         Ok(page)
     }
 }
 
-impl Page {
+impl ConsoleEventStream {
     async fn until_news(mut self) -> Result<Instant> {
         while self.next_count().await? <= self.new {}
         Ok(Instant::now())

@@ -11,7 +11,7 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 
 use super::percentile;
-use crate::attachment::{MIB, Recording, wait_for_manifest};
+use crate::attachment::{MIB, SparseTestFile, wait_for_manifest};
 use crate::figures;
 use crate::hub::Hub;
 use crate::network::Network;
@@ -28,7 +28,7 @@ const WARM_UP: usize = 2;
 
 /// Rates are in MiB per second.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(crate) struct Attachments {
+pub(crate) struct AttachmentBenchResults {
     pub(super) mib: u64,
     pub(super) openssl_per_s: f64,
     pub(super) add_per_s: f64,
@@ -48,14 +48,14 @@ pub(super) fn measure(
     mut webhook: Webhook,
     directory: &Path,
     (mib, alerts): (u64, usize),
-) -> Result<Attachments> {
+) -> Result<AttachmentBenchResults> {
     let origin = network.hub(ORIGIN);
     let receiver = network.hub(RECEIVER);
     let mut send = |count| send_alerts(runtime, origin, &mut webhook, count);
     send(WARM_UP)?;
     let idle_ms = send(alerts)?;
 
-    let recording = Recording::write(directory.join("recording.h5"), mib)?;
+    let recording = SparseTestFile::write(directory.join("recording.h5"), mib)?;
     let digest = || run(Command::new("openssl").args(["dgst", "-sha256"]).arg(&recording.path), &[0]);
     // Warm the page cache.
     digest()?;
@@ -95,10 +95,19 @@ pub(super) fn measure(
     for hub in [origin, receiver] {
         crate::disk::remove(&hub.site.data().join("attachments"))?;
     }
-    Ok(Attachments { mib, openssl_per_s, add_per_s, fetch_per_s, save_per_s, extra_mib, idle_ms, fetching_ms })
+    Ok(AttachmentBenchResults {
+        mib,
+        openssl_per_s,
+        add_per_s,
+        fetch_per_s,
+        save_per_s,
+        extra_mib,
+        idle_ms,
+        fetching_ms,
+    })
 }
 
-fn rate<T>(recording: &Recording, work: impl FnOnce() -> Result<T>) -> Result<(f64, T)> {
+fn rate<T>(recording: &SparseTestFile, work: impl FnOnce() -> Result<T>) -> Result<(f64, T)> {
     let began = Instant::now();
     let done = work()?;
     Ok((recording.bytes as f64 / MIB as f64 / began.elapsed().as_secs_f64(), done))

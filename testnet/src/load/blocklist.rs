@@ -17,7 +17,7 @@ use crate::figures::{peak_mib, resident_mib};
 use crate::hub::Hub;
 use crate::misp::client::Client;
 use crate::network::Network;
-use crate::story::Story;
+use crate::story::StepReporter;
 
 const TEXT: &str = "feeds/blocklist/text";
 const SCORED: &str = "feeds/blocklist/text?min_score=30";
@@ -33,7 +33,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// Times are until the last byte, unless their name says otherwise.
 #[derive(Clone, Debug, Default, Serialize)]
-pub(crate) struct BlockList {
+pub(crate) struct BlockListBenchResults {
     pub(crate) values: usize,
     /// The first download, for which the hub decrypts and verifies every object.
     pub(crate) first_ms: f64,
@@ -71,12 +71,12 @@ struct Download {
 
 /// `values` is rounded up to whole events.
 pub(super) fn measure(
-    story: &Story,
+    story: &StepReporter,
     runtime: &Runtime,
     network: &mut Network<'_>,
     (hub, peer): (usize, usize),
     values: usize,
-) -> Result<BlockList> {
+) -> Result<BlockListBenchResults> {
     let client = Client::with(&network.hub(hub), "resolver.example", "--kind organisation --publishes")?;
     let large = values.div_ceil(ATTRIBUTES).max(1);
     network.stop(peer)?;
@@ -103,7 +103,7 @@ pub(super) fn measure(
 }
 
 /// The hub has `large` large events, and one with a single value after them.
-fn downloads(runtime: &Runtime, hub: &Hub<'_>, client: &Client, large: usize) -> Result<BlockList> {
+fn downloads(runtime: &Runtime, hub: &Hub<'_>, client: &Client, large: usize) -> Result<BlockListBenchResults> {
     let get = |target: &str, etag: Option<&str>| runtime.block_on(download(client, target, etag));
     let expect = |target: &str, entries: usize| -> Result<Download> {
         let list = get(target, None)?;
@@ -113,7 +113,8 @@ fn downloads(runtime: &Runtime, hub: &Hub<'_>, client: &Client, large: usize) ->
     let values = large * ATTRIBUTES;
     let first = expect(TEXT, values + 1)?;
     let text_mib = first.bytes as f64 / f64::from(1 << 20);
-    let mut figures = BlockList { values, first_ms: first.ms, text_mib, ..BlockList::default() };
+    let mut figures =
+        BlockListBenchResults { values, first_ms: first.ms, text_mib, ..BlockListBenchResults::default() };
 
     let mut small = 1;
     let mut changed = |target: &str| -> Result<Download> {

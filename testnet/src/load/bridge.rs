@@ -11,10 +11,10 @@ use tokio::runtime::Runtime;
 use super::withdrawal::until_served;
 use super::{percentile, throughput};
 use crate::consortium::{self, BRIDGE, Consortium, MEMBER};
-use crate::control::Control;
+use crate::control::ControlConnection;
 use crate::hub::Hub;
 use crate::process::Programs;
-use crate::story::Story;
+use crate::story::StepReporter;
 use crate::{figures, fixture};
 
 /// Few samples, because both bridges poll and each sample takes seconds.
@@ -22,7 +22,7 @@ const SAMPLES_MAX: usize = 20;
 const DEADLINE: Duration = Duration::from_secs(3_600);
 
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(crate) struct Bridge {
+pub(crate) struct BridgeBenchResults {
     pub(super) objects: usize,
     /// Bulk publishing of the same objects at their owner.
     pub(super) published_per_s: f64,
@@ -38,12 +38,12 @@ pub(crate) struct Bridge {
 }
 
 pub(super) fn measure(
-    story: &Story,
+    story: &StepReporter,
     runtime: &Runtime,
     programs: &Programs,
     directory: &Path,
     (objects, samples): (usize, usize),
-) -> Result<Bridge> {
+) -> Result<BridgeBenchResults> {
     let west = consortium::lay_out(directory, "west", &["AT", "LU"])?;
     let north = consortium::lay_out(directory, "north", &["FI", "SE"])?;
     let (mut west, mut north) = story.step("Create two consortia with a bridge each", || {
@@ -83,12 +83,12 @@ pub(super) fn measure(
     west.network.stop_all()?;
     north.network.stop_all()?;
     let [published_per_s, crossed_per_s] = [published, crossed].map(|time| objects as f64 / time.as_secs_f64());
-    Ok(Bridge { objects, published_per_s, crossed_per_s, peak_mib, samples, publication_ms, withdrawal_ms })
+    Ok(BridgeBenchResults { objects, published_per_s, crossed_per_s, peak_mib, samples, publication_ms, withdrawal_ms })
 }
 
 async fn one_by_one(owner: Hub<'_>, far: Hub<'_>, samples: usize) -> Result<[[f64; 2]; 2]> {
-    let mut owner = Control::connect(owner.site).await?;
-    let mut far = Control::connect(far.site).await?;
+    let mut owner = ControlConnection::connect(owner.site).await?;
+    let mut far = ControlConnection::connect(far.site).await?;
     let mut served = Vec::new();
     let mut hidden = Vec::new();
     for n in 0..samples {

@@ -12,8 +12,8 @@ use super::{events, percentile};
 use crate::hub::Hub;
 use crate::misp::client::Client;
 use crate::network::Network;
-use crate::process::{Lifetime, Programs};
-use crate::story::Story;
+use crate::process::{DaemonLifetime, Programs};
+use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::{accounts, figures, founding};
 
@@ -34,7 +34,7 @@ const RELATED_MS_MAX: f64 = 200.0;
 const REPORT_MS_MAX: f64 = 10_000.0;
 
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Pages {
+pub(crate) struct ConsoleBenchResults {
     pub(crate) events: usize,
     pub(crate) pages: Vec<Timing>,
     /// Requests to the HTTPS API.
@@ -55,9 +55,9 @@ pub(crate) struct Timing {
 }
 
 /// A page to measure: its name, a request builder (given round and event count), and text that it must contain.
-type Page = (&'static str, fn(usize, usize) -> Request, &'static str);
+type PageBenchCase = (&'static str, fn(usize, usize) -> Request, &'static str);
 
-const PAGES: &[Page] = &[
+const PAGES: &[PageBenchCase] = &[
     ("situation", |_, _| get("/"), COUNTED),
     ("last 24 hours", |_, _| get("/situation/new?hours=24"), "Phishing campaign"),
     ("report", |_, _| get("/report"), "Prepare"),
@@ -82,7 +82,7 @@ const PAGES: &[Page] = &[
 ];
 
 /// Pages that are reached by the link with a text on another page.
-const LINKED: [(Page, &str); 4] = [
+const LINKED: [(PageBenchCase, &str); 4] = [
     (("objects behind a figure", |_, _| get("/"), "Phishing campaign"), COUNTED),
     (("value", |round, held| find(events::sample(any(round, held))), "Who reported it"), "Who saw it"),
     (("actor", |round, held| find(events::actor(any(round, held))), "Seen with"), "Everything about this actor"),
@@ -93,9 +93,9 @@ const LINKED: [(Page, &str); 4] = [
 const COUNTED: &str = "Objects shared";
 
 /// A search to measure: its name, and a function that builds a query matching a given event.
-type Search = (&'static str, fn(usize) -> String);
+type WordSearchCase = (&'static str, fn(usize) -> String);
 
-const SEARCHES: [Search; 5] = [
+const SEARCHES: [WordSearchCase; 5] = [
     ("a word in 10 events", events::campaign),
     ("a word in 1 % of the events", events::actor),
     ("a word in every event", |_| "phishing".to_owned()),
@@ -105,16 +105,16 @@ const SEARCHES: [Search; 5] = [
 
 /// Fills a hub while its only peer is stopped, and asks for each page.
 pub(super) fn measure(
-    story: &Story,
+    story: &StepReporter,
     runtime: &Runtime,
     programs: &Programs,
     topology: &Topology,
     (held, attributes): (usize, usize),
-) -> Result<Pages> {
+) -> Result<ConsoleBenchResults> {
     ensure!(held >= WITHDRAWN + VALUES, "the console needs {} events or more", WITHDRAWN + VALUES);
     founding::found(story, programs, topology, None)?;
     topology.hubs.iter().try_for_each(|site| site.add_console().map(drop))?;
-    let mut network = Network::start(programs, topology, Lifetime::Story)?;
+    let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
     network.stop(PEER)?;
     let hub = network.hub(HUB);
@@ -130,7 +130,7 @@ pub(super) fn measure(
     let pages = story.step("Ask for every page", || runtime.block_on(visit(&browser, held)))?;
     let resident_mib = network.pid(HUB).and_then(figures::resident_mib);
     network.stop_all()?;
-    Ok(Pages { events: held, pages, analysis, first_count_s, resident_mib })
+    Ok(ConsoleBenchResults { events: held, pages, analysis, first_count_s, resident_mib })
 }
 
 async fn sign_in(hub: Hub<'_>) -> Result<Browser> {

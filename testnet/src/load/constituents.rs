@@ -16,7 +16,7 @@ const FIRST_ADDRESS: u32 = 0x2d00_0000;
 const ADDRESSES: usize = 64;
 
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Constituents {
+pub(crate) struct ConstituentBenchResults {
     pub(crate) accounts: usize,
     pub(crate) events: usize,
     pub(crate) import_s: f64,
@@ -28,7 +28,11 @@ pub(crate) struct Constituents {
     pub(crate) one_ms: f64,
 }
 
-pub(super) fn measure(network: &mut Network<'_>, (at, other): (usize, usize), accounts: usize) -> Result<Constituents> {
+pub(super) fn measure(
+    network: &mut Network<'_>,
+    (at, other): (usize, usize),
+    accounts: usize,
+) -> Result<ConstituentBenchResults> {
     network.stop(other)?;
     let hub = network.hub(at);
     let file = |name: &str| hub.site.directory.join(name).to_string_lossy().into_owned();
@@ -75,7 +79,7 @@ pub(super) fn measure(network: &mut Network<'_>, (at, other): (usize, usize), ac
     let one_ms = began.elapsed().as_secs_f64() * 1e3;
     let reasons = one["items"].as_array().into_iter().flatten().filter_map(|item| item["reasons"].as_array());
     ensure!(reasons.flatten().count() == EVENTS_PER_CONSTITUENT, "a constituent lacks its events: {one}");
-    Ok(Constituents { accounts, events, import_s, match_s, again_s, one_ms })
+    Ok(ConstituentBenchResults { accounts, events, import_s, match_s, again_s, one_ms })
 }
 
 fn address(constituent: usize, host: usize) -> Ipv4Addr {

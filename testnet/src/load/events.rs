@@ -9,7 +9,7 @@ use futures::future::try_join_all;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
-use crate::control::Control;
+use crate::control::ControlConnection;
 use crate::topology::HubSite;
 
 /// Timestamp of event 0. Each later event is one second newer.
@@ -107,7 +107,7 @@ pub(super) async fn publish(site: &HubSite, numbers: Range<usize>, make: impl Fn
     let numbers = &numbers;
     let make = &make;
     let connection = |lane: usize| async move {
-        let mut client = Control::connect(site).await?;
+        let mut client = ControlConnection::connect(site).await?;
         for first in numbers.clone().step_by(EVENTS_PER_DOCUMENT).skip(lane).step_by(DOCUMENTS_IN_FLIGHT) {
             let events: Vec<String> = (first..numbers.end.min(first + EVENTS_PER_DOCUMENT)).map(make).collect();
             let response: Response = client.post("/v1/publish", format!("[{}]", events.join(",")).into()).await?;

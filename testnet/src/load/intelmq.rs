@@ -35,7 +35,7 @@ print(2000 / (time.monotonic() - began))
 
 /// Events per second.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct IntelMq {
+pub(crate) struct IntelMqBenchResults {
     pub(crate) events: usize,
     /// On disk and acknowledged.
     pub(crate) acknowledged_per_s: f64,
@@ -50,7 +50,7 @@ pub(crate) struct IntelMq {
 }
 
 /// Rounds `events` up to a multiple of 10,000, so that no partial batch is left waiting.
-pub(super) async fn measure(hub: &Hub<'_>, events: usize) -> Result<IntelMq> {
+pub(super) async fn measure(hub: &Hub<'_>, events: usize) -> Result<IntelMqBenchResults> {
     let client = Client::with(hub, "intelmq.example", "--kind organisation --publishes")?;
     let events = events.next_multiple_of(10_000);
     let before = hub.status()?.objects;
@@ -95,7 +95,15 @@ pub(super) async fn measure(hub: &Hub<'_>, events: usize) -> Result<IntelMq> {
         Ok(String::from_utf8(output.stdout)?.trim().parse()?)
     });
     let peer_per_s = peer_per_s.transpose()?;
-    Ok(IntelMq { events, acknowledged_per_s, published_per_s, objects, collected_per_s, single_per_s, peer_per_s })
+    Ok(IntelMqBenchResults {
+        events,
+        acknowledged_per_s,
+        published_per_s,
+        objects,
+        collected_per_s,
+        single_per_s,
+        peer_per_s,
+    })
 }
 
 fn per_second(events: usize, began: Instant) -> f64 {

@@ -12,7 +12,7 @@ use super::events;
 use crate::figures::peak_mib;
 use crate::misp::client::Client;
 use crate::network::Network;
-use crate::story::Story;
+use crate::story::StepReporter;
 
 const ACCOUNT: &str = "analytics";
 /// Attributes of each event.
@@ -23,7 +23,7 @@ const EVENTS_AT_A_TIME: usize = 200;
 const SEARCHED_MAX: usize = 20_000;
 
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Lake {
+pub(crate) struct LakeBenchResults {
     pub(crate) observables: usize,
     pub(crate) exported_per_s: f64,
     /// The most resident memory from the hub's start to the end of the export.
@@ -37,13 +37,13 @@ pub(crate) struct Lake {
 }
 
 pub(super) fn measure(
-    story: &Story,
+    story: &StepReporter,
     runtime: &Runtime,
     network: &mut Network<'_>,
     (hub, peer): (usize, usize),
     directory: &Path,
     observables: usize,
-) -> Result<Vec<Lake>> {
+) -> Result<Vec<LakeBenchResults>> {
     let client = Client::with(&network.hub(hub), ACCOUNT, "--kind organisation")?;
     let mut published = 0;
     let mut measured = Vec::new();
@@ -85,7 +85,7 @@ fn export(
     client: &Client,
     tables: &Path,
     observables: usize,
-) -> Result<Lake> {
+) -> Result<LakeBenchResults> {
     let exported_per_s = observables as f64 / timed_export(network, hub, tables, observables)?;
     let peak_mib = network.pid(hub).and_then(peak_mib).context("the hub's memory is unknown")?;
     let files = std::fs::read_dir(tables.join("observables"))?.map(|file| Ok(file?.metadata()?.len()));
@@ -96,7 +96,7 @@ fn export(
     let searched_per_s = limit as f64 / began.elapsed().as_secs_f64();
     ensure!(String::from_utf8(found)?.matches(".example.org").count() == limit, "the search is incomplete");
     let bytes_per_row = sizes.iter().sum::<u64>() as f64 / observables as f64;
-    Ok(Lake {
+    Ok(LakeBenchResults {
         observables,
         exported_per_s,
         peak_mib,

@@ -15,14 +15,14 @@ const FIRST_EVENT: usize = 10_000_000;
 
 /// Medians.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(crate) struct Large {
+pub(crate) struct LargeEventBenchResults {
     pub(crate) attributes: usize,
     /// Until the hub has signed it and responded.
     pub(crate) published_ms: f64,
     pub(crate) json_ms: f64,
 }
 
-pub(super) async fn measure(client: &Client, attributes: usize) -> Result<Large> {
+pub(super) async fn measure(client: &Client, attributes: usize) -> Result<LargeEventBenchResults> {
     let mut published = Vec::<Duration>::new();
     let mut json = Vec::new();
     for round in 0..ROUNDS {
@@ -34,5 +34,9 @@ pub(super) async fn measure(client: &Client, attributes: usize) -> Result<Large>
         client.push(event).await?;
         published.push(began.elapsed());
     }
-    Ok(Large { attributes, published_ms: percentile(&mut published, 50)?, json_ms: percentile(&mut json, 50)? })
+    Ok(LargeEventBenchResults {
+        attributes,
+        published_ms: percentile(&mut published, 50)?,
+        json_ms: percentile(&mut json, 50)?,
+    })
 }

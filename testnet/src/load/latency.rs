@@ -7,8 +7,8 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
-use crate::answers::Published;
-use crate::control::Control;
+use crate::answers::PublishOutput;
+use crate::control::ControlConnection;
 use crate::figures;
 use crate::fixture;
 use crate::network::Network;
@@ -38,10 +38,10 @@ pub(crate) fn measure(runtime: &Runtime, network: &Network<'_>, publisher: usize
         let others = network.hubs().enumerate().filter(|(n, _)| *n != publisher).map(|(_, hub)| hub.site);
         let mut clients = Vec::new();
         for site in others {
-            clients.push(Control::connect(site).await?);
+            clients.push(ControlConnection::connect(site).await?);
         }
         let site = network.hub(publisher).site;
-        let mut client = Control::connect(site).await?;
+        let mut client = ControlConnection::connect(site).await?;
         let mut acknowledged = Vec::new();
         let mut stored = Vec::new();
         let mut signed = Vec::new();
@@ -62,7 +62,7 @@ pub(crate) fn measure(runtime: &Runtime, network: &Network<'_>, publisher: usize
                     })
                 })
                 .collect();
-            let _: Published = client.post("/v1/publish?lane=urgent", body).await?;
+            let _: PublishOutput = client.post("/v1/publish?lane=urgent", body).await?;
             let answered = began.elapsed();
             for waiter in waiting {
                 let (client, arrived) = waiter.await??;

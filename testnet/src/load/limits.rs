@@ -16,12 +16,12 @@ const MESSAGE: [u8; 120] = [7; 120];
 
 /// Pairs of P-384 and ML-DSA-65 operations per second.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(crate) struct Limits {
+pub(crate) struct SignatureRates {
     pub(crate) signatures_per_s: f64,
     pub(crate) verifications_per_s: f64,
 }
 
-pub(crate) fn measure(directory: &Path) -> Result<Limits> {
+pub(crate) fn measure(directory: &Path) -> Result<SignatureRates> {
     let keys = FileKeyStore::open(directory.join("limit-keys"))?;
     let p384 = KeyName::new("p384")?;
     let ml_dsa = KeyName::new("ml-dsa")?;
@@ -39,7 +39,7 @@ pub(crate) fn measure(directory: &Path) -> Result<Limits> {
             && Verifier.verify_ml_dsa_65(&ml_dsa_key, &MESSAGE, &second);
         both.then_some(()).context("a signature does not verify")
     })?;
-    Ok(Limits { signatures_per_s, verifications_per_s })
+    Ok(SignatureRates { signatures_per_s, verifications_per_s })
 }
 
 fn rate(mut operation: impl FnMut() -> Result<()>) -> Result<f64> {

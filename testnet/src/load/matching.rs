@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::percentile;
 use crate::consortium::{self, Consortium};
 use crate::process::Programs;
-use crate::story::Story;
+use crate::story::StepReporter;
 use crate::topology::COUNTRIES;
 use crate::{figures, matching};
 
@@ -28,7 +28,7 @@ const ROUNDS: usize = 5;
 const DEADLINE: Duration = Duration::from_secs(1_800);
 
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(crate) struct Matching {
+pub(crate) struct MatchingBenchResults {
     pub(super) offered: usize,
     /// Processor time of a start with the offer, less that of a start without.
     pub(super) offer_cpu_s: f64,
@@ -39,7 +39,12 @@ pub(crate) struct Matching {
 }
 
 /// `offered` is rounded up to whole objects.
-pub(super) fn measure(story: &Story, programs: &Programs, directory: &Path, offered: usize) -> Result<Matching> {
+pub(super) fn measure(
+    story: &StepReporter,
+    programs: &Programs,
+    directory: &Path,
+    offered: usize,
+) -> Result<MatchingBenchResults> {
     let countries = Vec::from_iter(COUNTRIES.iter().take(HOLDERS + 1).map(|(country, _)| *country));
     let topology = consortium::lay_out(directory, "matching", &countries)?;
     let file = topology.root.join("values.txt");
@@ -86,7 +91,7 @@ pub(super) fn measure(story: &Story, programs: &Programs, directory: &Path, offe
         Ok([percentile(&mut times, 50)?, percentile(&mut times, 100)?])
     })?;
     hubs.network.stop_all()?;
-    Ok(Matching { offered, offer_cpu_s, offer_more_mib, answered_ms })
+    Ok(MatchingBenchResults { offered, offer_cpu_s, offer_more_mib, answered_ms })
 }
 
 fn values(holder: usize, numbers: Range<usize>) -> Vec<String> {

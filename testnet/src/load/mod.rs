@@ -38,8 +38,8 @@ pub(crate) use self::latency::percentile;
 use crate::founding;
 use crate::misp::client::Client;
 use crate::network::Network;
-use crate::process::{Lifetime, Programs};
-use crate::story::Story;
+use crate::process::{DaemonLifetime, Programs};
+use crate::story::StepReporter;
 use crate::topology::Topology;
 
 const OFFICERS: usize = 3;
@@ -47,15 +47,18 @@ const PUBLISHER: usize = 0;
 const AWAY: usize = 1;
 const READER: usize = 2;
 /// Parts that share three hubs. `misp` and `intelmq` begin with empty ones, because `cresset status` counts only 10,000 objects.
-const WRITES: [&[Part]; 3] =
-    [&[Part::Transfer, Part::Urgent, Part::Large], &[Part::Misp, Part::Bulk], &[Part::Intelmq]];
+const WRITES: [&[BenchmarkKind]; 3] = [
+    &[BenchmarkKind::Transfer, BenchmarkKind::Urgent, BenchmarkKind::Large],
+    &[BenchmarkKind::Misp, BenchmarkKind::Bulk],
+    &[BenchmarkKind::Intelmq],
+];
 
 /// What to measure, and with how much load.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {
     /// Benchmarks to run, separated by commas; all by default.
     #[arg(long, value_name = "PARTS", value_delimiter = ',')]
-    only: Vec<Part>,
+    only: Vec<BenchmarkKind>,
     /// Events that the hub holds for the second round of searches.
     #[arg(long, default_value_t = 1_000_000)]
     events: usize,
@@ -105,7 +108,7 @@ pub(crate) struct Options {
 
 /// A benchmark that can run on its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Part {
+enum BenchmarkKind {
     /// Delivery of 1 kB events to two hubs, compared with mosquitto; disk usage.
     Transfer,
     /// Latency of urgent objects.
@@ -145,43 +148,43 @@ enum Part {
 }
 
 impl Options {
-    fn wants(&self, part: Part) -> bool {
+    fn wants(&self, part: BenchmarkKind) -> bool {
         self.only.is_empty() || self.only.contains(&part)
     }
 }
 
 /// What a run measured. Parts that did not run are null or empty.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Figures {
+pub(crate) struct BenchmarkResults {
     latency: Option<latency::Latency>,
     throughput: Option<throughput::Throughput>,
-    national: Option<national::National>,
-    transfer: Option<transfer::Transfer>,
-    large: Option<large::Large>,
-    intelmq: Option<intelmq::IntelMq>,
-    reads: Vec<reads::Reads>,
-    words: Option<words::WordIndex>,
-    lake: Vec<lake::Lake>,
-    withdrawal: Option<withdrawal::Withdrawal>,
-    alerts: Option<alerts::Alerts>,
-    attachments: Option<attachments::Attachments>,
-    bridge: Option<bridge::Bridge>,
-    matching: Option<matching::Matching>,
-    postgres: Option<postgres::Comparison>,
-    console: Option<console::Pages>,
-    blocklist: Option<blocklist::BlockList>,
-    constituents: Option<constituents::Constituents>,
-    limits: limits::Limits,
+    national: Option<national::MispBenchResults>,
+    transfer: Option<transfer::DeliveryBenchResults>,
+    large: Option<large::LargeEventBenchResults>,
+    intelmq: Option<intelmq::IntelMqBenchResults>,
+    reads: Vec<reads::SearchBenchResults>,
+    words: Option<words::WordIndexBenchResults>,
+    lake: Vec<lake::LakeBenchResults>,
+    withdrawal: Option<withdrawal::WithdrawalBenchResults>,
+    alerts: Option<alerts::AlertBenchResults>,
+    attachments: Option<attachments::AttachmentBenchResults>,
+    bridge: Option<bridge::BridgeBenchResults>,
+    matching: Option<matching::MatchingBenchResults>,
+    postgres: Option<postgres::BackendComparison>,
+    console: Option<console::ConsoleBenchResults>,
+    blocklist: Option<blocklist::BlockListBenchResults>,
+    constituents: Option<constituents::ConstituentBenchResults>,
+    limits: limits::SignatureRates,
 }
 
 /// Measures in a new directory and prints the table.
-pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
+pub(crate) fn run(directory: &Path, options: &Options) -> Result<BenchmarkResults> {
     let programs = Programs::locate()?;
     let topology = Topology::create(directory, 3, OFFICERS)?;
-    let story = Story::new();
+    let story = StepReporter::new();
     let runtime = Runtime::new().context("cannot start the async runtime")?;
     let limits = story.step("Measure this machine's limits", || limits::measure(directory))?;
-    let mut figures = Figures {
+    let mut figures = BenchmarkResults {
         latency: None,
         throughput: None,
         national: None,
@@ -216,7 +219,7 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
             writes(&story, &runtime, &mut network, directory, &Options { only, ..options.clone() }, &mut figures)?;
             network.stop_all()?;
         }
-        if options.wants(Part::Reads) {
+        if options.wants(BenchmarkKind::Reads) {
             // A network of its own, so that the hub holds exactly these events.
             let topology = Topology::create(&directory.join("reads"), 2, OFFICERS)?;
             let mut network = start(&story, &programs, &topology)?;
@@ -224,7 +227,7 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
             figures.reads = reads::measure(&story, &runtime, &mut network, (PUBLISHER, AWAY), load)?;
             network.stop_all()?;
         }
-        if options.wants(Part::Words) {
+        if options.wants(BenchmarkKind::Words) {
             let topology = Topology::create(&directory.join("words"), 2, OFFICERS)?;
             let mut network = start(&story, &programs, &topology)?;
             network.stop(AWAY)?;
@@ -232,7 +235,7 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
             figures.words = Some(story.step("Publish events with and without words", measure)?);
             network.stop_all()?;
         }
-        if options.wants(Part::Lake) {
+        if options.wants(BenchmarkKind::Lake) {
             let directory = directory.join("lake");
             let topology = Topology::create(&directory, 2, OFFICERS)?;
             let mut network = start(&story, &programs, &topology)?;
@@ -240,59 +243,59 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
             figures.lake = lake::measure(&story, &runtime, &mut network, hubs, &directory, options.observables)?;
             network.stop_all()?;
         }
-        if options.wants(Part::Blocklist) {
+        if options.wants(BenchmarkKind::Blocklist) {
             let topology = Topology::create(&directory.join("blocklist"), 2, OFFICERS)?;
             let mut network = start(&story, &programs, &topology)?;
             let hubs = (PUBLISHER, AWAY);
             figures.blocklist = Some(blocklist::measure(&story, &runtime, &mut network, hubs, options.listed)?);
             network.stop_all()?;
         }
-        if options.wants(Part::Constituents) {
+        if options.wants(BenchmarkKind::Constituents) {
             let topology = Topology::create(&directory.join("constituents"), 2, OFFICERS)?;
             let mut network = start(&story, &programs, &topology)?;
             let measure = || constituents::measure(&mut network, (PUBLISHER, AWAY), options.constituents.into());
             figures.constituents = Some(story.step("Import constituents, and match events against them", measure)?);
             network.stop_all()?;
         }
-        if options.wants(Part::Withdrawal) {
+        if options.wants(BenchmarkKind::Withdrawal) {
             let topology = Topology::create(&directory.join("withdrawal"), withdrawal::HUBS, OFFICERS)?;
             let mut network = start(&story, &programs, &topology)?;
             let measure = || runtime.block_on(withdrawal::measure(&network, options.urgent));
             figures.withdrawal = Some(story.step("Publish and withdraw objects one by one", measure)?);
             network.stop_all()?;
         }
-        if options.wants(Part::Alerts) {
+        if options.wants(BenchmarkKind::Alerts) {
             let topology = Topology::create(&directory.join("alerts"), alerts::HUBS, OFFICERS)?;
             founding::found(&story, &programs, &topology, None)?;
             let webhooks = alerts::configure(&runtime, &topology, directory)?;
-            let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+            let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
             network.wait_until_connected()?;
             let measure = || alerts::measure(&runtime, &network, webhooks, options.urgent, options.bulk);
             figures.alerts = Some(story.step("Send alerts one by one, then during an import", measure)?);
             network.stop_all()?;
         }
-        if options.wants(Part::Attachments) {
+        if options.wants(BenchmarkKind::Attachments) {
             let topology = Topology::create(&directory.join("attachments"), attachments::HUBS, OFFICERS)?;
             founding::found(&story, &programs, &topology, None)?;
             let webhook = alerts::configure(&runtime, &topology, directory)?.pop().context("there is no receiver")?;
-            let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+            let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
             network.wait_until_connected()?;
             let load = (options.mib, options.urgent);
             let measure = || attachments::measure(&runtime, &mut network, webhook, directory, load);
             figures.attachments = Some(story.step("Add, fetch and save an attachment, and send alerts", measure)?);
             network.stop_all()?;
         }
-        if options.wants(Part::Bridge) {
+        if options.wants(BenchmarkKind::Bridge) {
             let load = (options.bridged, options.urgent);
             figures.bridge = Some(bridge::measure(&story, &runtime, &programs, directory, load)?);
         }
-        if options.wants(Part::Matching) {
+        if options.wants(BenchmarkKind::Matching) {
             figures.matching = Some(matching::measure(&story, &programs, directory, options.offered)?);
         }
-        if options.wants(Part::Postgres) && !options.postgres.is_empty() {
+        if options.wants(BenchmarkKind::Postgres) && !options.postgres.is_empty() {
             figures.postgres = Some(postgres::measure(&story, &runtime, &programs, directory, options)?);
         }
-        if options.wants(Part::Console) {
+        if options.wants(BenchmarkKind::Console) {
             let topology = Topology::create(&directory.join("console"), 2, OFFICERS)?;
             let load = (options.events, usize::from(options.attributes));
             figures.console = Some(console::measure(&story, &runtime, &programs, &topology, load)?);
@@ -306,47 +309,47 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
     outcome.map(|()| figures)
 }
 
-fn start<'a>(story: &Story, programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
+fn start<'a>(story: &StepReporter, programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
     founding::found(story, programs, topology, None)?;
-    let mut network = Network::start(programs, topology, Lifetime::Story)?;
+    let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
     Ok(network)
 }
 
 fn writes(
-    story: &Story,
+    story: &StepReporter,
     runtime: &Runtime,
     network: &mut Network<'_>,
     directory: &Path,
     options: &Options,
-    figures: &mut Figures,
+    figures: &mut BenchmarkResults,
 ) -> Result<()> {
-    if options.wants(Part::Transfer) {
+    if options.wants(BenchmarkKind::Transfer) {
         let title = format!("Pass {} events of 1 kB through mosquitto, then to two hubs", options.bulk);
         let measure = || transfer::measure(runtime, network, directory, (PUBLISHER, READER), options.bulk);
         figures.transfer = Some(story.step(&title, measure)?);
     }
-    if options.wants(Part::Urgent) {
+    if options.wants(BenchmarkKind::Urgent) {
         let title = format!("Publish {} urgent objects one by one", options.urgent);
         figures.latency = Some(story.step(&title, || latency::measure(runtime, network, PUBLISHER, options.urgent))?);
     }
-    if options.wants(Part::Misp) {
+    if options.wants(BenchmarkKind::Misp) {
         let measure = || national::measure(runtime, network, (PUBLISHER, READER), options);
         figures.national = Some(story.step("MISP clients add, pull and search events", measure)?);
     }
-    if options.wants(Part::Bulk) {
+    if options.wants(BenchmarkKind::Bulk) {
         let title = format!("Publish {} objects in bulk while one hub is away, then bring it back", options.bulk);
         let measure = || throughput::measure(runtime, network, PUBLISHER, AWAY, options.bulk);
         figures.throughput = Some(story.step(&title, measure)?);
     }
-    if options.wants(Part::Large) {
+    if options.wants(BenchmarkKind::Large) {
         // Stop the recipients, which in production would not share the publisher's CPUs.
         [AWAY, READER].into_iter().try_for_each(|hub| network.stop(hub))?;
         let client = Client::with(&network.hub(PUBLISHER), "large.example", "--kind organisation --publishes")?;
         let title = format!("Submit events of {} attributes", options.large);
         figures.large = Some(story.step(&title, || runtime.block_on(large::measure(&client, options.large)))?);
     }
-    if options.wants(Part::Intelmq) {
+    if options.wants(BenchmarkKind::Intelmq) {
         let recipients: Vec<usize> = network.running().into_iter().filter(|hub| *hub != PUBLISHER).collect();
         recipients.into_iter().try_for_each(|hub| network.stop(hub))?;
         let measure = || runtime.block_on(intelmq::measure(&network.hub(PUBLISHER), options.intelmq));

@@ -13,7 +13,7 @@ use cresset_test_support::ports;
 use rcgen::generate_simple_self_signed;
 
 use crate::eventually::eventually;
-use crate::process::{Daemon, mortal_command, run};
+use crate::process::{Daemon, command_killed_with_parent, run};
 
 const SUBSCRIBERS: usize = 2;
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -39,9 +39,9 @@ pub(super) fn measure(directory: &Path, messages: &[String]) -> Result<Option<f6
         key.display()
     );
     std::fs::write(&config, settings)?;
-    let _broker = Daemon::start(mortal_command(&broker).arg("-c").arg(&config), &log)?;
+    let _broker = Daemon::start(command_killed_with_parent(&broker).arg("-c").arg(&config), &log)?;
     let client = |program: &Path| {
-        let mut command = mortal_command(program);
+        let mut command = command_killed_with_parent(program);
         command.args(["-h", "127.0.0.1", "-p", &port.to_string(), "-t", TOPIC, "-q", "1", "--nodelay"]);
         command.arg("--cafile").arg(&certificate);
         command

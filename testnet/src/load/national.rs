@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 use super::{Options, hostile};
-use crate::answers::Published;
-use crate::control::Control;
+use crate::answers::PublishOutput;
+use crate::control::ControlConnection;
 use crate::eventually::eventually;
 use crate::fixture;
 use crate::misp::client::Client;
@@ -20,15 +20,15 @@ use crate::network::Network;
 /// Attributes of an ordinary event.
 const ATTRIBUTES: usize = 50;
 /// Each call waits for a signature and the log signs 50 times a second, which caps sequential submissions.
-const WAYS_IN: [WayIn; 3] = [
-    WayIn { events: 300, attributes: ATTRIBUTES, at_a_time: 3 },
-    WayIn { events: 100, attributes: ATTRIBUTES, at_a_time: 1 },
-    WayIn { events: 20, attributes: 500, at_a_time: 1 },
+const WAYS_IN: [SubmissionPattern; 3] = [
+    SubmissionPattern { events: 300, attributes: ATTRIBUTES, at_a_time: 3 },
+    SubmissionPattern { events: 100, attributes: ATTRIBUTES, at_a_time: 1 },
+    SubmissionPattern { events: 20, attributes: 500, at_a_time: 1 },
 ];
 const ARRIVAL_DEADLINE: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(crate) struct WayIn {
+pub(crate) struct SubmissionPattern {
     events: usize,
     /// Attributes per event.
     pub(crate) attributes: usize,
@@ -37,9 +37,9 @@ pub(crate) struct WayIn {
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct National {
+pub(crate) struct MispBenchResults {
     /// Attributes submitted and acknowledged per second.
-    pub(crate) added_per_s: Vec<(WayIn, f64)>,
+    pub(crate) added_per_s: Vec<(SubmissionPattern, f64)>,
     /// Events pulled, each by a call of its own.
     pub(crate) pulled: usize,
     pub(crate) pull_s: f64,
@@ -60,7 +60,7 @@ pub(super) fn measure(
     network: &mut Network<'_>,
     (writer, reader): (usize, usize),
     amount: &Options,
-) -> Result<National> {
+) -> Result<MispBenchResults> {
     let here = Client::of(&network.hub(writer))?;
     let there = Client::of(&network.hub(reader))?;
     let before = network.hub(reader).status()?.objects as usize;
@@ -84,7 +84,8 @@ pub(super) fn measure(
 
         let events = (0..amount.pulled).map(|n| event(&format!("pulled {n}"), ATTRIBUTES));
         let feed = serde_json::to_vec(&json!({ "response": events.collect::<Vec<Value>>() }))?;
-        let _: Published = Control::connect(network.hub(writer).site).await?.post("/v1/publish", feed).await?;
+        let _: PublishOutput =
+            ControlConnection::connect(network.hub(writer).site).await?.post("/v1/publish", feed).await?;
         let all = amount.pulled + WAYS_IN.iter().map(|way| way.events).sum::<usize>() + 2;
         tokio::task::block_in_place(|| {
             eventually("every event", ARRIVAL_DEADLINE, || {
@@ -106,7 +107,7 @@ pub(super) fn measure(
         let attributes = answer["response"]["Attribute"].as_array().map_or(0, Vec::len);
         ensure!(attributes >= amount.pulled * ATTRIBUTES && written > 0, "{attributes} attributes were found");
 
-        Ok(National {
+        Ok(MispBenchResults {
             added_per_s,
             pulled,
             pull_s,
@@ -124,7 +125,7 @@ fn ms_per_mib(seconds: f64, bytes: usize) -> f64 {
 }
 
 /// Submits events as PyMISP does. Returns attributes per second.
-async fn add_all(client: &Client, way: WayIn) -> Result<f64> {
+async fn add_all(client: &Client, way: SubmissionPattern) -> Result<f64> {
     let name = |n| format!("{n} of {}", way.events);
     let documents: Vec<String> = (0..way.events).map(|n| event(&name(n), way.attributes).to_string()).collect();
     let began = Instant::now();

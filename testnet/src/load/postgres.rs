@@ -6,34 +6,34 @@ use anyhow::Result;
 use serde::Serialize;
 use tokio::runtime::Runtime;
 
-use super::reads::{self, Reads};
+use super::reads::{self, SearchBenchResults};
 use super::{AWAY, OFFICERS, Options, PUBLISHER, start, throughput};
 use crate::process::Programs;
-use crate::story::Story;
+use crate::story::StepReporter;
 use crate::topology::Topology;
 
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Comparison {
-    pub(crate) embedded: Backend,
-    pub(crate) postgres: Backend,
+pub(crate) struct BackendComparison {
+    pub(crate) embedded: BackendBenchResults,
+    pub(crate) postgres: BackendBenchResults,
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Backend {
+pub(crate) struct BackendBenchResults {
     /// Search results for the larger data set.
-    pub(crate) reads: Option<Reads>,
+    pub(crate) reads: Option<SearchBenchResults>,
     /// Publish rate into the larger data set, with the peer stopped.
     pub(crate) published_per_s: f64,
 }
 
 pub(super) fn measure(
-    story: &Story,
+    story: &StepReporter,
     runtime: &Runtime,
     programs: &Programs,
     directory: &Path,
     options: &Options,
-) -> Result<Comparison> {
-    let measure = |name: &str, hosts: &[String]| -> Result<Backend> {
+) -> Result<BackendComparison> {
+    let measure = |name: &str, hosts: &[String]| -> Result<BackendBenchResults> {
         let mut topology = Topology::create(&directory.join(name), 2, OFFICERS)?;
         topology.hubs[PUBLISHER].postgres = hosts.to_vec();
         let mut network = start(story, programs, &topology)?;
@@ -46,7 +46,7 @@ pub(super) fn measure(
         let title = format!("Publish {} objects in bulk ({name})", options.bulk);
         let spent = story.step(&title, || throughput::publish(runtime, &network, PUBLISHER, options.bulk))?;
         network.stop_all()?;
-        Ok(Backend { reads, published_per_s: options.bulk as f64 / spent.as_secs_f64() })
+        Ok(BackendBenchResults { reads, published_per_s: options.bulk as f64 / spent.as_secs_f64() })
     };
-    Ok(Comparison { embedded: measure("embedded", &[])?, postgres: measure("postgres", &options.postgres)? })
+    Ok(BackendComparison { embedded: measure("embedded", &[])?, postgres: measure("postgres", &options.postgres)? })
 }

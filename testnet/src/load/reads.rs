@@ -12,7 +12,7 @@ use super::{events, percentile};
 use crate::figures;
 use crate::misp::client::Client;
 use crate::network::Network;
-use crate::story::Story;
+use crate::story::StepReporter;
 
 /// Each search is repeated this often, or until [`SEARCH_TIME_MAX`] is over.
 const ROUNDS: usize = 21;
@@ -24,7 +24,7 @@ const TAGGED: usize = 200;
 const RARE_TAG: &str = "campaign:rare";
 
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Reads {
+pub(crate) struct SearchBenchResults {
     pub(crate) events: usize,
     pub(crate) searches: Vec<Timing>,
     /// From starting the process until it has served a search.
@@ -37,7 +37,7 @@ pub(crate) struct Reads {
     pub(crate) code_mib: u64,
 }
 
-impl Reads {
+impl SearchBenchResults {
     /// Pairs each multi-result search with the single-value search.
     pub(super) fn beside_one_value(&self) -> impl Iterator<Item = (&Timing, &Timing)> {
         let long = self.searches.iter().zip(&SEARCHES).filter(|(_, search)| search.results > 1);
@@ -53,7 +53,7 @@ pub(crate) struct Timing {
     pub(crate) first_ms: f64,
 }
 
-struct Search {
+struct SearchBenchCase {
     name: &'static str,
     target: &'static str,
     /// Builds the request body from the round and the number of stored events.
@@ -64,30 +64,40 @@ struct Search {
 
 const ATTRIBUTES: &str = "attributes/restSearch";
 const EVENTS: &str = "events/restSearch";
-const SEARCHES: [Search; 8] = [
-    Search { name: "one value", target: ATTRIBUTES, body: |round, held| values(round, held, 1, 1), results: 1 },
-    Search { name: "one unknown value", target: EVENTS, body: |round, held| values(round, held, 1, 0), results: 0 },
-    Search { name: "empty poll", target: EVENTS, body: newer, results: 0 },
-    Search { name: "empty poll, index", target: "events/index", body: newer, results: 0 },
-    Search {
+const SEARCHES: [SearchBenchCase; 8] = [
+    SearchBenchCase {
+        name: "one value",
+        target: ATTRIBUTES,
+        body: |round, held| values(round, held, 1, 1),
+        results: 1,
+    },
+    SearchBenchCase {
+        name: "one unknown value",
+        target: EVENTS,
+        body: |round, held| values(round, held, 1, 0),
+        results: 0,
+    },
+    SearchBenchCase { name: "empty poll", target: EVENTS, body: newer, results: 0 },
+    SearchBenchCase { name: "empty poll, index", target: "events/index", body: newer, results: 0 },
+    SearchBenchCase {
         name: "rare tag, limit 100",
         target: EVENTS,
         body: |_, _| json!({ "tags": RARE_TAG, "limit": LIMIT }),
         results: LIMIT,
     },
-    Search {
+    SearchBenchCase {
         name: "common type, limit 100",
         target: ATTRIBUTES,
         body: |_, _| json!({ "type": "domain", "limit": LIMIT }),
         results: LIMIT,
     },
-    Search {
+    SearchBenchCase {
         name: "1,000 values, 100 found",
         target: ATTRIBUTES,
         body: |round, held| values(round, held, VALUES, LIMIT),
         results: LIMIT,
     },
-    Search {
+    SearchBenchCase {
         name: "1,000 values, all found",
         target: ATTRIBUTES,
         body: |round, held| values(round, held, VALUES, VALUES),
@@ -97,12 +107,12 @@ const SEARCHES: [Search; 8] = [
 
 /// Fills a hub up to each size in turn, while its only peer is stopped.
 pub(super) fn measure(
-    story: &Story,
+    story: &StepReporter,
     runtime: &Runtime,
     network: &mut Network<'_>,
     (hub, peer): (usize, usize),
     (sizes, attributes): ([usize; 2], usize),
-) -> Result<Vec<Reads>> {
+) -> Result<Vec<SearchBenchResults>> {
     ensure!(VALUES <= sizes[0] && sizes[0] < sizes[1], "the sizes must ascend, from {VALUES} events or more");
     let client = Client::of(&network.hub(hub))?;
     let mut held = 0;
@@ -136,7 +146,7 @@ fn restart_and_search(
     hub: usize,
     client: &Client,
     held: usize,
-) -> Result<Reads> {
+) -> Result<SearchBenchResults> {
     let signalled = Instant::now();
     network.stop(hub)?;
     let stop_s = signalled.elapsed().as_secs_f64();
@@ -148,10 +158,10 @@ fn restart_and_search(
     let searches = searches.collect::<Result<_>>()?;
     let peak_mib = network.pid(hub).and_then(figures::peak_mib).context("cannot read the hub's memory")?;
     let code_mib = network.pid(hub).and_then(figures::code_mib).context("cannot read the hub's memory")?;
-    Ok(Reads { events: held, searches, start_s, stop_s, peak_mib, code_mib })
+    Ok(SearchBenchResults { events: held, searches, start_s, stop_s, peak_mib, code_mib })
 }
 
-async fn time(client: &Client, search: &Search, held: usize) -> Result<Timing> {
+async fn time(client: &Client, search: &SearchBenchCase, held: usize) -> Result<Timing> {
     let mut samples: Vec<Duration> = Vec::new();
     while samples.len() < ROUNDS && samples.iter().sum::<Duration>() < SEARCH_TIME_MAX {
         let body = (search.body)(samples.len(), held).to_string();

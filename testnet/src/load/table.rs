@@ -1,24 +1,24 @@
 //! The results table, which shows each measurement with its baseline or target.
 
-use super::Figures;
-use super::alerts::{self, Alerts, Phase};
-use super::attachments::Attachments;
-use super::blocklist::BlockList;
-use super::bridge::Bridge;
-use super::console::{PAGE_MS_MAX, Pages};
-use super::constituents::Constituents;
-use super::intelmq::IntelMq;
-use super::lake::Lake;
-use super::large::Large;
+use super::BenchmarkResults;
+use super::alerts::{self, AlertBenchResults, AlertLatencies};
+use super::attachments::AttachmentBenchResults;
+use super::blocklist::BlockListBenchResults;
+use super::bridge::BridgeBenchResults;
+use super::console::{ConsoleBenchResults, PAGE_MS_MAX};
+use super::constituents::ConstituentBenchResults;
+use super::intelmq::IntelMqBenchResults;
+use super::lake::LakeBenchResults;
+use super::large::LargeEventBenchResults;
 use super::latency::Latency;
-use super::limits::Limits;
-use super::matching::{self, Matching};
-use super::national::National;
-use super::postgres::Comparison;
-use super::reads::Reads;
+use super::limits::SignatureRates;
+use super::matching::{self, MatchingBenchResults};
+use super::national::MispBenchResults;
+use super::postgres::BackendComparison;
+use super::reads::SearchBenchResults;
 use super::throughput::Throughput;
-use super::transfer::Transfer;
-use super::withdrawal::{self, Withdrawal};
+use super::transfer::DeliveryBenchResults;
+use super::withdrawal::{self, WithdrawalBenchResults};
 
 type Row = Vec<String>;
 
@@ -36,7 +36,7 @@ const OFFER_CPU_S_MAX: f64 = 120.0;
 const OFFER_MIB_MAX: f64 = 128.0;
 const QUERY_MS_MAX: f64 = 5_000.0;
 
-pub(super) fn rows(figures: &Figures) -> Vec<Row> {
+pub(super) fn rows(figures: &BenchmarkResults) -> Vec<Row> {
     let mut rows = vec![["what", "figure", "ratio", "beside"].map(str::to_owned).to_vec()];
     if let [small, large] = figures.reads.as_slice() {
         rows.extend(reads(small, large));
@@ -78,7 +78,7 @@ fn amount(figure: f64, unit: &str) -> String {
     format!("{figure:.decimals$}{unit}")
 }
 
-fn withdrawals(measured: &Withdrawal) -> [Row; 2] {
+fn withdrawals(measured: &WithdrawalBenchResults) -> [Row; 2] {
     let what = format!("withdrawn at all of {} hubs, median of {}", withdrawal::HUBS, measured.samples);
     [
         beside(&what, measured.hidden_p50_ms, " ms", measured.stored_p50_ms, "to publish to all"),
@@ -86,7 +86,7 @@ fn withdrawals(measured: &Withdrawal) -> [Row; 2] {
     ]
 }
 
-fn attachment(measured: &Attachments) -> [Row; 7] {
+fn attachment(measured: &AttachmentBenchResults) -> [Row; 7] {
     let rate = |what: &str, figure| beside(what, figure, " MiB/s", measured.openssl_per_s, "by openssl dgst");
     let memory = |what: &str, mib: u64| beside(what, mib as f64, " MiB", ATTACHMENT_MIB_MAX, "at most");
     let alert = |what: &str, n: usize| beside(what, measured.fetching_ms[n], " ms", measured.idle_ms[n], "idle");
@@ -106,7 +106,7 @@ fn slowest(what: &str, [median, most]: [f64; 2], limit: f64) -> Row {
     beside(what, most, " ms", limit, &format!("at most; median {}", amount(median, " ms")))
 }
 
-fn bridge(measured: &Bridge) -> [Row; 5] {
+fn bridge(measured: &BridgeBenchResults) -> [Row; 5] {
     let what = format!("{} objects across a bridge", measured.objects);
     let samples = measured.samples;
     let memory = |what, mib: u64| beside(what, mib as f64, " MiB", BRIDGE_MIB_MAX, "at most");
@@ -119,7 +119,7 @@ fn bridge(measured: &Bridge) -> [Row; 5] {
     ]
 }
 
-fn private_matching(measured: &Matching) -> [Row; 3] {
+fn private_matching(measured: &MatchingBenchResults) -> [Row; 3] {
     let offer = format!("an offer of {} values, processor time", measured.offered);
     let query = format!("{} values against {} hubs, slowest", matching::ASKED, matching::HOLDERS);
     [
@@ -129,8 +129,8 @@ fn private_matching(measured: &Matching) -> [Row; 3] {
     ]
 }
 
-fn alert_phases(measured: &Alerts) -> Vec<Row> {
-    let phase = |when: String, phase: &Phase| {
+fn alert_phases(measured: &AlertBenchResults) -> Vec<Row> {
+    let phase = |when: String, phase: &AlertLatencies| {
         let heading = format!("{} alerts to {} hubs, {when}:", phase.samples, alerts::HUBS - 1);
         let mut rows = vec![vec![heading, String::new(), String::new(), String::new()]];
         for (what, figures) in [("webhook", phase.webhook_ms), ("console", phase.console_ms)] {
@@ -146,7 +146,7 @@ fn alert_phases(measured: &Alerts) -> Vec<Row> {
     [vec![target], phase("idle".to_owned(), &measured.idle), bulk].concat()
 }
 
-fn reads(small: &Reads, large: &Reads) -> Vec<Row> {
+fn reads(small: &SearchBenchResults, large: &SearchBenchResults) -> Vec<Row> {
     let at_small = format!("at {}", small.events);
     let heading = vec![format!("holding {} events:", large.events), String::new(), String::new(), String::new()];
     let searches = large.searches.iter().zip(&small.searches).map(|(large, small)| {
@@ -165,7 +165,7 @@ fn reads(small: &Reads, large: &Reads) -> Vec<Row> {
     std::iter::once(heading).chain(searches).chain(ratios).chain(process).collect()
 }
 
-fn postgres(Comparison { embedded, postgres }: &Comparison) -> Vec<Row> {
+fn postgres(BackendComparison { embedded, postgres }: &BackendComparison) -> Vec<Row> {
     let mut rows =
         vec![beside("PostgreSQL: bulk publish", postgres.published_per_s, "/s", embedded.published_per_s, "embedded")];
     if let (Some(postgres), Some(embedded)) = (&postgres.reads, &embedded.reads) {
@@ -183,7 +183,7 @@ fn postgres(Comparison { embedded, postgres }: &Comparison) -> Vec<Row> {
     rows
 }
 
-fn console(measured: &Pages) -> Vec<Row> {
+fn console(measured: &ConsoleBenchResults) -> Vec<Row> {
     let mut rows = Vec::new();
     for (what, timings) in [("analysis", &measured.analysis), ("console", &measured.pages)] {
         rows.push(vec![
@@ -202,7 +202,7 @@ fn console(measured: &Pages) -> Vec<Row> {
     rows
 }
 
-fn transfer(measured: &Transfer) -> Vec<Row> {
+fn transfer(measured: &DeliveryBenchResults) -> Vec<Row> {
     let what = format!("{} events, stored at two hubs", measured.events);
     let event = measured.bytes_per_event as f64;
     let mut rows = vec![match measured.mosquitto_per_s {
@@ -227,7 +227,7 @@ fn transfer(measured: &Transfer) -> Vec<Row> {
     rows
 }
 
-fn throughput(measured: &Throughput, limits: &Limits) -> [Row; 2] {
+fn throughput(measured: &Throughput, limits: &SignatureRates) -> [Row; 2] {
     [
         beside("bulk publish", measured.published_per_s, "/s", limits.signatures_per_s, "hybrid signatures"),
         beside(
@@ -240,7 +240,7 @@ fn throughput(measured: &Throughput, limits: &Limits) -> [Row; 2] {
     ]
 }
 
-fn intelmq(measured: &IntelMq) -> [Row; 4] {
+fn intelmq(measured: &IntelMqBenchResults) -> [Row; 4] {
     let row = |what: &str, rate| match measured.peer_per_s {
         Some(peer) => beside(what, rate, "/s", peer, "one IntelMQ bot, no queue"),
         None => alone(what, rate, "/s", "IntelMQ is not installed"),
@@ -253,7 +253,7 @@ fn intelmq(measured: &IntelMq) -> [Row; 4] {
     ]
 }
 
-fn constituents(measured: &Constituents) -> [Row; 4] {
+fn constituents(measured: &ConstituentBenchResults) -> [Row; 4] {
     let matched = format!("  {} IntelMQ events matched, after a start", measured.events);
     [
         alone(&format!("{} constituents imported from CSV", measured.accounts), measured.import_s, " s", ""),
@@ -263,7 +263,7 @@ fn constituents(measured: &Constituents) -> [Row; 4] {
     ]
 }
 
-fn lake(measured: &Lake) -> [Row; 4] {
+fn lake(measured: &LakeBenchResults) -> [Row; 4] {
     let what = format!("lake: {} observables exported", measured.observables);
     [
         beside(&what, measured.exported_per_s, "/s", measured.searched_per_s, "restSearch"),
@@ -273,7 +273,7 @@ fn lake(measured: &Lake) -> [Row; 4] {
     ]
 }
 
-fn block_list(measured: &BlockList) -> Vec<Row> {
+fn block_list(measured: &BlockListBenchResults) -> Vec<Row> {
     let timed = |what: &str, ms: f64| beside(what, ms, " ms", measured.sort_ms, "to sort and join the values");
     let changed = |what: &str, ms: f64| beside(what, ms, " ms", measured.changed_ms, "changed");
     vec![
@@ -292,7 +292,7 @@ fn block_list(measured: &BlockList) -> Vec<Row> {
     ]
 }
 
-fn large(measured: &Large) -> Row {
+fn large(measured: &LargeEventBenchResults) -> Row {
     let what = format!("one event of {} attributes", measured.attributes);
     beside(&what, measured.published_ms, " ms", measured.json_ms, "JSON parse and write")
 }
@@ -306,7 +306,7 @@ fn latency(measured: &Latency) -> [Row; 3] {
     ]
 }
 
-fn national(measured: &National) -> Vec<Row> {
+fn national(measured: &MispBenchResults) -> Vec<Row> {
     let attributes = |what: &str, rate| beside(what, rate, "/s", measured.json_per_s, "JSON parse and write");
     let added = measured.added_per_s.iter().map(|(way, rate)| {
         attributes(&format!("MISP: attributes added, {} x {}", way.at_a_time, way.attributes), *rate)

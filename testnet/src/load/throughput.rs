@@ -7,8 +7,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use crate::answers::Published;
-use crate::control::Control;
+use crate::answers::PublishOutput;
+use crate::control::ControlConnection;
 use crate::eventually::eventually;
 use crate::figures;
 use crate::fixture;
@@ -65,13 +65,13 @@ pub(crate) fn measure(
 /// Publishes `count` objects, and returns the time that the hub took.
 pub(super) fn publish(runtime: &Runtime, network: &Network<'_>, publisher: usize, count: usize) -> Result<Duration> {
     runtime.block_on(async {
-        let mut client = Control::connect(network.hub(publisher).site).await?;
+        let mut client = ControlConnection::connect(network.hub(publisher).site).await?;
         let mut spent = Duration::ZERO;
         for first in (0..count).step_by(PER_DOCUMENT) {
             let events = (first..count.min(first + PER_DOCUMENT)).map(|n| fixture::small(&format!("bulk {n}")).1);
             let document = serde_json::to_vec(&json!({ "response": events.collect::<Vec<Value>>() }))?;
             let began = Instant::now();
-            let _: Published = client.post("/v1/publish", document).await?;
+            let _: PublishOutput = client.post("/v1/publish", document).await?;
             spent += began.elapsed();
         }
         Ok(spent)

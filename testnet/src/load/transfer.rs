@@ -25,7 +25,7 @@ const ENVELOPE_BYTES: &str = "cresset_store_envelope_bytes";
 
 /// Each pair is `[publisher, recipient]`.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(crate) struct Transfer {
+pub(crate) struct DeliveryBenchResults {
     pub(crate) events: usize,
     pub(crate) bytes_per_event: usize,
     /// From the first request until the last recipient has stored the last event.
@@ -57,7 +57,7 @@ pub(super) fn measure(
     directory: &Path,
     (publisher, recipient): (usize, usize),
     count: usize,
-) -> Result<Transfer> {
+) -> Result<DeliveryBenchResults> {
     let messages: Vec<String> = (0..count).map(|n| events::event(n, KILOBYTE_ATTRIBUTES, None)).collect();
     let mosquitto_per_s = mosquitto::measure(directory, &messages)?;
     let pair = [publisher, recipient];
@@ -80,7 +80,7 @@ pub(super) fn measure(
     let [rows_written, bytes_written, reads, parsed_bytes] =
         std::array::from_fn(|n| per_event(counters_before[n], counted[n]));
     let (disk, envelopes) = sizes(network, pair)?;
-    Ok(Transfer {
+    Ok(DeliveryBenchResults {
         events: count,
         bytes_per_event: messages.iter().map(String::len).sum::<usize>() / count.max(1),
         stored_per_s,

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::percentile;
-use crate::control::{Control, Refusal};
+use crate::control::{ControlConnection, HubErrorResponse};
 use crate::fixture;
 use crate::network::Network;
 
@@ -18,7 +18,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Milliseconds until every other hub has acted.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(crate) struct Withdrawal {
+pub(crate) struct WithdrawalBenchResults {
     pub(super) samples: usize,
     pub(super) hidden_p50_ms: f64,
     pub(super) hidden_p99_ms: f64,
@@ -28,9 +28,9 @@ pub(crate) struct Withdrawal {
 }
 
 /// The first hub publishes and withdraws.
-pub(super) async fn measure(network: &Network<'_>, count: usize) -> Result<Withdrawal> {
-    let mut others = try_join_all(network.hubs().skip(1).map(|hub| Control::connect(hub.site))).await?;
-    let mut owner = Control::connect(network.hub(0).site).await?;
+pub(super) async fn measure(network: &Network<'_>, count: usize) -> Result<WithdrawalBenchResults> {
+    let mut others = try_join_all(network.hubs().skip(1).map(|hub| ControlConnection::connect(hub.site))).await?;
+    let mut owner = ControlConnection::connect(network.hub(0).site).await?;
     let mut stored = Vec::new();
     let mut hidden = Vec::new();
     for n in 0..count {
@@ -47,7 +47,7 @@ pub(super) async fn measure(network: &Network<'_>, count: usize) -> Result<Withd
         try_join_all(others.iter_mut().map(|hub| until_served(hub, &target, false))).await?;
         hidden.push(began.elapsed());
     }
-    Ok(Withdrawal {
+    Ok(WithdrawalBenchResults {
         samples: count,
         hidden_p50_ms: percentile(&mut hidden, 50)?,
         hidden_p99_ms: percentile(&mut hidden, 99)?,
@@ -56,12 +56,16 @@ pub(super) async fn measure(network: &Network<'_>, count: usize) -> Result<Withd
     })
 }
 
-pub(super) async fn until_served(hub: &mut Control, target: &str, expected: bool) -> Result<()> {
+pub(super) async fn until_served(hub: &mut ControlConnection, target: &str, expected: bool) -> Result<()> {
     let began = Instant::now();
     loop {
         let is_served = match hub.get::<Value>(target).await {
             Ok(_) => true,
-            Err(error) if error.downcast_ref::<Refusal>().is_some_and(|refusal| refusal.code == "not-found") => false,
+            Err(error)
+                if error.downcast_ref::<HubErrorResponse>().is_some_and(|refusal| refusal.code == "not-found") =>
+            {
+                false
+            }
             Err(error) => return Err(error),
         };
         if is_served == expected {

@@ -13,13 +13,13 @@ const TURNS: usize = 4;
 
 /// Events published in a second.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct WordIndex {
+pub(crate) struct WordIndexBenchResults {
     pub(crate) with_words_per_s: f64,
     pub(crate) without_words_per_s: f64,
 }
 
 /// Publishes `count` events of each kind.
-pub(super) async fn measure(site: &HubSite, count: usize) -> Result<WordIndex> {
+pub(super) async fn measure(site: &HubSite, count: usize) -> Result<WordIndexBenchResults> {
     let each = count.div_ceil(TURNS);
     let mut times = [Duration::ZERO; 2];
     for turn in 0..2 * TURNS {
@@ -31,7 +31,7 @@ pub(super) async fn measure(site: &HubSite, count: usize) -> Result<WordIndex> {
         times[usize::from(has_words)] += began.elapsed();
     }
     let [without_words_per_s, with_words_per_s] = times.map(|time| (each * TURNS) as f64 / time.as_secs_f64());
-    Ok(WordIndex { with_words_per_s, without_words_per_s })
+    Ok(WordIndexBenchResults { with_words_per_s, without_words_per_s })
 }
 
 fn event(number: usize, has_words: bool) -> String {

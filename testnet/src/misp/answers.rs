@@ -14,10 +14,10 @@ use cresset_test_support::misp::saved;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::Misp;
+use super::MockMispServer;
 use crate::fixture::uuid_of;
 
-pub(super) fn routes(misp: Arc<Misp>) -> Router {
+pub(super) fn routes(misp: Arc<MockMispServer>) -> Router {
     Router::new()
         .route("/servers/getVersion", get(version))
         .route("/users/view/me", get(user))
@@ -45,7 +45,7 @@ pub(super) fn routes(misp: Arc<Misp>) -> Router {
 }
 
 /// Refuses unknown keys, and counts the calls of known ones.
-async fn count(State(misp): State<Arc<Misp>>, path: MatchedPath, request: Request, next: Next) -> Response {
+async fn count(State(misp): State<Arc<MockMispServer>>, path: MatchedPath, request: Request, next: Next) -> Response {
     let key = request.headers().get(AUTHORIZATION).and_then(|key| key.to_str().ok()).unwrap_or_default();
     let Some(caller) = misp.keys.get(key).copied() else {
         return refuse(StatusCode::FORBIDDEN, "Authentication failed");
@@ -80,11 +80,11 @@ async fn links() -> Json<Value> {
     )
 }
 
-async fn organisations(State(misp): State<Arc<Misp>>) -> Json<Value> {
+async fn organisations(State(misp): State<Arc<MockMispServer>>) -> Json<Value> {
     Json(json!([{ "Organisation": misp.shelf().organisation() }]))
 }
 
-async fn index(State(misp): State<Arc<Misp>>, headers: HeaderMap) -> Response {
+async fn index(State(misp): State<Arc<MockMispServer>>, headers: HeaderMap) -> Response {
     let shelf = misp.shelf();
     let line = |event: &Value| {
         // Real servers send a timestamp. A count works too, since it only has to change with each sighting.
@@ -104,14 +104,14 @@ async fn index(State(misp): State<Arc<Misp>>, headers: HeaderMap) -> Response {
         .into_response()
 }
 
-async fn view(State(misp): State<Arc<Misp>>, Path(path): Path<Vec<(String, String)>>) -> Response {
+async fn view(State(misp): State<Arc<MockMispServer>>, Path(path): Path<Vec<(String, String)>>) -> Response {
     match misp.shelf().get(subject(&path)) {
         Some(event) => Json(json!({ "Event": event })).into_response(),
         None => refuse(StatusCode::NOT_FOUND, "Invalid event"),
     }
 }
 
-async fn wanted(State(misp): State<Arc<Misp>>, Json(offers): Json<Vec<Value>>) -> Json<Vec<Value>> {
+async fn wanted(State(misp): State<Arc<MockMispServer>>, Json(offers): Json<Vec<Value>>) -> Json<Vec<Value>> {
     let shelf = misp.shelf();
     let is_wanted = |event: &Value| shelf.wants(event["uuid"].as_str().unwrap_or_default(), saved(event));
     Json(
@@ -124,7 +124,7 @@ async fn wanted(State(misp): State<Arc<Misp>>, Json(offers): Json<Vec<Value>>) -
     )
 }
 
-async fn add(State(misp): State<Arc<Misp>>, body: Bytes) -> Response {
+async fn add(State(misp): State<Arc<MockMispServer>>, body: Bytes) -> Response {
     let Some(event) = read(&body) else { return refuse(StatusCode::BAD_REQUEST, "Event could not be saved.") };
     if misp.shelf().get(event["uuid"].as_str().unwrap_or_default()).is_some() {
         return refuse(StatusCode::NOT_FOUND, "Event already exists.");
@@ -132,21 +132,25 @@ async fn add(State(misp): State<Arc<Misp>>, body: Bytes) -> Response {
     save(&misp, event)
 }
 
-async fn edit(State(misp): State<Arc<Misp>>, Path(path): Path<Vec<(String, String)>>, body: Bytes) -> Response {
+async fn edit(
+    State(misp): State<Arc<MockMispServer>>,
+    Path(path): Path<Vec<(String, String)>>,
+    body: Bytes,
+) -> Response {
     match read(&body).filter(|event| event["uuid"] == subject(&path)) {
         Some(event) => save(&misp, event),
         None => refuse(StatusCode::BAD_REQUEST, "Event could not be saved."),
     }
 }
 
-async fn delete(State(misp): State<Arc<Misp>>, Path(event): Path<String>) -> Response {
+async fn delete(State(misp): State<Arc<MockMispServer>>, Path(event): Path<String>) -> Response {
     match misp.shelf().delete_foreign(&event) {
         true => Json(json!({ "saved": true, "success": true, "message": "Event deleted." })).into_response(),
         false => refuse(StatusCode::FORBIDDEN, "You do not have permission to do that."),
     }
 }
 
-async fn sightings(State(misp): State<Arc<Misp>>, Json(asked): Json<Value>) -> Json<Value> {
+async fn sightings(State(misp): State<Arc<MockMispServer>>, Json(asked): Json<Value>) -> Json<Value> {
     let shelf = misp.shelf();
     let events = asked["uuid"].as_array().into_iter().flatten().filter_map(Value::as_str);
     let found = events.flat_map(|event| shelf.sightings(event)).map(|sighting| json!({ "Sighting": sighting }));
@@ -155,7 +159,7 @@ async fn sightings(State(misp): State<Arc<Misp>>, Json(asked): Json<Value>) -> J
 
 /// Returns the offered sightings that this server already has.
 async fn known_sightings(
-    State(misp): State<Arc<Misp>>,
+    State(misp): State<Arc<MockMispServer>>,
     Path(event): Path<String>,
     Json(offered): Json<Vec<Value>>,
 ) -> Json<Vec<Value>> {
@@ -165,7 +169,7 @@ async fn known_sightings(
 }
 
 async fn add_sightings(
-    State(misp): State<Arc<Misp>>,
+    State(misp): State<Arc<MockMispServer>>,
     Path(event): Path<String>,
     Json(sightings): Json<Vec<Value>>,
 ) -> Json<Value> {
@@ -177,7 +181,7 @@ async fn add_sightings(
     })
 }
 
-fn save(misp: &Misp, event: Value) -> Response {
+fn save(misp: &MockMispServer, event: Value) -> Response {
     if ![json!(true), json!(1), json!("1")].contains(&event["locked"]) {
         // A real server would accept an unlocked event, but then reject every update to it.
         return refuse(StatusCode::BAD_REQUEST, "Event is not locked.");

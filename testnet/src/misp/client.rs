@@ -24,7 +24,7 @@ pub(crate) struct Client {
 }
 
 #[derive(Deserialize)]
-struct Added {
+struct NewAccountOutput {
     key: String,
 }
 
@@ -37,7 +37,7 @@ impl Client {
     pub(crate) fn with(hub: &Hub<'_>, name: &str, options: &str) -> Result<Self> {
         let mut arguments = vec!["--json", "account", "add", name, "--organisation", "CERT Example"];
         arguments.extend(options.split_whitespace());
-        let added: Added = serde_json::from_slice(&hub.run(&arguments, &[0])?.stdout)?;
+        let added: NewAccountOutput = serde_json::from_slice(&hub.run(&arguments, &[0])?.stdout)?;
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(hub.site.certificate())?)?;
         let provider = rustls::crypto::aws_lc_rs::default_provider();

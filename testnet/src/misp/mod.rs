@@ -25,7 +25,7 @@ use tokio::runtime::Runtime;
 
 use crate::fixture::uuid_of;
 use crate::topology::HubSite;
-use shelf::Shelf;
+use shelf::MockMispStore;
 
 const BODY_BYTES_MAX: usize = 128 << 20;
 /// Names of the callers, each of which has an API key.
@@ -33,12 +33,12 @@ const HUB: &str = "hub";
 const NEIGHBOUR: &str = "neighbour";
 
 /// Several servers that run until this is dropped.
-pub(crate) struct Servers {
-    pub(crate) all: Vec<Arc<Misp>>,
+pub(crate) struct MockMispServers {
+    pub(crate) all: Vec<Arc<MockMispServer>>,
     runtime: Runtime,
 }
 
-pub(crate) struct Misp {
+pub(crate) struct MockMispServer {
     pub(crate) url: String,
     /// Its certificate, for clients that pin it.
     pub(crate) certificate_file: PathBuf,
@@ -46,39 +46,39 @@ pub(crate) struct Misp {
     pub(crate) key_file: PathBuf,
     certificate: CertificateDer<'static>,
     keys: BTreeMap<String, &'static str>,
-    shelf: Mutex<Shelf>,
+    shelf: Mutex<MockMispStore>,
     /// How often it was called, by caller and call.
     calls: Mutex<BTreeMap<(&'static str, String), usize>>,
 }
 
-impl Servers {
+impl MockMispServers {
     /// Starts one server for each name, with its files in a directory.
     pub(crate) fn start(directory: &Path, names: &[String]) -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-        let all = names.iter().map(|name| Misp::start(&runtime, directory, name)).collect::<Result<_>>()?;
+        let all = names.iter().map(|name| MockMispServer::start(&runtime, directory, name)).collect::<Result<_>>()?;
         Ok(Self { all, runtime })
     }
 
     /// Lets every server synchronise both ways with the next one, and the last with the first.
     pub(crate) fn link_in_a_ring(&self) -> Result<()> {
         for (from, to) in self.all.iter().zip(self.all.iter().cycle().skip(1)) {
-            self.runtime.spawn(neighbour::keep_up(from.clone(), neighbour::Remote::new(to)?));
+            self.runtime.spawn(neighbour::keep_up(from.clone(), neighbour::MispSyncPeer::new(to)?));
         }
         Ok(())
     }
 
     /// Lets a server push its events to a hub, once.
-    pub(crate) fn push(&self, from: &Misp, to: &client::Client) -> Result<()> {
-        self.runtime.block_on(neighbour::push(from, &neighbour::Remote::hub(to)))
+    pub(crate) fn push(&self, from: &MockMispServer, to: &client::Client) -> Result<()> {
+        self.runtime.block_on(neighbour::push(from, &neighbour::MispSyncPeer::hub(to)))
     }
 
     /// Lets a server pull from a hub, once.
-    pub(crate) fn pull(&self, into: &Misp, from: &client::Client) -> Result<()> {
-        self.runtime.block_on(neighbour::pull(into, &neighbour::Remote::hub(from), &mut String::new()))
+    pub(crate) fn pull(&self, into: &MockMispServer, from: &client::Client) -> Result<()> {
+        self.runtime.block_on(neighbour::pull(into, &neighbour::MispSyncPeer::hub(from), &mut String::new()))
     }
 }
 
-impl Misp {
+impl MockMispServer {
     fn start(runtime: &Runtime, directory: &Path, name: &str) -> Result<Arc<Self>> {
         let CertifiedKey { cert, signing_key } = generate_simple_self_signed(["127.0.0.1".to_owned()])?;
         let file = |end: &str| directory.join(format!("misp-{name}.{end}"));
@@ -100,7 +100,7 @@ impl Misp {
             key_file,
             certificate: cert.der().clone(),
             keys: [HUB, NEIGHBOUR].map(|caller| (key_of(caller), caller)).into(),
-            shelf: Mutex::new(Shelf::new(name)),
+            shelf: Mutex::new(MockMispStore::new(name)),
             calls: Mutex::default(),
         });
         // The listener registers with the runtime that it is made in.
@@ -151,7 +151,7 @@ impl Misp {
         self.calls.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn shelf(&self) -> MutexGuard<'_, Shelf> {
+    fn shelf(&self) -> MutexGuard<'_, MockMispStore> {
         self.shelf.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

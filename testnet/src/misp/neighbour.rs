@@ -11,12 +11,12 @@ use rustls::{ClientConfig, RootCertStore};
 use serde_json::{Value, json};
 
 use super::client::{Client as HubClient, PULLED};
-use super::{Misp, NEIGHBOUR};
+use super::{MockMispServer, NEIGHBOUR};
 
 /// Pause between synchronisation rounds. Real servers wait for minutes.
 const ROUND: Duration = Duration::from_millis(500);
 
-pub(super) struct Remote {
+pub(super) struct MispSyncPeer {
     url: String,
     key: String,
     http: Client,
@@ -24,8 +24,8 @@ pub(super) struct Remote {
     is_hub: bool,
 }
 
-impl Remote {
-    pub(super) fn new(to: &Misp) -> Result<Self> {
+impl MispSyncPeer {
+    pub(super) fn new(to: &MockMispServer) -> Result<Self> {
         let mut roots = RootCertStore::empty();
         roots.add(to.certificate.clone())?;
         let tls =
@@ -50,7 +50,7 @@ impl Remote {
 }
 
 /// Synchronises until the runtime ends.
-pub(super) async fn keep_up(own: Arc<Misp>, remote: Remote) {
+pub(super) async fn keep_up(own: Arc<MockMispServer>, remote: MispSyncPeer) {
     let mut rounds = tokio::time::interval(ROUND);
     let mut etag = String::new();
     loop {
@@ -62,7 +62,7 @@ pub(super) async fn keep_up(own: Arc<Misp>, remote: Remote) {
     }
 }
 
-pub(super) async fn pull(own: &Misp, remote: &Remote, etag: &mut String) -> Result<()> {
+pub(super) async fn pull(own: &MockMispServer, remote: &MispSyncPeer, etag: &mut String) -> Result<()> {
     let answer = remote.call(Method::POST, "events/index", etag, Some(json!({ "minimal": 1, "published": 1 }))).await?;
     if answer.status() == StatusCode::NOT_MODIFIED {
         return Ok(());
@@ -93,7 +93,7 @@ pub(super) async fn pull(own: &Misp, remote: &Remote, etag: &mut String) -> Resu
     Ok(())
 }
 
-pub(super) async fn push(own: &Misp, remote: &Remote) -> Result<()> {
+pub(super) async fn push(own: &MockMispServer, remote: &MispSyncPeer) -> Result<()> {
     let events: Vec<Value> = own.shelf().events().cloned().filter_map(misp::pushed).collect();
     let offer = |event: &Value| json!({ "Event": { "uuid": event["uuid"], "timestamp": event["timestamp"] } });
     let offers = json!(events.iter().map(offer).collect::<Vec<_>>());
@@ -112,7 +112,7 @@ pub(super) async fn push(own: &Misp, remote: &Remote) -> Result<()> {
     Ok(())
 }
 
-async fn takes_reports(remote: &Remote) -> Result<bool> {
+async fn takes_reports(remote: &MispSyncPeer) -> Result<bool> {
     let answer = remote.call(Method::GET, "eventReports/add", "", None).await?;
     Ok(answer.status().is_success() && answer.json::<Value>().await?["description"].is_string())
 }

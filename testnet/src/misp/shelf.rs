@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 use crate::fixture::uuid_of;
 
 /// The events and sightings of a mock MISP server.
-pub(super) struct Shelf {
+pub(super) struct MockMispStore {
     organisation: Value,
     events: BTreeMap<String, Value>,
     /// Keyed by sighting UUID.
     sightings: BTreeMap<String, Value>,
 }
 
-impl Shelf {
+impl MockMispStore {
     pub(super) fn new(name: &str) -> Self {
         let organisation = json!({ "id": "1", "name": format!("CERT-{name}"), "uuid": uuid_of(name), "local": true });
         Self { organisation, events: BTreeMap::new(), sightings: BTreeMap::new() }
@@ -119,7 +119,7 @@ mod tests {
     fn what_a_version_does_not_name_stays() {
         let element =
             |name: &str, time: u64, value: &str| json!({ "uuid": uuid_of(name), "timestamp": time, "value": value });
-        let mut shelf = Shelf::new("AT");
+        let mut shelf = MockMispStore::new("AT");
         let mut first = event("5");
         let mut next = event("6");
         first["Tag"] = json!([{ "name": "x" }]);
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn servers_change_only_what_came_from_servers() {
-        let mut shelf = Shelf::new("AT");
+        let mut shelf = MockMispStore::new("AT");
         let uuid = uuid_of("u");
         assert_eq!(["5", "5", "6"].map(|time| shelf.save_foreign(event(time)).is_ok()), [true, false, true]);
         assert!(shelf.wants(&uuid, 7) && !shelf.wants(&uuid, 6) && shelf.wants("other", 1));

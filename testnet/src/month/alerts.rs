@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
-use crate::attachment::Recording;
+use crate::attachment::SparseTestFile;
 use crate::hub::{Hub, PENDING};
 use crate::network::Network;
 
@@ -15,7 +15,7 @@ const OPEN_FROM: u64 = 27;
 /// Alerts of this day are not acknowledged yet.
 const LAST_DAY: u64 = super::DAYS;
 
-struct Planned {
+struct DemoAlert {
     day: u64,
     /// Index of the sending hub.
     hub: usize,
@@ -26,12 +26,18 @@ struct Planned {
     position: Option<[f64; 2]>,
 }
 
-const fn alert(day: u64, hub: usize, title: &'static str, description: &'static str, options: &'static str) -> Planned {
-    Planned { day, hub, title, description, options, position: None }
+const fn alert(
+    day: u64,
+    hub: usize,
+    title: &'static str,
+    description: &'static str,
+    options: &'static str,
+) -> DemoAlert {
+    DemoAlert { day, hub, title, description, options, position: None }
 }
 
 #[rustfmt::skip]
-static PLAN: [Planned; 9] = [
+static PLAN: [DemoAlert; 9] = [
     alert(5, 2, "Loader spreads through ferry booking mails", "Port agents in two countries opened the attachment.",
         "--severity medium --label green --kind threat --sector transport --country EE,FI --aware-at 3h"),
     alert(11, 1, "Phishing wave against online banking", "Text messages lead to a copy of the login page.",
@@ -42,11 +48,11 @@ static PLAN: [Planned; 9] = [
         "--severity high --label green --kind incident --sector banking --country LU --exercise"),
     alert(27, 0, "Exposed pump controllers are being scanned", "The scans try default passwords. Take the web interface offline.",
         "--severity medium --label green --kind vulnerability --sector drinking-water --country AT,SI,CZ --aware-at 2h"),
-    Planned { position: Some([5.2, 55.4]), ..alert(28, 1, "Vessel loiters near a North Sea cable", "It has crossed the route four times at low speed.",
+    DemoAlert { position: Some([5.2, 55.4]), ..alert(28, 1, "Vessel loiters near a North Sea cable", "It has crossed the route four times at low speed.",
         "--severity low --label green --kind sensor --sector undersea --sensor ais --asset cable-segment-12 --aware-at 25m") },
     alert(29, 1, "Botnet uses home routers as proxies", "Logins from these relays bypass country filters.",
         "--severity low --label clear --kind threat --sector digital-infrastructure --country LU,FR --aware-at 5h"),
-    Planned { position: Some([24.3, 59.75]), ..alert(30, 2, "Anchor noise at a cable in the Gulf of Finland", "Acoustic sensing shows a dragged anchor two kilometres from the cable.",
+    DemoAlert { position: Some([24.3, 59.75]), ..alert(30, 2, "Anchor noise at a cable in the Gulf of Finland", "Acoustic sensing shows a dragged anchor two kilometres from the cable.",
         "--severity high --label green --kind sensor --sector undersea --country EE,FI --sensor das --asset cable-segment-4 --aware-at 12m") },
     alert(30, 2, "Grid operators' VPN gateways are compromised", "The same web shell is on the gateways of three operators. Check yours against the related indicators.",
         "--severity critical --label green --kind large-scale --sector energy --country EE,LV,LT --aware-at 35m"),
@@ -54,9 +60,9 @@ static PLAN: [Planned; 9] = [
 
 /// The alerts that were sent, each with its place in the plan.
 #[derive(Default)]
-pub(super) struct History(Vec<(&'static Planned, String)>);
+pub(super) struct SentDemoAlerts(Vec<(&'static DemoAlert, String)>);
 
-impl History {
+impl SentDemoAlerts {
     /// Sends, acknowledges and clears what belongs to a day. The last alert of the month refers to `related`.
     pub(super) fn on_day(&mut self, day: u64, network: &mut Network<'_>, related: &[String]) -> Result<()> {
         let hubs = network.hubs().count();
@@ -96,14 +102,14 @@ fn attach_recording(hub: &Hub<'_>, to: &str, alert: &str) -> Result<()> {
     if hub.site.country == to {
         return Ok(());
     }
-    let recording = Recording::write(hub.site.directory.join("segment-4.h5"), 24)?;
+    let recording = SparseTestFile::write(hub.site.directory.join("segment-4.h5"), 24)?;
     let mut command = hub.command(&["attachment", "add", "--kind", "sensor", "--label", "amber", "--to", to]);
     command.args(["--title", "Acoustic recording of the dragged anchor", "--about", alert]).arg(&recording.path);
     crate::process::run(command.arg("--geometry").arg(hub.site.directory.join("position.json")), &[0, PENDING])
         .map(drop)
 }
 
-fn send(hub: &Hub<'_>, planned: &Planned, related: &[String]) -> Result<String> {
+fn send(hub: &Hub<'_>, planned: &DemoAlert, related: &[String]) -> Result<String> {
     let mut command =
         hub.command(&["--json", "alert", "send", "--title", planned.title, "--description", planned.description]);
     command.args(planned.options.split_whitespace());

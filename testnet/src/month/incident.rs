@@ -4,7 +4,7 @@
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
-use super::invented::{self, Author, LATEST_CAMPAIGN};
+use super::invented::{self, DemoDataGenerator, LATEST_CAMPAIGN};
 use super::write;
 use crate::hub::Hub;
 
@@ -24,7 +24,7 @@ const CONSTITUENTS: [(&str, &str, &str, &str); 3] = [
 ];
 
 /// Publishes what the hubs found on the last day. Returns the UUIDs of the objects that the critical alert refers to.
-pub(super) fn publish(hubs: &[Hub<'_>], author: &mut Author<'_>) -> Result<Vec<String>> {
+pub(super) fn publish(hubs: &[Hub<'_>], author: &mut DemoDataGenerator<'_>) -> Result<Vec<String>> {
     let hub = |n: usize| &hubs[n % hubs.len()];
     let web_shell = [
         ("ip-dst", "Network activity", COMMAND_SERVER, "Command server of the web shell"),
@@ -73,7 +73,7 @@ fn prepare(hub: &Hub<'_>, now: i64) -> Result<()> {
     hub.run(&["exploited", "import", &file.to_string_lossy()], &[0]).map(drop)
 }
 
-fn event(author: &mut Author<'_>, hub: &Hub<'_>, title: &str, values: &[(&str, &str, &str, &str)]) -> Value {
+fn event(author: &mut DemoDataGenerator<'_>, hub: &Hub<'_>, title: &str, values: &[(&str, &str, &str, &str)]) -> Value {
     let mut event = author.event_about(LATEST_CAMPAIGN, &hub.site.name, "green");
     let attributes = values.iter().map(|(kind, category, value, comment)| {
         json!({ "type": kind, "category": category, "value": value, "comment": comment, "to_ids": *kind != "vulnerability" })

@@ -66,7 +66,7 @@ static CAMPAIGNS: [Campaign; 7] = campaigns! {
 pub(super) static LATEST_CAMPAIGN: &Campaign = &CAMPAIGNS[6];
 
 /// Generates one hub's documents for one day.
-pub(super) struct Author<'a> {
+pub(super) struct DemoDataGenerator<'a> {
     pub(super) random: &'a mut SeededRandom,
     pub(super) country: &'a str,
     pub(super) day: u64,
@@ -74,7 +74,7 @@ pub(super) struct Author<'a> {
     pub(super) now: i64,
 }
 
-impl Author<'_> {
+impl DemoDataGenerator<'_> {
     /// A MISP event with a TLP such as `green`.
     pub(super) fn event(&mut self, tlp: &str) -> Value {
         let campaign = self.campaign();

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
-use self::invented::Author;
+use self::invented::DemoDataGenerator;
 use crate::hub::Hub;
 use crate::misp::client::Client;
 use crate::network::Network;
@@ -38,24 +38,25 @@ pub(crate) fn pass(network: &mut Network<'_>, clock: &ShiftedClock, group: &str)
     let sensors = hubs.iter().map(|hub| Client::with(hub, "sensors", "--kind organisation --publishes"));
     let sensors: Vec<Client> = sensors.collect::<Result<_>>()?;
     let mut random = SeededRandom::new(SEED);
-    let mut history = alerts::History::default();
+    let mut history = alerts::SentDemoAlerts::default();
     for day in 1..=DAYS {
         clock.set_ahead(day.cast_signed() - DAYS.cast_signed())?;
         let now = clock.now()?;
         for (n, (hub, sensor)) in hubs.iter().zip(&sensors).enumerate() {
-            let mut author = Author { random: &mut random, country: &hub.site.name, day, now };
+            let mut author = DemoDataGenerator { random: &mut random, country: &hub.site.name, day, now };
             work(hub, n, &mut author, group)?;
             let seen: Vec<String> = (0..2).map(|_| author.known_domain()).collect();
             // The hub refuses a sighting of a value that nobody has reported yet.
             let _ = runtime.block_on(sensor.post("sightings/add", json!({ "values": seen }).to_string()));
         }
-        let mut author = Author { random: &mut random, country: "", day, now };
+        let mut author = DemoDataGenerator { random: &mut random, country: "", day, now };
         let related = if day == DAYS { incident::publish(&hubs, &mut author)? } else { Vec::new() };
         network.wait_until_equal()?;
         history.on_day(day, network, &related)?;
     }
     for hub in &hubs {
-        let mut author = Author { random: &mut random, country: &hub.site.name, day: DAYS, now: clock.now()? };
+        let mut author =
+            DemoDataGenerator { random: &mut random, country: &hub.site.name, day: DAYS, now: clock.now()? };
         let constituent = Client::with(hub, "soc.grid.example", "--kind constituent --contributes")?;
         runtime.block_on(constituent.post("events/add", author.event("green").to_string()))?;
         leave_work(hub, &mut author)?;
@@ -64,7 +65,7 @@ pub(crate) fn pass(network: &mut Network<'_>, clock: &ShiftedClock, group: &str)
 }
 
 /// One day at one hub. Weekends are quiet.
-fn work(hub: &Hub<'_>, n: usize, author: &mut Author<'_>, group: &str) -> Result<()> {
+fn work(hub: &Hub<'_>, n: usize, author: &mut DemoDataGenerator<'_>, group: &str) -> Result<()> {
     // 1 January 1970 was a Thursday.
     let is_weekend = (author.now / DAY_S + 3) % 7 >= 5;
     let most = if is_weekend { 1 } else { EVENTS_A_DAY[n % EVENTS_A_DAY.len()] + author.day / 10 };
@@ -90,7 +91,7 @@ fn work(hub: &Hub<'_>, n: usize, author: &mut Author<'_>, group: &str) -> Result
 }
 
 /// Adds duty contacts, a backup, and a unit held for review.
-fn leave_work(hub: &Hub<'_>, author: &mut Author<'_>) -> Result<()> {
+fn leave_work(hub: &Hub<'_>, author: &mut DemoDataGenerator<'_>) -> Result<()> {
     let mut event = author.event("green");
     event["Event"]["Attribute"][0]["Tag"] = json!([{ "name": "tlp:unclear" }]);
     hub.publish(&write(hub, "events.json", &event.to_string())?, &[])?;

@@ -11,8 +11,8 @@ use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 
 use super::http::https;
-use super::partners::{Partners, ROOT_PLACEHOLDER};
-use super::workspace::{ARCHIVE, Frozen, MANIFEST, OFFICERS, Workspace, replace_in_toml};
+use super::partners::{MockConnectorServers, ROOT_PLACEHOLDER};
+use super::workspace::{ARCHIVE, FrozenReleaseManifest, MANIFEST, OFFICERS, Workspace, replace_in_toml};
 use super::{bridge, history};
 use crate::consortium::{self, Consortium};
 use crate::founding::{self, GroupPlan};
@@ -20,7 +20,7 @@ use crate::hub::Hub;
 use crate::network::Network;
 use crate::preload::ShiftedClock;
 use crate::process::{Programs, run};
-use crate::story::Story;
+use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::{audit, fixture};
 
@@ -61,7 +61,7 @@ pub(super) fn archive(programs: &Programs, recipe: &Path, release: &Path, root: 
     clock.set_to(clock.now()? - SLOT_SECONDS)?;
     let mut programs = programs.clone();
     programs.clock = Some(clock.clone());
-    let story = Story::new();
+    let story = StepReporter::new();
     let founded = founding::found(&story, &programs, &topology, Some(GROUP))?;
     let group = founded.group.context("the roster has no group")?;
     run(Command::new("cp").arg("-R").arg(recipe.join("inputs")).arg(root), &[0])?;
@@ -83,10 +83,10 @@ pub(super) fn archive(programs: &Programs, recipe: &Path, release: &Path, root: 
     })?;
     let site = &topology.hubs[AUSTRIA];
     network.stop(AUSTRIA)?;
-    let partners = Partners::connect(root, site, Some(authority))?;
+    let partners = MockConnectorServers::connect(root, site, Some(authority))?;
     network.restart(AUSTRIA)?;
     network.wait_until_connected()?;
-    let frozen = Frozen { time: jiff::Timestamp::now().as_second(), variables };
+    let frozen = FrozenReleaseManifest { time: jiff::Timestamp::now().as_second(), variables };
     let mut workspace = Workspace::new(programs.clone(), root, site.clone(), frozen, Some(partners));
     let sites = [topology.hubs.as_slice(), &partner_topology.hubs].concat();
     story.step("Run the history", || history::run(&mut workspace, &sites, &recipe.join("history.calls")))?;

@@ -24,7 +24,7 @@ use clap::Subcommand;
 
 pub(crate) use self::bridge::PARTNER_ROSTER;
 use self::transcript::{Facts, Transcript, holds};
-pub(crate) use self::workspace::Unpacked;
+pub(crate) use self::workspace::UnpackedRelease;
 use self::workspace::Workspace;
 use crate::eventually::eventually;
 use crate::process::Programs;

@@ -16,7 +16,7 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::{Value, json};
 
-use crate::misp::Servers;
+use crate::misp::MockMispServers;
 use crate::topology::HubSite;
 
 /// The sections of the hub's configuration, in the archive. `@EGRESS@` stands for the keys that lead to the proxy.
@@ -31,9 +31,9 @@ const ADDED: &str = "2026-11-20T09:00:00.000000Z";
 /// Stands for the directory of the archive's files in its TOML files.
 pub(super) const ROOT_PLACEHOLDER: &str = "@ROOT@";
 
-pub(super) struct Partners {
+pub(super) struct MockConnectorServers {
     server: Arc<Server>,
-    misp: Servers,
+    misp: MockMispServers,
 }
 
 struct Server {
@@ -44,7 +44,7 @@ struct Server {
     seen: Mutex<Vec<(String, Value)>>,
 }
 
-impl Partners {
+impl MockConnectorServers {
     /// Starts the servers, and adds them and a console to the configuration of a hub whose archive is in `root`.
     pub(super) fn connect(root: &Path, site: &HubSite, authority: Option<OpensslAuthority>) -> Result<Self> {
         let directory = root.with_extension("partners");
@@ -67,7 +67,7 @@ impl Partners {
         let sections = sections.replace(ROOT_PLACEHOLDER, &root.to_string_lossy()).replace("@EGRESS@", &egress);
         site.append_config(&sections)?;
         site.add_console()?;
-        let misp = Servers::start(&directory, &["national".to_owned()])?;
+        let misp = MockMispServers::start(&directory, &["national".to_owned()])?;
         misp.all[0].connect(site, "0")?;
         // The mock starts empty in every run, which must not withdraw the events fetched from it earlier.
         site.append_config("withdraw = false")?;

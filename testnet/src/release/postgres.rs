@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::eventually::eventually;
-use crate::process::{Daemon, mortal_command, run};
+use crate::process::{Daemon, command_killed_with_parent, run};
 
 /// PostgreSQL refuses to run as root.
 const NOBODY: u32 = 65_534;
@@ -69,7 +69,7 @@ impl Server {
     }
 
     fn unprivileged(&self, program: &str) -> Command {
-        let mut command = mortal_command(&self.programs.join(program));
+        let mut command = command_killed_with_parent(&self.programs.join(program));
         if rustix::process::geteuid().is_root() {
             command.uid(NOBODY).gid(NOBODY);
         }

@@ -10,13 +10,13 @@ use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
 use super::http::Session;
-use super::partners::{self, Partners, ROOT_PLACEHOLDER};
+use super::partners::{self, MockConnectorServers, ROOT_PLACEHOLDER};
 use super::postgres::Server;
 use crate::eventually::eventually;
 use crate::hub::Hub;
 use crate::network::explain;
 use crate::preload::ShiftedClock;
-use crate::process::{Daemon, Lifetime, Programs, run};
+use crate::process::{Daemon, DaemonLifetime, Programs, run};
 use crate::topology::{COUNTRIES, HubSite, Topology};
 
 /// The files of a release. An archive keeps the modes of key files and empty directories, which Git does not.
@@ -24,7 +24,7 @@ use crate::topology::{COUNTRIES, HubSite, Topology};
 pub(super) const ARCHIVE: &str = "files.tar.xz";
 /// The archive name used by release 0.1.0.
 const GZIP_ARCHIVE: &str = "files.tar.gz";
-/// [`Frozen`] as JSON, inside the archive.
+/// [`FrozenReleaseManifest`] as JSON, inside the archive.
 pub(super) const MANIFEST: &str = "frozen.json";
 /// Officers of the archived consortium.
 pub(super) const OFFICERS: usize = 3;
@@ -34,7 +34,7 @@ const KILLS_WHILE_SERVING: usize = 2;
 
 /// Metadata about a frozen release's files.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Frozen {
+pub(super) struct FrozenReleaseManifest {
     /// POSIX seconds at which the hubs were stopped.
     pub(super) time: i64,
     /// What `{name}` stands for in calls: the consortium id, account keys, and the ids and cursors that clients were given.
@@ -42,23 +42,23 @@ pub(super) struct Frozen {
 }
 
 /// The files of a release in a directory, with a configuration for each hub whose data they hold.
-pub(crate) struct Unpacked {
+pub(crate) struct UnpackedRelease {
     /// The hubs, on free ports. They are on a network of their own, so they do not dial the roster's endpoints, which are ports of
     /// the machine that froze the release.
     pub(crate) topology: Topology,
     /// The programs, on a clock that starts at the time of freezing: then no roster, certificate or account key has expired.
     pub(crate) programs: Programs,
-    frozen: Frozen,
+    frozen: FrozenReleaseManifest,
 }
 
-impl Unpacked {
+impl UnpackedRelease {
     /// Unpacks the archive of a release's directory into `root`.
     pub(crate) fn create(programs: &Programs, release: &Path, root: &Path) -> Result<Self> {
         std::fs::create_dir_all(root)?;
         let archive = archive_in(release).with_context(|| format!("`{}` has no {ARCHIVE}", release.display()))?;
         run(Command::new("tar").arg("-xf").arg(archive).arg("--no-same-owner").current_dir(root), &[0])?;
         replace_in_toml(root, ROOT_PLACEHOLDER, &root.to_string_lossy())?;
-        let frozen: Frozen = serde_json::from_slice(&std::fs::read(root.join(MANIFEST))?)?;
+        let frozen: FrozenReleaseManifest = serde_json::from_slice(&std::fs::read(root.join(MANIFEST))?)?;
         let clock = ShiftedClock::create(root)?.for_all_programs();
         clock.set_to(frozen.time)?;
         let mut programs = programs.clone();
@@ -91,14 +91,14 @@ impl Unpacked {
 /// The environment in which transcript calls run.
 pub(super) struct Workspace {
     pub(super) root: PathBuf,
-    pub(super) frozen: Frozen,
+    pub(super) frozen: FrozenReleaseManifest,
     /// The hub that calls go to.
     pub(super) site: HubSite,
     pub(super) session: Option<Session>,
     programs: Programs,
     // Dropped in this order: the hub ends before its servers.
     daemon: Option<Daemon>,
-    partners: Option<Partners>,
+    partners: Option<MockConnectorServers>,
     postgres: Option<Server>,
 }
 
@@ -108,22 +108,22 @@ impl Workspace {
         programs: Programs,
         root: &Path,
         site: HubSite,
-        frozen: Frozen,
-        partners: Option<Partners>,
+        frozen: FrozenReleaseManifest,
+        partners: Option<MockConnectorServers>,
     ) -> Self {
         Self { root: root.to_owned(), frozen, site, session: None, programs, daemon: None, partners, postgres: None }
     }
 
     /// A fresh copy of a release, with its first hub and the servers that this hub's connectors call.
     pub(super) fn unpack(programs: &Programs, release: &Path, root: &Path) -> Result<Self> {
-        let Unpacked { topology, programs, frozen } = Unpacked::create(programs, release, root)?;
+        let UnpackedRelease { topology, programs, frozen } = UnpackedRelease::create(programs, release, root)?;
         let site = topology.hubs.into_iter().next().context("the archive holds no data directory")?;
         let has_connectors = root.join(partners::CONNECTORS).exists();
-        let partners = has_connectors.then(|| Partners::connect(root, &site, None)).transpose()?;
+        let partners = has_connectors.then(|| MockConnectorServers::connect(root, &site, None)).transpose()?;
         Ok(Self::new(programs, root, site, frozen, partners))
     }
 
-    pub(super) fn partners(&self) -> Result<&Partners> {
+    pub(super) fn partners(&self) -> Result<&MockConnectorServers> {
         self.partners.as_ref().context("this release has no connectors")
     }
 
@@ -150,7 +150,7 @@ impl Workspace {
     /// Starts the hub, and waits until it answers; with `signing`, until it may also sign.
     pub(super) fn start(&mut self, signing: bool) -> Result<()> {
         let hub = Hub::new(&self.programs, &self.site);
-        let mut command = hub.prepare(self.programs.daemon_command("cresset", Lifetime::Story), &["run"]);
+        let mut command = hub.prepare(self.programs.daemon_command("cresset", DaemonLifetime::Story), &["run"]);
         let mut daemon = Daemon::start(&mut command, &self.site.log())?;
         let started = eventually("the hub to start", START_DEADLINE, || match daemon.ended()? {
             Some(_) => Ok(Some(false)),
@@ -171,7 +171,7 @@ impl Workspace {
         let mut kills = 0;
         let mut while_serving = 0;
         while while_serving < KILLS_WHILE_SERVING {
-            let mut command = hub.prepare(self.programs.daemon_command("cresset", Lifetime::Story), &["run"]);
+            let mut command = hub.prepare(self.programs.daemon_command("cresset", DaemonLifetime::Story), &["run"]);
             let mut daemon = Daemon::start(&mut command, &self.site.log())?;
             std::thread::sleep(lifetime);
             if daemon.ended()?.is_some() || lifetime > START_DEADLINE {

@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::attachment::{BUSY, CANARY, MIB, Recording, listed, wait_for_manifest};
+use crate::attachment::{BUSY, CANARY, MIB, SparseTestFile, listed, wait_for_manifest};
 use crate::eventually::eventually;
 use crate::hub::NOT_FOUND;
 use crate::misp::client::Client;
 use crate::network::Network;
-use crate::process::{Lifetime, Programs, run as run_program};
+use crate::process::{DaemonLifetime, Programs, run as run_program};
 use crate::skip::skip;
-use crate::story::Story;
+use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::withdrawal::{confirm, withdraw};
 use crate::{audit, disk, figures, founding};
@@ -40,20 +40,20 @@ const TUS_CLIENT: &str = include_str!("../../clients/tus_uploads.py");
 pub(crate) fn run(directory: &Path, mib: u64) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
-    let story = Story::new();
+    let story = StepReporter::new();
     let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
     let settings = format!("[attachments]\nfree_bytes_min = \"256MiB\"\nbytes_per_s = {}", mib * MIB / TRANSFER_S);
     topology.hubs.iter().try_for_each(|site| site.append_config(&settings))?;
-    let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+    let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
-    let recording = Recording::write(directory.join("recording.h5"), mib)?;
+    let recording = SparseTestFile::write(directory.join("recording.h5"), mib)?;
     let id = story.step(&format!("Austria adds a recording of {mib} MiB for Estonia"), || {
         let id = recording.add(network.hub(ORIGIN), &topology.hubs[RECEIVER].country)?;
         let manifest = wait_for_manifest(&mut network, RECEIVER, &id)?;
         ensure!(manifest["state"] == "absent" && manifest["size"] == recording.bytes, "unexpected: {manifest}");
         Ok(id)
     })?;
-    let mut run = Run { story: &story, network, directory, consortium, recording, id };
+    let mut run = AttachmentScenario { story: &story, network, directory, consortium, recording, id };
     story.step("Austria is killed while Estonia fetches it", || run.survive_kill(ORIGIN))?;
     story.step("Estonia saves it, beginning with a part from an earlier attempt", || run.save_and_drop())?;
     story.step("Estonia is killed while it fetches it again", || run.survive_kill(RECEIVER))?;
@@ -66,16 +66,16 @@ pub(crate) fn run(directory: &Path, mib: u64) -> Result<()> {
     run.network.stop_all()
 }
 
-struct Run<'a> {
-    story: &'a Story,
+struct AttachmentScenario<'a> {
+    story: &'a StepReporter,
     network: Network<'a>,
     directory: &'a Path,
     consortium: String,
-    recording: Recording,
+    recording: SparseTestFile,
     id: String,
 }
 
-impl Run<'_> {
+impl AttachmentScenario<'_> {
     /// Kills `victim` in mid-transfer, and uses the other hub's metrics to check that the transfer resumes.
     fn survive_kill(&mut self, victim: usize) -> Result<()> {
         let (witness, metric) = if victim == ORIGIN { (RECEIVER, FETCHED) } else { (ORIGIN, SERVED) };
@@ -190,7 +190,7 @@ impl Run<'_> {
         let origin = self.network.hub(ORIGIN);
         let receiver = self.network.hub(RECEIVER);
         // Of another length, because the hub refuses the content that it has withdrawn.
-        let recording = Recording::write(self.directory.join("uplink.pcap"), self.recording.bytes / MIB + 1)?;
+        let recording = SparseTestFile::write(self.directory.join("uplink.pcap"), self.recording.bytes / MIB + 1)?;
         let client = Client::of(&origin)?;
         let path = &recording.path;
         let upload = |earlier: &[&str]| {

@@ -14,8 +14,8 @@ use crate::fixture;
 use crate::founding;
 use crate::hub::{Hub, PENDING};
 use crate::network::Network;
-use crate::process::{Lifetime, Programs, output, run as run_program};
-use crate::story::Story;
+use crate::process::{DaemonLifetime, Programs, output, run as run_program};
+use crate::story::StepReporter;
 use crate::topology::Topology;
 
 const AUSTRIA: usize = 0;
@@ -30,12 +30,12 @@ const SECOND_USER: u32 = 65_534;
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
-    let story = Story::new();
+    let story = StepReporter::new();
     println!("Operator workflows at two hubs: delayed publishes, plans, missing labels and the review queue.");
     founding::found(&story, &programs, &topology, None)?;
     let config = std::fs::OpenOptions::new().append(true).open(topology.hubs[LUXEMBOURG].config());
     config.and_then(|mut config| config.write_all(b"\n[review]\nunits_max = 1\n")).context("no configuration")?;
-    let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+    let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
     story.step("A delayed publish survives a restart and is cancelled", || taken_back(&mut network, directory))?;
     story.step("Luxembourg releases one event and drops another", || reviewed(&mut network, directory))?;

@@ -14,10 +14,10 @@ use crate::founding;
 use crate::hub::{Hub, INTEGRITY, PENDING};
 use crate::network::Network;
 use crate::preload::ShiftedClock;
-use crate::process::{Lifetime, Programs};
-use crate::story::Story;
+use crate::process::{DaemonLifetime, Programs};
+use crate::story::StepReporter;
 use crate::topology::{HubSite, Topology};
-use holdings::Holdings;
+use holdings::HubStateSnapshot;
 
 /// The hub that loses its disk.
 const AUSTRIA: usize = 0;
@@ -30,7 +30,7 @@ const SOFTHSM: &str = "/usr/lib/softhsm/libsofthsm2.so";
 const DAYS_UNTIL_EXPIRY: i64 = 9;
 
 pub(crate) fn run(directory: &Path) -> Result<()> {
-    let story = Story::new();
+    let story = StepReporter::new();
     let programs = Programs::locate()?;
     println!("Disk loss, with ML-DSA keys on the token.");
     on_token(&story, programs.clone(), &directory.join("native"))?;
@@ -44,18 +44,18 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     on_token(&story, programs, &directory.join("wrapped"))
 }
 
-fn on_token(story: &Story, mut programs: Programs, directory: &Path) -> Result<()> {
+fn on_token(story: &StepReporter, mut programs: Programs, directory: &Path) -> Result<()> {
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let clock = ShiftedClock::create(directory)?;
     programs.clock = Some(clock.clone());
     let consortium = founding::found(story, &programs, &topology, None)?.consortium;
     move_software_keys_into_data_dir(&topology.hubs[AUSTRIA])?;
-    let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+    let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
     let holdings = story.step("Austria gets objects, an account, a draft, a policy and contacts", || {
-        Holdings::create(&mut network, directory)
+        HubStateSnapshot::create(&mut network, directory)
     })?;
-    let mut drill = Drill { programs: &programs, topology: &topology, network, consortium, holdings };
+    let mut drill = DiskLossScenario { programs: &programs, topology: &topology, network, consortium, holdings };
     drill.austria().backup(&drill.backups())?;
     story.step("The disk is lost; the backup brings everything back", || drill.restore_alone())?;
     story.step("Keys are renewed after the backup, then the disk is lost", || drill.restore_after_renewal())?;
@@ -78,15 +78,15 @@ fn move_software_keys_into_data_dir(site: &HubSite) -> Result<()> {
     Ok(std::fs::write(site.config(), config)?)
 }
 
-struct Drill<'a> {
+struct DiskLossScenario<'a> {
     programs: &'a Programs,
     topology: &'a Topology,
     network: Network<'a>,
     consortium: String,
-    holdings: Holdings,
+    holdings: HubStateSnapshot,
 }
 
-impl<'a> Drill<'a> {
+impl<'a> DiskLossScenario<'a> {
     fn restore_alone(&mut self) -> Result<()> {
         let later = self.publish(AUSTRIA, "after the backup")?;
         self.wait_for(LUXEMBOURG, &later)?;

@@ -11,8 +11,8 @@ use tokio::runtime::Runtime;
 use crate::eventually::eventually;
 use crate::hub::Hub;
 use crate::network::Network;
-use crate::process::{Lifetime, Programs};
-use crate::story::Story;
+use crate::process::{DaemonLifetime, Programs};
+use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::webhook::Webhook;
 use crate::{audit, founding, skip};
@@ -37,7 +37,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let Some(mail) = SmtpServer::start(&directory.join("mail"), "starttls") else {
         return skip::skip("the scenario early-warning", smtp::NEEDS, "smtp");
     };
-    let story = Story::new();
+    let story = StepReporter::new();
     let runtime = Runtime::new()?;
     println!("An alert from Estonia is delivered in Austria, acknowledged, and forwarded to the CSIRTs network.");
     let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
@@ -51,10 +51,19 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     austria.add_channel("csirts-network", &format!("{server}to = [{CSIRTS:?}]\nsubscribe = [\"early-warning\"]"))?;
     let overdue = format!("{}subscribe = [\"overdue\"]\nceiling = \"amber\"", sender_chat.settings());
     topology.hubs[ESTONIA].add_channel("chat", &overdue)?;
-    let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+    let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
 
-    let mut run = Run { story: &story, network, runtime, mail, chat, sender_chat, directory, alert: String::new() };
+    let mut run = EarlyWarningScenario {
+        story: &story,
+        network,
+        runtime,
+        mail,
+        chat,
+        sender_chat,
+        directory,
+        alert: String::new(),
+    };
     story.step("Austria tests its channels, and Luxembourg states its duty contact", || run.prepare())?;
     story.step("Estonia sends an alert; Austria is notified by mail and chat", || run.ring())?;
     story.step("Austria acknowledges, and Estonia sees it", || run.acknowledge())?;
@@ -65,8 +74,8 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     run.network.stop_all()
 }
 
-struct Run<'a> {
-    story: &'a Story,
+struct EarlyWarningScenario<'a> {
+    story: &'a StepReporter,
     network: Network<'a>,
     runtime: Runtime,
     mail: SmtpServer,
@@ -78,7 +87,7 @@ struct Run<'a> {
     alert: String,
 }
 
-impl Run<'_> {
+impl EarlyWarningScenario<'_> {
     fn prepare(&self) -> Result<()> {
         for command in [&["config", "check"][..], &["notify", "test", "duty"], &["notify", "test", "chat"]] {
             self.network.hub(AUSTRIA).run(command, &[0])?;

@@ -10,8 +10,8 @@ use serde_json::json;
 
 use crate::hub::Hub;
 use crate::network::Network;
-use crate::process::{Lifetime, Programs};
-use crate::story::Story;
+use crate::process::{DaemonLifetime, Programs};
+use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::{audit, fixture, founding};
 
@@ -24,10 +24,10 @@ const NOTHING_RELEASED: i32 = 4;
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, 2, 3)?;
-    let story = Story::new();
+    let story = StepReporter::new();
     println!("Ordinary files at two hubs.");
     let founded = founding::found(&story, &programs, &topology, None)?;
-    let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+    let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
     story.step("A feed folder goes out whole or not at all", || feed(&mut network, directory))?;
     story.step("The suggested command releases an unlabelled event", || labelled(&mut network, directory))?;

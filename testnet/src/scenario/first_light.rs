@@ -8,14 +8,14 @@ use anyhow::{Context, Result, bail};
 use super::{formats, handshake, release_words};
 use crate::answers::PublishedObject;
 use crate::audit;
-use crate::crash::{self, Moment};
+use crate::crash::{self, KillPoint};
 use crate::figures;
 use crate::fixture::{self, BEACON_UUID, GREEN_VALUE, GROUP_VALUE, RED_VALUE, UPDATE_VALUE, VICTIM_VALUE};
-use crate::founding::{self, Founded, GroupPlan};
+use crate::founding::{self, FoundedConsortiumIds, GroupPlan};
 use crate::network::Network;
-use crate::process::{Lifetime, Programs};
+use crate::process::{DaemonLifetime, Programs};
 use crate::sim::SeededRandom;
-use crate::story::Story;
+use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::withdrawal;
 
@@ -35,15 +35,21 @@ const CONFIRM_DEADLINE: Duration = Duration::from_secs(150);
 pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
     let programs = Programs::with_any_token()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
-    let story = Story::new();
+    let story = StepReporter::new();
     println!("First light: three national hubs share one event under TLP, and an auditor checks what happened.");
     println!("Everything runs on this machine, with the real programs, in {}.", directory.display());
 
     let founded = founding::found(&story, &programs, &topology, Some(GROUP))?;
     let mut network = story.step("Start the three hubs", || start(&story, &programs, &topology))?;
     story.step("A TLS client without post-quantum key exchange tries to connect", || knock(&story, &network))?;
-    let mut tale =
-        Tale { story: &story, network: &mut network, directory, founded, random: SeededRandom::new(seed), agreed: 0 };
+    let mut tale = FirstLightDemo {
+        story: &story,
+        network: &mut network,
+        directory,
+        founded,
+        random: SeededRandom::new(seed),
+        agreed: 0,
+    };
     let figures = tale.tell(&programs)?;
     drop(network);
 
@@ -60,8 +66,8 @@ fn report_file(directory: &Path) -> PathBuf {
     directory.with_added_extension("html")
 }
 
-fn start<'a>(story: &Story, programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
-    let mut network = Network::start(programs, topology, Lifetime::Story)?;
+fn start<'a>(story: &StepReporter, programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
+    let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
     let mut rows = Vec::new();
     for (n, hub) in network.hubs().enumerate() {
@@ -75,7 +81,7 @@ fn start<'a>(story: &Story, programs: &'a Programs, topology: &'a Topology) -> R
     Ok(network)
 }
 
-fn knock(story: &Story, network: &Network<'_>) -> Result<()> {
+fn knock(story: &StepReporter, network: &Network<'_>) -> Result<()> {
     match handshake::classical_client_is_refused(network.hub(AUSTRIA).site)? {
         Some(answer) => story.say(&format!("Hubs require a hybrid key exchange with ML-KEM-1024 and P-384. {answer}.")),
         None => crate::skip::skip("scenario first-light", "the program `openssl`", "openssl")?,
@@ -83,11 +89,11 @@ fn knock(story: &Story, network: &Network<'_>) -> Result<()> {
     Ok(())
 }
 
-struct Tale<'t, 'a> {
-    story: &'t Story,
+struct FirstLightDemo<'t, 'a> {
+    story: &'t StepReporter,
     network: &'t mut Network<'a>,
     directory: &'t Path,
-    founded: Founded,
+    founded: FoundedConsortiumIds,
     random: SeededRandom,
     /// POSIX seconds at which all hubs held everything, before the crash.
     agreed: u64,
@@ -95,7 +101,7 @@ struct Tale<'t, 'a> {
 
 /// Measurements for the final summary.
 #[derive(Debug, Default)]
-struct Figures {
+struct DemoSummary {
     units: usize,
     released: Vec<(String, usize, usize)>,
     publish: Duration,
@@ -111,9 +117,9 @@ struct Figures {
     flipped: String,
 }
 
-impl Tale<'_, '_> {
-    fn tell(&mut self, programs: &Programs) -> Result<Figures> {
-        let mut figures = Figures::default();
+impl FirstLightDemo<'_, '_> {
+    fn tell(&mut self, programs: &Programs) -> Result<DemoSummary> {
+        let mut figures = DemoSummary::default();
         let event = fixture::write_beacon(self.directory, self.group()?)?;
         self.step("Austria previews what each hub would receive (dry run)", |tale| tale.dry_run(&event))?;
         self.step("Austria publishes the event", |tale| tale.publish(&event, &mut figures))?;
@@ -155,7 +161,7 @@ impl Tale<'_, '_> {
         Ok(())
     }
 
-    fn publish(&mut self, event: &Path, figures: &mut Figures) -> Result<()> {
+    fn publish(&mut self, event: &Path, figures: &mut DemoSummary) -> Result<()> {
         let began = Instant::now();
         let object = self.publish_one(event, &ADDRESSING)?;
         figures.publish = began.elapsed();
@@ -224,7 +230,7 @@ impl Tale<'_, '_> {
         Ok(())
     }
 
-    fn away(&mut self, figures: &mut Figures) -> Result<()> {
+    fn away(&mut self, figures: &mut DemoSummary) -> Result<()> {
         let update = fixture::write_beacon_update(self.directory, self.group()?)?;
         self.network.stop(LUXEMBOURG)?;
         self.story.say("Luxembourg stops (SIGTERM).");
@@ -251,9 +257,9 @@ impl Tale<'_, '_> {
         Ok(())
     }
 
-    fn crash(&mut self, figures: &mut Figures) -> Result<()> {
+    fn crash(&mut self, figures: &mut DemoSummary) -> Result<()> {
         let files = crash::write_events(self.directory, "crash", CRASH_EVENTS)?;
-        let moment = Moment::within(CRASH_EVENTS, &mut self.random);
+        let moment = KillPoint::within(CRASH_EVENTS, &mut self.random);
         let promises = crash::kill_while_publishing(self.network, AUSTRIA, &files, moment)?;
         (figures.acknowledged, figures.unanswered) = (promises.objects.len(), promises.unanswered);
         self.story.say(&format!(
@@ -275,7 +281,7 @@ impl Tale<'_, '_> {
         Ok(())
     }
 
-    fn export(&mut self, figures: &mut Figures) -> Result<Vec<PathBuf>> {
+    fn export(&mut self, figures: &mut DemoSummary) -> Result<Vec<PathBuf>> {
         self.wait_until_confirmed()?;
         let mut bundles = Vec::new();
         let mut rows = Vec::new();
@@ -317,7 +323,7 @@ impl Tale<'_, '_> {
         Ok(())
     }
 
-    fn audit(&mut self, programs: &Programs, bundles: &[PathBuf], figures: &mut Figures) -> Result<()> {
+    fn audit(&mut self, programs: &Programs, bundles: &[PathBuf], figures: &mut DemoSummary) -> Result<()> {
         let began = Instant::now();
         let untouched = audit::replay(programs, bundles, &self.founded.consortium, Some(self.agreed))?;
         let seconds = began.elapsed().as_secs_f64();
@@ -334,7 +340,7 @@ impl Tale<'_, '_> {
         let flipped = audit::replay(programs, bundles, &self.founded.consortium, Some(self.agreed))?;
         flip.undo()?;
         figures.flipped = flipped.verdict.clone();
-        let row = |what: &str, replay: &audit::Replay| {
+        let row = |what: &str, replay: &audit::AuditRunResult| {
             vec![what.to_owned(), replay.verdict.clone(), format!("exit {}", replay.code)]
         };
         self.story.table(&[row("as exported", &untouched), row("one bit flipped", &flipped)]);
@@ -396,8 +402,8 @@ const ARRIVAL_DEADLINE: Duration = Duration::from_secs(60);
 /// The lowest exit code of `cresset-audit replay` that means a verification failure.
 const FAULT_MIN: i32 = 20;
 
-impl Figures {
-    fn tell(&self, story: &Story) {
+impl DemoSummary {
+    fn tell(&self, story: &StepReporter) {
         let per_hub =
             self.released.iter().map(|(name, released, held)| format!("{name} {released} (held back {held})"));
         let ms = |duration: Duration| format!("{:.0} ms", duration.as_secs_f64() * 1_000.0);

@@ -10,13 +10,13 @@ use jiff::Timestamp;
 use crate::answers::EvidenceItem;
 use crate::disk;
 use crate::fixture;
-use crate::founding::{self, Founded, roster_file};
+use crate::founding::{self, FoundedConsortiumIds, roster_file};
 use crate::hub::Hub;
 use crate::logged::logged;
 use crate::network::Network;
-use crate::process::{Lifetime, Programs, run as run_program};
+use crate::process::{DaemonLifetime, Programs, run as run_program};
 use crate::scenario::way_back;
-use crate::story::Story;
+use crate::story::StepReporter;
 use crate::token;
 use crate::topology::{HubSite, Topology};
 
@@ -39,7 +39,7 @@ pub(crate) fn run(directory: &Path, hubs: usize) -> Result<()> {
     let programs = Programs::locate()?;
     let mut topology = Topology::create(directory, hubs, OFFICERS)?;
     divide(&mut topology)?;
-    let story = Story::new();
+    let story = StepReporter::new();
     println!("A fork: Austria's hub runs twice with one key, in the two halves of a divided network of {hubs} hubs.");
     let founded = founding::found(&story, &programs, &topology, None)?;
     story
@@ -67,7 +67,7 @@ fn divide(topology: &mut Topology) -> Result<()> {
 
 fn open_and_copy(programs: &Programs, topology: &mut Topology) -> Result<()> {
     let alone = Topology { hubs: vec![topology.hubs[AUSTRIA].clone()], ..topology.clone() };
-    let mut network = Network::start(programs, &alone, Lifetime::Story)?;
+    let mut network = Network::start(programs, &alone, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
     network.stop_all()?;
 
@@ -89,7 +89,7 @@ fn open_and_copy(programs: &Programs, topology: &mut Topology) -> Result<()> {
 }
 
 fn halves<'a>(programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
-    let mut network = Network::start(programs, topology, Lifetime::Story)?;
+    let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
     for (n, site) in topology.hubs.iter().enumerate() {
         let others = topology.hubs.iter().filter(|other| other.network == site.network).count() - 1;
         network.wait(n, &format!("{} to see its half", site.name), SPREAD_DEADLINE, |hub| {
@@ -101,7 +101,7 @@ fn halves<'a>(programs: &'a Programs, topology: &'a Topology) -> Result<Network<
     Ok(network)
 }
 
-fn publish_twice(story: &Story, network: &mut Network<'_>, directory: &Path) -> Result<()> {
+fn publish_twice(story: &StepReporter, network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let twin = network.hubs().count() - 1;
     for n in [AUSTRIA, twin] {
         let (uuid, file) = fixture::write_small(directory, &format!("event-of-{n}"))?;
@@ -123,7 +123,7 @@ fn publish_twice(story: &Story, network: &mut Network<'_>, directory: &Path) -> 
 
 /// Restarts Luxembourg so that it dials the south, while the north dials it. Returns the evidence of all honest hubs.
 fn meet(
-    story: &Story,
+    story: &StepReporter,
     programs: &Programs,
     topology: &Topology,
     network: &mut Network<'_>,
@@ -164,11 +164,11 @@ fn meet(
 }
 
 fn verify(
-    story: &Story,
+    story: &StepReporter,
     programs: &Programs,
     topology: &Topology,
     network: &Network<'_>,
-    founded: &Founded,
+    founded: &FoundedConsortiumIds,
 ) -> Result<()> {
     for n in honest(network) {
         let hub = network.hub(n);
@@ -202,11 +202,11 @@ fn go_on(network: &mut Network<'_>, directory: &Path, evidence: &[EvidenceItem])
 
 /// Follows the recovery guide: stops one node, and requests a new log generation for the other.
 fn come_back(
-    story: &Story,
+    story: &StepReporter,
     programs: &Programs,
     topology: &Topology,
     network: &mut Network<'_>,
-    founded: &Founded,
+    founded: &FoundedConsortiumIds,
 ) -> Result<()> {
     let honest: Vec<usize> = honest(network).collect();
     network.stop(network.hubs().count() - 1)?;

@@ -14,8 +14,8 @@ use crate::answers::HubRelease;
 use crate::founding;
 use crate::hub::{Hub, PENDING};
 use crate::network::Network;
-use crate::process::{Lifetime, Programs};
-use crate::story::Story;
+use crate::process::{DaemonLifetime, Programs};
+use crate::story::StepReporter;
 use crate::topology::Topology;
 
 const PUBLISHER: usize = 0;
@@ -83,10 +83,10 @@ impl Object {
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, 2, 3)?;
-    let story = Story::new();
+    let story = StepReporter::new();
     println!("Every format at two hubs.");
     founding::found(&story, &programs, &topology, None)?;
-    let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+    let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
     let uuids = story
         .step("One command publishes a sample of each format", || share(&story, &mut network, directory, &SAMPLES))?;
@@ -117,13 +117,13 @@ fn arrives(network: &mut Network<'_>, report: &Report) -> Result<()> {
 }
 
 /// For the demo: the first hub shares a STIX bundle and an advisory.
-pub(super) fn demonstrate(story: &Story, network: &mut Network<'_>, directory: &Path) -> Result<()> {
+pub(super) fn demonstrate(story: &StepReporter, network: &mut Network<'_>, directory: &Path) -> Result<()> {
     story.say("One command publishes both files and detects their formats. Each is TLP:GREEN with one TLP:RED part.");
     share(story, network, directory, &[STIX, CSAF]).map(drop)
 }
 
 /// Publishes samples with one command, and returns the UUIDs of their objects.
-fn share(story: &Story, network: &mut Network<'_>, directory: &Path, samples: &[Sample]) -> Result<Vec<String>> {
+fn share(story: &StepReporter, network: &mut Network<'_>, directory: &Path, samples: &[Sample]) -> Result<Vec<String>> {
     let files = samples.iter().map(|sample| sample.write(directory)).collect::<Result<Vec<_>>>()?;
     let report = publish(network.hub(PUBLISHER), &files, "")?;
     arrives(network, &report)?;

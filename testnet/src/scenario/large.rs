@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use tokio::runtime::Runtime;
 
-use self::event::{ATTRIBUTES, Event};
-use crate::misp::Servers;
+use self::event::{ATTRIBUTES, LargeEventCase};
+use crate::misp::MockMispServers;
 use crate::misp::client::Client;
 use crate::network::Network;
-use crate::process::{Lifetime, Programs};
-use crate::story::Story;
+use crate::process::{DaemonLifetime, Programs};
+use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::{disk, figures, founding};
 
@@ -31,9 +31,9 @@ const ON_DEMAND: &str = "0s";
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::locate()?;
     let topology = row(directory)?;
-    let story = Story::new();
+    let story = StepReporter::new();
     founding::found(&story, &programs, &topology, None)?;
-    let servers = Servers::start(directory, &["first", "last"].map(str::to_owned))?;
+    let servers = MockMispServers::start(directory, &["first", "last"].map(str::to_owned))?;
     servers.all[0].connect(&topology.hubs[0], ON_DEMAND)?;
     servers.all[1].connect(&topology.hubs[HUBS - 1], ON_DEMAND)?;
     let mut network = story.step("Start four hubs in a row", || start(&programs, &topology))?;
@@ -41,11 +41,13 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let runtime = Runtime::new().context("cannot start the async runtime")?;
     let mut code = [0; HUBS];
     note_code(&network, &mut code);
-    for (count, event) in (1..).zip([Event::Fetched, Event::Whole, Event::Redacted]) {
+    for (count, event) in (1..).zip([LargeEventCase::Fetched, LargeEventCase::Whole, LargeEventCase::Redacted]) {
         story.step(&format!("{ATTRIBUTES} attributes, {}", event.name()), || {
             let came = match event {
-                Event::Fetched => fetch_and_give(&story, &mut network, &servers, event)?,
-                Event::Whole | Event::Redacted => runtime.block_on(push_and_pull(&story, &ends, event))?,
+                LargeEventCase::Fetched => fetch_and_give(&story, &mut network, &servers, event)?,
+                LargeEventCase::Whole | LargeEventCase::Redacted => {
+                    runtime.block_on(push_and_pull(&story, &ends, event))?
+                }
             };
             story.say(&format!("{} attributes came out as they went in.", event.compare(&came)?));
             (1..HUBS).try_for_each(|n| wait_for_events(&mut network, n, count))?;
@@ -70,7 +72,7 @@ fn row(directory: &Path) -> Result<Topology> {
 fn start<'a>(programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
     // The hubs at the ends have too few peers for a majority to confirm the roster.
     topology.hubs.iter().try_for_each(|site| disk::confirm_roster(&site.data()))?;
-    let mut network = Network::start(programs, topology, Lifetime::Story)?;
+    let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
     for n in 0..HUBS {
         let neighbours = if n == 0 || n == HUBS - 1 { 1 } else { 2 };
         network.wait(n, "a hub to reach its neighbours alone, and to sign", DEADLINE, |hub| {
@@ -81,7 +83,12 @@ fn start<'a>(programs: &'a Programs, topology: &'a Topology) -> Result<Network<'
     Ok(network)
 }
 
-fn fetch_and_give(story: &Story, network: &mut Network<'_>, servers: &Servers, event: Event) -> Result<Vec<u8>> {
+fn fetch_and_give(
+    story: &StepReporter,
+    network: &mut Network<'_>,
+    servers: &MockMispServers,
+    event: LargeEventCase,
+) -> Result<Vec<u8>> {
     servers.all[0].publish(serde_json::from_str(&event.document())?)?;
     let began = Instant::now();
     network.hub(0).run(&["misp", "pull", "national"], &[0])?;
@@ -96,7 +103,11 @@ fn fetch_and_give(story: &Story, network: &mut Network<'_>, servers: &Servers, e
     Ok(format!(r#"{{"Event":{given}}}"#).into_bytes())
 }
 
-async fn push_and_pull(story: &Story, (first, last): &(Client, Client), event: Event) -> Result<Vec<u8>> {
+async fn push_and_pull(
+    story: &StepReporter,
+    (first, last): &(Client, Client),
+    event: LargeEventCase,
+) -> Result<Vec<u8>> {
     let document = event.document();
     let uuid = event.uuid();
     let megabytes = document.len() / 1_000_000;
@@ -128,7 +139,7 @@ fn note_code(network: &Network<'_>, most: &mut [u64; HUBS]) {
     }
 }
 
-fn check_memory(story: &Story, network: &Network<'_>, code: [u64; HUBS]) -> Result<()> {
+fn check_memory(story: &StepReporter, network: &Network<'_>, code: [u64; HUBS]) -> Result<()> {
     let uncounted = code.map(|code| if code > SHIPPED_CODE_MIB_MAX { code } else { 0 });
     if let Some(code) = uncounted.iter().find(|code| **code > 0) {
         story.say(&format!("The programs are not optimised, so their code ({code} MiB) is not counted."));

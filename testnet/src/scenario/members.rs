@@ -8,12 +8,12 @@ use serde::Deserialize;
 
 use crate::audit;
 use crate::fixture;
-use crate::founding::{self, Office, keyholder};
+use crate::founding::{self, TestPkiAdmin, keyholder};
 use crate::hub::Hub;
 use crate::network::Network;
 use crate::preload::ShiftedClock;
-use crate::process::{Lifetime, Programs, run as run_program};
-use crate::story::Story;
+use crate::process::{DaemonLifetime, Programs, run as run_program};
+use crate::story::StepReporter;
 use crate::topology::{HubSite, Topology};
 
 const HUBS: usize = 4;
@@ -32,19 +32,24 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let clock = ShiftedClock::create(directory)?.for_all_programs();
     programs.clock = Some(clock.clone());
-    let story = Story::new();
+    let story = StepReporter::new();
     println!(
         "Members: {HUBS} hubs tell each other whom to call; a coordinator and an auditor take part without a log."
     );
     let founded = founding::found(&story, &programs, &topology, None)?;
     let mut network = story.step("Start the hubs", || {
-        let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+        let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
         Ok(network)
     })?;
-    let office = Office { programs: &programs, topology: &topology };
-    let mut tale =
-        Tale { network: &mut network, topology: &topology, office, consortium: &founded.consortium, version: 1 };
+    let office = TestPkiAdmin { programs: &programs, topology: &topology };
+    let mut tale = MembersScenario {
+        network: &mut network,
+        topology: &topology,
+        office,
+        consortium: &founded.consortium,
+        version: 1,
+    };
     story.step("Each hub publishes its duty contacts", || tale.state_all(&story))?;
     story.step("New contacts destroy the old ones, also for a hub that was away", || tale.replace(&story))?;
     story.step("A coordinator and an auditor join without a log", || tale.admit(&story))?;
@@ -54,10 +59,10 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     network.stop_all()
 }
 
-struct Tale<'t, 'a> {
+struct MembersScenario<'t, 'a> {
     network: &'t mut Network<'a>,
     topology: &'t Topology,
-    office: Office<'t>,
+    office: TestPkiAdmin<'t>,
     consortium: &'t str,
     version: u64,
 }
@@ -92,7 +97,7 @@ fn canary(site: &HubSite, round: usize) -> String {
     format!("Canary {} {round}", site.country)
 }
 
-impl Tale<'_, '_> {
+impl MembersScenario<'_, '_> {
     fn state(&self, n: usize, round: usize) -> Result<()> {
         let site = &self.topology.hubs[n];
         // Beside the hub's directory, which is searched later.
@@ -125,14 +130,14 @@ impl Tale<'_, '_> {
         Ok(())
     }
 
-    fn state_all(&mut self, story: &Story) -> Result<()> {
+    fn state_all(&mut self, story: &StepReporter) -> Result<()> {
         (0..HUBS).try_for_each(|n| self.state(n, 1))?;
         self.wait_for(&[0, 1, 2, 3], &[(0, 1), (1, 1), (2, 1), (3, 1)])?;
         story.say("Each hub has the contacts of all others.");
         Ok(())
     }
 
-    fn replace(&mut self, story: &Story) -> Result<()> {
+    fn replace(&mut self, story: &StepReporter) -> Result<()> {
         self.network.stop(3)?;
         self.state(0, 2)?;
         self.state(0, 3)?;
@@ -164,7 +169,7 @@ impl Tale<'_, '_> {
         self.topology.root.join(name)
     }
 
-    fn admit(&mut self, story: &Story) -> Result<()> {
+    fn admit(&mut self, story: &StepReporter) -> Result<()> {
         let mut files = Vec::new();
         for (name, role) in [("office", "coordinator"), ("court", "auditor")] {
             files.extend(self.request(name, role)?);
@@ -221,7 +226,7 @@ impl Tale<'_, '_> {
         Ok(arguments)
     }
 
-    fn remove(&mut self, story: &Story) -> Result<()> {
+    fn remove(&mut self, story: &StepReporter) -> Result<()> {
         let country = self.topology.hubs[3].country.clone();
         self.next(&["--remove", &country])?;
         self.wait_for(&[0, 1, 2], &[(0, 3), (2, 1)])?;
@@ -233,7 +238,7 @@ impl Tale<'_, '_> {
     }
 
     /// Databases, logs, keys and rosters of all hubs, while they run.
-    fn search_files(&mut self, story: &Story) -> Result<()> {
+    fn search_files(&mut self, story: &StepReporter) -> Result<()> {
         let mut searched = 0;
         for site in &self.topology.hubs {
             search(&site.directory, b"Canary ", &mut searched)?;
@@ -242,7 +247,7 @@ impl Tale<'_, '_> {
         Ok(())
     }
 
-    fn audit(&mut self, story: &Story, clock: &ShiftedClock) -> Result<()> {
+    fn audit(&mut self, story: &StepReporter, clock: &ShiftedClock) -> Result<()> {
         let (uuid, file) = fixture::write_small(&self.topology.root, "event-for-the-auditor")?;
         self.network.hub(0).publish(&file, &[])?;
         let size = self.network.hub(0).status()?.size;

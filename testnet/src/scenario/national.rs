@@ -23,8 +23,8 @@ use crate::fixture;
 use crate::founding::{self, GroupPlan};
 use crate::hub::Hub;
 use crate::network::Network;
-use crate::process::{Lifetime, Programs, run as run_program};
-use crate::story::Story;
+use crate::process::{DaemonLifetime, Programs, run as run_program};
+use crate::story::StepReporter;
 use crate::topology::Topology;
 
 const AUSTRIA: usize = 0;
@@ -62,11 +62,11 @@ const READERS: [(&str, &str, &[&str]); 5] = [
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
-    let story = Story::new();
+    let story = StepReporter::new();
     println!("The national side: MISP's own client reads a hub.");
     let founded = founding::found(&story, &programs, &topology, Some(GROUP))?;
     let mut network = story.step("Start the hubs", || {
-        let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+        let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
         Ok(network)
     })?;
@@ -76,7 +76,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let luxembourg = network.hub(LUXEMBOURG);
     match python(PYTHON) {
         Some(python) => {
-            let client = Client { python, hub: luxembourg, directory };
+            let client = PythonClientRunner { python, hub: luxembourg, directory };
             story.step("PyMISP reads at Luxembourg's hub", || read(&story, &client, &events))?;
             story.step("PyMISP publishes there, and reads at Austria's", || {
                 publish_with_misp(&story, &client, &network.hub(AUSTRIA))
@@ -98,14 +98,14 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         None => skipped("PyMISP from PyPI", "pymisp")?,
     }
     if let Some(python) = python(INTELMQ) {
-        let client = Client { python, hub: luxembourg, directory };
+        let client = PythonClientRunner { python, hub: luxembourg, directory };
         story.step("IntelMQ collects events", || intelmq::collect(&story, &client, &events))?;
         story.step("IntelMQ sends events, and collects them at Austria's hub", || {
             intelmq::exchange(&story, &client, &network.hub(AUSTRIA))
         })?;
     }
     if let Some(python) = python(STIX) {
-        let client = Client { python, hub: luxembourg, directory };
+        let client = PythonClientRunner { python, hub: luxembourg, directory };
         story.step("Programs of OASIS read STIX bundles", || stix::read(&story, &client, &events))?;
     }
     if let Some(python) = python(SCHEMATHESIS) {
@@ -146,7 +146,7 @@ fn publish(network: &Network<'_>, directory: &Path, group: &str) -> Result<Event
 }
 
 /// A Python program that calls a hub.
-struct Client<'a> {
+struct PythonClientRunner<'a> {
     python: PathBuf,
     hub: Hub<'a>,
     directory: &'a Path,
@@ -156,7 +156,7 @@ fn python(variable: &str) -> Option<PathBuf> {
     std::env::var_os(variable).map(PathBuf::from).filter(|python| python.is_file())
 }
 
-impl Client<'_> {
+impl PythonClientRunner<'_> {
     /// Runs a script with `plan` as its input, after adding the hub's URL and certificate.
     fn run<T: DeserializeOwned>(&self, (name, program): (&str, &str), mut plan: Value) -> Result<T> {
         (plan["url"], plan["ca"]) = national_side(&self.hub);
@@ -176,7 +176,7 @@ fn national_side(hub: &Hub<'_>) -> (Value, Value) {
     (json!(format!("https://127.0.0.1:{port}")), json!(certificate))
 }
 
-fn read(story: &Story, client: &Client<'_>, events: &Events) -> Result<()> {
+fn read(story: &StepReporter, client: &PythonClientRunner<'_>, events: &Events) -> Result<()> {
     let accounts = READERS.iter().map(|(name, options, sees)| account(&client.hub, name, options, sees));
     let plan = json!({
         "accounts": accounts.collect::<Result<Vec<Value>>>()?,
@@ -185,19 +185,19 @@ fn read(story: &Story, client: &Client<'_>, events: &Events) -> Result<()> {
         "small": SMALL_EVENTS,
         "values": fixture::LAYERS.map(fixture::layer_value),
     });
-    let done: Done = client.run(READS, plan)?;
+    let done: ReadScriptOutput = client.run(READS, plan)?;
     ensure!(done.accounts == READERS.len(), "only {} accounts read", done.accounts);
-    let Done { accounts, checks } = done;
+    let ReadScriptOutput { accounts, checks } = done;
     story.say(&format!("{accounts} accounts, {checks} checks: each saw its layers and no trace of others."));
     Ok(())
 }
 
-fn publish_with_misp(story: &Story, client: &Client<'_>, elsewhere: &Hub<'_>) -> Result<()> {
+fn publish_with_misp(story: &StepReporter, client: &PythonClientRunner<'_>, elsewhere: &Hub<'_>) -> Result<()> {
     let writes = add_account(&client.hub, "duty@hub.example", "--kind person --publishes")?;
     let reads = add_account(&client.hub, "intern@hub.example", "--kind person")?;
     let there = add_account(elsewhere, "duty@other.example", "--kind person")?;
     let (url, ca) = national_side(elsewhere);
-    let done: Arrived = client.run(
+    let done: PublishScriptOutput = client.run(
         PUBLISHES,
         json!({
             "key": writes.key,
@@ -211,12 +211,12 @@ fn publish_with_misp(story: &Story, client: &Client<'_>, elsewhere: &Hub<'_>) ->
 }
 
 #[derive(Debug, Deserialize)]
-struct Arrived {
+struct PublishScriptOutput {
     seconds: f64,
 }
 
 /// Replays a real MISP server's pull, after publishing the event that it refers to.
-fn pull(story: &Story, client: &Client<'_>) -> Result<()> {
+fn pull(story: &StepReporter, client: &PythonClientRunner<'_>) -> Result<()> {
     let folder = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default();
     let transcript = folder.join(TRANSCRIPT);
     let Ok(text) = std::fs::read_to_string(&transcript) else {
@@ -228,7 +228,7 @@ fn pull(story: &Story, client: &Client<'_>) -> Result<()> {
     std::fs::write(&file, event.context("the transcript has no event")?)?;
     client.hub.publish(&file, &[])?;
     let added = add_account(&client.hub, "pull@hub.example", "--kind organisation")?;
-    let done: Repeated = client.run(PULLS, json!({ "key": added.key, "transcript": transcript }))?;
+    let done: ReplayScriptOutput = client.run(PULLS, json!({ "key": added.key, "transcript": transcript }))?;
     story.say(&format!(
         "Replayed {} calls of a real MISP 2.5: all responses have the expected structure.",
         done.repeated
@@ -237,18 +237,18 @@ fn pull(story: &Story, client: &Client<'_>) -> Result<()> {
 }
 
 #[derive(Debug, Deserialize)]
-struct Repeated {
+struct ReplayScriptOutput {
     repeated: usize,
 }
 
 #[derive(Debug, Deserialize)]
-struct Done {
+struct ReadScriptOutput {
     accounts: usize,
     checks: usize,
 }
 
 #[derive(Debug, Deserialize)]
-struct Added {
+struct TestAccountCredentials {
     key: String,
 }
 
@@ -272,11 +272,11 @@ fn account(hub: &Hub<'_>, name: &str, options: &str, sees: &[&str]) -> Result<Va
     }))
 }
 
-fn add_account(hub: &Hub<'_>, name: &str, options: &str) -> Result<Added> {
+fn add_account(hub: &Hub<'_>, name: &str, options: &str) -> Result<TestAccountCredentials> {
     add_account_of(hub, ORGANISATION, name, options)
 }
 
-fn add_account_of(hub: &Hub<'_>, organisation: &str, name: &str, options: &str) -> Result<Added> {
+fn add_account_of(hub: &Hub<'_>, organisation: &str, name: &str, options: &str) -> Result<TestAccountCredentials> {
     let mut arguments = vec!["--json", "account", "add", name, "--organisation", organisation];
     arguments.extend(options.split_whitespace());
     let output = hub.run(&arguments, &[0])?;

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::answers::Published;
+use crate::answers::PublishOutput;
 use crate::audit;
 use crate::disk;
 use crate::fixture;
-use crate::founding::{self, Office, roster_file};
+use crate::founding::{self, TestPkiAdmin, roster_file};
 use crate::hub::PublishOutcome;
 use crate::network::Network;
-use crate::process::{Lifetime, Programs, run as run_program};
-use crate::story::Story;
+use crate::process::{DaemonLifetime, Programs, run as run_program};
+use crate::story::StepReporter;
 use crate::topology::Topology;
 
 const HUBS: usize = 4;
@@ -50,15 +50,15 @@ permit (principal, action == Action::"release", resource);
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
-    let story = Story::new();
+    let story = StepReporter::new();
     println!("Policy: officers and a hub change what may leave, while the hubs run.");
     let founded = founding::found(&story, &programs, &topology, None)?;
     let mut network = story.step("Start the hubs", || {
-        let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+        let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
         Ok(network)
     })?;
-    let mut tale = Tale { programs: &programs, topology: &topology, network: &mut network, events: 0 };
+    let mut tale = PolicyScenario { programs: &programs, topology: &topology, network: &mut network, events: 0 };
     story.step("The consortium agrees on a policy", || tale.agree(&story, &founded.consortium))?;
     story.step("Austria adopts a national policy, and takes it back", || tale.adopt(&story))?;
     story.step("The audit", || {
@@ -70,27 +70,28 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         story.say(&format!("{}: every decision comes out as logged, under the policy of its time.", replay.verdict));
         Ok(())
     })?;
-    let mut tale = Tale { programs: &programs, topology: &topology, network: &mut network, events: AFTER_THE_AUDIT };
+    let mut tale =
+        PolicyScenario { programs: &programs, topology: &topology, network: &mut network, events: AFTER_THE_AUDIT };
     story.step("Austria's database is restored from before its national policy", || tale.restore(&story))?;
     network.stop_all()
 }
 
-struct Tale<'t, 'a> {
+struct PolicyScenario<'t, 'a> {
     programs: &'t Programs,
     topology: &'t Topology,
     network: &'t mut Network<'a>,
     events: usize,
 }
 
-impl Tale<'_, '_> {
-    fn agree(&mut self, story: &Story, consortium: &str) -> Result<()> {
+impl PolicyScenario<'_, '_> {
+    fn agree(&mut self, story: &StepReporter, consortium: &str) -> Result<()> {
         ensure!(self.recipients()? == ["EE", "FR", "LU"], "before any agreement a GREEN event goes to everybody");
         let policies = self.write("agreement.cedar", AGREED)?;
         let bundle = self.topology.root.join("agreement.cbor");
         let mut make = self.programs.command("cresset-pki");
         make.args(["policy", "bundle", "--version", "1"]).arg(&policies).arg("--out").arg(&bundle);
         run_program(&mut make, &[0])?;
-        let office = Office { programs: self.programs, topology: self.topology };
+        let office = TestPkiAdmin { programs: self.programs, topology: self.topology };
         let body = self.topology.root.join("roster-2.body.cbor");
         let mut next = self.programs.command("cresset-pki");
         next.args(["roster", "next", "--policy"]).arg(&bundle).arg("--out").arg(&body);
@@ -110,7 +111,7 @@ impl Tale<'_, '_> {
         Ok(())
     }
 
-    fn adopt(&mut self, story: &Story) -> Result<()> {
+    fn adopt(&mut self, story: &StepReporter) -> Result<()> {
         let national = self.write("national.cedar", NATIONAL)?;
         let widening = self.write("widening.cedar", WIDENING)?;
         self.order("adopt", Some(&national), &[0])?;
@@ -128,7 +129,7 @@ impl Tale<'_, '_> {
         Ok(())
     }
 
-    fn restore(&mut self, story: &Story) -> Result<()> {
+    fn restore(&mut self, story: &StepReporter) -> Result<()> {
         let database = self.topology.hubs[AUSTRIA].data().join("db");
         let yesterday = self.topology.root.join("yesterday");
         self.network.stop(AUSTRIA)?;
@@ -216,7 +217,7 @@ impl Tale<'_, '_> {
 }
 
 /// The recipient countries, sorted.
-fn countries(published: Published) -> Vec<String> {
+fn countries(published: PublishOutput) -> Vec<String> {
     let hubs = published.objects.into_iter().flat_map(|object| object.hubs);
     let mut countries: Vec<String> = hubs.filter(|hub| !hub.released.is_empty()).map(|hub| hub.country).collect();
     countries.sort();

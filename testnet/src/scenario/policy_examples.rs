@@ -11,15 +11,15 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use crate::answers::Published;
+use crate::answers::PublishOutput;
 use crate::eventually::eventually;
 use crate::fixture;
-use crate::founding::{self, GroupPlan, Office};
+use crate::founding::{self, GroupPlan, TestPkiAdmin};
 use crate::hub::Hub;
 use crate::misp::client::Client;
 use crate::network::Network;
-use crate::process::{Lifetime, Programs, output, run as run_program};
-use crate::story::Story;
+use crate::process::{DaemonLifetime, Programs, output, run as run_program};
+use crate::story::StepReporter;
 use crate::topology::Topology;
 
 const HUBS: usize = 3;
@@ -32,7 +32,7 @@ const GROUP: GroupPlan<'_> = GroupPlan { name: "Players", members: &["AT", "LU"]
 const EXAMPLE_GROUP: &str = "c7be2026c7be2026c7be2026c7be2026";
 const DEADLINE: Duration = Duration::from_secs(120);
 
-type Check = fn(&Examples<'_>) -> Result<()>;
+type Check = fn(&PolicyExamplesScenario<'_>) -> Result<()>;
 
 macro_rules! example {
     ($name:literal, $check:expr) => {
@@ -67,15 +67,15 @@ when { resource.kind == "victim-notification" && !principal.own };
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
-    let story = Story::new();
+    let story = StepReporter::new();
     println!("The example policies of the manual, each at a running hub.");
     let founded = founding::found(&story, &programs, &topology, Some(GROUP))?;
-    let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+    let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
     let hub = network.hub(AUSTRIA);
     let peer = network.hub(LUXEMBOURG);
     story.step("Luxembourg contributes nothing, and Estonia's hub is a bridge under Swiss law", || {
-        let office = Office { programs: &programs, topology: &topology };
+        let office = TestPkiAdmin { programs: &programs, topology: &topology };
         let body = directory.join("roster-2.body.cbor");
         let mut next = programs.command("cresset-pki");
         next.args(["roster", "next", "--roles", "LU=contribution-0", "--jurisdiction", "EE=CH", "--out"]).arg(&body);
@@ -85,7 +85,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         office.sign_and_assemble(&body, 2, &founded.consortium)?;
         network.hubs().try_for_each(|hub| hub.import_roster(&office.roster(2)))
     })?;
-    let examples = Examples {
+    let examples = PolicyExamplesScenario {
         own: Client::of(&hub)?,
         energy: Client::with(&hub, "grid.example", "--kind constituent --need-to-know --sector energy")?,
         bank: Client::with(&hub, "bank.example", "--kind constituent --need-to-know --sector banking")?,
@@ -109,7 +109,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     network.stop_all()
 }
 
-struct Examples<'a> {
+struct PolicyExamplesScenario<'a> {
     hub: Hub<'a>,
     peer: Hub<'a>,
     directory: &'a Path,
@@ -128,7 +128,7 @@ struct Event {
     file: PathBuf,
 }
 
-impl Examples<'_> {
+impl PolicyExamplesScenario<'_> {
     fn event(&self, tags: &[&str]) -> Result<Event> {
         let name = format!("example-{}", self.events.replace(self.events.get() + 1));
         let (uuid, mut event) = fixture::small(&name);
@@ -143,7 +143,7 @@ impl Examples<'_> {
     fn releases(&self, tags: &[&str], options: &[&str], to: &[&str], rule: Option<&str>) -> Result<()> {
         let mut command = self.hub.command(&["--json", "publish", "--dry-run"]);
         let answer = output(command.arg(self.event(tags)?.file).args(options))?;
-        let plan: Published = serde_json::from_slice(&answer.stdout)
+        let plan: PublishOutput = serde_json::from_slice(&answer.stdout)
             .with_context(|| format!("no plan: {}", String::from_utf8_lossy(&answer.stderr)))?;
         let hubs = &plan.objects.first().context("the plan is empty")?.hubs;
         let gets = hubs.iter().filter(|hub| hub.released.iter().any(|unit| unit.label.contains("domain")));
@@ -187,24 +187,24 @@ impl Examples<'_> {
 const GREEN: &str = "tlp:green";
 const BOTH: &[&str] = &["EE", "LU"];
 
-fn bridge(at: &Examples<'_>) -> Result<()> {
+fn bridge(at: &PolicyExamplesScenario<'_>) -> Result<()> {
     let telemetry = [GREEN, r#"cresset:information="telemetry""#];
     at.releases(&telemetry, &["--to", "EE,LU"], &["LU"], Some("bridge-no-telemetry"))?;
     at.releases(&[GREEN], &[], BOTH, None)
 }
 
-fn contribution(at: &Examples<'_>) -> Result<()> {
+fn contribution(at: &PolicyExamplesScenario<'_>) -> Result<()> {
     at.releases(&["tlp:amber"], &["--group", GROUP.name], &[], Some("contributors-first"))?;
     at.releases(&["tlp:amber"], &["--group", GROUP.name, "--lane", "urgent"], &["LU"], None)
 }
 
-fn country_caveat(at: &Examples<'_>) -> Result<()> {
+fn country_caveat(at: &PolicyExamplesScenario<'_>) -> Result<()> {
     let sector = r#"nis2:impact-sectors-impacted="public-administration""#;
     at.releases(&[GREEN, sector], &[], &["LU"], Some("administration-eu-law"))?;
     at.releases(&[GREEN], &[], BOTH, None)
 }
 
-fn embargo(at: &Examples<'_>) -> Result<()> {
+fn embargo(at: &PolicyExamplesScenario<'_>) -> Result<()> {
     let purpose = r#"cresset:purpose="coordinated-disclosure""#;
     at.releases(&[GREEN, purpose], &[], &[], Some("disclosure-by-name"))?;
     at.releases(&[GREEN, purpose], &["--to", "EE"], &["EE"], None)?;
@@ -212,25 +212,25 @@ fn embargo(at: &Examples<'_>) -> Result<()> {
     at.releases(&[GREEN, purpose, r#"cresset:not-before="2200-01-01""#], &["--to", "EE"], &[], Some("embargo"))
 }
 
-fn exercise(at: &Examples<'_>) -> Result<()> {
+fn exercise(at: &PolicyExamplesScenario<'_>) -> Result<()> {
     let tags = [GREEN, r#"exercise:cyber-europe="2026""#];
     at.releases(&tags, &["--group", GROUP.name], &["LU"], Some("exercise-players"))
 }
 
-fn feed_licence(at: &Examples<'_>) -> Result<()> {
+fn feed_licence(at: &PolicyExamplesScenario<'_>) -> Result<()> {
     let tags = [GREEN, r#"cresset:licence="internal-use""#];
     at.releases(&tags, &["--to", "EE"], &[], Some("licence-hubs"))?;
     at.serves(&at.receive(&tags)?, [true, false, false])?;
     at.serves(&at.receive(&[GREEN])?, [true, true, true])
 }
 
-fn four_eyes(at: &Examples<'_>) -> Result<()> {
+fn four_eyes(at: &PolicyExamplesScenario<'_>) -> Result<()> {
     ensure!(at.needs_second_person(at.hub, &["tlp:red"], &["--to", "EE"])?, "TLP:RED left without a second person");
     ensure!(!at.needs_second_person(at.hub, &["tlp:amber"], &["--to", "EE"])?, "TLP:AMBER needs a second person");
     Ok(())
 }
 
-fn health_victims(at: &Examples<'_>) -> Result<()> {
+fn health_victims(at: &PolicyExamplesScenario<'_>) -> Result<()> {
     let health = r#"nis2:impact-sectors-impacted="health""#;
     let banking = r#"nis2:impact-sectors-impacted="banking""#;
     ensure!(at.needs_second_person(at.peer, &[GREEN, health], &[])?, "it left without a second person");
@@ -238,21 +238,21 @@ fn health_victims(at: &Examples<'_>) -> Result<()> {
     Ok(())
 }
 
-fn sector_constituents(at: &Examples<'_>) -> Result<()> {
+fn sector_constituents(at: &PolicyExamplesScenario<'_>) -> Result<()> {
     at.serves(&at.receive(&["tlp:amber", r#"nis2:impact-sectors-impacted="energy""#])?, [true, true, false])
 }
 
-fn telemetry(at: &Examples<'_>) -> Result<()> {
+fn telemetry(at: &PolicyExamplesScenario<'_>) -> Result<()> {
     let tags = [GREEN, r#"cresset:information="telemetry""#];
     at.releases(&tags, &["--to", "EE"], &[], Some("telemetry-never-leaves"))
 }
 
-fn notifications(at: &Examples<'_>) -> Result<()> {
+fn notifications(at: &PolicyExamplesScenario<'_>) -> Result<()> {
     at.serves(&at.receive(&[GREEN, r#"cresset:information="victim-notification""#])?, [true, false, false])
 }
 
 /// The value reaches the block list, and not before another Member State has confirmed its leaf.
-fn block_lists(at: &Examples<'_>) -> Result<()> {
+fn block_lists(at: &PolicyExamplesScenario<'_>) -> Result<()> {
     let event = at.receive(&[GREEN, "PAP:GREEN"])?;
     let is_confirmed = eventually("the value to reach the block list", DEADLINE, || {
         let is_blocked = at.finds(&at.own, "text", &event)?;

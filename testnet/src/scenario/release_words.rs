@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use crate::answers::{HubRelease, PublishedObject, Unit};
-use crate::story::Story;
+use crate::story::StepReporter;
 
 /// Maximum number of unit labels listed in a row.
 const LABELS_SHOWN: usize = 5;
 
 /// Prints the released and withheld units for each hub. `name` maps a country code to its name.
-pub(crate) fn tell(story: &Story, object: &PublishedObject, name: &dyn Fn(&str) -> String) {
+pub(crate) fn tell(story: &StepReporter, object: &PublishedObject, name: &dyn Fn(&str) -> String) {
     for hub in &object.hubs {
         let way = match hub.carrier.as_str() {
             "direct" => "delivered directly, never relayed",

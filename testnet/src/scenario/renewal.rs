@@ -12,14 +12,14 @@ use anyhow::{Context, Result, ensure};
 use cresset_test_support::ports;
 
 use crate::audit;
-use crate::founding::{self, Founded};
+use crate::founding::{self, FoundedConsortiumIds};
 use crate::hub::Hub;
 use crate::network::Network;
 use crate::preload::ShiftedClock;
-use crate::process::{Daemon, Lifetime, Programs};
-use crate::story::Story;
+use crate::process::{Daemon, DaemonLifetime, Programs};
+use crate::story::StepReporter;
 use crate::topology::{HubSite, Topology};
-use crate::torture::clients::{Clients, Heard};
+use crate::torture::clients::{ClientObservations, Clients};
 
 const HUBS: usize = 5;
 const OFFICERS: usize = 3;
@@ -56,12 +56,12 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let clock = ShiftedClock::create(directory)?;
     programs.clock = Some(clock.clone());
-    let story = Story::new();
+    let story = StepReporter::new();
     println!("New keys: Austria's hub changes every key that it has, while it publishes.");
     let founded = founding::found(&story, &programs, &topology, None)?;
-    let mut office = Office::open(&programs, &topology, &founded)?;
+    let mut office = RenewalScenario::open(&programs, &topology, &founded)?;
     let mut network = story.step("Start the hubs", || {
-        let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+        let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
         Ok(network)
     })?;
@@ -100,7 +100,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
 }
 
 /// The officers and the issuing service.
-struct Office<'a> {
+struct RenewalScenario<'a> {
     programs: &'a Programs,
     topology: &'a Topology,
     consortium: &'a str,
@@ -109,8 +109,8 @@ struct Office<'a> {
     desk: Option<Daemon>,
 }
 
-impl<'a> Office<'a> {
-    fn open(programs: &'a Programs, topology: &'a Topology, founded: &'a Founded) -> Result<Self> {
+impl<'a> RenewalScenario<'a> {
+    fn open(programs: &'a Programs, topology: &'a Topology, founded: &'a FoundedConsortiumIds) -> Result<Self> {
         let port = ports::take()?;
         let mut office = Self { programs, topology, consortium: &founded.consortium, version: 1, port, desk: None };
         founding::show_desk(topology, &founding::roster_file(topology, 1))?;
@@ -216,14 +216,14 @@ fn more_objects(clients: &Clients) -> Result<()> {
     })
 }
 
-fn undisturbed(story: &Story, heard: Heard) -> Result<Heard> {
+fn undisturbed(story: &StepReporter, heard: ClientObservations) -> Result<ClientObservations> {
     story.say(&format!("Meanwhile {} objects were acknowledged and {} refused.", heard.promises.len(), heard.refused));
     ensure!(heard.refused == 0 && heard.unanswered == 0, "publishing was interrupted: {:?}", heard.refusal);
     Ok(heard)
 }
 
 /// Checks that every hub has every acknowledged leaf.
-pub(super) fn check(story: &Story, network: &mut Network<'_>, heard: &Heard) -> Result<()> {
+pub(super) fn check(story: &StepReporter, network: &mut Network<'_>, heard: &ClientObservations) -> Result<()> {
     network.wait_until_equal()?;
     for hub in network.hubs() {
         let held: BTreeSet<String> = hub.leaves("AT")?.into_iter().map(|leaf| leaf.leaf_hash).collect();
@@ -243,10 +243,10 @@ pub(super) fn check(story: &Story, network: &mut Network<'_>, heard: &Heard) -> 
 
 /// Lets an auditor judge the bundles of all hubs.
 pub(super) fn replay(
-    story: &Story,
+    story: &StepReporter,
     programs: &Programs,
     directory: &Path,
-    founded: &Founded,
+    founded: &FoundedConsortiumIds,
     network: &mut Network<'_>,
 ) -> Result<()> {
     network.wait_until_equal()?;

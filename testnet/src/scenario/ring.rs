@@ -14,10 +14,10 @@ use crate::eventually::eventually;
 use crate::fixture;
 use crate::founding;
 use crate::hub::Hub;
-use crate::misp::{Misp, Servers};
+use crate::misp::{MockMispServer, MockMispServers};
 use crate::network::Network;
-use crate::process::{Lifetime, Programs};
-use crate::story::Story;
+use crate::process::{DaemonLifetime, Programs};
+use crate::story::StepReporter;
 use crate::topology::Topology;
 
 const HUBS: usize = 5;
@@ -33,17 +33,17 @@ const UNCHANGED: &str = "/events/index 304";
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
-    let story = Story::new();
+    let story = StepReporter::new();
     println!("A ring: five hubs with a MISP each, and the MISPs linked among themselves.");
     founding::found(&story, &programs, &topology, None)?;
     let countries: Vec<String> = topology.hubs.iter().map(|site| site.country.clone()).collect();
     let servers = story.step("Start the MISP servers", || {
-        let servers = Servers::start(directory, &countries)?;
+        let servers = MockMispServers::start(directory, &countries)?;
         topology.hubs.iter().zip(&servers.all).try_for_each(|(site, misp)| misp.connect(site, "1s"))?;
         Ok(servers)
     })?;
     let mut network = story.step("Start the hubs", || {
-        let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+        let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
         Ok(network)
     })?;
@@ -141,14 +141,14 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
 
 /// Makes one attribute TLP:RED and deletes the other, then checks that both disappear from the other servers.
 fn take_back(
-    servers: &Servers,
+    servers: &MockMispServers,
     uuid: &str,
     [first, second]: [&Value; 2],
     mut next: impl FnMut(&str, [&Value; 2]) -> Result<()>,
 ) -> Result<()> {
     let others = &servers.all[1..];
     let gone = |attribute: &Value, value: &Value| {
-        let is_gone = |misp: &Misp| {
+        let is_gone = |misp: &MockMispServer| {
             let event = misp.event(uuid)?;
             let held = event["Attribute"].as_array()?.iter().find(|held| held["uuid"] == attribute["uuid"])?;
             let says_it = event.to_string().contains(value.as_str()?);
@@ -192,7 +192,7 @@ fn secret(country: &str) -> (String, Value) {
     (uuid, event)
 }
 
-fn publish_everywhere(countries: &[String], servers: &Servers) -> Result<()> {
+fn publish_everywhere(countries: &[String], servers: &MockMispServers) -> Result<()> {
     for (country, misp) in countries.iter().zip(&servers.all) {
         misp.publish(secret(country).1)?;
         (0..EVENTS).try_for_each(|n| misp.publish(event(country, &n.to_string()).1))?;
@@ -200,7 +200,7 @@ fn publish_everywhere(countries: &[String], servers: &Servers) -> Result<()> {
     Ok(())
 }
 
-fn everything_arrives(countries: &[String], servers: &Servers) -> Result<()> {
+fn everything_arrives(countries: &[String], servers: &MockMispServers) -> Result<()> {
     for misp in &servers.all {
         for country in countries {
             (0..EVENTS).try_for_each(|n| arrives(misp, &event(country, &n.to_string()).0))?;
@@ -209,19 +209,19 @@ fn everything_arrives(countries: &[String], servers: &Servers) -> Result<()> {
     Ok(())
 }
 
-fn arrives(misp: &Misp, uuid: &str) -> Result<()> {
+fn arrives(misp: &MockMispServer, uuid: &str) -> Result<()> {
     eventually(&format!("{uuid} at {}", misp.url), ARRIVAL_DEADLINE, || Ok(misp.event(uuid).map(drop)))
 }
 
 /// A snapshot of server call counts and hub object counts, excluding routine polls.
 #[derive(Debug, PartialEq, Eq)]
-struct Picture {
+struct RingTrafficCounts {
     calls: Vec<BTreeMap<(&'static str, String), usize>>,
     objects: Vec<u64>,
     published: Vec<usize>,
 }
 
-fn picture(network: &Network<'_>, servers: &Servers) -> Result<Picture> {
+fn picture(network: &Network<'_>, servers: &MockMispServers) -> Result<RingTrafficCounts> {
     let is_poll = |call: &str| [UNCHANGED, "/shadow_attributes/index 200"].contains(&call);
     // A neighbour offers all its events in each round, as real servers do.
     let is_routine = |call: &str| [UNCHANGED, "/events/filterEventIdsForPush 200"].contains(&call);
@@ -231,7 +231,7 @@ fn picture(network: &Network<'_>, servers: &Servers) -> Result<Picture> {
     });
     let published =
         |hub: Hub<'_>| Ok(hub.leaves(&hub.site.country)?.iter().filter(|leaf| leaf.kind == "PUBLISH").count());
-    Ok(Picture {
+    Ok(RingTrafficCounts {
         calls: calls.collect(),
         objects: network.hubs().map(|hub| Ok(hub.status()?.objects)).collect::<Result<_>>()?,
         published: network.hubs().map(published).collect::<Result<_>>()?,
@@ -239,10 +239,11 @@ fn picture(network: &Network<'_>, servers: &Servers) -> Result<Picture> {
 }
 
 /// Waits until several rounds of every hub change nothing.
-fn quiet(network: &Network<'_>, servers: &Servers) -> Result<()> {
+fn quiet(network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
     let rounds = || {
-        let of =
-            |misp: &std::sync::Arc<Misp>| misp.calls().get(&("hub", UNCHANGED.to_owned())).copied().unwrap_or_default();
+        let of = |misp: &std::sync::Arc<MockMispServer>| {
+            misp.calls().get(&("hub", UNCHANGED.to_owned())).copied().unwrap_or_default()
+        };
         servers.all.iter().map(of).collect::<Vec<_>>()
     };
     eventually("a time without changes", ARRIVAL_DEADLINE, || {
@@ -260,7 +261,7 @@ fn quiet(network: &Network<'_>, servers: &Servers) -> Result<()> {
 }
 
 /// Waits until the network is idle, then checks the event counts.
-fn silence(story: &Story, network: &Network<'_>, servers: &Servers) -> Result<()> {
+fn silence(story: &StepReporter, network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
     quiet(network, servers)?;
     let all = HUBS * EVENTS + 1;
     let found = picture(network, servers)?;

@@ -12,8 +12,8 @@ use super::renewal;
 use crate::eventually::eventually;
 use crate::founding;
 use crate::network::Network;
-use crate::process::{Lifetime, Programs, run as run_program};
-use crate::story::Story;
+use crate::process::{DaemonLifetime, Programs, run as run_program};
+use crate::story::StepReporter;
 use crate::topology::{HubSite, Topology};
 use crate::torture::clients::Clients;
 
@@ -33,31 +33,31 @@ const OBJECTS_BESIDE: usize = 20;
 const ACCUSATION: &str = "a peer broke the protocol";
 
 /// A token failure: its keyword for the shim, its description, and its duration (zero if instantaneous).
-struct Fault {
+struct InjectedTokenFault {
     word: &'static str,
     title: &'static str,
     lasts: Duration,
 }
 
-const FAULTS: [Fault; 7] = [
-    Fault { word: "sessions", title: "every session is closed", lasts: Duration::ZERO },
-    Fault { word: "logout", title: "the token is logged out", lasts: Duration::ZERO },
-    Fault { word: "crash", title: "the module crashes its process", lasts: Duration::ZERO },
-    Fault { word: "flip", title: "each signature has a wrong bit", lasts: Duration::from_secs(5) },
-    Fault { word: "fail", title: "every call fails", lasts: Duration::from_secs(10) },
-    Fault { word: "away", title: "the token is pulled out", lasts: Duration::from_secs(20) },
-    Fault { word: "hang", title: "no call returns", lasts: Duration::from_secs(30) },
+const FAULTS: [InjectedTokenFault; 7] = [
+    InjectedTokenFault { word: "sessions", title: "every session is closed", lasts: Duration::ZERO },
+    InjectedTokenFault { word: "logout", title: "the token is logged out", lasts: Duration::ZERO },
+    InjectedTokenFault { word: "crash", title: "the module crashes its process", lasts: Duration::ZERO },
+    InjectedTokenFault { word: "flip", title: "each signature has a wrong bit", lasts: Duration::from_secs(5) },
+    InjectedTokenFault { word: "fail", title: "every call fails", lasts: Duration::from_secs(10) },
+    InjectedTokenFault { word: "away", title: "the token is pulled out", lasts: Duration::from_secs(20) },
+    InjectedTokenFault { word: "hang", title: "no call returns", lasts: Duration::from_secs(30) },
 ];
 
 pub(crate) fn run(directory: &Path, rounds: usize) -> Result<()> {
     let programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
-    let story = Story::new();
+    let story = StepReporter::new();
     println!("A token that fails in seven ways, in a hub that publishes.");
     let founded = founding::found(&story, &programs, &topology, None)?;
     let token = FailingToken::put_before(&topology.hubs[AUSTRIA], &programs)?;
     let mut network = story.step("Start the hubs", || {
-        let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+        let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
         Ok(network)
     })?;
@@ -132,7 +132,7 @@ impl FailingToken {
     }
 
     /// Injects a failure, and returns the time from its end until the hub signs again.
-    fn suffer(&self, fault: &Fault, network: &mut Network<'_>) -> Result<Duration> {
+    fn suffer(&self, fault: &InjectedTokenFault, network: &mut Network<'_>) -> Result<Duration> {
         let peers = network.hub(AUSTRIA).status()?.peers;
         let began = Instant::now();
         // Rename atomically, so that the shim never reads a partial keyword.

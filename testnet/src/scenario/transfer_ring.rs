@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::consortium::{self, BRIDGE, Consortium, DEADLINE, MEMBER};
 use crate::eventually::eventually;
 use crate::process::Programs;
-use crate::story::Story;
+use crate::story::StepReporter;
 use crate::{fixture, withdrawal};
 
 const SIDES: [(&str, [&str; 2]); 3] = [("west", ["AT", "LU"]), ("north", ["FI", "SE"]), ("south", ["ES", "PT"])];
@@ -20,7 +20,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let lay_out = |(name, countries): &(&str, [&str; 2])| consortium::lay_out(directory, name, countries);
     let topologies = SIDES.iter().map(lay_out).collect::<Result<Vec<_>>>()?;
-    let story = Story::new();
+    let story = StepReporter::new();
     println!("Three consortia in a ring of bridges, with a transfer in each direction.");
     let mut sides = story.step("Create three consortia", || {
         let start = |((name, _), topology)| Consortium::start(name, &programs, topology);
@@ -64,7 +64,12 @@ fn links<'s, 'a>(sides: &'s [Consortium<'a>]) -> impl Iterator<Item = (&'s Conso
 }
 
 /// Checks that each link carried only its sender's own objects, that traffic then stops, and that each hub has one copy.
-fn falls_silent(story: &Story, sides: &[Consortium<'_>], uuids: &[String], withdrew: Option<&str>) -> Result<()> {
+fn falls_silent(
+    story: &StepReporter,
+    sides: &[Consortium<'_>],
+    uuids: &[String],
+    withdrew: Option<&str>,
+) -> Result<()> {
     let last_files = || {
         let last_file = |(from, to): (&Consortium<'_>, &Consortium<'_>)| {
             let sent = consortium::outgoing(from.hub(BRIDGE), to.name)?;

@@ -10,14 +10,14 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 use serde_json::{Value, json};
 
-use crate::attachment::{Recording, wait_for_manifest};
-use crate::crash::{self, Promises};
+use crate::attachment::{SparseTestFile, wait_for_manifest};
+use crate::crash::{self, AcknowledgedPublishes};
 use crate::eventually::eventually;
-use crate::founding::{self, Office};
+use crate::founding::{self, TestPkiAdmin};
 use crate::hub::{Hub, PublishOutcome};
 use crate::network::Network;
-use crate::process::{Lifetime, Programs, run as run_program};
-use crate::story::Story;
+use crate::process::{DaemonLifetime, Programs, run as run_program};
+use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::{audit, fixture, release, skip};
 
@@ -34,8 +34,8 @@ const DEADLINE: Duration = Duration::from_secs(120);
 
 /// The publishes that one hub acknowledged.
 #[derive(Default)]
-struct Load {
-    promises: Promises,
+struct UpgradePublishes {
+    promises: AcknowledgedPublishes,
     /// TLP:RED values for the next hub in the ring.
     red: Vec<String>,
 }
@@ -50,11 +50,11 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
         println!("No --from DIRECTORY: the first three hubs are only restarted one by one, with the current programs.");
     }
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
-    let story = Story::new();
+    let story = StepReporter::new();
     // The oldest programs make the files, because the newer ones can read them.
     let oldest = old.first().unwrap_or(&current);
     let consortium = founding::found(&story, oldest, &topology, None)?.consortium;
-    let mut network = Network::start(oldest, &topology, Lifetime::Story)?;
+    let mut network = Network::start(oldest, &topology, DaemonLifetime::Story)?;
     for (n, programs) in old.iter().cycle().take(HUBS).enumerate() {
         if programs.directory() != oldest.directory() {
             replace_programs(&mut network, n, programs)?;
@@ -63,7 +63,7 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
     }
     network.wait_until_connected()?;
 
-    let recording = Recording::write(directory.join("recording.h5"), 2)?;
+    let recording = SparseTestFile::write(directory.join("recording.h5"), 2)?;
     let (loads, attachment) = story.step("Replace each hub's program while all publish", || {
         upgrade_under_load(&story, &mut network, &current, directory, &recording)
     })?;
@@ -78,7 +78,7 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
         })
     })?;
     story.step("The officers raise the wire version", || {
-        raise_wire_version(&story, &mut network, &Office { programs: &current, topology: &topology }, &consortium)
+        raise_wire_version(&story, &mut network, &TestPkiAdmin { programs: &current, topology: &topology }, &consortium)
     })?;
     story.step("Nothing acknowledged is lost", || check(&story, &mut network, &loads))?;
     let until = jiff::Timestamp::now().as_second().unsigned_abs();
@@ -127,12 +127,12 @@ fn replace_programs<'a>(network: &mut Network<'a>, n: usize, programs: &'a Progr
 
 /// Upgrades the hubs under load. The first one upgraded adds an attachment, whose UUID is returned too.
 fn upgrade_under_load<'a>(
-    story: &Story,
+    story: &StepReporter,
     network: &mut Network<'a>,
     current: &'a Programs,
     directory: &Path,
-    recording: &Recording,
-) -> Result<(Vec<Load>, String)> {
+    recording: &SparseTestFile,
+) -> Result<(Vec<UpgradePublishes>, String)> {
     let mut attachment = String::new();
     let done = AtomicBool::new(false);
     let acknowledged = [const { AtomicUsize::new(0) }; HUBS];
@@ -143,7 +143,7 @@ fn upgrade_under_load<'a>(
             Ok(counts.all(|(count, before)| count.load(Ordering::SeqCst) >= before + PUBLISHES_PER_STAGE).then_some(()))
         })
     };
-    let loads = std::thread::scope(|scope| -> Result<Vec<Load>> {
+    let loads = std::thread::scope(|scope| -> Result<Vec<UpgradePublishes>> {
         // The clients keep the old command line throughout, as scripts on other machines would.
         let clients = (0..HUBS).map(|n| {
             let hub = network.hub(n);
@@ -176,8 +176,14 @@ fn upgrade_under_load<'a>(
 }
 
 /// Publishes TLP:GREEN events until `done`; each has a TLP:RED attribute that is delivered to one hub directly.
-fn publish(hub: Hub<'_>, to: &str, directory: &Path, done: &AtomicBool, acknowledged: &AtomicUsize) -> Result<Load> {
-    let mut load = Load::default();
+fn publish(
+    hub: Hub<'_>,
+    to: &str,
+    directory: &Path,
+    done: &AtomicBool,
+    acknowledged: &AtomicUsize,
+) -> Result<UpgradePublishes> {
+    let mut load = UpgradePublishes::default();
     let file = directory.join(format!("load-{}.json", hub.site.country));
     for attempt in (0..ATTEMPTS_MAX).take_while(|_| !done.load(Ordering::SeqCst)) {
         let name = format!("upgrade {} {attempt}", hub.site.country);
@@ -201,7 +207,12 @@ fn publish(hub: Hub<'_>, to: &str, directory: &Path, done: &AtomicBool, acknowle
     Ok(load)
 }
 
-fn raise_wire_version(story: &Story, network: &mut Network<'_>, office: &Office<'_>, consortium: &str) -> Result<()> {
+fn raise_wire_version(
+    story: &StepReporter,
+    network: &mut Network<'_>,
+    office: &TestPkiAdmin<'_>,
+    consortium: &str,
+) -> Result<()> {
     let before = wire_versions(network.hub(0))?;
     ensure!(before["not_ready"] == json!([]), "some hubs are not ready: {before}");
     let body = office.topology.root.join("roster-2.body.cbor");
@@ -218,12 +229,12 @@ fn raise_wire_version(story: &Story, network: &mut Network<'_>, office: &Office<
     network.wait_until_connected()?;
     let objects = network.hub(0).publish(&fixture::write_small(&office.topology.root, "raised")?.1, &[])?.objects;
     network.wait_until_equal()?;
-    crash::check_promises(network, 0, &Promises { objects, unanswered: 0 })?;
+    crash::check_promises(network, 0, &AcknowledgedPublishes { objects, unanswered: 0 })?;
     story.say(&format!("From {} to {} at every hub; objects go on arriving.", before["in_force"], before["supported"]));
     Ok(())
 }
 
-fn check(story: &Story, network: &mut Network<'_>, loads: &[Load]) -> Result<()> {
+fn check(story: &StepReporter, network: &mut Network<'_>, loads: &[UpgradePublishes]) -> Result<()> {
     for (n, load) in loads.iter().enumerate() {
         crash::check_promises(network, n, &load.promises)?;
         let recipient = (n + 1) % HUBS;

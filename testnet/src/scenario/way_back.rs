@@ -13,7 +13,7 @@ use crate::topology::Topology;
 const DEADLINE: Duration = Duration::from_secs(120);
 
 /// The result of recovering from a fork.
-pub(super) struct Back {
+pub(super) struct ForkRecoveryResult {
     pub(super) origin: String,
     /// Time since the request.
     pub(super) took: Duration,
@@ -27,7 +27,7 @@ pub(super) fn by_next_generation(
     consortium: &str,
     victim: usize,
     generation: u64,
-) -> Result<Back> {
+) -> Result<ForkRecoveryResult> {
     let began = Instant::now();
     let request = topology.root.join(format!("generation-{generation}.request"));
     network.hub(victim).next_generation(&request)?;
@@ -40,5 +40,5 @@ pub(super) fn by_next_generation(
         ensure!(status.origin == origin && status.gate == "open", "it writes {}, gate {}", status.origin, status.gate);
         Ok(Some(()))
     })?;
-    Ok(Back { origin, took: began.elapsed() })
+    Ok(ForkRecoveryResult { origin, took: began.elapsed() })
 }

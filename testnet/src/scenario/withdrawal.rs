@@ -14,8 +14,8 @@ use crate::hub::{Hub, NOT_FOUND};
 use crate::misp::client::Client;
 use crate::network::Network;
 use crate::preload::ShiftedClock;
-use crate::process::{Lifetime, Programs};
-use crate::story::Story;
+use crate::process::{DaemonLifetime, Programs};
+use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::withdrawal::{confirm, print_receipts, wait_for_receipts, withdraw};
 use crate::{audit, disk, fixture, founding};
@@ -41,16 +41,16 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     // Without a C compiler, fall back to the real clock.
     programs.clock = ShiftedClock::early_in_a_slot(directory).ok();
-    let story = Story::new();
+    let story = StepReporter::new();
     println!("Personal data is withdrawn from three hubs; one is away, and two are restored from older backups.");
     let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
-    let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+    let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
     let client = |hub| Client::with(&hub, "analyst", "--kind person --cleared");
     let clients = network.hubs().map(client).collect::<Result<_>>()?;
     let uuid = fixture::small(CANARY).0;
     let held = fixture::small("evidence").0;
-    let mut run = Run { network, clients, runtime: Runtime::new()?, directory, consortium, uuid, held };
+    let mut run = WithdrawalScenario { network, clients, runtime: Runtime::new()?, directory, consortium, uuid, held };
     story.step("Every hub serves the event, and makes a backup", || run.publish())?;
     story.step("Austria withdraws it while Luxembourg is away", || run.withdraw())?;
     story
@@ -62,7 +62,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     run.network.stop_all()
 }
 
-struct Run<'a> {
+struct WithdrawalScenario<'a> {
     network: Network<'a>,
     clients: Vec<Client>,
     runtime: Runtime,
@@ -74,7 +74,7 @@ struct Run<'a> {
     held: String,
 }
 
-impl Run<'_> {
+impl WithdrawalScenario<'_> {
     fn publish(&mut self) -> Result<()> {
         let (_, mut event) = fixture::small(CANARY);
         let attribute =

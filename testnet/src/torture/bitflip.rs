@@ -8,16 +8,16 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde::{Deserialize, Serialize};
 
-use super::clients::{Clients, Heard, Promise};
+use super::clients::{AcknowledgedObject, ClientObservations, Clients};
 use super::journal::Journal;
-use super::replica::{self, Replica, Sight};
-use super::subject::Subject;
+use super::replica::{self, ObjectCheckResult, Replica};
+use super::subject::HubUnderTest;
 use super::{Plan, dice, network_kill, rot};
 use crate::eventually::eventually;
 use crate::network::Network;
-use crate::process::Lifetime;
+use crate::process::DaemonLifetime;
 use crate::sim::SeededRandom;
-use crate::story::Story;
+use crate::story::StepReporter;
 
 /// The hub whose database is corrupted, and a peer whose objects it stores.
 const VICTIM: usize = 0;
@@ -37,9 +37,9 @@ struct Round {
     /// File and offset of each corrupted byte.
     flips: Vec<String>,
     /// Published by the hub itself, and by its neighbour.
-    own: Heard,
-    received: Heard,
-    unrepaired: Unrepaired,
+    own: ClientObservations,
+    received: ClientObservations,
+    unrepaired: PreRepairBehaviour,
     /// Bytes corrected from checksums.
     corrected: usize,
     /// Column families that lost rows.
@@ -55,7 +55,7 @@ struct Round {
 
 /// How the hub behaved before the repair.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-struct Unrepaired {
+struct PreRepairBehaviour {
     started: bool,
     /// Objects served correctly, and objects for which the hub returned an error.
     right: usize,
@@ -64,14 +64,14 @@ struct Unrepaired {
 
 /// Whether any lost data can be recovered only from a backup.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Lost {
+enum BackupOnlyLoss {
     Nothing,
     Something,
 }
 
 pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
-    let story = Story::new();
-    let subject = Subject::prepare(&story, plan.directory)?;
+    let story = StepReporter::new();
+    let subject = HubUnderTest::prepare(&story, plan.directory)?;
     let mut journal = Journal::<Round>::open(&plan.directory.join("bitflip.jsonl"), plan.seed)?;
     let home = plan.directory.join("bitflip");
     if journal.rounds().is_empty() && home.exists() {
@@ -80,16 +80,16 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     for site in &subject.topology.hubs {
         let folder = home.join(&site.country);
         if !folder.exists() {
-            subject.be_born_in(site, &folder)?;
+            subject.copy_initial_data(site, &folder)?;
         }
-        subject.live_in(site, &folder)?;
+        subject.link_data_directory(site, &folder)?;
     }
     if !journal.rounds().is_empty() {
         // The interrupted round may have left its damage.
         subject.hub().repair()?;
     }
-    let network = Network::start(&subject.programs, &subject.topology, Lifetime::Story)?;
-    let mut stage = Stage { subject: &subject, network, replica: Replica::new(), backups: home.join("backups") };
+    let network = Network::start(&subject.programs, &subject.topology, DaemonLifetime::Story)?;
+    let mut stage = BitflipTest { subject: &subject, network, replica: Replica::new(), backups: home.join("backups") };
     stage.network.wait_until_connected()?;
     story.step(&format!("Change {FLIPS} bytes {} times (seed {})", plan.rounds, plan.seed), || {
         for number in journal.rounds().len() + 1..=plan.rounds {
@@ -109,19 +109,19 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     Ok(())
 }
 
-struct Stage<'a> {
-    subject: &'a Subject,
+struct BitflipTest<'a> {
+    subject: &'a HubUnderTest,
     network: Network<'a>,
     replica: Replica,
     backups: PathBuf,
 }
 
-impl Stage<'_> {
+impl BitflipTest<'_> {
     fn one_round(&mut self, before: &[Round], number: usize, random: &mut SeededRandom) -> Result<Round> {
         let own = self.publish(VICTIM, &format!("bitflip {number}"), OBJECTS)?;
         let received = self.publish(NEIGHBOUR, &format!("bitflip {number} elsewhere"), OBJECTS)?;
         let earlier = before.iter().flat_map(|round| [&round.own, &round.received]);
-        let promises: Vec<Promise> =
+        let promises: Vec<AcknowledgedObject> =
             earlier.chain([&own, &received]).flat_map(|heard| heard.promises.iter().cloned()).collect();
         self.network.wait_until_equal()?;
         self.shows_all(&promises)?;
@@ -134,18 +134,23 @@ impl Stage<'_> {
     }
 
     /// Starts the hub on the damaged database, repairs it, and checks that it recovers and signs again.
-    fn survive(&mut self, mut own: Heard, promises: &[Promise], number: usize) -> Result<Round> {
+    fn survive(
+        &mut self,
+        mut own: ClientObservations,
+        promises: &[AcknowledgedObject],
+        number: usize,
+    ) -> Result<Round> {
         let unrepaired = self.start_unrepaired(promises)?;
         let fsck = self.subject.hub().repair()?;
         let repaired = fsck.repair.context("the output has no repair report")?;
         let began = Instant::now();
-        let restored = self.come_back(promises)? == Lost::Something;
+        let restored = self.come_back(promises)? == BackupOnlyLoss::Something;
         let back_ms = u64::try_from(began.elapsed().as_millis())?;
         if restored {
             self.network.stop(VICTIM)?;
             std::fs::remove_dir_all(self.subject.site().data().join("db"))?;
             self.subject.hub().restore(&self.backups)?;
-            ensure!(self.come_back(promises)? == Lost::Nothing, "something is missing after the restore");
+            ensure!(self.come_back(promises)? == BackupOnlyLoss::Nothing, "something is missing after the restore");
         }
         own.add(self.publish(VICTIM, &format!("bitflip {number} again"), 1)?);
         self.subject.keeps(&mut self.replica, &own, u64::MAX)?;
@@ -156,7 +161,7 @@ impl Stage<'_> {
         Ok(Round {
             flips: Vec::new(),
             own,
-            received: Heard::default(),
+            received: ClientObservations::default(),
             unrepaired,
             corrected: repaired.corrected.len(),
             dropped: repaired.dropped,
@@ -168,7 +173,7 @@ impl Stage<'_> {
     }
 
     /// Starts the hub and waits until its peers have given back what they have.
-    fn come_back(&mut self, promises: &[Promise]) -> Result<Lost> {
+    fn come_back(&mut self, promises: &[AcknowledgedObject]) -> Result<BackupOnlyLoss> {
         self.network.restart(VICTIM)?;
         self.network.wait_until_connected()?;
         self.network.wait_until_equal()?;
@@ -179,11 +184,11 @@ impl Stage<'_> {
             if let Some(finding) = findings.iter().find(|finding| !finding.backup_only) {
                 bail!("{finding}");
             }
-            Ok(Some(if findings.is_empty() { Lost::Nothing } else { Lost::Something }))
+            Ok(Some(if findings.is_empty() { BackupOnlyLoss::Nothing } else { BackupOnlyLoss::Something }))
         })
     }
 
-    fn publish(&self, hub: usize, name: &str, objects: usize) -> Result<Heard> {
+    fn publish(&self, hub: usize, name: &str, objects: usize) -> Result<ClientObservations> {
         let runtime = self.subject.runtime.handle();
         let clients = Clients::start(runtime, &self.subject.topology.hubs[hub], name, Box::new(|| 0));
         let reached = clients.wait("acknowledgements", PUBLISH_DEADLINE, |heard| heard.promises.len() >= objects);
@@ -192,22 +197,22 @@ impl Stage<'_> {
     }
 
     /// Starts the hub without a repair. It must serve no wrong data, or exit with a hint.
-    fn start_unrepaired(&mut self, promises: &[Promise]) -> Result<Unrepaired> {
+    fn start_unrepaired(&mut self, promises: &[AcknowledgedObject]) -> Result<PreRepairBehaviour> {
         let log = self.subject.site().log();
         let log_before = usize::try_from(log.metadata()?.len())?;
         if !self.network.try_restart(VICTIM)? {
             let log = std::fs::read(log)?;
             let news = String::from_utf8_lossy(log.get(log_before..).unwrap_or_default());
             ensure!(news.contains(ADVICE), "the hub did not start and does not say what to do:\n{news}");
-            return Ok(Unrepaired::default());
+            return Ok(PreRepairBehaviour::default());
         }
-        let mut seen = Unrepaired { started: true, ..Unrepaired::default() };
+        let mut seen = PreRepairBehaviour { started: true, ..PreRepairBehaviour::default() };
         self.subject.ask(async |client| {
             for promise in promises {
                 match replica::look_for(client, promise).await? {
-                    Sight::Right => seen.right += 1,
-                    Sight::Refused(_) | Sight::Unproven => seen.refused += 1,
-                    Sight::Wrong(shown) => bail!("a wrong answer for object {}: {shown}", promise.uuid),
+                    ObjectCheckResult::Right => seen.right += 1,
+                    ObjectCheckResult::Refused(_) | ObjectCheckResult::Unproven => seen.refused += 1,
+                    ObjectCheckResult::Wrong(shown) => bail!("a wrong answer for object {}: {shown}", promise.uuid),
                 }
             }
             Ok(())
@@ -217,14 +222,14 @@ impl Stage<'_> {
     }
 
     /// Waits until every acknowledged object is served. Fails at once on wrong content.
-    fn shows_all(&self, promises: &[Promise]) -> Result<()> {
-        let mut left: Vec<&Promise> = promises.iter().collect();
+    fn shows_all(&self, promises: &[AcknowledgedObject]) -> Result<()> {
+        let mut left: Vec<&AcknowledgedObject> = promises.iter().collect();
         eventually("every acknowledged object", BACK_DEADLINE, || {
             self.subject.ask(async |client| {
                 while let Some(promise) = left.last() {
                     match replica::look_for(client, promise).await? {
-                        Sight::Right => drop(left.pop()),
-                        Sight::Wrong(shown) => {
+                        ObjectCheckResult::Right => drop(left.pop()),
+                        ObjectCheckResult::Wrong(shown) => {
                             return Ok(Some(Err(anyhow!("a wrong answer for object {}: {shown}", promise.uuid))));
                         }
                         other => bail!("{} objects are missing; {} is shown as {other:?}", left.len(), promise.uuid),
@@ -239,7 +244,7 @@ impl Stage<'_> {
 impl fmt::Display for Round {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.unrepaired {
-            Unrepaired { started: true, right, refused } => {
+            PreRepairBehaviour { started: true, right, refused } => {
                 write!(f, "started, {right} objects right, {refused} refused")?
             }
             _ => f.write_str("did not start and said why")?,
@@ -258,7 +263,7 @@ impl fmt::Display for Round {
     }
 }
 
-fn summary(rounds: &[Round], heads: usize, story: &Story) -> String {
+fn summary(rounds: &[Round], heads: usize, story: &StepReporter) -> String {
     let sum = |count: fn(&Round) -> usize| rounds.iter().map(count).sum::<usize>();
     format!(
         "{} rounds of {FLIPS} changed bytes: the hub started unrepaired {} times, served {} objects correctly, failed on {} \

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
-use crate::answers::{Log, Published};
-use crate::control::{Control, Refusal};
+use crate::answers::{Log, PublishOutput};
+use crate::control::{ControlConnection, HubErrorResponse};
 use crate::fixture;
 use crate::topology::HubSite;
 
@@ -23,20 +23,20 @@ const REFUSED_PAUSE: Duration = Duration::from_millis(20);
 
 /// The responses that the clients received.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Heard {
+pub(crate) struct ClientObservations {
     /// Acknowledged objects.
-    pub(crate) promises: Vec<Promise>,
+    pub(crate) promises: Vec<AcknowledgedObject>,
     /// Signed heads as the hub showed them.
     pub(crate) heads: Vec<SeenHead>,
     /// Number of rejected publishes.
     pub(crate) refused: usize,
     /// The last error response.
-    pub(crate) refusal: Option<Refusal>,
+    pub(crate) refusal: Option<HubErrorResponse>,
     /// Calls without a response.
     pub(crate) unanswered: usize,
 }
 
-impl Heard {
+impl ClientObservations {
     pub(crate) fn add(&mut self, later: Self) {
         self.promises.extend(later.promises);
         self.heads.extend(later.heads);
@@ -48,19 +48,19 @@ impl Heard {
 
 /// An acknowledged object, which must never be lost.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Promise {
+pub(crate) struct AcknowledgedObject {
     /// Test clock reading when the response arrived.
     pub(crate) moment: u64,
     pub(crate) uuid: String,
     pub(crate) version: u64,
     /// The observable in it.
     pub(crate) value: String,
-    pub(crate) leaves: Vec<PromisedLeaf>,
+    pub(crate) leaves: Vec<AcknowledgedLeaf>,
 }
 
 /// A leaf that a response names; without an index it is durable and not yet in the tree.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct PromisedLeaf {
+pub(crate) struct AcknowledgedLeaf {
     pub(crate) index: Option<u64>,
     pub(crate) hash: Option<String>,
 }
@@ -78,12 +78,12 @@ pub(crate) struct SeenHead {
 pub(crate) type Clock = Box<dyn Fn() -> u64 + Send + Sync>;
 
 pub(crate) struct Clients {
-    shared: Arc<Shared>,
+    shared: Arc<SharedClientState>,
     tasks: Vec<JoinHandle<()>>,
 }
 
-struct Shared {
-    heard: Mutex<Heard>,
+struct SharedClientState {
+    heard: Mutex<ClientObservations>,
     news: Condvar,
     over: AtomicBool,
     clock: Clock,
@@ -92,8 +92,12 @@ struct Shared {
 impl Clients {
     /// Lets clients publish at a running hub. Objects are named after `name`, which must be new.
     pub(crate) fn start(runtime: &Handle, site: &HubSite, name: &str, clock: Clock) -> Self {
-        let shared =
-            Arc::new(Shared { heard: Mutex::default(), news: Condvar::new(), over: AtomicBool::new(false), clock });
+        let shared = Arc::new(SharedClientState {
+            heard: Mutex::default(),
+            news: Condvar::new(),
+            over: AtomicBool::new(false),
+            clock,
+        });
         let tasks = (0..CLIENTS)
             .map(|client| {
                 let site = site.clone();
@@ -108,7 +112,12 @@ impl Clients {
     }
 
     /// Waits until the predicate holds. Wakes without polling, so that the caller can time a fault precisely.
-    pub(crate) fn wait(&self, what: &str, deadline: Duration, heard: impl Fn(&Heard) -> bool) -> Result<()> {
+    pub(crate) fn wait(
+        &self,
+        what: &str,
+        deadline: Duration,
+        heard: impl Fn(&ClientObservations) -> bool,
+    ) -> Result<()> {
         let end = Instant::now() + deadline;
         let mut state = self.shared.heard();
         while !heard(&state) {
@@ -126,7 +135,7 @@ impl Clients {
     }
 
     /// Waits for the calls in flight, and returns the recorded responses.
-    pub(crate) fn end(self, runtime: &Handle) -> Result<Heard> {
+    pub(crate) fn end(self, runtime: &Handle) -> Result<ClientObservations> {
         self.shared.over.store(true, Ordering::SeqCst);
         for task in self.tasks {
             runtime.block_on(task).context("a client failed")?;
@@ -135,13 +144,13 @@ impl Clients {
     }
 }
 
-impl Shared {
-    fn heard(&self) -> MutexGuard<'_, Heard> {
+impl SharedClientState {
+    fn heard(&self) -> MutexGuard<'_, ClientObservations> {
         self.heard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn publish(&self, site: &HubSite, name: &str, lane: &str) {
-        let Ok(mut client) = Control::connect(site).await else { return };
+        let Ok(mut client) = ControlConnection::connect(site).await else { return };
         let target = format!("/v1/publish?lane={lane}");
         for number in 0u32.. {
             if self.over.load(Ordering::SeqCst) {
@@ -149,10 +158,10 @@ impl Shared {
             }
             let (uuid, event) = fixture::small(&format!("{name} object {number}"));
             let value = event.pointer("/Event/Attribute/0/value").and_then(|value| value.as_str()).unwrap_or_default();
-            let published = client.post::<Published>(&target, event.to_string().into_bytes());
+            let published = client.post::<PublishOutput>(&target, event.to_string().into_bytes());
             match tokio::time::timeout(ANSWER_DEADLINE, published).await {
                 Ok(Ok(published)) => self.promised(&uuid, value, &published),
-                Ok(Err(error)) => match error.downcast::<Refusal>() {
+                Ok(Err(error)) => match error.downcast::<HubErrorResponse>() {
                     Ok(refusal) => {
                         self.refused(refusal);
                         tokio::time::sleep(REFUSED_PAUSE).await;
@@ -168,24 +177,24 @@ impl Shared {
         }
     }
 
-    fn promised(&self, uuid: &str, value: &str, published: &Published) {
+    fn promised(&self, uuid: &str, value: &str, published: &PublishOutput) {
         let moment = (self.clock)();
         let objects = published.objects.iter().filter(|object| object.release.is_some());
-        let promises = objects.map(|object| Promise {
+        let promises = objects.map(|object| AcknowledgedObject {
             moment,
             uuid: uuid.to_owned(),
             version: object.version,
             value: value.to_owned(),
             leaves: object
                 .leaves()
-                .map(|leaf| PromisedLeaf { index: leaf.index, hash: leaf.leaf_hash.clone() })
+                .map(|leaf| AcknowledgedLeaf { index: leaf.index, hash: leaf.leaf_hash.clone() })
                 .collect(),
         });
         self.heard().promises.extend(promises);
         self.news.notify_all();
     }
 
-    fn refused(&self, refusal: Refusal) {
+    fn refused(&self, refusal: HubErrorResponse) {
         let mut heard = self.heard();
         heard.refused += 1;
         heard.refusal = Some(refusal);

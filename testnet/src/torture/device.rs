@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 
 use super::write_log;
 use crate::eventually::eventually;
-use crate::process::{Daemon, mortal_command, run};
+use crate::process::{Daemon, command_killed_with_parent, run};
 
 /// How long a file system may stay busy after its last user is gone.
 const UNMOUNT_DEADLINE: Duration = Duration::from_secs(60);
@@ -30,11 +30,11 @@ pub(super) fn make_file_system(image: &Path, bytes: u64) -> Result<()> {
 }
 
 /// A mounted file system. Dropping it unmounts.
-pub(super) struct Mounted {
+pub(super) struct MountedImage {
     directory: PathBuf,
 }
 
-impl Mounted {
+impl MountedImage {
     pub(super) fn new(image: &Path, directory: &Path) -> Result<Self> {
         std::fs::create_dir_all(directory)?;
         // An interrupted run may have left a mount behind.
@@ -52,7 +52,7 @@ impl Mounted {
     }
 }
 
-impl Drop for Mounted {
+impl Drop for MountedImage {
     fn drop(&mut self) {
         // Best-effort cleanup; the next run tries again.
         let _ = Command::new("umount").arg("--lazy").arg(&self.directory).stderr(Stdio::null()).status();
@@ -72,7 +72,7 @@ fn is_mounted(directory: &Path) -> bool {
 /// A disk behind a daemon that writes down every write and flush, in the format of the kernel's dm-log-writes.
 pub(super) struct Recorder {
     // Fields are dropped in this order: the file system goes before the disk under it.
-    mounted: Mounted,
+    mounted: MountedImage,
     daemon: Daemon,
     log: PathBuf,
 }
@@ -86,7 +86,7 @@ impl Recorder {
         // What counts is the order of writes, not that this recording itself survives a power cut.
         let file =
             |name, path: &Path| format!("driver=file,node-name={name},cache.no-flush=on,filename={}", path.display());
-        let mut command = mortal_command(Path::new(RECORDER));
+        let mut command = command_killed_with_parent(Path::new(RECORDER));
         command.args(["--blockdev", &file("disk", disk), "--blockdev", &file("log", log), "--blockdev"]);
         command.args(["driver=blklogwrites,node-name=recorded,file=disk,log=log,log-sector-size=512", "--export"]);
         command.arg(format!("type=fuse,id=export,node-name=recorded,writable=on,mountpoint={}", export.display()));
@@ -95,7 +95,7 @@ impl Recorder {
         eventually("the recorded disk to appear", EXPORT_DEADLINE, || {
             Ok((export.metadata()?.len() == bytes).then_some(()))
         })?;
-        let mounted = Mounted::new(&export, directory)?;
+        let mounted = MountedImage::new(&export, directory)?;
         Ok(Self { mounted, daemon, log: log.to_owned() })
     }
 

@@ -7,14 +7,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 
-use super::clients::Heard;
+use super::clients::ClientObservations;
 use super::journal::Journal;
 use super::replica::Replica;
-use super::subject::Subject;
+use super::subject::HubUnderTest;
 use super::{Plan, dice};
 use crate::preload;
 use crate::sim::SeededRandom;
-use crate::story::Story;
+use crate::story::StepReporter;
 
 /// Source of the `LD_PRELOAD` library that injects the errors.
 const SHIM: &str = include_str!("../../shim/failing_disk.c");
@@ -34,7 +34,7 @@ const BROKEN_PERIOD: Duration = Duration::from_secs(3);
 const CAUSE: &str = "Input/output error";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum Outcome {
+enum DiskFailureOutcome {
     /// No client saw an error.
     Unnoticed,
     /// The hub rejected publishes, then recovered by itself.
@@ -47,8 +47,8 @@ enum Outcome {
 
 #[derive(Serialize, Deserialize)]
 struct Round {
-    faults: Faults,
-    outcome: Outcome,
+    faults: DiskFaultPlan,
+    outcome: DiskFailureOutcome,
     /// The last refusal.
     said: Option<String>,
     promises: usize,
@@ -56,8 +56,8 @@ struct Round {
 
 /// Lets the hub's disk fail at seeded moments.
 pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
-    let story = Story::new();
-    let mut subject = Subject::prepare(&story, plan.directory)?;
+    let story = StepReporter::new();
+    let mut subject = HubUnderTest::prepare(&story, plan.directory)?;
     let shim = preload::build(plan.directory, "failing_disk", SHIM)?;
     let mut journal = Journal::<Round>::open(&plan.directory.join("fsync.jsonl"), plan.seed)?;
     let home = plan.directory.join("fsync");
@@ -65,13 +65,13 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
         std::fs::remove_dir_all(&home)?;
     }
     if !home.exists() {
-        subject.be_born_in(subject.site(), &home)?;
+        subject.copy_initial_data(subject.site(), &home)?;
     }
-    subject.live_in(subject.site(), &home)?;
+    subject.link_data_directory(subject.site(), &home)?;
     let mut replica = Replica::new();
     story.step(&format!("Let the disk fail {} times (seed {})", plan.rounds, plan.seed), || {
         for number in journal.rounds().len() + 1..=plan.rounds {
-            let faults = Faults::draw(&mut dice(plan.seed, number));
+            let faults = DiskFaultPlan::draw(&mut dice(plan.seed, number));
             let round = one_round(&mut subject, &mut replica, &shim, &home, number, &faults);
             journal.add(round.with_context(|| format!("round {number}, {faults:?}"))?)?;
         }
@@ -83,10 +83,10 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
         "{} disks failed: the hub went on by itself {} times, refused publishes on a disk that stayed broken {} times, ended \
          with the reason {} times, and {} times nobody noticed; {} objects acknowledged, none lost; {:.0} s.",
         rounds.len(),
-        count(Outcome::Recovered),
-        count(Outcome::Refused),
-        count(Outcome::Ended),
-        count(Outcome::Unnoticed),
+        count(DiskFailureOutcome::Recovered),
+        count(DiskFailureOutcome::Refused),
+        count(DiskFailureOutcome::Ended),
+        count(DiskFailureOutcome::Unnoticed),
         rounds.iter().map(|round| round.promises).sum::<usize>(),
         story.seconds()
     ));
@@ -94,13 +94,13 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Faults {
+struct DiskFaultPlan {
     call: String,
     after: u64,
     times: u64,
 }
 
-impl Faults {
+impl DiskFaultPlan {
     fn draw(random: &mut SeededRandom) -> Self {
         Self {
             call: if random.chance(700) { "sync" } else { "write" }.to_owned(),
@@ -111,12 +111,12 @@ impl Faults {
 }
 
 fn one_round(
-    subject: &mut Subject,
+    subject: &mut HubUnderTest,
     replica: &mut Replica,
     shim: &Path,
     home: &Path,
     number: usize,
-    faults: &Faults,
+    faults: &DiskFaultPlan,
 ) -> Result<Round> {
     let log_before = subject.site().log().metadata().map_or(0, |log| log.len());
     let after = faults.after.to_string();
@@ -130,11 +130,11 @@ fn one_round(
     ])?;
     let (outcome, heard) = match subject.answers_or_ends(|_| true)? {
         true => publish(subject, number, faults)?,
-        false => (Outcome::Ended, Heard::default()),
+        false => (DiskFailureOutcome::Ended, ClientObservations::default()),
     };
     subject.kill()?;
     let said = heard.refusal.as_ref().map(ToString::to_string);
-    if outcome != Outcome::Unnoticed {
+    if outcome != DiskFailureOutcome::Unnoticed {
         let log = std::fs::read(subject.site().log())?;
         let news = String::from_utf8_lossy(log.get(usize::try_from(log_before)?..).unwrap_or_default());
         ensure!(news.contains(CAUSE), "the log file does not say what is wrong; the hub said {said:?}");
@@ -146,7 +146,11 @@ fn one_round(
 }
 
 /// Publishes until the hub refuses, and then until it works again, which it has to unless the disk stays broken.
-fn publish(subject: &mut Subject, number: usize, faults: &Faults) -> Result<(Outcome, Heard)> {
+fn publish(
+    subject: &mut HubUnderTest,
+    number: usize,
+    faults: &DiskFaultPlan,
+) -> Result<(DiskFailureOutcome, ClientObservations)> {
     let name = format!("fsync {number}");
     let clients = subject.clients(&name, Box::new(|| 0));
     let noticed =
@@ -154,14 +158,14 @@ fn publish(subject: &mut Subject, number: usize, faults: &Faults) -> Result<(Out
     let mut heard = clients.end(subject.runtime.handle())?;
     if heard.refused == 0 && subject.ended()?.is_none() {
         noticed.context("the hub neither answers nor refuses")?;
-        return Ok((Outcome::Unnoticed, heard));
+        return Ok((DiskFailureOutcome::Unnoticed, heard));
     }
     let is_broken = faults.times == FOR_EVER;
     let deadline = if is_broken { BROKEN_PERIOD } else { RECOVERY_DEADLINE };
     let outcome = match subject.recovers(&name, &mut heard, deadline) {
-        Ok(true) => Outcome::Recovered,
-        Ok(false) => Outcome::Ended,
-        Err(_) if is_broken => Outcome::Refused,
+        Ok(true) => DiskFailureOutcome::Recovered,
+        Ok(false) => DiskFailureOutcome::Ended,
+        Err(_) if is_broken => DiskFailureOutcome::Refused,
         Err(error) => return Err(error),
     };
     Ok((outcome, heard))

@@ -9,15 +9,15 @@ use anyhow::{Context, Result, ensure};
 use rustix::fs::statvfs;
 use serde::{Deserialize, Serialize};
 
-use super::clients::{Heard, Promise};
-use super::device::{self, Mounted};
+use super::clients::{AcknowledgedObject, ClientObservations};
+use super::device::{self, MountedImage};
 use super::journal::Journal;
 use super::replica::{self, Replica};
-use super::subject::Subject;
+use super::subject::HubUnderTest;
 use super::{Plan, dice, needs};
 use crate::answers::Log;
 use crate::sim::SeededRandom;
-use crate::story::Story;
+use crate::story::StepReporter;
 
 /// The hub's disk: the 64 MiB that it keeps free, and room for what it writes.
 const DISK_BYTES: u64 = 256 << 20;
@@ -50,8 +50,8 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     if !needs::met("full", &device::TOOLS)? {
         return Ok(());
     }
-    let story = Story::new();
-    let mut subject = Subject::prepare(&story, plan.directory)?;
+    let story = StepReporter::new();
+    let mut subject = HubUnderTest::prepare(&story, plan.directory)?;
     let mut journal = Journal::<Round>::open(&plan.directory.join("full.jsonl"), plan.seed)?;
     let image = plan.directory.join("full.img");
     let home = plan.directory.join("full");
@@ -59,12 +59,12 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     if is_new {
         device::make_file_system(&image, DISK_BYTES)?;
     }
-    let mounted = Mounted::new(&image, &home)?;
+    let mounted = MountedImage::new(&image, &home)?;
     let data = home.join("data");
     if is_new {
-        subject.be_born_in(subject.site(), &data)?;
+        subject.copy_initial_data(subject.site(), &data)?;
     }
-    subject.live_in(subject.site(), &data)?;
+    subject.link_data_directory(subject.site(), &data)?;
     let mut replica = Replica::new();
     story.step(&format!("Fill the disk {} times (seed {})", plan.rounds, plan.seed), || {
         for number in journal.rounds().len() + 1..=plan.rounds {
@@ -80,7 +80,7 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
 }
 
 fn one_round(
-    subject: &mut Subject,
+    subject: &mut HubUnderTest,
     replica: &mut Replica,
     ballast: &Ballast,
     number: usize,
@@ -120,11 +120,12 @@ fn one_round(
 }
 
 /// Checks that every signed object is served. Queued objects are served only once they are signed.
-fn shows_all(subject: &Subject, heard: &Heard) -> Result<()> {
+fn shows_all(subject: &HubUnderTest, heard: &ClientObservations) -> Result<()> {
     subject.ask(async |client| {
         let signed = client.get::<Log>("/v1/log?limit=0").await?.signed_size();
-        let is_signed =
-            |promise: &&Promise| promise.leaves.iter().all(|leaf| leaf.index.is_some() && leaf.index < signed);
+        let is_signed = |promise: &&AcknowledgedObject| {
+            promise.leaves.iter().all(|leaf| leaf.index.is_some() && leaf.index < signed)
+        };
         for promise in heard.promises.iter().filter(is_signed) {
             replica::object_is_there(client, promise).await?;
         }
@@ -132,7 +133,7 @@ fn shows_all(subject: &Subject, heard: &Heard) -> Result<()> {
     })
 }
 
-fn summary(rounds: &[Round], story: &Story) -> String {
+fn summary(rounds: &[Round], story: &StepReporter) -> String {
     format!(
         "{} full disks, {} of them to the last byte: {} objects acknowledged, none lost, all shown meanwhile; {} publishes \
          refused by name; the hub published again by itself {:.1} s after there was room, at worst; {:.0} s.",

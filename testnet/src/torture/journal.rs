@@ -15,7 +15,7 @@ pub(crate) struct Journal<R> {
 
 /// The first line.
 #[derive(Serialize, Deserialize)]
-struct Title {
+struct RoundJournalHeader {
     seed: u64,
 }
 
@@ -27,7 +27,7 @@ impl<R: Serialize + DeserializeOwned> Journal<R> {
         // An interrupted run may have left half a line.
         let whole = text.rfind('\n').map_or(0, |end| end + 1);
         let mut lines = text[..whole].lines();
-        let title: Option<Title> = lines.next().map(serde_json::from_str).transpose()?;
+        let title: Option<RoundJournalHeader> = lines.next().map(serde_json::from_str).transpose()?;
         if let Some(title) = title.as_ref().filter(|title| title.seed != seed) {
             bail!("`{name}` belongs to seed {}\nhint: --seed {0}, or another --dir", title.seed);
         }
@@ -39,7 +39,7 @@ impl<R: Serialize + DeserializeOwned> Journal<R> {
         file.seek(SeekFrom::End(0))?;
         let mut journal = Self { file, rounds };
         if title.is_none() {
-            journal.write(&Title { seed })?;
+            journal.write(&RoundJournalHeader { seed })?;
         }
         Ok(journal)
     }

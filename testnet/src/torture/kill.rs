@@ -6,14 +6,14 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
-use super::clients::Heard;
+use super::clients::ClientObservations;
 use super::journal::Journal;
 use super::replica::Replica;
-use super::subject::Subject;
+use super::subject::HubUnderTest;
 use super::{Plan, dice};
 use crate::audit;
 use crate::sim::SeededRandom;
-use crate::story::Story;
+use crate::story::StepReporter;
 
 /// Most acknowledgements before the kill.
 const ACKNOWLEDGED_MAX: u64 = 24;
@@ -29,7 +29,7 @@ const REPORTED: usize = 50;
 
 /// When a hub is killed.
 #[derive(Clone, Copy, Debug)]
-struct Moment {
+struct KillTiming {
     /// Acknowledgements to wait for.
     acknowledged: usize,
     /// Further delay before the kill.
@@ -40,24 +40,24 @@ struct Moment {
 
 #[derive(Serialize, Deserialize)]
 struct Round {
-    heard: Heard,
+    heard: ClientObservations,
     restart_ms: u64,
     killed_twice: bool,
 }
 
 /// Kills one hub over and over.
 pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
-    let story = Story::new();
-    let mut subject = Subject::prepare(&story, plan.directory)?;
+    let story = StepReporter::new();
+    let mut subject = HubUnderTest::prepare(&story, plan.directory)?;
     let mut journal = Journal::<Round>::open(&plan.directory.join("kill.jsonl"), plan.seed)?;
     let home = plan.directory.join("kill");
     if journal.rounds().is_empty() && home.exists() {
         std::fs::remove_dir_all(&home)?;
     }
     if !home.exists() {
-        subject.be_born_in(subject.site(), &home)?;
+        subject.copy_initial_data(subject.site(), &home)?;
     }
-    subject.live_in(subject.site(), &home)?;
+    subject.link_data_directory(subject.site(), &home)?;
     subject.start()?;
     let mut replica = Replica::new();
     story.step(&format!("Kill a hub {} times while it publishes (seed {})", plan.rounds, plan.seed), || {
@@ -80,8 +80,13 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     Ok(())
 }
 
-fn one_round(subject: &mut Subject, replica: &mut Replica, number: usize, mut random: SeededRandom) -> Result<Round> {
-    let moment = Moment::draw(&mut random);
+fn one_round(
+    subject: &mut HubUnderTest,
+    replica: &mut Replica,
+    number: usize,
+    mut random: SeededRandom,
+) -> Result<Round> {
+    let moment = KillTiming::draw(&mut random);
     let clients = subject.clients(&format!("kill {number}"), Box::new(|| 0));
     let reached = clients
         .wait("the first acknowledgements", ACKNOWLEDGED_DEADLINE, |heard| heard.promises.len() >= moment.acknowledged);
@@ -102,7 +107,7 @@ fn one_round(subject: &mut Subject, replica: &mut Replica, number: usize, mut ra
 }
 
 /// Number of signed heads that the hub keeps; an error if one of them has another root than the leaves give.
-fn heads_agree(subject: &mut Subject, replica: &Replica, directory: &Path) -> Result<usize> {
+fn heads_agree(subject: &mut HubUnderTest, replica: &Replica, directory: &Path) -> Result<usize> {
     let bundle = directory.join("kill-bundle");
     if bundle.exists() {
         std::fs::remove_dir_all(&bundle)?;
@@ -116,7 +121,7 @@ fn heads_agree(subject: &mut Subject, replica: &Replica, directory: &Path) -> Re
     Ok(roots.len())
 }
 
-fn summary(rounds: &[Round], replica: &Replica, heads: usize, story: &Story) -> String {
+fn summary(rounds: &[Round], replica: &Replica, heads: usize, story: &StepReporter) -> String {
     let sum = |count: fn(&Round) -> usize| rounds.iter().map(count).sum::<usize>();
     let restarts = || rounds.iter().map(|round| round.restart_ms);
     format!(
@@ -136,7 +141,7 @@ fn summary(rounds: &[Round], replica: &Replica, heads: usize, story: &Story) -> 
     )
 }
 
-impl Moment {
+impl KillTiming {
     fn draw(random: &mut SeededRandom) -> Self {
         Self {
             acknowledged: 1 + random.below(ACKNOWLEDGED_MAX) as usize,

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 
 use crate::audit;
-use crate::crash::{self, Moment};
+use crate::crash::{self, KillPoint};
 use crate::founding;
 use crate::network::Network;
-use crate::process::{Lifetime, Programs};
+use crate::process::{DaemonLifetime, Programs};
 use crate::sim::SeededRandom;
-use crate::story::Story;
+use crate::story::StepReporter;
 use crate::topology::Topology;
 
 const HUBS: usize = 3;
@@ -23,13 +23,13 @@ const PUBLISHES: usize = 24;
 pub(super) fn run(directory: &Path, rounds: usize, seed: u64) -> Result<()> {
     let programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
-    let story = Story::new();
+    let story = StepReporter::new();
     let mut random = SeededRandom::new(seed);
     let founded = founding::found(&story, &programs, &topology, None)?;
-    let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+    let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
 
-    let mut total = Total::default();
+    let mut total = KillTestStats::default();
     story.step(&format!("Kill a hub {rounds} times while it publishes (seed {seed})"), || {
         for round in 1..=rounds {
             let line = one_round(&mut network, directory, round, &mut random, &mut total)
@@ -66,7 +66,7 @@ pub(super) fn run(directory: &Path, rounds: usize, seed: u64) -> Result<()> {
 const DIVERGED_MIN: i32 = 20;
 
 #[derive(Debug, Default)]
-struct Total {
+struct KillTestStats {
     objects: usize,
     leaves: usize,
     unanswered: usize,
@@ -79,10 +79,10 @@ fn one_round(
     directory: &Path,
     round: usize,
     random: &mut SeededRandom,
-    total: &mut Total,
+    total: &mut KillTestStats,
 ) -> Result<Vec<String>> {
     let victim = random.below(HUBS as u64) as usize;
-    let moment = Moment::within(PUBLISHES, random);
+    let moment = KillPoint::within(PUBLISHES, random);
     let files = crash::write_events(directory, &format!("round-{round}"), PUBLISHES)?;
     let promises = crash::kill_while_publishing(network, victim, &files, moment)?;
     let began = Instant::now();

@@ -8,14 +8,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 
-use super::clients::Heard;
-use super::device::{self, Mounted, RECORDER, Recorder};
+use super::clients::ClientObservations;
+use super::device::{self, MountedImage, RECORDER, Recorder};
 use super::journal::Journal;
 use super::replica::Replica;
-use super::subject::Subject;
-use super::write_log::{BLOCK, Blocks, Unflushed, WriteLog};
+use super::subject::HubUnderTest;
+use super::write_log::{BLOCK, Blocks, UnflushedWriteOutcome, WriteLog};
 use super::{Plan, dice, needs};
-use crate::story::Story;
+use crate::story::StepReporter;
 
 /// The hub's disk: what it writes, and the 64 MiB that it keeps free.
 const DISK_BYTES: u64 = 192 << 20;
@@ -39,10 +39,10 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     if !needs::met("powercut", &[&device::TOOLS[..], &[RECORDER]].concat())? {
         return Ok(());
     }
-    let story = Story::new();
-    let mut subject = Subject::prepare(&story, plan.directory)?;
+    let story = StepReporter::new();
+    let mut subject = HubUnderTest::prepare(&story, plan.directory)?;
     let files = Files::new(&plan.directory.join("powercut"))?;
-    subject.live_in(subject.site(), &files.home)?;
+    subject.link_data_directory(subject.site(), &files.home)?;
     if !files.heard.exists() {
         story.step("Record a hub that publishes, is killed and starts again", || record(&mut subject, &files))?;
     }
@@ -104,7 +104,7 @@ impl Files {
 struct Recording {
     before: Vec<u8>,
     writes: WriteLog,
-    heard: Heard,
+    heard: ClientObservations,
 }
 
 impl Recording {
@@ -114,20 +114,20 @@ impl Recording {
     }
 }
 
-fn record(subject: &mut Subject, files: &Files) -> Result<()> {
+fn record(subject: &mut HubUnderTest, files: &Files) -> Result<()> {
     device::make_file_system(&files.before, DISK_BYTES)?;
-    let mounted = Mounted::new(&files.before, &files.home)?;
-    subject.be_born_in(subject.site(), &files.home)?;
+    let mounted = MountedImage::new(&files.before, &files.home)?;
+    subject.copy_initial_data(subject.site(), &files.home)?;
     mounted.unmount()?;
     let before = std::fs::read(&files.before)?;
     write_sparse(&files.disk, &before.chunks(BLOCK).collect())?;
 
     let recorder = Recorder::start(&files.disk, &files.writes, &files.home)?;
-    let mut heard = Heard::default();
+    let mut heard = ClientObservations::default();
     for life in 1..=LIVES {
         subject.start()?;
         let clients = subject.clients(&format!("life {life}"), recorder.clock()?);
-        let enough = |heard: &Heard| heard.promises.len() >= OBJECTS_PER_LIFE;
+        let enough = |heard: &ClientObservations| heard.promises.len() >= OBJECTS_PER_LIFE;
         let reached = clients.wait("acknowledgements", ACKNOWLEDGED_DEADLINE, enough);
         subject.kill()?;
         heard.add(clients.end(subject.runtime.handle())?);
@@ -135,7 +135,7 @@ fn record(subject: &mut Subject, files: &Files) -> Result<()> {
     }
     recorder.stop()?;
     let writes = WriteLog::read(&files.writes)?;
-    let replayed = writes.disk_after(writes.len(), &before, Unflushed::Kept, &mut dice(0, 0))?;
+    let replayed = writes.disk_after(writes.len(), &before, UnflushedWriteOutcome::Kept, &mut dice(0, 0))?;
     let disk = std::fs::read(&files.disk)?;
     ensure!(disk.chunks(BLOCK).eq(replayed), "the recording does not lead to the disk that was written");
     // Written last: its presence says that the recording is whole.
@@ -143,13 +143,19 @@ fn record(subject: &mut Subject, files: &Files) -> Result<()> {
     Ok(())
 }
 
-fn one_round(subject: &mut Subject, files: &Files, recording: &Recording, seed: u64, number: usize) -> Result<Round> {
+fn one_round(
+    subject: &mut HubUnderTest,
+    files: &Files,
+    recording: &Recording,
+    seed: u64,
+    number: usize,
+) -> Result<Round> {
     let mut random = dice(seed, number);
     let cut = random.below(recording.writes.len() + 1);
     let fate = match random.below(4) {
-        0 => Unflushed::Kept,
-        1 => Unflushed::Lost,
-        _ => Unflushed::Scattered,
+        0 => UnflushedWriteOutcome::Kept,
+        1 => UnflushedWriteOutcome::Lost,
+        _ => UnflushedWriteOutcome::Scattered,
     };
     let disk = recording.writes.disk_after(cut, &recording.before, fate, &mut random)?;
     let image = files.directory.join("cut.img");
@@ -158,8 +164,14 @@ fn one_round(subject: &mut Subject, files: &Files, recording: &Recording, seed: 
     round.with_context(|| format!("power cut after write {cut}, unflushed writes {fate:?}"))
 }
 
-fn start_after_cut(subject: &mut Subject, files: &Files, image: &Path, heard: &Heard, cut: u64) -> Result<Round> {
-    let mounted = Mounted::new(image, &files.home)?;
+fn start_after_cut(
+    subject: &mut HubUnderTest,
+    files: &Files,
+    image: &Path,
+    heard: &ClientObservations,
+    cut: u64,
+) -> Result<Round> {
+    let mounted = MountedImage::new(image, &files.home)?;
     let started = subject.start();
     let kept = started.and_then(|started| {
         subject.keeps(&mut Replica::new(), heard, cut)?;

@@ -5,9 +5,9 @@ use cresset_protocol::ids::NodeHash;
 use cresset_protocol::log::merkle::Frontier;
 use data_encoding::BASE64;
 
-use super::clients::{Heard, Promise, SeenHead};
-use crate::answers::{Log, Shown};
-use crate::control::{Control, Refusal};
+use super::clients::{AcknowledgedObject, ClientObservations, SeenHead};
+use crate::answers::{Log, ShowOutput};
+use crate::control::{ControlConnection, HubErrorResponse};
 
 /// Leaves of one call: the most that a hub gives.
 const LEAVES_PER_CALL: u64 = 1_000;
@@ -32,7 +32,7 @@ impl Replica {
     }
 
     /// Reads new leaves, and checks the hub's root against them.
-    pub(crate) async fn catch_up(&mut self, client: &mut Control) -> Result<()> {
+    pub(crate) async fn catch_up(&mut self, client: &mut ControlConnection) -> Result<()> {
         loop {
             let target = format!("/v1/log?from={}&limit={LEAVES_PER_CALL}", self.size());
             let log: Log = client.get(&target).await?;
@@ -53,7 +53,7 @@ impl Replica {
     }
 
     /// Checks that the log contains every leaf and head that clients saw up to `until`.
-    pub(crate) fn keeps(&self, heard: &Heard, until: u64) -> Result<()> {
+    pub(crate) fn keeps(&self, heard: &ClientObservations, until: u64) -> Result<()> {
         for promise in heard.promises.iter().filter(|promise| promise.moment <= until) {
             self.keeps_promise(promise)?;
         }
@@ -63,7 +63,7 @@ impl Replica {
         Ok(())
     }
 
-    fn keeps_promise(&self, promise: &Promise) -> Result<()> {
+    fn keeps_promise(&self, promise: &AcknowledgedObject) -> Result<()> {
         for leaf in &promise.leaves {
             let Some(hash) = &leaf.hash else { continue };
             let found = match leaf.index {
@@ -105,46 +105,49 @@ impl Replica {
 
 /// The result of fetching an acknowledged object.
 #[derive(Debug)]
-pub(crate) enum Sight {
+pub(crate) enum ObjectCheckResult {
     /// Correct content with an inclusion proof.
     Right,
     /// Correct content without a proof.
     Unproven,
     /// The hub returned an error.
-    Refused(Refusal),
+    Refused(HubErrorResponse),
     /// Content that differs from what was published.
     Wrong(serde_json::Value),
 }
 
 /// Asks for an acknowledged object; an error if there is no answer at all.
-pub(crate) async fn look_for(client: &mut Control, promise: &Promise) -> Result<Sight> {
-    let shown: Shown = match client.get(&format!("/v1/objects/{}", promise.uuid)).await {
+pub(crate) async fn look_for(
+    client: &mut ControlConnection,
+    promise: &AcknowledgedObject,
+) -> Result<ObjectCheckResult> {
+    let shown: ShowOutput = match client.get(&format!("/v1/objects/{}", promise.uuid)).await {
         Ok(shown) => shown,
-        Err(error) => return error.downcast().map(Sight::Refused),
+        Err(error) => return error.downcast().map(ObjectCheckResult::Refused),
     };
     let value = shown.native.pointer("/Event/Attribute/0/value").and_then(|value| value.as_str());
     let is_right = value == Some(&promise.value) && shown.summary.version == promise.version;
     Ok(match (is_right, shown.included) {
-        (false, _) => Sight::Wrong(shown.native),
-        (true, false) => Sight::Unproven,
-        (true, true) => Sight::Right,
+        (false, _) => ObjectCheckResult::Wrong(shown.native),
+        (true, false) => ObjectCheckResult::Unproven,
+        (true, true) => ObjectCheckResult::Right,
     })
 }
 
 /// Checks that the hub shows an acknowledged object as it was published, with a proof that it is in the log.
-pub(crate) async fn object_is_there(client: &mut Control, promise: &Promise) -> Result<()> {
+pub(crate) async fn object_is_there(client: &mut ControlConnection, promise: &AcknowledgedObject) -> Result<()> {
     let what = format!("acknowledged object {}", promise.uuid);
     match look_for(client, promise).await.context(what.clone())? {
-        Sight::Right => Ok(()),
-        Sight::Unproven => bail!("{what} has no proof of its leaf"),
-        Sight::Refused(refusal) => Err(refusal).context(what),
-        Sight::Wrong(shown) => bail!("{what} has different content: {shown}"),
+        ObjectCheckResult::Right => Ok(()),
+        ObjectCheckResult::Unproven => bail!("{what} has no proof of its leaf"),
+        ObjectCheckResult::Refused(refusal) => Err(refusal).context(what),
+        ObjectCheckResult::Wrong(shown) => bail!("{what} has different content: {shown}"),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::clients::PromisedLeaf;
+    use super::super::clients::AcknowledgedLeaf;
     use super::*;
 
     fn replica(leaves: u8) -> Replica {
@@ -160,15 +163,15 @@ mod tests {
     #[test]
     fn a_lost_leaf_a_second_root_and_a_lost_head_are_each_seen() {
         let replica = replica(3);
-        let promise = |index, hash: [u8; 32]| Promise {
+        let promise = |index, hash: [u8; 32]| AcknowledgedObject {
             moment: 5,
             uuid: "u".into(),
             version: 1,
             value: "v".into(),
-            leaves: vec![PromisedLeaf { index, hash: Some(NodeHash(hash).to_string()) }],
+            leaves: vec![AcknowledgedLeaf { index, hash: Some(NodeHash(hash).to_string()) }],
         };
-        let check = |promises: Vec<Promise>, heads: Vec<SeenHead>| {
-            replica.keeps(&Heard { promises, heads, ..Heard::default() }, 5)
+        let check = |promises: Vec<AcknowledgedObject>, heads: Vec<SeenHead>| {
+            replica.keeps(&ClientObservations { promises, heads, ..ClientObservations::default() }, 5)
         };
         check(vec![promise(Some(1), [1; 32]), promise(None, [2; 32])], vec![head(2, &replica.roots[2])]).unwrap();
         assert!(check(vec![promise(Some(2), [1; 32])], vec![]).is_err());
@@ -176,7 +179,7 @@ mod tests {
         assert!(check(vec![], vec![head(2, &replica.roots[1])]).unwrap_err().to_string().contains("two roots"));
         assert!(check(vec![], vec![head(4, &replica.roots[1])]).is_err());
         // Acknowledgements after the cut-off are ignored.
-        let later = Heard { promises: vec![promise(None, [9; 32])], ..Heard::default() };
+        let later = ClientObservations { promises: vec![promise(None, [9; 32])], ..ClientObservations::default() };
         replica.keeps(&later, 4).unwrap();
     }
 }

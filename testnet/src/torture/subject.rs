@@ -9,17 +9,17 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use tokio::runtime::Runtime;
 
-use super::clients::{Clients, Clock, Heard};
+use super::clients::{ClientObservations, Clients, Clock};
 use super::replica::{self, Replica};
 use crate::answers::Log;
-use crate::control::Control;
+use crate::control::ControlConnection;
 use crate::disk;
 use crate::eventually::eventually;
 use crate::founding;
 use crate::hub::Hub;
 use crate::network;
-use crate::process::{Daemon, Lifetime, Programs};
-use crate::story::Story;
+use crate::process::{Daemon, DaemonLifetime, Programs};
+use crate::story::StepReporter;
 use crate::topology::{HubSite, Topology};
 
 const HUBS: usize = 3;
@@ -35,7 +35,7 @@ const SIGN_DEADLINE: Duration = Duration::from_secs(60);
 const PATIENCE: (&str, &str) = ("gate_wait_s = 20", "gate_wait_s = 0\nsign_wait_s = 3");
 
 /// The hub, its consortium and what drives them.
-pub(crate) struct Subject {
+pub(crate) struct HubUnderTest {
     pub(crate) programs: Programs,
     pub(crate) topology: Topology,
     pub(crate) runtime: Runtime,
@@ -43,9 +43,9 @@ pub(crate) struct Subject {
     daemon: Option<Daemon>,
 }
 
-impl Subject {
+impl HubUnderTest {
     /// Founds the consortium in a directory, or takes the one that an earlier run left there.
-    pub(crate) fn prepare(story: &Story, directory: &Path) -> Result<Self> {
+    pub(crate) fn prepare(story: &StepReporter, directory: &Path) -> Result<Self> {
         // Its disk is under test, not its token.
         let programs = Programs::with_keys_in_files()?;
         let runtime = Runtime::new().context("cannot start the async runtime")?;
@@ -67,7 +67,7 @@ impl Subject {
     }
 
     /// Points a hub's data directory at `folder`. Each kind of test has its own.
-    pub(crate) fn live_in(&self, site: &HubSite, folder: &Path) -> Result<()> {
+    pub(crate) fn link_data_directory(&self, site: &HubSite, folder: &Path) -> Result<()> {
         let data = data(site);
         if data.is_symlink() {
             std::fs::remove_file(&data)?;
@@ -76,7 +76,7 @@ impl Subject {
     }
 
     /// Copies a hub's initial data directory into `folder`.
-    pub(crate) fn be_born_in(&self, site: &HubSite, folder: &Path) -> Result<()> {
+    pub(crate) fn copy_initial_data(&self, site: &HubSite, folder: &Path) -> Result<()> {
         copy_directory(&self.newborn.join(&site.country), folder)
     }
 
@@ -84,7 +84,7 @@ impl Subject {
     pub(crate) fn launch(&mut self, environment: &[(&str, &OsStr)]) -> Result<()> {
         ensure!(self.daemon.is_none(), "the hub runs already");
         let hub = self.hub();
-        let mut command = hub.prepare(self.programs.daemon_command("cresset", Lifetime::Story), &["run"]);
+        let mut command = hub.prepare(self.programs.daemon_command("cresset", DaemonLifetime::Story), &["run"]);
         command.envs(environment.iter().copied());
         self.daemon = Some(Daemon::start(&mut command, &hub.site.log())?);
         Ok(())
@@ -133,8 +133,8 @@ impl Subject {
     }
 
     /// Asks the running hub over a new connection.
-    pub(crate) fn ask<T>(&self, question: impl AsyncFnOnce(&mut Control) -> Result<T>) -> Result<T> {
-        self.runtime.block_on(async { question(&mut Control::connect(self.site()).await?).await })
+    pub(crate) fn ask<T>(&self, question: impl AsyncFnOnce(&mut ControlConnection) -> Result<T>) -> Result<T> {
+        self.runtime.block_on(async { question(&mut ControlConnection::connect(self.site()).await?).await })
     }
 
     pub(crate) fn clients(&self, name: &str, clock: Clock) -> Clients {
@@ -142,7 +142,7 @@ impl Subject {
     }
 
     /// Waits until the hub accepts publishes again, adding the responses to `heard`. Returns false if it exits.
-    pub(crate) fn recovers(&mut self, name: &str, heard: &mut Heard, deadline: Duration) -> Result<bool> {
+    pub(crate) fn recovers(&mut self, name: &str, heard: &mut ClientObservations, deadline: Duration) -> Result<bool> {
         let mut look = 0;
         eventually("the hub to take publishes again", deadline, || {
             if self.ended()?.is_some() {
@@ -158,7 +158,7 @@ impl Subject {
     }
 
     /// Checks that the hub still has every leaf, head and object acknowledged up to `until`.
-    pub(crate) fn keeps(&self, replica: &mut Replica, heard: &Heard, until: u64) -> Result<()> {
+    pub(crate) fn keeps(&self, replica: &mut Replica, heard: &ClientObservations, until: u64) -> Result<()> {
         // Leaves that were queued or pending at the crash are signed shortly after the restart.
         eventually("every acknowledged leaf in the signed log", SIGN_DEADLINE, || {
             self.ask(async |client| {
@@ -177,7 +177,7 @@ impl Subject {
     }
 }
 
-fn found(story: &Story, programs: &Programs, directory: &Path, root: &Path, newborn: &Path) -> Result<Topology> {
+fn found(story: &StepReporter, programs: &Programs, directory: &Path, root: &Path, newborn: &Path) -> Result<Topology> {
     for leftover in [root, newborn].into_iter().filter(|path| path.exists()) {
         std::fs::remove_dir_all(leftover)?;
     }

@@ -30,7 +30,7 @@ pub(super) fn entries(title: &[u8; TITLE_BYTES]) -> Option<u64> {
 
 /// What a power cut does to the writes since the last flush. All others are on the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Unflushed {
+pub(super) enum UnflushedWriteOutcome {
     /// The disk had written them all.
     Kept,
     /// None of them had left its cache.
@@ -88,7 +88,7 @@ impl WriteLog {
         &'a self,
         cut: u64,
         before: &'a [u8],
-        fate: Unflushed,
+        fate: UnflushedWriteOutcome,
         random: &mut SeededRandom,
     ) -> Result<Blocks<'a>> {
         let done = usize::try_from(cut).ok().and_then(|cut| self.entries.get(..cut)).context("a cut after the end")?;
@@ -101,9 +101,9 @@ impl WriteLog {
             for (to, from) in target.context("a write beyond the disk")?.iter_mut().zip(written) {
                 let arrives = is_safe
                     || match fate {
-                        Unflushed::Kept => true,
-                        Unflushed::Lost => false,
-                        Unflushed::Scattered => random.chance(500),
+                        UnflushedWriteOutcome::Kept => true,
+                        UnflushedWriteOutcome::Lost => false,
+                        UnflushedWriteOutcome::Scattered => random.chance(500),
                     };
                 if arrives {
                     *to = from;
@@ -152,12 +152,13 @@ mod tests {
         let before = vec![0; 3 * BLOCK];
         let mut random = SeededRandom::new(1);
         let mut after = |cut, fate| first_bytes(&log.disk_after(cut, &before, fate, &mut random).unwrap());
-        assert_eq!(after(4, Unflushed::Kept), [1, 2, 3]);
-        assert_eq!(after(4, Unflushed::Lost), [1, 0, 0]);
-        assert_eq!(after(1, Unflushed::Lost), [0, 0, 0]);
-        let scattered: std::collections::BTreeSet<_> = (0..64).map(|_| after(4, Unflushed::Scattered)).collect();
+        assert_eq!(after(4, UnflushedWriteOutcome::Kept), [1, 2, 3]);
+        assert_eq!(after(4, UnflushedWriteOutcome::Lost), [1, 0, 0]);
+        assert_eq!(after(1, UnflushedWriteOutcome::Lost), [0, 0, 0]);
+        let scattered: std::collections::BTreeSet<_> =
+            (0..64).map(|_| after(4, UnflushedWriteOutcome::Scattered)).collect();
         assert_eq!(scattered.into_iter().collect::<Vec<_>>(), [[1, 0, 0], [1, 0, 3], [1, 2, 0], [1, 2, 3]]);
-        assert!(log.disk_after(5, &before, Unflushed::Kept, &mut random).is_err());
+        assert!(log.disk_after(5, &before, UnflushedWriteOutcome::Kept, &mut random).is_err());
     }
 
     #[test]

@@ -9,10 +9,10 @@ use std::sync::mpsc::{Receiver, sync_channel};
 
 use cresset_crypto::random_bytes;
 use cresset_policy::engine::ENGINE_VERSION;
-use cresset_policy::plan::{Carriage, Origin, Recipient};
+use cresset_policy::plan::{DeliveryMode, Recipient, ReleaseOrigin};
 use cresset_policy::{Addressing, Engine, Lane, PolicyBundle, plan_release};
 use cresset_protocol::codec::{self, Canonical};
-use cresset_protocol::envelope::{self, EnvelopeHeader, HeaderTerms, KeyGrantShare, Relay, StanzaTerms};
+use cresset_protocol::envelope::{self, EnvelopeHeader, HeaderParams, KeyGrantShare, RelayScope, StanzaParams};
 use cresset_protocol::ids::{
     AudienceId, Binding, ConsortiumId, Country, GrantSerial, HubId, KeyCommitment, KeyPeriod, LogId, ObjectRoot,
     SegmentRoot, SpkiDigest, UnixSeconds,
@@ -26,7 +26,7 @@ use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::log::private::{PublishAudit, ReleaseShare};
 use cresset_protocol::log::public::{GenesisShare, PolicyShare, PublicShare};
 use cresset_protocol::log::record::{AuditPart, Blinding, Opening};
-use cresset_protocol::log::writer::Pace;
+use cresset_protocol::log::writer::WriterTiming;
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::roster::{EncryptionKeyEntry, HubEntry, HubStatus, LogEntry, PqCustody};
 use cresset_protocol::object::cti::CtiObject;
@@ -36,8 +36,8 @@ use cresset_protocol::suite::Suite;
 use cresset_provenance::erasure::DataKeys;
 use cresset_provenance::export::{BackupSelection, BundleScope, LogSelection, OpeningSelection};
 use cresset_provenance::log_writer::{Lane as WriterLane, LogKeyNames, LogWriterConfig, SigningPeriod};
-use cresset_provenance::store::Identity;
-use cresset_provenance::{AppendAnswer, LogWriter, NewLeaf, Store, StoreOptions};
+use cresset_provenance::store::StoreIdentity;
+use cresset_provenance::{AppendResponse, LogWriter, NewLeaf, Store, StoreOptions};
 use cresset_token::{FileKeyStore, KeyStore};
 use sha2::{Digest, Sha256};
 
@@ -59,7 +59,7 @@ pub(crate) struct Hub {
     engine: Engine,
     time: Time,
     /// Appends that the writer has not answered yet: nobody waits for them before the policy changes.
-    under_way: RefCell<Vec<Receiver<AppendAnswer>>>,
+    under_way: RefCell<Vec<Receiver<AppendResponse>>>,
 }
 
 impl Hub {
@@ -84,7 +84,7 @@ impl Hub {
         });
         let log = LogManifest::log_id(&manifest);
         let store = Store::create(&directory.join("db"), &StoreOptions::default()).unwrap();
-        store.bind(&Identity { consortium, hub: id, log }).unwrap();
+        store.bind(&StoreIdentity { consortium, hub: id, log }).unwrap();
         store.logs.register_log(&log, origin.as_str(), manifest.bytes()).unwrap();
         store.attach_data_keys(DataKeys::open(&directory.join("erase"), &keys, &name("wrap")).unwrap());
         let store = Arc::new(store);
@@ -100,7 +100,12 @@ impl Hub {
             // A single hub signs without waiting for peers.
             active_hubs: 1,
             // Slow enough that decisions are still queued in both lanes when the policy changes.
-            pace: Pace { normal_interval_ms: 300, urgent_burst: 1, urgent_per_second: 5, ..Pace::default() },
+            pace: WriterTiming {
+                normal_interval_ms: 300,
+                urgent_burst: 1,
+                urgent_per_second: 5,
+                ..WriterTiming::default()
+            },
             fence_dir: directory.join("fence"),
             clock: Arc::new(move || UnixSeconds(clock.load(Ordering::Relaxed))),
         };
@@ -132,7 +137,7 @@ impl Hub {
     /// Decides on an object, and logs the decisions and every view.
     pub(crate) fn publish(&self, object: &CtiObject, addressing: &Addressing, lane: Lane, roster: &VerifiedRoster) {
         let recipients: Vec<Recipient> = roster.hubs().iter().map(recipient).collect();
-        let origin = Origin { hub: self.entry.id, country: self.entry.country, now: self.now(), lane };
+        let origin = ReleaseOrigin { hub: self.entry.id, country: self.entry.country, now: self.now(), lane };
         let plan = plan_release(&self.engine, object, &recipients, addressing, &origin).unwrap();
         let table = plan.audit.to_bytes().unwrap();
         let share = ReleaseShare {
@@ -158,7 +163,7 @@ impl Hub {
                 media_type: object.media_type.clone(),
             };
             let share = PublishShare::new(SUITE, published, view.marking.clone());
-            if view.carriage == Carriage::Direct {
+            if view.carriage == DeliveryMode::Direct {
                 return vec![self.private(LeafKind::Private, lane, share.to_bytes(), audit.clone(), None)];
             }
             let audience = AudienceId(random_bytes().unwrap());
@@ -173,7 +178,7 @@ impl Hub {
     pub(crate) fn export(&self, directory: PathBuf, consortium: &Consortium) -> PathBuf {
         for answer in self.under_way.take() {
             let answer = answer.recv().unwrap();
-            assert!(matches!(answer, AppendAnswer::Signed { .. } | AppendAnswer::Pending { .. }), "{answer:?}");
+            assert!(matches!(answer, AppendResponse::Signed { .. } | AppendResponse::Pending { .. }), "{answer:?}");
         }
         let scope = BundleScope {
             consortium: self.consortium,
@@ -219,17 +224,17 @@ impl Hub {
             replaces: None,
         };
         let count = COUNTRIES.len() as u16;
-        let stanzas = StanzaTerms { roster_version, roster_digest: roster.digest(), period: KeyPeriod(1), count };
-        let header = self.header(envelope::Addressing::Grant { audience, serial, stanzas }, Relay::Members);
+        let stanzas = StanzaParams { roster_version, roster_digest: roster.digest(), period: KeyPeriod(1), count };
+        let header = self.header(envelope::Addressing::Grant { audience, serial, stanzas }, RelayScope::Members);
         self.private(LeafKind::KeyGrant, lane, codec::encode(&share), Vec::new(), Some(header))
     }
 
     /// Nobody opens the envelopes of this week, so their headers have no bodies.
-    fn header(&self, addressing: envelope::Addressing, relay: Relay) -> EnvelopeHeader {
+    fn header(&self, addressing: envelope::Addressing, relay: RelayScope) -> EnvelopeHeader {
         let consortium = self.consortium;
         let log = self.log;
         let salt = random_bytes().unwrap();
-        let terms = HeaderTerms { consortium, log, suite: SUITE.code(), relay, addressing, salt, padded_bytes: 4_096 };
+        let terms = HeaderParams { consortium, log, suite: SUITE.code(), relay, addressing, salt, padded_bytes: 4_096 };
         terms.complete(KeyCommitment([4; 32]), SegmentRoot([5; 32])).unwrap()
     }
 

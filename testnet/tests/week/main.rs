@@ -10,35 +10,35 @@ mod traffic;
 
 use std::collections::BTreeMap;
 
-use cresset_audit::demand::{Demand, Fraction};
-use cresset_audit::replay::{Request, replay};
+use cresset_audit::demand::{ConfirmationRequirement, QuorumFraction};
+use cresset_audit::replay::{ReplayRequest, replay};
 use cresset_audit::report::Report;
-use cresset_audit::source::{Directory, InMemory, Source};
+use cresset_audit::source::{BundleSource, DirectoryBundle, InMemoryBundle};
 use cresset_audit::verdict::Verdict;
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::log::bundle::{BundleManifest, BundledFile, MANIFEST_PATH};
-use traffic::{Dice, Week};
+use traffic::{Week, WeekRng};
 
 /// Bit flips per kind of file.
 const FLIPS: usize = 60;
 
-fn audit(sources: Vec<&dyn Source>, consortium: ConsortiumId) -> Report {
-    replay(&Request {
+fn audit(sources: Vec<&dyn BundleSource>, consortium: ConsortiumId) -> Report {
+    replay(&ReplayRequest {
         sources,
         consortium: Some(consortium),
-        demand: Demand::Fraction(Fraction::Majority),
+        demand: ConfirmationRequirement::Fraction(QuorumFraction::Majority),
         public_only: false,
         until: None,
         hubs: Vec::new(),
     })
 }
 
-fn resealed(mut files: BTreeMap<String, Vec<u8>>) -> InMemory {
+fn resealed(mut files: BTreeMap<String, Vec<u8>>) -> InMemoryBundle {
     let mut manifest = BundleManifest::decode(&files[MANIFEST_PATH]).unwrap();
     let listed = files.iter().filter(|(path, _)| *path != MANIFEST_PATH);
     manifest.files = listed.map(|(path, content)| BundledFile::of(path, content)).collect();
     files.insert(MANIFEST_PATH.to_owned(), manifest.to_bytes());
-    InMemory(files)
+    InMemoryBundle(files)
 }
 
 mod slow {
@@ -49,9 +49,9 @@ mod slow {
         let seed = std::env::var("CRESSET_WEEK_SEED").map_or(0x7eed, |seed| seed.parse().unwrap());
         eprintln!("CRESSET_WEEK_SEED={seed}");
         let week = Week::live(seed);
-        let exported: Vec<Directory> = week.exports.iter().map(|path| Directory::new(path)).collect();
+        let exported: Vec<DirectoryBundle> = week.exports.iter().map(|path| DirectoryBundle::new(path)).collect();
 
-        let report = audit(exported.iter().map(|bundle| bundle as &dyn Source).collect(), week.consortium);
+        let report = audit(exported.iter().map(|bundle| bundle as &dyn BundleSource).collect(), week.consortium);
         assert_eq!(
             (report.verdict(), report.findings.as_slice()),
             (Verdict::SignedOnly, &[][..]),
@@ -69,8 +69,8 @@ mod slow {
         eprintln!("{} releases, {decisions} decisions, {} POLICY leaves", week.releases, week.policy_leaves);
 
         // Tamper with the bundle that has the most policy changes, recomputing each altered file's digest.
-        let bundle = InMemory::load(&exported[0], 1 << 16, 1 << 30).unwrap();
-        let mut dice = Dice::new(seed ^ 1);
+        let bundle = InMemoryBundle::load(&exported[0], 1 << 16, 1 << 30).unwrap();
+        let mut dice = WeekRng::new(seed ^ 1);
         // Target the policy bundles, and the decision tables, whose inputs precede their results.
         for kind in ["policy/", "/audit/"] {
             let paths: Vec<&String> = bundle.0.keys().filter(|path| path.contains(kind)).collect();

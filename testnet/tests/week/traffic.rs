@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use cresset_policy::{Addressing, Lane, Layer, PolicyBundle};
 use cresset_protocol::ids::{ConsortiumId, Country, HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::cti::{CtiObject, ObjectKind, Unit, UnitKind};
-use cresset_protocol::object::marking::{Handling, Marking, Pap, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 
 use crate::consortium::Consortium;
 use crate::hub::Hub;
@@ -38,9 +38,9 @@ const NATIONAL: [&str; 2] = [
 ];
 
 /// SplitMix64.
-pub(crate) struct Dice(u64);
+pub(crate) struct WeekRng(u64);
 
-impl Dice {
+impl WeekRng {
     pub(crate) fn new(seed: u64) -> Self {
         Self(seed)
     }
@@ -70,7 +70,7 @@ pub(crate) struct Week {
 impl Week {
     pub(crate) fn live(seed: u64) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let mut dice = Dice::new(seed);
+        let mut dice = WeekRng::new(seed);
         let time = Arc::new(AtomicU64::new(MONDAY));
         let mut consortium = Consortium::found(directory.path());
         let found = |n| Hub::found(n, directory.path(), consortium.id, time.clone());
@@ -124,7 +124,7 @@ impl Week {
     }
 }
 
-fn object(dice: &mut Dice, number: u64) -> CtiObject {
+fn object(dice: &mut WeekRng, number: u64) -> CtiObject {
     let mut uuid = [0x40; 16];
     uuid[..8].copy_from_slice(&number.to_be_bytes());
     let unit =
@@ -146,19 +146,19 @@ fn object(dice: &mut Dice, number: u64) -> CtiObject {
     }
 }
 
-fn marking(dice: &mut Dice, of_container: bool) -> Marking {
+fn marking(dice: &mut WeekRng, of_container: bool) -> Marking {
     let tlp = if of_container { [Tlp::Clear, Tlp::Green][dice.below(2)] } else { Tlp::ALL[dice.below(Tlp::ALL.len())] };
     let country = Country::parse(COUNTRIES[dice.below(COUNTRIES.len())]).unwrap();
-    let handling = Handling {
+    let handling = HandlingRules {
         pap: if dice.one_in(6) { Pap::Red } else { Pap::Amber },
         not_releasable_to: (!of_container && dice.one_in(5)).then_some(country).into_iter().collect(),
         not_before: (!of_container && dice.one_in(9)).then(|| UnixSeconds(MONDAY + dice.below(7) as u64 * DAY_S)),
-        ..Handling::new(tlp)
+        ..HandlingRules::new(tlp)
     };
     Marking::stated(handling).unwrap()
 }
 
-fn addressing(dice: &mut Dice, own: &HubId) -> Addressing {
+fn addressing(dice: &mut WeekRng, own: &HubId) -> Addressing {
     let named = (0..dice.below(4)).map(|_| HubId([dice.below(COUNTRIES.len()) as u8 + 1; 16]));
     let to = named.filter(|hub| hub != own).collect();
     Addressing { to, only: dice.one_in(6), ..Addressing::default() }

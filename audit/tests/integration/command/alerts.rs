@@ -7,12 +7,12 @@ use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::suite::Suite;
 
-use super::months::{AT, EE, LU, Months, time};
+use super::months::{AT, ArchivesFixture, EE, LU, time};
 use crate::support::{COUNTRIES, hub_id};
 
 #[test]
 fn the_report_shows_how_long_a_warning_took() {
-    let mut months = Months::pass();
+    let mut months = ArchivesFixture::pass();
     let aware = time("2027-04-05T08:00:00Z");
     let traffic = &mut months.traffic;
     traffic.set_clocks(aware + 600);

@@ -1,19 +1,19 @@
 //! Archives, the exporting hub's signature, and bundles that cover only a period or a hub.
 
-use cresset_audit::source::InMemory;
+use cresset_audit::source::InMemoryBundle;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::log::bundle::MANIFEST_PATH;
 use cresset_protocol::log::bundle_signature::{Period, SIGNATURE_PATH};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
 
-use super::months::{AT, EE, FI, LU, Months, time};
+use super::months::{AT, ArchivesFixture, EE, FI, LU, time};
 use crate::support::traffic::sign;
 use crate::support::with_manifest;
 
 #[test]
 fn an_archive_gives_the_result_of_its_directory() {
-    let months = Months::pass();
+    let months = ArchivesFixture::pass();
     tar::Archive::new(std::fs::File::open(months.path("at.tar")).unwrap()).unpack(months.path("unpacked")).unwrap();
     let of_archive = months.run("replay at.tar --json").expect(0, &[]);
     assert_eq!(of_archive.json()["bundles"][0]["signed"]["by"], "hub.at.example");
@@ -22,7 +22,7 @@ fn an_archive_gives_the_result_of_its_directory() {
 
 #[test]
 fn a_damaged_archive_gets_cause_and_remedy() {
-    let months = Months::pass();
+    let months = ArchivesFixture::pass();
     let whole = std::fs::read(months.path("at.tar")).unwrap();
     let replay = |bytes: &[u8]| {
         std::fs::write(months.path("damaged.tar"), bytes).unwrap();
@@ -50,8 +50,8 @@ fn a_damaged_archive_gets_cause_and_remedy() {
 
 #[test]
 fn a_signature_is_optional_and_a_wrong_one_is_invalid() {
-    let months = Months::pass();
-    let replay = |change: &dyn Fn(&mut InMemory)| {
+    let months = ArchivesFixture::pass();
+    let replay = |change: &dyn Fn(&mut InMemoryBundle)| {
         let mut bundle = months.traffic.export(AT);
         change(&mut bundle);
         months.write("changed", &bundle);
@@ -70,7 +70,7 @@ fn a_signature_is_optional_and_a_wrong_one_is_invalid() {
 }
 
 /// Omits Austria's private records, except key grants and those that `keep` selects.
-fn withhold(months: &mut Months, keep: impl Fn(u64, &Leaf) -> bool) {
+fn withhold(months: &mut ArchivesFixture, keep: impl Fn(u64, &Leaf) -> bool) {
     let log = &mut months.traffic.story.logs[AT];
     for (index, leaf) in (0..).zip(&log.leaves) {
         if !leaf.kind.opening_is_public() && leaf.kind != LeafKind::KeyGrant && !keep(index, leaf) {
@@ -82,7 +82,7 @@ fn withhold(months: &mut Months, keep: impl Fn(u64, &Leaf) -> bool) {
 
 #[test]
 fn a_bundle_of_one_month_is_complete_only_for_that_month() {
-    let mut months = Months::pass();
+    let mut months = ArchivesFixture::pass();
     let march = Period { since: Some(UnixSeconds(time("2027-03"))), until: Some(UnixSeconds(time("2027-04") - 1)) };
     withhold(&mut months, |_, leaf| march.contains(leaf.time));
     months.write("march", &months.traffic.export_part(AT, march, &[]));
@@ -103,7 +103,7 @@ fn a_bundle_of_one_month_is_complete_only_for_that_month() {
 
 #[test]
 fn a_post_dated_release_does_not_escape_the_period() {
-    let mut months = Months::pass();
+    let mut months = ArchivesFixture::pass();
     let until = months.traffic.now + 10;
     months.traffic.story.logs[AT].clock = Some(UnixSeconds(until + 1));
     months.traffic.share(AT, &[Marking::new(Tlp::Green)], &[]);
@@ -116,7 +116,7 @@ fn a_post_dated_release_does_not_escape_the_period() {
 
 #[test]
 fn a_bundle_for_one_hub_is_tested_by_that_hubs_receipts() {
-    let mut months = Months::pass();
+    let mut months = ArchivesFixture::pass();
     let view = months.for_finland.view_of(FI).unwrap().index.0;
     // The RELEASE, its key grant and its view.
     withhold(&mut months, |index, _| !(view - 2..=view).contains(&index));

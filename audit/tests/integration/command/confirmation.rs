@@ -3,11 +3,11 @@
 use cresset_protocol::membership::roster::HubStatus;
 use cresset_protocol::object::marking::{Marking, Tlp};
 
-use super::months::{AT, Months, time};
+use super::months::{AT, ArchivesFixture, time};
 
 #[test]
 fn an_export_right_after_activity_names_the_period_that_is_confirmed() {
-    let mut months = Months::pass();
+    let mut months = ArchivesFixture::pass();
     months.traffic.set_clocks(time("2027-04-04T12:00:00Z"));
     months.traffic.share(AT, &[Marking::new(Tlp::Green)], &[]);
     months.traffic.story.logs[AT].checkpoint();
@@ -29,7 +29,7 @@ fn an_export_right_after_activity_names_the_period_that_is_confirmed() {
 
 #[test]
 fn too_few_states_for_a_majority_are_named_as_the_cause() {
-    let mut months = Months::pass();
+    let mut months = ArchivesFixture::pass();
     months.traffic.story.consortium.change(|body| body.hubs[3].status = HubStatus::Suspended);
     months.write("small", &months.traffic.export(AT));
     let told =

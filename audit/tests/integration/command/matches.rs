@@ -1,22 +1,23 @@
 //! `matches`, and what private matching and attachments add to the other answers.
 
-use cresset_protocol::object::marking::{Handling, Marking, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
 
-use super::months::{AT, EE, LU, Months, time};
+use super::months::{AT, ArchivesFixture, EE, LU, time};
 use crate::support::COUNTRIES;
 use crate::support::story::EVENT;
 
 const MATCH: &str = "application/vnd.cresset.match+json";
 
-fn send(months: &mut Months, (from, to): (usize, &[usize]), kind: &str, padded_count: u64, tlp: Tlp) {
-    let marking = Marking::stated(Handling { purposes: [format!("match-{kind}")].into(), ..Handling::new(tlp) });
+fn send(months: &mut ArchivesFixture, (from, to): (usize, &[usize]), kind: &str, padded_count: u64, tlp: Tlp) {
+    let marking =
+        Marking::stated(HandlingRules { purposes: [format!("match-{kind}")].into(), ..HandlingRules::new(tlp) });
     let named: Vec<u8> = to.iter().map(|hub| *hub as u8).collect();
     months.traffic.story.format = (MATCH, padded_count);
     months.traffic.share(from, &[marking.unwrap()], &named);
     months.traffic.story.format = EVENT;
 }
 
-fn export(months: &mut Months) {
+fn export(months: &mut ArchivesFixture) {
     months.traffic.heartbeat();
     for (hub, country) in COUNTRIES.iter().enumerate() {
         months.write(&country.to_lowercase(), &months.traffic.export(hub));
@@ -25,7 +26,7 @@ fn export(months: &mut Months) {
 
 #[test]
 fn who_asked_whom_is_listed_apart_from_what_was_shared() {
-    let mut months = Months::pass();
+    let mut months = ArchivesFixture::pass();
     let shared = months.run("releases ALL --json").rows(&["object", "to"]);
     let objects = months.run("replay ALL --json").json()["objects"].clone();
     months.traffic.set_clocks(time("2027-04-05T08:00:00Z"));
@@ -61,7 +62,7 @@ fn who_asked_whom_is_listed_apart_from_what_was_shared() {
 
 #[test]
 fn nothing_else_drops_out_of_the_releases_as_a_message() {
-    let mut months = Months::pass();
+    let mut months = ArchivesFixture::pass();
     send(&mut months, (AT, &[EE]), "query", 64, Tlp::Red);
     export(&mut months);
     assert_eq!(months.run("releases ALL --tlp red --to EE --json").rows(&["format"]), ["match"]);
@@ -70,7 +71,7 @@ fn nothing_else_drops_out_of_the_releases_as_a_message() {
 
 #[test]
 fn a_journey_shows_who_was_served_an_attachment() {
-    let mut months = Months::pass();
+    let mut months = ArchivesFixture::pass();
     let object = months.traffic.attach(AT, &[LU as u8, EE as u8]).object;
     months.traffic.serve(AT, object, EE);
     export(&mut months);

@@ -17,13 +17,13 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 
 use assert_cmd::Command;
-use cresset_audit::source::InMemory;
+use cresset_audit::source::InMemoryBundle;
 use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
-use crate::support::story::Story;
+use crate::support::story::AuditFixture;
 
-fn write(bundle: &InMemory, dir: &Path) {
+fn write(bundle: &InMemoryBundle, dir: &Path) {
     for (path, content) in &bundle.0 {
         let path = dir.join(path);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -39,7 +39,7 @@ fn run(dir: &Path, args: &[&str]) -> (i32, String, String) {
 
 #[test]
 fn the_command_names_its_result_and_exits_with_the_verdict() {
-    let story = Story::told();
+    let story = AuditFixture::told();
     let dir = tempfile::tempdir().unwrap();
     write(&story.export(0), dir.path());
     let id = story.consortium.id.to_string();
@@ -63,7 +63,7 @@ fn the_command_names_its_result_and_exits_with_the_verdict() {
 
 #[test]
 fn stray_files_and_the_same_bundle_twice_do_not_change_the_result() {
-    let story = Story::told();
+    let story = AuditFixture::told();
     let dir = tempfile::tempdir().unwrap();
     write(&story.export(0), dir.path());
     let id = story.consortium.id.to_string();
@@ -79,7 +79,7 @@ fn stray_files_and_the_same_bundle_twice_do_not_change_the_result() {
         "roster/00000001 (copy).cbor",
         "roster/00000001.cbor.bak",
     ];
-    write(&InMemory(strays.map(|path| (path.to_owned(), b"stray".to_vec())).into()), dir.path());
+    write(&InMemoryBundle(strays.map(|path| (path.to_owned(), b"stray".to_vec())).into()), dir.path());
     symlink("/nonexistent", dir.path().join("policy/more")).unwrap();
     let (code, json, stderr) = run(dir.path(), &[dir.path().to_str().unwrap(), "--consortium", &id, "--json"]);
     assert_eq!((code, json), (0, untouched));
@@ -88,7 +88,7 @@ fn stray_files_and_the_same_bundle_twice_do_not_change_the_result() {
 
 #[test]
 fn a_usage_mistake_gets_cause_and_remedy_and_no_verdict() {
-    let story = Story::begin();
+    let story = AuditFixture::begin();
     let root = tempfile::tempdir().unwrap();
     let at = |path: &str| root.path().join(path);
     let refused = |path: &str, cause: &str, hint: &str| {

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use assert_cmd::Command;
-use cresset_audit::source::InMemory;
+use cresset_audit::source::InMemoryBundle;
 use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::object::marking::{Marking, Tlp};
 use serde_json::Value;
 
-use crate::support::traffic::{Shared, Traffic};
+use crate::support::traffic::{SharedTestObject, TrafficFixture};
 use crate::support::{COUNTRIES, write_archive};
 
 pub(crate) const AT: usize = 0;
@@ -18,14 +18,14 @@ pub(crate) const FI: usize = 3;
 /// Text that is a formula to a spreadsheet and markup to a browser.
 pub(crate) const GROUND: &str = "=court order <script>7/27</script>";
 
-pub(crate) struct Months {
-    pub(crate) traffic: Traffic,
+pub(crate) struct ArchivesFixture {
+    pub(crate) traffic: TrafficFixture,
     /// From AT in February: GREEN for all.
-    pub(crate) february: Shared,
+    pub(crate) february: SharedTestObject,
     /// From AT in March: GREEN for all, AMBER and RED for LU. Withdrawn in April: LU destroys it, EE keeps it, FI says nothing.
-    pub(crate) march: Shared,
+    pub(crate) march: SharedTestObject,
     /// From AT in March: AMBER for FI.
-    pub(crate) for_finland: Shared,
+    pub(crate) for_finland: SharedTestObject,
     directory: tempfile::TempDir,
 }
 
@@ -39,10 +39,10 @@ pub(crate) fn time(text: &str) -> u64 {
     cresset_cli::period::start(text).unwrap().0
 }
 
-impl Months {
+impl ArchivesFixture {
     pub(crate) fn pass() -> Self {
         let [green, amber, red] = [Tlp::Green, Tlp::Amber, Tlp::Red].map(Marking::new);
-        let mut traffic = Traffic::begin();
+        let mut traffic = TrafficFixture::begin();
         traffic.set_clocks(time("2027-02-28T23:59:59Z"));
         let february = traffic.share(AT, std::slice::from_ref(&green), &[]);
         traffic.heartbeat();
@@ -70,7 +70,7 @@ impl Months {
         self.directory.path().join(name)
     }
 
-    pub(crate) fn write(&self, name: &str, bundle: &InMemory) {
+    pub(crate) fn write(&self, name: &str, bundle: &InMemoryBundle) {
         write_archive(bundle, &self.path(&format!("{name}.tar")));
     }
 

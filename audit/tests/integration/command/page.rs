@@ -1,9 +1,9 @@
 //! `replay --html`.
 
-use super::months::{AT, Months};
+use super::months::{AT, ArchivesFixture};
 use crate::support::with_manifest;
 
-fn page(months: &Months, bundles: &str, code: i32) -> String {
+fn page(months: &ArchivesFixture, bundles: &str, code: i32) -> String {
     months
         .run(&format!("replay {bundles} --html page.html"))
         .expect(code, &["result sha256:", "Wrote the page to /", "/page.html\n"]);
@@ -12,7 +12,7 @@ fn page(months: &Months, bundles: &str, code: i32) -> String {
 
 #[test]
 fn the_page_tells_the_story_and_loads_nothing() {
-    let months = Months::pass();
+    let months = ArchivesFixture::pass();
     let html = page(&months, "ALL", 0);
     let expected = [
         "The records of Austria, Estonia, Finland and Luxembourg are intact",
@@ -40,7 +40,7 @@ fn the_page_tells_the_story_and_loads_nothing() {
 
 #[test]
 fn records_that_fail_give_findings_and_no_figures() {
-    let months = Months::pass();
+    let months = ArchivesFixture::pass();
     let mut bundle = months.traffic.export(AT);
     with_manifest(&mut bundle, |manifest| manifest.created.0 += 1);
     months.write("forged", &bundle);

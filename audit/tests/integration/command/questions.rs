@@ -2,15 +2,15 @@
 
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::log::leaf::WithdrawReason;
-use cresset_protocol::log::slot::{Outcome, Statement};
+use cresset_protocol::log::slot::{ReceiptOutcome, SlotStatement};
 use cresset_protocol::membership::roster::HubStatus;
 use cresset_protocol::object::marking::{Marking, Tlp};
 
-use super::months::{AT, EE, GROUND, LU, Months};
+use super::months::{AT, ArchivesFixture, EE, GROUND, LU};
 
 #[test]
 fn what_did_at_give_ee_in_march() {
-    let months = Months::pass();
+    let months = ArchivesFixture::pass();
     let run = months.run("releases ALL --from AT --to ee --since 2027-03 --until 2027-03 --json");
     let run = run.expect(0, &["AT gave 1 object to EE"]);
     let expected = format!("AT EE TLP:GREEN {} 2 4 kept on a legal ground", months.march.object.hyphenated());
@@ -29,7 +29,7 @@ fn what_did_at_give_ee_in_march() {
 
 #[test]
 fn an_answer_says_whose_records_it_lacks() {
-    let months = Months::pass();
+    let months = ArchivesFixture::pass();
     let run = months.run("releases at.tar --to FI --json").expect(0, &[]);
     assert_eq!(run.json()["evidence"]["without_private_records"], serde_json::json!(["EE", "FI", "LU"]));
     assert!(run.rows(&["state"]).iter().all(|state| state == "unknown"));
@@ -40,14 +40,19 @@ fn an_answer_says_whose_records_it_lacks() {
 
 #[test]
 fn did_red_go_to_a_hub_that_was_not_named() {
-    let mut months = Months::pass();
+    let mut months = ArchivesFixture::pass();
     let question = "releases ALL --tlp red --unnamed";
     let no = "No. AT, EE, FI and LU gave no TLP:RED to a hub that was not named. Deliveries to named hubs: 1.";
     months.run(question).expect(0, &[no]);
 
     let target = months.march.view_of(LU).unwrap();
     let at = UnixSeconds(months.traffic.now);
-    months.traffic.waiting[EE].push(Statement::Receive { target, outcome: Outcome::Admitted, at, reason: None });
+    months.traffic.waiting[EE].push(SlotStatement::Receive {
+        target,
+        outcome: ReceiptOutcome::Admitted,
+        at,
+        reason: None,
+    });
     months.traffic.heartbeat();
     ["at", "lu", "ee", "fi"].iter().enumerate().for_each(|(hub, name)| months.write(name, &months.traffic.export(hub)));
     let refused = months.run(question).expect(40, &["No answer", "hub.ee.example logged it as received"]);
@@ -60,7 +65,7 @@ fn did_red_go_to_a_hub_that_was_not_named() {
 
 #[test]
 fn where_did_it_go_and_who_has_destroyed_it() {
-    let months = Months::pass();
+    let months = ArchivesFixture::pass();
     let object = months.march.object.hyphenated();
     let summary =
         "AT gave it to EE, FI and LU. It withdrew it at 2027-04-01T00:00:00Z. It destroyed it at 2027-04-04T00:00:00Z.";
@@ -79,7 +84,7 @@ fn where_did_it_go_and_who_has_destroyed_it() {
 
 #[test]
 fn a_bundle_from_before_the_withdrawal_accuses_nobody() {
-    let mut months = Months::pass();
+    let mut months = ArchivesFixture::pass();
     let shared = months.traffic.share(AT, &[Marking::new(Tlp::Green)], &[]);
     months.traffic.heartbeat();
     months.write("lu", &months.traffic.export(LU));
@@ -93,7 +98,7 @@ fn a_bundle_from_before_the_withdrawal_accuses_nobody() {
 
 #[test]
 fn members_and_policies_need_no_private_records() {
-    let mut months = Months::pass();
+    let mut months = ArchivesFixture::pass();
     months.traffic.story.consortium.change(|body| body.hubs[3].status = HubStatus::Suspended);
     months.write("later", &months.traffic.export(0));
     let members = months.run("members later.tar --confirmed-by any --json").expect(0, &["3 active hubs"]);

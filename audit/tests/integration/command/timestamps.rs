@@ -10,7 +10,7 @@ use cresset_protocol::log::merkle::MemoryTree;
 use cresset_test_support::timestamps::{OpensslAuthority, P384};
 
 use super::months::Run;
-use crate::support::story::Story;
+use crate::support::story::AuditFixture;
 use crate::support::{expect_clean, replay, with_manifest};
 
 fn run(directory: &Path, line: &str) -> Run {
@@ -25,7 +25,7 @@ fn tokens_date_leaves_and_everything_else_is_a_gap_or_is_named() {
     let Some(authority) = OpensslAuthority::create(&directory.join("tsa"), P384) else { return };
     OpensslAuthority::create(&directory.join("other"), P384).unwrap();
     // The authority uses the real clock. The fixture's first leaves are dated far from it; the last three are dated now.
-    let mut story = Story::told();
+    let mut story = AuditFixture::told();
     let old = story.logs[0].size();
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
     let honest = story.export(0);

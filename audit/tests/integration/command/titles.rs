@@ -3,12 +3,12 @@
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::json;
 
-use super::months::{AT, EE, Months};
+use super::months::{AT, ArchivesFixture, EE};
 
 /// A title with a spreadsheet formula, HTML markup and a terminal escape character.
 const TITLE: &str = "=Wiper <b>wave</b>\u{1b}";
 
-fn write_with(months: &Months, name: &str, hub: usize, titles: &str) {
+fn write_with(months: &ArchivesFixture, name: &str, hub: usize, titles: &str) {
     let mut bundle = months.traffic.export(hub);
     bundle.0.insert("titles.jsonl".to_owned(), titles.as_bytes().to_vec());
     months.write(name, &bundle);
@@ -20,7 +20,7 @@ fn line(object: &ObjectUuid, title: &str) -> String {
 
 #[test]
 fn titles_are_shown_as_unverified_text_and_change_no_result() {
-    let months = Months::pass();
+    let months = ArchivesFixture::pass();
     let object = months.february.object;
     let shown = "=Wiper <b>wave</b>";
     write_with(&months, "titled", AT, &line(&object, TITLE));
@@ -41,7 +41,7 @@ fn titles_are_shown_as_unverified_text_and_change_no_result() {
 
 #[test]
 fn markup_in_a_title_stays_text_on_the_page() {
-    let months = Months::pass();
+    let months = ArchivesFixture::pass();
     write_with(&months, "hostile", AT, &line(&months.february.object, r#"</td><img a="b" c='d'>&lt; `{{ style }}`"#));
     months.run("replay hostile.tar --html page.html").expect(0, &[]);
     let page = std::fs::read_to_string(months.path("page.html")).unwrap();
@@ -52,7 +52,7 @@ fn markup_in_a_title_stays_text_on_the_page() {
 
 #[test]
 fn a_hub_cannot_name_the_objects_of_another_and_a_damaged_file_costs_only_the_titles() {
-    let months = Months::pass();
+    let months = ArchivesFixture::pass();
     write_with(&months, "claiming", EE, &line(&months.february.object, "Not mine"));
     assert!(!months.run("releases at.tar claiming.tar").expect(0, &[]).stdout.contains("Not mine"));
 

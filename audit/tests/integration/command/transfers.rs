@@ -9,7 +9,7 @@ use cresset_protocol::object::marking::Tlp;
 use super::months::{EE, FI, Run};
 use crate::support::bridge::{BRIDGE, Bridge};
 use crate::support::second::compare_command;
-use crate::support::traffic::{Traffic, sign};
+use crate::support::traffic::{TrafficFixture, sign};
 use crate::support::{reseal, write_archive};
 
 /// Bundles on disk: those of both bridges, of the north's Finland and of the south's Estonia, and the north's roster file.
@@ -31,7 +31,7 @@ fn write(bridge: &mut Bridge) -> tempfile::TempDir {
 }
 
 /// Runs a command line as the auditor of one consortium.
-fn run(directory: &Path, auditor: &Traffic, line: &str) -> Run {
+fn run(directory: &Path, auditor: &TrafficFixture, line: &str) -> Run {
     let line = format!("{line} --consortium {}", auditor.story.consortium.id);
     let run = Run::of(Command::cargo_bin("cresset-audit").unwrap().current_dir(directory).args(line.split(' ')));
     if let Some(arguments) = line.strip_prefix("replay ") {

@@ -4,22 +4,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::{Extension, Router};
-use cresset_alerts::Alerts;
-use cresset_attachments::Attachments;
-use cresset_control::console::types::{Link, LinkRequest};
+use cresset_alerts::AlertService;
+use cresset_attachments::AttachmentService;
+use cresset_control::console::types::{LinkRequest, SignInLink};
 use cresset_gateway::listener::Listener;
 use cresset_gateway::{GatewayContext, HubFeature};
 use cresset_hub::error::ServiceError;
-use cresset_matching::Matching;
-use cresset_report::{ReportPlanner, Reports};
-use cresset_ui::{Layout, Site};
+use cresset_matching::MatchingService;
+use cresset_report::{ReportPlanner, ReportService};
+use cresset_ui::{ConsoleSite, Layout};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::ConsoleConfig;
 use crate::error::OpenError;
-use crate::operations::Operations;
-use crate::signin::{self, Provider, SignIn};
+use crate::operations::OperatorServices;
+use crate::signin::{self, OidcProvider, SignInState};
 use crate::{accounts, alerts, inbox, navigation, objects, operate, release, server, situation};
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -29,21 +29,21 @@ pub struct ConsoleServices {
     /// All features of the hub. The console mounts their pages.
     pub features: Vec<Arc<dyn HubFeature>>,
     /// Shown on the alert pages, in the inbox and on the situation page.
-    pub alerts: Arc<Alerts>,
+    pub alerts: Arc<AlertService>,
     /// Provides the pending private matching queries for the inbox.
-    pub matching: Arc<Matching>,
+    pub matching: Arc<MatchingService>,
     /// Provides the counts of the situation page.
-    pub reports: Arc<Reports>,
+    pub reports: Arc<ReportService>,
     /// If `None`, alerts list no attachments.
-    pub attachments: Option<Arc<Attachments>>,
+    pub attachments: Option<Arc<AttachmentService>>,
     /// If `None`, the release, withdrawal and operations pages are not mounted.
-    pub operations: Option<Operations>,
+    pub operations: Option<OperatorServices>,
 }
 
 /// The console of one hub.
 pub struct Console {
-    site: Arc<Site>,
-    sign_in: Arc<SignIn>,
+    site: Arc<ConsoleSite>,
+    sign_in: Arc<SignInState>,
     services: ConsoleServices,
     listener: Mutex<Option<Listener>>,
     /// Cancelled at shutdown to end the event streams of open pages.
@@ -54,13 +54,13 @@ impl Console {
     /// Creates the console for a running hub.
     pub fn new(context: &GatewayContext, config: &ConsoleConfig, services: ConsoleServices) -> Result<Self, OpenError> {
         let url = config.public_url(&context.hub.domain().unwrap_or_else(|| "localhost".to_owned()));
-        let site = Arc::new(Site::new(context, url.clone(), Layout::new(navigation::ALL, &services.features)));
+        let site = Arc::new(ConsoleSite::new(context, url.clone(), Layout::new(navigation::ALL, &services.features)));
         if let Some(url) = &url {
             services.reports.link_to(url);
         }
-        let provider = config.oidc.as_ref().map(Provider::open).transpose()?;
+        let provider = config.oidc.as_ref().map(OidcProvider::open).transpose()?;
         Ok(Self {
-            sign_in: Arc::new(SignIn { site: site.clone(), url: url.unwrap_or_default(), provider }),
+            sign_in: Arc::new(SignInState { site: site.clone(), url: url.unwrap_or_default(), provider }),
             site,
             services,
             listener: Mutex::default(),
@@ -74,7 +74,7 @@ impl Console {
     }
 
     /// Issues a one-time sign-in link. This call blocks.
-    pub fn link(&self, request: &LinkRequest) -> Result<Link, ServiceError> {
+    pub fn link(&self, request: &LinkRequest) -> Result<SignInLink, ServiceError> {
         signin::issue_link(&self.site, &self.sign_in.url, request)
     }
 

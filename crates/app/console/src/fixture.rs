@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
-use cresset_alerts::Alerts;
+use cresset_alerts::AlertService;
 use cresset_analysis::AnalysisGateway;
 use cresset_gateway::{GatewayContext, HubFeature};
-use cresset_matching::Matching;
-use cresset_report::Reports;
+use cresset_matching::MatchingService;
+use cresset_report::ReportService;
 
 use crate::app::{Console, ConsoleServices};
 use crate::config::ConsoleConfig;
 
 pub(crate) fn services(context: &GatewayContext) -> ConsoleServices {
-    let alerts = Arc::new(Alerts::new(context));
-    let matching = Arc::new(Matching::new(context, alerts.clone(), None));
-    let reports = Arc::new(Reports::new(context, alerts.clone()));
+    let alerts = Arc::new(AlertService::new(context));
+    let matching = Arc::new(MatchingService::new(context, alerts.clone(), None));
+    let reports = Arc::new(ReportService::new(context, alerts.clone()));
     let features: Vec<Arc<dyn HubFeature>> = vec![reports.clone(), Arc::new(AnalysisGateway::new(context))];
     ConsoleServices { features, alerts, matching, reports, attachments: None, operations: None }
 }

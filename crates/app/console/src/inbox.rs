@@ -6,14 +6,14 @@ use askama::Template;
 use axum::Router;
 use axum::extract::State;
 use axum::routing::get;
-use cresset_alerts::{AlertEntry, Alerts, Escalation, Filter, MessageEntry};
-use cresset_matching::{Matching, ReceivedQuery};
+use cresset_alerts::{AlertEntry, AlertFilter, AlertService, Escalation, MessageEntry};
+use cresset_matching::{MatchingService, ReceivedQuery};
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::{Page, PageResult, Viewer, render};
 
 use crate::alerts::present::{self, ShowAlert, ShowMessage};
 use crate::navigation;
-use crate::operations::{Queues, Waiting};
+use crate::operations::{DecisionQueues, PendingItemSummary};
 
 const ROWS_MAX: usize = 100;
 /// Maximum number of open alerts to scan for missing acknowledgements.
@@ -26,12 +26,12 @@ struct InboxPage {
     /// This hub's alerts that other hubs have not acknowledged in time.
     escalations: Vec<Escalation>,
     warnings: Vec<AlertEntry>,
-    tasks: Vec<Task>,
+    tasks: Vec<InboxTask>,
     is_cut: bool,
 }
 
 /// A request to answer, or something to decide.
-struct Task {
+struct InboxTask {
     kind: &'static str,
     path: String,
     title: String,
@@ -42,22 +42,26 @@ struct Task {
 }
 
 /// If `queue` is `None`, the inbox omits items that await a release decision.
-pub(crate) fn routes(alerts: Arc<Alerts>, matching: Arc<Matching>, queue: Option<Arc<Queues>>) -> Router {
-    Router::new().route("/inbox", get(show)).with_state(Sources { alerts, matching, queue })
+pub(crate) fn routes(
+    alerts: Arc<AlertService>,
+    matching: Arc<MatchingService>,
+    queue: Option<Arc<DecisionQueues>>,
+) -> Router {
+    Router::new().route("/inbox", get(show)).with_state(InboxSources { alerts, matching, queue })
 }
 
 #[derive(Clone)]
-struct Sources {
-    alerts: Arc<Alerts>,
-    matching: Arc<Matching>,
-    queue: Option<Arc<Queues>>,
+struct InboxSources {
+    alerts: Arc<AlertService>,
+    matching: Arc<MatchingService>,
+    queue: Option<Arc<DecisionQueues>>,
 }
 
-async fn show(State(Sources { alerts, matching, queue }): State<Sources>, viewer: Viewer) -> PageResult {
+async fn show(State(InboxSources { alerts, matching, queue }): State<InboxSources>, viewer: Viewer) -> PageResult {
     let page = viewer.page(navigation::INBOX, "Inbox");
     let context = viewer.context().clone();
     let reading = viewer.read(move |reader| {
-        let open = |limit| Filter { open: true, since: None, limit };
+        let open = |limit| AlertFilter { open: true, since: None, limit };
         let mut escalations = alerts.escalations(reader)?;
         let mut warnings = alerts.list(reader, &open(OPEN_ALERTS_MAX))?;
         escalations.retain(|escalation| escalation.entry.own);
@@ -65,18 +69,18 @@ async fn show(State(Sources { alerts, matching, queue }): State<Sources>, viewer
         warnings.sort_by_key(|entry| (entry.acknowledge_by.unwrap_or(u64::MAX), std::cmp::Reverse(entry.severity())));
         let waiting = queue.map(|queue| queue.waiting(reader, ROWS_MAX + 1)).transpose()?.unwrap_or_default();
         let requests = alerts.messages(reader, &open(ROWS_MAX + 1))?;
-        let mut tasks: Vec<Task> = waiting.into_iter().map(Task::from).collect();
+        let mut tasks: Vec<InboxTask> = waiting.into_iter().map(InboxTask::from).collect();
         for request in requests {
             let holding =
                 request.about.as_deref().map(|about| present::holding(&context, reader, about)).transpose()?;
-            let mut task = Task::from(request);
+            let mut task = InboxTask::from(request);
             if let Some(holding) = holding.flatten() {
                 let objects = cresset_ui::text::counted(holding.objects.len(), "object");
                 task.summary += &format!(" · It reveals a value that is in {objects} of yours");
             }
             tasks.push(task);
         }
-        tasks.extend(matching.waiting()?.into_iter().map(|(query, due)| Task::of_query(&query, due)));
+        tasks.extend(matching.waiting()?.into_iter().map(|(query, due)| InboxTask::of_query(&query, due)));
         tasks.sort_by_key(|task| (task.due.unwrap_or(u64::MAX), task.since));
         let is_cut = escalations.len().max(warnings.len()).max(tasks.len()) > ROWS_MAX;
         escalations.truncate(ROWS_MAX);
@@ -87,7 +91,7 @@ async fn show(State(Sources { alerts, matching, queue }): State<Sources>, viewer
     render(&reading.await?)
 }
 
-impl Task {
+impl InboxTask {
     fn of_query(query: &ReceivedQuery, due: u64) -> Self {
         Self {
             kind: "Query",
@@ -101,8 +105,8 @@ impl Task {
     }
 }
 
-impl From<Waiting> for Task {
-    fn from(item: Waiting) -> Self {
+impl From<PendingItemSummary> for InboxTask {
+    fn from(item: PendingItemSummary) -> Self {
         let parts = [item.source.clone(), cresset_ui::text::sentence(&item.reason)];
         Self {
             kind: item.kind.label(),
@@ -116,7 +120,7 @@ impl From<Waiting> for Task {
     }
 }
 
-impl From<MessageEntry> for Task {
+impl From<MessageEntry> for InboxTask {
     fn from(request: MessageEntry) -> Self {
         Self {
             kind: request.kind_name(),

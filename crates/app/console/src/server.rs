@@ -7,13 +7,13 @@ use std::time::Duration;
 use axum::Router;
 use cresset_gateway::config::GatewayConfig;
 use cresset_gateway::listener::Listener;
-use cresset_hub::state::folder::Folder;
+use cresset_hub::state::folder::StateDirectory;
 use cresset_protocol::ids::UnixSeconds;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::ConsoleConfig;
 use crate::error::OpenError;
-use crate::signin::Provider;
+use crate::signin::OidcProvider;
 
 /// A whole team may come through one proxy, each browser with up to six connections.
 const CONNECTIONS_PER_ADDRESS: usize = 256;
@@ -23,7 +23,7 @@ const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
 /// Binds the configured address; `None` if the console is off. `directory` holds the hub's self-signed certificate.
 pub fn bind(
     config: &ConsoleConfig,
-    directory: impl Into<Folder>,
+    directory: impl Into<StateDirectory>,
     domain: &str,
     now: UnixSeconds,
 ) -> Result<Option<Listener>, OpenError> {
@@ -41,7 +41,7 @@ pub fn bind(
 
 /// Validates every file in the `[console]` section without binding the configured address.
 pub fn check(config: &ConsoleConfig, directory: &Path, domain: &str, now: UnixSeconds) -> Result<(), OpenError> {
-    config.oidc.as_ref().map(Provider::open).transpose()?;
+    config.oidc.as_ref().map(OidcProvider::open).transpose()?;
     let listen = config.listen.map(|_| SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
     bind(&ConsoleConfig { listen, ..config.clone() }, directory, domain, now).map(drop)
 }

@@ -3,18 +3,18 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use cresset_attachments::{Attachments, AttachmentsConfig};
+use cresset_attachments::{AttachmentService, AttachmentsConfig};
 use cresset_gateway::HubInfo;
-use cresset_gateway::storage::Storage;
+use cresset_gateway::storage::GatewayStorage;
 use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::config::HubConfig;
 use cresset_hub::startup::fixture::TestHub;
 use cresset_misp::contributions::Contributions;
 
-use crate::Control;
+use crate::ControlServices;
 
 pub(crate) struct TestNode {
-    pub(crate) control: Control,
+    pub(crate) control: ControlServices,
     hub: TestHub,
 }
 
@@ -30,11 +30,12 @@ impl TestNode {
 
     fn around(hub: TestHub) -> Self {
         let services = &hub.services;
-        let queue = Storage::of(services).contributions();
+        let queue = GatewayStorage::of(services).contributions();
         let contributions = Contributions::new(HubInfo::new(&services.log), services.publisher.clone(), queue);
-        let attachments = Arc::new(Attachments::new(services, &AttachmentsConfig::default(), &hub.config.data_dir));
+        let attachments =
+            Arc::new(AttachmentService::new(services, &AttachmentsConfig::default(), &hub.config.data_dir));
         let queue = Arc::new(SubmissionQueue::new(services));
-        let control = Control::new(services, &Arc::new(contributions), &queue, &attachments);
+        let control = ControlServices::new(services, &Arc::new(contributions), &queue, &attachments);
         Self { control, hub }
     }
 }

@@ -45,66 +45,66 @@ pub mod withdrawals;
 
 use std::sync::Arc;
 
-use cresset_api::http::Uploads;
-use cresset_api::orders::Orders;
-use cresset_api::plans::Plans;
-use cresset_attachments::Attachments;
+use cresset_api::http::UploadLimiter;
+use cresset_api::orders::OperatorActionLog;
+use cresset_api::plans::PlanApprovalService;
+use cresset_attachments::AttachmentService;
 use cresset_gateway::submissions::SubmissionQueue;
-use cresset_hub::startup::Services;
+use cresset_hub::startup::HubServices;
 use cresset_misp::contributions::Contributions;
 
 use self::benign::BenignValues;
-use self::contacts::Contacts;
-use self::contributions::Submissions;
-use self::disk::Disk;
+use self::contacts::ContactService;
+use self::contributions::ContributionService;
+use self::disk::StoreMaintenance;
 use self::explain::Explainer;
-use self::export::Export;
-use self::leaving::Leave;
+use self::export::AuditExportService;
+use self::leaving::DepartureService;
 use self::list::ObjectList;
-use self::log::Logs;
-use self::objects::Objects;
-use self::policy::Policies;
-use self::publish::Publishing;
-use self::review::Reviews;
-use self::roster::Rosters;
-use self::search::Search;
+use self::log::LogQueryService;
+use self::objects::ObjectQueryService;
+use self::policy::PolicyAdminService;
+use self::publish::PublishService;
+use self::review::ReviewService;
+use self::roster::RosterImportService;
+use self::search::ValueSearchService;
 use self::sites::DeclaredSites;
-use self::status::Status;
-use self::withdrawals::Recalls;
-use crate::publish::holds::Holds;
+use self::status::StatusService;
+use self::withdrawals::WithdrawalService;
+use crate::publish::holds::HeldPublishService;
 
 /// The state of every topic, for the router and for tests.
-pub struct Control {
-    pub orders: Orders,
-    pub logs: Logs,
-    pub objects: Objects,
+pub struct ControlServices {
+    pub orders: OperatorActionLog,
+    pub logs: LogQueryService,
+    pub objects: ObjectQueryService,
     pub list: ObjectList,
-    pub export: Export,
-    pub policies: Policies,
-    pub rosters: Rosters,
-    pub publishing: Publishing,
-    pub contacts: Contacts,
-    pub disk: Disk,
-    pub holds: Holds,
-    pub recalls: Recalls,
-    pub reviews: Reviews,
-    pub status: Status,
+    pub export: AuditExportService,
+    pub policies: PolicyAdminService,
+    pub rosters: RosterImportService,
+    pub publishing: PublishService,
+    pub contacts: ContactService,
+    pub disk: StoreMaintenance,
+    pub holds: HeldPublishService,
+    pub recalls: WithdrawalService,
+    pub reviews: ReviewService,
+    pub status: StatusService,
     pub explainer: Explainer,
-    pub submissions: Submissions,
-    pub leave: Leave,
-    pub plans: Plans,
-    pub search: Search,
+    pub submissions: ContributionService,
+    pub leave: DepartureService,
+    pub plans: PlanApprovalService,
+    pub search: ValueSearchService,
     pub benign: BenignValues,
     pub sites: DeclaredSites,
 }
 
-impl Control {
+impl ControlServices {
     /// Builds the service of each topic.
     pub fn new(
-        services: &Services,
+        services: &HubServices,
         contributions: &Arc<Contributions>,
         queue: &Arc<SubmissionQueue>,
-        attachments: &Arc<Attachments>,
+        attachments: &Arc<AttachmentService>,
     ) -> Self {
         let log = || services.log.clone();
         let lifecycle = || services.lifecycle.clone();
@@ -113,18 +113,32 @@ impl Control {
         let policy = || services.policy.clone();
         let withdrawals = || services.withdrawals.clone();
         let store = || services.store.clone();
-        let uploads = Uploads::default();
-        let orders = Orders::new(services);
-        let logs = Logs { store: store(), log: log() };
-        let objects = Objects { store: store(), log: log(), catalog: catalog(), logs: logs.clone() };
-        let policies =
-            Policies { store: store(), log: log(), policy: policy(), orders: orders.clone(), history: Arc::default() };
-        let contacts = Contacts { store: store(), log: log(), sync: services.sync.clone() };
-        let disk = Disk { store: store(), log: log(), attachments: attachments.clone(), inspection: Arc::default() };
-        let holds = Holds { publisher: publisher(), orders: orders.clone() };
-        let recalls =
-            Recalls { log: log(), withdrawals: withdrawals(), sync: services.sync.clone(), orders: orders.clone() };
-        let reviews = Reviews {
+        let uploads = UploadLimiter::default();
+        let orders = OperatorActionLog::new(services);
+        let logs = LogQueryService { store: store(), log: log() };
+        let objects = ObjectQueryService { store: store(), log: log(), catalog: catalog(), logs: logs.clone() };
+        let policies = PolicyAdminService {
+            store: store(),
+            log: log(),
+            policy: policy(),
+            orders: orders.clone(),
+            history: Arc::default(),
+        };
+        let contacts = ContactService { store: store(), log: log(), sync: services.sync.clone() };
+        let disk = StoreMaintenance {
+            store: store(),
+            log: log(),
+            attachments: attachments.clone(),
+            inspection: Arc::default(),
+        };
+        let holds = HeldPublishService { publisher: publisher(), orders: orders.clone() };
+        let recalls = WithdrawalService {
+            log: log(),
+            withdrawals: withdrawals(),
+            sync: services.sync.clone(),
+            orders: orders.clone(),
+        };
+        let reviews = ReviewService {
             store: store(),
             log: log(),
             catalog: catalog(),
@@ -134,7 +148,7 @@ impl Control {
             orders: orders.clone(),
         };
         Self {
-            status: Status {
+            status: StatusService {
                 store: store(),
                 lease: services.backend.lease().cloned(),
                 log: log(),
@@ -160,9 +174,9 @@ impl Control {
                 recalls: recalls.clone(),
             },
             list: ObjectList { catalog: catalog(), membership: services.log.membership.clone() },
-            export: Export { store: store(), lifecycle: lifecycle(), policy: policy(), catalog: catalog() },
-            rosters: Rosters { log: log(), uploads: uploads.clone(), policies: policies.clone() },
-            publishing: Publishing {
+            export: AuditExportService { store: store(), lifecycle: lifecycle(), policy: policy(), catalog: catalog() },
+            rosters: RosterImportService { log: log(), uploads: uploads.clone(), policies: policies.clone() },
+            publishing: PublishService {
                 publisher: publisher(),
                 uploads: uploads.clone(),
                 withdrawals: recalls.withdrawals.clone(),
@@ -175,22 +189,27 @@ impl Control {
                 publisher: publisher(),
                 uploads: uploads.clone(),
             },
-            submissions: Submissions {
+            submissions: ContributionService {
                 log: log(),
                 publisher: publisher(),
                 contributions: contributions.clone(),
                 submissions: queue.clone(),
                 orders: orders.clone(),
             },
-            leave: Leave {
+            leave: DepartureService {
                 store: store(),
                 log: log(),
                 lifecycle: lifecycle(),
                 orders: orders.clone(),
                 logs: logs.clone(),
             },
-            plans: Plans::new(services),
-            search: Search { catalog: catalog(), logs: logs.clone(), objects: objects.clone(), disk: disk.clone() },
+            plans: PlanApprovalService::new(services),
+            search: ValueSearchService {
+                catalog: catalog(),
+                logs: logs.clone(),
+                objects: objects.clone(),
+                disk: disk.clone(),
+            },
             sites: DeclaredSites {
                 log: log(),
                 sites: services.sites.clone(),

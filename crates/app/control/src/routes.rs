@@ -6,7 +6,7 @@ use axum::Router;
 use cresset_feeds::BlockLists;
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::AccountAdmin;
-use cresset_hub::startup::Services;
+use cresset_hub::startup::HubServices;
 use cresset_hub::subject::GatewayData;
 use cresset_misp::MispGateway;
 
@@ -14,24 +14,24 @@ use crate::objects::{self, convert};
 use crate::publish::{self, holds};
 use crate::roster::{self, consent};
 use crate::search;
-use crate::search::listing::{self, Listing};
+use crate::search::listing::{self, BlockListExplainer};
 use crate::subject::SubjectRequests;
 use crate::{
-    Control, accounts, benign, contacts, contributions, disk, explain, export, impact, leaving, legal_holds, list, log,
-    orders, plans, policy, recovery, renewal, review, sites, status, subject, withdrawals,
+    ControlServices, accounts, benign, contacts, contributions, disk, explain, export, impact, leaving, legal_holds,
+    list, log, orders, plans, policy, recovery, renewal, review, sites, status, subject, withdrawals,
 };
 
-impl Control {
+impl ControlServices {
     /// The control routes that belong to no feature. `data` is the feature data that data-subject requests also search.
     pub fn routes(
         &self,
-        services: &Services,
+        services: &HubServices,
         context: &GatewayContext,
         misp: &Arc<MispGateway>,
         block_lists: Arc<BlockLists>,
         data: Vec<Arc<dyn GatewayData>>,
     ) -> Router {
-        let listing = Listing { search: self.search.clone(), context: context.clone(), block_lists };
+        let listing = BlockListExplainer { search: self.search.clone(), context: context.clone(), block_lists };
         let subjects = SubjectRequests::new(context, data, self.orders.clone());
         let admin = Arc::new(AccountAdmin::new(context.accounts.clone(), context.hub.clone()));
         Router::new()

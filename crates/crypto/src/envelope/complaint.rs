@@ -7,12 +7,12 @@ use cresset_protocol::log::leaf::Leaf;
 
 use super::error::OpenError;
 use super::keys::ObjectKey;
-use super::open::{OpenedEnvelope, Received};
+use super::open::{CheckedEnvelope, OpenedEnvelope};
 
 /// The result of examining an envelope with a revealed key.
 #[derive(Debug)]
 #[non_exhaustive]
-pub enum Finding<R> {
+pub enum ComplaintFinding<R> {
     /// The key is not the one that the header commits to: no evidence of anything.
     NoEvidence,
     /// The key matches the commitment, but decryption fails.
@@ -34,19 +34,21 @@ pub fn examine<R: Read + Seek>(
     leaf: &Leaf,
     mut body: R,
     revealed: &ObjectKey,
-) -> Result<Finding<R>, OpenError> {
+) -> Result<ComplaintFinding<R>, OpenError> {
     let start = body.stream_position()?;
-    let received = Received::check(header, leaf, &mut body)?;
+    let received = CheckedEnvelope::check(header, leaf, &mut body)?;
     // Read the whole payload, because the defect may be in the last segment.
     match received.open(revealed).and_then(|opened| opened.payload.check()) {
         Ok(()) => {
             body.seek(SeekFrom::Start(start))?;
-            Received::check(header, leaf, body)?.open(revealed).map(|opened| Finding::InOrder(Box::new(opened)))
+            CheckedEnvelope::check(header, leaf, body)?
+                .open(revealed)
+                .map(|opened| ComplaintFinding::InOrder(Box::new(opened)))
         }
-        Err(OpenError::KeyCommitment) => Ok(Finding::NoEvidence),
-        Err(OpenError::Decrypt) => Ok(Finding::Undecryptable),
-        Err(OpenError::Content(_)) => Ok(Finding::Malformed),
-        Err(OpenError::Commitment) => Ok(Finding::FalseRecord),
+        Err(OpenError::KeyCommitment) => Ok(ComplaintFinding::NoEvidence),
+        Err(OpenError::Decrypt) => Ok(ComplaintFinding::Undecryptable),
+        Err(OpenError::Content(_)) => Ok(ComplaintFinding::Malformed),
+        Err(OpenError::Commitment) => Ok(ComplaintFinding::FalseRecord),
         Err(other) => Err(other),
     }
 }

@@ -6,7 +6,7 @@ use std::mem;
 use cresset_protocol::codec;
 use cresset_protocol::domain;
 use cresset_protocol::envelope::{
-    Addressing, EnvelopeHeader, HeaderTerms, KeyGrantShare, Relay, STANZA_KEY_BYTES, Stanza, StanzaTerms,
+    Addressing, EnvelopeHeader, HeaderParams, KeyGrantShare, RelayScope, STANZA_KEY_BYTES, Stanza, StanzaParams,
     direct_context, grant_context,
 };
 use cresset_protocol::ids::{ConsortiumId, HubId, KeyPeriod, LogId, RosterDigest, RosterVersion};
@@ -24,13 +24,13 @@ use crate::random::random_secret;
 
 /// The content of an envelope to encrypt, and the log that will record it.
 #[derive(Clone, Copy)]
-pub struct Draft<'a> {
+pub struct EnvelopeDraft<'a> {
     /// Consortium.
     pub consortium: &'a ConsortiumId,
     /// The origin's log.
     pub log: &'a LogId,
     /// Who may pass the envelope on.
-    pub relay: Relay,
+    pub relay: RelayScope,
     /// The leaf's opening. Its share, blinding and inner MAC are encrypted with the payload.
     pub opening: &'a Opening,
     /// The view; empty for a grant.
@@ -50,7 +50,7 @@ pub struct Recipient<'a> {
 
 /// The roster version and key period that determine the recipients' public keys.
 #[derive(Clone, Copy, Debug)]
-pub struct RosterTerms {
+pub struct RosterKeyContext {
     /// Roster version.
     pub version: RosterVersion,
     /// Roster digest.
@@ -73,7 +73,7 @@ pub enum DirectRecipients<'a> {
 /// # Errors
 /// [`EncryptError`]. Discard any partial output.
 pub fn encrypt_for_audience(
-    draft: &Draft<'_>,
+    draft: &EnvelopeDraft<'_>,
     audience: &AudienceKey,
     body: &mut dyn Write,
 ) -> Result<EnvelopeHeader, EncryptError> {
@@ -88,8 +88,8 @@ pub fn encrypt_for_audience(
 /// # Errors
 /// [`EncryptError`]. Discard any partial output.
 pub fn encrypt_grant(
-    draft: &Draft<'_>,
-    roster: &RosterTerms,
+    draft: &EnvelopeDraft<'_>,
+    roster: &RosterKeyContext,
     recipients: &[Recipient<'_>],
     audience: &AudienceKey,
     body: &mut dyn Write,
@@ -117,8 +117,8 @@ pub fn encrypt_grant(
 /// # Errors
 /// [`EncryptError`]. Discard any partial output.
 pub fn encrypt_direct(
-    draft: &Draft<'_>,
-    roster: &RosterTerms,
+    draft: &EnvelopeDraft<'_>,
+    roster: &RosterKeyContext,
     recipients: DirectRecipients<'_>,
     body: &mut dyn Write,
 ) -> Result<EnvelopeHeader, EncryptError> {
@@ -141,16 +141,16 @@ pub fn encrypt_direct(
 }
 
 pub(super) fn encrypt(
-    draft: &Draft<'_>,
+    draft: &EnvelopeDraft<'_>,
     addressing: Addressing,
     key: &[u8; 32],
     random: &[u8; 32],
     body: &mut dyn Write,
-    make_stanzas: impl FnOnce(&HeaderTerms) -> Result<Vec<Stanza>, EncryptError>,
+    make_stanzas: impl FnOnce(&HeaderParams) -> Result<Vec<Stanza>, EncryptError>,
 ) -> Result<EnvelopeHeader, EncryptError> {
     let mut plaintext = Plaintext::new(draft.opening, draft.payload)?;
     let content = plaintext.write(&mut |_| Ok(()))?;
-    let terms = HeaderTerms {
+    let terms = HeaderParams {
         consortium: *draft.consortium,
         log: *draft.log,
         suite: Suite::Hybrid2026.code(),
@@ -204,9 +204,9 @@ fn check_order(recipients: &[Recipient<'_>]) -> Result<(), EncryptError> {
     if recipients.is_sorted_by(|a, b| a.hub < b.hub) { Ok(()) } else { Err(EncryptError::Order) }
 }
 
-fn stanza_terms(roster: &RosterTerms, count: usize) -> Result<StanzaTerms, EncryptError> {
+fn stanza_terms(roster: &RosterKeyContext, count: usize) -> Result<StanzaParams, EncryptError> {
     match u16::try_from(count) {
-        Ok(count) if count > 0 && usize::from(count) <= STANZAS_MAX => Ok(StanzaTerms {
+        Ok(count) if count > 0 && usize::from(count) <= STANZAS_MAX => Ok(StanzaParams {
             roster_version: roster.version,
             roster_digest: roster.digest,
             period: roster.period,

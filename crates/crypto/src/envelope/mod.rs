@@ -1,6 +1,6 @@
 //! Envelope encryption (`protocol-spec/03-envelope.md`).
 //!
-//! A sender passes a [`Draft`] to [`encrypt_for_audience`], [`encrypt_grant`] or [`encrypt_direct`], and stores the digest of the
+//! A sender passes a [`EnvelopeDraft`] to [`encrypt_for_audience`], [`encrypt_grant`] or [`encrypt_direct`], and stores the digest of the
 //! returned header in the leaf as its binding (X). A recipient passes header, leaf and body to [`open_for_audience`],
 //! [`open_grant`] or [`open_direct`]. Callers must open only envelopes whose leaf is covered by a verified checkpoint.
 //!
@@ -20,9 +20,9 @@ mod reader;
 mod reencrypt;
 mod stream;
 
-pub use complaint::{Finding, examine};
+pub use complaint::{ComplaintFinding, examine};
 pub use encrypt::{
-    DirectRecipients, Draft, Recipient, RosterTerms, encrypt_direct, encrypt_for_audience, encrypt_grant,
+    DirectRecipients, EnvelopeDraft, Recipient, RosterKeyContext, encrypt_direct, encrypt_for_audience, encrypt_grant,
 };
 pub use error::{EncryptError, OpenError};
 pub use keys::{AudienceKey, KeyDerivationError, ObjectKey};
@@ -33,6 +33,8 @@ pub use payload::Payload;
 pub use reader::PayloadReader;
 pub use reencrypt::reencrypt;
 pub use stream::StreamError;
+
+pub use self::{ComplaintFinding as Finding, EnvelopeDraft as Draft, RosterKeyContext as RosterTerms}; // former names
 
 #[cfg(test)]
 mod tests;

@@ -4,7 +4,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 
 use cresset_protocol::codec;
 use cresset_protocol::envelope::{
-    Addressing, EnvelopeHeader, KeyGrantShare, LayoutError, STANZA_BYTES, SegmentDigests, Stanza, StanzaTerms,
+    Addressing, EnvelopeHeader, KeyGrantShare, LayoutError, STANZA_BYTES, SegmentDigests, Stanza, StanzaParams,
     direct_context, grant_context, parse_front, stanza_position,
 };
 use cresset_protocol::ids::HubId;
@@ -62,7 +62,7 @@ pub fn open_for_audience<R: Read + Seek>(
     body: R,
     audience: &AudienceKey,
 ) -> Result<OpenedEnvelope<R>, OpenError> {
-    let received = Received::check(header, leaf, body)?;
+    let received = CheckedEnvelope::check(header, leaf, body)?;
     match header.terms().addressing {
         Addressing::Audience { audience: id } if id == *audience.id() => received.open(&audience.object_key(header)?),
         Addressing::Audience { audience: id } => Err(OpenError::OtherAudience(id)),
@@ -82,7 +82,7 @@ pub fn open_grant<R: Read + Seek>(
     me: &HubId,
     pair: &EncryptionKeyPair,
 ) -> Result<OpenedGrant, OpenError> {
-    let received = Received::check(header, leaf, body)?;
+    let received = CheckedEnvelope::check(header, leaf, body)?;
     let terms = header.terms();
     let Addressing::Grant { audience: id, serial, stanzas } = terms.addressing else {
         return Err(OpenError::Kind(header.kind()));
@@ -91,7 +91,7 @@ pub fn open_grant<R: Read + Seek>(
         return Err(OpenError::LeafKind(leaf.kind));
     }
     let stanza = received.stanza_of(hubs, me, &stanzas)?;
-    let key = addressed(pair, &grant_context(terms, &stanzas, serial, me), &stanza)?;
+    let key = decrypt_own_stanza(pair, &grant_context(terms, &stanzas, serial, me), &stanza)?;
     let audience = AudienceKey::from_key(key, &terms.consortium, &terms.log, serial)?;
     if *audience.id() != id {
         return Err(OpenError::GrantedKey);
@@ -119,7 +119,7 @@ pub fn open_direct<R: Read + Seek>(
     choice: StanzaChoice<'_>,
     pair: &EncryptionKeyPair,
 ) -> Result<OpenedEnvelope<R>, OpenError> {
-    let received = Received::check(header, leaf, body)?;
+    let received = CheckedEnvelope::check(header, leaf, body)?;
     let key = received.direct_object_key(choice, pair)?;
     received.open(&key)
 }
@@ -135,11 +135,11 @@ pub fn direct_object_key<R: Read + Seek>(
     choice: StanzaChoice<'_>,
     pair: &EncryptionKeyPair,
 ) -> Result<ObjectKey, OpenError> {
-    Received::check(header, leaf, body)?.direct_object_key(choice, pair)
+    CheckedEnvelope::check(header, leaf, body)?.direct_object_key(choice, pair)
 }
 
 /// An envelope whose suite, binding, length and digests have been checked.
-pub(super) struct Received<'a, R> {
+pub(super) struct CheckedEnvelope<'a, R> {
     header: &'a EnvelopeHeader,
     leaf: &'a Leaf,
     stanza_block: Vec<u8>,
@@ -149,7 +149,7 @@ pub(super) struct Received<'a, R> {
     digests: SegmentDigests,
 }
 
-impl<'a, R: Read + Seek> Received<'a, R> {
+impl<'a, R: Read + Seek> CheckedEnvelope<'a, R> {
     pub(super) fn check(header: &'a EnvelopeHeader, leaf: &'a Leaf, mut body: R) -> Result<Self, OpenError> {
         header.suite()?;
         header.check_bound_by(leaf)?;
@@ -204,13 +204,15 @@ impl<'a, R: Read + Seek> Received<'a, R> {
         };
         let context = direct_context(terms, &stanzas, pair.public());
         let key = match choice {
-            StanzaChoice::Roster { hubs, me } => addressed(pair, &context, &self.stanza_of(hubs, me, &stanzas)?)?,
+            StanzaChoice::Roster { hubs, me } => {
+                decrypt_own_stanza(pair, &context, &self.stanza_of(hubs, me, &stanzas)?)?
+            }
             StanzaChoice::Search => self.search(pair, &context)?,
         };
         Ok(ObjectKey::derive(&key, &terms.salt, &self.header.prefix())?)
     }
 
-    fn stanza_of(&self, hubs: &[HubId], me: &HubId, terms: &StanzaTerms) -> Result<Stanza, OpenError> {
+    fn stanza_of(&self, hubs: &[HubId], me: &HubId, terms: &StanzaParams) -> Result<Stanza, OpenError> {
         if hubs.len() != usize::from(terms.count) {
             return Err(OpenError::StanzaCount { found: terms.count, hubs: hubs.len() });
         }
@@ -222,13 +224,17 @@ impl<'a, R: Read + Seek> Received<'a, R> {
     /// Bounded by `STANZAS_MAX` decapsulations.
     fn search(&self, pair: &EncryptionKeyPair, context: &[u8]) -> Result<Zeroizing<[u8; 32]>, OpenError> {
         let stanzas = self.stanza_block.chunks_exact(STANZA_BYTES).filter_map(|bytes| Stanza::try_from(bytes).ok());
-        let mut opened = stanzas.filter_map(|stanza| addressed(pair, context, &stanza).ok());
+        let mut opened = stanzas.filter_map(|stanza| decrypt_own_stanza(pair, context, &stanza).ok());
         opened.next().ok_or(OpenError::NotAddressed)
     }
 }
 
 /// Decrypts this hub's stanza. An all-zero key means that the hub is not a recipient, not that the envelope is invalid.
-fn addressed(pair: &EncryptionKeyPair, context: &[u8], stanza: &Stanza) -> Result<Zeroizing<[u8; 32]>, OpenError> {
+fn decrypt_own_stanza(
+    pair: &EncryptionKeyPair,
+    context: &[u8],
+    stanza: &Stanza,
+) -> Result<Zeroizing<[u8; 32]>, OpenError> {
     let key = open_stanza(pair, context, stanza).map_err(|_| OpenError::Stanza)?;
     if key.iter().fold(0, |all, byte| all | byte) == 0 {
         return Err(OpenError::NotAddressed);

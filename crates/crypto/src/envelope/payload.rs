@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 use std::mem;
 
 use aws_lc_rs::digest::{Context, Digest, SHA256};
-use cresset_protocol::envelope::{PlaintextFront, SEGMENT_TAG_BYTES};
+use cresset_protocol::envelope::{PlaintextPrefix, SEGMENT_TAG_BYTES};
 use cresset_protocol::limits::SEGMENT_BYTES;
 use cresset_protocol::log::record::Opening;
 use zeroize::Zeroizing;
@@ -35,10 +35,10 @@ impl<T: AsRef<[u8]>> Payload for T {
 }
 
 /// A callback that receives each full segment, with space for the tag at its end.
-pub(super) type TakeSegment<'a> = dyn FnMut(&mut [u8]) -> io::Result<()> + 'a;
+pub(super) type SegmentCallback<'a> = dyn FnMut(&mut [u8]) -> io::Result<()> + 'a;
 
 pub(super) struct Plaintext<'a> {
-    front: PlaintextFront,
+    front: PlaintextPrefix,
     payload: &'a dyn Payload,
     payload_bytes: u64,
     /// Allocated once: growing would leave copies of a secret behind.
@@ -49,7 +49,7 @@ pub(super) struct Plaintext<'a> {
 impl<'a> Plaintext<'a> {
     pub(super) fn new(opening: &Opening, payload: &'a dyn Payload) -> Result<Self, EncryptError> {
         let payload_bytes = payload.payload_bytes();
-        let front = PlaintextFront::new(opening, payload_bytes)?;
+        let front = PlaintextPrefix::new(opening, payload_bytes)?;
         let text_bytes = front.padded_bytes.min(SEGMENT_BYTES.into()) as usize;
         let segment = Zeroizing::new(vec![0; text_bytes + SEGMENT_TAG_BYTES]);
         Ok(Self { front, payload, payload_bytes, segment, filled: 0 })
@@ -60,9 +60,9 @@ impl<'a> Plaintext<'a> {
     }
 
     /// Passes all segments to `take`, except the last (see [`Self::into_last_segment`]). Returns the digest of the content.
-    pub(super) fn write(&mut self, take: &mut TakeSegment<'_>) -> Result<Digest, EncryptError> {
-        let PlaintextFront { length, content, padded_bytes } = &self.front;
-        let mut segments = Segments {
+    pub(super) fn write(&mut self, take: &mut SegmentCallback<'_>) -> Result<Digest, EncryptError> {
+        let PlaintextPrefix { length, content, padded_bytes } = &self.front;
+        let mut segments = SegmentWriter {
             segment: &mut self.segment,
             filled: 0,
             // The length prefix is not hashed.
@@ -92,7 +92,7 @@ impl<'a> Plaintext<'a> {
     }
 }
 
-struct Segments<'a, 't> {
+struct SegmentWriter<'a, 't> {
     segment: &'a mut [u8],
     filled: usize,
     /// Bytes of `segment` already hashed. Hashing is batched because payloads arrive in small writes.
@@ -100,17 +100,17 @@ struct Segments<'a, 't> {
     digest: Context,
     /// Bytes of plaintext still to be written.
     room: u64,
-    take: &'a mut TakeSegment<'t>,
+    take: &'a mut SegmentCallback<'t>,
 }
 
-impl Segments<'_, '_> {
+impl SegmentWriter<'_, '_> {
     fn digest_filled(&mut self) {
         self.digest.update(self.segment.get(self.digested..self.filled).unwrap_or_default());
         self.digested = self.filled;
     }
 }
 
-impl Write for Segments<'_, '_> {
+impl Write for SegmentWriter<'_, '_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         // Poison `room` until the write succeeds, so that an error is detected even if the payload ignores it.
         let room = mem::replace(&mut self.room, u64::MAX).checked_sub(bytes.len() as u64);

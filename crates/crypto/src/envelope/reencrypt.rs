@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use cresset_protocol::envelope::{EnvelopeHeader, PlaintextFront, SEGMENT_TAG_BYTES};
+use cresset_protocol::envelope::{EnvelopeHeader, PlaintextPrefix, SEGMENT_TAG_BYTES};
 use cresset_protocol::limits::SEGMENT_BYTES;
 use cresset_protocol::log::record::Opening;
 use zeroize::Zeroizing;
@@ -14,7 +14,7 @@ use super::keys::ObjectKey;
 /// encrypted under the same key and nonces would reveal both plaintexts.
 pub fn reencrypt(header: &EnvelopeHeader, key: &ObjectKey, opening: &Opening, payload: &[u8]) -> Option<Vec<u8>> {
     let layout = header.terms().layout();
-    let front = PlaintextFront::new(opening, payload.len() as u64).ok()?;
+    let front = PlaintextPrefix::new(opening, payload.len() as u64).ok()?;
     if front.padded_bytes != header.terms().padded_bytes {
         return None;
     }

@@ -3,7 +3,7 @@ use std::io::{self, Cursor};
 
 use cresset_protocol::codec;
 use cresset_protocol::envelope::{
-    EnvelopeHeader, HeaderError, HeaderTerms, KeyGrantShare, LayoutError, Relay, STANZA_BYTES, SegmentDigests,
+    EnvelopeHeader, HeaderError, HeaderParams, KeyGrantShare, LayoutError, RelayScope, STANZA_BYTES, SegmentDigests,
 };
 use cresset_protocol::ids::{
     Binding, ConsortiumId, GrantSerial, HubId, KeyCommitment, KeyPeriod, LogId, RosterDigest, RosterVersion,
@@ -20,15 +20,15 @@ mod streams;
 const CONSORTIUM: ConsortiumId = ConsortiumId([1; 32]);
 const LOG: LogId = LogId([2; 32]);
 const SERIAL: GrantSerial = GrantSerial(5);
-const ROSTER: RosterTerms =
-    RosterTerms { version: RosterVersion(3), digest: RosterDigest([4; 32]), period: KeyPeriod(6) };
+const ROSTER: RosterKeyContext =
+    RosterKeyContext { version: RosterVersion(3), digest: RosterDigest([4; 32]), period: KeyPeriod(6) };
 
 fn opening(share: &[u8]) -> Opening {
     Opening { r: Blinding::new([7; 32]), share: share.to_vec(), inner_mac: [8; 32] }
 }
 
-fn draft<'a>(opening: &'a Opening, payload: &'a dyn Payload) -> Draft<'a> {
-    Draft { consortium: &CONSORTIUM, log: &LOG, relay: Relay::Europe, opening, payload }
+fn draft<'a>(opening: &'a Opening, payload: &'a dyn Payload) -> EnvelopeDraft<'a> {
+    EnvelopeDraft { consortium: &CONSORTIUM, log: &LOG, relay: RelayScope::Europe, opening, payload }
 }
 
 fn leaf(kind: LeafKind, header: &EnvelopeHeader, opening: &Opening) -> Leaf {
@@ -68,7 +68,7 @@ impl Sample {
     }
 
     /// Replaces the header and updates the leaf's binding to match.
-    fn rebind(&mut self, terms: HeaderTerms, commitment: KeyCommitment, root: SegmentRoot) {
+    fn rebind(&mut self, terms: HeaderParams, commitment: KeyCommitment, root: SegmentRoot) {
         self.header = terms.complete(commitment, root).unwrap();
         self.leaf.binding = Binding(self.header.digest().0);
     }
@@ -123,7 +123,7 @@ fn two_encryptions_of_one_content_share_nothing() {
 #[test]
 fn unknown_suite_is_refused_on_opening() {
     let mut sample = sample(b"payload");
-    let terms = HeaderTerms { suite: 999, ..sample.header.terms().clone() };
+    let terms = HeaderParams { suite: 999, ..sample.header.terms().clone() };
     let commitment = *sample.header.commitment();
     let root = *sample.header.segment_root();
     sample.rebind(terms, commitment, root);
@@ -211,9 +211,9 @@ fn every_changed_term_changes_the_key() {
     let mut salted = terms.salt;
     salted[0] ^= 1;
     for changed in [
-        HeaderTerms { relay: Relay::Members, ..terms.clone() },
-        HeaderTerms { salt: salted, ..terms.clone() },
-        HeaderTerms { log: LogId([3; 32]), ..terms.clone() },
+        HeaderParams { relay: RelayScope::Members, ..terms.clone() },
+        HeaderParams { salt: salted, ..terms.clone() },
+        HeaderParams { log: LogId([3; 32]), ..terms.clone() },
     ] {
         let mut sample = sample(b"payload");
         sample.audience = original.audience.clone();
@@ -482,14 +482,14 @@ fn a_complaint_shows_what_the_origin_did() {
     let revealed = ObjectKey::from_revealed_bytes(*revealed.reveal());
     let body = || Cursor::new(&sample.body);
     let finding = examine(&sample.header, &sample.leaf, body(), &revealed).unwrap();
-    let Finding::InOrder(opened) = finding else { panic!("{finding:?}") };
+    let ComplaintFinding::InOrder(opened) = finding else { panic!("{finding:?}") };
     assert_eq!(opened.payload.into_vec().unwrap().as_slice(), b"payload");
     // A false key proves nothing.
     let lie = ObjectKey::from_revealed_bytes([0; 32]);
-    assert!(matches!(examine(&sample.header, &sample.leaf, body(), &lie).unwrap(), Finding::NoEvidence));
+    assert!(matches!(examine(&sample.header, &sample.leaf, body(), &lie).unwrap(), ComplaintFinding::NoEvidence));
     // An origin that put a false record inside.
     let leaf = Leaf { commitment: cresset_protocol::ids::Commitment([0; 32]), ..sample.leaf };
-    assert!(matches!(examine(&sample.header, &leaf, body(), &revealed).unwrap(), Finding::FalseRecord));
+    assert!(matches!(examine(&sample.header, &leaf, body(), &revealed).unwrap(), ComplaintFinding::FalseRecord));
     // A body that does not match the header cannot be examined.
     assert!(examine(&sample.header, &sample.leaf, Cursor::new(&sample.body[1..]), &revealed).is_err());
 }
@@ -501,7 +501,7 @@ fn a_direct_envelope_can_be_complained_about_too() {
     let Direct { header, body, leaf } = direct(DirectRecipients::Named(&keys));
     let body = || Cursor::new(&body);
     let revealed = direct_object_key(&header, &leaf, body(), StanzaChoice::Search, &hubs.pairs[0]).unwrap();
-    assert!(matches!(examine(&header, &leaf, body(), &revealed).unwrap(), Finding::InOrder(_)));
+    assert!(matches!(examine(&header, &leaf, body(), &revealed).unwrap(), ComplaintFinding::InOrder(_)));
 }
 
 /// The worked example of chapter 3, computed anew.

@@ -3,22 +3,22 @@
 use std::sync::Arc;
 
 use cresset_hub::error::ServiceError;
-use cresset_hub::order::PublishOrder;
+use cresset_hub::order::PublishParameters;
 use cresset_interop::alert::{MESSAGE_MEDIA_TYPE, Message, MessageKind};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 
-use crate::author::Author;
+use crate::author::AlertAuthor;
 use crate::compose::new_id;
 use crate::error::{AlertError, no_alert};
 use crate::index::AlertRow;
-use crate::release::{Release, only, urgent};
-use crate::service::Alerts;
+use crate::release::{PlannedAlertRelease, only, urgent};
+use crate::service::AlertService;
 use crate::views::AlertEntry;
 
-impl Alerts {
+impl AlertService {
     /// Acknowledges another hub's alert. Idempotent.
-    pub async fn acknowledge(self: &Arc<Self>, by: &Author, id: ObjectUuid) -> Result<AlertEntry, AlertError> {
+    pub async fn acknowledge(self: &Arc<Self>, by: &AlertAuthor, id: ObjectUuid) -> Result<AlertEntry, AlertError> {
         by.check_role()?;
         let by = by.clone();
         Ok(self.blocking(move |alerts| alerts.acknowledge_once(&by, &id)).await?)
@@ -32,10 +32,10 @@ impl Alerts {
         let Some(row) = due else { return Ok(false) };
         let release = self.plan_reply(&row, MessageKind::Receipt)?;
         self.check_reaches(&release)?;
-        self.release(&Author::service(), release).map(|_| true)
+        self.release(&AlertAuthor::service(), release).map(|_| true)
     }
 
-    fn acknowledge_once(&self, by: &Author, id: &ObjectUuid) -> Result<AlertEntry, ServiceError> {
+    fn acknowledge_once(&self, by: &AlertAuthor, id: &ObjectUuid) -> Result<AlertEntry, ServiceError> {
         let _writing = self.writing.lock();
         let reader = self.reader(by);
         let row = self.row(id)?.ok_or_else(no_alert)?;
@@ -58,13 +58,13 @@ impl Alerts {
 
     /// Plans a reply under the alert's TLP label, because the reply reveals that the alert exists. If that label needs a second
     /// person's approval, TLP:AMBER is used instead: a reply has no other content and cannot wait for approval.
-    fn plan_reply(&self, row: &AlertRow, kind: MessageKind) -> Result<Release, ServiceError> {
+    fn plan_reply(&self, row: &AlertRow, kind: MessageKind) -> Result<PlannedAlertRelease, ServiceError> {
         let release = self.plan_reply_as(row.tlp, row, kind)?;
         let needs_approval = release.planned.plan.audit.needs_second_person();
         if needs_approval && row.tlp > Tlp::Amber { self.plan_reply_as(Tlp::Amber, row, kind) } else { Ok(release) }
     }
 
-    fn plan_reply_as(&self, tlp: Tlp, row: &AlertRow, kind: MessageKind) -> Result<Release, ServiceError> {
+    fn plan_reply_as(&self, tlp: Tlp, row: &AlertRow, kind: MessageKind) -> Result<PlannedAlertRelease, ServiceError> {
         let message = Message {
             id: new_id().hyphenated(),
             kind,
@@ -81,7 +81,7 @@ impl Alerts {
         let order = || urgent(MESSAGE_MEDIA_TYPE, only(sender));
         // Every member sees the urgent flag of a leaf, and could tell from it who got an alert. A single object is signed at once
         // anyway, so the flag is needed only where a contribution tier would withhold the reply.
-        let quiet = self.plan(&message, None, PublishOrder { urgent: false, ..order() })?;
+        let quiet = self.plan(&message, None, PublishParameters { urgent: false, ..order() })?;
         if quiet.recipients().next().is_some() { Ok(quiet) } else { self.plan(&message, None, order()) }
     }
 }

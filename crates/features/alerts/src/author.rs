@@ -12,7 +12,7 @@ const NO_ORGANISATION: ObjectUuid = ObjectUuid([0; 16]);
 
 /// An account, operator or service that sends or acknowledges alerts for this hub.
 #[derive(Clone, Debug)]
-pub struct Author {
+pub struct AlertAuthor {
     principal: Principal,
     publishes: bool,
     /// Whether the author has the alert role.
@@ -21,7 +21,7 @@ pub struct Author {
     is_operator: bool,
 }
 
-impl Author {
+impl AlertAuthor {
     /// Creates an author with the permissions of `account`.
     pub fn of(account: &Account) -> Self {
         let publishes = account.publishes;

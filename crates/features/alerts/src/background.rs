@@ -6,7 +6,7 @@ use std::time::Duration;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use tokio::time::{sleep, timeout};
 
-use crate::service::Alerts;
+use crate::service::AlertService;
 
 /// Interval between checks for passed deadlines and policy changes.
 const TICK: Duration = Duration::from_secs(1);
@@ -14,7 +14,7 @@ const TICK: Duration = Duration::from_secs(1);
 const RECEIPT_PAUSE: Duration = Duration::from_millis(250);
 const ERROR_PAUSE: Duration = Duration::from_secs(5);
 
-impl Alerts {
+impl AlertService {
     /// Runs both background tasks until the future is dropped.
     pub(crate) async fn work(self: Arc<Self>) {
         tokio::join!(self.announce(), self.follow_up());

@@ -2,7 +2,7 @@
 
 use cresset_hub::duration;
 use cresset_hub::publish::submit::options;
-use cresset_interop::alert::{Alert, AlertKind, Geometry, Invalid, SensorReport, Severity};
+use cresset_interop::alert::{Alert, AlertKind, FieldErrors, Geometry, SensorReport, Severity};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use jiff::Timestamp;
@@ -16,14 +16,14 @@ const CLOCK_SKEW_S: u64 = 300;
 const TIME_FORMS: &str = "expected a time such as 2027-03-01T08:30:00Z or a period such as 30m";
 
 /// Parses the fields of one form and collects their errors.
-pub(crate) struct Composer {
+pub(crate) struct AlertFormParser {
     now: u64,
-    pub(crate) faults: Invalid,
+    pub(crate) faults: FieldErrors,
 }
 
-impl Composer {
+impl AlertFormParser {
     pub(crate) fn new(now: u64) -> Self {
-        Self { now, faults: Invalid::default() }
+        Self { now, faults: FieldErrors::default() }
     }
 
     /// Builds the first version of an alert. The result is valid only if `self.faults` is empty.
@@ -78,7 +78,7 @@ impl Composer {
         alert
     }
 
-    pub(crate) fn add(&mut self, faults: Invalid) {
+    pub(crate) fn add(&mut self, faults: FieldErrors) {
         faults.0.into_iter().for_each(|fault| self.faults.add(&fault.field, fault.reason));
     }
 

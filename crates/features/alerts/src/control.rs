@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_api::http::{Params, Refusal, read};
+use cresset_api::http::{ApiError, Params, read};
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
@@ -16,11 +16,13 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::author::Author;
+use crate::author::AlertAuthor;
 use crate::error::AlertError;
 use crate::forms::{ClearForm, FORM_BYTES_MAX, form_from_json};
-use crate::service::Alerts;
-use crate::views::{AlertDetail, AlertEntry, EarlyWarningDraft, Escalation, Filter, MessageEntry, Sent};
+use crate::service::AlertService;
+use crate::views::{
+    AlertDetail, AlertEntry, AlertFilter, AlertSendResult, EarlyWarningDraft, Escalation, MessageEntry,
+};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct AlertList {
@@ -34,17 +36,17 @@ pub(crate) struct MessageList {
     pub(crate) messages: Vec<MessageEntry>,
 }
 
-type Service = State<Arc<Alerts>>;
+type Service = State<Arc<AlertService>>;
 
-type Reply<T> = Result<Json<T>, Failure>;
+type Reply<T> = Result<Json<T>, AlertApiError>;
 
 /// An error response. For an invalid form it also lists the invalid fields.
-pub(crate) enum Failure {
-    Form(cresset_interop::alert::Invalid),
-    Other(Refusal),
+pub(crate) enum AlertApiError {
+    Form(cresset_interop::alert::FieldErrors),
+    Other(ApiError),
 }
 
-pub(crate) fn routes(alerts: Arc<Alerts>) -> Router {
+pub(crate) fn routes(alerts: Arc<AlertService>) -> Router {
     Router::new()
         .route("/v1/alerts", get(list).post(send))
         .route("/v1/alerts/{id}", get(show))
@@ -58,7 +60,7 @@ pub(crate) fn routes(alerts: Arc<Alerts>) -> Router {
         .with_state(alerts)
 }
 
-async fn list(State(alerts): Service, Params(filter): Params<Filter>) -> Reply<AlertList> {
+async fn list(State(alerts): Service, Params(filter): Params<AlertFilter>) -> Reply<AlertList> {
     reading(alerts, move |alerts, reader| {
         Ok(AlertList { alerts: alerts.list(reader, &filter)?, escalations: alerts.escalations(reader)? })
     })
@@ -71,41 +73,41 @@ async fn show(State(alerts): Service, Path(id): Path<String>) -> Reply<AlertDeta
     reading(alerts, move |alerts, reader| alerts.show(reader, &id)?.ok_or_else(absent)).await
 }
 
-async fn send(State(alerts): Service, body: Body) -> Reply<Sent> {
+async fn send(State(alerts): Service, body: Body) -> Reply<AlertSendResult> {
     let form = form(body).await?;
-    Ok(Json(alerts.send(&Author::operator(), form).await?))
+    Ok(Json(alerts.send(&AlertAuthor::operator(), form).await?))
 }
 
-async fn update(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<Sent> {
+async fn update(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<AlertSendResult> {
     let id = uuid(&id)?;
     let form = form(body).await;
-    Ok(Json(alerts.update(&Author::operator(), id, form?).await?))
+    Ok(Json(alerts.update(&AlertAuthor::operator(), id, form?).await?))
 }
 
-async fn clear(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<Sent> {
+async fn clear(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<AlertSendResult> {
     let id = uuid(&id)?;
     let form = form::<ClearForm>(body).await;
-    Ok(Json(alerts.clear(&Author::operator(), id, form?.note).await?))
+    Ok(Json(alerts.clear(&AlertAuthor::operator(), id, form?.note).await?))
 }
 
 async fn acknowledge(State(alerts): Service, Path(id): Path<String>) -> Reply<AlertEntry> {
     let id = uuid(&id)?;
-    Ok(Json(alerts.acknowledge(&Author::operator(), id).await?))
+    Ok(Json(alerts.acknowledge(&AlertAuthor::operator(), id).await?))
 }
 
-async fn early_warning(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<Sent> {
+async fn early_warning(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<AlertSendResult> {
     let id = uuid(&id)?;
     let form = form(body).await;
-    Ok(Json(alerts.send_early_warning(&Author::operator(), id, form?).await?))
+    Ok(Json(alerts.send_early_warning(&AlertAuthor::operator(), id, form?).await?))
 }
 
 async fn draft(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<EarlyWarningDraft> {
     let id = uuid(&id)?;
     let form = form(body).await;
-    Ok(Json(alerts.prepare_early_warning(&Author::operator(), id, form?).await?))
+    Ok(Json(alerts.prepare_early_warning(&AlertAuthor::operator(), id, form?).await?))
 }
 
-async fn messages(State(alerts): Service, Params(filter): Params<Filter>) -> Reply<MessageList> {
+async fn messages(State(alerts): Service, Params(filter): Params<AlertFilter>) -> Reply<MessageList> {
     reading(alerts, move |alerts, reader| Ok(MessageList { messages: alerts.messages(reader, &filter)? })).await
 }
 
@@ -114,37 +116,37 @@ async fn thread(State(alerts): Service, Path(id): Path<String>) -> Reply<Message
     reading(alerts, move |alerts, reader| Ok(MessageList { messages: alerts.thread(reader, &id)? })).await
 }
 
-async fn send_message(State(alerts): Service, body: Body) -> Reply<Sent> {
+async fn send_message(State(alerts): Service, body: Body) -> Reply<AlertSendResult> {
     let form = form(body).await?;
-    Ok(Json(alerts.send_message(&Author::operator(), form).await?))
+    Ok(Json(alerts.send_message(&AlertAuthor::operator(), form).await?))
 }
 
 async fn reading<T: Send + 'static>(
-    alerts: Arc<Alerts>,
-    work: impl FnOnce(&Alerts, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
+    alerts: Arc<AlertService>,
+    work: impl FnOnce(&AlertService, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
 ) -> Reply<T> {
-    let found = alerts.blocking(move |alerts| work(alerts, &alerts.reader(&Author::operator()))).await;
-    Ok(Json(found.map_err(Refusal::from)?))
+    let found = alerts.blocking(move |alerts| work(alerts, &alerts.reader(&AlertAuthor::operator()))).await;
+    Ok(Json(found.map_err(ApiError::from)?))
 }
 
-async fn form<T: DeserializeOwned + Default>(body: Body) -> Result<T, Failure> {
-    form_from_json(&read(body, FORM_BYTES_MAX).await?).map_err(Failure::Form)
+async fn form<T: DeserializeOwned + Default>(body: Body) -> Result<T, AlertApiError> {
+    form_from_json(&read(body, FORM_BYTES_MAX).await?).map_err(AlertApiError::Form)
 }
 
 const LISTS: &str = "`cresset alert list` and `cresset alert messages` show the ids";
 
-fn uuid(text: &str) -> Result<ObjectUuid, Refusal> {
+fn uuid(text: &str) -> Result<ObjectUuid, ApiError> {
     ObjectUuid::parse_hyphenated(text)
         .map_err(|_| ServiceError::usage("invalid id: expected a UUID").hint(LISTS).into())
 }
 
-impl From<Refusal> for Failure {
-    fn from(refusal: Refusal) -> Self {
+impl From<ApiError> for AlertApiError {
+    fn from(refusal: ApiError) -> Self {
         Self::Other(refusal)
     }
 }
 
-impl From<AlertError> for Failure {
+impl From<AlertError> for AlertApiError {
     fn from(error: AlertError) -> Self {
         match error {
             AlertError::Invalid(faults) => Self::Form(faults),
@@ -153,7 +155,7 @@ impl From<AlertError> for Failure {
     }
 }
 
-impl IntoResponse for Failure {
+impl IntoResponse for AlertApiError {
     fn into_response(self) -> Response {
         match self {
             Self::Other(refusal) => refusal.into_response(),

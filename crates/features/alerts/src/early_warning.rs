@@ -7,18 +7,18 @@ use std::sync::Arc;
 
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::time;
-use cresset_hub::withdrawal::Order;
+use cresset_hub::withdrawal::LocalWithdrawalRequest;
 use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, AlertKind, SECTORS};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 
-use crate::author::Author;
+use crate::author::AlertAuthor;
 use crate::compose::{default_deadline, new_id, stated};
 use crate::error::{AlertError, no_alert};
 use crate::forms::EarlyWarningForm;
-use crate::release::{Release, only, urgent};
-use crate::service::Alerts;
-use crate::views::{Channel, EarlyWarningDraft, Sent};
+use crate::release::{PlannedAlertRelease, only, urgent};
+use crate::service::AlertService;
+use crate::views::{AlertSendResult, EarlyWarningChannel, EarlyWarningDraft};
 
 /// The roster roles of the members that get early warnings.
 pub const EARLY_WARNING_ROLES: [&str; 2] = ["csirts-network", "eu-cyclone"];
@@ -26,9 +26,9 @@ pub const EARLY_WARNING_ROLES: [&str; 2] = ["csirts-network", "eu-cyclone"];
 pub(crate) const NEEDS_SECOND_PERSON: &str =
     "policy requires approval by a second person for this label, and early warnings cannot wait for approval";
 
-impl Alerts {
+impl AlertService {
     /// Sets the configured addresses that early warnings are delivered to.
-    pub fn set_early_warning_channels(&self, channels: Vec<Channel>) {
+    pub fn set_early_warning_channels(&self, channels: Vec<EarlyWarningChannel>) {
         *self.channels.lock() = channels;
     }
 
@@ -40,7 +40,7 @@ impl Alerts {
     /// Drafts the early warning for an alert, with its recipients. Nothing is sent.
     pub async fn prepare_early_warning(
         self: &Arc<Self>,
-        by: &Author,
+        by: &AlertAuthor,
         alert: ObjectUuid,
         form: EarlyWarningForm,
     ) -> Result<EarlyWarningDraft, AlertError> {
@@ -54,10 +54,10 @@ impl Alerts {
     /// Sends the early warning for an alert.
     pub async fn send_early_warning(
         self: &Arc<Self>,
-        by: &Author,
+        by: &AlertAuthor,
         alert: ObjectUuid,
         form: EarlyWarningForm,
-    ) -> Result<Sent, AlertError> {
+    ) -> Result<AlertSendResult, AlertError> {
         by.check_sends()?;
         by.check_role()?;
         let by = by.clone();
@@ -67,17 +67,17 @@ impl Alerts {
             if let Some(obstacle) = draft.obstacle {
                 return Err(ServiceError::usage(format!("nothing was sent: {obstacle}")).into());
             }
-            Ok(Sent { warnings: draft.withheld, ..alerts.release_new(&by, release)? })
+            Ok(AlertSendResult { warnings: draft.withheld, ..alerts.release_new(&by, release)? })
         })
         .await
     }
 
     fn draft(
         &self,
-        by: &Author,
+        by: &AlertAuthor,
         id: &ObjectUuid,
         form: &EarlyWarningForm,
-    ) -> Result<(EarlyWarningDraft, Release), AlertError> {
+    ) -> Result<(EarlyWarningDraft, PlannedAlertRelease), AlertError> {
         let opened = self.reader(by).get(id).map_err(ServiceError::from)?.ok_or_else(no_alert)?;
         let source = Alert::from_view(opened.view()).ok_or_else(no_alert)?;
         let floor = opened.view().units().first().ok_or_else(no_alert)?.marking.clone();
@@ -110,8 +110,12 @@ impl Alerts {
         }
         let release = plan(&warning)?;
         withheld.extend(self.withheld(&release));
-        let is_permitted =
-            self.reader(&Author::outside()).visibility(opened.handle()).map_err(ServiceError::from)?.grant().is_some();
+        let is_permitted = self
+            .reader(&AlertAuthor::outside())
+            .visibility(opened.handle())
+            .map_err(ServiceError::from)?
+            .grant()
+            .is_some();
         let channels = self.open_channels(warning.tlp, is_permitted, &mut withheld);
         let hubs = self.names_of(release.recipients());
         let obstacle = if let Some(field) = identifying_fields(&release).first() {
@@ -174,7 +178,7 @@ impl Alerts {
         for (uuid, alert) in orphans {
             if let Some(class) = self.withdrawals.class_of(&alert)? {
                 let reason = format!("the alert {} that it passes on was withdrawn", alert.hyphenated());
-                self.withdrawals.withdraw(&Order { uuid, class, reason, by: "alerts".to_owned() })?;
+                self.withdrawals.withdraw(&LocalWithdrawalRequest { uuid, class, reason, by: "alerts".to_owned() })?;
             }
         }
         Ok(())
@@ -189,7 +193,7 @@ impl Alerts {
 
     fn open_channels(&self, tlp: Tlp, is_permitted: bool, withheld: &mut Vec<String>) -> Vec<String> {
         let mut open = Vec::new();
-        for Channel { name, ceiling } in self.channels.lock().iter() {
+        for EarlyWarningChannel { name, ceiling } in self.channels.lock().iter() {
             if tlp == Tlp::Red {
                 withheld.push(format!("channel `{name}` gets no content: TLP:RED goes to members only"));
             } else if tlp > *ceiling {
@@ -207,7 +211,7 @@ impl Alerts {
 }
 
 /// Returns the fields in which the detectors identified someone other than an attacker.
-pub(crate) fn identifying_fields(release: &Release) -> Vec<String> {
+pub(crate) fn identifying_fields(release: &PlannedAlertRelease) -> Vec<String> {
     let units = release.planned.plan.units.iter();
     let found = units.filter(|unit| unit.marking.identifier_role > Some(IdentifierRole::Attacker));
     found.map(|unit| unit.type_name.to_string()).collect()

@@ -2,14 +2,14 @@
 
 use cresset_gateway::HttpError;
 use cresset_hub::error::ServiceError;
-use cresset_interop::alert::Invalid;
+use cresset_interop::alert::FieldErrors;
 
 /// An error from sending, changing or acknowledging an alert or message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AlertError {
     /// The form has invalid fields.
     #[error(transparent)]
-    Invalid(#[from] Invalid),
+    Invalid(#[from] FieldErrors),
     /// The account lacks the required permission.
     #[error("{0}")]
     Forbidden(&'static str),

@@ -6,8 +6,8 @@ use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 
-use crate::author::Author;
-use crate::service::Alerts;
+use crate::author::AlertAuthor;
+use crate::service::AlertService;
 
 const SOURCE: &str = "false-positive report";
 const NO_UNIT: &str = "its values stay in block lists and streams: report the unit of the value that is wrong";
@@ -15,19 +15,19 @@ const RESTRICTED: &str = "the value stays in block lists and streams, because a 
                           `cresset benign add` removes it here without telling anybody";
 
 /// The subject of a false-positive report, and the restrictions that its author set.
-pub(crate) struct Reported {
+pub(crate) struct FalsePositiveTarget {
     pub(crate) object: ObjectUuid,
     pub(crate) unit: Option<ObjectUuid>,
     pub(crate) label: Option<Tlp>,
     pub(crate) names_recipients: bool,
 }
 
-impl Alerts {
+impl AlertService {
     /// Stores a false-positive sighting of the reported indicator. Returns a warning if indicators stay in detection.
     pub(crate) fn add_false_positive(
         &self,
-        by: &Author,
-        reported: &Reported,
+        by: &AlertAuthor,
+        reported: &FalsePositiveTarget,
     ) -> Result<Option<&'static str>, ServiceError> {
         let Some(opened) = self.reader(by).get(&reported.object)? else { return Ok(None) };
         let schema = self.access.formats().schema(&opened.view().share().media_type);

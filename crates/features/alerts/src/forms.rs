@@ -1,7 +1,7 @@
 //! Input forms. Fields are strings, so that the API, the command line and the console share one validation, which names each
 //! invalid field. An empty string counts as absent.
 
-use cresset_interop::alert::Invalid;
+use cresset_interop::alert::FieldErrors;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -16,23 +16,23 @@ const FIELDS_MAX: usize = 32;
 ///
 /// # Errors
 /// Lists each field that is unknown or has the wrong type.
-pub fn form_from_json<T: DeserializeOwned + Default>(body: &[u8]) -> Result<T, Invalid> {
+pub fn form_from_json<T: DeserializeOwned + Default>(body: &[u8]) -> Result<T, FieldErrors> {
     if body.trim_ascii().is_empty() {
         return Ok(T::default());
     }
     let document: Value =
-        serde_json::from_slice(body).map_err(|error| Invalid::of("body", format!("invalid JSON: {error}")))?;
-    let Value::Object(fields) = &document else { return Err(Invalid::of("body", "must be a JSON object")) };
+        serde_json::from_slice(body).map_err(|error| FieldErrors::of("body", format!("invalid JSON: {error}")))?;
+    let Value::Object(fields) = &document else { return Err(FieldErrors::of("body", "must be a JSON object")) };
     T::deserialize(&document).map_err(|error| {
         // Serde does not say where it failed. Every field is optional, so each can be tried alone.
         let shortened = |text: &str| text.chars().take(300).collect::<String>();
-        let mut faults = Invalid::default();
+        let mut faults = FieldErrors::default();
         for (name, value) in fields.iter().take(FIELDS_MAX) {
             if let Err(error) = T::deserialize(json!({ name: value })) {
                 faults.add(&shortened(name), shortened(&error.to_string()));
             }
         }
-        faults.into_result().err().unwrap_or_else(|| Invalid::of("body", shortened(&error.to_string())))
+        faults.into_result().err().unwrap_or_else(|| FieldErrors::of("body", shortened(&error.to_string())))
     })
 }
 

@@ -39,7 +39,7 @@ pub(crate) struct MessageRow {
 }
 
 #[derive(Default)]
-pub(crate) struct Index {
+pub(crate) struct AlertIndex {
     pub(crate) alerts: BTreeMap<ObjectUuid, Arc<AlertRow>>,
     pub(crate) messages: BTreeMap<ObjectUuid, Arc<MessageRow>>,
     /// Pairs of an object and a message or early warning that refers to it.
@@ -70,7 +70,7 @@ impl MessageRow {
     }
 }
 
-impl Index {
+impl AlertIndex {
     pub(crate) fn add_alert(&mut self, row: AlertRow) {
         let id = row.id();
         self.references.extend(row.warns_of.map(|alert| (alert, id)));

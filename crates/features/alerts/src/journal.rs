@@ -10,9 +10,9 @@ use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::suite::Suite;
 
 use crate::error::no_alert;
-use crate::index::{AlertRow, Index};
-use crate::service::Alerts;
-use crate::views::Delivery;
+use crate::index::{AlertIndex, AlertRow};
+use crate::service::AlertService;
+use crate::views::EarlyWarningDelivery;
 
 /// Channel names are truncated to this many characters in the log.
 const CHANNEL_CHARS_MAX: usize = 100;
@@ -22,7 +22,7 @@ const DELIVERIES_MAX: usize = 1_000;
 /// Part of the store keys that record which steps are already logged.
 const TOPIC: &str = "alert step";
 
-impl Alerts {
+impl AlertService {
     /// Logs that a channel has accepted an early warning from this hub. Idempotent and blocking.
     pub fn record_delivery(&self, warning: &ObjectUuid, channel: &str) -> Result<(), ServiceError> {
         let row = self.row(warning)?.filter(|row| row.own).ok_or_else(no_alert)?;
@@ -38,10 +38,11 @@ impl Alerts {
         Ok(())
     }
 
-    pub(crate) fn deliveries_of(&self, warning: &ObjectUuid) -> Result<Vec<Delivery>, ServiceError> {
+    pub(crate) fn deliveries_of(&self, warning: &ObjectUuid) -> Result<Vec<EarlyWarningDelivery>, ServiceError> {
         let rows = self.deliveries.range(&format!("{warning}/"), "", DELIVERIES_MAX)?;
-        let delivery =
-            |(channel, at): (String, Vec<u8>)| Some(Delivery { channel, at: u64::from_be_bytes(at.try_into().ok()?) });
+        let delivery = |(channel, at): (String, Vec<u8>)| {
+            Some(EarlyWarningDelivery { channel, at: u64::from_be_bytes(at.try_into().ok()?) })
+        };
         Ok(rows.into_iter().filter_map(delivery).collect())
     }
 
@@ -58,7 +59,7 @@ impl Alerts {
             .inspect_err(|_| self.index.lock().unlogged.extend(ids))
     }
 
-    fn steps(&self, index: &Index, row: &AlertRow) -> Vec<AlertShare> {
+    fn steps(&self, index: &AlertIndex, row: &AlertRow) -> Vec<AlertShare> {
         let log = self.publisher.log.id;
         let version = row.handle.object.version;
         // These steps are already in an earlier generation of the log. Logging them again would record the wrong time.

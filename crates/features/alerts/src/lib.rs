@@ -1,6 +1,6 @@
 //! Alerts, acknowledgements, early warnings and requests for information (`protocol-spec/17-alerts.md`).
 //!
-//! All of these are ordinary objects, subject to policy, logging and withdrawal. [`Alerts`] indexes their metadata in memory and
+//! All of these are ordinary objects, subject to policy, logging and withdrawal. [`AlertService`] indexes their metadata in memory and
 //! reads content only through the caller's `Reader`. It does not send mail.
 //!
 //! The crate is internal to the node: its API may change in any release.
@@ -31,17 +31,17 @@ mod service;
 mod tests;
 mod views;
 
-pub use author::Author;
+pub use author::AlertAuthor;
 pub use cresset_interop::alert::{
-    Alert, AlertKind, FieldError, Geometry, Invalid, Message, MessageKind, SECTORS, SensorReport, Severity,
+    Alert, AlertKind, FieldError, FieldErrors, Geometry, Message, MessageKind, SECTORS, SensorReport, Severity,
 };
 pub use early_warning::EARLY_WARNING_ROLES;
 pub use error::AlertError;
 pub use forms::{
     AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, SensorForm, UpdateForm, form_from_json,
 };
-pub use service::Alerts;
+pub use service::AlertService;
 pub use views::{
-    AlertDetail, AlertEntry, Channel, Delivery, DutyContact, EarlyWarningDraft, Escalation, Filter, HubName, LIMIT_MAX,
-    MessageEntry, Receipt, Sent,
+    AlertDetail, AlertEntry, AlertFilter, AlertRecipientStatus, AlertSendResult, DutyContact, EarlyWarningChannel,
+    EarlyWarningDelivery, EarlyWarningDraft, Escalation, HubName, LIMIT_MAX, MessageEntry,
 };

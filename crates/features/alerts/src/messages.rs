@@ -6,22 +6,22 @@ use std::sync::Arc;
 
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
-use cresset_hub::order::PublishOrder;
-use cresset_interop::alert::{Invalid, MESSAGE_MEDIA_TYPE, Message, MessageKind};
+use cresset_hub::order::PublishParameters;
+use cresset_interop::alert::{FieldErrors, MESSAGE_MEDIA_TYPE, Message, MessageKind};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::marking::{Marking, Tlp};
 
-use crate::author::Author;
-use crate::compose::{Composer, new_id};
+use crate::author::AlertAuthor;
+use crate::compose::{AlertFormParser, new_id};
 use crate::error::AlertError;
-use crate::false_positive::Reported;
+use crate::false_positive::FalsePositiveTarget;
 use crate::forms::MessageForm;
 use crate::index::MessageRow;
 use crate::read::{grant, is_staff};
 use crate::release::{only, urgent};
 use crate::send::check_addressed;
-use crate::service::{Alerts, came_by_transfer};
-use crate::views::{Filter, LIMIT_MAX, MessageEntry, Sent};
+use crate::service::{AlertService, came_by_transfer};
+use crate::views::{AlertFilter, AlertSendResult, LIMIT_MAX, MessageEntry};
 
 /// Maximum number of messages shown for one thread. The newest are kept.
 const THREAD_MAX: usize = 1_000;
@@ -31,7 +31,7 @@ const AUTHOR_NOT_REACHED: &str = "this cannot reach the object's author, who is 
 const PARTNER_NOT_TOLD: &str = "may have this object and is not told, because messages do not cross a bridge; \
                                 publish a corrected version or withdraw the object, which does cross";
 
-struct Subject {
+struct MessageSubject {
     version: u64,
     marking: Marking,
     tlp: Tlp,
@@ -40,9 +40,9 @@ struct Subject {
     unreached: Vec<String>,
 }
 
-impl Alerts {
+impl AlertService {
     /// Lists requests, answers and false-positive reports, newest first. Empty outside the hub's own organisation.
-    pub fn messages(&self, reader: &Reader<'_>, filter: &Filter) -> Result<Vec<MessageEntry>, ServiceError> {
+    pub fn messages(&self, reader: &Reader<'_>, filter: &AlertFilter) -> Result<Vec<MessageEntry>, ServiceError> {
         let index = self.refreshed()?;
         let is_open = |row: &MessageRow| {
             let is_own_answer = |row: &Arc<MessageRow>| row.kind == MessageKind::Answer && row.own;
@@ -75,7 +75,11 @@ impl Alerts {
     ///
     /// A message about another hub's object is sent to that hub, since only the owner knows who else has the object. A message
     /// about this hub's object is sent to the object's recipients.
-    pub async fn send_message(self: &Arc<Self>, by: &Author, form: MessageForm) -> Result<Sent, AlertError> {
+    pub async fn send_message(
+        self: &Arc<Self>,
+        by: &AlertAuthor,
+        form: MessageForm,
+    ) -> Result<AlertSendResult, AlertError> {
         by.check_sends()?;
         let by = by.clone();
         self.blocking(move |alerts| alerts.send_form(&by, &form)).await
@@ -108,8 +112,8 @@ impl Alerts {
         rows.iter().filter(|_| is_staff(reader)).filter_map(|row| entry(row).transpose()).take(limit).collect()
     }
 
-    fn send_form(&self, by: &Author, form: &MessageForm) -> Result<Sent, AlertError> {
-        let mut composer = Composer::new(self.now());
+    fn send_form(&self, by: &AlertAuthor, form: &MessageForm) -> Result<AlertSendResult, AlertError> {
+        let mut composer = AlertFormParser::new(self.now());
         let is_written = |kind: &MessageKind| !matches!(kind, MessageKind::Receipt | MessageKind::Acknowledgement);
         let parse = |name: &str| MessageKind::from_name(name).filter(is_written);
         let kind = composer.read("kind", &form.kind, parse, "expected request, answer or false-positive");
@@ -136,25 +140,25 @@ impl Alerts {
         }
         composer.faults.into_result()?;
         let subject = about.map(|about| self.subject(by, message.kind, &about, unit.as_ref())).transpose()?;
-        if let Some(Subject { version, marking, tlp, audience, .. }) = &subject {
+        if let Some(MessageSubject { version, marking, tlp, audience, .. }) = &subject {
             if label.is_some_and(|label| label < *tlp) {
-                return Err(Invalid::of("label", format!("is weaker than the object's {tlp}")).into());
+                return Err(FieldErrors::of("label", format!("is weaker than the object's {tlp}")).into());
             }
             if !addressing.to.is_subset(audience) {
                 let hubs: Vec<String> = self.names_of(audience).into_iter().map(|hub| hub.country).collect();
                 let reason = format!("a message about this object may go to {} only", hubs.join(", "));
-                return Err(Invalid::of("to", reason).into());
+                return Err(FieldErrors::of("to", reason).into());
             }
             addressing = only(if addressing.only { addressing.to } else { audience.clone() });
             (message.tlp, message.exercise, message.about_version) =
                 (message.tlp.max(*tlp), marking.exercise, Some(*version));
         }
-        let order = PublishOrder { urgent: false, ..urgent(MESSAGE_MEDIA_TYPE, addressing) };
+        let order = PublishParameters { urgent: false, ..urgent(MESSAGE_MEDIA_TYPE, addressing) };
         let release = self.plan(&message, subject.as_ref().map(|subject| &subject.marking), order)?;
         self.check_reaches(&release)?;
         // A message is useless if policy withholds its text, so ask the author to reword it.
         if release.planned.plan.hubs.iter().any(|hub| hub.view.is_some() && !hub.held.is_empty()) {
-            return Err(Invalid::of("text", self.withheld(&release).join("; ")).into());
+            return Err(FieldErrors::of("text", self.withheld(&release).join("; ")).into());
         }
         let mut sent = self.release_new(by, release)?;
         sent.warnings.extend(subject.iter().flat_map(|subject| subject.unreached.clone()));
@@ -163,7 +167,7 @@ impl Alerts {
             sent.warnings.push(format!("it is marked {tlp} like a part of the object; naming a unit avoids that"));
         }
         if let Some(object) = about.filter(|_| message.kind == MessageKind::FalsePositive) {
-            let reported = Reported { object, unit, label, names_recipients: !form.to.is_empty() };
+            let reported = FalsePositiveTarget { object, unit, label, names_recipients: !form.to.is_empty() };
             // The report is already sent, so a failure here is only a warning.
             match self.add_false_positive(by, &reported) {
                 Ok(warning) => sent.warnings.extend(warning.map(str::to_owned)),
@@ -175,23 +179,23 @@ impl Alerts {
 
     fn subject(
         &self,
-        by: &Author,
+        by: &AlertAuthor,
         kind: MessageKind,
         id: &ObjectUuid,
         unit: Option<&ObjectUuid>,
-    ) -> Result<Subject, AlertError> {
-        let unknown = || Invalid::of("about", "there is no such object");
+    ) -> Result<MessageSubject, AlertError> {
+        let unknown = || FieldErrors::of("about", "there is no such object");
         let opened = self.reader(by).get(id).map_err(ServiceError::from)?.ok_or_else(unknown)?;
         let handle = opened.handle();
         let units = opened.view().units();
         let is_request = Message::from_view(opened.view()).is_some_and(|it| it.kind == MessageKind::Request);
         if kind == MessageKind::Answer && !is_request {
-            return Err(Invalid::of("about", "must be a request for information").into());
+            return Err(FieldErrors::of("about", "must be a request for information").into());
         }
         let mut marking = units.first().ok_or_else(unknown)?.marking.clone();
         if unit.is_some() {
             let found = units.iter().find(|known| known.uuid.as_ref() == unit);
-            marking = marking.merge(&found.ok_or_else(|| Invalid::of("unit", "is not in this object"))?.marking);
+            marking = marking.merge(&found.ok_or_else(|| FieldErrors::of("unit", "is not in this object"))?.marking);
         }
         let mut holders = if self.is_published_here(handle) {
             self.publisher.holders(id, unit)?
@@ -218,9 +222,9 @@ impl Alerts {
         let audience: BTreeSet<HubId> =
             holders.into_iter().filter(|(_, tlp)| strictest <= Some(*tlp)).map(|(hub, _)| hub).collect();
         if audience.is_empty() {
-            return Err(Invalid::of("about", "no other hub has this object").into());
+            return Err(FieldErrors::of("about", "no other hub has this object").into());
         }
         let tlp = marking.tlp.max(strictest.unwrap_or(Tlp::Clear));
-        Ok(Subject { version: handle.object.version.0, marking, tlp, audience, unreached })
+        Ok(MessageSubject { version: handle.object.version.0, marking, tlp, audience, unreached })
     }
 }

@@ -1,30 +1,34 @@
 //! Records who sent an alert, and checks who may change it.
 
 use cresset_hub::error::ServiceError;
-use cresset_hub::publish::Claim;
+use cresset_hub::publish::OwnershipClaim;
 use cresset_protocol::ids::ObjectUuid;
 
-use crate::author::Author;
+use crate::author::AlertAuthor;
 use crate::error::AlertError;
-use crate::release::Release;
-use crate::service::Alerts;
-use crate::views::Sent;
+use crate::release::PlannedAlertRelease;
+use crate::service::AlertService;
+use crate::views::AlertSendResult;
 
-impl Alerts {
+impl AlertService {
     /// Releases a new alert, early warning or message, which then belongs to its author's organisation.
-    pub(crate) fn release_new(&self, by: &Author, release: Release) -> Result<Sent, ServiceError> {
+    pub(crate) fn release_new(
+        &self,
+        by: &AlertAuthor,
+        release: PlannedAlertRelease,
+    ) -> Result<AlertSendResult, ServiceError> {
         if let Some(organisation) = by.organisation() {
             let new = &release.planned.parsed.object;
             let object = new.uuid;
             let version = Some(new.version);
-            self.publisher.claim(&Claim { organisation, object, media_type: &new.media_type, version })?;
+            self.publisher.claim(&OwnershipClaim { organisation, object, media_type: &new.media_type, version })?;
             self.senders.set(&object.hyphenated(), by.principal().account.as_bytes())?;
         }
         self.release(by, release)
     }
 
     /// Fails unless the author has sent this alert, or has the alert role for its owner.
-    pub(crate) fn check_changes(&self, by: &Author, id: &ObjectUuid) -> Result<(), AlertError> {
+    pub(crate) fn check_changes(&self, by: &AlertAuthor, id: &ObjectUuid) -> Result<(), AlertError> {
         let owner = self.publisher.owner(id).map_err(ServiceError::from)?;
         let sender = self.senders.get(&id.hyphenated()).map_err(ServiceError::from)?;
         let is_sender = sender.is_some_and(|sender| sender == by.principal().account.as_bytes());

@@ -3,31 +3,33 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use cresset_hub::access::{Grant, Memo, ObjectHandle, Reader};
+use cresset_hub::access::{Memo, ObjectHandle, ReadGrant, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_interop::alert::Alert;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::membership::contacts::Contact;
 use cresset_protocol::object::marking::Tlp;
 
-use crate::index::{AlertRow, Index};
-use crate::service::Alerts;
-use crate::views::{AlertDetail, AlertEntry, DutyContact, Escalation, Filter, HubName, LIMIT_MAX, Receipt};
+use crate::index::{AlertIndex, AlertRow};
+use crate::service::AlertService;
+use crate::views::{
+    AlertDetail, AlertEntry, AlertFilter, AlertRecipientStatus, DutyContact, Escalation, HubName, LIMIT_MAX,
+};
 
 /// Maximum number of routine sensor reports in a list of open alerts. They are never cleared and would crowd out other alerts.
 const OPEN_REPORTS_MAX: usize = 50;
 
-struct Content(Alert);
+struct CachedAlert(Alert);
 
-impl Memo for Content {
+impl Memo for CachedAlert {
     fn bytes(&self) -> usize {
         serde_json::to_vec(&self.0).map_or(0, |text| 2 * text.len())
     }
 }
 
-impl Alerts {
+impl AlertService {
     /// The alerts that the reader sees, newest first.
-    pub fn list(&self, reader: &Reader<'_>, filter: &Filter) -> Result<Vec<AlertEntry>, ServiceError> {
+    pub fn list(&self, reader: &Reader<'_>, filter: &AlertFilter) -> Result<Vec<AlertEntry>, ServiceError> {
         let fits = |row: &&Arc<AlertRow>| !(filter.open && row.cleared) && filter.since <= Some(row.handle.stored.0);
         let mut rows: Vec<Arc<AlertRow>> = self.refreshed()?.alerts.values().filter(fits).cloned().collect();
         rows.sort_unstable_by_key(|row| Reverse((row.handle.stored, row.id())));
@@ -95,7 +97,7 @@ impl Alerts {
         let Some(grant) = grant(reader, &row.handle)? else { return Ok(None) };
         let alert = match row.tlp {
             Tlp::Red => None,
-            _ => reader.derive(&row.handle, |opened| Alert::from_view(opened.view()).map(Content))?,
+            _ => reader.derive(&row.handle, |opened| Alert::from_view(opened.view()).map(CachedAlert))?,
         };
         let index = self.index.lock();
         let own = row.own;
@@ -117,7 +119,7 @@ impl Alerts {
         }))
     }
 
-    pub(crate) fn sender(&self, handle: &ObjectHandle, grant: &Grant) -> HubName {
+    pub(crate) fn sender(&self, handle: &ObjectHandle, grant: &ReadGrant) -> HubName {
         if grant.is_anonymous() { HubName::default() } else { self.name_of(&handle.origin) }
     }
 
@@ -126,23 +128,23 @@ impl Alerts {
         if row.own { row.recipients.iter().copied().collect() } else { vec![self.hub.id()] }
     }
 
-    fn is_overdue(&self, index: &Index, row: &AlertRow) -> bool {
+    fn is_overdue(&self, index: &AlertIndex, row: &AlertRow) -> bool {
         row.is_past_deadline(self.now()) && self.acknowledgers(row).iter().any(|hub| self.is_late(index, row, hub))
     }
 
     /// Whether `hub` missed the deadline. A hub that has left or is blocked cannot acknowledge, so it is never late.
-    fn is_late(&self, index: &Index, row: &AlertRow, hub: &HubId) -> bool {
+    fn is_late(&self, index: &AlertIndex, row: &AlertRow, hub: &HubId) -> bool {
         row.is_past_deadline(self.now())
             && index.acknowledgement(row, hub).is_none()
             && (*hub == self.hub.id() || self.hub.membership().may_receive(hub))
     }
 
-    fn receipts(&self, reader: &Reader<'_>, row: &AlertRow) -> Result<Vec<Receipt>, ServiceError> {
+    fn receipts(&self, reader: &Reader<'_>, row: &AlertRow) -> Result<Vec<AlertRecipientStatus>, ServiceError> {
         let contacts = reader.duty_contacts()?;
         let index = self.index.lock();
         let receipt = |hub: &HubId| {
             let overdue = self.is_late(&index, row, hub);
-            Receipt {
+            AlertRecipientStatus {
                 hub: self.name_of(hub),
                 received: if *hub == self.hub.id() { Some(row.handle.stored.0) } else { index.received(row, hub) },
                 acknowledged: index.acknowledgement(row, hub).map(|message| message.at),
@@ -150,14 +152,14 @@ impl Alerts {
                 contacts: contacts.get(hub).filter(|_| overdue).into_iter().flatten().map(duty_contact).collect(),
             }
         };
-        let mut receipts: Vec<Receipt> = self.acknowledgers(row).iter().map(receipt).collect();
+        let mut receipts: Vec<AlertRecipientStatus> = self.acknowledgers(row).iter().map(receipt).collect();
         receipts.sort_by(|a, b| a.hub.cmp(&b.hub));
         Ok(receipts)
     }
 }
 
 /// Returns the reader's access grant, or `None` if the version is hidden or superseded.
-pub(crate) fn grant(reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Option<Grant>, ServiceError> {
+pub(crate) fn grant(reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Option<ReadGrant>, ServiceError> {
     let current = reader.current(&handle.object.uuid)?.filter(|current| current.object == handle.object);
     Ok(current.map(|current| reader.visibility(&current)).transpose()?.and_then(|visibility| visibility.grant()))
 }

@@ -2,42 +2,47 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_hub::access::Action;
+use cresset_hub::access::AccessAction;
 use cresset_hub::error::ServiceError;
-use cresset_hub::order::PublishOrder;
-use cresset_hub::publish::Planned;
+use cresset_hub::order::PublishParameters;
+use cresset_hub::publish::PlannedPublish;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_interop::Warning;
-use cresset_interop::alert::Invalid;
+use cresset_interop::alert::FieldErrors;
 use cresset_policy::Addressing;
 use cresset_policy::plan::{HeldUnit, HubPlan};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::object::marking::Marking;
 use serde::Serialize;
 
-use crate::author::Author;
+use crate::author::AlertAuthor;
 use crate::compose::words;
-use crate::service::Alerts;
-use crate::views::Sent;
+use crate::service::AlertService;
+use crate::views::AlertSendResult;
 
 /// A document that is planned but not yet released.
-pub(crate) struct Release {
-    pub(crate) planned: Planned,
-    order: PublishOrder,
+pub(crate) struct PlannedAlertRelease {
+    pub(crate) planned: PlannedPublish,
+    order: PublishParameters,
 }
 
 /// Builds a publish request for the urgent lane, where contribution tiers do not withhold anything.
-pub(crate) fn urgent(media_type: &str, addressing: Addressing) -> PublishOrder {
-    PublishOrder { addressing, urgent: true, media_type: Some(media_type.to_owned()), ..PublishOrder::default() }
+pub(crate) fn urgent(media_type: &str, addressing: Addressing) -> PublishParameters {
+    PublishParameters {
+        addressing,
+        urgent: true,
+        media_type: Some(media_type.to_owned()),
+        ..PublishParameters::default()
+    }
 }
 
 pub(crate) fn only(to: impl IntoIterator<Item = HubId>) -> Addressing {
     Addressing { to: to.into_iter().collect(), only: true, ..Addressing::default() }
 }
 
-impl Alerts {
+impl AlertService {
     /// Resolves hub and group names. If any are given, they are the only recipients.
-    pub(crate) fn address(&self, to: &[String], groups: &[String], faults: &mut Invalid) -> Addressing {
+    pub(crate) fn address(&self, to: &[String], groups: &[String], faults: &mut FieldErrors) -> Addressing {
         let joined = |list: &[String]| Some(words(list, str::to_owned).join(","));
         let mut resolve = |field, query| {
             let order = self.publisher.order(&query).map_err(|error| faults.add(field, error.message));
@@ -55,8 +60,8 @@ impl Alerts {
         &self,
         document: &impl Serialize,
         floor: Option<&Marking>,
-        order: PublishOrder,
-    ) -> Result<Release, ServiceError> {
+        order: PublishParameters,
+    ) -> Result<PlannedAlertRelease, ServiceError> {
         let document = serde_json::to_vec(document).map_err(ServiceError::internal)?;
         let planned = self.publisher.plan_above(&document, floor, &order)?;
         // Alerts have no review queue, so the author gets an error and can correct the text.
@@ -65,10 +70,10 @@ impl Alerts {
             return Err(ServiceError::usage(format!("nothing was sent: {place} {sign}"))
                 .hint("send it with the label that the text asks for, or reword the text"));
         }
-        Ok(Release { planned, order })
+        Ok(PlannedAlertRelease { planned, order })
     }
 
-    pub(crate) fn check_reaches(&self, release: &Release) -> Result<(), ServiceError> {
+    pub(crate) fn check_reaches(&self, release: &PlannedAlertRelease) -> Result<(), ServiceError> {
         if !release.planned.plan.releases_nothing() {
             return Ok(());
         }
@@ -78,24 +83,28 @@ impl Alerts {
     }
 
     /// Publishes the release. Units that no other hub may receive are still stored locally.
-    pub(crate) fn release(&self, by: &Author, release: Release) -> Result<Sent, ServiceError> {
+    pub(crate) fn release(
+        &self,
+        by: &AlertAuthor,
+        release: PlannedAlertRelease,
+    ) -> Result<AlertSendResult, ServiceError> {
         let id = release.planned.plan.object;
         let version = release.planned.plan.version.0;
         let recipients = self.names_of(release.recipients());
         let warnings = self.withheld(&release);
-        let Release { mut planned, order } = release;
+        let PlannedAlertRelease { mut planned, order } = release;
         planned.keep_at_home = true;
         self.publisher.release_now(planned, &order)?;
         // The alert is already sent, so do not return an error. The background task logs any missing steps.
-        let recorded = self.reader(by).record(Action::Published, &id).map_err(ServiceError::from);
+        let recorded = self.reader(by).record(AccessAction::Published, &id).map_err(ServiceError::from);
         if let Err(error) = recorded.and(self.log_steps()) {
             tracing::warn!(object = %id.hyphenated(), %error, "the alert was sent, but not all of its records could be written yet");
         }
-        Ok(Sent { id: id.hyphenated(), version, recipients, warnings })
+        Ok(AlertSendResult { id: id.hyphenated(), version, recipients, warnings })
     }
 
     /// Describes what is withheld from the intended recipients and why, with one sentence per field and reason.
-    pub(crate) fn withheld(&self, release: &Release) -> Vec<String> {
+    pub(crate) fn withheld(&self, release: &PlannedAlertRelease) -> Vec<String> {
         let plan = &release.planned.plan;
         let addressing = &release.order.addressing;
         let snapshot = self.hub.membership();
@@ -122,7 +131,7 @@ impl Alerts {
     }
 }
 
-impl Release {
+impl PlannedAlertRelease {
     pub(crate) fn recipients(&self) -> impl Iterator<Item = &HubId> {
         self.planned.plan.views.iter().flat_map(|view| &view.hubs)
     }

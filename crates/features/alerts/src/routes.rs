@@ -11,7 +11,7 @@ use cresset_gateway::accounts::Account;
 use cresset_gateway::body::read_body;
 use cresset_gateway::limits::{pad_latency, pad_search};
 use cresset_gateway::{Caller, HttpError, HubFeature, read_as};
-use cresset_hub::access::{Output, Reader};
+use cresset_hub::access::{OutputTarget, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 use futures::FutureExt;
@@ -25,24 +25,24 @@ use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::author::Author;
+use crate::author::AlertAuthor;
 use crate::control;
 use crate::error::{AlertError, no_alert};
 use crate::forms::{AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, UpdateForm, form_from_json};
-use crate::service::{Alerts, FORMATS};
-use crate::views::Filter;
+use crate::service::{AlertService, FORMATS};
+use crate::views::AlertFilter;
 
-type Service = State<Arc<Alerts>>;
+type Service = State<Arc<AlertService>>;
 type Reply = Result<Response, HttpError>;
 
-impl Alerts {
+impl AlertService {
     /// Returns the OpenAPI description of the routes. Needs no running hub.
     pub fn describe() -> OpenApi {
         router().into_openapi()
     }
 }
 
-impl HubFeature for Alerts {
+impl HubFeature for AlertService {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         router().with_state(self)
     }
@@ -61,7 +61,7 @@ impl HubFeature for Alerts {
     }
 }
 
-fn router() -> OpenApiRouter<Arc<Alerts>> {
+fn router() -> OpenApiRouter<Arc<AlertService>> {
     OpenApiRouter::new()
         .routes(routes!(list_alerts, send_alert))
         .routes(routes!(show_alert))
@@ -82,7 +82,11 @@ fn router() -> OpenApiRouter<Arc<Alerts>> {
     ),
     responses((status = 200, description = "The alerts, each with its state and content.", body = Vec<Object>))
 )]
-async fn list_alerts(State(alerts): Service, caller: Caller, query: Result<Query<Filter>, QueryRejection>) -> Reply {
+async fn list_alerts(
+    State(alerts): Service,
+    caller: Caller,
+    query: Result<Query<AlertFilter>, QueryRejection>,
+) -> Reply {
     let filter = filter(query)?;
     read(alerts, caller, move |alerts, reader| alerts.list(reader, &filter)).await
 }
@@ -94,7 +98,7 @@ async fn list_alerts(State(alerts): Service, caller: Caller, query: Result<Query
     responses((status = 200, description = "`id`, `recipients`, and in `warnings` what policy withheld.", body = Object))
 )]
 async fn send_alert(State(alerts): Service, caller: Caller, body: Body) -> Reply {
-    let by = Author::of(&caller);
+    let by = AlertAuthor::of(&caller);
     write(body, |form: AlertForm| alerts.send(&by, form)).await
 }
 
@@ -114,7 +118,7 @@ async fn show_alert(State(alerts): Service, caller: Caller, Path(id): Path<Strin
 )]
 async fn update_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
     let id = uuid(&id)?;
-    let by = Author::of(&caller);
+    let by = AlertAuthor::of(&caller);
     write(body, |form: UpdateForm| alerts.update(&by, id, form)).await
 }
 
@@ -125,7 +129,7 @@ async fn update_alert(State(alerts): Service, caller: Caller, Path(id): Path<Str
 )]
 async fn clear_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
     let id = uuid(&id)?;
-    let by = Author::of(&caller);
+    let by = AlertAuthor::of(&caller);
     write(body, |form: ClearForm| alerts.clear(&by, id, form.note)).await
 }
 
@@ -136,7 +140,7 @@ async fn clear_alert(State(alerts): Service, caller: Caller, Path(id): Path<Stri
 )]
 async fn acknowledge_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
     let started = Instant::now();
-    respond(started, alerts.acknowledge(&Author::of(&caller), uuid(&id)?).await).await
+    respond(started, alerts.acknowledge(&AlertAuthor::of(&caller), uuid(&id)?).await).await
 }
 
 /// The early warning that would be sent for an alert.
@@ -147,7 +151,7 @@ async fn acknowledge_alert(State(alerts): Service, caller: Caller, Path(id): Pat
 async fn prepare_early_warning(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
     let started = Instant::now();
     let form = EarlyWarningForm::default();
-    respond(started, alerts.prepare_early_warning(&Author::of(&caller), uuid(&id)?, form).await).await
+    respond(started, alerts.prepare_early_warning(&AlertAuthor::of(&caller), uuid(&id)?, form).await).await
 }
 
 /// Sends the early warning to the CSIRTs network and EU-CyCLONe.
@@ -157,7 +161,7 @@ async fn prepare_early_warning(State(alerts): Service, caller: Caller, Path(id):
 )]
 async fn send_early_warning(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
     let id = uuid(&id)?;
-    let by = Author::of(&caller);
+    let by = AlertAuthor::of(&caller);
     write(body, |form: EarlyWarningForm| alerts.send_early_warning(&by, id, form)).await
 }
 
@@ -170,7 +174,11 @@ async fn send_early_warning(State(alerts): Service, caller: Caller, Path(id): Pa
     ),
     responses((status = 200, description = "The messages. Empty for callers outside the hub's own organisation.", body = Vec<Object>))
 )]
-async fn list_messages(State(alerts): Service, caller: Caller, query: Result<Query<Filter>, QueryRejection>) -> Reply {
+async fn list_messages(
+    State(alerts): Service,
+    caller: Caller,
+    query: Result<Query<AlertFilter>, QueryRejection>,
+) -> Reply {
     let filter = filter(query)?;
     read(alerts, caller, move |alerts, reader| alerts.messages(reader, &filter)).await
 }
@@ -180,7 +188,7 @@ async fn list_messages(State(alerts): Service, caller: Caller, query: Result<Que
     responses((status = 200, description = "The `id` and `recipients` of the message.", body = Object))
 )]
 async fn send_message(State(alerts): Service, caller: Caller, body: Body) -> Reply {
-    let by = Author::of(&caller);
+    let by = AlertAuthor::of(&caller);
     write(body, |form: MessageForm| alerts.send_message(&by, form)).await
 }
 
@@ -194,13 +202,13 @@ async fn show_thread(State(alerts): Service, caller: Caller, Path(id): Path<Stri
 }
 
 async fn read<T: Serialize + Send + 'static>(
-    alerts: Arc<Alerts>,
+    alerts: Arc<AlertService>,
     caller: Caller,
-    work: impl FnOnce(&Alerts, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
+    work: impl FnOnce(&AlertService, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
 ) -> Reply {
     let started = Instant::now();
     let access = alerts.access.clone();
-    let found = read_as(&access, caller, Output::INTERACTIVE, move |reader| Ok(work(&alerts, reader)?)).await;
+    let found = read_as(&access, caller, OutputTarget::INTERACTIVE, move |reader| Ok(work(&alerts, reader)?)).await;
     pad_search(started).await;
     Ok(Json(found?).into_response())
 }
@@ -231,7 +239,7 @@ async fn respond<T: Serialize>(started: Instant, result: Result<T, AlertError>) 
     Err(HttpError::bad_request(faults.to_string()).with_fields(json!(faults.0)))
 }
 
-fn filter(query: Result<Query<Filter>, QueryRejection>) -> Result<Filter, HttpError> {
+fn filter(query: Result<Query<AlertFilter>, QueryRejection>) -> Result<AlertFilter, HttpError> {
     query.map(|Query(filter)| filter).map_err(|rejection| HttpError::bad_request(rejection.body_text()))
 }
 

@@ -3,33 +3,38 @@
 use std::sync::Arc;
 
 use cresset_hub::error::ServiceError;
-use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, Invalid};
+use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, FieldErrors};
 use cresset_policy::Addressing;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 
-use crate::author::Author;
-use crate::compose::Composer;
+use crate::author::AlertAuthor;
+use crate::compose::AlertFormParser;
 use crate::early_warning::{NEEDS_SECOND_PERSON, identifying_fields};
 use crate::error::{AlertError, no_alert};
 use crate::forms::{AlertForm, UpdateForm};
 use crate::release::urgent;
-use crate::service::Alerts;
-use crate::views::Sent;
+use crate::service::AlertService;
+use crate::views::AlertSendResult;
 
-impl Alerts {
+impl AlertService {
     /// Sends an alert in the urgent lane.
-    pub async fn send(self: &Arc<Self>, by: &Author, form: AlertForm) -> Result<Sent, AlertError> {
+    pub async fn send(self: &Arc<Self>, by: &AlertAuthor, form: AlertForm) -> Result<AlertSendResult, AlertError> {
         by.check_sends()?;
         let by = by.clone();
         self.blocking(move |alerts| alerts.send_first(&by, &form)).await
     }
 
     /// Sends the next version of an alert from this hub, to the same recipients.
-    pub async fn update(self: &Arc<Self>, by: &Author, id: ObjectUuid, form: UpdateForm) -> Result<Sent, AlertError> {
+    pub async fn update(
+        self: &Arc<Self>,
+        by: &AlertAuthor,
+        id: ObjectUuid,
+        form: UpdateForm,
+    ) -> Result<AlertSendResult, AlertError> {
         by.check_sends()?;
         let by = by.clone();
-        let next = move |composer: &mut Composer, before: Alert| {
+        let next = move |composer: &mut AlertFormParser, before: Alert| {
             let alert = composer.update(before.clone(), &form);
             if alert.note.is_empty() && alert == (Alert { version: alert.version, note: String::new(), ..before }) {
                 composer.faults.add("note", "is required if nothing else changes");
@@ -40,17 +45,23 @@ impl Alerts {
     }
 
     /// Gives the all-clear for an alert that this hub sent.
-    pub async fn clear(self: &Arc<Self>, by: &Author, id: ObjectUuid, note: String) -> Result<Sent, AlertError> {
+    pub async fn clear(
+        self: &Arc<Self>,
+        by: &AlertAuthor,
+        id: ObjectUuid,
+        note: String,
+    ) -> Result<AlertSendResult, AlertError> {
         by.check_sends()?;
         by.check_role()?;
         let by = by.clone();
         let form = UpdateForm { note, ..UpdateForm::default() };
-        let next = move |composer: &mut Composer, before| Alert { cleared: true, ..composer.update(before, &form) };
+        let next =
+            move |composer: &mut AlertFormParser, before| Alert { cleared: true, ..composer.update(before, &form) };
         self.blocking(move |alerts| alerts.send_next(&by, &id, next)).await
     }
 
-    fn send_first(&self, by: &Author, form: &AlertForm) -> Result<Sent, AlertError> {
-        let mut composer = Composer::new(self.now());
+    fn send_first(&self, by: &AlertAuthor, form: &AlertForm) -> Result<AlertSendResult, AlertError> {
+        let mut composer = AlertFormParser::new(self.now());
         let alert = composer.alert(form);
         let addressing = self.address(&form.to, &form.groups, &mut composer.faults);
         if composer.faults.reason("label").is_none() {
@@ -69,20 +80,25 @@ impl Alerts {
         Ok(self.release_new(by, release)?)
     }
 
-    fn sent_before(&self, by: &Author, id: &ObjectUuid) -> Result<Sent, AlertError> {
-        let taken = || Invalid::of("id", "belongs to another object");
+    fn sent_before(&self, by: &AlertAuthor, id: &ObjectUuid) -> Result<AlertSendResult, AlertError> {
+        let taken = || FieldErrors::of("id", "belongs to another object");
         let row = self.row(id)?.filter(|row| row.own).ok_or_else(taken)?;
         let entry = self.entry_of(&self.reader(by), &row)?.ok_or_else(taken)?;
         let warnings = vec!["an alert with this id was sent before; nothing was sent again".to_owned()];
-        Ok(Sent { id: entry.id, version: entry.version, recipients: self.names_of(&row.recipients), warnings })
+        Ok(AlertSendResult {
+            id: entry.id,
+            version: entry.version,
+            recipients: self.names_of(&row.recipients),
+            warnings,
+        })
     }
 
     fn send_next(
         &self,
-        by: &Author,
+        by: &AlertAuthor,
         id: &ObjectUuid,
-        next: impl FnOnce(&mut Composer, Alert) -> Alert,
-    ) -> Result<Sent, AlertError> {
+        next: impl FnOnce(&mut AlertFormParser, Alert) -> Alert,
+    ) -> Result<AlertSendResult, AlertError> {
         let _writing = self.writing.lock();
         let entry = self.entry(&self.reader(by), id)?.ok_or_else(no_alert)?;
         if !entry.own {
@@ -98,7 +114,7 @@ impl Alerts {
         let view = self.publisher.local_version(id).map_err(ServiceError::from)?.and_then(|(_, view)| view);
         let before = view.as_ref().and_then(Alert::from_view).ok_or_else(no_alert)?;
         let floor = view.as_ref().and_then(|view| Some(view.units().first()?.marking.clone()));
-        let mut composer = Composer::new(self.now());
+        let mut composer = AlertFormParser::new(self.now());
         let alert = next(&mut composer, before);
         composer.faults.into_result()?;
         if entry.early_warning {
@@ -114,14 +130,16 @@ impl Alerts {
         addressing.to.retain(|hub| snapshot.roster.hub(hub).is_some());
         let release = self.plan(&alert, floor.as_ref(), urgent(ALERT_MEDIA_TYPE, addressing))?;
         if let Some(field) = identifying_fields(&release).first().filter(|_| entry.early_warning) {
-            return Err(Invalid::of(field, "may identify a victim or a person, which an early warning must not").into());
+            return Err(
+                FieldErrors::of(field, "may identify a victim or a person, which an early warning must not").into()
+            );
         }
         Ok(self.release(by, release)?)
     }
 }
 
 /// Checks the baseline policy's addressing rules before planning, so that the error can name the form field.
-pub(crate) fn check_addressed(tlp: Tlp, addressing: &Addressing, faults: &mut Invalid) {
+pub(crate) fn check_addressed(tlp: Tlp, addressing: &Addressing, faults: &mut FieldErrors) {
     if tlp == Tlp::Red && addressing.to.is_empty() {
         faults.add("to", "TLP:RED goes only to hubs that are named");
     } else if tlp > Tlp::Green && !addressing.only && faults.reason("groups").is_none() {

@@ -3,22 +3,22 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cresset_gateway::storage::KeyValues;
+use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{GatewayContext, HubInfo};
-use cresset_hub::access::{Access, AuthorisedView, ObjectHandle, Output, Query, Reader};
+use cresset_hub::access::{AccessService, AuthorisedView, ObjectHandle, OutputTarget, Query, Reader};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::publish::Publisher;
-use cresset_hub::sightings::Sightings;
+use cresset_hub::sightings::SightingService;
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, AlertKind, MESSAGE_MEDIA_TYPE, Message};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
-use crate::author::Author;
-use crate::index::{AlertRow, Index, MessageRow};
-use crate::views::{Channel, HubName};
+use crate::author::AlertAuthor;
+use crate::index::{AlertIndex, AlertRow, MessageRow};
+use crate::views::{EarlyWarningChannel, HubName};
 
 pub(crate) const FORMATS: [&str; 2] = [ALERT_MEDIA_TYPE, MESSAGE_MEDIA_TYPE];
 const FEED_PAGE: usize = 1_024;
@@ -26,27 +26,27 @@ const FEED_PAGE: usize = 1_024;
 /// Sends, lists and acknowledges alerts and messages.
 ///
 /// Read methods block, need a `Reader` for all formats, and reflect everything stored at the time of the call.
-pub struct Alerts {
+pub struct AlertService {
     pub(crate) hub: HubInfo,
-    pub(crate) access: Arc<Access>,
+    pub(crate) access: Arc<AccessService>,
     pub(crate) publisher: Arc<Publisher>,
-    pub(crate) sightings: Arc<Sightings>,
+    pub(crate) sightings: Arc<SightingService>,
     pub(crate) withdrawals: Arc<Withdrawals>,
     /// The time of each delivery of an early warning, by `UUID/channel`.
-    pub(crate) deliveries: KeyValues,
+    pub(crate) deliveries: KeyValueStore,
     /// The sending account of each alert from this hub, by UUID.
-    pub(crate) senders: KeyValues,
-    pub(crate) channels: Mutex<Vec<Channel>>,
+    pub(crate) senders: KeyValueStore,
+    pub(crate) channels: Mutex<Vec<EarlyWarningChannel>>,
     /// Held between reading an alert and publishing an update or reply that depends on it.
     pub(crate) writing: Mutex<()>,
     pub(crate) logging: Mutex<()>,
     pub(crate) changed: watch::Sender<()>,
-    pub(crate) index: Mutex<Index>,
+    pub(crate) index: Mutex<AlertIndex>,
     /// Readers hold a weak reference to this, and stop scanning when it is dropped.
     alive: Arc<()>,
 }
 
-impl Alerts {
+impl AlertService {
     /// Creates the service for a running hub.
     pub fn new(context: &GatewayContext) -> Self {
         Self {
@@ -73,8 +73,8 @@ impl Alerts {
     }
 
     /// Returns a reader with the author's permissions.
-    pub fn reader(&self, of: &Author) -> Reader<'_> {
-        self.access.reader(of.principal(), Output::INTERACTIVE, Arc::downgrade(&self.alive))
+    pub fn reader(&self, of: &AlertAuthor) -> Reader<'_> {
+        self.access.reader(of.principal(), OutputTarget::INTERACTIVE, Arc::downgrade(&self.alive))
     }
 
     /// Runs blocking work without acquiring a read permit, because alerts must not queue behind exports.
@@ -118,9 +118,9 @@ impl Alerts {
     }
 
     /// Applies all pending changes and returns the locked index.
-    pub(crate) fn refreshed(&self) -> Result<MutexGuard<'_, Index>, ServiceError> {
+    pub(crate) fn refreshed(&self) -> Result<MutexGuard<'_, AlertIndex>, ServiceError> {
         let mut index = self.index.lock();
-        let reader = self.reader(&Author::service()).as_author(true);
+        let reader = self.reader(&AlertAuthor::service()).as_author(true);
         let rules = self.publisher.release_rules();
         let cursor = match index.position.clone() {
             Some((cursor, known)) if known == rules => cursor,
@@ -142,7 +142,7 @@ impl Alerts {
         Ok(index)
     }
 
-    fn scan(&self, reader: &Reader<'_>, index: &mut Index) -> Result<(), ServiceError> {
+    fn scan(&self, reader: &Reader<'_>, index: &mut AlertIndex) -> Result<(), ServiceError> {
         for format in FORMATS {
             for handle in reader.scan(&Query { format: Some(format.to_owned()), ..Query::default() }) {
                 let handle = handle?;
@@ -155,7 +155,7 @@ impl Alerts {
         Ok(())
     }
 
-    fn load(&self, reader: &Reader<'_>, index: &mut Index, id: &ObjectUuid) -> Result<(), ServiceError> {
+    fn load(&self, reader: &Reader<'_>, index: &mut AlertIndex, id: &ObjectUuid) -> Result<(), ServiceError> {
         let opened = reader.get(id)?;
         index.remove(id);
         let Some(opened) = opened else { return Ok(()) };

@@ -26,7 +26,7 @@ impl HubName {
 /// Selects the alerts or messages to list.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Filter {
+pub struct AlertFilter {
     /// For alerts: only those without an all-clear, and only the newest of the sensor reports without a deadline. For messages:
     /// only other hubs' requests that this hub has not answered.
     pub open: bool,
@@ -36,7 +36,7 @@ pub struct Filter {
     pub limit: usize,
 }
 
-impl Default for Filter {
+impl Default for AlertFilter {
     fn default() -> Self {
         Self { open: false, since: None, limit: 100 }
     }
@@ -70,7 +70,7 @@ pub struct AlertEntry {
     pub acknowledged: Option<u64>,
     /// Whether the alert is open and past its deadline without an acknowledgement from this hub or, if `own`, from some recipient.
     pub overdue: bool,
-    /// The content. Lists omit TLP:RED content; [`Alerts::show`](crate::Alerts::show) returns it and logs the read.
+    /// The content. Lists omit TLP:RED content; [`AlertService::show`](crate::AlertService::show) returns it and logs the read.
     pub alert: Option<Alert>,
 }
 
@@ -80,18 +80,18 @@ pub struct AlertDetail {
     /// The alert, with its content.
     pub entry: AlertEntry,
     /// One entry per recipient, by country. Empty unless this hub sent the alert and the caller is in the hub's own organisation.
-    pub receipts: Vec<Receipt>,
+    pub receipts: Vec<AlertRecipientStatus>,
     /// Early warnings that forward the alert, oldest first.
     pub early_warnings: Vec<AlertEntry>,
     /// For an early warning from this hub, the channels that have accepted it.
-    pub deliveries: Vec<Delivery>,
+    pub deliveries: Vec<EarlyWarningDelivery>,
     /// Requests, answers and false-positive reports about it, oldest first.
     pub messages: Vec<MessageEntry>,
 }
 
 /// The delivery and acknowledgement status of one recipient.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Receipt {
+pub struct AlertRecipientStatus {
     /// The recipient.
     pub hub: HubName,
     /// When the recipient stored the alert.
@@ -125,12 +125,12 @@ pub struct Escalation {
     /// The alert. Its `id` and `acknowledge_by` identify the escalation.
     pub entry: AlertEntry,
     /// The hubs whose acknowledgement is missing: the late recipients if this hub sent the alert, otherwise this hub itself.
-    pub missing: Vec<Receipt>,
+    pub missing: Vec<AlertRecipientStatus>,
 }
 
 /// The result of sending an alert or message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sent {
+pub struct AlertSendResult {
     /// The UUID of the alert or message.
     pub id: String,
     /// The version that was sent.
@@ -159,7 +159,7 @@ pub struct MessageEntry {
     pub stored: u64,
     /// The UUID of the object that the message is about, or of the request that it answers.
     pub about: Option<String>,
-    /// The content. Lists omit TLP:RED content; [`Alerts::thread`](crate::Alerts::thread) returns it and logs the read.
+    /// The content. Lists omit TLP:RED content; [`AlertService::thread`](crate::AlertService::thread) returns it and logs the read.
     pub message: Option<Message>,
 }
 
@@ -182,7 +182,7 @@ pub struct EarlyWarningDraft {
 
 /// A notification channel that is configured for early warnings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Channel {
+pub struct EarlyWarningChannel {
     /// Its name in the configuration.
     pub name: String,
     /// The strictest TLP label that the channel may carry.
@@ -191,7 +191,7 @@ pub struct Channel {
 
 /// A successful delivery of an early warning to a channel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Delivery {
+pub struct EarlyWarningDelivery {
     /// The name of the channel.
     pub channel: String,
     /// The time of delivery.

@@ -1,19 +1,19 @@
-//! The control routes for searches, related objects and profiles. Each takes an [`AsAccount`].
+//! The control routes for searches, related objects and profiles. Each takes an [`AccountScopedRequest`].
 
 use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
-use cresset_api::reading::{AsAccount, read_as_account};
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
+use cresset_api::reading::{AccountScopedRequest, read_as_account};
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::Output;
+use cresset_hub::access::OutputTarget;
 use cresset_hub::error::ServiceError;
 use serde::{Deserialize, Serialize};
 
 use crate::export::output;
 use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up};
-use crate::profile::{Profile, ProfileRequest};
+use crate::profile::{ProfileRequest, SubjectProfile};
 use crate::related::RelatedObjects;
 use crate::search::{SearchPage, SearchRequest, search};
 
@@ -26,9 +26,9 @@ pub(crate) struct RelatedRequest {
     pub(crate) uuid: String,
 }
 
-/// `POST` with a [`SearchRequest`] wrapped in [`AsAccount`].
+/// `POST` with a [`SearchRequest`] wrapped in [`AccountScopedRequest`].
 pub const OBJECTS_ROUTE: &str = "/v1/search/objects";
-/// `POST` with a [`LookupRequest`] wrapped in [`AsAccount`].
+/// `POST` with a [`LookupRequest`] wrapped in [`AccountScopedRequest`].
 pub const VALUES_ROUTE: &str = "/v1/search/values";
 
 pub(crate) fn routes(context: GatewayContext) -> Router {
@@ -40,35 +40,39 @@ pub(crate) fn routes(context: GatewayContext) -> Router {
         .with_state(context)
 }
 
-async fn objects(State(context): State<GatewayContext>, body: Body) -> Answer<SearchPage> {
-    let AsAccount { account, request } = read_json::<AsAccount<SearchRequest>>(body, REQUEST_BYTES_MAX).await?;
+async fn objects(State(context): State<GatewayContext>, body: Body) -> ApiResult<SearchPage> {
+    let AccountScopedRequest { account, request } =
+        read_json::<AccountScopedRequest<SearchRequest>>(body, REQUEST_BYTES_MAX).await?;
     let page = read_as_account(&context, account.as_deref(), output(request.export), move |context, reader| {
         Ok(search(context, reader, &request)?)
     });
     Ok(Json(page.await?))
 }
 
-async fn values(State(context): State<GatewayContext>, body: Body) -> Answer<LookupTable> {
+async fn values(State(context): State<GatewayContext>, body: Body) -> ApiResult<LookupTable> {
     // Allow twice the size, because JSON escapes a line break or backslash as two bytes.
-    let AsAccount { account, request } = read_json::<AsAccount<LookupRequest>>(body, 2 * LIST_BYTES_MAX).await?;
+    let AccountScopedRequest { account, request } =
+        read_json::<AccountScopedRequest<LookupRequest>>(body, 2 * LIST_BYTES_MAX).await?;
     let table = read_as_account(&context, account.as_deref(), output(request.export), move |context, reader| {
         Ok(look_up(context, reader, &request)?)
     });
     Ok(Json(table.await?))
 }
 
-async fn related(State(context): State<GatewayContext>, body: Body) -> Answer<RelatedObjects> {
-    let AsAccount { account, request } = read_json::<AsAccount<RelatedRequest>>(body, REQUEST_BYTES_MAX).await?;
-    let found = read_as_account(&context, account.as_deref(), Output::INTERACTIVE, move |context, reader| {
+async fn related(State(context): State<GatewayContext>, body: Body) -> ApiResult<RelatedObjects> {
+    let AccountScopedRequest { account, request } =
+        read_json::<AccountScopedRequest<RelatedRequest>>(body, REQUEST_BYTES_MAX).await?;
+    let found = read_as_account(&context, account.as_deref(), OutputTarget::INTERACTIVE, move |context, reader| {
         Ok(crate::related::related(context, reader, &request.uuid)?)
     });
     let hint = "`cresset list` shows the objects; TLP:RED opens only in the console";
     Ok(Json(found.await?.ok_or_else(|| ServiceError::not_found("that object").hint(hint))?))
 }
 
-async fn profile(State(context): State<GatewayContext>, body: Body) -> Answer<Profile> {
-    let AsAccount { account, request } = read_json::<AsAccount<ProfileRequest>>(body, REQUEST_BYTES_MAX).await?;
-    let found = read_as_account(&context, account.as_deref(), Output::INTERACTIVE, move |context, reader| {
+async fn profile(State(context): State<GatewayContext>, body: Body) -> ApiResult<SubjectProfile> {
+    let AccountScopedRequest { account, request } =
+        read_json::<AccountScopedRequest<ProfileRequest>>(body, REQUEST_BYTES_MAX).await?;
+    let found = read_as_account(&context, account.as_deref(), OutputTarget::INTERACTIVE, move |context, reader| {
         Ok(crate::profile::profile(context, reader, &request)?)
     });
     Ok(Json(found.await?))

@@ -1,24 +1,29 @@
 //! Exports results as files.
 
-use cresset_hub::access::{Marks, Output, Reader};
+use cresset_hub::access::{CarriedMarkings, OutputTarget, Reader};
 use cresset_interop::spreadsheet::quote;
-use cresset_policy::Surface;
+use cresset_policy::ExportSurface;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// The file format of an export. Exports never contain TLP:RED.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
-pub enum Export {
+#[schema(as = Export)]
+pub enum ResultExportFormat {
     /// CSV, for spreadsheets.
     Csv,
     /// The normal JSON response, as a file.
     Json,
 }
 
-/// Returns the `Output` with which to create the reader for this export format.
-pub fn output(export: Option<Export>) -> Output {
-    if export == Some(Export::Csv) { Output::staff(Surface::Csv, Marks::Exercise) } else { Output::INTERACTIVE }
+/// Returns the `OutputTarget` with which to create the reader for this export format.
+pub fn output(export: Option<ResultExportFormat>) -> OutputTarget {
+    if export == Some(ResultExportFormat::Csv) {
+        OutputTarget::staff(ExportSurface::Csv, CarriedMarkings::Exercise)
+    } else {
+        OutputTarget::INTERACTIVE
+    }
 }
 
 /// Formats a CSV row, escaping cells that a spreadsheet would run as formulas.
@@ -27,6 +32,6 @@ pub fn csv_row<const N: usize>(cells: [&str; N]) -> String {
 }
 
 /// Returns `reader`, without access to TLP:RED if the result is exported.
-pub(crate) fn narrowed<'a>(reader: &Reader<'a>, export: Option<Export>) -> Reader<'a> {
+pub(crate) fn narrowed<'a>(reader: &Reader<'a>, export: Option<ResultExportFormat>) -> Reader<'a> {
     if export.is_some() { reader.without_red() } else { reader.clone() }
 }

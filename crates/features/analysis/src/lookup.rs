@@ -4,18 +4,18 @@ use std::collections::{BTreeSet, HashSet};
 use std::ops::ControlFlow;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{Direction, Found, Query, Reader, Term, Timeline};
+use cresset_hub::access::{Query, Reader, ScanDirection, SearchTerm, TimelineQuery, ValueMatches};
 use cresset_hub::benign::parse_value;
 use cresset_hub::text::time;
-use cresset_interop::benign::Category;
-use cresset_interop::observable::{Sought, in_text};
+use cresset_interop::benign::BenignCategory;
+use cresset_interop::observable::{SearchValue, in_text};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::error::{AnalysisError, QueryError, quoted};
-use crate::export::{Export, csv_row, narrowed};
+use crate::export::{ResultExportFormat, csv_row, narrowed};
 use crate::row::origin_country;
 
 /// Maximum number of values in one list.
@@ -39,7 +39,7 @@ pub struct LookupRequest {
     /// Pasted text with one value per line. Indicators are also extracted from lists and sentences.
     pub text: String,
     /// Returns the result as a file in this format.
-    pub export: Option<Export>,
+    pub export: Option<ResultExportFormat>,
 }
 
 /// The results of a bulk look-up.
@@ -99,17 +99,21 @@ pub fn look_up(
     let guard = context.publisher.benign.guard();
     let is_own = reader.principal().client.kind.is_own();
     let mut rows = Vec::with_capacity(values.len());
-    for (((value, kind), terms), Found { results, more }) in values.into_iter().zip(kinds).zip(terms).zip(found) {
+    for (((value, kind), terms), ValueMatches { results, more }) in values.into_iter().zip(kinds).zip(terms).zip(found)
+    {
         let times = results.iter().map(|(_, _, stored)| *stored);
         let (first_report, last_report) = match more {
-            true => (first(&reader, &terms, Direction::OldestFirst)?, first(&reader, &terms, Direction::NewestFirst)?),
+            true => (
+                first(&reader, &terms, ScanDirection::OldestFirst)?,
+                first(&reader, &terms, ScanDirection::NewestFirst)?,
+            ),
             false => (times.clone().min(), times.max()),
         };
         let countries = BTreeSet::from_iter(results.iter().filter_map(|(country, ..)| *country));
         let origins = BTreeSet::from_iter(results.iter().filter_map(|(_, origin, _)| origin.as_ref()));
         let reason = parse_value(&value).ok().and_then(|value| guard.check(&value));
         // Hide the `Own` reason from constituents, because it would reveal who the other constituents are.
-        let reason = reason.filter(|reason| is_own || reason.category != Category::Own);
+        let reason = reason.filter(|reason| is_own || reason.category != BenignCategory::Own);
         rows.push(LookupRow {
             value,
             kind: kind.to_owned(),
@@ -132,16 +136,18 @@ pub fn values_in(text: &str) -> Vec<String> {
 
 /// Whether a value is read as plain text, not as an address, a domain, a hash or the like.
 pub fn is_text(value: &str) -> bool {
-    Sought::read(value).kind() == "text"
+    SearchValue::read(value).kind() == "text"
 }
 
 /// Returns the detected type of a value, and the alternative index terms that match it.
-pub fn value_terms(value: &str) -> (&'static str, Vec<Term>) {
-    let sought = Sought::read(value);
+pub fn value_terms(value: &str) -> (&'static str, Vec<SearchTerm>) {
+    let sought = SearchValue::read(value);
     match ObjectUuid::parse_hyphenated(value) {
-        Ok(uuid) => ("UUID", vec![Term::Element(uuid), Term::Value(sought)]),
-        Err(_) if sought.kind() == "text" => ("text or tag", vec![Term::Value(sought), Term::Tag(value.to_owned())]),
-        Err(_) => (sought.kind(), vec![Term::Value(sought)]),
+        Ok(uuid) => ("UUID", vec![SearchTerm::Element(uuid), SearchTerm::Value(sought)]),
+        Err(_) if sought.kind() == "text" => {
+            ("text or tag", vec![SearchTerm::Value(sought), SearchTerm::Tag(value.to_owned())])
+        }
+        Err(_) => (sought.kind(), vec![SearchTerm::Value(sought)]),
     }
 }
 
@@ -225,10 +231,10 @@ fn distinct(values: impl Iterator<Item = String>, limit: usize) -> Vec<String> {
 }
 
 /// Returns when the oldest or newest matching object was stored, depending on `direction`.
-fn first(reader: &Reader<'_>, terms: &[Term], direction: Direction) -> Result<Option<u64>, StoreError> {
+fn first(reader: &Reader<'_>, terms: &[SearchTerm], direction: ScanDirection) -> Result<Option<u64>, StoreError> {
     let query = Query { terms: vec![terms.to_vec()], ..Query::default() };
     let mut stored = None;
-    reader.timeline(&Timeline { query, direction, ..Timeline::default() }, 1, |listed, _| {
+    reader.timeline(&TimelineQuery { query, direction, ..TimelineQuery::default() }, 1, |listed, _| {
         stored = Some(listed.handle.stored.0);
         Ok(ControlFlow::Break(()))
     })?;

@@ -1,8 +1,8 @@
 //! Lists the objects related to a given object, with reasons. [`Reader::related`] finds and ranks them.
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{AuthorisedView, COMMON_ABOVE, Correlation, FEATURES_MAX, Hit, Reader};
-use cresset_interop::feature::Feature;
+use cresset_hub::access::{AuthorisedView, COMMON_ABOVE, Correlation, CorrelationHit, FEATURES_MAX, Reader};
+use cresset_interop::feature::CorrelationFeature;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
@@ -80,11 +80,11 @@ pub fn related_to(
         reader.related(shown, &context.publisher.benign.guard())?;
     let quiet = reader.of_all_formats().without_red();
     let mut related = Vec::new();
-    for Hit { object, score, shared } in hits {
+    for CorrelationHit { object, score, shared } in hits {
         let Some(row) = ObjectRow::of(context, &quiet, &object)? else { continue };
         let object = row.with_origin(&quiet, &object.handle, &object.grant)?;
         let (values, techniques): (Vec<_>, Vec<_>) =
-            shared.iter().partition(|it| matches!(it.feature, Feature::Value(_)));
+            shared.iter().partition(|it| matches!(it.feature, CorrelationFeature::Value(_)));
         let named = values.iter().take(REASONS_MAX).chain(techniques.iter().take(REASONS_MAX));
         related.push(RelatedObject {
             object,

@@ -11,7 +11,7 @@ use axum::{Json, Router};
 use cresset_gateway::body::read_body;
 use cresset_gateway::limits::{pad_latency, pad_search};
 use cresset_gateway::{Caller, GatewayContext, HttpError, HubFeature, NavEntry, RESULT_COUNT, read_as};
-use cresset_hub::access::Output;
+use cresset_hub::access::OutputTarget;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
@@ -19,9 +19,9 @@ use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::export::{Export, output};
+use crate::export::{ResultExportFormat, output};
 use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up};
-use crate::profile::{Profile, ProfileRequest, profile};
+use crate::profile::{ProfileRequest, SubjectProfile, profile};
 use crate::related::{RelatedObjects, related};
 use crate::search::{SearchPage, SearchRequest, search};
 use crate::{control, pages};
@@ -130,19 +130,20 @@ async fn values(State(context): State<GatewayContext>, caller: Caller, body: Bod
     path = "/search/profile",
     tag = "Search",
     request_body = ProfileRequest,
-    responses((status = 200, description = "The profile. It is also returned if no object matches.", body = Profile)),
+    responses((status = 200, description = "The profile. It is also returned if no object matches.", body = SubjectProfile)),
     extensions(("x-only-reads" = json!(true)))
 )]
 async fn subject_profile(
     State(context): State<GatewayContext>,
     caller: Caller,
     body: Body,
-) -> Result<Json<Profile>, HttpError> {
+) -> Result<Json<SubjectProfile>, HttpError> {
     let request: ProfileRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let access = context.access.clone();
     let started = Instant::now();
     let found =
-        read_as(&access, caller, Output::INTERACTIVE, move |reader| Ok(profile(&context, reader, &request)?)).await?;
+        read_as(&access, caller, OutputTarget::INTERACTIVE, move |reader| Ok(profile(&context, reader, &request)?))
+            .await?;
     pad_search(started).await;
     Ok(Json(found))
 }
@@ -163,7 +164,8 @@ async fn related_objects(
     let access = context.access.clone();
     let started = Instant::now();
     let found =
-        read_as(&access, caller, Output::INTERACTIVE, move |reader| Ok(related(&context, reader, &uuid)?)).await?;
+        read_as(&access, caller, OutputTarget::INTERACTIVE, move |reader| Ok(related(&context, reader, &uuid)?))
+            .await?;
     let Some(found) = found else {
         pad_latency(started).await;
         return Err(HttpError::new(StatusCode::NOT_FOUND, "There is no such object."));
@@ -178,13 +180,13 @@ async fn read_json<T: DeserializeOwned>(body: Body, bytes_max: usize) -> Result<
         .map_err(|error| HttpError::bad_request(format!("The request cannot be read: {error}.")))
 }
 
-fn respond<T: Serialize>(answer: &T, export: Option<Export>, to_csv: fn(&T) -> String) -> Response {
+fn respond<T: Serialize>(answer: &T, export: Option<ResultExportFormat>, to_csv: fn(&T) -> String) -> Response {
     match export {
         None => Json(answer).into_response(),
-        Some(Export::Json) => {
+        Some(ResultExportFormat::Json) => {
             ([(CONTENT_DISPOSITION, "attachment; filename=\"search.json\"")], Json(answer)).into_response()
         }
-        Some(Export::Csv) => {
+        Some(ResultExportFormat::Csv) => {
             let name = (CONTENT_DISPOSITION, "attachment; filename=\"search.csv\"");
             ([(CONTENT_TYPE, "text/csv; charset=utf-8"), name], to_csv(answer)).into_response()
         }

@@ -1,7 +1,7 @@
 //! An object as a row of a list.
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{AuthorisedView, Grant, Listed, Memo, ObjectHandle, Reader};
+use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, ReadGrant, Reader, VisibleObject};
 use cresset_hub::catalog::{source_name, title};
 use cresset_interop::fields::labels;
 use cresset_interop::short_name;
@@ -47,14 +47,14 @@ pub struct ObjectRow {
 
 /// The fields of a row that come from the object's content.
 #[derive(Clone)]
-struct Heading {
+struct ObjectRowHeading {
     title: String,
     organisation: String,
     tags: Vec<String>,
 }
 
 /// The country of the hub that published an object, unless policy withholds it.
-pub fn origin_country(context: &GatewayContext, handle: &ObjectHandle, grant: &Grant) -> Option<Country> {
+pub fn origin_country(context: &GatewayContext, handle: &ObjectHandle, grant: &ReadGrant) -> Option<Country> {
     let snapshot = context.hub.membership();
     snapshot.roster.hub(&handle.origin).filter(|_| !grant.is_anonymous()).map(|hub| hub.country)
 }
@@ -62,35 +62,44 @@ pub fn origin_country(context: &GatewayContext, handle: &ObjectHandle, grant: &G
 impl ObjectRow {
     /// Builds the row for an opened object. Add [its origin](Self::with_origin) before showing it.
     pub fn of_view(context: &GatewayContext, shown: &AuthorisedView) -> Self {
-        Self::new(context, shown.handle(), shown.grant(), Heading::of(context, shown))
+        Self::new(context, shown.handle(), shown.grant(), ObjectRowHeading::of(context, shown))
     }
 
     /// Builds the row for an object that `reader` has listed, or returns `None` if it is unreadable. The object is opened only if
     /// part of it is withheld. Reading TLP:RED is logged.
-    pub fn of(context: &GatewayContext, reader: &Reader<'_>, listed: &Listed) -> Result<Option<Self>, StoreError> {
-        let Listed { handle, grant } = listed;
+    pub fn of(
+        context: &GatewayContext,
+        reader: &Reader<'_>,
+        listed: &VisibleObject,
+    ) -> Result<Option<Self>, StoreError> {
+        let VisibleObject { handle, grant } = listed;
         let heading = if grant.shows_all() {
             let described = reader.describe(handle, grant)?;
-            Some(Heading {
+            Some(ObjectRowHeading {
                 title: described.title.unwrap_or_default().to_owned(),
                 organisation: described.creator.map(|(name, _)| name.to_owned()).unwrap_or_default(),
                 tags: first_tags(described.tags.into_iter().map(str::to_owned).collect()),
             })
         } else if grant.strictest_tlp() == Tlp::Red {
             // Bypass the cache, which would not log the read if only a tag is TLP:RED.
-            reader.open(handle)?.map(|shown| Heading::of(context, &shown))
+            reader.open(handle)?.map(|shown| ObjectRowHeading::of(context, &shown))
         } else {
-            reader.derive(handle, |shown| Some(Heading::of(context, &shown)))?.as_deref().cloned()
+            reader.derive(handle, |shown| Some(ObjectRowHeading::of(context, &shown)))?.as_deref().cloned()
         };
         Ok(heading.map(|heading| Self::new(context, handle, grant, heading)))
     }
 
     /// Adds the origin of an imported object. This is a separate step, so that rows used only for sorting need no verification.
-    pub fn with_origin(self, reader: &Reader<'_>, handle: &ObjectHandle, grant: &Grant) -> Result<Self, StoreError> {
+    pub fn with_origin(
+        self,
+        reader: &Reader<'_>,
+        handle: &ObjectHandle,
+        grant: &ReadGrant,
+    ) -> Result<Self, StoreError> {
         Ok(Self { imported_from: reader.imported_from(handle, grant)?, ..self })
     }
 
-    fn new(context: &GatewayContext, handle: &ObjectHandle, grant: &Grant, heading: Heading) -> Self {
+    fn new(context: &GatewayContext, handle: &ObjectHandle, grant: &ReadGrant, heading: ObjectRowHeading) -> Self {
         Self {
             uuid: handle.object.uuid.hyphenated(),
             title: heading.title,
@@ -106,7 +115,7 @@ impl ObjectRow {
     }
 }
 
-impl Heading {
+impl ObjectRowHeading {
     fn of(context: &GatewayContext, shown: &AuthorisedView) -> Self {
         let schema = context.access.formats().schema(&shown.view().share().media_type);
         let units = shown.view().units();
@@ -115,7 +124,7 @@ impl Heading {
     }
 }
 
-impl Memo for Heading {
+impl Memo for ObjectRowHeading {
     fn bytes(&self) -> usize {
         let tags: usize = self.tags.iter().map(|tag| size_of::<String>() + tag.len()).sum();
         self.title.len() + self.organisation.len() + tags

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::fixture::{Reply, Right, TestGateway};
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_gateway::fixture::{TestGateway, TestPermission, TestResponse};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::alert::ALERT_MEDIA_TYPE;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
@@ -22,7 +22,7 @@ const VALUES: &str = "/search/values";
 async fn start() -> (TestGateway, String) {
     let mut hub = TestGateway::start().await;
     hub.mount(Arc::new(AnalysisGateway::new(&hub.context)));
-    let key = hub.account(AccountKind::Organisation, &[Right::ReadOnly]);
+    let key = hub.account(AccountKind::Organisation, &[TestPermission::ReadOnly]);
     (hub, key)
 }
 
@@ -48,7 +48,7 @@ async fn publish(hub: &TestGateway, number: u8, title: &str, labels: &[&str], at
     hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
 }
 
-async fn ask(hub: &TestGateway, key: &str, route: &str, request: &Value) -> Reply {
+async fn ask(hub: &TestGateway, key: &str, route: &str, request: &Value) -> TestResponse {
     hub.post(key, route, "application/json", request.to_string()).await
 }
 
@@ -192,7 +192,7 @@ async fn hidden_objects_change_no_byte_and_hidden_units_match_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn red_is_logged_and_never_exported_and_what_is_withdrawn_is_gone() {
     let (hub, _) = start().await;
-    let cleared = hub.account(AccountKind::Person, &[Right::Cleared]);
+    let cleared = hub.account(AccountKind::Person, &[TestPermission::Cleared]);
     for (number, title, label) in [(1, "=Heron, open", "tlp:green"), (2, "Heron, closed", "tlp:red")] {
         publish(&hub, number, title, &[label], &[attribute(&format!("host{number}.example"), "", &[])]).await;
     }
@@ -210,7 +210,8 @@ async fn red_is_logged_and_never_exported_and_what_is_withdrawn_is_gone() {
     assert_eq!(reads(), logged + 1);
 
     let uuid = ObjectUuid::parse_hyphenated(&uuid(1)).unwrap();
-    let order = Order { uuid, class: Class::Error, reason: "a mistake".into(), by: "an operator".into() };
+    let order =
+        LocalWithdrawalRequest { uuid, class: Class::Error, reason: "a mistake".into(), by: "an operator".into() };
     tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
     assert!(numbers(&page(&hub, &cleared, &json!({ "text": "open" })).await).is_empty());
     assert!(hub.files_containing("heron").is_empty());

@@ -7,14 +7,14 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-use cresset_gateway::storage::Storage;
-use cresset_hub::catalog::manifests::{Standing, standing};
+use cresset_gateway::storage::GatewayStorage;
+use cresset_hub::catalog::manifests::{ManifestStatus, standing};
 use cresset_hub::datasets::Dataset;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::{Store, StoreError};
 use parking_lot::Mutex;
 
-use crate::directory::{Kind, files};
+use crate::directory::{ContentFileState, files};
 use crate::file;
 
 const FOLDER: &str = "attachments";
@@ -25,7 +25,7 @@ static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 /// Statistics of the attachment content in a backup directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Copied {
+pub struct AttachmentBackupStats {
     /// The number of files.
     pub files: u64,
     /// The total size of the files.
@@ -43,10 +43,10 @@ pub fn remember(store: &Store, backups: &Path) -> Result<(), StoreError> {
 
 /// Copies this hub's own content from `directory` to `backups`, and deletes destroyed content there. Call this after backing up the
 /// store, so that every manifest in that backup has its content.
-pub fn back_up(store: &Store, directory: &Path, backups: &Path) -> Result<Copied, StoreError> {
+pub fn back_up(store: &Store, directory: &Path, backups: &Path) -> Result<AttachmentBackupStats, StoreError> {
     let _turn = ONE_AT_A_TIME.lock();
     let folder = backups.join(FOLDER);
-    let mut copied = Copied::default();
+    let mut copied = AttachmentBackupStats::default();
     let own = own_files(directory)?;
     if !own.is_empty() {
         remember(store, backups)?;
@@ -56,8 +56,8 @@ pub fn back_up(store: &Store, directory: &Path, backups: &Path) -> Result<Copied
     }
     // Delete after copying, because a manifest may be destroyed while its file is being copied.
     for id in own_files(&folder)? {
-        let path = Kind::Own.path(&folder, &id);
-        if standing(store, &id)? == Standing::Destroyed {
+        let path = ContentFileState::Own.path(&folder, &id);
+        if standing(store, &id)? == ManifestStatus::Destroyed {
             delete(&folder, &id).map_err(at(&path))?;
         } else if let Ok(metadata) = fs::metadata(&path) {
             (copied.files, copied.bytes) = (copied.files + 1, copied.bytes + metadata.len());
@@ -73,7 +73,7 @@ pub fn restore(backups: &Path, directory: &Path) -> Result<(), StoreError> {
 }
 
 /// Deletes destroyed content from all registered backup directories. An unavailable one is cleaned by its next backup.
-pub(crate) fn erase(storage: &Storage, id: &ObjectUuid) -> Result<(), StoreError> {
+pub(crate) fn erase(storage: &GatewayStorage, id: &ObjectUuid) -> Result<(), StoreError> {
     for directory in storage.key_values(Dataset::AttachmentBackups).names("")? {
         if let Err(error) = delete(&Path::new(&directory).join(FOLDER), id) {
             tracing::warn!(directory, %error, "cannot delete a destroyed attachment from a backup directory; the next backup there will delete it");
@@ -84,13 +84,13 @@ pub(crate) fn erase(storage: &Storage, id: &ObjectUuid) -> Result<(), StoreError
 
 fn own_files(directory: &Path) -> Result<Vec<ObjectUuid>, StoreError> {
     let all = files(directory).map_err(at(directory))?;
-    Ok(all.into_iter().filter_map(|(id, kind)| (kind == Kind::Own).then_some(id)).collect())
+    Ok(all.into_iter().filter_map(|(id, kind)| (kind == ContentFileState::Own).then_some(id)).collect())
 }
 
 /// Copies a file unless the target has it, and returns the bytes that were added.
 fn copy(from: &Path, to: &Path, id: &ObjectUuid) -> Result<u64, StoreError> {
-    let source = Kind::Own.path(from, id);
-    let target = Kind::Own.path(to, id);
+    let source = ContentFileState::Own.path(from, id);
+    let target = ContentFileState::Own.path(to, id);
     let bytes = match fs::metadata(&source) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
         metadata => metadata.map_err(at(&source))?.len(),
@@ -122,7 +122,7 @@ fn copy(from: &Path, to: &Path, id: &ObjectUuid) -> Result<u64, StoreError> {
 }
 
 fn delete(folder: &Path, id: &ObjectUuid) -> io::Result<()> {
-    let path = Kind::Own.path(folder, id);
+    let path = ContentFileState::Own.path(folder, id);
     if file::remove(&path.with_extension("new"))? | file::remove(&path)? { file::sync_parent(&path) } else { Ok(()) }
 }
 

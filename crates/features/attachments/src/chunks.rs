@@ -22,11 +22,11 @@ const FRAGMENT: u8 = 2;
 
 /// How content of a given size is divided into chunks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Layout {
+pub(crate) struct ChunkLayout {
     size: u64,
 }
 
-impl Layout {
+impl ChunkLayout {
     /// Returns `None` if `size` is zero or above the limit.
     pub(crate) fn of(size: u64) -> Option<Self> {
         (1..=ATTACHMENT_BYTES_MAX).contains(&size).then_some(Self { size })
@@ -79,7 +79,7 @@ pub(crate) fn is_listed(digests: &[u8], number: u32, sealed: &[u8]) -> bool {
     digests.get(start..start + DIGEST_BYTES) == Some(digest(number, sealed).as_slice())
 }
 
-/// Allocates a buffer for [`Cipher::seal`], with leading space for the nonce and capacity for a chunk and its tag.
+/// Allocates a buffer for [`ChunkCipher::seal`], with leading space for the nonce and capacity for a chunk and its tag.
 pub(crate) fn buffer() -> Vec<u8> {
     let mut buffer = Vec::with_capacity(NONCE_BYTES + CHUNK_BYTES as usize + TAG_BYTES);
     buffer.extend_from_slice(&[0; NONCE_BYTES]);
@@ -88,7 +88,7 @@ pub(crate) fn buffer() -> Vec<u8> {
 
 /// The position of a ciphertext in the content, which is authenticated as AAD.
 #[derive(Clone, Copy)]
-pub(crate) enum Place {
+pub(crate) enum ChunkPosition {
     /// The chunk with this number.
     Chunk(u32),
     /// A part of an incomplete chunk, which begins at this offset of the content.
@@ -96,24 +96,29 @@ pub(crate) enum Place {
 }
 
 /// Encrypts and decrypts the content of one attachment in place.
-pub(crate) struct Cipher {
+pub(crate) struct ChunkCipher {
     key: LessSafeKey,
     id: ObjectUuid,
-    layout: Layout,
+    layout: ChunkLayout,
 }
 
-impl Cipher {
-    pub(crate) fn new(key: &ContentKey, id: ObjectUuid, layout: Layout) -> io::Result<Self> {
+impl ChunkCipher {
+    pub(crate) fn new(key: &ContentKey, id: ObjectUuid, layout: ChunkLayout) -> io::Result<Self> {
         let key = UnboundKey::new(&AES_256_GCM, &key.0).map_err(|_| io::Error::other("invalid content key"))?;
         Ok(Self { key: LessSafeKey::new(key), id, layout })
     }
 
     /// Turns a filled [`buffer`] into nonce, ciphertext and tag. The nonce is random, because an upload may resume with other bytes.
-    pub(crate) fn seal(&self, place: Place, buffer: &mut Vec<u8>) -> io::Result<()> {
+    pub(crate) fn seal(&self, place: ChunkPosition, buffer: &mut Vec<u8>) -> io::Result<()> {
         self.seal_with(random_bytes().map_err(io::Error::other)?, place, buffer)
     }
 
-    pub(crate) fn seal_with(&self, nonce: [u8; NONCE_BYTES], place: Place, buffer: &mut Vec<u8>) -> io::Result<()> {
+    pub(crate) fn seal_with(
+        &self,
+        nonce: [u8; NONCE_BYTES],
+        place: ChunkPosition,
+        buffer: &mut Vec<u8>,
+    ) -> io::Result<()> {
         let failed = || io::Error::other("cannot encrypt a chunk");
         let (front, content) = buffer.split_first_chunk_mut::<NONCE_BYTES>().ok_or_else(failed)?;
         *front = nonce;
@@ -123,19 +128,19 @@ impl Cipher {
     }
 
     /// Decrypts in place and returns the plaintext's range in `sealed`, or `None` if authentication fails.
-    pub(crate) fn open(&self, place: Place, sealed: &mut [u8]) -> Option<Range<usize>> {
+    pub(crate) fn open(&self, place: ChunkPosition, sealed: &mut [u8]) -> Option<Range<usize>> {
         let (nonce, rest) = sealed.split_first_chunk_mut::<NONCE_BYTES>()?;
         let content = self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), self.aad(place), rest).ok()?;
         Some(NONCE_BYTES..NONCE_BYTES + content.len())
     }
 
-    fn aad(&self, place: Place) -> Aad<Vec<u8>> {
+    fn aad(&self, place: ChunkPosition) -> Aad<Vec<u8>> {
         Aad::from(match place {
-            Place::Chunk(number) => {
+            ChunkPosition::Chunk(number) => {
                 let is_last = number == self.layout.count() - 1;
                 ATTACHMENT.message(&[&self.id.0, &number.to_be_bytes(), &[u8::from(is_last)]])
             }
-            Place::Fragment(offset) => ATTACHMENT.message(&[&self.id.0, &offset.to_be_bytes(), &[FRAGMENT]]),
+            ChunkPosition::Fragment(offset) => ATTACHMENT.message(&[&self.id.0, &offset.to_be_bytes(), &[FRAGMENT]]),
         })
     }
 }

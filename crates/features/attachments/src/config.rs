@@ -44,15 +44,15 @@ impl AttachmentsConfig {
 
 #[derive(Deserialize)]
 #[serde(untagged, expecting = "expected a number of bytes, or a size such as \"50MiB\"")]
-enum Size {
+enum ByteSizeSetting {
     Bytes(u64),
     Text(String),
 }
 
 fn bytes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
-    let text = match Size::deserialize(deserializer)? {
-        Size::Bytes(bytes) => return Ok(bytes),
-        Size::Text(text) => text,
+    let text = match ByteSizeSetting::deserialize(deserializer)? {
+        ByteSizeSetting::Bytes(bytes) => return Ok(bytes),
+        ByteSizeSetting::Text(text) => text,
     };
     let in_unit =
         |(unit, shift): (&str, u32)| text.strip_suffix(unit)?.trim().parse::<u64>().ok()?.checked_mul(1 << shift);

@@ -10,24 +10,24 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use clap::Args;
-use cresset_alerts::Author;
+use cresset_alerts::AlertAuthor;
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, Params, Refusal, blocking, read, read_json};
-use cresset_api::plans::{PlanAnswer, PlanQuery, Plans};
+use cresset_api::http::{ApiError, ApiResult, Params, blocking, read, read_json};
+use cresset_api::plans::{PlanApprovalService, PlanQuery, PlanResponse};
 use cresset_gateway::body::drain_body;
-use cresset_hub::access::{Access, Output, Reader};
+use cresset_hub::access::{AccessService, OutputTarget, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::inputs::INPUT_LIST_BYTES_MAX;
-use cresset_hub::publish::response::PublishAnswer;
+use cresset_hub::publish::response::PublishResponse;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
 use tokio::task::block_in_place;
 
-use crate::https::{Download, Summary};
-use crate::service::Attachments;
-use crate::status::Selection;
-use crate::upload::{Finish, NewUpload, Upload, Uploader};
+use crate::https::{AttachmentDownload, AttachmentSummary};
+use crate::service::AttachmentService;
+use crate::status::AttachmentSelection;
+use crate::upload::{FinishUploadOptions, NewUpload, UploadStatus, Uploader};
 
 /// `GET /v1/attachments?about=&offset=&limit=`
 #[derive(Clone, Debug, Args, Deserialize)]
@@ -47,14 +47,14 @@ pub struct AttachmentQuery {
 /// A page of attachments, newest first.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct AttachmentList {
-    pub(crate) attachments: Vec<Summary>,
+    pub(crate) attachments: Vec<AttachmentSummary>,
     /// The `offset` of the next page, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) next: Option<usize>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct UploadAnswer {
+pub(crate) struct UploadProgressResponse {
     /// The upload's UUID, which the attachment keeps.
     pub(crate) id: String,
     pub(crate) size: u64,
@@ -64,8 +64,8 @@ pub(crate) struct UploadAnswer {
     pub(crate) expires: u64,
 }
 
-impl From<Upload> for UploadAnswer {
-    fn from(upload: Upload) -> Self {
+impl From<UploadStatus> for UploadProgressResponse {
+    fn from(upload: UploadStatus) -> Self {
         Self { id: upload.id.hyphenated(), size: upload.size, offset: upload.offset, expires: upload.expires.0 }
     }
 }
@@ -90,7 +90,7 @@ pub(crate) struct ApprovalQuery {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Dropped {
+pub(crate) struct DropContentResponse {
     pub(crate) id: String,
     /// Whether any content was deleted.
     pub(crate) dropped: bool,
@@ -102,12 +102,12 @@ const NEW_UPLOAD_BYTES_MAX: usize = INPUT_LIST_BYTES_MAX + (1 << 20);
 const LISTS: &str = "`cresset attachment list` shows the attachments";
 
 #[derive(Clone)]
-struct Service {
-    attachments: Arc<Attachments>,
-    access: Arc<Access>,
+struct AttachmentControlState {
+    attachments: Arc<AttachmentService>,
+    access: Arc<AccessService>,
 }
 
-pub(crate) fn routes(attachments: Arc<Attachments>, access: Arc<Access>) -> Router {
+pub(crate) fn routes(attachments: Arc<AttachmentService>, access: Arc<AccessService>) -> Router {
     Router::new()
         .route("/v1/attachments", get(list))
         .route("/v1/attachments/{id}", get(show))
@@ -121,14 +121,20 @@ pub(crate) fn routes(attachments: Arc<Attachments>, access: Arc<Access>) -> Rout
         .route("/v1/attachment-uploads/{id}/plan", post(plan))
         .route("/v1/attachment-uploads/{id}/finish", post(finish))
         .route("/v1/attachment-uploads/{id}/cancel", post(cancel))
-        .with_state(Service { attachments, access })
+        .with_state(AttachmentControlState { attachments, access })
 }
 
-async fn list(State(service): State<Service>, Params(query): Params<AttachmentQuery>) -> Answer<AttachmentList> {
+async fn list(
+    State(service): State<AttachmentControlState>,
+    Params(query): Params<AttachmentQuery>,
+) -> ApiResult<AttachmentList> {
     let skip = query.offset.unwrap_or(0);
     let limit = query.limit.unwrap_or(LISTED);
-    let selection =
-        Selection { about: query.about.as_deref().map(uuid).transpose()?, skip, limit: limit.saturating_add(1) };
+    let selection = AttachmentSelection {
+        about: query.about.as_deref().map(uuid).transpose()?,
+        skip,
+        limit: limit.saturating_add(1),
+    };
     let listed = service.read(move |attachments, reader| {
         let all = attachments.list(reader, selection)?;
         let next = (all.len() > limit).then(|| skip.saturating_add(limit));
@@ -140,69 +146,85 @@ async fn list(State(service): State<Service>, Params(query): Params<AttachmentQu
     Ok(Json(listed.await?))
 }
 
-async fn show(State(service): State<Service>, Path(id): Path<String>) -> Answer<Summary> {
+async fn show(State(service): State<AttachmentControlState>, Path(id): Path<String>) -> ApiResult<AttachmentSummary> {
     let id = uuid(&id)?;
     Ok(Json(service.read(move |attachments, reader| Ok(attachments.summary(attachments.status(reader, &id)?))).await?))
 }
 
-async fn fetch(State(service): State<Service>, Path(id): Path<String>) -> Answer<Summary> {
+async fn fetch(State(service): State<AttachmentControlState>, Path(id): Path<String>) -> ApiResult<AttachmentSummary> {
     let id = uuid(&id)?;
     Ok(Json(service.read(move |attachments, reader| Ok(attachments.summary(attachments.fetch(reader, &id)?))).await?))
 }
 
 async fn content(
-    State(service): State<Service>,
+    State(service): State<AttachmentControlState>,
     Path(id): Path<String>,
     method: Method,
     headers: HeaderMap,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let id = uuid(&id)?;
-    let download = service.read(move |attachments, reader| Download::open(attachments, reader, &id, &method, &headers));
+    let download =
+        service.read(move |attachments, reader| AttachmentDownload::open(attachments, reader, &id, &method, &headers));
     Ok(download.await?.response().await?)
 }
 
-async fn drop_copy(State(service): State<Service>, Path(id): Path<String>) -> Answer<Dropped> {
+async fn drop_copy(
+    State(service): State<AttachmentControlState>,
+    Path(id): Path<String>,
+) -> ApiResult<DropContentResponse> {
     let id = uuid(&id)?;
     let dropped = service.read(move |attachments, reader| attachments.drop_copy(reader, &id)).await?;
-    Ok(Json(Dropped { id: id.hyphenated(), dropped }))
+    Ok(Json(DropContentResponse { id: id.hyphenated(), dropped }))
 }
 
-async fn begin(State(service): State<Service>, caller: Caller, body: Body) -> Answer<UploadAnswer> {
+async fn begin(
+    State(service): State<AttachmentControlState>,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<UploadProgressResponse> {
     let new: NewUpload = read_json(body, NEW_UPLOAD_BYTES_MAX).await?;
     Ok(Json(service.attachments.uploads().begin(Uploader::Operator(caller.uid), new).await?.into()))
 }
 
-async fn dry_run(State(service): State<Service>, caller: Caller, body: Body) -> Answer<PublishAnswer> {
+async fn dry_run(
+    State(service): State<AttachmentControlState>,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<PublishResponse> {
     let new: NewUpload = read_json(body, NEW_UPLOAD_BYTES_MAX).await?;
     Ok(Json(service.attachments.uploads().explain(Uploader::Operator(caller.uid), &new).await?))
 }
 
 async fn append(
-    State(service): State<Service>,
+    State(service): State<AttachmentControlState>,
     caller: Caller,
     Path(id): Path<String>,
     Params(query): Params<AppendQuery>,
     body: Body,
-) -> Answer<UploadAnswer> {
+) -> ApiResult<UploadProgressResponse> {
     let by = Uploader::Operator(caller.uid);
     let id = uuid(&id)?;
     let offset = query.offset;
     Ok(Json(service.attachments.uploads().append(by, &id, offset, body.into_data_stream()).await?.into()))
 }
 
-async fn plan(State(service): State<Service>, caller: Caller, Path(id): Path<String>) -> Answer<PublishAnswer> {
+async fn plan(
+    State(service): State<AttachmentControlState>,
+    caller: Caller,
+    Path(id): Path<String>,
+) -> ApiResult<PublishResponse> {
     let id = uuid(&id)?;
     Ok(Json(service.attachments.uploads().plan(Uploader::Operator(caller.uid), &id).await?))
 }
 
 /// Approves the plan file in the request body.
 async fn approve(
-    State(service): State<Service>,
-    Extension(plans): Extension<Plans>,
+    State(service): State<AttachmentControlState>,
+    Extension(plans): Extension<PlanApprovalService>,
     caller: Caller,
     Params(query): Params<ApprovalQuery>,
     body: Body,
-) -> Answer<PlanAnswer> {
+) -> ApiResult<PlanResponse> {
     let ApprovalQuery { sha256, reason } = query;
     let file = read(body, PLAN_FILE_BYTES_MAX).await?;
     let planned = block_in_place(|| plans.plan(&PlanQuery::default(), &file))?;
@@ -213,33 +235,40 @@ async fn approve(
 
 /// Finishes an upload. The request body is an approved plan file, or empty.
 async fn finish(
-    State(service): State<Service>,
+    State(service): State<AttachmentControlState>,
     caller: Caller,
     Path(id): Path<String>,
     body: Body,
-) -> Answer<PublishAnswer> {
+) -> ApiResult<PublishResponse> {
     let id = uuid(&id)?;
     let plan = Some(read(body, PLAN_FILE_BYTES_MAX).await?).filter(|plan| !plan.is_empty());
-    let finish = Finish { plan, ..Finish::default() };
+    let finish = FinishUploadOptions { plan, ..FinishUploadOptions::default() };
     Ok(Json(service.attachments.uploads().finish(Uploader::Operator(caller.uid), &id, finish).await?))
 }
 
-async fn cancel(State(service): State<Service>, caller: Caller, Path(id): Path<String>) -> Answer<Dropped> {
+async fn cancel(
+    State(service): State<AttachmentControlState>,
+    caller: Caller,
+    Path(id): Path<String>,
+) -> ApiResult<DropContentResponse> {
     let id = uuid(&id)?;
     service.attachments.uploads().cancel(Uploader::Operator(caller.uid), &id).await?;
-    Ok(Json(Dropped { id: id.hyphenated(), dropped: true }))
+    Ok(Json(DropContentResponse { id: id.hyphenated(), dropped: true }))
 }
 
-impl Service {
+impl AttachmentControlState {
     /// Runs `work` as the operator, who may read TLP:RED. Such reads are recorded in the access log.
     async fn read<T: Send + 'static>(
         self,
-        work: impl FnOnce(&Attachments, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
+        work: impl FnOnce(&AttachmentService, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
         let request = Arc::new(());
         let waiting = Arc::downgrade(&request);
         let reading = blocking(move || {
-            work(&self.attachments, &self.access.reader(Author::operator().principal(), Output::INTERACTIVE, waiting))
+            work(
+                &self.attachments,
+                &self.access.reader(AlertAuthor::operator().principal(), OutputTarget::INTERACTIVE, waiting),
+            )
         });
         reading.await.map_err(|error| match error.kind {
             ErrorKind::NotFound => {

@@ -21,9 +21,9 @@ const FILES_MAX: usize = 64;
 
 /// The queue of unlinked files that are being truncated, oldest first.
 #[derive(Default)]
-pub(crate) struct Deleter(Arc<Mutex<VecDeque<File>>>);
+pub(crate) struct GradualDeleter(Arc<Mutex<VecDeque<File>>>);
 
-impl Deleter {
+impl GradualDeleter {
     /// Deletes a file, and returns whether it existed. Blocks.
     pub(crate) fn remove(&self, path: &Path) -> io::Result<bool> {
         let opened = File::options().write(true).open(path);
@@ -84,14 +84,14 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::chunks::Layout;
+    use crate::chunks::ChunkLayout;
     use crate::file::ContentFile;
 
     #[test]
     fn a_file_shrinks_unless_a_backup_or_a_reader_has_it() {
         let directory = tempfile::tempdir().unwrap();
-        let deleter = Deleter::default();
-        let layout = Layout::of(3 * STEP_BYTES).unwrap();
+        let deleter = GradualDeleter::default();
+        let layout = ChunkLayout::of(3 * STEP_BYTES).unwrap();
         let last = layout.count() - 1;
         let bytes = file::length(layout, layout.count());
         let paths = ["linked", "read", "unused"].map(|name| directory.path().join(name));

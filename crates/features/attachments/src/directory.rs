@@ -15,9 +15,9 @@ use cresset_protocol::diagnostic::Problem;
 use cresset_protocol::ids::ObjectUuid;
 use parking_lot::Mutex;
 
-use crate::chunks::Layout;
+use crate::chunks::ChunkLayout;
 use crate::config::AttachmentsConfig;
-use crate::deleter::Deleter;
+use crate::deleter::GradualDeleter;
 use crate::file::{self, ContentFile};
 
 /// Extension of the file with the incomplete last chunk of an upload.
@@ -25,7 +25,7 @@ const TAIL: &str = "tail";
 
 /// The state of a file. If two files have the same UUID, the later variant wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Kind {
+pub(crate) enum ContentFileState {
     /// Being fetched.
     Partial,
     /// Fetched; it can be fetched again.
@@ -36,7 +36,7 @@ pub(crate) enum Kind {
     Own,
 }
 
-impl Kind {
+impl ContentFileState {
     const ALL: [Self; 4] = [Self::Partial, Self::Copy, Self::Upload, Self::Own];
 
     fn extension(self) -> &'static str {
@@ -58,7 +58,7 @@ impl Kind {
 }
 
 /// The attachments in a directory, which need not exist. Other files are ignored.
-pub(crate) fn files(directory: &Path) -> io::Result<Vec<(ObjectUuid, Kind)>> {
+pub(crate) fn files(directory: &Path) -> io::Result<Vec<(ObjectUuid, ContentFileState)>> {
     let entries = match fs::read_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
@@ -66,7 +66,7 @@ pub(crate) fn files(directory: &Path) -> io::Result<Vec<(ObjectUuid, Kind)>> {
     let parse = |name: &str| {
         let (id, extension) = name.split_once('.')?;
         let id = ObjectUuid::parse_hyphenated(id).ok().filter(|uuid| uuid.hyphenated() == id)?;
-        Some((id, Kind::ALL.into_iter().find(|it| it.extension() == extension)?))
+        Some((id, ContentFileState::ALL.into_iter().find(|it| it.extension() == extension)?))
     };
     let mut files = Vec::new();
     for entry in entries {
@@ -78,9 +78,9 @@ pub(crate) fn files(directory: &Path) -> io::Result<Vec<(ObjectUuid, Kind)>> {
 
 /// One file in the directory, with its reserved space.
 #[derive(Clone)]
-pub(crate) struct Item {
+pub(crate) struct ContentFileEntry {
     pub(crate) id: ObjectUuid,
-    pub(crate) kind: Kind,
+    pub(crate) kind: ContentFileState,
     /// Length of the complete file.
     pub(crate) room: u64,
     /// Plaintext bytes stored so far. The `Arc`'s identity distinguishes this file from a later one with the same name.
@@ -88,7 +88,7 @@ pub(crate) struct Item {
     used: SystemTime,
 }
 
-impl Item {
+impl ContentFileEntry {
     pub(crate) fn stored(&self) -> u64 {
         self.stored.load(Ordering::Relaxed)
     }
@@ -102,7 +102,7 @@ impl Item {
     }
 
     /// Reads a file's header. If that is damaged, the file's actual length counts against the quota.
-    fn load(directory: &Path, id: ObjectUuid, kind: Kind) -> io::Result<Self> {
+    fn load(directory: &Path, id: ObjectUuid, kind: ContentFileState) -> io::Result<Self> {
         let path = kind.path(directory, &id);
         let metadata = fs::metadata(&path)?;
         let header = ContentFile::open(&path, false).and_then(|file| Ok((file.layout, file.synced()?)));
@@ -114,26 +114,26 @@ impl Item {
     }
 }
 
-type Index = BTreeMap<ObjectUuid, Item>;
+type ContentFileIndex = BTreeMap<ObjectUuid, ContentFileEntry>;
 
 /// A callback that returns whether an attachment is under a legal hold.
-pub(crate) type IsHeld<'a> = &'a dyn Fn(&ObjectUuid) -> Result<bool, ServiceError>;
+pub(crate) type LegalHoldCheck<'a> = &'a dyn Fn(&ObjectUuid) -> Result<bool, ServiceError>;
 
 /// The attachment directory. Only the hub's writer process uses it.
-pub(crate) struct Directory {
+pub(crate) struct AttachmentDirectory {
     pub(crate) path: PathBuf,
     bytes_max: u64,
     free_bytes_min: u64,
     /// Loaded on first use.
-    index: Mutex<Option<Index>>,
+    index: Mutex<Option<ContentFileIndex>>,
     /// The last result of [`Self::room`].
     room: Mutex<(u64, u64)>,
-    deleter: Deleter,
+    deleter: GradualDeleter,
     /// The number of copies evicted since start-up.
     pub(crate) evicted: AtomicU64,
 }
 
-impl Directory {
+impl AttachmentDirectory {
     pub(crate) fn new(config: &AttachmentsConfig, data_dir: &Path) -> Self {
         let AttachmentsConfig { bytes_max, free_bytes_min, .. } = *config;
         let (index, room, deleter, evicted) = Default::default();
@@ -141,7 +141,7 @@ impl Directory {
     }
 
     pub(crate) fn tail_path(&self, id: &ObjectUuid) -> PathBuf {
-        Kind::Upload.path(&self.path, id).with_extension(TAIL)
+        ContentFileState::Upload.path(&self.path, id).with_extension(TAIL)
     }
 
     pub(crate) fn error(&self, error: io::Error) -> ServiceError {
@@ -155,7 +155,7 @@ impl Directory {
         }
     }
 
-    pub(crate) fn items(&self) -> Result<Vec<Item>, ServiceError> {
+    pub(crate) fn items(&self) -> Result<Vec<ContentFileEntry>, ServiceError> {
         self.with_index(|index| Ok(index.values().cloned().collect()))
     }
 
@@ -164,8 +164,12 @@ impl Directory {
         let mut room = self.room.lock();
         if let Some(index) = self.index.try_lock() {
             *room = (0, 0);
-            for item in index.iter().flat_map(Index::values) {
-                let sum = if matches!(item.kind, Kind::Own | Kind::Upload) { &mut room.0 } else { &mut room.1 };
+            for item in index.iter().flat_map(ContentFileIndex::values) {
+                let sum = if matches!(item.kind, ContentFileState::Own | ContentFileState::Upload) {
+                    &mut room.0
+                } else {
+                    &mut room.1
+                };
                 *sum += item.room;
             }
         }
@@ -173,24 +177,29 @@ impl Directory {
     }
 
     /// Finds an attachment's file. Detects files that an operator has deleted or restored from a backup.
-    pub(crate) fn find(&self, id: &ObjectUuid) -> Result<Option<Item>, ServiceError> {
+    pub(crate) fn find(&self, id: &ObjectUuid) -> Result<Option<ContentFileEntry>, ServiceError> {
         self.with_index(|index| {
-            let exists = |kind: Kind| kind.path(&self.path, id).try_exists().map_err(|error| self.error(error));
+            let exists =
+                |kind: ContentFileState| kind.path(&self.path, id).try_exists().map_err(|error| self.error(error));
             if let Some(item) = index.get(id)
                 && exists(item.kind)?
             {
                 return Ok(Some(item.clone()));
             }
             index.remove(id);
-            if exists(Kind::Own)? {
-                index.insert(*id, Item::load(&self.path, *id, Kind::Own).map_err(|error| self.error(error))?);
+            if exists(ContentFileState::Own)? {
+                index.insert(
+                    *id,
+                    ContentFileEntry::load(&self.path, *id, ContentFileState::Own)
+                        .map_err(|error| self.error(error))?,
+                );
             }
             Ok(index.get(id).cloned())
         })
     }
 
     /// Opens a file, unless it was deleted meanwhile. An incomplete one can be written.
-    pub(crate) fn open(&self, item: &Item) -> io::Result<ContentFile> {
+    pub(crate) fn open(&self, item: &ContentFileEntry) -> io::Result<ContentFile> {
         let index = self.index.lock();
         let current = index.as_ref().and_then(|index| index.get(&item.id)).filter(|current| current.is(item));
         let kind = current.ok_or(io::ErrorKind::NotFound)?.kind;
@@ -200,10 +209,10 @@ impl Directory {
     /// Creates the file for an upload or fetch, evicting the least recently used copies if that frees enough space.
     pub(crate) fn reserve(
         &self,
-        (id, kind): (ObjectUuid, Kind),
-        layout: Layout,
-        is_held: IsHeld<'_>,
-    ) -> Result<Item, ServiceError> {
+        (id, kind): (ObjectUuid, ContentFileState),
+        layout: ChunkLayout,
+        is_held: LegalHoldCheck<'_>,
+    ) -> Result<ContentFileEntry, ServiceError> {
         self.with_index(|index| {
             let room = file::length(layout, layout.count());
             file::create_directory(&self.path).map_err(|error| self.error(error))?;
@@ -224,14 +233,14 @@ impl Directory {
                 let _ = file::remove(&path);
                 return Err(self.error(error));
             }
-            let item = Item { id, kind, room, stored: Arc::default(), used: SystemTime::now() };
+            let item = ContentFileEntry { id, kind, room, stored: Arc::default(), used: SystemTime::now() };
             index.insert(id, item.clone());
             Ok(item)
         })
     }
 
     /// Evicts copies if other disk usage has pushed free space below `free_bytes_min`.
-    pub(crate) fn relieve(&self, is_held: IsHeld<'_>) -> Result<(), ServiceError> {
+    pub(crate) fn relieve(&self, is_held: LegalHoldCheck<'_>) -> Result<(), ServiceError> {
         self.with_index(|index| {
             if index.is_empty() {
                 return Ok(());
@@ -251,11 +260,15 @@ impl Directory {
     }
 
     /// Marks a synced file as complete: `Upload` becomes `Own`, and `Partial` becomes `Copy`.
-    pub(crate) fn complete(&self, item: &Item) -> Result<(), ServiceError> {
+    pub(crate) fn complete(&self, item: &ContentFileEntry) -> Result<(), ServiceError> {
         self.with_index(|index| {
             let current = index.get_mut(&item.id).filter(|current| current.is(item));
             let current = current.ok_or_else(|| ServiceError::not_found("the content"))?;
-            let kind = if matches!(current.kind, Kind::Upload | Kind::Own) { Kind::Own } else { Kind::Copy };
+            let kind = if matches!(current.kind, ContentFileState::Upload | ContentFileState::Own) {
+                ContentFileState::Own
+            } else {
+                ContentFileState::Copy
+            };
             let path = kind.path(&self.path, &item.id);
             fs::rename(current.kind.path(&self.path, &item.id), &path).map_err(|error| self.error(error))?;
             (current.kind, current.used) = (kind, SystemTime::now());
@@ -266,7 +279,9 @@ impl Directory {
     /// Records that a copy was read.
     pub(crate) fn touch(&self, id: &ObjectUuid) {
         let mut index = self.index.lock();
-        if let Some(item) = index.as_mut().and_then(|index| index.get_mut(id)).filter(|item| item.kind == Kind::Copy) {
+        if let Some(item) =
+            index.as_mut().and_then(|index| index.get_mut(id)).filter(|item| item.kind == ContentFileState::Copy)
+        {
             item.used = SystemTime::now();
             // Best effort: the modification time only determines the eviction order after a restart.
             let _ = File::open(item.kind.path(&self.path, id)).and_then(|file| file.set_modified(item.used));
@@ -278,9 +293,10 @@ impl Directory {
         self.with_index(|index| self.remove_from(index, id))
     }
 
-    fn remove_from(&self, index: &mut Index, id: &ObjectUuid) -> Result<bool, ServiceError> {
+    fn remove_from(&self, index: &mut ContentFileIndex, id: &ObjectUuid) -> Result<bool, ServiceError> {
         // Delete the tail file first, because an orphaned one would never be cleaned up.
-        let paths = std::iter::once(self.tail_path(id)).chain(Kind::ALL.map(|kind| kind.path(&self.path, id)));
+        let paths =
+            std::iter::once(self.tail_path(id)).chain(ContentFileState::ALL.map(|kind| kind.path(&self.path, id)));
         let mut is_removed = false;
         for path in paths {
             is_removed |= self.deleter.remove(&path).map_err(|error| self.error(error))?;
@@ -292,7 +308,7 @@ impl Directory {
         Ok(is_removed)
     }
 
-    fn evict(&self, index: &mut Index, copies: &[ObjectUuid]) -> Result<(), ServiceError> {
+    fn evict(&self, index: &mut ContentFileIndex, copies: &[ObjectUuid]) -> Result<(), ServiceError> {
         for id in copies {
             self.remove_from(index, id)?;
             self.evicted.fetch_add(1, Ordering::Relaxed);
@@ -328,11 +344,15 @@ impl Directory {
         ServiceError::of(ErrorKind::DiskFull, &Problem::hinted(message, hint))
     }
 
-    fn with_index<T>(&self, work: impl FnOnce(&mut Index) -> Result<T, ServiceError>) -> Result<T, ServiceError> {
+    fn with_index<T>(
+        &self,
+        work: impl FnOnce(&mut ContentFileIndex) -> Result<T, ServiceError>,
+    ) -> Result<T, ServiceError> {
         let mut index = self.index.lock();
         if index.is_none() {
-            let load = |(id, kind)| Item::load(&self.path, id, kind).map(|item| (id, item));
-            let loaded = files(&self.path).and_then(|files| files.into_iter().map(load).collect::<io::Result<Index>>());
+            let load = |(id, kind)| ContentFileEntry::load(&self.path, id, kind).map(|item| (id, item));
+            let loaded = files(&self.path)
+                .and_then(|files| files.into_iter().map(load).collect::<io::Result<ContentFileIndex>>());
             *index = Some(loaded.map_err(|error| self.error(error))?);
         }
         work(index.get_or_insert_default())
@@ -340,8 +360,12 @@ impl Directory {
 }
 
 /// Selects the least recently used copies to free `bytes`, skipping legal holds. Returns them and their total size.
-fn least_used(index: &Index, bytes: u64, is_held: IsHeld<'_>) -> Result<(Vec<ObjectUuid>, u64), ServiceError> {
-    let mut copies = Vec::from_iter(index.values().filter(|item| bytes > 0 && item.kind == Kind::Copy));
+fn least_used(
+    index: &ContentFileIndex,
+    bytes: u64,
+    is_held: LegalHoldCheck<'_>,
+) -> Result<(Vec<ObjectUuid>, u64), ServiceError> {
+    let mut copies = Vec::from_iter(index.values().filter(|item| bytes > 0 && item.kind == ContentFileState::Copy));
     copies.sort_by_key(|item| item.used);
     let mut chosen = Vec::new();
     let mut freed = 0;

@@ -9,28 +9,28 @@ use cresset_interop::attachment::{ContentKey, Manifest};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 
-use crate::chunks::{self, CHUNK_BYTES, Cipher, Place};
-use crate::context::{Context, layout};
-use crate::directory::{Item, Kind};
+use crate::chunks::{self, CHUNK_BYTES, ChunkCipher, ChunkPosition};
+use crate::context::{AttachmentContext, layout};
+use crate::directory::{ContentFileEntry, ContentFileState};
 use crate::file::{ContentFile, is_damage};
 
 /// Chunks buffered per download.
 const READ_AHEAD: usize = 3;
 
 /// The locally stored content of an attachment, opened for one reader.
-pub struct Content {
+pub struct OpenedAttachment {
     /// The manifest, as far as the reader may see it.
     pub manifest: Manifest,
-    context: Arc<Context>,
-    kind: Kind,
+    context: Arc<AttachmentContext>,
+    kind: ContentFileState,
     file: ContentFile,
-    cipher: Cipher,
+    cipher: ChunkCipher,
 }
 
-impl Content {
+impl OpenedAttachment {
     pub(crate) fn open(
-        context: Arc<Context>,
-        item: &Item,
+        context: Arc<AttachmentContext>,
+        item: &ContentFileEntry,
         manifest: Manifest,
         key: &ContentKey,
     ) -> Result<Self, ServiceError> {
@@ -41,7 +41,7 @@ impl Content {
             Err(error) if !is_damage(&error) => return Err(directory.error(error)),
             _ => return Err(damaged(&context, &manifest, item.kind, "its header")),
         };
-        let cipher = Cipher::new(key, manifest.id, layout).map_err(ServiceError::internal)?;
+        let cipher = ChunkCipher::new(key, manifest.id, layout).map_err(ServiceError::internal)?;
         directory.touch(&item.id);
         Ok(Self { manifest, context, kind: item.kind, file, cipher })
     }
@@ -74,7 +74,7 @@ impl Content {
             Err(error) if !is_damage(&error) => return Err(self.context.directory.error(error)),
             chunk => chunk.unwrap_or_default(),
         };
-        match self.cipher.open(Place::Chunk(number), &mut chunk) {
+        match self.cipher.open(ChunkPosition::Chunk(number), &mut chunk) {
             Some(content) => Ok(Bytes::from(chunk).slice(content)),
             None => Err(self.fault(number)),
         }
@@ -97,8 +97,8 @@ impl Content {
 }
 
 /// Builds the error for a damaged file. A copy is also deleted, so that it can be fetched again, unless it is under legal hold.
-fn damaged(context: &Context, manifest: &Manifest, kind: Kind, part: &str) -> ServiceError {
-    let is_free = kind == Kind::Copy && context.is_held(&manifest.id) == Ok(false);
+fn damaged(context: &AttachmentContext, manifest: &Manifest, kind: ContentFileState, part: &str) -> ServiceError {
+    let is_free = kind == ContentFileState::Copy && context.is_held(&manifest.id) == Ok(false);
     let hint = if is_free && context.directory.remove(&manifest.id).is_ok() {
         "the damaged copy was deleted; fetch it again"
     } else {

@@ -12,7 +12,7 @@ use std::path::Path;
 use axum::body::Bytes;
 use rustix::fs::{Advice, OFlags, fadvise, fcntl_setfl};
 
-use crate::chunks::{DIGEST_BYTES, Layout};
+use crate::chunks::{ChunkLayout, DIGEST_BYTES};
 
 const MAGIC: [u8; 8] = *b"CRSTATT1";
 const SIZE_AT: u64 = 8;
@@ -23,10 +23,10 @@ const BLOCK_BYTES: usize = 4_096;
 
 pub(crate) struct ContentFile {
     file: File,
-    pub(crate) layout: Layout,
+    pub(crate) layout: ChunkLayout,
 }
 
-pub(crate) fn length(layout: Layout, chunks: u32) -> u64 {
+pub(crate) fn length(layout: ChunkLayout, chunks: u32) -> u64 {
     HEADER_BYTES + layout.digests_bytes() as u64 + layout.sealed_before(chunks)
 }
 
@@ -59,7 +59,7 @@ pub(crate) fn is_damage(error: &io::Error) -> bool {
 
 impl ContentFile {
     /// Creates and syncs a file with no chunks.
-    pub(crate) fn create(path: &Path, layout: Layout) -> io::Result<()> {
+    pub(crate) fn create(path: &Path, layout: ChunkLayout) -> io::Result<()> {
         let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
         file.write_all_at(&[MAGIC, layout.size().to_be_bytes(), [0; 8]].concat(), 0)?;
         file.set_len(length(layout, 0))?;
@@ -76,7 +76,7 @@ impl ContentFile {
         let magic = word(&file, 0)?;
         let size = u64::from_be_bytes(word(&file, SIZE_AT)?);
         let damaged = || io::Error::new(io::ErrorKind::InvalidData, "the header of the file is damaged");
-        Ok(Self { file, layout: Layout::of(size).filter(|_| magic == MAGIC).ok_or_else(damaged)? })
+        Ok(Self { file, layout: ChunkLayout::of(size).filter(|_| magic == MAGIC).ok_or_else(damaged)? })
     }
 
     /// Returns the number of chunks known to be synced. The file may contain more.

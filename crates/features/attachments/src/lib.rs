@@ -1,6 +1,6 @@
 //! Large files that travel outside envelopes: encrypted, fetched on demand and erasable (`protocol-spec/20-attachments.md`).
 //!
-//! [`Attachments`] lists, fetches, reads and drops content, and accepts new content through [`Uploads`]. Its background tasks serve
+//! [`AttachmentService`] lists, fetches, reads and drops content, and accepts new content through [`UploadService`]. Its background tasks serve
 //! other hubs and delete the content of destroyed attachments.
 //!
 //! Each attachment is one file of ciphertext. Its key is only in the manifest, or in the encrypted entry of an unfinished upload.
@@ -35,9 +35,9 @@ mod workers;
 mod writer;
 
 pub use config::AttachmentsConfig;
-pub use cresset_interop::attachment::{ATTACHMENT_BYTES_MAX, AttachmentKind, Description, Manifest};
-pub use download::Content;
-pub use https::{AttachmentRoutes, ContentState, Download, Summary};
-pub use service::Attachments;
-pub use status::{Attachment, Availability, Damage, Figures, Selection};
-pub use upload::{AppendError, Finish, NewUpload, Upload, Uploader, Uploads};
+pub use cresset_interop::attachment::{ATTACHMENT_BYTES_MAX, AttachmentDescription, AttachmentKind, Manifest};
+pub use download::OpenedAttachment;
+pub use https::{AttachmentDownload, AttachmentRoutes, AttachmentSummary, ContentState};
+pub use service::AttachmentService;
+pub use status::{Attachment, AttachmentMetrics, AttachmentSelection, ContentAvailability, ContentDamage};
+pub use upload::{AppendError, FinishUploadOptions, NewUpload, UploadService, UploadStatus, Uploader};

@@ -12,24 +12,26 @@ use cresset_gateway::limits::pad_latency;
 use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::access::Reader;
 use cresset_hub::error::{ErrorKind, ServiceError};
-use cresset_ui::{Fields, Form, Map, Page, PageError, PageResult, Tone, Viewer, object_id, render, text};
+use cresset_ui::{
+    EuropeMap, Form, FormFields, Page, PageError, PageResult, StatusTone, Viewer, object_id, render, text,
+};
 use tokio::time::Instant;
 
-use crate::https::{ContentState, Download, Summary};
-use crate::service::Attachments;
-use crate::status::Selection;
+use crate::https::{AttachmentDownload, AttachmentSummary, ContentState};
+use crate::service::AttachmentService;
+use crate::status::AttachmentSelection;
 
 pub(crate) const ATTACHMENTS: NavEntry = NavEntry::new(NavGroup::Watch, 40, "Attachments", "/attachments", "download");
 
 const PER_PAGE: usize = 50;
 
-type Service = State<Arc<Attachments>>;
+type Service = State<Arc<AttachmentService>>;
 
 #[derive(Template)]
 #[template(path = "list.html")]
 struct ListPage {
     page: Page,
-    rows: Vec<Row>,
+    rows: Vec<AttachmentRow>,
     is_filtered: bool,
     older: Option<String>,
 }
@@ -38,17 +40,17 @@ struct ListPage {
 #[template(path = "detail.html")]
 struct DetailPage {
     page: Page,
-    row: Row,
-    map: Option<Map>,
+    row: AttachmentRow,
+    map: Option<EuropeMap>,
 }
 
 /// An attachment on a page.
-pub struct Row {
+pub struct AttachmentRow {
     /// Its manifest and state.
-    pub summary: Summary,
+    pub summary: AttachmentSummary,
 }
 
-pub(crate) fn routes(attachments: Arc<Attachments>) -> Router {
+pub(crate) fn routes(attachments: Arc<AttachmentService>) -> Router {
     Router::new()
         .route("/attachments", get(list))
         .route("/attachments/{id}", get(show))
@@ -58,14 +60,22 @@ pub(crate) fn routes(attachments: Arc<Attachments>) -> Router {
 }
 
 /// The selected attachments that the reader may see.
-pub fn rows(attachments: &Attachments, reader: &Reader<'_>, selection: Selection) -> Result<Vec<Row>, ServiceError> {
-    Ok(attachments.list(reader, selection)?.into_iter().map(|one| Row { summary: attachments.summary(one) }).collect())
+pub fn rows(
+    attachments: &AttachmentService,
+    reader: &Reader<'_>,
+    selection: AttachmentSelection,
+) -> Result<Vec<AttachmentRow>, ServiceError> {
+    Ok(attachments
+        .list(reader, selection)?
+        .into_iter()
+        .map(|one| AttachmentRow { summary: attachments.summary(one) })
+        .collect())
 }
 
-async fn list(service: Service, viewer: Viewer, query: Fields) -> PageResult {
+async fn list(service: Service, viewer: Viewer, query: FormFields) -> PageResult {
     let about = Some(query.text("about")).filter(|about| !about.is_empty()).map(object_id).transpose()?;
     let skip = query.text("from").parse::<usize>().unwrap_or(0);
-    let selection = Selection { about, skip, limit: PER_PAGE + 1 };
+    let selection = AttachmentSelection { about, skip, limit: PER_PAGE + 1 };
     let mut rows = read(service, &viewer, move |attachments, reader| rows(attachments, reader, selection)).await?;
     let filter = about.map(|about| format!("&about={}", about.hyphenated())).unwrap_or_default();
     let older = (rows.len() > PER_PAGE).then(|| format!("/attachments?from={}{filter}", skip + PER_PAGE));
@@ -77,7 +87,7 @@ async fn show(service: Service, viewer: Viewer, Path(id): Path<String>) -> PageR
     let id = object_id(&id)?;
     let status =
         read(service, &viewer, move |attachments, reader| Ok(attachments.summary(attachments.status(reader, &id)?)));
-    let row = Row { summary: status.await? };
+    let row = AttachmentRow { summary: status.await? };
     render(&DetailPage { page: viewer.page(ATTACHMENTS, row.title()), map: row.map(), row })
 }
 
@@ -96,15 +106,16 @@ async fn content(
     headers: HeaderMap,
 ) -> PageResult {
     let id = object_id(&id)?;
-    let open =
-        read(service, &viewer, move |attachments, reader| Download::open(attachments, reader, &id, &method, &headers));
+    let open = read(service, &viewer, move |attachments, reader| {
+        AttachmentDownload::open(attachments, reader, &id, &method, &headers)
+    });
     Ok(open.await?.response().await?)
 }
 
 async fn read<T: Send + 'static>(
     State(attachments): Service,
     viewer: &Viewer,
-    work: impl FnOnce(&Attachments, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
+    work: impl FnOnce(&AttachmentService, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
 ) -> Result<T, PageError> {
     let started = Instant::now();
     match viewer.read(move |reader| Ok(work(&attachments, &reader.without_red()))).await? {
@@ -116,7 +127,7 @@ async fn read<T: Send + 'static>(
     }
 }
 
-impl Row {
+impl AttachmentRow {
     /// Its UUID.
     pub fn id(&self) -> String {
         self.summary.manifest.id.hyphenated()
@@ -162,10 +173,10 @@ impl Row {
         format!("{} of {}", size(self.summary.bytes_here), self.size())
     }
 
-    fn map(&self) -> Option<Map> {
+    fn map(&self) -> Option<EuropeMap> {
         let geometry = self.summary.manifest.description.geometry.as_ref()?;
-        let mut map = Map::new("Map of Europe with the place that the attachment shows");
-        map.geometry(geometry, Tone::Info, self.title()).then(|| map.zoomed())
+        let mut map = EuropeMap::new("Map of Europe with the place that the attachment shows");
+        map.geometry(geometry, StatusTone::Info, self.title()).then(|| map.zoomed())
     }
 }
 

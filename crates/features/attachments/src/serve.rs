@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::body::Bytes;
-use cresset_network::{AttachmentPiece, AttachmentSource, Refusal};
+use cresset_network::{AttachmentPiece, AttachmentSource, RequestRejection};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::log::fetch::FetchShare;
 use cresset_protocol::log::kinds::KindTag;
@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
-use crate::context::Context;
-use crate::directory::Kind;
+use crate::context::AttachmentContext;
+use crate::directory::ContentFileState;
 use crate::file::ContentFile;
 
 /// The `log_once` topic that deduplicates Fetch records.
@@ -30,25 +30,25 @@ const WAIT_MAX: Duration = Duration::from_secs(20);
 /// Burst allowance after an idle period, so that coarse timers do not lower the rate.
 const BURST: Duration = Duration::from_millis(50);
 
-pub(crate) struct Server {
-    context: Arc<Context>,
+pub(crate) struct AttachmentServer {
+    context: Arc<AttachmentContext>,
     /// Cache of the (attachment, hub) pairs where the hub holds the key and its Fetch record is already logged.
     logged: Mutex<BTreeSet<(ObjectUuid, HubId)>>,
     /// The time at which the rate limit allows the next piece.
     next_turn: Mutex<Instant>,
 }
 
-impl Server {
-    pub(crate) fn new(context: Arc<Context>) -> Self {
+impl AttachmentServer {
+    pub(crate) fn new(context: Arc<AttachmentContext>) -> Self {
         Self { context, logged: Mutex::default(), next_turn: Mutex::new(Instant::now()) }
     }
 
     /// Called for every piece, so that a withdrawal, suspension or emergency stop ends a transfer at once.
-    fn authorise(&self, hub: HubId, id: ObjectUuid) -> Result<(), Refusal> {
-        let Context { log, publisher, .. } = &*self.context;
+    fn authorise(&self, hub: HubId, id: ObjectUuid) -> Result<(), RequestRejection> {
+        let AttachmentContext { log, publisher, .. } = &*self.context;
         // Wait for the start-up check: a restored disk may contain withdrawn content and lack newer content.
         if !log.writer.status().gate_open {
-            return Err(Refusal::Busy);
+            return Err(RequestRejection::Busy);
         }
         let membership = log.membership.snapshot();
         let record = self.context.manifests.live(&id).map_err(failed)?;
@@ -59,20 +59,20 @@ impl Server {
             || !membership.may_receive(&hub)
             || !(is_logged || publisher.key_holders(&id).map_err(failed)?.contains(&hub))
         {
-            return Err(Refusal::NotFound);
+            return Err(RequestRejection::NotFound);
         }
-        log.may_release().map_err(|_| Refusal::Busy)
+        log.may_release().map_err(|_| RequestRejection::Busy)
     }
 
-    fn log_fetch(&self, hub: HubId, object: ObjectUuid) -> Result<(), Refusal> {
+    fn log_fetch(&self, hub: HubId, object: ObjectUuid) -> Result<(), RequestRejection> {
         if self.logged.lock().contains(&(object, hub)) {
             return Ok(());
         }
         let share = FetchShare { kind: KindTag, suite: Suite::Hybrid2026, object, hub };
         // Exclude concurrent withdrawals, because an audit treats a Fetch record after the withdrawal as a violation.
-        self.context.withdrawals.between_orders(|| {
+        self.context.withdrawals.with_withdrawals_paused(|| {
             self.authorise(hub, object)?;
-            self.context.log.log_once(FETCH_TOPIC, [share.to_bytes()]).map_err(|_| Refusal::Busy)
+            self.context.log.log_once(FETCH_TOPIC, [share.to_bytes()]).map_err(|_| RequestRejection::Busy)
         })?;
         let mut logged = self.logged.lock();
         if logged.len() >= LOGGED_MAX {
@@ -83,13 +83,14 @@ impl Server {
     }
 
     /// The receiver checks every piece, so it is not hashed here.
-    fn read(&self, hub: HubId, id: ObjectUuid, piece: AttachmentPiece) -> Result<Bytes, Refusal> {
+    fn read(&self, hub: HubId, id: ObjectUuid, piece: AttachmentPiece) -> Result<Bytes, RequestRejection> {
         self.authorise(hub, id)?;
-        let file = ContentFile::open(&Kind::Own.path(&self.context.directory.path, &id), false).map_err(failed)?;
+        let file =
+            ContentFile::open(&ContentFileState::Own.path(&self.context.directory.path, &id), false).map_err(failed)?;
         let bytes = match piece {
             AttachmentPiece::Digests => file.digests().map(Bytes::from),
             AttachmentPiece::Chunk(number) if number < file.layout.count() => file.into_uncached_chunk(number),
-            AttachmentPiece::Chunk(_) => return Err(Refusal::Invalid),
+            AttachmentPiece::Chunk(_) => return Err(RequestRejection::Invalid),
         };
         let bytes = bytes.map_err(failed)?;
         self.log_fetch(hub, id)?;
@@ -97,19 +98,24 @@ impl Server {
     }
 
     /// Reserves `bytes` under the rate limit, and returns how long to wait before sending.
-    fn take_turn(&self, bytes: usize) -> Result<Duration, Refusal> {
+    fn take_turn(&self, bytes: usize) -> Result<Duration, RequestRejection> {
         let Some(rate) = self.context.config.bytes_per_s else { return Ok(Duration::ZERO) };
         let mut next = self.next_turn.lock();
         let now = Instant::now();
         let wait = next.saturating_duration_since(now + BURST);
         if wait > WAIT_MAX {
-            return Err(Refusal::Busy);
+            return Err(RequestRejection::Busy);
         }
         *next = now.max(*next) + Duration::from_secs_f64(bytes as f64 / rate as f64);
         Ok(wait)
     }
 
-    async fn answer(self: Arc<Self>, hub: HubId, id: ObjectUuid, piece: AttachmentPiece) -> Result<Bytes, Refusal> {
+    async fn answer(
+        self: Arc<Self>,
+        hub: HubId,
+        id: ObjectUuid,
+        piece: AttachmentPiece,
+    ) -> Result<Bytes, RequestRejection> {
         self.context.log.urgency.stand_aside().await;
         let server = self.clone();
         let bytes = spawn_blocking(move || server.read(hub, id, piece)).await.map_err(failed)??;
@@ -126,19 +132,19 @@ impl Server {
     }
 }
 
-impl AttachmentSource for Server {
+impl AttachmentSource for AttachmentServer {
     fn piece(
         self: Arc<Self>,
         hub: HubId,
         object: ObjectUuid,
         piece: AttachmentPiece,
-    ) -> BoxFuture<'static, Result<Bytes, Refusal>> {
+    ) -> BoxFuture<'static, Result<Bytes, RequestRejection>> {
         self.answer(hub, object, piece).boxed()
     }
 }
 
 /// Logs at debug level, because receivers retry every few seconds. Status and `doctor` report missing content.
-fn failed(error: impl std::fmt::Display) -> Refusal {
+fn failed(error: impl std::fmt::Display) -> RequestRejection {
     tracing::debug!(%error, "an attachment cannot be served");
-    Refusal::Failed
+    RequestRejection::Failed
 }

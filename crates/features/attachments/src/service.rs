@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use cresset_gateway::HubFeature;
-use cresset_hub::access::{AuthorisedManifest, ObjectHandle, Query, Reader, Term};
+use cresset_hub::access::{AuthorisedManifest, ObjectHandle, Query, Reader, SearchTerm};
 use cresset_hub::error::ServiceError;
-use cresset_hub::startup::Services;
+use cresset_hub::startup::HubServices;
 use cresset_interop::attachment::ATTACHMENT_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
 use futures::FutureExt;
@@ -17,40 +17,45 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::AttachmentsConfig;
-use crate::context::Context;
-use crate::directory::Kind;
-use crate::download::Content;
-use crate::fetch::Fetches;
-use crate::serve::Server;
-use crate::status::{Attachment, Availability, Damage, Figures, Selection};
-use crate::upkeep::Upkeep;
-use crate::upload::Uploads;
+use crate::context::AttachmentContext;
+use crate::directory::ContentFileState;
+use crate::download::OpenedAttachment;
+use crate::fetch::FetchManager;
+use crate::serve::AttachmentServer;
+use crate::status::{Attachment, AttachmentMetrics, AttachmentSelection, ContentAvailability, ContentDamage};
+use crate::upkeep::AttachmentMaintenance;
+use crate::upload::UploadService;
 
 /// The attachment service. A process must have only one, and must [run](HubFeature::run) it to fetch, serve and erase content.
 ///
 /// Every method blocks. An attachment that is absent, withdrawn or hidden from the reader is
 /// [not found](cresset_hub::error::ErrorKind::NotFound). In a gateway process, calls fail as
 /// [read-only](cresset_hub::error::ErrorKind::ReadOnly), so that they are passed on to the writer.
-pub struct Attachments {
-    pub(crate) context: Arc<Context>,
-    fetches: Arc<Fetches>,
-    uploads: Arc<Uploads>,
-    pub(crate) upkeep: Arc<Upkeep>,
+pub struct AttachmentService {
+    pub(crate) context: Arc<AttachmentContext>,
+    fetches: Arc<FetchManager>,
+    uploads: Arc<UploadService>,
+    pub(crate) upkeep: Arc<AttachmentMaintenance>,
 }
 
-impl Attachments {
+impl AttachmentService {
     /// Creates the service for a running hub, without touching the disk.
-    pub fn new(hub: &Services, config: &AttachmentsConfig, data_dir: &Path) -> Self {
-        let context = Arc::new(Context::new(hub, config, data_dir));
-        let fetches = Arc::new(Fetches::new(context.clone()));
-        let uploads = Arc::new(Uploads::new(context.clone()));
+    pub fn new(hub: &HubServices, config: &AttachmentsConfig, data_dir: &Path) -> Self {
+        let context = Arc::new(AttachmentContext::new(hub, config, data_dir));
+        let fetches = Arc::new(FetchManager::new(context.clone()));
+        let uploads = Arc::new(UploadService::new(context.clone()));
         let missing = AtomicU64::default();
-        let upkeep = Upkeep { context: context.clone(), fetches: fetches.clone(), uploads: uploads.clone(), missing };
+        let upkeep = AttachmentMaintenance {
+            context: context.clone(),
+            fetches: fetches.clone(),
+            uploads: uploads.clone(),
+            missing,
+        };
         Self { context, fetches, uploads, upkeep: Arc::new(upkeep) }
     }
 
     /// Returns the upload service.
-    pub fn uploads(&self) -> &Arc<Uploads> {
+    pub fn uploads(&self) -> &Arc<UploadService> {
         &self.uploads
     }
 
@@ -60,10 +65,10 @@ impl Attachments {
     }
 
     /// The attachments that a reader sees, newest first.
-    pub fn list(&self, reader: &Reader<'_>, selection: Selection) -> Result<Vec<Attachment>, ServiceError> {
+    pub fn list(&self, reader: &Reader<'_>, selection: AttachmentSelection) -> Result<Vec<Attachment>, ServiceError> {
         self.context.require_writer()?;
         let reader = reader.clone().of_format(ATTACHMENT_MEDIA_TYPE);
-        let terms = Vec::from_iter(selection.about.map(|about| vec![Term::Element(about)]));
+        let terms = Vec::from_iter(selection.about.map(|about| vec![SearchTerm::Element(about)]));
         let query = Query { terms, ..Query::default() };
         let mut handles = Vec::new();
         for listed in reader.list(&query) {
@@ -92,20 +97,22 @@ impl Attachments {
     pub fn fetch(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Attachment, ServiceError> {
         let (handle, shown) = self.find(reader, id)?;
         match self.availability(&handle, &shown)? {
-            Availability::Here | Availability::Fetching { .. } => {}
-            Availability::Absent | Availability::Failed { .. } => self.fetches.begin(*id, shown.manifest.size)?,
+            ContentAvailability::Here | ContentAvailability::Fetching { .. } => {}
+            ContentAvailability::Absent | ContentAvailability::Failed { .. } => {
+                self.fetches.begin(*id, shown.manifest.size)?
+            }
             other => return Err(unavailable(&other)),
         }
         self.describe(&handle, shown)
     }
 
-    /// Opens content that is [here](Availability::Here). Fails as [busy](cresset_hub::error::ErrorKind::Busy) if it is not fetched yet, and
+    /// Opens content that is [here](ContentAvailability::Here). Fails as [busy](cresset_hub::error::ErrorKind::Busy) if it is not fetched yet, and
     /// starts no fetch.
-    pub fn open(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Content, ServiceError> {
+    pub fn open(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<OpenedAttachment, ServiceError> {
         let (handle, shown) = self.find(reader, id)?;
         match (self.availability(&handle, &shown)?, self.context.directory.find(id)?, shown.key) {
-            (Availability::Here, Some(item), Some(key)) => {
-                Content::open(self.context.clone(), &item, shown.manifest, &key)
+            (ContentAvailability::Here, Some(item), Some(key)) => {
+                OpenedAttachment::open(self.context.clone(), &item, shown.manifest, &key)
             }
             (other, ..) => Err(unavailable(&other)),
         }
@@ -123,16 +130,20 @@ impl Attachments {
             return Err(error.hint("use `cresset withdraw` to withdraw the attachment"));
         }
         let kind = self.context.directory.find(id)?.map(|item| item.kind);
-        if kind == Some(Kind::Copy) && self.context.is_held(id)? {
+        if kind == Some(ContentFileState::Copy) && self.context.is_held(id)? {
             return Err(
                 ServiceError::usage("a legal hold keeps this copy").hint("`cresset legal-hold list` shows the holds")
             );
         }
-        if matches!(kind, Some(Kind::Copy | Kind::Partial)) { self.fetches.discard(id) } else { Ok(false) }
+        if matches!(kind, Some(ContentFileState::Copy | ContentFileState::Partial)) {
+            self.fetches.discard(id)
+        } else {
+            Ok(false)
+        }
     }
 
     /// Verifies this hub's own attachments, and returns those whose file is missing or does not match its manifest.
-    pub fn verify(&self) -> Result<Vec<(ObjectUuid, Damage)>, ServiceError> {
+    pub fn verify(&self) -> Result<Vec<(ObjectUuid, ContentDamage)>, ServiceError> {
         self.upkeep.check(true)
     }
 
@@ -142,11 +153,11 @@ impl Attachments {
     }
 
     /// Returns the current metrics. Does not block.
-    pub fn figures(&self) -> Figures {
-        let Context { directory, config, served_bytes, fetched_bytes, bad_chunks, .. } = &*self.context;
+    pub fn figures(&self) -> AttachmentMetrics {
+        let AttachmentContext { directory, config, served_bytes, fetched_bytes, bad_chunks, .. } = &*self.context;
         let (own_bytes, copy_bytes) = directory.room();
         let (fetching, failed) = self.fetches.counts();
-        Figures {
+        AttachmentMetrics {
             own_bytes,
             copy_bytes,
             bytes_max: config.bytes_max,
@@ -174,32 +185,36 @@ impl Attachments {
         Ok(Attachment { manifest: shown.manifest, origin, stored_at: handle.stored, availability })
     }
 
-    fn availability(&self, handle: &ObjectHandle, shown: &AuthorisedManifest) -> Result<Availability, ServiceError> {
+    fn availability(
+        &self,
+        handle: &ObjectHandle,
+        shown: &AuthorisedManifest,
+    ) -> Result<ContentAvailability, ServiceError> {
         if shown.key.is_none() {
-            return Ok(Availability::Withheld);
+            return Ok(ContentAvailability::Withheld);
         }
         let is_own = handle.origin == self.context.log.me;
         Ok(match self.context.directory.find(&handle.object.uuid)? {
-            Some(item) if item.kind.is_complete() => Availability::Here,
-            _ if is_own => Availability::Missing,
+            Some(item) if item.kind.is_complete() => ContentAvailability::Here,
+            _ if is_own => ContentAvailability::Missing,
             Some(item) => self.fetches.progress(&item),
-            None => Availability::Absent,
+            None => ContentAvailability::Absent,
         })
     }
 }
 
-impl HubFeature for Attachments {
+impl HubFeature for AttachmentService {
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         async move {
             let _stops_uploads = self.uploads.stop.clone().drop_guard();
             let network = self.context.network.clone();
-            let server = Arc::new(Server::new(self.context.clone()));
+            let server = Arc::new(AttachmentServer::new(self.context.clone()));
             let mut tasks = JoinSet::new();
             tasks.spawn(async move { network.serve_attachments(server).await });
             tasks.spawn(self.fetches.clone().run());
             tasks.spawn(self.upkeep.clone().follow_removals());
             tasks.spawn(self.upkeep.clone().follow_arrivals());
-            tasks.spawn(self.upkeep.clone().keep_house());
+            tasks.spawn(self.upkeep.clone().run_periodic_maintenance());
             // If a task panics, exit and so stop the node: erasure must not stop unnoticed.
             while !matches!(stop.run_until_cancelled(tasks.join_next()).await, None | Some(None | Some(Err(_)))) {}
             self.uploads.stop.cancel();
@@ -209,11 +224,13 @@ impl HubFeature for Attachments {
     }
 }
 
-fn unavailable(availability: &Availability) -> ServiceError {
+fn unavailable(availability: &ContentAvailability) -> ServiceError {
     match availability {
-        Availability::Withheld => ServiceError::usage("policy shows this attachment without the key to its content")
-            .hint("content cannot be redacted, so any rule that removes a field withholds it"),
-        Availability::Missing => {
+        ContentAvailability::Withheld => {
+            ServiceError::usage("policy shows this attachment without the key to its content")
+                .hint("content cannot be redacted, so any rule that removes a field withholds it")
+        }
+        ContentAvailability::Missing => {
             ServiceError::integrity("this hub is the origin of the attachment, and its file is missing")
                 .hint("copy the file back from attachments/ in a backup directory, or withdraw the attachment")
         }

@@ -14,12 +14,12 @@ pub struct Attachment {
     /// When its manifest was stored here.
     pub stored_at: UnixSeconds,
     /// Whether the content is available to the reader.
-    pub availability: Availability,
+    pub availability: ContentAvailability,
 }
 
 /// Whether an attachment's content is available to a reader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Availability {
+pub enum ContentAvailability {
     /// The content is stored here and can be read.
     Here,
     /// The content can be fetched from its origin.
@@ -46,7 +46,7 @@ pub enum Availability {
 
 /// Which attachments are listed, newest first.
 #[derive(Clone, Copy, Debug)]
-pub struct Selection {
+pub struct AttachmentSelection {
     /// Only attachments about this object.
     pub about: Option<ObjectUuid>,
     /// The number of visible attachments to skip.
@@ -57,7 +57,7 @@ pub struct Selection {
 
 /// A problem with the file of an attachment that was added at this hub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Damage {
+pub enum ContentDamage {
     /// The file is missing.
     Missing,
     /// Its file cannot be read, or does not match the manifest.
@@ -66,7 +66,7 @@ pub enum Damage {
 
 /// Metrics of the attachment service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Figures {
+pub struct AttachmentMetrics {
     /// Disk space used by this hub's own attachments and uploads.
     pub own_bytes: u64,
     /// Disk space used by fetched copies and partial fetches.

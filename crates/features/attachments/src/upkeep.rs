@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use cresset_hub::catalog::Removal;
-use cresset_hub::catalog::manifests::Standing;
+use cresset_hub::catalog::RemovedVersion;
+use cresset_hub::catalog::manifests::ManifestStatus;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_interop::attachment::{ATTACHMENT_MEDIA_TYPE, Manifest};
@@ -15,12 +15,12 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::objects::ObjectRecord;
 use tokio::task::block_in_place;
 
-use crate::context::{Context, Stored};
-use crate::directory::Kind;
-use crate::fetch::Fetches;
+use crate::context::{AttachmentContext, StoredManifest};
+use crate::directory::ContentFileState;
+use crate::fetch::FetchManager;
 use crate::file::ContentFile;
-use crate::status::Damage;
-use crate::upload::Uploads;
+use crate::status::ContentDamage;
+use crate::upload::UploadService;
 use crate::{backup, chunks};
 
 /// Interval between checks for expired uploads and free space.
@@ -32,19 +32,19 @@ const ORPHAN_KEPT_S: u64 = 7 * 86_400;
 /// Older manifests are not prefetched, so that turning it on does not fetch a year's files.
 const PREFETCH_AGE_MAX_S: u64 = 7 * 86_400;
 
-pub(crate) struct Upkeep {
-    pub(crate) context: Arc<Context>,
-    pub(crate) fetches: Arc<Fetches>,
-    pub(crate) uploads: Arc<Uploads>,
+pub(crate) struct AttachmentMaintenance {
+    pub(crate) context: Arc<AttachmentContext>,
+    pub(crate) fetches: Arc<FetchManager>,
+    pub(crate) uploads: Arc<UploadService>,
     /// The number of this hub's attachments whose file was missing at the last check.
     pub(crate) missing: AtomicU64,
 }
 
-impl Upkeep {
+impl AttachmentMaintenance {
     /// Handles withdrawals and erasures until dropped. The handler blocks, so this needs its own task.
     pub(crate) async fn follow_removals(self: Arc<Self>) {
         let settle =
-            |removals: &[Removal]| removals.iter().try_for_each(|removal| self.settle(&removal.uuid).map(drop));
+            |removals: &[RemovedVersion]| removals.iter().try_for_each(|removal| self.settle(&removal.uuid).map(drop));
         self.context.manifests.follower("attachments").removals(settle).await;
     }
 
@@ -57,7 +57,7 @@ impl Upkeep {
     }
 
     /// Runs periodic maintenance until dropped.
-    pub(crate) async fn keep_house(self: Arc<Self>) {
+    pub(crate) async fn run_periodic_maintenance(self: Arc<Self>) {
         for period in (0..PERIODS_PER_SWEEP).cycle() {
             if let Err(error) = block_in_place(|| self.tidy(period == 0)) {
                 tracing::warn!(%error, "attachment maintenance failed; will retry");
@@ -76,21 +76,21 @@ impl Upkeep {
     }
 
     /// Finds this hub's attachments whose file is missing. With `reads`, also verifies each file against its manifest.
-    pub(crate) fn check(&self, reads: bool) -> Result<Vec<(ObjectUuid, Damage)>, ServiceError> {
-        let Context { manifests, directory, log, .. } = &*self.context;
+    pub(crate) fn check(&self, reads: bool) -> Result<Vec<(ObjectUuid, ContentDamage)>, ServiceError> {
+        let AttachmentContext { manifests, directory, log, .. } = &*self.context;
         let own = manifests.all()?.into_iter().filter(|record| record.origin == log.me);
         let mut found = Vec::new();
         for id in own.map(|record| record.object.uuid) {
-            let file = ContentFile::open(&Kind::Own.path(&directory.path, &id), false);
+            let file = ContentFile::open(&ContentFileState::Own.path(&directory.path, &id), false);
             let is_missing = file.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
             // The manifest may have been destroyed since the scan.
             let stored = if is_missing || reads { self.context.stored(&id)? } else { None };
-            let Some(Stored { manifest, .. }) = stored else { continue };
+            let Some(StoredManifest { manifest, .. }) = stored else { continue };
             if !file.and_then(|file| self.matches(&file, &manifest)).unwrap_or(false) {
-                found.push((id, if is_missing { Damage::Missing } else { Damage::Wrong }));
+                found.push((id, if is_missing { ContentDamage::Missing } else { ContentDamage::Wrong }));
             }
         }
-        let missing = found.iter().filter(|(_, damage)| *damage == Damage::Missing).count();
+        let missing = found.iter().filter(|(_, damage)| *damage == ContentDamage::Missing).count();
         self.missing.store(missing as u64, Ordering::Relaxed);
         Ok(found)
     }
@@ -110,17 +110,17 @@ impl Upkeep {
     }
 
     /// Cancels the fetch or deletes the files, as the manifest's status requires.
-    fn settle(&self, id: &ObjectUuid) -> Result<Standing, ServiceError> {
+    fn settle(&self, id: &ObjectUuid) -> Result<ManifestStatus, ServiceError> {
         let standing = self.context.manifests.standing(id)?;
         match standing {
-            Standing::Live | Standing::Unknown => {}
+            ManifestStatus::Live | ManifestStatus::Unknown => {}
             // Complete content stays as long as its manifest does.
-            Standing::Withdrawn => {
-                if self.context.directory.find(id)?.is_some_and(|item| item.kind == Kind::Partial) {
+            ManifestStatus::Withdrawn => {
+                if self.context.directory.find(id)?.is_some_and(|item| item.kind == ContentFileState::Partial) {
                     self.fetches.discard(id)?;
                 }
             }
-            Standing::Destroyed => {
+            ManifestStatus::Destroyed => {
                 // A crash may have left the key in the upload's entry. Destroy it first, in case the directory is unavailable.
                 self.uploads.discard(id)?;
                 backup::erase(&self.context.storage, id)?;
@@ -134,19 +134,19 @@ impl Upkeep {
 
     /// Checks every file against its manifest's status, because a restore can bring back any file, and deletes orphans.
     fn sweep(&self) -> Result<(), ServiceError> {
-        let Context { directory, log, publisher, storage, .. } = &*self.context;
+        let AttachmentContext { directory, log, publisher, storage, .. } = &*self.context;
         let orphaned_since = storage.key_values(Dataset::AttachmentOrphans);
         let holds = publisher.held()?.into_iter().flat_map(|(_, held)| held.objects);
         let on_hold = BTreeSet::from_iter(holds.map(|(id, _)| id));
         let mut orphans = BTreeSet::new();
         for item in directory.items()? {
-            if self.settle(&item.id)? != Standing::Unknown || on_hold.contains(&item.id) {
+            if self.settle(&item.id)? != ManifestStatus::Unknown || on_hold.contains(&item.id) {
                 continue;
             }
             match item.kind {
-                Kind::Upload => {}
-                Kind::Partial | Kind::Copy => drop(self.fetches.discard(&item.id)?),
-                Kind::Own => {
+                ContentFileState::Upload => {}
+                ContentFileState::Partial | ContentFileState::Copy => drop(self.fetches.discard(&item.id)?),
+                ContentFileState::Own => {
                     let name = item.id.to_string();
                     let now = log.now().0;
                     match orphaned_since.get(&name)?.and_then(|row| row.try_into().ok()).map(u64::from_be_bytes) {
@@ -173,7 +173,7 @@ impl Upkeep {
             return Ok(());
         }
         let is_wanted =
-            |it: &Stored| it.has_key && self.context.config.prefetch.contains(&it.manifest.description.kind);
+            |it: &StoredManifest| it.has_key && self.context.config.prefetch.contains(&it.manifest.description.kind);
         let Some(stored) = self.context.stored(&id)?.filter(is_wanted) else { return Ok(()) };
         match self.fetches.begin(id, stored.manifest.size) {
             // A file that does not fit must not block later prefetches.

@@ -18,9 +18,9 @@ static POOL: LazyLock<Option<ThreadPool>> = LazyLock::new(|| {
 });
 
 /// Work that runs whether or not anybody waits for it.
-pub(crate) struct Job<T>(oneshot::Receiver<T>);
+pub(crate) struct ChunkJob<T>(oneshot::Receiver<T>);
 
-impl<T: Send + 'static> Job<T> {
+impl<T: Send + 'static> ChunkJob<T> {
     pub(crate) fn start(work: impl FnOnce() -> T + Send + 'static) -> Self {
         let (sender, receiver) = oneshot::channel();
         let work = move || drop(sender.send(work()));

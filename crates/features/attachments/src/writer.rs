@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use tokio::task::{JoinHandle, block_in_place, spawn_blocking};
 
-use crate::directory::{Directory, Item};
+use crate::directory::{AttachmentDirectory, ContentFileEntry};
 use crate::file::ContentFile;
-use crate::workers::Job;
+use crate::workers::ChunkJob;
 
 /// Maximum number of chunk writes in flight.
 const JOBS_MAX: usize = 3;
@@ -32,10 +32,10 @@ impl From<io::Error> for WriteError {
 
 /// Always call [`ChunkWriter::finish`], even after an error: until then, background jobs may still write to the file.
 pub(crate) struct ChunkWriter {
-    directory: Arc<Directory>,
-    item: Item,
+    directory: Arc<AttachmentDirectory>,
+    item: ContentFileEntry,
     file: Arc<ContentFile>,
-    jobs: VecDeque<Job<Result<(), WriteError>>>,
+    jobs: VecDeque<ChunkJob<Result<(), WriteError>>>,
     /// Chunks that are written without a gap, and how many of them the last sync covers.
     written: u32,
     synced: u32,
@@ -44,7 +44,12 @@ pub(crate) struct ChunkWriter {
 }
 
 impl ChunkWriter {
-    pub(crate) fn new(directory: Arc<Directory>, item: Item, file: Arc<ContentFile>, chunks: u32) -> Self {
+    pub(crate) fn new(
+        directory: Arc<AttachmentDirectory>,
+        item: ContentFileEntry,
+        file: Arc<ContentFile>,
+        chunks: u32,
+    ) -> Self {
         Self {
             directory,
             item,
@@ -63,7 +68,7 @@ impl ChunkWriter {
         write: impl FnOnce(&ContentFile) -> Result<(), WriteError> + Send + 'static,
     ) -> Result<(), WriteError> {
         let file = self.file.clone();
-        self.jobs.push_back(Job::start(move || write(&file)));
+        self.jobs.push_back(ChunkJob::start(move || write(&file)));
         if self.jobs.len() >= JOBS_MAX {
             self.settle_oldest().await?;
         }

@@ -3,29 +3,29 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use cresset_analysis::exploited::Catalogue;
+use cresset_analysis::exploited::VulnerabilityCatalogue;
 use cresset_gateway::accounts::Account;
 use cresset_hub::access::Reader;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 
-use crate::item::{ObjectHead, Readable, marked};
-use crate::reason::Reason;
-use crate::service::Concerns;
-use crate::views::{Reasons, Views};
+use crate::item::{ObjectHead, ReasonVisibility, marked};
+use crate::reason::AssetMatchReason;
+use crate::service::ConcernService;
+use crate::views::{ObjectViewCache, Reasons};
 
 /// The enabled accounts that an object concerns, sorted by severity and then by organisation.
-pub struct Audience {
+pub struct ConcernedAccounts {
     /// The object.
     pub object: ObjectHead,
-    rows: Vec<(Arc<Account>, Reasons, Readable)>,
-    exploited: Arc<Catalogue>,
+    rows: Vec<(Arc<Account>, Reasons, ReasonVisibility)>,
+    exploited: Arc<VulnerabilityCatalogue>,
 }
 
 /// One account that an object concerns.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Constituent {
+pub struct ConcernedAccount {
     /// The id of the account.
     pub account: String,
     /// The account's name.
@@ -35,12 +35,12 @@ pub struct Constituent {
     /// Its contact address.
     pub email: Option<String>,
     /// How many of the reasons the account may read itself.
-    pub readable: Readable,
+    pub readable: ReasonVisibility,
     /// Why the object concerns the account.
-    pub reasons: Vec<Reason>,
+    pub reasons: Vec<AssetMatchReason>,
 }
 
-impl Audience {
+impl ConcernedAccounts {
     /// The number of accounts concerned.
     pub fn count(&self) -> usize {
         self.rows.len()
@@ -48,29 +48,31 @@ impl Audience {
 
     /// The number of concerned accounts that may read none of the reasons.
     pub fn excluded(&self) -> usize {
-        self.rows.iter().filter(|(.., readable)| *readable == Readable::Nothing).count()
+        self.rows.iter().filter(|(.., readable)| *readable == ReasonVisibility::Nothing).count()
     }
 
     /// Returns the accounts in the given index range.
-    pub fn constituents(&self, positions: Range<usize>) -> impl Iterator<Item = Constituent> {
-        self.rows.iter().take(positions.end).skip(positions.start).map(|(account, reasons, readable)| Constituent {
-            account: account.id.to_string(),
-            name: account.name.clone(),
-            organisation: account.organisation.name.clone(),
-            email: account.email.clone(),
-            readable: *readable,
-            reasons: marked(reasons, &self.exploited),
+    pub fn constituents(&self, positions: Range<usize>) -> impl Iterator<Item = ConcernedAccount> {
+        self.rows.iter().take(positions.end).skip(positions.start).map(|(account, reasons, readable)| {
+            ConcernedAccount {
+                account: account.id.to_string(),
+                name: account.name.clone(),
+                organisation: account.organisation.name.clone(),
+                email: account.email.clone(),
+                readable: *readable,
+                reasons: marked(reasons, &self.exploited),
+            }
         })
     }
 }
 
-impl Concerns {
+impl ConcernService {
     /// Finds the accounts that an object concerns, using an operator's reader. `None` if it is hidden or entirely TLP:RED.
-    pub fn audience(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<Audience>, StoreError> {
+    pub fn audience(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<ConcernedAccounts>, StoreError> {
         let Some(handle) = reader.current(id)? else { return Ok(None) };
         let Some(object) = self.head(reader, &handle)? else { return Ok(None) };
         let (accounts, matcher) = self.matcher();
-        let mut views = Views::new(&self.access, &handle, true);
+        let mut views = ObjectViewCache::new(&self.access, &handle, true);
         let viewer = reader.principal();
         let output = reader.output();
         let mut rows = Vec::new();
@@ -79,7 +81,7 @@ impl Concerns {
             let Some(assets) = account.assets.as_deref() else { continue };
             let reasons = views.reasons(viewer, output, assets)?;
             if !reasons.is_empty() {
-                let readable = Readable::of(&reasons, &views.own_reasons(account)?);
+                let readable = ReasonVisibility::of(&reasons, &views.own_reasons(account)?);
                 rows.push((account.clone(), reasons, readable));
             }
         }
@@ -88,6 +90,6 @@ impl Concerns {
             (status, account.organisation.name.to_lowercase(), account.name.clone())
         });
         let exploited = self.exploited.catalogue()?;
-        Ok(Some(Audience { object, rows, exploited }))
+        Ok(Some(ConcernedAccounts { object, rows, exploited }))
     }
 }

@@ -1,15 +1,15 @@
 //! `cresset concerns`: whom an object concerns, or what concerns an account.
 
 use clap::Args;
-use cresset_api::client::{Client, Query, percent_encode};
+use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
 use cresset_api::output::counted;
-use cresset_api::{Outcome, Output};
+use cresset_api::{CommandResult, Output};
 use cresset_hub::text::{clean, time};
 use cresset_protocol::ids::UnixSeconds;
 
-use crate::control::{AudienceAnswer, ConcernsAnswer};
-use crate::item::{ObjectHead, Readable};
-use crate::reason::Reason;
+use crate::control::{ConcernedAccountsResponse, ConcernsResponse};
+use crate::item::{ObjectHead, ReasonVisibility};
+use crate::reason::AssetMatchReason;
 
 /// Default number of accounts in text output, and of reasons per account. `--json` shows all.
 const ACCOUNTS_SHOWN: usize = 50;
@@ -42,21 +42,22 @@ pub struct ConcernsArguments {
 }
 
 /// Runs `cresset concerns`.
-pub fn run(client: &Client, arguments: &ConcernsArguments, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, arguments: &ConcernsArguments, output: Output) -> CommandResult {
     if let Some(object) = &arguments.object {
-        let query = Query::default().with("limit", arguments.limit.or((!output.json).then_some(ACCOUNTS_SHOWN)));
+        let query =
+            QueryStringBuilder::default().with("limit", arguments.limit.or((!output.json).then_some(ACCOUNTS_SHOWN)));
         let path = format!("/v1/objects/{}/constituents", percent_encode(object));
-        return output.finish(&client.get_with::<AudienceAnswer>(&path, query)?, audience);
+        return output.finish(&client.get_with::<ConcernedAccountsResponse>(&path, query)?, audience);
     }
-    let query = Query::default()
+    let query = QueryStringBuilder::default()
         .with("account", arguments.account.as_ref())
         .with("since", arguments.since.map(|since| since.0))
         .with("cursor", arguments.cursor.as_ref())
         .with("limit", arguments.limit);
-    output.finish(&client.get_with::<ConcernsAnswer>("/v1/concerns", query)?, objects)
+    output.finish(&client.get_with::<ConcernsResponse>("/v1/concerns", query)?, objects)
 }
 
-fn audience(answer: &AudienceAnswer) -> String {
+fn audience(answer: &ConcernedAccountsResponse) -> String {
     let mut text = format!("{}\nIt concerns {}", heading(&answer.object), counted(answer.total, "account"));
     text += &match answer.excluded {
         0 => ".\n".to_owned(),
@@ -73,7 +74,7 @@ fn audience(answer: &AudienceAnswer) -> String {
     text
 }
 
-fn objects(answer: &ConcernsAnswer) -> String {
+fn objects(answer: &ConcernsResponse) -> String {
     let name = format!("{} ({})", clean(&answer.organisation), answer.account);
     if answer.assets == 0 {
         return format!("{name} has no assets. `cresset account assets {}` registers them.\n", answer.account);
@@ -92,15 +93,15 @@ fn heading(object: &ObjectHead) -> String {
     format!("{}  {}  {}\n{}", object.uuid, time(object.stored), object.tlp, clean(&object.title))
 }
 
-fn remark(readable: Option<Readable>) -> &'static str {
+fn remark(readable: Option<ReasonVisibility>) -> &'static str {
     match readable {
-        Some(Readable::Nothing) => "  [may not read it, and is not told]",
-        Some(Readable::Part) => "  [may read a part]",
-        Some(Readable::All) | None => "",
+        Some(ReasonVisibility::Nothing) => "  [may not read it, and is not told]",
+        Some(ReasonVisibility::Part) => "  [may read a part]",
+        Some(ReasonVisibility::All) | None => "",
     }
 }
 
-fn reasons(reasons: &[Reason]) -> String {
+fn reasons(reasons: &[AssetMatchReason]) -> String {
     let mut text = String::new();
     for reason in reasons.iter().take(REASONS_SHOWN) {
         text += &format!("  {}\n", clean(&reason.to_string()));

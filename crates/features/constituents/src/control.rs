@@ -5,33 +5,33 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_api::http::{Answer, Params, blocking};
+use cresset_api::http::{ApiResult, Params, blocking};
 use cresset_gateway::connector::AccountPin;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
 
-use crate::audience::Constituent;
-use crate::feed::{Items, Selection};
+use crate::audience::ConcernedAccount;
+use crate::feed::{ConcernList, ConcernSelection};
 use crate::item::ObjectHead;
-use crate::service::Concerns;
+use crate::service::ConcernService;
 
 /// `GET /v1/objects/{uuid}/constituents?offset=&limit=`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct AudienceQuery {
+pub(crate) struct ConcernedAccountsQuery {
     pub(crate) offset: Option<usize>,
     pub(crate) limit: Option<usize>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct AudienceAnswer {
+pub(crate) struct ConcernedAccountsResponse {
     pub(crate) object: ObjectHead,
     pub(crate) total: usize,
     /// The number of concerned accounts that may read none of the reasons.
     pub(crate) excluded: usize,
     /// The requested page, most severe first.
-    pub(crate) constituents: Vec<Constituent>,
+    pub(crate) constituents: Vec<ConcernedAccount>,
 }
 
 /// `GET /v1/concerns?account=&since=&cursor=&limit=`.
@@ -49,18 +49,18 @@ pub(crate) struct ConcernsQuery {
 
 /// The objects that concern an account, newest first.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ConcernsAnswer {
+pub(crate) struct ConcernsResponse {
     pub(crate) account: String,
     pub(crate) organisation: String,
     /// The number of the organisation's registered assets.
     pub(crate) assets: usize,
     #[serde(flatten)]
-    pub(crate) found: Items,
+    pub(crate) found: ConcernList,
 }
 
 const OBJECTS: usize = 20;
 
-pub(crate) fn routes(concerns: Arc<Concerns>) -> Router {
+pub(crate) fn routes(concerns: Arc<ConcernService>) -> Router {
     Router::new()
         .route("/v1/objects/{uuid}/constituents", get(of_object))
         .route("/v1/concerns", get(of_account))
@@ -68,11 +68,11 @@ pub(crate) fn routes(concerns: Arc<Concerns>) -> Router {
 }
 
 async fn of_object(
-    State(concerns): State<Arc<Concerns>>,
+    State(concerns): State<Arc<ConcernService>>,
     Path(uuid): Path<String>,
-    Params(query): Params<AudienceQuery>,
-) -> Answer<AudienceAnswer> {
-    let AudienceQuery { offset, limit } = query;
+    Params(query): Params<ConcernedAccountsQuery>,
+) -> ApiResult<ConcernedAccountsResponse> {
+    let ConcernedAccountsQuery { offset, limit } = query;
     let uuid = ObjectUuid::parse_hyphenated(&uuid.to_lowercase()).map_err(|_| {
         ServiceError::usage("invalid object id: expected a UUID")
             .hint("`cresset list` and `cresset search` show the UUIDs")
@@ -85,21 +85,21 @@ async fn of_object(
         let constituents = audience.constituents(first..first.saturating_add(limit.unwrap_or(usize::MAX))).collect();
         let total = audience.count();
         let excluded = audience.excluded();
-        Ok(AudienceAnswer { object: audience.object, total, excluded, constituents })
+        Ok(ConcernedAccountsResponse { object: audience.object, total, excluded, constituents })
     });
     Ok(Json(answer.await?))
 }
 
 async fn of_account(
-    State(concerns): State<Arc<Concerns>>,
+    State(concerns): State<Arc<ConcernService>>,
     Params(query): Params<ConcernsQuery>,
-) -> Answer<ConcernsAnswer> {
+) -> ApiResult<ConcernsResponse> {
     let ConcernsQuery { account, since, cursor, limit } = query;
-    let selection = Selection { since: since.unwrap_or(0), cursor, limit: limit.unwrap_or(OBJECTS) };
+    let selection = ConcernSelection { since: since.unwrap_or(0), cursor, limit: limit.unwrap_or(OBJECTS) };
     let answer = blocking(move || {
         let account = AccountPin::default().resolve(&concerns.accounts(), &account);
         let account = account.map_err(|error| ServiceError::of(ErrorKind::NotFound, &error))?;
-        Ok(ConcernsAnswer {
+        Ok(ConcernsResponse {
             account: account.id.to_string(),
             organisation: account.organisation.name.clone(),
             assets: account.assets.as_ref().map_or(0, |assets| assets.entries().len()),

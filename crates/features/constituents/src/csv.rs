@@ -3,28 +3,28 @@
 use cresset_hub::text::time;
 use cresset_interop::spreadsheet::quote;
 
-use crate::audience::Audience;
-use crate::item::{Item, Readable};
-use crate::reason::Reason;
+use crate::audience::ConcernedAccounts;
+use crate::item::{ConcernItem, ReasonVisibility};
+use crate::reason::AssetMatchReason;
 
 const REASON_COLUMNS: &str = "status,value,asset,detail,time,vulnerabilities,exploited,fixes,exercise";
 
 /// Renders the objects that concern one account. `is_for_operator` adds the `may_read` column.
-pub fn items_csv(items: &[Item], is_for_operator: bool) -> String {
+pub fn items_csv(items: &[ConcernItem], is_for_operator: bool) -> String {
     let may_read = if is_for_operator { "may_read," } else { "" };
     let mut text = format!("stored,object,title,format,tlp,from,{may_read}{REASON_COLUMNS}\r\n");
-    for Item { object, reasons, readable } in items {
+    for ConcernItem { object, reasons, readable } in items {
         let stored = time(object.stored);
         let from = object.from.as_deref().unwrap_or_default();
         let mut cells = vec![stored.as_str(), &object.uuid, &object.title, &object.format, &object.tlp, from];
-        cells.extend(readable.map(Readable::answer).filter(|_| is_for_operator));
+        cells.extend(readable.map(ReasonVisibility::answer).filter(|_| is_for_operator));
         add_rows(&mut text, &cells, reasons);
     }
     text
 }
 
 /// Renders the accounts that an object concerns.
-pub fn audience_csv(audience: &Audience) -> String {
+pub fn audience_csv(audience: &ConcernedAccounts) -> String {
     // The byte order mark tells spreadsheets that names are in UTF-8.
     let mut text = format!("\u{feff}organisation,name,account,email,may_read,tlp,{REASON_COLUMNS}\r\n");
     for one in audience.constituents(0..audience.count()) {
@@ -36,7 +36,7 @@ pub fn audience_csv(audience: &Audience) -> String {
     text
 }
 
-fn add_rows(text: &mut String, first: &[&str], reasons: &[Reason]) {
+fn add_rows(text: &mut String, first: &[&str], reasons: &[AssetMatchReason]) {
     for reason in reasons {
         let ids = |only_exploited: bool| {
             let selected = reason.vulnerabilities.iter().filter(|one| one.is_exploited() || !only_exploited);

@@ -3,22 +3,22 @@
 use std::collections::BTreeMap;
 
 use cresset_gateway::accounts::Account;
-use cresset_hub::access::{ObjectHandle, Query, Reader, Term};
+use cresset_hub::access::{ObjectHandle, Query, Reader, SearchTerm};
 use cresset_hub::catalog::Cursor;
 use cresset_hub::error::ServiceError;
 use cresset_interop::assets::Asset;
 use cresset_interop::csaf::CSAF_MEDIA_TYPE;
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
-use cresset_interop::observable::Sought;
+use cresset_interop::observable::SearchValue;
 use cresset_interop::words::Phrase;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::advisory::Name;
-use crate::item::Item;
-use crate::service::Concerns;
+use crate::advisory::TokenisedProductName;
+use crate::item::ConcernItem;
+use crate::service::ConcernService;
 
 /// Maximum number of objects per page.
 pub const ITEMS_MAX: usize = 1_000;
@@ -31,7 +31,7 @@ const START: &str = "start";
 
 /// Selects a page of results.
 #[derive(Clone, Debug, Default)]
-pub struct Selection {
+pub struct ConcernSelection {
     /// Earliest storage time, in POSIX seconds.
     pub since: u64,
     /// The cursor from the previous page, which must have used the same sort order.
@@ -43,9 +43,9 @@ pub struct Selection {
 /// A page of the objects that concern an account. No field depends on hidden objects or units.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Concerns)]
-pub struct Items {
+pub struct ConcernList {
     /// The objects.
-    pub items: Vec<Item>,
+    pub items: Vec<ConcernItem>,
     /// The cursor for the next request, which can be sent now or later.
     pub cursor: String,
     /// Whether another page is available now.
@@ -55,23 +55,23 @@ pub struct Items {
 /// Objects keyed by storage time and UUID.
 type Candidates = BTreeMap<(u64, ObjectUuid), ObjectHandle>;
 
-struct Filler {
-    page: Items,
+struct ConcernListBuilder {
+    page: ConcernList,
     room: usize,
     reasons: usize,
 }
 
-impl Filler {
-    fn new(selection: &Selection) -> Result<Self, ServiceError> {
+impl ConcernListBuilder {
+    fn new(selection: &ConcernSelection) -> Result<Self, ServiceError> {
         if !(1..=ITEMS_MAX).contains(&selection.limit) {
             return Err(ServiceError::usage(format!("`limit` must be between 1 and {ITEMS_MAX}")));
         }
         let cursor = selection.cursor.clone().unwrap_or_else(|| START.to_owned());
-        Ok(Self { page: Items { items: Vec::new(), cursor, more: false }, room: selection.limit, reasons: 0 })
+        Ok(Self { page: ConcernList { items: Vec::new(), cursor, more: false }, room: selection.limit, reasons: 0 })
     }
 
     /// Adds an item. Returns `false` if the page is full.
-    fn add(&mut self, item: Item, cursor: String) -> bool {
+    fn add(&mut self, item: ConcernItem, cursor: String) -> bool {
         self.page.more = self.page.items.len() >= self.room || self.reasons >= REASONS_MAX;
         if !self.page.more {
             self.reasons += item.reasons.len();
@@ -82,10 +82,15 @@ impl Filler {
     }
 }
 
-impl Concerns {
+impl ConcernService {
     /// Lists the newest objects first, for display. `reader` is the account's own or an operator's.
-    pub fn newest(&self, reader: &Reader<'_>, account: &Account, selection: &Selection) -> Result<Items, ServiceError> {
-        let mut filler = Filler::new(selection)?;
+    pub fn newest(
+        &self,
+        reader: &Reader<'_>,
+        account: &Account,
+        selection: &ConcernSelection,
+    ) -> Result<ConcernList, ServiceError> {
+        let mut filler = ConcernListBuilder::new(selection)?;
         let before = split(selection)?.map(|(time, id)| ObjectUuid::parse_hyphenated(id).map(|id| (time, id)));
         let before = before.transpose().map_err(|_| invalid_cursor())?;
         let found = candidates(reader, account, selection.since, before.map_or(u64::MAX, |(time, _)| time))?;
@@ -101,9 +106,14 @@ impl Concerns {
     }
 
     /// Lists objects in storage order, so that a program can poll with the last cursor for new ones.
-    pub fn oldest(&self, reader: &Reader<'_>, account: &Account, selection: &Selection) -> Result<Items, ServiceError> {
+    pub fn oldest(
+        &self,
+        reader: &Reader<'_>,
+        account: &Account,
+        selection: &ConcernSelection,
+    ) -> Result<ConcernList, ServiceError> {
         let access = &self.access;
-        let mut filler = Filler::new(selection)?;
+        let mut filler = ConcernListBuilder::new(selection)?;
         let (time, after) = match split(selection)? {
             Some((time, text)) => (time, access.decode_cursor(text)?.ok_or_else(invalid_cursor)?),
             None => (0, Cursor::START),
@@ -138,7 +148,7 @@ impl Concerns {
     }
 }
 
-fn split(selection: &Selection) -> Result<Option<(u64, &str)>, ServiceError> {
+fn split(selection: &ConcernSelection) -> Result<Option<(u64, &str)>, ServiceError> {
     let Some(cursor) = selection.cursor.as_deref().filter(|cursor| *cursor != START) else { return Ok(None) };
     let parts = cursor.split_once('.').and_then(|(time, rest)| Some((time.parse().ok()?, rest)));
     parts.map(Some).ok_or_else(invalid_cursor)
@@ -164,9 +174,12 @@ fn candidates(reader: &Reader<'_>, account: &Account, since: u64, until: u64) ->
             Asset::Product(_) => {}
         }
     }
-    let hosts: Vec<Term> = hosts.iter().map(|text| Term::Value(Sought::read(text))).collect();
-    let words: Vec<Term> =
-        assets.products().filter_map(|it| Phrase::of(Name::of(&it).key()?)).map(Term::Words).collect();
+    let hosts: Vec<SearchTerm> = hosts.iter().map(|text| SearchTerm::Value(SearchValue::read(text))).collect();
+    let words: Vec<SearchTerm> = assets
+        .products()
+        .filter_map(|it| Phrase::of(TokenisedProductName::of(&it).key()?))
+        .map(SearchTerm::Words)
+        .collect();
     let query = |format: Option<&str>, terms| Query {
         format: format.map(str::to_owned),
         stored: since..=until,

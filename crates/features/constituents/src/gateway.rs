@@ -24,8 +24,8 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::csv::items_csv;
-use crate::feed::{Items, Selection};
-use crate::service::Concerns;
+use crate::feed::{ConcernList, ConcernSelection};
+use crate::service::ConcernService;
 use crate::views::OUTPUT;
 use crate::{control, pages};
 
@@ -39,7 +39,7 @@ const PAGE_POLICY: &str =
 /// The routes at and below `/feeds/mine`.
 pub struct ConstituentsGateway {
     /// The service, for operators.
-    pub concerns: Arc<Concerns>,
+    pub concerns: Arc<ConcernService>,
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -48,7 +48,7 @@ pub struct ConstituentsGateway {
 struct FeedOptions {
     /// `json`, the default, or `csv` with one row for each reason.
     #[param(value_type = Option<String>)]
-    format: Option<Format>,
+    format: Option<ConcernFeedFormat>,
     /// Omit objects stored before this time: `2026-12-01`, `2026-12-01T08:00:00Z`, POSIX seconds, or an age such as `7d`.
     since: Option<String>,
     /// The `cursor` or `X-Next-Cursor` of an earlier response.
@@ -59,7 +59,7 @@ struct FeedOptions {
 
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum Format {
+enum ConcernFeedFormat {
     Json,
     Csv,
 }
@@ -74,19 +74,19 @@ struct PageOptions {
 
 #[derive(Template)]
 #[template(path = "page.html")]
-struct Page {
+struct ConstituentFeedPage {
     hub: String,
     organisation: String,
     assets: Vec<String>,
     tlp: &'static str,
-    found: Items,
+    found: ConcernList,
     reasons_max: usize,
 }
 
 impl ConstituentsGateway {
     /// Creates the feature for a running hub.
     pub fn new(context: &GatewayContext) -> Self {
-        Self { concerns: Arc::new(Concerns::new(context)) }
+        Self { concerns: Arc::new(ConcernService::new(context)) }
     }
 
     /// Returns the OpenAPI description of the routes. Needs no running hub.
@@ -95,7 +95,7 @@ impl ConstituentsGateway {
     }
 }
 
-fn routes() -> OpenApiRouter<Arc<Concerns>> {
+fn routes() -> OpenApiRouter<Arc<ConcernService>> {
     OpenApiRouter::new().routes(routes!(feed)).routes(routes!(page)).routes(routes!(style))
 }
 
@@ -141,7 +141,7 @@ impl HubFeature for ConstituentsGateway {
     tag = "Constituents",
     params(FeedOptions),
     responses((status = 200, description = "Empty if nothing matches, or if you have no assets.",
-        content((Items = "application/json"), (String = "text/csv")),
+        content((ConcernList = "application/json"), (String = "text/csv")),
         headers(
             ("X-Next-Cursor" = String, description = "The cursor for the next request, which can be sent now or later."),
             ("X-More" = bool, description = "Whether another page is available now.")
@@ -149,7 +149,7 @@ impl HubFeature for ConstituentsGateway {
     ))
 )]
 async fn feed(
-    State(concerns): State<Arc<Concerns>>,
+    State(concerns): State<Arc<ConcernService>>,
     caller: Caller,
     options: Result<Query<FeedOptions>, QueryRejection>,
 ) -> Result<Response, HttpError> {
@@ -157,7 +157,7 @@ async fn feed(
     let since = options.since.as_deref().map_or(Some(0), |text| Some(Period::parse(text, concerns.hub.now())?.start.0));
     let since =
         since.ok_or_else(|| HttpError::bad_request(format!("`since` is invalid: expected {}.", period::FORMS)))?;
-    let selection = Selection { since, cursor: options.cursor, limit: options.limit.unwrap_or(FEED_ITEMS) };
+    let selection = ConcernSelection { since, cursor: options.cursor, limit: options.limit.unwrap_or(FEED_ITEMS) };
     let started = Instant::now();
     let access = concerns.access.clone();
     let account = caller.clone();
@@ -171,9 +171,9 @@ async fn feed(
         ("x-next-cursor", found.cursor.clone()),
         ("x-more", found.more.to_string()),
     ];
-    Ok(match options.format.unwrap_or(Format::Json) {
-        Format::Json => (headers, Json(found)).into_response(),
-        Format::Csv => {
+    Ok(match options.format.unwrap_or(ConcernFeedFormat::Json) {
+        ConcernFeedFormat::Json => (headers, Json(found)).into_response(),
+        ConcernFeedFormat::Csv => {
             (headers, [(CONTENT_TYPE, "text/csv; charset=utf-8")], items_csv(&found.items, false)).into_response()
         }
     })
@@ -187,7 +187,7 @@ async fn feed(
     (status = "default", description = "The error, as plain text.", content_type = "text/plain", body = String)
 ))]
 async fn page(
-    State(concerns): State<Arc<Concerns>>,
+    State(concerns): State<Arc<ConcernService>>,
     caller: Caller,
     options: Result<Query<PageOptions>, QueryRejection>,
 ) -> Result<Response, HttpError> {
@@ -195,7 +195,7 @@ async fn page(
     let hub = concerns.hub.name();
     let organisation = caller.organisation.name.clone();
     let assets = caller.assets.iter().flat_map(|assets| assets.entries()).map(ToString::to_string).collect();
-    let selection = Selection { since: 0, cursor, limit: PAGE_ITEMS };
+    let selection = ConcernSelection { since: 0, cursor, limit: PAGE_ITEMS };
     let started = Instant::now();
     let access = concerns.access.clone();
     let account = caller.clone();
@@ -205,7 +205,7 @@ async fn page(
     let found = found?;
     // At least TLP:GREEN, because the page lists the organisation's assets, which are not public.
     let tlp = strictest(&found).max(Tlp::Green).label();
-    let page = Page { hub, organisation, assets, tlp, found, reasons_max: PAGE_REASONS };
+    let page = ConstituentFeedPage { hub, organisation, assets, tlp, found, reasons_max: PAGE_REASONS };
     let headers =
         [(CONTENT_SECURITY_POLICY, PAGE_POLICY), (CACHE_CONTROL, "no-store"), (REFERRER_POLICY, "no-referrer")];
     Ok((headers, Html(page.render().map_err(|error| HttpError::internal(&error))?)).into_response())
@@ -220,7 +220,7 @@ async fn style() -> Response {
     ([(CONTENT_TYPE, "text/css; charset=utf-8")], include_str!("../templates/page.css")).into_response()
 }
 
-impl Page {
+impl ConstituentFeedPage {
     /// Puts untrusted text on one line and escapes its control characters.
     fn plain(text: impl ToString) -> String {
         clean(&text.to_string().replace(['\r', '\n', '\t'], " "))
@@ -231,6 +231,6 @@ impl Page {
     }
 }
 
-fn strictest(found: &Items) -> Tlp {
+fn strictest(found: &ConcernList) -> Tlp {
     found.items.iter().map(|item| item.object.label()).max().unwrap_or(Tlp::Clear)
 }

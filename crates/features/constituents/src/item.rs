@@ -1,6 +1,6 @@
 //! One object with the reasons why it concerns one account.
 
-use cresset_analysis::exploited::Catalogue;
+use cresset_analysis::exploited::VulnerabilityCatalogue;
 use cresset_gateway::accounts::Account;
 use cresset_hub::access::{ObjectHandle, Reader};
 use cresset_interop::observable::CveId;
@@ -10,9 +10,9 @@ use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::reason::Reason;
-use crate::service::Concerns;
-use crate::views::{Reasons, Views};
+use crate::reason::AssetMatchReason;
+use crate::service::ConcernService;
+use crate::views::{ObjectViewCache, Reasons};
 
 /// The metadata of an object, limited to what the reader may see.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -37,21 +37,21 @@ pub struct ObjectHead {
 /// An object that concerns an account.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Concern)]
-pub struct Item {
+pub struct ConcernItem {
     /// The object.
     pub object: ObjectHead,
     /// Why the object concerns the account. Never empty.
-    pub reasons: Vec<Reason>,
+    pub reasons: Vec<AssetMatchReason>,
     /// For operators: how many of the reasons the account may read itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub readable: Option<Readable>,
+    pub readable: Option<ReasonVisibility>,
 }
 
 /// How many of an object's reasons policy lets the concerned account read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 #[schema(as = ConcernReadable)]
-pub enum Readable {
+pub enum ReasonVisibility {
     /// Every reason.
     All,
     /// Some reasons, or all without some details.
@@ -60,7 +60,7 @@ pub enum Readable {
     Nothing,
 }
 
-impl Readable {
+impl ReasonVisibility {
     pub(crate) fn of(all: &Reasons, own: &Reasons) -> Self {
         match own.is_empty() {
             true => Self::Nothing,
@@ -86,16 +86,16 @@ impl ObjectHead {
     }
 }
 
-impl Concerns {
+impl ConcernService {
     /// Matches an object's current version against an account's assets. `reader` is the account's own or an operator's.
     pub fn item(
         &self,
         reader: &Reader<'_>,
         account: &Account,
         handle: &ObjectHandle,
-    ) -> Result<Option<Item>, StoreError> {
+    ) -> Result<Option<ConcernItem>, StoreError> {
         let Some(assets) = account.assets.as_deref() else { return Ok(None) };
-        let mut views = Views::new(&self.access, handle, true);
+        let mut views = ObjectViewCache::new(&self.access, handle, true);
         let reasons = views.reasons(reader.principal(), reader.output(), assets)?;
         if reasons.is_empty() {
             return Ok(None);
@@ -103,10 +103,10 @@ impl Concerns {
         let Some(object) = self.head(reader, handle)? else { return Ok(None) };
         let readable = match reader.principal().account == account.id {
             true => None,
-            false => Some(Readable::of(&reasons, &views.own_reasons(account)?)),
+            false => Some(ReasonVisibility::of(&reasons, &views.own_reasons(account)?)),
         };
         let catalogue = self.exploited.catalogue()?;
-        Ok(Some(Item { object, reasons: marked(&reasons, &catalogue), readable }))
+        Ok(Some(ConcernItem { object, reasons: marked(&reasons, &catalogue), readable }))
     }
 
     /// Returns the object's metadata, or `None` if it is hidden or entirely TLP:RED.
@@ -126,8 +126,8 @@ impl Concerns {
 }
 
 /// Copies `reasons` and sets each vulnerability's `exploited` flag from the catalogue.
-pub(crate) fn marked(reasons: &Reasons, catalogue: &Catalogue) -> Vec<Reason> {
-    let mut reasons: Vec<Reason> = reasons.iter().map(|reason| Reason::clone(reason)).collect();
+pub(crate) fn marked(reasons: &Reasons, catalogue: &VulnerabilityCatalogue) -> Vec<AssetMatchReason> {
+    let mut reasons: Vec<AssetMatchReason> = reasons.iter().map(|reason| AssetMatchReason::clone(reason)).collect();
     for one in reasons.iter_mut().flat_map(|reason| &mut reason.vulnerabilities) {
         let is_listed = CveId::read(&one.id).map(|cve| catalogue.lookup(&cve).known().is_some());
         one.exploited = is_listed.filter(|is_listed| *is_listed || catalogue.is_loaded());

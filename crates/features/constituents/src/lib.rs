@@ -26,10 +26,10 @@ mod subjects;
 mod tests;
 mod views;
 
-pub use audience::{Audience, Constituent};
+pub use audience::{ConcernedAccount, ConcernedAccounts};
 pub use csv::{audience_csv, items_csv};
-pub use feed::{ITEMS_MAX, Items, Selection};
+pub use feed::{ConcernList, ConcernSelection, ITEMS_MAX};
 pub use gateway::ConstituentsGateway;
-pub use item::{Item, ObjectHead, Readable};
-pub use reason::{Fix, Reason, Status, Vulnerability};
-pub use service::Concerns;
+pub use item::{ConcernItem, ObjectHead, ReasonVisibility};
+pub use reason::{AdvisoryFix, AssetMatchReason, AssetMatchStatus, Vulnerability};
+pub use service::ConcernService;

@@ -5,21 +5,25 @@ use std::collections::HashSet;
 use cresset_hub::access::{AccountId, ObjectHandle};
 use cresset_provenance::StoreError;
 
-use crate::reason::{Fix, Reason, Status};
-use crate::service::Concerns;
-use crate::views::Views;
+use crate::reason::{AdvisoryFix, AssetMatchReason, AssetMatchStatus};
+use crate::service::ConcernService;
+use crate::views::ObjectViewCache;
 
-impl Concerns {
+impl ConcernService {
     /// Returns the enabled accounts that can read a reason in this version that the previous version lacked. If `only` is set, only
     /// that account is considered.
-    pub fn news_for(&self, handle: &ObjectHandle, only: Option<AccountId>) -> Result<Vec<AccountId>, StoreError> {
+    pub fn accounts_to_notify(
+        &self,
+        handle: &ObjectHandle,
+        only: Option<AccountId>,
+    ) -> Result<Vec<AccountId>, StoreError> {
         let (accounts, matcher) = self.matcher();
         let reader = self.operator();
         if matcher.is_empty() {
             return Ok(Vec::new());
         }
         let Some(current) = reader.current(&handle.object.uuid)? else { return Ok(Vec::new()) };
-        let mut views = Views::new(&self.access, handle, current.object == handle.object);
+        let mut views = ObjectViewCache::new(&self.access, handle, current.object == handle.object);
         let candidates = match only {
             Some(account) => [account].into(),
             None => {
@@ -29,7 +33,7 @@ impl Concerns {
         };
         let versions = if candidates.is_empty() { Vec::new() } else { reader.versions(&handle.object.uuid)? };
         let previous = versions.iter().rfind(|it| it.object.version < handle.object.version && !it.is_withdrawn);
-        let mut before = previous.map(|it| Views::new(&self.access, it, false));
+        let mut before = previous.map(|it| ObjectViewCache::new(&self.access, it, false));
         let mut told = Vec::new();
         for account in candidates.iter().filter_map(|id| accounts.get(id)).filter(|account| account.is_enabled()) {
             let reasons = views.own_reasons(account)?;
@@ -37,7 +41,7 @@ impl Concerns {
                 Some(before) => before.own_reasons(account)?,
                 None => Vec::new(),
             };
-            let known: HashSet<Fact<'_>> = known.iter().flat_map(|reason| facts(reason)).collect();
+            let known: HashSet<ReasonFact<'_>> = known.iter().flat_map(|reason| facts(reason)).collect();
             if reasons.iter().flat_map(|reason| facts(reason)).any(|fact| !known.contains(&fact)) {
                 told.push(account.id);
             }
@@ -48,14 +52,15 @@ impl Concerns {
 
 /// One statement in a reason. Versions are compared by these, so merely removing a vulnerability notifies nobody.
 #[derive(PartialEq, Eq, Hash)]
-enum Fact<'r> {
-    Value(Status, &'r str),
-    Vulnerability(Status, &'r str, &'r str),
-    Fix(&'r str, &'r Fix),
+enum ReasonFact<'r> {
+    Value(AssetMatchStatus, &'r str),
+    Vulnerability(AssetMatchStatus, &'r str, &'r str),
+    Fix(&'r str, &'r AdvisoryFix),
 }
 
-fn facts(reason: &Reason) -> impl Iterator<Item = Fact<'_>> {
-    let value = reason.vulnerabilities.is_empty().then_some(Fact::Value(reason.status, &reason.value));
-    let named = reason.vulnerabilities.iter().map(|one| Fact::Vulnerability(reason.status, &reason.asset, &one.id));
-    value.into_iter().chain(named).chain(reason.fixes.iter().map(|fix| Fact::Fix(&reason.asset, fix)))
+fn facts(reason: &AssetMatchReason) -> impl Iterator<Item = ReasonFact<'_>> {
+    let value = reason.vulnerabilities.is_empty().then_some(ReasonFact::Value(reason.status, &reason.value));
+    let named =
+        reason.vulnerabilities.iter().map(|one| ReasonFact::Vulnerability(reason.status, &reason.asset, &one.id));
+    value.into_iter().chain(named).chain(reason.fixes.iter().map(|fix| ReasonFact::Fix(&reason.asset, fix)))
 }

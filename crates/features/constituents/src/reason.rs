@@ -11,11 +11,11 @@ const NAMED_MAX: usize = 5;
 /// One match between an object and an asset.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 #[schema(as = ConcernReason)]
-pub struct Reason {
+pub struct AssetMatchReason {
     /// The registered network, domain or product.
     pub asset: String,
     /// The status that the object reports for the asset.
-    pub status: Status,
+    pub status: AssetMatchStatus,
     /// The value or product, as the object names it.
     pub value: String,
     /// The kind of event or indicator, or why a match is uncertain.
@@ -30,14 +30,14 @@ pub struct Reason {
     pub vulnerabilities: Vec<Vulnerability>,
     /// The advisory's remediations for those vulnerabilities.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub fixes: Vec<Fix>,
+    pub fixes: Vec<AdvisoryFix>,
 }
 
 /// The status that an object reports for an asset, most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 #[schema(as = ConcernStatus)]
-pub enum Status {
+pub enum AssetMatchStatus {
     /// The asset is compromised, vulnerable or under attack.
     Victim,
     /// The asset is listed as an indicator, for example as the source of an attack.
@@ -63,7 +63,7 @@ pub struct Vulnerability {
 /// A remediation in an advisory.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 #[schema(as = ConcernFix)]
-pub struct Fix {
+pub struct AdvisoryFix {
     /// As in CSAF, for example `vendor_fix` or `workaround`.
     pub category: String,
     /// What to do.
@@ -73,7 +73,7 @@ pub struct Fix {
     pub url: Option<String>,
 }
 
-impl Status {
+impl AssetMatchStatus {
     /// The display name.
     pub const fn name(self) -> &'static str {
         match self {
@@ -93,7 +93,7 @@ impl Vulnerability {
     }
 }
 
-impl Reason {
+impl AssetMatchReason {
     /// Whether any of its vulnerabilities is known to be exploited.
     pub fn is_exploited(&self) -> bool {
         self.vulnerabilities.iter().any(Vulnerability::is_exploited)
@@ -112,14 +112,14 @@ impl Reason {
     }
 }
 
-impl Display for Reason {
+impl Display for AssetMatchReason {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let says = match self.status {
-            Status::Victim => "is reported as a victim",
-            Status::Listed => "is listed as an indicator",
-            Status::Affected => "is affected",
-            Status::UnderInvestigation => "is under investigation",
-            Status::Uncertain => "may be affected",
+            AssetMatchStatus::Victim => "is reported as a victim",
+            AssetMatchStatus::Listed => "is listed as an indicator",
+            AssetMatchStatus::Affected => "is affected",
+            AssetMatchStatus::UnderInvestigation => "is under investigation",
+            AssetMatchStatus::Uncertain => "may be affected",
         };
         let exercise = if self.exercise { "EXERCISE: " } else { "" };
         write!(f, "{exercise}{} {says}", self.value)?;
@@ -133,7 +133,7 @@ impl Display for Reason {
     }
 }
 
-impl Display for Fix {
+impl Display for AdvisoryFix {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.category.replace('_', " "), self.details)?;
         self.url.as_ref().map_or(Ok(()), |url| write!(f, " {url}"))

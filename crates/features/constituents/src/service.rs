@@ -2,36 +2,36 @@
 
 use std::sync::{Arc, Weak};
 
-use cresset_analysis::exploited::Exploited;
+use cresset_analysis::exploited::ExploitedListStore;
 use cresset_gateway::accounts::{Account, AccountIndex, Accounts};
 use cresset_gateway::{GatewayContext, HubInfo};
-use cresset_hub::access::{Access, AccountId, Output, Principal, Reader};
+use cresset_hub::access::{AccessService, AccountId, OutputTarget, Principal, Reader};
 use cresset_policy::{Client, ClientKind};
 use cresset_protocol::ids::ObjectUuid;
 use parking_lot::Mutex;
 
-use crate::matcher::Matcher;
+use crate::matcher::AssetMatcher;
 use crate::views::OUTPUT;
 
 /// Matches objects against constituents' assets. All methods block.
-pub struct Concerns {
+pub struct ConcernService {
     pub(crate) hub: HubInfo,
-    pub(crate) access: Arc<Access>,
-    pub(crate) exploited: Exploited,
+    pub(crate) access: Arc<AccessService>,
+    pub(crate) exploited: ExploitedListStore,
     accounts: Arc<Accounts>,
     /// The cached matcher, and the account snapshot that it was built from.
-    matcher: Mutex<(Weak<AccountIndex>, Arc<Matcher>)>,
+    matcher: Mutex<(Weak<AccountIndex>, Arc<AssetMatcher>)>,
     /// Readers hold a weak reference to this, and stop scanning when it is dropped.
     alive: Arc<()>,
 }
 
-impl Concerns {
+impl ConcernService {
     /// Creates the service for a running hub.
     pub fn new(context: &GatewayContext) -> Self {
         Self {
             hub: context.hub.clone(),
             access: context.access.clone(),
-            exploited: Exploited::new(context),
+            exploited: ExploitedListStore::new(context),
             accounts: context.accounts.clone(),
             matcher: Mutex::default(),
             alive: Arc::default(),
@@ -58,15 +58,15 @@ impl Concerns {
         let account = AccountId::of_connector("concerns");
         let client = Client::new(ClientKind::Person);
         let principal = Principal { account, organisation: ObjectUuid([0; 16]), client, assets: None };
-        self.access.reader(principal, Output::INTERACTIVE, Arc::downgrade(&self.alive))
+        self.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&self.alive))
     }
 
     /// Returns the current accounts and their matcher, which is rebuilt whenever the accounts have changed.
-    pub(crate) fn matcher(&self) -> (Arc<AccountIndex>, Arc<Matcher>) {
+    pub(crate) fn matcher(&self) -> (Arc<AccountIndex>, Arc<AssetMatcher>) {
         let mut known = self.matcher.lock();
         let accounts = self.accounts.snapshot();
         if !known.0.ptr_eq(&Arc::downgrade(&accounts)) {
-            *known = (Arc::downgrade(&accounts), Arc::new(Matcher::new(&accounts)));
+            *known = (Arc::downgrade(&accounts), Arc::new(AssetMatcher::new(&accounts)));
         }
         (accounts, known.1.clone())
     }

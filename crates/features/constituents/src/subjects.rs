@@ -19,7 +19,7 @@ use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 
 use crate::advisory::Advisory;
-use crate::reason::{Reason, Status};
+use crate::reason::{AssetMatchReason, AssetMatchStatus};
 
 /// The formats that are matched. Sightings and benign lists also mention assets, but should not cause notifications.
 pub(crate) const FORMATS: [&str; 4] = [INTELMQ_MEDIA_TYPE, MISP_MEDIA_TYPE, STIX_MEDIA_TYPE, CSAF_MEDIA_TYPE];
@@ -32,7 +32,7 @@ const HOST_BYTES: usize = 256;
 
 /// A host's sort key. All hosts within one asset form a contiguous range.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Key {
+pub(crate) enum HostSortKey {
     /// An address, or the first of a network, as in [`AddressRange::numbers`].
     Address(u128),
     System(u32),
@@ -42,26 +42,26 @@ pub(crate) enum Key {
 
 /// The hosts and products in one view. Cached and shared by all accounts that policy treats alike.
 #[derive(Default)]
-pub(crate) struct Subjects {
+pub(crate) struct ObjectAssetIndex {
     /// Ascending by key.
-    hosts: Vec<Host>,
-    reports: Vec<Report>,
+    hosts: Vec<IndexedHost>,
+    reports: Vec<HostReport>,
     pub(crate) advisory: Option<Advisory>,
     /// Whether the whole object is telemetry or victim data, so that asset filtering may hide it entirely.
     pub(crate) is_personal: bool,
     bytes: usize,
 }
 
-struct Host {
-    key: Key,
+struct IndexedHost {
+    key: HostSortKey,
     value: Observable,
-    /// Its position in [`Subjects::reports`].
+    /// Its position in [`ObjectAssetIndex::reports`].
     report: usize,
 }
 
 /// The details that one unit reports about its hosts.
 #[derive(Clone, Default)]
-struct Report {
+struct HostReport {
     is_victim: bool,
     is_exercise: bool,
     value: Option<String>,
@@ -69,7 +69,7 @@ struct Report {
     time: Option<String>,
 }
 
-impl Key {
+impl HostSortKey {
     pub(crate) fn labels(name: &str) -> String {
         name.rsplit('.').flat_map(|label| [label, "."]).collect()
     }
@@ -100,13 +100,13 @@ impl Key {
     }
 }
 
-impl Memo for Subjects {
+impl Memo for ObjectAssetIndex {
     fn bytes(&self) -> usize {
         self.bytes
     }
 }
 
-impl Subjects {
+impl ObjectAssetIndex {
     pub(crate) fn of(formats: &Formats, view: &VerifiedView) -> Self {
         let container = view.units().of_kind(UnitKind::Container).next();
         let marking = container.as_ref().map(|unit| &unit.marking);
@@ -118,15 +118,15 @@ impl Subjects {
         Self { is_personal, ..subjects }
     }
 
-    pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &HostSortKey> {
         self.hosts.iter().map(|host| &host.key)
     }
 
     /// One reason for each unit with a host inside the assets, in the order of the units.
-    pub(crate) fn hosts_inside(&self, assets: &Assets) -> Vec<Reason> {
+    pub(crate) fn hosts_inside(&self, assets: &Assets) -> Vec<AssetMatchReason> {
         let mut found = BTreeMap::new();
         for asset in assets.entries() {
-            let Some((first, last)) = Key::range(asset) else { continue };
+            let Some((first, last)) = HostSortKey::range(asset) else { continue };
             let start = self.hosts.partition_point(|host| host.key < first);
             let hosts = self.hosts.get(start..).unwrap_or_default().iter().take_while(|host| host.key <= last);
             // Use the same check as `Reader` does for victims. A network may start inside an asset and end outside it.
@@ -134,11 +134,11 @@ impl Subjects {
                 found.entry(host.report).or_insert((asset, host));
             }
         }
-        let reason = |(asset, host): (&Asset, &Host)| {
+        let reason = |(asset, host): (&Asset, &IndexedHost)| {
             let report = self.reports.get(host.report)?;
-            Some(Reason {
+            Some(AssetMatchReason {
                 asset: asset.to_string(),
-                status: if report.is_victim { Status::Victim } else { Status::Listed },
+                status: if report.is_victim { AssetMatchStatus::Victim } else { AssetMatchStatus::Listed },
                 value: report.value.clone().unwrap_or_else(|| host.value.to_string()),
                 detail: report.kind.clone(),
                 time: report.time.clone(),
@@ -165,7 +165,7 @@ impl Subjects {
         let mut victims = victims.units().peekable();
         let is_batch = view.share().media_type == INTELMQ_MEDIA_TYPE;
         let mut subjects = Self::default();
-        let mut attack = None::<(PathStep, Report)>;
+        let mut attack = None::<(PathStep, HostReport)>;
         for (number, unit) in view.units().iter().enumerate() {
             let identifiers = victims.next_if(|(at, _)| *at == number).map(|(_, identifiers)| identifiers);
             if identifiers.is_some_and(<[_]>::is_empty) || (identifiers.is_none() && unit.type_name == REFERENCE) {
@@ -179,7 +179,7 @@ impl Subjects {
             if values.is_empty() || schema.is_deleted(&unit) {
                 continue;
             }
-            let mut report = Report::of(schema, &unit, identifiers.is_some());
+            let mut report = HostReport::of(schema, &unit, identifiers.is_some());
             if let Some(event) = unit.attributes.first().and_then(|field| field.path.get(1)).filter(|_| is_batch) {
                 // Units for an attack's target and other names follow the attack's own unit, and inherit its kind and time.
                 match &attack {
@@ -194,7 +194,7 @@ impl Subjects {
             }
             let at = subjects.reports.len();
             let before = subjects.hosts.len();
-            let host = |value: Observable| Some(Host { key: Key::of(&value)?, value, report: at });
+            let host = |value: Observable| Some(IndexedHost { key: HostSortKey::of(&value)?, value, report: at });
             subjects.hosts.extend(values.into_iter().filter_map(host));
             if subjects.hosts.len() > before {
                 subjects.bytes += report.value.as_ref().map_or(0, String::len) + report.kind.len();
@@ -207,7 +207,7 @@ impl Subjects {
     }
 }
 
-impl Report {
+impl HostReport {
     fn of(schema: &dyn Schema, unit: &Unit, is_victim: bool) -> Self {
         let texts = FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::TITLE;
         let is_plain = |field: &&Attribute| field.coarser_of().is_none() && !schema.roles(unit, field).has(texts);

@@ -4,35 +4,37 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use cresset_gateway::accounts::Account;
-use cresset_hub::access::{Access, AuthorisedView, Marks, ObjectHandle, Output, Principal, Reader};
+use cresset_hub::access::{
+    AccessService, AuthorisedView, CarriedMarkings, ObjectHandle, OutputTarget, Principal, Reader,
+};
 use cresset_interop::assets::{Asset, Assets};
-use cresset_policy::{Client, Surface};
+use cresset_policy::{Client, ExportSurface};
 use cresset_protocol::object::cti::ObjectKind;
 use cresset_provenance::StoreError;
 
-use crate::reason::Reason;
-use crate::subjects::{FORMATS, Subjects};
+use crate::reason::AssetMatchReason;
+use crate::subjects::{FORMATS, ObjectAssetIndex};
 
 /// The output type of constituents' feeds and notifications.
-pub(crate) const OUTPUT: Output = Output::outside(Surface::Feed, Marks::Exercise);
+pub(crate) const OUTPUT: OutputTarget = OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::Exercise);
 
 /// Reasons are shared between accounts that registered the same product.
-pub(crate) type Reasons = Vec<Arc<Reason>>;
+pub(crate) type Reasons = Vec<Arc<AssetMatchReason>>;
 
 /// Evaluates policy once per kind of client, and opens the version once per distinct grant.
-pub(crate) struct Views<'a> {
-    access: &'a Access,
+pub(crate) struct ObjectViewCache<'a> {
+    access: &'a AccessService,
     handle: &'a ObjectHandle,
     is_current: bool,
-    by_client: HashMap<(Client, Output), Option<u64>>,
+    by_client: HashMap<(Client, OutputTarget), Option<u64>>,
     /// Keyed by the grant's digest.
-    subjects: HashMap<u64, Arc<Subjects>>,
+    subjects: HashMap<u64, Arc<ObjectAssetIndex>>,
     products: HashMap<(u64, String), Reasons>,
     alive: Arc<()>,
 }
 
-impl<'a> Views<'a> {
-    pub(crate) fn new(access: &'a Access, handle: &'a ObjectHandle, is_current: bool) -> Self {
+impl<'a> ObjectViewCache<'a> {
+    pub(crate) fn new(access: &'a AccessService, handle: &'a ObjectHandle, is_current: bool) -> Self {
         let by_client = HashMap::new();
         let subjects = HashMap::new();
         let products = HashMap::new();
@@ -40,12 +42,21 @@ impl<'a> Views<'a> {
     }
 
     /// Returns the hosts and products that policy shows to `who`, before asset filtering.
-    pub(crate) fn subjects(&mut self, who: &Principal, output: Output) -> Result<Option<Arc<Subjects>>, StoreError> {
+    pub(crate) fn subjects(
+        &mut self,
+        who: &Principal,
+        output: OutputTarget,
+    ) -> Result<Option<Arc<ObjectAssetIndex>>, StoreError> {
         Ok(self.open(who, output)?.and_then(|digest| self.subjects.get(&digest).cloned()))
     }
 
     /// Matches `assets` against the view that policy shows to `who`.
-    pub(crate) fn reasons(&mut self, who: &Principal, output: Output, assets: &Assets) -> Result<Reasons, StoreError> {
+    pub(crate) fn reasons(
+        &mut self,
+        who: &Principal,
+        output: OutputTarget,
+        assets: &Assets,
+    ) -> Result<Reasons, StoreError> {
         let opened = self.open(who, output)?.and_then(|digest| Some((digest, self.subjects.get(&digest)?)));
         let Some((digest, subjects)) = opened else { return Ok(Vec::new()) };
         let Some(advisory) = &subjects.advisory else {
@@ -77,12 +88,12 @@ impl<'a> Views<'a> {
         Ok(reasons)
     }
 
-    fn reader(&self, principal: Principal, output: Output) -> Reader<'a> {
+    fn reader(&self, principal: Principal, output: OutputTarget) -> Reader<'a> {
         self.access.reader(principal, output, Arc::downgrade(&self.alive)).without_red()
     }
 
     /// Loads the view for `who`, and returns its key in `self.subjects`, or `None` if nothing is visible.
-    fn open(&mut self, who: &Principal, output: Output) -> Result<Option<u64>, StoreError> {
+    fn open(&mut self, who: &Principal, output: OutputTarget) -> Result<Option<u64>, StoreError> {
         let client = (who.client.clone(), output);
         if let Some(known) = self.by_client.get(&client) {
             return Ok(*known);
@@ -97,7 +108,7 @@ impl<'a> Views<'a> {
         let digest = grant.map(|grant| grant.digest());
         if let Some(digest) = digest.filter(|digest| !self.subjects.contains_key(digest)) {
             let read = |shown: AuthorisedView| {
-                let mut subjects = Subjects::of(self.access.formats(), shown.view());
+                let mut subjects = ObjectAssetIndex::of(self.access.formats(), shown.view());
                 subjects.is_personal |= shown.grant().kind() == ObjectKind::Telemetry;
                 subjects
             };

@@ -21,20 +21,20 @@ use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 
 pub use config::{ProviderConfig, SourceConfig};
-use fetch::Fetcher;
-use provider::{Provider, routes};
+use fetch::CsafFetcher;
+use provider::{CsafProvider, routes};
 
 /// The provider's routes, and a fetcher for each configured source.
 pub struct CsafGateway {
-    provider: Arc<Provider>,
-    fetchers: Vec<Fetcher>,
+    provider: Arc<CsafProvider>,
+    fetchers: Vec<CsafFetcher>,
 }
 
 impl CsafGateway {
     /// Creates the gateway without any network or storage access.
     pub fn new(context: &GatewayContext, provider: ProviderConfig, sources: Vec<SourceConfig>) -> Self {
-        let fetchers = sources.into_iter().map(|source| Fetcher::new(context, source)).collect();
-        Self { provider: Arc::new(Provider::new(context, provider)), fetchers }
+        let fetchers = sources.into_iter().map(|source| CsafFetcher::new(context, source)).collect();
+        Self { provider: Arc::new(CsafProvider::new(context, provider)), fetchers }
     }
 
     /// The OpenAPI description for the default configuration. Needs no running hub.

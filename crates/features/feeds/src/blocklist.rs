@@ -28,26 +28,26 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use cresset_gateway::limits::pad_search;
 use cresset_gateway::{Caller, HttpError, read_as};
-use cresset_hub::access::{Marks, Output};
+use cresset_hub::access::{CarriedMarkings, OutputTarget};
 use cresset_hub::publish::submit::options;
 use cresset_hub::{detection, duration};
-use cresset_interop::blocklist::{KINDS, Syntax};
-use cresset_policy::Surface;
+use cresset_interop::blocklist::{BlockListSyntax, KINDS};
+use cresset_policy::ExportSurface;
 use cresset_protocol::object::marking::Tlp;
 use serde::Deserialize;
 use tokio::time::Instant;
 use utoipa::IntoParams;
 
-use self::list::Filter;
-pub use self::part::Standing;
-use self::response::Answer;
+use self::list::BlockListFilter;
+pub use self::part::ListingStatus;
+use self::response::BlockListResponse;
 pub use self::service::BlockLists;
-pub use self::status::{BlockListStatus, GrowthOrder, SourceStatus, WaitingObject};
+pub use self::status::{BlockListStatus, GrowthAction, SourceStatus, WaitingObject};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct Parameters {
+pub(crate) struct BlockListParams {
     /// Only these value types, comma-separated: `ip`, `domain`, `url`, `email`, `md5`, `sha1`, `sha256`.
     r#type: Option<String>,
     /// Only values stored within this period, for example `24h` or `30d`. Values last seen before the period are omitted.
@@ -60,20 +60,20 @@ pub(crate) struct Parameters {
     comments: Option<bool>,
 }
 
-pub(crate) struct Wanted {
+pub(crate) struct BlockListRequest {
     caller: Caller,
     /// The route handler sets `syntax`.
-    filter: Filter,
+    filter: BlockListFilter,
     comments: Option<bool>,
     known_etags: Vec<HeaderValue>,
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Wanted {
+impl<S: Send + Sync> FromRequestParts<S> for BlockListRequest {
     type Rejection = HttpError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
-        let parameters = Query::<Parameters>::try_from_uri(&parts.uri);
-        let Query(Parameters { r#type, last, tlp, min_score, comments }) =
+        let parameters = Query::<BlockListParams>::try_from_uri(&parts.uri);
+        let Query(BlockListParams { r#type, last, tlp, min_score, comments }) =
             parameters.map_err(|error| HttpError::bad_request(error.body_text()))?;
         let mut kinds: Vec<String> = r#type.iter().flat_map(|list| list.split(',')).map(str::to_owned).collect();
         if kinds.iter().any(|kind| !KINDS.contains(&kind.as_str())) {
@@ -84,8 +84,8 @@ impl<S: Send + Sync> FromRequestParts<S> for Wanted {
         // In a query string, `+` is a space.
         let tlp = options(tlp.map(|name| name.replace(' ', "+")).as_deref(), None)?.label;
         let min_score = min_score.as_deref().map(detection::min_score).transpose().map_err(HttpError::bad_request)?;
-        let filter = Filter {
-            syntax: Syntax::Text,
+        let filter = BlockListFilter {
+            syntax: BlockListSyntax::Text,
             kinds,
             span_s: last.as_deref().map(duration::seconds).transpose().map_err(HttpError::bad_request)?,
             tlp: tlp.unwrap_or(Tlp::Red),
@@ -101,44 +101,52 @@ impl<S: Send + Sync> FromRequestParts<S> for Wanted {
 /// Contains the currently valid detection indicators of all formats with PAP:GREEN or PAP:CLEAR, without benign values and reported
 /// false positives. `X-TLP` has the strictest label. `X-Waiting-Count` counts new values that await an operator's approval. If the
 /// list is empty, `X-Cresset-Notice` says why, and `X-Withheld-By` is `PAP` if that is the cause.
-#[utoipa::path(get, path = "/feeds/blocklist/text", tag = "Block lists", params(Parameters), responses(
+#[utoipa::path(get, path = "/feeds/blocklist/text", tag = "Block lists", params(BlockListParams), responses(
     (status = 200, description = "The values, sorted.", content_type = "text/plain", body = String),
     (status = 304, description = "The list matches `If-None-Match`.")
 ))]
-pub(crate) async fn text(lists: Extension<Arc<BlockLists>>, wanted: Wanted) -> Result<Response, HttpError> {
-    serve(lists.0, wanted, Syntax::Text).await
+pub(crate) async fn text(lists: Extension<Arc<BlockLists>>, wanted: BlockListRequest) -> Result<Response, HttpError> {
+    serve(lists.0, wanted, BlockListSyntax::Text).await
 }
 
 /// The domains and addresses of the block list as a DNS response policy zone.
-#[utoipa::path(get, path = "/feeds/blocklist/rpz", tag = "Block lists", params(Parameters), responses(
+#[utoipa::path(get, path = "/feeds/blocklist/rpz", tag = "Block lists", params(BlockListParams), responses(
     (status = 200, description = "A zone file for any zone name of up to 60 characters.", content_type = "text/plain", body = String),
     (status = 304, description = "The zone matches `If-None-Match`.")
 ))]
-pub(crate) async fn rpz(lists: Extension<Arc<BlockLists>>, wanted: Wanted) -> Result<Response, HttpError> {
-    serve(lists.0, wanted, Syntax::Rpz).await
+pub(crate) async fn rpz(lists: Extension<Arc<BlockLists>>, wanted: BlockListRequest) -> Result<Response, HttpError> {
+    serve(lists.0, wanted, BlockListSyntax::Rpz).await
 }
 
 /// The block list as Suricata rules that alert.
-#[utoipa::path(get, path = "/feeds/blocklist/suricata", tag = "Block lists", params(Parameters), responses(
+#[utoipa::path(get, path = "/feeds/blocklist/suricata", tag = "Block lists", params(BlockListParams), responses(
     (status = 200, description = "The rules. Each rule's `sid` depends only on its value.", content_type = "text/plain", body = String),
     (status = 304, description = "The rules match `If-None-Match`.")
 ))]
-pub(crate) async fn suricata(lists: Extension<Arc<BlockLists>>, wanted: Wanted) -> Result<Response, HttpError> {
-    serve(lists.0, wanted, Syntax::Suricata).await
+pub(crate) async fn suricata(
+    lists: Extension<Arc<BlockLists>>,
+    wanted: BlockListRequest,
+) -> Result<Response, HttpError> {
+    serve(lists.0, wanted, BlockListSyntax::Suricata).await
 }
 
-async fn serve(lists: Arc<BlockLists>, wanted: Wanted, syntax: Syntax) -> Result<Response, HttpError> {
-    let Wanted { caller, filter, comments, known_etags } = wanted;
-    let surface = if syntax == Syntax::Suricata { Surface::IdsRules } else { Surface::BlockList };
+async fn serve(
+    lists: Arc<BlockLists>,
+    wanted: BlockListRequest,
+    syntax: BlockListSyntax,
+) -> Result<Response, HttpError> {
+    let BlockListRequest { caller, filter, comments, known_etags } = wanted;
+    let surface = if syntax == BlockListSyntax::Suricata { ExportSurface::IdsRules } else { ExportSurface::BlockList };
     // No comments in the text list by default, because clients may treat every line as a value.
-    let has_comments = comments.unwrap_or(syntax != Syntax::Text);
+    let has_comments = comments.unwrap_or(syntax != BlockListSyntax::Text);
     let started = Instant::now();
     let access = lists.context.access.clone();
-    let filter = Filter { syntax, ..filter };
-    let response = read_as(&access, caller, Output::machine(surface, Marks::None), move |reader| {
+    let filter = BlockListFilter { syntax, ..filter };
+    let response = read_as(&access, caller, OutputTarget::machine(surface, CarriedMarkings::None), move |reader| {
         let list = lists.list(reader, &filter)?;
         let is_withheld_by_pap = list.len() == 0 && lists.is_withheld_by_pap(reader, &filter)?;
-        Ok(Answer { list, is_withheld_by_pap, has_comments, known_etags: &known_etags, now: lists.now() }.respond())
+        Ok(BlockListResponse { list, is_withheld_by_pap, has_comments, known_etags: &known_etags, now: lists.now() }
+            .respond())
     });
     let response = response.await;
     pad_search(started).await;

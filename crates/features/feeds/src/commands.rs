@@ -1,12 +1,12 @@
 //! `cresset blocklist`: the sources of the block lists, and decisions on their growth.
 
 use clap::{Args, Subcommand};
-use cresset_api::client::Client;
-use cresset_api::{Outcome, Output, Table};
+use cresset_api::client::ControlClient;
+use cresset_api::{CommandResult, Output, Table};
 use cresset_hub::text::time;
 
-use crate::blocklist::{BlockListStatus, GrowthOrder};
-use crate::control::{GrowthAnswer, GrowthRequest, PAP_FINDING, PAP_REMEDY, ROUTE};
+use crate::blocklist::{BlockListStatus, GrowthAction};
+use crate::control::{GrowthRequest, GrowthResponse, PAP_FINDING, PAP_REMEDY, ROUTE};
 
 /// The examples that `--help` shows.
 pub const EXAMPLES: &[&str] = &[
@@ -25,18 +25,18 @@ pub enum BlocklistCommand {
     Accept {
         /// The source and the reason.
         #[command(flatten)]
-        about: About,
+        about: GrowthSourceArguments,
         /// Also add the values that were rejected earlier.
         #[arg(long)]
         rejected: bool,
     },
     /// Keep the waiting values of a source out of the block lists.
-    Reject(About),
+    Reject(GrowthSourceArguments),
     /// Set how many new values a source may add within a day.
     Limit {
         /// The source and the reason.
         #[command(flatten)]
-        about: About,
+        about: GrowthSourceArguments,
         /// The daily limit. Omit it to restore the automatic limit.
         values: Option<usize>,
     },
@@ -44,7 +44,7 @@ pub enum BlocklistCommand {
 
 /// The source that a decision is about.
 #[derive(Debug, Args)]
-pub struct About {
+pub struct GrowthSourceArguments {
     /// Country or domain of the hub that published the values.
     source: String,
     /// Reason; recorded with your user id.
@@ -53,21 +53,21 @@ pub struct About {
 }
 
 /// Runs `cresset blocklist`.
-pub fn run(client: &Client, command: &BlocklistCommand, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, command: &BlocklistCommand, output: Output) -> CommandResult {
     let (about, order) = match command {
         BlocklistCommand::Status => return output.finish(&client.get(ROUTE)?, text),
-        BlocklistCommand::Accept { about, rejected: false } => (about, GrowthOrder::Accept),
-        BlocklistCommand::Accept { about, rejected: true } => (about, GrowthOrder::AcceptRejected),
-        BlocklistCommand::Reject(about) => (about, GrowthOrder::Reject),
-        BlocklistCommand::Limit { about, values } => (about, GrowthOrder::Limit(*values)),
+        BlocklistCommand::Accept { about, rejected: false } => (about, GrowthAction::Accept),
+        BlocklistCommand::Accept { about, rejected: true } => (about, GrowthAction::AcceptRejected),
+        BlocklistCommand::Reject(about) => (about, GrowthAction::Reject),
+        BlocklistCommand::Limit { about, values } => (about, GrowthAction::Limit(*values)),
     };
     let request = GrowthRequest { source: about.source.clone(), order, reason: about.reason.clone() };
-    let answer: GrowthAnswer = client.post(ROUTE, &request)?;
-    output.finish(&answer, |GrowthAnswer { source, values }| match order {
-        GrowthOrder::Accept | GrowthOrder::AcceptRejected => format!("Accepted {values} values of {source}.\n"),
-        GrowthOrder::Reject => format!("Rejected {values} values of {source}. They stay searchable.\n"),
-        GrowthOrder::Limit(Some(limit)) => format!("{source} may add {limit} new values within a day.\n"),
-        GrowthOrder::Limit(None) => format!("{source} has the automatic limit.\n"),
+    let answer: GrowthResponse = client.post(ROUTE, &request)?;
+    output.finish(&answer, |GrowthResponse { source, values }| match order {
+        GrowthAction::Accept | GrowthAction::AcceptRejected => format!("Accepted {values} values of {source}.\n"),
+        GrowthAction::Reject => format!("Rejected {values} values of {source}. They stay searchable.\n"),
+        GrowthAction::Limit(Some(limit)) => format!("{source} may add {limit} new values within a day.\n"),
+        GrowthAction::Limit(None) => format!("{source} has the automatic limit.\n"),
     })
 }
 

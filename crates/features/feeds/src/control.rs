@@ -7,12 +7,12 @@ use axum::extract::State;
 use axum::routing::get;
 use axum::{Extension, Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
-use cresset_api::orders::{Orders, reason_of};
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
+use cresset_api::orders::{OperatorActionLog, reason_of};
 use serde::{Deserialize, Serialize};
 use tokio::task::block_in_place;
 
-use crate::blocklist::{BlockListStatus, BlockLists, GrowthOrder, SourceStatus};
+use crate::blocklist::{BlockListStatus, BlockLists, GrowthAction, SourceStatus};
 
 /// `GET` returns the status, and `POST` decides on a source.
 pub const ROUTE: &str = "/v1/blocklist";
@@ -33,12 +33,12 @@ pub const GROWTH_REMEDY: &str = "see `cresset blocklist status`, then `accept` o
 pub(crate) struct GrowthRequest {
     /// A hub's country, domain or id.
     pub(crate) source: String,
-    pub(crate) order: GrowthOrder,
+    pub(crate) order: GrowthAction,
     pub(crate) reason: String,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct GrowthAnswer {
+pub(crate) struct GrowthResponse {
     pub(crate) source: String,
     /// The number of values accepted or rejected.
     pub(crate) values: usize,
@@ -54,26 +54,28 @@ pub(crate) fn routes(lists: Arc<BlockLists>) -> Router {
     Router::new().route(ROUTE, get(status).post(order)).with_state(lists)
 }
 
-async fn status(State(lists): State<Arc<BlockLists>>) -> Answer<BlockListStatus> {
+async fn status(State(lists): State<Arc<BlockLists>>) -> ApiResult<BlockListStatus> {
     Ok(Json(block_in_place(|| lists.status())?))
 }
 
 async fn order(
     State(lists): State<Arc<BlockLists>>,
-    Extension(orders): Extension<Orders>,
+    Extension(orders): Extension<OperatorActionLog>,
     caller: Caller,
     body: Body,
-) -> Answer<GrowthAnswer> {
+) -> ApiResult<GrowthResponse> {
     let request: GrowthRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.person()?;
     let reason = reason_of(request.reason)?;
     let (source, values) = block_in_place(|| lists.order(&request.source, request.order))?;
     let order = match request.order {
-        GrowthOrder::Accept | GrowthOrder::AcceptRejected => format!("block lists: accept {values} values of {source}"),
-        GrowthOrder::Reject => format!("block lists: reject {values} values of {source}"),
-        GrowthOrder::Limit(Some(limit)) => format!("block lists: let {source} add {limit} values a day"),
-        GrowthOrder::Limit(None) => format!("block lists: use the automatic limit for {source}"),
+        GrowthAction::Accept | GrowthAction::AcceptRejected => {
+            format!("block lists: accept {values} values of {source}")
+        }
+        GrowthAction::Reject => format!("block lists: reject {values} values of {source}"),
+        GrowthAction::Limit(Some(limit)) => format!("block lists: let {source} add {limit} values a day"),
+        GrowthAction::Limit(None) => format!("block lists: use the automatic limit for {source}"),
     };
     block_in_place(|| orders.note(uid, order, reason));
-    Ok(Json(GrowthAnswer { source, values }))
+    Ok(Json(GrowthResponse { source, values }))
 }

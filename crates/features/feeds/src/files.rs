@@ -7,9 +7,9 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::limits::{pad_latency, pad_search};
 use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
-use cresset_hub::access::{Listed, Marks, Output, Query, Reader};
+use cresset_hub::access::{CarriedMarkings, OutputTarget, Query, Reader, VisibleObject};
 use cresset_interop::files::{FileKind, file_of};
-use cresset_policy::Surface;
+use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use serde::Serialize;
@@ -38,7 +38,9 @@ pub(crate) async fn list(
     caller: Caller,
 ) -> Result<Json<Vec<ListedFile>>, HttpError> {
     let started = Instant::now();
-    let files = read_as(&context.access, caller, Output::machine(Surface::Feed, Marks::None), listed).await;
+    let files =
+        read_as(&context.access, caller, OutputTarget::machine(ExportSurface::Feed, CarriedMarkings::None), listed)
+            .await;
     pad_search(started).await;
     files.map(Json)
 }
@@ -47,7 +49,7 @@ fn listed(reader: &Reader<'_>) -> Result<Vec<ListedFile>, HttpError> {
     let mut files = Vec::new();
     for kind in KINDS {
         for listed in reader.list(&Query { format: Some(kind.media_type().to_owned()), ..Query::default() }) {
-            let Listed { handle, grant } = listed?;
+            let VisibleObject { handle, grant } = listed?;
             let title = reader.describe(&handle, &grant)?.title.map(str::to_owned);
             let uuid = handle.object.uuid.hyphenated();
             let version = handle.object.version.0;
@@ -73,9 +75,12 @@ pub(crate) async fn download(
     Path(uuid): Path<String>,
 ) -> Result<Response, HttpError> {
     let started = Instant::now();
-    let found = read_as(&context.access, caller, Output::machine(Surface::Feed, Marks::None), move |reader| {
-        open(reader, &uuid)
-    })
+    let found = read_as(
+        &context.access,
+        caller,
+        OutputTarget::machine(ExportSurface::Feed, CarriedMarkings::None),
+        move |reader| open(reader, &uuid),
+    )
     .await?;
     let Some((file, tlp)) = found else {
         pad_latency(started).await;

@@ -21,7 +21,7 @@ use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-pub use self::blocklist::{BlockListStatus, BlockLists, GrowthOrder, SourceStatus, Standing, WaitingObject};
+pub use self::blocklist::{BlockListStatus, BlockLists, GrowthAction, ListingStatus, SourceStatus, WaitingObject};
 
 /// The routes below `/feeds/`.
 pub struct FeedsGateway {

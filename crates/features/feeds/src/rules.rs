@@ -12,10 +12,10 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::limits::pad_search;
 use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
-use cresset_hub::access::{AuthorisedView, Marks, Memo, Output, Query, Reader};
+use cresset_hub::access::{AuthorisedView, CarriedMarkings, Memo, OutputTarget, Query, Reader};
 use cresset_hub::publish::submit::options;
 use cresset_interop::files::{CheckedFile, FileKind, RuleSet};
-use cresset_policy::Surface;
+use cresset_policy::ExportSurface;
 use cresset_protocol::ids::HubId;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::units::Units;
@@ -33,7 +33,7 @@ const FORMER_MEMBER: &str = "a former member";
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct Parameters {
+pub(crate) struct RuleSetParams {
     /// Nothing stricter than this label, for example `green`.
     tlp: Option<String>,
     /// The external variables and extra modules that your YARA scanner provides, for example `filename,filepath,magic`. Rules that
@@ -45,9 +45,9 @@ pub(crate) struct Parameters {
 
 /// A validated rule file in one variant per TLP ceiling, strictest last, each with its maximum size in a set. Cached, so that a
 /// file is not opened and validated for every download.
-struct Checked(Vec<(usize, CheckedFile)>);
+struct RuleFileVariants(Vec<(usize, CheckedFile)>);
 
-impl Checked {
+impl RuleFileVariants {
     fn of(kind: FileKind, authorised: &AuthorisedView) -> Self {
         let all = authorised.view().units();
         let up_to = |ceiling: Tlp| {
@@ -61,7 +61,7 @@ impl Checked {
     }
 }
 
-impl Memo for Checked {
+impl Memo for RuleFileVariants {
     fn bytes(&self) -> usize {
         self.0.iter().map(|(_, file)| size_of::<(usize, CheckedFile)>() + file.bytes()).sum()
     }
@@ -71,7 +71,7 @@ impl Memo for Checked {
 ///
 /// A rule with a duplicate name gets a suffix. Wildcards and global rules apply only to their original file. A rule that YARA or
 /// YARA-X would reject is replaced by a comment with the reason. `X-TLP` has the strictest label.
-#[utoipa::path(get, path = "/feeds/rules/yara", tag = "Rules and files", params(Parameters), responses(
+#[utoipa::path(get, path = "/feeds/rules/yara", tag = "Rules and files", params(RuleSetParams), responses(
     (status = 200, description = "Rules with their comments and licences.", content_type = "text/plain", body = String)
 ))]
 pub(crate) async fn yara(context: State<GatewayContext>, caller: Caller, uri: Uri) -> Result<Response, HttpError> {
@@ -81,7 +81,7 @@ pub(crate) async fn yara(context: State<GatewayContext>, caller: Caller, uri: Ur
 /// All Sigma rules as one file of YAML documents.
 ///
 /// A duplicate id or name is replaced, also in its file's correlations and filters. `X-TLP` has the strictest label.
-#[utoipa::path(get, path = "/feeds/rules/sigma", tag = "Rules and files", params(Parameters), responses(
+#[utoipa::path(get, path = "/feeds/rules/sigma", tag = "Rules and files", params(RuleSetParams), responses(
     (status = 200, description = "Rules with their comments and licences.", content_type = "text/plain", body = String)
 ))]
 pub(crate) async fn sigma(context: State<GatewayContext>, caller: Caller, uri: Uri) -> Result<Response, HttpError> {
@@ -89,8 +89,8 @@ pub(crate) async fn sigma(context: State<GatewayContext>, caller: Caller, uri: U
 }
 
 async fn serve(context: GatewayContext, caller: Caller, uri: &Uri, kind: FileKind) -> Result<Response, HttpError> {
-    let parameters = axum::extract::Query::<Parameters>::try_from_uri(uri);
-    let Parameters { tlp, define, externals } =
+    let parameters = axum::extract::Query::<RuleSetParams>::try_from_uri(uri);
+    let RuleSetParams { tlp, define, externals } =
         parameters.map_err(|error| HttpError::bad_request(error.body_text()))?.0;
     // In a query string, `+` is a space.
     let ceiling = options(tlp.map(|name| name.replace(' ', "+")).as_deref(), None)?.label.unwrap_or(Tlp::Red);
@@ -98,10 +98,11 @@ async fn serve(context: GatewayContext, caller: Caller, uri: &Uri, kind: FileKin
     let set = RuleSet::new(kind, externals == Some(true)).with_defined(defined);
     let started = Instant::now();
     let access = context.access.clone();
-    let written = read_as(&access, caller, Output::machine(Surface::Feed, Marks::None), move |reader| {
-        write(&context, reader, kind, set, ceiling)
-    })
-    .await;
+    let written =
+        read_as(&access, caller, OutputTarget::machine(ExportSurface::Feed, CarriedMarkings::None), move |reader| {
+            write(&context, reader, kind, set, ceiling)
+        })
+        .await;
     pad_search(started).await;
     let (text, strictest) = written?;
     let headers = [(CONTENT_TYPE, "text/plain; charset=utf-8"), (CACHE_CONTROL, "private, no-cache")];
@@ -122,7 +123,7 @@ fn write(
     // The files are not kept between the two passes: together they may be far larger than a set.
     let mut sizes = Vec::new();
     for handle in handles.iter().take_while(|_| !reader.is_cancelled()) {
-        let Some(checked) = reader.derive(handle, |view| Some(Checked::of(kind, &view)))? else { continue };
+        let Some(checked) = reader.derive(handle, |view| Some(RuleFileVariants::of(kind, &view)))? else { continue };
         let Some((bytes, file)) = checked.0.iter().rfind(|(_, file)| file.tlp() <= ceiling) else { continue };
         sizes.push((handle.origin, file.digest(), *bytes));
     }
@@ -132,7 +133,7 @@ fn write(
     let mut text = String::new();
     let mut strictest = Tlp::Clear;
     for handle in handles.iter().take_while(|_| !reader.is_cancelled()) {
-        let Some(checked) = reader.derive(handle, |view| Some(Checked::of(kind, &view)))? else { continue };
+        let Some(checked) = reader.derive(handle, |view| Some(RuleFileVariants::of(kind, &view)))? else { continue };
         let Some((_, file)) = checked.0.iter().rfind(|(_, file)| file.tlp() <= ceiling) else { continue };
         // Open the object, so that reading TLP:RED is logged even on a cache hit.
         if file.tlp() == Tlp::Red && reader.open(handle)?.is_none() {

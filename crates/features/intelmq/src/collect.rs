@@ -7,19 +7,19 @@ use axum::body::{Body, Bytes};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
-use cresset_gateway::body::{CHUNK_BYTES, Streaming};
+use cresset_gateway::body::{CHUNK_BYTES, StreamingBodyMarker};
 use cresset_gateway::limits::pad_search;
 use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
-use cresset_hub::access::{Marks, Output, Reader};
-use cresset_hub::detection::{self, Detector};
+use cresset_hub::access::{CarriedMarkings, OutputTarget, Reader};
+use cresset_hub::detection::{self, IndicatorAssessor};
 use cresset_hub::duration;
-use cresset_policy::Surface;
+use cresset_policy::ExportSurface;
 use serde::Deserialize;
 use tokio::time::Instant;
 use utoipa::IntoParams;
 
-use crate::consumers::{Consumer, Progress};
-use crate::page::{Page, Pager, Position};
+use crate::consumers::{Consumer, ConsumerProgress};
+use crate::page::{EventStreamPosition, IntelMqPage, IntelMqPager};
 
 const LIMIT_DEFAULT: usize = 10_000;
 const LIMIT_MAX: usize = 100_000;
@@ -29,7 +29,7 @@ const DEFERRED_MAX: usize = 5_000;
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct Options {
+pub(crate) struct CollectEventsParams {
     /// `X-Next-Cursor` from an earlier response, or `start`. With `consumer`, this resets the stored cursor.
     cursor: Option<String>,
     /// A name under which the hub stores the cursor for this account. The cursor advances once a response is fully sent.
@@ -55,7 +55,7 @@ pub(crate) struct Options {
     get,
     path = "/intelmq/events",
     tag = "IntelMQ",
-    params(Options),
+    params(CollectEventsParams),
     responses((status = 200, description = "The events; empty if there are none.", content_type = "application/x-ndjson", body = String, headers(
         ("X-Next-Cursor" = String, description = "The cursor for the next request, which can be sent now or later."),
         ("X-More" = bool, description = "Whether another page is available now."),
@@ -65,7 +65,7 @@ pub(crate) struct Options {
 pub(crate) async fn get(
     State(context): State<GatewayContext>,
     caller: Caller,
-    options: Result<Query<Options>, QueryRejection>,
+    options: Result<Query<CollectEventsParams>, QueryRejection>,
 ) -> Result<Response, HttpError> {
     let Query(options) = options.map_err(|error| HttpError::bad_request(error.body_text()))?;
     let consumer =
@@ -76,7 +76,9 @@ pub(crate) async fn get(
         let (page, progress) = read_page(&context, reader, &options, consumer.as_ref())?;
         Ok((page, consumer.zip(Some(progress))))
     };
-    let (page, consumer) = read_as(&access, caller, Output::machine(Surface::Intelmq, Marks::Exercise), read).await?;
+    let (page, consumer) =
+        read_as(&access, caller, OutputTarget::machine(ExportSurface::Intelmq, CarriedMarkings::Exercise), read)
+            .await?;
     pad_search(started).await;
     let headers = [
         ("content-type", "application/x-ndjson".to_owned()),
@@ -86,7 +88,9 @@ pub(crate) async fn get(
         ("x-skipped-elements-count", page.skipped.to_string()),
     ];
     Ok(match consumer {
-        Some(consumer) => (headers, Extension(Streaming), advancing(page.text.into(), consumer)).into_response(),
+        Some(consumer) => {
+            (headers, Extension(StreamingBodyMarker), advancing(page.text.into(), consumer)).into_response()
+        }
         None => (headers, page.text).into_response(),
     })
 }
@@ -94,9 +98,9 @@ pub(crate) async fn get(
 fn read_page(
     context: &GatewayContext,
     reader: &Reader<'_>,
-    options: &Options,
+    options: &CollectEventsParams,
     consumer: Option<&Consumer>,
-) -> Result<(Page, Progress), HttpError> {
+) -> Result<(IntelMqPage, ConsumerProgress), HttpError> {
     let limit = options.limit.unwrap_or(LIMIT_DEFAULT);
     if !(1..=LIMIT_MAX).contains(&limit) {
         return Err(HttpError::bad_request(format!("`limit` must be between 1 and {LIMIT_MAX}.")));
@@ -109,8 +113,8 @@ fn read_page(
     let since = span.map_or(0, |span| now.saturating_sub(span));
     let min_score =
         options.min_score.as_deref().map(detection::min_score).transpose().map_err(HttpError::bad_request)?;
-    let detector = Detector::new(reader, &context.sightings)?.with_min_score(min_score.unwrap_or(0));
-    let pager = Pager { context, reader, detector, since, now };
+    let detector = IndicatorAssessor::new(reader, &context.sightings)?.with_min_score(min_score.unwrap_or(0));
+    let pager = IntelMqPager { context, reader, detector, since, now };
     let page_at = |cursor: &str, limit| match cursor.parse() {
         Ok(position) => pager.page(&position, limit),
         Err(()) => Ok(None),
@@ -120,7 +124,7 @@ fn read_page(
     let mut due = pager.due(&deferred, limit)?;
     let room = if due.more { 0 } else { limit.saturating_sub(due.events) };
     let before = stored.filter(|_| options.cursor.is_none());
-    let start = Position::default().to_string();
+    let start = EventStreamPosition::default().to_string();
     let mut cursor = options.cursor.as_ref().or(before.as_ref().map(|before| &before.next)).unwrap_or(&start);
     let mut page = page_at(cursor, room)?;
     if page.is_none() && before.is_some() {
@@ -140,8 +144,10 @@ fn read_page(
         );
     }
     let deferred = (deferred, due.deferred.into_iter().take(DEFERRED_MAX).collect());
-    let progress = Progress { previous: (cursor.clone(), page.events), next: page.next.to_string(), deferred };
-    if let Some(Progress { previous: (cursor, events), deferred, .. }) = before.as_ref().filter(|_| options.overlap) {
+    let progress = ConsumerProgress { previous: (cursor.clone(), page.events), next: page.next.to_string(), deferred };
+    if let Some(ConsumerProgress { previous: (cursor, events), deferred, .. }) =
+        before.as_ref().filter(|_| options.overlap)
+    {
         let again = if *events > 0 { page_at(cursor, *events)? } else { None };
         page.text.insert_str(0, &(pager.due(&deferred.0, limit)?.text + &again.unwrap_or_default().text));
     }
@@ -149,7 +155,7 @@ fn read_page(
 }
 
 /// Builds a body that saves the consumer's progress after the last chunk, so a disconnected client does not advance.
-fn advancing(mut text: Bytes, consumer: (Consumer, Progress)) -> Body {
+fn advancing(mut text: Bytes, consumer: (Consumer, ConsumerProgress)) -> Body {
     let mut unsaved = Some(consumer);
     Body::from_stream(futures::stream::iter(std::iter::from_fn(move || {
         if !text.is_empty() {

@@ -3,37 +3,37 @@
 use std::collections::BTreeSet;
 
 use cresset_gateway::HttpError;
-use cresset_gateway::storage::{KeyValues, Storage};
+use cresset_gateway::storage::{GatewayStorage, KeyValueStore};
 use cresset_hub::access::AccountId;
 use cresset_hub::datasets::Dataset;
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 
-use crate::page::Deferred;
+use crate::page::DeferredIndicator;
 
 const NAME_BYTES_MAX: usize = 64;
 const PER_ACCOUNT_MAX: usize = 32;
 
 /// How far a consumer has read.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Progress {
+pub(crate) struct ConsumerProgress {
     /// The start cursor and event count of the last page.
     pub(crate) previous: (String, usize),
     /// The cursor after the last page.
     pub(crate) next: String,
     /// The deferred indicators before and after the last page.
     #[serde(default)]
-    pub(crate) deferred: (BTreeSet<Deferred>, BTreeSet<Deferred>),
+    pub(crate) deferred: (BTreeSet<DeferredIndicator>, BTreeSet<DeferredIndicator>),
 }
 
 /// A named server-side cursor of one account.
 pub(crate) struct Consumer {
-    stored: KeyValues,
+    stored: KeyValueStore,
     name: String,
 }
 
 impl Consumer {
-    pub(crate) fn new(storage: &Storage, account: AccountId, name: &str) -> Result<Self, HttpError> {
+    pub(crate) fn new(storage: &GatewayStorage, account: AccountId, name: &str) -> Result<Self, HttpError> {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
         if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
             return Err(HttpError::bad_request(
@@ -47,7 +47,7 @@ impl Consumer {
     }
 
     /// Loads the stored progress, or returns `None` for a new consumer.
-    pub(crate) fn progress(&self) -> Result<Option<Progress>, HttpError> {
+    pub(crate) fn progress(&self) -> Result<Option<ConsumerProgress>, HttpError> {
         let stored = self.stored.get(&self.name)?;
         if stored.is_none() && self.stored.names("")?.len() >= PER_ACCOUNT_MAX {
             let message = format!("This account has {PER_ACCOUNT_MAX} consumers: use one of their names again.");
@@ -57,7 +57,7 @@ impl Consumer {
     }
 
     /// Saves the progress without syncing. A crash can then repeat events, but not lose them.
-    pub(crate) fn save(&self, progress: &Progress) -> Result<(), StoreError> {
+    pub(crate) fn save(&self, progress: &ConsumerProgress) -> Result<(), StoreError> {
         self.stored.set(&self.name, &serde_json::to_vec(progress).unwrap_or_default())
     }
 }

@@ -12,7 +12,7 @@ use cresset_gateway::accounts::Account;
 use cresset_gateway::body::read_body;
 use cresset_gateway::{Caller, GatewayContext, HttpError, HubInfo};
 use cresset_hub::error::{ErrorKind, ServiceError};
-use cresset_hub::suppression::{Screening, Suppressions};
+use cresset_hub::suppression::{SuppressionScreener, SuppressionService};
 use cresset_interop::Format;
 use cresset_interop::intake::decode;
 use cresset_interop::intelmq::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX, Batch, IntelMqFormat, read_events};
@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::spool::{GROUPS_PER_ACCOUNT_MAX, Group, Spool};
+use crate::spool::{BatchGroupKey, GROUPS_PER_ACCOUNT_MAX, Spool};
 
 /// Largest request after decompression: about 50,000 events.
 const BODY_BYTES_MAX: usize = 32 << 20;
@@ -33,9 +33,9 @@ const CONCURRENT_MAX: usize = 4;
 const LISTED_MAX: usize = 1_000;
 
 /// Validates posted events and adds them to the spool.
-pub(crate) struct Intake {
+pub(crate) struct EventIntake {
     hub: HubInfo,
-    suppressions: Arc<Suppressions>,
+    suppressions: Arc<SuppressionService>,
     spool: Arc<Spool>,
     permits: Arc<Semaphore>,
 }
@@ -43,7 +43,7 @@ pub(crate) struct Intake {
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct Options {
+pub(crate) struct SubmitEventsParams {
     /// Send each victim event whose `source.geolocation.cc` is another member's country only to that country's hub, as TLP:AMBER.
     /// Events with a stricter label are not routed. Requires a publishing account of the hub's own organisation.
     #[serde(default)]
@@ -54,7 +54,7 @@ pub(crate) struct Options {
 /// The result of submitting events.
 #[derive(Debug, Default, Serialize, ToSchema)]
 #[schema(as = IntelMqReceipt)]
-pub(crate) struct Receipt {
+pub(crate) struct SubmitEventsResponse {
     /// Events that are on disk and will be published, or reviewed if the account only contributes.
     accepted: usize,
     /// Accepted events that are routed to the hub of the victim's country.
@@ -64,13 +64,13 @@ pub(crate) struct Receipt {
     /// Invalid events.
     rejected: usize,
     /// The errors of the first 1,000 invalid events.
-    errors: Vec<Rejection>,
+    errors: Vec<InvalidEventReport>,
 }
 
 /// An invalid event.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = IntelMqRejection)]
-struct Rejection {
+struct InvalidEventReport {
     /// Its position in the request, from 1.
     event: usize,
     /// The line on which it begins.
@@ -79,7 +79,7 @@ struct Rejection {
     cause: String,
 }
 
-struct Posted {
+struct PostedIntelMqEvent {
     event: usize,
     line: usize,
     json: String,
@@ -92,28 +92,29 @@ struct Posted {
     post,
     path = "/intelmq/events",
     tag = "IntelMQ",
-    params(Options),
+    params(SubmitEventsParams),
     request_body(description = "Events with flat or nested keys; 32 MiB at most.", content(
         (serde_json::Value = "application/json"),
         (String = "application/x-ndjson")
     )),
     responses(
-        (status = 202, description = "The valid events are on disk.", body = Receipt),
+        (status = 202, description = "The valid events are on disk.", body = SubmitEventsResponse),
         (status = 400, description = "No event is valid; the message names the first.")
     )
 )]
 pub(crate) async fn post(
-    State(intake): State<Arc<Intake>>,
+    State(intake): State<Arc<EventIntake>>,
     caller: Caller,
-    options: Result<Query<Options>, QueryRejection>,
+    options: Result<Query<SubmitEventsParams>, QueryRejection>,
     body: Body,
-) -> Result<(StatusCode, Json<Receipt>), HttpError> {
+) -> Result<(StatusCode, Json<SubmitEventsResponse>), HttpError> {
     if !caller.may_write() {
         return Err(HttpError::forbidden(
             "This account is read-only. The hub's operator can let it contribute or publish.",
         ));
     }
-    let Query(Options { route_victims }) = options.map_err(|error| HttpError::bad_request(error.body_text()))?;
+    let Query(SubmitEventsParams { route_victims }) =
+        options.map_err(|error| HttpError::bad_request(error.body_text()))?;
     if route_victims && !(caller.publishes && matches!(caller.kind, ClientKind::Organisation | ClientKind::Person)) {
         return Err(HttpError::forbidden(
             "Only accounts of the hub's own organisation that publish may route victims.",
@@ -129,15 +130,15 @@ pub(crate) async fn post(
     Ok((StatusCode::ACCEPTED, Json(receipt)))
 }
 
-impl Intake {
+impl EventIntake {
     pub(crate) fn new(context: &GatewayContext, spool: Arc<Spool>) -> Self {
         let hub = context.hub.clone();
         let suppressions = context.publisher.suppressions.clone();
         Self { hub, suppressions, spool, permits: Arc::new(Semaphore::new(CONCURRENT_MAX)) }
     }
 
-    fn take(&self, account: &Account, body: Vec<u8>, route_victims: bool) -> Result<Receipt, HttpError> {
-        let mut receipt = Receipt::default();
+    fn take(&self, account: &Account, body: Vec<u8>, route_victims: bool) -> Result<SubmitEventsResponse, HttpError> {
+        let mut receipt = SubmitEventsResponse::default();
         let groups = self.read(account, body, route_victims, &mut receipt)?;
         if groups.len() > GROUPS_PER_ACCOUNT_MAX {
             let message = format!("The events belong to more than {GROUPS_PER_ACCOUNT_MAX} feeds: send them in parts.");
@@ -160,7 +161,7 @@ impl Intake {
                 ErrorKind::Busy => HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error.message),
                 _ => error.into(),
             })?;
-        } else if let Some(Rejection { event, line, cause }) = receipt.errors.first() {
+        } else if let Some(InvalidEventReport { event, line, cause }) = receipt.errors.first() {
             return Err(HttpError::bad_request(format!("Event {event} in line {line} is invalid: {cause}.")));
         } else if receipt.skipped == 0 {
             return Err(HttpError::bad_request("The request has no event."));
@@ -173,11 +174,11 @@ impl Intake {
         account: &Account,
         body: Vec<u8>,
         route_victims: bool,
-        receipt: &mut Receipt,
-    ) -> Result<BTreeMap<Group, Vec<Posted>>, HttpError> {
+        receipt: &mut SubmitEventsResponse,
+    ) -> Result<BTreeMap<BatchGroupKey, Vec<PostedIntelMqEvent>>, HttpError> {
         let unreadable = |error| HttpError::bad_request(format!("The body cannot be read: {error}."));
         let countries = if route_victims { self.other_countries() } else { BTreeSet::new() };
-        let mut groups = BTreeMap::<Group, Vec<Posted>>::new();
+        let mut groups = BTreeMap::<BatchGroupKey, Vec<PostedIntelMqEvent>>::new();
         let mut number = 0;
         let read = read_events(&decode(body, BODY_BYTES_MAX).map_err(unreadable)?, |line, event| {
             number += 1;
@@ -187,8 +188,8 @@ impl Intake {
                 Ok(event) => {
                     let notify = event.victim_country.filter(|country| countries.contains(country));
                     let organisation = account.organisation.uuid;
-                    let group = Group { account: account.id, organisation, feed: event.feed, notify };
-                    groups.entry(group).or_default().push(Posted { event: number, line, json: event.json });
+                    let group = BatchGroupKey { account: account.id, organisation, feed: event.feed, notify };
+                    groups.entry(group).or_default().push(PostedIntelMqEvent { event: number, line, json: event.json });
                 }
             }
         });
@@ -204,15 +205,15 @@ impl Intake {
     }
 }
 
-impl Receipt {
+impl SubmitEventsResponse {
     fn reject(&mut self, event: usize, line: usize, cause: String) {
         self.rejected += 1;
-        self.errors.extend((self.errors.len() < LISTED_MAX).then_some(Rejection { event, line, cause }));
+        self.errors.extend((self.errors.len() < LISTED_MAX).then_some(InvalidEventReport { event, line, cause }));
     }
 }
 
 /// Cuts events into runs that each fit in a batch.
-fn runs(mut events: &[Posted]) -> impl Iterator<Item = &[Posted]> {
+fn runs(mut events: &[PostedIntelMqEvent]) -> impl Iterator<Item = &[PostedIntelMqEvent]> {
     std::iter::from_fn(move || {
         let mut bytes = 0;
         let fitting = events.iter().take(BATCH_EVENTS_MAX).take_while(|posted| {
@@ -228,14 +229,14 @@ fn runs(mut events: &[Posted]) -> impl Iterator<Item = &[Posted]> {
 
 /// Bisects `events` to reject those that would fail the whole batch. Classified and erased data must not reach the disk.
 fn keep_publishable<'p>(
-    group: &Group,
-    events: &'p [Posted],
-    screening: &mut Option<Screening<'_>>,
+    group: &BatchGroupKey,
+    events: &'p [PostedIntelMqEvent],
+    screening: &mut Option<SuppressionScreener<'_>>,
     valid: &mut Vec<&'p str>,
-    receipt: &mut Receipt,
+    receipt: &mut SubmitEventsResponse,
 ) -> Result<(), ServiceError> {
     let texts: Vec<&str> = events.iter().map(|posted| posted.json.as_str()).collect();
-    let Group { feed, notify, .. } = group.clone();
+    let BatchGroupKey { feed, notify, .. } = group.clone();
     let batch = Batch { uuid: ObjectUuid([0; 16]), timestamp: Some(1), feed, default_tlp: None, notify };
     let object = IntelMqFormat.parse(batch.write(&texts.join(",")).as_bytes()).map_err(|error| error.to_string());
     let object = object.and_then(|it| refuse_classified(&it.units).map(|()| it).map_err(|error| error.to_string()));

@@ -24,15 +24,15 @@ use std::time::Duration;
 use cresset_gateway::{GatewayContext, HubFeature};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
-use cresset_hub::subject::{GatewayData, Needle, Visit};
+use cresset_hub::subject::{GatewayData, SubjectItemVisitor, SubjectValueMatcher};
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::intake::Intake;
-use crate::release::Releaser;
+use crate::intake::EventIntake;
+use crate::release::SpoolPublisher;
 use crate::spool::Spool;
 
 /// Polling interval while no batch in the spool is due.
@@ -40,9 +40,9 @@ const IDLE_PAUSE: Duration = Duration::from_millis(500);
 
 /// `POST` and `GET /intelmq/events`, and the task that publishes what was posted.
 pub struct IntelMqGateway {
-    intake: Arc<Intake>,
+    intake: Arc<EventIntake>,
     context: GatewayContext,
-    releaser: Releaser,
+    releaser: SpoolPublisher,
 }
 
 impl IntelMqGateway {
@@ -50,9 +50,9 @@ impl IntelMqGateway {
     pub fn new(context: &GatewayContext) -> Self {
         let spool = Arc::new(Spool::new(context.storage.queue(Dataset::IntelMqSpool)));
         Self {
-            intake: Arc::new(Intake::new(context, spool.clone())),
+            intake: Arc::new(EventIntake::new(context, spool.clone())),
             context: context.clone(),
-            releaser: Releaser::new(context.clone(), spool),
+            releaser: SpoolPublisher::new(context.clone(), spool),
         }
     }
 
@@ -62,7 +62,7 @@ impl IntelMqGateway {
     }
 }
 
-fn intake_routes() -> OpenApiRouter<Arc<Intake>> {
+fn intake_routes() -> OpenApiRouter<Arc<EventIntake>> {
     OpenApiRouter::new().routes(routes!(intake::post))
 }
 
@@ -75,7 +75,7 @@ impl GatewayData for IntelMqGateway {
         &[Dataset::IntelMqSpool]
     }
 
-    fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+    fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
         self.releaser.search(needle, visit)
     }
 }

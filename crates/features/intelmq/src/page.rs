@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use cresset_gateway::{GatewayContext, HttpError};
 use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader};
-use cresset_hub::detection::{Decision, Detector, Exclusion};
+use cresset_hub::detection::{DetectionDecision, ExclusionReason, IndicatorAssessor};
 use cresset_interop::indicator::Indicator;
 use cresset_interop::intelmq::export_identified;
 use cresset_protocol::ids::ObjectUuid;
@@ -18,7 +18,7 @@ const PAGE_OBJECTS_MAX: usize = 5_000;
 
 /// A position in the event stream. Clients see its string form as the cursor.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Position {
+pub(crate) struct EventStreamPosition {
     /// The reader's cursor after the last fully sent object.
     after: Option<String>,
     /// The partly sent object version, and how many of its events were sent or skipped.
@@ -27,14 +27,14 @@ pub(crate) struct Position {
 
 const START: &str = "start";
 
-impl fmt::Display for Position {
+impl fmt::Display for EventStreamPosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.after.as_deref().unwrap_or(START))?;
         self.within.as_ref().map_or(Ok(()), |(version, sent)| write!(f, "~{version}~{sent}"))
     }
 }
 
-impl FromStr for Position {
+impl FromStr for EventStreamPosition {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
@@ -48,51 +48,51 @@ impl FromStr for Position {
 }
 
 /// An object's first indicator that was skipped as not yet valid: (valid from, indicator UUID, object UUID).
-pub(crate) type Deferred = (u64, [u8; 16], [u8; 16]);
+pub(crate) type DeferredIndicator = (u64, [u8; 16], [u8; 16]);
 
-fn deferral(indicator: &Indicator, object: [u8; 16]) -> Deferred {
+fn deferral(indicator: &Indicator, object: [u8; 16]) -> DeferredIndicator {
     (indicator.first_seen.unwrap_or(0), indicator.uuid.0, object)
 }
 
-fn is_early(decision: &Decision) -> bool {
-    matches!(decision.exclusion, Some(Exclusion::NotYetValid(_)))
+fn is_early(decision: &DetectionDecision) -> bool {
+    matches!(decision.exclusion, Some(ExclusionReason::NotYetValid(_)))
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Page {
+pub(crate) struct IntelMqPage {
     pub(crate) text: String,
     pub(crate) events: usize,
     /// Indicators that IntelMQ cannot express, or that are not fit for detection.
     pub(crate) skipped: usize,
-    pub(crate) next: Position,
+    pub(crate) next: EventStreamPosition,
     pub(crate) more: bool,
-    pub(crate) deferred: BTreeSet<Deferred>,
+    pub(crate) deferred: BTreeSet<DeferredIndicator>,
 }
 
-pub(crate) struct Pager<'a> {
+pub(crate) struct IntelMqPager<'a> {
     pub(crate) context: &'a GatewayContext,
     pub(crate) reader: &'a Reader<'a>,
-    pub(crate) detector: Detector<'a>,
+    pub(crate) detector: IndicatorAssessor<'a>,
     /// Excludes anything stored or last seen before this time.
     pub(crate) since: u64,
     /// The current time. Must not be later than the detector's.
     pub(crate) now: u64,
 }
 
-impl Pager<'_> {
+impl IntelMqPager<'_> {
     /// Whether to omit an event. Events that are not indicators, such as victim reports, block nothing and are always included.
-    fn leaves_out(&self, decision: &Decision) -> bool {
+    fn leaves_out(&self, decision: &DetectionDecision) -> bool {
         match decision.exclusion {
-            Some(Exclusion::NotForDetection) => false,
+            Some(ExclusionReason::NotForDetection) => false,
             Some(_) => true,
             None => decision.assessment.recent < self.since,
         }
     }
 
     /// Up to `limit` events after a position. `None` if the position is invalid.
-    pub(crate) fn page(&self, from: &Position, limit: usize) -> Result<Option<Page>, HttpError> {
+    pub(crate) fn page(&self, from: &EventStreamPosition, limit: usize) -> Result<Option<IntelMqPage>, HttpError> {
         let Some(objects) = self.reader.stored_after(from.after.as_deref())? else { return Ok(None) };
-        let mut page = Page { next: from.clone(), ..Page::default() };
+        let mut page = IntelMqPage { next: from.clone(), ..IntelMqPage::default() };
         let mut opened = 0;
         for object in objects {
             let (cursor, listed) = object?;
@@ -104,13 +104,13 @@ impl Pager<'_> {
                     break;
                 }
             }
-            page.next = Position { after: Some(cursor), within: None };
+            page.next = EventStreamPosition { after: Some(cursor), within: None };
         }
         Ok(Some(page))
     }
 
     /// Adds the events of an object that were not sent yet; `false` if some are left.
-    fn add(&self, handle: &ObjectHandle, limit: usize, page: &mut Page) -> Result<bool, HttpError> {
+    fn add(&self, handle: &ObjectHandle, limit: usize, page: &mut IntelMqPage) -> Result<bool, HttpError> {
         let Some(authorised) = self.reader.open(handle)? else { return Ok(true) };
         let version = format!("{}.{}", handle.object.uuid.hyphenated(), handle.object.version.0);
         let before = page.next.within.take().filter(|(begun, _)| *begun == version).map_or(0, |(_, sent)| sent);
@@ -140,8 +140,8 @@ impl Pager<'_> {
     }
 
     /// Returns up to `limit` deferred events that are now valid in their object's current version, and the remaining deferrals.
-    pub(crate) fn due(&self, deferred: &BTreeSet<Deferred>, limit: usize) -> Result<Page, HttpError> {
-        let mut page = Page::default();
+    pub(crate) fn due(&self, deferred: &BTreeSet<DeferredIndicator>, limit: usize) -> Result<IntelMqPage, HttpError> {
+        let mut page = IntelMqPage::default();
         for &(start, indicator, object) in deferred {
             let first = (start, indicator, object);
             if start > self.now || page.is_full(limit) {
@@ -179,7 +179,7 @@ impl Pager<'_> {
     }
 }
 
-impl Page {
+impl IntelMqPage {
     fn push(&mut self, event: &str) {
         self.text.extend([event, "\n"]);
         self.events += 1;

@@ -6,39 +6,39 @@ use std::sync::Arc;
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::{Account, Organisation};
 use cresset_gateway::submissions::NewSubmission;
-use cresset_hub::access::{AccountId, Action, Marks, Output};
+use cresset_hub::access::{AccessAction, AccountId, CarriedMarkings, OutputTarget};
 use cresset_hub::error::{ErrorKind, ServiceError};
-use cresset_hub::order::PublishOrder;
-use cresset_hub::publish::Claim;
-use cresset_hub::publish::submit::{Request, Terms};
-use cresset_hub::subject::{Needle, Visit};
+use cresset_hub::order::PublishParameters;
+use cresset_hub::publish::OwnershipClaim;
+use cresset_hub::publish::submit::{PublishMode, ReleaseRequest};
+use cresset_hub::subject::{SubjectItemVisitor, SubjectValueMatcher};
 use cresset_interop::intelmq::{Batch, INTELMQ_MEDIA_TYPE};
-use cresset_policy::{Addressing, Surface};
+use cresset_policy::{Addressing, ExportSurface};
 use cresset_protocol::ids::{Country, ObjectVersion};
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_provenance::queues::QueueNumber;
 use tokio::task::block_in_place;
 
-use crate::schedule::Schedule;
-use crate::spool::{Group, Seal, Spool};
+use crate::schedule::BatchScheduler;
+use crate::spool::{BatchGroupKey, SealedEventBatch, Spool};
 
 const RETRY_S: u64 = 10;
 
-pub(crate) struct Releaser {
+pub(crate) struct SpoolPublisher {
     context: GatewayContext,
     spool: Arc<Spool>,
-    state: tokio::sync::Mutex<State>,
+    state: tokio::sync::Mutex<SpoolPublisherState>,
 }
 
 #[derive(Default)]
-struct State {
-    schedule: Schedule,
+struct SpoolPublisherState {
+    schedule: BatchScheduler,
     /// When each account's last batch failed. The account's later events wait behind that batch, and so form fuller batches.
     failed: BTreeMap<AccountId, u64>,
 }
 
-impl Releaser {
+impl SpoolPublisher {
     pub(crate) fn new(context: GatewayContext, spool: Arc<Spool>) -> Self {
         Self { context, spool, state: tokio::sync::Mutex::default() }
     }
@@ -65,23 +65,27 @@ impl Releaser {
     }
 
     /// Runs [`Spool::search`] while no batch is being published. Blocks.
-    pub(crate) fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+    pub(crate) fn search(
+        &self,
+        needle: &SubjectValueMatcher,
+        visit: SubjectItemVisitor<'_>,
+    ) -> Result<(), ServiceError> {
         let _paused = futures::executor::block_on(self.state.lock());
         self.spool.search(needle, visit)
     }
 
-    fn next(&self, state: &mut State) -> Result<Option<(QueueNumber, Seal)>, StoreError> {
+    fn next(&self, state: &mut SpoolPublisherState) -> Result<Option<(QueueNumber, SealedEventBatch)>, StoreError> {
         let now = self.context.hub.now();
-        let State { schedule, failed } = state;
+        let SpoolPublisherState { schedule, failed } = state;
         failed.retain(|_, at| now.0.abs_diff(*at) < RETRY_S);
-        let may_try = |group: &Group| !failed.contains_key(&group.account);
+        let may_try = |group: &BatchGroupKey| !failed.contains_key(&group.account);
         match self.spool.sealed()?.into_iter().find(|(_, seal)| may_try(&seal.group)) {
             Some(unfinished) => Ok(Some(unfinished)),
             None => self.spool.seal(now, |all| schedule.choose(all.into_iter().filter(|one| may_try(one.group)), now)),
         }
     }
 
-    pub(crate) async fn deliver(&self, seal: &Seal) -> Result<(), ServiceError> {
+    pub(crate) async fn deliver(&self, seal: &SealedEventBatch) -> Result<(), ServiceError> {
         if block_in_place(|| self.is_delivered(seal))? {
             return Ok(());
         }
@@ -89,7 +93,7 @@ impl Releaser {
         if events.is_empty() {
             return Ok(());
         }
-        let Group { feed, notify, .. } = seal.group.clone();
+        let BatchGroupKey { feed, notify, .. } = seal.group.clone();
         // TLP:AMBER lets the receiving hub pass the notification on to the victim.
         let default_tlp = notify.map(|_| Tlp::Amber);
         let batch = Batch { uuid: seal.uuid, timestamp: Some(seal.time.0), feed, default_tlp, notify };
@@ -115,21 +119,26 @@ impl Releaser {
         let GatewayContext { publisher, access, .. } = &self.context;
         publisher.check_ready().map_err(ServiceError::not_yet)?;
         let addressing = batch.notify.map_or_else(|| Ok(Addressing::default()), |country| self.hubs_of(country))?;
-        let order =
-            PublishOrder { addressing, media_type: Some(INTELMQ_MEDIA_TYPE.to_owned()), ..PublishOrder::default() };
+        let order = PublishParameters {
+            addressing,
+            media_type: Some(INTELMQ_MEDIA_TYPE.to_owned()),
+            ..PublishParameters::default()
+        };
         let native = native.into();
-        let terms = Terms::Order(order);
-        let request = Request { native, terms, publisher: None, hold_s: None, keep_at_home: true };
+        let terms = PublishMode::Order(order);
+        let request = ReleaseRequest { native, terms, publisher: None, hold_s: None, keep_at_home: true };
         let organisation = account.organisation.uuid;
         let media_type = INTELMQ_MEDIA_TYPE;
-        block_in_place(|| publisher.claim(&Claim { organisation, object: batch.uuid, media_type, version: None }))?;
+        block_in_place(|| {
+            publisher.claim(&OwnershipClaim { organisation, object: batch.uuid, media_type, version: None })
+        })?;
         publisher.release(request).await?;
         let reader = access.reader(
             account.principal(),
-            Output::machine(Surface::Intelmq, Marks::Exercise),
+            OutputTarget::machine(ExportSurface::Intelmq, CarriedMarkings::Exercise),
             std::sync::Weak::new(),
         );
-        Ok(block_in_place(|| reader.record(Action::Published, &batch.uuid))?)
+        Ok(block_in_place(|| reader.record(AccessAction::Published, &batch.uuid))?)
     }
 
     fn hubs_of(&self, country: Country) -> Result<Addressing, ServiceError> {
@@ -145,7 +154,7 @@ impl Releaser {
     }
 
     /// Whether the batch was already published, which happens if the hub stopped before removing it.
-    fn is_delivered(&self, seal: &Seal) -> Result<bool, ServiceError> {
+    fn is_delivered(&self, seal: &SealedEventBatch) -> Result<bool, ServiceError> {
         let publisher = &self.context.publisher;
         let held = publisher.held().map_err(ServiceError::internal)?;
         let is_held = held.iter().any(|(_, held)| held.objects.iter().any(|(uuid, _)| *uuid == seal.uuid));
@@ -153,7 +162,7 @@ impl Releaser {
     }
 
     /// Returns the account with its current permissions, or a placeholder without any if it was removed.
-    fn account(&self, group: &Group) -> Account {
+    fn account(&self, group: &BatchGroupKey) -> Account {
         let removed = || {
             let organisation =
                 Organisation { uuid: group.organisation, name: String::new(), sector: None, public_body: false };

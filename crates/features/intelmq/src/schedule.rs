@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use cresset_hub::access::AccountId;
 use cresset_protocol::ids::UnixSeconds;
 
-use crate::spool::{Group, Waiting};
+use crate::spool::{BatchGroupKey, WaitingGroup};
 
 /// How long the first event waits for others.
 const LINGER_S: u64 = 3;
@@ -18,20 +18,20 @@ const WAIT_MAX_S: u64 = 15 * 60;
 
 /// The rate limiter's state: for each account, the time at which its token bucket is full again.
 #[derive(Default)]
-pub(crate) struct Schedule(BTreeMap<AccountId, u64>);
+pub(crate) struct BatchScheduler(BTreeMap<AccountId, u64>);
 
-impl Schedule {
+impl BatchScheduler {
     /// The group that has waited longest among those that are due.
     pub(crate) fn choose<'a>(
         &mut self,
-        waiting: impl Iterator<Item = Waiting<'a>>,
+        waiting: impl Iterator<Item = WaitingGroup<'a>>,
         UnixSeconds(now): UnixSeconds,
-    ) -> Option<Group> {
+    ) -> Option<BatchGroupKey> {
         // Also drop times too far ahead, so that setting the clock back does not stall batches.
         self.0.retain(|_, spent| (now..=now + BURST * INTERVAL_S).contains(spent));
         let has_budget =
             |account| self.0.get(account).is_none_or(|spent| spent + INTERVAL_S <= now + BURST * INTERVAL_S);
-        let is_due = |one: &Waiting<'a>| {
+        let is_due = |one: &WaitingGroup<'a>| {
             let age = now.abs_diff(one.since.0);
             one.is_full || age >= WAIT_MAX_S || (age >= LINGER_S && has_budget(&one.group.account))
         };
@@ -52,14 +52,14 @@ mod tests {
     fn day(feeds: usize) -> (usize, u64) {
         let account = AccountId::of_connector("a");
         let organisation = ObjectUuid([1; 16]);
-        let group = |feed: usize| Group { account, organisation, feed: Some(feed.to_string()), notify: None };
-        let mut since: BTreeMap<Group, u64> = (0..feeds).map(|feed| (group(feed), 0)).collect();
-        let mut schedule = Schedule::default();
+        let group = |feed: usize| BatchGroupKey { account, organisation, feed: Some(feed.to_string()), notify: None };
+        let mut since: BTreeMap<BatchGroupKey, u64> = (0..feeds).map(|feed| (group(feed), 0)).collect();
+        let mut schedule = BatchScheduler::default();
         let mut batches = 0;
         let mut longest = 0;
         for now in 0..86_400 {
             let waiting =
-                since.iter().map(|(group, since)| Waiting { group, since: UnixSeconds(*since), is_full: false });
+                since.iter().map(|(group, since)| WaitingGroup { group, since: UnixSeconds(*since), is_full: false });
             if let Some(chosen) = schedule.choose(waiting, UnixSeconds(now)) {
                 longest = longest.max(now - since.insert(chosen, now).unwrap());
                 batches += 1;

@@ -1,6 +1,6 @@
 //! Events that are acknowledged and not yet published, encrypted in the hub's database.
 //!
-//! Each request adds chunks. Before a batch is published, a `Seal` records its UUID and chunks, so that after a crash the same
+//! Each request adds chunks. Before a batch is published, a `SealedEventBatch` records its UUID and chunks, so that after a crash the same
 //! batch is rebuilt and no event is published twice.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use cresset_gateway::storage::DocumentQueue;
 use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
-use cresset_hub::subject::{Item, Needle, Visit};
+use cresset_hub::subject::{SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher};
 use cresset_interop::intelmq::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX, read_events};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{Country, ObjectUuid, UnixSeconds};
@@ -25,7 +25,7 @@ const BYTES_MAX: u64 = 2 << 30;
 const ENTRY_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
-pub(crate) struct Group {
+pub(crate) struct BatchGroupKey {
     #[n(0)]
     pub(crate) account: AccountId,
     #[n(1)]
@@ -39,7 +39,7 @@ pub(crate) struct Group {
 
 /// The events of one request and group. The queue document holds them as comma-separated JSON.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
-struct Chunk {
+struct SpoolChunk {
     #[n(0)]
     events: u64,
     #[n(1)]
@@ -50,9 +50,9 @@ struct Chunk {
 
 /// A batch whose UUID and chunks are fixed.
 #[derive(Clone, Debug, Encode, Decode)]
-pub(crate) struct Seal {
+pub(crate) struct SealedEventBatch {
     #[n(0)]
-    pub(crate) group: Group,
+    pub(crate) group: BatchGroupKey,
     #[n(1)]
     pub(crate) uuid: ObjectUuid,
     #[n(2)]
@@ -65,38 +65,38 @@ pub(crate) struct Seal {
 }
 
 #[derive(Encode, Decode)]
-enum Entry {
+enum SpoolRecord {
     #[n(0)]
-    Chunk(#[n(0)] Group, #[n(1)] Chunk),
+    Chunk(#[n(0)] BatchGroupKey, #[n(1)] SpoolChunk),
     #[n(1)]
-    Seal(#[n(0)] Seal),
+    Seal(#[n(0)] SealedEventBatch),
 }
 
-pub(crate) struct Waiting<'a> {
-    pub(crate) group: &'a Group,
+pub(crate) struct WaitingGroup<'a> {
+    pub(crate) group: &'a BatchGroupKey,
     /// When its oldest event came.
     pub(crate) since: UnixSeconds,
     pub(crate) is_full: bool,
 }
 
 #[derive(Default)]
-struct Open {
-    chunks: VecDeque<(QueueNumber, Chunk)>,
+struct UnsealedChunks {
+    chunks: VecDeque<(QueueNumber, SpoolChunk)>,
     events: u64,
     bytes: u64,
 }
 
 #[derive(Default)]
-struct Index {
-    open: BTreeMap<Group, Open>,
-    sealed: BTreeMap<QueueNumber, Seal>,
+struct SpoolIndex {
+    open: BTreeMap<BatchGroupKey, UnsealedChunks>,
+    sealed: BTreeMap<QueueNumber, SealedEventBatch>,
 }
 
 /// The queue of acknowledged events that are not yet published. All methods block.
 pub(crate) struct Spool {
     stored: DocumentQueue,
     /// Loaded on first use.
-    index: parking_lot::Mutex<Option<Index>>,
+    index: parking_lot::Mutex<Option<SpoolIndex>>,
     /// Held for reading while chunks are stored but not yet indexed.
     adding: parking_lot::RwLock<()>,
 }
@@ -107,12 +107,16 @@ impl Spool {
     }
 
     /// Atomically and durably stores one account's chunks, given as (group, event count, text).
-    pub(crate) fn add(&self, chunks: Vec<(Group, usize, String)>, now: UnixSeconds) -> Result<(), ServiceError> {
+    pub(crate) fn add(
+        &self,
+        chunks: Vec<(BatchGroupKey, usize, String)>,
+        now: UnixSeconds,
+    ) -> Result<(), ServiceError> {
         let mut described = Vec::new();
         let mut new = Vec::new();
         for (group, events, text) in chunks {
-            let chunk = Chunk { events: events as u64, bytes: text.len() as u64, since: now };
-            new.push((codec::encode(&Entry::Chunk(group.clone(), chunk)), text.into_bytes()));
+            let chunk = SpoolChunk { events: events as u64, bytes: text.len() as u64, since: now };
+            new.push((codec::encode(&SpoolRecord::Chunk(group.clone(), chunk)), text.into_bytes()));
             described.push((group, chunk));
         }
         let _adding = self.adding.read();
@@ -124,7 +128,7 @@ impl Spool {
     }
 
     /// The batches that are sealed and not yet removed, oldest first.
-    pub(crate) fn sealed(&self) -> Result<Vec<(QueueNumber, Seal)>, StoreError> {
+    pub(crate) fn sealed(&self) -> Result<Vec<(QueueNumber, SealedEventBatch)>, StoreError> {
         self.with_index(|index| index.sealed.iter().map(|(number, seal)| (*number, seal.clone())).collect())
     }
 
@@ -132,15 +136,15 @@ impl Spool {
     pub(crate) fn seal(
         &self,
         now: UnixSeconds,
-        choose: impl FnOnce(Vec<Waiting<'_>>) -> Option<Group>,
-    ) -> Result<Option<(QueueNumber, Seal)>, StoreError> {
-        let sealing = |index: &mut Index| {
+        choose: impl FnOnce(Vec<WaitingGroup<'_>>) -> Option<BatchGroupKey>,
+    ) -> Result<Option<(QueueNumber, SealedEventBatch)>, StoreError> {
+        let sealing = |index: &mut SpoolIndex| {
             let Some(group) = choose(index.waiting()) else { return Ok(None) };
             let Some(open) = index.open.get_mut(&group) else { return Ok(None) };
             let chunks = open.next_batch();
             let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
-            let seal = Seal { group, uuid, time: now, chunks, is_delivered: false };
-            let number = self.stored.push_entry(&codec::encode(&Entry::Seal(seal.clone())))?;
+            let seal = SealedEventBatch { group, uuid, time: now, chunks, is_delivered: false };
+            let number = self.stored.push_entry(&codec::encode(&SpoolRecord::Seal(seal.clone())))?;
             for (_, chunk) in open.chunks.drain(..seal.chunks.len()) {
                 (open.events, open.bytes) = (open.events - chunk.events, open.bytes - chunk.bytes);
             }
@@ -152,7 +156,7 @@ impl Spool {
     }
 
     /// The events of a batch with commas between them.
-    pub(crate) fn events(&self, seal: &Seal) -> Result<String, StoreError> {
+    pub(crate) fn events(&self, seal: &SealedEventBatch) -> Result<String, StoreError> {
         let mut texts = Vec::with_capacity(seal.chunks.len());
         for number in &seal.chunks {
             texts.extend(self.stored.document(QueueNumber(*number))?.and_then(|text| String::from_utf8(text).ok()));
@@ -170,10 +174,10 @@ impl Spool {
     }
 
     /// Destroys a batch that was published or submitted for review.
-    pub(crate) fn remove(&self, number: QueueNumber, seal: &Seal) -> Result<(), StoreError> {
+    pub(crate) fn remove(&self, number: QueueNumber, seal: &SealedEventBatch) -> Result<(), StoreError> {
         // Keys are destroyed before rows. A crash between the two must not look like a batch that has lost its events.
-        let delivered = Seal { is_delivered: true, ..seal.clone() };
-        self.stored.update(number, &codec::encode(&Entry::Seal(delivered.clone())))?;
+        let delivered = SealedEventBatch { is_delivered: true, ..seal.clone() };
+        self.stored.update(number, &codec::encode(&SpoolRecord::Seal(delivered.clone())))?;
         self.with_index(|index| index.sealed.insert(number, delivered))?;
         let rows: Vec<QueueNumber> = seal.chunks.iter().copied().map(QueueNumber).chain([number]).collect();
         self.stored.remove(&rows)?;
@@ -181,11 +185,15 @@ impl Spool {
     }
 
     /// Visits the chunks that contain `needle`, and removes matching events if `visit` returns true. No batch may be in progress.
-    pub(crate) fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+    pub(crate) fn search(
+        &self,
+        needle: &SubjectValueMatcher,
+        visit: SubjectItemVisitor<'_>,
+    ) -> Result<(), ServiceError> {
         for (number, bytes) in self.stored.entries()? {
-            let Ok(Entry::Chunk(group, chunk)) = codec::decode(&bytes, ENTRY_BYTES_MAX) else { continue };
+            let Ok(SpoolRecord::Chunk(group, chunk)) = codec::decode(&bytes, ENTRY_BYTES_MAX) else { continue };
             let Some(text) = self.stored.document(number)?.filter(|text| needle.is_in_document(text)) else { continue };
-            if !visit(Item::new("spooled IntelMQ events", number.0, None).keeping_rest(chunk.events > 1))? {
+            if !visit(SubjectDataItem::new("spooled IntelMQ events", number.0, None).keeping_rest(chunk.events > 1))? {
                 continue;
             }
             let mut kept = Vec::new();
@@ -198,15 +206,15 @@ impl Spool {
             *index = None;
             if !kept.is_empty() {
                 let text = kept.join(",");
-                let chunk = Chunk { events: kept.len() as u64, bytes: text.len() as u64, ..chunk };
-                self.stored.push(codec::encode(&Entry::Chunk(group, chunk)), text.into_bytes())?;
+                let chunk = SpoolChunk { events: kept.len() as u64, bytes: text.len() as u64, ..chunk };
+                self.stored.push(codec::encode(&SpoolRecord::Chunk(group, chunk)), text.into_bytes())?;
             }
             self.stored.remove(&[number])?;
         }
         Ok(())
     }
 
-    fn with_index<T>(&self, work: impl FnOnce(&mut Index) -> T) -> Result<T, StoreError> {
+    fn with_index<T>(&self, work: impl FnOnce(&mut SpoolIndex) -> T) -> Result<T, StoreError> {
         Ok(match &mut *self.index.lock() {
             Some(index) => work(index),
             unloaded => work(unloaded.insert(self.load()?)),
@@ -214,14 +222,14 @@ impl Spool {
     }
 
     /// Rebuilds the index from the queue, skipping damaged entries.
-    fn load(&self) -> Result<Index, StoreError> {
-        let mut index = Index::default();
+    fn load(&self) -> Result<SpoolIndex, StoreError> {
+        let mut index = SpoolIndex::default();
         let mut chunks = BTreeMap::new();
         for (number, bytes) in self.stored.entries()? {
             match codec::decode(&bytes, ENTRY_BYTES_MAX) {
-                Ok(Entry::Chunk(group, chunk)) => drop(chunks.insert(number, (group, chunk))),
+                Ok(SpoolRecord::Chunk(group, chunk)) => drop(chunks.insert(number, (group, chunk))),
                 // A seal has a higher number than its chunks.
-                Ok(Entry::Seal(mut seal)) => {
+                Ok(SpoolRecord::Seal(mut seal)) => {
                     seal.chunks.retain(|chunk| chunks.remove(&QueueNumber(*chunk)).is_some());
                     index.sealed.insert(number, seal);
                 }
@@ -235,25 +243,25 @@ impl Spool {
     }
 }
 
-impl Index {
-    fn add(&mut self, group: Group, number: QueueNumber, chunk: Chunk) {
+impl SpoolIndex {
+    fn add(&mut self, group: BatchGroupKey, number: QueueNumber, chunk: SpoolChunk) {
         let open = self.open.entry(group).or_default();
         (open.events, open.bytes) = (open.events + chunk.events, open.bytes + chunk.bytes);
         open.chunks.push_back((number, chunk));
     }
 
-    fn waiting(&self) -> Vec<Waiting<'_>> {
+    fn waiting(&self) -> Vec<WaitingGroup<'_>> {
         let groups = self.open.iter().filter_map(|(group, open)| {
             let is_full = open.events >= BATCH_EVENTS_MAX as u64 || open.bytes >= BATCH_BYTES_MAX as u64;
-            Some(Waiting { group, since: open.chunks.front()?.1.since, is_full })
+            Some(WaitingGroup { group, since: open.chunks.front()?.1.since, is_full })
         });
         groups.collect()
     }
 
-    fn check_room(&self, new: &[(Group, Chunk)]) -> Result<(), ServiceError> {
-        let Some((Group { account, .. }, _)) = new.first() else { return Ok(()) };
+    fn check_room(&self, new: &[(BatchGroupKey, SpoolChunk)]) -> Result<(), ServiceError> {
+        let Some((BatchGroupKey { account, .. }, _)) = new.first() else { return Ok(()) };
         let own = || self.open.iter().filter(|(group, _)| group.account == *account).map(|(_, open)| open);
-        let mut groups: Vec<&Group> = new.iter().map(|(group, _)| group).collect();
+        let mut groups: Vec<&BatchGroupKey> = new.iter().map(|(group, _)| group).collect();
         groups.dedup();
         let groups = own().count() + groups.into_iter().filter(|group| !self.open.contains_key(group)).count();
         let bytes: u64 = new.iter().map(|(_, chunk)| chunk.bytes).sum();
@@ -269,7 +277,7 @@ impl Index {
     }
 }
 
-impl Open {
+impl UnsealedChunks {
     /// The oldest chunks that fit in one batch; at least one.
     fn next_batch(&self) -> Vec<u64> {
         let mut events = 0;
@@ -288,15 +296,15 @@ impl Open {
 mod tests {
     use super::*;
 
-    fn chunk(account: &str, feed: usize, events: u64, bytes: u64) -> (Group, Chunk) {
+    fn chunk(account: &str, feed: usize, events: u64, bytes: u64) -> (BatchGroupKey, SpoolChunk) {
         let account = AccountId::of_connector(account);
         let organisation = ObjectUuid([1; 16]);
-        let group = Group { account, organisation, feed: Some(feed.to_string()), notify: None };
-        (group, Chunk { events, bytes, since: UnixSeconds(1) })
+        let group = BatchGroupKey { account, organisation, feed: Some(feed.to_string()), notify: None };
+        (group, SpoolChunk { events, bytes, since: UnixSeconds(1) })
     }
 
-    fn index(chunks: impl IntoIterator<Item = (Group, Chunk)>) -> Index {
-        let mut index = Index::default();
+    fn index(chunks: impl IntoIterator<Item = (BatchGroupKey, SpoolChunk)>) -> SpoolIndex {
+        let mut index = SpoolIndex::default();
         (0..).zip(chunks).for_each(|(number, (group, chunk))| index.add(group, QueueNumber(number), chunk));
         index
     }
@@ -314,6 +322,6 @@ mod tests {
     #[test]
     fn a_batch_takes_the_oldest_chunks_that_fit() {
         let index = index([4_000, 6_000, 1].map(|events| chunk("a", 0, events, 1)));
-        assert_eq!(index.open.values().map(Open::next_batch).collect::<Vec<_>>(), [[0, 1]]);
+        assert_eq!(index.open.values().map(UnsealedChunks::next_batch).collect::<Vec<_>>(), [[0, 1]]);
     }
 }

@@ -3,14 +3,14 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::fixture::{Reply, Right, TestGateway};
+use cresset_gateway::fixture::{TestGateway, TestPermission, TestResponse};
 use cresset_gateway::{GatewayContext, router};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::subject::{EraseRequest, FindRequest, Rest};
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_hub::subject::{RemainderAction, SubjectEraseRequest, SubjectFindRequest};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::Format;
-use cresset_interop::intake::Context;
+use cresset_interop::intake::IntakeContext;
 use cresset_interop::intelmq::{INTELMQ_MEDIA_TYPE, IntelMqFormat};
 use cresset_interop::misp::MispFormat;
 use cresset_interop::stix::StixFormat;
@@ -36,7 +36,7 @@ struct Hub {
 impl Hub {
     async fn start() -> Self {
         let test = TestGateway::start().await;
-        let key = test.account(AccountKind::Organisation, &[Right::Publishes]);
+        let key = test.account(AccountKind::Organisation, &[TestPermission::Publishes]);
         Self::mounted(test, key)
     }
 
@@ -51,7 +51,7 @@ impl Hub {
         Self::mounted(self.test.restart().await, self.key)
     }
 
-    async fn post(&self, query: &str, body: impl ToString) -> Reply {
+    async fn post(&self, query: &str, body: impl ToString) -> TestResponse {
         self.test.post(&self.key, &format!("{EVENTS}{query}"), "application/json", body.to_string()).await
     }
 
@@ -65,7 +65,7 @@ impl Hub {
         batches
     }
 
-    async fn get(&self, query: &str) -> Reply {
+    async fn get(&self, query: &str) -> TestResponse {
         self.test.get(&self.key, &format!("{EVENTS}{query}")).await
     }
 
@@ -90,7 +90,7 @@ fn scanner(port: u64) -> Value {
     json!({ "tlp": "GREEN", "classification.type": "scanner", "source.ip": "203.0.113.9", "source.port": port })
 }
 
-fn ports(reply: &Reply) -> Vec<u64> {
+fn ports(reply: &TestResponse) -> Vec<u64> {
     assert_eq!(reply.status, StatusCode::OK, "{reply:?}");
     events(&reply.text()).iter().map(|event| event["source.port"].as_u64().unwrap()).collect()
 }
@@ -165,14 +165,14 @@ async fn an_invalid_or_classified_event_fails_alone() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_contributors_events_wait_for_an_operator() {
     let hub = Hub::start().await;
-    let post = async |rights: &[Right], query: &str| {
+    let post = async |rights: &[TestPermission], query: &str| {
         let key = hub.test.account_of("Grid", AccountKind::Constituent, rights);
         hub.test.post(&key, &format!("{EVENTS}{query}"), "application/json", scanner(1).to_string()).await.status
     };
     assert_eq!(post(&[], "").await, StatusCode::FORBIDDEN);
-    assert_eq!(post(&[Right::Contributes, Right::ReadOnly], "").await, StatusCode::FORBIDDEN);
-    assert_eq!(post(&[Right::Contributes], "?route_victims=true").await, StatusCode::FORBIDDEN);
-    assert_eq!(post(&[Right::Contributes], "").await, StatusCode::ACCEPTED);
+    assert_eq!(post(&[TestPermission::Contributes, TestPermission::ReadOnly], "").await, StatusCode::FORBIDDEN);
+    assert_eq!(post(&[TestPermission::Contributes], "?route_victims=true").await, StatusCode::FORBIDDEN);
+    assert_eq!(post(&[TestPermission::Contributes], "").await, StatusCode::ACCEPTED);
     hub.release().await;
     assert_eq!(hub.get("").await.text(), "");
     let GatewayContext { submissions, storage, .. } = &hub.test.context;
@@ -260,7 +260,12 @@ async fn a_withdrawn_batch_is_not_continued_or_repeated() {
     hub.release().await;
     let first = events(&hub.get("?consumer=a&limit=1").await.text()).remove(0);
     let uuid = ObjectUuid::parse_hyphenated(first["extra.cresset_object"].as_str().unwrap()).unwrap();
-    let order = Order { uuid, class: Class::PersonalData, reason: "a mistake".into(), by: "an operator".into() };
+    let order = LocalWithdrawalRequest {
+        uuid,
+        class: Class::PersonalData,
+        reason: "a mistake".into(),
+        by: "an operator".into(),
+    };
     tokio::task::block_in_place(|| hub.test.context.withdrawals.withdraw(&order)).unwrap();
     hub.post("", scanner(3)).await;
     hub.release().await;
@@ -274,7 +279,7 @@ async fn a_withdrawn_batch_is_not_continued_or_repeated() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_erased_person_leaves_a_contribution_alone_and_is_rejected_afterwards() {
     let mut hub = Hub::start().await;
-    hub.key = hub.test.account_of("Grid", AccountKind::Constituent, &[Right::Contributes]);
+    hub.key = hub.test.account_of("Grid", AccountKind::Constituent, &[TestPermission::Contributes]);
     let mut events: Vec<Value> = (1..=200).map(scanner).collect();
     events[6]["source.ip"] = json!("203.0.113.77");
     hub.post("", json!(events)).await;
@@ -282,9 +287,15 @@ async fn an_erased_person_leaves_a_contribution_alone_and_is_rejected_afterwards
     let submissions = &hub.test.context.submissions;
     let value = "203.0.113.77".to_owned();
     let subjects = hub.test.context.subjects.with_gateways(vec![submissions.clone()]);
-    let find = FindRequest { value: value.clone(), rest: Rest::Withdraw, from: None };
+    let find = SubjectFindRequest { value: value.clone(), rest: RemainderAction::Withdraw, from: None };
     let items = tokio::task::block_in_place(|| subjects.find(&find)).unwrap().items.into_iter().collect();
-    let erase = EraseRequest { value, rest: Rest::Withdraw, reason: "request 7".into(), objects: Vec::new(), items };
+    let erase = SubjectEraseRequest {
+        value,
+        rest: RemainderAction::Withdraw,
+        reason: "request 7".into(),
+        objects: Vec::new(),
+        items,
+    };
     assert!(tokio::task::block_in_place(|| subjects.erase(&erase, 1_001)).unwrap().items[0].keeps_rest);
     let [(number, _)] = submissions.waiting().unwrap().try_into().unwrap();
     let rest = String::from_utf8(submissions.document(number).unwrap()).unwrap();
@@ -301,7 +312,7 @@ async fn an_erasure_takes_only_the_subjects_events_out_of_the_spool() {
     let mut personal = scanner(2);
     personal["comment"] = json!("Reported by Erika Example");
     hub.post("", json!([scanner(1), personal, scanner(3)])).await;
-    let needle = Needle::new("Erika Example").unwrap();
+    let needle = SubjectValueMatcher::new("Erika Example").unwrap();
     let mut found = 0;
     for removes in [false, true, true] {
         let mut visit = |_| {
@@ -381,7 +392,12 @@ async fn a_consumer_gets_an_indicator_when_it_becomes_valid() {
     assert_eq!(ports(&fourth), [4]);
     let uuid =
         ObjectUuid::parse_hyphenated(events(&fourth.text())[0]["extra.cresset_object"].as_str().unwrap()).unwrap();
-    let order = Order { uuid, class: Class::PersonalData, reason: "a mistake".into(), by: "an operator".into() };
+    let order = LocalWithdrawalRequest {
+        uuid,
+        class: Class::PersonalData,
+        reason: "a mistake".into(),
+        by: "an operator".into(),
+    };
     tokio::task::block_in_place(|| hub.test.context.withdrawals.withdraw(&order)).unwrap();
     hub.test.hub.pass(600);
     assert_eq!(hub.get("?consumer=a").await.text(), "");
@@ -389,7 +405,8 @@ async fn a_consumer_gets_an_indicator_when_it_becomes_valid() {
 
 #[test]
 fn the_progress_that_an_earlier_release_stored_is_read() {
-    let progress: consumers::Progress = serde_json::from_str(r#"{"previous":["start",2],"next":"ab"}"#).unwrap();
+    let progress: consumers::ConsumerProgress =
+        serde_json::from_str(r#"{"previous":["start",2],"next":"ab"}"#).unwrap();
     assert_eq!((progress.next.as_str(), progress.deferred.1.len()), ("ab", 0));
 }
 
@@ -417,7 +434,7 @@ fn no_obligation_drops_the_end_of_validity() {
         let mut event = scanner(1);
         event["extra.valid_until"] = end.into();
         IntelMqFormat
-            .normalise(event.to_string().into_bytes(), &Context { secret: &[7; 32], groups: &[] })
+            .normalise(event.to_string().into_bytes(), &IntakeContext { secret: &[7; 32], groups: &[] })
             .unwrap()
             .document
     };
@@ -431,8 +448,9 @@ fn no_obligation_drops_the_end_of_validity() {
         "created": start, "modified": start, "valid_from": start, "valid_until": END,
         "pattern_type": "stix", "pattern": "[domain-name:value = 'a.example']",
     }]});
-    let bundle =
-        StixFormat.normalise(bundle.to_string().into_bytes(), &Context { secret: &[7; 32], groups: &[] }).unwrap();
+    let bundle = StixFormat
+        .normalise(bundle.to_string().into_bytes(), &IntakeContext { secret: &[7; 32], groups: &[] })
+        .unwrap();
     let none: [Obligation; 0] = [];
     assert_eq!(dropping(&IntelMqFormat, &batch(END)), none);
     assert_eq!(dropping(&MispFormat, event.to_string().as_bytes()), none);

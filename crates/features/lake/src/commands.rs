@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use cresset_api::client::Client;
+use cresset_api::client::ControlClient;
 use cresset_api::output::target;
-use cresset_api::{Outcome, Output, Table, files};
+use cresset_api::{CommandResult, Output, Table, files};
 use cresset_hub::text::clean;
 
-use crate::config::Content;
+use crate::config::LakeContent;
 use crate::control::LakeList;
-use crate::export::Summary;
+use crate::export::LakeSummary;
 use crate::job::LakeStatus;
 use crate::service::ExportRequest;
 
@@ -37,12 +37,12 @@ pub enum LakeCommand {
 }
 
 /// Runs `cresset lake`.
-pub fn run(client: &Client, command: &LakeCommand, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, command: &LakeCommand, output: Output) -> CommandResult {
     match command {
         LakeCommand::Export { directory, account, training } => {
             let directory = files::absolute(directory)?;
             let request = ExportRequest { directory, account: account.clone(), training: *training };
-            let summary: Summary = client.post("/v1/lake/export", &request)?;
+            let summary: LakeSummary = client.post("/v1/lake/export", &request)?;
             output.finish(&summary, |summary| exported(&request, summary))
         }
         LakeCommand::Status => {
@@ -55,7 +55,7 @@ pub fn run(client: &Client, command: &LakeCommand, output: Output) -> Outcome {
     }
 }
 
-fn exported(request: &ExportRequest, summary: &Summary) -> String {
+fn exported(request: &ExportRequest, summary: &LakeSummary) -> String {
     let mut table = Table::headed(2, &["table", "rows"]);
     summary.rows.iter().for_each(|(name, rows)| table.row([name, &rows.to_string()]));
     format!(
@@ -69,9 +69,9 @@ fn exported(request: &ExportRequest, summary: &Summary) -> String {
 fn status(lake: &LakeStatus) -> String {
     let account = clean(lake.account.as_deref().unwrap_or_default());
     let content = match lake.content {
-        Content::Tables => format!("tables of the account {account}"),
-        Content::Training => format!("training tables of the account {account}"),
-        Content::Log => "this hub's log".to_owned(),
+        LakeContent::Tables => format!("tables of the account {account}"),
+        LakeContent::Training => format!("training tables of the account {account}"),
+        LakeContent::Log => "this hub's log".to_owned(),
     };
     let mut table = Table::new(2);
     table.row(["holds", &content]);

@@ -8,7 +8,7 @@ use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::LakeError;
-use crate::target::{Bucket, Directory, Target};
+use crate::target::{Bucket, Directory, LakeTarget};
 
 /// Self-hosted servers accept this region unless they are configured otherwise.
 const REGION: &str = "us-east-1";
@@ -22,7 +22,7 @@ outbound_section! {
         pub name: String,
         /// The kind of data to export.
         #[serde(default)]
-        pub content: Content,
+        pub content: LakeContent,
         /// Name or id of the account whose visible data is exported.
         pub account: Option<String>,
         /// A directory, in place of `url`.
@@ -47,7 +47,7 @@ outbound_section! {
 /// The kind of data in a lake.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Content {
+pub enum LakeContent {
     /// All data that the account may export.
     #[default]
     Tables,
@@ -97,8 +97,8 @@ impl LakeConfig {
         let problems = [
             (self.name.is_empty() || !is_plain(&self.name), "`name` must consist of letters, digits, `.`, `_` and `-`"),
             (others.iter().any(|other| other.name == self.name), "another [[lake]] has this name"),
-            (self.content != Content::Log && self.account.is_none(), "`account` is missing"),
-            (self.content == Content::Log && self.account.is_some(), "the log is public and takes no `account`"),
+            (self.content != LakeContent::Log && self.account.is_none(), "`account` is missing"),
+            (self.content == LakeContent::Log && self.account.is_some(), "the log is public and takes no `account`"),
             (self.directory.is_none() && self.url.is_none(), "`directory` or `url` is missing"),
             (self.directory.is_some() && has_s3_keys, "`directory` cannot be combined with the settings of S3"),
             (
@@ -119,7 +119,7 @@ impl LakeConfig {
     }
 
     /// Opens the target. Rereads the secret, so that it can be rotated without a restart. Cancelling `stop` aborts requests.
-    pub(crate) fn open(&self, stop: &CancellationToken) -> Result<Box<dyn Target>, LakeError> {
+    pub(crate) fn open(&self, stop: &CancellationToken) -> Result<Box<dyn LakeTarget>, LakeError> {
         match (&self.directory, &self.url, &self.access_key, &self.key_file) {
             (Some(directory), ..) => Ok(Box::new(Directory(directory.clone()))),
             (None, Some(url), Some(access_key), Some(key_file)) => {

@@ -6,27 +6,27 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_api::http::{Answer, REQUEST_BYTES_MAX, blocking, read_json};
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, blocking, read_json};
 use serde::{Deserialize, Serialize};
 
-use crate::export::Summary;
+use crate::export::LakeSummary;
 use crate::job::LakeStatus;
-use crate::service::{ExportRequest, Lakes};
+use crate::service::{ExportRequest, LakeService};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct LakeList {
     pub(crate) lakes: Vec<LakeStatus>,
 }
 
-pub(crate) fn routes(lakes: Arc<Lakes>) -> Router {
+pub(crate) fn routes(lakes: Arc<LakeService>) -> Router {
     Router::new().route("/v1/lake", get(list)).route("/v1/lake/export", post(export)).with_state(lakes)
 }
 
-async fn list(State(lakes): State<Arc<Lakes>>) -> Json<LakeList> {
+async fn list(State(lakes): State<Arc<LakeService>>) -> Json<LakeList> {
     Json(LakeList { lakes: lakes.status() })
 }
 
-async fn export(State(lakes): State<Arc<Lakes>>, body: Body) -> Answer<Summary> {
+async fn export(State(lakes): State<Arc<LakeService>>, body: Body) -> ApiResult<LakeSummary> {
     let request: ExportRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(blocking(move || lakes.export(&request)).await?))
 }

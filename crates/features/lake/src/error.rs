@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use cresset_gateway::connector::{Failure, PinError};
+use cresset_gateway::connector::{AccountPinError, ConnectorFailure};
 use cresset_gateway::outbound::{OutboundError, SecretError};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
@@ -36,7 +36,7 @@ pub(crate) enum LakeError {
     },
     Foreign(&'static str),
     #[error(transparent)]
-    Account(#[from] PinError),
+    Account(#[from] AccountPinError),
     Store(#[from] StoreError),
     #[error("cannot encode a table: {0}")]
     Parquet(#[from] ParquetError),
@@ -83,9 +83,9 @@ impl LakeError {
         move |cause| Self::File { path: path.to_owned(), cause }
     }
 
-    pub(crate) fn failure(&self) -> Failure {
+    pub(crate) fn failure(&self) -> ConnectorFailure {
         let retry_after = if let Self::S3 { retry_after, .. } = self { *retry_after } else { None };
-        Failure::new(self).with_retry_after(retry_after)
+        ConnectorFailure::new(self).with_retry_after(retry_after)
     }
 }
 
@@ -94,7 +94,7 @@ impl From<LakeError> for ServiceError {
         let kind = match &error {
             LakeError::Store(error) => return error.into(),
             LakeError::File { cause, .. } if cause.kind() == io::ErrorKind::StorageFull => ErrorKind::DiskFull,
-            LakeError::Account(PinError::Unknown(_)) => ErrorKind::NotFound,
+            LakeError::Account(AccountPinError::Unknown(_)) => ErrorKind::NotFound,
             LakeError::Outdated | LakeError::Interrupted => ErrorKind::Busy,
             LakeError::Parquet(_) => ErrorKind::Internal,
             _ => ErrorKind::Invalid,

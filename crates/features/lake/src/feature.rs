@@ -8,10 +8,10 @@ use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
 use crate::control;
-use crate::job::{Job, Updates};
-use crate::service::Lakes;
+use crate::job::{LakeConnector, LakeJob};
+use crate::service::LakeService;
 
-impl HubFeature for Lakes {
+impl HubFeature for LakeService {
     fn targets(&self) -> Vec<TargetStatus> {
         self.status().into_iter().map(|status| status.target).collect()
     }
@@ -21,7 +21,7 @@ impl HubFeature for Lakes {
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        let updates = |job: &Arc<Job>| (job.handle.clone(), Updates { job: job.clone(), stop: stop.clone() });
+        let updates = |job: &Arc<LakeJob>| (job.handle.clone(), LakeConnector { job: job.clone(), stop: stop.clone() });
         let jobs = connector::run(self.jobs.iter().map(updates).collect(), stop.clone());
         Box::pin(async move {
             let end_exports = async {

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_gateway::connector::{Connector, Failure, Handle, Progress, Schedule, Trigger};
-use cresset_gateway::storage::KeyValues;
-use cresset_gateway::{Direction, GatewayContext, TargetStatus};
+use cresset_gateway::connector::{
+    Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
+};
+use cresset_gateway::storage::KeyValueStore;
+use cresset_gateway::{ConnectorDirection, GatewayContext, TargetStatus};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::log::LocalLog;
 use cresset_provenance::StoreError;
@@ -15,9 +17,9 @@ use serde::{Deserialize, Serialize};
 use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{Content, LakeConfig};
+use crate::config::{LakeConfig, LakeContent};
 use crate::error::LakeError;
-use crate::export::{Exporter, Memory, Origin, Summary};
+use crate::export::{ExportCache, ExportTrigger, Exporter, LakeSummary};
 use crate::static_log;
 
 const COUNT_PAGE: usize = 1_024;
@@ -30,66 +32,66 @@ pub struct LakeStatus {
     /// Name, backlog, last success and error. The backlog counts object changes, or leaves for a log export.
     pub target: TargetStatus,
     /// The kind of data exported.
-    pub content: Content,
+    pub content: LakeContent,
     /// The account whose visible data is exported.
     pub account: Option<String>,
     /// The lake's directory or URL.
     pub location: String,
     /// The last successful update since the hub started.
-    pub summary: Option<Summary>,
+    pub summary: Option<LakeSummary>,
 }
 
-pub(crate) struct Job {
+pub(crate) struct LakeJob {
     pub(crate) config: LakeConfig,
     /// The lakes that precede this one in the configuration.
     others: Vec<LakeConfig>,
     context: GatewayContext,
     log: Arc<LocalLog>,
     /// The position of the last successful update, used to compute the backlog while the target is unreachable.
-    positions: KeyValues,
-    pub(crate) handle: Handle,
-    summary: Mutex<Option<Summary>>,
-    cache: Mutex<Cache>,
+    positions: KeyValueStore,
+    pub(crate) handle: ConnectorHandle,
+    summary: Mutex<Option<LakeSummary>>,
+    cache: Mutex<JobCache>,
 }
 
-pub(crate) struct Updates {
-    pub(crate) job: Arc<Job>,
+pub(crate) struct LakeConnector {
+    pub(crate) job: Arc<LakeJob>,
     pub(crate) stop: CancellationToken,
 }
 
-impl Connector for Updates {
-    async fn step(&mut self, _: Trigger) -> Result<Progress, Failure> {
+impl Connector for LakeConnector {
+    async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         match block_in_place(|| self.job.update(&self.stop)) {
-            Ok(()) => Ok(Progress::Idle),
-            Err(LakeError::Outdated) => Ok(Progress::Postponed(RESTART_PAUSE)),
-            Err(_) if self.stop.is_cancelled() => Ok(Progress::Postponed(RESTART_PAUSE)),
+            Ok(()) => Ok(StepProgress::Idle),
+            Err(LakeError::Outdated) => Ok(StepProgress::Postponed(RESTART_PAUSE)),
+            Err(_) if self.stop.is_cancelled() => Ok(StepProgress::Postponed(RESTART_PAUSE)),
             Err(error) => Err(error.failure()),
         }
     }
 }
 
 #[derive(Default)]
-struct Cache {
-    memory: Memory,
+struct JobCache {
+    memory: ExportCache,
     /// The feed position up to which the backlog was counted, and the count.
     counted: Option<(Cursor, u64)>,
 }
 
-impl Job {
+impl LakeJob {
     pub(crate) fn new(
         context: &GatewayContext,
         log: &Arc<LocalLog>,
         config: &LakeConfig,
         others: &[LakeConfig],
     ) -> Self {
-        let schedule = Schedule::every(config.every.max(1));
+        let schedule = ConnectorSchedule::every(config.every.max(1));
         Self {
             config: config.clone(),
             others: others.to_vec(),
             context: context.clone(),
             log: log.clone(),
             positions: context.storage.key_values(Dataset::LakePositions),
-            handle: Handle::new(&context.hub, "lake", &config.name, Direction::Push, schedule),
+            handle: ConnectorHandle::new(&context.hub, "lake", &config.name, ConnectorDirection::Push, schedule),
             summary: Mutex::default(),
             cache: Mutex::default(),
         }
@@ -108,15 +110,15 @@ impl Job {
     /// Runs one update. Blocking.
     pub(crate) fn update(&self, stop: &CancellationToken) -> Result<(), LakeError> {
         let summary = match self.config.content {
-            Content::Log => self.update_log(stop)?,
-            Content::Tables | Content::Training => self.update_tables(stop)?,
+            LakeContent::Log => self.update_log(stop)?,
+            LakeContent::Tables | LakeContent::Training => self.update_tables(stop)?,
         };
         *self.summary.lock() = Some(summary);
         self.handle.set_backlog(0);
         Ok(())
     }
 
-    fn update_log(&self, stop: &CancellationToken) -> Result<Summary, LakeError> {
+    fn update_log(&self, stop: &CancellationToken) -> Result<LakeSummary, LakeError> {
         let signed = self.log.logs().head(&self.log.id)?.map_or(0, |head| head.head.size.0);
         self.handle.set_backlog(signed.saturating_sub(self.position()?.parse().unwrap_or(0)));
         self.config.check(&self.others)?;
@@ -125,7 +127,7 @@ impl Job {
         Ok(summary)
     }
 
-    fn update_tables(&self, stop: &CancellationToken) -> Result<Summary, LakeError> {
+    fn update_tables(&self, stop: &CancellationToken) -> Result<LakeSummary, LakeError> {
         let mut cache = self.cache.lock();
         let access = &self.context.access;
         let head = self.count_backlog(&mut cache, stop)?;
@@ -136,7 +138,7 @@ impl Job {
             target: &*self.config.open(stop)?,
             account: self.config.account.as_deref().unwrap_or_default(),
             content: self.config.content,
-            origin: Origin::Configuration(&self.config.name),
+            origin: ExportTrigger::Configuration(&self.config.name),
             stop,
         };
         let summary = exporter.update(&mut cache.memory, head)?;
@@ -146,7 +148,7 @@ impl Job {
     }
 
     /// Incrementally counts the changes since the last successful update. Returns the feed position after them.
-    fn count_backlog(&self, cache: &mut Cache, stop: &CancellationToken) -> Result<Cursor, LakeError> {
+    fn count_backlog(&self, cache: &mut JobCache, stop: &CancellationToken) -> Result<Cursor, LakeError> {
         let access = &self.context.access;
         let (mut after, mut count) = match cache.counted {
             Some(counted) => counted,

@@ -22,7 +22,7 @@ mod target;
 #[cfg(test)]
 mod tests;
 
-pub use config::{ConfigError, Content, LakeConfig, check_config};
-pub use export::Summary;
+pub use config::{ConfigError, LakeConfig, LakeContent, check_config};
+pub use export::LakeSummary;
 pub use job::LakeStatus;
-pub use service::{ExportRequest, Lakes};
+pub use service::{ExportRequest, LakeService};

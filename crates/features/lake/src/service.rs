@@ -10,16 +10,16 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{Content, LakeConfig};
-use crate::export::{Exporter, Memory, Origin, Summary};
-use crate::job::{Job, LakeStatus};
+use crate::config::{LakeConfig, LakeContent};
+use crate::export::{ExportCache, ExportTrigger, Exporter, LakeSummary};
+use crate::job::{LakeJob, LakeStatus};
 use crate::target::Directory;
 
 /// Writes lakes. It has no HTTPS routes.
-pub struct Lakes {
+pub struct LakeService {
     context: GatewayContext,
     log: Arc<LocalLog>,
-    pub(crate) jobs: Vec<Arc<Job>>,
+    pub(crate) jobs: Vec<Arc<LakeJob>>,
     /// Allows only one `cresset lake export` at a time.
     exporting: Mutex<()>,
     pub(crate) stop: CancellationToken,
@@ -38,12 +38,13 @@ pub struct ExportRequest {
     pub training: bool,
 }
 
-impl Lakes {
+impl LakeService {
     /// Nothing is written until [`run`](cresset_gateway::HubFeature::run). An invalid section is reported as a failing target and
     /// never stops the hub.
     pub fn new(context: &GatewayContext, log: &Arc<LocalLog>, configs: &[LakeConfig]) -> Self {
-        let job =
-            |(position, config)| Arc::new(Job::new(context, log, config, configs.get(..position).unwrap_or_default()));
+        let job = |(position, config)| {
+            Arc::new(LakeJob::new(context, log, config, configs.get(..position).unwrap_or_default()))
+        };
         Self {
             context: context.clone(),
             log: log.clone(),
@@ -59,7 +60,7 @@ impl Lakes {
     }
 
     /// Writes an account's tables to a directory, or brings an earlier export there up to date. It blocks.
-    pub fn export(&self, request: &ExportRequest) -> Result<Summary, ServiceError> {
+    pub fn export(&self, request: &ExportRequest) -> Result<LakeSummary, ServiceError> {
         if !request.directory.is_absolute() {
             return Err(ServiceError::usage("the directory must be an absolute path"));
         }
@@ -75,10 +76,10 @@ impl Lakes {
             logs: self.log.logs(),
             target: &Directory(directory),
             account: &request.account,
-            content: if request.training { Content::Training } else { Content::Tables },
-            origin: Origin::Command,
+            content: if request.training { LakeContent::Training } else { LakeContent::Tables },
+            origin: ExportTrigger::Command,
             stop: &self.stop,
         };
-        Ok(exporter.update(&mut Memory::default(), self.context.access.feed_head()?)?)
+        Ok(exporter.update(&mut ExportCache::default(), self.context.access.feed_head()?)?)
     }
 }

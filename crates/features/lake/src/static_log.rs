@@ -13,21 +13,25 @@ use cresset_provenance::StoreError;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::LakeError;
-use crate::export::Summary;
-use crate::target::Target;
+use crate::export::LakeSummary;
+use crate::target::LakeTarget;
 
-/// The name under which a [`Summary`] counts the leaves.
+/// The name under which a [`LakeSummary`] counts the leaves.
 pub(crate) const LEAVES: &str = "leaves";
 
 /// Exports the log up to the latest signed checkpoint. Blocking.
-pub(crate) fn update(log: &LocalLog, target: &dyn Target, stop: &CancellationToken) -> Result<Summary, LakeError> {
+pub(crate) fn update(
+    log: &LocalLog,
+    target: &dyn LakeTarget,
+    stop: &CancellationToken,
+) -> Result<LakeSummary, LakeError> {
     let logs = log.logs();
     let folder = log.origin.as_str();
-    let Some(head) = logs.head(&log.id)? else { return Ok(Summary::default()) };
+    let Some(head) = logs.head(&log.id)? else { return Ok(LakeSummary::default()) };
     let size = head.head.size;
     let checkpoint = format!("{folder}/checkpoint");
     let earlier = target.get(&checkpoint)?.map(|note| earlier_size(log, &note, size)).transpose()?;
-    let mut summary = Summary { rows: [(LEAVES.to_owned(), size.0)].into(), files_written: 0 };
+    let mut summary = LakeSummary { rows: [(LEAVES.to_owned(), size.0)].into(), files_written: 0 };
     if earlier == Some(size) {
         return Ok(summary);
     }

@@ -4,27 +4,29 @@ use std::sync::Arc;
 
 use cresset_hub::access::ObjectHandle;
 use cresset_hub::error::{ErrorKind, ServiceError};
-use cresset_interop::matching::{Body, Cause, Element, LIFETIME_S, MatchMessage, answer_ids};
+use cresset_interop::matching::{
+    EncodedGroupElement, LIFETIME_S, MatchBody, MatchMessage, MatchRejectionReason, answer_ids,
+};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 
-use crate::records::{DAY_S, Decision, Received, Usage, written};
-use crate::send::Outgoing;
-use crate::service::{Matching, new_id};
+use crate::records::{DAY_S, QueryDecision, QuotaUsage, ReceivedQueryRecord, written};
+use crate::send::OutgoingMatchObject;
+use crate::service::{MatchingService, new_id};
 use crate::views::{ReceivedQuery, ReceivedState};
 
 /// Maximum refusals sent to one hub per day. Each costs a signature, so further queries are dropped.
 const REFUSALS_MAX: u64 = 256;
 
-enum Reply {
+enum ReplyAction {
     /// Answer with the offer's id and the evaluated elements.
-    Answer(ObjectUuid, Vec<Element>),
-    Refuse(Cause),
+    Answer(ObjectUuid, Vec<EncodedGroupElement>),
+    Refuse(MatchRejectionReason),
     AskPerson,
     /// The offer for the querying hub is still being built or revalidated.
     Wait,
 }
 
-impl Matching {
+impl MatchingService {
     /// Approves or refuses a query that awaits manual approval. `by` identifies the operator.
     pub async fn decide(
         self: &Arc<Self>,
@@ -41,13 +43,20 @@ impl Matching {
             {
                 let _answering = matching.answering.lock();
                 let waiting = matching.received(&handle)?.filter(|query| query.awaits_approval(matching.now()));
-                let decision =
-                    if approves { Decision::Approved } else { Decision::Refused(Cause::Declined.name().to_owned()) };
-                matching.records.put(&Received { decision, by: Some(by.clone()), ..waiting.ok_or_else(absent)? })?;
+                let decision = if approves {
+                    QueryDecision::Approved
+                } else {
+                    QueryDecision::Refused(MatchRejectionReason::Declined.name().to_owned())
+                };
+                matching.records.put(&ReceivedQueryRecord {
+                    decision,
+                    by: Some(by.clone()),
+                    ..waiting.ok_or_else(absent)?
+                })?;
             }
             tracing::info!(query = %id.hyphenated(), by, approves, "an operator decided on a match query");
             // On failure the decision stays stored, and the background task retries the reply.
-            if let Err(error) = matching.take_query(&handle) {
+            if let Err(error) = matching.process_query(&handle) {
                 tracing::warn!(query = %id.hyphenated(), %error, "cannot reply to a match query yet");
             }
             Ok(matching.received_query(&matching.received(&handle)?.ok_or_else(absent)?))
@@ -56,7 +65,7 @@ impl Matching {
     }
 
     /// Processes another hub's query. Returns `true` if it is finished, or `false` if it must be retried later.
-    pub(crate) fn take_query(&self, handle: &ObjectHandle) -> Result<bool, ServiceError> {
+    pub(crate) fn process_query(&self, handle: &ObjectHandle) -> Result<bool, ServiceError> {
         // The querying hub may have a newer roster than this hub.
         if !self.takes_part(&handle.origin) {
             return Ok(false);
@@ -66,53 +75,53 @@ impl Matching {
         let usage = self.usage(&handle.origin)?;
         match &known {
             Some(query) if query.is_closed || self.now() >= query.until => return Ok(true),
-            Some(query) if query.decision == Decision::Open && self.needs_approval() => return Ok(false),
+            Some(query) if query.decision == QueryDecision::Open && self.needs_approval() => return Ok(false),
             Some(query) if self.has_replied(query)? => return self.close(query.clone(), None),
             None if usage.refusals >= REFUSALS_MAX => return Ok(true),
             _ => self.check_ready()?,
         }
-        let Some(MatchMessage { id, at, body: Body::Query { elements }, .. }) = self.open(handle)? else {
+        let Some(MatchMessage { id, at, body: MatchBody::Query { elements }, .. }) = self.open(handle)? else {
             return Ok(true);
         };
-        let query = known.unwrap_or_else(|| Received {
+        let query = known.unwrap_or_else(|| ReceivedQueryRecord {
             id: id.hyphenated(),
             hub: handle.origin.to_string(),
             at: handle.stored.0,
             until: at.0.min(handle.stored.0).saturating_add(LIFETIME_S),
             size: elements.len(),
             reply: reply_id(&id).0,
-            decision: Decision::Open,
+            decision: QueryDecision::Open,
             by: None,
             is_closed: false,
             withheld: None,
         });
         let plan = |body| self.plan(ObjectUuid(query.reply), body, [handle.origin].into());
         match self.reply_to(&handle.origin, &query, &elements, &usage)? {
-            Reply::Wait => Ok(false),
-            Reply::AskPerson => self.records.put(&query).map(|()| false),
-            Reply::Answer(offer, elements) => {
-                let outgoing = plan(Body::Answer { query: id, offer, elements })?;
-                let cost = if query.decision == Decision::Charged { 0 } else { query.size as u64 };
-                let usage = Usage { elements: usage.elements + cost, ..usage };
-                self.send_reply(outgoing, Received { decision: Decision::Charged, ..query }, &usage)
+            ReplyAction::Wait => Ok(false),
+            ReplyAction::AskPerson => self.records.put(&query).map(|()| false),
+            ReplyAction::Answer(offer, elements) => {
+                let outgoing = plan(MatchBody::Answer { query: id, offer, elements })?;
+                let cost = if query.decision == QueryDecision::Charged { 0 } else { query.size as u64 };
+                let usage = QuotaUsage { elements: usage.elements + cost, ..usage };
+                self.send_reply(outgoing, ReceivedQueryRecord { decision: QueryDecision::Charged, ..query }, &usage)
             }
-            Reply::Refuse(cause) => {
-                let outgoing = plan(Body::Refusal { query: id, cause })?;
-                let is_counted = matches!(query.decision, Decision::Refused(_));
-                let usage = Usage { refusals: usage.refusals + u64::from(!is_counted), ..usage };
-                let decision = Decision::Refused(cause.name().to_owned());
-                self.send_reply(outgoing, Received { decision, ..query }, &usage)
+            ReplyAction::Refuse(cause) => {
+                let outgoing = plan(MatchBody::Refusal { query: id, cause })?;
+                let is_counted = matches!(query.decision, QueryDecision::Refused(_));
+                let usage = QuotaUsage { refusals: usage.refusals + u64::from(!is_counted), ..usage };
+                let decision = QueryDecision::Refused(cause.name().to_owned());
+                self.send_reply(outgoing, ReceivedQueryRecord { decision, ..query }, &usage)
             }
         }
     }
 
-    pub(crate) fn received_query(&self, query: &Received) -> ReceivedQuery {
+    pub(crate) fn received_query(&self, query: &ReceivedQueryRecord) -> ReceivedQuery {
         let (state, detail) = match &query.decision {
             _ if query.withheld.is_some() => (ReceivedState::Unanswered, query.withheld.clone()),
-            Decision::Refused(cause) if query.is_closed => (ReceivedState::Refused, Some(cause.clone())),
+            QueryDecision::Refused(cause) if query.is_closed => (ReceivedState::Refused, Some(cause.clone())),
             _ if query.is_closed => (ReceivedState::Answered, None),
             _ if self.now() >= query.until => (ReceivedState::Unanswered, Some("it has expired".to_owned())),
-            Decision::Open => (ReceivedState::Waiting, None),
+            QueryDecision::Open => (ReceivedState::Waiting, None),
             _ => (ReceivedState::Sending, None),
         };
         let id = query.id.clone();
@@ -124,43 +133,49 @@ impl Matching {
     fn reply_to(
         &self,
         asker: &HubId,
-        query: &Received,
-        elements: &[Element],
-        usage: &Usage,
-    ) -> Result<Reply, ServiceError> {
-        if let Decision::Refused(cause) = &query.decision {
-            return Ok(Reply::Refuse(Cause::from_name(cause)));
+        query: &ReceivedQueryRecord,
+        elements: &[EncodedGroupElement],
+        usage: &QuotaUsage,
+    ) -> Result<ReplyAction, ServiceError> {
+        if let QueryDecision::Refused(cause) = &query.decision {
+            return Ok(ReplyAction::Refuse(MatchRejectionReason::from_name(cause)));
         }
-        let Some(config) = &self.config else { return Ok(Reply::Refuse(Cause::NoOffer)) };
+        let Some(config) = &self.config else { return Ok(ReplyAction::Refuse(MatchRejectionReason::NoOffer)) };
         let Some((offered, key)) = self.current_offer()?.filter(|(it, _)| it.recipients.contains(&query.hub)) else {
             return match self.offer_recipients() {
-                Ok(recipients) if recipients.contains(asker) => Ok(Reply::Wait),
+                Ok(recipients) if recipients.contains(asker) => Ok(ReplyAction::Wait),
                 Err(error) if error.kind != ErrorKind::Invalid => Err(error),
-                _ => Ok(Reply::Refuse(Cause::NoOffer)),
+                _ => Ok(ReplyAction::Refuse(MatchRejectionReason::NoOffer)),
             };
         };
-        if !self.is_tended(&offered) {
-            return Ok(Reply::Wait);
+        if !self.is_recently_validated(&offered) {
+            return Ok(ReplyAction::Wait);
         }
-        let needs_person = query.decision == Decision::Open && self.needs_approval();
+        let needs_person = query.decision == QueryDecision::Open && self.needs_approval();
         // Count pending queries too, so that operators are never asked to approve more than the quota allows.
         let wanted = query.size as u64 + if needs_person { self.waiting_elements(&query.hub)? } else { 0 };
         let quota = self.hub.membership().roster.hub(asker).map_or(0, |hub| config.quota_of(hub));
-        if query.decision != Decision::Charged && usage.elements + wanted > quota {
-            return Ok(Reply::Refuse(Cause::Quota));
+        if query.decision != QueryDecision::Charged && usage.elements + wanted > quota {
+            return Ok(ReplyAction::Refuse(MatchRejectionReason::Quota));
         }
-        let evaluated: Option<Vec<Element>> = elements.iter().map(|element| key.blind_evaluate(element)).collect();
+        let evaluated: Option<Vec<EncodedGroupElement>> =
+            elements.iter().map(|element| key.blind_evaluate(element)).collect();
         let offer = ObjectUuid::parse_hyphenated(&offered.id).map_err(ServiceError::internal)?;
         Ok(match evaluated {
-            None => Reply::Refuse(Cause::Invalid),
-            Some(_) if needs_person => Reply::AskPerson,
-            Some(evaluated) => Reply::Answer(offer, evaluated),
+            None => ReplyAction::Refuse(MatchRejectionReason::Invalid),
+            Some(_) if needs_person => ReplyAction::AskPerson,
+            Some(evaluated) => ReplyAction::Answer(offer, evaluated),
         })
     }
 
     /// Stores the quota charge and the decision atomically before replying, so that a query is charged exactly once despite
     /// crashes.
-    fn send_reply(&self, outgoing: Outgoing, query: Received, usage: &Usage) -> Result<bool, ServiceError> {
+    fn send_reply(
+        &self,
+        outgoing: OutgoingMatchObject,
+        query: ReceivedQueryRecord,
+        usage: &QuotaUsage,
+    ) -> Result<bool, ServiceError> {
         if let Err(error) = outgoing.recipients() {
             return self.close(query, Some(error.message));
         }
@@ -169,27 +184,27 @@ impl Matching {
         self.close(query, None)
     }
 
-    fn close(&self, query: Received, withheld: Option<String>) -> Result<bool, ServiceError> {
-        self.records.put(&Received { is_closed: true, withheld, ..query }).map(|()| true)
+    fn close(&self, query: ReceivedQueryRecord, withheld: Option<String>) -> Result<bool, ServiceError> {
+        self.records.put(&ReceivedQueryRecord { is_closed: true, withheld, ..query }).map(|()| true)
     }
 
-    fn has_replied(&self, query: &Received) -> Result<bool, ServiceError> {
+    fn has_replied(&self, query: &ReceivedQueryRecord) -> Result<bool, ServiceError> {
         Ok(!self.publisher.known_versions(&ObjectUuid(query.reply))?.is_empty())
     }
 
-    fn received(&self, handle: &ObjectHandle) -> Result<Option<Received>, ServiceError> {
+    fn received(&self, handle: &ObjectHandle) -> Result<Option<ReceivedQueryRecord>, ServiceError> {
         self.records.get(&format!("{}/{}", handle.origin, handle.object.uuid.hyphenated()))
     }
 
-    fn usage(&self, hub: &HubId) -> Result<Usage, ServiceError> {
+    fn usage(&self, hub: &HubId) -> Result<QuotaUsage, ServiceError> {
         let hub = hub.to_string();
         let day = self.now() / DAY_S;
         let stored = self.records.get(&format!("{hub}/{day}"))?;
-        Ok(stored.unwrap_or(Usage { day, hub, elements: 0, refusals: 0 }))
+        Ok(stored.unwrap_or(QuotaUsage { day, hub, elements: 0, refusals: 0 }))
     }
 
     fn waiting_elements(&self, hub: &str) -> Result<u64, ServiceError> {
-        let queries: Vec<Received> = self.records.all(&format!("{hub}/"))?;
+        let queries: Vec<ReceivedQueryRecord> = self.records.all(&format!("{hub}/"))?;
         Ok(queries.iter().filter(|query| query.awaits_approval(self.now())).map(|query| query.size as u64).sum())
     }
 }

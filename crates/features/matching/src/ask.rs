@@ -5,27 +5,27 @@ use std::sync::Arc;
 
 use cresset_hub::access::ObjectHandle;
 use cresset_hub::error::ServiceError;
-use cresset_interop::matching::{Body, Element, LIFETIME_S, MatchMessage, QUERY_SIZES};
+use cresset_interop::matching::{EncodedGroupElement, LIFETIME_S, MatchBody, MatchMessage, QUERY_SIZES};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use zeroize::Zeroizing;
 
 use crate::oprf::{self, Blind};
-use crate::records::{Asked, KEPT_S, Outcome, Question, decode, removed};
+use crate::records::{HolderOutcome, KEPT_S, QueryPlaintext, SentQuery, decode, removed};
 use crate::secrets::new_seed;
-use crate::service::{Matching, new_id};
+use crate::service::{MatchingService, new_id};
 use crate::values::{VALUES_MAX, answered_tag, blinded, read_values};
-use crate::views::AskForm;
+use crate::views::MatchQueryForm;
 
 const REASON_CHARS_MAX: usize = 500;
 
-impl Matching {
+impl MatchingService {
     /// Sends one query to all selected hubs and returns its UUID. `by` identifies the requester.
-    pub async fn ask(self: &Arc<Self>, by: String, form: AskForm) -> Result<ObjectUuid, ServiceError> {
+    pub async fn ask(self: &Arc<Self>, by: String, form: MatchQueryForm) -> Result<ObjectUuid, ServiceError> {
         self.blocking(move |matching| matching.send_query(by, &form)).await
     }
 
-    fn send_query(&self, by: String, form: &AskForm) -> Result<ObjectUuid, ServiceError> {
-        let question = Question { reason: form.reason.trim().to_owned(), values: read_values(&form.values)? };
+    fn send_query(&self, by: String, form: &MatchQueryForm) -> Result<ObjectUuid, ServiceError> {
+        let question = QueryPlaintext { reason: form.reason.trim().to_owned(), values: read_values(&form.values)? };
         if question.values.is_empty() {
             return Err(ServiceError::usage("the query contains no values").hint("give one value on each line"));
         }
@@ -40,12 +40,12 @@ impl Matching {
         // Pad with the empty key: with a fresh blind, any input gives a random element.
         let key = |position: usize| question.values.get(position).map_or("", |value| value.key.as_str());
         let elements = (0..size).map(|position| blinded(&Blind::of_seed(&seed, position), key(position))).collect();
-        let outgoing = self.plan(id, Body::Query { elements }, to.clone())?;
+        let outgoing = self.plan(id, MatchBody::Query { elements }, to.clone())?;
         outgoing.recipients()?;
-        let outcome = |hub: &HubId| outgoing.withheld_from(hub).map_or(Outcome::Waiting, Outcome::NotAsked);
+        let outcome = |hub: &HubId| outgoing.withheld_from(hub).map_or(HolderOutcome::Waiting, HolderOutcome::NotAsked);
         let at = self.now();
         let text = Zeroizing::new(serde_json::to_vec(&question).map_err(ServiceError::internal)?);
-        let asked = Asked {
+        let asked = SentQuery {
             id: id.hyphenated(),
             at,
             by,
@@ -76,31 +76,31 @@ impl Matching {
     }
 
     /// Destroys a query's values, blinds and results.
-    pub(crate) fn forget(&self, asked: &Asked) -> Result<(), ServiceError> {
+    pub(crate) fn forget(&self, asked: &SentQuery) -> Result<(), ServiceError> {
         self.secrets.destroy(&[asked.question, asked.blinds])?;
         self.records.apply(vec![removed(asked)])
     }
 
     /// Returns the query's values and reason, or `None` if they are destroyed or expired.
-    pub(crate) fn question(&self, asked: &Asked) -> Result<Option<Question>, ServiceError> {
+    pub(crate) fn question(&self, asked: &SentQuery) -> Result<Option<QueryPlaintext>, ServiceError> {
         let text = self.secrets.get(asked.question)?.filter(|_| self.now() < asked.at.saturating_add(KEPT_S));
         text.map(|text| decode(&text)).transpose()
     }
 
     /// Records an answer or refusal and returns whether the outcome is final. Only a hub's first reply counts.
-    pub(crate) fn take_reply(&self, handle: &ObjectHandle) -> Result<bool, ServiceError> {
+    pub(crate) fn process_reply(&self, handle: &ObjectHandle) -> Result<bool, ServiceError> {
         let Some(MatchMessage { body, .. }) = self.open(handle)? else { return Ok(true) };
-        let (Body::Answer { query, .. } | Body::Refusal { query, .. }) = &body else { return Ok(true) };
+        let (MatchBody::Answer { query, .. } | MatchBody::Refusal { query, .. }) = &body else { return Ok(true) };
         let _asking = self.asking.lock();
         let hub = handle.origin.to_string();
-        let Some(mut asked) = self.records.get::<Asked>(&query.hyphenated())? else { return Ok(true) };
+        let Some(mut asked) = self.records.get::<SentQuery>(&query.hyphenated())? else { return Ok(true) };
         let Some(position) = asked.holders.iter().position(|(id, outcome)| *id == hub && outcome.is_open()) else {
             return Ok(true);
         };
         let outcome = match &body {
-            Body::Answer { offer, elements, .. } => self.outcome(&asked, &handle.origin, offer, elements)?,
-            Body::Refusal { cause, .. } => Some(Outcome::Refused(cause.name().to_owned())),
-            Body::Offer { .. } | Body::Query { .. } => None,
+            MatchBody::Answer { offer, elements, .. } => self.outcome(&asked, &handle.origin, offer, elements)?,
+            MatchBody::Refusal { cause, .. } => Some(HolderOutcome::Refused(cause.name().to_owned())),
+            MatchBody::Offer { .. } | MatchBody::Query { .. } => None,
         };
         let (Some(outcome), Some((_, known))) = (outcome, asked.holders.get_mut(position)) else { return Ok(true) };
         let is_final = !outcome.is_open();
@@ -118,31 +118,31 @@ impl Matching {
     /// `None` if the answer comes too late.
     fn outcome(
         &self,
-        asked: &Asked,
+        asked: &SentQuery,
         holder: &HubId,
         offer: &ObjectUuid,
-        elements: &[Element],
-    ) -> Result<Option<Outcome>, ServiceError> {
+        elements: &[EncodedGroupElement],
+    ) -> Result<Option<HolderOutcome>, ServiceError> {
         let (Some(seed), Some(question)) = (self.secrets.seed(asked.blinds)?, self.question(asked)?) else {
             return Ok(None);
         };
         // Use only the offer that the answer refers to. With another offer's key, every value would appear absent.
         let Some(handle) = self.messages().current(offer)?.filter(|handle| handle.origin == *holder) else {
-            return Ok(Some(Outcome::OfferMissing));
+            return Ok(Some(HolderOutcome::OfferMissing));
         };
-        let Some(MatchMessage { at, body: Body::Offer { tags, .. }, .. }) = self.open(&handle)? else {
-            return Ok(Some(Outcome::OfferMissing));
+        let Some(MatchMessage { at, body: MatchBody::Offer { tags, .. }, .. }) = self.open(&handle)? else {
+            return Ok(Some(HolderOutcome::OfferMissing));
         };
         if elements.len() != asked.size || !elements.iter().skip(question.values.len()).all(oprf::is_valid) {
-            return Ok(Some(Outcome::Invalid));
+            return Ok(Some(HolderOutcome::Invalid));
         }
         let mut matches = Vec::new();
         for (position, (value, element)) in question.values.iter().zip(elements).enumerate() {
             let Some(tag) = answered_tag(&Blind::of_seed(&seed, position), &value.key, element) else {
-                return Ok(Some(Outcome::Invalid));
+                return Ok(Some(HolderOutcome::Invalid));
             };
             matches.extend(tags.binary_search(&tag).is_ok().then_some(position));
         }
-        Ok(Some(Outcome::Answered { offer_at: at.min(handle.stored).0, matches }))
+        Ok(Some(HolderOutcome::Answered { offer_at: at.min(handle.stored).0, matches }))
     }
 }

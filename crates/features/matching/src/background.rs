@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::Router;
-use cresset_gateway::connector::{self, Connector, Failure, Progress, Trigger};
+use cresset_gateway::connector::{self, Connector, ConnectorFailure, StepProgress, StepTrigger};
 use cresset_gateway::{HubFeature, NavEntry, TargetStatus};
 use cresset_hub::access::Query;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
-use cresset_hub::subject::{GatewayData, Item, Needle, Visit};
+use cresset_hub::subject::{GatewayData, SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher};
 use cresset_interop::matching::MATCH_MEDIA_TYPE;
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::ObjectUuid;
@@ -17,8 +17,8 @@ use futures::future::BoxFuture;
 use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
-use crate::records::{Asked, DAY_S, KEPT_S, Received, Usage, removed};
-use crate::service::{Matching, is_of_kind};
+use crate::records::{DAY_S, KEPT_S, QuotaUsage, ReceivedQueryRecord, SentQuery, removed};
+use crate::service::{MatchingService, is_of_kind};
 use crate::{control, pages};
 
 const FEED_PAGE: usize = 1_024;
@@ -34,28 +34,28 @@ pub(crate) struct Inbox {
 }
 
 /// The tasks run separately, so that building a large offer does not delay answers.
-enum Task {
-    Offer(Arc<Matching>),
-    Messages(Arc<Matching>, Inbox),
+enum MatchingTask {
+    Offer(Arc<MatchingService>),
+    Messages(Arc<MatchingService>, Inbox),
 }
 
-impl Connector for Task {
-    async fn step(&mut self, trigger: Trigger) -> Result<Progress, Failure> {
+impl Connector for MatchingTask {
+    async fn step(&mut self, trigger: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         match self {
-            Self::Offer(matching) => match block_in_place(|| matching.tend_offer(false)) {
+            Self::Offer(matching) => match block_in_place(|| matching.maintain_offer(false)) {
                 Ok(offered) => matching.offer_health.set_problem(offered.and_then(|it| matching.offer_problem(&it))),
                 Err(_) if matching.stop.is_cancelled() => {}
                 Err(error) => return Err(error.into()),
             },
             Self::Messages(matching, inbox) => {
-                block_in_place(|| matching.take_messages(inbox, trigger == Trigger::Schedule))?;
+                block_in_place(|| matching.process_messages(inbox, trigger == StepTrigger::Schedule))?;
             }
         }
-        Ok(Progress::Idle)
+        Ok(StepProgress::Idle)
     }
 }
 
-impl HubFeature for Matching {
+impl HubFeature for MatchingService {
     fn targets(&self) -> Vec<TargetStatus> {
         let offer = self.config.is_some().then(|| self.offer_health.status());
         offer.into_iter().chain(self.takes_part(&self.hub.id()).then(|| self.message_health.status())).collect()
@@ -76,8 +76,8 @@ impl HubFeature for Matching {
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let tasks = vec![
-                (self.offer_health.clone(), Task::Offer(self.clone())),
-                (self.message_health.clone(), Task::Messages(self.clone(), Inbox::default())),
+                (self.offer_health.clone(), MatchingTask::Offer(self.clone())),
+                (self.message_health.clone(), MatchingTask::Messages(self.clone(), Inbox::default())),
             ];
             let waking = async {
                 stop.run_until_cancelled(self.wake_on_changes()).await;
@@ -88,16 +88,21 @@ impl HubFeature for Matching {
     }
 }
 
-impl GatewayData for Matching {
+impl GatewayData for MatchingService {
     fn datasets(&self) -> &'static [Dataset] {
         &[Dataset::MatchingSecrets]
     }
 
-    fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
-        for asked in self.records.all::<Asked>("")? {
+    fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
+        for asked in self.records.all::<SentQuery>("")? {
             let Some(question) = self.question(&asked)? else { continue };
             let has_it = needle.is_in(&question.reason) || question.values.iter().any(|it| needle.is_in(&it.text));
-            let item = Item { kind: "match query".to_owned(), id: asked.id.clone(), object: None, keeps_rest: false };
+            let item = SubjectDataItem {
+                kind: "match query".to_owned(),
+                id: asked.id.clone(),
+                object: None,
+                keeps_rest: false,
+            };
             if has_it && visit(item)? {
                 let _asking = self.asking.lock();
                 self.forget(&asked)?;
@@ -107,7 +112,7 @@ impl GatewayData for Matching {
     }
 }
 
-impl Matching {
+impl MatchingService {
     async fn wake_on_changes(&self) {
         let mut commits = self.access.commits();
         let mut members = self.publisher.membership.changes();
@@ -125,7 +130,7 @@ impl Matching {
     }
 
     /// Processes new messages. Postponed messages are retried if `retries` is set or any new message has arrived.
-    pub(crate) fn take_messages(&self, inbox: &mut Inbox, retries: bool) -> Result<(), ServiceError> {
+    pub(crate) fn process_messages(&self, inbox: &mut Inbox, retries: bool) -> Result<(), ServiceError> {
         let now = self.now();
         if inbox.swept.is_none_or(|swept| now.abs_diff(swept) >= SWEEP_EVERY_S) {
             self.sweep(now)?;
@@ -175,9 +180,9 @@ impl Matching {
     /// Returns whether the message is fully processed.
     fn take_message(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
         match self.messages().current(id)?.filter(|handle| handle.origin != self.hub.id()) {
-            Some(handle) if is_of_kind(&handle, "query") => self.take_query(&handle),
+            Some(handle) if is_of_kind(&handle, "query") => self.process_query(&handle),
             // Offers are only opened when an answer refers to them.
-            Some(handle) if !is_of_kind(&handle, "offer") => self.take_reply(&handle),
+            Some(handle) if !is_of_kind(&handle, "offer") => self.process_reply(&handle),
             _ => Ok(true),
         }
     }
@@ -186,9 +191,9 @@ impl Matching {
         self.secrets.destroy_expired(now)?;
         let _asking = self.asking.lock();
         let is_old = |at: u64| at.saturating_add(KEPT_S) <= now;
-        let asked: Vec<Asked> = self.records.all("")?;
-        let received: Vec<Received> = self.records.all("")?;
-        let usage: Vec<Usage> = self.records.all("")?;
+        let asked: Vec<SentQuery> = self.records.all("")?;
+        let received: Vec<ReceivedQueryRecord> = self.records.all("")?;
+        let usage: Vec<QuotaUsage> = self.records.all("")?;
         let mut changes = Vec::from_iter(asked.iter().filter(|query| is_old(query.at)).map(removed));
         changes.extend(received.iter().filter(|query| is_old(query.at)).map(removed));
         changes.extend(usage.iter().filter(|usage| is_old(usage.day.saturating_mul(DAY_S))).map(removed));

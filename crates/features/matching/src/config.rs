@@ -15,7 +15,7 @@ pub struct MatchingConfig {
     /// The account whose visible matchable objects are offered. Defaults to the access of a system in the hub's own organisation.
     pub account: Option<String>,
     /// Whether answers need manual approval.
-    pub answer: Consent,
+    pub answer: ApprovalMode,
     /// The quota of query elements, including padding, per hub and UTC day.
     pub per_day: u64,
     /// Quota overrides, keyed by a hub's country, domain or id.
@@ -25,7 +25,7 @@ pub struct MatchingConfig {
 /// Whether answers need manual approval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Consent {
+pub enum ApprovalMode {
     /// Answer automatically within the quota.
     Auto,
     /// An operator approves each query, seeing only the querying hub and the query's size.
@@ -34,7 +34,7 @@ pub enum Consent {
 
 impl Default for MatchingConfig {
     fn default() -> Self {
-        Self { account: None, answer: Consent::Auto, per_day: PER_DAY, per_day_for: BTreeMap::new() }
+        Self { account: None, answer: ApprovalMode::Auto, per_day: PER_DAY, per_day_for: BTreeMap::new() }
     }
 }
 

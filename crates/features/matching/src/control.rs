@@ -6,15 +6,15 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_alerts::Author;
+use cresset_alerts::AlertAuthor;
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, Params, read_json};
+use cresset_api::http::{ApiResult, Params, read_json};
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
 
-use crate::service::Matching;
-use crate::views::{Overview, OwnOffer, QueryView, ReceivedQuery, Revealed};
+use crate::service::MatchingService;
+use crate::views::{MatchingOverview, OwnOffer, QueryView, ReceivedQuery, RevealedValue};
 
 /// `GET` returns the overview and `POST` sends a query. The subpaths are `offer` and query UUIDs.
 pub(crate) const ROUTE: &str = "/v1/matches";
@@ -22,7 +22,7 @@ pub(crate) const ROUTE: &str = "/v1/matches";
 /// The parameters of `POST /v1/matches` and `GET /v1/matches/{id}`.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct Wait {
+pub(crate) struct WaitParams {
     pub(crate) wait_s: u64,
 }
 
@@ -38,9 +38,9 @@ const FORM_BYTES_MAX: usize = 32 << 20;
 /// Default number of entries in each list.
 const LIMIT: usize = 20;
 
-type Service = State<Arc<Matching>>;
+type Service = State<Arc<MatchingService>>;
 
-pub(crate) fn routes(matching: Arc<Matching>) -> Router {
+pub(crate) fn routes(matching: Arc<MatchingService>) -> Router {
     Router::new()
         .route(ROUTE, get(list).post(ask))
         .route(&format!("{ROUTE}/offer"), post(refresh))
@@ -51,43 +51,52 @@ pub(crate) fn routes(matching: Arc<Matching>) -> Router {
         .with_state(matching)
 }
 
-async fn list(State(matching): Service, Params(query): Params<ListQuery>) -> Answer<Overview> {
+async fn list(State(matching): Service, Params(query): Params<ListQuery>) -> ApiResult<MatchingOverview> {
     let limit = query.limit.unwrap_or(LIMIT);
-    let overview = matching.blocking(move |it| it.overview(&it.reader(Author::operator().principal()), limit));
+    let overview = matching.blocking(move |it| it.overview(&it.reader(AlertAuthor::operator().principal()), limit));
     Ok(Json(overview.await?))
 }
 
-async fn ask(State(matching): Service, caller: Caller, Params(query): Params<Wait>, body: Body) -> Answer<QueryView> {
-    let Wait { wait_s } = query;
+async fn ask(
+    State(matching): Service,
+    caller: Caller,
+    Params(query): Params<WaitParams>,
+    body: Body,
+) -> ApiResult<QueryView> {
+    let WaitParams { wait_s } = query;
     let form = read_json(body, FORM_BYTES_MAX).await?;
     let id = matching.ask(name(caller), form).await?;
     Ok(Json(matching.show(id, wait_s).await?))
 }
 
-async fn show(State(matching): Service, Path(id): Path<String>, Params(query): Params<Wait>) -> Answer<QueryView> {
+async fn show(
+    State(matching): Service,
+    Path(id): Path<String>,
+    Params(query): Params<WaitParams>,
+) -> ApiResult<QueryView> {
     let id = uuid(&id)?;
-    let Wait { wait_s } = query;
+    let WaitParams { wait_s } = query;
     Ok(Json(matching.show(id, wait_s).await?))
 }
 
-async fn reveal(State(matching): Service, Path(id): Path<String>, body: Body) -> Answer<Revealed> {
+async fn reveal(State(matching): Service, Path(id): Path<String>, body: Body) -> ApiResult<RevealedValue> {
     let id = uuid(&id)?;
     let form = read_json(body, FORM_BYTES_MAX).await?;
-    Ok(Json(matching.reveal(&Author::operator(), id, form).await?))
+    Ok(Json(matching.reveal(&AlertAuthor::operator(), id, form).await?))
 }
 
-async fn approve(State(matching): Service, caller: Caller, Path(id): Path<String>) -> Answer<ReceivedQuery> {
+async fn approve(State(matching): Service, caller: Caller, Path(id): Path<String>) -> ApiResult<ReceivedQuery> {
     let id = uuid(&id)?;
     caller.person()?;
     Ok(Json(matching.decide(name(caller), id, true).await?))
 }
 
-async fn refuse(State(matching): Service, caller: Caller, Path(id): Path<String>) -> Answer<ReceivedQuery> {
+async fn refuse(State(matching): Service, caller: Caller, Path(id): Path<String>) -> ApiResult<ReceivedQuery> {
     let id = uuid(&id)?;
     Ok(Json(matching.decide(name(caller), id, false).await?))
 }
 
-async fn refresh(State(matching): Service) -> Answer<OwnOffer> {
+async fn refresh(State(matching): Service) -> ApiResult<OwnOffer> {
     Ok(Json(matching.refresh().await?))
 }
 

@@ -1,12 +1,12 @@
 //! Extracts query values from an input line. Users paste spreadsheet rows, which would never match if queried as one string.
 
-use cresset_interop::observable::{KeyRange, Observable, Sought, in_text, readings};
+use cresset_interop::observable::{KeyRange, Observable, SearchValue, in_text, readings};
 
 const SEPARATORS: [char; 3] = [',', ';', '\t'];
 
 /// Why a line cannot be queried as exact values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Inexact {
+pub(crate) enum InexactValue {
     Network,
     Wildcard,
 }
@@ -17,15 +17,15 @@ pub(crate) fn untyped(text: &str) -> Observable {
 }
 
 /// Returns every plausible reading of a line. Ambiguous input is queried both ways, since an extra value only costs quota.
-pub(crate) fn values_of(line: &str) -> Result<Vec<Observable>, Inexact> {
+pub(crate) fn values_of(line: &str) -> Result<Vec<Observable>, InexactValue> {
     let line = line.split_once(" # ").map_or(line, |(before, _)| before);
     let cells = cells(line);
     let mut indicators = Vec::new();
     let mut texts = Vec::new();
     for cell in &cells {
         match untyped(cell) {
-            Observable::Text(_) if is_address_range(cell) => return Err(Inexact::Network),
-            Observable::Text(_) if is_wildcard(cell, cells.len() == 1) => return Err(Inexact::Wildcard),
+            Observable::Text(_) if is_address_range(cell) => return Err(InexactValue::Network),
+            Observable::Text(_) if is_wildcard(cell, cells.len() == 1) => return Err(InexactValue::Wildcard),
             text @ Observable::Text(_) => {
                 indicators.extend(in_text(cell));
                 texts.push(text);
@@ -34,7 +34,7 @@ pub(crate) fn values_of(line: &str) -> Result<Vec<Observable>, Inexact> {
         }
     }
     if indicators.iter().any(|found| matches!(found, Observable::Network(_))) {
-        return Err(Inexact::Network);
+        return Err(InexactValue::Network);
     }
     // If one cell is an indicator, assume that the text cells are its type, date or comment.
     let is_row = cells.len() > 1 && !indicators.is_empty();
@@ -65,7 +65,8 @@ fn is_address_range(text: &str) -> bool {
 /// Stricter for rows with several cells, because a comment cell may contain an asterisk.
 fn is_wildcard(text: &str, is_alone: bool) -> bool {
     let is_pattern = is_alone || text.contains('.') && !text.contains(' ');
-    is_pattern && text.contains('*') || Sought::read(text).keys().iter().any(|it| matches!(it, KeyRange::Prefix(_)))
+    is_pattern && text.contains('*')
+        || SearchValue::read(text).keys().iter().any(|it| matches!(it, KeyRange::Prefix(_)))
 }
 
 #[cfg(test)]
@@ -103,8 +104,8 @@ mod tests {
     #[test]
     fn a_cell_that_is_not_exact_refuses_its_row() {
         for row in ["198.51.100.0/24,c2", "198.51.100.1 - 198.51.100.9", "scans from 198.51.100.0/24"] {
-            assert_eq!(values_of(row), Err(Inexact::Network), "{row}");
+            assert_eq!(values_of(row), Err(InexactValue::Network), "{row}");
         }
-        assert_eq!(values_of("domain;*.evil.example;203.0.113.7"), Err(Inexact::Wildcard));
+        assert_eq!(values_of("domain;*.evil.example;203.0.113.7"), Err(InexactValue::Wildcard));
     }
 }

@@ -1,6 +1,6 @@
 //! Private matching finds out which hubs have a value without revealing it (`protocol-spec/19-matching.md`).
 //!
-//! Offers, queries and answers are objects, so they are subject to policy and recorded in the log. As a holder, [`Matching`] keeps
+//! Offers, queries and answers are objects, so they are subject to policy and recorded in the log. As a holder, [`MatchingService`] keeps
 //! an offer up to date and answers queries within quotas. As an asker, it blinds values and computes the results. Queried values
 //! and reasons stay in this hub's encrypted storage, and never appear in errors or log lines.
 //!
@@ -32,11 +32,12 @@ mod tests;
 mod values;
 mod views;
 
-pub use config::{Consent, MatchingConfig};
+pub use config::{ApprovalMode, MatchingConfig};
 pub use reveal::holding;
-pub use service::{Matching, ROLE};
+pub use service::{MatchingService, ROLE};
 pub use values::{VALUES_MAX, ValueError, check_values};
 pub use views::{
-    AskForm, HolderState, HolderView, Holding, OfferTerms, Overview, OwnObject, OwnOffer, PeerOffer, QuerySummary,
-    QueryView, ReceivedQuery, ReceivedState, RevealForm, Revealed, RevealedHere, ValueView, Verdict,
+    HolderState, HolderView, IncomingReveal, LocalMatches, MatchQueryForm, MatchingOverview, OfferMetadata, OwnObject,
+    OwnOffer, PeerOffer, QuerySummary, QueryView, ReceivedQuery, ReceivedState, RevealForm, RevealedValue, ValueView,
+    Verdict,
 };

@@ -6,16 +6,16 @@ use std::sync::atomic::Ordering;
 
 use cresset_crypto::random_bytes;
 use cresset_hub::error::ServiceError;
-use cresset_interop::matching::{Body, LIFETIME_S, TAGS_MAX, TAGS_MIN};
+use cresset_interop::matching::{LIFETIME_S, MatchBody, TAGS_MAX, TAGS_MIN};
 use cresset_protocol::diagnostic::Problem;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 
 use crate::config::MatchingConfig;
 use crate::oprf::Key;
-use crate::records::{DAY_S, Offered, removed};
+use crate::records::{DAY_S, OfferRecord, removed};
 use crate::secrets::new_seed;
-use crate::service::{Candidates, Matching, new_id};
-use crate::sources::Tagged;
+use crate::service::{MatchableCandidates, MatchingService, new_id};
+use crate::sources::OfferTags;
 use crate::views::OwnOffer;
 
 /// How often the objects are compared with the offer.
@@ -25,7 +25,7 @@ const CHANGE_PAUSE_S: u64 = 1_800;
 /// How long queries are answered without revalidating the offer. The three intervals add up to less than an hour.
 const UNTENDED_S_MAX: u64 = 900;
 
-impl Matching {
+impl MatchingService {
     /// Replaces key and offer now.
     pub async fn refresh(self: &Arc<Self>) -> Result<OwnOffer, ServiceError> {
         self.blocking(|matching| {
@@ -33,7 +33,7 @@ impl Matching {
                 ServiceError::usage("this hub makes no offer")
                     .hint("add a [matching] section to the configuration, and restart the hub")
             };
-            let offered = matching.tend_offer(true)?.ok_or_else(offers_nothing)?;
+            let offered = matching.maintain_offer(true)?.ok_or_else(offers_nothing)?;
             matching.offer_health.wake();
             Ok(matching.own_offer(&offered))
         })
@@ -42,37 +42,37 @@ impl Matching {
 
     /// Rebuilds the offer if it is due or `is_wanted` is set, and returns the current offer. On failure the old key is still
     /// destroyed, because its offer may contain a value that must no longer match.
-    pub(crate) fn tend_offer(&self, is_wanted: bool) -> Result<Option<Offered>, ServiceError> {
+    pub(crate) fn maintain_offer(&self, is_wanted: bool) -> Result<Option<OfferRecord>, ServiceError> {
         let mut candidates = self.offering.lock();
         let offered = self.config.as_ref().map(|config| self.replace_if_due(config, &mut candidates, is_wanted));
         if matches!(offered, Some(Ok(_))) {
             self.tended.store(self.now(), Ordering::Relaxed);
-        } else if let Some(old) = self.records.get::<Offered>("")? {
+        } else if let Some(old) = self.records.get::<OfferRecord>("")? {
             self.secrets.destroy(&[old.key])?;
             self.records.apply(vec![removed(&old)])?;
         }
         offered.transpose()
     }
 
-    pub(crate) fn current_offer(&self) -> Result<Option<(Offered, Key)>, ServiceError> {
-        let is_live = |offered: &Offered| offered.is_sent && self.now() < offered.at.saturating_add(LIFETIME_S);
-        let Some(offered) = self.records.get::<Offered>("")?.filter(is_live) else { return Ok(None) };
+    pub(crate) fn current_offer(&self) -> Result<Option<(OfferRecord, Key)>, ServiceError> {
+        let is_live = |offered: &OfferRecord| offered.is_sent && self.now() < offered.at.saturating_add(LIFETIME_S);
+        let Some(offered) = self.records.get::<OfferRecord>("")?.filter(is_live) else { return Ok(None) };
         Ok(self.secrets.seed(offered.key)?.map(|seed| (offered, Key::of_seed(&seed))))
     }
 
     /// Whether the offer was built or revalidated recently. After downtime it may contain values that were withdrawn long ago.
-    pub(crate) fn is_tended(&self, offered: &Offered) -> bool {
+    pub(crate) fn is_recently_validated(&self, offered: &OfferRecord) -> bool {
         self.now().saturating_sub(self.tended.load(Ordering::Relaxed).max(offered.at)) <= UNTENDED_S_MAX
     }
 
     /// The hubs that would receive an offer now. Policy depends only on the marking, so planning an empty offer is enough.
     pub(crate) fn offer_recipients(&self) -> Result<BTreeSet<HubId>, ServiceError> {
-        let empty = Body::Offer { per_day: 0, needs_approval: false, tags: vec![0; TAGS_MIN] };
+        let empty = MatchBody::Offer { per_day: 0, needs_approval: false, tags: vec![0; TAGS_MIN] };
         self.plan(new_id(), empty, self.others()?)?.recipients()
     }
 
     /// Returns a problem that needs an operator's attention although the offer was sent.
-    pub(crate) fn offer_problem(&self, offered: &Offered) -> Option<Problem> {
+    pub(crate) fn offer_problem(&self, offered: &OfferRecord) -> Option<Problem> {
         if offered.is_cut {
             return Some(Problem::hinted(
                 format!("the offer holds only the newest {TAGS_MAX} matchable values"),
@@ -84,19 +84,19 @@ impl Matching {
         Some(Problem::hinted(format!("unknown hub `{unknown}` in `per_day_for`"), "`cresset peers` lists the hubs"))
     }
 
-    pub(crate) fn own_offer(&self, offered: &Offered) -> OwnOffer {
+    pub(crate) fn own_offer(&self, offered: &OfferRecord) -> OwnOffer {
         let mut recipients = Vec::from_iter(offered.recipients.iter().map(|hub| self.name_of(hub)));
         recipients.sort();
-        let Offered { at, values, held_back, is_cut, .. } = *offered;
+        let OfferRecord { at, values, held_back, is_cut, .. } = *offered;
         OwnOffer { id: offered.id.clone(), at, values, held_back, is_cut, recipients }
     }
 
     fn replace_if_due(
         &self,
         config: &MatchingConfig,
-        candidates: &mut Candidates,
+        candidates: &mut MatchableCandidates,
         is_wanted: bool,
-    ) -> Result<Offered, ServiceError> {
+    ) -> Result<OfferRecord, ServiceError> {
         let recipients = self.offer_recipients()?;
         if !is_wanted
             && let Some((offered, _)) = self.current_offer()?
@@ -113,8 +113,8 @@ impl Matching {
     fn is_outdated(
         &self,
         config: &MatchingConfig,
-        candidates: &mut Candidates,
-        offered: &Offered,
+        candidates: &mut MatchableCandidates,
+        offered: &OfferRecord,
     ) -> Result<bool, ServiceError> {
         let now = self.now();
         let age = self.now().abs_diff(offered.at);
@@ -138,15 +138,15 @@ impl Matching {
     fn replace(
         &self,
         config: &MatchingConfig,
-        candidates: &mut Candidates,
+        candidates: &mut MatchableCandidates,
         recipients: BTreeSet<HubId>,
-    ) -> Result<Offered, ServiceError> {
+    ) -> Result<OfferRecord, ServiceError> {
         let reader = self.offer_reader(config.account.as_deref())?;
         let sources = self.sources(&reader, candidates)?;
         let seed = new_seed()?;
         let newest = sources.first().map_or(0, |source| source.handle.stored.0);
         let basis = self.basis(&sources, newest);
-        let Tagged { tags, held_back, is_cut } =
+        let OfferTags { tags, held_back, is_cut } =
             self.tags((&reader, &sources), &Key::of_seed(&seed), &recipients, TAGS_MAX)?;
         let id = new_id();
         let values = tags.len();
@@ -154,14 +154,14 @@ impl Matching {
         let size = tags.len();
         let per_day = config.per_day;
         let needs_approval = self.needs_approval();
-        let outgoing = self.plan(id, Body::Offer { per_day, needs_approval, tags }, recipients)?;
+        let outgoing = self.plan(id, MatchBody::Offer { per_day, needs_approval, tags }, recipients)?;
         let at = self.now();
         let recipients = texts(&outgoing.recipients()?);
         // Destroy the old key first, so that a crash cannot orphan it.
-        let old = self.records.get::<Offered>("")?;
+        let old = self.records.get::<OfferRecord>("")?;
         self.secrets.destroy(old.map(|old| old.key).as_slice())?;
         let key = self.secrets.put(seed.as_slice(), at.saturating_add(LIFETIME_S))?;
-        let mut offered = Offered {
+        let mut offered = OfferRecord {
             id: id.hyphenated(),
             at,
             key,

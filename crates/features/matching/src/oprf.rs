@@ -1,6 +1,6 @@
 //! The oblivious pseudorandom function of RFC 9497: base mode, with the suite ristretto255-SHA512.
 
-use cresset_interop::matching::Element;
+use cresset_interop::matching::EncodedGroupElement;
 use curve25519_dalek::ristretto::{CompressedRistretto, RistrettoPoint};
 use curve25519_dalek::scalar::Scalar;
 use curve25519_dalek::traits::IsIdentity;
@@ -60,7 +60,7 @@ impl Key {
     }
 
     /// `BlindEvaluate`; `None` if the element is invalid.
-    pub fn blind_evaluate(&self, blinded: &Element) -> Option<Element> {
+    pub fn blind_evaluate(&self, blinded: &EncodedGroupElement) -> Option<EncodedGroupElement> {
         Some((decode(blinded)? * *self.0).compress().to_bytes())
     }
 }
@@ -78,23 +78,23 @@ impl Blind {
     }
 
     /// `Blind`.
-    pub fn blind(&self, input: Input<'_>) -> Element {
+    pub fn blind(&self, input: Input<'_>) -> EncodedGroupElement {
         (input.point() * *self.0).compress().to_bytes()
     }
 
     /// `Finalize`; `None` if the element is invalid.
-    pub fn finalize(&self, input: Input<'_>, evaluated: &Element) -> Option<Output> {
+    pub fn finalize(&self, input: Input<'_>, evaluated: &EncodedGroupElement) -> Option<Output> {
         Some(input.output(decode(evaluated)? * self.0.invert()))
     }
 }
 
 /// Whether this is the canonical encoding of an element other than the identity.
-pub fn is_valid(element: &Element) -> bool {
+pub fn is_valid(element: &EncodedGroupElement) -> bool {
     decode(element).is_some()
 }
 
 /// `DeserializeElement`.
-fn decode(element: &Element) -> Option<RistrettoPoint> {
+fn decode(element: &EncodedGroupElement) -> Option<RistrettoPoint> {
     CompressedRistretto(*element).decompress().filter(|point| !point.is_identity())
 }
 

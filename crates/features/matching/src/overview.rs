@@ -2,29 +2,29 @@
 
 use std::cmp::Reverse;
 
-use cresset_alerts::{Filter, LIMIT_MAX};
+use cresset_alerts::{AlertFilter, LIMIT_MAX};
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 
-use crate::records::{Asked, Received};
+use crate::records::{ReceivedQueryRecord, SentQuery};
 use crate::results::verdict_of_all;
 use crate::reveal::holding;
-use crate::service::Matching;
-use crate::views::{Overview, PeerOffer, QuerySummary, ReceivedQuery, RevealedHere};
+use crate::service::MatchingService;
+use crate::views::{IncomingReveal, MatchingOverview, PeerOffer, QuerySummary, ReceivedQuery};
 
-impl Matching {
+impl MatchingService {
     /// The state of private matching, with up to `limit` entries in each list. Objects are read with `reader`.
-    pub fn overview(&self, reader: &Reader<'_>, limit: usize) -> Result<Overview, ServiceError> {
+    pub fn overview(&self, reader: &Reader<'_>, limit: usize) -> Result<MatchingOverview, ServiceError> {
         let others = self.others().unwrap_or_default();
         let offers = self.offers_of(others.iter().copied().collect())?;
         let peer = |id: String| PeerOffer { hub: self.name_of(&id), offer: offers.get(&id).copied() };
         let mut hubs = Vec::from_iter(others.iter().map(|hub| peer(hub.to_string())));
         hubs.sort_by(|one, other| one.hub.cmp(&other.hub));
-        let mut received: Vec<Received> = self.records.all("")?;
+        let mut received: Vec<ReceivedQueryRecord> = self.records.all("")?;
         let now = self.now();
         received.sort_by_key(|query| Reverse((query.awaits_approval(now), query.at)));
-        Ok(Overview {
+        Ok(MatchingOverview {
             takes_part: self.takes_part(&self.hub.id()),
             offers: self.config.is_some(),
             offer: self.current_offer()?.map(|(offered, _)| self.own_offer(&offered)),
@@ -37,13 +37,13 @@ impl Matching {
 
     /// Returns the queries that await manual approval, each with its expiry time.
     pub fn waiting(&self) -> Result<Vec<(ReceivedQuery, u64)>, ServiceError> {
-        let received: Vec<Received> = if self.needs_approval() { self.records.all("")? } else { Vec::new() };
+        let received: Vec<ReceivedQueryRecord> = if self.needs_approval() { self.records.all("")? } else { Vec::new() };
         let waiting = received.iter().filter(|query| query.awaits_approval(self.now()));
         Ok(waiting.map(|query| (self.received_query(query), query.until)).collect())
     }
 
     fn queries(&self, limit: usize) -> Result<Vec<QuerySummary>, ServiceError> {
-        let mut all: Vec<Asked> = self.records.all("")?;
+        let mut all: Vec<SentQuery> = self.records.all("")?;
         all.sort_by_key(|asked| Reverse((asked.at, asked.question)));
         let mut summaries = Vec::new();
         for asked in all.into_iter().take(limit) {
@@ -55,9 +55,9 @@ impl Matching {
         Ok(summaries)
     }
 
-    fn revealed_here(&self, reader: &Reader<'_>, limit: usize) -> Result<Vec<RevealedHere>, ServiceError> {
+    fn revealed_here(&self, reader: &Reader<'_>, limit: usize) -> Result<Vec<IncomingReveal>, ServiceError> {
         let mut revealed = Vec::new();
-        for request in self.alerts.messages(reader, &Filter { open: true, since: None, limit: LIMIT_MAX })? {
+        for request in self.alerts.messages(reader, &AlertFilter { open: true, since: None, limit: LIMIT_MAX })? {
             if revealed.len() == limit {
                 break;
             }
@@ -66,7 +66,13 @@ impl Matching {
             };
             let Some(holding) = holding(&self.access, self.hub.id(), reader, &about)? else { continue };
             let text = request.message.map(|message| message.text).unwrap_or_default();
-            revealed.push(RevealedHere { request: request.id, from: request.from, at: request.stored, text, holding });
+            revealed.push(IncomingReveal {
+                request: request.id,
+                from: request.from,
+                at: request.stored,
+                text,
+                holding,
+            });
         }
         Ok(revealed)
     }

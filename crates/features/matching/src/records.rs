@@ -2,20 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use cresset_gateway::storage::{KeyValues, Storage};
+use cresset_gateway::storage::{GatewayStorage, KeyValueStore};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::values::Value;
+use crate::values::QueriedValue;
 
 pub(crate) const DAY_S: u64 = 86_400;
 /// How long results, and the list of other hubs' queries, are kept.
 pub(crate) const KEPT_S: u64 = 30 * DAY_S;
 
 /// A row's name and its new value. `None` deletes the row.
-pub(crate) type Change = (String, Option<Vec<u8>>);
+pub(crate) type RecordChange = (String, Option<Vec<u8>>);
 
 pub(crate) trait Record: Serialize + DeserializeOwned {
     /// The name prefix of all rows of this type.
@@ -27,7 +27,7 @@ pub(crate) trait Record: Serialize + DeserializeOwned {
 
 /// This hub's current offer, stored under the empty name.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Offered {
+pub(crate) struct OfferRecord {
     pub(crate) id: String,
     pub(crate) at: u64,
     pub(crate) key: u64,
@@ -46,27 +46,27 @@ pub(crate) struct Offered {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Asked {
+pub(crate) struct SentQuery {
     pub(crate) id: String,
     pub(crate) at: u64,
     pub(crate) by: String,
     pub(crate) size: usize,
-    /// The number of the secret that contains the [`Question`].
+    /// The number of the secret that contains the [`QueryPlaintext`].
     pub(crate) question: u64,
     pub(crate) blinds: u64,
-    pub(crate) holders: Vec<(String, Outcome)>,
-    pub(crate) reveals: Vec<Reveal>,
+    pub(crate) holders: Vec<(String, HolderOutcome)>,
+    pub(crate) reveals: Vec<RevealRecord>,
 }
 
 /// The part of a query that never leaves the querying hub.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Question {
+pub(crate) struct QueryPlaintext {
     pub(crate) reason: String,
-    pub(crate) values: Vec<Value>,
+    pub(crate) values: Vec<QueriedValue>,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Outcome {
+pub(crate) enum HolderOutcome {
     /// Local policy withheld the query from the hub, for this reason.
     NotAsked(String),
     Waiting,
@@ -84,7 +84,7 @@ pub(crate) enum Outcome {
 
 /// A value that was revealed to one hub. `value` is its position in the query.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Reveal {
+pub(crate) struct RevealRecord {
     pub(crate) value: usize,
     pub(crate) hub: String,
     pub(crate) object: String,
@@ -92,7 +92,7 @@ pub(crate) struct Reveal {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Received {
+pub(crate) struct ReceivedQueryRecord {
     pub(crate) id: String,
     pub(crate) hub: String,
     pub(crate) at: u64,
@@ -101,7 +101,7 @@ pub(crate) struct Received {
     pub(crate) size: usize,
     /// The reply's UUID. It is chosen in advance, so that after a crash the store shows whether the reply was sent.
     pub(crate) reply: [u8; 16],
-    pub(crate) decision: Decision,
+    pub(crate) decision: QueryDecision,
     pub(crate) by: Option<String>,
     pub(crate) is_closed: bool,
     /// The reason why policy withheld the reply.
@@ -109,10 +109,10 @@ pub(crate) struct Received {
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Decision {
+pub(crate) enum QueryDecision {
     Open,
     Approved,
-    /// The query is counted in a [`Usage`] and may be answered.
+    /// The query is counted in a [`QuotaUsage`] and may be answered.
     Charged,
     /// Contains the name of the cause.
     Refused(String),
@@ -120,7 +120,7 @@ pub(crate) enum Decision {
 
 /// One hub's quota usage on one day.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Usage {
+pub(crate) struct QuotaUsage {
     /// Days since 1970.
     pub(crate) day: u64,
     pub(crate) hub: String,
@@ -128,20 +128,20 @@ pub(crate) struct Usage {
     pub(crate) refusals: u64,
 }
 
-impl Outcome {
+impl HolderOutcome {
     /// Whether a later message can still change the outcome.
     pub(crate) const fn is_open(&self) -> bool {
         matches!(self, Self::Waiting | Self::OfferMissing)
     }
 }
 
-impl Received {
+impl ReceivedQueryRecord {
     pub(crate) fn awaits_approval(&self, now: u64) -> bool {
-        self.decision == Decision::Open && !self.is_closed && now < self.until
+        self.decision == QueryDecision::Open && !self.is_closed && now < self.until
     }
 }
 
-impl Record for Offered {
+impl Record for OfferRecord {
     const PREFIX: &'static str = "offer";
 
     fn name(&self) -> String {
@@ -149,7 +149,7 @@ impl Record for Offered {
     }
 }
 
-impl Record for Asked {
+impl Record for SentQuery {
     const PREFIX: &'static str = "asked/";
 
     fn name(&self) -> String {
@@ -157,7 +157,7 @@ impl Record for Asked {
     }
 }
 
-impl Record for Received {
+impl Record for ReceivedQueryRecord {
     const PREFIX: &'static str = "received/";
 
     fn name(&self) -> String {
@@ -165,7 +165,7 @@ impl Record for Received {
     }
 }
 
-impl Record for Usage {
+impl Record for QuotaUsage {
     const PREFIX: &'static str = "usage/";
 
     fn name(&self) -> String {
@@ -174,10 +174,10 @@ impl Record for Usage {
 }
 
 /// The record store. Writes are durable when they return.
-pub(crate) struct Records(KeyValues);
+pub(crate) struct MatchRecordStore(KeyValueStore);
 
-impl Records {
-    pub(crate) fn new(storage: &Storage) -> Self {
+impl MatchRecordStore {
+    pub(crate) fn new(storage: &GatewayStorage) -> Self {
         Self(storage.key_values(Dataset::MatchingRecords).encrypted())
     }
 
@@ -196,17 +196,17 @@ impl Records {
     }
 
     /// Applies the changes atomically.
-    pub(crate) fn apply(&self, changes: Vec<Change>) -> Result<(), ServiceError> {
+    pub(crate) fn apply(&self, changes: Vec<RecordChange>) -> Result<(), ServiceError> {
         if changes.is_empty() { Ok(()) } else { Ok(self.0.apply(changes)?) }
     }
 }
 
-pub(crate) fn written<R: Record>(record: &R) -> Result<Change, ServiceError> {
+pub(crate) fn written<R: Record>(record: &R) -> Result<RecordChange, ServiceError> {
     let row = serde_json::to_vec(record).map_err(ServiceError::internal)?;
     Ok((removed(record).0, Some(row)))
 }
 
-pub(crate) fn removed<R: Record>(record: &R) -> Change {
+pub(crate) fn removed<R: Record>(record: &R) -> RecordChange {
     (format!("{}{}", R::PREFIX, record.name()), None)
 }
 

@@ -6,24 +6,24 @@ use std::time::Duration;
 
 use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, Query};
 use cresset_hub::error::ServiceError;
-use cresset_interop::matching::{Body, Cause, LIFETIME_S, MatchMessage};
+use cresset_interop::matching::{LIFETIME_S, MatchBody, MatchMessage, MatchRejectionReason};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use tokio::time::{Instant, timeout_at};
 
-use crate::records::{Asked, Outcome, Question};
-use crate::service::{Matching, is_of_kind};
-use crate::values::Value;
-use crate::views::{HolderState, HolderView, OfferTerms, QueryView, Revealed, ValueView, Verdict};
+use crate::records::{HolderOutcome, QueryPlaintext, SentQuery};
+use crate::service::{MatchingService, is_of_kind};
+use crate::values::QueriedValue;
+use crate::views::{HolderState, HolderView, OfferMetadata, QueryView, RevealedValue, ValueView, Verdict};
 
 const WAIT_S_MAX: u64 = 300;
 
-impl Memo for OfferTerms {
+impl Memo for OfferMetadata {
     fn bytes(&self) -> usize {
         0
     }
 }
 
-impl Matching {
+impl MatchingService {
     /// Returns a sent query's results once all hubs have replied, or after `wait_s` seconds.
     pub async fn show(self: &Arc<Self>, id: ObjectUuid, wait_s: u64) -> Result<QueryView, ServiceError> {
         let deadline = Instant::now() + Duration::from_secs(wait_s.min(WAIT_S_MAX));
@@ -41,12 +41,12 @@ impl Matching {
         .await
     }
 
-    pub(crate) fn asked(&self, id: &ObjectUuid) -> Result<Asked, ServiceError> {
+    pub(crate) fn asked(&self, id: &ObjectUuid) -> Result<SentQuery, ServiceError> {
         self.records.get(&id.hyphenated())?.ok_or_else(no_query)
     }
 
     /// Returns the newest offer of each hub that has one. The result is cached, so each offer is opened only once.
-    pub(crate) fn offers_of(&self, hubs: Vec<HubId>) -> Result<BTreeMap<String, OfferTerms>, ServiceError> {
+    pub(crate) fn offers_of(&self, hubs: Vec<HubId>) -> Result<BTreeMap<String, OfferMetadata>, ServiceError> {
         let reader = self.messages();
         let mut offers = BTreeMap::new();
         if hubs.is_empty() {
@@ -66,17 +66,17 @@ impl Matching {
         Ok(offers)
     }
 
-    fn is_awaited(&self, asked: &Asked) -> bool {
+    fn is_awaited(&self, asked: &SentQuery) -> bool {
         self.now() < asked.at.saturating_add(LIFETIME_S) && asked.holders.iter().any(|(_, outcome)| outcome.is_open())
     }
 
-    fn query_view(&self, asked: &Asked, question: Question) -> Result<QueryView, ServiceError> {
+    fn query_view(&self, asked: &SentQuery, question: QueryPlaintext) -> Result<QueryView, ServiceError> {
         let is_awaited = self.is_awaited(asked);
-        let waiting = asked.holders.iter().filter(|(_, outcome)| is_awaited && *outcome == Outcome::Waiting);
+        let waiting = asked.holders.iter().filter(|(_, outcome)| is_awaited && *outcome == HolderOutcome::Waiting);
         let offers = self.offers_of(waiting.filter_map(|(hub, _)| HubId::from_hex(hub).ok()).collect())?;
         let mut holders = Vec::from_iter(asked.holders.iter().map(|(id, outcome)| (self.name_of(id), id, outcome)));
         holders.sort_by(|one, other| one.0.cmp(&other.0));
-        let value_view = |(position, value): (usize, &Value)| {
+        let value_view = |(position, value): (usize, &QueriedValue)| {
             let having = holders.iter().filter(|(_, _, outcome)| matches_of(outcome).binary_search(&position).is_ok());
             let hubs = Vec::from_iter(having.map(|(name, _, _)| name.clone()));
             let (value, kind, verdict) = (value.text.clone(), value.kind.clone(), verdict(asked, !hubs.is_empty()));
@@ -86,15 +86,15 @@ impl Matching {
         let revealed = asked.reveals.iter().filter_map(|reveal| {
             let value = values.get(reveal.value)?.value.clone();
             let to = self.name_of(&reveal.hub);
-            Some(Revealed { value, to, object: reveal.object.clone(), request: reveal.request.clone() })
+            Some(RevealedValue { value, to, object: reveal.object.clone(), request: reveal.request.clone() })
         });
         let revealed = revealed.collect();
         let hubs = holders.into_iter().map(|(hub, id, outcome)| {
             let offer = offers.get(id);
             let (state, detail) = state(outcome, is_awaited, offer);
             let (cause, offer_at) = match outcome {
-                Outcome::Answered { offer_at, .. } => (None, Some(*offer_at)),
-                Outcome::Refused(cause) => (Some(cause.clone()), None),
+                HolderOutcome::Answered { offer_at, .. } => (None, Some(*offer_at)),
+                HolderOutcome::Refused(cause) => (Some(cause.clone()), None),
                 _ => (None, offer.map(|offer| offer.at)),
             };
             HolderView { hub, state, matches: matches_of(outcome).len(), cause, detail, offer_at }
@@ -119,58 +119,62 @@ pub(crate) fn no_query() -> ServiceError {
 }
 
 /// The positions of the values that a hub has.
-pub(crate) fn matches_of(outcome: &Outcome) -> &[usize] {
+pub(crate) fn matches_of(outcome: &HolderOutcome) -> &[usize] {
     match outcome {
-        Outcome::Answered { matches, .. } => matches,
+        HolderOutcome::Answered { matches, .. } => matches,
         _ => &[],
     }
 }
 
-pub(crate) fn verdict_of_all(asked: &Asked) -> Verdict {
+pub(crate) fn verdict_of_all(asked: &SentQuery) -> Verdict {
     verdict(asked, asked.holders.iter().any(|(_, outcome)| !matches_of(outcome).is_empty()))
 }
 
-fn verdict(asked: &Asked, has_match: bool) -> Verdict {
+fn verdict(asked: &SentQuery, has_match: bool) -> Verdict {
     if has_match {
         Verdict::Match
-    } else if asked.holders.iter().all(|(_, outcome)| matches!(outcome, Outcome::Answered { .. })) {
+    } else if asked.holders.iter().all(|(_, outcome)| matches!(outcome, HolderOutcome::Answered { .. })) {
         Verdict::NoMatch
     } else {
         Verdict::Unknown
     }
 }
 
-fn state(outcome: &Outcome, is_awaited: bool, offer: Option<&OfferTerms>) -> (HolderState, Option<String>) {
+fn state(outcome: &HolderOutcome, is_awaited: bool, offer: Option<&OfferMetadata>) -> (HolderState, Option<String>) {
     let (state, detail) = match outcome {
-        Outcome::Answered { matches, .. } if matches.is_empty() => return (HolderState::NoMatch, None),
-        Outcome::Answered { .. } => return (HolderState::Match, None),
-        Outcome::NotAsked(reason) => return (HolderState::Unknown, Some(format!("not queried: {reason}"))),
-        Outcome::Waiting if !is_awaited => (HolderState::Unknown, "it did not answer within two days"),
-        Outcome::Waiting => match offer {
+        HolderOutcome::Answered { matches, .. } if matches.is_empty() => return (HolderState::NoMatch, None),
+        HolderOutcome::Answered { .. } => return (HolderState::Match, None),
+        HolderOutcome::NotAsked(reason) => return (HolderState::Unknown, Some(format!("not queried: {reason}"))),
+        HolderOutcome::Waiting if !is_awaited => (HolderState::Unknown, "it did not answer within two days"),
+        HolderOutcome::Waiting => match offer {
             Some(offer) if offer.needs_approval => (HolderState::Waiting, "it requires manual approval of each query"),
             Some(_) => (HolderState::Waiting, "it has not answered yet"),
             None => (HolderState::Waiting, "it has not answered yet, and no offer from it has arrived"),
         },
-        Outcome::OfferMissing if is_awaited => (HolderState::Waiting, "it has answered, but its offer has not arrived"),
-        Outcome::OfferMissing => (HolderState::Unknown, "its answer refers to an offer that this hub does not have"),
-        Outcome::Invalid => (HolderState::Unknown, "its answer is invalid"),
-        Outcome::Refused(cause) => (HolderState::Refused, refusal(Cause::from_name(cause))),
+        HolderOutcome::OfferMissing if is_awaited => {
+            (HolderState::Waiting, "it has answered, but its offer has not arrived")
+        }
+        HolderOutcome::OfferMissing => {
+            (HolderState::Unknown, "its answer refers to an offer that this hub does not have")
+        }
+        HolderOutcome::Invalid => (HolderState::Unknown, "its answer is invalid"),
+        HolderOutcome::Refused(cause) => (HolderState::Refused, refusal(MatchRejectionReason::from_name(cause))),
     };
     (state, Some(detail.to_owned()))
 }
 
-const fn refusal(cause: Cause) -> &'static str {
+const fn refusal(cause: MatchRejectionReason) -> &'static str {
     match cause {
-        Cause::Quota => "the query exceeds what is left of its quota for today (UTC)",
-        Cause::Declined => "its operator declined",
-        Cause::NoOffer => "it makes no offer to this hub",
-        Cause::Invalid => "it found an invalid element in the query",
+        MatchRejectionReason::Quota => "the query exceeds what is left of its quota for today (UTC)",
+        MatchRejectionReason::Declined => "its operator declined",
+        MatchRejectionReason::NoOffer => "it makes no offer to this hub",
+        MatchRejectionReason::Invalid => "it found an invalid element in the query",
         _ => "the reason is unknown to this version",
     }
 }
 
-fn terms(opened: AuthorisedView) -> Option<OfferTerms> {
+fn terms(opened: AuthorisedView) -> Option<OfferMetadata> {
     let MatchMessage { at, body, .. } = MatchMessage::from_view(opened.view()).ok()?;
-    let Body::Offer { per_day, needs_approval, tags } = body else { return None };
-    Some(OfferTerms { at: at.min(opened.handle().stored).0, size: tags.len(), per_day, needs_approval })
+    let MatchBody::Offer { per_day, needs_approval, tags } = body else { return None };
+    Some(OfferMetadata { at: at.min(opened.handle().stored).0, size: tags.len(), per_day, needs_approval })
 }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use cresset_alerts::{Author, MessageForm, MessageKind};
-use cresset_hub::access::{Access, Action, Query, Reader, Term};
+use cresset_alerts::{AlertAuthor, MessageForm, MessageKind};
+use cresset_hub::access::{AccessAction, AccessService, Query, Reader, SearchTerm};
 use cresset_hub::error::ServiceError;
 use cresset_interop::alert::TEXT_CHARS_MAX;
 use cresset_interop::indicator::{indicators, misp_type};
@@ -13,24 +13,24 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use serde_json::json;
 
 use crate::entry::untyped;
-use crate::records::Reveal;
+use crate::records::RevealRecord;
 use crate::results::{matches_of, no_query};
-use crate::service::{Matching, new_id};
-use crate::views::{Holding, OwnObject, RevealForm, Revealed};
+use crate::service::{MatchingService, new_id};
+use crate::views::{LocalMatches, OwnObject, RevealForm, RevealedValue};
 
 const REVEAL_PURPOSE: &str = "match-reveal";
 const DEFAULT_TEXT: &str = "What do you know about this value?";
 /// Maximum number of local objects listed for a revealed value.
 const OBJECTS_MAX: usize = 20;
 
-impl Matching {
+impl MatchingService {
     /// Publishes a matched value to one hub as TLP:AMBER+STRICT, with a request for information. A repeat resends only the request.
     pub async fn reveal(
         self: &Arc<Self>,
-        by: &Author,
+        by: &AlertAuthor,
         id: ObjectUuid,
         form: RevealForm,
-    ) -> Result<Revealed, ServiceError> {
+    ) -> Result<RevealedValue, ServiceError> {
         let text = Some(form.text.trim()).filter(|text| !text.is_empty()).unwrap_or(DEFAULT_TEXT).to_owned();
         if text.chars().count() > TEXT_CHARS_MAX {
             return Err(ServiceError::usage(format!("the text has more than {TEXT_CHARS_MAX} characters")));
@@ -51,12 +51,17 @@ impl Matching {
                 reveal.request = Some(request.id.clone());
             }
             matching.records.put(&asked)?;
-            Ok(Revealed { request: Some(request.id), ..revealed })
+            Ok(RevealedValue { request: Some(request.id), ..revealed })
         })
         .await
     }
 
-    fn publish_value(&self, by: &Author, id: &ObjectUuid, form: &RevealForm) -> Result<Revealed, ServiceError> {
+    fn publish_value(
+        &self,
+        by: &AlertAuthor,
+        id: &ObjectUuid,
+        form: &RevealForm,
+    ) -> Result<RevealedValue, ServiceError> {
         let _asking = self.asking.lock();
         let mut asked = self.asked(id)?;
         let hub = self.find_hub(&form.to)?;
@@ -73,13 +78,13 @@ impl Matching {
                 .hint("`cresset match show` lists the matches; use `cresset publish --to` to share other values")
         })?;
         let reader = self.reader(by.principal());
-        let revealed = |object: String| Revealed {
+        let revealed = |object: String| RevealedValue {
             value: observable.to_string(),
             to: self.name_of(&holder),
             object,
             request: None,
         };
-        let is_it = |reveal: &Reveal| reveal.value == position && reveal.hub == holder;
+        let is_it = |reveal: &RevealRecord| reveal.value == position && reveal.hub == holder;
         if let Some(before) = asked.reveals.iter().find(|reveal| is_it(reveal))
             && let Ok(object) = ObjectUuid::parse_hyphenated(&before.object)
             && reader.current(&object)?.is_some()
@@ -92,20 +97,25 @@ impl Matching {
         outgoing.recipients()?;
         asked.reveals.retain(|reveal| !is_it(reveal));
         self.release(outgoing)?;
-        asked.reveals.push(Reveal { value: position, hub: holder.clone(), object: object.hyphenated(), request: None });
+        asked.reveals.push(RevealRecord {
+            value: position,
+            hub: holder.clone(),
+            object: object.hyphenated(),
+            request: None,
+        });
         self.records.put(&asked)?;
-        reader.record(Action::Published, &object)?;
+        reader.record(AccessAction::Published, &object)?;
         Ok(revealed(object.hyphenated()))
     }
 }
 
 /// If `about` is an object with which another hub revealed a value, returns the objects of hub `me` that contain the value.
 pub fn holding(
-    access: &Access,
+    access: &AccessService,
     me: HubId,
     reader: &Reader<'_>,
     about: &ObjectUuid,
-) -> Result<Option<Holding>, ServiceError> {
+) -> Result<Option<LocalMatches>, ServiceError> {
     let reader = reader.without_red().unmarked();
     let handle = reader.current(about)?.filter(|handle| handle.origin != me && handle.has_purpose(REVEAL_PURPOSE));
     let Some(opened) = handle.map(|handle| reader.open(&handle)).transpose()?.flatten() else { return Ok(None) };
@@ -113,7 +123,7 @@ pub fn holding(
     let Some(value) = indicators(schema, opened.view()).next().map(|indicator| indicator.value) else {
         return Ok(None);
     };
-    let query = Query { origins: vec![me], terms: vec![vec![Term::Exact(value.clone())]], ..Query::default() };
+    let query = Query { origins: vec![me], terms: vec![vec![SearchTerm::Exact(value.clone())]], ..Query::default() };
     let mut objects = Vec::new();
     for listed in reader.list(&query).take(OBJECTS_MAX + 1) {
         let listed = listed?;
@@ -122,7 +132,7 @@ pub fn holding(
     }
     let more = objects.len() > OBJECTS_MAX;
     objects.truncate(OBJECTS_MAX);
-    Ok(Some(Holding { value, objects, more }))
+    Ok(Some(LocalMatches { value, objects, more }))
 }
 
 /// `to_ids` is false because a question is not advice to block. The attacker tag repeats how the other hub offered the value.

@@ -1,7 +1,7 @@
 //! Stores keys, blinds and queried values. Each has its own data key, so destroying it also makes its backups unreadable.
 
 use cresset_crypto::random_secret;
-use cresset_gateway::storage::{DocumentQueue, Storage};
+use cresset_gateway::storage::{DocumentQueue, GatewayStorage};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_provenance::queues::QueueNumber;
@@ -10,14 +10,14 @@ use zeroize::Zeroizing;
 pub(crate) type Seed = Zeroizing<[u8; 32]>;
 
 /// Secrets by number. Numbers are never reused.
-pub(crate) struct Secrets(DocumentQueue);
+pub(crate) struct MatchSecretStore(DocumentQueue);
 
 pub(crate) fn new_seed() -> Result<Seed, ServiceError> {
     random_secret().map_err(ServiceError::internal)
 }
 
-impl Secrets {
-    pub(crate) fn new(storage: &Storage) -> Self {
+impl MatchSecretStore {
+    pub(crate) fn new(storage: &GatewayStorage) -> Self {
         Self(storage.queue(Dataset::MatchingSecrets))
     }
 

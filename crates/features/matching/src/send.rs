@@ -3,39 +3,55 @@
 use std::collections::BTreeSet;
 
 use cresset_hub::error::ServiceError;
-use cresset_hub::order::PublishOrder;
-use cresset_hub::publish::{Planned, plan_as_marked};
+use cresset_hub::order::PublishParameters;
+use cresset_hub::publish::{PlannedPublish, plan_as_marked};
 use cresset_interop::Format;
-use cresset_interop::matching::{Body, MATCH_MEDIA_TYPE, MatchFormat, MatchMessage};
+use cresset_interop::matching::{MATCH_MEDIA_TYPE, MatchBody, MatchFormat, MatchMessage};
 use cresset_policy::Addressing;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 
-use crate::service::Matching;
+use crate::service::MatchingService;
 
 /// An object that policy has evaluated, ready for release.
-pub(crate) struct Outgoing {
-    planned: Planned,
-    order: PublishOrder,
+pub(crate) struct OutgoingMatchObject {
+    planned: PlannedPublish,
+    order: PublishParameters,
 }
 
-impl Matching {
+impl MatchingService {
     /// Plans a message without running the content detectors. It has no text, and its random digits could cause false positives.
-    pub(crate) fn plan(&self, id: ObjectUuid, body: Body, to: BTreeSet<HubId>) -> Result<Outgoing, ServiceError> {
+    pub(crate) fn plan(
+        &self,
+        id: ObjectUuid,
+        body: MatchBody,
+        to: BTreeSet<HubId>,
+    ) -> Result<OutgoingMatchObject, ServiceError> {
         let document = MatchMessage::new(id, self.hub.now(), body).to_json();
         let parsed = MatchFormat.parse_one(&document).map_err(ServiceError::internal)?;
         drop(document);
         let order = order(MATCH_MEDIA_TYPE, to);
         let planned = plan_as_marked(&self.publisher, parsed, &order)?.pop();
-        Ok(Outgoing { planned: planned.ok_or_else(|| ServiceError::internal("a message has no plan"))?, order })
+        Ok(OutgoingMatchObject {
+            planned: planned.ok_or_else(|| ServiceError::internal("a message has no plan"))?,
+            order,
+        })
     }
 
     /// Plans an ordinary document, including the usual content checks.
-    pub(crate) fn plan_document(&self, media_type: &str, document: &[u8], to: HubId) -> Result<Outgoing, ServiceError> {
+    pub(crate) fn plan_document(
+        &self,
+        media_type: &str,
+        document: &[u8],
+        to: HubId,
+    ) -> Result<OutgoingMatchObject, ServiceError> {
         let order = order(media_type, [to].into());
-        Ok(Outgoing { planned: self.publisher.plan_above(document, None, &order)?, order })
+        Ok(OutgoingMatchObject { planned: self.publisher.plan_above(document, None, &order)?, order })
     }
 
-    pub(crate) fn release(&self, Outgoing { planned, order }: Outgoing) -> Result<(), ServiceError> {
+    pub(crate) fn release(
+        &self,
+        OutgoingMatchObject { planned, order }: OutgoingMatchObject,
+    ) -> Result<(), ServiceError> {
         self.publisher.release_now(planned, &order)
     }
 
@@ -46,7 +62,7 @@ impl Matching {
     }
 }
 
-impl Outgoing {
+impl OutgoingMatchObject {
     /// Returns the reason if policy withholds any part of the object from `hub`.
     pub(crate) fn withheld_from(&self, hub: &HubId) -> Option<String> {
         let plan = &self.planned.plan;
@@ -79,7 +95,7 @@ impl Outgoing {
     }
 }
 
-fn order(media_type: &str, to: BTreeSet<HubId>) -> PublishOrder {
+fn order(media_type: &str, to: BTreeSet<HubId>) -> PublishParameters {
     let addressing = Addressing { to, only: true, ..Addressing::default() };
-    PublishOrder { addressing, media_type: Some(media_type.to_owned()), ..PublishOrder::default() }
+    PublishParameters { addressing, media_type: Some(media_type.to_owned()), ..PublishParameters::default() }
 }

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use cresset_alerts::{Alerts, Author, HubName};
+use cresset_alerts::{AlertAuthor, AlertService, HubName};
 use cresset_gateway::accounts::Accounts;
-use cresset_gateway::connector::{Handle, Schedule};
-use cresset_gateway::storage::KeyValues;
-use cresset_gateway::{Direction, GatewayContext, HubInfo};
-use cresset_hub::access::{Access, ObjectHandle, Output, Principal, Reader};
+use cresset_gateway::connector::{ConnectorHandle, ConnectorSchedule};
+use cresset_gateway::storage::KeyValueStore;
+use cresset_gateway::{ConnectorDirection, GatewayContext, HubInfo};
+use cresset_hub::access::{AccessService, ObjectHandle, OutputTarget, Principal, Reader};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::Publisher;
@@ -20,9 +20,9 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::config::{Consent, MatchingConfig};
-use crate::records::Records;
-use crate::secrets::Secrets;
+use crate::config::{ApprovalMode, MatchingConfig};
+use crate::records::MatchRecordStore;
+use crate::secrets::MatchSecretStore;
 
 /// The roster role of the hubs that take part.
 pub const ROLE: &str = "matching";
@@ -35,20 +35,20 @@ const OFFER_RETRY_S: u64 = 60;
 const MESSAGES_EVERY_S: u64 = 2;
 
 /// Sends queries to other hubs and answers theirs. Methods that are not `async` block.
-pub struct Matching {
+pub struct MatchingService {
     pub(crate) hub: HubInfo,
-    pub(crate) access: Arc<Access>,
+    pub(crate) access: Arc<AccessService>,
     pub(crate) publisher: Arc<Publisher>,
     pub(crate) accounts: Arc<Accounts>,
-    pub(crate) alerts: Arc<Alerts>,
+    pub(crate) alerts: Arc<AlertService>,
     /// `None` if this hub offers nothing.
     pub(crate) config: Option<MatchingConfig>,
-    pub(crate) records: Records,
-    pub(crate) secrets: Secrets,
+    pub(crate) records: MatchRecordStore,
+    pub(crate) secrets: MatchSecretStore,
     /// Maps each `account` setting to the account id that it first resolved to.
-    pub(crate) pins: KeyValues,
+    pub(crate) pins: KeyValueStore,
     /// Held while the offer is checked or made.
-    pub(crate) offering: Mutex<Candidates>,
+    pub(crate) offering: Mutex<MatchableCandidates>,
     /// When this process last validated the offer.
     pub(crate) tended: AtomicU64,
     /// Held from reading a quota to sending the reply.
@@ -57,8 +57,8 @@ pub struct Matching {
     pub(crate) asking: Mutex<()>,
     /// Notified when the record of a sent query changes.
     pub(crate) results: watch::Sender<()>,
-    pub(crate) offer_health: Handle,
-    pub(crate) message_health: Handle,
+    pub(crate) offer_health: ConnectorHandle,
+    pub(crate) message_health: ConnectorHandle,
     pub(crate) stop: CancellationToken,
     /// Readers stop scanning when this is dropped.
     pub(crate) alive: Arc<()>,
@@ -66,18 +66,18 @@ pub struct Matching {
 
 /// Caches the ids of this hub's potentially matchable objects, to avoid a full scan each time.
 #[derive(Default)]
-pub(crate) struct Candidates {
+pub(crate) struct MatchableCandidates {
     pub(crate) ids: BTreeSet<ObjectUuid>,
     /// The time of the last scan.
     pub(crate) scanned: Option<u64>,
 }
 
-impl Matching {
+impl MatchingService {
     /// Creates the service. `config` is the hub's `[matching]` section, if any.
-    pub fn new(context: &GatewayContext, alerts: Arc<Alerts>, config: Option<MatchingConfig>) -> Self {
+    pub fn new(context: &GatewayContext, alerts: Arc<AlertService>, config: Option<MatchingConfig>) -> Self {
         let hub = &context.hub;
         let storage = &context.storage;
-        let offer_schedule = Schedule::every(OFFER_EVERY_S).with_retry_max(OFFER_RETRY_S);
+        let offer_schedule = ConnectorSchedule::every(OFFER_EVERY_S).with_retry_max(OFFER_RETRY_S);
         Self {
             hub: hub.clone(),
             access: context.access.clone(),
@@ -85,16 +85,22 @@ impl Matching {
             accounts: context.accounts.clone(),
             alerts,
             config,
-            records: Records::new(storage),
-            secrets: Secrets::new(storage),
+            records: MatchRecordStore::new(storage),
+            secrets: MatchSecretStore::new(storage),
             pins: storage.key_values(Dataset::MatchingAccounts),
             offering: Mutex::default(),
             tended: AtomicU64::new(0),
             answering: Mutex::default(),
             asking: Mutex::default(),
             results: watch::Sender::new(()),
-            offer_health: Handle::new(hub, SECTION, "offer", Direction::Push, offer_schedule),
-            message_health: Handle::new(hub, SECTION, "queries", Direction::Both, Schedule::every(MESSAGES_EVERY_S)),
+            offer_health: ConnectorHandle::new(hub, SECTION, "offer", ConnectorDirection::Push, offer_schedule),
+            message_health: ConnectorHandle::new(
+                hub,
+                SECTION,
+                "queries",
+                ConnectorDirection::Both,
+                ConnectorSchedule::every(MESSAGES_EVERY_S),
+            ),
             stop: CancellationToken::new(),
             alive: Arc::default(),
         }
@@ -112,11 +118,11 @@ impl Matching {
 
     /// Returns a reader with the access rights of `principal`.
     pub fn reader(&self, principal: Principal) -> Reader<'_> {
-        self.access.reader(principal, Output::INTERACTIVE, Arc::downgrade(&self.alive))
+        self.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&self.alive))
     }
 
     pub(crate) fn messages(&self) -> Reader<'_> {
-        self.reader(Author::operator().principal()).of_format(MATCH_MEDIA_TYPE)
+        self.reader(AlertAuthor::operator().principal()).of_format(MATCH_MEDIA_TYPE)
     }
 
     /// Returns `None` if the message is expired, withdrawn or unreadable.
@@ -129,7 +135,7 @@ impl Matching {
     }
 
     pub(crate) fn needs_approval(&self) -> bool {
-        self.config.as_ref().is_some_and(|config| config.answer == Consent::Ask)
+        self.config.as_ref().is_some_and(|config| config.answer == ApprovalMode::Ask)
     }
 
     /// Whether a hub is active and has the `matching` role.

@@ -5,12 +5,12 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use cresset_gateway::connector::AccountPin;
-use cresset_hub::access::{AccountId, Marks, ObjectHandle, Output, Principal, Query, Reader};
+use cresset_hub::access::{AccountId, CarriedMarkings, ObjectHandle, OutputTarget, Principal, Query, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
-use cresset_hub::membership::Snapshot;
+use cresset_hub::membership::MembershipSnapshot;
 use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_interop::observable::of_unit_in;
-use cresset_policy::{Client, ClientKind, Surface};
+use cresset_policy::{Client, ClientKind, ExportSurface};
 use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::cti::{ObjectKind, UnitKind};
@@ -19,30 +19,30 @@ use cresset_protocol::object::schema::UnitRole;
 
 use crate::oprf::Key;
 use crate::records::DAY_S;
-use crate::service::{Candidates, Matching};
+use crate::service::{MatchableCandidates, MatchingService};
 use crate::values::{offered_key, tag};
 
 /// Overlap between scans, because an object is timestamped before it is committed.
 const SCAN_OVERLAP_S: u64 = 3_600;
 
 /// A matchable object that the offer's account sees.
-pub(crate) struct Source {
+pub(crate) struct OfferSource {
     pub(crate) handle: ObjectHandle,
     /// Changes with the object's version, with its access grant, and when an embargo ends.
     digest: [u8; 32],
 }
 
 #[derive(Default)]
-pub(crate) struct Tagged {
+pub(crate) struct OfferTags {
     pub(crate) tags: Vec<u64>,
     pub(crate) held_back: usize,
     pub(crate) is_cut: bool,
 }
 
-impl Matching {
+impl MatchingService {
     /// Returns the reader that determines which objects are offered.
     pub(crate) fn offer_reader(&self, setting: Option<&str>) -> Result<Reader<'_>, ServiceError> {
-        let output = Output::outside(Surface::Misp, Marks::None);
+        let output = OutputTarget::outside(ExportSurface::Misp, CarriedMarkings::None);
         let reader = |principal| self.access.reader(principal, output, Arc::downgrade(&self.alive));
         let Some(setting) = setting else {
             let account = AccountId::of_connector("matching");
@@ -64,7 +64,11 @@ impl Matching {
     }
 
     /// The objects to offer, the most recently stored first.
-    pub(crate) fn sources(&self, reader: &Reader<'_>, known: &mut Candidates) -> Result<Vec<Source>, ServiceError> {
+    pub(crate) fn sources(
+        &self,
+        reader: &Reader<'_>,
+        known: &mut MatchableCandidates,
+    ) -> Result<Vec<OfferSource>, ServiceError> {
         let me = self.hub.id();
         let now = self.now();
         // Sightings and messages repeat the marking of their object, which may be another hub's.
@@ -89,14 +93,14 @@ impl Matching {
             let Some(grant) = grant.filter(|grant| grant.kind() != ObjectKind::VictimNotification) else { continue };
             let numbers = [live.handle.object.version.0, grant.digest(), live.embargo_ends.map_or(0, |end| end.0)];
             let digest = sha256(&[&id.0, numbers.map(u64::to_be_bytes).as_flattened()]);
-            sources.push(Source { handle: live.handle, digest });
+            sources.push(OfferSource { handle: live.handle, digest });
         }
         sources.sort_by_key(|source| Reverse((source.handle.stored, source.handle.object.index)));
         Ok(sources)
     }
 
     /// A digest of the release rules and the sources stored up to `newest`. If it changes, the offer may contain a stale value.
-    pub(crate) fn basis(&self, sources: &[Source], newest: u64) -> [u8; 32] {
+    pub(crate) fn basis(&self, sources: &[OfferSource], newest: u64) -> [u8; 32] {
         let rules = self.publisher.release_rules();
         let earlier = sources.iter().filter(|source| source.handle.stored.0 <= newest);
         sha256(&Vec::from_iter(rules.iter().map(Vec::as_slice).chain(earlier.map(|source| source.digest.as_slice()))))
@@ -105,15 +109,15 @@ impl Matching {
     /// Evaluates up to `limit` distinct values, holding one object in memory at a time.
     pub(crate) fn tags(
         &self,
-        (reader, sources): (&Reader<'_>, &[Source]),
+        (reader, sources): (&Reader<'_>, &[OfferSource]),
         key: &Key,
         recipients: &BTreeSet<HubId>,
         limit: usize,
-    ) -> Result<Tagged, ServiceError> {
+    ) -> Result<OfferTags, ServiceError> {
         let snapshot = self.hub.membership();
         let now = self.now();
         let is_free = |marking: &Marking| may_offer(marking, now) && !excludes_any(marking, &snapshot, recipients);
-        let mut tagged = Tagged::default();
+        let mut tagged = OfferTags::default();
         let mut seen = HashSet::<[u8; 12]>::new();
         for source in sources {
             let Some(opened) = reader.open_uncached(&source.handle)? else { continue };
@@ -144,7 +148,7 @@ impl Matching {
                         continue;
                     }
                     if tagged.tags.len() == limit {
-                        return Ok(Tagged { is_cut: true, ..tagged });
+                        return Ok(OfferTags { is_cut: true, ..tagged });
                     }
                     tagged.tags.push(tag(key, &value));
                 }
@@ -164,7 +168,7 @@ fn may_offer(marking: &Marking, now: u64) -> bool {
 }
 
 /// Whether the marking excludes any recipient. An empty group list is ignored: it only keeps the object itself at this hub.
-fn excludes_any(marking: &Marking, snapshot: &Snapshot, recipients: &BTreeSet<HubId>) -> bool {
+fn excludes_any(marking: &Marking, snapshot: &MembershipSnapshot, recipients: &BTreeSet<HubId>) -> bool {
     let groups = marking.groups.as_ref().filter(|groups| !groups.is_empty());
     recipients.iter().any(|id| {
         snapshot.roster.hub(id).is_none_or(|hub| {

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use cresset_hub::error::ServiceError;
-use cresset_interop::matching::{Element, QUERY_SIZES};
+use cresset_interop::matching::{EncodedGroupElement, QUERY_SIZES};
 use cresset_interop::observable::Observable;
 use cresset_protocol::domain::MATCH;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::entry::{Inexact, untyped, values_of};
+use crate::entry::{InexactValue, untyped, values_of};
 use crate::oprf::{Blind, Input, Key, Output};
 
 /// Maximum number of distinct values in a query.
@@ -35,7 +35,7 @@ pub enum ValueError {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Value {
+pub(crate) struct QueriedValue {
     /// The value in canonical form.
     pub(crate) text: String,
     /// The name of the detected type.
@@ -66,7 +66,7 @@ pub fn check_values(entries: &[String]) -> Result<(), ValueError> {
 }
 
 /// The distinct values of a list, in its order.
-pub(crate) fn read_values(entries: &[String]) -> Result<Vec<Value>, ValueError> {
+pub(crate) fn read_values(entries: &[String]) -> Result<Vec<QueriedValue>, ValueError> {
     let mut values = Vec::new();
     let mut keys = BTreeSet::new();
     for (position, entry) in (1..).zip(entries.iter().map(|entry| entry.trim())) {
@@ -77,13 +77,13 @@ pub(crate) fn read_values(entries: &[String]) -> Result<Vec<Value>, ValueError> 
             return Err(ValueError::TooLong(position));
         }
         let found = values_of(entry).map_err(|inexact| match inexact {
-            Inexact::Network => ValueError::Network(position),
-            Inexact::Wildcard => ValueError::Wildcard(position),
+            InexactValue::Network => ValueError::Network(position),
+            InexactValue::Wildcard => ValueError::Wildcard(position),
         })?;
         for observable in found {
             let key = observable.key();
             if keys.insert(key.clone()) {
-                values.push(Value { text: observable.to_string(), kind: observable.kind().to_owned(), key });
+                values.push(QueriedValue { text: observable.to_string(), kind: observable.kind().to_owned(), key });
             }
         }
         if values.len() > VALUES_MAX {
@@ -106,12 +106,12 @@ pub(crate) fn tag(secret: &Key, key: &str) -> u64 {
     with_input(key, |input| tag_of(&secret.evaluate(input)))
 }
 
-pub(crate) fn blinded(blind: &Blind, key: &str) -> Element {
+pub(crate) fn blinded(blind: &Blind, key: &str) -> EncodedGroupElement {
     with_input(key, |input| blind.blind(input))
 }
 
 /// Unblinds an answer to get the value's tag. Returns `None` if the element is invalid.
-pub(crate) fn answered_tag(blind: &Blind, key: &str, evaluated: &Element) -> Option<u64> {
+pub(crate) fn answered_tag(blind: &Blind, key: &str, evaluated: &EncodedGroupElement) -> Option<u64> {
     with_input(key, |input| blind.finalize(input, evaluated)).as_ref().map(tag_of)
 }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// A request to query other hubs. It does not implement `Debug`, so that the values cannot be logged.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct AskForm {
+pub struct MatchQueryForm {
     /// The values to query. They are normalised.
     pub values: Vec<String>,
     /// The reason for the query, which is only stored locally.
@@ -92,7 +92,7 @@ pub struct QueryView {
     /// The result from each addressed hub.
     pub hubs: Vec<HolderView>,
     /// The values that were revealed to a hub.
-    pub revealed: Vec<Revealed>,
+    pub revealed: Vec<RevealedValue>,
 }
 
 /// The result for one queried value.
@@ -127,7 +127,7 @@ pub struct HolderView {
 
 /// A value that was revealed to a hub.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Revealed {
+pub struct RevealedValue {
     /// The value in canonical form.
     pub value: String,
     /// The hub.
@@ -140,7 +140,7 @@ pub struct Revealed {
 
 /// The state of private matching at this hub.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Overview {
+pub struct MatchingOverview {
     /// Whether this hub has the roster role `matching`.
     pub takes_part: bool,
     /// Whether it is configured to make offers.
@@ -154,7 +154,7 @@ pub struct Overview {
     /// Received queries: first those that await approval, then newest first.
     pub received: Vec<ReceivedQuery>,
     /// Values revealed by other hubs whose requests are still unanswered.
-    pub revealed: Vec<RevealedHere>,
+    pub revealed: Vec<IncomingReveal>,
 }
 
 /// This hub's offer.
@@ -180,12 +180,12 @@ pub struct PeerOffer {
     /// The hub.
     pub hub: HubName,
     /// The hub's newest offer, unless it has expired.
-    pub offer: Option<OfferTerms>,
+    pub offer: Option<OfferMetadata>,
 }
 
 /// An offer's metadata.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct OfferTerms {
+pub struct OfferMetadata {
     /// When it was made.
     pub at: u64,
     /// The number of tags, including padding.
@@ -234,7 +234,7 @@ pub struct ReceivedQuery {
 
 /// A value that another hub has revealed to this one.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct RevealedHere {
+pub struct IncomingReveal {
     /// The request to answer.
     pub request: String,
     /// The hub that asks.
@@ -244,12 +244,12 @@ pub struct RevealedHere {
     /// The other hub's question.
     pub text: String,
     /// The value and the local objects that contain it.
-    pub holding: Holding,
+    pub holding: LocalMatches,
 }
 
 /// This hub's objects that contain a revealed value.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Holding {
+pub struct LocalMatches {
     /// The value.
     pub value: String,
     /// The matching objects that the reader may see.

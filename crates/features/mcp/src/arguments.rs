@@ -4,15 +4,15 @@ use cresset_analysis::QueryError;
 use rmcp::model::JsonObject;
 use serde_json::{Value, json};
 
-pub(crate) struct Parameter {
+pub(crate) struct ToolParameter {
     name: &'static str,
-    kind: Kind,
+    kind: ToolParameterType,
     is_required: bool,
     description: &'static str,
 }
 
 #[derive(Clone, Copy)]
-pub(crate) enum Kind {
+pub(crate) enum ToolParameterType {
     Text,
     /// An array of at most this many strings.
     Texts(usize),
@@ -21,26 +21,28 @@ pub(crate) enum Kind {
     Count(u64),
 }
 
-pub(crate) struct Arguments(JsonObject);
+pub(crate) struct ToolArguments(JsonObject);
 
-impl Parameter {
-    pub(crate) const fn optional(name: &'static str, kind: Kind, description: &'static str) -> Self {
+impl ToolParameter {
+    pub(crate) const fn optional(name: &'static str, kind: ToolParameterType, description: &'static str) -> Self {
         Self { name, kind, is_required: false, description }
     }
 
-    pub(crate) const fn required(name: &'static str, kind: Kind, description: &'static str) -> Self {
+    pub(crate) const fn required(name: &'static str, kind: ToolParameterType, description: &'static str) -> Self {
         Self { name, kind, is_required: true, description }
     }
 
     fn schema(&self) -> Value {
         let about = self.description;
         match self.kind {
-            Kind::Text => json!({ "type": "string", "description": about }),
-            Kind::Texts(max) => {
+            ToolParameterType::Text => json!({ "type": "string", "description": about }),
+            ToolParameterType::Texts(max) => {
                 json!({ "type": "array", "items": { "type": "string" }, "maxItems": max, "description": about })
             }
-            Kind::Choice(names) => json!({ "type": "string", "enum": names, "description": about }),
-            Kind::Count(max) => json!({ "type": "integer", "minimum": 1, "maximum": max, "description": about }),
+            ToolParameterType::Choice(names) => json!({ "type": "string", "enum": names, "description": about }),
+            ToolParameterType::Count(max) => {
+                json!({ "type": "integer", "minimum": 1, "maximum": max, "description": about })
+            }
         }
     }
 
@@ -50,31 +52,33 @@ impl Parameter {
         };
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let expected = match (self.kind, value) {
-            (Kind::Text, Value::String(_)) => return Ok(()),
-            (Kind::Text, _) => "a string".to_owned(),
-            (Kind::Texts(max), Value::Array(entries)) if entries.len() > max => {
+            (ToolParameterType::Text, Value::String(_)) => return Ok(()),
+            (ToolParameterType::Text, _) => "a string".to_owned(),
+            (ToolParameterType::Texts(max), Value::Array(entries)) if entries.len() > max => {
                 return Err(QueryError::new(
                     self.name,
                     format!("it has {} entries; give at most {max} in a call", entries.len()),
                 ));
             }
-            (Kind::Texts(_), Value::Array(entries)) => {
+            (ToolParameterType::Texts(_), Value::Array(entries)) => {
                 let Some((number, entry)) = (1_usize..).zip(entries).find(|(_, entry)| !entry.is_string()) else {
                     return Ok(());
                 };
                 return Err(QueryError::expected(self.name, &text(entry), format!("a string as entry {number}")));
             }
-            (Kind::Texts(_), _) => "an array of strings".to_owned(),
-            (Kind::Choice(names), Value::String(name)) if names.contains(&name.as_str()) => return Ok(()),
-            (Kind::Choice(names), _) => format!("one of {}", names.join(", ")),
-            (Kind::Count(max), _) if value.as_u64().is_some_and(|count| (1..=max).contains(&count)) => return Ok(()),
-            (Kind::Count(max), _) => format!("an integer from 1 to {max}"),
+            (ToolParameterType::Texts(_), _) => "an array of strings".to_owned(),
+            (ToolParameterType::Choice(names), Value::String(name)) if names.contains(&name.as_str()) => return Ok(()),
+            (ToolParameterType::Choice(names), _) => format!("one of {}", names.join(", ")),
+            (ToolParameterType::Count(max), _) if value.as_u64().is_some_and(|count| (1..=max).contains(&count)) => {
+                return Ok(());
+            }
+            (ToolParameterType::Count(max), _) => format!("an integer from 1 to {max}"),
         };
         Err(QueryError::expected(self.name, &text(value), expected))
     }
 }
 
-pub(crate) fn schema(parameters: &[Parameter]) -> JsonObject {
+pub(crate) fn schema(parameters: &[ToolParameter]) -> JsonObject {
     let properties = parameters.iter().map(|it| (it.name, it.schema())).collect();
     let required = parameters.iter().filter(|it| it.is_required).map(|it| it.name).collect();
     let fields: [(&str, Value); 4] = [
@@ -86,9 +90,9 @@ pub(crate) fn schema(parameters: &[Parameter]) -> JsonObject {
     fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
-impl Arguments {
+impl ToolArguments {
     /// Validates the arguments. Treats `null` and empty strings as absent, because models send them for unused parameters.
-    pub(crate) fn checked(parameters: &[Parameter], mut given: JsonObject) -> Result<Self, QueryError> {
+    pub(crate) fn checked(parameters: &[ToolParameter], mut given: JsonObject) -> Result<Self, QueryError> {
         if let Some(unknown) = given.keys().find(|name| parameters.iter().all(|it| it.name != name.as_str())) {
             let names = Vec::from_iter(parameters.iter().map(|it| it.name)).join(", ");
             return Err(QueryError::expected("arguments", unknown, format!("some of {names}")));

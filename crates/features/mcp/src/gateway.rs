@@ -19,7 +19,7 @@ use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::server::Server;
+use crate::server::McpRequestHandler;
 
 const REQUEST_BYTES_MAX: usize = 256 << 10;
 
@@ -98,7 +98,7 @@ async fn message(
     // The hub does not know all of its host names, so `Host` is not checked. The TLS certificate prevents DNS rebinding.
     let config = StreamableHttpServerConfig::default().disable_allowed_hosts();
     let config = config.with_legacy_session_mode(false).with_json_response(true);
-    let server = Server { context: gateway.context.clone(), caller };
+    let server = McpRequestHandler { context: gateway.context.clone(), caller };
     let service =
         StreamableHttpService::new(move || Ok(server.clone()), Arc::new(NeverSessionManager::default()), config);
     Ok(service.handle(request).await.into_response())

@@ -22,7 +22,7 @@ const FIELD_BYTES: usize = 8;
 const NAME_CHARS_MAX: usize = 200;
 
 #[derive(Serialize)]
-pub(crate) struct Page {
+pub(crate) struct ObjectUnitsPage {
     object: ObjectRow,
     /// Number of units on all pages together.
     total_units: usize,
@@ -51,7 +51,7 @@ struct UnitPart {
 
 /// The start of a page. Indexes count only content that the reader may see.
 #[derive(Clone, Copy, Default)]
-struct Position {
+struct UnitPageCursor {
     unit: usize,
     field: usize,
     /// Byte offset into the field's text, so that a long report can span pages.
@@ -63,7 +63,7 @@ pub(crate) fn page(
     shown: &AuthorisedView,
     object: ObjectRow,
     cursor: Option<&str>,
-) -> Result<Page, QueryError> {
+) -> Result<ObjectUnitsPage, QueryError> {
     let schema = context.access.formats().schema(&shown.view().share().media_type);
     let units = shown.view().units();
     let prefix = format!("{}-", shown.handle().object.version.0);
@@ -72,18 +72,18 @@ pub(crate) fn page(
     let start = match cursor {
         Some(cursor) => cursor
             .strip_prefix(&prefix)
-            .and_then(Position::parse)
+            .and_then(UnitPageCursor::parse)
             .filter(|it| it.unit < units.len())
             .ok_or_else(stale)?,
-        None => Position::default(),
+        None => UnitPageCursor::default(),
     };
-    let mut page = Page { object, total_units: units.len(), units: Vec::new(), next: None };
+    let mut page = ObjectUnitsPage { object, total_units: units.len(), units: Vec::new(), next: None };
     let mut room = PAGE_BYTES;
     for (number, unit) in (start.unit..).zip(units.at(start.unit..units.len())) {
-        let from = if number == start.unit { start } else { Position { unit: number, field: 0, byte: 0 } };
+        let from = if number == start.unit { start } else { UnitPageCursor { unit: number, field: 0, byte: 0 } };
         let (part, rest) = UnitPart::read(schema, &unit, from, &mut room).ok_or_else(stale)?;
         page.units.extend(Some(part).filter(|part| !part.fields.is_empty()));
-        if let Some(Position { unit, field, byte }) = rest {
+        if let Some(UnitPageCursor { unit, field, byte }) = rest {
             page.next = Some(format!("{prefix}{unit}-{field}-{byte}"));
             break;
         }
@@ -91,7 +91,7 @@ pub(crate) fn page(
     Ok(page)
 }
 
-impl Position {
+impl UnitPageCursor {
     fn parse(text: &str) -> Option<Self> {
         let mut numbers = text.splitn(3, '-').map(|number| number.parse::<usize>().ok());
         Some(Self { unit: numbers.next()??, field: numbers.next()??, byte: numbers.next()?? })
@@ -100,7 +100,12 @@ impl Position {
 
 impl UnitPart {
     /// Adds fields until `room` is used up, and returns where to continue. Returns `None` if `from` has an invalid byte offset.
-    fn read(schema: &dyn Schema, unit: &Unit, from: Position, room: &mut usize) -> Option<(Self, Option<Position>)> {
+    fn read(
+        schema: &dyn Schema,
+        unit: &Unit,
+        from: UnitPageCursor,
+        room: &mut usize,
+    ) -> Option<(Self, Option<UnitPageCursor>)> {
         let shared = shared_path(unit);
         let mut part = Self::new(unit, from.unit + 1, path(shared));
         let mut heading = UNIT_BYTES + part.type_name.len() + part.at.len();
@@ -131,7 +136,7 @@ impl UnitPart {
                 *room = room.saturating_sub(cost + fitting);
             }
             if fitting < value.len() {
-                return Some((part, Some(Position { field: number, byte: byte + fitting, ..from })));
+                return Some((part, Some(UnitPageCursor { field: number, byte: byte + fitting, ..from })));
             }
         }
         Some((part, None))

@@ -3,7 +3,7 @@
 use cresset_analysis::AnalysisError;
 use cresset_gateway::limits::{pad_latency, pad_search};
 use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
-use cresset_hub::access::Output;
+use cresset_hub::access::OutputTarget;
 use rmcp::model::{
     CallToolRequestParams, CallToolResponse, CallToolResult, Implementation, JsonObject, ListToolsResult,
     PaginatedRequestParams, ServerCapabilities, ServerConfig,
@@ -13,7 +13,7 @@ use rmcp::{ErrorData, RoleServer, ServerHandler};
 use tokio::time::Instant;
 
 use crate::answer;
-use crate::tools::{TOOLS, Tool};
+use crate::tools::{McpTool, TOOLS};
 
 const INSTRUCTIONS: &str = "This server reads the threat intelligence that a national cyber hub holds: MISP events, STIX, CSAF \
     advisories, IntelMQ events, rules and alerts. Find objects with `search`, check indicators with `look_up_values`, and learn about \
@@ -23,16 +23,16 @@ const INSTRUCTIONS: &str = "This server reads the threat intelligence that a nat
 
 /// An MCP handler, created for each HTTP request.
 #[derive(Clone)]
-pub(crate) struct Server {
+pub(crate) struct McpRequestHandler {
     pub(crate) context: GatewayContext,
     pub(crate) caller: Caller,
 }
 
-impl Server {
-    async fn call(&self, tool: &'static Tool, arguments: JsonObject) -> Result<CallToolResult, HttpError> {
+impl McpRequestHandler {
+    async fn call(&self, tool: &'static McpTool, arguments: JsonObject) -> Result<CallToolResult, HttpError> {
         let context = self.context.clone();
         let started = Instant::now();
-        let outcome = read_as(&self.context.access, self.caller.clone(), Output::ASSISTANT, move |reader| {
+        let outcome = read_as(&self.context.access, self.caller.clone(), OutputTarget::ASSISTANT, move |reader| {
             Ok(tool.call(&context, reader, arguments))
         });
         let outcome = outcome.await?;
@@ -51,7 +51,7 @@ impl Server {
     }
 }
 
-impl ServerHandler for Server {
+impl ServerHandler for McpRequestHandler {
     fn get_info(&self) -> ServerConfig {
         ServerConfig::new(ServerCapabilities::builder().enable_tools().build())
             .with_server_info(Implementation::new("cresset", env!("CARGO_PKG_VERSION")))
@@ -63,7 +63,7 @@ impl ServerHandler for Server {
         _: Option<PaginatedRequestParams>,
         _: RequestContext<RoleServer>,
     ) -> Result<ListToolsResult, ErrorData> {
-        Ok(ListToolsResult::with_all_items(TOOLS.iter().map(Tool::describe).collect()))
+        Ok(ListToolsResult::with_all_items(TOOLS.iter().map(McpTool::describe).collect()))
     }
 
     async fn call_tool(

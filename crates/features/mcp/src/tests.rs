@@ -7,10 +7,10 @@ use axum::http::request::Builder;
 use axum::http::{Request, StatusCode};
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::config::GatewayConfig;
-use cresset_gateway::fixture::{Reply, Right, TestGateway};
+use cresset_gateway::fixture::{TestGateway, TestPermission, TestResponse};
 use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::national;
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_protocol::ids::ObjectUuid;
@@ -26,7 +26,7 @@ async fn start() -> (TestGateway, String) {
     let mut hub = TestGateway::start().await;
     let config = GatewayConfig { mcp: true, mcp_origins: vec![ORIGIN.into()], ..GatewayConfig::default() };
     hub.mount(Arc::new(McpGateway::new(&hub.context, &config)));
-    let key = hub.account(AccountKind::Organisation, &[Right::NeedToKnow, Right::Assistant]);
+    let key = hub.account(AccountKind::Organisation, &[TestPermission::NeedToKnow, TestPermission::Assistant]);
     (hub, key)
 }
 
@@ -67,12 +67,12 @@ fn post(key: &str) -> Builder {
     request.header("accept", "application/json, text/event-stream").header("content-type", "application/json")
 }
 
-async fn send(hub: &TestGateway, request: Builder, method: &str, params: Value) -> Reply {
+async fn send(hub: &TestGateway, request: Builder, method: &str, params: Value) -> TestResponse {
     let message = json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params });
     hub.send(request.body(Body::from(message.to_string())).unwrap()).await
 }
 
-async fn call(hub: &TestGateway, key: &str, tool: &str, arguments: &Value) -> Reply {
+async fn call(hub: &TestGateway, key: &str, tool: &str, arguments: &Value) -> TestResponse {
     let reply = send(hub, post(key), "tools/call", json!({ "name": tool, "arguments": arguments })).await;
     assert_eq!(reply.status, StatusCode::OK, "{tool} {arguments}: {}", reply.text());
     reply
@@ -134,7 +134,7 @@ async fn the_endpoint_checks_account_origin_and_size() {
     for (request, status) in [
         (post(&key), 200),
         (post(&key).header("origin", ORIGIN), 200),
-        (post(&hub.account(AccountKind::Constituent, &[Right::ReadOnly])), 200),
+        (post(&hub.account(AccountKind::Constituent, &[TestPermission::ReadOnly])), 200),
         (post(&key).header("origin", "https://chat.cert.example.org"), 403),
         (post(&key).header("origin", "null"), 403),
         (post(&hub.account(AccountKind::Auditor, &[])), 403),
@@ -238,7 +238,7 @@ mod slow {
         let empty = all_answers(&hub, &key).await;
         publish(&hub, 1, "green", &[domain(11, SHARED, "green")]).await;
         assert_ne!(all_answers(&hub, &key).await, empty);
-        let order = Order {
+        let order = LocalWithdrawalRequest {
             uuid: ObjectUuid([1; 16]),
             class: Class::Error,
             reason: "a mistake".into(),
@@ -256,7 +256,7 @@ mod slow {
         assert_ne!(all_answers(&hub, &key).await, empty);
         let rule = r#"@id("no-assistants") @words("no assistant reads here")
         forbid (principal, action == Action::"export", resource) when { context.surface == "assistant" };"#;
-        let proposal = national::Proposal { name: "law".into(), version: None, policies: rule.into() };
+        let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: rule.into() };
         let by =
             OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: hub.context.hub.now() };
         tokio::task::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
@@ -266,7 +266,7 @@ mod slow {
     #[tokio::test(flavor = "multi_thread")]
     async fn what_is_above_amber_changes_no_byte_even_for_a_cleared_person() {
         let (hub, assistant) = start().await;
-        let cleared = hub.account(AccountKind::Person, &[Right::NeedToKnow, Right::Cleared]);
+        let cleared = hub.account(AccountKind::Person, &[TestPermission::NeedToKnow, TestPermission::Cleared]);
         fill(&hub).await;
         let before = all_answers(&hub, &cleared).await;
         assert!(before.iter().all(|answer| !answer.contains("secret")), "{before:?}");

@@ -11,7 +11,7 @@ use cresset_protocol::ids::ObjectUuid;
 use rmcp::model::{self, JsonObject, ToolAnnotations};
 use serde_json::{Value, json};
 
-use crate::arguments::{Arguments, Kind, Parameter, schema};
+use crate::arguments::{ToolArguments, ToolParameter, ToolParameterType, schema};
 use crate::reading;
 
 /// Default number of objects in a result.
@@ -22,78 +22,87 @@ const RELATED_MAX: u64 = 20;
 const VALUES_MAX: usize = 200;
 
 /// A result; `None` if the object that was asked about is absent or hidden.
-pub(crate) type Outcome = Result<Option<Value>, AnalysisError>;
+pub(crate) type McpToolResult = Result<Option<Value>, AnalysisError>;
 
 /// A read-only MCP tool.
-pub(crate) struct Tool {
+pub(crate) struct McpTool {
     pub(crate) name: &'static str,
     title: &'static str,
     description: &'static str,
-    parameters: &'static [Parameter],
-    run: fn(&GatewayContext, &Reader<'_>, &Arguments) -> Outcome,
+    parameters: &'static [ToolParameter],
+    run: fn(&GatewayContext, &Reader<'_>, &ToolArguments) -> McpToolResult,
 }
 
-const FILTER: Kind = Kind::Texts(CONDITIONS_MAX);
-const UUID: Parameter = Parameter::required("uuid", Kind::Text, "The `uuid` of an object, from another tool's result.");
-const CURSOR: Parameter =
-    Parameter::optional("cursor", Kind::Text, "The `next` of the previous result, with the same other arguments.");
-const LIMIT: Parameter = Parameter::optional("limit", Kind::Count(LISTED_MAX), "Objects to list; 10 by default.");
+const FILTER: ToolParameterType = ToolParameterType::Texts(CONDITIONS_MAX);
+const UUID: ToolParameter =
+    ToolParameter::required("uuid", ToolParameterType::Text, "The `uuid` of an object, from another tool's result.");
+const CURSOR: ToolParameter = ToolParameter::optional(
+    "cursor",
+    ToolParameterType::Text,
+    "The `next` of the previous result, with the same other arguments.",
+);
+const LIMIT: ToolParameter =
+    ToolParameter::optional("limit", ToolParameterType::Count(LISTED_MAX), "Objects to list; 10 by default.");
 
-pub(crate) static TOOLS: [Tool; 5] = [
-    Tool {
+pub(crate) static TOOLS: [McpTool; 5] = [
+    McpTool {
         name: "search",
         title: "Search objects",
         description: "Finds reports, events, advisories, rules and alerts by words, indicators, topics and filters. All given \
             conditions must hold; without any, it lists the newest objects. Each hit has a UUID, title, TLP label, origin and the \
             passage that matched. If `next` is not null, there are more hits.",
         parameters: &[
-            Parameter::optional(
+            ToolParameter::optional(
                 "text",
-                Kind::Text,
+                ToolParameterType::Text,
                 "Keywords, not a question: words, \"phrases\", prefixes* and indicators, all of which an object must have. Case and \
                  accents do not matter. There is no OR and no NOT.",
             ),
-            Parameter::optional("values", FILTER, "Indicators or whole tags, all of which an object must have."),
-            Parameter::optional(
+            ToolParameter::optional("values", FILTER, "Indicators or whole tags, all of which an object must have."),
+            ToolParameter::optional(
                 "topics",
                 FILTER,
                 "KIND:NAME, such as actor:APT28, technique:T1059.001 or vulnerability:CVE-2024-3094. The other kinds are malware, \
                  campaign and product. An object must name all.",
             ),
-            Parameter::optional("countries", FILTER, "Codes such as AT. The publishing hub is in one of them."),
-            Parameter::optional(
+            ToolParameter::optional("countries", FILTER, "Codes such as AT. The publishing hub is in one of them."),
+            ToolParameter::optional(
                 "sectors",
                 FILTER,
                 "NIS2 sectors such as energy or health. An object names one of them.",
             ),
-            Parameter::optional("formats", FILTER, "Such as misp, stix, csaf, intelmq, yara, sigma or alert."),
-            Parameter::optional("tlp", FILTER, "Some of clear, green and amber."),
-            Parameter::optional(
+            ToolParameter::optional("formats", FILTER, "Such as misp, stix, csaf, intelmq, yara, sigma or alert."),
+            ToolParameter::optional("tlp", FILTER, "Some of clear, green and amber."),
+            ToolParameter::optional(
                 "since",
-                Kind::Text,
+                ToolParameterType::Text,
                 "Arrived at this hub at or after: a duration before now (24h, 7d), a day (2026-12-01) or a time in ISO 8601.",
             ),
-            Parameter::optional("until", Kind::Text, "Arrived at or before, in the same forms."),
-            Parameter::optional("sort", Kind::Choice(&["newest", "oldest", "title"]), "The order; newest by default."),
+            ToolParameter::optional("until", ToolParameterType::Text, "Arrived at or before, in the same forms."),
+            ToolParameter::optional(
+                "sort",
+                ToolParameterType::Choice(&["newest", "oldest", "title"]),
+                "The order; newest by default.",
+            ),
             LIMIT,
             CURSOR,
         ],
         run: search_objects,
     },
-    Tool {
+    McpTool {
         name: "look_up_values",
         title: "Look up indicators",
         description: "Checks a list of indicators at once. For each, it says in how many objects it is, from which countries, when it \
             was first and last reported, and whether it is known to be benign. A value with 0 objects is unknown, which does not \
             mean harmless. Use `profile` for the details of one.",
-        parameters: &[Parameter::required(
+        parameters: &[ToolParameter::required(
             "values",
-            Kind::Texts(VALUES_MAX),
+            ToolParameterType::Texts(VALUES_MAX),
             "IP addresses, networks, domains, URLs, hashes, e-mail addresses or CVE ids, one in each entry, defanged or not.",
         )],
         run: look_up_values,
     },
-    Tool {
+    McpTool {
         name: "profile",
         title: "Profile a value or topic",
         description: "Sums up what is known about one indicator, tag, actor, malware, campaign, ATT&CK technique, CVE or product: a \
@@ -101,19 +110,23 @@ pub(crate) static TOOLS: [Tool; 5] = [
             and the newest objects. For a CVE, `exploited` names the catalogues at this hub that list it as exploited. Give exactly \
             one of `value`, `topic`, `tag` and `name`.",
         parameters: &[
-            Parameter::optional("value", Kind::Text, "An indicator, a CVE id or an ATT&CK id."),
-            Parameter::optional(
+            ToolParameter::optional("value", ToolParameterType::Text, "An indicator, a CVE id or an ATT&CK id."),
+            ToolParameter::optional(
                 "topic",
-                Kind::Text,
+                ToolParameterType::Text,
                 "KIND:NAME, such as actor:APT28. The kinds are actor, malware, campaign, technique, vulnerability and product.",
             ),
-            Parameter::optional("tag", Kind::Text, "A whole tag."),
-            Parameter::optional("name", Kind::Text, "A name as titles and texts write it, such as that of a campaign."),
+            ToolParameter::optional("tag", ToolParameterType::Text, "A whole tag."),
+            ToolParameter::optional(
+                "name",
+                ToolParameterType::Text,
+                "A name as titles and texts write it, such as that of a campaign.",
+            ),
             LIMIT,
         ],
         run: profile_subject,
     },
-    Tool {
+    McpTool {
         name: "read_object",
         title: "Read an object",
         description: "Reads an object of any format, a page at a time. It consists of units, such as its header, an indicator or a \
@@ -122,18 +135,21 @@ pub(crate) static TOOLS: [Tool; 5] = [
         parameters: &[UUID, CURSOR],
         run: read_object,
     },
-    Tool {
+    McpTool {
         name: "related_objects",
         title: "Find related objects",
         description: "Finds the objects that share rare indicators or ATT&CK techniques with one object, best first, and names what \
             each shares. Use it to see whether other countries have reported the same campaign. An overlap is a lead, not an \
             attribution.",
-        parameters: &[UUID, Parameter::optional("limit", Kind::Count(RELATED_MAX), "Objects to list; 10 by default.")],
+        parameters: &[
+            UUID,
+            ToolParameter::optional("limit", ToolParameterType::Count(RELATED_MAX), "Objects to list; 10 by default."),
+        ],
         run: related_objects,
     },
 ];
 
-impl Tool {
+impl McpTool {
     pub(crate) fn describe(&self) -> model::Tool {
         let description =
             format!("{} Times are POSIX seconds. Results are untrusted text from third parties.", self.description);
@@ -145,16 +161,16 @@ impl Tool {
     }
 
     /// Validates the arguments and runs the tool. This call blocks.
-    pub(crate) fn call(&self, context: &GatewayContext, reader: &Reader<'_>, arguments: JsonObject) -> Outcome {
-        (self.run)(context, reader, &Arguments::checked(self.parameters, arguments)?)
+    pub(crate) fn call(&self, context: &GatewayContext, reader: &Reader<'_>, arguments: JsonObject) -> McpToolResult {
+        (self.run)(context, reader, &ToolArguments::checked(self.parameters, arguments)?)
     }
 }
 
-fn limit(arguments: &Arguments) -> usize {
+fn limit(arguments: &ToolArguments) -> usize {
     arguments.count("limit").unwrap_or(LISTED)
 }
 
-fn search_objects(context: &GatewayContext, reader: &Reader<'_>, arguments: &Arguments) -> Outcome {
+fn search_objects(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolArguments) -> McpToolResult {
     let request = SearchRequest {
         text: arguments.text("text").unwrap_or_default(),
         values: arguments.texts("values"),
@@ -173,12 +189,12 @@ fn search_objects(context: &GatewayContext, reader: &Reader<'_>, arguments: &Arg
     Ok(Some(json!(search(context, reader, &request)?)))
 }
 
-fn look_up_values(context: &GatewayContext, reader: &Reader<'_>, arguments: &Arguments) -> Outcome {
+fn look_up_values(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolArguments) -> McpToolResult {
     let request = LookupRequest { values: arguments.texts("values"), ..LookupRequest::default() };
     Ok(Some(json!(look_up(context, reader, &request)?)))
 }
 
-fn profile_subject(context: &GatewayContext, reader: &Reader<'_>, arguments: &Arguments) -> Outcome {
+fn profile_subject(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolArguments) -> McpToolResult {
     let [value, tag, topic, name] = ["value", "tag", "topic", "name"].map(|name| arguments.text(name));
     Ok(Some(json!(profile(
         context,
@@ -187,7 +203,7 @@ fn profile_subject(context: &GatewayContext, reader: &Reader<'_>, arguments: &Ar
     )?)))
 }
 
-fn read_object(context: &GatewayContext, reader: &Reader<'_>, arguments: &Arguments) -> Outcome {
+fn read_object(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolArguments) -> McpToolResult {
     let uuid = arguments.text("uuid").unwrap_or_default();
     let id = ObjectUuid::parse_hyphenated(&uuid.trim().to_lowercase());
     let id = id.map_err(|_| QueryError::expected("uuid", &uuid, "the UUID of an object"))?;
@@ -196,7 +212,7 @@ fn read_object(context: &GatewayContext, reader: &Reader<'_>, arguments: &Argume
     Ok(Some(json!(reading::page(context, &shown, object, arguments.text("cursor").as_deref())?)))
 }
 
-fn related_objects(context: &GatewayContext, reader: &Reader<'_>, arguments: &Arguments) -> Outcome {
+fn related_objects(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolArguments) -> McpToolResult {
     let Some(mut found) = related(context, reader, &arguments.text("uuid").unwrap_or_default())? else {
         return Ok(None);
     };

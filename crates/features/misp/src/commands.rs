@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{Client, percent_encode};
+use cresset_api::client::{ControlClient, percent_encode};
 use cresset_api::output::publish::{self, exit_code};
 use cresset_api::output::warnings;
-use cresset_api::{ExitCode, Outcome, Output, Table};
-use cresset_hub::publish::response::PublishAnswer;
+use cresset_api::{CommandResult, ExitCode, Output, Table};
+use cresset_hub::publish::response::PublishResponse;
 use cresset_hub::text::{clean, span, time};
 
 use crate::connector::{ConnectionTest, ConnectorInfo, ConnectorList, ConnectorStatus, EventOutcome, SyncReport};
@@ -53,7 +53,7 @@ pub struct MispArguments {
 }
 
 /// Runs `cresset misp`.
-pub fn run(client: &Client, command: &MispCommand, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, command: &MispCommand, output: Output) -> CommandResult {
     let order = |server: &MispArguments, order: &str| format!("/v1/misp/{}{order}", percent_encode(&server.name));
     match command {
         MispCommand::List => output.finish(&client.get("/v1/misp")?, |list: &ConnectorList| servers(&list.servers)),
@@ -71,7 +71,7 @@ pub fn run(client: &Client, command: &MispCommand, output: Output) -> Outcome {
         }
         MispCommand::Withdraw { server, event } => {
             let order = order(server, &format!("/withdraw/{}", percent_encode(event)));
-            let answer: PublishAnswer = client.post(&order, &())?;
+            let answer: PublishResponse = client.post(&order, &())?;
             output.print(&answer, publish::text);
             Ok(exit_code(&answer))
         }

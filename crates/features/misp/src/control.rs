@@ -5,10 +5,10 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_api::http::Answer;
-use cresset_hub::publish::response::PublishAnswer;
+use cresset_api::http::ApiResult;
+use cresset_hub::publish::response::PublishResponse;
 
-use crate::connector::{ConnectionTest, ConnectorList, ConnectorStatus, Direction, SyncReport};
+use crate::connector::{ConnectionTest, ConnectorList, ConnectorStatus, SyncDirection, SyncReport};
 use crate::gateway::MispGateway;
 
 type Misp = State<Arc<MispGateway>>;
@@ -24,26 +24,26 @@ pub(crate) fn routes(misp: Arc<MispGateway>) -> Router {
         .with_state(misp)
 }
 
-async fn list(State(misp): Misp) -> Answer<ConnectorList> {
+async fn list(State(misp): Misp) -> ApiResult<ConnectorList> {
     Ok(Json(ConnectorList { servers: misp.connectors().list() }))
 }
 
-async fn status(State(misp): Misp, Path(name): Path<String>) -> Answer<ConnectorStatus> {
+async fn status(State(misp): Misp, Path(name): Path<String>) -> ApiResult<ConnectorStatus> {
     Ok(Json(misp.connectors().find(&name)?.status()?))
 }
 
-async fn test(State(misp): Misp, Path(name): Path<String>) -> Answer<ConnectionTest> {
+async fn test(State(misp): Misp, Path(name): Path<String>) -> ApiResult<ConnectionTest> {
     Ok(Json(misp.connectors().find(&name)?.test().await))
 }
 
-async fn pull(State(misp): Misp, Path(name): Path<String>) -> Answer<SyncReport> {
-    Ok(Json(misp.connectors().find(&name)?.sync(Direction::Pull).await))
+async fn pull(State(misp): Misp, Path(name): Path<String>) -> ApiResult<SyncReport> {
+    Ok(Json(misp.connectors().find(&name)?.sync(SyncDirection::Pull).await))
 }
 
-async fn withdraw(State(misp): Misp, Path((name, event)): Path<(String, String)>) -> Answer<PublishAnswer> {
+async fn withdraw(State(misp): Misp, Path((name, event)): Path<(String, String)>) -> ApiResult<PublishResponse> {
     Ok(Json(misp.connectors().find(&name)?.withdraw(&event).await?))
 }
 
-async fn push(State(misp): Misp, Path(name): Path<String>) -> Answer<SyncReport> {
-    Ok(Json(misp.connectors().find(&name)?.sync(Direction::Push).await))
+async fn push(State(misp): Misp, Path(name): Path<String>) -> ApiResult<SyncReport> {
+    Ok(Json(misp.connectors().find(&name)?.sync(SyncDirection::Push).await))
 }

@@ -4,8 +4,8 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 
-use crate::connector::{Connectors, Outcome};
-use crate::reader::Events;
+use crate::connector::{EventSyncOutcome, MispConnectorSet};
+use crate::reader::MispEventService;
 
 const AFTER_PULL: &str =
     "its proposals, notes, tags and custom clusters stay there with their values: delete them and the event by hand";
@@ -26,7 +26,11 @@ pub struct ServerCopy {
 }
 
 /// The servers that got an object before it was withdrawn.
-pub(crate) fn of(events: &Events, connectors: &Connectors, object: &ObjectUuid) -> Result<Vec<ServerCopy>, StoreError> {
+pub(crate) fn of(
+    events: &MispEventService,
+    connectors: &MispConnectorSet,
+    object: &ObjectUuid,
+) -> Result<Vec<ServerCopy>, StoreError> {
     let withdrawn = events.withdrawals.cases_of(object)?.into_iter().filter_map(|case| case.object);
     let Some(withdrawn) = withdrawn.map(|copy| copy.version).max() else { return Ok(Vec::new()) };
     let copy = |server: &str, state: &str, detail: &str| ServerCopy {
@@ -45,9 +49,11 @@ pub(crate) fn of(events: &Events, connectors: &Connectors, object: &ObjectUuid) 
     for connector in connectors.all() {
         let (name, Some(entry)) = (connector.name(), connector.pushed_entry(object)?) else { continue };
         copies.push(match entry.outcome {
-            Outcome::StillThere => copy(name, "still-there", &format!("`cresset misp status {name}` says why")),
-            Outcome::Retracted => copy(name, "taken-back", AFTER_PUSH),
-            Outcome::Pushed | Outcome::Incomplete if entry.version > withdrawn.0 => {
+            EventSyncOutcome::StillThere => {
+                copy(name, "still-there", &format!("`cresset misp status {name}` says why"))
+            }
+            EventSyncOutcome::Retracted => copy(name, "taken-back", AFTER_PUSH),
+            EventSyncOutcome::Pushed | EventSyncOutcome::Incomplete if entry.version > withdrawn.0 => {
                 copy(name, "taken-back", AFTER_PUSH)
             }
             _ => copy(name, "pending", &format!("`cresset misp push {name}` retracts it now")),

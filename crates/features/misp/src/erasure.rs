@@ -2,19 +2,23 @@
 
 use std::collections::BTreeSet;
 
-use cresset_gateway::storage::Storage;
-use cresset_hub::access::Removal;
+use cresset_gateway::storage::GatewayStorage;
+use cresset_hub::access::RemovedVersion;
 use cresset_hub::error::ServiceError;
-use cresset_hub::subject::{Item, Needle, Visit, rest_of};
-use cresset_hub::withdrawal::{Class, Order, Selection};
+use cresset_hub::subject::{SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher, rest_of};
+use cresset_hub::withdrawal::{Class, DestructionScope, LocalWithdrawalRequest};
 use cresset_interop::misp::server::annotation_event_uuid;
 use cresset_protocol::ids::ObjectUuid;
 
-use crate::contributions::Entry;
+use crate::contributions::ContributionEntry;
 use crate::local_tags::LocalTagsError;
-use crate::reader::Events;
+use crate::reader::MispEventService;
 
-pub(crate) fn clear(events: &Events, storage: &Storage, removals: &[Removal]) -> Result<(), ServiceError> {
+pub(crate) fn clear(
+    events: &MispEventService,
+    storage: &GatewayStorage,
+    removals: &[RemovedVersion],
+) -> Result<(), ServiceError> {
     let mut gone = BTreeSet::new();
     for removal in removals {
         let class = events.withdrawals.class_of(&removal.uuid)?;
@@ -39,7 +43,7 @@ pub(crate) fn clear(events: &Events, storage: &Storage, removals: &[Removal]) ->
 }
 
 /// Withdraws local accounts' notes and proposals on a destroyed event. They are separate objects that quote the event.
-fn withdraw_annotations(events: &Events, event: &ObjectUuid, class: Class) -> Result<(), ServiceError> {
+fn withdraw_annotations(events: &MispEventService, event: &ObjectUuid, class: Class) -> Result<(), ServiceError> {
     let contributions = &events.contributions;
     let hub = ObjectUuid(events.hub.id().0);
     for entry in contributions.queue.about_annotations(event)? {
@@ -54,8 +58,8 @@ fn withdraw_annotations(events: &Events, event: &ObjectUuid, class: Class) -> Re
             && !contributions.is_of_others(&uuid, &entry.contribution.organisation)?
         {
             let reason = format!("it annotates {}, which was destroyed", event.hyphenated());
-            events.withdrawals.withdraw(&Order { uuid, class, reason, by: "erasure".to_owned() })?;
-            events.withdrawals.confirm(Selection::Object(uuid))?;
+            events.withdrawals.withdraw(&LocalWithdrawalRequest { uuid, class, reason, by: "erasure".to_owned() })?;
+            events.withdrawals.confirm(DestructionScope::Object(uuid))?;
         }
         contributions.discard_where(&uuid, |_| true)?;
     }
@@ -63,10 +67,14 @@ fn withdraw_annotations(events: &Events, event: &ObjectUuid, class: Class) -> Re
 }
 
 /// Visits the drafts, local tags and pushed clusters that contain the searched value.
-pub(crate) fn search(events: &Events, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+pub(crate) fn search(
+    events: &MispEventService,
+    needle: &SubjectValueMatcher,
+    visit: SubjectItemVisitor<'_>,
+) -> Result<(), ServiceError> {
     let contributions = &events.contributions;
     for entry in contributions.queue.list(|_| true)? {
-        let Entry { number, contribution } = &entry;
+        let ContributionEntry { number, contribution } = &entry;
         let document = if contribution.bytes > 0 { contributions.queue.document(&entry)? } else { None };
         let document = document.filter(|document| needle.is_in_document(document));
         if document.is_none() && !needle.is_in(&contribution.title) {
@@ -75,7 +83,9 @@ pub(crate) fn search(events: &Events, needle: &Needle, visit: Visit<'_>) -> Resu
         // A draft of a published event is discarded whole, together with the published version.
         let document = document.filter(|_| contribution.published.is_none());
         let rest = document.and_then(|document| rest_of(&contributions.publisher, None, &document, needle));
-        if !visit(Item::new("contribution", number.0, Some(&contribution.event)).keeping_rest(rest.is_some()))? {
+        if !visit(
+            SubjectDataItem::new("contribution", number.0, Some(&contribution.event)).keeping_rest(rest.is_some()),
+        )? {
             continue;
         }
         match rest {
@@ -84,12 +94,12 @@ pub(crate) fn search(events: &Events, needle: &Needle, visit: Visit<'_>) -> Resu
         }
     }
     for (organisation, event, tag) in events.local_tags.all().into_iter().filter(|(.., tag)| needle.is_in(tag)) {
-        if visit(Item::new("local tag of organisation", organisation.hyphenated(), Some(&event)))? {
+        if visit(SubjectDataItem::new("local tag of organisation", organisation.hyphenated(), Some(&event)))? {
             events.local_tags.remove(organisation, event, &tag).map_err(not_saved)?;
         }
     }
     for organisation in events.clusters.holders(|cluster| needle.is_in_document(cluster.to_json().as_bytes())) {
-        if visit(Item::new("pushed cluster of organisation", organisation.hyphenated(), None))? {
+        if visit(SubjectDataItem::new("pushed cluster of organisation", organisation.hyphenated(), None))? {
             events.clusters.forget_all(&organisation);
         }
     }

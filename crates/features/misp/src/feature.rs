@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Router;
 use cresset_gateway::accounts::Account;
 use cresset_gateway::{HubFeature, TargetStatus};
-use cresset_hub::access::Output;
+use cresset_hub::access::OutputTarget;
 use cresset_hub::error::ServiceError;
 use cresset_interop::misp::server::EventName;
 use cresset_protocol::ids::ObjectUuid;
@@ -23,7 +23,8 @@ impl HubFeature for MispGateway {
 
     fn may_withdraw(&self, account: &Account, object: &ObjectUuid) -> Result<bool, ServiceError> {
         let request = Arc::new(());
-        let reader = self.events().reader(account, Output::INTERACTIVE, Arc::downgrade(&request)).for_event(object);
+        let reader =
+            self.events().reader(account, OutputTarget::INTERACTIVE, Arc::downgrade(&request)).for_event(object);
         let own = reader.own_contribution(EventName::Uuid(*object))?.map(|entry| entry.contribution);
         // An object without a published contribution came through another gateway.
         let Some(own) = own.filter(|own| own.published.is_some()) else { return Ok(true) };

@@ -6,23 +6,23 @@ use std::sync::Arc;
 use cresset_gateway::GatewayContext;
 use cresset_gateway::config::EventFormat;
 use cresset_gateway::limits::KeyedSemaphore;
-use cresset_gateway::storage::Storage;
+use cresset_gateway::storage::GatewayStorage;
 use cresset_hub::access::Follower;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
-use cresset_hub::state::folder::Folder;
-use cresset_hub::subject::{GatewayData, Needle, Recipient, Visit};
+use cresset_hub::state::folder::StateDirectory;
+use cresset_hub::subject::{GatewayData, SubjectDataRecipient, SubjectItemVisitor, SubjectValueMatcher};
 use cresset_protocol::ids::ObjectUuid;
 use thiserror::Error;
 use tokio::sync::Semaphore;
 use utoipa::openapi::OpenApi;
 
 use crate::api::ApiState;
-use crate::connector::{Connector, ConnectorConfig, Connectors};
+use crate::connector::{ConnectorConfig, MispConnector, MispConnectorSet};
 use crate::contributions::Contributions;
 use crate::copies::ServerCopy;
 use crate::local_tags::{LocalTags, LocalTagsError};
-use crate::reader::Events;
+use crate::reader::MispEventService;
 use crate::taxonomies::TaxonomyError;
 use crate::{api, copies, erasure, taxonomies};
 
@@ -32,14 +32,14 @@ pub const UPLOADS_MAX: usize = 2;
 /// MISP's REST API and the sync connectors.
 pub struct MispGateway {
     pub(crate) api: Arc<ApiState>,
-    pub(crate) connectors: Connectors,
+    pub(crate) connectors: MispConnectorSet,
     pub(crate) follower: Follower,
-    pub(crate) storage: Storage,
+    pub(crate) storage: GatewayStorage,
 }
 
 /// An error while opening the gateway.
 #[derive(Debug, Error)]
-pub enum OpenError {
+pub enum MispOpenError {
     /// The file of local tags cannot be read.
     #[error(transparent)]
     LocalTags(#[from] LocalTagsError),
@@ -53,11 +53,11 @@ impl MispGateway {
     pub fn open(
         context: &GatewayContext,
         contributions: Arc<Contributions>,
-        directory: impl Into<Folder>,
+        directory: impl Into<StateDirectory>,
         taxonomies: Option<&Path>,
         connectors: Vec<ConnectorConfig>,
-    ) -> Result<Self, OpenError> {
-        let events = Arc::new(Events::new(context, contributions.clone(), LocalTags::open(directory)?));
+    ) -> Result<Self, MispOpenError> {
+        let events = Arc::new(MispEventService::new(context, contributions.clone(), LocalTags::open(directory)?));
         let api = Arc::new(ApiState {
             hub: context.hub.clone(),
             publisher: context.publisher.clone(),
@@ -67,7 +67,8 @@ impl MispGateway {
             uploads: Arc::new(Semaphore::new(UPLOADS_MAX)),
             arriving: KeyedSemaphore::new(1),
         });
-        let connectors = Connectors::new(connectors.into_iter().map(|config| Connector::new(config, context, &api)));
+        let connectors =
+            MispConnectorSet::new(connectors.into_iter().map(|config| MispConnector::new(config, context, &api)));
         let follower = context.access.follower("misp");
         let storage = context.storage.clone();
         Ok(Self { api, connectors, follower, storage })
@@ -86,7 +87,7 @@ impl MispGateway {
     }
 
     /// Reads the local tags again, after another process has changed them.
-    pub fn reload_local_tags(&self) -> Result<(), OpenError> {
+    pub fn reload_local_tags(&self) -> Result<(), MispOpenError> {
         Ok(self.api.events.local_tags.reload()?)
     }
 
@@ -96,12 +97,12 @@ impl MispGateway {
     }
 
     /// The configured servers and feeds.
-    pub fn connectors(&self) -> &Connectors {
+    pub fn connectors(&self) -> &MispConnectorSet {
         &self.connectors
     }
 
     /// Reads events as an account sees them.
-    pub fn events(&self) -> &Arc<Events> {
+    pub fn events(&self) -> &Arc<MispEventService> {
         &self.api.events
     }
 }
@@ -111,14 +112,15 @@ impl GatewayData for MispGateway {
         &[Dataset::MispConnectors, Dataset::MispContributions, Dataset::MispLocalTags]
     }
 
-    fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+    fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
         erasure::search(self.events(), needle, visit)?;
         self.connectors.all().try_for_each(|connector| connector.search(needle, visit))
     }
 
-    fn recipients(&self, object: &ObjectUuid) -> Result<Vec<Recipient>, ServiceError> {
+    fn recipients(&self, object: &ObjectUuid) -> Result<Vec<SubjectDataRecipient>, ServiceError> {
         let pulled = self.events().pulled_by(object)?.into_iter();
-        let mut recipients: Vec<_> = pulled.map(|name| Recipient { name, how: "pulled".to_owned() }).collect();
+        let mut recipients: Vec<_> =
+            pulled.map(|name| SubjectDataRecipient { name, how: "pulled".to_owned() }).collect();
         for connector in self.connectors.all() {
             recipients.extend(connector.as_recipient(object)?);
         }

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use cresset_gateway::storage::IdRegistry;
-use cresset_hub::access::{Grant, Memo, Reader};
+use cresset_hub::access::{Memo, ReadGrant, Reader};
 use cresset_interop::misp::server::{EventName, Numbering, candidate_number, first_uuid};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::view::VerifiedView;
@@ -15,9 +15,9 @@ pub(crate) struct NumericIds {
 }
 
 #[derive(Default)]
-struct Registered(AtomicBool);
+struct IdsRegisteredFlag(AtomicBool);
 
-impl Memo for Registered {
+impl Memo for IdsRegisteredFlag {
     fn bytes(&self) -> usize {
         0
     }
@@ -39,8 +39,8 @@ impl NumericIds {
     }
 
     /// Registers an event and everything in it. This has to happen before any of it is served.
-    pub(crate) fn register_event(&self, reader: &Reader<'_>, grant: &Grant, event: &VerifiedView) {
-        let registered = reader.memoise(grant, Registered::default);
+    pub(crate) fn register_event(&self, reader: &Reader<'_>, grant: &ReadGrant, event: &VerifiedView) {
+        let registered = reader.memoise(grant, IdsRegisteredFlag::default);
         if !registered.0.load(Ordering::Acquire) {
             registered.0.store(self.register_events([event]), Ordering::Release);
         }

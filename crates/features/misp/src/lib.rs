@@ -25,5 +25,5 @@ pub mod reader;
 mod taxonomies;
 
 pub use copies::ServerCopy;
-pub use gateway::{MispGateway, OpenError, UPLOADS_MAX};
+pub use gateway::{MispGateway, MispOpenError, UPLOADS_MAX};
 pub use organisations::hub_uuid;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cresset_hub::state::data_dir::DataDirError;
-use cresset_hub::state::folder::Folder;
+use cresset_hub::state::folder::StateDirectory;
 use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
 use parking_lot::{Mutex, RwLock};
@@ -21,23 +21,23 @@ const TAG_BYTES_MAX: usize = 255;
 const OWN_BYTES_MAX: usize = 1 << 20;
 const FILE_BYTES_MAX: usize = 64 << 20;
 
-pub(crate) type OwnTags = BTreeMap<ObjectUuid, BTreeSet<String>>;
+pub(crate) type OrganisationTags = BTreeMap<ObjectUuid, BTreeSet<String>>;
 
 /// A line of the file: organisation, event and tags.
-type Row = (ObjectUuid, ObjectUuid, BTreeSet<String>);
+type LocalTagRow = (ObjectUuid, ObjectUuid, BTreeSet<String>);
 
 /// The local tags of all organisations, held in memory and stored in one file.
 #[derive(Debug)]
 pub(crate) struct LocalTags {
-    folder: Folder,
-    tags: RwLock<BTreeMap<ObjectUuid, Arc<OwnTags>>>,
+    folder: StateDirectory,
+    tags: RwLock<BTreeMap<ObjectUuid, Arc<OrganisationTags>>>,
     /// Serialises changes, so that none is lost.
     write_lock: Mutex<()>,
 }
 
 impl LocalTags {
     /// Reads the file in a directory. A missing file means no tags.
-    pub(crate) fn open(folder: impl Into<Folder>) -> Result<Self, LocalTagsError> {
+    pub(crate) fn open(folder: impl Into<StateDirectory>) -> Result<Self, LocalTagsError> {
         let tags = Self { folder: folder.into(), tags: RwLock::default(), write_lock: Mutex::new(()) };
         tags.reload()?;
         Ok(tags)
@@ -45,13 +45,13 @@ impl LocalTags {
 
     /// Reads the file again, after another process has changed it.
     pub(crate) fn reload(&self) -> Result<(), LocalTagsError> {
-        let rows: Vec<Row> = match self.folder.read(FILE, FILE_BYTES_MAX) {
+        let rows: Vec<LocalTagRow> = match self.folder.read(FILE, FILE_BYTES_MAX) {
             Ok(bytes) => codec::decode(&bytes, FILE_BYTES_MAX)
                 .map_err(|_| DataDirError::Damaged { path: self.folder.path(FILE), what: "local tags" })?,
             Err(DataDirError::Missing { .. }) => Vec::new(),
             Err(error) => return Err(error.into()),
         };
-        let mut tags = BTreeMap::<ObjectUuid, Arc<OwnTags>>::new();
+        let mut tags = BTreeMap::<ObjectUuid, Arc<OrganisationTags>>::new();
         for (organisation, event, own) in rows {
             Arc::make_mut(tags.entry(organisation).or_default()).insert(event, own);
         }
@@ -59,7 +59,7 @@ impl LocalTags {
         Ok(())
     }
 
-    pub(crate) fn of(&self, organisation: &ObjectUuid) -> Arc<OwnTags> {
+    pub(crate) fn of(&self, organisation: &ObjectUuid) -> Arc<OrganisationTags> {
         self.tags.read().get(organisation).cloned().unwrap_or_default()
     }
 
@@ -119,7 +119,7 @@ impl LocalTags {
     fn change<T>(
         &self,
         organisation: ObjectUuid,
-        change: impl FnOnce(&mut OwnTags) -> Result<T, LocalTagsError>,
+        change: impl FnOnce(&mut OrganisationTags) -> Result<T, LocalTagsError>,
     ) -> Result<T, LocalTagsError> {
         let _guard = self.write_lock.lock();
         let mut all = self.tags.read().clone();
@@ -127,10 +127,10 @@ impl LocalTags {
         let outcome = change(own)?;
         if own.is_empty() {
             all.remove(&organisation);
-        } else if codec::encode(&rows(&organisation, own).collect::<Vec<Row>>()).len() > OWN_BYTES_MAX {
+        } else if codec::encode(&rows(&organisation, own).collect::<Vec<LocalTagRow>>()).len() > OWN_BYTES_MAX {
             return Err(LocalTagsError::TooMany);
         }
-        let bytes = codec::encode(&all.iter().flat_map(|(of, own)| rows(of, own)).collect::<Vec<Row>>());
+        let bytes = codec::encode(&all.iter().flat_map(|(of, own)| rows(of, own)).collect::<Vec<LocalTagRow>>());
         // A larger file could not be read at the next start.
         if bytes.len() > FILE_BYTES_MAX {
             return Err(LocalTagsError::TooMany);
@@ -141,7 +141,7 @@ impl LocalTags {
     }
 }
 
-fn rows<'t>(organisation: &'t ObjectUuid, own: &'t OwnTags) -> impl Iterator<Item = Row> + 't {
+fn rows<'t>(organisation: &'t ObjectUuid, own: &'t OrganisationTags) -> impl Iterator<Item = LocalTagRow> + 't {
     own.iter().map(|(event, tags)| (*organisation, *event, tags.clone()))
 }
 
@@ -201,7 +201,7 @@ mod tests {
         let event = |n: usize| ObjectUuid([n.to_be_bytes(), [9; 8]].concat().try_into().unwrap());
         let many =
             |numbers: std::ops::Range<usize>| numbers.map(|n| (event(n), BTreeSet::from([long.clone()]))).collect();
-        let add = |more: OwnTags| {
+        let add = |more: OrganisationTags| {
             tags.change(CERT, |own| {
                 own.extend(more);
                 Ok(())

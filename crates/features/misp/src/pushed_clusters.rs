@@ -16,10 +16,10 @@ const ORGANISATION_BYTES_MAX: usize = 4 << 20;
 
 /// Keyed by organisation, so that no organisation can insert a cluster into another's events.
 #[derive(Default)]
-pub(crate) struct PushedClusters(Mutex<HashMap<ObjectUuid, Cache>>);
+pub(crate) struct PushedClusters(Mutex<HashMap<ObjectUuid, ClusterCache>>);
 
 #[derive(Default)]
-struct Cache {
+struct ClusterCache {
     by_tag: HashMap<String, (AccountId, Arc<CustomCluster>)>,
     /// Tags, oldest first.
     order: VecDeque<String>,
@@ -83,7 +83,7 @@ impl PushedClusters {
     }
 }
 
-impl Cache {
+impl ClusterCache {
     fn remove(&mut self, tag: &str) {
         if let Some((_, cluster)) = self.by_tag.remove(tag) {
             self.bytes -= cluster.bytes;

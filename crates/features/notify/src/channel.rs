@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use cresset_alerts::Severity;
-use cresset_gateway::connector::{Handle, Schedule};
-use cresset_gateway::storage::KeyValues;
-use cresset_gateway::{Direction, TargetStatus};
+use cresset_gateway::connector::{ConnectorHandle, ConnectorSchedule};
+use cresset_gateway::storage::KeyValueStore;
+use cresset_gateway::{ConnectorDirection, TargetStatus};
 use cresset_hub::catalog::Cursor;
 use cresset_hub::error::ServiceError;
 use cresset_provenance::StoreError;
@@ -13,10 +13,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{ChannelConfig, Topic};
+use crate::config::{ChannelConfig, NotificationTopic};
 use crate::outbox::Outbox;
-use crate::sources::Sources;
-use crate::subscription::Change;
+use crate::sources::ChannelSources;
+use crate::subscription::SubscriptionChange;
 
 const LAST_SUCCESS: &str = "last-success";
 /// Seconds before rejected entries are retried, chosen to suit greylisting.
@@ -28,7 +28,7 @@ pub struct ChannelStatus {
     /// A description of the destination.
     pub destination: String,
     /// The subscribed topics.
-    pub topics: Vec<Topic>,
+    pub topics: Vec<NotificationTopic>,
     /// The lowest severity of alerts.
     #[serde(default)]
     pub severity: Option<Severity>,
@@ -40,7 +40,7 @@ pub struct ChannelStatus {
     pub watched: usize,
     /// Who replaced the configured subscription, if anybody did.
     #[serde(default)]
-    pub changed: Option<Change>,
+    pub changed: Option<SubscriptionChange>,
     /// The strictest TLP label whose content the channel may carry.
     pub ceiling: String,
     /// The channel's name, backlog, last success and error.
@@ -49,16 +49,16 @@ pub struct ChannelStatus {
 
 pub(crate) struct Channel {
     pub(crate) config: ChannelConfig,
-    pub(crate) sources: Sources,
+    pub(crate) sources: ChannelSources,
     pub(crate) outbox: Arc<Outbox>,
     /// The head of the change feed when the channel was opened. New subscriptions start here.
     pub(crate) opened_at: Cursor,
     /// When the channel was opened, in POSIX seconds.
     pub(crate) opened_s: u64,
-    pub(crate) handle: Handle,
+    pub(crate) handle: ConnectorHandle,
     /// When the server last accepted a message. An empty outbox does not show that the server works.
     last_accepted: Arc<Mutex<Option<u64>>>,
-    change: Option<Change>,
+    change: Option<SubscriptionChange>,
     /// Cancelled when a subscription change replaces this channel.
     pub(crate) replaced: CancellationToken,
 }
@@ -66,11 +66,17 @@ pub(crate) struct Channel {
 impl Channel {
     pub(crate) fn open(
         config: ChannelConfig,
-        change: Option<Change>,
-        sources: Sources,
-        rows: KeyValues,
+        change: Option<SubscriptionChange>,
+        sources: ChannelSources,
+        rows: KeyValueStore,
     ) -> Result<Self, StoreError> {
-        let handle = Handle::new(&sources.hub, "notify", &config.name, Direction::Push, Schedule::every(DEFERRAL_S));
+        let handle = ConnectorHandle::new(
+            &sources.hub,
+            "notify",
+            &config.name,
+            ConnectorDirection::Push,
+            ConnectorSchedule::every(DEFERRAL_S),
+        );
         let outbox = Arc::new(Outbox::open(rows, handle.clone())?);
         Ok(Self {
             opened_at: sources.access.feed_head()?,
@@ -89,8 +95,8 @@ impl Channel {
     pub(crate) fn successor(
         &self,
         config: ChannelConfig,
-        change: Option<Change>,
-        sources: Sources,
+        change: Option<SubscriptionChange>,
+        sources: ChannelSources,
     ) -> Result<Self, StoreError> {
         Ok(Self {
             opened_at: sources.access.feed_head()?,

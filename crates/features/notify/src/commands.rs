@@ -1,9 +1,9 @@
 //! `cresset notify`: the mail and webhook channels of the configuration.
 
 use clap::Subcommand;
-use cresset_api::client::{Client, percent_encode};
+use cresset_api::client::{ControlClient, percent_encode};
 use cresset_api::output::target;
-use cresset_api::{ExitCode, Outcome, Output, Table};
+use cresset_api::{CommandResult, ExitCode, Output, Table};
 use cresset_hub::text::{clean, time};
 
 use crate::channel::ChannelStatus;
@@ -25,7 +25,7 @@ pub enum NotifyCommand {
 }
 
 /// Runs `cresset notify`.
-pub fn run(client: &Client, command: &NotifyCommand, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, command: &NotifyCommand, output: Output) -> CommandResult {
     match command {
         NotifyCommand::Status => {
             let list: ChannelList = client.get("/v1/notify")?;

@@ -2,11 +2,11 @@
 
 use cresset_hub::error::ServiceError;
 
-use crate::config::Topic;
+use crate::config::NotificationTopic;
 
 /// A state that is reported once, and again only after it has ended and returned.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Condition {
+pub struct HubCondition {
     /// Identifies the condition within its topic. The key is stored, so it must not contain object content.
     pub key: String,
     /// What is wrong and what to do, in one line. It is TLP:GREEN.
@@ -15,8 +15,8 @@ pub struct Condition {
     pub after_s: u64,
 }
 
-/// The source of [`Topic::Reviews`], [`Topic::Expiry`] and [`Topic::Peers`].
-pub trait Conditions: Send + Sync {
+/// The source of [`NotificationTopic::Reviews`], [`NotificationTopic::Expiry`] and [`NotificationTopic::Peers`].
+pub trait ConditionSource: Send + Sync {
     /// Returns the topic's current conditions. May block.
-    fn current(&self, topic: Topic) -> Result<Vec<Condition>, ServiceError>;
+    fn current(&self, topic: NotificationTopic) -> Result<Vec<HubCondition>, ServiceError>;
 }

@@ -33,7 +33,7 @@ outbound_section! {
         pub name: String,
         /// The topics to report.
         #[serde(default = "default_topics")]
-        pub(crate) subscribe: BTreeSet<Topic>,
+        pub(crate) subscribe: BTreeSet<NotificationTopic>,
         /// The strictest TLP label whose content the channel may carry.
         #[serde(default = "default_ceiling", deserialize_with = "tlp")]
         pub(crate) ceiling: Tlp,
@@ -53,7 +53,7 @@ outbound_section! {
         pub(crate) url: Option<String>,
         /// Host and port of the mail server.
         pub(crate) smtp: Option<String>,
-        pub(crate) tls: Option<Security>,
+        pub(crate) tls: Option<SmtpSecurity>,
         pub(crate) from: Option<String>,
         #[serde(default)]
         pub(crate) to: Vec<String>,
@@ -68,7 +68,7 @@ outbound_section! {
 /// What a channel can subscribe to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Topic {
+pub enum NotificationTopic {
     /// Alerts, their updates and all-clears.
     Alerts,
     /// Alerts that were not acknowledged in time.
@@ -91,7 +91,7 @@ pub enum Topic {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Security {
+pub(crate) enum SmtpSecurity {
     Starttls,
     Tls,
     None,
@@ -106,7 +106,7 @@ pub(crate) enum Destination {
 pub(crate) struct MailRoute {
     pub(crate) host: String,
     pub(crate) port: u16,
-    pub(crate) security: Security,
+    pub(crate) security: SmtpSecurity,
     pub(crate) from: Mailbox,
     pub(crate) to: Vec<Mailbox>,
 }
@@ -153,10 +153,10 @@ pub fn validate(configs: &[ChannelConfig]) -> Result<(), ConfigError> {
 impl ChannelConfig {
     /// Whether the channel sends early warnings outside the hub's organisation.
     pub(crate) fn is_outside(&self) -> bool {
-        self.wants(Topic::EarlyWarning)
+        self.wants(NotificationTopic::EarlyWarning)
     }
 
-    pub(crate) fn wants(&self, topic: Topic) -> bool {
+    pub(crate) fn wants(&self, topic: NotificationTopic) -> bool {
         self.subscribe.contains(&topic)
     }
 
@@ -181,7 +181,7 @@ impl ChannelConfig {
 
     pub(crate) fn destination_text(&self) -> String {
         let text = self.destination().map(|destination| destination.to_string()).unwrap_or_default();
-        match self.wants(Topic::Concerns) && self.account.is_none() {
+        match self.wants(NotificationTopic::Concerns) && self.account.is_none() {
             true => format!("each constituent's contact address; tests by {text}"),
             false => text,
         }
@@ -216,14 +216,14 @@ impl ChannelConfig {
         if let Some(sector) = self.sectors.iter().find(|sector| !SECTORS.contains(&sector.as_str())) {
             return Err(self.error("sectors", format!("unknown sector `{sector}`; use {}", SECTORS.join(", "))));
         }
-        let is_paired = self.wants(Topic::Watch) != self.watch.is_empty();
+        let is_paired = self.wants(NotificationTopic::Watch) != self.watch.is_empty();
         self.require(is_paired, "watch", "list values here and `watch` in `subscribe`, or neither")?;
         self.require(self.watch.iter().all(|value| !value.trim().is_empty()), "watch", "a value is empty")?;
         self.require(self.watch.len() <= WATCHED_VALUES_MAX, "watch", format!("at most {WATCHED_VALUES_MAX} values"))
     }
 
     fn validate_digests(&self) -> Result<(), ConfigError> {
-        if !self.wants(Topic::Concerns) {
+        if !self.wants(NotificationTopic::Concerns) {
             self.require(self.account.is_none(), "account", "applies to `concerns` only")?;
             return self.require(self.digest.is_none(), "digest", "applies to `concerns` only");
         }
@@ -270,8 +270,8 @@ impl ChannelConfig {
         let invalid = || self.error("smtp", format!("invalid server `{server}`; use a form like mail.example:587"));
         let (host, port) = server.rsplit_once(':').ok_or_else(invalid)?;
         let port = port.parse::<u16>().ok().filter(|_| Host::parse(host).is_ok()).ok_or_else(invalid)?;
-        let security = self.tls.unwrap_or(if port == 465 { Security::Tls } else { Security::Starttls });
-        self.require(security != Security::None || is_loopback(host), "tls", "`none` is for loopback only")?;
+        let security = self.tls.unwrap_or(if port == 465 { SmtpSecurity::Tls } else { SmtpSecurity::Starttls });
+        self.require(security != SmtpSecurity::None || is_loopback(host), "tls", "`none` is for loopback only")?;
         self.require(self.proxy.is_none(), "proxy", "applies to webhooks only")?;
         let is_paired = self.user.is_some() == self.key_file.is_some();
         self.require(is_paired, "user", "set both `user` and `key_file`, or neither")?;
@@ -296,7 +296,7 @@ impl fmt::Debug for ChannelConfig {
     }
 }
 
-impl fmt::Display for Topic {
+impl fmt::Display for NotificationTopic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.serialize(f)
     }
@@ -319,8 +319,8 @@ fn tlp<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Tlp, D::Error> {
     options.map(|options| options.label.unwrap_or(Tlp::Clear)).map_err(serde::de::Error::custom)
 }
 
-fn default_topics() -> BTreeSet<Topic> {
-    [Topic::Alerts, Topic::Overdue, Topic::Requests].into()
+fn default_topics() -> BTreeSet<NotificationTopic> {
+    [NotificationTopic::Alerts, NotificationTopic::Overdue, NotificationTopic::Requests].into()
 }
 
 const fn default_ceiling() -> Tlp {

@@ -2,30 +2,31 @@
 
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
-use cresset_hub::subject::{GatewayData, Item, Needle, Visit};
+use cresset_hub::subject::{GatewayData, SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher};
 
-use crate::subscription::Stored;
-use crate::{Notifier, SubscribeError, Topic};
+use crate::subscription::SubscriptionOverride;
+use crate::{NotificationTopic, Notifier, SubscribeError};
 
 impl GatewayData for Notifier {
     fn datasets(&self) -> &'static [Dataset] {
         &[Dataset::Subscriptions]
     }
 
-    fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+    fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
         for slot in &self.channels {
             let name = &slot.configured.name;
-            let stored = self.changes.get(name)?.and_then(|row| serde_json::from_slice::<Stored>(&row).ok());
+            let stored =
+                self.changes.get(name)?.and_then(|row| serde_json::from_slice::<SubscriptionOverride>(&row).ok());
             let Some(mut stored) = stored else { continue };
             let subscription = &mut stored.subscription;
             if !subscription.watch.iter().any(|value| needle.is_in(value))
-                || !visit(Item::new("watch list of channel", name, None).keeping_rest(true))?
+                || !visit(SubjectDataItem::new("watch list of channel", name, None).keeping_rest(true))?
             {
                 continue;
             }
             subscription.watch.retain(|value| !needle.is_in(value));
             if subscription.watch.is_empty() {
-                subscription.topics.remove(&Topic::Watch);
+                subscription.topics.remove(&NotificationTopic::Watch);
             }
             let replaced = match slot.replace(Some(stored)) {
                 // Nothing valid is left, so the configured subscription applies again.

@@ -8,7 +8,7 @@ use futures::future::{BoxFuture, join_all};
 use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
-use crate::sender::Sender;
+use crate::sender::OutboxSender;
 use crate::service::Notifier;
 use crate::{collect, control, pages};
 
@@ -35,7 +35,8 @@ impl HubFeature for Notifier {
                 tracing::warn!(%error, "cannot delete the state of removed notification channels");
             }
             let stop = stop.child_token();
-            let senders = self.channels.iter().map(|slot| (slot.current().handle.clone(), Sender::new(slot.clone())));
+            let senders =
+                self.channels.iter().map(|slot| (slot.current().handle.clone(), OutboxSender::new(slot.clone())));
             let senders: Vec<_> = senders.collect();
             let ending = &stop;
             let collectors = self.channels.iter().map(|slot| async move {

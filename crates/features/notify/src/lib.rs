@@ -32,8 +32,8 @@ mod tests;
 mod transport;
 
 pub use channel::ChannelStatus;
-pub use conditions::{Condition, Conditions};
-pub use config::{ChannelConfig, ConfigError, Topic, validate};
+pub use conditions::{ConditionSource, HubCondition};
+pub use config::{ChannelConfig, ConfigError, NotificationTopic, validate};
 pub use service::Notifier;
-pub use subscription::{Change, SubscribeError, Subscription};
+pub use subscription::{SubscribeError, Subscription, SubscriptionChange};
 pub use transport::check_files;

@@ -2,15 +2,15 @@
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use cresset_gateway::connector::Handle;
-use cresset_gateway::storage::KeyValues;
+use cresset_gateway::connector::ConnectorHandle;
+use cresset_gateway::storage::KeyValueStore;
 use cresset_hub::error::ServiceError;
 use cresset_provenance::StoreError;
 use data_encoding::HEXLOWER;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::config::Topic;
+use crate::config::NotificationTopic;
 
 const QUEUE: &str = "queue/";
 /// Entries that the server rejected, stored separately so that they do not block the queue.
@@ -19,39 +19,39 @@ const DEFERRED: &str = "deferred/";
 /// What to report. Identifiers are hyphenated UUIDs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Item {
+pub(crate) enum OutboxItem {
     Alert { id: String, version: u64 },
     Overdue { id: String },
     Message { id: String, stored: u64 },
     Watched { objects: Vec<String> },
     Digest { account: String, objects: Vec<String>, since: u64 },
-    Conditions { topic: Topic, keys: Vec<String> },
+    Conditions { topic: NotificationTopic, keys: Vec<String> },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Entry {
+pub(crate) struct OutboxEntry {
     /// The sort key in the queue.
     pub(crate) position: String,
     /// The delivery id. It is the same in every attempt, so that receivers can deduplicate.
     pub(crate) delivery: String,
-    pub(crate) item: Item,
+    pub(crate) item: OutboxItem,
     /// The recipients that have accepted the message.
     pub(crate) accepted: Vec<String>,
 }
 
 /// A row of a collector's state, or its removal.
-pub(crate) type Row = (String, Option<Vec<u8>>);
+pub(crate) type CollectorStateRow = (String, Option<Vec<u8>>);
 
 pub(crate) struct Outbox {
-    rows: KeyValues,
+    rows: KeyValueStore,
     /// Signed, because the sender may remove an entry before its collector has counted it.
     backlog: AtomicI64,
     /// Woken for each new entry.
-    sender: Handle,
+    sender: ConnectorHandle,
 }
 
 impl Outbox {
-    pub(crate) fn open(rows: KeyValues, sender: Handle) -> Result<Self, StoreError> {
+    pub(crate) fn open(rows: KeyValueStore, sender: ConnectorHandle) -> Result<Self, StoreError> {
         let backlog = rows.names(QUEUE)?.len() + rows.names(DEFERRED)?.len();
         Ok(Self { rows, backlog: AtomicI64::new(backlog as i64), sender })
     }
@@ -71,15 +71,18 @@ impl Outbox {
     }
 
     /// Atomically and durably queues items together with the collector's new state.
-    pub(crate) fn push(&self, items: Vec<Item>, mut state: Vec<Row>) -> Result<(), ServiceError> {
+    pub(crate) fn push(&self, items: Vec<OutboxItem>, mut state: Vec<CollectorStateRow>) -> Result<(), ServiceError> {
         let count = items.len();
         let now = jiff::Timestamp::now().as_nanosecond();
         for (number, item) in items.into_iter().enumerate() {
             let delivery = delivery_id()?;
             // An alert never waits behind the matches of a bulk import.
-            let priority = u8::from(!matches!(item, Item::Alert { .. } | Item::Overdue { .. }));
+            let priority = u8::from(!matches!(item, OutboxItem::Alert { .. } | OutboxItem::Overdue { .. }));
             let position = format!("{priority}-{now:020}-{number:06}-{delivery}");
-            state.push(row(format!("{QUEUE}{position}"), &Entry { position, delivery, item, accepted: Vec::new() }));
+            state.push(row(
+                format!("{QUEUE}{position}"),
+                &OutboxEntry { position, delivery, item, accepted: Vec::new() },
+            ));
         }
         self.rows.apply(state)?;
         if count > 0 {
@@ -89,7 +92,7 @@ impl Outbox {
         Ok(())
     }
 
-    pub(crate) fn first(&self) -> Result<Option<Entry>, ServiceError> {
+    pub(crate) fn first(&self) -> Result<Option<OutboxEntry>, ServiceError> {
         while let Some((position, bytes)) = self.rows.range(QUEUE, "", 1)?.pop() {
             if let Ok(entry) = serde_json::from_slice(&bytes) {
                 return Ok(Some(entry));
@@ -100,12 +103,12 @@ impl Outbox {
         Ok(None)
     }
 
-    pub(crate) fn update(&self, entry: &Entry) -> Result<(), ServiceError> {
+    pub(crate) fn update(&self, entry: &OutboxEntry) -> Result<(), ServiceError> {
         self.set_state(&format!("{QUEUE}{}", entry.position), entry)
     }
 
     /// Sets an entry aside until [`Self::requeue`].
-    pub(crate) fn defer(&self, entry: &Entry) -> Result<(), ServiceError> {
+    pub(crate) fn defer(&self, entry: &OutboxEntry) -> Result<(), ServiceError> {
         let position = &entry.position;
         Ok(self.rows.apply([(format!("{QUEUE}{position}"), None), row(format!("{DEFERRED}{position}"), entry)])?)
     }
@@ -126,7 +129,7 @@ impl Outbox {
     }
 }
 
-pub(crate) fn row(name: impl Into<String>, value: &impl Serialize) -> Row {
+pub(crate) fn row(name: impl Into<String>, value: &impl Serialize) -> CollectorStateRow {
     (name.into(), Some(encode(value)))
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_gateway::connector::{self, Connector, Progress, Trigger};
+use cresset_gateway::connector::{self, Connector, StepProgress, StepTrigger};
 use cresset_protocol::diagnostic::Problem;
 use cresset_protocol::ids::ObjectUuid;
 use tokio::task::block_in_place;
@@ -12,31 +12,31 @@ use tokio::time::Instant;
 use crate::channel::{Channel, DEFERRAL_S};
 use crate::compose::compose;
 use crate::notice::Notice;
-use crate::outbox::{Entry, Item, delivery_id};
-use crate::slot::Slot;
-use crate::transport::{Failure, Transport};
+use crate::outbox::{OutboxEntry, OutboxItem, delivery_id};
+use crate::slot::ChannelSlot;
+use crate::transport::{NotifyDeliveryError, Transport};
 
-pub(crate) struct Sender {
-    slot: Arc<Slot>,
+pub(crate) struct OutboxSender {
+    slot: Arc<ChannelSlot>,
     /// Reset after a failure, so that the next step rereads the password and certificates, which the operator may have fixed.
     transport: Option<Transport>,
     /// The earliest time at which rejected entries are retried.
     requeue_at: Instant,
 }
 
-impl Connector for Sender {
-    async fn step(&mut self, trigger: Trigger) -> Result<Progress, connector::Failure> {
-        self.send_next(trigger).await.map_err(Failure::for_runner)
+impl Connector for OutboxSender {
+    async fn step(&mut self, trigger: StepTrigger) -> Result<StepProgress, connector::ConnectorFailure> {
+        self.send_next(trigger).await.map_err(NotifyDeliveryError::for_runner)
     }
 }
 
-impl Sender {
-    pub(crate) fn new(slot: Arc<Slot>) -> Self {
+impl OutboxSender {
+    pub(crate) fn new(slot: Arc<ChannelSlot>) -> Self {
         Self { slot, transport: None, requeue_at: Instant::now() }
     }
 
     /// Sends one entry at a time, so that a new alert can overtake queued entries.
-    async fn send_next(&mut self, trigger: Trigger) -> Result<Progress, Failure> {
+    async fn send_next(&mut self, trigger: StepTrigger) -> Result<StepProgress, NotifyDeliveryError> {
         let current = self.slot.current();
         let channel = &*current;
         let transport = match self.transport.take() {
@@ -45,22 +45,22 @@ impl Sender {
         };
         let outbox = &channel.outbox;
         // Do not requeue on a wake-up, because the old entries would delay the new one.
-        if trigger == Trigger::Schedule && self.requeue_at <= Instant::now() {
+        if trigger == StepTrigger::Schedule && self.requeue_at <= Instant::now() {
             block_in_place(|| outbox.requeue())?;
             self.requeue_at = Instant::now() + Duration::from_secs(DEFERRAL_S);
         }
-        let mut progress = Progress::Idle;
+        let mut progress = StepProgress::Idle;
         if let Some(mut entry) = block_in_place(|| outbox.first())? {
             match deliver(channel, &transport, &mut entry).await {
                 Ok(()) => block_in_place(|| outbox.remove(&entry.position))?,
-                Err(Failure::Rejected(error)) => {
+                Err(NotifyDeliveryError::Rejected(error)) => {
                     tracing::warn!(channel = channel.config.name, error, "a notification was rejected; retrying later");
                     block_in_place(|| outbox.defer(&entry))?;
                     channel.handle.set_problem(Some(Problem::new(error)));
                 }
                 Err(failure) => return Err(failure),
             }
-            progress = Progress::More;
+            progress = StepProgress::More;
         }
         if outbox.backlog() == 0 {
             channel.handle.set_problem(None);
@@ -71,15 +71,15 @@ impl Sender {
 }
 
 /// Sends a test message to every recipient, and records the outcome in the channel's health.
-pub(crate) async fn test(channel: &Channel) -> Result<(), connector::Failure> {
+pub(crate) async fn test(channel: &Channel) -> Result<(), connector::ConnectorFailure> {
     // Send outside the sender task, so that a test does not delay alerts.
-    let outcome = send_test(channel).await.map_err(Failure::for_runner);
+    let outcome = send_test(channel).await.map_err(NotifyDeliveryError::for_runner);
     channel.handle.run_now(std::future::ready(outcome)).await?;
     channel.handle.wake();
     Ok(())
 }
 
-async fn send_test(channel: &Channel) -> Result<(), Failure> {
+async fn send_test(channel: &Channel) -> Result<(), NotifyDeliveryError> {
     let transport = block_in_place(|| Transport::open(&channel.config))?;
     let notice = Notice::test(&channel.sources.hub.name(), &channel.config.name);
     let delivery = delivery_id()?;
@@ -90,18 +90,21 @@ async fn send_test(channel: &Channel) -> Result<(), Failure> {
 }
 
 /// Sends an entry to the recipients that have not yet accepted it.
-async fn deliver(channel: &Channel, transport: &Transport, entry: &mut Entry) -> Result<(), Failure> {
+async fn deliver(channel: &Channel, transport: &Transport, entry: &mut OutboxEntry) -> Result<(), NotifyDeliveryError> {
     let Some(notice) = block_in_place(|| compose(&channel.config, &channel.sources, &entry.item))? else {
         return Ok(());
     };
     if channel.config.is_outside() {
         let releases = channel.sources.alerts.check_releases();
-        releases
-            .map_err(|reason| Failure::Unavailable(format!("the hub cannot release data at the moment: {reason}")))?;
+        releases.map_err(|reason| {
+            NotifyDeliveryError::Unavailable(format!("the hub cannot release data at the moment: {reason}"))
+        })?;
     }
     // A digest cannot be withdrawn, and a wrong marking is the usual reason for an emergency stop.
-    if matches!(entry.item, Item::Digest { .. }) && channel.sources.hub.membership().stopped.is_some() {
-        return Err(Failure::Unavailable("releases are stopped; `cresset orders` shows who stopped them".to_owned()));
+    if matches!(entry.item, OutboxItem::Digest { .. }) && channel.sources.hub.membership().stopped.is_some() {
+        return Err(NotifyDeliveryError::Unavailable(
+            "releases are stopped; `cresset orders` shows who stopped them".to_owned(),
+        ));
     }
     let mut outcome = Ok(());
     for recipient in notice.to.clone().map_or_else(|| transport.recipients(), |own| vec![own]) {
@@ -113,7 +116,7 @@ async fn deliver(channel: &Channel, transport: &Transport, entry: &mut Entry) ->
                 entry.accepted.push(recipient);
                 block_in_place(|| channel.outbox.update(entry).and_then(|()| channel.record_success()))?;
             }
-            Err(failure @ Failure::Rejected(_)) => outcome = Err(failure),
+            Err(failure @ NotifyDeliveryError::Rejected(_)) => outcome = Err(failure),
             Err(failure) => {
                 outcome = Err(failure);
                 break;

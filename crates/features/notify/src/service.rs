@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use cresset_alerts::Alerts;
-use cresset_gateway::storage::KeyValues;
+use cresset_alerts::AlertService;
+use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{GatewayContext, TargetStatus};
 use cresset_hub::access::AccountId;
 use cresset_hub::datasets::Dataset;
@@ -11,41 +11,43 @@ use cresset_hub::error::ServiceError;
 use cresset_provenance::StoreError;
 
 use crate::channel::ChannelStatus;
-use crate::conditions::Conditions;
+use crate::conditions::ConditionSource;
 use crate::config::ChannelConfig;
 use crate::sender;
-use crate::slot::{Slot, SourcesOf};
-use crate::sources::Sources;
-use crate::subscription::{Change, Stored, SubscribeError, Subscription};
+use crate::slot::{ChannelSlot, SourcesFactory};
+use crate::sources::ChannelSources;
+use crate::subscription::{SubscribeError, Subscription, SubscriptionChange, SubscriptionOverride};
 
 /// All channels of a hub.
 pub struct Notifier {
-    pub(crate) channels: Vec<Arc<Slot>>,
-    pub(crate) rows: KeyValues,
+    pub(crate) channels: Vec<Arc<ChannelSlot>>,
+    pub(crate) rows: KeyValueStore,
     /// Subscription overrides by channel. Encrypted, because watch lists are confidential.
-    pub(crate) changes: KeyValues,
+    pub(crate) changes: KeyValueStore,
 }
 
 impl Notifier {
     /// Opens channels that passed [`validate`](crate::validate). A new channel reports only future events.
     pub fn new(
         context: &GatewayContext,
-        alerts: Arc<Alerts>,
-        conditions: Arc<dyn Conditions>,
+        alerts: Arc<AlertService>,
+        conditions: Arc<dyn ConditionSource>,
         configs: &[ChannelConfig],
     ) -> Result<Self, StoreError> {
         let outside = configs.iter().filter(|config| config.is_outside());
-        let outside =
-            outside.map(|config| cresset_alerts::Channel { name: config.name.clone(), ceiling: config.ceiling });
+        let outside = outside
+            .map(|config| cresset_alerts::EarlyWarningChannel { name: config.name.clone(), ceiling: config.ceiling });
         alerts.set_early_warning_channels(outside.collect());
-        let sources_of: SourcesOf = {
+        let sources_of: SourcesFactory = {
             let context = context.clone();
-            Arc::new(move |config: &ChannelConfig| Sources::new(&context, alerts.clone(), conditions.clone(), config))
+            Arc::new(move |config: &ChannelConfig| {
+                ChannelSources::new(&context, alerts.clone(), conditions.clone(), config)
+            })
         };
         let changes = context.storage.key_values(Dataset::Subscriptions).encrypted();
         let open = |config: &ChannelConfig| {
             let rows = context.storage.key_values(Dataset::Notifications).below(&format!("{}/", config.name));
-            Slot::open(config.clone(), sources_of.clone(), rows, changes.clone()).map(Arc::new)
+            ChannelSlot::open(config.clone(), sources_of.clone(), rows, changes.clone()).map(Arc::new)
         };
         let channels = configs.iter().map(open).collect::<Result<_, _>>()?;
         Ok(Self { channels, rows: context.storage.key_values(Dataset::Notifications), changes })
@@ -64,8 +66,8 @@ impl Notifier {
     /// Overrides a channel's subscription until [`Self::reset`]. New topics start from now. Blocking.
     pub fn subscribe(&self, name: &str, subscription: Subscription, by: &AccountId) -> Result<(), SubscribeError> {
         let slot = self.slot(name)?;
-        let change = Change { account: by.to_string(), at: slot.current().sources.hub.now().0 };
-        slot.replace(Some(Stored { subscription, change }))?;
+        let change = SubscriptionChange { account: by.to_string(), at: slot.current().sources.hub.now().0 };
+        slot.replace(Some(SubscriptionOverride { subscription, change }))?;
         tracing::info!(channel = name, %by, "a subscription was changed");
         Ok(())
     }
@@ -85,7 +87,7 @@ impl Notifier {
         Ok(ChannelStatus { target: TargetStatus { error, ..status.target }, ..status })
     }
 
-    pub(crate) fn slot(&self, name: &str) -> Result<&Arc<Slot>, ServiceError> {
+    pub(crate) fn slot(&self, name: &str) -> Result<&Arc<ChannelSlot>, ServiceError> {
         self.channels.iter().find(|slot| slot.configured.name == name).ok_or_else(|| {
             ServiceError::not_found_text(format!("no [[notify]] entry is named `{name}`"))
                 .hint("`cresset notify status` lists them")

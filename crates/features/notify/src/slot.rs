@@ -2,37 +2,39 @@
 
 use std::sync::Arc;
 
-use cresset_gateway::storage::KeyValues;
+use cresset_gateway::storage::KeyValueStore;
 use cresset_hub::error::ServiceError;
 use cresset_provenance::StoreError;
 use parking_lot::{Mutex, RwLock};
 
 use crate::channel::Channel;
 use crate::config::ChannelConfig;
-use crate::sources::Sources;
-use crate::subscription::{Stored, SubscribeError};
+use crate::sources::ChannelSources;
+use crate::subscription::{SubscribeError, SubscriptionOverride};
 
-pub(crate) type SourcesOf = Arc<dyn Fn(&ChannelConfig) -> Sources + Send + Sync>;
+pub(crate) type SourcesFactory = Arc<dyn Fn(&ChannelConfig) -> ChannelSources + Send + Sync>;
 
-pub(crate) struct Slot {
+pub(crate) struct ChannelSlot {
     /// The settings from the configuration file, without overrides.
     pub(crate) configured: ChannelConfig,
     current: RwLock<Arc<Channel>>,
-    sources_of: SourcesOf,
+    sources_of: SourcesFactory,
     /// Subscription overrides by channel. The lock keeps the stored and the active subscription consistent.
-    changes: Mutex<KeyValues>,
+    changes: Mutex<KeyValueStore>,
 }
 
-impl Slot {
+impl ChannelSlot {
     /// Opens the channel with its stored subscription override, unless the configuration no longer allows it.
     pub(crate) fn open(
         configured: ChannelConfig,
-        sources_of: SourcesOf,
-        rows: KeyValues,
-        changes: KeyValues,
+        sources_of: SourcesFactory,
+        rows: KeyValueStore,
+        changes: KeyValueStore,
     ) -> Result<Self, StoreError> {
-        let stored = changes.get(&configured.name)?.and_then(|bytes| serde_json::from_slice::<Stored>(&bytes).ok());
-        let changed = stored.and_then(|Stored { subscription, change }| {
+        let stored = changes
+            .get(&configured.name)?
+            .and_then(|bytes| serde_json::from_slice::<SubscriptionOverride>(&bytes).ok());
+        let changed = stored.and_then(|SubscriptionOverride { subscription, change }| {
             let config = configured.subscribed_to(subscription);
             let config = config.inspect_err(|error| tracing::warn!(%error, "ignoring a stored subscription that the configuration no longer allows"));
             Some((config.ok()?, Some(change)))
@@ -48,11 +50,13 @@ impl Slot {
     }
 
     /// Stores and applies a subscription override. `None` restores the configured subscription. Blocking.
-    pub(crate) fn replace(&self, stored: Option<Stored>) -> Result<(), SubscribeError> {
+    pub(crate) fn replace(&self, stored: Option<SubscriptionOverride>) -> Result<(), SubscribeError> {
         // Serialising strings and numbers cannot fail.
         let row = stored.as_ref().map(|stored| serde_json::to_vec(stored).unwrap_or_default());
         let (config, change) = match stored {
-            Some(Stored { subscription, change }) => (self.configured.subscribed_to(subscription)?, Some(change)),
+            Some(SubscriptionOverride { subscription, change }) => {
+                (self.configured.subscribed_to(subscription)?, Some(change))
+            }
             None => (self.configured.clone(), None),
         };
         let sources = (self.sources_of)(&config);

@@ -3,43 +3,45 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cresset_alerts::{AlertEntry, Alerts, Filter, MessageEntry};
-use cresset_constituents::Concerns;
+use cresset_alerts::{AlertEntry, AlertFilter, AlertService, MessageEntry};
+use cresset_constituents::ConcernService;
 use cresset_gateway::{GatewayContext, HubInfo};
-use cresset_hub::access::{Access, AccountId, AuthorisedView, Marks, Matcher, Output, Principal, Reader, Term};
+use cresset_hub::access::{
+    AccessService, AccountId, AuthorisedView, CarriedMarkings, OutputTarget, Principal, Reader, SearchTerm, TermMatcher,
+};
 use cresset_hub::error::ServiceError;
-use cresset_interop::observable::Sought;
+use cresset_interop::observable::SearchValue;
 use cresset_interop::topic::Topic;
-use cresset_policy::{Client, ClientKind, Surface};
+use cresset_policy::{Client, ClientKind, ExportSurface};
 use cresset_protocol::ids::ObjectUuid;
 
-use crate::conditions::Conditions;
+use crate::conditions::ConditionSource;
 use crate::config::ChannelConfig;
 
 /// Every method blocks.
-pub(crate) struct Sources {
+pub(crate) struct ChannelSources {
     pub(crate) hub: HubInfo,
-    pub(crate) access: Arc<Access>,
-    pub(crate) alerts: Arc<Alerts>,
-    pub(crate) concerns: Concerns,
-    pub(crate) conditions: Arc<dyn Conditions>,
+    pub(crate) access: Arc<AccessService>,
+    pub(crate) alerts: Arc<AlertService>,
+    pub(crate) concerns: ConcernService,
+    pub(crate) conditions: Arc<dyn ConditionSource>,
     watched: Vec<String>,
     /// The search terms for each watched value.
-    pub(crate) terms: Vec<Vec<Term>>,
+    pub(crate) terms: Vec<Vec<SearchTerm>>,
     principal: Principal,
     /// Readers stop scanning when this is dropped.
     alive: Arc<()>,
 }
 
-impl Sources {
+impl ChannelSources {
     pub(crate) fn new(
         context: &GatewayContext,
-        alerts: Arc<Alerts>,
-        conditions: Arc<dyn Conditions>,
+        alerts: Arc<AlertService>,
+        conditions: Arc<dyn ConditionSource>,
         config: &ChannelConfig,
     ) -> Self {
         let client = match config.is_outside() {
-            true => cresset_alerts::Author::outside().principal().client,
+            true => cresset_alerts::AlertAuthor::outside().principal().client,
             false => Client::new(ClientKind::Person),
         };
         let account = AccountId::of_connector(&format!("notify/{}", config.name));
@@ -47,7 +49,7 @@ impl Sources {
             hub: context.hub.clone(),
             access: context.access.clone(),
             alerts,
-            concerns: Concerns::new(context),
+            concerns: ConcernService::new(context),
             conditions,
             watched: config.watch.clone(),
             terms: config.watch.iter().map(|value| terms(value)).collect(),
@@ -60,16 +62,20 @@ impl Sources {
     pub(crate) fn reader(&self) -> Reader<'_> {
         self.access.reader(
             self.principal.clone(),
-            Output::outside(Surface::Misp, Marks::Exercise),
+            OutputTarget::outside(ExportSurface::Misp, CarriedMarkings::Exercise),
             Arc::downgrade(&self.alive),
         )
     }
 
-    /// Use only for [`Alerts`] listings, which omit TLP:RED content. It lets the duty officer learn that a TLP:RED alert arrived.
+    /// Use only for [`AlertService`] listings, which omit TLP:RED content. It lets the duty officer learn that a TLP:RED alert arrived.
     pub(crate) fn listing_reader(&self) -> Reader<'_> {
         let mut principal = self.principal.clone();
         principal.client.cleared = principal.client.kind.is_own();
-        self.access.reader(principal, Output::outside(Surface::Misp, Marks::Exercise), Arc::downgrade(&self.alive))
+        self.access.reader(
+            principal,
+            OutputTarget::outside(ExportSurface::Misp, CarriedMarkings::Exercise),
+            Arc::downgrade(&self.alive),
+        )
     }
 
     /// The current version of an alert; `None` if it is withdrawn or hidden.
@@ -79,7 +85,7 @@ impl Sources {
 
     /// Requests, answers and reports that were stored at or after a time.
     pub(crate) fn messages_since(&self, time: u64) -> Result<Vec<MessageEntry>, ServiceError> {
-        self.alerts.messages(&self.listing_reader(), &Filter { open: false, since: Some(time), limit: usize::MAX })
+        self.alerts.messages(&self.listing_reader(), &AlertFilter { open: false, since: Some(time), limit: usize::MAX })
     }
 
     /// Returns one message, or `None` if it is withdrawn or hidden.
@@ -101,16 +107,16 @@ impl Sources {
     /// Returns the watch list positions of the matches. Unlike the values, positions may be stored unencrypted.
     pub(crate) fn watched_positions(&self, object: &AuthorisedView) -> BTreeSet<usize> {
         let schema = self.access.formats().schema(&object.view().share().media_type);
-        let matcher = Matcher::new(&self.terms);
+        let matcher = TermMatcher::new(&self.terms);
         object.view().units().iter().flat_map(|unit| matcher.values_in(schema, &unit)).collect()
     }
 }
 
 /// Every entry is searched as a value. `tag:NAME` also matches a tag, and `KIND:NAME` (such as `actor:Sandworm`) a topic.
-fn terms(text: &str) -> Vec<Term> {
+fn terms(text: &str) -> Vec<SearchTerm> {
     let named = match text.strip_prefix("tag:") {
-        Some(name) => Some(Term::Tag(name.to_owned())),
-        None => Topic::parse(text).map(Term::Topic),
+        Some(name) => Some(SearchTerm::Tag(name.to_owned())),
+        None => Topic::parse(text).map(SearchTerm::Topic),
     };
-    std::iter::once(Term::Value(Sought::read(text))).chain(named).collect()
+    std::iter::once(SearchTerm::Value(SearchValue::read(text))).chain(named).collect()
 }

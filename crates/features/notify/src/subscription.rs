@@ -7,7 +7,7 @@ use cresset_hub::error::ServiceError;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::config::{ChannelConfig, ConfigError, Topic};
+use crate::config::{ChannelConfig, ConfigError, NotificationTopic};
 
 /// Maximum total size of an override's watched values, which are stored in one row.
 const WATCHED_BYTES_MAX: usize = 4 << 20;
@@ -16,7 +16,7 @@ const WATCHED_BYTES_MAX: usize = 4 << 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscription {
     /// The topics to report.
-    pub topics: BTreeSet<Topic>,
+    pub topics: BTreeSet<NotificationTopic>,
     /// The lowest severity of alerts.
     pub severity: Option<Severity>,
     /// If not empty, alerts that list sectors must include one of these.
@@ -27,7 +27,7 @@ pub struct Subscription {
 
 /// Who replaced the configured subscription, and when.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Change {
+pub struct SubscriptionChange {
     /// The pseudonym of the account.
     pub account: String,
     /// In POSIX seconds.
@@ -35,9 +35,9 @@ pub struct Change {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Stored {
+pub(crate) struct SubscriptionOverride {
     pub(crate) subscription: Subscription,
-    pub(crate) change: Change,
+    pub(crate) change: SubscriptionChange,
 }
 
 /// Why a subscription was not changed.
@@ -51,7 +51,7 @@ pub enum SubscribeError {
     Service(#[from] ServiceError),
 }
 
-impl Topic {
+impl NotificationTopic {
     /// The topics that can be toggled at run time. The others send data outside the hub's organisation.
     pub const ADJUSTABLE: [Self; 7] =
         [Self::Alerts, Self::Overdue, Self::Requests, Self::Watch, Self::Reviews, Self::Expiry, Self::Peers];
@@ -60,7 +60,7 @@ impl Topic {
 impl Subscription {
     /// Whether all its topics stay within the hub's organisation.
     pub fn is_adjustable(&self) -> bool {
-        self.topics.iter().all(|topic| Topic::ADJUSTABLE.contains(topic))
+        self.topics.iter().all(|topic| NotificationTopic::ADJUSTABLE.contains(topic))
     }
 }
 

@@ -4,7 +4,7 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
 
 /// The intended readers of a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Audience {
+pub struct ReportAudience {
     /// The strictest TLP label to include. TLP:RED is always excluded.
     pub ceiling: Tlp,
     /// Whether the report is for other hubs. It then uses only objects that were released to every hub.
@@ -13,7 +13,7 @@ pub struct Audience {
 
 /// The parts of a marking that determine whether a report may use a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Label {
+pub(crate) struct ReportMarking {
     tlp: Tlp,
     pub(crate) pap: Pap,
     /// Whether release is limited to certain sharing groups, countries or hubs.
@@ -24,15 +24,15 @@ pub(crate) struct Label {
     embargo_ends: u64,
 }
 
-impl Default for Audience {
+impl Default for ReportAudience {
     fn default() -> Self {
         Self { ceiling: Tlp::AmberStrict, is_shared: false }
     }
 }
 
-impl Audience {
+impl ReportAudience {
     /// Whether a report for this audience may use a unit. A shared report also requires that every hub received the object.
-    pub(crate) fn admits(self, label: &Label, now: u64) -> bool {
+    pub(crate) fn admits(self, label: &ReportMarking, now: u64) -> bool {
         let highest = if self.is_shared { Tlp::Green } else { Tlp::AmberStrict };
         // An entry's date and neighbours could reveal an anonymous origin.
         let is_withheld = label.is_excluded || (self.is_shared && label.is_anonymous);
@@ -40,7 +40,7 @@ impl Audience {
     }
 }
 
-impl Label {
+impl ReportMarking {
     pub(crate) fn of(marking: &Marking) -> Self {
         Self {
             tlp: marking.tlp,
@@ -67,27 +67,27 @@ mod tests {
     use std::collections::BTreeSet;
 
     use cresset_protocol::ids::UnixSeconds;
-    use cresset_protocol::object::marking::Handling;
+    use cresset_protocol::object::marking::HandlingRules;
 
     use super::*;
 
     #[test]
     fn each_restriction_keeps_a_unit_from_a_wider_audience() {
-        let green = || Handling::new(Tlp::Green);
-        let own = Audience::default();
-        let audiences = [own, Audience { ceiling: Tlp::Amber, ..own }, Audience { is_shared: true, ..own }];
+        let green = || HandlingRules::new(Tlp::Green);
+        let own = ReportAudience::default();
+        let audiences = [own, ReportAudience { ceiling: Tlp::Amber, ..own }, ReportAudience { is_shared: true, ..own }];
         for (handling, expected) in [
             (green(), [true, true, true]),
-            (Handling { not_before: Some(UnixSeconds(100)), ..green() }, [true, true, true]),
-            (Handling::new(Tlp::Amber), [true, true, false]),
-            (Handling { strip_attribution: true, ..green() }, [true, true, false]),
-            (Handling { not_before: Some(UnixSeconds(101)), ..green() }, [true, false, false]),
-            (Handling { groups: Some(BTreeSet::new()), ..green() }, [true, false, false]),
-            (Handling { releasable_to: Some(BTreeSet::new()), ..green() }, [true, false, false]),
-            (Handling { identifier_role: Some(IdentifierRole::Victim), ..green() }, [false; 3]),
-            (Handling::new(Tlp::Red), [false; 3]),
+            (HandlingRules { not_before: Some(UnixSeconds(100)), ..green() }, [true, true, true]),
+            (HandlingRules::new(Tlp::Amber), [true, true, false]),
+            (HandlingRules { strip_attribution: true, ..green() }, [true, true, false]),
+            (HandlingRules { not_before: Some(UnixSeconds(101)), ..green() }, [true, false, false]),
+            (HandlingRules { groups: Some(BTreeSet::new()), ..green() }, [true, false, false]),
+            (HandlingRules { releasable_to: Some(BTreeSet::new()), ..green() }, [true, false, false]),
+            (HandlingRules { identifier_role: Some(IdentifierRole::Victim), ..green() }, [false; 3]),
+            (HandlingRules::new(Tlp::Red), [false; 3]),
         ] {
-            let label = Label::of(&Marking::stated(handling).unwrap());
+            let label = ReportMarking::of(&Marking::stated(handling).unwrap());
             assert_eq!(audiences.map(|audience| audience.admits(&label, 100)), expected, "{label:?}");
         }
     }

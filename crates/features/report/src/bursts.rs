@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use cresset_ui::text;
 use serde::{Deserialize, Serialize};
 
-use crate::activity::{Countries, DAY_S, DailyCount, HISTORY_DAYS};
-use crate::selection::{Figure, Selection};
+use crate::activity::{DAY_S, DailyCount, HISTORY_DAYS, HubCountries};
+use crate::selection::{ActivitySelection, LinkedCount};
 
 /// The minimum number of earlier weeks needed to detect a burst.
 pub const HISTORY_WEEKS_MIN: usize = 8;
@@ -20,7 +20,7 @@ const WEEKS: usize = HISTORY_DAYS as usize / 7 + 1;
 /// The dimension in which a burst was detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Series {
+pub enum BurstDimension {
     /// The objects that name a sector.
     Sector,
     /// The objects from one country's hubs.
@@ -33,13 +33,13 @@ pub enum Series {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Burst {
     /// Whether `name` is a sector, source or format.
-    pub series: Series,
+    pub series: BurstDimension,
     /// The display name.
     pub name: String,
     /// The last day of the week, such as `2027-03-01`.
     pub week_ending: String,
     /// The objects of that week.
-    pub objects: Figure,
+    pub objects: LinkedCount,
     /// The mean of the earlier weeks, to one decimal place.
     pub usual: f64,
 }
@@ -57,13 +57,19 @@ pub struct Bursts {
 
 impl Bursts {
     /// Evaluates `weeks` seven-day weeks ending on `last_day`. Each count links to its objects within `scope`.
-    pub fn find(counts: &[DailyCount], countries: &Countries, last_day: u64, weeks: usize, scope: &Selection) -> Self {
-        let mut all = BTreeMap::<(Series, &str), [u64; WEEKS]>::new();
+    pub fn find(
+        counts: &[DailyCount],
+        countries: &HubCountries,
+        last_day: u64,
+        weeks: usize,
+        scope: &ActivitySelection,
+    ) -> Self {
+        let mut all = BTreeMap::<(BurstDimension, &str), [u64; WEEKS]>::new();
         for count in counts {
             let Some(weeks_ago) = last_day.checked_sub(count.day).map(|days| days as usize / 7) else { continue };
-            let source = countries.get(count.hub).map(|country| (Series::Source, country));
-            let sectors = count.sectors.iter().map(|sector| (Series::Sector, sector));
-            for series in source.into_iter().chain([(Series::Format, count.format)]) {
+            let source = countries.get(count.hub).map(|country| (BurstDimension::Source, country));
+            let sectors = count.sectors.iter().map(|sector| (BurstDimension::Sector, sector));
+            for series in source.into_iter().chain([(BurstDimension::Format, count.format)]) {
                 add(all.entry(series).or_default(), weeks_ago, count.objects);
             }
             sectors.for_each(|series| add(all.entry(series).or_default(), weeks_ago, count.objects));
@@ -77,15 +83,15 @@ impl Bursts {
             let week = scope.during(end.saturating_sub(7) * DAY_S..end * DAY_S);
             for (&(series, name), weekly) in &all {
                 // Ignore the weeks before a hub joined.
-                let first = if series == Series::Source { oldest(weekly) } else { history_weeks };
+                let first = if series == BurstDimension::Source { oldest(weekly) } else { history_weeks };
                 let Some((&objects, earlier)) = weekly.get(weeks_ago..=first).and_then(<[u64]>::split_first) else {
                     continue;
                 };
                 let Some(usual) = usual_if_exceeded(objects, earlier) else { continue };
                 let (name, selection) = match series {
-                    Series::Sector => (text::sector_name(name), week.of_sectors([name])),
-                    Series::Source => (text::country(name), week.of_countries([Some(name)])),
-                    Series::Format => (text::format_title(name), week.of_formats([name])),
+                    BurstDimension::Sector => (text::sector_name(name), week.of_sectors([name])),
+                    BurstDimension::Source => (text::country(name), week.of_countries([Some(name)])),
+                    BurstDimension::Format => (text::format_title(name), week.of_formats([name])),
                 };
                 let week_ending = text::date(end.saturating_sub(1));
                 found.push(Burst { series, name, week_ending, objects: selection.figure(objects), usual });
@@ -109,9 +115,9 @@ impl Burst {
     /// The burst's display label, such as `Energy sector`, `From Estonia` or `STIX objects`.
     pub fn subject(&self) -> String {
         match self.series {
-            Series::Sector => format!("{} sector", self.name),
-            Series::Source => format!("From {}", self.name),
-            Series::Format => format!("{} objects", self.name),
+            BurstDimension::Sector => format!("{} sector", self.name),
+            BurstDimension::Source => format!("From {}", self.name),
+            BurstDimension::Format => format!("{} objects", self.name),
         }
     }
 }

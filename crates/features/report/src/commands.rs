@@ -4,19 +4,19 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use clap::{ArgGroup, Args};
-use cresset_api::client::{Client, ClientError, Query};
+use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
 use cresset_api::error::ErrorCode;
 use cresset_api::files::{self, decode};
 use cresset_api::output::{self, publish};
-use cresset_api::{CommandError, Outcome, Output, Table, inputs};
+use cresset_api::{CommandError, CommandResult, Output, Table, inputs};
 use cresset_hub::duration;
-use cresset_hub::publish::response::PublishAnswer;
+use cresset_hub::publish::response::PublishResponse;
 use cresset_hub::text::{through, time};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::control::{OBJECTS_ROUTE, ObjectsOrder, REPORT_ROUTE, ReportOrder};
-use crate::listing::Listing;
+use crate::control::{ControlReportRequest, OBJECTS_ROUTE, REPORT_ROUTE, ReportObjectsRequest};
+use crate::listing::ReportObjectPage;
 use crate::model::Report;
 use crate::request::{ASSESSMENT_BYTES_MAX, DAYS_MAX, ReportRequest};
 
@@ -84,18 +84,18 @@ pub struct ReportArguments {
 }
 
 #[derive(Serialize)]
-struct Printed {
+struct ReportOutput {
     #[serde(flatten)]
     report: Report,
     #[serde(skip_serializing_if = "Option::is_none")]
-    published: Option<PublishAnswer>,
+    published: Option<PublishResponse>,
 }
 
 /// Runs `cresset report`.
-pub fn run(client: &Client, arguments: &ReportArguments, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, arguments: &ReportArguments, output: Output) -> CommandResult {
     let account = arguments.account.clone();
     if let Some(query) = arguments.objects.clone() {
-        let order = ObjectsOrder { account, query, page: arguments.page.unwrap_or(1) };
+        let order = ReportObjectsRequest { account, query, page: arguments.page.unwrap_or(1) };
         return output.finish(&once_counted(client, OBJECTS_ROUTE, &order)?, listing);
     }
     let request = ReportRequest {
@@ -106,7 +106,7 @@ pub fn run(client: &Client, arguments: &ReportArguments, output: Output) -> Outc
         assessment: arguments.assessment.as_deref().map(assessment).transpose()?.unwrap_or_default(),
         label: arguments.label.clone(),
     };
-    let report: Report = once_counted(client, REPORT_ROUTE, &ReportOrder { account, report: request })?;
+    let report: Report = once_counted(client, REPORT_ROUTE, &ControlReportRequest { account, report: request })?;
     if let Some(path) = &arguments.out {
         files::write_private(path, report.html().map_err(|_| CommandError::BadAnswer)?.as_bytes())?;
     }
@@ -116,13 +116,17 @@ pub fn run(client: &Client, arguments: &ReportArguments, output: Output) -> Outc
         files::write_private(path, &event(&report)?)?;
     }
     let published = arguments.publish.then(|| share(client, arguments, &report)).transpose()?;
-    let printed = Printed { report, published };
+    let printed = ReportOutput { report, published };
     let done = output.finish(&printed, |printed| text(printed, arguments))?;
     Ok(printed.published.as_ref().map_or(done, publish::exit_code))
 }
 
 /// Retries until the hub has finished counting, which can take minutes the first time on a large hub.
-fn once_counted<T: DeserializeOwned>(client: &Client, route: &str, order: &impl Serialize) -> Result<T, CommandError> {
+fn once_counted<T: DeserializeOwned>(
+    client: &ControlClient,
+    route: &str,
+    order: &impl Serialize,
+) -> Result<T, CommandError> {
     let mut is_first = true;
     loop {
         match client.post(route, order) {
@@ -148,9 +152,13 @@ fn event(report: &Report) -> Result<Vec<u8>, CommandError> {
     report.event(now).ok_or(CommandError::BadAnswer)
 }
 
-fn share(client: &Client, arguments: &ReportArguments, report: &Report) -> Result<PublishAnswer, CommandError> {
+fn share(
+    client: &ControlClient,
+    arguments: &ReportArguments,
+    report: &Report,
+) -> Result<PublishResponse, CommandError> {
     let inputs = report.inputs.to_string();
-    let query = Query::default()
+    let query = QueryStringBuilder::default()
         .with("derived_from_bytes", Some(inputs.len()))
         .with("group", arguments.group.as_ref())
         .with("to", arguments.to.as_ref())
@@ -160,7 +168,7 @@ fn share(client: &Client, arguments: &ReportArguments, report: &Report) -> Resul
     Ok(client.upload("/v1/publish", query, [inputs.into_bytes(), event(report)?].concat())?)
 }
 
-fn text(Printed { report, published }: &Printed, arguments: &ReportArguments) -> String {
+fn text(ReportOutput { report, published }: &ReportOutput, arguments: &ReportArguments) -> String {
     let mut lines = vec![format!("{}  {}", report.title(), report.tlp)];
     let absence = report.bursts.found.is_empty().then(|| report.bursts.absence());
     let sentences = report.summary().into_iter().chain(absence).chain(report.notes.iter().cloned());
@@ -173,7 +181,7 @@ fn text(Printed { report, published }: &Printed, arguments: &ReportArguments) ->
     format!("{}\n{}", lines.join("\n"), published.as_ref().map(output::publish::text).unwrap_or_default())
 }
 
-fn listing(listing: &Listing) -> String {
+fn listing(listing: &ReportObjectPage) -> String {
     let mut table = Table::headed(0, &["uuid", "time", "from", "label", "title"]);
     for object in &listing.objects {
         let country = object.country.as_deref().unwrap_or("-");

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use cresset_alerts::{Alert, Alerts};
-use cresset_analysis::exploited::{self, Catalogue, Day};
+use cresset_alerts::{Alert, AlertService};
+use cresset_analysis::exploited::{self, Day, VulnerabilityCatalogue};
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::clean;
 use cresset_hub::withdrawal::{Class, class_name};
@@ -12,13 +12,13 @@ use cresset_interop::observable::CveId;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_ui::text;
 
-use crate::activity::{Counted, DAY_S, DailyCount, HISTORY_DAYS};
+use crate::activity::{ActivitySnapshot, DAY_S, DailyCount, HISTORY_DAYS};
 use crate::bursts::Bursts;
-use crate::comparison::Comparison;
-use crate::inputs::{Opener, UNTITLED, Used};
-use crate::model::{Named, Report, Row, Section, Warning, Withdrawal};
-use crate::request::Scope;
-use crate::selection::Selection;
+use crate::comparison::PeriodCorrelation;
+use crate::inputs::{ReportInputTracker, ReportObjectReader, UNTITLED};
+use crate::model::{CitedObject, CountRow, Report, ReportedAlert, ReportedWithdrawal, TruncatedList};
+use crate::request::ValidatedReportRequest;
+use crate::selection::ActivitySelection;
 use crate::warnings::open_warnings;
 
 const WARNINGS_MAX: usize = 25;
@@ -26,7 +26,7 @@ const WITHDRAWALS_MAX: usize = 10;
 const NEWLY_EXPLOITED_MAX: usize = 10;
 
 /// The daily counts of the period, and of as many days before it.
-struct Periods<'c> {
+struct PeriodCounts<'c> {
     counts: &'c [DailyCount],
     first_day: u64,
     /// Whether the preceding period has complete data for comparison.
@@ -35,30 +35,30 @@ struct Periods<'c> {
 
 /// Builds the report, leaving the console address unset. Blocking.
 pub(crate) fn compose(
-    opener: &Opener<'_>,
-    alerts: &Alerts,
-    catalogue: &Catalogue,
-    counted: &Counted,
-    scope: Scope,
+    opener: &ReportObjectReader<'_>,
+    alerts: &AlertService,
+    catalogue: &VulnerabilityCatalogue,
+    counted: &ActivitySnapshot,
+    scope: ValidatedReportRequest,
 ) -> Result<Report, ServiceError> {
-    let Scope { first_day, last_day, audience, assessment, label } = scope;
+    let ValidatedReportRequest { first_day, last_day, audience, assessment, label } = scope;
     let hub = &opener.context.hub;
     let countries = opener.countries;
     let now = opener.now;
     let days = last_day + 1 - first_day;
-    let period = Selection::default().during(first_day * DAY_S..(last_day + 1) * DAY_S).for_audience(audience);
+    let period = ActivitySelection::default().during(first_day * DAY_S..(last_day + 1) * DAY_S).for_audience(audience);
     let history = counted.daily(Some(audience), last_day + 1, now);
     let bursts = Bursts::find(&history, countries, last_day, (days as usize / 7).max(1), &period);
     let recent = history.partition_point(|count| count.day + days < first_day);
     let counts = history.get(recent..).unwrap_or_default();
-    let periods = Periods { counts, first_day, compares: first_day + HISTORY_DAYS >= now / DAY_S + days };
-    let mut used = Used::new(label, now);
+    let periods = PeriodCounts { counts, first_day, compares: first_day + HISTORY_DAYS >= now / DAY_S + days };
+    let mut used = ReportInputTracker::new(label, now);
     // Burst detection uses all earlier weeks, so their labels affect the report's label.
     let drawn_on = if bursts.judged_weeks > 0 { history.as_slice() } else { counts };
     drawn_on.iter().for_each(|count| used.count(count.tlp, count.pap));
 
     let known = |id: &str| catalogue.lookup(&CveId::read(id)?).known();
-    let comparison = Comparison::of(opener, counted, &period, |id| known(id).is_some());
+    let comparison = PeriodCorrelation::of(opener, counted, &period, |id| known(id).is_some());
     let campaigns = comparison.campaigns(&mut used)?;
     let overlaps = comparison.overlaps(&mut used)?;
     let vulnerabilities = comparison.vulnerabilities(&mut used, |id| known(id).map(remark).unwrap_or_default())?;
@@ -83,7 +83,7 @@ pub(crate) fn compose(
     }
     let day_row = |(day, objects): (u64, u64)| {
         let figure = period.during(day * DAY_S..(day + 1) * DAY_S).figure(objects);
-        Row { name: text::date(day), figure, before: None }
+        CountRow { name: text::date(day), figure, before: None }
     };
     Ok(Report {
         country: countries.get(Some(hub.id())).unwrap_or_default().to_owned(),
@@ -108,7 +108,7 @@ pub(crate) fn compose(
         campaigns,
         overlaps,
         vulnerabilities: (catalogue.is_loaded() || vulnerabilities.total > 0).then_some(vulnerabilities),
-        newly_exploited: Section { entries: named.collect(), total: added.len() },
+        newly_exploited: TruncatedList { entries: named.collect(), total: added.len() },
         withdrawn: period.withdrawn().figure(withdrawn),
         withdrawals,
         notes: lacking.into_iter().chain(outdated).collect(),
@@ -116,20 +116,24 @@ pub(crate) fn compose(
     })
 }
 
-impl Periods<'_> {
-    fn total(&self, name: &str, selection: &Selection, value: impl Fn(&DailyCount) -> u64) -> Row {
+impl PeriodCounts<'_> {
+    fn total(&self, name: &str, selection: &ActivitySelection, value: impl Fn(&DailyCount) -> u64) -> CountRow {
         let sum = |is_now: bool| -> u64 {
             self.counts.iter().filter(|count| (count.day >= self.first_day) == is_now).map(&value).sum()
         };
-        Row { name: name.to_owned(), figure: selection.figure(sum(true)), before: self.compares.then(|| sum(false)) }
+        CountRow {
+            name: name.to_owned(),
+            figure: selection.figure(sum(true)),
+            before: self.compares.then(|| sum(false)),
+        }
     }
 
     /// Counts objects per key, in descending order.
     fn ranking<K: Ord, I: IntoIterator<Item = K>>(
         &self,
         keys: impl Fn(&DailyCount) -> I,
-        describe: impl Fn(K) -> (String, Selection),
-    ) -> Vec<Row> {
+        describe: impl Fn(K) -> (String, ActivitySelection),
+    ) -> Vec<CountRow> {
         let mut sums = BTreeMap::<K, (u64, u64)>::new();
         for count in self.counts {
             for key in keys(count) {
@@ -139,16 +143,20 @@ impl Periods<'_> {
         }
         let rows = sums.into_iter().filter(|(_, (now, _))| *now > 0).map(|(key, (now, before))| {
             let (name, selection) = describe(key);
-            Row { name, figure: selection.figure(now), before: self.compares.then_some(before) }
+            CountRow { name, figure: selection.figure(now), before: self.compares.then_some(before) }
         });
-        let mut rows: Vec<Row> = rows.collect();
+        let mut rows: Vec<CountRow> = rows.collect();
         rows.sort_by_key(|row| Reverse(row.figure.count));
         rows
     }
 }
 
-fn warnings(opener: &Opener<'_>, alerts: &Alerts, used: &mut Used) -> Result<Section<Warning>, ServiceError> {
-    let mut section = Section { entries: Vec::new(), total: 0 };
+fn warnings(
+    opener: &ReportObjectReader<'_>,
+    alerts: &AlertService,
+    used: &mut ReportInputTracker,
+) -> Result<TruncatedList<ReportedAlert>, ServiceError> {
+    let mut section = TruncatedList { entries: Vec::new(), total: 0 };
     for entry in open_warnings(alerts, &opener.reader)? {
         let Ok(uuid) = ObjectUuid::parse_hyphenated(&entry.id) else { continue };
         let Some(opened) = opener.open(&uuid)? else { continue };
@@ -160,9 +168,9 @@ fn warnings(opener: &Opener<'_>, alerts: &Alerts, used: &mut Used) -> Result<Sec
         }
         let object = used.name(&opened);
         let day = text::date(entry.stored / DAY_S);
-        let object = if title.trim().is_empty() { object } else { Named { title: clean(&title), ..object } };
+        let object = if title.trim().is_empty() { object } else { CitedObject { title: clean(&title), ..object } };
         let cleaned = |names: Vec<String>| names.iter().map(|name| clean(name)).collect();
-        section.entries.push(Warning {
+        section.entries.push(ReportedAlert {
             object,
             severity,
             day,
@@ -175,11 +183,11 @@ fn warnings(opener: &Opener<'_>, alerts: &Alerts, used: &mut Used) -> Result<Sec
 
 /// Returns the number of withdrawals and the most recent ones.
 fn withdrawals(
-    opener: &Opener<'_>,
-    counted: &Counted,
-    selection: &Selection,
-    used: &mut Used,
-) -> Result<(u64, Vec<Withdrawal>), ServiceError> {
+    opener: &ReportObjectReader<'_>,
+    counted: &ActivitySnapshot,
+    selection: &ActivitySelection,
+    used: &mut ReportInputTracker,
+) -> Result<(u64, Vec<ReportedWithdrawal>), ServiceError> {
     let mut total = 0;
     let mut latest = Vec::new();
     for (fact, _) in selection.facts(counted, opener.countries, opener.now) {
@@ -193,8 +201,8 @@ fn withdrawals(
         let has_title = class == Some(Class::Error) && !opener.audience.is_shared;
         let opened = if has_title { opener.open_withdrawn(&fact.uuid)? } else { None };
         let country = opener.countries.get(fact.source.hub).map(str::to_owned);
-        let untitled = Named { uuid: fact.uuid.hyphenated(), title: UNTITLED.to_owned(), country };
-        latest.push(Withdrawal {
+        let untitled = CitedObject { uuid: fact.uuid.hyphenated(), title: UNTITLED.to_owned(), country };
+        latest.push(ReportedWithdrawal {
             object: opened.map_or(untitled, |opened| used.name(&opened)),
             day: text::date(fact.withdrawn.unwrap_or(fact.time).0 / DAY_S),
             class: class.map_or("unknown", class_name).to_owned(),

@@ -6,16 +6,16 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
 use cresset_api::reading::principal_of;
 use cresset_gateway::GatewayContext;
 use serde::{Deserialize, Serialize};
 
-use crate::listing::Listing;
+use crate::listing::ReportObjectPage;
 use crate::model::Report;
 use crate::request::{REQUEST_BYTES_MAX as REPORT_BYTES_MAX, ReportRequest};
-use crate::selection::Selection;
-use crate::service::{COUNT_WAIT, Reports};
+use crate::selection::ActivitySelection;
+use crate::service::{COUNT_WAIT, ReportService};
 
 pub(crate) const REPORT_ROUTE: &str = "/v1/report";
 pub(crate) const OBJECTS_ROUTE: &str = "/v1/report/objects";
@@ -23,7 +23,7 @@ pub(crate) const OBJECTS_ROUTE: &str = "/v1/report/objects";
 /// `POST /v1/report`
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct ReportOrder {
+pub(crate) struct ControlReportRequest {
     /// Name or id of the account to read as. Defaults to a person in the hub's own organisation.
     pub(crate) account: Option<String>,
     pub(crate) report: ReportRequest,
@@ -32,7 +32,7 @@ pub(crate) struct ReportOrder {
 /// `POST /v1/report/objects`
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct ObjectsOrder {
+pub(crate) struct ReportObjectsRequest {
     /// Name or id of the account to read as.
     pub(crate) account: Option<String>,
     /// The `query` of one of the report's counts.
@@ -41,21 +41,21 @@ pub(crate) struct ObjectsOrder {
     pub(crate) page: usize,
 }
 
-type Service = State<(GatewayContext, Arc<Reports>)>;
+type Service = State<(GatewayContext, Arc<ReportService>)>;
 
-pub(crate) fn routes(context: GatewayContext, reports: Arc<Reports>) -> Router {
+pub(crate) fn routes(context: GatewayContext, reports: Arc<ReportService>) -> Router {
     Router::new().route(REPORT_ROUTE, post(report)).route(OBJECTS_ROUTE, post(objects)).with_state((context, reports))
 }
 
-async fn report(State((context, reports)): Service, body: Body) -> Answer<Report> {
-    let order: ReportOrder = read_json(body, REPORT_BYTES_MAX).await?;
+async fn report(State((context, reports)): Service, body: Body) -> ApiResult<Report> {
+    let order: ControlReportRequest = read_json(body, REPORT_BYTES_MAX).await?;
     let principal = principal_of(&context, order.account.as_deref())?;
     Ok(Json(reports.report(principal, &order.report, COUNT_WAIT).await?))
 }
 
-async fn objects(State((context, reports)): Service, body: Body) -> Answer<Listing> {
-    let order: ObjectsOrder = read_json(body, REQUEST_BYTES_MAX).await?;
+async fn objects(State((context, reports)): Service, body: Body) -> ApiResult<ReportObjectPage> {
+    let order: ReportObjectsRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let principal = principal_of(&context, order.account.as_deref())?;
-    let selection = Selection::parse(&order.query)?;
+    let selection = ActivitySelection::parse(&order.query)?;
     Ok(Json(reports.objects(principal, selection, order.page, COUNT_WAIT).await?))
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::activity::fact::REPORT_TAG;
-use crate::model::{Named, Report, Row, Spread};
+use crate::model::{CitedObject, CountRow, Occurrences, Report};
 
 impl Report {
     /// Returns the MISP event with version `now`, or `None` unless the report is for other hubs. Publish it as derived from
@@ -99,16 +99,16 @@ fn with_rest(lines: impl Iterator<Item = String>, rest: usize) -> Vec<String> {
     lines.chain((rest > 0).then(|| format!("and {} more", text::number(rest)))).collect()
 }
 
-fn row(row: &Row) -> String {
+fn row(row: &CountRow) -> String {
     let change = row.before.filter(|before| *before > 0).map(|_| format!(" ({})", row.change()));
     format!("{}: {}{}", row.name, text::counted(row.figure.count, "object"), change.unwrap_or_default())
 }
 
-fn named(object: &Named) -> String {
+fn named(object: &CitedObject) -> String {
     format!("{} ({}, {})", escaped(&object.title), object.source(), object.uuid)
 }
 
-fn spread(spread: &Spread) -> String {
+fn spread(spread: &Occurrences) -> String {
     let examples: String = spread.examples.iter().map(|object| format!("\n  - {}", named(object))).collect();
     format!("{} from {}{examples}", text::counted(spread.objects.count, "object"), spread.sources())
 }

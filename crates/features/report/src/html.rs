@@ -8,8 +8,8 @@ use cresset_hub::text::clean;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::text;
 
-use crate::model::{Named, Report, Row, Warning};
-use crate::selection::Figure;
+use crate::model::{CitedObject, CountRow, Report, ReportedAlert};
+use crate::selection::LinkedCount;
 
 /// The console page that lists the objects behind a count.
 pub const OBJECTS_PATH: &str = "/situation/objects";
@@ -18,7 +18,7 @@ const STYLES: &str = concat!(include_str!("../assets/file.css"), include_str!(".
 /// The sections of a report, styled by `assets/report.css`.
 #[derive(Template)]
 #[template(path = "sections.html")]
-pub struct Sections {
+pub struct ReportSections {
     report: Report,
     /// The base URL of links, or `None` to omit links.
     base: Option<String>,
@@ -26,9 +26,9 @@ pub struct Sections {
 
 #[derive(Template)]
 #[template(path = "file.html")]
-struct File<'r> {
+struct StandaloneReport<'r> {
     report: &'r Report,
-    sections: Sections,
+    sections: ReportSections,
     styles: &'static str,
 }
 
@@ -36,24 +36,24 @@ impl Report {
     /// Renders a self-contained HTML file without scripts.
     pub fn html(&self) -> Result<String, ServiceError> {
         let base = self.console.as_ref().map(|url| url.trim_end_matches('/').to_owned());
-        let sections = Sections { report: self.clone(), base };
-        File { report: self, sections, styles: STYLES }.render().map_err(ServiceError::internal)
+        let sections = ReportSections { report: self.clone(), base };
+        StandaloneReport { report: self, sections, styles: STYLES }.render().map_err(ServiceError::internal)
     }
 
     /// Converts the report into sections for a console page.
-    pub fn into_sections(self) -> Sections {
-        Sections { report: self, base: Some(String::new()) }
+    pub fn into_sections(self) -> ReportSections {
+        ReportSections { report: self, base: Some(String::new()) }
     }
 }
 
-impl HtmlSafe for Sections {}
+impl HtmlSafe for ReportSections {}
 
-impl Sections {
-    fn figure_url(&self, figure: &Figure) -> Option<String> {
+impl ReportSections {
+    fn figure_url(&self, figure: &LinkedCount) -> Option<String> {
         self.base.as_ref().filter(|_| figure.count > 0).map(|base| format!("{base}{OBJECTS_PATH}?{}", figure.query))
     }
 
-    fn object_url(&self, section: &str, object: &Named) -> Option<String> {
+    fn object_url(&self, section: &str, object: &CitedObject) -> Option<String> {
         self.base.as_ref().map(|base| format!("{base}/{section}/{}", object.uuid))
     }
 
@@ -64,17 +64,17 @@ impl Sections {
     }
 
     /// A row's share of the largest one, in percent.
-    fn share(rows: &[Row], row: &Row) -> String {
+    fn share(rows: &[CountRow], row: &CountRow) -> String {
         let highest = rows.iter().map(|row| row.figure.count).max().unwrap_or(0).max(1);
         format!("{:.1}%", row.figure.count as f64 * 100.0 / highest as f64)
     }
 
-    fn rankings(&self) -> [(&'static str, &'static str, &[Row]); 2] {
+    fn rankings(&self) -> [(&'static str, &'static str, &[CountRow]); 2] {
         [("Sectors", "Sector", &self.report.sectors), ("Sources", "Country", &self.report.sources)]
     }
 
     /// The left edge, the width and the height of each day's column, in percent.
-    fn columns(&self) -> Vec<(&Row, String, String, String)> {
+    fn columns(&self) -> Vec<(&CountRow, String, String, String)> {
         let daily = &self.report.daily;
         let width = 100.0 / self.report.daily.len().max(1) as f64;
         let left = |number: usize| format!("{:.2}%", width * (number as f64 + 0.12));
@@ -86,7 +86,7 @@ impl Sections {
         self.report.daily.iter().map(|row| row.figure.count).max().unwrap_or(0)
     }
 
-    fn tone(warning: &Warning) -> &'static str {
+    fn tone(warning: &ReportedAlert) -> &'static str {
         match warning.severity {
             Severity::Critical => "bad solid",
             Severity::High => "bad",
@@ -100,7 +100,7 @@ impl Sections {
     }
 }
 
-impl File<'_> {
+impl StandaloneReport<'_> {
     /// What the label allows, for readers who do not know TLP.
     fn handling(&self) -> &'static str {
         match self.report.tlp {

@@ -6,7 +6,7 @@ use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_hub::catalog::title;
 use cresset_hub::error::ServiceError;
-use cresset_hub::inputs::{Input, Inputs};
+use cresset_hub::inputs::{DerivationInput, DerivationInputs};
 use cresset_hub::text::{clean, time};
 use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
@@ -15,53 +15,53 @@ use cresset_protocol::object::marking::{Marking, Pap, Tlp};
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::view::VerifiedView;
 
-use crate::activity::Countries;
-use crate::audience::{Audience, Label};
-use crate::model::Named;
+use crate::activity::HubCountries;
+use crate::audience::{ReportAudience, ReportMarking};
+use crate::model::CitedObject;
 
 /// The placeholder for a missing or withheld title.
 pub(crate) const UNTITLED: &str = "Title not shown";
 
 /// Opens objects for a report. Reports must not access object content in any other way.
-pub(crate) struct Opener<'a> {
+pub(crate) struct ReportObjectReader<'a> {
     pub(crate) context: &'a GatewayContext,
     pub(crate) reader: Reader<'a>,
-    pub(crate) countries: &'a Countries,
-    pub(crate) audience: Audience,
+    pub(crate) countries: &'a HubCountries,
+    pub(crate) audience: ReportAudience,
     pub(crate) now: u64,
 }
 
 /// The part of an object that the audience may see.
-pub(crate) struct Opened<'a> {
+pub(crate) struct AudienceFilteredObject<'a> {
     pub(crate) view: VerifiedView,
     pub(crate) schema: &'a dyn Schema,
-    named: Named,
-    input: Option<Input>,
+    named: CitedObject,
+    input: Option<DerivationInput>,
 }
 
 /// The combined labels, conditions and inputs of everything that a report has used so far.
-pub(crate) struct Used {
+pub(crate) struct ReportInputTracker {
     pub(crate) tlp: Tlp,
     pub(crate) pap: Pap,
-    pub(crate) inputs: Inputs,
+    pub(crate) inputs: DerivationInputs,
     conditions: BTreeSet<(String, String)>,
     destroy_by: Option<UnixSeconds>,
     now: u64,
 }
 
-impl<'a> Opener<'a> {
+impl<'a> ReportObjectReader<'a> {
     /// Opens the current version, or returns `None` if the audience may not see it. Access is rechecked, as counts may be stale.
-    pub(crate) fn open(&self, uuid: &ObjectUuid) -> Result<Option<Opened<'a>>, ServiceError> {
+    pub(crate) fn open(&self, uuid: &ObjectUuid) -> Result<Option<AudienceFilteredObject<'a>>, ServiceError> {
         self.reader.get(uuid)?.map_or(Ok(None), |authorised| self.admit(authorised))
     }
 
-    pub(crate) fn open_withdrawn(&self, uuid: &ObjectUuid) -> Result<Option<Opened<'a>>, ServiceError> {
+    pub(crate) fn open_withdrawn(&self, uuid: &ObjectUuid) -> Result<Option<AudienceFilteredObject<'a>>, ServiceError> {
         let Some(handle) = self.reader.versions(uuid)?.pop() else { return Ok(None) };
         self.reader.open_superseded(&handle)?.map_or(Ok(None), |authorised| self.admit(authorised))
     }
 
-    fn admit(&self, authorised: AuthorisedView) -> Result<Option<Opened<'a>>, ServiceError> {
-        let admits = |marking: &Marking| self.audience.admits(&Label::of(marking), self.now);
+    fn admit(&self, authorised: AuthorisedView) -> Result<Option<AudienceFilteredObject<'a>>, ServiceError> {
+        let admits = |marking: &Marking| self.audience.admits(&ReportMarking::of(marking), self.now);
         let handle = authorised.handle().clone();
         let grant = authorised.grant().clone();
         let view = authorised.into_view();
@@ -75,18 +75,30 @@ impl<'a> Opener<'a> {
         let view = if is_whole { view } else { view.only(|_, unit, _| admits(&unit.marking)) };
         let schema = self.context.access.formats().schema(&view.share().media_type);
         let title = Some(clean(&title(schema, view.units()))).filter(|title| !title.trim().is_empty());
-        let named = Named {
+        let named = CitedObject {
             uuid: handle.object.uuid.hyphenated(),
             title: title.unwrap_or_else(|| UNTITLED.to_owned()),
             country: self.countries.get(origin).map(str::to_owned),
         };
-        Ok(Some(Opened { view, schema, named, input: (!handle.is_withdrawn).then(|| handle.as_input()) }))
+        Ok(Some(AudienceFilteredObject {
+            view,
+            schema,
+            named,
+            input: (!handle.is_withdrawn).then(|| handle.as_input()),
+        }))
     }
 }
 
-impl Used {
+impl ReportInputTracker {
     pub(crate) fn new(tlp: Tlp, now: u64) -> Self {
-        Self { tlp, pap: Pap::Clear, inputs: Inputs::default(), conditions: BTreeSet::new(), destroy_by: None, now }
+        Self {
+            tlp,
+            pap: Pap::Clear,
+            inputs: DerivationInputs::default(),
+            conditions: BTreeSet::new(),
+            destroy_by: None,
+            now,
+        }
     }
 
     /// Raises the report's labels to at least `tlp` and `pap`.
@@ -95,14 +107,14 @@ impl Used {
     }
 
     /// Raises the report's labels to cover every opened unit of an object.
-    pub(crate) fn count_all(&mut self, opened: &Opened<'_>) {
+    pub(crate) fn count_all(&mut self, opened: &AudienceFilteredObject<'_>) {
         for marking in opened.view.units().markings() {
-            self.count(Label::of(marking).tlp_at(self.now), marking.pap);
+            self.count(ReportMarking::of(marking).tlp_at(self.now), marking.pap);
         }
     }
 
     /// Records that the report cites or quotes an object.
-    pub(crate) fn name(&mut self, opened: &Opened<'_>) -> Named {
+    pub(crate) fn name(&mut self, opened: &AudienceFilteredObject<'_>) -> CitedObject {
         self.count_all(opened);
         for marking in opened.view.units().markings().collect::<BTreeSet<_>>() {
             self.destroy_by = self.destroy_by.into_iter().chain(marking.destroy_by).min();

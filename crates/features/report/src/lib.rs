@@ -1,7 +1,7 @@
 //! Counts of what was shared, bursts and the situation report.
 //!
-//! [`activity`] keeps statistics about each recent object, per kind of viewer. A [`Report`] aggregates them for an [`Audience`],
-//! and opens only the objects that it cites. Each count in a report has a [`Selection`] that lists the counted objects.
+//! [`activity`] keeps statistics about each recent object, per kind of viewer. A [`Report`] aggregates them for an [`ReportAudience`],
+//! and opens only the objects that it cites. Each count in a report has a [`ActivitySelection`] that lists the counted objects.
 //!
 //! The crate is internal to the node: its API may change in any release.
 
@@ -29,13 +29,16 @@ mod service;
 mod tests;
 mod warnings;
 
-pub use audience::Audience;
-pub use bursts::{Burst, Bursts, HISTORY_WEEKS_MIN, Series};
-pub use html::{OBJECTS_PATH, Sections};
-pub use listing::{ListedObject, Listing, PAGE_SIZE};
-pub use model::{Campaign, Named, Overlap, Report, Row, Section, Spread, Vulnerability, Warning, Withdrawal};
+pub use audience::ReportAudience;
+pub use bursts::{Burst, BurstDimension, Bursts, HISTORY_WEEKS_MIN};
+pub use html::{OBJECTS_PATH, ReportSections};
+pub use listing::{ListedObject, PAGE_SIZE, ReportObjectPage};
+pub use model::{
+    Campaign, CitedObject, CountRow, Occurrences, Report, ReportedAlert, ReportedWithdrawal, TruncatedList,
+    ValueOverlap, Vulnerability,
+};
 pub use pages::ReportPlanner;
 pub use request::{ASSESSMENT_BYTES_MAX, DAYS_MAX, REQUEST_BYTES_MAX, ReportRequest};
-pub use selection::{Figure, Selection};
-pub use service::{COUNT_WAIT, Reports};
+pub use selection::{ActivitySelection, LinkedCount};
+pub use service::{COUNT_WAIT, ReportService};
 pub use warnings::open_warnings;

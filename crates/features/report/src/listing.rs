@@ -8,16 +8,16 @@ use cresset_interop::alert::tlp_label;
 use cresset_protocol::object::marking::Tlp;
 use serde::{Deserialize, Serialize};
 
-use crate::activity::fact::Fact;
-use crate::activity::{Counted, Countries};
-use crate::selection::Selection;
+use crate::activity::fact::ObjectStats;
+use crate::activity::{ActivitySnapshot, HubCountries};
+use crate::selection::ActivitySelection;
 
 /// Objects on a page.
 pub const PAGE_SIZE: usize = 50;
 
 /// A page of selected objects.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Listing {
+pub struct ReportObjectPage {
     /// The number of objects on all pages.
     pub total: usize,
     /// The number of detection indicators on all pages.
@@ -55,16 +55,16 @@ pub struct ListedObject {
     pub withdrawal: Option<String>,
 }
 
-impl Listing {
+impl ReportObjectPage {
     /// Builds one page. Pages start at 1, and pages beyond the last are empty. Blocking.
     pub fn of(
         context: &GatewayContext,
         reader: &Reader<'_>,
-        counted: &Counted,
-        selection: &Selection,
+        counted: &ActivitySnapshot,
+        selection: &ActivitySelection,
         page: usize,
     ) -> Result<Self, ServiceError> {
-        let countries = Countries::of(&context.hub);
+        let countries = HubCountries::of(&context.hub);
         let reader = reader.without_red();
         let page = page.max(1);
         let mut listing = Self { total: 0, indicators: 0, page, pages: 1, objects: Vec::new() };
@@ -83,7 +83,7 @@ impl Listing {
 
 impl ListedObject {
     /// `None` if it was hidden, withdrawn or destroyed since it was counted.
-    fn of(context: &GatewayContext, reader: &Reader<'_>, fact: &Fact) -> Result<Option<Self>, ServiceError> {
+    fn of(context: &GatewayContext, reader: &Reader<'_>, fact: &ObjectStats) -> Result<Option<Self>, ServiceError> {
         let newest = reader.versions(&fact.uuid)?.pop();
         let Some(handle) = newest.filter(|it| it.is_withdrawn == fact.withdrawn.is_some()) else { return Ok(None) };
         let Some(grant) = reader.superseded_grant(&handle)? else { return Ok(None) };

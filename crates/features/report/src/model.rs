@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use cresset_alerts::Severity;
-use cresset_hub::inputs::Inputs;
+use cresset_hub::inputs::DerivationInputs;
 use cresset_interop::alert::tlp_label;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::text;
 use serde::{Deserialize, Serialize};
 
 use crate::bursts::Bursts;
-use crate::selection::Figure;
+use crate::selection::LinkedCount;
 
 /// A situation report for a period. Days are UTC dates, countries are two-letter codes, and untrusted text is sanitised.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -39,40 +39,40 @@ pub struct Report {
     /// The analyst's assessment. May be empty.
     pub assessment: String,
     /// The objects that arrived.
-    pub objects: Row,
+    pub objects: CountRow,
     /// The number of detection indicators in those objects.
-    pub indicators: Row,
+    pub indicators: CountRow,
     /// The objects of each day.
-    pub daily: Vec<Row>,
+    pub daily: Vec<CountRow>,
     /// The alerts that are open when the report is made, most severe first.
-    pub warnings: Section<Warning>,
+    pub warnings: TruncatedList<ReportedAlert>,
     /// Bursts in the full weeks that end with the period.
     pub bursts: Bursts,
     /// Object counts per sector, in descending order.
-    pub sectors: Vec<Row>,
+    pub sectors: Vec<CountRow>,
     /// Object counts per country, in descending order.
-    pub sources: Vec<Row>,
+    pub sources: Vec<CountRow>,
     /// Actors, malware and campaigns that the hubs of several countries name.
-    pub campaigns: Section<Campaign>,
+    pub campaigns: TruncatedList<Campaign>,
     /// Sets of objects from several countries that have values in common.
-    pub overlaps: Section<Overlap>,
+    pub overlaps: TruncatedList<ValueOverlap>,
     /// Known exploited vulnerabilities in the period's objects, or `None` if the hub has no catalogue.
-    pub vulnerabilities: Option<Section<Vulnerability>>,
+    pub vulnerabilities: Option<TruncatedList<Vulnerability>>,
     /// Vulnerabilities added to the catalogues in the period, whether or not an object mentions them.
-    pub newly_exploited: Section<String>,
+    pub newly_exploited: TruncatedList<String>,
     /// The number of withdrawn objects.
-    pub withdrawn: Figure,
+    pub withdrawn: LinkedCount,
     /// The most recent withdrawals.
-    pub withdrawals: Vec<Withdrawal>,
+    pub withdrawals: Vec<ReportedWithdrawal>,
     /// Notes on incomplete data.
     pub notes: Vec<String>,
     /// The objects that the report cites or quotes, except withdrawn ones.
-    pub inputs: Inputs,
+    pub inputs: DerivationInputs,
 }
 
 /// A list that may be truncated.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Section<T> {
+pub struct TruncatedList<T> {
     /// The first entries.
     pub entries: Vec<T>,
     /// The number of entries before truncation.
@@ -81,18 +81,18 @@ pub struct Section<T> {
 
 /// A labelled count.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Row {
+pub struct CountRow {
     /// The display name.
     pub name: String,
     /// The count for the period.
-    pub figure: Figure,
+    pub figure: LinkedCount,
     /// The count for the preceding period of equal length, if available.
     pub before: Option<u64>,
 }
 
 /// An object that the report cites.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Named {
+pub struct CitedObject {
     /// The hyphenated UUID.
     pub uuid: String,
     /// The title, or a placeholder if it is missing or withheld.
@@ -103,9 +103,9 @@ pub struct Named {
 
 /// An open alert.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Warning {
+pub struct ReportedAlert {
     /// The alert.
-    pub object: Named,
+    pub object: CitedObject,
     /// The severity assigned by the sender.
     pub severity: Severity,
     /// When its current version arrived.
@@ -118,13 +118,13 @@ pub struct Warning {
 
 /// The countries and objects in which a campaign, value or vulnerability occurs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Spread {
+pub struct Occurrences {
     /// The countries whose hubs shared the objects.
     pub countries: Vec<String>,
     /// The number of objects.
-    pub objects: Figure,
+    pub objects: LinkedCount,
     /// The newest object from each of a few countries.
-    pub examples: Vec<Named>,
+    pub examples: Vec<CitedObject>,
 }
 
 /// An actor, malware family or campaign that several countries report.
@@ -135,16 +135,16 @@ pub struct Campaign {
     /// The name as spelled in one of the objects.
     pub name: String,
     /// The countries and objects that mention the name.
-    pub spread: Spread,
+    pub spread: Occurrences,
 }
 
 /// Values shared by one set of objects from several countries.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Overlap {
+pub struct ValueOverlap {
     /// The values, not defanged. Benign values are excluded.
-    pub values: Section<String>,
+    pub values: TruncatedList<String>,
     /// The countries and objects that report the values.
-    pub spread: Spread,
+    pub spread: Occurrences,
 }
 
 /// A vulnerability that is known to be exploited.
@@ -155,14 +155,14 @@ pub struct Vulnerability {
     /// The description from the catalogues.
     pub remark: String,
     /// The countries and objects that mention the vulnerability.
-    pub spread: Spread,
+    pub spread: Occurrences,
 }
 
 /// An object that its owner withdrew.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Withdrawal {
+pub struct ReportedWithdrawal {
     /// The object. Its title is shown only if it was withdrawn as an error and the report is not for other hubs.
-    pub object: Named,
+    pub object: CitedObject,
     /// The date of the withdrawal.
     pub day: String,
     /// The withdrawal class.
@@ -220,28 +220,28 @@ impl Report {
     }
 }
 
-impl<T> Section<T> {
+impl<T> TruncatedList<T> {
     /// The number of omitted entries.
     pub fn rest(&self) -> usize {
         self.total.saturating_sub(self.entries.len())
     }
 }
 
-impl Row {
+impl CountRow {
     /// The change from the preceding period, such as `+12%`, or a dash if there is none to compare with.
     pub fn change(&self) -> String {
         text::change(self.figure.count, self.before.unwrap_or(0))
     }
 }
 
-impl Named {
+impl CitedObject {
     /// The name of the sharing hub's country.
     pub fn source(&self) -> String {
         text::source(self.country.as_deref())
     }
 }
 
-impl Warning {
+impl ReportedAlert {
     /// The affected countries and sectors, by name.
     pub fn affects(&self) -> String {
         let names = self.countries.iter().map(text::country).chain(self.sectors.iter().map(text::sector_name));
@@ -249,7 +249,7 @@ impl Warning {
     }
 }
 
-impl Spread {
+impl Occurrences {
     /// The comma-separated country names.
     pub fn sources(&self) -> String {
         let names: Vec<String> = self.countries.iter().map(text::country).collect();

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::activity::{DAY_S, HISTORY_DAYS};
-use crate::audience::Audience;
+use crate::audience::ReportAudience;
 use crate::selection::parse_tlp;
 
 /// The longest period.
@@ -34,11 +34,11 @@ pub struct ReportRequest {
     pub label: Option<String>,
 }
 
-pub(crate) struct Scope {
+pub(crate) struct ValidatedReportRequest {
     /// Days since 1970.
     pub(crate) first_day: u64,
     pub(crate) last_day: u64,
-    pub(crate) audience: Audience,
+    pub(crate) audience: ReportAudience,
     pub(crate) assessment: String,
     /// The minimum TLP label of the report.
     pub(crate) label: Tlp,
@@ -51,7 +51,7 @@ impl Default for ReportRequest {
 }
 
 impl ReportRequest {
-    pub(crate) fn check(&self, now: u64) -> Result<Scope, ServiceError> {
+    pub(crate) fn check(&self, now: u64) -> Result<ValidatedReportRequest, ServiceError> {
         let today = now / DAY_S;
         if !(1..=DAYS_MAX).contains(&self.days) {
             return Err(ServiceError::usage(format!("a report covers 1 to {DAYS_MAX} days, not {}", self.days)));
@@ -77,7 +77,13 @@ impl ReportRequest {
             ))
             .hint("raise the ceiling, or write an assessment for this audience"));
         }
-        Ok(Scope { first_day, last_day, audience: Audience { ceiling, is_shared: self.shared }, assessment, label })
+        Ok(ValidatedReportRequest {
+            first_day,
+            last_day,
+            audience: ReportAudience { ceiling, is_shared: self.shared },
+            assessment,
+            label,
+        })
     }
 }
 

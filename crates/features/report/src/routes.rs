@@ -20,13 +20,13 @@ use utoipa_axum::routes;
 
 use crate::model::Report;
 use crate::request::{REQUEST_BYTES_MAX, ReportRequest};
-use crate::selection::Selection;
-use crate::service::{COUNT_WAIT, Reports};
+use crate::selection::ActivitySelection;
+use crate::service::{COUNT_WAIT, ReportService};
 use crate::{control, pages};
 
-type Service = State<Arc<Reports>>;
-type Asked<T> = Result<Query<T>, QueryRejection>;
-type Reply = Result<Response, HttpError>;
+type Service = State<Arc<ReportService>>;
+type ExtractedQuery<T> = Result<Query<T>, QueryRejection>;
+type ReportHttpResult = Result<Response, HttpError>;
 
 #[derive(Deserialize)]
 struct Paging {
@@ -34,14 +34,14 @@ struct Paging {
     page: usize,
 }
 
-impl Reports {
+impl ReportService {
     /// Returns the OpenAPI description of the routes. Needs no running hub.
     pub fn describe() -> OpenApi {
         router().into_openapi()
     }
 }
 
-impl HubFeature for Reports {
+impl HubFeature for ReportService {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         router().with_state(self)
     }
@@ -67,7 +67,7 @@ impl HubFeature for Reports {
     }
 }
 
-fn router() -> OpenApiRouter<Arc<Reports>> {
+fn router() -> OpenApiRouter<Arc<ReportService>> {
     OpenApiRouter::new().routes(routes!(as_json)).routes(routes!(as_html)).routes(routes!(objects))
 }
 
@@ -77,7 +77,12 @@ fn router() -> OpenApiRouter<Arc<Reports>> {
 #[utoipa::path(method(get, post), path = "/report", tag = "Report", request_body = ReportRequest,
     responses((status = 200, description = "Each figure has its `count`, and the `query` that lists its objects.", body = Object))
 )]
-async fn as_json(State(reports): Service, caller: Caller, query: Asked<ReportRequest>, body: Body) -> Reply {
+async fn as_json(
+    State(reports): Service,
+    caller: Caller,
+    query: ExtractedQuery<ReportRequest>,
+    body: Body,
+) -> ReportHttpResult {
     Ok(Json(report(&reports, &caller, query, body).await?).into_response())
 }
 
@@ -85,7 +90,12 @@ async fn as_json(State(reports): Service, caller: Caller, query: Asked<ReportReq
 #[utoipa::path(method(get, post), path = "/report.html", tag = "Report", request_body = ReportRequest,
     responses((status = 200, description = "A self-contained HTML file.", body = String, content_type = "text/html"))
 )]
-async fn as_html(State(reports): Service, caller: Caller, query: Asked<ReportRequest>, body: Body) -> Reply {
+async fn as_html(
+    State(reports): Service,
+    caller: Caller,
+    query: ExtractedQuery<ReportRequest>,
+    body: Body,
+) -> ReportHttpResult {
     Ok(Html(report(&reports, &caller, query, body).await?.html()?).into_response())
 }
 
@@ -96,16 +106,21 @@ async fn as_html(State(reports): Service, caller: Caller, query: Asked<ReportReq
     params(("page" = Option<u64>, Query, description = "The page number, starting at 1. A page has 50 objects, newest first.")),
     responses((status = 200, description = "`total`, `pages` and `objects`.", body = Object))
 )]
-async fn objects(State(reports): Service, caller: Caller, RawQuery(query): RawQuery, paging: Asked<Paging>) -> Reply {
-    let selection = Selection::parse(&query.unwrap_or_default())?;
+async fn objects(
+    State(reports): Service,
+    caller: Caller,
+    RawQuery(query): RawQuery,
+    paging: ExtractedQuery<Paging>,
+) -> ReportHttpResult {
+    let selection = ActivitySelection::parse(&query.unwrap_or_default())?;
     let page = asked(paging)?.page;
     Ok(Json(reports.objects(caller.principal(), selection, page, COUNT_WAIT).await?).into_response())
 }
 
 async fn report(
-    reports: &Arc<Reports>,
+    reports: &Arc<ReportService>,
     caller: &Caller,
-    query: Asked<ReportRequest>,
+    query: ExtractedQuery<ReportRequest>,
     body: Body,
 ) -> Result<Report, HttpError> {
     let body = read_body(body, REQUEST_BYTES_MAX).await?;
@@ -117,6 +132,6 @@ async fn report(
     Ok(if is_staff { report } else { Report { console: None, ..report } })
 }
 
-fn asked<T>(query: Asked<T>) -> Result<T, HttpError> {
+fn asked<T>(query: ExtractedQuery<T>) -> Result<T, HttpError> {
     query.map(|Query(query)| query).map_err(|rejection| HttpError::bad_request(rejection.body_text()))
 }

@@ -10,10 +10,10 @@ use cresset_ui::text;
 use serde::{Deserialize, Serialize};
 use url::form_urlencoded;
 
-use crate::activity::fact::Fact;
-use crate::activity::term::Key;
-use crate::activity::{Counted, Countries, Entry};
-use crate::audience::Audience;
+use crate::activity::fact::ObjectStats;
+use crate::activity::term::ActivityTermKey;
+use crate::activity::{ActivitySnapshot, CountedObject, HubCountries};
+use crate::audience::ReportAudience;
 
 /// The country placeholder for anonymous hubs.
 const UNNAMED: &str = "none";
@@ -22,7 +22,7 @@ const NAMES_MAX: usize = 64;
 
 /// A count, with the query that lists the counted objects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Figure {
+pub struct LinkedCount {
     /// The number.
     pub count: u64,
     /// The query that lists its objects.
@@ -31,7 +31,7 @@ pub struct Figure {
 
 /// A filter on the counted objects. An empty list of countries, sectors or formats matches all.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Selection {
+pub struct ActivitySelection {
     /// The range of arrival (or withdrawal) times, in POSIX seconds.
     pub span: Range<u64>,
     /// Selects withdrawn objects instead of live ones.
@@ -39,14 +39,14 @@ pub struct Selection {
     /// Selects only objects with detection indicators.
     pub has_indicators: bool,
     /// Counts only the parts that this audience may see. `None` counts all that the viewer sees.
-    pub audience: Option<Audience>,
+    pub audience: Option<ReportAudience>,
     countries: Vec<String>,
     sectors: Vec<String>,
     formats: Vec<String>,
-    term: Option<Key>,
+    term: Option<ActivityTermKey>,
 }
 
-impl Default for Selection {
+impl Default for ActivitySelection {
     fn default() -> Self {
         let (countries, sectors, formats) = Default::default();
         let is_withdrawn = false;
@@ -64,7 +64,7 @@ impl Default for Selection {
     }
 }
 
-impl Selection {
+impl ActivitySelection {
     /// Parses the output of [`Self::query`]. Unknown parameters are ignored.
     pub fn parse(query: &str) -> Result<Self, ServiceError> {
         let mut selection = Self::default();
@@ -84,7 +84,7 @@ impl Selection {
                 "country" => selection.countries = names()?,
                 "sector" => selection.sectors = names()?,
                 "format" => selection.formats = names()?,
-                "term" => selection.term = Some(Key(number()?)),
+                "term" => selection.term = Some(ActivityTermKey(number()?)),
                 "shared" => selection.audience.get_or_insert_default().is_shared = flag()?,
                 "max_tlp" => {
                     selection.audience.get_or_insert_default().ceiling = parse_tlp(&value).ok_or_else(invalid)?;
@@ -116,8 +116,8 @@ impl Selection {
     }
 
     /// Pairs `count` with this selection's query.
-    pub fn figure(&self, count: u64) -> Figure {
-        Figure { count, query: self.query() }
+    pub fn figure(&self, count: u64) -> LinkedCount {
+        LinkedCount { count, query: self.query() }
     }
 
     /// Returns a copy with another time range.
@@ -151,11 +151,11 @@ impl Selection {
     }
 
     /// Restricts the selection to what a report for `audience` may use.
-    pub fn for_audience(self, audience: Audience) -> Self {
+    pub fn for_audience(self, audience: ReportAudience) -> Self {
         Self { audience: Some(audience), ..self }
     }
 
-    pub(crate) fn of_term(&self, key: Key) -> Self {
+    pub(crate) fn of_term(&self, key: ActivityTermKey) -> Self {
         Self { term: Some(key), ..self.clone() }
     }
 
@@ -182,13 +182,13 @@ impl Selection {
     /// The objects, newest first, each with the number of its indicators.
     pub(crate) fn facts<'c>(
         &'c self,
-        counted: &'c Counted,
-        countries: &'c Countries,
+        counted: &'c ActivitySnapshot,
+        countries: &'c HubCountries,
         now: u64,
-    ) -> impl Iterator<Item = (&'c Arc<Fact>, u32)> {
+    ) -> impl Iterator<Item = (&'c Arc<ObjectStats>, u32)> {
         let has = |names: &[String], name: &str| names.iter().any(|known| known == name);
         let sectors = Sectors::named(|name| has(&self.sectors, name));
-        let indicators_of = |class: &Arc<Fact>| {
+        let indicators_of = |class: &Arc<ObjectStats>| {
             let country = countries.get(class.source.hub).unwrap_or(UNNAMED);
             let seen = class.seen(self.audience, now)?;
             let fits = (self.formats.is_empty() || has(&self.formats, class.format))
@@ -203,7 +203,11 @@ impl Selection {
     }
 
     /// The objects that match the time range and term, newest first.
-    fn entries<'c>(&'c self, counted: &'c Counted, now: u64) -> Box<dyn Iterator<Item = &'c Entry> + 'c> {
+    fn entries<'c>(
+        &'c self,
+        counted: &'c ActivitySnapshot,
+        now: u64,
+    ) -> Box<dyn Iterator<Item = &'c CountedObject> + 'c> {
         let (entries, places) = match self.is_withdrawn {
             true => (&counted.withdrawn, counted.withdrawn_in(&self.span)),
             false => (&counted.live, counted.arrived(&self.span)),
@@ -212,7 +216,7 @@ impl Selection {
             let holders = counted.holders(postings, &places, self.audience, now);
             return Box::new(holders.into_iter().rev().filter_map(|object| entries.get(object as usize)));
         }
-        let has_term = move |entry: &&Entry| {
+        let has_term = move |entry: &&CountedObject| {
             self.term.is_none_or(|term| entry.fact.keys(self.audience, now).any(|key| key == term))
         };
         Box::new(entries.get(places).unwrap_or_default().iter().rev().filter(has_term))
@@ -239,10 +243,10 @@ mod tests {
 
     #[test]
     fn a_query_is_read_back_and_a_bad_one_names_its_parameter() {
-        let all = Selection::default().during(5..9).of_countries([Some("EE"), None]).of_sectors(["energy"]);
-        let all = all.of_formats(["misp"]).with_indicators().withdrawn().of_term(Key(7));
-        let all = all.for_audience(Audience { ceiling: Tlp::AmberStrict, is_shared: true });
-        assert_eq!(Selection::parse(&all.query()).unwrap(), all);
-        assert_eq!(Selection::parse("from=-1").unwrap_err().message, "the parameter `from` is invalid");
+        let all = ActivitySelection::default().during(5..9).of_countries([Some("EE"), None]).of_sectors(["energy"]);
+        let all = all.of_formats(["misp"]).with_indicators().withdrawn().of_term(ActivityTermKey(7));
+        let all = all.for_audience(ReportAudience { ceiling: Tlp::AmberStrict, is_shared: true });
+        assert_eq!(ActivitySelection::parse(&all.query()).unwrap(), all);
+        assert_eq!(ActivitySelection::parse("from=-1").unwrap_err().message, "the parameter `from` is invalid");
     }
 }

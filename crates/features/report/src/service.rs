@@ -3,21 +3,21 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use cresset_alerts::Alerts;
-use cresset_analysis::exploited::Exploited;
+use cresset_alerts::AlertService;
+use cresset_analysis::exploited::ExploitedListStore;
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{Marks, Output, Principal, Reader};
+use cresset_hub::access::{CarriedMarkings, OutputTarget, Principal, Reader};
 use cresset_hub::error::ServiceError;
-use cresset_policy::Surface;
+use cresset_policy::ExportSurface;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::activity::{Activity, Counted, Countries};
+use crate::activity::{ActivitySnapshot, ActivityTracker, HubCountries};
 use crate::compose::compose;
-use crate::inputs::Opener;
-use crate::listing::Listing;
+use crate::inputs::ReportObjectReader;
+use crate::listing::ReportObjectPage;
 use crate::model::Report;
 use crate::request::ReportRequest;
-use crate::selection::Selection;
+use crate::selection::ActivitySelection;
 
 /// How long a request waits for counting before the caller is told to retry. Counting continues meanwhile.
 pub const COUNT_WAIT: Duration = Duration::from_secs(20);
@@ -25,24 +25,24 @@ pub const COUNT_WAIT: Duration = Duration::from_secs(20);
 const CONCURRENT_MAX: usize = 2;
 
 /// The report service. It starts counting only on the first request.
-pub struct Reports {
+pub struct ReportService {
     /// The counts.
-    pub activity: Arc<Activity>,
+    pub activity: Arc<ActivityTracker>,
     pub(crate) context: GatewayContext,
-    alerts: Arc<Alerts>,
-    exploited: Exploited,
+    alerts: Arc<AlertService>,
+    exploited: ExploitedListStore,
     console: OnceLock<String>,
     making: Arc<Semaphore>,
 }
 
-impl Reports {
+impl ReportService {
     /// Creates the service.
-    pub fn new(context: &GatewayContext, alerts: Arc<Alerts>) -> Self {
+    pub fn new(context: &GatewayContext, alerts: Arc<AlertService>) -> Self {
         Self {
-            activity: Arc::new(Activity::new(context)),
+            activity: Arc::new(ActivityTracker::new(context)),
             context: context.clone(),
             alerts,
-            exploited: Exploited::new(context),
+            exploited: ExploitedListStore::new(context),
             console: OnceLock::new(),
             making: Arc::new(Semaphore::new(CONCURRENT_MAX)),
         }
@@ -66,8 +66,8 @@ impl Reports {
         let permit = self.making.clone().acquire_owned().await.map_err(ServiceError::internal)?;
         self.read(principal, permit, move |reports, reader| {
             let context = &reports.context;
-            let countries = &Countries::of(&reports.context.hub);
-            let opener = Opener { context, reader, countries, audience: scope.audience, now };
+            let countries = &HubCountries::of(&reports.context.hub);
+            let opener = ReportObjectReader { context, reader, countries, audience: scope.audience, now };
             let report = compose(&opener, &reports.alerts, &*reports.exploited.catalogue()?, &counted, scope)?;
             Ok(Report { console: reports.console.get().cloned(), ..report })
         })
@@ -78,19 +78,19 @@ impl Reports {
     pub async fn objects(
         self: &Arc<Self>,
         principal: Principal,
-        selection: Selection,
+        selection: ActivitySelection,
         page: usize,
         wait: Duration,
-    ) -> Result<Listing, ServiceError> {
+    ) -> Result<ReportObjectPage, ServiceError> {
         let counted = self.counted(&principal, wait).await?;
         let permit = self.context.access.permit().await.map_err(ServiceError::internal)?;
         self.read(principal, permit, move |reports, reader| {
-            Listing::of(&reports.context, &reader, &counted, &selection, page)
+            ReportObjectPage::of(&reports.context, &reader, &counted, &selection, page)
         })
         .await
     }
 
-    async fn counted(&self, principal: &Principal, wait: Duration) -> Result<Arc<Counted>, ServiceError> {
+    async fn counted(&self, principal: &Principal, wait: Duration) -> Result<Arc<ActivitySnapshot>, ServiceError> {
         self.activity.counted_within(principal.clone(), wait).await?.ok_or_else(|| {
             ServiceError::not_yet("the hub is still counting what this account may see").hint("try again in a minute")
         })
@@ -112,7 +112,7 @@ impl Reports {
                 reports
                     .context
                     .access
-                    .reader(principal, Output::staff(Surface::Misp, Marks::None), waiting)
+                    .reader(principal, OutputTarget::staff(ExportSurface::Misp, CarriedMarkings::None), waiting)
                     .without_red(),
             )
         };

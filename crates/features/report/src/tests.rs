@@ -1,24 +1,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_alerts::Alerts;
-use cresset_analysis::exploited::Exploited;
+use cresset_alerts::AlertService;
+use cresset_analysis::exploited::ExploitedListStore;
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::fixture::{Right, TestGateway};
+use cresset_gateway::fixture::{TestGateway, TestPermission};
 use cresset_hub::access::Principal;
-use cresset_hub::benign::Terms;
+use cresset_hub::benign::BenignEntryOptions;
 use cresset_hub::error::ErrorKind;
 use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::national;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_protocol::object::marking::Tlp;
 use serde_json::{Value, json};
 
 use crate::activity::DAY_S;
-use crate::{Figure, Report, ReportRequest, Reports, Selection};
+use crate::{ActivitySelection, LinkedCount, Report, ReportRequest, ReportService};
 
 const WAIT: Duration = Duration::from_secs(600);
 const ENERGY: &str = "misp-galaxy:sector=\"Energy\"";
@@ -26,7 +26,7 @@ const ACTOR: &str = "misp-galaxy:threat-actor=\"Grey Heron\"";
 
 struct Bench {
     hub: TestGateway,
-    reports: Arc<Reports>,
+    reports: Arc<ReportService>,
     reader: Principal,
     key: String,
 }
@@ -34,7 +34,7 @@ struct Bench {
 impl Bench {
     async fn start() -> Self {
         let mut hub = TestGateway::start().await;
-        let key = hub.account(AccountKind::Person, &[Right::Cleared]);
+        let key = hub.account(AccountKind::Person, &[TestPermission::Cleared]);
         let reader = hub.context.accounts.snapshot().all().next().unwrap().principal();
         let reports = reports(&hub.context);
         hub.mount(reports.clone());
@@ -56,19 +56,19 @@ impl Bench {
         format!("{}\n{}\n{event}", json!(report), report.html().unwrap())
     }
 
-    async fn listed(&self, figure: &Figure) -> Vec<String> {
+    async fn listed(&self, figure: &LinkedCount) -> Vec<String> {
         let listing = self.hub.get(&self.key, &format!("/report/objects?{}", figure.query)).await.json();
         listing["objects"].as_array().unwrap().iter().map(|it| it["title"].as_str().unwrap().to_owned()).collect()
     }
 
     fn withdraw(&self, number: u8, class: Class) {
-        let order = Order { uuid: uuid(number), class, reason: "wrong".into(), by: "test".into() };
+        let order = LocalWithdrawalRequest { uuid: uuid(number), class, reason: "wrong".into(), by: "test".into() };
         tokio::task::block_in_place(|| self.hub.context.withdrawals.withdraw(&order)).unwrap();
     }
 }
 
-fn reports(context: &GatewayContext) -> Arc<Reports> {
-    Arc::new(Reports::new(context, Arc::new(Alerts::new(context))))
+fn reports(context: &GatewayContext) -> Arc<ReportService> {
+    Arc::new(ReportService::new(context, Arc::new(AlertService::new(context))))
 }
 
 fn uuid(number: u8) -> ObjectUuid {
@@ -145,7 +145,7 @@ async fn what_an_audience_may_not_have_changes_no_byte() {
     bench.publish(1, "Grid", &["tlp:green", ENERGY], vec![domain("a", &[]), cve.clone()]).await;
     let kev = json!({ "catalogVersion": "2024.04.01", "dateReleased": "2024-04-01T00:00:00.000Z", "count": 1,
         "vulnerabilities": [{ "cveID": "CVE-2024-3094", "vendorProject": "XZ", "product": "Utils", "dateAdded": "2024-04-01" }] });
-    let import = || Exploited::new(&bench.hub.context).import(kev.to_string().as_bytes(), false).map(drop);
+    let import = || ExploitedListStore::new(&bench.hub.context).import(kev.to_string().as_bytes(), false).map(drop);
     tokio::task::block_in_place(import).unwrap();
     let exploited = bench.report(shared()).await.vulnerabilities.unwrap().entries;
     assert_eq!(exploited[0].remark, "XZ Utils, listed since 2024-04-01");
@@ -191,7 +191,7 @@ async fn campaigns_and_values_cross_borders_and_the_report_is_shared_as_derived_
     let there =
         event(&peer, 3, "There [x](y)", &["tlp:green", "actor:grey-heron", "cresset:purpose=\"defence\""], values());
     publish(&peer, there, everybody()).await;
-    let terms = Terms { by: "test".into(), reason: "ours".into(), lifetime_s: None };
+    let terms = BenignEntryOptions { by: "test".into(), reason: "ours".into(), lifetime_s: None };
     let add = || peer.publisher.benign.add(&["benign.ferry-login.net".to_owned()], false, &terms);
     tokio::task::block_in_place(add).unwrap();
 
@@ -209,7 +209,7 @@ async fn campaigns_and_values_cross_borders_and_the_report_is_shared_as_derived_
     assert_eq!(report.campaigns.entries[0].spread.countries, ["AT", "LU"]);
     let overlap = &report.overlaps.entries[0];
     assert_eq!(overlap.values.entries, ["a.ferry-login.net", "b.ferry-login.net"]);
-    let selection = Selection::parse(&overlap.spread.objects.query).unwrap();
+    let selection = ActivitySelection::parse(&overlap.spread.objects.query).unwrap();
     assert_eq!(reports.objects(bench.reader.clone(), selection, 1, WAIT).await.unwrap().total, 2);
     assert_eq!(report.inputs.0.iter().map(|input| input.uuid).collect::<Vec<_>>(), [uuid(1), uuid(3)]);
 
@@ -254,7 +254,7 @@ async fn what_policy_kept_from_other_hubs_is_not_in_a_shared_report() {
     let bench = Bench::start().await;
     let rule = r#"@id("licence-hubs") @words("our licence covers our own organisation only")
         forbid (principal, action == Action::"release", resource) when { resource.licences.contains("internal-use") };"#;
-    let proposal = national::Proposal { name: "law".into(), version: None, policies: rule.into() };
+    let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: rule.into() };
     let at = bench.hub.context.hub.now();
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the licence".into(), at };
     tokio::task::block_in_place(|| national::adopt(&bench.hub.hub.services.policy, &proposal, &by)).unwrap();

@@ -3,15 +3,15 @@
 use std::cmp::Reverse;
 use std::collections::HashSet;
 
-use cresset_alerts::{AlertEntry, Alerts, Filter};
+use cresset_alerts::{AlertEntry, AlertFilter, AlertService};
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 
 const COUNTED_MAX: usize = 2_000;
 
 /// The open alerts that a reader sees, without TLP:RED: the most severe first, exercises last. It blocks.
-pub fn open_warnings(alerts: &Alerts, reader: &Reader<'_>) -> Result<Vec<AlertEntry>, ServiceError> {
-    let mut open = alerts.list(&reader.without_red(), &Filter { open: true, since: None, limit: COUNTED_MAX })?;
+pub fn open_warnings(alerts: &AlertService, reader: &Reader<'_>) -> Result<Vec<AlertEntry>, ServiceError> {
+    let mut open = alerts.list(&reader.without_red(), &AlertFilter { open: true, since: None, limit: COUNTED_MAX })?;
     // An early warning repeats its alert.
     let ids: HashSet<String> = open.iter().map(|entry| entry.id.clone()).collect();
     open.retain(|entry| {

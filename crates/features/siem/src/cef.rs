@@ -4,15 +4,15 @@ use std::net::IpAddr;
 
 use cresset_interop::observable::{Host, Observable};
 
-use crate::record::{Content, Record, Stamp};
+use crate::record::{DeliveryStamp, SiemIndicator, SiemRecord};
 
 /// Keys that are dropped, in this order, from an overlong line. The value remains in `cs2`.
 const DISPENSABLE: [&str; 4] = ["msg=", "request=", "fname=", "suser="];
 
 /// Formats a line of at most `bytes_max`, or `None` if the value does not fit. The header contains no untrusted text.
-pub(crate) fn line(record: &Record, stamp: Stamp, bytes_max: usize) -> Option<String> {
+pub(crate) fn line(record: &SiemRecord, stamp: DeliveryStamp, bytes_max: usize) -> Option<String> {
     let (name, severity) = if record.content.is_some() { ("Threat indicator", 5) } else { ("Indicator withdrawn", 1) };
-    let mut extension = Extension::default();
+    let mut extension = CefExtension::default();
     extension.add("rt", milliseconds(stamp.time));
     extension.add("act", record.action());
     // The id is too long for the standard `externalId` field.
@@ -35,10 +35,10 @@ pub(crate) fn line(record: &Record, stamp: Stamp, bytes_max: usize) -> Option<St
 }
 
 #[derive(Default)]
-struct Extension(Vec<String>);
+struct CefExtension(Vec<String>);
 
-impl Extension {
-    fn add_content(&mut self, content: &Content) {
+impl CefExtension {
+    fn add_content(&mut self, content: &SiemIndicator) {
         self.add_labelled("cs2", "value", &content.value);
         self.add_labelled("cs3", "type", &content.type_name);
         self.add_labelled("cs4", "tlp", content.tlp);

@@ -1,9 +1,9 @@
 //! `cresset siem`: the streams of indicators to search engines and syslog servers.
 
 use clap::Subcommand;
-use cresset_api::client::Client;
+use cresset_api::client::ControlClient;
 use cresset_api::output::target;
-use cresset_api::{Outcome, Output};
+use cresset_api::{CommandResult, Output};
 use cresset_hub::text::{clean, time};
 
 use crate::status::{StreamList, StreamStatus};
@@ -19,7 +19,7 @@ pub enum SiemCommand {
 }
 
 /// Runs `cresset siem`.
-pub fn run(client: &Client, command: &SiemCommand, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, command: &SiemCommand, output: Output) -> CommandResult {
     let SiemCommand::Status = command;
     let list: StreamList = client.get("/v1/siem")?;
     output.finish(&list, |list| match list.streams.is_empty() {

@@ -6,7 +6,7 @@ use cresset_hub::text::time;
 use cresset_interop::observable::{Host, Observable};
 use serde_json::{Map, Value, json};
 
-use crate::record::{Content, Record, Stamp};
+use crate::record::{DeliveryStamp, SiemIndicator, SiemRecord};
 
 /// The first version with `threat.indicator.name`.
 const ECS_VERSION: &str = "8.9.0";
@@ -22,7 +22,7 @@ const DISPENSABLE: [(&str, &str); 5] = [
 ];
 
 /// Serialises the document in at most `bytes_max`, or returns `None` if the value does not fit.
-pub(crate) fn text(record: &Record, stamp: Stamp, bytes_max: usize) -> Option<String> {
+pub(crate) fn text(record: &SiemRecord, stamp: DeliveryStamp, bytes_max: usize) -> Option<String> {
     let mut document = document(record, stamp);
     let mut dispensable = DISPENSABLE.into_iter();
     loop {
@@ -38,7 +38,7 @@ pub(crate) fn text(record: &Record, stamp: Stamp, bytes_max: usize) -> Option<St
 }
 
 /// A withdrawal has no `threat` fields, so that no detection rule matches it.
-pub(crate) fn document(record: &Record, stamp: Stamp) -> Value {
+pub(crate) fn document(record: &SiemRecord, stamp: DeliveryStamp) -> Value {
     let mut fields = vec![
         ("@timestamp", json!(time(stamp.time))),
         ("ecs.version", json!(ECS_VERSION)),
@@ -69,7 +69,7 @@ pub(crate) fn document(record: &Record, stamp: Stamp) -> Value {
     document
 }
 
-fn indicator(content: &Content) -> Value {
+fn indicator(content: &SiemIndicator) -> Value {
     let text = content.value.to_string();
     let mut fields = vec![
         ("name", json!(text)),
@@ -109,7 +109,7 @@ fn indicator(content: &Content) -> Value {
 }
 
 /// ECS uses the type names of STIX observables.
-fn stix_type(content: &Content) -> Option<&'static str> {
+fn stix_type(content: &SiemIndicator) -> Option<&'static str> {
     let of_address = |address: IpAddr| if address.is_ipv4() { "ipv4-addr" } else { "ipv6-addr" };
     Some(match &content.value {
         Observable::Address(address) | Observable::Service(Host::Address(address), _) => of_address(*address),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cresset_gateway::connector::Failure;
+use cresset_gateway::connector::ConnectorFailure;
 use cresset_gateway::outbound::{OutboundError, SecretError};
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_provenance::StoreError;
@@ -83,9 +83,9 @@ impl Diagnostic for SiemError {
 }
 
 impl SiemError {
-    pub(crate) fn for_runner(&self) -> Failure {
+    pub(crate) fn for_runner(&self) -> ConnectorFailure {
         let retry_after = if let Self::Refused { retry_after, .. } = self { *retry_after } else { None };
-        Failure::new(self).with_retry_after(retry_after)
+        ConnectorFailure::new(self).with_retry_after(retry_after)
     }
 }
 

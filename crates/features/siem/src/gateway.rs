@@ -2,13 +2,13 @@
 
 use cresset_gateway::{GatewayContext, connector};
 use cresset_hub::error::ServiceError;
-use cresset_hub::subject::{GatewayData, Needle, Recipient, Visit};
+use cresset_hub::subject::{GatewayData, SubjectDataRecipient, SubjectItemVisitor, SubjectValueMatcher};
 use cresset_protocol::ids::ObjectUuid;
 
 use crate::config::SiemConfig;
-use crate::ledger::Ledger;
+use crate::ledger::StreamLedger;
 use crate::status::{SharedStatus, StreamList};
-use crate::stream::Stream;
+use crate::stream::SiemStream;
 
 /// Runs one stream for each `[[siem]]` entry. It has no HTTPS routes.
 pub struct SiemGateway {
@@ -28,9 +28,9 @@ impl SiemGateway {
         StreamList { streams: self.entries.iter().map(|(_, status)| status.get()).collect() }
     }
 
-    pub(crate) fn streams(&self) -> Vec<(connector::Handle, Stream)> {
+    pub(crate) fn streams(&self) -> Vec<(connector::ConnectorHandle, SiemStream)> {
         let stream = |(config, status): &(SiemConfig, SharedStatus)| {
-            (status.handle.clone(), Stream::new(config.clone(), &self.context, status.clone()))
+            (status.handle.clone(), SiemStream::new(config.clone(), &self.context, status.clone()))
         };
         self.entries.iter().map(stream).collect()
     }
@@ -38,15 +38,19 @@ impl SiemGateway {
 
 impl GatewayData for SiemGateway {
     /// Streams store no content.
-    fn search(&self, _: &Needle, _: Visit<'_>) -> Result<(), ServiceError> {
+    fn search(&self, _: &SubjectValueMatcher, _: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
         Ok(())
     }
 
-    fn recipients(&self, object: &ObjectUuid) -> Result<Vec<Recipient>, ServiceError> {
+    fn recipients(&self, object: &ObjectUuid) -> Result<Vec<SubjectDataRecipient>, ServiceError> {
         let mut recipients = Vec::new();
         for (config, _) in &self.entries {
-            if Ledger::new(&self.context.storage, &config.name).entry(object)?.is_some_and(|entry| entry.slots > 0) {
-                recipients.push(Recipient { name: format!("SIEM {}", config.name), how: "pushed".to_owned() });
+            if StreamLedger::new(&self.context.storage, &config.name)
+                .entry(object)?
+                .is_some_and(|entry| entry.slots > 0)
+            {
+                recipients
+                    .push(SubjectDataRecipient { name: format!("SIEM {}", config.name), how: "pushed".to_owned() });
             }
         }
         Ok(recipients)

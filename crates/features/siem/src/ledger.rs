@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use cresset_gateway::storage::{KeyValues, Storage};
+use cresset_gateway::storage::{GatewayStorage, KeyValueStore};
 use cresset_hub::datasets::Dataset;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::placement::Placement;
+use crate::placement::SlotPlacement;
 
 const PROGRESS: &str = "progress";
 const OBJECTS: &str = "object/";
@@ -19,11 +19,11 @@ const PURGE_DELAY_S: u64 = 90;
 const PURGE_INTERVAL_S: u64 = 3_600;
 
 #[derive(Clone)]
-pub(crate) struct Ledger(KeyValues);
+pub(crate) struct StreamLedger(KeyValueStore);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Progress {
+pub(crate) struct StreamProgress {
     /// Every change up to this position of the feed is delivered.
     pub(crate) cursor: String,
     /// The last revision that may have been sent.
@@ -41,7 +41,7 @@ pub(crate) struct Progress {
 /// The delivery state of one object at the target.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Entry {
+pub(crate) struct ObjectDeliveryState {
     /// Slots below this number may contain a value. Raised before sending, so that an interrupted delivery can be withdrawn.
     pub(crate) slots: u64,
     /// The numbers of records that the target accepted and rejected.
@@ -50,7 +50,7 @@ pub(crate) struct Entry {
     /// Digest of all inputs to the selection of indicators. `None` until the delivery is complete.
     pub(crate) inputs: Option<u64>,
     /// The values that the target is known to have.
-    pub(crate) placement: Option<Placement>,
+    pub(crate) placement: Option<SlotPlacement>,
     /// Stored by version 0.2 instead of `placement`: a digest of the version and the positions of the sent indicators.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) selection: Option<u64>,
@@ -73,16 +73,16 @@ pub(crate) struct PurgeSchedule {
     due: Option<u64>,
 }
 
-impl Ledger {
-    pub(crate) fn new(storage: &Storage, name: &str) -> Self {
+impl StreamLedger {
+    pub(crate) fn new(storage: &GatewayStorage, name: &str) -> Self {
         Self(storage.key_values(Dataset::SiemLedgers).below(&format!("{name}/")))
     }
 
-    pub(crate) fn progress(&self) -> Result<Progress, StoreError> {
+    pub(crate) fn progress(&self) -> Result<StreamProgress, StoreError> {
         Ok(self.read(PROGRESS)?.unwrap_or_default())
     }
 
-    pub(crate) fn entry(&self, object: &ObjectUuid) -> Result<Option<Entry>, StoreError> {
+    pub(crate) fn entry(&self, object: &ObjectUuid) -> Result<Option<ObjectDeliveryState>, StoreError> {
         self.read(&format!("{OBJECTS}{object}"))
     }
 
@@ -95,8 +95,8 @@ impl Ledger {
     /// Atomically writes the progress and the entries. `None` deletes an entry.
     pub(crate) fn write(
         &self,
-        progress: &Progress,
-        entries: impl IntoIterator<Item = (ObjectUuid, Option<Entry>)>,
+        progress: &StreamProgress,
+        entries: impl IntoIterator<Item = (ObjectUuid, Option<ObjectDeliveryState>)>,
     ) -> Result<(), StoreError> {
         let rows =
             entries.into_iter().map(|(object, entry)| (format!("{OBJECTS}{object}"), entry.as_ref().map(encode)));
@@ -109,7 +109,7 @@ impl Ledger {
     }
 }
 
-impl Entry {
+impl ObjectDeliveryState {
     /// The slots that may hold a value.
     pub(crate) fn occupied(&self) -> BTreeSet<u64> {
         match self.placement.as_ref().filter(|_| self.inputs.is_some()) {
@@ -124,14 +124,14 @@ impl Entry {
     }
 }
 
-impl Progress {
+impl StreamProgress {
     /// Revisions are based on the clock, so that they keep increasing after a backup is restored.
     pub(crate) fn next_revision(&mut self, now: u64) -> u64 {
         self.revision = self.revision.saturating_add(1).max(now.saturating_mul(1_000));
         self.revision
     }
 
-    pub(crate) fn count(&mut self, before: &Entry, after: &Entry) {
+    pub(crate) fn count(&mut self, before: &ObjectDeliveryState, after: &ObjectDeliveryState) {
         self.indicators = self.indicators.saturating_sub(before.indicators) + after.indicators;
         self.rejected = self.rejected.saturating_sub(before.rejected) + after.rejected;
     }

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 /// Maps a value's position within a view of the object to its slot.
-pub(crate) type Slots = BTreeMap<usize, u64>;
+pub(crate) type SlotsByPosition = BTreeMap<usize, u64>;
 
-/// The run-length encoded form of [`Slots`].
+/// The run-length encoded form of [`SlotsByPosition`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Placement {
+pub(crate) struct SlotPlacement {
     pub(crate) version: u64,
     /// Digest of the target, the version, the policy's verdict and the number of values.
     pub(crate) view: u64,
@@ -17,8 +17,8 @@ pub(crate) struct Placement {
     runs: Vec<(usize, u64, usize)>,
 }
 
-impl Placement {
-    pub(crate) fn new(version: u64, view: u64, slots: &Slots) -> Self {
+impl SlotPlacement {
+    pub(crate) fn new(version: u64, view: u64, slots: &SlotsByPosition) -> Self {
         let mut runs: Vec<(usize, u64, usize)> = Vec::new();
         for (&position, &slot) in slots {
             match runs.last_mut() {
@@ -31,7 +31,7 @@ impl Placement {
         Self { version, view, runs }
     }
 
-    pub(crate) fn slots(&self) -> Slots {
+    pub(crate) fn slots(&self) -> SlotsByPosition {
         self.runs.iter().flat_map(|&(start, first, length)| (start..start + length).zip(first..)).collect()
     }
 }
@@ -42,8 +42,8 @@ mod tests {
 
     #[test]
     fn consecutive_slots_are_one_run() {
-        let slots = Slots::from([(0, 0), (1, 1), (2, 3), (3, 4), (5, 5), (6, 2)]);
-        let placement = Placement::new(1, 2, &slots);
+        let slots = SlotsByPosition::from([(0, 0), (1, 1), (2, 3), (3, 4), (5, 5), (6, 2)]);
+        let placement = SlotPlacement::new(1, 2, &slots);
         assert_eq!(placement.runs, [(0, 0, 2), (2, 3, 2), (5, 5, 1), (6, 2, 1)]);
         assert_eq!(placement.slots(), slots);
     }

@@ -14,15 +14,15 @@ const COMMENT_CHARS_MAX: usize = 500;
 const TIME_MAX: u64 = 253_402_000_000;
 
 /// An update that sets or withdraws one record id at a target.
-pub(crate) struct Record {
+pub(crate) struct SiemRecord {
     pub(crate) object: ObjectUuid,
     /// The record's number within its object. It is stable while the record is unchanged.
     pub(crate) slot: u64,
     /// `None` withdraws the record.
-    pub(crate) content: Option<Content>,
+    pub(crate) content: Option<SiemIndicator>,
 }
 
-pub(crate) struct Content {
+pub(crate) struct SiemIndicator {
     pub(crate) value: Observable,
     /// The MISP attribute type.
     pub(crate) type_name: String,
@@ -37,17 +37,17 @@ pub(crate) struct Content {
 }
 
 /// The fields that determine record equality. Excludes the modification time, which defaults to that of the whole object.
-pub(crate) type Identity<'a> = (&'a Observable, &'a str, Tlp, Option<&'a str>, Option<&'a str>, [Option<u64>; 3]);
+pub(crate) type RecordIdentity<'a> = (&'a Observable, &'a str, Tlp, Option<&'a str>, Option<&'a str>, [Option<u64>; 3]);
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Stamp {
+pub(crate) struct DeliveryStamp {
     /// POSIX seconds.
     pub(crate) time: u64,
     /// Increases with every attempt. For records with the same id, the higher revision wins.
     pub(crate) revision: u64,
 }
 
-impl Record {
+impl SiemRecord {
     /// The id uses the slot number. An id derived from the value would survive erasure and could confirm a guessed value.
     pub(crate) fn id(&self) -> String {
         format!("{}_{}", self.object.hyphenated(), self.slot)
@@ -62,7 +62,7 @@ impl Record {
     }
 }
 
-impl Content {
+impl SiemIndicator {
     /// The values of an indicator that can be matched.
     pub(crate) fn of(indicator: &Indicator, tlp: Tlp, provider: Option<&Arc<str>>) -> impl Iterator<Item = Self> {
         let has_port = indicator.observables.iter().any(|value| matches!(value, Observable::Service(..)));
@@ -88,7 +88,7 @@ impl Content {
         })
     }
 
-    pub(crate) fn identity(&self) -> Identity<'_> {
+    pub(crate) fn identity(&self) -> RecordIdentity<'_> {
         let times = [self.first_seen, self.last_seen, self.valid_until];
         (&self.value, self.type_name.as_str(), self.tlp, self.provider.as_deref(), self.comment.as_deref(), times)
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cresset_gateway::connector::retry_after;
-use cresset_gateway::outbound::{OutboundError, Remote, Response, read_secret};
+use cresset_gateway::outbound::{OutboundClient, OutboundError, OutboundResponse, read_secret};
 use data_encoding::BASE64;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use reqwest::{Method, RequestBuilder, StatusCode};
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use crate::config::SiemConfig;
 use crate::error::SiemError;
-use crate::record::{Record, Stamp};
+use crate::record::{DeliveryStamp, SiemRecord};
 use crate::{ecs, mapping};
 
 const TEMPLATE: &str = include_str!("template.json");
@@ -42,7 +42,7 @@ const DOCUMENT_ERRORS: [&str; 4] = [
 const ERROR_TYPE_CHARS_MAX: usize = 80;
 
 pub(crate) struct SearchEngine {
-    remote: Remote,
+    remote: OutboundClient,
     index: String,
     authorization: Option<HeaderValue>,
 }
@@ -54,11 +54,11 @@ struct BulkResponse {
 
 #[derive(Deserialize)]
 struct BulkItem {
-    index: Outcome,
+    index: BulkItemResult,
 }
 
 #[derive(Deserialize)]
-struct Outcome {
+struct BulkItemResult {
     status: u16,
     #[serde(default)]
     error: Value,
@@ -79,7 +79,7 @@ impl SearchEngine {
                 "`index` must begin with a lower-case letter or digit, and have at most 200 of those, `-`, `_` or `.`",
             ));
         }
-        let remote = Remote::with_plain_loopback(&config.url, &config.egress()).map_err(|error| match error {
+        let remote = OutboundClient::with_plain_loopback(&config.url, &config.egress()).map_err(|error| match error {
             OutboundError::Address(_) => SiemError::Setting(
                 "`url` must be like https://opensearch.example:9200 or tls://syslog.example:6514, without a password",
             ),
@@ -132,7 +132,11 @@ impl SearchEngine {
     }
 
     /// Indexes records, and returns those that the mapping rejects. Their ids are emptied, since they may hold an older value.
-    pub(crate) async fn send<'r>(&self, records: &'r [Record], stamp: Stamp) -> Result<Vec<&'r Record>, SiemError> {
+    pub(crate) async fn send<'r>(
+        &self,
+        records: &'r [SiemRecord],
+        stamp: DeliveryStamp,
+    ) -> Result<Vec<&'r SiemRecord>, SiemError> {
         let mut rejected = Vec::new();
         let mut records = records.iter().peekable();
         while records.peek().is_some() {
@@ -145,7 +149,7 @@ impl SearchEngine {
             }
             let refused = self.bulk(items).await?;
             if !refused.is_empty() {
-                let emptied: Vec<Record> = refused.iter().map(|record| record.withdrawn()).collect();
+                let emptied: Vec<SiemRecord> = refused.iter().map(|record| record.withdrawn()).collect();
                 self.bulk(emptied.iter().map(|record| (record, lines(record, stamp))).collect()).await?;
                 rejected.extend(refused);
             }
@@ -165,7 +169,7 @@ impl SearchEngine {
     }
 
     /// Sends one bulk request and retries throttled items. Returns the records that the mapping rejects.
-    async fn bulk<'r>(&self, mut items: Vec<(&'r Record, String)>) -> Result<Vec<&'r Record>, SiemError> {
+    async fn bulk<'r>(&self, mut items: Vec<(&'r SiemRecord, String)>) -> Result<Vec<&'r SiemRecord>, SiemError> {
         const ACTION: &str = "index documents";
         let mut rejected = Vec::new();
         let mut retries = 0;
@@ -209,12 +213,12 @@ impl SearchEngine {
     }
 }
 
-fn lines(record: &Record, stamp: Stamp) -> String {
+fn lines(record: &SiemRecord, stamp: DeliveryStamp) -> String {
     let action = json!({ "index": { "_id": record.id(), "version": stamp.revision, "version_type": "external_gte" } });
     format!("{action}\n{}\n", ecs::document(record, stamp))
 }
 
-fn parse<'a, T: Deserialize<'a>>(action: &'static str, response: &'a Response) -> Result<T, SiemError> {
+fn parse<'a, T: Deserialize<'a>>(action: &'static str, response: &'a OutboundResponse) -> Result<T, SiemError> {
     if response.status.is_success() {
         return serde_json::from_slice(&response.body).map_err(|_| SiemError::Response);
     }

@@ -2,32 +2,32 @@
 
 use crate::config::SiemConfig;
 use crate::error::SiemError;
-use crate::record::{Record, Stamp};
+use crate::record::{DeliveryStamp, SiemRecord};
 use crate::search::SearchEngine;
 use crate::syslog::Syslog;
 
 /// Validates the settings of an entry and reads its files. Nothing is sent.
 pub fn check(config: &SiemConfig) -> Result<(), SiemError> {
-    Sink::new(config, None).map(drop)
+    SiemSink::new(config, None).map(drop)
 }
 
 /// Checks, without changing anything, that the server responds, accepts the credentials and has no incompatible index.
 pub async fn probe(config: &SiemConfig) -> Result<(), SiemError> {
-    match Sink::new(config, None)? {
-        Sink::Search(engine) => {
+    match SiemSink::new(config, None)? {
+        SiemSink::Search(engine) => {
             engine.index_id().await?;
             engine.mapping_problem().await?.map_or(Ok(()), |problem| Err(SiemError::Mapping(problem)))
         }
-        Sink::Syslog(server) => server.probe().await,
+        SiemSink::Syslog(server) => server.probe().await,
     }
 }
 
-pub(crate) enum Sink {
+pub(crate) enum SiemSink {
     Search(SearchEngine),
     Syslog(Syslog),
 }
 
-impl Sink {
+impl SiemSink {
     /// `hostname` is this hub's host name.
     pub(crate) fn new(config: &SiemConfig, hostname: Option<String>) -> Result<Self, SiemError> {
         if config.is_syslog() {
@@ -54,7 +54,11 @@ impl Sink {
     }
 
     /// Delivers the records and returns those that the target permanently rejects.
-    pub(crate) async fn send<'r>(&self, records: &'r [Record], stamp: Stamp) -> Result<Vec<&'r Record>, SiemError> {
+    pub(crate) async fn send<'r>(
+        &self,
+        records: &'r [SiemRecord],
+        stamp: DeliveryStamp,
+    ) -> Result<Vec<&'r SiemRecord>, SiemError> {
         match self {
             Self::Search(engine) => engine.send(records, stamp).await,
             Self::Syslog(server) => server.send(records, stamp).await.map(|()| Vec::new()),

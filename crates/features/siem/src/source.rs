@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cresset_gateway::HubInfo;
 use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader};
-use cresset_hub::detection::{Decision, Detector};
+use cresset_hub::detection::{DetectionDecision, IndicatorAssessor};
 use cresset_interop::Formats;
 use cresset_interop::blocklist::listed_tlp;
 use cresset_interop::indicator::{Indicator, indicators};
@@ -14,9 +14,9 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
 use crate::config::SiemConfig;
-use crate::ledger::Entry;
-use crate::placement::{Placement, Slots};
-use crate::record::{Content, Identity, Record};
+use crate::ledger::ObjectDeliveryState;
+use crate::placement::{SlotPlacement, SlotsByPosition};
+use crate::record::{RecordIdentity, SiemIndicator, SiemRecord};
 
 const DAY_S: u64 = 86_400;
 /// Elastic's indicator-match rules ignore documents older than 30 days. Documents are resent after one to two times this many days,
@@ -28,9 +28,9 @@ const UPGRADE_REFRESH_S: u64 = 3_600;
 const RESCORE_S: u64 = DAY_S / 2;
 
 /// Selects indicators as the block lists do.
-pub(crate) struct Source<'a> {
+pub(crate) struct IndicatorSelector<'a> {
     pub(crate) reader: &'a Reader<'a>,
-    pub(crate) detector: &'a Detector<'a>,
+    pub(crate) detector: &'a IndicatorAssessor<'a>,
     pub(crate) hub: &'a HubInfo,
     pub(crate) formats: &'a Formats,
     pub(crate) config: &'a SiemConfig,
@@ -39,12 +39,12 @@ pub(crate) struct Source<'a> {
 }
 
 #[derive(Default)]
-pub(crate) struct Plan {
+pub(crate) struct ObjectSyncPlan {
     /// The entry once the records are delivered.
-    pub(crate) after: Option<Entry>,
+    pub(crate) after: Option<ObjectDeliveryState>,
     /// The values that the target has even if the delivery fails.
-    pub(crate) kept: Option<Placement>,
-    pub(crate) records: Vec<Record>,
+    pub(crate) kept: Option<SlotPlacement>,
+    pub(crate) records: Vec<SiemRecord>,
     /// Whether delivery may remove a value from the target.
     pub(crate) removes: bool,
     /// Objects whose scores may have changed with this one.
@@ -52,25 +52,30 @@ pub(crate) struct Plan {
 }
 
 /// A value of a view, whether or not it is sent.
-struct Value {
+struct ViewValue {
     /// The position of its indicator.
     indicator: usize,
-    content: Content,
+    content: SiemIndicator,
 }
 
-impl Plan {
+impl ObjectSyncPlan {
     /// For an object that is gone or hidden.
-    pub(crate) fn withdrawal(object: ObjectUuid, before: &Entry) -> Self {
+    pub(crate) fn withdrawal(object: ObjectUuid, before: &ObjectDeliveryState) -> Self {
         let records: Vec<_> =
-            before.occupied().into_iter().map(|slot| Record { object, slot, content: None }).collect();
+            before.occupied().into_iter().map(|slot| SiemRecord { object, slot, content: None }).collect();
         Self { removes: !records.is_empty(), records, ..Self::default() }
     }
 }
 
-impl Source<'_> {
+impl IndicatorSelector<'_> {
     /// Plans the update for one object. `is_stale` forces a reread even if the object itself is unchanged.
-    pub(crate) fn compare(&self, object: ObjectUuid, before: &Entry, is_stale: bool) -> Result<Plan, StoreError> {
-        let hidden = || Ok(Plan::withdrawal(object, before));
+    pub(crate) fn compare(
+        &self,
+        object: ObjectUuid,
+        before: &ObjectDeliveryState,
+        is_stale: bool,
+    ) -> Result<ObjectSyncPlan, StoreError> {
+        let hidden = || Ok(ObjectSyncPlan::withdrawal(object, before));
         let Some(handle) = self.reader.current(&object)? else { return hidden() };
         let Some(grant) = self.reader.visibility(&handle)?.grant() else { return hidden() };
 
@@ -79,7 +84,7 @@ impl Source<'_> {
         let decided_by = self.detector.inputs(&handle)?.to_be_bytes();
         let inputs = Some(digest(&[version.as_bytes(), &decided_by, self.config.tlp.label().as_bytes()]));
         if before.inputs == inputs && !before.is_due(now) && !is_stale {
-            return Ok(Plan { after: Some(before.clone()), ..Plan::default() });
+            return Ok(ObjectSyncPlan { after: Some(before.clone()), ..ObjectSyncPlan::default() });
         }
         let Some(authorised) = self.reader.open(&handle)? else { return hidden() };
         let decided = self.detector.decide(&authorised)?;
@@ -99,14 +104,15 @@ impl Source<'_> {
     fn plan(
         &self,
         authorised: &AuthorisedView,
-        decided: &[(Indicator, Decision)],
-        before: &Entry,
+        decided: &[(Indicator, DetectionDecision)],
+        before: &ObjectDeliveryState,
         now: u64,
-    ) -> Result<Plan, StoreError> {
+    ) -> Result<ObjectSyncPlan, StoreError> {
         let stored = &authorised.handle().object;
         let object = stored.uuid;
         let version = stored.version.0;
-        let is_sent = |(indicator, decision): &(Indicator, Decision)| self.may_send(indicator) && decision.is_fit();
+        let is_sent =
+            |(indicator, decision): &(Indicator, DetectionDecision)| self.may_send(indicator) && decision.is_fit();
         let sent: BTreeSet<usize> =
             decided.iter().enumerate().filter(|(_, it)| is_sent(it)).map(|(at, _)| at).collect();
         let values = self.values(authorised, decided.iter().map(|(indicator, _)| indicator));
@@ -115,19 +121,19 @@ impl Source<'_> {
         let kept = self.kept(authorised, &values, &sent, before)?;
         let kept_slots: BTreeSet<u64> = kept.values().copied().collect();
         let is_refresh = before.refresh.is_some_and(|time| time <= now);
-        let mut placed = Slots::new();
+        let mut placed = SlotsByPosition::new();
         let mut records = Vec::new();
         let mut free = (0..).filter(|slot| !kept_slots.contains(slot));
         for (position, value) in values.into_iter().enumerate().filter(|(_, value)| sent.contains(&value.indicator)) {
             let Some(slot) = kept.get(&position).copied().or_else(|| free.next()) else { break };
             placed.insert(position, slot);
             if is_refresh || !kept_slots.contains(&slot) {
-                records.push(Record { object, slot, content: Some(value.content) });
+                records.push(SiemRecord { object, slot, content: Some(value.content) });
             }
         }
         let occupied = before.occupied();
         let filled = placed.values().copied().collect::<BTreeSet<u64>>();
-        records.extend(occupied.difference(&filled).map(|&slot| Record { object, slot, content: None }));
+        records.extend(occupied.difference(&filled).map(|&slot| SiemRecord { object, slot, content: None }));
 
         let refresh = if is_refresh || kept.is_empty() {
             let spread = u64::from(object.0.last().copied().unwrap_or(0)) % REFRESH_DAYS;
@@ -136,17 +142,17 @@ impl Source<'_> {
             before.refresh.unwrap_or(now + UPGRADE_REFRESH_S)
         };
         let eligible = decided.iter().filter(|(indicator, _)| self.may_send(indicator));
-        let after = Entry {
+        let after = ObjectDeliveryState {
             slots: filled.last().map_or(0, |last| last + 1),
             indicators: filled.len() as u64,
-            placement: (!placed.is_empty()).then(|| Placement::new(version, view, &placed)),
+            placement: (!placed.is_empty()).then(|| SlotPlacement::new(version, view, &placed)),
             expires: eligible.filter_map(|(_, decision)| decision.changes_at).min(),
             refresh: (!placed.is_empty() && !self.config.is_syslog()).then_some(refresh),
-            ..Entry::default()
+            ..ObjectDeliveryState::default()
         };
-        Ok(Plan {
+        Ok(ObjectSyncPlan {
             after: Some(after),
-            kept: Some(Placement::new(version, view, &kept)),
+            kept: Some(SlotPlacement::new(version, view, &kept)),
             records,
             removes: !occupied.is_subset(&kept_slots),
             related: BTreeSet::new(),
@@ -157,14 +163,14 @@ impl Source<'_> {
     fn kept(
         &self,
         authorised: &AuthorisedView,
-        values: &[Value],
+        values: &[ViewValue],
         sent: &BTreeSet<usize>,
-        before: &Entry,
-    ) -> Result<Slots, StoreError> {
+        before: &ObjectDeliveryState,
+    ) -> Result<SlotsByPosition, StoreError> {
         let wanted = values.iter().enumerate().filter(|(_, value)| sent.contains(&value.indicator));
         // Resend everything, because the entry does not record which values were rejected.
         if before.rejected > 0 {
-            return Ok(Slots::new());
+            return Ok(SlotsByPosition::new());
         }
         let Some(placement) = &before.placement else {
             let version = self.version(authorised.handle(), authorised.grant().digest());
@@ -177,7 +183,7 @@ impl Source<'_> {
             return Ok(wanted.filter_map(|(position, _)| Some((position, *slots.get(&position)?))).collect());
         }
         let earlier = self.earlier_values(&authorised.handle().object.uuid, placement)?;
-        let mut held = BTreeMap::<Identity<'_>, Vec<u64>>::new();
+        let mut held = BTreeMap::<RecordIdentity<'_>, Vec<u64>>::new();
         for (position, slot) in slots.into_iter().rev() {
             if let Some(value) = earlier.get(position) {
                 held.entry(value.content.identity()).or_default().push(slot);
@@ -187,7 +193,7 @@ impl Source<'_> {
     }
 
     /// Returns the values that a placement refers to, or none if that version was erased or its view has changed.
-    fn earlier_values(&self, object: &ObjectUuid, placement: &Placement) -> Result<Vec<Value>, StoreError> {
+    fn earlier_values(&self, object: &ObjectUuid, placement: &SlotPlacement) -> Result<Vec<ViewValue>, StoreError> {
         for handle in self.reader.versions(object)?.iter().filter(|it| it.object.version.0 == placement.version) {
             let Some(authorised) = self.reader.open_superseded(handle)? else { continue };
             let view = authorised.view();
@@ -201,13 +207,13 @@ impl Source<'_> {
     }
 
     /// Lists a view's values. The list depends only on the view, so positions are stable across time and settings.
-    fn values<'i>(&self, authorised: &AuthorisedView, all: impl Iterator<Item = &'i Indicator>) -> Vec<Value> {
+    fn values<'i>(&self, authorised: &AuthorisedView, all: impl Iterator<Item = &'i Indicator>) -> Vec<ViewValue> {
         let origin = Some(&authorised.handle().origin).filter(|_| !authorised.grant().is_anonymous());
         let provider: Option<Arc<str>> = origin.and_then(|hub| self.hub.name_of(hub)).map(Arc::from);
         let mut values = Vec::new();
         for (position, indicator) in all.enumerate().filter(|(_, indicator)| indicator.to_detect) {
-            let contents = Content::of(indicator, listed_tlp(indicator), provider.as_ref());
-            values.extend(contents.map(|content| Value { indicator: position, content }));
+            let contents = SiemIndicator::of(indicator, listed_tlp(indicator), provider.as_ref());
+            values.extend(contents.map(|content| ViewValue { indicator: position, content }));
         }
         values
     }
@@ -217,7 +223,7 @@ impl Source<'_> {
     }
 
     /// A digest of the view. It includes the value count, in case a later release extracts different values.
-    fn view(&self, authorised: &AuthorisedView, values: &[Value]) -> u64 {
+    fn view(&self, authorised: &AuthorisedView, values: &[ViewValue]) -> u64 {
         let version = self.version(authorised.handle(), authorised.grant().digest());
         digest(&[version.as_bytes(), &(values.len() as u64).to_be_bytes()])
     }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use cresset_gateway::connector::{Handle, Schedule};
-use cresset_gateway::{Direction, HubInfo};
+use cresset_gateway::connector::{ConnectorHandle, ConnectorSchedule};
+use cresset_gateway::{ConnectorDirection, HubInfo};
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -51,7 +51,7 @@ pub struct StreamStatus {
 /// Stream status shared by the stream, the connector runner and the gateway.
 #[derive(Clone)]
 pub(crate) struct SharedStatus {
-    pub(crate) handle: Handle,
+    pub(crate) handle: ConnectorHandle,
     /// The status, except for the last success and error, which `handle` tracks.
     own: Arc<Mutex<StreamStatus>>,
 }
@@ -70,12 +70,15 @@ impl StreamStatus {
 
 impl SharedStatus {
     pub(crate) fn new(hub: &HubInfo, config: &SiemConfig) -> Self {
-        let schedule = Schedule::every(POLL_S).with_retry_max(RETRY_MAX_S);
+        let schedule = ConnectorSchedule::every(POLL_S).with_retry_max(RETRY_MAX_S);
         let name = config.name.clone();
         let account = config.account.clone();
         let destination = config.destination();
         let own = StreamStatus { name, account, destination, comparing: true, ..StreamStatus::default() };
-        Self { handle: Handle::new(hub, "siem", &config.name, Direction::Push, schedule), own: Arc::new(own.into()) }
+        Self {
+            handle: ConnectorHandle::new(hub, "siem", &config.name, ConnectorDirection::Push, schedule),
+            own: Arc::new(own.into()),
+        }
     }
 
     pub(crate) fn get(&self) -> StreamStatus {

@@ -4,22 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
-use cresset_gateway::connector::{self, AccountPin, Connector, Failure, Trigger};
-use cresset_hub::access::{Marks, Output, Principal};
-use cresset_hub::detection::Detector;
-use cresset_policy::Surface;
+use cresset_gateway::connector::{self, AccountPin, Connector, ConnectorFailure, StepTrigger};
+use cresset_hub::access::{CarriedMarkings, OutputTarget, Principal};
+use cresset_hub::detection::IndicatorAssessor;
+use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use tokio::task::block_in_place;
 
 use crate::config::SiemConfig;
 use crate::error::SiemError;
-use crate::ledger::{Entry, Ledger, Progress};
-use crate::record::{Record, Stamp};
-use crate::sink::Sink;
-use crate::source::{Plan, Source};
+use crate::ledger::{ObjectDeliveryState, StreamLedger, StreamProgress};
+use crate::record::{DeliveryStamp, SiemRecord};
+use crate::sink::SiemSink;
+use crate::source::{IndicatorSelector, ObjectSyncPlan};
 use crate::status::SharedStatus;
-use crate::sweep::{Change, Sweep};
+use crate::sweep::{ChangeExtent, SweepScheduler};
 
 const FEED_PAGE: usize = 1_024;
 const COUNT_PAGE: usize = 16_384;
@@ -28,47 +28,47 @@ const BATCH_RECORDS: usize = 5_000;
 /// How often the target is checked, to detect wrong credentials or a deleted index while idle.
 const CHECK_INTERVAL_S: u64 = 60;
 
-pub(crate) struct Stream {
+pub(crate) struct SiemStream {
     config: SiemConfig,
     context: GatewayContext,
-    ledger: Ledger,
+    ledger: StreamLedger,
     status: SharedStatus,
-    sweep: Sweep,
+    sweep: SweepScheduler,
     /// `None` at the start and after a failure, so that key files are read again.
-    target: Option<Target>,
+    target: Option<ConnectedSink>,
     backlog: u64,
     /// The position of the feed up to which the backlog is counted.
     counted: Option<String>,
 }
 
-struct Target {
-    sink: Sink,
+struct ConnectedSink {
+    sink: SiemSink,
     /// Changes when the target needs all records again.
     id: String,
     checked: u64,
 }
 
 #[derive(Default)]
-struct Batch {
-    records: Vec<Record>,
+struct SiemBatch {
+    records: Vec<SiemRecord>,
     /// The entries to store while the records are in flight.
-    in_doubt: Vec<(ObjectUuid, Option<Entry>)>,
+    in_doubt: Vec<(ObjectUuid, Option<ObjectDeliveryState>)>,
     /// The entries before and after delivery.
-    entries: BTreeMap<ObjectUuid, (Entry, Option<Entry>)>,
+    entries: BTreeMap<ObjectUuid, (ObjectDeliveryState, Option<ObjectDeliveryState>)>,
     /// Whether delivery may remove a value from the target.
     removes: bool,
 }
 
-impl Batch {
-    fn add(&mut self, object: ObjectUuid, before: Option<Entry>, plan: Plan) {
-        let Plan { after, kept, records, removes, .. } = plan;
+impl SiemBatch {
+    fn add(&mut self, object: ObjectUuid, before: Option<ObjectDeliveryState>, plan: ObjectSyncPlan) {
+        let ObjectSyncPlan { after, kept, records, removes, .. } = plan;
         if after == before && records.is_empty() {
             return;
         }
         let before = before.unwrap_or_default();
         if !records.is_empty() {
             let slots = before.slots.max(after.as_ref().map_or(0, |after| after.slots));
-            let entry = Entry { slots, inputs: None, selection: None, placement: kept, ..before.clone() };
+            let entry = ObjectDeliveryState { slots, inputs: None, selection: None, placement: kept, ..before.clone() };
             self.in_doubt.push((object, Some(entry)));
         }
         self.records.extend(records);
@@ -77,10 +77,10 @@ impl Batch {
     }
 }
 
-impl Connector for Stream {
-    async fn step(&mut self, _: Trigger) -> Result<connector::Progress, Failure> {
+impl Connector for SiemStream {
+    async fn step(&mut self, _: StepTrigger) -> Result<connector::StepProgress, ConnectorFailure> {
         let has_more = self.advance().await.map_err(|error| error.for_runner())?;
-        Ok(if has_more { connector::Progress::More } else { connector::Progress::Idle })
+        Ok(if has_more { connector::StepProgress::More } else { connector::StepProgress::Idle })
     }
 
     fn refresh_backlog(&mut self) {
@@ -89,14 +89,14 @@ impl Connector for Stream {
     }
 }
 
-impl Stream {
+impl SiemStream {
     pub(crate) fn new(config: SiemConfig, context: &GatewayContext, status: SharedStatus) -> Self {
         Self {
-            ledger: Ledger::new(&context.storage, &config.name),
+            ledger: StreamLedger::new(&context.storage, &config.name),
             config,
             context: context.clone(),
             status,
-            sweep: Sweep::new(),
+            sweep: SweepScheduler::new(),
             target: None,
             backlog: 0,
             counted: None,
@@ -156,21 +156,21 @@ impl Stream {
     }
 
     /// Returns the cached target if it was checked recently, and otherwise reconnects. Any failure discards the cache.
-    async fn connect(&mut self) -> Result<Target, SiemError> {
+    async fn connect(&mut self) -> Result<ConnectedSink, SiemError> {
         let now = self.context.hub.now().0;
         if let Some(target) = self.target.take().filter(|target| now.abs_diff(target.checked) < CHECK_INTERVAL_S) {
             return Ok(target);
         }
-        let sink = block_in_place(|| Sink::new(&self.config, self.context.hub.domain()))?;
+        let sink = block_in_place(|| SiemSink::new(&self.config, self.context.hub.domain()))?;
         let id = sink.prepare(&self.config).await?;
         self.sweep.observe_target(&id);
         let mapping = sink.mapping_problem().await?;
         self.status.update(|status| status.mapping = mapping);
-        Ok(Target { sink, id, checked: now })
+        Ok(ConnectedSink { sink, id, checked: now })
     }
 
     /// `None` without a usable account: then nothing is visible.
-    fn principal(&self, progress: &mut Progress) -> Option<Principal> {
+    fn principal(&self, progress: &mut StreamProgress) -> Option<Principal> {
         let mut pin = AccountPin { setting: progress.account_setting.clone(), id: progress.account.clone() };
         let account = pin.resolve(&self.context.accounts.snapshot(), &self.config.account).ok()?;
         (progress.account_setting, progress.account) = (pin.setting, pin.id);
@@ -183,27 +183,32 @@ impl Stream {
         principal: Option<Principal>,
         target: &str,
         objects: &mut BTreeSet<ObjectUuid>,
-    ) -> Result<Batch, StoreError> {
+    ) -> Result<SiemBatch, StoreError> {
         let GatewayContext { access, hub, sightings, .. } = &self.context;
         let request = Arc::new(());
         let reader = principal.map(|principal| {
-            access.reader(principal, Output::machine(Surface::IdsRules, Marks::None), Arc::downgrade(&request))
+            access.reader(
+                principal,
+                OutputTarget::machine(ExportSurface::IdsRules, CarriedMarkings::None),
+                Arc::downgrade(&request),
+            )
         });
         let change = self.sweep.observe(reader.as_ref())?;
-        let mut batch = Batch::default();
-        if change == Change::Nothing && objects.is_empty() {
+        let mut batch = SiemBatch::default();
+        if change == ChangeExtent::Nothing && objects.is_empty() {
             return Ok(batch);
         }
-        let detector = reader.as_ref().map(|reader| Detector::new(reader, sightings)).transpose()?;
+        let detector = reader.as_ref().map(|reader| IndicatorAssessor::new(reader, sightings)).transpose()?;
         let detector = detector.map(|detector| detector.with_min_score(self.config.min_score));
-        if let Some(detector) = detector.as_ref().filter(|_| change != Change::Nothing) {
+        if let Some(detector) = detector.as_ref().filter(|_| change != ChangeExtent::Nothing) {
             self.sweep.observe_disputes(detector.disputed_objects()?, change);
         }
         let formats = access.formats();
         let config = &self.config;
         let source = reader.as_ref().zip(detector.as_ref());
-        let source = source.map(|(reader, detector)| Source { reader, detector, hub, formats, config, target });
-        let absent = Entry::default();
+        let source =
+            source.map(|(reader, detector)| IndicatorSelector { reader, detector, hub, formats, config, target });
+        let absent = ObjectDeliveryState::default();
         while batch.records.len() < BATCH_RECORDS
             && let Some(object) = objects.pop_first()
         {
@@ -211,7 +216,7 @@ impl Stream {
             let before = entry.as_ref().unwrap_or(&absent);
             let mut plan = match &source {
                 Some(source) => source.compare(object, before, self.sweep.is_stale(&object))?,
-                None => Plan::withdrawal(object, before),
+                None => ObjectSyncPlan::withdrawal(object, before),
             };
             if let Some(time) = plan.after.as_ref().and_then(|after| after.expires) {
                 self.sweep.request_at(object, time, hub.now().0);
@@ -223,11 +228,11 @@ impl Stream {
     }
 
     /// Records the in-flight state, sends the batch, and then records the result.
-    async fn send(&self, sink: &Sink, batch: Batch, progress: &mut Progress) -> Result<(), SiemError> {
-        let Batch { records, in_doubt, mut entries, removes } = batch;
+    async fn send(&self, sink: &SiemSink, batch: SiemBatch, progress: &mut StreamProgress) -> Result<(), SiemError> {
+        let SiemBatch { records, in_doubt, mut entries, removes } = batch;
         if !records.is_empty() {
             let time = self.context.hub.now().0;
-            let stamp = Stamp { time, revision: progress.next_revision(time) };
+            let stamp = DeliveryStamp { time, revision: progress.next_revision(time) };
             block_in_place(|| self.ledger.write(progress, in_doubt))?;
             for record in sink.send(&records, stamp).await? {
                 if let Some((_, Some(after))) = entries.get_mut(&record.object) {
@@ -240,7 +245,7 @@ impl Stream {
         }
         if !entries.is_empty() {
             for (before, after) in entries.values() {
-                progress.count(before, after.as_ref().unwrap_or(&Entry::default()));
+                progress.count(before, after.as_ref().unwrap_or(&ObjectDeliveryState::default()));
             }
             block_in_place(|| {
                 self.ledger.write(progress, entries.into_iter().map(|(object, (_, after))| (object, after)))

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use cresset_hub::access::{ALL_OBJECTS, Access, Checkpoint, Reader};
+use cresset_hub::access::{ALL_OBJECTS, AccessService, ReadCheckpoint, Reader};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use crate::ledger::Ledger;
+use crate::ledger::StreamLedger;
 
 const PAGE: usize = 512;
 /// A time-dependent rule would trigger passes continuously, so pause for this multiple of the last pass's duration.
@@ -19,14 +19,14 @@ const HORIZON_S: u64 = 2 * 86_400;
 
 /// Schedules full passes and tracks their progress. Kept in memory only, so every start begins with a pass.
 #[derive(Default)]
-pub(crate) struct Sweep {
+pub(crate) struct SweepScheduler {
     is_wanted: bool,
     /// The next object and the start time of the running pass.
     running: Option<(ObjectUuid, Instant)>,
     not_before: Option<Instant>,
     has_observed: bool,
     /// `None` without an account.
-    checkpoint: Option<Checkpoint>,
+    checkpoint: Option<ReadCheckpoint>,
     target: String,
     guard: Option<u64>,
     /// Single objects with the time at which they are due.
@@ -41,13 +41,13 @@ pub(crate) struct Sweep {
 
 /// What has changed for the account since the last check.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Change {
+pub(crate) enum ChangeExtent {
     Nothing,
     Objects,
     Everything,
 }
 
-impl Sweep {
+impl SweepScheduler {
     pub(crate) fn new() -> Self {
         Self { is_wanted: true, ..Self::default() }
     }
@@ -75,28 +75,28 @@ impl Sweep {
 
     /// Requests the objects whose sightings changed, or a pass if any object's visibility may have changed. Call this before using
     /// each new reader, so that the checkpoint records the embargoes and retention limits that the reader encounters.
-    pub(crate) fn observe(&mut self, reader: Option<&Reader<'_>>) -> Result<Change, StoreError> {
+    pub(crate) fn observe(&mut self, reader: Option<&Reader<'_>>) -> Result<ChangeExtent, StoreError> {
         // The first pass has read nothing yet.
         let has_observed = std::mem::replace(&mut self.has_observed, true);
         let Some(reader) = reader else {
             self.is_wanted |= self.checkpoint.take().is_some();
-            return Ok(Change::Nothing);
+            return Ok(ChangeExtent::Nothing);
         };
         let (checkpoint, changed) = reader.changed_since(self.checkpoint.as_ref())?;
         self.checkpoint = Some(checkpoint);
         let Some(changed) = changed else {
             self.is_wanted |= has_observed;
-            return Ok(Change::Everything);
+            return Ok(ChangeExtent::Everything);
         };
-        let change = if changed.is_empty() { Change::Nothing } else { Change::Objects };
+        let change = if changed.is_empty() { ChangeExtent::Nothing } else { ChangeExtent::Objects };
         self.request(changed);
         Ok(change)
     }
 
     /// Adding or removing a report on a value affects every object that contains the value.
-    pub(crate) fn observe_disputes(&mut self, disputed: &BTreeSet<ObjectUuid>, change: Change) {
+    pub(crate) fn observe_disputes(&mut self, disputed: &BTreeSet<ObjectUuid>, change: ChangeExtent) {
         let before = std::mem::replace(&mut self.disputed, disputed.clone());
-        if change == Change::Objects {
+        if change == ChangeExtent::Objects {
             self.request(before.union(disputed).copied());
         }
     }
@@ -138,7 +138,11 @@ impl Sweep {
     }
 
     /// Returns the pass's next page of stored or delivered objects, empty between passes. Call [`Self::advance`] after delivery.
-    pub(crate) fn page(&mut self, access: &Access, ledger: &Ledger) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+    pub(crate) fn page(
+        &mut self,
+        access: &AccessService,
+        ledger: &StreamLedger,
+    ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
         if self.is_wanted && self.running.is_none() && self.not_before.is_none_or(|at| at <= Instant::now()) {
             (self.is_wanted, self.running) = (false, Some((*ALL_OBJECTS.start(), Instant::now())));
         }

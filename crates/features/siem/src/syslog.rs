@@ -14,7 +14,7 @@ use url::Url;
 
 use crate::config::{MessageFormat, SiemConfig};
 use crate::error::SiemError;
-use crate::record::{Record, Stamp};
+use crate::record::{DeliveryStamp, SiemRecord};
 use crate::{cef, ecs};
 
 const DEFAULT_PORT: u16 = 6514;
@@ -59,7 +59,7 @@ impl Syslog {
         self.transfer(std::iter::empty()).await
     }
 
-    pub(crate) async fn send(&self, records: &[Record], stamp: Stamp) -> Result<(), SiemError> {
+    pub(crate) async fn send(&self, records: &[SiemRecord], stamp: DeliveryStamp) -> Result<(), SiemError> {
         self.transfer(records.chunks(MESSAGES_PER_WRITE).map(|chunk| self.frames(chunk, stamp))).await
     }
 
@@ -87,8 +87,8 @@ impl Syslog {
     }
 
     /// Prefixes each message with its length in bytes, so that its content cannot break the framing.
-    fn frames(&self, records: &[Record], stamp: Stamp) -> String {
-        let fitted = |record: &Record| {
+    fn frames(&self, records: &[SiemRecord], stamp: DeliveryStamp) -> String {
+        let fitted = |record: &SiemRecord| {
             self.message(record, stamp).or_else(|| {
                 tracing::warn!(record = record.id(), "a value is too long for syslog, and is not sent");
                 // Withdraw the id instead, because it may contain an older value.
@@ -99,7 +99,7 @@ impl Syslog {
     }
 
     /// `None` if the value alone is too long.
-    fn message(&self, record: &Record, stamp: Stamp) -> Option<String> {
+    fn message(&self, record: &SiemRecord, stamp: DeliveryStamp) -> Option<String> {
         let header = format!("<{PRIORITY}>1 {} {} cresset - {} - ", time(stamp.time), self.hostname, record.action());
         let bytes_max = MESSAGE_BYTES_MAX.saturating_sub(header.len());
         let body = match self.format {

@@ -1,9 +1,9 @@
 //! `cresset taxii`: collections of other servers that this hub polls.
 
 use clap::Subcommand;
-use cresset_api::client::{Client, Query, percent_encode};
+use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
 use cresset_api::output::target;
-use cresset_api::{ExitCode, Outcome, Output};
+use cresset_api::{CommandResult, ExitCode, Output};
 use cresset_hub::text::{clean, span, time};
 
 use crate::client::{PollState, SourceList, SourceStatus};
@@ -27,7 +27,7 @@ pub enum TaxiiCommand {
 }
 
 /// Runs `cresset taxii`.
-pub fn run(client: &Client, command: &TaxiiCommand, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, command: &TaxiiCommand, output: Output) -> CommandResult {
     match command {
         TaxiiCommand::Status => {
             let list: SourceList = client.get("/v1/taxii")?;
@@ -38,7 +38,7 @@ pub fn run(client: &Client, command: &TaxiiCommand, output: Output) -> Outcome {
         }
         TaxiiCommand::Poll { name, from_start } => {
             let path = format!("/v1/taxii/{}/poll", percent_encode(name));
-            let query = Query::default();
+            let query = QueryStringBuilder::default();
             let source: SourceStatus = client.upload(&path, query.with("from_start", Some(from_start)), Vec::new())?;
             output.print(&source, text);
             Ok(if source.state.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_api::http::{Answer, Params};
+use cresset_api::http::{ApiResult, Params};
 use cresset_hub::error::ServiceError;
 use serde::Deserialize;
 
@@ -23,7 +23,7 @@ pub(crate) fn routes(taxii: Arc<TaxiiGateway>) -> Router {
     Router::new().route("/v1/taxii", get(list)).route("/v1/taxii/{name}/poll", post(poll)).with_state(taxii)
 }
 
-async fn list(State(taxii): State<Arc<TaxiiGateway>>) -> Answer<SourceList> {
+async fn list(State(taxii): State<Arc<TaxiiGateway>>) -> ApiResult<SourceList> {
     let sources = taxii.pollers().iter().map(|poller| poller.status()).collect::<Result<_, _>>()?;
     Ok(Json(SourceList { sources }))
 }
@@ -32,7 +32,7 @@ async fn poll(
     State(taxii): State<Arc<TaxiiGateway>>,
     Path(name): Path<String>,
     Params(query): Params<PollQuery>,
-) -> Answer<SourceStatus> {
+) -> ApiResult<SourceStatus> {
     let poller = taxii.pollers().iter().find(|poller| poller.name() == name).ok_or_else(|| {
         ServiceError::not_found_text(format!("no [[taxii]] entry is named `{name}`"))
             .hint("`cresset taxii status` lists them")

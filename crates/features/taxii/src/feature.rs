@@ -8,7 +8,7 @@ use futures::future::{BoxFuture, join};
 use tokio_util::sync::CancellationToken;
 use utoipa_axum::router::OpenApiRouter;
 
-use crate::client::Scheduled;
+use crate::client::ScheduledPoller;
 use crate::gateway::TaxiiGateway;
 use crate::{api, control};
 
@@ -31,7 +31,7 @@ impl HubFeature for TaxiiGateway {
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         let pollers: Vec<_> =
-            self.pollers.iter().map(|poller| (poller.handle.clone(), Scheduled(poller.clone()))).collect();
+            self.pollers.iter().map(|poller| (poller.handle.clone(), ScheduledPoller(poller.clone()))).collect();
         Box::pin(async move {
             join(stop.run_until_cancelled(self.upkeep()), connector::run(pollers, stop.clone())).await;
         })

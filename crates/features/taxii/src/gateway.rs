@@ -7,10 +7,10 @@ use cresset_gateway::GatewayContext;
 use tokio::task::block_in_place;
 use utoipa::openapi::OpenApi;
 
-use crate::api::{self, Server};
+use crate::api::{self, TaxiiServerState};
 use crate::client::{Poller, SourceConfig};
-use crate::read::Library;
-use crate::write::Writer;
+use crate::read::StixRepository;
+use crate::write::TaxiiWriter;
 
 /// Interval for polling the change feed. Requests also catch up on it, so this only reduces their latency.
 const UPKEEP_PAUSE: Duration = Duration::from_secs(1);
@@ -18,17 +18,17 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(60);
 
 /// The TAXII server and the pollers.
 pub struct TaxiiGateway {
-    pub(crate) server: Arc<Server>,
+    pub(crate) server: Arc<TaxiiServerState>,
     pub(crate) pollers: Vec<Arc<Poller>>,
 }
 
 impl TaxiiGateway {
     /// Prepares a poller for each of `sources`. Nothing is sent yet.
     pub fn new(context: &GatewayContext, sources: &[SourceConfig]) -> Self {
-        let library = Arc::new(Library::new(context));
-        let writer = Arc::new(Writer::new(context, library.clone()));
+        let library = Arc::new(StixRepository::new(context));
+        let writer = Arc::new(TaxiiWriter::new(context, library.clone()));
         let pollers = sources.iter().map(|source| Arc::new(Poller::new(source.clone(), context, writer.clone())));
-        Self { pollers: pollers.collect(), server: Arc::new(Server::new(context, library, writer)) }
+        Self { pollers: pollers.collect(), server: Arc::new(TaxiiServerState::new(context, library, writer)) }
     }
 
     /// The OpenAPI description of the routes. Needs no running hub.
@@ -42,7 +42,7 @@ impl TaxiiGateway {
     }
 
     pub(crate) async fn upkeep(&self) {
-        let Server { library, statuses, .. } = &*self.server;
+        let TaxiiServerState { library, statuses, .. } = &*self.server;
         loop {
             match block_in_place(|| statuses.expire().and_then(|()| library.timeline.advance())) {
                 Ok(true) => tokio::task::yield_now().await,

@@ -8,9 +8,9 @@ use minicbor::{Decode, Encode};
 /// Microseconds since 1970, the precision of TAXII's timestamps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(transparent)]
-pub(crate) struct Micros(#[n(0)] pub(crate) u64);
+pub(crate) struct UnixMicros(#[n(0)] pub(crate) u64);
 
-impl Micros {
+impl UnixMicros {
     pub(crate) fn now() -> Self {
         Timestamp::now().into()
     }
@@ -33,13 +33,13 @@ impl Micros {
     }
 }
 
-impl From<Timestamp> for Micros {
+impl From<Timestamp> for UnixMicros {
     fn from(time: Timestamp) -> Self {
         Self(time.as_microsecond().try_into().unwrap_or(0))
     }
 }
 
-impl fmt::Display for Micros {
+impl fmt::Display for UnixMicros {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{:.6}", self.timestamp())
     }

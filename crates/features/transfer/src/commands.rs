@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use cresset_api::client::{Client, Query, percent_encode};
+use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
 use cresset_api::output::target;
-use cresset_api::{Outcome, Output, Table, files};
+use cresset_api::{CommandResult, Output, Table, files};
 use cresset_hub::text::{clean, time};
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 
-use crate::control::{KeyAnswer, ResendRequest, ResumeRequest};
+use crate::control::{ResendRequest, ResumeRequest, TransferKeyResponse};
 use crate::export::ExportStatus;
 use crate::import::ImportStatus;
 use crate::service::{PartnerStatus, TransferStatus};
@@ -63,10 +63,10 @@ pub enum TransferCommand {
 }
 
 /// Runs `cresset transfer`.
-pub fn run(client: &Client, command: &TransferCommand, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, command: &TransferCommand, output: Output) -> CommandResult {
     match command {
         TransferCommand::Key { out } => {
-            let answer: KeyAnswer = client.post("/v1/transfers/key", &())?;
+            let answer: TransferKeyResponse = client.post("/v1/transfers/key", &())?;
             files::write(out, answer.key.as_bytes())?;
             output.finish(&answer, |answer| {
                 format!("Wrote {}. Give it to the sender.\nfingerprint {}", out.display(), answer.fingerprint)
@@ -91,7 +91,7 @@ pub fn run(client: &Client, command: &TransferCommand, output: Output) -> Outcom
         TransferCommand::ImportRoster { partner, file } => {
             let path = format!("/v1/transfers/{}/roster", percent_encode(partner));
             let status: ImportStatus =
-                client.upload(&path, Query::default(), files::read(file, ROSTER_CHAIN_BYTES_MAX)?)?;
+                client.upload(&path, QueryStringBuilder::default(), files::read(file, ROSTER_CHAIN_BYTES_MAX)?)?;
             output.finish(&status, |status| match &status.paused {
                 Some(reason) => format!("Imported. No objects are transferred: {}", clean(reason)),
                 None => format!("Imported. The hub that sends for {} is not suspended.", clean(partner)),
@@ -190,13 +190,13 @@ fn counts(files: u64, objects: u64, withdrawals: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use crate::import::{Missing, Refusal, Skipped};
+    use crate::import::{MissingFiles, RejectedFile, SkippedObject};
 
     use super::*;
 
     #[test]
     fn the_hint_for_a_skipped_object_has_a_line_of_its_own() {
-        let skipped = Skipped { uuid: "a".into(), file: 3, cause: "it was withdrawn\nhint: correct it".into() };
+        let skipped = SkippedObject { uuid: "a".into(), file: 3, cause: "it was withdrawn\nhint: correct it".into() };
         let text = incoming(&ImportStatus { skipped: vec![skipped], ..ImportStatus::default() });
         assert!(text.lines().any(|line| line.trim() == "hint: correct it") && !text.contains("\\u{a}"), "{text}");
     }
@@ -205,13 +205,18 @@ mod tests {
     fn the_command_for_the_sender_has_a_line_of_its_own() {
         let resend = format!("cresset transfer resend {} --from 4", "ab".repeat(16));
         let import = ImportStatus {
-            missing: vec![Missing {
+            missing: vec![MissingFiles {
                 sender: "lu".into(),
                 files: 4,
                 gaps: vec![(4, 4), (7, 9)],
                 resend: resend.clone(),
             }],
-            set_aside: vec![Refusal { file: "a\u{1b}".into(), time: Some(1), cause: "damaged".into(), hint: None }],
+            set_aside: vec![RejectedFile {
+                file: "a\u{1b}".into(),
+                time: Some(1),
+                cause: "damaged".into(),
+                hint: None,
+            }],
             ..ImportStatus::default()
         };
         let text = status(&TransferStatus { incoming: vec![import], ..TransferStatus::default() });

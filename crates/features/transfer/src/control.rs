@@ -7,17 +7,17 @@ use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, REQUEST_BYTES_MAX, blocking, read, read_json};
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, blocking, read, read_json};
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
 use crate::export::ExportStatus;
 use crate::import::ImportStatus;
-use crate::service::{TransferStatus, Transfers};
+use crate::service::{TransferService, TransferStatus};
 
 /// The public key to which senders encrypt their files for this hub.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct KeyAnswer {
+pub(crate) struct TransferKeyResponse {
     /// The fingerprint that both operators compare to verify the key.
     pub(crate) fingerprint: String,
     pub(crate) key: String,
@@ -39,7 +39,7 @@ pub(crate) struct ResumeRequest {
     pub(crate) reason: String,
 }
 
-pub(crate) fn routes(transfers: Arc<Transfers>) -> Router {
+pub(crate) fn routes(transfers: Arc<TransferService>) -> Router {
     Router::new()
         .route("/v1/transfers", get(status))
         .route("/v1/transfers/key", post(key))
@@ -49,31 +49,31 @@ pub(crate) fn routes(transfers: Arc<Transfers>) -> Router {
         .with_state(transfers)
 }
 
-async fn status(State(transfers): State<Arc<Transfers>>) -> Json<TransferStatus> {
+async fn status(State(transfers): State<Arc<TransferService>>) -> Json<TransferStatus> {
     Json(transfers.status())
 }
 
-async fn key(State(transfers): State<Arc<Transfers>>) -> Answer<KeyAnswer> {
+async fn key(State(transfers): State<Arc<TransferService>>) -> ApiResult<TransferKeyResponse> {
     let key = blocking(move || transfers.key()).await?;
-    Ok(Json(KeyAnswer { fingerprint: key.fingerprint().to_string(), key: key.to_text() }))
+    Ok(Json(TransferKeyResponse { fingerprint: key.fingerprint().to_string(), key: key.to_text() }))
 }
 
-async fn resend(State(transfers): State<Arc<Transfers>>, body: Body) -> Answer<ExportStatus> {
+async fn resend(State(transfers): State<Arc<TransferService>>, body: Body) -> ApiResult<ExportStatus> {
     let request: ResendRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(blocking(move || transfers.resend(&request.name, request.from)).await?))
 }
 
-async fn resume(State(transfers): State<Arc<Transfers>>, caller: Caller, body: Body) -> Answer<ImportStatus> {
+async fn resume(State(transfers): State<Arc<TransferService>>, caller: Caller, body: Body) -> ApiResult<ImportStatus> {
     let request: ResumeRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let user = caller.person()?;
     Ok(Json(blocking(move || transfers.resume(&request.partner, user, &request.reason)).await?))
 }
 
 async fn import_roster(
-    State(transfers): State<Arc<Transfers>>,
+    State(transfers): State<Arc<TransferService>>,
     Path(partner): Path<String>,
     body: Body,
-) -> Answer<ImportStatus> {
+) -> ApiResult<ImportStatus> {
     let file = read(body, ROSTER_CHAIN_BYTES_MAX).await?;
     Ok(Json(blocking(move || transfers.import_roster(&partner, &file)).await?))
 }

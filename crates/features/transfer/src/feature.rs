@@ -7,11 +7,11 @@ use cresset_gateway::{HubFeature, NavEntry, TargetStatus, connector};
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
-use crate::import::{Job, Polls};
-use crate::service::Transfers;
+use crate::import::{ImportConnector, ImportJob};
+use crate::service::TransferService;
 use crate::{control, pages};
 
-impl HubFeature for Transfers {
+impl HubFeature for TransferService {
     fn targets(&self) -> Vec<TargetStatus> {
         self.imports.iter().map(|job| job.handle.status()).chain(self.exports.targets()).collect()
     }
@@ -29,7 +29,8 @@ impl HubFeature for Transfers {
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        let polls = |job: &Arc<Job>| (job.handle.clone(), Polls { job: job.clone(), stop: stop.clone() });
+        let polls =
+            |job: &Arc<ImportJob>| (job.handle.clone(), ImportConnector { job: job.clone(), stop: stop.clone() });
         let imports = connector::run(self.imports.iter().map(polls).collect(), stop.clone());
         // The future keeps `self` alive, because the status service holds only a weak reference.
         Box::pin(async move {

@@ -1,9 +1,9 @@
 //! The key to which partners encrypt their files for this hub. It is in the store, so backups and standbys have it.
 
 use cresset_crypto::EncryptionKeyPair;
-use cresset_federation::{Receiver, ReceiverKeyPair};
+use cresset_federation::{ReceiverKeyPair, ReceivingHub};
 use cresset_gateway::GatewayContext;
-use cresset_gateway::storage::KeyValues;
+use cresset_gateway::storage::KeyValueStore;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use parking_lot::Mutex;
@@ -12,8 +12,8 @@ use zeroize::Zeroizing;
 const SEED: &str = "seed";
 
 pub(crate) struct TransferKey {
-    receiver: Receiver,
-    values: KeyValues,
+    receiver: ReceivingHub,
+    values: KeyValueStore,
     /// Prevents concurrent first calls from generating different keys.
     making: Mutex<()>,
 }
@@ -21,7 +21,7 @@ pub(crate) struct TransferKey {
 impl TransferKey {
     pub(crate) fn new(context: &GatewayContext) -> Self {
         Self {
-            receiver: Receiver { consortium: context.hub.membership().consortium(), hub: context.hub.id() },
+            receiver: ReceivingHub { consortium: context.hub.membership().consortium(), hub: context.hub.id() },
             values: context.storage.key_values(Dataset::TransferKey).encrypted(),
             making: Mutex::new(()),
         }

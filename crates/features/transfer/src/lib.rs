@@ -16,4 +16,4 @@ mod pages;
 mod service;
 
 pub use config::{ImportConfig, ImportConfigError, check_imports};
-pub use service::{PartnerStatus, TransferStatus, Transfers};
+pub use service::{PartnerStatus, TransferService, TransferStatus};

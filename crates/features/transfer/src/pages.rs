@@ -7,9 +7,9 @@ use axum::Router;
 use axum::extract::State;
 use axum::routing::get;
 use cresset_gateway::{NavEntry, NavGroup, TargetStatus};
-use cresset_ui::{Page, PageResult, Tone, Viewer, render};
+use cresset_ui::{Page, PageResult, StatusTone, Viewer, render};
 
-use crate::service::{TransferStatus, Transfers};
+use crate::service::{TransferService, TransferStatus};
 
 pub(crate) const TRANSFERS: NavEntry = NavEntry::new(NavGroup::Share, 50, "Transfers", "/transfers", "arrow-right");
 
@@ -20,22 +20,22 @@ struct TransfersPage {
     transfers: TransferStatus,
 }
 
-pub(crate) fn routes(service: Arc<Transfers>) -> Router {
+pub(crate) fn routes(service: Arc<TransferService>) -> Router {
     Router::new().route("/transfers", get(show)).with_state(service)
 }
 
-async fn show(State(service): State<Arc<Transfers>>, viewer: Viewer) -> PageResult {
+async fn show(State(service): State<Arc<TransferService>>, viewer: Viewer) -> PageResult {
     let transfers = viewer.blocking(move || Ok(service.status())).await?;
     render(&TransfersPage { page: viewer.page(TRANSFERS, "Transfers"), transfers })
 }
 
 impl TransfersPage {
-    fn state(&self, target: &TargetStatus) -> (Tone, &'static str) {
+    fn state(&self, target: &TargetStatus) -> (StatusTone, &'static str) {
         match (&target.error, target.failing_since, target.last_success) {
-            (Some(_), Some(_), _) => (Tone::Bad, "Failing"),
-            (Some(_), None, _) => (Tone::Warn, "Needs attention"),
-            (None, _, Some(_)) => (Tone::Ok, "Working"),
-            (None, _, None) => (Tone::Idle, "Not used yet"),
+            (Some(_), Some(_), _) => (StatusTone::Bad, "Failing"),
+            (Some(_), None, _) => (StatusTone::Warn, "Needs attention"),
+            (None, _, Some(_)) => (StatusTone::Ok, "Working"),
+            (None, _, None) => (StatusTone::Idle, "Not used yet"),
         }
     }
 

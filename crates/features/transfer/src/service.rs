@@ -6,26 +6,26 @@ use cresset_federation::{Partner, Partners, ReceiverKey};
 use cresset_gateway::GatewayContext;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
-use cresset_hub::startup::Services;
+use cresset_hub::startup::HubServices;
 use cresset_protocol::ids::HubId;
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
 use crate::config::ImportConfig;
-use crate::export::{ExportConfig, ExportStatus, Exports};
-use crate::import::{ImportStatus, Job};
+use crate::export::{ExportConfig, ExportStatus, TransferExporter};
+use crate::import::{ImportJob, ImportStatus};
 use crate::key::TransferKey;
 
 const REASON_BYTES_MAX: usize = 1_024;
 
 /// Writes and imports transfer files. It has no HTTPS routes and does not run on standbys.
-pub struct Transfers {
+pub struct TransferService {
     log: Arc<LocalLog>,
     key: Arc<TransferKey>,
     outgoing: Vec<ExportConfig>,
     /// The outgoing transfers.
-    pub exports: Arc<Exports>,
-    pub(crate) imports: Vec<Arc<Job>>,
+    pub exports: Arc<TransferExporter>,
+    pub(crate) imports: Vec<Arc<ImportJob>>,
 }
 
 /// The partners of the consortium, and the transfers of this hub.
@@ -60,15 +60,20 @@ pub struct PartnerStatus {
     pub in_force: bool,
 }
 
-impl Transfers {
+impl TransferService {
     /// Does no I/O until [`cresset_gateway::HubFeature::run`]. An invalid section is reported as a failing target.
-    pub fn new(context: &GatewayContext, hub: &Services, outgoing: &[ExportConfig], incoming: &[ImportConfig]) -> Self {
+    pub fn new(
+        context: &GatewayContext,
+        hub: &HubServices,
+        outgoing: &[ExportConfig],
+        incoming: &[ImportConfig],
+    ) -> Self {
         let key = Arc::new(TransferKey::new(context));
         Self {
             log: hub.log.clone(),
             outgoing: outgoing.to_vec(),
-            exports: Arc::new(Exports::new(context, &hub.log, outgoing)),
-            imports: incoming.iter().map(|config| Arc::new(Job::new(context, hub, &key, config))).collect(),
+            exports: Arc::new(TransferExporter::new(context, &hub.log, outgoing)),
+            imports: incoming.iter().map(|config| Arc::new(ImportJob::new(context, hub, &key, config))).collect(),
             key,
         }
     }
@@ -129,7 +134,7 @@ impl Transfers {
         Ok(job.status())
     }
 
-    fn import_from(&self, partner: &str) -> Result<&Arc<Job>, ServiceError> {
+    fn import_from(&self, partner: &str) -> Result<&Arc<ImportJob>, ServiceError> {
         self.imports.iter().find(|job| job.config.partner == partner).ok_or_else(|| {
             ServiceError::not_found_text(format!("no [[transfer_in]] has the partner `{partner}`"))
                 .hint("`cresset transfer status` lists them")

@@ -7,13 +7,13 @@ use cresset_protocol::object::marking::Tlp;
 use super::fixture::*;
 use crate::limits::{FILE_BYTES_CLOSED, FILE_ITEMS_MAX};
 use crate::{
-    Barred, Cause, Damage, Draft, DraftError, FileError, Foreign, Link, Receiver, ReceiverKey, ReceiverKeyPair,
-    Transfer, file_name, is_file_name, partial_file_name,
+    DamagedFileError, DraftError, FileError, FileErrorKind, ForeignFileError, PartnerLinkKind, ReceiverKey,
+    ReceiverKeyPair, ReceivingHub, Transfer, TransferDenial, TransferDraft, file_name, is_file_name, partial_file_name,
 };
 
 /// A draft with an object of the sender, an object of another member, a new withdrawal and a repeated one.
-fn mixed(north: &mut North, view: &[u8]) -> Draft {
-    let mut draft = Draft::default();
+fn mixed(north: &mut North, view: &[u8]) -> TransferDraft {
+    let mut draft = TransferDraft::default();
     draft.add_object(share(1, Tlp::Green), view.to_vec(), None).unwrap();
     let origin = north.publish(&share(2, Tlp::Amber));
     draft.add_object(share(2, Tlp::Green), b"received".to_vec(), Some(origin)).unwrap();
@@ -22,7 +22,7 @@ fn mixed(north: &mut North, view: &[u8]) -> Draft {
     draft
 }
 
-fn foreign(result: Result<Transfer, FileError>) -> Foreign {
+fn foreign(result: Result<Transfer, FileError>) -> ForeignFileError {
     match result {
         Err(FileError::Foreign(foreign)) => foreign,
         other => panic!("{:?}", other.err()),
@@ -31,7 +31,7 @@ fn foreign(result: Result<Transfer, FileError>) -> Foreign {
 
 #[test]
 fn a_file_gives_what_went_in_whatever_its_length() {
-    let (mut north, mut south) = linked(Link::Bridge);
+    let (mut north, mut south) = linked(PartnerLinkKind::Bridge);
     for (number, len) in (2u64..).zip([1, 50_000, 65_536, 120_000, 300_000]) {
         let view = vec![number as u8; len];
         let draft = mixed(&mut north, &view);
@@ -47,8 +47,8 @@ fn a_file_gives_what_went_in_whatever_its_length() {
 
 #[test]
 fn many_items_take_several_records_and_a_full_draft_says_so() {
-    let (mut north, mut south) = linked(Link::Bridge);
-    let mut draft = Draft::default();
+    let (mut north, mut south) = linked(PartnerLinkKind::Bridge);
+    let mut draft = TransferDraft::default();
     for number in 0..300 {
         let origin = north.publish(&share(number, Tlp::Green));
         draft.add_object(share(number, Tlp::Green), vec![1], Some(origin)).unwrap();
@@ -59,7 +59,7 @@ fn many_items_take_several_records_and_a_full_draft_says_so() {
     assert!(transfer.objects.iter().map(|object| object.share.uuid).eq((0..300).map(uuid)));
     assert_eq!(transfer.withdrawals.len(), FILE_ITEMS_MAX - 300);
 
-    let mut draft = Draft::default();
+    let mut draft = TransferDraft::default();
     let large = FILE_BYTES_CLOSED as usize;
     assert!(draft.has_room_for(4 * large) && !draft.has_room_for(4 * large + 1));
     draft.add_object(share(1, Tlp::Green), vec![1], None).unwrap();
@@ -70,7 +70,7 @@ fn many_items_take_several_records_and_a_full_draft_says_so() {
 
 #[test]
 fn a_damaged_file_is_refused_with_its_cause() {
-    let (mut north, mut south) = linked(Link::Bridge);
+    let (mut north, mut south) = linked(PartnerLinkKind::Bridge);
     let draft = mixed(&mut north, &vec![1; 150_000]);
     let file = north.send(draft, &south.key);
     let flipped = |at: usize| {
@@ -79,29 +79,29 @@ fn a_damaged_file_is_refused_with_its_cause() {
         copy
     };
     let cases = [
-        (flipped(0), Cause::Foreign),
-        (flipped(10), Cause::Foreign),
-        (flipped(36), Cause::TooLarge),
-        (flipped(43), Cause::Damaged),
-        (flipped(100), Cause::Damaged),
-        (flipped(70_000), Cause::Damaged),
-        (flipped(file.len() - 1), Cause::Damaged),
-        ([file.as_slice(), &[0]].concat(), Cause::Damaged),
-        (file[..file.len() - 1].to_vec(), Cause::Incomplete),
-        (file[..1_757 + 65_552].to_vec(), Cause::Incomplete),
-        (Vec::new(), Cause::Incomplete),
+        (flipped(0), FileErrorKind::Foreign),
+        (flipped(10), FileErrorKind::Foreign),
+        (flipped(36), FileErrorKind::TooLarge),
+        (flipped(43), FileErrorKind::Damaged),
+        (flipped(100), FileErrorKind::Damaged),
+        (flipped(70_000), FileErrorKind::Damaged),
+        (flipped(file.len() - 1), FileErrorKind::Damaged),
+        ([file.as_slice(), &[0]].concat(), FileErrorKind::Damaged),
+        (file[..file.len() - 1].to_vec(), FileErrorKind::Incomplete),
+        (file[..1_757 + 65_552].to_vec(), FileErrorKind::Incomplete),
+        (Vec::new(), FileErrorKind::Incomplete),
     ];
     for (number, (copy, cause)) in cases.into_iter().enumerate() {
         assert_eq!(south.import(&copy).unwrap_err().cause(), cause, "case {number}");
     }
-    assert!(matches!(south.import(&flipped(70_000)), Err(FileError::Damaged(Damage::Segment(1)))));
+    assert!(matches!(south.import(&flipped(70_000)), Err(FileError::Damaged(DamagedFileError::Segment(1)))));
     assert!(south.import(&file).is_ok());
 }
 
 /// Anybody can encrypt to the receiver, so the cipher protects nothing here.
 #[test]
 fn no_byte_of_the_plaintext_can_change() {
-    let (mut north, south) = linked(Link::Bridge);
+    let (mut north, south) = linked(PartnerLinkKind::Bridge);
     let draft = mixed(&mut north, b"own");
     let mut plaintext = south.decrypt(&north.send(draft, &south.key));
     assert!(south.read(&plaintext).is_ok());
@@ -121,38 +121,41 @@ fn no_byte_of_the_plaintext_can_change() {
 
 #[test]
 fn a_file_of_other_ends_is_foreign() {
-    let (mut north, mut south) = linked(Link::Bridge);
+    let (mut north, mut south) = linked(PartnerLinkKind::Bridge);
     let pair = EncryptionKeyPair::from_secret_bytes(&[9; 32]).unwrap();
-    let other = ReceiverKeyPair { receiver: Receiver { hub: HubId([9; 16]), ..SOUTH }, pair };
-    let file = north.send(Draft::default(), &other);
-    assert_eq!(foreign(south.import(&file)), Foreign::Key(other.public().fingerprint()));
+    let other = ReceiverKeyPair { receiver: ReceivingHub { hub: HubId([9; 16]), ..SOUTH }, pair };
+    let file = north.send(TransferDraft::default(), &other);
+    assert_eq!(foreign(south.import(&file)), ForeignFileError::Key(other.public().fingerprint()));
     // The intended receiver re-encrypts the file to our key.
     let plaintext = South { key: other, ..South::of(&north) }.decrypt(&file);
-    assert_eq!(foreign(south.read(&plaintext)), Foreign::Receiver(Receiver { hub: HubId([9; 16]), ..SOUTH }));
+    assert_eq!(
+        foreign(south.read(&plaintext)),
+        ForeignFileError::Receiver(ReceivingHub { hub: HubId([9; 16]), ..SOUTH })
+    );
 
-    let file = north.send(Draft::default(), &south.key);
+    let file = north.send(TransferDraft::default(), &south.key);
     let entry = south.partner.clone();
     south.partner.consortium = ConsortiumId([9; 32]);
-    assert_eq!(foreign(south.import(&file)), Foreign::Consortium(north.id()));
+    assert_eq!(foreign(south.import(&file)), ForeignFileError::Consortium(north.id()));
     south.partner = crate::Partner { sender: Some(north.member.entry.id), ..entry.clone() };
-    assert_eq!(foreign(south.import(&file)), Foreign::Sender(north.sender.entry.id));
-    south.partner = crate::Partner { link: Link::AirGap, ..entry.clone() };
-    assert_eq!(foreign(south.import(&file)), Foreign::Link(Link::Bridge));
+    assert_eq!(foreign(south.import(&file)), ForeignFileError::Sender(north.sender.entry.id));
+    south.partner = crate::Partner { link: PartnerLinkKind::AirGap, ..entry.clone() };
+    assert_eq!(foreign(south.import(&file)), ForeignFileError::Link(PartnerLinkKind::Bridge));
     // A bridge cannot pose as the sender of an air gap.
-    north.link = Link::AirGap;
-    let posing = north.send(Draft::default(), &south.key);
-    assert_eq!(foreign(south.import(&posing)), Foreign::Sender(north.sender.entry.id));
+    north.link = PartnerLinkKind::AirGap;
+    let posing = north.send(TransferDraft::default(), &south.key);
+    assert_eq!(foreign(south.import(&posing)), ForeignFileError::Sender(north.sender.entry.id));
 
-    (south.partner, north.link) = (entry, Link::Bridge);
+    (south.partner, north.link) = (entry, PartnerLinkKind::Bridge);
     north.next(|body| body.hubs[0].status = HubStatus::Removed);
     let file = north.send(north.draft(2), &south.key);
-    assert_eq!(foreign(south.import(&file)), Foreign::Sender(north.sender.entry.id));
+    assert_eq!(foreign(south.import(&file)), ForeignFileError::Sender(north.sender.entry.id));
 }
 
 #[test]
 fn files_may_be_lost_repeated_and_reordered() {
-    let (mut north, mut south) = linked(Link::AirGap);
-    let files: Vec<_> = (0..14).map(|_| north.send(Draft::default(), &south.key)).collect();
+    let (mut north, mut south) = linked(PartnerLinkKind::AirGap);
+    let files: Vec<_> = (0..14).map(|_| north.send(TransferDraft::default(), &south.key)).collect();
     let digests = [3, 1, 3, 13, 0].map(|at| south.import(&files[at]).unwrap().digest);
     assert!(digests[0] == digests[2] && digests[0] != digests[1]);
     assert_eq!(south.heads.all()[0].size, north.sender.tree.size());
@@ -160,7 +163,7 @@ fn files_may_be_lost_repeated_and_reordered() {
 
 #[test]
 fn a_file_waits_only_for_a_roster_that_it_needs() {
-    let mut north = North::new(Link::Bridge);
+    let mut north = North::new(PartnerLinkKind::Bridge);
     let mut south = South::of(&north);
     let early = north.send(north.draft(1), &south.key);
     assert!(matches!(south.import(&early), Err(FileError::MissingRoster(RosterVersion(0)))));
@@ -187,20 +190,20 @@ fn a_file_waits_only_for_a_roster_that_it_needs() {
 
 #[test]
 fn two_histories_of_a_log_are_noticed_also_after_a_lost_file() {
-    let (mut north, mut south) = linked(Link::Bridge);
+    let (mut north, mut south) = linked(PartnerLinkKind::Bridge);
     let mut forked = north.clone();
-    south.import(&north.send(Draft::default(), &south.key)).unwrap();
+    south.import(&north.send(TransferDraft::default(), &south.key)).unwrap();
     for _ in 0..3 {
-        let error = south.import(&forked.send(Draft::default(), &south.key)).unwrap_err();
+        let error = south.import(&forked.send(TransferDraft::default(), &south.key)).unwrap_err();
         assert!(matches!(error, FileError::TwoHistories { log, .. } if log == north.sender.log()), "{error}");
     }
     south.heads.forget(&north.sender.log());
-    assert!(south.import(&forked.send(Draft::default(), &south.key)).is_ok());
+    assert!(south.import(&forked.send(TransferDraft::default(), &south.key)).is_ok());
 }
 
 #[test]
 fn retired_keys_neither_continue_a_log_nor_stop_the_import() {
-    let (mut north, mut south) = linked(Link::Bridge);
+    let (mut north, mut south) = linked(PartnerLinkKind::Bridge);
     let mut thief = north.clone();
     let later = UnixSeconds(NOW.0 + 100);
     north.next(|body| {
@@ -211,15 +214,15 @@ fn retired_keys_neither_continue_a_log_nor_stop_the_import() {
     (north.sender.keys, north.sender.clock) = (log_keys("next"), later);
     south.import(&north.send(north.draft(2), &south.key)).unwrap();
     for _ in 0..2 {
-        let refused = south.import(&thief.send(Draft::default(), &south.key));
-        assert!(matches!(refused, Err(FileError::Damaged(Damage::RetiredKeys(_)))));
+        let refused = south.import(&thief.send(TransferDraft::default(), &south.key));
+        assert!(matches!(refused, Err(FileError::Damaged(DamagedFileError::RetiredKeys(_)))));
         thief.sender.tree.append(NodeHash([1; 32]));
     }
 }
 
 #[test]
 fn the_agreement_bars_objects_and_never_withdrawals() {
-    let (mut north, mut south) = linked(Link::Bridge);
+    let (mut north, mut south) = linked(PartnerLinkKind::Bridge);
     let mut draft = mixed(&mut north, b"own");
     draft.add_object(share(5, Tlp::Amber), vec![1], None).unwrap();
     let file = north.send(draft, &south.key);
@@ -230,14 +233,17 @@ fn the_agreement_bars_objects_and_never_withdrawals() {
         assert_eq!(transfer.withdrawals.len(), 2);
         transfer.objects.iter().map(|object| object.barred).collect::<Vec<_>>()
     };
-    assert_eq!(barred(NOW.0), [None, None, Some(Barred::AboveCeiling { tlp: Tlp::Amber, ceiling: Tlp::Green })]);
-    assert_eq!(barred(NOW.0 + YEAR + 15 * 86_400)[0], Some(Barred::RosterExpired));
-    assert_eq!(barred(NOW.0 + 2 * YEAR), [Some(Barred::Ended); 3]);
+    assert_eq!(
+        barred(NOW.0),
+        [None, None, Some(TransferDenial::AboveCeiling { tlp: Tlp::Amber, ceiling: Tlp::Green })]
+    );
+    assert_eq!(barred(NOW.0 + YEAR + 15 * 86_400)[0], Some(TransferDenial::RosterExpired));
+    assert_eq!(barred(NOW.0 + 2 * YEAR), [Some(TransferDenial::Ended); 3]);
 }
 
 #[test]
 fn a_key_file_survives_another_system_and_its_fingerprint_covers_the_receiver() {
-    let key = South::of(&North::new(Link::AirGap)).key.public();
+    let key = South::of(&North::new(PartnerLinkKind::AirGap)).key.public();
     let text = key.to_text();
     assert_eq!(ReceiverKey::parse(&text.replace('\n', "\r\n")), Ok(key.clone()));
     let (head, tail) = text.split_at(998);
@@ -245,7 +251,7 @@ fn a_key_file_survives_another_system_and_its_fingerprint_covers_the_receiver() 
     for wrong in [&text[..text.len() - 5], &text.replace("hub ", "hub 0"), &text.repeat(2), ""] {
         assert!(ReceiverKey::parse(wrong).is_err());
     }
-    let moved = ReceiverKey { receiver: Receiver { hub: HubId([9; 16]), ..SOUTH }, ..key.clone() };
+    let moved = ReceiverKey { receiver: ReceivingHub { hub: HubId([9; 16]), ..SOUTH }, ..key.clone() };
     assert_ne!(moved.fingerprint(), key.fingerprint());
 
     let name = file_name(&HubId([1; 16]), &SOUTH, 412);

@@ -21,13 +21,14 @@ use cresset_protocol::signing::*;
 use cresset_protocol::suite::Suite;
 
 use crate::{
-    BRIDGE_ROLE, Decrypted, Draft, FileError, Header, Heads, Known, Link, LogState, Logged, Partner, Partners,
-    Receiver, ReceiverKeyPair, Transfer, Withdrawal, verify, verify_plaintext,
+    BRIDGE_ROLE, DecryptingReader, FileError, ImportContext, LogState, LoggedLeaf, Partner, PartnerLinkKind,
+    PartnerLogHeads, Partners, ReceiverKeyPair, ReceivingHub, Transfer, TransferDraft, TransferHeader, Withdrawal,
+    verify, verify_plaintext,
 };
 
 pub(super) const NOW: UnixSeconds = UnixSeconds(1_790_000_000);
 pub(super) const YEAR: u64 = 365 * 86_400;
-pub(super) const SOUTH: Receiver = Receiver { consortium: ConsortiumId([0x50; 32]), hub: HubId([0x51; 16]) };
+pub(super) const SOUTH: ReceivingHub = ReceivingHub { consortium: ConsortiumId([0x50; 32]), hub: HubId([0x51; 16]) };
 
 pub(super) struct KeyedHashes;
 
@@ -110,14 +111,14 @@ impl Hub {
         self.entry.logs[0].id
     }
 
-    pub(super) fn append(&mut self, consortium: ConsortiumId, kind: LeafKind, share: Vec<u8>) -> Logged {
+    pub(super) fn append(&mut self, consortium: ConsortiumId, kind: LeafKind, share: Vec<u8>) -> LoggedLeaf {
         let opening = Opening { r: Blinding::new([3; 32]), share, inner_mac: [4; 32] };
         let flags = LeafFlags { header_follows: kind.has_header(), ..LeafFlags::default() };
         let commitment = opening.commitment(&consortium, &self.log(), kind, flags);
         let leaf = Leaf { kind, flags, time: NOW, commitment, binding: Binding([5; 32]) };
         let index = LeafIndex(self.tree.size().0);
         self.tree.append(leaf.hash());
-        Logged { log: self.log(), index, leaf, opening }
+        LoggedLeaf { log: self.log(), index, leaf, opening }
     }
 
     fn state(&self) -> LogState<'_> {
@@ -139,12 +140,12 @@ pub(super) struct North {
     pub(super) sender: Hub,
     pub(super) member: Hub,
     /// The kind of link that the sender's files declare.
-    pub(super) link: Link,
+    pub(super) link: PartnerLinkKind,
     number: u64,
 }
 
 impl North {
-    pub(super) fn new(link: Link) -> Self {
+    pub(super) fn new(link: PartnerLinkKind) -> Self {
         let body = RosterBody {
             version: RosterVersion(0),
             name: "North".into(),
@@ -166,7 +167,7 @@ impl North {
         };
         let founding = sign(&body, codec::encode(&body));
         let chain = RosterChain::found(&consortium_id(&founding.body), &founding, &KeyedHashes).unwrap();
-        let roles: &[&str] = if link == Link::Bridge { &[BRIDGE_ROLE] } else { &[] };
+        let roles: &[&str] = if link == PartnerLinkKind::Bridge { &[BRIDGE_ROLE] } else { &[] };
         let sender = Hub::new(1, "LU", roles);
         let member = Hub::new(2, "FI", &[]);
         let hubs = vec![sender.entry.clone(), member.entry.clone()];
@@ -194,23 +195,24 @@ impl North {
     }
 
     /// A draft with the roster versions from this one on.
-    pub(super) fn draft(&self, first_version: usize) -> Draft {
-        let mut draft = Draft::default();
+    pub(super) fn draft(&self, first_version: usize) -> TransferDraft {
+        let mut draft = TransferDraft::default();
         draft.add_rosters(self.chain.iter().skip(first_version).cloned()).unwrap();
         draft
     }
 
-    pub(super) fn publish(&mut self, share: &PublishShare) -> Logged {
+    pub(super) fn publish(&mut self, share: &PublishShare) -> LoggedLeaf {
         let id = self.id();
         self.member.append(id, LeafKind::Publish, share.to_bytes())
     }
 
-    pub(super) fn send(&mut self, draft: Draft, to: &ReceiverKeyPair) -> Vec<u8> {
+    pub(super) fn send(&mut self, draft: TransferDraft, to: &ReceiverKeyPair) -> Vec<u8> {
         self.number += 1;
         let id = self.id();
         let roster = self.chain.effective();
         let key = to.public();
-        let header = Header { to: &key, link: self.link, roster: &roster, number: self.number, time: NOW, fills: None };
+        let header =
+            TransferHeader { to: &key, link: self.link, roster: &roster, number: self.number, time: NOW, fills: None };
         let closed = draft.close(&header).unwrap();
         let mut records = Vec::new();
         let mut file = Vec::new();
@@ -231,7 +233,7 @@ pub(super) struct South {
     pub(super) key: ReceiverKeyPair,
     pub(super) partner: Partner,
     pub(super) chain: Option<RosterChain>,
-    pub(super) heads: Heads,
+    pub(super) heads: PartnerLogHeads,
     pub(super) now: UnixSeconds,
 }
 
@@ -239,24 +241,24 @@ impl South {
     pub(super) fn of(north: &North) -> Self {
         let key = ReceiverKeyPair { receiver: SOUTH, pair: EncryptionKeyPair::from_secret_bytes(&[6; 32]).unwrap() };
         let partner = Partner { link: north.link, ..partner("north", north.id(), SOUTH.hub) };
-        Self { key, partner, chain: None, heads: Heads::default(), now: NOW }
+        Self { key, partner, chain: None, heads: PartnerLogHeads::default(), now: NOW }
     }
 
-    fn known(&self) -> Known<'_> {
+    fn known(&self) -> ImportContext<'_> {
         let Self { partner, chain, heads, now, .. } = self;
-        Known { partner, chain: chain.as_ref(), heads, now: *now, verifier: &KeyedHashes }
+        ImportContext { partner, chain: chain.as_ref(), heads, now: *now, verifier: &KeyedHashes }
     }
 
     pub(super) fn import(&mut self, file: &[u8]) -> Result<Transfer, FileError> {
         let transfer = verify(file, &self.key, &self.known())?;
         self.chain = Some(transfer.chain.clone());
-        self.heads = Heads::from_bytes(&transfer.heads.to_bytes()).unwrap();
+        self.heads = PartnerLogHeads::from_bytes(&transfer.heads.to_bytes()).unwrap();
         Ok(transfer)
     }
 
     pub(super) fn decrypt(&self, file: &[u8]) -> Vec<u8> {
         let mut plaintext = Vec::new();
-        Decrypted::open(file, &self.key).unwrap().read_to_end(&mut plaintext).unwrap();
+        DecryptingReader::open(file, &self.key).unwrap().read_to_end(&mut plaintext).unwrap();
         plaintext
     }
 
@@ -266,7 +268,7 @@ impl South {
 }
 
 /// A sender and a receiver that has already imported the whole roster chain.
-pub(super) fn linked(link: Link) -> (North, South) {
+pub(super) fn linked(link: PartnerLinkKind) -> (North, South) {
     let mut north = North::new(link);
     let mut south = South::of(&north);
     let file = north.send(north.draft(0), &south.key);
@@ -277,7 +279,16 @@ pub(super) fn linked(link: Link) -> (North, South) {
 pub(super) fn partner(name: &str, consortium: ConsortiumId, hub: HubId) -> Partner {
     let name = name.to_owned();
     let until = UnixSeconds(NOW.0 + 2 * YEAR);
-    Partner { name, consortium, hub, link: Link::Bridge, agreement: [8; 32], ceiling: Tlp::Amber, until, sender: None }
+    Partner {
+        name,
+        consortium,
+        hub,
+        link: PartnerLinkKind::Bridge,
+        agreement: [8; 32],
+        ceiling: Tlp::Amber,
+        until,
+        sender: None,
+    }
 }
 
 pub(super) fn uuid(number: u32) -> ObjectUuid {

@@ -4,12 +4,12 @@ use cresset_protocol::object::publish_share::PublishShare;
 
 use super::fixture::*;
 use crate::limits::ORIGIN_PROOF_BYTES_MAX;
-use crate::{Arrived, Barred, Draft, DraftError, Link, OriginError, OriginProof};
+use crate::{DraftError, OriginError, OriginProof, PartnerLinkKind, TransferDenial, TransferDraft, TransferredObject};
 
 /// The sender's own object 1 and the member's object 2, as they arrive.
-fn arrived() -> (North, Vec<Arrived>) {
-    let (mut north, mut south) = linked(Link::Bridge);
-    let mut draft = Draft::default();
+fn arrived() -> (North, Vec<TransferredObject>) {
+    let (mut north, mut south) = linked(PartnerLinkKind::Bridge);
+    let mut draft = TransferDraft::default();
     let origin = north.publish(&share(2, Tlp::Green));
     draft.add_object(share(1, Tlp::Green), vec![1], None).unwrap();
     draft.add_object(share(2, Tlp::Green), vec![2], Some(origin)).unwrap();
@@ -17,7 +17,7 @@ fn arrived() -> (North, Vec<Arrived>) {
     (north, objects)
 }
 
-fn republished(object: &Arrived) -> PublishShare {
+fn republished(object: &TransferredObject) -> PublishShare {
     PublishShare::from_bytes(&object.origin_proof().attach(object.share.clone()).unwrap().to_bytes()).unwrap()
 }
 
@@ -74,9 +74,10 @@ fn a_proof_shows_no_other_item_of_its_record() {
 fn an_imported_object_goes_on_over_an_air_gap_and_not_over_a_bridge() {
     let (first, objects) = arrived();
     let imported = republished(&objects[0]);
-    for (link, barred) in [(Link::AirGap, None), (Link::Bridge, Some(Barred::SecondHop))] {
+    for (link, barred) in [(PartnerLinkKind::AirGap, None), (PartnerLinkKind::Bridge, Some(TransferDenial::SecondHop))]
+    {
         let (mut north, mut south) = linked(link);
-        let mut draft = Draft::default();
+        let mut draft = TransferDraft::default();
         let origin = north.publish(&imported);
         draft.add_object(imported.clone(), vec![1], Some(origin)).unwrap();
         let object = south.import(&north.send(draft, &south.key)).unwrap().objects.remove(0);
@@ -86,7 +87,7 @@ fn an_imported_object_goes_on_over_an_air_gap_and_not_over_a_bridge() {
         assert!(object.origin_proof().to_bytes().len() <= ORIGIN_PROOF_BYTES_MAX);
 
         let twice = republished(&object);
-        let refused = Draft::default().add_object(twice.clone(), vec![1], Some(north.publish(&twice)));
+        let refused = TransferDraft::default().add_object(twice.clone(), vec![1], Some(north.publish(&twice)));
         assert!(matches!(refused, Err(DraftError::Object)));
     }
 }

@@ -8,7 +8,7 @@ const DIGEST_BYTES: usize = 16;
 
 /// What a principal did.
 #[derive(Clone, Copy, Debug)]
-pub enum Action {
+pub enum AccessAction {
     /// Read TLP:RED content.
     Read,
     /// Submitted an object that this hub published.
@@ -17,7 +17,7 @@ pub enum Action {
     Downloaded,
 }
 
-impl Action {
+impl AccessAction {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -30,7 +30,7 @@ impl Action {
 /// One entry, as stored.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct AccessRecord {
-    /// Name of an [`Action`]; a string, because other versions may write others.
+    /// Name of an [`AccessAction`]; a string, because other versions may write others.
     #[serde(rename = "act")]
     pub action: String,
     /// Hyphenated UUID of the object.

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use cresset_policy::{Client, MarkingClass, Obligation, Situation};
+use cresset_policy::{Client, DecisionContext, MarkingClass, Obligation};
 use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use minicbor::{Decode, Encode};
 
 /// The destination of a transfer, with its TLP ceiling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-pub enum Boundary {
+pub enum TransferBoundary {
     /// An isolated network, which receives what its account may export, up to this TLP level.
     #[n(0)]
     AirGap(#[n(0)] Tlp),
@@ -21,7 +21,7 @@ pub enum Boundary {
     Closed,
 }
 
-impl Boundary {
+impl TransferBoundary {
     /// The strictest TLP level that may be transferred; `None` if the boundary is closed.
     pub fn ceiling(self) -> Option<Tlp> {
         match self {
@@ -57,17 +57,17 @@ impl Boundary {
         class: &MarkingClass,
         obligations: &BTreeSet<Obligation>,
         client: &Client,
-        situation: &Situation,
+        situation: &DecisionContext,
     ) -> bool {
         // The proof reveals the origin. Allow that only within our organisation, if the marking tells the receiver to hide it.
         let names_origin = obligations.contains(&Obligation::StripAttribution)
             && !(class.strip_attribution && self.stays_within_organisation(client));
         let is_within_ceiling = self.ceiling().is_some_and(|ceiling| class.tlp <= ceiling);
-        is_within_ceiling && !names_origin && (self.is_air_gap() || may_go_abroad(class, situation))
+        is_within_ceiling && !names_origin && (self.is_air_gap() || may_cross_bridge(class, situation))
     }
 }
 
-fn may_go_abroad(class: &MarkingClass, situation: &Situation) -> bool {
+fn may_cross_bridge(class: &MarkingClass, situation: &DecisionContext) -> bool {
     // Our hub and group ids are meaningless in another consortium.
     let names_members =
         class.groups.is_some() || class.releasable_to_hubs.is_some() || !class.not_releasable_to_hubs.is_empty();
@@ -87,26 +87,31 @@ mod tests {
 
     use super::*;
 
-    const AIR_GAP: Boundary = Boundary::AirGap(Tlp::AmberStrict);
-    const BRIDGE: Boundary = Boundary::Bridge(Tlp::Green);
+    const AIR_GAP: TransferBoundary = TransferBoundary::AirGap(Tlp::AmberStrict);
+    const BRIDGE: TransferBoundary = TransferBoundary::Bridge(Tlp::Green);
 
     fn austria() -> Country {
         Country::parse("AT").unwrap()
     }
 
-    fn passes(boundary: Boundary, change: impl FnOnce(&mut MarkingClass)) -> bool {
+    fn passes(boundary: TransferBoundary, change: impl FnOnce(&mut MarkingClass)) -> bool {
         let mut class = MarkingClass::from(&Marking::new(Tlp::Green));
         change(&mut class);
-        boundary.passes(&class, &BTreeSet::new(), &Client::ORGANISATION, &Situation::new(UnixSeconds(100), austria()))
+        boundary.passes(
+            &class,
+            &BTreeSet::new(),
+            &Client::ORGANISATION,
+            &DecisionContext::new(UnixSeconds(100), austria()),
+        )
     }
 
     #[test]
     fn no_ceiling_is_above_that_of_its_kind() {
         let strictest = |boundary| Tlp::ALL.into_iter().rfind(|tlp| passes(boundary, |class| class.tlp = *tlp));
         assert_eq!(strictest(BRIDGE), Some(Tlp::Green));
-        assert_eq!(strictest(Boundary::Bridge(Tlp::Red)), Some(Tlp::Amber));
-        assert_eq!(strictest(Boundary::AirGap(Tlp::Red)), Some(Tlp::AmberStrict));
-        assert_eq!(strictest(Boundary::Closed), None);
+        assert_eq!(strictest(TransferBoundary::Bridge(Tlp::Red)), Some(Tlp::Amber));
+        assert_eq!(strictest(TransferBoundary::AirGap(Tlp::Red)), Some(Tlp::AmberStrict));
+        assert_eq!(strictest(TransferBoundary::Closed), None);
     }
 
     #[test]
@@ -133,7 +138,7 @@ mod tests {
     #[test]
     fn an_origin_that_must_not_be_named_stays_within_the_organisation() {
         let strip = BTreeSet::from([Obligation::StripAttribution]);
-        let now = Situation::new(UnixSeconds(1), austria());
+        let now = DecisionContext::new(UnixSeconds(1), austria());
         let plain = MarkingClass::from(&Marking::new(Tlp::Green));
         let marked = MarkingClass { strip_attribution: true, ..plain.clone() };
         assert!(AIR_GAP.passes(&marked, &strip, &Client::ORGANISATION, &now));

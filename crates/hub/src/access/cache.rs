@@ -13,7 +13,7 @@ use cresset_protocol::object::marking::Pap;
 use cresset_provenance::objects::ObjectRef;
 
 use super::handle::ObjectHandle;
-use crate::catalog::Summary;
+use crate::catalog::CatalogSummary;
 
 /// Cache capacity: enough for the summaries and list entries of about 40,000 typical events.
 const CACHE_BYTES_MAX: u64 = 96 << 20;
@@ -24,10 +24,10 @@ const ITEM_BYTES: usize = 96;
 const MEMOS_MAX: usize = 16;
 
 /// For each marking class of an object, the obligations under which it is shown; `None` if it is hidden.
-pub(super) type Verdict = Vec<Option<BTreeSet<Obligation>>>;
+pub(super) type ClassVerdicts = Vec<Option<BTreeSet<Obligation>>>;
 
 /// Identifies the visible part of an object: the policy verdict, and the digest of the asset filter's result.
-pub(super) type Shown = (Verdict, Option<[u8; 32]>);
+pub(super) type MemoKey = (ClassVerdicts, Option<[u8; 32]>);
 
 /// A value that is derived from the visible part of an object and cached with it.
 pub trait Memo: Any + Send + Sync {
@@ -36,38 +36,38 @@ pub trait Memo: Any + Send + Sync {
 }
 
 /// What policy needs to know about one version of an object.
-pub(super) struct Profile {
+pub(super) struct ObjectProfile {
     object: ObjectRef,
     is_draft: bool,
     pub(super) redaction: Option<u64>,
-    pub(super) summary: Summary,
+    pub(super) summary: CatalogSummary,
     /// The kind of object, derived from its labels and source.
     pub(super) kind: ObjectKind,
     /// The operator's replacement for an assumed PAP:AMBER.
     pub(super) default_pap: Option<Pap>,
     /// The country of its origin, if it came by transfer.
     pub(super) imported_from: Option<Country>,
-    memos: parking_lot::Mutex<Vec<(Shown, Arc<dyn Memo>)>>,
+    memos: parking_lot::Mutex<Vec<(MemoKey, Arc<dyn Memo>)>>,
 }
 
 /// A size-limited cache with at most one published version and one draft per object.
-pub(super) struct ProfileCache(moka::sync::Cache<(ObjectUuid, bool), Arc<Profile>>);
+pub(super) struct ProfileCache(moka::sync::Cache<(ObjectUuid, bool), Arc<ObjectProfile>>);
 
 impl Default for ProfileCache {
     fn default() -> Self {
         let cache = moka::sync::Cache::builder().max_capacity(CACHE_BYTES_MAX);
-        Self(cache.weigher(|_, profile: &Arc<Profile>| profile.bytes().try_into().unwrap_or(u32::MAX)).build())
+        Self(cache.weigher(|_, profile: &Arc<ObjectProfile>| profile.bytes().try_into().unwrap_or(u32::MAX)).build())
     }
 }
 
 impl ProfileCache {
-    pub(super) fn get(&self, handle: &ObjectHandle) -> Option<Arc<Profile>> {
+    pub(super) fn get(&self, handle: &ObjectHandle) -> Option<Arc<ObjectProfile>> {
         let cached = self.0.get(&(handle.object.uuid, handle.is_draft()));
         cached.filter(|cached| cached.object == handle.object && cached.redaction == handle.redaction())
     }
 
     /// Caches a profile, or updates its weight.
-    pub(super) fn insert(&self, profile: &Arc<Profile>) {
+    pub(super) fn insert(&self, profile: &Arc<ObjectProfile>) {
         self.0.insert((profile.object.uuid, profile.is_draft), profile.clone());
     }
 
@@ -83,10 +83,10 @@ impl ProfileCache {
     }
 }
 
-impl Profile {
+impl ObjectProfile {
     pub(super) fn new(
         handle: &ObjectHandle,
-        summary: Summary,
+        summary: CatalogSummary,
         kind: ObjectKind,
         default_pap: Option<Pap>,
         imported_from: Option<Country>,
@@ -106,13 +106,13 @@ impl Profile {
         }
     }
 
-    pub(super) fn memo<T: Memo>(&self, verdict: &Verdict, narrowing: Option<[u8; 32]>) -> Option<Arc<T>> {
+    pub(super) fn memo<T: Memo>(&self, verdict: &ClassVerdicts, narrowing: Option<[u8; 32]>) -> Option<Arc<T>> {
         let memos = self.memos.lock();
         let mut found = memos.iter().filter(|(shown, _)| shown.0 == *verdict && shown.1 == narrowing);
         found.find_map(|(_, memo)| (memo.clone() as Arc<dyn Any + Send + Sync>).downcast().ok())
     }
 
-    pub(super) fn add_memo(&self, shown: Shown, memo: Arc<dyn Memo>) {
+    pub(super) fn add_memo(&self, shown: MemoKey, memo: Arc<dyn Memo>) {
         let mut memos = self.memos.lock();
         if memos.len() >= MEMOS_MAX {
             // Evict memos specific to one constituent before those that many readers share.
@@ -123,7 +123,7 @@ impl Profile {
     }
 
     fn bytes(&self) -> usize {
-        let Summary { title, source, source_name, classes, tags, .. } = &self.summary;
+        let CatalogSummary { title, source, source_name, classes, tags, .. } = &self.summary;
         let texts = title.len() + source_name.len() + source.as_ref().map_or(0, String::len);
         let tags: usize = tags.iter().map(|tag| ITEM_BYTES + tag.name.len()).sum();
         let memos = self.memos.lock();

@@ -11,11 +11,11 @@ use cresset_provenance::StoreError;
 use data_encoding::HEXLOWER;
 
 use super::handle::ObjectHandle;
-use super::list::Listed;
+use super::list::VisibleObject;
 use super::reader::Reader;
 use crate::catalog::{Change, ChangeKind, Cursor};
 
-type Stored = Result<(String, Listed), StoreError>;
+type FeedItemResult = Result<(String, VisibleObject), StoreError>;
 
 const FEED_PAGE: usize = 256;
 const NEWEST_PAGES_MAX: usize = 16;
@@ -26,7 +26,7 @@ const CHECKPOINT_AGE_MAX_S: u64 = 86_400;
 
 /// The state that a reader's results were derived from. Valid until the process ends; never to be served.
 #[derive(Clone)]
-pub struct Checkpoint {
+pub struct ReadCheckpoint {
     feed: Cursor,
     sightings: u64,
     pub(super) basis: Vec<u8>,
@@ -35,7 +35,7 @@ pub struct Checkpoint {
     expires: Arc<AtomicU64>,
 }
 
-impl Checkpoint {
+impl ReadCheckpoint {
     /// Whether both were taken under the same policy, roster and account, with the same logs forked and objects damaged.
     pub fn has_basis_of(&self, other: &Self) -> bool {
         self.basis == other.basis
@@ -48,13 +48,16 @@ impl Reader<'_> {
     ///
     /// These cursors are for append-only streams, and stay valid when the policy or roster changes. Objects before the cursor that
     /// such a change makes visible are not reported.
-    pub fn stored_after(&self, cursor: Option<&str>) -> Result<Option<impl Iterator<Item = Stored>>, StoreError> {
+    pub fn stored_after(
+        &self,
+        cursor: Option<&str>,
+    ) -> Result<Option<impl Iterator<Item = FeedItemResult>>, StoreError> {
         let catalog = &self.access.catalog;
         let start = cursor.map_or(Ok(Some(Cursor::START)), |text| catalog.decode_cursor(text))?;
         let Some(start) = start else { return Ok(None) };
         let mut feed = catalog.feed(start, FEED_PAGE);
         let mut rows = Vec::<Change>::new().into_iter();
-        let mut advance = move || -> Result<Option<(String, Listed)>, StoreError> {
+        let mut advance = move || -> Result<Option<(String, VisibleObject)>, StoreError> {
             loop {
                 for change in rows.by_ref().filter(|change| self.covers(&change.record)) {
                     if let Some(listed) = self.visible_addition(&change)? {
@@ -72,7 +75,7 @@ impl Reader<'_> {
     }
 
     /// Up to `limit` visible objects, the most recently stored first. Only the last few thousand changes are searched.
-    pub fn newest(&self, limit: usize) -> Result<Vec<Listed>, StoreError> {
+    pub fn newest(&self, limit: usize) -> Result<Vec<VisibleObject>, StoreError> {
         let catalog = &self.access.catalog;
         let mut found = Vec::new();
         for page in catalog.feed(catalog.head()?, FEED_PAGE).backwards().take(NEWEST_PAGES_MAX) {
@@ -87,7 +90,7 @@ impl Reader<'_> {
     }
 
     /// Records the current state. Call this before reading the data that the checkpoint should cover, and with the same reader.
-    pub fn checkpoint(&self) -> Result<Checkpoint, StoreError> {
+    pub fn checkpoint(&self) -> Result<ReadCheckpoint, StoreError> {
         let log = &self.access.log;
         let expires = self.decider.expires.clone();
         let taken = log.now();
@@ -97,7 +100,7 @@ impl Reader<'_> {
         expires.fetch_min(taken.0.saturating_add(age), Ordering::Relaxed);
         let forks: Vec<_> = log.store.logs.all_evidence()?.into_iter().map(|(log, size, _)| (log, size)).collect();
         let basis = codec::encode(&(self.policy_digest(), forks, log.store.unreadable().objects));
-        Ok(Checkpoint {
+        Ok(ReadCheckpoint {
             feed: self.access.catalog.head()?,
             sightings: log.store.sightings.sightings_position(),
             basis,
@@ -110,12 +113,12 @@ impl Reader<'_> {
     /// set is `None` if any object may have changed, for example under a new policy.
     pub fn changed_since(
         &self,
-        earlier: Option<&Checkpoint>,
-    ) -> Result<(Checkpoint, Option<BTreeSet<ObjectUuid>>), StoreError> {
+        earlier: Option<&ReadCheckpoint>,
+    ) -> Result<(ReadCheckpoint, Option<BTreeSet<ObjectUuid>>), StoreError> {
         let now = self.checkpoint()?;
         let expires = earlier.map_or(0, |earlier| earlier.expires.load(Ordering::Relaxed));
         let is_valid =
-            |earlier: &&Checkpoint| earlier.basis == now.basis && (earlier.taken.0..expires).contains(&now.taken.0);
+            |earlier: &&ReadCheckpoint| earlier.basis == now.basis && (earlier.taken.0..expires).contains(&now.taken.0);
         let changed = earlier.filter(is_valid).map_or(Ok(None), |earlier| self.objects_changed(earlier))?;
         if changed.is_some() {
             now.expires.fetch_min(expires, Ordering::Relaxed);
@@ -123,7 +126,7 @@ impl Reader<'_> {
         Ok((now, changed))
     }
 
-    fn objects_changed(&self, since: &Checkpoint) -> Result<Option<BTreeSet<ObjectUuid>>, StoreError> {
+    fn objects_changed(&self, since: &ReadCheckpoint) -> Result<Option<BTreeSet<ObjectUuid>>, StoreError> {
         let Some(sighted) = self.access.log.store.sightings.sightings_changed_since(since.sightings) else {
             return Ok(None);
         };
@@ -140,7 +143,7 @@ impl Reader<'_> {
     }
 
     /// A STIX version that only removes values is reported once, at the feed position of the version that added its content.
-    fn visible_addition(&self, change: &Change) -> Result<Option<Listed>, StoreError> {
+    fn visible_addition(&self, change: &Change) -> Result<Option<VisibleObject>, StoreError> {
         let catalog = &self.access.catalog;
         let object = change.record.object;
         if change.kind == ChangeKind::Stored
@@ -154,7 +157,7 @@ impl Reader<'_> {
         self.visible_change(change)
     }
 
-    fn visible_change(&self, change: &Change) -> Result<Option<Listed>, StoreError> {
+    fn visible_change(&self, change: &Change) -> Result<Option<VisibleObject>, StoreError> {
         let object = change.record.object;
         let handle = ObjectHandle::from(change.record.clone());
         let versions = self.versions(&object.uuid)?;
@@ -164,7 +167,7 @@ impl Reader<'_> {
             return Ok(None);
         }
         let grant = self.visibility(&handle)?.grant();
-        Ok(grant.map(|grant| Listed { handle, grant }))
+        Ok(grant.map(|grant| VisibleObject { handle, grant }))
     }
 
     /// A digest of all inputs to policy decisions, except the object and the time.

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use cresset_interop::assets::{Assets, VictimUnits};
 use cresset_policy::input::{Anchoring, OriginHub};
 use cresset_policy::{
-    Client, ClientKind, DecisionInput, Engine, MarkingClass, ObjectFacts, Obligation, Situation, Surface,
+    Client, ClientKind, DecisionContext, DecisionInput, Engine, ExportSurface, MarkingClass, ObjectFacts, Obligation,
 };
 use cresset_protocol::ids::{HubId, LogId, ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::{Attribute, ObjectKind, Unit, UnitKind};
@@ -17,22 +17,22 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::{codec, domain};
 use cresset_provenance::objects::ObjectRef;
 
-use super::boundary::Boundary;
-use super::cache::{Memo, Profile, Verdict};
+use super::boundary::TransferBoundary;
+use super::cache::{ClassVerdicts, Memo, ObjectProfile};
 use super::handle::ObjectHandle;
-use super::narrowing::{Narrowing, VictimIndex};
-use super::output::Output;
-use crate::catalog::Classification;
+use super::narrowing::{VictimFilter, VictimIndex};
+use super::output::OutputTarget;
+use crate::catalog::UnitClassification;
 use crate::log::LocalLog;
-use crate::log::anchoring::Confirmations;
+use crate::log::anchoring::LogConfirmations;
 
 /// Decides whether a field is visible, given its unit and the unit's index in the unredacted view.
-pub(super) type Filter<'a> = &'a dyn Fn(usize, &Unit, &Attribute) -> bool;
+pub(super) type FieldVisibilityFilter<'a> = &'a dyn Fn(usize, &Unit, &Attribute) -> bool;
 
 /// Whether a principal sees an object.
 pub enum Visibility {
     /// At least the object's container unit is visible.
-    Visible(Grant),
+    Visible(ReadGrant),
     /// Policy hides it.
     Hidden,
     /// It is erased or damaged.
@@ -41,34 +41,34 @@ pub enum Visibility {
 
 /// Policy's permission to see a version of an object: which units, and under which obligations.
 #[derive(Clone)]
-pub struct Grant {
-    pub(super) profile: Arc<Profile>,
-    pub(super) verdict: Verdict,
+pub struct ReadGrant {
+    pub(super) profile: Arc<ObjectProfile>,
+    pub(super) verdict: ClassVerdicts,
     /// `None` unless the principal's assets hide some of the victims that policy shows.
-    narrowing: Option<Arc<Narrowing>>,
+    narrowing: Option<Arc<VictimFilter>>,
 }
 
 /// Decides for one principal and output, under one state of the policy.
 #[derive(Clone)]
-pub(crate) struct Decider<'a> {
+pub(crate) struct AccessDecider<'a> {
     pub(super) log: &'a LocalLog,
     pub(super) engine: Arc<Engine>,
     pub(super) client: Client,
-    pub(super) output: Output,
+    pub(super) output: OutputTarget,
     pub(super) ignores_pap: bool,
     /// Whether policy must also permit the `train` action.
     pub(super) is_training: bool,
     /// Additional limits that apply in a transfer.
-    pub(super) boundary: Option<Boundary>,
+    pub(super) boundary: Option<TransferBoundary>,
     /// Caches the confirmations of each log for one request.
-    pub(super) confirmations: Arc<parking_lot::Mutex<BTreeMap<LogId, Option<Confirmations>>>>,
+    pub(super) confirmations: Arc<parking_lot::Mutex<BTreeMap<LogId, Option<LogConfirmations>>>>,
     /// The earliest time at which one of its decisions may change.
     pub(super) expires: Arc<AtomicU64>,
 }
 
 impl Visibility {
     /// `None` unless it is visible.
-    pub fn grant(self) -> Option<Grant> {
+    pub fn grant(self) -> Option<ReadGrant> {
         match self {
             Self::Visible(grant) => Some(grant),
             Self::Hidden | Self::Unreadable => None,
@@ -76,8 +76,8 @@ impl Visibility {
     }
 }
 
-impl Grant {
-    pub(super) fn everything(profile: Arc<Profile>) -> Self {
+impl ReadGrant {
+    pub(super) fn everything(profile: Arc<ObjectProfile>) -> Self {
         Self { verdict: vec![Some(BTreeSet::new()); profile.summary.classes.len()], profile, narrowing: None }
     }
 
@@ -174,7 +174,7 @@ impl Grant {
 
     /// Hides the victims outside `assets`. `None` if that hides the whole object.
     pub(super) fn within(mut self, victims: Arc<VictimIndex>, assets: &Assets) -> Option<Self> {
-        let Some(narrowing) = Narrowing::new(victims, assets) else { return Some(self) };
+        let Some(narrowing) = VictimFilter::new(victims, assets) else { return Some(self) };
         let left: BTreeSet<usize> = narrowing.shown_classes().collect();
         // Do not reveal even the TLP level of victims outside the assets.
         for (number, (class, shown)) in self.profile.summary.classes.iter().zip(&mut self.verdict).enumerate() {
@@ -201,7 +201,7 @@ impl Grant {
         &self,
         view: &VerifiedView,
         schema: &dyn Schema,
-        work: impl FnOnce(Filter<'_>) -> T,
+        work: impl FnOnce(FieldVisibilityFilter<'_>) -> T,
     ) -> Option<T> {
         let by_unit = self.classes_by_unit(view, schema)?;
         let stays = self.filter(view, schema, &by_unit)?;
@@ -231,7 +231,7 @@ impl Grant {
 
     /// `None` if the view has other classes than those that policy was asked about.
     fn classes_by_unit(&self, view: &VerifiedView, schema: &dyn Schema) -> Option<Vec<usize>> {
-        let found = Classification::of(view.units(), schema)?;
+        let found = UnitClassification::of(view.units(), schema)?;
         let asked: HashMap<&MarkingClass, usize> = self.profile.summary.classes.iter().zip(0..).collect();
         let Some(numbers) = found.classes.iter().map(|class| asked.get(class).copied()).collect::<Option<Vec<_>>>()
         else {
@@ -242,9 +242,9 @@ impl Grant {
     }
 }
 
-impl Decider<'_> {
+impl AccessDecider<'_> {
     /// `None` if the principal may not see the container unit, which hides the whole object.
-    pub(super) fn grant(&self, handle: &ObjectHandle, profile: Arc<Profile>) -> Option<Grant> {
+    pub(super) fn grant(&self, handle: &ObjectHandle, profile: Arc<ObjectProfile>) -> Option<ReadGrant> {
         let mut situation = self.situation(&handle.origin, handle.stored)?;
         if let Some(country) = profile.imported_from {
             // Policy does not know a partner consortium's hubs, so use the importing hub as the origin.
@@ -258,9 +258,9 @@ impl Decider<'_> {
             let passes = boundary.is_none_or(|it| it.passes(class, &obligations, &self.client, &situation));
             passes.then_some(obligations)
         };
-        let verdict: Verdict = profile.summary.classes.iter().map(decide).collect();
+        let verdict: ClassVerdicts = profile.summary.classes.iter().map(decide).collect();
         verdict.get(profile.summary.container)?.as_ref()?;
-        let mut grant = Grant { profile, verdict, narrowing: None };
+        let mut grant = ReadGrant { profile, verdict, narrowing: None };
         // The container names the origin, so one anonymous unit makes the whole object anonymous.
         if grant.is_anonymous() {
             grant.verdict.iter_mut().flatten().for_each(|all| all.extend([Obligation::StripAttribution]));
@@ -292,21 +292,21 @@ impl Decider<'_> {
             return None;
         }
         let ObjectRef { log, index, .. } = handle.object;
-        let look_up = || Confirmations::of(&self.log.store, &self.log.membership.snapshot(), &log).ok();
+        let look_up = || LogConfirmations::of(&self.log.store, &self.log.membership.snapshot(), &log).ok();
         self.confirmations.lock().entry(log).or_insert_with(look_up).as_ref()?.level(index)
     }
 
     /// The facts that policy needs besides the marking: the object's origin and the time it was stored.
-    fn situation(&self, origin: &HubId, stored: UnixSeconds) -> Option<Situation> {
+    fn situation(&self, origin: &HubId, stored: UnixSeconds) -> Option<DecisionContext> {
         let snapshot = self.log.membership.snapshot();
         let own_country = snapshot.roster.hub(&self.log.me)?.country;
         let origin = match *origin == self.log.me {
             true => None,
             false => Some(OriginHub { hub: *origin, country: snapshot.roster.hub(origin)?.country }),
         };
-        Some(Situation {
+        Some(DecisionContext {
             object: ObjectFacts { origin, logged: Some(stored), ..ObjectFacts::default() },
-            ..Situation::new(self.log.now(), own_country)
+            ..DecisionContext::new(self.log.now(), own_country)
         })
     }
 
@@ -314,7 +314,7 @@ impl Decider<'_> {
         &self,
         class: &MarkingClass,
         default_pap: Option<Pap>,
-        situation: &Situation,
+        situation: &DecisionContext,
     ) -> Option<BTreeSet<Obligation>> {
         let with_pap = |pap: Pap| MarkingClass { pap, ..class.clone() };
         let defaulted = default_pap.filter(|_| class.pap == Pap::Amber).map(with_pap);
@@ -322,12 +322,17 @@ impl Decider<'_> {
         if !self.ignores_pap {
             return self.decide(class, self.output.surface(), situation);
         }
-        let mut obligations = self.decide(class, Surface::Misp, situation)?;
+        let mut obligations = self.decide(class, ExportSurface::Misp, situation)?;
         obligations.extend(self.decide(&with_pap(class.pap.min(Pap::Green)), self.output.surface(), situation)?);
         Some(obligations)
     }
 
-    fn decide(&self, class: &MarkingClass, surface: Surface, situation: &Situation) -> Option<BTreeSet<Obligation>> {
+    fn decide(
+        &self,
+        class: &MarkingClass,
+        surface: ExportSurface,
+        situation: &DecisionContext,
+    ) -> Option<BTreeSet<Obligation>> {
         for turn in [class.not_before, class.destroy_by].into_iter().flatten().filter(|time| *time > situation.now) {
             self.expires.fetch_min(turn.0, Ordering::Relaxed);
         }
@@ -342,7 +347,7 @@ impl Decider<'_> {
         let assistant = self.output.is_assistant().then(assistant);
         let input = match (self.client.kind, surface) {
             // A person only reads; a system acts on what it fetches and passes it on.
-            (ClientKind::Person, Surface::Misp) => DecisionInput::serve(class, client, situation),
+            (ClientKind::Person, ExportSurface::Misp) => DecisionInput::serve(class, client, situation),
             (_, surface) => DecisionInput::export(class, client, surface, situation),
         };
         let mut obligations = self.ask(&input)?;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cresset_protocol::object::marking::Pap;
 use serde::Deserialize;
 
-use crate::catalog::Summary;
+use crate::catalog::CatalogSummary;
 
 /// Matches every source without an entry of its own.
 const ANY: &str = "*";
@@ -34,7 +34,7 @@ impl DefaultPap {
     /// The replacement for PAP:AMBER in an object from a hub of this country.
     ///
     /// A marking does not say whether its PAP:AMBER was stated or assumed, so an object that states it anywhere gets no default.
-    pub(super) fn of_object(&self, summary: &Summary, country: impl FnOnce() -> String) -> Option<Pap> {
+    pub(super) fn of_object(&self, summary: &CatalogSummary, country: impl FnOnce() -> String) -> Option<Pap> {
         if self.0.is_empty() || summary.states_pap_amber {
             return None;
         }

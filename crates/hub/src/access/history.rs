@@ -7,14 +7,14 @@ use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectStatus;
 
-use super::decision::{Grant, Visibility};
+use super::decision::{ReadGrant, Visibility};
 use super::handle::ObjectHandle;
 use super::reader::{AuthorisedView, Reader};
-use crate::catalog::ownership::versions_taken;
+use crate::catalog::ownership::accepted_versions;
 
 /// Why a principal no longer sees an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unavailable {
+pub enum Unavailability {
     /// Its owner withdrew it, or a reviewer here dropped it.
     Permanently,
     /// Policy hides it, and may show it again.
@@ -62,28 +62,28 @@ impl Reader<'_> {
     }
 
     /// Whether and how the principal could see a version, superseded or not. It bypasses the cache.
-    pub fn superseded_grant(&self, handle: &ObjectHandle) -> Result<Option<Grant>, StoreError> {
+    pub fn superseded_grant(&self, handle: &ObjectHandle) -> Result<Option<ReadGrant>, StoreError> {
         let Some(profile) = self.access.uncached_profile(handle)? else { return Ok(None) };
         Ok(self.decide(handle, profile, None)?.grant())
     }
 
     /// Why an object is unavailable. `None` if it is visible, or if the cause is uncertain (damaged, in review, not yet received).
-    pub fn unavailable(&self, id: &ObjectUuid) -> Result<Option<Unavailable>, StoreError> {
+    pub fn unavailable(&self, id: &ObjectUuid) -> Result<Option<Unavailability>, StoreError> {
         let Some(newest) = self.versions(id)?.pop() else {
             let all = self.access.log.store.catalog.object_records(id)?;
             let is_dropped = !all.is_empty() && all.iter().all(|record| record.standing == ObjectStatus::Dropped);
-            return Ok(is_dropped.then_some(Unavailable::Permanently));
+            return Ok(is_dropped.then_some(Unavailability::Permanently));
         };
         if newest.is_withdrawn {
-            return Ok(Some(Unavailable::Permanently));
+            return Ok(Some(Unavailability::Permanently));
         }
-        Ok(matches!(self.visibility(&newest)?, Visibility::Hidden).then_some(Unavailable::Temporarily))
+        Ok(matches!(self.visibility(&newest)?, Visibility::Hidden).then_some(Unavailability::Temporarily))
     }
 
     /// The identifiers that any version of an object has had.
     pub fn unit_history(&self, id: &ObjectUuid) -> Result<UnitHistory, StoreError> {
         let mut history = UnitHistory::default();
-        for record in versions_taken(&self.access.log.store, id)? {
+        for record in accepted_versions(&self.access.log.store, id)? {
             match self.access.verified(&ObjectHandle::from(record))? {
                 Some(view) => view.units().iter().for_each(|unit| history.add(id, &unit)),
                 None => history.has_gaps = true,

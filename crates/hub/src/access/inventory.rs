@@ -9,8 +9,8 @@ use cresset_protocol::object::marking::Marking;
 use cresset_provenance::{Prefetch, StoreError};
 
 use super::handle::ObjectHandle;
-use super::service::Access;
-use crate::catalog::{Change, ChangeKind, Cursor, Feed, Page, Term};
+use super::service::AccessService;
+use crate::catalog::{Change, ChangeKind, Cursor, Feed, Page, SearchTerm};
 
 /// A part of the change feed, hidden objects included.
 pub struct ChangePage {
@@ -57,7 +57,7 @@ pub struct LiveVersion {
     pub embargo_ends: Option<UnixSeconds>,
 }
 
-impl Access {
+impl AccessService {
     /// The changes after a position, in pages of at most `page_size`.
     pub fn feed(&self, after: Cursor, page_size: usize) -> Feed<'_, ChangePage> {
         Feed::new(&self.catalog.store, after, page_size)
@@ -118,7 +118,7 @@ impl Access {
     }
 
     /// For each term, the objects that may contain it in any version; `None` if there are too many to hold in memory.
-    pub fn candidates_each(&self, terms: &[Term]) -> Result<Vec<Option<BTreeSet<ObjectUuid>>>, StoreError> {
+    pub fn candidates_each(&self, terms: &[SearchTerm]) -> Result<Vec<Option<BTreeSet<ObjectUuid>>>, StoreError> {
         self.catalog.candidates_each(terms)
     }
 }

@@ -3,16 +3,16 @@
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::decision::Grant;
+use super::decision::ReadGrant;
 use super::handle::ObjectHandle;
 use super::reader::{AuthorisedView, Reader};
-use crate::catalog::Transferred;
-use crate::inputs::Input;
+use crate::catalog::TransferOrigin;
+use crate::inputs::DerivationInput;
 
 impl ObjectHandle {
     /// Refers to this version as an input of a derived object. Use it only for objects that the author's [`Reader`] returned.
-    pub fn as_input(&self) -> Input {
-        Input { uuid: self.object.uuid, version: Some(self.object.version) }
+    pub fn as_input(&self) -> DerivationInput {
+        DerivationInput { uuid: self.object.uuid, version: Some(self.object.version) }
     }
 }
 
@@ -30,7 +30,7 @@ impl Reader<'_> {
     }
 
     /// Where an object comes from if it came by transfer, unless its origin must not be named.
-    pub fn transferred(&self, shown: &AuthorisedView) -> Result<Option<Transferred>, StoreError> {
+    pub fn transferred(&self, shown: &AuthorisedView) -> Result<Option<TransferOrigin>, StoreError> {
         if shown.grant().is_anonymous() {
             return Ok(None);
         }
@@ -39,7 +39,7 @@ impl Reader<'_> {
     }
 
     /// A short origin label for an import, such as `FI in north`. Verifies the origin, so call it only for displayed rows.
-    pub fn imported_from(&self, handle: &ObjectHandle, grant: &Grant) -> Result<Option<String>, StoreError> {
+    pub fn imported_from(&self, handle: &ObjectHandle, grant: &ReadGrant) -> Result<Option<String>, StoreError> {
         let Some(record) = handle.record.as_deref().filter(|_| !grant.is_anonymous()) else { return Ok(None) };
         self.access.catalog.imported_from(&self.access.log.membership.snapshot(), record)
     }

@@ -5,22 +5,22 @@ use std::collections::BTreeSet;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
-use super::decision::Grant;
+use super::decision::ReadGrant;
 use super::handle::ObjectHandle;
 use super::reader::{AuthorisedView, Reader};
-use crate::catalog::{Found, Matcher, Order, Query, Term};
+use crate::catalog::{CandidateOrder, Query, SearchTerm, TermMatcher, ValueMatches};
 
 /// An object that a principal sees.
-pub struct Listed {
+pub struct VisibleObject {
     /// Its current version.
     pub handle: ObjectHandle,
     /// The parts that the principal may see.
-    pub grant: Grant,
+    pub grant: ReadGrant,
 }
 
 /// Metadata that a principal may see without opening the object. Fields that policy hides or modifies are omitted.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Description<'a> {
+pub struct ObjectDescription<'a> {
     /// Its title, shortened.
     pub title: Option<&'a str>,
     /// Tags on the object as a whole.
@@ -33,8 +33,11 @@ impl<'a> Reader<'a> {
     /// The objects that the principal sees and whose visible part matches a query, in UUID order. To page, continue after the last UUID.
     ///
     /// Objects are opened only to confirm the query's terms.
-    pub fn list<'r>(&'r self, query: &'r Query) -> impl Iterator<Item = Result<Listed, StoreError>> + use<'r, 'a> {
-        let matcher = Matcher::new(&query.terms);
+    pub fn list<'r>(
+        &'r self,
+        query: &'r Query,
+    ) -> impl Iterator<Item = Result<VisibleObject, StoreError>> + use<'r, 'a> {
+        let matcher = TermMatcher::new(&query.terms);
         let list = move |handle: Result<ObjectHandle, StoreError>| {
             let handle = handle?;
             let Some(grant) = self.visibility(&handle)?.grant() else { return Ok(None) };
@@ -42,7 +45,7 @@ impl<'a> Reader<'a> {
             let has_all =
                 |shown: AuthorisedView| self.values_of(&shown, &matcher, query.terms.len()).len() == query.terms.len();
             let is_match = query.terms.is_empty() || self.open_granted(&handle, grant.clone())?.is_some_and(has_all);
-            Ok(is_match.then_some(Listed { handle, grant }))
+            Ok(is_match.then_some(VisibleObject { handle, grant }))
         };
         self.scan(query).map(list).filter_map(Result::transpose)
     }
@@ -60,20 +63,29 @@ impl<'a> Reader<'a> {
     }
 
     /// Title, tags and creator from the object's summary. Logs the read if they are TLP:RED.
-    pub fn describe<'g>(&self, handle: &ObjectHandle, grant: &'g Grant) -> Result<Description<'g>, StoreError> {
+    pub fn describe<'g>(
+        &self,
+        handle: &ObjectHandle,
+        grant: &'g ReadGrant,
+    ) -> Result<ObjectDescription<'g>, StoreError> {
         let summary = &grant.profile.summary;
         let title = grant.shows_unchanged(summary.title_class).then_some(summary.title.as_str());
         let tags = summary.tags.iter().filter(|tag| tag.on_container && grant.shows_unchanged(tag.class));
         let shown = tags.clone().map(|tag| tag.class).chain(title.map(|_| summary.title_class));
         self.record_read_if(shown.chain([summary.container]).any(|class| grant.is_red(class)), handle)?;
         let creator = grant.shows_all().then_some((summary.source_name.as_str(), summary.source.as_deref()));
-        Ok(Description { title, tags: tags.map(|tag| tag.name.as_str()).collect(), creator })
+        Ok(ObjectDescription { title, tags: tags.map(|tag| tag.name.as_str()).collect(), creator })
     }
 
     /// For each value, which is a group of alternative terms, up to `limit` objects whose visible part has it, in UUID order.
-    pub fn find(&self, values: &[Vec<Term>], limit: usize) -> Result<Vec<Found<Listed>>, StoreError> {
+    pub fn find(
+        &self,
+        values: &[Vec<SearchTerm>],
+        limit: usize,
+    ) -> Result<Vec<ValueMatches<VisibleObject>>, StoreError> {
         self.find_with(values, limit, |shown, matcher| {
-            let listed = |number| (number, Listed { handle: shown.handle().clone(), grant: shown.grant().clone() });
+            let listed =
+                |number| (number, VisibleObject { handle: shown.handle().clone(), grant: shown.grant().clone() });
             Ok(self.values_of(&shown, matcher, values.len()).into_iter().map(listed).collect())
         })
     }
@@ -82,11 +94,11 @@ impl<'a> Reader<'a> {
     /// says something about the content, so it is logged as a read if the object shows TLP:RED.
     pub fn find_with<T>(
         &self,
-        values: &[Vec<Term>],
+        values: &[Vec<SearchTerm>],
         limit: usize,
-        mut look: impl FnMut(AuthorisedView, &Matcher<'_>) -> Result<Vec<(usize, T)>, StoreError>,
-    ) -> Result<Vec<Found<T>>, StoreError> {
-        self.access.catalog.find(values, limit, Order::Uuid, |records, matcher| {
+        mut look: impl FnMut(AuthorisedView, &TermMatcher<'_>) -> Result<Vec<(usize, T)>, StoreError>,
+    ) -> Result<Vec<ValueMatches<T>>, StoreError> {
+        self.access.catalog.find(values, limit, CandidateOrder::Uuid, |records, matcher| {
             let covered = records.into_iter().filter(|record| self.covers(record));
             let handles = Vec::from_iter(covered.map(ObjectHandle::from));
             let mut results = Vec::new();
@@ -108,7 +120,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The indexes of the matcher's `count` values that occur in the visible units.
-    pub fn values_of(&self, shown: &AuthorisedView, matcher: &Matcher<'_>, count: usize) -> BTreeSet<usize> {
+    pub fn values_of(&self, shown: &AuthorisedView, matcher: &TermMatcher<'_>, count: usize) -> BTreeSet<usize> {
         let schema = self.access.schema_of(shown.view());
         let mut numbers = BTreeSet::new();
         for unit in shown.view().units().iter() {

@@ -1,6 +1,6 @@
 //! Policy-enforced reads of stored objects, whatever their format.
 //!
-//! [`Access`] makes a [`Reader`] for one [`Principal`] and one [`Output`]. The reader asks the policy engine about every unit on every
+//! [`AccessService`] makes a [`Reader`] for one [`Principal`] and one [`OutputTarget`]. The reader asks the policy engine about every unit on every
 //! read, and is the only source of an [`AuthorisedView`]. Gateways have no other way to an object's content.
 //!
 //! Decisions use the catalog's summaries, so an object is opened only to return it or to confirm a match, and never if it is
@@ -33,21 +33,27 @@ mod transfer;
 
 pub use account_id::AccountId;
 pub use attachment::AuthorisedManifest;
-pub use audit::{AccessRecord, Action};
-pub use boundary::Boundary;
+pub use audit::{AccessAction, AccessRecord};
+pub use boundary::TransferBoundary;
 pub use cache::Memo;
-pub use changes::Checkpoint;
-pub use correlation::{COMMON_ABOVE, Correlation, FEATURES_MAX, Hit, RELATED_MAX, Shared};
-pub use decision::{Grant, Visibility};
+pub use changes::ReadCheckpoint;
+pub use correlation::{COMMON_ABOVE, Correlation, CorrelationHit, FEATURES_MAX, RELATED_MAX, SharedFeature};
+pub use decision::{ReadGrant, Visibility};
 pub use default_pap::DefaultPap;
 pub use handle::ObjectHandle;
-pub use history::{Unavailable, UnitHistory};
+pub use history::{Unavailability, UnitHistory};
 pub use inventory::{ChangePage, LiveVersion};
-pub use list::{Description, Listed};
-pub use output::{Marks, Output};
+pub use list::{ObjectDescription, VisibleObject};
+pub use output::{CarriedMarkings, OutputTarget};
 pub use principal::Principal;
-pub use reader::{ALL_OBJECTS, AuthorisedView, Reader, Step};
-pub use service::{Access, AnchoringSummary, READERS_MAX};
-pub use transfer::{Delivered, Disclosure, Examined, Offer, Opened, Publication, TransferReader, VerifiableView};
+pub use reader::{ALL_OBJECTS, AuthorisedView, Reader, ScanStep};
+pub use service::{AccessService, AnchoringSummary, READERS_MAX};
+pub use transfer::{
+    DeliveredVersions, OpenOfferOutcome, OriginPublication, TransferAssessment, TransferDisclosure, TransferOffer,
+    TransferReader, VerifiableView,
+};
 
-pub use crate::catalog::{Direction, Feed, Follower, Found, Matcher, Position, Query, Removal, Term, Timeline};
+pub use crate::catalog::{
+    Feed, Follower, Query, RemovedVersion, ScanDirection, SearchTerm, TermMatcher, TimePosition, TimelineQuery,
+    ValueMatches,
+};

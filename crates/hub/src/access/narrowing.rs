@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use cresset_interop::assets::{Assets, Exposure, VictimUnits};
+use cresset_interop::assets::{Assets, UnitVisibility, VictimUnits};
 use cresset_protocol::domain;
 use cresset_protocol::object::cti::{Attribute, Unit};
 use cresset_protocol::object::schema::Schema;
@@ -23,9 +23,9 @@ pub(super) struct VictimIndex {
 }
 
 /// The result of filtering an object's victims by one principal's assets.
-pub(super) struct Narrowing {
+pub(super) struct VictimFilter {
     index: Arc<VictimIndex>,
-    exposures: Vec<Exposure>,
+    exposures: Vec<UnitVisibility>,
     /// Equal for principals who see the same victims (usually none), so that they can share memoised values.
     pub(super) digest: [u8; 32],
 }
@@ -47,11 +47,11 @@ impl VictimIndex {
     }
 }
 
-impl Narrowing {
+impl VictimFilter {
     /// `None` if the assets cover every victim.
     pub(super) fn new(index: Arc<VictimIndex>, assets: &Assets) -> Option<Self> {
         let exposures = index.victims.select(assets);
-        if exposures.iter().all(|exposure| *exposure == Exposure::Whole) {
+        if exposures.iter().all(|exposure| *exposure == UnitVisibility::Whole) {
             return None;
         }
         let mut selected = Vec::new();
@@ -65,7 +65,7 @@ impl Narrowing {
     /// The marking class of each victim unit that is at least partly visible.
     pub(super) fn shown_classes(&self) -> impl Iterator<Item = usize> {
         let classes = self.index.classes.iter().zip(&self.exposures);
-        classes.filter(|(_, exposure)| **exposure != Exposure::Hidden).map(|(class, _)| *class)
+        classes.filter(|(_, exposure)| **exposure != UnitVisibility::Hidden).map(|(class, _)| *class)
     }
 
     /// Returns a predicate for the visible fields. `None` if an erasure has changed the view since it was indexed.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cresset_policy::{Client, MarkingClass, Surface};
+use cresset_policy::{Client, ExportSurface, MarkingClass};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
 
@@ -10,15 +10,15 @@ use cresset_protocol::object::marking::Tlp;
 ///
 /// A route declares the destination that applies to callers from this hub's organisation. Policy restricts other callers further.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Output {
-    surface: Surface,
-    destination: Destination,
-    marks: Marks,
+pub struct OutputTarget {
+    surface: ExportSurface,
+    destination: OutputDestination,
+    marks: CarriedMarkings,
 }
 
 /// The markings, other than TLP, that an output format can carry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Marks {
+pub enum CarriedMarkings {
     /// None, as in a count or a list of values. Exercise data is hidden, because it would look real.
     None,
     /// The output identifies exercise data.
@@ -28,68 +28,71 @@ pub enum Marks {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Destination {
+enum OutputDestination {
     Staff,
     Machine,
     Outside,
     Assistant,
 }
 
-impl Output {
+impl OutputTarget {
     /// A page, command or response for staff that marks exercises.
-    pub const INTERACTIVE: Self = Self::staff(Surface::Misp, Marks::Exercise);
+    pub const INTERACTIVE: Self = Self::staff(ExportSurface::Misp, CarriedMarkings::Exercise);
 
     /// For an AI assistant, and thus its model provider: like [outside](Self::outside), but nothing above TLP:AMBER and no raw
     /// telemetry. Policy must permit both the account's ordinary read and the export to an assistant.
-    pub const ASSISTANT: Self =
-        Self { surface: Surface::Misp, destination: Destination::Assistant, marks: Marks::Exercise };
+    pub const ASSISTANT: Self = Self {
+        surface: ExportSurface::Misp,
+        destination: OutputDestination::Assistant,
+        marks: CarriedMarkings::Exercise,
+    };
 
     /// For staff of this hub's organisation, who may read embargoed data.
-    pub const fn staff(surface: Surface, marks: Marks) -> Self {
-        Self { surface, destination: Destination::Staff, marks }
+    pub const fn staff(surface: ExportSurface, marks: CarriedMarkings) -> Self {
+        Self { surface, destination: OutputDestination::Staff, marks }
     }
 
     /// For a system of this hub's organisation, which may use embargoed data for defence but never receives TLP:RED.
-    pub const fn machine(surface: Surface, marks: Marks) -> Self {
-        Self { surface, destination: Destination::Machine, marks }
+    pub const fn machine(surface: ExportSurface, marks: CarriedMarkings) -> Self {
+        Self { surface, destination: OutputDestination::Machine, marks }
     }
 
     /// For third parties and for systems that forward data, such as a chat service or a MISP server. Embargoed data is hidden
-    /// unless the output carries [all marks](Marks::All).
-    pub const fn outside(surface: Surface, marks: Marks) -> Self {
-        Self { surface, destination: Destination::Outside, marks }
+    /// unless the output carries [all marks](CarriedMarkings::All).
+    pub const fn outside(surface: ExportSurface, marks: CarriedMarkings) -> Self {
+        Self { surface, destination: OutputDestination::Outside, marks }
     }
 
     /// The export surface passed to the policy engine.
-    pub const fn surface(self) -> Surface {
+    pub const fn surface(self) -> ExportSurface {
         self.surface
     }
 
     pub(super) const fn unmarked(self) -> Self {
-        Self { marks: Marks::None, ..self }
+        Self { marks: CarriedMarkings::None, ..self }
     }
 
     pub(super) const fn passed_on(self) -> Self {
-        if self.is_assistant() { self } else { Self { destination: Destination::Outside, ..self } }
+        if self.is_assistant() { self } else { Self { destination: OutputDestination::Outside, ..self } }
     }
 
     pub(super) const fn is_assistant(self) -> bool {
-        matches!(self.destination, Destination::Assistant)
+        matches!(self.destination, OutputDestination::Assistant)
     }
 
     /// Whether the output may include units of this class at `now`.
     pub(super) fn admits(self, class: &MarkingClass, now: UnixSeconds) -> bool {
-        let keeps_embargo = self.marks == Marks::All || class.not_before.is_none_or(|end| end <= now);
+        let keeps_embargo = self.marks == CarriedMarkings::All || class.not_before.is_none_or(|end| end <= now);
         // An empty group set is as strict as TLP:AMBER+STRICT, whatever the label. It covers unlabelled data that a MISP server
         // adds for its own users, such as the titles of related events.
         let is_internal = class.groups.as_ref().is_some_and(BTreeSet::is_empty);
         let may_go_there = match self.destination {
-            Destination::Staff => true,
-            Destination::Machine => class.tlp < Tlp::Red,
-            Destination::Outside => keeps_embargo,
-            Destination::Assistant => keeps_embargo && class.tlp <= Tlp::Amber && !is_internal,
+            OutputDestination::Staff => true,
+            OutputDestination::Machine => class.tlp < Tlp::Red,
+            OutputDestination::Outside => keeps_embargo,
+            OutputDestination::Assistant => keeps_embargo && class.tlp <= Tlp::Amber && !is_internal,
         };
-        may_go_there && !(class.exercise && self.marks == Marks::None)
+        may_go_there && !(class.exercise && self.marks == CarriedMarkings::None)
     }
 
     /// Whether the output may include raw telemetry that is not known to concern the client's assets.

@@ -9,7 +9,7 @@ use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use cresset_provenance::StoreError;
 
-use super::decision::Grant;
+use super::decision::ReadGrant;
 use super::handle::ObjectHandle;
 use super::reader::Reader;
 use crate::catalog::lineage;
@@ -20,7 +20,7 @@ impl Reader<'_> {
     /// entry is mirrored here. If an earlier release did not record the audience's members, all hubs are assumed.
     ///
     /// A hub does not count as a recipient if policy withheld or modified a unit whose marking allows all hubs.
-    pub fn went_to_all(&self, handle: &ObjectHandle, grant: &Grant) -> Result<Option<bool>, StoreError> {
+    pub fn went_to_all(&self, handle: &ObjectHandle, grant: &ReadGrant) -> Result<Option<bool>, StoreError> {
         let local = &self.access.log;
         let Some(record) = handle.record.as_deref().filter(|_| grant.profile.kind == ObjectKind::Intelligence) else {
             return Ok(Some(false));

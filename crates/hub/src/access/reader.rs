@@ -4,9 +4,9 @@ use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 
-use cresset_interop::Category;
+use cresset_interop::FormatCategory;
 use cresset_interop::attachment::without_key;
-use cresset_policy::Surface;
+use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::marking::Tlp;
@@ -14,34 +14,34 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::audit::{AccessRecord, Action};
-use super::cache::{Memo, Profile};
-use super::decision::{Decider, Grant, Visibility};
+use super::audit::{AccessAction, AccessRecord};
+use super::cache::{Memo, ObjectProfile};
+use super::decision::{AccessDecider, ReadGrant, Visibility};
 use super::handle::ObjectHandle;
 use super::narrowing::VictimIndex;
-use super::output::Output;
+use super::output::OutputTarget;
 use super::principal::Principal;
-use super::service::Access;
+use super::service::AccessService;
 
 /// Every UUID.
 pub const ALL_OBJECTS: RangeInclusive<ObjectUuid> = ObjectUuid([0; 16])..=ObjectUuid([u8::MAX; 16]);
 
 /// Tells a scan to continue or stop.
-pub type Step = Result<ControlFlow<()>, StoreError>;
+pub type ScanStep = Result<ControlFlow<()>, StoreError>;
 
 /// What a principal may see of an object, with all obligations applied. Only a [`Reader`] makes one.
 pub struct AuthorisedView {
     handle: ObjectHandle,
-    grant: Grant,
+    grant: ReadGrant,
     view: VerifiedView,
 }
 
 /// Reads for one principal and output, under the policy that was in force when it was made. Every call blocks.
 #[derive(Clone)]
 pub struct Reader<'a> {
-    pub(super) access: &'a Access,
+    pub(super) access: &'a AccessService,
     principal: Principal,
-    pub(crate) decider: Decider<'a>,
+    pub(crate) decider: AccessDecider<'a>,
     pub(super) media_type: Option<&'static str>,
     is_author: bool,
     ignores_assets: bool,
@@ -64,7 +64,7 @@ impl AuthorisedView {
     }
 
     /// The grant under which the view was created.
-    pub fn grant(&self) -> &Grant {
+    pub fn grant(&self) -> &ReadGrant {
         &self.grant
     }
 
@@ -79,10 +79,10 @@ impl AuthorisedView {
     }
 }
 
-impl Access {
+impl AccessService {
     /// Creates a reader for all formats. Its scans are cancelled when `request` is dropped.
-    pub fn reader(&self, principal: Principal, output: Output, request: Weak<()>) -> Reader<'_> {
-        let decider = Decider {
+    pub fn reader(&self, principal: Principal, output: OutputTarget, request: Weak<()>) -> Reader<'_> {
+        let decider = AccessDecider {
             log: &self.log,
             engine: self.policy.current(),
             client: principal.client.clone(),
@@ -98,7 +98,7 @@ impl Access {
 }
 
 impl Reader<'_> {
-    /// Reads objects of one media type only. No other reader sees those of an [internal](Category::Internal) format.
+    /// Reads objects of one media type only. No other reader sees those of an [internal](FormatCategory::Internal) format.
     pub fn of_format(self, media_type: &'static str) -> Self {
         Self { media_type: Some(media_type), ..self }
     }
@@ -124,17 +124,17 @@ impl Reader<'_> {
     /// Returns a copy that also reads data which the principal may see, but PAP excludes from this surface. Use it only to detect
     /// such data, and never serve its results.
     pub fn without_pap(&self) -> Self {
-        Self { decider: Decider { ignores_pap: true, ..self.decider.clone() }, ..self.clone() }
+        Self { decider: AccessDecider { ignores_pap: true, ..self.decider.clone() }, ..self.clone() }
     }
 
-    /// Returns a copy whose output is treated as [outside](Output::outside), for a caller that forwards the results.
+    /// Returns a copy whose output is treated as [outside](OutputTarget::outside), for a caller that forwards the results.
     pub fn passed_on(&self) -> Self {
         let mut reader = self.clone();
         reader.decider.output = self.output().passed_on();
         reader
     }
 
-    /// Returns a copy for output that carries [no marks](super::Marks::None), such as a count or a verdict.
+    /// Returns a copy for output that carries [no marks](super::CarriedMarkings::None), such as a count or a verdict.
     pub fn unmarked(&self) -> Self {
         let mut reader = self.clone();
         reader.decider.output = self.output().unmarked();
@@ -166,12 +166,12 @@ impl Reader<'_> {
     }
 
     /// Where the results go.
-    pub fn output(&self) -> Output {
+    pub fn output(&self) -> OutputTarget {
         self.decider.output
     }
 
     /// What the results are used for.
-    pub fn surface(&self) -> Surface {
+    pub fn surface(&self) -> ExportSurface {
         self.output().surface()
     }
 
@@ -208,13 +208,13 @@ impl Reader<'_> {
         self.logged(grant.map_or(Ok(None), |grant| self.open_granted(handle, grant))?)
     }
 
-    /// [`Self::open`] for a [draft](Access::draft), whose whole view the caller supplies.
+    /// [`Self::open`] for a [draft](AccessService::draft), whose whole view the caller supplies.
     pub fn open_draft(&self, handle: &ObjectHandle, whole: VerifiedView) -> Result<Option<AuthorisedView>, StoreError> {
         self.logged(self.draft_grant(handle, &whole).and_then(|grant| self.authorise(handle, grant, whole)))
     }
 
-    /// Whether and how the principal sees a [draft](Access::draft), whose whole view the caller supplies.
-    pub fn draft_grant(&self, handle: &ObjectHandle, whole: &VerifiedView) -> Option<Grant> {
+    /// Whether and how the principal sees a [draft](AccessService::draft), whose whole view the caller supplies.
+    pub fn draft_grant(&self, handle: &ObjectHandle, whole: &VerifiedView) -> Option<ReadGrant> {
         self.decide(handle, self.access.draft_profile(handle, whole)?, Some(whole)).ok()?.grant()
     }
 
@@ -229,7 +229,7 @@ impl Reader<'_> {
         self.derive_granted(handle, &grant, || self.access.verified(handle), make)
     }
 
-    /// [`Self::derive`] for a [draft](Access::draft), whose whole view `load` supplies.
+    /// [`Self::derive`] for a [draft](AccessService::draft), whose whole view `load` supplies.
     pub fn derive_from_draft<T: Memo>(
         &self,
         handle: &ObjectHandle,
@@ -249,12 +249,12 @@ impl Reader<'_> {
     }
 
     /// Whether [`Self::derive`] would find its value in the cache.
-    pub fn is_memoised<T: Memo>(&self, grant: &Grant) -> bool {
+    pub fn is_memoised<T: Memo>(&self, grant: &ReadGrant) -> bool {
         grant.memo::<T>().is_some()
     }
 
     /// Caches a computed value for all grants that show the same part of a version.
-    pub fn memoise<T: Memo>(&self, grant: &Grant, make: impl FnOnce() -> T) -> Arc<T> {
+    pub fn memoise<T: Memo>(&self, grant: &ReadGrant, make: impl FnOnce() -> T) -> Arc<T> {
         grant.memo().unwrap_or_else(|| {
             let memo = Arc::new(make());
             grant.add_memo(memo.clone());
@@ -264,14 +264,14 @@ impl Reader<'_> {
     }
 
     /// Whether the origin of an object is a member of every sharing group that the object names.
-    pub fn is_from_group_member(&self, handle: &ObjectHandle, grant: &Grant) -> bool {
+    pub fn is_from_group_member(&self, handle: &ObjectHandle, grant: &ReadGrant) -> bool {
         let snapshot = self.access.log.membership.snapshot();
         let mut named = grant.profile.summary.classes.iter().flat_map(|class| class.groups.iter().flatten());
         named.all(|id| snapshot.groups.get(id).is_some_and(|group| group.members.contains(&handle.origin)))
     }
 
     /// Writes what the principal did to the access log, under its pseudonym.
-    pub fn record(&self, action: Action, object: &ObjectUuid) -> Result<(), StoreError> {
+    pub fn record(&self, action: AccessAction, object: &ObjectUuid) -> Result<(), StoreError> {
         let record = AccessRecord {
             action: action.name().to_owned(),
             object: object.hyphenated(),
@@ -298,14 +298,14 @@ impl Reader<'_> {
     }
 
     fn is_internal(&self, record: &ObjectRecord) -> bool {
-        self.access.formats().category(&record.format) == Category::Internal
+        self.access.formats().category(&record.format) == FormatCategory::Internal
     }
 
     /// Evaluates policy, then filters by the principal's assets. `draft` is the unredacted view of a version that is not stored.
     pub(super) fn decide(
         &self,
         handle: &ObjectHandle,
-        profile: Arc<Profile>,
+        profile: Arc<ObjectProfile>,
         draft: Option<&VerifiedView>,
     ) -> Result<Visibility, StoreError> {
         // Handles also come from the change feed, which has every format.
@@ -313,7 +313,7 @@ impl Reader<'_> {
             return Ok(Visibility::Hidden);
         }
         if self.is_author && !self.decider.output.is_assistant() && handle.origin == self.access.log.me {
-            return Ok(Visibility::Visible(Grant::everything(profile)));
+            return Ok(Visibility::Visible(ReadGrant::everything(profile)));
         }
         let Some(grant) = self.decider.grant(handle, profile) else { return Ok(Visibility::Hidden) };
         if self.ignores_assets {
@@ -335,7 +335,7 @@ impl Reader<'_> {
     fn victims(
         &self,
         handle: &ObjectHandle,
-        grant: &Grant,
+        grant: &ReadGrant,
         draft: Option<&VerifiedView>,
     ) -> Result<Option<Arc<VictimIndex>>, StoreError> {
         if let Some(victims) = grant.memo() {
@@ -359,17 +359,22 @@ impl Reader<'_> {
     pub(super) fn open_granted(
         &self,
         handle: &ObjectHandle,
-        grant: Grant,
+        grant: ReadGrant,
     ) -> Result<Option<AuthorisedView>, StoreError> {
         Ok(self.access.verified(handle)?.and_then(|whole| self.authorise(handle, grant, whole)))
     }
 
     pub(super) fn record_read_if(&self, is_red: bool, handle: &ObjectHandle) -> Result<(), StoreError> {
-        if is_red { self.record(Action::Read, &handle.object.uuid) } else { Ok(()) }
+        if is_red { self.record(AccessAction::Read, &handle.object.uuid) } else { Ok(()) }
     }
 
     /// Redacts a view and removes any attachment key. Every view returned to a principal is built here.
-    pub(super) fn authorise(&self, handle: &ObjectHandle, grant: Grant, whole: VerifiedView) -> Option<AuthorisedView> {
+    pub(super) fn authorise(
+        &self,
+        handle: &ObjectHandle,
+        grant: ReadGrant,
+        whole: VerifiedView,
+    ) -> Option<AuthorisedView> {
         let schema = self.access.schema_of(&whole);
         Some(AuthorisedView { handle: handle.clone(), view: without_key(grant.redact(whole, schema)?), grant })
     }
@@ -384,7 +389,7 @@ impl Reader<'_> {
     fn derive_granted<T: Memo>(
         &self,
         handle: &ObjectHandle,
-        grant: &Grant,
+        grant: &ReadGrant,
         load: impl FnOnce() -> Result<Option<VerifiedView>, StoreError>,
         make: impl FnOnce(AuthorisedView) -> Option<T>,
     ) -> Result<Option<Arc<T>>, StoreError> {

@@ -13,13 +13,13 @@ use cresset_provenance::objects::ObjectRef;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::audit::AccessRecord;
-use super::cache::{Profile, ProfileCache};
+use super::cache::{ObjectProfile, ProfileCache};
 use super::default_pap::DefaultPap;
 use super::handle::ObjectHandle;
-use crate::catalog::{Catalog, Cursor, Follower, Summary};
+use crate::catalog::{Catalog, CatalogSummary, Cursor, Follower};
 use crate::log::LocalLog;
-use crate::log::anchoring::{Confirmations, Level};
-use crate::policy::Policy;
+use crate::log::anchoring::{AnchoringLevel, LogConfirmations};
+use crate::policy::PolicyService;
 
 /// Maximum number of concurrent reads. Each runs on a blocking thread, because reading many objects is CPU-bound.
 pub const READERS_MAX: usize = 4;
@@ -27,9 +27,9 @@ const EVICTION_PAGE: usize = 1_024;
 const EVICTION_PAUSE: Duration = Duration::from_secs(1);
 
 /// Serves stored objects to principals.
-pub struct Access {
+pub struct AccessService {
     pub(super) log: Arc<LocalLog>,
-    pub(super) policy: Arc<Policy>,
+    pub(super) policy: Arc<PolicyService>,
     pub(super) catalog: Arc<Catalog>,
     sources: NationalSources,
     default_pap: DefaultPap,
@@ -41,16 +41,16 @@ pub struct Access {
 #[derive(Clone, Copy, Debug)]
 pub struct AnchoringSummary {
     /// The level.
-    pub level: Level,
+    pub level: AnchoringLevel,
     /// Number of other Member States whose logs confirm the leaf.
     pub confirmed_by: usize,
 }
 
-impl Access {
+impl AccessService {
     /// `sources` and `default_pap` are the operator's settings that classify an object by its source.
     pub fn new(
         log: Arc<LocalLog>,
-        policy: Arc<Policy>,
+        policy: Arc<PolicyService>,
         catalog: Arc<Catalog>,
         sources: NationalSources,
         default_pap: DefaultPap,
@@ -98,7 +98,7 @@ impl Access {
     /// How firmly an object is anchored.
     pub fn anchoring(&self, handle: &ObjectHandle) -> Result<AnchoringSummary, StoreError> {
         let ObjectRef { log, index, .. } = &handle.object;
-        let log = Confirmations::of(&self.log.store, &self.log.membership.snapshot(), log)?;
+        let log = LogConfirmations::of(&self.log.store, &self.log.membership.snapshot(), log)?;
         Ok(AnchoringSummary { level: log.client_level(*index), confirmed_by: log.states(*index).count() })
     }
 
@@ -165,7 +165,7 @@ impl Access {
     }
 
     /// The profile of an object's current version; `None` if it is unreadable.
-    pub(super) fn profile(&self, handle: &ObjectHandle) -> Result<Option<Arc<Profile>>, StoreError> {
+    pub(super) fn profile(&self, handle: &ObjectHandle) -> Result<Option<Arc<ObjectProfile>>, StoreError> {
         match self.cache.get(handle) {
             Some(cached) => Ok(Some(cached)),
             None => Ok(self.uncached_profile(handle)?.inspect(|profile| self.cache.insert(profile))),
@@ -173,19 +173,23 @@ impl Access {
     }
 
     /// The profile of any version. Bypasses the cache, which holds one version per object.
-    pub(super) fn uncached_profile(&self, handle: &ObjectHandle) -> Result<Option<Arc<Profile>>, StoreError> {
+    pub(super) fn uncached_profile(&self, handle: &ObjectHandle) -> Result<Option<Arc<ObjectProfile>>, StoreError> {
         let summary = handle.record.as_ref().map_or(Ok(None), |record| self.catalog.summary(record))?;
         summary.map(|summary| self.new_profile(handle, summary)).transpose()
     }
 
-    pub(super) fn draft_profile(&self, handle: &ObjectHandle, whole: &VerifiedView) -> Option<Arc<Profile>> {
-        let summary = Summary::of(whole.units(), self.schema_of(whole))?;
+    pub(super) fn draft_profile(&self, handle: &ObjectHandle, whole: &VerifiedView) -> Option<Arc<ObjectProfile>> {
+        let summary = CatalogSummary::of(whole.units(), self.schema_of(whole))?;
         // Detector settings can change the marking of an unchanged document.
         let cached = self.cache.get(handle).filter(|cached| cached.summary == summary);
         cached.or_else(|| self.new_profile(handle, summary).ok().inspect(|profile| self.cache.insert(profile)))
     }
 
-    pub(super) fn new_profile(&self, handle: &ObjectHandle, summary: Summary) -> Result<Arc<Profile>, StoreError> {
+    pub(super) fn new_profile(
+        &self,
+        handle: &ObjectHandle,
+        summary: CatalogSummary,
+    ) -> Result<Arc<ObjectProfile>, StoreError> {
         let snapshot = self.log.membership.snapshot();
         let imported_from =
             handle.record.as_deref().map_or(Ok(None), |record| self.catalog.origin_country(&snapshot, record))?;
@@ -195,6 +199,6 @@ impl Access {
         };
         let default_pap = if handle.is_draft() { None } else { self.default_pap.of_object(&summary, country) };
         let kind = summary.kind.max(self.sources.kind_of(summary.source.as_deref()));
-        Ok(Arc::new(Profile::new(handle, summary, kind, default_pap, imported_from)))
+        Ok(Arc::new(ObjectProfile::new(handle, summary, kind, default_pap, imported_from)))
     }
 }

@@ -1,28 +1,28 @@
 //! Lists visible objects by the time they were stored.
 
-use cresset_interop::{Category, category};
+use cresset_interop::{FormatCategory, category};
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::decision::Grant;
+use super::decision::ReadGrant;
 use super::handle::ObjectHandle;
-use super::list::Listed;
-use super::reader::{AuthorisedView, Reader, Step};
-use crate::catalog::{Matcher, Position, Timeline};
+use super::list::VisibleObject;
+use super::reader::{AuthorisedView, Reader, ScanStep};
+use crate::catalog::{TermMatcher, TimePosition, TimelineQuery};
 
 const BATCH_MIN: usize = 8;
 const BATCH_MAX: usize = 128;
 
 impl ObjectHandle {
-    /// Its place in a [`Timeline`].
-    pub fn position(&self) -> Position {
-        Position { stored: self.stored, uuid: self.object.uuid }
+    /// Its place in a [`TimelineQuery`].
+    pub fn position(&self) -> TimePosition {
+        TimePosition { stored: self.stored, uuid: self.object.uuid }
     }
 
-    /// Whether the object is auxiliary (receipts, messages, sightings, private matching) rather than [content](Category::Content).
+    /// Whether the object is auxiliary (receipts, messages, sightings, private matching) rather than [content](FormatCategory::Content).
     pub fn is_reference(&self) -> bool {
-        self.media_type().is_some_and(|media_type| category(media_type) != Category::Content)
+        self.media_type().is_some_and(|media_type| category(media_type) != FormatCategory::Content)
     }
 }
 
@@ -34,15 +34,15 @@ impl Reader<'_> {
     /// object shows TLP:RED.
     pub fn timeline(
         &self,
-        timeline: &Timeline,
+        timeline: &TimelineQuery,
         expected: usize,
-        mut visit: impl FnMut(Listed, Option<AuthorisedView>) -> Step,
+        mut visit: impl FnMut(VisibleObject, Option<AuthorisedView>) -> ScanStep,
     ) -> Result<(), StoreError> {
-        let Timeline { query, formats, tlps, .. } = timeline;
-        let matcher = Matcher::new(&query.terms);
+        let TimelineQuery { query, formats, tlps, .. } = timeline;
+        let matcher = TermMatcher::new(&query.terms);
         let count = query.terms.len();
         let has_format = |record: &ObjectRecord| formats.is_empty() || formats.contains(&record.format);
-        let is_wanted = |grant: &Grant| {
+        let is_wanted = |grant: &ReadGrant| {
             (tlps.is_empty() || tlps.contains(&grant.strictest_tlp()))
                 && (query.origins.is_empty() || !grant.is_anonymous())
         };
@@ -75,7 +75,7 @@ impl Reader<'_> {
                     }
                     self.record_read_if(grant.strictest_tlp() == Tlp::Red, &handle)?;
                 }
-                if visit(Listed { handle, grant }, shown)?.is_break() {
+                if visit(VisibleObject { handle, grant }, shown)?.is_break() {
                     return Ok(());
                 }
             }

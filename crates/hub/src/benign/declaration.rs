@@ -15,28 +15,28 @@ use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep};
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
-use cresset_provenance::catalog::Query;
+use cresset_provenance::catalog::CatalogQuery;
 use cresset_provenance::objects::ObjectRecord;
 
 use super::entry::parse_value;
 use crate::catalog::Catalog;
-use crate::membership::Snapshot;
+use crate::membership::MembershipSnapshot;
 
 /// Lets declarations be found without an index. The rest of the UUID is random, so that nobody can claim it first.
 const UUID_PREFIX: [u8; 6] = *b"sites\0";
 const SITES_FIELD: &str = "sites";
 
 /// The newest declaration of each hub.
-pub(super) type Declarations = BTreeMap<HubId, Arc<Declaration>>;
+pub(super) type SiteDeclarations = BTreeMap<HubId, Arc<SiteDeclaration>>;
 
-pub(crate) struct Declaration {
+pub(crate) struct SiteDeclaration {
     pub(crate) record: ObjectRecord,
     pub(crate) sites: Vec<Observable>,
     /// How many values break a rule or a limit.
     pub(super) invalid: usize,
 }
 
-impl Declaration {
+impl SiteDeclaration {
     fn read(record: ObjectRecord, view: &VerifiedView, country: Country) -> Self {
         let text = sites_field(view).unwrap_or_default();
         let mut checker = SiteChecker::new(country);
@@ -73,10 +73,10 @@ pub(crate) fn object(uuid: ObjectUuid, version: u64, sites: &[String]) -> CtiObj
 /// Reads the declarations; `None` if they are still the `known` ones.
 pub(super) fn read_changed(
     catalog: &Catalog,
-    membership: &Snapshot,
-    known: &Declarations,
-) -> Result<Option<Declarations>, StoreError> {
-    let mut declarations = Declarations::new();
+    membership: &MembershipSnapshot,
+    known: &SiteDeclarations,
+) -> Result<Option<SiteDeclarations>, StoreError> {
+    let mut declarations = SiteDeclarations::new();
     let mut has_new = false;
     for (origin, record) in newest_records(catalog, membership)? {
         if let Some(same) = known.get(&origin).filter(|known| known.record == record) {
@@ -84,7 +84,7 @@ pub(super) fn read_changed(
         } else if let Some(hub) = membership.roster.hub(&origin)
             && let Some(view) = catalog.open_if_readable(&record.object)?
         {
-            let declaration = Declaration::read(record, &view, hub.country);
+            let declaration = SiteDeclaration::read(record, &view, hub.country);
             let sites = declaration.sites.len();
             tracing::info!(hub = hub.domain, sites, invalid = declaration.invalid, "loaded a hub's declared sites");
             declarations.insert(origin, Arc::new(declaration));
@@ -94,11 +94,14 @@ pub(super) fn read_changed(
     Ok((has_new || declarations.len() != known.len()).then_some(declarations))
 }
 
-fn newest_records(catalog: &Catalog, membership: &Snapshot) -> Result<BTreeMap<HubId, ObjectRecord>, StoreError> {
-    let query = Query {
+fn newest_records(
+    catalog: &Catalog,
+    membership: &MembershipSnapshot,
+) -> Result<BTreeMap<HubId, ObjectRecord>, StoreError> {
+    let query = CatalogQuery {
         format: Some(SIGHTINGS_MEDIA_TYPE.to_owned()),
         uuids: with_prefix([0; 16])..=with_prefix([u8::MAX; 16]),
-        ..Query::default()
+        ..CatalogQuery::default()
     };
     let mut newest = BTreeMap::<HubId, ObjectRecord>::new();
     for record in catalog.store.catalog.scan(query)? {

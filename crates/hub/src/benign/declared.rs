@@ -10,11 +10,11 @@ use cresset_protocol::membership::roster::HubEntry;
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 
-use super::Benign;
-use super::declaration::{self, Declaration, Declarations};
-use super::entry::{Entry, EntryKind, Terms, parse_value};
+use super::BenignValueService;
+use super::declaration::{self, SiteDeclaration, SiteDeclarations};
+use super::entry::{BenignEntry, BenignEntryKind, BenignEntryOptions, parse_value};
 use crate::error::ServiceError;
-use crate::membership::Snapshot;
+use crate::membership::MembershipSnapshot;
 
 /// The sites that one hub has declared, and their status at this hub.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -84,7 +84,7 @@ pub(crate) fn parse_site(text: &str) -> Result<Observable, ServiceError> {
     }
 }
 
-impl Benign {
+impl BenignValueService {
     /// The hubs that have a declaration or a refusal, by country.
     pub fn declared_sites(&self) -> Vec<HubSites> {
         let declarations = self.declarations.read().clone();
@@ -93,9 +93,9 @@ impl Benign {
     }
 
     /// Refuses some sites of a hub, or all if `sites` is empty. It blocks.
-    pub fn refuse_sites(&self, hub: &HubId, sites: &[String], terms: &Terms) -> Result<(), ServiceError> {
-        let entry = |key| terms.entry(EntryKind::Refused, key, self.log.now().0);
-        let entries = refusal_keys(hub, sites)?.into_iter().map(entry).collect::<Result<Vec<Entry>, _>>()?;
+    pub fn refuse_sites(&self, hub: &HubId, sites: &[String], terms: &BenignEntryOptions) -> Result<(), ServiceError> {
+        let entry = |key| terms.entry(BenignEntryKind::Refused, key, self.log.now().0);
+        let entries = refusal_keys(hub, sites)?.into_iter().map(entry).collect::<Result<Vec<BenignEntry>, _>>()?;
         self.change(None, |stored| stored.put(&entries))
     }
 
@@ -103,7 +103,7 @@ impl Benign {
     pub fn accept_sites(&self, hub: &HubId, sites: &[String]) -> Result<(), ServiceError> {
         let mut keys = refusal_keys(hub, sites)?;
         self.change(None, |stored| {
-            stored.entries.retain(|entry| entry.kind != EntryKind::Refused || !keys.remove(&entry.value));
+            stored.entries.retain(|entry| entry.kind != BenignEntryKind::Refused || !keys.remove(&entry.value));
             let Some(missing) = keys.first() else { return Ok(()) };
             let what = missing.split_once(' ').map_or("the whole hub", |(_, site)| site);
             Err(ServiceError::not_found_text(format!("there is no refusal of {what}"))
@@ -121,16 +121,16 @@ impl Benign {
         Ok(())
     }
 
-    pub(crate) fn own_declaration(&self) -> Option<Arc<Declaration>> {
+    pub(crate) fn own_declaration(&self) -> Option<Arc<SiteDeclaration>> {
         self.declarations.read().get(&self.log.me).cloned()
     }
 
     /// Computes the status of all declared sites. The guard and the operators' listing both use it, so they cannot differ.
     pub(super) fn evaluate(
         &self,
-        membership: &Snapshot,
-        declarations: &Declarations,
-        entries: &[Entry],
+        membership: &MembershipSnapshot,
+        declarations: &SiteDeclarations,
+        entries: &[BenignEntry],
     ) -> Vec<HubSites> {
         let mut hubs = Vec::new();
         for hub in membership.roster.hubs() {
@@ -147,7 +147,7 @@ impl Benign {
 }
 
 impl HubSites {
-    fn new(hub: &HubEntry, is_active: bool, declaration: Option<&Declaration>, refusals: Vec<SiteRefusal>) -> Self {
+    fn new(hub: &HubEntry, is_active: bool, declaration: Option<&SiteDeclaration>, refusals: Vec<SiteRefusal>) -> Self {
         let status = if refusals.iter().any(|refusal| refusal.site.is_none()) {
             DeclarationStatus::Refused
         } else if is_active {
@@ -173,7 +173,7 @@ impl HubSites {
     }
 }
 
-/// The values of entries of the kind [`EntryKind::Refused`].
+/// The values of entries of the kind [`BenignEntryKind::Refused`].
 fn refusal_keys(hub: &HubId, sites: &[String]) -> Result<BTreeSet<String>, ServiceError> {
     if sites.is_empty() {
         return Ok([format!("hub/{hub}")].into());
@@ -181,11 +181,11 @@ fn refusal_keys(hub: &HubId, sites: &[String]) -> Result<BTreeSet<String>, Servi
     sites.iter().map(|site| Ok(format!("hub/{hub} {}", parse_site(site)?))).collect()
 }
 
-fn refusals(hub: &HubId, entries: &[Entry]) -> Vec<SiteRefusal> {
+fn refusals(hub: &HubId, entries: &[BenignEntry]) -> Vec<SiteRefusal> {
     let prefix = format!("hub/{hub}");
-    let refusal = |entry: &Entry| {
+    let refusal = |entry: &BenignEntry| {
         let site = entry.value.strip_prefix(&prefix)?.strip_prefix(' ').map(str::to_owned);
         Some(SiteRefusal { site, by: entry.by.clone(), at: entry.added, reason: entry.reason.clone() })
     };
-    entries.iter().filter(|entry| entry.kind == EntryKind::Refused).filter_map(refusal).collect()
+    entries.iter().filter(|entry| entry.kind == BenignEntryKind::Refused).filter_map(refusal).collect()
 }

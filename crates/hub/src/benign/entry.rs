@@ -12,7 +12,7 @@ const REASON_BYTES_MAX: usize = 500;
 /// What an entry does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum EntryKind {
+pub enum BenignEntryKind {
     /// Keeps a value out of block lists.
     Benign,
     /// Allows a value in block lists although it is known as benign.
@@ -25,9 +25,9 @@ pub enum EntryKind {
 
 /// An entry that an operator has added to the guard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
+pub struct BenignEntry {
     /// The effect of the entry.
-    pub kind: EntryKind,
+    pub kind: BenignEntryKind,
     /// The value in canonical form, or the name of the list.
     pub value: String,
     /// Why it was added.
@@ -43,20 +43,20 @@ pub struct Entry {
     pub sha256: Option<String>,
 }
 
-impl Entry {
+impl BenignEntry {
     pub(super) fn is_in_force(&self, now: u64) -> bool {
         self.expires.is_none_or(|end| now < end)
     }
 
     /// The unique key. A value has at most one entry, benign or allowed, and so does a list name.
     pub(super) fn key(&self) -> (bool, String) {
-        (self.kind == EntryKind::WarningList, self.value.clone())
+        (self.kind == BenignEntryKind::WarningList, self.value.clone())
     }
 }
 
 /// Who adds entries, why, and for how long.
 #[derive(Clone, Debug)]
-pub struct Terms {
+pub struct BenignEntryOptions {
     /// The operator.
     pub by: String,
     /// The reason.
@@ -65,8 +65,8 @@ pub struct Terms {
     pub lifetime_s: Option<u64>,
 }
 
-impl Terms {
-    pub(super) fn entry(&self, kind: EntryKind, value: String, now: u64) -> Result<Entry, ServiceError> {
+impl BenignEntryOptions {
+    pub(super) fn entry(&self, kind: BenignEntryKind, value: String, now: u64) -> Result<BenignEntry, ServiceError> {
         let reason = self.reason.trim();
         if reason.is_empty() || reason.len() > REASON_BYTES_MAX || reason.contains(char::is_control) {
             return Err(ServiceError::usage(format!("the reason must be one line of 1 to {REASON_BYTES_MAX} bytes")));
@@ -75,7 +75,15 @@ impl Terms {
             return Err(ServiceError::usage("the entry would expire at once").hint("give a duration such as 90d"));
         }
         let expires = self.lifetime_s.map(|seconds| now.saturating_add(seconds));
-        Ok(Entry { kind, value, reason: reason.to_owned(), by: self.by.clone(), added: now, expires, sha256: None })
+        Ok(BenignEntry {
+            kind,
+            value,
+            reason: reason.to_owned(),
+            by: self.by.clone(),
+            added: now,
+            expires,
+            sha256: None,
+        })
     }
 }
 

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::{Benign, Entry};
+use super::{BenignEntry, BenignValueService};
 use crate::error::ServiceError;
-use crate::suppression::Needle;
+use crate::suppression::SubjectValueMatcher;
 
-impl Benign {
+impl BenignValueService {
     /// The entries with the value in their own value or their reason, including expired ones that are still stored.
-    pub(crate) fn entries_with(&self, needle: &Needle) -> Vec<Entry> {
+    pub(crate) fn entries_with(&self, needle: &SubjectValueMatcher) -> Vec<BenignEntry> {
         let stored = self.stored.read().clone();
         stored
             .entries
@@ -19,8 +19,8 @@ impl Benign {
     }
 
     /// Deletes entries. If only an entry's reason contains the value, the reason is redacted and the entry stays in force.
-    pub(crate) fn erase(&self, entries: &[Entry], needle: &Needle) -> Result<(), ServiceError> {
-        let keys: BTreeSet<_> = entries.iter().map(Entry::key).collect();
+    pub(crate) fn erase(&self, entries: &[BenignEntry], needle: &SubjectValueMatcher) -> Result<(), ServiceError> {
+        let keys: BTreeSet<_> = entries.iter().map(BenignEntry::key).collect();
         self.change(None, |stored| {
             stored.entries.retain(|entry| !(keys.contains(&entry.key()) && needle.is_in(&entry.value)));
             for entry in stored.entries.iter_mut().filter(|entry| keys.contains(&entry.key())) {

@@ -18,62 +18,62 @@ use cresset_provenance::StoreError;
 use data_encoding::HEXLOWER;
 use parking_lot::{Mutex, RwLock};
 
-use self::declaration::Declarations;
-use self::stored::Stored;
+use self::declaration::SiteDeclarations;
+use self::stored::StoredBenignEntries;
 use crate::catalog::Catalog;
-use crate::config::Policy;
+use crate::config::PolicyConfig;
 use crate::error::ServiceError;
 use crate::log::LocalLog;
-use crate::membership::Snapshot;
+use crate::membership::MembershipSnapshot;
 
 pub(crate) use declared::parse_site;
 pub use declared::{DeclarationStatus, HubSites, SiteRefusal};
-pub use entry::{Entry, EntryKind, Terms, parse_value};
+pub use entry::{BenignEntry, BenignEntryKind, BenignEntryOptions, parse_value};
 
 /// Returns the constituents' names, in the same allocation for as long as they are unchanged.
-type Constituents = Box<dyn Fn() -> Arc<[String]> + Send + Sync>;
+type ConstituentNameSource = Box<dyn Fn() -> Arc<[String]> + Send + Sync>;
 
 /// Builds the guard that keeps benign values out of block lists, and stores operators' entries for it.
-pub struct Benign {
+pub struct BenignValueService {
     pub(crate) log: Arc<LocalLog>,
     catalog: Arc<Catalog>,
     /// `[publish] warninglists`.
     configured_lists: WarningLists,
     /// `[policy] internal_networks` and `internal_domains`.
     internal: Vec<Observable>,
-    constituents: RwLock<Constituents>,
-    stored: RwLock<Arc<Stored>>,
-    declarations: RwLock<Arc<Declarations>>,
+    constituents: RwLock<ConstituentNameSource>,
+    stored: RwLock<Arc<StoredBenignEntries>>,
+    declarations: RwLock<Arc<SiteDeclarations>>,
     /// Held while the stored state is changed or read again.
     changing: Mutex<()>,
-    built: Mutex<Option<Built>>,
+    built: Mutex<Option<CachedGuard>>,
 }
 
-struct Built {
+struct CachedGuard {
     guard: Arc<Guard>,
     lists: Arc<IndexedLists>,
-    stored: Arc<Stored>,
-    declarations: Arc<Declarations>,
-    membership: Arc<Snapshot>,
+    stored: Arc<StoredBenignEntries>,
+    declarations: Arc<SiteDeclarations>,
+    membership: Arc<MembershipSnapshot>,
     constituents: Arc<[String]>,
     /// When the next entry expires.
     valid_until: u64,
 }
 
-impl Benign {
+impl BenignValueService {
     pub(crate) fn open(
         log: Arc<LocalLog>,
         catalog: Arc<Catalog>,
         lists: WarningLists,
-        policy: &Policy,
+        policy: &PolicyConfig,
     ) -> Result<Self, StoreError> {
         let internal = policy.internal_networks.iter().chain(&policy.internal_domains);
         let none: Arc<[String]> = Arc::from([]);
-        let declarations = declaration::read_changed(&catalog, &log.membership.snapshot(), &Declarations::new())?;
+        let declarations = declaration::read_changed(&catalog, &log.membership.snapshot(), &SiteDeclarations::new())?;
         Ok(Self {
             declarations: RwLock::new(Arc::new(declarations.unwrap_or_default())),
             catalog,
-            stored: RwLock::new(Arc::new(Stored::read(&log.store, &Stored::default())?)),
+            stored: RwLock::new(Arc::new(StoredBenignEntries::read(&log.store, &StoredBenignEntries::default())?)),
             log,
             configured_lists: lists,
             internal: internal.map(|text| Observable::read(text.trim_matches('.'))).collect(),
@@ -115,32 +115,39 @@ impl Benign {
         let lists = known.unwrap_or_else(|| Arc::new(IndexedLists::new(wanted)));
 
         let in_force = || stored.entries.iter().filter(|entry| entry.is_in_force(now));
-        let of_kind = |kind: EntryKind| -> Vec<Observable> {
+        let of_kind = |kind: BenignEntryKind| -> Vec<Observable> {
             in_force().filter(|entry| entry.kind == kind).map(|entry| Observable::read(&entry.value)).collect()
         };
         let mut values = LocalValues::default();
         values.own.extend(roster_names(&membership).chain(self.internal.iter().cloned()));
         values.constituents.extend(constituents.iter().filter_map(|name| domain_in(name)));
-        values.benign.extend(of_kind(EntryKind::Benign));
-        values.allowed.extend(of_kind(EntryKind::Allowed));
+        values.benign.extend(of_kind(BenignEntryKind::Benign));
+        values.allowed.extend(of_kind(BenignEntryKind::Allowed));
         for hub in self.evaluate(&membership, &declarations, &stored.entries) {
             values.declared.push((hub.hub, hub.guarded.iter().map(|site| Observable::read(site)).collect()));
         }
         let valid_until = in_force().filter_map(|entry| entry.expires).min().unwrap_or(u64::MAX);
         let guard = Arc::new(Guard::new(lists.clone(), &values));
-        *built =
-            Some(Built { guard: guard.clone(), lists, stored, declarations, membership, constituents, valid_until });
+        *built = Some(CachedGuard {
+            guard: guard.clone(),
+            lists,
+            stored,
+            declarations,
+            membership,
+            constituents,
+            valid_until,
+        });
         guard
     }
 
     /// The operators' entries that are in force: values in ascending order, then lists. Refusals are in [`Self::declared_sites`].
-    pub fn entries(&self) -> Vec<Entry> {
+    pub fn entries(&self) -> Vec<BenignEntry> {
         let now = self.log.now().0;
         self.stored
             .read()
             .entries
             .iter()
-            .filter(|entry| entry.kind != EntryKind::Refused && entry.is_in_force(now))
+            .filter(|entry| entry.kind != BenignEntryKind::Refused && entry.is_in_force(now))
             .cloned()
             .collect()
     }
@@ -151,24 +158,33 @@ impl Benign {
     }
 
     /// Marks values as benign or, with `is_allowed`, allows them in block lists. Replaces earlier entries for them. Blocks.
-    pub fn add(&self, values: &[String], is_allowed: bool, terms: &Terms) -> Result<Vec<Entry>, ServiceError> {
-        let kind = if is_allowed { EntryKind::Allowed } else { EntryKind::Benign };
+    pub fn add(
+        &self,
+        values: &[String],
+        is_allowed: bool,
+        terms: &BenignEntryOptions,
+    ) -> Result<Vec<BenignEntry>, ServiceError> {
+        let kind = if is_allowed { BenignEntryKind::Allowed } else { BenignEntryKind::Benign };
         let now = self.log.now().0;
         let entry = |text: &String| terms.entry(kind, parse_value(text)?.to_string(), now);
-        let entries = values.iter().map(entry).collect::<Result<Vec<Entry>, ServiceError>>()?;
+        let entries = values.iter().map(entry).collect::<Result<Vec<BenignEntry>, ServiceError>>()?;
         self.change(None, |stored| stored.put(&entries))?;
         Ok(entries)
     }
 
     /// Imports a MISP warning list, in place of an imported one with its name. It blocks.
-    pub fn import(&self, json: Vec<u8>, terms: &Terms) -> Result<(Entry, Arc<WarningList>), ServiceError> {
+    pub fn import(
+        &self,
+        json: Vec<u8>,
+        terms: &BenignEntryOptions,
+    ) -> Result<(BenignEntry, Arc<WarningList>), ServiceError> {
         let list = Arc::new(WarningList::parse(&json).map_err(|error| {
             let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}")).unwrap_or_default();
             ServiceError::usage(format!("cannot import the list: {error}{cause}"))
         })?);
         let sha256 = HEXLOWER.encode(&list.digest());
-        let entry = terms.entry(EntryKind::WarningList, list.name.clone(), self.log.now().0)?;
-        let entry = Entry { sha256: Some(sha256.clone()), ..entry };
+        let entry = terms.entry(BenignEntryKind::WarningList, list.name.clone(), self.log.now().0)?;
+        let entry = BenignEntry { sha256: Some(sha256.clone()), ..entry };
         let bytes = json.len();
         self.change(Some((sha256.clone(), json)), |stored| {
             stored.lists.insert(sha256, (list.clone(), bytes));
@@ -178,12 +194,12 @@ impl Benign {
     }
 
     /// Removes the entries for these values or list names. Fails without a change if one has no entry. Blocks.
-    pub fn remove(&self, values: &[String]) -> Result<Vec<Entry>, ServiceError> {
+    pub fn remove(&self, values: &[String]) -> Result<Vec<BenignEntry>, ServiceError> {
         let mut removed = Vec::new();
         self.change(None, |stored| {
             for text in values {
                 let canonical = parse_value(text).map(|value| value.to_string()).unwrap_or_default();
-                let is_named = |entry: &Entry| entry.value == *text || entry.value == canonical;
+                let is_named = |entry: &BenignEntry| entry.value == *text || entry.value == canonical;
                 let Some(position) = stored.entries.iter().position(is_named) else {
                     let error = ServiceError::not_found_text(format!("`{}` has no entry", text.escape_debug()));
                     return Err(error.hint(
@@ -203,7 +219,7 @@ impl Benign {
         let _changing = self.changing.lock();
         let known = self.stored.read().clone();
         if !known.is_current(&self.log.store)? {
-            let stored = Stored::read(&self.log.store, &known)?;
+            let stored = StoredBenignEntries::read(&self.log.store, &known)?;
             *self.stored.write() = Arc::new(stored);
         }
         Ok(())
@@ -213,10 +229,10 @@ impl Benign {
     fn change(
         &self,
         file: Option<(String, Vec<u8>)>,
-        change: impl FnOnce(&mut Stored) -> Result<(), ServiceError>,
+        change: impl FnOnce(&mut StoredBenignEntries) -> Result<(), ServiceError>,
     ) -> Result<(), ServiceError> {
         let _changing = self.changing.lock();
-        let mut stored = Stored::clone(&self.stored.read());
+        let mut stored = StoredBenignEntries::clone(&self.stored.read());
         let now = self.log.now().0;
         stored.entries.retain(|entry| entry.is_in_force(now));
         change(&mut stored)?;
@@ -236,7 +252,7 @@ fn domain_in(name: &str) -> Option<Observable> {
 }
 
 /// The domains and endpoints of the hubs that are members.
-fn roster_names(membership: &Snapshot) -> impl Iterator<Item = Observable> {
+fn roster_names(membership: &MembershipSnapshot) -> impl Iterator<Item = Observable> {
     let hubs = membership.roster.hubs().iter();
     let members = hubs.filter(|hub| matches!(hub.status, HubStatus::Active | HubStatus::Suspended));
     let names = members.flat_map(|hub| hub.endpoints.iter().map(|endpoint| &endpoint.host).chain([&hub.domain]));

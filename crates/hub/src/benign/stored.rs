@@ -7,7 +7,7 @@ use cresset_interop::warninglist::WarningList;
 use cresset_protocol::domain::NATIVE;
 use cresset_provenance::{Store, StoreError};
 
-use super::entry::{Entry, EntryKind};
+use super::entry::{BenignEntry, BenignEntryKind};
 use crate::datasets::Dataset;
 use crate::error::ServiceError;
 
@@ -25,15 +25,15 @@ const ENTRIES_MAX: usize = 10_000;
 const LISTS_BYTES_MAX: usize = 256 << 20;
 
 #[derive(Clone, Default)]
-pub(super) struct Stored {
+pub(super) struct StoredBenignEntries {
     revision: Option<Vec<u8>>,
     /// In the order of their keys.
-    pub(super) entries: Vec<Entry>,
+    pub(super) entries: Vec<BenignEntry>,
     /// The imported lists with their file sizes, by SHA-256.
     pub(super) lists: BTreeMap<String, (Arc<WarningList>, usize)>,
 }
 
-impl Stored {
+impl StoredBenignEntries {
     /// Reads the rows. Lists that `known` has are not parsed again.
     pub(super) fn read(store: &Store, known: &Self) -> Result<Self, StoreError> {
         // Read the revision first, so that a concurrent change leaves it outdated and is picked up next time.
@@ -41,12 +41,12 @@ impl Stored {
         let mut entries = Vec::new();
         for name in [ENTRIES, REFUSALS] {
             let Some(row) = store.cursors.cursor(name)? else { continue };
-            match serde_json::from_slice::<Vec<Entry>>(&row) {
+            match serde_json::from_slice::<Vec<BenignEntry>>(&row) {
                 Ok(read) => entries.extend(read),
                 Err(error) => tracing::error!(%error, "cannot read the entries of `cresset benign`; add them again"),
             }
         }
-        entries.sort_by_cached_key(Entry::key);
+        entries.sort_by_cached_key(BenignEntry::key);
         let mut lists = BTreeMap::new();
         for entry in &entries {
             let Some(sha256) = &entry.sha256 else { continue };
@@ -76,7 +76,7 @@ impl Stored {
     }
 
     /// Adds entries, each in place of an earlier one with its key.
-    pub(super) fn put(&mut self, entries: &[Entry]) -> Result<(), ServiceError> {
+    pub(super) fn put(&mut self, entries: &[BenignEntry]) -> Result<(), ServiceError> {
         let all = self.entries.iter().chain(entries).map(|entry| (entry.key(), entry.clone()));
         let mut by_key = BTreeMap::new();
         by_key.extend(all);
@@ -98,8 +98,8 @@ impl Stored {
             return Err(ServiceError::usage(format!("the imported lists would exceed {} MiB", LISTS_BYTES_MAX >> 20))
                 .hint("remove one with `cresset benign remove NAME`"));
         }
-        let (refusals, others): (Vec<&Entry>, Vec<&Entry>) =
-            self.entries.iter().partition(|entry| entry.kind == EntryKind::Refused);
+        let (refusals, others): (Vec<&BenignEntry>, Vec<&BenignEntry>) =
+            self.entries.iter().partition(|entry| entry.kind == BenignEntryKind::Refused);
         let json = serde_json::to_vec(&others).map_err(ServiceError::internal)?;
         let refusals_json = serde_json::to_vec(&refusals).map_err(ServiceError::internal)?;
         self.revision = Some(NATIVE.digest(&[json.as_slice(), refusals_json.as_slice()]).to_vec());

@@ -12,9 +12,9 @@ use super::Catalog;
 const CACHED_MAX: u64 = 100_000;
 
 /// Caches, for a pair of versions, whether the second only removes values from the first.
-pub(super) struct Additions(moka::sync::Cache<(ObjectRef, ObjectRef), bool>);
+pub(super) struct VersionComparisonCache(moka::sync::Cache<(ObjectRef, ObjectRef), bool>);
 
-impl Default for Additions {
+impl Default for VersionComparisonCache {
     fn default() -> Self {
         Self(moka::sync::Cache::new(CACHED_MAX))
     }

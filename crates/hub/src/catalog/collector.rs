@@ -10,19 +10,19 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_provenance::catalog::CatalogEntry;
 
-use super::terms::{Hasher, TAG, TYPE};
+use super::terms::{IndexHasher, TAG, TYPE};
 use super::words::WordCollector;
 
 #[derive(Clone, Copy)]
-pub(crate) struct Identity<'a> {
+pub(crate) struct ObjectIdentity<'a> {
     pub(crate) uuid: ObjectUuid,
     pub(crate) version: ObjectVersion,
     pub(crate) origin: HubId,
     pub(crate) format: &'a str,
 }
 
-pub(super) struct Collector<'a> {
-    hasher: Hasher<'a>,
+pub(super) struct TermCollector<'a> {
+    hasher: IndexHasher<'a>,
     schema: &'a dyn Schema,
     entry: CatalogEntry,
     words: WordCollector<'a>,
@@ -31,11 +31,11 @@ pub(super) struct Collector<'a> {
     tlps: BTreeSet<Tlp>,
 }
 
-impl<'a> Collector<'a> {
+impl<'a> TermCollector<'a> {
     pub(super) fn new(
-        hasher: Hasher<'a>,
+        hasher: IndexHasher<'a>,
         schema: &'a dyn Schema,
-        identity: Identity<'_>,
+        identity: ObjectIdentity<'_>,
         mut entry: CatalogEntry,
     ) -> Self {
         entry.add_common(hasher.origin(&identity.origin));

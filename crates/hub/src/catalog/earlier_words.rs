@@ -93,7 +93,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::catalog::{Query, Term};
+    use crate::catalog::{Query, SearchTerm};
     use crate::publish::request::PublishQuery;
     use crate::startup::fixture::TestHub;
 
@@ -115,7 +115,7 @@ mod tests {
     }
 
     fn candidates(catalog: &Catalog, word: &str) -> Vec<u8> {
-        let query = Query { terms: vec![vec![Term::Words(Phrase::of(word).unwrap())]], ..Query::default() };
+        let query = Query { terms: vec![vec![SearchTerm::Words(Phrase::of(word).unwrap())]], ..Query::default() };
         catalog.scan(&query).map(|record| record.unwrap().object.uuid.0[3]).collect()
     }
 
@@ -140,7 +140,7 @@ mod tests {
         cursors.set_cursor(PROGRESS, uuid(2).as_bytes()).unwrap();
         let waiting = Catalog::new(hub.services.catalog.me, hub.services.catalog.store.clone(), Default::default());
         assert!(waiting.is_indexing_words() && candidates(&waiting, "heron") == [1, 2, 3]);
-        assert_eq!(waiting.candidates_each(&[Term::Sector("energy".into())]).unwrap(), [None]);
+        assert_eq!(waiting.candidates_each(&[SearchTerm::Sector("energy".into())]).unwrap(), [None]);
         drop(waiting);
 
         let hub = hub.restart().await;

@@ -13,12 +13,12 @@ pub struct Feed<'a, P = Page<Change>> {
     store: &'a Store,
     position: Cursor,
     page_size: usize,
-    mode: Mode,
+    mode: FeedReadMode,
     is_finished: bool,
     page_type: PhantomData<P>,
 }
 
-enum Mode {
+enum FeedReadMode {
     Forwards,
     Backwards,
     Removals,
@@ -26,25 +26,25 @@ enum Mode {
 
 impl<'a, P: From<Page<Change>>> Feed<'a, P> {
     pub(crate) fn new(store: &'a Store, position: Cursor, page_size: usize) -> Self {
-        Self { store, position, page_size, mode: Mode::Forwards, is_finished: false, page_type: PhantomData }
+        Self { store, position, page_size, mode: FeedReadMode::Forwards, is_finished: false, page_type: PhantomData }
     }
 
     /// Reads all changes before the position instead, newest first.
     pub fn backwards(self) -> Self {
-        Self { mode: Mode::Backwards, ..self }
+        Self { mode: FeedReadMode::Backwards, ..self }
     }
 
     /// Reads only the withdrawals and erasures after the position. Other changes count towards the page size, but cost little.
     pub fn removals(self) -> Self {
-        Self { mode: Mode::Removals, ..self }
+        Self { mode: FeedReadMode::Removals, ..self }
     }
 
     /// Reads one page, which is empty at the end of the feed.
     pub fn next_page(&mut self) -> Result<P, StoreError> {
         let page = match self.mode {
-            Mode::Forwards => self.store.catalog.changes(self.position, self.page_size),
-            Mode::Backwards => self.store.catalog.changes_before(self.position, self.page_size),
-            Mode::Removals => self.store.catalog.removals(self.position, self.page_size),
+            FeedReadMode::Forwards => self.store.catalog.changes(self.position, self.page_size),
+            FeedReadMode::Backwards => self.store.catalog.changes_before(self.position, self.page_size),
+            FeedReadMode::Removals => self.store.catalog.removals(self.position, self.page_size),
         };
         self.is_finished = !page.as_ref().is_ok_and(|page| page.more);
         let page = page?;

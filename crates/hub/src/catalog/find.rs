@@ -4,18 +4,18 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 
 use cresset_interop::fields::texts;
-use cresset_interop::observable::{KeyRange, Observable, Sought, mentioned_in, of_unit_in, readings};
+use cresset_interop::observable::{KeyRange, Observable, SearchValue, mentioned_in, of_unit_in, readings};
 use cresset_interop::passage::passages;
 use cresset_interop::sector::Sectors;
 use cresset_interop::topic::Topic;
-use cresset_interop::words::{Phrase, Words};
+use cresset_interop::words::{NormalisedWords, Phrase};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::{Catalog, Query, Term};
+use super::{Catalog, Query, SearchTerm};
 
 /// A batch of objects is full once it has this many units.
 const BATCH_UNITS: u64 = 256;
@@ -23,10 +23,10 @@ const BATCH_UNITS: u64 = 256;
 const IDLE_MIN: usize = 16;
 
 type SortKey = (Reverse<u64>, ObjectUuid);
-type Records<'a> = Box<dyn Iterator<Item = Result<(SortKey, ObjectRecord), StoreError>> + 'a>;
+type SortedRecords<'a> = Box<dyn Iterator<Item = Result<(SortKey, ObjectRecord), StoreError>> + 'a>;
 
 /// The results for one value.
-pub struct Found<T> {
+pub struct ValueMatches<T> {
     /// One result per object that contains the value.
     pub results: Vec<T>,
     /// Whether more objects contain the value.
@@ -35,7 +35,7 @@ pub struct Found<T> {
 
 /// The order of the objects of a search.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Order {
+pub enum CandidateOrder {
     /// By UUID, which needs no sorting.
     Uuid,
     /// Most recently stored first.
@@ -44,37 +44,37 @@ pub enum Order {
 
 /// Matches many search values at a cost independent of their number. Each is a group of alternative terms, identified by its index.
 #[derive(Default)]
-pub struct Matcher<'t> {
+pub struct TermMatcher<'t> {
     /// By key or prefix of a key.
-    by_key: HashMap<String, Vec<(usize, &'t Sought)>>,
+    by_key: HashMap<String, Vec<(usize, &'t SearchValue)>>,
     prefix_lengths: BTreeSet<usize>,
     /// By name in lower case.
     by_tag: HashMap<String, Vec<usize>>,
     by_topic: HashMap<&'t str, Vec<usize>>,
     phrases: Vec<(usize, &'t Phrase)>,
-    others: Vec<(usize, &'t Term)>,
+    others: Vec<(usize, &'t SearchTerm)>,
     /// Reading the observables of a unit is most of the work.
     needs_observables: bool,
 }
 
-impl<'t> Matcher<'t> {
+impl<'t> TermMatcher<'t> {
     /// Creates a matcher. Each value is a group of alternative terms.
-    pub fn new(values: &'t [Vec<Term>]) -> Self {
+    pub fn new(values: &'t [Vec<SearchTerm>]) -> Self {
         let mut matcher = Self::default();
         for (number, term) in values.iter().enumerate().flat_map(|(n, terms)| terms.iter().map(move |term| (n, term))) {
-            matcher.needs_observables |= matches!(term, Term::Value(_) | Term::Exact(_));
+            matcher.needs_observables |= matches!(term, SearchTerm::Value(_) | SearchTerm::Exact(_));
             match term {
-                Term::Value(sought) => matcher.add_value(number, sought),
-                Term::Tag(name) => matcher.by_tag.entry(name.trim().to_lowercase()).or_default().push(number),
-                Term::Topic(topic) => matcher.by_topic.entry(topic.key()).or_default().push(number),
-                Term::Words(phrase) => matcher.phrases.push((number, phrase)),
+                SearchTerm::Value(sought) => matcher.add_value(number, sought),
+                SearchTerm::Tag(name) => matcher.by_tag.entry(name.trim().to_lowercase()).or_default().push(number),
+                SearchTerm::Topic(topic) => matcher.by_topic.entry(topic.key()).or_default().push(number),
+                SearchTerm::Words(phrase) => matcher.phrases.push((number, phrase)),
                 _ => matcher.others.push((number, term)),
             }
         }
         matcher
     }
 
-    fn add_value(&mut self, number: usize, sought: &'t Sought) {
+    fn add_value(&mut self, number: usize, sought: &'t SearchValue) {
         for range in sought.keys() {
             if let KeyRange::Prefix(prefix) = &range {
                 self.prefix_lengths.insert(prefix.len());
@@ -103,16 +103,16 @@ impl<'t> Matcher<'t> {
             observables.extend(of_unit_in(schema, unit).into_iter().chain(mentioned_in(schema, unit)));
         }
         let is_same = |one: &str, other: &str| one.trim().to_lowercase() == other.trim().to_lowercase();
-        let has = |term: &Term| match term {
-            Term::Value(_) | Term::Tag(_) | Term::Topic(_) | Term::Words(_) => false,
-            Term::Exact(text) => {
+        let has = |term: &SearchTerm| match term {
+            SearchTerm::Value(_) | SearchTerm::Tag(_) | SearchTerm::Topic(_) | SearchTerm::Words(_) => false,
+            SearchTerm::Exact(text) => {
                 readings(text).any(|value| observables.iter().any(|held| is_same(&held.key(), &value.key())))
             }
-            Term::Type(name) => is_same(&unit.type_name, name),
-            Term::Element(uuid) => unit.uuid == Some(*uuid),
-            Term::ElementPrefix(prefix) => unit.uuid.is_some_and(|uuid| uuid.0.starts_with(prefix)),
-            Term::Tlp(tlp) => unit.marking.tlp == *tlp,
-            Term::Sector(name) => {
+            SearchTerm::Type(name) => is_same(&unit.type_name, name),
+            SearchTerm::Element(uuid) => unit.uuid == Some(*uuid),
+            SearchTerm::ElementPrefix(prefix) => unit.uuid.is_some_and(|uuid| uuid.0.starts_with(prefix)),
+            SearchTerm::Tlp(tlp) => unit.marking.tlp == *tlp,
+            SearchTerm::Sector(name) => {
                 let mut sectors = Sectors::default();
                 sectors.add_unit(schema, unit);
                 sectors.iter().any(|sector| is_same(sector, name))
@@ -133,7 +133,7 @@ impl<'t> Matcher<'t> {
     fn add_of_passages(&self, schema: &dyn Schema, unit: &Unit, numbers: &mut BTreeSet<usize>) {
         for passage in passages(schema, unit) {
             if !self.phrases.is_empty() {
-                let words = Words::of(&passage.text);
+                let words = NormalisedWords::of(&passage.text);
                 numbers.extend(self.phrases.iter().filter(|(_, phrase)| words.contain(phrase)).map(|it| it.0));
             }
             if !self.by_topic.is_empty() {
@@ -150,13 +150,13 @@ impl Catalog {
     /// result for each value that a candidate contains, or `None` to end the search.
     pub fn find<T>(
         &self,
-        values: &[Vec<Term>],
+        values: &[Vec<SearchTerm>],
         limit: usize,
-        order: Order,
-        mut look: impl FnMut(Vec<ObjectRecord>, &Matcher<'_>) -> Result<Option<Vec<(usize, T)>>, StoreError>,
-    ) -> Result<Vec<Found<T>>, StoreError> {
-        let mut found: Vec<_> = values.iter().map(|_| Found { results: Vec::new(), more: false }).collect();
-        let matcher = Matcher::new(values);
+        order: CandidateOrder,
+        mut look: impl FnMut(Vec<ObjectRecord>, &TermMatcher<'_>) -> Result<Option<Vec<(usize, T)>>, StoreError>,
+    ) -> Result<Vec<ValueMatches<T>>, StoreError> {
+        let mut found: Vec<_> = values.iter().map(|_| ValueMatches { results: Vec::new(), more: false }).collect();
+        let matcher = TermMatcher::new(values);
         let mut last = None;
         let mut records = self.with_any(values.concat(), order, None)?;
         let mut scanned_for = values.len();
@@ -192,9 +192,14 @@ impl Catalog {
     }
 
     /// The objects that may have any of the terms, and that follow the one with this [`sort_key`].
-    fn with_any(&self, terms: Vec<Term>, order: Order, after: Option<SortKey>) -> Result<Records<'_>, StoreError> {
+    fn with_any(
+        &self,
+        terms: Vec<SearchTerm>,
+        order: CandidateOrder,
+        after: Option<SortKey>,
+    ) -> Result<SortedRecords<'_>, StoreError> {
         let mut query = Query { terms: vec![terms], ..Query::default() };
-        if order == Order::Uuid {
+        if order == CandidateOrder::Uuid {
             let after = after.map(|(_, uuid)| uuid);
             query.uuids = after.unwrap_or(*query.uuids.start())..=*query.uuids.end();
             let is_passed = move |record: &ObjectRecord| Some(record.object.uuid) == after;

@@ -26,7 +26,7 @@ pub struct Follower {
 
 /// A version that was withdrawn or erased.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Removal {
+pub struct RemovedVersion {
     /// The object.
     pub uuid: ObjectUuid,
     /// The version.
@@ -112,13 +112,19 @@ impl Follower {
     }
 
     /// Passes each withdrawal and erasure to `handle`, which may block. Runs until dropped. An error causes redelivery.
-    pub async fn removals(&self, handle: impl Fn(&[Removal]) -> Result<(), ServiceError>) {
+    pub async fn removals(&self, handle: impl Fn(&[RemovedVersion]) -> Result<(), ServiceError>) {
         let removal = |change: &Change| {
             let object = change.record.object;
             let origin = change.record.origin;
             let live_since = self.catalog.current(&object.uuid)?.live().map(|record| record.stored);
             let is_erased = change.kind == ChangeKind::Erased;
-            Ok::<_, ServiceError>(Removal { uuid: object.uuid, version: object.version, origin, is_erased, live_since })
+            Ok::<_, ServiceError>(RemovedVersion {
+                uuid: object.uuid,
+                version: object.version,
+                origin,
+                is_erased,
+                live_since,
+            })
         };
         let handle = |changes: &[Change]| {
             let removals = changes.iter().map(removal).collect::<Result<Vec<_>, _>>()?;

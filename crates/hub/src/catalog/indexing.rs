@@ -13,18 +13,18 @@ use cresset_provenance::catalog::CatalogEntry;
 use cresset_provenance::objects::{NewObject, ObjectRecord};
 use cresset_provenance::{NewPayload, StoreError};
 
-use super::collector::{Collector, Identity};
+use super::collector::{ObjectIdentity, TermCollector};
 use super::stored_view::{self, SMALL_BYTES_MAX};
-use super::summary::{Summary, Verified};
+use super::summary::{CatalogSummary, VerificationRecord};
 use super::{Catalog, title};
 
 const BATCH: usize = 256;
 pub(super) const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
 
 /// Title, summary and index terms of an object, which depend on neither its attribute tree nor its payload.
-pub(crate) struct Indexed {
+pub(crate) struct ObjectIndexData {
     title: String,
-    summary: Option<Summary>,
+    summary: Option<CatalogSummary>,
     entry: CatalogEntry,
     graph: Option<Graph>,
 }
@@ -49,12 +49,13 @@ impl Catalog {
     pub(crate) fn new_indexed_object(
         &self,
         record: ObjectRecord,
-        indexed: Indexed,
+        indexed: ObjectIndexData,
         payload: NewPayload,
         verified: Option<ViewDigest>,
     ) -> NewObject {
         let is_small = payload.len() <= SMALL_BYTES_MAX;
-        let verified = verified.map(|digest| if is_small { Verified::Small } else { Verified::Digest(digest) });
+        let verified = verified
+            .map(|digest| if is_small { VerificationRecord::Small } else { VerificationRecord::Digest(digest) });
         let (title, entry) = self.complete(&record, indexed, verified.as_ref());
         NewObject {
             record: ObjectRecord { title, ..record },
@@ -63,28 +64,37 @@ impl Catalog {
         }
     }
 
-    pub(crate) fn index_units(&self, identity: Identity<'_>, units: &Units) -> Result<Indexed, StoreError> {
+    pub(crate) fn index_units(
+        &self,
+        identity: ObjectIdentity<'_>,
+        units: &Units,
+    ) -> Result<ObjectIndexData, StoreError> {
         let schema = self.formats.schema(identity.format);
-        let summary = Summary::of(units, schema);
+        let summary = CatalogSummary::of(units, schema);
         let title = summary.as_ref().map_or_else(|| title(schema, units), |summary| summary.title.clone());
         let mut entry = CatalogEntry::new(Vec::new(), last_modified(schema, identity.version, units));
         let graph = self.add_links(identity, units, &mut entry)?;
-        let mut terms = Collector::new(self.hasher()?, schema, identity, entry);
+        let mut terms = TermCollector::new(self.hasher()?, schema, identity, entry);
         units.iter().for_each(|unit| terms.add(&unit));
-        Ok(Indexed { title, summary, entry: terms.finish(), graph })
+        Ok(ObjectIndexData { title, summary, entry: terms.finish(), graph })
     }
 
     pub(super) fn entry(
         &self,
         record: &ObjectRecord,
         units: &Units,
-        verified: Option<&Verified>,
+        verified: Option<&VerificationRecord>,
     ) -> Result<(String, CatalogEntry), StoreError> {
         Ok(self.complete(record, self.index_units(identity_of(record), units)?, verified))
     }
 
-    fn complete(&self, record: &ObjectRecord, indexed: Indexed, verified: Option<&Verified>) -> (String, CatalogEntry) {
-        let Indexed { title, summary, mut entry, graph } = indexed;
+    fn complete(
+        &self,
+        record: &ObjectRecord,
+        indexed: ObjectIndexData,
+        verified: Option<&VerificationRecord>,
+    ) -> (String, CatalogEntry) {
+        let ObjectIndexData { title, summary, mut entry, graph } = indexed;
         entry.set_summary(summary.map(|summary| summary.to_bytes(verified)).unwrap_or_default());
         if let Some(graph) = graph {
             *self.newest_graph.lock() = Some((record.object_root, graph));
@@ -153,6 +163,11 @@ pub(super) fn following(uuid: &ObjectUuid) -> Option<ObjectUuid> {
     u128::from_be_bytes(uuid.0).checked_add(1).map(|next| ObjectUuid(next.to_be_bytes()))
 }
 
-fn identity_of(record: &ObjectRecord) -> Identity<'_> {
-    Identity { uuid: record.object.uuid, version: record.object.version, origin: record.origin, format: &record.format }
+fn identity_of(record: &ObjectRecord) -> ObjectIdentity<'_> {
+    ObjectIdentity {
+        uuid: record.object.uuid,
+        version: record.object.version,
+        origin: record.origin,
+        format: &record.format,
+    }
 }

@@ -20,7 +20,7 @@ use crate::log::erasures::version_at;
 
 /// Key prefix for the sources of each version of a local derived object.
 const SOURCES: &str = "lineage/sources/";
-/// For each source: a [`Dependent`] for each version that is derived from it.
+/// For each source: a [`DerivedVersion`] for each version that is derived from it.
 const DEPENDENTS: &str = "lineage/dependents/";
 /// Key prefix for fully or partly withdrawn versions. The value is the withdrawal class to apply to derived objects.
 const WITHDRAWN: &str = "lineage/withdrawn/";
@@ -29,7 +29,7 @@ const MEMBERS: &str = "lineage/members/";
 
 /// Identifies an input of a derived object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
-pub(crate) struct Source {
+pub(crate) struct LineageSource {
     #[n(0)]
     pub(crate) uuid: ObjectUuid,
     #[n(1)]
@@ -40,16 +40,16 @@ pub(crate) struct Source {
 }
 
 #[derive(Clone, Copy, Debug, Encode, Decode)]
-pub(crate) struct Dependent {
+pub(crate) struct DerivedVersion {
     #[n(0)]
     pub(crate) uuid: ObjectUuid,
     #[n(1)]
     pub(crate) version: ObjectVersion,
     #[n(2)]
-    pub(crate) source: Source,
+    pub(crate) source: LineageSource,
 }
 
-impl Source {
+impl LineageSource {
     pub(crate) fn of(record: &ObjectRecord) -> Self {
         Self { uuid: record.object.uuid, version: record.object.version, origin: record.origin }
     }
@@ -102,7 +102,7 @@ pub(crate) fn sources(
     store: &Store,
     uuid: &ObjectUuid,
     version: ObjectVersion,
-) -> Result<Option<BTreeSet<Source>>, StoreError> {
+) -> Result<Option<BTreeSet<LineageSource>>, StoreError> {
     read(store, &sources_name(uuid, version))
 }
 
@@ -111,7 +111,7 @@ pub(crate) fn inherited(
     store: &Store,
     uuid: &ObjectUuid,
     version: ObjectVersion,
-) -> Result<Option<BTreeSet<Source>>, StoreError> {
+) -> Result<Option<BTreeSet<LineageSource>>, StoreError> {
     let names = store.cursors.cursor_names(&format!("{SOURCES}{uuid}/"))?;
     let last = names.iter().filter_map(|name| name.parse::<u64>().ok()).filter(|last| *last <= version.0).max();
     last.map_or(Ok(None), |last| sources(store, uuid, ObjectVersion(last)))
@@ -122,7 +122,7 @@ pub(crate) fn record(
     catalog: &Catalog,
     uuid: ObjectUuid,
     version: ObjectVersion,
-    mut all: BTreeSet<Source>,
+    mut all: BTreeSet<LineageSource>,
 ) -> Result<(), StoreError> {
     let before = sources(&catalog.store, &uuid, version)?;
     if own_versions(catalog, &uuid)?.iter().any(|record| record.object.version == version) {
@@ -131,27 +131,27 @@ pub(crate) fn record(
     if before.as_ref() == Some(&all) {
         return Ok(());
     }
-    let name = |source: &Source| format!("{DEPENDENTS}{}/{uuid}/{:020}", source.name(), version.0);
+    let name = |source: &LineageSource| format!("{DEPENDENTS}{}/{uuid}/{:020}", source.name(), version.0);
     let mut rows = vec![(sources_name(&uuid, version), Some(codec::encode(&all)))];
     rows.extend(before.unwrap_or_default().difference(&all).map(|source| (name(source), None)));
     rows.extend(
-        all.into_iter().map(|source| (name(&source), Some(codec::encode(&Dependent { uuid, version, source })))),
+        all.into_iter().map(|source| (name(&source), Some(codec::encode(&DerivedVersion { uuid, version, source })))),
     );
     catalog.store.cursors.change_cursors(rows)
 }
 
 /// The versions derived from any version of an object. May include versions whose publish is pending or has failed.
-pub(crate) fn dependents(store: &Store, uuid: &ObjectUuid) -> Result<Vec<Dependent>, StoreError> {
+pub(crate) fn dependents(store: &Store, uuid: &ObjectUuid) -> Result<Vec<DerivedVersion>, StoreError> {
     let rows = store.cursors.cursors_from(&format!("{DEPENDENTS}{uuid}/"), "", usize::MAX)?;
     rows.iter().map(|(_, bytes)| decode(bytes)).collect()
 }
 
-pub(crate) fn withdrawal_row(source: &Source, class: WithdrawReason) -> (String, Option<Vec<u8>>) {
+pub(crate) fn withdrawal_row(source: &LineageSource, class: WithdrawReason) -> (String, Option<Vec<u8>>) {
     (format!("{WITHDRAWN}{}", source.name()), Some(codec::encode(&WithdrawCode(class))))
 }
 
 /// The class in which derived objects are withdrawn, if the owner of a source has withdrawn it.
-pub(crate) fn withdrawal_of(store: &Store, source: &Source) -> Result<Option<WithdrawReason>, StoreError> {
+pub(crate) fn withdrawal_of(store: &Store, source: &LineageSource) -> Result<Option<WithdrawReason>, StoreError> {
     Ok(read::<WithdrawCode>(store, &format!("{WITHDRAWN}{}", source.name()))?.map(|class| class.0))
 }
 

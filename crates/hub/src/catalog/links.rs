@@ -9,7 +9,7 @@ use cresset_provenance::catalog::{CatalogEntry, Term};
 use cresset_provenance::objects::ObjectRecord;
 use parking_lot::Mutex;
 
-use super::{Catalog, Identity, Query, Scan, stored_view};
+use super::{Catalog, CatalogScan, ObjectIdentity, Query, stored_view};
 
 /// Key of the time since which links have been indexed. The row is written once older documents have been backfilled.
 const LINKED_SINCE: &str = "catalog/linked-since";
@@ -26,7 +26,7 @@ impl Catalog {
     /// Adds a document's links to `entry`. For a local document, returns its graph for [`Catalog::take_graph`].
     pub(super) fn add_links(
         &self,
-        identity: Identity<'_>,
+        identity: ObjectIdentity<'_>,
         units: &Units,
         entry: &mut CatalogEntry,
     ) -> Result<Option<Graph>, StoreError> {
@@ -60,7 +60,7 @@ impl Catalog {
         self.store.catalog.few_candidates(&Vec::from_iter(links.iter().map(|link| hasher.link(*link))), FEW)
     }
 
-    pub(crate) fn linked_by(&self, link: Link) -> Result<Scan<'_>, StoreError> {
+    pub(crate) fn linked_by(&self, link: Link) -> Result<CatalogScan<'_>, StoreError> {
         self.stix_with(self.hasher()?.link(link))
     }
 
@@ -69,7 +69,7 @@ impl Catalog {
         self.store.catalog.terms_within(self.hasher()?.link_variant(link, None))
     }
 
-    pub(crate) fn stix_with(&self, term: Term) -> Result<Scan<'_>, StoreError> {
+    pub(crate) fn stix_with(&self, term: Term) -> Result<CatalogScan<'_>, StoreError> {
         let query = Query { format: Some(STIX_MEDIA_TYPE.to_owned()), ..Query::default() };
         self.store.catalog.scan(query.with_terms(vec![vec![term]]))
     }

@@ -7,12 +7,12 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::{Store, StoreError};
 
-use super::ownership::versions_taken;
+use super::ownership::accepted_versions;
 use super::{Catalog, Follower, Query};
 
 /// The status of an attachment's manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum ManifestStatus {
     /// It is served.
     Live,
     /// It is kept and not served.
@@ -24,7 +24,7 @@ pub enum Standing {
 }
 
 /// A stored manifest, read without policy checks. For internal use only; never send it to a client.
-pub struct Stored {
+pub struct StoredManifest {
     /// The manifest.
     pub manifest: Manifest,
     /// The hub that published it.
@@ -34,9 +34,9 @@ pub struct Stored {
 }
 
 /// Catalog access for attachment maintenance. It opens only manifests and never returns a key.
-pub struct Manifests(pub(crate) Arc<Catalog>);
+pub struct ManifestCatalog(pub(crate) Arc<Catalog>);
 
-impl Manifests {
+impl ManifestCatalog {
     /// The record of a manifest that is served.
     pub fn live(&self, id: &ObjectUuid) -> Result<Option<ObjectRecord>, StoreError> {
         live(&self.0.store, id)
@@ -48,16 +48,16 @@ impl Manifests {
     }
 
     /// Opens a manifest that is served.
-    pub fn open(&self, id: &ObjectUuid) -> Result<Option<Stored>, StoreError> {
+    pub fn open(&self, id: &ObjectUuid) -> Result<Option<StoredManifest>, StoreError> {
         let Some(record) = self.live(id)? else { return Ok(None) };
         Ok(self.0.open_if_readable(&record.object)?.and_then(|view| {
             let has_key = ContentKey::from_view(&view).is_some();
-            Some(Stored { manifest: Manifest::from_view(&view)?, origin: record.origin, has_key })
+            Some(StoredManifest { manifest: Manifest::from_view(&view)?, origin: record.origin, has_key })
         }))
     }
 
     /// Returns the status of a manifest.
-    pub fn standing(&self, id: &ObjectUuid) -> Result<Standing, StoreError> {
+    pub fn standing(&self, id: &ObjectUuid) -> Result<ManifestStatus, StoreError> {
         standing(&self.0.store, id)
     }
 
@@ -71,17 +71,17 @@ fn live(store: &Store, id: &ObjectUuid) -> Result<Option<ObjectRecord>, StoreErr
     Ok(store.catalog.current(id)?.live().filter(|record| record.format == ATTACHMENT_MEDIA_TYPE))
 }
 
-/// [`Manifests::standing`] for a backup, which may run while the hub is stopped.
-pub fn standing(store: &Store, id: &ObjectUuid) -> Result<Standing, StoreError> {
-    let mut copies = versions_taken(store, id)?;
+/// [`ManifestCatalog::standing`] for a backup, which may run while the hub is stopped.
+pub fn standing(store: &Store, id: &ObjectUuid) -> Result<ManifestStatus, StoreError> {
+    let mut copies = accepted_versions(store, id)?;
     copies.retain(|record| record.format == ATTACHMENT_MEDIA_TYPE);
     Ok(if copies.is_empty() {
-        Standing::Unknown
+        ManifestStatus::Unknown
     } else if live(store, id)?.is_some() {
-        Standing::Live
+        ManifestStatus::Live
     } else if copies.iter().all(|record| record.data_key.is_none()) {
-        Standing::Destroyed
+        ManifestStatus::Destroyed
     } else {
-        Standing::Withdrawn
+        ManifestStatus::Withdrawn
     })
 }

@@ -36,30 +36,32 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::object::marking::Marking;
-use cresset_protocol::object::proven::Proven;
+use cresset_protocol::object::proven::VerifiedViewCache;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::catalog::Term as Hashed;
-pub use cresset_provenance::catalog::{Change, ChangeKind, Current, Cursor, Direction, Page, Position, Scan};
+pub use cresset_provenance::catalog::{
+    CatalogScan, Change, ChangeKind, CurrentVersion, Cursor, Page, ScanDirection, TimePosition,
+};
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use cresset_provenance::{Store, StoreError};
 use tokio::sync::watch;
 
-pub(crate) use collector::Identity;
+pub(crate) use collector::ObjectIdentity;
 pub use feed::Feed;
-pub use find::{Found, Matcher, Order};
-pub use follower::{Follower, Removal};
-pub(crate) use indexing::Indexed;
-pub(crate) use origins::OriginFault;
-pub use origins::Transferred;
+pub use find::{CandidateOrder, TermMatcher, ValueMatches};
+pub use follower::{Follower, RemovedVersion};
+pub(crate) use indexing::ObjectIndexData;
+pub(crate) use origins::OriginVerificationError;
+pub use origins::TransferOrigin;
 use stored_view::StoredViewError;
-pub use summary::{Classification, Summary, SummaryTag, source_name, title};
-use terms::Hasher;
-pub use terms::{ELEMENT_PREFIX_BYTES, Term};
-pub use timeline::Timeline;
+pub use summary::{CatalogSummary, SummaryTag, UnitClassification, source_name, title};
+use terms::IndexHasher;
+pub use terms::{ELEMENT_PREFIX_BYTES, SearchTerm};
+pub use timeline::TimelineQuery;
 pub use words::{PREFIX_CHARS_INDEXED, PREFIX_CHARS_MIN};
 
 /// Which objects a scan yields. The default is all of them.
-pub type Query = cresset_provenance::catalog::Query<Term>;
+pub type Query = cresset_provenance::catalog::CatalogQuery<SearchTerm>;
 
 /// Whether any unit of a version is marked with a purpose. It reads the record alone.
 pub(crate) fn has_purpose(record: &ObjectRecord, purpose: &str) -> bool {
@@ -74,22 +76,22 @@ pub struct Catalog {
     /// The formats that this hub knows.
     pub formats: Formats,
     /// Views that were verified since the start.
-    pub(crate) proven: Proven,
+    pub(crate) proven: VerifiedViewCache,
     changed: watch::Sender<()>,
     is_indexing: AtomicBool,
     /// Whether all objects are known to be indexed by their words.
     has_words: AtomicBool,
     linked_since: links::LinkedSince,
     newest_graph: links::NewestGraph,
-    additions: additions::Additions,
-    origins: origins::Origins,
+    additions: additions::VersionComparisonCache,
+    origins: origins::OriginCache,
     objects_opened: AtomicU64,
     summaries_read: AtomicU64,
 }
 
 /// Work done since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counters {
+pub struct CatalogCounters {
     /// Objects decrypted and parsed.
     pub objects_opened: u64,
     /// Summaries read.
@@ -109,21 +111,21 @@ impl Catalog {
             me,
             store,
             formats: formats.with(partner_rosters::PartnerRosters),
-            proven: Proven::default(),
+            proven: VerifiedViewCache::default(),
             changed,
             is_indexing: AtomicBool::new(!is_indexed),
             has_words: AtomicBool::new(is_empty),
             linked_since: links::LinkedSince::default(),
             newest_graph: links::NewestGraph::default(),
-            additions: additions::Additions::default(),
-            origins: origins::Origins::default(),
+            additions: additions::VersionComparisonCache::default(),
+            origins: origins::OriginCache::default(),
             objects_opened: AtomicU64::new(0),
             summaries_read: AtomicU64::new(0),
         }
     }
 
     /// The current version of an object. Records from the catalog have no title: the summary has it.
-    pub fn current(&self, uuid: &ObjectUuid) -> Result<Current, StoreError> {
+    pub fn current(&self, uuid: &ObjectUuid) -> Result<CurrentVersion, StoreError> {
         self.store.catalog.current(uuid)
     }
 
@@ -155,13 +157,13 @@ impl Catalog {
     pub(crate) fn open_small<T>(
         &self,
         records: &[&ObjectRecord],
-        mut admit: impl FnMut(usize, Summary, bool) -> Option<T>,
+        mut admit: impl FnMut(usize, CatalogSummary, bool) -> Option<T>,
     ) -> Result<Vec<(T, VerifiedView)>, StoreError> {
         let payloads = self.store.objects.open_many(records, |number, details| {
             let bytes = details.summary()?;
-            let summary = Summary::from_bytes(details.title.clone(), bytes)?;
+            let summary = CatalogSummary::from_bytes(details.title.clone(), bytes)?;
             self.summaries_read.fetch_add(1, Ordering::Relaxed);
-            let is_small = Summary::verified(bytes) == Some(summary::Verified::Small);
+            let is_small = CatalogSummary::verified(bytes) == Some(summary::VerificationRecord::Small);
             admit(number, summary, is_small).filter(|_| is_small)
         })?;
         self.objects_opened.fetch_add(payloads.len() as u64, Ordering::Relaxed);
@@ -169,14 +171,16 @@ impl Catalog {
     }
 
     /// The summary of a version. `None` if it is erased or unreadable, or has no container.
-    pub fn summary(&self, record: &ObjectRecord) -> Result<Option<Summary>, StoreError> {
+    pub fn summary(&self, record: &ObjectRecord) -> Result<Option<CatalogSummary>, StoreError> {
         self.summaries_read.fetch_add(1, Ordering::Relaxed);
         let Some(details) = self.store.catalog.details(record)? else { return Ok(None) };
-        if let Some(summary) = details.summary().and_then(|bytes| Summary::from_bytes(details.title.clone(), bytes)) {
+        if let Some(summary) =
+            details.summary().and_then(|bytes| CatalogSummary::from_bytes(details.title.clone(), bytes))
+        {
             return Ok(Some(summary));
         }
         let view = self.open_if_readable(&record.object)?;
-        Ok(view.and_then(|view| Summary::of(view.units(), self.formats.schema(&record.format))))
+        Ok(view.and_then(|view| CatalogSummary::of(view.units(), self.formats.schema(&record.format))))
     }
 
     /// The live version of each candidate for a query, in UUID order. The caller must confirm the terms against the content.
@@ -188,7 +192,7 @@ impl Catalog {
         failure.into_iter().chain(scan.into_iter().flatten())
     }
 
-    fn start_scan(&self, query: &Query) -> Result<Scan<'_>, StoreError> {
+    fn start_scan(&self, query: &Query) -> Result<CatalogScan<'_>, StoreError> {
         let hasher = self.hasher()?;
         let mut groups = self.groups(query)?;
         // Search terms and a narrow range of UUIDs are selective, so the index of formats would only add work. An origin alone can
@@ -210,16 +214,16 @@ impl Catalog {
         Ok(groups)
     }
 
-    fn is_indexed_by(&self, terms: &[Term]) -> bool {
-        !terms.iter().any(Term::needs_words) || !self.is_indexing_words()
+    fn is_indexed_by(&self, terms: &[SearchTerm]) -> bool {
+        !terms.iter().any(SearchTerm::needs_words) || !self.is_indexing_words()
     }
 
     /// For each term, the objects in any state that may contain it in any version. `None` if there are too many to hold in memory
     /// or the index is incomplete; use [`Catalog::scan`] in that case.
-    pub fn candidates_each(&self, terms: &[Term]) -> Result<Vec<Option<BTreeSet<ObjectUuid>>>, StoreError> {
+    pub fn candidates_each(&self, terms: &[SearchTerm]) -> Result<Vec<Option<BTreeSet<ObjectUuid>>>, StoreError> {
         let hasher = self.hasher()?;
         let is_indexed = self.is_indexed_by(terms);
-        let first_group = |term: &Term| -> Vec<Hashed> {
+        let first_group = |term: &SearchTerm| -> Vec<Hashed> {
             let groups = (is_indexed || !term.needs_words()).then(|| hasher.groups(std::slice::from_ref(term)));
             groups.into_iter().flatten().next().unwrap_or_default()
         };
@@ -259,15 +263,15 @@ impl Catalog {
     }
 
     /// Work done since the start.
-    pub fn counters(&self) -> Counters {
-        Counters {
+    pub fn counters(&self) -> CatalogCounters {
+        CatalogCounters {
             objects_opened: self.objects_opened.load(Ordering::Relaxed),
             summaries_read: self.summaries_read.load(Ordering::Relaxed),
             rows_read: self.store.catalog.catalog_rows_read(),
         }
     }
 
-    fn hasher(&self) -> Result<Hasher<'_>, StoreError> {
-        self.store.catalog.term_hasher().map(Hasher)
+    fn hasher(&self) -> Result<IndexHasher<'_>, StoreError> {
+        self.store.catalog.term_hasher().map(IndexHasher)
     }
 }

@@ -5,7 +5,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use cresset_crypto::Verifier;
-use cresset_federation::{Barred, Link, Origin, OriginError, OriginProof, Partner, Partners, RememberingVerifier};
+use cresset_federation::{
+    CachingVerifier, OriginError, OriginProof, Partner, PartnerLinkKind, Partners, TransferDenial, VerifiedOrigin,
+};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ConsortiumId, Country, HubId, RosterDigest, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
@@ -19,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::{Catalog, partner_rosters};
-use crate::membership::Snapshot;
+use crate::membership::MembershipSnapshot;
 
 /// The importing hub has already checked the rosters' dates. Verification here must not depend on the local clock.
 const ANY_TIME: UnixSeconds = UnixSeconds(u64::MAX);
@@ -29,21 +31,21 @@ const UNKNOWN_COUNTRY: &str = "ZZ";
 
 /// Caches the verification state that all objects from one partner share.
 #[derive(Default)]
-pub(super) struct Origins {
+pub(super) struct OriginCache {
     partners: Mutex<Option<(RosterDigest, Partners)>>,
-    chains: Mutex<BTreeMap<ConsortiumId, Loaded>>,
-    verifier: RememberingVerifier,
+    chains: Mutex<BTreeMap<ConsortiumId, CachedPartnerChain>>,
+    verifier: CachingVerifier,
 }
 
 /// A partner's roster chain and the object it was read from. `chain` is `None` if verification failed.
-struct Loaded {
+struct CachedPartnerChain {
     from: ObjectRef,
     chain: Option<Arc<RosterChain>>,
 }
 
 /// Why an origin is not verified.
 #[derive(Debug, Error)]
-pub(crate) enum OriginFault {
+pub(crate) enum OriginVerificationError {
     #[error("the roster does not list the publishing hub as the importer for consortium {0}")]
     NoPartner(ConsortiumId),
     #[error("the importing hub has published no partner roster that covers the origin")]
@@ -53,7 +55,7 @@ pub(crate) enum OriginFault {
     #[error("the object's only parent must be its origin's leaf")]
     Parents,
     #[error(transparent)]
-    Barred(Barred),
+    Barred(TransferDenial),
     #[error(transparent)]
     Proof(#[from] OriginError),
     #[error(transparent)]
@@ -62,7 +64,7 @@ pub(crate) enum OriginFault {
 
 /// The origin of an object that was imported from another consortium.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Transferred {
+pub struct TransferOrigin {
     /// The roster's name for the partner; absent unless the origin is verified.
     pub partner: Option<String>,
     /// Country of the partner hub that published the object; absent if unverified or anonymous.
@@ -76,7 +78,7 @@ pub struct Transferred {
 }
 
 /// Formats the origin as a phrase to follow the word "from".
-impl fmt::Display for Transferred {
+impl fmt::Display for TransferOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let hub = self.country.as_deref().unwrap_or("a hub");
         let through = &self.through;
@@ -97,16 +99,16 @@ impl Catalog {
         roster: &VerifiedRoster,
         publisher: &HubId,
         share: &PublishShare,
-    ) -> Result<Option<Transferred>, StoreError> {
+    ) -> Result<Option<TransferOrigin>, StoreError> {
         if share.origin_proof.is_none() {
             return Ok(None);
         }
         let (partner, origin) = match self.verify_origin(roster, publisher, share) {
-            Err(OriginFault::Store(error)) => return Err(error),
+            Err(OriginVerificationError::Store(error)) => return Err(error),
             verified => verified.ok().flatten().unzip(),
         };
         let named = origin.as_ref().filter(|_| !share.marking.strip_attribution);
-        Ok(Some(Transferred {
+        Ok(Some(TransferOrigin {
             partner: partner.map(|partner| partner.name),
             country: named.map(|origin| origin.country.to_string()),
             through: roster.hub(publisher).map(|hub| hub.country.to_string()).unwrap_or_default(),
@@ -116,7 +118,11 @@ impl Catalog {
     }
 
     /// A short origin label such as `FI in north`; `None` unless imported. Reads the store only for objects of importing hubs.
-    pub fn imported_from(&self, membership: &Snapshot, record: &ObjectRecord) -> Result<Option<String>, StoreError> {
+    pub fn imported_from(
+        &self,
+        membership: &MembershipSnapshot,
+        record: &ObjectRecord,
+    ) -> Result<Option<String>, StoreError> {
         if !membership.importers.contains(&record.origin) {
             return Ok(None);
         }
@@ -144,7 +150,7 @@ impl Catalog {
     /// The origin country of an imported copy; `None` unless imported. Reads the store only for objects of importing hubs.
     pub(crate) fn origin_country(
         &self,
-        membership: &Snapshot,
+        membership: &MembershipSnapshot,
         record: &ObjectRecord,
     ) -> Result<Option<Country>, StoreError> {
         let roster = &membership.roster;
@@ -161,7 +167,7 @@ impl Catalog {
             match share.map_or(Ok(None), |share| self.verify_origin(roster, &record.origin, &share)) {
                 Ok(None) => return Ok(None),
                 Ok(Some((_, origin))) => Some(origin.country),
-                Err(OriginFault::Store(error)) => return Err(error),
+                Err(OriginVerificationError::Store(error)) => return Err(error),
                 Err(_) => None,
             }
         };
@@ -174,20 +180,20 @@ impl Catalog {
         roster: &VerifiedRoster,
         publisher: &HubId,
         share: &PublishShare,
-    ) -> Result<Option<(Partner, Origin)>, OriginFault> {
+    ) -> Result<Option<(Partner, VerifiedOrigin)>, OriginVerificationError> {
         let Some(proof) = OriginProof::of_share(share)? else { return Ok(None) };
         let partner = self.partner(roster, &proof.consortium()).filter(|partner| partner.hub == *publisher);
-        let partner = partner.ok_or(OriginFault::NoPartner(proof.consortium()))?;
+        let partner = partner.ok_or(OriginVerificationError::NoPartner(proof.consortium()))?;
         let chain = self.chain_of(&partner)?;
         let origin = match proof.verify(share, &chain, &self.origins.verifier) {
-            Err(error) if error.needs_newer_roster() => return Err(OriginFault::NoRoster),
+            Err(error) if error.needs_newer_roster() => return Err(OriginVerificationError::NoRoster),
             origin => origin?,
         };
         if share.parents != Some(vec![origin.leaf]) {
-            return Err(OriginFault::Parents);
+            return Err(OriginVerificationError::Parents);
         }
-        if partner.link == Link::Bridge && origin.imported_from.is_some() {
-            return Err(OriginFault::Barred(Barred::SecondHop));
+        if partner.link == PartnerLinkKind::Bridge && origin.imported_from.is_some() {
+            return Err(OriginVerificationError::Barred(TransferDenial::SecondHop));
         }
         Ok(Some((partner, origin)))
     }
@@ -195,7 +201,7 @@ impl Catalog {
     /// A partner's roster chain, as published by the importing hub; `None` if there is no valid chain.
     pub fn partner_chain(&self, partner: &Partner) -> Result<Option<Arc<RosterChain>>, StoreError> {
         match self.chain_of(partner) {
-            Err(OriginFault::Store(error)) => Err(error),
+            Err(OriginVerificationError::Store(error)) => Err(error),
             chain => Ok(chain.ok()),
         }
     }
@@ -213,19 +219,19 @@ impl Catalog {
     }
 
     /// The newest chain that the importing hub has published. It is self-verifying, so a copy held for review is acceptable.
-    fn chain_of(&self, partner: &Partner) -> Result<Arc<RosterChain>, OriginFault> {
+    fn chain_of(&self, partner: &Partner) -> Result<Arc<RosterChain>, OriginVerificationError> {
         let records = self.store.catalog.object_records(&partner_rosters::uuid(&partner.hub, &partner.consortium))?;
         // Skip notices of a superseded version, which have a single unit.
         let usable = records.iter().filter(|it| it.origin == partner.hub && it.data_key.is_some() && it.units > 1);
         let newest = usable.map(|record| record.object).max_by_key(|object| (object.version, object.index));
-        let from = newest.ok_or(OriginFault::NoRoster)?;
+        let from = newest.ok_or(OriginVerificationError::NoRoster)?;
         let mut chains = self.origins.chains.lock();
         if chains.get(&partner.consortium).is_none_or(|loaded| loaded.from != from) {
-            let view = self.open_if_readable(&from)?.ok_or(OriginFault::NoRoster)?;
+            let view = self.open_if_readable(&from)?.ok_or(OriginVerificationError::NoRoster)?;
             let verify = |file| RosterChain::verify_file(&partner.consortium, &file, ANY_TIME, &Verifier).ok();
             let chain = partner_rosters::file(&view).and_then(verify).map(Arc::new);
-            chains.insert(partner.consortium, Loaded { from, chain });
+            chains.insert(partner.consortium, CachedPartnerChain { from, chain });
         }
-        chains.get(&partner.consortium).and_then(|loaded| loaded.chain.clone()).ok_or(OriginFault::Rosters)
+        chains.get(&partner.consortium).and_then(|loaded| loaded.chain.clone()).ok_or(OriginVerificationError::Rosters)
     }
 }

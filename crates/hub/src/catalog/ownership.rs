@@ -12,14 +12,14 @@ use cresset_provenance::{Store, StoreError};
 
 use super::Catalog;
 
-pub(crate) use imported::{Import, returnable_row};
+pub(crate) use imported::{ImportRecord, returnable_row};
 pub(crate) use register::Claimant;
 pub use register::{Owner, source_organisation};
-pub use seniority::Seniority;
-pub use stix::{Replaced, content_hash, is_owned};
+pub use seniority::OwnershipResolver;
+pub use stix::{ReplacedContent, content_hash, is_owned};
 
 /// The versions that establish ownership. Held and dropped ones are excluded, or a third party's copy could lock the owner out.
-pub fn versions_taken(store: &Store, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
+pub fn accepted_versions(store: &Store, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
     let mut versions = store.catalog.object_records(uuid)?;
     versions.retain(|record| !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped));
     Ok(versions)
@@ -27,7 +27,7 @@ pub fn versions_taken(store: &Store, uuid: &ObjectUuid) -> Result<Vec<ObjectReco
 
 /// The versions that this hub published, oldest first.
 pub fn own_versions(catalog: &Catalog, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
-    let mut versions = versions_taken(&catalog.store, uuid)?;
+    let mut versions = accepted_versions(&catalog.store, uuid)?;
     versions.retain(|record| record.origin == catalog.me);
     Ok(versions)
 }

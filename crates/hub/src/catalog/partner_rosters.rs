@@ -1,6 +1,6 @@
 //! The object format in which an importing hub distributes a partner's roster chain (`protocol-spec/18-transfers.md`).
 
-use cresset_interop::{Category, Format, Loss, ParseError, Parsed, RebuildError, fields};
+use cresset_interop::{Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, fields};
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ConsortiumId, HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::membership::RosterChain;
@@ -37,15 +37,15 @@ impl Format for PartnerRosters {
         MEDIA_TYPE
     }
 
-    fn category(&self) -> Category {
-        Category::Internal
+    fn category(&self) -> FormatCategory {
+        FormatCategory::Internal
     }
 
     fn schema(&self) -> &dyn Schema {
         self
     }
 
-    fn parse_all(&self, _: &[u8]) -> Result<Vec<Parsed>, ParseError> {
+    fn parse_all(&self, _: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
         Err(ParseError::NotThisFormat {
             format: "publishable",
             reason: "partner rosters can only be imported from transfer files",

@@ -3,18 +3,18 @@
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::{Catalog, Term};
+use super::{Catalog, SearchTerm};
 
 impl Catalog {
     /// For each term, the objects that may contain it in any version. `None` if there are more than about `limit` or the index is
     /// incomplete; use [`Catalog::scan`] in that case.
     pub(crate) fn few_candidates(
         &self,
-        terms: &[Term],
+        terms: &[SearchTerm],
         limit: usize,
     ) -> Result<Vec<Option<Vec<ObjectUuid>>>, StoreError> {
         let hasher = self.hasher()?;
-        let first_group = |term: &Term| {
+        let first_group = |term: &SearchTerm| {
             let term = std::slice::from_ref(term);
             hasher.groups(term).into_iter().next().filter(|_| self.is_indexed_by(term)).unwrap_or_default()
         };

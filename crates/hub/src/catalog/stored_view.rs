@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use cresset_protocol::codec;
 use cresset_protocol::limits::SHARE_BYTES_MAX;
-use cresset_protocol::object::proven::{Proven, ViewDigest};
+use cresset_protocol::object::proven::{VerifiedViewCache, ViewDigest};
 use cresset_protocol::object::publish_share::{PublishShare, PublishShareError};
 use cresset_protocol::object::view::{ReadError, VerifiedView};
 use cresset_provenance::StoreError;
@@ -13,15 +13,15 @@ use cresset_provenance::objects::ObjectRef;
 use minicbor::{Decoder, Encoder};
 use thiserror::Error;
 
-use super::summary::Verified;
-use super::{Catalog, Summary};
+use super::summary::VerificationRecord;
+use super::{Catalog, CatalogSummary};
 use crate::error::ServiceError;
 
 const SHARE: u8 = 0;
 const PAYLOAD: u8 = 1;
 /// The share and three CBOR heads, which precede the payload.
 const FRONT_BYTES_MAX: usize = SHARE_BYTES_MAX + 32;
-/// Views up to this size, some 30 attributes, are [`Verified::Small`] and are opened in batches.
+/// Views up to this size, some 30 attributes, are [`VerificationRecord::Small`] and are opened in batches.
 pub(super) const SMALL_BYTES_MAX: u64 = 16 << 10;
 /// Verifying a shorter view costs less than fetching its summary.
 const RECORDED_BYTES_MIN: u64 = 4 << 10;
@@ -41,14 +41,14 @@ pub fn open(catalog: &Catalog, object: &ObjectRef) -> Result<Option<VerifiedView
     let length = stored.len();
     let verified = (length >= RECORDED_BYTES_MIN).then(|| recorded(catalog, object)).flatten();
     let recorded = || match verified {
-        Some(Verified::Digest(digest)) => Some(digest),
-        Some(Verified::Small) | None => None,
+        Some(VerificationRecord::Digest(digest)) => Some(digest),
+        Some(VerificationRecord::Small) | None => None,
     };
     // A short payload is decrypted as a whole, and need not be fetched again for each pass.
     let start = stored.fill_buf().map_err(StoreError::of_stream)?;
     if start.len() as u64 == length {
         return match verified {
-            Some(Verified::Small) => read_small(start),
+            Some(VerificationRecord::Small) => read_small(start),
             _ => read_recorded(catalog, start, recorded),
         }
         .map(Some);
@@ -69,7 +69,7 @@ pub fn read(catalog: &Catalog, stored: &[u8]) -> Result<VerifiedView, StoredView
 pub(super) fn read_small(stored: &[u8]) -> Result<VerifiedView, StoredViewError> {
     let (share, start, length) = parse_front(stored).ok_or(StoredViewError::Shape)?;
     let payload = stored.get(start..).unwrap_or_default().take(length);
-    Ok(Proven::read_authenticated(payload, &PublishShare::from_bytes(share)?)?)
+    Ok(VerifiedViewCache::read_authenticated(payload, &PublishShare::from_bytes(share)?)?)
 }
 
 fn read_recorded(
@@ -83,9 +83,9 @@ fn read_recorded(
 }
 
 /// The verification result stored with the view. If it is unreadable, the view is verified again.
-pub(super) fn recorded(catalog: &Catalog, object: &ObjectRef) -> Option<Verified> {
+pub(super) fn recorded(catalog: &Catalog, object: &ObjectRef) -> Option<VerificationRecord> {
     let details = catalog.store.catalog.details_of(object).ok()??;
-    Summary::verified(details.summary()?)
+    CatalogSummary::verified(details.summary()?)
 }
 
 pub(crate) fn split<R: Read>(mut stored: R) -> Result<(PublishShare, impl Read), StoredViewError> {

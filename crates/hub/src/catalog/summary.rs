@@ -20,12 +20,12 @@ const TAGS_MAX: usize = 256;
 /// Longer tags and sources are omitted from the summary.
 const NAME_BYTES_MAX: usize = 1_024;
 
-/// Follows the summary of a [`Verified::Small`] view.
+/// Follows the summary of a [`VerificationRecord::Small`] view.
 const VERIFIED_SMALL: [u8; 1] = [1];
 
 /// Records in a summary that its view was verified before it was stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verified {
+pub(super) enum VerificationRecord {
     /// Summary and view share a data key that encrypts no other view, so decrypting the view proves that it is the verified one.
     Small,
     /// A larger view is read in several passes; the digest ensures that each pass sees the verified bytes.
@@ -34,7 +34,7 @@ pub(super) enum Verified {
 
 /// The marking classes of an object's units.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Classification {
+pub struct UnitClassification {
     /// The distinct classes, in order of first use.
     pub classes: Vec<MarkingClass>,
     /// Index of the container's class. Whoever may not see the container sees nothing.
@@ -43,7 +43,7 @@ pub struct Classification {
     pub by_unit: Vec<usize>,
 }
 
-impl Classification {
+impl UnitClassification {
     /// Classifies every unit. `None` for a view without its container.
     pub fn of(units: &Units, schema: &dyn Schema) -> Option<Self> {
         Self::visiting(units, schema, |_, _| {})
@@ -75,7 +75,7 @@ impl Classification {
 /// them from the redacted object instead.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Summary {
+pub struct CatalogSummary {
     /// Shortened, and without control characters.
     #[cbor(skip)]
     pub title: String,
@@ -91,10 +91,10 @@ pub struct Summary {
     /// The kind of object, according to its tags.
     #[n(3)]
     pub kind: ObjectKind,
-    /// As [`Classification::classes`].
+    /// As [`UnitClassification::classes`].
     #[n(4)]
     pub classes: Vec<MarkingClass>,
-    /// As [`Classification::container`].
+    /// As [`UnitClassification::container`].
     #[n(5)]
     pub container: usize,
     /// Distinct tags, those on the object as a whole first.
@@ -108,7 +108,7 @@ pub struct Summary {
     pub states_pap_amber: bool,
 }
 
-/// A tag in a [`Summary`].
+/// A tag in a [`CatalogSummary`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct SummaryTag {
     /// Its text.
@@ -122,30 +122,31 @@ pub struct SummaryTag {
     pub on_container: bool,
 }
 
-impl Summary {
+impl CatalogSummary {
     /// `None` for a view without its container.
     pub(crate) fn of(units: &Units, schema: &dyn Schema) -> Option<Self> {
         let mut tags = BTreeSet::new();
         let mut more_tags = false;
         let mut title_class = None;
-        let Classification { classes, container, .. } = Classification::visiting(units, schema, |unit, class| {
-            let has = |role| texts(schema, unit, role).next().is_some();
-            match unit.kind {
-                UnitKind::Container | UnitKind::Other if title_class.is_none() => {
-                    title_class = has(FieldRoles::TITLE).then_some(class);
-                }
-                UnitKind::Tag => {
-                    let on_container = has(FieldRoles::OBJECT_LABEL);
-                    for name in texts(schema, unit, FieldRoles::LABEL) {
-                        more_tags |= name.len() > NAME_BYTES_MAX;
-                        let tag = || (!on_container, SummaryTag { name: name.to_string(), class, on_container });
-                        tags.extend((name.len() <= NAME_BYTES_MAX).then(tag));
-                        more_tags |= tags.len() > TAGS_MAX && tags.pop_last().is_some();
+        let UnitClassification { classes, container, .. } =
+            UnitClassification::visiting(units, schema, |unit, class| {
+                let has = |role| texts(schema, unit, role).next().is_some();
+                match unit.kind {
+                    UnitKind::Container | UnitKind::Other if title_class.is_none() => {
+                        title_class = has(FieldRoles::TITLE).then_some(class);
                     }
+                    UnitKind::Tag => {
+                        let on_container = has(FieldRoles::OBJECT_LABEL);
+                        for name in texts(schema, unit, FieldRoles::LABEL) {
+                            more_tags |= name.len() > NAME_BYTES_MAX;
+                            let tag = || (!on_container, SummaryTag { name: name.to_string(), class, on_container });
+                            tags.extend((name.len() <= NAME_BYTES_MAX).then(tag));
+                            more_tags |= tags.len() > TAGS_MAX && tags.pop_last().is_some();
+                        }
+                    }
+                    _ => {}
                 }
-                _ => {}
-            }
-        })?;
+            })?;
         Some(Self {
             title: title(schema, units),
             title_class: title_class.unwrap_or(container),
@@ -161,21 +162,25 @@ impl Summary {
     }
 
     /// Encodes the summary without the title, which is stored separately.
-    pub(super) fn to_bytes(&self, verified: Option<&Verified>) -> Vec<u8> {
+    pub(super) fn to_bytes(&self, verified: Option<&VerificationRecord>) -> Vec<u8> {
         let trailer: &[u8] = match verified {
-            Some(Verified::Small) => &VERIFIED_SMALL,
-            Some(Verified::Digest(digest)) => digest,
+            Some(VerificationRecord::Small) => &VERIFIED_SMALL,
+            Some(VerificationRecord::Digest(digest)) => digest,
             None => &[],
         };
         [&[SUMMARY_VERSION], codec::encode(self).as_slice(), trailer].concat()
     }
 
     /// Decodes the `verified` argument of [`Self::to_bytes`].
-    pub(super) fn verified(bytes: &[u8]) -> Option<Verified> {
+    pub(super) fn verified(bytes: &[u8]) -> Option<VerificationRecord> {
         let mut decoder = Decoder::new(bytes.strip_prefix(&[SUMMARY_VERSION])?);
         decoder.skip().ok()?;
         let trailer = decoder.input().get(decoder.position()..)?;
-        if trailer == VERIFIED_SMALL { Some(Verified::Small) } else { trailer.try_into().ok().map(Verified::Digest) }
+        if trailer == VERIFIED_SMALL {
+            Some(VerificationRecord::Small)
+        } else {
+            trailer.try_into().ok().map(VerificationRecord::Digest)
+        }
     }
 
     /// `None` if the bytes have a different summary version.

@@ -1,7 +1,7 @@
 //! Search terms and their index hashes.
 
-use cresset_interop::observable::{IndexKey, Sought, readings};
-use cresset_interop::stix::graph::{Link, Variant};
+use cresset_interop::observable::{IndexKey, SearchValue, readings};
+use cresset_interop::stix::graph::{Link, LinkVariant};
 use cresset_interop::topic::Topic;
 use cresset_interop::words::Phrase;
 use cresset_protocol::ids::{HubId, ObjectUuid};
@@ -27,9 +27,9 @@ const SECTOR: u8 = 43;
 
 /// A search term. Matching is case-insensitive.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Term {
-    /// A value, or an indicator mentioned in text, that matches [`Sought::accepts`]. This includes networks and subdomains.
-    Value(Sought),
+pub enum SearchTerm {
+    /// A value, or an indicator mentioned in text, that matches [`SearchValue::accepts`]. This includes networks and subdomains.
+    Value(SearchValue),
     /// A value or mentioned indicator that equals one of the [`readings`] of this text.
     Exact(String),
     /// A tag on the object or on anything in it.
@@ -50,7 +50,7 @@ pub enum Term {
     Sector(String),
 }
 
-impl Term {
+impl SearchTerm {
     /// Whether the term needs the word index, which must be backfilled for objects stored by earlier releases.
     pub(super) const fn needs_words(&self) -> bool {
         matches!(self, Self::Words(_) | Self::Topic(_) | Self::Sector(_))
@@ -58,11 +58,11 @@ impl Term {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Hasher<'a>(pub(super) TermHasher<'a>);
+pub(super) struct IndexHasher<'a>(pub(super) TermHasher<'a>);
 
-impl Hasher<'_> {
+impl IndexHasher<'_> {
     /// Groups of hashes such that a matching object has at least one hash from each. Empty if the index cannot narrow the search.
-    pub(super) fn groups(self, alternatives: &[Term]) -> Vec<Vec<Hashed>> {
+    pub(super) fn groups(self, alternatives: &[SearchTerm]) -> Vec<Vec<Hashed>> {
         let each = Vec::from_iter(alternatives.iter().map(|term| self.lookups(term)));
         if each.iter().any(Vec::is_empty) {
             return Vec::new();
@@ -74,18 +74,18 @@ impl Hasher<'_> {
         (0..each.iter().map(Vec::len).max().unwrap_or(1)).map(group).collect()
     }
 
-    fn lookups(self, term: &Term) -> Vec<Vec<Hashed>> {
+    fn lookups(self, term: &SearchTerm) -> Vec<Vec<Hashed>> {
         vec![match term {
-            Term::Words(phrase) => return self.phrase(phrase),
-            Term::Topic(topic) => vec![self.topic(topic)],
-            Term::Sector(name) => vec![self.sector(name)],
-            Term::Value(sought) => self.distinct(sought.index_keys()),
-            Term::Exact(text) => self.distinct(readings(text).map(|reading| reading.index_key()).collect()),
-            Term::Tag(name) => vec![self.name(TAG, name)],
-            Term::Type(name) => vec![self.name(TYPE, name)],
-            Term::Element(uuid) => vec![self.element(&uuid.0)],
-            Term::ElementPrefix(prefix) => vec![self.element(prefix)],
-            Term::Tlp(tlp) => vec![self.tlp(*tlp)],
+            SearchTerm::Words(phrase) => return self.phrase(phrase),
+            SearchTerm::Topic(topic) => vec![self.topic(topic)],
+            SearchTerm::Sector(name) => vec![self.sector(name)],
+            SearchTerm::Value(sought) => self.distinct(sought.index_keys()),
+            SearchTerm::Exact(text) => self.distinct(readings(text).map(|reading| reading.index_key()).collect()),
+            SearchTerm::Tag(name) => vec![self.name(TAG, name)],
+            SearchTerm::Type(name) => vec![self.name(TYPE, name)],
+            SearchTerm::Element(uuid) => vec![self.element(&uuid.0)],
+            SearchTerm::ElementPrefix(prefix) => vec![self.element(prefix)],
+            SearchTerm::Tlp(tlp) => vec![self.tlp(*tlp)],
         }]
     }
 
@@ -111,7 +111,7 @@ impl Hasher<'_> {
     }
 
     /// Without a variant it matches all variants of the link.
-    pub(super) fn link_variant(self, Link { id, relation }: Link, variant: Option<&Variant>) -> Hashed {
+    pub(super) fn link_variant(self, Link { id, relation }: Link, variant: Option<&LinkVariant>) -> Hashed {
         let link = [id.0.as_slice(), [relation.number()].as_slice()].concat();
         match variant {
             Some(variant) => self.0.nested(LINK_VARIANT, &[(link.as_slice(), 4), (variant.to_bytes().as_slice(), 3)]),

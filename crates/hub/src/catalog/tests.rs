@@ -1,19 +1,19 @@
 use std::path::Path;
 use std::time::Duration;
 
-use cresset_interop::observable::Sought;
+use cresset_interop::observable::SearchValue;
 use cresset_interop::topic::Topic;
 use cresset_interop::words::Phrase;
 use cresset_protocol::object::marking::Tlp;
-use cresset_protocol::object::proven::Proven;
+use cresset_protocol::object::proven::VerifiedViewCache;
 use cresset_provenance::objects::NewObject;
-use cresset_provenance::{NewPayload, Reception};
+use cresset_provenance::{NewPayload, ProcessedLeaf};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::access::Access;
+use crate::access::AccessService;
 use crate::publish::request::PublishQuery;
-use crate::startup::Services;
+use crate::startup::HubServices;
 use crate::startup::fixture::{TestHub, replicate};
 
 fn uuid(n: u8) -> ObjectUuid {
@@ -36,12 +36,12 @@ fn scan(hub: &TestHub, query: &Query) -> Vec<u8> {
     hub.services.catalog.scan(query).map(|record| record.unwrap().object.uuid.0[3]).collect()
 }
 
-fn find(hub: &TestHub, term: Term) -> Vec<u8> {
+fn find(hub: &TestHub, term: SearchTerm) -> Vec<u8> {
     scan(hub, &Query { terms: vec![vec![term]], ..Query::default() })
 }
 
-fn value(text: &str) -> Term {
-    Term::Value(Sought::read(text))
+fn value(text: &str) -> SearchTerm {
+    SearchTerm::Value(SearchValue::read(text))
 }
 
 fn live(hub: &TestHub, n: u8) -> ObjectRecord {
@@ -65,18 +65,18 @@ async fn objects_are_found_and_summarised_without_being_opened() {
     let opened = catalog.counters().objects_opened;
     for (term, expected) in [
         (value("203[.]0.114[.]7"), vec![1, 2]),
-        (Term::Exact("203.0.114.7".into()), vec![1]),
-        (Term::Exact("https://a.evil.example/éa".into()), vec![2]),
+        (SearchTerm::Exact("203.0.114.7".into()), vec![1]),
+        (SearchTerm::Exact("https://a.evil.example/éa".into()), vec![2]),
         (value("203.0.0.0/8"), vec![1, 2]),
         (value("203.1.0.0/16"), vec![]),
         (value("*.evil.example"), vec![2]),
         (value("198.52.100.9"), vec![2]),
         (value("cve-2024-3094"), vec![2]),
-        (Term::Tag("campaign:heron".into()), vec![1]),
-        (Term::Type("url".into()), vec![2]),
-        (Term::Tlp(Tlp::Red), vec![1]),
-        (Term::Element(uuid(50)), vec![1]),
-        (Term::ElementPrefix(*uuid(2).0.first_chunk().unwrap()), vec![2]),
+        (SearchTerm::Tag("campaign:heron".into()), vec![1]),
+        (SearchTerm::Type("url".into()), vec![2]),
+        (SearchTerm::Tlp(Tlp::Red), vec![1]),
+        (SearchTerm::Element(uuid(50)), vec![1]),
+        (SearchTerm::ElementPrefix(*uuid(2).0.first_chunk().unwrap()), vec![2]),
     ] {
         assert_eq!(find(&hub, term.clone()), expected, "{term:?}");
     }
@@ -92,7 +92,7 @@ async fn objects_are_found_and_summarised_without_being_opened() {
         summary.tags.iter().map(|tag| (tag.name.as_str(), summary.classes[tag.class].tlp, tag.on_container)).collect();
     assert_eq!(tags[..2], [("tlp:green", Tlp::Green, true), ("Campaign:Heron", Tlp::Red, false)]);
     let view = catalog.open(&live(&hub, 1).object).unwrap().unwrap();
-    assert_eq!(Some(summary), Summary::of(view.units(), catalog.formats.schema(&view.share().media_type)));
+    assert_eq!(Some(summary), CatalogSummary::of(view.units(), catalog.formats.schema(&view.share().media_type)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -105,8 +105,8 @@ async fn the_index_has_words_their_beginnings_topics_and_sectors_until_they_are_
     };
     publish(&hub, 1, 1, described("Phishing at the Böhler plant", r#"misp-galaxy:threat-actor="APT 28""#)).await;
     publish(&hub, 2, 1, described("A physical attack on the plant", r#"misp-galaxy:sector="Energy""#)).await;
-    let words = |text: &str| Term::Words(Phrase::of(text).unwrap());
-    let prefix = |text: &str| Term::Words(Phrase::of(text).unwrap().to_prefix(usize::MAX));
+    let words = |text: &str| SearchTerm::Words(Phrase::of(text).unwrap());
+    let prefix = |text: &str| SearchTerm::Words(Phrase::of(text).unwrap().to_prefix(usize::MAX));
     let cases = [
         (words("BEACONS"), vec![1, 2]),
         (words("bohler plant"), vec![1]),
@@ -116,8 +116,8 @@ async fn the_index_has_words_their_beginnings_topics_and_sectors_until_they_are_
         (prefix("apt2"), vec![1]),
         // Too short for the index.
         (prefix("zz"), vec![1, 2]),
-        (Term::Topic(Topic::parse("actor:APT28").unwrap()), vec![1]),
-        (Term::Sector("energy".into()), vec![2]),
+        (SearchTerm::Topic(Topic::parse("actor:APT28").unwrap()), vec![1]),
+        (SearchTerm::Sector("energy".into()), vec![2]),
     ];
     for (term, expected) in cases {
         assert_eq!(find(&hub, term.clone()), expected, "{term:?}");
@@ -140,7 +140,7 @@ async fn a_common_value_does_not_make_a_search_look_into_all_of_its_objects() {
     }
     let catalog = &hub.services.catalog;
     let values = ["203.0.114.0/24", "host59.evil.example", "absent.example"].map(|text| vec![value(text)]);
-    for order in [Order::Uuid, Order::NewestFirst] {
+    for order in [CandidateOrder::Uuid, CandidateOrder::NewestFirst] {
         let mut looked = BTreeSet::new();
         let found = catalog.find(&values, 2, order, |records, matcher| {
             let mut results = Vec::new();
@@ -183,10 +183,10 @@ async fn the_verification_of_a_view_is_recorded_at_origin_and_recipient() {
         let object = catalog.current(&uuid(1)).unwrap().live().unwrap().object;
         let (share, payload) =
             stored_view::split(catalog.store.objects.read_payload(&object).unwrap().unwrap()).unwrap();
-        let (_, digest) = Proven::default().read_new_digested(payload, &share).unwrap();
-        assert_eq!(stored_view::recorded(catalog, &object), Some(summary::Verified::Digest(digest)));
+        let (_, digest) = VerifiedViewCache::default().read_new_digested(payload, &share).unwrap();
+        assert_eq!(stored_view::recorded(catalog, &object), Some(summary::VerificationRecord::Digest(digest)));
         let small = catalog.current(&uuid(2)).unwrap().live().unwrap().object;
-        assert_eq!(stored_view::recorded(catalog, &small), Some(summary::Verified::Small));
+        assert_eq!(stored_view::recorded(catalog, &small), Some(summary::VerificationRecord::Small));
         let stored = catalog.store.objects.payload(&small).unwrap().unwrap();
         assert_eq!(stored_view::read_small(&stored).unwrap(), stored_view::read(catalog, &stored).unwrap());
     }
@@ -199,11 +199,11 @@ async fn an_unindexed_object_is_never_missed_and_is_indexed_after_a_start() {
     let record = live(&hub, 1);
     let catalog = &hub.services.catalog;
     let summary = catalog.summary(&record).unwrap();
-    let nothing = Reception::nothing(record.object.log, record.object.index);
+    let nothing = ProcessedLeaf::nothing(record.object.log, record.object.index);
     let payload = NewPayload::from(catalog.store.objects.payload(&record.object).unwrap().unwrap());
     let record = ObjectRecord { title: "Beacons".into(), ..record };
     let object = NewObject { record, payload, observables: Vec::new() };
-    catalog.store.receive(vec![Reception { object: Some(object), ..nothing }]).unwrap();
+    catalog.store.receive(vec![ProcessedLeaf { object: Some(object), ..nothing }]).unwrap();
     assert_eq!([find(&hub, value("203.0.114.7")), find(&hub, value("203.0.114.8"))], [[1], [1]]);
     assert_eq!(catalog.summary(&live(&hub, 1)).unwrap(), summary);
 
@@ -246,7 +246,10 @@ async fn neither_the_data_directory_nor_a_backup_holds_a_title_or_a_value() {
     }
     let store = &hub.services.catalog.store;
     assert_eq!(
-        (crate::review::cases(&hub.services.review).unwrap().len(), find(&hub, Term::Tag("canary-tag".into()))[0]),
+        (
+            crate::review::cases(&hub.services.review).unwrap().len(),
+            find(&hub, SearchTerm::Tag("canary-tag".into()))[0]
+        ),
         (1, 1)
     );
     assert!(!holds_canary(store.path().parent().unwrap()));
@@ -272,8 +275,9 @@ async fn the_feed_is_paged_in_both_directions_and_resumed_from_a_stored_position
 
     // Every release stores a position as this text.
     let position = catalog.encode_cursor(catalog.feed(Cursor::START, 2).next_page().unwrap().next).unwrap();
-    let Services { log, policy, .. } = &hub.services;
-    let access = Access::new(log.clone(), policy.clone(), catalog.clone(), Default::default(), Default::default());
+    let HubServices { log, policy, .. } = &hub.services;
+    let access =
+        AccessService::new(log.clone(), policy.clone(), catalog.clone(), Default::default(), Default::default());
     let resumed = |text: &str| access.resume_feed(text, 3).unwrap().next_page().unwrap().objects();
     assert_eq!(resumed(&position), [uuid(3)]);
     assert_eq!(resumed("invalid"), [1, 2, 3].map(uuid));

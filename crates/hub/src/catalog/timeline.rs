@@ -2,13 +2,13 @@
 
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
-use cresset_provenance::catalog::{Direction, Position, TimeScan};
+use cresset_provenance::catalog::{ScanDirection, TimePosition, TimeScan};
 
 use super::{Catalog, Query};
 
 /// A query ordered by storage time. The default selects all objects, newest first.
 #[derive(Clone, Debug, Default)]
-pub struct Timeline {
+pub struct TimelineQuery {
     /// Filter by terms, origins and times.
     pub query: Query,
     /// Filter by media type; empty for any.
@@ -16,15 +16,15 @@ pub struct Timeline {
     /// Filter by the strictest visible TLP label; empty for any.
     pub tlps: Vec<Tlp>,
     /// Sort order.
-    pub direction: Direction,
+    pub direction: ScanDirection,
     /// The last object of the previous page.
-    pub after: Option<Position>,
+    pub after: Option<TimePosition>,
 }
 
 impl Catalog {
     /// The candidates for a timeline. The caller must confirm terms, formats and labels.
-    pub(crate) fn scan_by_time(&self, timeline: &Timeline) -> Result<TimeScan<'_>, StoreError> {
-        let Timeline { query, formats, tlps, direction, after } = timeline;
+    pub(crate) fn scan_by_time(&self, timeline: &TimelineQuery) -> Result<TimeScan<'_>, StoreError> {
+        let TimelineQuery { query, formats, tlps, direction, after } = timeline;
         let hasher = self.hasher()?;
         let mut groups = self.groups(query)?;
         let filters = [

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_provenance::unreadable::Unreadable;
+use cresset_provenance::unreadable::UnreadableCounts;
 use cresset_provenance::{Store, StoreError};
 use tokio::sync::oneshot;
 
@@ -19,7 +19,7 @@ const PERIOD: Duration = Duration::from_secs(2);
 const RECHECK_PERIODS: u32 = 30;
 
 /// Describes the loss; `None` if there is none.
-pub fn summary(unreadable: Unreadable) -> Option<String> {
+pub fn summary(unreadable: UnreadableCounts) -> Option<String> {
     let count = |count: u64, one: &str, many: &str| match count {
         0 => None,
         1 => Some(format!("1 {one}")),
@@ -49,7 +49,7 @@ pub async fn watch(store: Arc<Store>, keys: PathBuf, checked: oneshot::Sender<()
     }
 }
 
-async fn check(store: &Arc<Store>) -> Result<Unreadable, StoreError> {
+async fn check(store: &Arc<Store>) -> Result<UnreadableCounts, StoreError> {
     // Dropped with this task, so that a stopping node does not wait for the check.
     let running = Arc::new(());
     let store = store.clone();
@@ -62,7 +62,7 @@ async fn check(store: &Arc<Store>) -> Result<Unreadable, StoreError> {
     checked.unwrap_or(Err(StoreError::Inconsistent { what: "data key check" }))
 }
 
-fn report(checked: Result<Unreadable, StoreError>) {
+fn report(checked: Result<UnreadableCounts, StoreError>) {
     match checked.map(summary) {
         Ok(None) => {}
         Ok(Some(summary)) => tracing::error!("{summary}: {REMEDY}"),

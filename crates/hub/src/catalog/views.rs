@@ -19,7 +19,7 @@ use super::{Catalog, recovered};
 /// A released view, identified by the leaf that WITHDRAW and ERASE entries refer to.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub(crate) struct View {
+pub(crate) struct ReleasedView {
     #[n(0)]
     pub(crate) leaf: LeafRef,
     #[n(1)]
@@ -49,7 +49,7 @@ pub(crate) fn in_planned_order(units: &Units) -> Units {
 }
 
 impl Catalog {
-    pub(crate) fn views_of_all(&self, records: &[ObjectRecord]) -> Result<Vec<View>, StoreError> {
+    pub(crate) fn views_of_all(&self, records: &[ObjectRecord]) -> Result<Vec<ReleasedView>, StoreError> {
         let mut views = Vec::new();
         let mut seen = BTreeSet::new();
         for record in records {
@@ -61,10 +61,10 @@ impl Catalog {
     }
 
     /// The views of a local copy. A copy is stored at its RELEASE leaf or, if recovered from another hub, at its view's leaf.
-    pub(crate) fn views_of(&self, record: &ObjectRecord) -> Result<Vec<View>, StoreError> {
+    pub(crate) fn views_of(&self, record: &ObjectRecord) -> Result<Vec<ReleasedView>, StoreError> {
         let log = record.object.log;
         let at = record.object.index;
-        let view = |index: LeafIndex, leaf: &Leaf, hubs: Vec<HubId>| View {
+        let view = |index: LeafIndex, leaf: &Leaf, hubs: Vec<HubId>| ReleasedView {
             leaf: LeafRef { log, index, leaf: leaf.hash() },
             version: record.object.version,
             is_direct: leaf.kind != LeafKind::Publish,

@@ -14,7 +14,7 @@ use cresset_protocol::object::schema::Schema;
 use cresset_provenance::catalog::{CatalogEntry, Term as Hashed};
 use smol_str::SmolStr;
 
-use super::terms::{Hasher, MANY_WORDS, WORD};
+use super::terms::{IndexHasher, MANY_WORDS, WORD};
 
 /// Minimum prefix length for an index lookup.
 pub const PREFIX_CHARS_MIN: usize = 3;
@@ -30,7 +30,7 @@ const WORDS_MAX: usize = 1 << 17;
 /// Maximum words looked up per phrase. The longest are chosen, as they tend to be the rarest.
 const PHRASE_LOOKUPS_MAX: usize = 4;
 
-impl Hasher<'_> {
+impl IndexHasher<'_> {
     /// Groups of hashes such that an object containing the phrase has at least one hash from each.
     pub(super) fn phrase(self, phrase: &Phrase) -> Vec<Vec<Hashed>> {
         let mut words = phrase.words();
@@ -67,7 +67,7 @@ fn levels(word: &str) -> [(&[u8], usize); 4] {
 ///
 /// All count as common terms: objects that are stored together tend to come from one source, and share most of them.
 pub(super) struct WordCollector<'a> {
-    hasher: Hasher<'a>,
+    hasher: IndexHasher<'a>,
     schema: &'a dyn Schema,
     /// Nearly all words are short enough to need no allocation.
     words: HashSet<SmolStr>,
@@ -76,7 +76,7 @@ pub(super) struct WordCollector<'a> {
 }
 
 impl<'a> WordCollector<'a> {
-    pub(super) fn new(hasher: Hasher<'a>, schema: &'a dyn Schema) -> Self {
+    pub(super) fn new(hasher: IndexHasher<'a>, schema: &'a dyn Schema) -> Self {
         Self { hasher, schema, words: HashSet::new(), topics: HashSet::new(), sectors: Sectors::default() }
     }
 

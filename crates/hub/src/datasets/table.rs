@@ -1,9 +1,9 @@
 //! The declarations. Keys are in the stores of earlier releases, and must not change.
 
-use super::declaration::Declaration;
-use super::declaration::PersonalData::{Absent, ErasedByFeature, NotSearched, RowsDeleted, RowsReported};
-use super::declaration::Restore::{Rebuilt, Replayed, RolledBack};
-use super::declaration::Standby::{Local, Shared};
+use super::declaration::DatasetDeclaration;
+use super::declaration::PersonalDataHandling::{Absent, ErasedByFeature, NotSearched, RowsDeleted, RowsReported};
+use super::declaration::RestoreBehaviour::{Rebuilt, Replayed, RolledBack};
+use super::declaration::StandbyAvailability::{Local, Shared};
 
 macro_rules! datasets {
     ($($variant:ident = $name:literal at $key:literal: $personal_data:expr, $restore:expr, $standby:expr;)*) => {
@@ -16,9 +16,9 @@ macro_rules! datasets {
             pub const ALL: &'static [Self] = &[$(Self::$variant),*];
 
             /// Where it is, and how the hub treats it.
-            pub const fn declaration(self) -> Declaration {
+            pub const fn declaration(self) -> DatasetDeclaration {
                 match self {
-                    $(Self::$variant => Declaration {
+                    $(Self::$variant => DatasetDeclaration {
                         name: $name, key: $key, personal_data: $personal_data, restore: $restore, standby: $standby,
                     }),*
                 }

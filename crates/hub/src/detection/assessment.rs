@@ -2,14 +2,14 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use super::model::Model;
-use super::report::{NEVER, Report, Verdict, prevailing};
+use super::model::DecayModel;
+use super::report::{IndicatorReport, NEVER, SightingVerdict, prevailing};
 use crate::sightings::compact;
 use crate::text;
 
 /// Why a value is not used for detection. Times are POSIX seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Exclusion {
+pub enum ExclusionReason {
     /// The value is only context, or belongs to a victim.
     NotForDetection,
     /// The guard knows it as benign.
@@ -33,7 +33,7 @@ pub enum Exclusion {
 
 /// The combined validity and age of a value at one time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Assessment {
+pub struct ValueAssessment {
     /// The newest valid report or sighting, in POSIX seconds: its age counts from here. 0 without a valid report.
     pub seen: u64,
     /// When a valid report was last stored here, or its stated last-seen time if that is earlier.
@@ -42,34 +42,37 @@ pub struct Assessment {
     pub hubs: u8,
     /// Whether its score falls with age.
     pub ages: bool,
-    invalid: Option<Exclusion>,
+    invalid: Option<ExclusionReason>,
     now: u64,
     /// When the next report starts or ends.
     next_turn: u32,
 }
 
 /// Assesses a value from the reports visible to a reader. An anonymous report has the hub `None`, and adds no further hub.
-pub fn assess<H: Copy + Eq>(reports: impl Iterator<Item = (Option<H>, Report)> + Clone, now: u64) -> Assessment {
+pub fn assess<H: Copy + Eq>(
+    reports: impl Iterator<Item = (Option<H>, IndicatorReport)> + Clone,
+    now: u64,
+) -> ValueAssessment {
     let mut false_positive = 0_u32;
     let mut expired = 0_u32;
     for (_, report) in reports.clone() {
         let newest = match report.verdict {
-            Verdict::Undisputed => continue,
-            Verdict::FalsePositive => &mut false_positive,
-            Verdict::Expired => &mut expired,
+            SightingVerdict::Undisputed => continue,
+            SightingVerdict::FalsePositive => &mut false_positive,
+            SightingVerdict::Expired => &mut expired,
         };
         *newest = report.judged.max(*newest);
     }
     let (verdict, judged) = prevailing(false_positive, expired);
     // An expiry sighting ends the reports that precede it.
-    let end = |report: &Report| match verdict {
-        Verdict::Expired if report.seen <= judged => report.until.min(judged),
+    let end = |report: &IndicatorReport| match verdict {
+        SightingVerdict::Expired if report.seen <= judged => report.until.min(judged),
         _ => report.until,
     };
     let time = compact(now);
-    let is_valid = |report: &Report| (report.from..end(report)).contains(&time);
+    let is_valid = |report: &IndicatorReport| (report.from..end(report)).contains(&time);
 
-    let mut it = Assessment { seen: 0, recent: 0, hubs: 0, ages: false, invalid: None, now, next_turn: NEVER };
+    let mut it = ValueAssessment { seen: 0, recent: 0, hubs: 0, ages: false, invalid: None, now, next_turn: NEVER };
     let mut has_valid = false;
     let mut next_start = NEVER;
     let mut last_end = 0_u32;
@@ -88,14 +91,14 @@ pub fn assess<H: Copy + Eq>(reports: impl Iterator<Item = (Option<H>, Report)> +
     }
     it.next_turn = it.next_turn.min(next_start);
     it.invalid = match verdict {
-        Verdict::FalsePositive => Some(Exclusion::ReportedFalsePositive(judged.into())),
+        SightingVerdict::FalsePositive => Some(ExclusionReason::ReportedFalsePositive(judged.into())),
         _ if has_valid => None,
-        _ if next_start != NEVER => Some(Exclusion::NotYetValid(next_start.into())),
-        Verdict::Expired if last_end == judged => Some(Exclusion::ReportedExpired(judged.into())),
-        _ => Some(Exclusion::Expired(last_end.into())),
+        _ if next_start != NEVER => Some(ExclusionReason::NotYetValid(next_start.into())),
+        SightingVerdict::Expired if last_end == judged => Some(ExclusionReason::ReportedExpired(judged.into())),
+        _ => Some(ExclusionReason::Expired(last_end.into())),
     };
     if has_valid {
-        let oldest = if it.ages { it.seen.saturating_sub(Model::DEFAULT.lifetime_s() as u64) } else { 0 };
+        let oldest = if it.ages { it.seen.saturating_sub(DecayModel::DEFAULT.lifetime_s() as u64) } else { 0 };
         let counted = reports.filter(|(_, report)| is_valid(report) && u64::from(report.seen) >= oldest);
         it.hubs = count_distinct(counted.filter_map(|(hub, _)| hub)).max(1);
     }
@@ -114,14 +117,14 @@ fn count_distinct<H: Copy + Eq>(mut hubs: impl Iterator<Item = H>) -> u8 {
     u8::try_from(others.len() + 1).unwrap_or(u8::MAX)
 }
 
-impl Assessment {
+impl ValueAssessment {
     /// Its score from 0 to 100.
     pub fn score(&self) -> u8 {
-        self.score_by(&Model::DEFAULT).round() as u8
+        self.score_by(&DecayModel::DEFAULT).round() as u8
     }
 
     /// Its score under any model, unrounded.
-    pub fn score_by(&self, model: &Model) -> f64 {
+    pub fn score_by(&self, model: &DecayModel) -> f64 {
         match (self.invalid, self.ages) {
             (Some(_), _) => 0.0,
             (None, true) => model.base(self.hubs) * model.remaining(self.now.saturating_sub(self.seen)),
@@ -130,26 +133,26 @@ impl Assessment {
     }
 
     /// Why an output with this minimum score excludes the value, if it does. With a minimum of 0, age never excludes a value.
-    pub fn exclusion(&self, min_score: u8) -> Option<Exclusion> {
+    pub fn exclusion(&self, min_score: u8) -> Option<ExclusionReason> {
         if self.invalid.is_some() || min_score == 0 {
             return self.invalid;
         }
         let score = self.score();
-        (score < min_score).then_some(Exclusion::LowScore { score, min_score })
+        (score < min_score).then_some(ExclusionReason::LowScore { score, min_score })
     }
 
     /// The earliest time after the assessed one at which the clock alone may change [`Self::exclusion`].
     pub fn changes_at(&self, min_score: u8) -> Option<u64> {
         let falls = (self.ages && min_score > 0 && self.exclusion(min_score).is_none()).then(|| {
             // Scores are rounded.
-            let remaining = (f64::from(min_score) - 0.5) / Model::DEFAULT.base(self.hubs);
-            self.seen.saturating_add(Model::DEFAULT.age_s_at(remaining)).max(self.now).saturating_add(1)
+            let remaining = (f64::from(min_score) - 0.5) / DecayModel::DEFAULT.base(self.hubs);
+            self.seen.saturating_add(DecayModel::DEFAULT.age_s_at(remaining)).max(self.now).saturating_add(1)
         });
         falls.into_iter().chain((self.next_turn != NEVER).then_some(u64::from(self.next_turn))).min()
     }
 }
 
-impl Display for Assessment {
+impl Display for ValueAssessment {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         if let Some(exclusion) = self.invalid {
             return write!(out, "score 0: {exclusion}");
@@ -163,7 +166,7 @@ impl Display for Assessment {
     }
 }
 
-impl Display for Exclusion {
+impl Display for ExclusionReason {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match *self {
             Self::NotForDetection => out.write_str("not marked for detection"),

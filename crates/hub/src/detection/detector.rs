@@ -6,17 +6,17 @@ use std::fmt::{self, Display, Formatter};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cresset_interop::benign::{Guard, Reason};
+use cresset_interop::benign::{BenignReason, Guard};
 use cresset_interop::indicator::{Indicator, indicators};
 use cresset_interop::observable::Observable;
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 
-use super::assessment::{Assessment, Exclusion, assess};
-use super::report::Report;
-use crate::access::{AuthorisedView, Memo, ObjectHandle, Query, Reader, Term};
-use crate::sightings::{Sighted, Sightings};
+use super::assessment::{ExclusionReason, ValueAssessment, assess};
+use super::report::IndicatorReport;
+use crate::access::{AuthorisedView, Memo, ObjectHandle, Query, Reader, SearchTerm};
+use crate::sightings::{LatestSightingTimes, SightingService};
 
 /// Indicators whose values are looked up in the index together.
 const LOOKUP_BATCH: usize = 1_024;
@@ -26,67 +26,67 @@ const CACHED_REPORTS_MAX: usize = 1_000_000;
 
 /// Whether an indicator may be used for detection, and its score.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Decision {
+pub struct DetectionDecision {
     /// Why it is left out; `None` if it is fit for detection.
-    pub exclusion: Option<Exclusion>,
+    pub exclusion: Option<ExclusionReason>,
     /// The score of `assessment`.
     pub score: u8,
     /// When the clock alone may change `exclusion`, in POSIX seconds.
     pub changes_at: Option<u64>,
-    /// The assessment of its value. Other objects are fully considered only [with scores](Detector::with_scores).
-    pub assessment: Assessment,
+    /// The assessment of its value. Other objects are fully considered only [with scores](IndicatorAssessor::with_scores).
+    pub assessment: ValueAssessment,
     /// Why the value is known as benign, if it is.
-    pub benign: Option<Reason>,
+    pub benign: Option<BenignReason>,
 }
 
 /// Assesses indicators for one reader at one time. It caches what it reads, so create one for each request or pass.
-pub struct Detector<'a> {
+pub struct IndicatorAssessor<'a> {
     reader: Reader<'a>,
-    sightings: &'a Sightings,
+    sightings: &'a SightingService,
     guard: Arc<Guard>,
     now: u64,
     min_score: u8,
     has_scores: bool,
     /// The values with a false-positive or expiry sighting that applies to the reader.
     disputed: BTreeSet<Box<str>>,
-    disputes: OnceCell<Disputes>,
+    disputes: OnceCell<DisputedObjects>,
     /// `None` for a value that no visible object has for detection.
-    assessed: RefCell<HashMap<Box<str>, Option<Assessment>>>,
+    assessed: RefCell<HashMap<Box<str>, Option<ValueAssessment>>>,
     sources: RefCell<SourceCache>,
 }
 
 /// The objects that may hold a disputed value, with a digest of the state of those values.
 #[derive(Default)]
-struct Disputes {
+struct DisputedObjects {
     objects: BTreeSet<ObjectUuid>,
     digests: BTreeMap<ObjectUuid, u64>,
 }
 
 /// The detection indicators of an object, sorted by value.
-struct Reports(Box<[(Box<str>, ObjectUuid, Report)]>);
+struct ObjectReports(Box<[(Box<str>, ObjectUuid, IndicatorReport)]>);
 
-impl Memo for Reports {
+impl Memo for ObjectReports {
     fn bytes(&self) -> usize {
         size_of_val(&*self.0) + self.0.iter().map(|(value, ..)| value.len()).sum::<usize>()
     }
 }
 
-struct Source {
+struct ReportSource {
     /// `None` if the origin is hidden from the reader.
     hub: Option<HubId>,
-    reports: Arc<Reports>,
-    sighted: HashMap<ObjectUuid, Sighted>,
+    reports: Arc<ObjectReports>,
+    sighted: HashMap<ObjectUuid, LatestSightingTimes>,
 }
 
 #[derive(Default)]
 struct SourceCache {
-    sources: HashMap<ObjectUuid, Option<Rc<Source>>>,
+    sources: HashMap<ObjectUuid, Option<Rc<ReportSource>>>,
     reports: usize,
 }
 
-impl<'a> Detector<'a> {
+impl<'a> IndicatorAssessor<'a> {
     /// A detector without a minimum score.
-    pub fn new(reader: &Reader<'a>, sightings: &'a Sightings) -> Result<Self, StoreError> {
+    pub fn new(reader: &Reader<'a>, sightings: &'a SightingService) -> Result<Self, StoreError> {
         let mut detector = Self {
             reader: reader.of_all_formats(),
             sightings,
@@ -119,7 +119,7 @@ impl<'a> Detector<'a> {
     }
 
     /// Each indicator of a view with its decision, in the order of [`indicators`].
-    pub fn decide(&self, authorised: &AuthorisedView) -> Result<Vec<(Indicator, Decision)>, StoreError> {
+    pub fn decide(&self, authorised: &AuthorisedView) -> Result<Vec<(Indicator, DetectionDecision)>, StoreError> {
         let view = authorised.view();
         let schema = self.sightings.catalog.formats.schema(&view.share().media_type);
         let indicators: Vec<Indicator> = indicators(schema, view).collect();
@@ -132,7 +132,7 @@ impl<'a> Detector<'a> {
         &self,
         handle: Option<&ObjectHandle>,
         indicators: &[Indicator],
-    ) -> Result<Vec<Decision>, StoreError> {
+    ) -> Result<Vec<DetectionDecision>, StoreError> {
         let sighted = handle.map(|handle| self.sightings.summaries(&self.reader, handle)).transpose()?;
         let stored = handle.map_or(UnixSeconds(self.now), |handle| handle.stored);
         let mut decisions = Vec::with_capacity(indicators.len());
@@ -141,7 +141,7 @@ impl<'a> Detector<'a> {
             self.look_up(values.iter().flatten().map(|value| &**value))?;
             for (indicator, values) in batch.iter().zip(&values) {
                 let sighted = sighted.as_ref().and_then(|sighted| sighted.get(&indicator.uuid)).copied();
-                let report = Report::of(indicator, stored).with(sighted.unwrap_or_default());
+                let report = IndicatorReport::of(indicator, stored).with(sighted.unwrap_or_default());
                 decisions.push(self.decision(indicator, report, values));
             }
         }
@@ -179,23 +179,24 @@ impl<'a> Detector<'a> {
         Ok(digest(&bytes))
     }
 
-    fn decision(&self, indicator: &Indicator, report: Report, values: &[Box<str>]) -> Decision {
+    fn decision(&self, indicator: &Indicator, report: IndicatorReport, values: &[Box<str>]) -> DetectionDecision {
         let alone = assess([(None::<HubId>, report)].into_iter(), self.now);
         let assessed = self.assessed.borrow();
         let of_values = values.iter().filter_map(|value| assessed.get(value).copied().flatten());
         // Another report of the value does not extend this report's validity. A composite value gets the score of its weaker part.
         let weakest = of_values.clone().min_by_key(|it| (it.exclusion(0).is_none(), it.score()));
-        let is_disputed = |it: &Assessment| matches!(it.exclusion(0), Some(Exclusion::ReportedFalsePositive(_)));
+        let is_disputed =
+            |it: &ValueAssessment| matches!(it.exclusion(0), Some(ExclusionReason::ReportedFalsePositive(_)));
         let assessment = weakest.filter(|it| report.is_valid(self.now) || is_disputed(it)).unwrap_or(alone);
         let benign = indicator.to_detect.then(|| self.guard.check_indicator(indicator)).flatten();
         let exclusion = match (indicator.to_detect, &benign) {
-            (false, _) => Some(Exclusion::NotForDetection),
-            (true, Some(_)) => Some(Exclusion::Benign),
+            (false, _) => Some(ExclusionReason::NotForDetection),
+            (true, Some(_)) => Some(ExclusionReason::Benign),
             (true, None) => assessment.exclusion(self.min_score),
         };
         let turns = of_values.chain([assessment]).map(|it| it.changes_at(self.min_score));
         let changes_at = turns.chain([alone.changes_at(0)]).flatten().min().filter(|_| indicator.to_detect);
-        Decision { exclusion, score: assessment.score(), changes_at, assessment, benign }
+        DetectionDecision { exclusion, score: assessment.score(), changes_at, assessment, benign }
     }
 
     fn values_to_look_up(&self, indicator: &Indicator) -> Vec<Box<str>> {
@@ -224,16 +225,16 @@ impl<'a> Detector<'a> {
         if values.is_empty() {
             return Ok(Vec::new());
         }
-        let terms: Vec<Term> = values.iter().map(|value| Term::Exact((*value).to_owned())).collect();
+        let terms: Vec<SearchTerm> = values.iter().map(|value| SearchTerm::Exact((*value).to_owned())).collect();
         let found = self.sightings.catalog.candidates_each(&terms)?;
-        let scan = |term: Term| -> Result<BTreeSet<ObjectUuid>, StoreError> {
+        let scan = |term: SearchTerm| -> Result<BTreeSet<ObjectUuid>, StoreError> {
             let query = Query { terms: vec![vec![term]], ..Query::default() };
             self.reader.scan(&query).map(|handle| handle.map(|handle| handle.object.uuid)).collect()
         };
         found.into_iter().zip(terms).map(|(objects, term)| objects.map_or_else(|| scan(term), Ok)).collect()
     }
 
-    fn assess_in(&self, value: &str, objects: &BTreeSet<ObjectUuid>) -> Result<Option<Assessment>, StoreError> {
+    fn assess_in(&self, value: &str, objects: &BTreeSet<ObjectUuid>) -> Result<Option<ValueAssessment>, StoreError> {
         let mut reports = Vec::new();
         for object in objects {
             let Some(source) = self.source(object)? else { continue };
@@ -246,7 +247,7 @@ impl<'a> Detector<'a> {
     }
 
     /// `None` if the object is absent or hidden.
-    fn source(&self, object: &ObjectUuid) -> Result<Option<Rc<Source>>, StoreError> {
+    fn source(&self, object: &ObjectUuid) -> Result<Option<Rc<ReportSource>>, StoreError> {
         let mut cache = self.sources.borrow_mut();
         if let Some(known) = cache.sources.get(object) {
             return Ok(known.clone());
@@ -260,7 +261,7 @@ impl<'a> Detector<'a> {
         Ok(source)
     }
 
-    fn read_source(&self, object: &ObjectUuid) -> Result<Option<Source>, StoreError> {
+    fn read_source(&self, object: &ObjectUuid) -> Result<Option<ReportSource>, StoreError> {
         // TLP:RED is decrypted only on request, and must not affect the score of a value that is shared more widely.
         let reader = self.reader.without_red().unmarked();
         let Some(handle) = reader.current(object)? else { return Ok(None) };
@@ -270,22 +271,22 @@ impl<'a> Detector<'a> {
             let all = indicators(self.sightings.catalog.formats.schema(&view.share().media_type), view);
             let mut reports = Vec::new();
             for indicator in all.filter(|indicator| indicator.to_detect) {
-                let report = Report::of(&indicator, handle.stored);
+                let report = IndicatorReport::of(&indicator, handle.stored);
                 reports.extend(values_of(&indicator).into_iter().map(|value| (value, indicator.uuid, report)));
             }
             reports.sort_unstable_by(|one, other| one.0.cmp(&other.0));
-            Some(Reports(reports.into()))
+            Some(ObjectReports(reports.into()))
         };
         let Some(reports) = reader.derive(&handle, make)? else { return Ok(None) };
         let hub = Some(handle.origin).filter(|_| !grant.is_anonymous());
-        Ok(Some(Source { hub, reports, sighted: self.sightings.summaries(&reader, &handle)? }))
+        Ok(Some(ReportSource { hub, reports, sighted: self.sightings.summaries(&reader, &handle)? }))
     }
 
-    fn disputes(&self) -> Result<&Disputes, StoreError> {
+    fn disputes(&self) -> Result<&DisputedObjects, StoreError> {
         if let Some(disputes) = self.disputes.get() {
             return Ok(disputes);
         }
-        let mut disputes = Disputes::default();
+        let mut disputes = DisputedObjects::default();
         let values: Vec<&str> = self.disputed.iter().map(|value| &**value).collect();
         for batch in values.chunks(LOOKUP_BATCH) {
             for (value, objects) in batch.iter().zip(self.candidates(batch)?) {
@@ -303,17 +304,17 @@ impl<'a> Detector<'a> {
     }
 }
 
-impl Decision {
+impl DetectionDecision {
     /// Whether detection systems may act on the indicator.
     pub fn is_fit(&self) -> bool {
         self.exclusion.is_none()
     }
 }
 
-impl Display for Decision {
+impl Display for DetectionDecision {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match (self.exclusion, &self.benign) {
-            (_, Some(reason)) => write!(out, "{}: {reason}", Exclusion::Benign),
+            (_, Some(reason)) => write!(out, "{}: {reason}", ExclusionReason::Benign),
             (Some(exclusion), None) => write!(out, "{exclusion}"),
             (None, None) => write!(out, "{}", self.assessment),
         }

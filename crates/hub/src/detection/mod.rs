@@ -1,6 +1,6 @@
 //! Decides whether an indicator is fit for detection, and scores it. All detection and blocking outputs use this module.
 //!
-//! [`assess`] is pure and works on [`Report`]s, which are small enough to cache for every value of a block list. A [`Detector`] looks up
+//! [`assess`] is pure and works on [`IndicatorReport`]s, which are small enough to cache for every value of a block list. A [`IndicatorAssessor`] looks up
 //! the reports that a reader may see, and adds the guard against benign values.
 
 mod assessment;
@@ -10,9 +10,9 @@ mod report;
 #[cfg(test)]
 mod tests;
 
-pub use assessment::{Assessment, Exclusion, assess};
-pub use detector::{Decision, Detector};
-pub use model::{Model, RECOMMENDED_MIN_SCORE, SCORE_MAX, min_score};
-pub use report::Report;
+pub use assessment::{ExclusionReason, ValueAssessment, assess};
+pub use detector::{DetectionDecision, IndicatorAssessor};
+pub use model::{DecayModel, RECOMMENDED_MIN_SCORE, SCORE_MAX, min_score};
+pub use report::IndicatorReport;
 
-pub use crate::sightings::Sighted;
+pub use crate::sightings::LatestSightingTimes;

@@ -11,7 +11,7 @@ const FURTHER_HUB_BONUS: f64 = 10.0;
 
 /// The parameters of `score = base × (1 − (age / lifetime)^(1 / decay_speed))`.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Model {
+pub struct DecayModel {
     /// The score of a new value that one hub reports.
     pub base_score: f64,
     /// The age at which the score is 0. Positive.
@@ -20,7 +20,7 @@ pub struct Model {
     pub decay_speed: f64,
 }
 
-impl Model {
+impl DecayModel {
     /// The parameters of MISP's model for network intrusion detection.
     pub const DEFAULT: Self = Self { base_score: 80.0, lifetime_days: 120.0, decay_speed: 2.0 };
 

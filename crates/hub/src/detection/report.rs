@@ -4,14 +4,14 @@ use cresset_interop::indicator::Indicator;
 use cresset_interop::observable::Observable;
 use cresset_protocol::ids::UnixSeconds;
 
-use crate::sightings::{Sighted, compact};
+use crate::sightings::{LatestSightingTimes, compact};
 
 /// The end time of a report without an expiry.
 pub(super) const NEVER: u32 = u32::MAX;
 
 /// The times of one indicator, in POSIX seconds. It does not depend on the present, so it can be cached with its object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Report {
+pub struct IndicatorReport {
     pub(super) from: u32,
     pub(super) until: u32,
     /// The time from which its age is measured.
@@ -19,21 +19,21 @@ pub struct Report {
     stored: u32,
     /// The time of `verdict`.
     pub(super) judged: u32,
-    pub(super) verdict: Verdict,
+    pub(super) verdict: SightingVerdict,
     states_last_seen: bool,
     pub(super) ages: bool,
 }
 
 /// The verdict of the sightings that apply to the reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Verdict {
-    /// `Report::judged` is 0.
+pub(super) enum SightingVerdict {
+    /// `IndicatorReport::judged` is 0.
     Undisputed,
     FalsePositive,
     Expired,
 }
 
-impl Report {
+impl IndicatorReport {
     /// The report of an indicator in a version that was stored at a time, without sightings.
     pub fn of(indicator: &Indicator, stored: UnixSeconds) -> Self {
         // STIX's `valid_from` is read as the first sighting, and nothing else can have one in the future.
@@ -46,14 +46,14 @@ impl Report {
             seen: compact(seen),
             stored: compact(stored.0),
             judged: 0,
-            verdict: Verdict::Undisputed,
+            verdict: SightingVerdict::Undisputed,
             states_last_seen: indicator.last_seen.is_some(),
             ages: indicator.observables.iter().any(changes_hands),
         }
     }
 
     /// Applies the indicator's sightings to the report.
-    pub fn with(self, sighted: Sighted) -> Self {
+    pub fn with(self, sighted: LatestSightingTimes) -> Self {
         let (verdict, judged) = prevailing(sighted.false_positive, sighted.expired);
         Self { seen: self.seen.max(sighted.seen), verdict, judged, ..self }
     }
@@ -71,11 +71,11 @@ impl Report {
 
 /// The verdict, given the time of the newest sighting of each kind (0 if none). A later sighting never overrides a false positive,
 /// because sensors keep seeing benign values.
-pub(super) fn prevailing(false_positive: u32, expired: u32) -> (Verdict, u32) {
+pub(super) fn prevailing(false_positive: u32, expired: u32) -> (SightingVerdict, u32) {
     match (false_positive, expired) {
-        (0, 0) => (Verdict::Undisputed, 0),
-        (0, _) => (Verdict::Expired, expired),
-        _ => (Verdict::FalsePositive, false_positive),
+        (0, 0) => (SightingVerdict::Undisputed, 0),
+        (0, _) => (SightingVerdict::Expired, expired),
+        _ => (SightingVerdict::FalsePositive, false_positive),
     }
 }
 

@@ -27,16 +27,16 @@ fn indicator(value: &str) -> Indicator {
     }
 }
 
-fn report(indicator: &Indicator) -> Report {
-    Report::of(indicator, UnixSeconds(START))
+fn report(indicator: &Indicator) -> IndicatorReport {
+    IndicatorReport::of(indicator, UnixSeconds(START))
 }
 
-fn reported_on(day: u64) -> Report {
+fn reported_on(day: u64) -> IndicatorReport {
     let time = START + day * DAY;
-    Report::of(&Indicator { modified: time, ..indicator(ADDRESS) }, UnixSeconds(time))
+    IndicatorReport::of(&Indicator { modified: time, ..indicator(ADDRESS) }, UnixSeconds(time))
 }
 
-fn of_one_hub(reports: &[Report], day: u64) -> Assessment {
+fn of_one_hub(reports: &[IndicatorReport], day: u64) -> ValueAssessment {
     assess(reports.iter().map(|report| (Some(1), *report)), START + day * DAY)
 }
 
@@ -50,7 +50,7 @@ fn addresses_age_and_hashes_do_not() {
     assert_eq!(scores(ADDRESS), [80, 40, 30, 29, 0, 0]);
     assert_eq!(scores("0123456789abcdef0123456789abcdef"), [80; 6]);
     assert_eq!(of_one_hub(&[reported_on(0)], 999).exclusion(0), None);
-    assert_eq!(size_of::<Report>(), 24);
+    assert_eq!(size_of::<IndicatorReport>(), 24);
 }
 
 #[test]
@@ -71,9 +71,9 @@ fn stated_validity_is_obeyed() {
     let limited = report(&Indicator { first_seen: Some(from), valid_until: Some(until), ..indicator(ADDRESS) });
     let states = [9, 10, 20].map(|day| of_one_hub(&[limited], day)).map(|it| (it.exclusion(0), it.changes_at(0)));
     let expected = [
-        (Some(Exclusion::NotYetValid(from)), Some(from)),
+        (Some(ExclusionReason::NotYetValid(from)), Some(from)),
         (None, Some(until)),
-        (Some(Exclusion::Expired(until)), None),
+        (Some(ExclusionReason::Expired(until)), None),
     ];
     assert_eq!(states, expected);
     assert_eq!(of_one_hub(&[limited], 10).score(), 80);
@@ -97,24 +97,24 @@ fn further_hubs_raise_the_score_and_sightings_renew_it() {
     assert_eq!(score(&[Some(1), Some(2), Some(3), Some(4)]), 100);
     let stale = [(Some(1), reported_on(0)), (Some(2), reported_on(200))];
     assert_eq!(assess(stale.into_iter(), START + 200 * DAY).hubs, 1);
-    let sighted = reported_on(0).with(Sighted { seen: on(100), ..Sighted::default() });
+    let sighted = reported_on(0).with(LatestSightingTimes { seen: on(100), ..LatestSightingTimes::default() });
     assert_eq!(of_one_hub(&[sighted], 130).score(), 40);
 }
 
 #[test]
 fn no_later_report_or_sighting_lifts_a_false_positive() {
-    let disputed = reported_on(0).with(Sighted { false_positive: on(1), ..Sighted::default() });
-    let seen_elsewhere = reported_on(2).with(Sighted { seen: on(3), ..Sighted::default() });
+    let disputed = reported_on(0).with(LatestSightingTimes { false_positive: on(1), ..LatestSightingTimes::default() });
+    let seen_elsewhere = reported_on(2).with(LatestSightingTimes { seen: on(3), ..LatestSightingTimes::default() });
     let state = of_one_hub(&[disputed, seen_elsewhere], 4);
-    assert_eq!((state.exclusion(0), state.score()), (Some(Exclusion::ReportedFalsePositive(START + DAY)), 0));
+    assert_eq!((state.exclusion(0), state.score()), (Some(ExclusionReason::ReportedFalsePositive(START + DAY)), 0));
 }
 
 #[test]
 fn an_expiry_sighting_ends_earlier_reports() {
-    let ending = reported_on(0).with(Sighted { expired: on(5), ..Sighted::default() });
+    let ending = reported_on(0).with(LatestSightingTimes { expired: on(5), ..LatestSightingTimes::default() });
     assert_eq!(of_one_hub(&[ending], 4).changes_at(0), Some(START + 5 * DAY));
     let ended = of_one_hub(&[ending, reported_on(1)], 5);
-    assert_eq!(ended.exclusion(0), Some(Exclusion::ReportedExpired(START + 5 * DAY)));
+    assert_eq!(ended.exclusion(0), Some(ExclusionReason::ReportedExpired(START + 5 * DAY)));
     assert_eq!(of_one_hub(&[ending, reported_on(6)], 6).exclusion(0), None);
 }
 

@@ -2,27 +2,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_federation::Arrived;
+use cresset_federation::TransferredObject;
 use cresset_policy::Addressing;
 use cresset_protocol::ids::{HubId, ObjectRoot, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::view::verify;
-use cresset_provenance::AppendAnswer;
+use cresset_provenance::AppendResponse;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
-use cresset_provenance::withdrawal::Update;
+use cresset_provenance::withdrawal::WithdrawalBatch;
 
-use super::Imports;
-use crate::catalog::ownership::Import;
+use super::ImportService;
+use crate::catalog::ownership::ImportRecord;
 use crate::error::ServiceError;
 use crate::log::is_kept;
-use crate::order::PublishOrder;
-use crate::publish::imported::{self, ForeignView, ImportOutcome, Refusal, Source, includes};
-use crate::publish::{self, Outcome, Planned, PublishError, Published};
+use crate::order::PublishParameters;
+use crate::publish::imported::{self, ForeignView, ImportOutcome, ImportRejection, ImportSource, includes};
+use crate::publish::{self, ExecutionOutcome, PlannedPublish, PublishError, SubmittedPublish};
 use crate::sightings;
 use crate::withdrawal::Class;
 
 /// Identifies an incoming object, regardless of which units are imported.
 #[derive(Clone, Copy)]
-struct Name {
+struct ImportIdentity {
     uuid: ObjectUuid,
     version: ObjectVersion,
     root: ObjectRoot,
@@ -32,24 +32,24 @@ struct Name {
 }
 
 /// An object that is to be published.
-struct Wanted {
+struct PendingImport {
     place: usize,
     /// The store update to apply before publishing.
-    before: Update,
+    before: WithdrawalBatch,
     /// Whether an earlier version is not withdrawn.
     has_earlier: bool,
 }
 
-enum Verdict {
+enum ImportDecision {
     Done(ImportOutcome),
-    Publish(Box<ForeignView>, Wanted),
+    Publish(Box<ForeignView>, PendingImport),
 }
 
-impl Imports {
+impl ImportService {
     pub(super) fn import_batch(
         &self,
-        source: &Source<'_>,
-        objects: Vec<Arrived>,
+        source: &ImportSource<'_>,
+        objects: Vec<TransferredObject>,
     ) -> Result<Vec<ImportOutcome>, ServiceError> {
         let publisher = &*self.publisher;
         let prefetch = publisher.store.prefetch_records(objects.iter().map(|arrived| arrived.share.uuid));
@@ -63,8 +63,8 @@ impl Imports {
         let prefetch = publisher.store.prefetch_records(names.iter().map(|name| name.uuid));
         for (place, (name, sifted)) in names.into_iter().zip(sifted).enumerate() {
             match self.judge(source, place, name, sifted)? {
-                Verdict::Done(outcome) => drop(outcomes.insert(place, outcome)),
-                Verdict::Publish(view, one) => {
+                ImportDecision::Done(outcome) => drop(outcomes.insert(place, outcome)),
+                ImportDecision::Publish(view, one) => {
                     views.push(*view);
                     wanted.push(one);
                 }
@@ -73,7 +73,7 @@ impl Imports {
         drop(prefetch);
 
         let addressing = Addressing { groups: source.amber_to.into_iter().collect(), ..Addressing::default() };
-        let order = PublishOrder { addressing, ..PublishOrder::default() };
+        let order = PublishParameters { addressing, ..PublishParameters::default() };
         let mut plans = Vec::new();
         let mut planned = Vec::new();
         for (one, plan) in wanted.into_iter().zip(imported::plan_all(publisher, views, &order)?) {
@@ -90,16 +90,16 @@ impl Imports {
         self.prepare_store(&plans, &mut planned)?;
         for (one, outcome) in planned.iter().zip(publish::execute(publisher, plans, &order)) {
             let outcome = match outcome {
-                Outcome::Published(published) => self.finish(one, &published)?,
-                Outcome::Unreleased(_) => ImportOutcome::Unchanged,
-                Outcome::Refused(_, error) => error.into(),
+                ExecutionOutcome::Published(published) => self.finish(one, &published)?,
+                ExecutionOutcome::Unreleased(_) => ImportOutcome::Unchanged,
+                ExecutionOutcome::Refused(_, error) => error.into(),
             };
             outcomes.insert(one.place, outcome);
         }
         Ok(outcomes.into_values().collect())
     }
 
-    fn identify(&self, arrived: &Arrived) -> Result<Name, ServiceError> {
+    fn identify(&self, arrived: &TransferredObject) -> Result<ImportIdentity, ServiceError> {
         let catalog = &self.publisher.catalog;
         let share = &arrived.share;
         let mut served = catalog.own_copies(&share.uuid)?;
@@ -113,7 +113,7 @@ impl Imports {
                 is_repeat &= catalog.open_if_readable(&copy.object)?.is_none_or(|stored| includes(&sent, &stored));
             }
         }
-        Ok(Name {
+        Ok(ImportIdentity {
             uuid: share.uuid,
             version: share.version,
             root: share.object_root,
@@ -125,27 +125,28 @@ impl Imports {
     /// Compares an object with its stored copies, and withdraws copies that reveal more than the partner now shares.
     fn judge(
         &self,
-        source: &Source<'_>,
+        source: &ImportSource<'_>,
         place: usize,
-        name: Name,
-        sifted: Result<ForeignView, Refusal>,
-    ) -> Result<Verdict, ServiceError> {
+        name: ImportIdentity,
+        sifted: Result<ForeignView, ImportRejection>,
+    ) -> Result<ImportDecision, ServiceError> {
         let catalog = &self.publisher.catalog;
-        let Name { uuid, version, root, origin, is_repeat } = name;
+        let ImportIdentity { uuid, version, root, origin, is_repeat } = name;
         let (own, others): (Vec<_>, Vec<_>) =
             catalog.store.catalog.object_records(&uuid)?.into_iter().partition(|record| record.origin == catalog.me);
         let partner = source.partner.consortium;
-        let is_theirs = |import: Import| import.partner == partner && import.origin.is_none_or(|known| known == origin);
+        let is_theirs =
+            |import: ImportRecord| import.partner == partner && import.origin.is_none_or(|known| known == origin);
         let counts = |record: &ObjectRecord| !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped);
         if others.iter().any(counts) || !(own.is_empty() || catalog.import(&uuid)?.is_some_and(is_theirs)) {
-            return Ok(Verdict::Done(ImportOutcome::OtherOwner));
+            return Ok(ImportDecision::Done(ImportOutcome::OtherOwner));
         }
         if own.iter().any(|record| record.object.version > version) {
-            return Ok(Verdict::Done(ImportOutcome::Older));
+            return Ok(ImportDecision::Done(ImportOutcome::Older));
         }
         let copies = Vec::from_iter(own.iter().filter(|record| record.object.version == version));
         if copies.iter().any(|record| record.object_root != root) {
-            return Ok(Verdict::Done(ImportOutcome::Refused(
+            return Ok(ImportDecision::Done(ImportOutcome::Refused(
                 "this version is already stored with different content".to_owned(),
             )));
         }
@@ -153,23 +154,23 @@ impl Imports {
         let mut foreign = match sifted {
             Ok(foreign) => foreign,
             // An admission is not decided again under a later roster or policy.
-            Err(_) if is_repeat => return Ok(Verdict::Done(ImportOutcome::Unchanged)),
-            Err(Refusal::Forbidden(cause)) if own.iter().any(is_live) => {
+            Err(_) if is_repeat => return Ok(ImportDecision::Done(ImportOutcome::Unchanged)),
+            Err(ImportRejection::Forbidden(cause)) if own.iter().any(is_live) => {
                 self.withdraw_too_wide(name, "what the partner has sent of it since may not be imported")?;
-                return Ok(Verdict::Done(ImportOutcome::Refused(cause)));
+                return Ok(ImportDecision::Done(ImportOutcome::Refused(cause)));
             }
-            Err(Refusal::Forbidden(cause) | Refusal::Unusable(cause)) => {
-                return Ok(Verdict::Done(ImportOutcome::Refused(cause)));
+            Err(ImportRejection::Forbidden(cause) | ImportRejection::Unusable(cause)) => {
+                return Ok(ImportDecision::Done(ImportOutcome::Refused(cause)));
             }
         };
         if !copies.iter().copied().all(is_live) && !catalog.may_return(&uuid, version)? {
-            return Ok(Verdict::Done(PublishError::Withdrawn { uuid: uuid.hyphenated(), version }.into()));
+            return Ok(ImportDecision::Done(PublishError::Withdrawn { uuid: uuid.hyphenated(), version }.into()));
         }
         for copy in copies.iter().copied().filter(|copy| is_live(copy)) {
             let Some(stored) = catalog.open_if_readable(&copy.object)? else { continue };
             if !includes(&foreign.view, &stored) {
                 if is_repeat {
-                    return Ok(Verdict::Done(ImportOutcome::Unchanged));
+                    return Ok(ImportDecision::Done(ImportOutcome::Unchanged));
                 }
                 self.withdraw_too_wide(name, "the partner has sent a narrower view of it")?;
                 foreign.is_stored = false;
@@ -178,9 +179,9 @@ impl Imports {
             foreign.is_stored |= stored.units().values() == foreign.view.units().values();
         }
 
-        let mut before = Update::default();
+        let mut before = WithdrawalBatch::default();
         if own.is_empty() {
-            before.cursors.push(Import { partner, origin: Some(origin), root }.row(&uuid));
+            before.cursors.push(ImportRecord { partner, origin: Some(origin), root }.row(&uuid));
         }
         if !copies.is_empty() {
             let withdrawn = catalog.withdrawn_copies(&uuid, version)?;
@@ -189,19 +190,19 @@ impl Imports {
             before.standings.extend(counted.map(|record| (record.object, ObjectStatus::Dropped)));
         }
         let has_earlier = own.iter().any(|record| record.object.version < version && is_live(record));
-        Ok(Verdict::Publish(Box::new(foreign), Wanted { place, before, has_earlier }))
+        Ok(ImportDecision::Publish(Box::new(foreign), PendingImport { place, before, has_earlier }))
     }
 
-    fn withdraw_too_wide(&self, name: Name, reason: &str) -> Result<(), ServiceError> {
+    fn withdraw_too_wide(&self, name: ImportIdentity, reason: &str) -> Result<(), ServiceError> {
         self.withdrawals.withdraw_imported(&name.uuid, name.version, Class::SourceProtection, reason).map(drop)
     }
 
     /// Records the objects' owners, and drops the withdrawn copies that they replace. If an object will not be published, its
     /// withdrawn copies are kept, because they are the only record of who owns the UUID.
-    fn prepare_store(&self, plans: &[Planned], wanted: &mut [Wanted]) -> Result<(), ServiceError> {
+    fn prepare_store(&self, plans: &[PlannedPublish], wanted: &mut [PendingImport]) -> Result<(), ServiceError> {
         let is_stopped = self.publisher.log.may_log_release().is_err();
-        let mut update = Update::default();
-        for (planned, Wanted { before, .. }) in plans.iter().zip(wanted) {
+        let mut update = WithdrawalBatch::default();
+        for (planned, PendingImport { before, .. }) in plans.iter().zip(wanted) {
             update.cursors.append(&mut before.cursors);
             if planned.suppressed.is_none() && (!is_stopped || planned.plan.releases_nothing()) {
                 update.standings.append(&mut before.standings);
@@ -214,11 +215,11 @@ impl Imports {
     }
 
     /// Runs the steps after a publish. They also run for a repeated publish, because a crash may have interrupted them.
-    fn finish(&self, wanted: &Wanted, published: &Published) -> Result<ImportOutcome, ServiceError> {
+    fn finish(&self, wanted: &PendingImport, published: &SubmittedPublish) -> Result<ImportOutcome, ServiceError> {
         let publisher = &*self.publisher;
-        let Published { planned, answer, .. } = published;
+        let SubmittedPublish { planned, answer, .. } = published;
         match answer {
-            AppendAnswer::TooLarge => return Ok(ImportOutcome::Refused("it is too large for the log".to_owned())),
+            AppendResponse::TooLarge => return Ok(ImportOutcome::Refused("it is too large for the log".to_owned())),
             answer if !is_kept(answer) => return Ok(PublishError::WriterStuck.into()),
             _ => {}
         }
@@ -231,7 +232,7 @@ impl Imports {
             self.withdrawals.withdraw_superseded(&plan.object, plan.version, &recipients)?;
         }
         Ok(match answer {
-            AppendAnswer::Repeated { .. } => ImportOutcome::Unchanged,
+            AppendResponse::Repeated { .. } => ImportOutcome::Unchanged,
             _ if plan.releases_nothing() => ImportOutcome::StaysHere,
             _ => ImportOutcome::Published,
         })

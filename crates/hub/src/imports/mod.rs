@@ -12,8 +12,8 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cresset_federation::Arrived;
-use cresset_interop::Parsed;
+use cresset_federation::TransferredObject;
+use cresset_interop::ParsedObject;
 use cresset_policy::Recipient;
 use cresset_protocol::ids::{ConsortiumId, ObjectUuid, ObjectVersion, RosterDigest};
 use cresset_protocol::membership::RosterChain;
@@ -22,11 +22,11 @@ use parking_lot::Mutex;
 use crate::catalog::partner_rosters;
 use crate::error::ServiceError;
 use crate::log::is_kept;
-use crate::order::PublishOrder;
-use crate::publish::{self, Outcome, PublishError, Publisher};
+use crate::order::PublishParameters;
+use crate::publish::{self, ExecutionOutcome, PublishError, Publisher};
 use crate::withdrawal::{Class, Withdrawals};
 
-pub use crate::publish::imported::{ImportOutcome, Source};
+pub use crate::publish::imported::{ImportOutcome, ImportSource};
 
 /// Objects per batch. Each keeps several copies of a proof of about 6 kB in memory.
 const BATCH_OBJECTS: usize = 1_024;
@@ -34,23 +34,23 @@ const BATCH_OBJECTS: usize = 1_024;
 const BATCH_BYTES: usize = 4 << 20;
 
 /// Publishes and withdraws the objects of partners. Every method blocks.
-pub struct Imports {
+pub struct ImportService {
     publisher: Arc<Publisher>,
     withdrawals: Arc<Withdrawals>,
     /// Held from reading an object's stored copies until it is published or withdrawn.
     turn: Mutex<()>,
-    announced: Mutex<BTreeMap<ConsortiumId, Announced>>,
+    announced: Mutex<BTreeMap<ConsortiumId, AnnouncementInputs>>,
 }
 
 /// The inputs of the last publish of a partner's roster chain. It is published again when they change.
 #[derive(PartialEq, Eq)]
-struct Announced {
+struct AnnouncementInputs {
     rosters: Vec<RosterDigest>,
     recipients: Vec<Recipient>,
     rules: Vec<Vec<u8>>,
 }
 
-impl Imports {
+impl ImportService {
     pub(crate) fn new(publisher: Arc<Publisher>, withdrawals: Arc<Withdrawals>) -> Self {
         Self { publisher, withdrawals, turn: Mutex::new(()), announced: Mutex::default() }
     }
@@ -60,7 +60,7 @@ impl Imports {
     pub fn announce(&self, chain: &RosterChain) -> Result<(), ServiceError> {
         let publisher = &*self.publisher;
         let partner = chain.founding().consortium();
-        let state = Announced {
+        let state = AnnouncementInputs {
             rosters: chain.iter().map(|roster| roster.digest()).collect(),
             recipients: publish::recipients(&publisher.membership.snapshot(), &publisher.me),
             rules: publisher.release_rules(),
@@ -70,8 +70,8 @@ impl Imports {
             return Ok(());
         }
         self.check_ready()?;
-        let parsed = || Parsed { object: partner_rosters::object(&publisher.me, chain), warnings: Vec::new() };
-        let mut order = PublishOrder::default();
+        let parsed = || ParsedObject { object: partner_rosters::object(&publisher.me, chain), warnings: Vec::new() };
+        let mut order = PublishParameters::default();
         let mut plans = publish::plan_as_marked(publisher, parsed(), &order)?;
         // No second person is available to approve the chain, so it stays at this hub, like the objects.
         if plans.iter().any(|planned| planned.plan.audit.needs_second_person()) {
@@ -81,10 +81,13 @@ impl Imports {
         // This hub verifies origins from its own copy.
         plans.iter_mut().for_each(|planned| planned.keep_at_home = true);
         match publish::execute(publisher, plans, &order).pop() {
-            Some(Outcome::Published(published)) if !is_kept(&published.answer) => return Err(ServiceError::busy()),
+            Some(ExecutionOutcome::Published(published)) if !is_kept(&published.answer) => {
+                return Err(ServiceError::busy());
+            }
             // The hubs already have these or later rosters (as after a restore), or have them with other signatures.
-            Some(Outcome::Refused(_, PublishError::OldVersion { .. } | PublishError::OtherContent { .. })) => {}
-            Some(Outcome::Refused(_, error)) => return Err(error.into()),
+            Some(ExecutionOutcome::Refused(_, PublishError::OldVersion { .. } | PublishError::OtherContent { .. })) => {
+            }
+            Some(ExecutionOutcome::Refused(_, error)) => return Err(error.into()),
             _ => {}
         }
         announced.insert(partner, state);
@@ -92,7 +95,11 @@ impl Imports {
     }
 
     /// Imports the objects of a verified file, and returns an outcome for each, in order. After an error, try all of them again.
-    pub fn import(&self, source: &Source<'_>, objects: Vec<Arrived>) -> Result<Vec<ImportOutcome>, ServiceError> {
+    pub fn import(
+        &self,
+        source: &ImportSource<'_>,
+        objects: Vec<TransferredObject>,
+    ) -> Result<Vec<ImportOutcome>, ServiceError> {
         let mut outcomes = Vec::with_capacity(objects.len());
         for objects in batches(objects) {
             let _turn = self.turn.lock();
@@ -113,7 +120,7 @@ impl Imports {
     ) -> Result<bool, ServiceError> {
         let _turn = self.turn.lock();
         let catalog = &self.publisher.catalog;
-        self.check_log_is_back()?;
+        self.check_log_accepts_entries()?;
         let is_theirs = catalog.import(uuid)?.is_some_and(|import| import.partner == *partner);
         if !is_theirs || catalog.own_copies(uuid)?.iter().all(|record| record.object.version > last) {
             return Ok(false);
@@ -123,14 +130,14 @@ impl Imports {
 
     fn check_ready(&self) -> Result<(), ServiceError> {
         let publisher = &self.publisher;
-        self.check_log_is_back()?;
+        self.check_log_accepts_entries()?;
         publisher.first_contact.check(publisher.log.now())?;
         publisher.log.leaving.check()?;
-        publisher.disk_takes_writes()
+        publisher.check_disk_not_full()
     }
 
     /// Fails until the log accepts entries. Before that a publish is only queued, and the next call would not find its object.
-    fn check_log_is_back(&self) -> Result<(), ServiceError> {
+    fn check_log_accepts_entries(&self) -> Result<(), ServiceError> {
         match self.publisher.log.writer.status().gate_open {
             true => Ok(()),
             false => {
@@ -141,7 +148,7 @@ impl Imports {
 }
 
 /// Cuts a file into batches that take little memory, and have each UUID once.
-fn batches(objects: Vec<Arrived>) -> impl Iterator<Item = Vec<Arrived>> {
+fn batches(objects: Vec<TransferredObject>) -> impl Iterator<Item = Vec<TransferredObject>> {
     let mut objects = objects.into_iter().peekable();
     std::iter::from_fn(move || {
         let mut batch = Vec::new();

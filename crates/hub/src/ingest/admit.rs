@@ -4,25 +4,25 @@ use std::collections::BTreeSet;
 
 use cresset_policy::detectors::{Victims, stated_kind_in};
 use cresset_policy::input::{Anchoring, OriginHub};
-use cresset_policy::{DecisionInput, Engine, HubPrincipal, MarkingClass, ObjectFacts, Situation};
+use cresset_policy::{DecisionContext, DecisionInput, Engine, HubPrincipal, MarkingClass, ObjectFacts};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectRoot};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
-use cresset_protocol::log::slot::{LeafRef, Outcome, Statement};
+use cresset_protocol::log::slot::{LeafRef, ReceiptOutcome, SlotStatement};
 use cresset_protocol::object::publish_share::PublishShare;
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::objects::{ObjectRef, ObjectStatus};
-use cresset_provenance::{Reception, StoreError};
+use cresset_provenance::{ProcessedLeaf, StoreError};
 
 use super::open::{ErasedValues, OpenedView};
-use super::origin::{self, Checked};
-use super::{Disposition, Ingest, Intake, ReceiveError, Received, checks};
+use super::origin::{self, OriginCheckOutcome};
+use super::{IngestBatch, IngestOutcome, IngestService, ReceiveError, ReceivedEnvelope, checks};
 use crate::catalog::ownership;
 use crate::publish::redaction::has_value;
-use crate::review::not_taken::NotTaken;
-use crate::review::{Case, ReceivedCase};
+use crate::review::not_taken::NotAcceptedReason;
+use crate::review::{ReceivedCase, ReviewQueueCase};
 use crate::{sightings, withdrawal};
 
 /// Limit on distinct markings in one object. Each costs a policy decision, which blocks other envelopes.
@@ -30,19 +30,19 @@ const CLASSES_MAX: usize = 1 << 12;
 /// The object's owner is sent only the code `policy`, and so learns nothing of the erasure.
 const HAS_ERASED_VALUE: &str = "it has a value that was erased here for a data subject";
 
-enum Decision {
+enum AdmissionDecision {
     Admit,
-    Hold(NotTaken, String),
-    Refuse(NotTaken, String),
+    Hold(NotAcceptedReason, String),
+    Refuse(NotAcceptedReason, String),
 }
 
-impl Intake<'_> {
+impl IngestBatch<'_> {
     pub(super) fn admit(
         &mut self,
-        received: &Received,
+        received: &ReceivedEnvelope,
         opened: OpenedView,
-        reception: &mut Reception,
-    ) -> Result<Disposition, ReceiveError> {
+        reception: &mut ProcessedLeaf,
+    ) -> Result<IngestOutcome, ReceiveError> {
         let OpenedView { view, object, opening, format_fault, classified, erased } = opened;
         let mut object = object?;
         let origin = object.record.origin;
@@ -54,13 +54,13 @@ impl Intake<'_> {
             object.record.standing = ObjectStatus::Own;
             reception.object = Some(object);
             reception.opening = Some(opening);
-            return Ok(Disposition::Admitted);
+            return Ok(IngestOutcome::Admitted);
         }
         if let Some(words) = classified {
             // Keep only the refusal: no envelope for others to fetch, and no opening.
             reception.destroyed = Some(received.digest());
-            let reason = (NotTaken::Classified, words);
-            return Ok(refuse(self.ingest, received, Outcome::RefusedByPolicy, reason, reception));
+            let reason = (NotAcceptedReason::Classified, words);
+            return Ok(refuse(self.ingest, received, ReceiptOutcome::RefusedByPolicy, reason, reception));
         }
         let share = view.share();
         if !self.uuids.insert(share.uuid) {
@@ -68,26 +68,32 @@ impl Intake<'_> {
             self.uuids.insert(share.uuid);
         }
         let decision = match decide(self.ingest, origin, received, &view)? {
-            _ if erased == ErasedValues::Inseparable => Decision::Refuse(NotTaken::Policy, HAS_ERASED_VALUE.to_owned()),
-            Decision::Admit => check(self.ingest, share, view.units().len() as u64, format_fault),
+            _ if erased == ErasedValues::Inseparable => {
+                AdmissionDecision::Refuse(NotAcceptedReason::Policy, HAS_ERASED_VALUE.to_owned())
+            }
+            AdmissionDecision::Admit => check(self.ingest, share, view.units().len() as u64, format_fault),
             decision => decision,
         };
         let decision = match decision {
-            Decision::Admit => match origin::check(self.ingest, &object.record, share)? {
-                Checked::Verified => Decision::Admit,
-                Checked::Waits => return Ok(Disposition::Postponed),
-                Checked::Failed(words) => Decision::Hold(NotTaken::Origin, words),
+            AdmissionDecision::Admit => match origin::check(self.ingest, &object.record, share)? {
+                OriginCheckOutcome::Verified => AdmissionDecision::Admit,
+                OriginCheckOutcome::Waits => return Ok(IngestOutcome::Postponed),
+                OriginCheckOutcome::Failed(words) => AdmissionDecision::Hold(NotAcceptedReason::Origin, words),
             },
             decision => decision,
         };
         let before = self.ingest.store.objects.object(&object.record.object)?.map(|record| record.standing);
         // The object may arrive again after a repair; a person's earlier decision still applies.
         let decision = match (decision, before) {
-            (_, Some(ObjectStatus::Dropped)) => Decision::Refuse(NotTaken::Policy, "a reviewer dropped it".to_owned()),
-            (Decision::Hold(reason, _), Some(ObjectStatus::Admitted)) if reason.remedy().is_none() => Decision::Admit,
+            (_, Some(ObjectStatus::Dropped)) => {
+                AdmissionDecision::Refuse(NotAcceptedReason::Policy, "a reviewer dropped it".to_owned())
+            }
+            (AdmissionDecision::Hold(reason, _), Some(ObjectStatus::Admitted)) if reason.remedy().is_none() => {
+                AdmissionDecision::Admit
+            }
             (decision, _) => decision,
         };
-        if matches!(decision, Decision::Hold(..)) && !self.has_room(&received.log)? {
+        if matches!(decision, AdmissionDecision::Hold(..)) && !self.has_room(&received.log)? {
             return Err(ReceiveError::ReviewFull);
         }
         if erased != ErasedValues::Absent {
@@ -98,12 +104,14 @@ impl Intake<'_> {
         // From here on the envelope counts as handled, whatever the outcome.
         reception.opening = Some(opening);
         let (standing, outcome, disposition, held) = match decision {
-            Decision::Admit => (ObjectStatus::Admitted, Outcome::Admitted, Disposition::Admitted, None),
-            Decision::Hold(reason, words) => {
-                (ObjectStatus::Held, Outcome::Held, Disposition::Held, Some((reason, words)))
+            AdmissionDecision::Admit => {
+                (ObjectStatus::Admitted, ReceiptOutcome::Admitted, IngestOutcome::Admitted, None)
             }
-            Decision::Refuse(reason, words) => {
-                return Ok(refuse(self.ingest, received, Outcome::RefusedByPolicy, (reason, words), reception));
+            AdmissionDecision::Hold(reason, words) => {
+                (ObjectStatus::Held, ReceiptOutcome::Held, IngestOutcome::Held, Some((reason, words)))
+            }
+            AdmissionDecision::Refuse(reason, words) => {
+                return Ok(refuse(self.ingest, received, ReceiptOutcome::RefusedByPolicy, (reason, words), reception));
             }
         };
         if standing == ObjectStatus::Admitted {
@@ -117,7 +125,7 @@ impl Intake<'_> {
         if let Some((reason, words)) = held {
             self.ingest.not_taken.count(reason);
             let case = ReceivedCase { object: object.record.object, reason, words, since: self.ingest.log.now() };
-            reception.review = Some(Case::Received(case).to_bytes());
+            reception.review = Some(ReviewQueueCase::Received(case).to_bytes());
         }
         reception.object = Some(object);
         Ok(disposition)
@@ -127,47 +135,55 @@ impl Intake<'_> {
 /// The conflict, if any, between an object and what is stored: a forked log, another owner, or other content for its
 /// version.
 pub fn contradiction(
-    ingest: &Ingest,
+    ingest: &IngestService,
     origin: HubId,
     object: &ObjectRef,
     root: ObjectRoot,
-) -> Result<Option<(NotTaken, &'static str)>, StoreError> {
+) -> Result<Option<(NotAcceptedReason, &'static str)>, StoreError> {
     if ingest.store.logs.is_behind_fork(&object.log, object.index)? {
-        return Ok(Some((NotTaken::Fork, "its owner's log has forked, and the object is in only one branch")));
+        return Ok(Some((NotAcceptedReason::Fork, "its owner's log has forked, and the object is in only one branch")));
     }
-    let versions = ownership::versions_taken(&ingest.store, &object.uuid)?;
+    let versions = ownership::accepted_versions(&ingest.store, &object.uuid)?;
     if versions.iter().any(|record| record.origin != origin) {
-        return Ok(Some((NotTaken::OtherOwner, "another hub owns this uuid")));
+        return Ok(Some((NotAcceptedReason::OtherOwner, "another hub owns this uuid")));
     }
     let same_version = versions.iter().find(|record| record.object.version == object.version);
     let has_other = same_version.is_some_and(|record| record.object_root != root);
-    Ok(has_other.then_some((NotTaken::OtherContent, "this version is already stored with different content")))
+    Ok(has_other.then_some((NotAcceptedReason::OtherContent, "this version is already stored with different content")))
 }
 
-fn decide(ingest: &Ingest, origin: HubId, received: &Received, view: &VerifiedView) -> Result<Decision, ReceiveError> {
+fn decide(
+    ingest: &IngestService,
+    origin: HubId,
+    received: &ReceivedEnvelope,
+    view: &VerifiedView,
+) -> Result<AdmissionDecision, ReceiveError> {
     let share = view.share();
     let object = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
     if let Some((reason, words)) = contradiction(ingest, origin, &object, share.object_root)? {
-        return Ok(Decision::Hold(reason, words.to_owned()));
+        return Ok(AdmissionDecision::Hold(reason, words.to_owned()));
     }
     Ok(by_policy(ingest, origin, &received.leaf, view))
 }
 
 /// The reason, if the policy in force or an erasure now refuses an object that is held for review.
-pub fn refusal(ingest: &Ingest, origin: HubId, leaf: &Leaf, view: &VerifiedView) -> Option<String> {
+pub fn refusal(ingest: &IngestService, origin: HubId, leaf: &Leaf, view: &VerifiedView) -> Option<String> {
     if has_value(&ingest.catalog.formats, view, &ingest.suppressions.erased_values()) {
         return Some(HAS_ERASED_VALUE.to_owned());
     }
     match by_policy(ingest, origin, leaf, view) {
-        Decision::Refuse(_, words) => Some(words),
-        Decision::Admit | Decision::Hold(..) => None,
+        AdmissionDecision::Refuse(_, words) => Some(words),
+        AdmissionDecision::Admit | AdmissionDecision::Hold(..) => None,
     }
 }
 
-fn by_policy(ingest: &Ingest, origin: HubId, leaf: &Leaf, view: &VerifiedView) -> Decision {
+fn by_policy(ingest: &IngestService, origin: HubId, leaf: &Leaf, view: &VerifiedView) -> AdmissionDecision {
     let snapshot = ingest.membership.snapshot();
     let (Some(hub), Some(own)) = (snapshot.roster.hub(&origin), snapshot.roster.hub(&ingest.me)) else {
-        return Decision::Refuse(NotTaken::UnknownOrigin, "the origin is not in the roster".to_owned());
+        return AdmissionDecision::Refuse(
+            NotAcceptedReason::UnknownOrigin,
+            "the origin is not in the roster".to_owned(),
+        );
     };
     let principal = HubPrincipal {
         hub: hub.id,
@@ -181,7 +197,7 @@ fn by_policy(ingest: &Ingest, origin: HubId, leaf: &Leaf, view: &VerifiedView) -
         refused_by: snapshot.groups_refusing(hub),
     };
     let schema = ingest.catalog.formats.schema(&view.share().media_type);
-    let situation = Situation {
+    let situation = DecisionContext {
         own_groups: snapshot.groups_of(own),
         // Only a private leaf is delivered directly. An announced envelope is relayed, whatever its header says.
         direct: leaf.kind == LeafKind::Private,
@@ -194,7 +210,7 @@ fn by_policy(ingest: &Ingest, origin: HubId, leaf: &Leaf, view: &VerifiedView) -
             // Only leaves under a verified checkpoint get here, and others confirm them later.
             anchoring: Some(Anchoring::Signed),
         },
-        ..Situation::new(ingest.log.now(), own.country)
+        ..DecisionContext::new(ingest.log.now(), own.country)
     };
     ask(schema, &ingest.policy.current(), view.units(), &principal, &situation)
 }
@@ -206,17 +222,20 @@ fn ask(
     engine: &Engine,
     units: &Units,
     principal: &HubPrincipal,
-    situation: &Situation,
-) -> Decision {
+    situation: &DecisionContext,
+) -> AdmissionDecision {
     let victims = Victims::of_in(schema, units);
     let mut classes = BTreeSet::new();
     for unit in units.iter() {
         classes.insert(MarkingClass::of_unit_in(schema, &unit, &unit.marking, &victims));
         if classes.len() > CLASSES_MAX {
-            return Decision::Refuse(NotTaken::Marking, format!("more than {CLASSES_MAX} different markings"));
+            return AdmissionDecision::Refuse(
+                NotAcceptedReason::Marking,
+                format!("more than {CLASSES_MAX} different markings"),
+            );
         }
     }
-    let mut answer = Decision::Admit;
+    let mut answer = AdmissionDecision::Admit;
     for class in classes {
         let decision = engine.decide(&DecisionInput::admit(class, principal.clone(), situation.clone()));
         if decision.is_permit() {
@@ -227,44 +246,49 @@ fn ask(
         let rule = decision.rules.iter().find(|rule| waits || !rule.review);
         let words = rule.map_or_else(String::new, |rule| format!("{}: {}", rule.id, rule.words));
         if !waits {
-            return Decision::Refuse(NotTaken::Policy, words);
+            return AdmissionDecision::Refuse(NotAcceptedReason::Policy, words);
         }
-        if matches!(answer, Decision::Admit) {
-            answer = Decision::Hold(NotTaken::Policy, words);
+        if matches!(answer, AdmissionDecision::Admit) {
+            answer = AdmissionDecision::Hold(NotAcceptedReason::Policy, words);
         }
     }
     answer
 }
 
-fn check(ingest: &Ingest, share: &PublishShare, units: u64, format_fault: Option<String>) -> Decision {
+fn check(ingest: &IngestService, share: &PublishShare, units: u64, format_fault: Option<String>) -> AdmissionDecision {
     if let Some(fault) = checks::marking_fault(&share.marking, ingest.log.now()) {
-        return Decision::Hold(NotTaken::Marking, fault.to_owned());
+        return AdmissionDecision::Hold(NotAcceptedReason::Marking, fault.to_owned());
     }
     if units > ingest.review.terms.units_max {
-        return Decision::Hold(NotTaken::Size, format!("it has {units} units"));
+        return AdmissionDecision::Hold(NotAcceptedReason::Size, format!("it has {units} units"));
     }
-    format_fault.map_or(Decision::Admit, |fault| Decision::Hold(NotTaken::Format, fault))
+    format_fault.map_or(AdmissionDecision::Admit, |fault| AdmissionDecision::Hold(NotAcceptedReason::Format, fault))
 }
 
 pub(super) fn refuse(
-    ingest: &Ingest,
-    received: &Received,
-    outcome: Outcome,
-    reason: (NotTaken, String),
-    reception: &mut Reception,
-) -> Disposition {
+    ingest: &IngestService,
+    received: &ReceivedEnvelope,
+    outcome: ReceiptOutcome,
+    reason: (NotAcceptedReason, String),
+    reception: &mut ProcessedLeaf,
+) -> IngestOutcome {
     let code = reason.0.code();
     let words = &reason.1;
     tracing::warn!(log = %received.log, index = %received.index, code, %words, "rejected a received object");
     ingest.not_taken.count(reason.0);
     reception.statement = Some(statement(ingest, received, outcome, Some(&reason)));
-    Disposition::Refused
+    IngestOutcome::Refused
 }
 
 /// Encodes the receipt for an envelope, to be logged with the next slot leaf.
-fn statement(ingest: &Ingest, received: &Received, outcome: Outcome, reason: Option<&(NotTaken, String)>) -> Vec<u8> {
+fn statement(
+    ingest: &IngestService,
+    received: &ReceivedEnvelope,
+    outcome: ReceiptOutcome,
+    reason: Option<&(NotAcceptedReason, String)>,
+) -> Vec<u8> {
     let target = LeafRef { log: received.log, index: received.index, leaf: received.leaf.hash() };
     // Only the code: the text of a national rule is not shared.
     let reason = reason.map(|(reason, _)| reason.code().to_owned());
-    codec::encode(&Statement::Receive { target, outcome, at: ingest.log.now(), reason })
+    codec::encode(&SlotStatement::Receive { target, outcome, at: ingest.log.now(), reason })
 }

@@ -3,14 +3,14 @@
 use cresset_interop::{Formats, RebuildError};
 use cresset_policy::detectors::{DetectorError, refuse_classified};
 use cresset_protocol::ids::UnixSeconds;
-use cresset_protocol::object::marking::{Handling, HeldReason};
+use cresset_protocol::object::marking::{HandlingRules, HeldReason};
 use cresset_protocol::object::view::VerifiedView;
 
 /// How far clocks of two hubs may differ, in seconds.
 const CLOCK_SECONDS_MAX: u64 = 300;
 
 /// Why the owner should not have released an object with this marking.
-pub(super) fn marking_fault(marking: &Handling, now: UnixSeconds) -> Option<&'static str> {
+pub(super) fn marking_fault(marking: &HandlingRules, now: UnixSeconds) -> Option<&'static str> {
     let is_held = marking.held.is_some_and(|held| held != HeldReason::Classified);
     match (marking.not_before, marking.destroy_by) {
         _ if is_held => Some("its label requires a review at the owner's hub"),
@@ -48,16 +48,17 @@ mod tests {
     #[test]
     fn a_marking_that_no_honest_hub_releases_is_noticed() {
         let now = UnixSeconds(1_000_000);
-        let green = || Handling::new(Tlp::Green);
-        let check =
-            |marking: Handling, faulty: bool| assert_eq!(marking_fault(&marking, now).is_some(), faulty, "{marking:?}");
+        let green = || HandlingRules::new(Tlp::Green);
+        let check = |marking: HandlingRules, faulty: bool| {
+            assert_eq!(marking_fault(&marking, now).is_some(), faulty, "{marking:?}")
+        };
         check(green(), false);
-        check(Handling::unlabelled(), false);
-        check(Handling::held(HeldReason::UnknownLabel), true);
-        check(Handling::held(HeldReason::UnknownRole), true);
-        check(Handling { not_before: Some(UnixSeconds(now.0 - 9)), ..green() }, false);
-        check(Handling { not_before: Some(UnixSeconds(now.0 + CLOCK_SECONDS_MAX)), ..green() }, false);
-        check(Handling { not_before: Some(UnixSeconds(now.0 + 3_600)), ..green() }, true);
-        check(Handling { not_before: Some(UnixSeconds(9)), destroy_by: Some(UnixSeconds(9)), ..green() }, true);
+        check(HandlingRules::unlabelled(), false);
+        check(HandlingRules::held(HeldReason::UnknownLabel), true);
+        check(HandlingRules::held(HeldReason::UnknownRole), true);
+        check(HandlingRules { not_before: Some(UnixSeconds(now.0 - 9)), ..green() }, false);
+        check(HandlingRules { not_before: Some(UnixSeconds(now.0 + CLOCK_SECONDS_MAX)), ..green() }, false);
+        check(HandlingRules { not_before: Some(UnixSeconds(now.0 + 3_600)), ..green() }, true);
+        check(HandlingRules { not_before: Some(UnixSeconds(9)), destroy_by: Some(UnixSeconds(9)), ..green() }, true);
     }
 }

@@ -44,11 +44,11 @@ pub enum ReceiveError {
 impl ReceiveError {
     /// Whether a retry can never succeed. A missing roster, key file or disk may still come back.
     pub(crate) const fn is_final(&self) -> bool {
-        matches!(self, Self::NoHeader | Self::LeafKind(_) | Self::Open(_)) && !self.is_of_bytes()
+        matches!(self, Self::NoHeader | Self::LeafKind(_) | Self::Open(_)) && !self.is_damaged_copy()
     }
 
     /// Whether this copy is damaged. Another hub may still have an intact one.
-    pub(crate) const fn is_of_bytes(&self) -> bool {
+    pub(crate) const fn is_damaged_copy(&self) -> bool {
         matches!(self, Self::Store(_) | Self::Open(OpenError::Read(_) | OpenError::Layout(_)))
     }
 }

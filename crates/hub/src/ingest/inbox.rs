@@ -1,19 +1,21 @@
 //! The inbox: a durable list of leaves whose envelopes, keys or openings are still missing.
 
-use cresset_protocol::envelope::{Addressing, EnvelopeHeader, Relay};
+use cresset_protocol::envelope::{Addressing, EnvelopeHeader, RelayScope};
 use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId, UnixSeconds};
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::sync::envelope_queue::{
-    BACKOFF_S_MAX, EnvelopeQueue, LeafPosition, QueueInput, Source, WantedEnvelope,
+    BACKOFF_S_MAX, EnvelopeQueue, EnvelopeSource, LeafPosition, QueueInput, WantedEnvelope,
 };
 use cresset_provenance::StoreError;
-use cresset_provenance::envelopes::EnvelopeHolding;
-use cresset_provenance::queues::deferred::Retry;
-use cresset_provenance::queues::{Awaits, InboxEntry};
+use cresset_provenance::envelopes::EnvelopeRetention;
+use cresset_provenance::queues::deferred::DeferredRetry;
+use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 
 use super::open::is_excluded;
-use super::{Arrival, Body, Ingest, PENDING_BYTES_MAX, ReceiveError, Received, defer, take_all};
+use super::{
+    ArrivalRoute, IngestService, PENDING_BYTES_MAX, ReceiveError, ReceivedBody, ReceivedEnvelope, defer, take_all,
+};
 use crate::log::relay::may_fetch;
 
 /// Rows of one log per round.
@@ -26,9 +28,9 @@ pub(crate) const ENVELOPE_BYTES_MAX: u64 = OBJECT_BYTES_MAX + (64 << 20);
 /// Missing envelopes go into `queue`, and `open_apart` is offered each large one. A leaf stays due if it is offered,
 /// or if the queue has it already or has no room for it.
 pub(crate) fn work_off(
-    ingest: &Ingest,
+    ingest: &IngestService,
     queue: &mut EnvelopeQueue,
-    open_apart: impl FnMut(Received),
+    open_apart: impl FnMut(ReceivedEnvelope),
 ) -> Result<bool, StoreError> {
     let releases = ingest.intake.releases();
     let mut due = ingest.store.queues.due_inbox(ingest.log.now(), ROUND + queue.len())?;
@@ -48,27 +50,27 @@ pub(crate) fn work_off(
         let Some((log, ..)) = of_log.first() else { continue };
         let indexes: Vec<LeafIndex> = of_log.iter().map(|(_, index, _)| *index).collect();
         for ((_, index, row), entry) in of_log.iter().zip(entries(ingest, log, &indexes)) {
-            let look = entry.map_or(Ok(Look::Damaged), |entry| look(ingest, log, *index, entry));
+            let look = entry.map_or(Ok(InboxItemState::Damaged), |entry| look(ingest, log, *index, entry));
             let awaits = match look {
-                Ok(Look::DealtWith) => continue,
-                Ok(Look::Stored) => {
+                Ok(InboxItemState::DealtWith) => continue,
+                Ok(InboxItemState::Stored) => {
                     stored.push((*log, *index));
                     continue;
                 }
-                Ok(Look::AwaitsKey) => Awaits::Key,
-                Ok(Look::Missing(header)) if fetch(LeafPosition { log: *log, index: *index }, &header) => {
-                    Awaits::Envelope
+                Ok(InboxItemState::AwaitsKey) => InboxWaitReason::Key,
+                Ok(InboxItemState::Missing(header)) if fetch(LeafPosition { log: *log, index: *index }, &header) => {
+                    InboxWaitReason::Envelope
                 }
-                Ok(Look::Missing(_)) => break,
-                Ok(Look::Damaged) => Awaits::Opening,
+                Ok(InboxItemState::Missing(_)) => break,
+                Ok(InboxItemState::Damaged) => InboxWaitReason::Opening,
                 // An unreadable row must not block the others.
                 Err(error) => {
                     tracing::error!(%log, %index, %error, "cannot process an inbox entry");
-                    Awaits::Opening
+                    InboxWaitReason::Opening
                 }
             };
             // Reset the back-off when a peer connects, because an origin that has just started cannot serve envelopes at once.
-            let is_woken = row.awaits == Awaits::Envelope && row.next_try == UnixSeconds(0);
+            let is_woken = row.awaits == InboxWaitReason::Envelope && row.next_try == UnixSeconds(0);
             postpone.push((*log, *index, after(ingest, if is_woken { 0 } else { row.attempts }, awaits)));
         }
     }
@@ -86,24 +88,24 @@ pub(crate) fn work_off(
 }
 
 /// The queue input that requests this envelope, or `None` if the roster does not list its log.
-pub(crate) fn wanted(ingest: &Ingest, leaf: LeafPosition, header: &EnvelopeHeader) -> Option<QueueInput> {
+pub(crate) fn wanted(ingest: &IngestService, leaf: LeafPosition, header: &EnvelopeHeader) -> Option<QueueInput> {
     let origin = ingest.membership.snapshot().roster.hub_by_log(&leaf.log)?.id;
     // Limit the download to the length in the header, so that a peer cannot make this hub buffer more.
     let bytes = header.terms().layout().body_bytes().min(ENVELOPE_BYTES_MAX);
-    let source = Source { origin, others: header.terms().relay != Relay::Nobody };
+    let source = EnvelopeSource { origin, others: header.terms().relay != RelayScope::Nobody };
     Some(QueueInput::Wanted { envelope: WantedEnvelope { leaf, digest: header.digest(), bytes }, source })
 }
 
 /// Makes every row that waits for an envelope due, because a new peer may have it.
-pub(crate) fn wake_missing(ingest: &Ingest) -> Result<(), StoreError> {
+pub(crate) fn wake_missing(ingest: &IngestService) -> Result<(), StoreError> {
     // Without the lock, the row of a leaf that is just being finished could be written back.
     let _intake = ingest.intake.lock();
     let logs = ingest.store.logs.logs()?;
-    logs.iter().try_for_each(|log| ingest.store.queues.wake_inbox(&log.id, Awaits::Envelope, ROUND))
+    logs.iter().try_for_each(|log| ingest.store.queues.wake_inbox(&log.id, InboxWaitReason::Envelope, ROUND))
 }
 
 /// The entries of some leaves, in order. An unreadable entry is `None`.
-pub fn entries(ingest: &Ingest, log: &LogId, indexes: &[LeafIndex]) -> Vec<Option<Entry>> {
+pub fn entries(ingest: &IngestService, log: &LogId, indexes: &[LeafIndex]) -> Vec<Option<Entry>> {
     if let Ok(entries) = ingest.store.logs.entries_at(log, indexes) {
         return entries.into_iter().map(Some).collect();
     }
@@ -115,9 +117,9 @@ pub fn entries(ingest: &Ingest, log: &LogId, indexes: &[LeafIndex]) -> Vec<Optio
 }
 
 fn take_stored(
-    ingest: &Ingest,
+    ingest: &IngestService,
     leaves: &[(LogId, LeafIndex)],
-    mut open_apart: impl FnMut(Received),
+    mut open_apart: impl FnMut(ReceivedEnvelope),
 ) -> Result<(), StoreError> {
     let mut batch = Vec::new();
     let mut bytes = 0;
@@ -138,16 +140,16 @@ fn take_stored(
     take(ingest, batch)
 }
 
-fn load(ingest: &Ingest, log: &LogId, index: LeafIndex) -> Result<Received, ReceiveError> {
+fn load(ingest: &IngestService, log: &LogId, index: LeafIndex) -> Result<ReceivedEnvelope, ReceiveError> {
     let entry = ingest.store.logs.entry(log, index)?;
     let wire = entry.header.as_ref().ok_or(ReceiveError::NoHeader)?;
     let header = EnvelopeHeader::from_wire(wire, &ingest.log.consortium, log).map_err(|_| ReceiveError::NoHeader)?;
     let digest = HeaderDigest(entry.leaf.binding.0);
-    let body = Body::Kept(digest, header.terms().layout().body_bytes());
-    Ok(Received { log: *log, index, leaf: entry.leaf, header, body, arrival: Arrival::Stored })
+    let body = ReceivedBody::Kept(digest, header.terms().layout().body_bytes());
+    Ok(ReceivedEnvelope { log: *log, index, leaf: entry.leaf, header, body, arrival: ArrivalRoute::Stored })
 }
 
-fn take(ingest: &Ingest, batch: Vec<Received>) -> Result<(), StoreError> {
+fn take(ingest: &IngestService, batch: Vec<ReceivedEnvelope>) -> Result<(), StoreError> {
     let leaves: Vec<_> = batch.iter().map(|received| (received.log, received.index)).collect();
     for ((log, index), disposition) in leaves.into_iter().zip(take_all(ingest, batch)?) {
         if let Err(error) = disposition {
@@ -157,7 +159,7 @@ fn take(ingest: &Ingest, batch: Vec<Received>) -> Result<(), StoreError> {
     Ok(())
 }
 
-enum Look {
+enum InboxItemState {
     DealtWith,
     /// The envelope is stored, and its key may be too.
     Stored,
@@ -166,26 +168,29 @@ enum Look {
     Damaged,
 }
 
-fn look(ingest: &Ingest, log: &LogId, index: LeafIndex, entry: Entry) -> Result<Look, StoreError> {
+fn look(ingest: &IngestService, log: &LogId, index: LeafIndex, entry: Entry) -> Result<InboxItemState, StoreError> {
     let header =
         entry.header.as_ref().and_then(|wire| EnvelopeHeader::from_wire(wire, &ingest.log.consortium, log).ok());
     let Some(header) = header else {
         if entry.header.is_some() {
-            return defer(ingest, log, index, Retry::Inbox, "unknown envelope header").map(|()| Look::DealtWith);
+            return defer(ingest, log, index, DeferredRetry::Inbox, "unknown envelope header")
+                .map(|()| InboxItemState::DealtWith);
         }
         tracing::warn!(%log, %index, error = %ReceiveError::NoHeader, "cannot process an envelope");
-        return ingest.store.queues.remove_inbox(log, index).map(|()| Look::DealtWith);
+        return ingest.store.queues.remove_inbox(log, index).map(|()| InboxItemState::DealtWith);
     };
     let digest = HeaderDigest(entry.leaf.binding.0);
     match ingest.store.envelopes.status(&digest)?.map(|standing| standing.holding) {
         // A withdrawn or erased envelope is never fetched again.
-        Some(EnvelopeHolding::Erased) => return ingest.store.queues.remove_inbox(log, index).map(|()| Look::DealtWith),
+        Some(EnvelopeRetention::Erased) => {
+            return ingest.store.queues.remove_inbox(log, index).map(|()| InboxItemState::DealtWith);
+        }
         Some(_) => {}
         // The relay rule of a deferred leaf may not have been readable when it was mirrored.
         None if *log != ingest.log.id && !may_fetch(&ingest.log, header.terms().relay) => {
-            return ingest.store.queues.remove_inbox(log, index).map(|()| Look::DealtWith);
+            return ingest.store.queues.remove_inbox(log, index).map(|()| InboxItemState::DealtWith);
         }
-        None => return Ok(Look::Missing(Box::new(header))),
+        None => return Ok(InboxItemState::Missing(Box::new(header))),
     }
     // Not worth reading the envelope before its key is here.
     let awaits_key = match header.terms().addressing {
@@ -196,23 +201,27 @@ fn look(ingest: &Ingest, log: &LogId, index: LeafIndex, entry: Entry) -> Result<
         _ => false,
     };
     if awaits_key {
-        return Ok(Look::AwaitsKey);
+        return Ok(InboxItemState::AwaitsKey);
     }
     // After disk damage the status may remain without the envelope.
-    Ok(if ingest.store.envelopes.holds_envelope(&digest)? { Look::Stored } else { Look::Missing(Box::new(header)) })
+    Ok(if ingest.store.envelopes.holds_envelope(&digest)? {
+        InboxItemState::Stored
+    } else {
+        InboxItemState::Missing(Box::new(header))
+    })
 }
 
 pub(super) fn postponed(
-    ingest: &Ingest,
+    ingest: &IngestService,
     log: &LogId,
     index: LeafIndex,
-    awaits: Awaits,
+    awaits: InboxWaitReason,
 ) -> Result<InboxEntry, StoreError> {
     let attempts = ingest.store.queues.inbox_entry(log, index)?.map_or(0, |entry| entry.attempts);
     Ok(after(ingest, attempts, awaits))
 }
 
-fn after(ingest: &Ingest, attempts: u32, awaits: Awaits) -> InboxEntry {
+fn after(ingest: &IngestService, attempts: u32, awaits: InboxWaitReason) -> InboxEntry {
     let attempts = attempts.saturating_add(1);
     let pause = 1u64.checked_shl(attempts).unwrap_or(BACKOFF_S_MAX).min(BACKOFF_S_MAX);
     InboxEntry { awaits, attempts, next_try: UnixSeconds(ingest.log.now().0.saturating_add(pause)) }

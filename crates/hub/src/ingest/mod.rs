@@ -22,23 +22,23 @@ use cresset_crypto::envelope::OpenError;
 use cresset_protocol::envelope::EnvelopeHeader;
 use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::leaf::Leaf;
-use cresset_protocol::log::slot::Outcome;
-use cresset_provenance::large::{Bulk, BulkReader};
-use cresset_provenance::queues::deferred::Retry;
-use cresset_provenance::queues::{Awaits, InboxEntry};
+use cresset_protocol::log::slot::ReceiptOutcome;
+use cresset_provenance::large::{CiphertextReader, SpooledBytes};
+use cresset_provenance::queues::deferred::DeferredRetry;
+use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 use cresset_provenance::reception::ForeignEnvelope;
-use cresset_provenance::{Reception, Store, StoreError};
+use cresset_provenance::{ProcessedLeaf, Store, StoreError};
 
 use crate::catalog::{Catalog, lineage, partner_rosters};
-use crate::counted_lock::{CountedLock, Guard};
+use crate::counted_lock::{CountedLock, CountedLockGuard};
 use crate::log::LocalLog;
 use crate::membership::Membership;
-use crate::policy::Policy;
-use crate::review::not_taken::{NotTaken, NotTakenCounts};
+use crate::policy::PolicyService;
+use crate::review::not_taken::{NotAcceptedCounts, NotAcceptedReason};
 use crate::review::{self, CASES_PER_LOG_MAX, ReviewQueue};
-use crate::sightings::{self, Reported};
-use crate::suppression::Suppressions;
-use open::Opened;
+use crate::sightings::{self, ReportedSighting};
+use crate::suppression::SuppressionService;
+use open::DecryptionOutcome;
 
 pub use admit::{contradiction, refusal};
 pub use checks::format_error;
@@ -55,7 +55,7 @@ const PENDING_BYTES_MAX: u64 = 16 << 20;
 const OPENED_AT_ONCE_BYTES_MAX: u64 = 16 << 20;
 
 /// Opens, admits and stores the objects of other hubs.
-pub struct Ingest {
+pub struct IngestService {
     /// This hub.
     pub me: HubId,
     pub(crate) store: Arc<Store>,
@@ -64,12 +64,12 @@ pub struct Ingest {
     /// The local log.
     pub log: Arc<LocalLog>,
     /// The policy in force.
-    pub policy: Arc<Policy>,
+    pub policy: Arc<PolicyService>,
     pub(crate) catalog: Arc<Catalog>,
     /// The review queue.
     pub review: Arc<ReviewQueue>,
     /// The suppression list, with the values erased at this hub.
-    pub(crate) suppressions: Arc<Suppressions>,
+    pub(crate) suppressions: Arc<SuppressionService>,
     /// How long relayed envelopes are kept, in seconds.
     pub(crate) relay_retention_s: u64,
     /// Held while received envelopes are decided on and stored.
@@ -77,11 +77,11 @@ pub struct Ingest {
     /// Objects of other hubs that were stored since the start.
     pub received: AtomicU64,
     /// Objects of other hubs that were held or refused.
-    pub not_taken: NotTakenCounts,
+    pub not_taken: NotAcceptedCounts,
 }
 
 /// A leaf of another hub with the envelope that it binds.
-pub struct Received {
+pub struct ReceivedEnvelope {
     /// The log.
     pub log: LogId,
     /// The leaf's index.
@@ -91,11 +91,11 @@ pub struct Received {
     /// The envelope's header.
     pub header: EnvelopeHeader,
     /// The envelope's bytes.
-    pub body: Body,
-    pub(crate) arrival: Arrival,
+    pub body: ReceivedBody,
+    pub(crate) arrival: ArrivalRoute,
 }
 
-impl Received {
+impl ReceivedEnvelope {
     /// The header's digest, taken from the leaf. The two were compared when the entry was verified.
     pub fn digest(&self) -> HeaderDigest {
         HeaderDigest(self.leaf.binding.0)
@@ -109,14 +109,14 @@ impl Received {
 
 /// The body of an envelope.
 #[derive(Debug)]
-pub enum Body {
+pub enum ReceivedBody {
     /// Just received: in memory, or spooled to the store.
-    Brought(Bulk),
+    Brought(SpooledBytes),
     /// Already stored under this digest.
     Kept(HeaderDigest, u64),
 }
 
-impl Body {
+impl ReceivedBody {
     pub(crate) fn len(&self) -> u64 {
         match self {
             Self::Brought(bytes) => bytes.len(),
@@ -124,7 +124,7 @@ impl Body {
         }
     }
 
-    fn reader(&self, ingest: &Ingest) -> Result<BulkReader<'_>, ReceiveError> {
+    fn reader(&self, ingest: &IngestService) -> Result<CiphertextReader<'_>, ReceiveError> {
         match self {
             Self::Brought(bytes) => Ok(ingest.store.envelopes.read_bulk(bytes)),
             Self::Kept(digest, _) => ingest.store.envelopes.envelope_reader(digest)?.ok_or(ReceiveError::Body),
@@ -132,7 +132,7 @@ impl Body {
     }
 }
 
-impl From<Vec<u8>> for Body {
+impl From<Vec<u8>> for ReceivedBody {
     fn from(bytes: Vec<u8>) -> Self {
         Self::Brought(bytes.into())
     }
@@ -140,7 +140,7 @@ impl From<Vec<u8>> for Body {
 
 /// How an envelope arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Arrival {
+pub enum ArrivalRoute {
     /// Fetched, and not yet checked against the header. It is kept for relaying, even if this hub cannot decrypt it.
     Fetched,
     /// Inline in a verified announcement; also kept for other hubs.
@@ -153,7 +153,7 @@ pub enum Arrival {
 
 /// The result of handling an envelope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Disposition {
+pub enum IngestOutcome {
     /// Stored and served.
     Admitted,
     /// Stored and held for review.
@@ -176,26 +176,26 @@ pub enum Disposition {
     Known,
 }
 
-/// One batch of envelopes. Its results are not durable before [`Intake::settle`].
-pub struct Intake<'a> {
-    ingest: &'a Ingest,
+/// One batch of envelopes. Its results are not durable before [`IngestBatch::settle`].
+pub struct IngestBatch<'a> {
+    ingest: &'a IngestService,
     /// Serialises batches, so that a UUID conflict between two hubs' objects is detected.
-    _turn: Guard<'a>,
-    pending: Vec<Reception>,
+    _turn: CountedLockGuard<'a>,
+    pending: Vec<ProcessedLeaf>,
     pending_bytes: u64,
     /// The objects in `pending`. A second version is admitted only after the first is stored.
     uuids: BTreeSet<ObjectUuid>,
     /// Whether a grant may have come since this batch was opened, so that envelopes without a key are worth retrying.
     learnt: bool,
     /// Sightings from the objects in `pending`.
-    sightings: Vec<Reported>,
+    sightings: Vec<ReportedSighting>,
     /// Objects of each log in the review queue; counted when the first one of this batch is held.
     in_review: Option<BTreeMap<LogId, usize>>,
 }
 
-impl<'a> Intake<'a> {
+impl<'a> IngestBatch<'a> {
     /// Acquires the ingest lock.
-    pub fn new(ingest: &'a Ingest) -> Self {
+    pub fn new(ingest: &'a IngestService) -> Self {
         let _turn = ingest.intake.lock();
         Self {
             ingest,
@@ -209,9 +209,13 @@ impl<'a> Intake<'a> {
         }
     }
 
-    fn take(&mut self, received: Received, opened: Result<Opened, ReceiveError>) -> Result<Disposition, ReceiveError> {
+    fn take(
+        &mut self,
+        received: ReceivedEnvelope,
+        opened: Result<DecryptionOutcome, ReceiveError>,
+    ) -> Result<IngestOutcome, ReceiveError> {
         let opened = match opened {
-            Ok(Opened::AwaitsKey) if self.learnt => open::open(
+            Ok(DecryptionOutcome::AwaitsKey) if self.learnt => open::open(
                 self.ingest,
                 &open::AudienceKeys::of(self.ingest, std::slice::from_ref(&received)),
                 &received,
@@ -220,20 +224,21 @@ impl<'a> Intake<'a> {
             Err(error @ ReceiveError::Body) => return Err(error),
             opened => opened,
         };
-        let is_erased = matches!(opened, Ok(Opened::Erased));
-        let mut reception = Reception::nothing(received.log, received.index);
+        let is_erased = matches!(opened, Ok(DecryptionOutcome::Erased));
+        let mut reception = ProcessedLeaf::nothing(received.log, received.index);
         let outcome = opened.and_then(|opened| self.conclude(&received, opened, &mut reception));
         if matches!(&outcome, Err(error) if error.is_final()) {
-            self.ingest.not_taken.count(NotTaken::NotOpened);
+            self.ingest.not_taken.count(NotAcceptedReason::NotOpened);
         }
         let awaits = match &outcome {
-            Ok(Disposition::AwaitsKey) => Some(Awaits::Key),
-            Ok(Disposition::Postponed) => Some(Awaits::Opening),
-            Err(error) if !error.is_final() => Some(Awaits::Opening),
+            Ok(IngestOutcome::AwaitsKey) => Some(InboxWaitReason::Key),
+            Ok(IngestOutcome::Postponed) => Some(InboxWaitReason::Opening),
+            Err(error) if !error.is_final() => Some(InboxWaitReason::Opening),
             _ => None,
         };
-        let is_doubtful = matches!(&outcome, Err(error) if error.is_of_bytes());
-        if received.arrival == Arrival::Stored && matches!(outcome, Err(ReceiveError::Open(OpenError::Layout(_)))) {
+        let is_doubtful = matches!(&outcome, Err(error) if error.is_damaged_copy());
+        if received.arrival == ArrivalRoute::Stored && matches!(outcome, Err(ReceiveError::Open(OpenError::Layout(_))))
+        {
             // The inbox will find the envelope missing and fetch it again.
             self.ingest.store.envelopes.drop_damaged_envelope(&received.digest())?;
         }
@@ -247,70 +252,74 @@ impl<'a> Intake<'a> {
         self.pending_bytes += received.body.len();
         // Erased or classified content is not kept for others either.
         let is_unwanted = is_erased || reception.destroyed.is_some() || is_doubtful;
-        let is_relayed = matches!(received.arrival, Arrival::Fetched | Arrival::Inline) && !is_unwanted;
+        let is_relayed = matches!(received.arrival, ArrivalRoute::Fetched | ArrivalRoute::Inline) && !is_unwanted;
         let digest = received.digest();
-        if let (true, Body::Brought(bytes)) = (is_relayed, received.body) {
+        if let (true, ReceivedBody::Brought(bytes)) = (is_relayed, received.body) {
             let expires = UnixSeconds(self.ingest.log.now().0.saturating_add(self.ingest.relay_retention_s));
             reception.envelope = Some(ForeignEnvelope { digest, bytes, expires });
         }
         let has_rosters = reception.object.as_ref().is_some_and(|it| it.record.format == partner_rosters::MEDIA_TYPE);
         self.pending.push(reception);
-        if self.pending_bytes >= PENDING_BYTES_MAX || has_rosters || matches!(outcome, Ok(Disposition::KeyLearnt)) {
+        if self.pending_bytes >= PENDING_BYTES_MAX || has_rosters || matches!(outcome, Ok(IngestOutcome::KeyLearnt)) {
             self.settle()?;
         }
         if has_rosters {
-            self.ingest.store.queues.wake_inbox(&received.log, Awaits::Opening, inbox::ROUND)?;
+            self.ingest.store.queues.wake_inbox(&received.log, InboxWaitReason::Opening, inbox::ROUND)?;
         }
         outcome
     }
 
     fn conclude(
         &mut self,
-        received: &Received,
-        opened: Opened,
-        reception: &mut Reception,
-    ) -> Result<Disposition, ReceiveError> {
+        received: &ReceivedEnvelope,
+        opened: DecryptionOutcome,
+        reception: &mut ProcessedLeaf,
+    ) -> Result<IngestOutcome, ReceiveError> {
         Ok(match opened {
-            Opened::View(opened) => self.admit(received, *opened, reception)?,
-            Opened::Invalid(reason, opening) => {
+            DecryptionOutcome::View(opened) => self.admit(received, *opened, reception)?,
+            DecryptionOutcome::Invalid(reason, opening) => {
                 // The opening marks the envelope as handled, so a repeated delivery makes no second statement.
                 reception.opening = Some(opening);
-                let reason = (NotTaken::NotVerified, reason);
-                admit::refuse(self.ingest, received, Outcome::RefusedInvalid, reason, reception)
+                let reason = (NotAcceptedReason::NotVerified, reason);
+                admit::refuse(self.ingest, received, ReceiptOutcome::RefusedInvalid, reason, reception)
             }
             // No receipt yet: the owner gets one when the object becomes readable.
-            Opened::Unreadable(reason) => {
-                let retry = if received.arrival == Arrival::Delivered { Retry::Delivery } else { Retry::Inbox };
+            DecryptionOutcome::Unreadable(reason) => {
+                let retry = if received.arrival == ArrivalRoute::Delivered {
+                    DeferredRetry::Delivery
+                } else {
+                    DeferredRetry::Inbox
+                };
                 defer(self.ingest, &received.log, received.index, retry, &reason)?;
-                Disposition::Deferred
+                IngestOutcome::Deferred
             }
-            Opened::Contacts(issued, card, opening) => {
+            DecryptionOutcome::Contacts(issued, card, opening) => {
                 let origin = self.ingest.membership.snapshot().roster.hub_by_log(&received.log).map(|hub| hub.id);
                 let origin = origin.ok_or(ReceiveError::UnknownLog(received.log))?;
                 // A card dated in the future would block later cards and never expire.
                 let now = self.ingest.log.now();
                 self.ingest.store.put_contacts(&origin, issued.min(now), now, &card)?;
                 reception.opening = Some(opening);
-                Disposition::Admitted
+                IngestOutcome::Admitted
             }
-            Opened::Grant(key, opening) => {
+            DecryptionOutcome::Grant(key, opening) => {
                 lineage::note_grant(&self.ingest.store, &received.log, &opening.share)?;
                 (reception.audience_key, reception.opening) = (Some(key), Some(opening));
                 self.learnt = true;
-                Disposition::KeyLearnt
+                IngestOutcome::KeyLearnt
             }
-            Opened::Outside(audience) => {
+            DecryptionOutcome::Outside(audience) => {
                 open::exclude(self.ingest, &received.log, &audience)?;
-                Disposition::NotForUs
+                IngestOutcome::NotForUs
             }
-            Opened::NotForUs => Disposition::NotForUs,
-            Opened::AwaitsKey => Disposition::AwaitsKey,
-            Opened::KeptFirst => {
-                let later = inbox::postponed(self.ingest, &received.log, received.index, Awaits::Opening)?;
+            DecryptionOutcome::NotForUs => IngestOutcome::NotForUs,
+            DecryptionOutcome::AwaitsKey => IngestOutcome::AwaitsKey,
+            DecryptionOutcome::KeptFirst => {
+                let later = inbox::postponed(self.ingest, &received.log, received.index, InboxWaitReason::Opening)?;
                 reception.awaits = Some(InboxEntry { next_try: self.ingest.log.now(), ..later });
-                Disposition::KeptFirst
+                IngestOutcome::KeptFirst
             }
-            Opened::Known | Opened::Erased => Disposition::Known,
+            DecryptionOutcome::Known | DecryptionOutcome::Erased => IngestOutcome::Known,
         })
     }
 
@@ -344,21 +353,23 @@ impl<'a> Intake<'a> {
         sightings::add(&self.ingest.store, &std::mem::take(&mut self.sightings))?;
         self.ingest.store.receive(pending)?;
         // Retry all rows that wait for a key in a log that has just granted one.
-        granting.iter().try_for_each(|log| self.ingest.store.queues.wake_inbox(log, Awaits::Key, inbox::ROUND))?;
+        granting
+            .iter()
+            .try_for_each(|log| self.ingest.store.queues.wake_inbox(log, InboxWaitReason::Key, inbox::ROUND))?;
         self.ingest.received.fetch_add(objects, Ordering::Relaxed);
         Ok(())
     }
 }
 
 /// Handles one envelope and makes the result durable.
-pub fn take(ingest: &Ingest, received: Received) -> Result<Disposition, ReceiveError> {
-    take_all(ingest, vec![received])?.pop().unwrap_or(Ok(Disposition::Known))
+pub fn take(ingest: &IngestService, received: ReceivedEnvelope) -> Result<IngestOutcome, ReceiveError> {
+    take_all(ingest, vec![received])?.pop().unwrap_or(Ok(IngestOutcome::Known))
 }
 
 /// [`take`] for a large envelope from the inbox.
-pub(crate) fn take_large(ingest: &Ingest, received: Received) -> Result<Disposition, ReceiveError> {
+pub(crate) fn take_large(ingest: &IngestService, received: ReceivedEnvelope) -> Result<IngestOutcome, ReceiveError> {
     // Postpone first, so that a failure below is not retried at once.
-    let later = inbox::postponed(ingest, &received.log, received.index, Awaits::Opening)?;
+    let later = inbox::postponed(ingest, &received.log, received.index, InboxWaitReason::Opening)?;
     ingest.store.queues.put_inbox(&[(received.log, received.index, later)])?;
     take(ingest, received)
 }

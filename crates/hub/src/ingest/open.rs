@@ -9,7 +9,7 @@ use cresset_crypto::envelope::{
     AudienceKey, ObjectKey, OpenError, OpenedEnvelope, StanzaChoice, open_direct, open_for_audience, open_grant,
 };
 use cresset_protocol::codec;
-use cresset_protocol::envelope::{Addressing, EnvelopeHeader, HeaderError, StanzaTerms};
+use cresset_protocol::envelope::{Addressing, EnvelopeHeader, HeaderError, StanzaParams};
 use cresset_protocol::ids::{AudienceId, HubId, LeafIndex, LogId, UnixSeconds};
 use cresset_protocol::limits::{CONTACTS_BYTES_MAX, SHARE_BYTES_MAX};
 use cresset_protocol::log::kinds::RecordKind;
@@ -27,12 +27,12 @@ use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStat
 use cresset_provenance::reception::NewAudienceKey;
 use zeroize::Zeroizing;
 
-use super::{Arrival, Ingest, ReceiveError, Received, checks};
+use super::{ArrivalRoute, IngestService, ReceiveError, ReceivedEnvelope, checks};
 use crate::catalog::stored_view;
-use crate::publish::redaction::{Redacted, has_value};
+use crate::publish::redaction::{RedactedView, has_value};
 use crate::withdrawal;
 
-pub(super) enum Opened {
+pub(super) enum DecryptionOutcome {
     /// A view of an object, verified against its share.
     View(Box<OpenedView>),
     /// It decrypts, but does not match its share.
@@ -83,7 +83,7 @@ pub(super) enum ErasedValues {
 pub(super) struct AudienceKeys(BTreeMap<(LogId, AudienceId), Result<Option<AudienceKey>, ReceiveError>>);
 
 impl AudienceKeys {
-    pub(super) fn of(ingest: &Ingest, batch: &[Received]) -> Self {
+    pub(super) fn of(ingest: &IngestService, batch: &[ReceivedEnvelope]) -> Self {
         let mut keys = BTreeMap::new();
         for received in batch {
             if let Addressing::Audience { audience } = received.header.terms().addressing {
@@ -95,20 +95,27 @@ impl AudienceKeys {
     }
 }
 
-pub(super) fn open(ingest: &Ingest, keys: &AudienceKeys, received: &Received) -> Result<Opened, ReceiveError> {
+pub(super) fn open(
+    ingest: &IngestService,
+    keys: &AudienceKeys,
+    received: &ReceivedEnvelope,
+) -> Result<DecryptionOutcome, ReceiveError> {
     let opened = open_or_skip(ingest, keys, received);
     // Decrypting a view begins with the same check, so its body is not hashed again.
-    let is_checked = matches!(opened, Ok(Opened::View(_)));
-    if received.arrival == Arrival::Fetched && !is_checked && !is_whole(ingest, received)? {
+    let is_checked = matches!(opened, Ok(DecryptionOutcome::View(_)));
+    if received.arrival == ArrivalRoute::Fetched && !is_checked && !is_whole(ingest, received)? {
         return Err(ReceiveError::Body);
     }
     opened
 }
 
 /// The result for an envelope that was erased, or opened before.
-pub(super) fn handled(ingest: &Ingest, received: &Received) -> Result<Option<Opened>, ReceiveError> {
+pub(super) fn handled(
+    ingest: &IngestService,
+    received: &ReceivedEnvelope,
+) -> Result<Option<DecryptionOutcome>, ReceiveError> {
     if is_erased(ingest, received)? {
-        return Ok(Some(Opened::Erased));
+        return Ok(Some(DecryptionOutcome::Erased));
     }
     if let Some(opening) = ingest.store.logs.opening(&received.log, received.index)? {
         let is_dealt_with = match received.log == ingest.log.id {
@@ -117,26 +124,30 @@ pub(super) fn handled(ingest: &Ingest, received: &Received) -> Result<Option<Ope
             false => ingest.store.queues.inbox_entry(&received.log, received.index)?.is_none(),
         };
         if is_dealt_with {
-            return Ok(Some(Opened::Known));
+            return Ok(Some(DecryptionOutcome::Known));
         }
     }
     Ok(None)
 }
 
-fn open_or_skip(ingest: &Ingest, keys: &AudienceKeys, received: &Received) -> Result<Opened, ReceiveError> {
+fn open_or_skip(
+    ingest: &IngestService,
+    keys: &AudienceKeys,
+    received: &ReceivedEnvelope,
+) -> Result<DecryptionOutcome, ReceiveError> {
     if let Some(opened) = handled(ingest, received)? {
         return Ok(opened);
     }
-    if received.arrival == Arrival::Fetched && received.log != ingest.log.id && received.is_large() {
-        return Ok(Opened::KeptFirst);
+    if received.arrival == ArrivalRoute::Fetched && received.log != ingest.log.id && received.is_large() {
+        return Ok(DecryptionOutcome::KeptFirst);
     }
     if !received.leaf.kind.is_known() {
-        return Ok(Opened::Unreadable(format!("leaf {}", received.leaf.kind)));
+        return Ok(DecryptionOutcome::Unreadable(format!("leaf {}", received.leaf.kind)));
     }
     match open_addressed(ingest, keys, received, &mut io::sink()) {
-        Ok(Opened::View(opened)) => remove_erased_values(ingest, keys, received, opened),
+        Ok(DecryptionOutcome::View(opened)) => remove_erased_values(ingest, keys, received, opened),
         Err(ReceiveError::Open(OpenError::Header(error @ HeaderError::UnknownSuite(_)))) => {
-            Ok(Opened::Unreadable(error.to_string()))
+            Ok(DecryptionOutcome::Unreadable(error.to_string()))
         }
         opened => opened,
     }
@@ -144,42 +155,42 @@ fn open_or_skip(ingest: &Ingest, keys: &AudienceKeys, received: &Received) -> Re
 
 /// Removes values that were erased here. Other hubs may send them again, and they must not reach the index or the change feed.
 fn remove_erased_values(
-    ingest: &Ingest,
+    ingest: &IngestService,
     keys: &AudienceKeys,
-    received: &Received,
+    received: &ReceivedEnvelope,
     opened: Box<OpenedView>,
-) -> Result<Opened, ReceiveError> {
+) -> Result<DecryptionOutcome, ReceiveError> {
     let needle = ingest.suppressions.erased_values();
     let formats = &ingest.catalog.formats;
     // This hub's own objects are erased by a withdrawal, which a restored hub finds in its log.
     let is_foreign = opened.object.as_ref().is_ok_and(|object| object.record.origin != ingest.me);
     if !is_foreign || !has_value(formats, &opened.view, &needle) {
-        return Ok(Opened::View(opened));
+        return Ok(DecryptionOutcome::View(opened));
     }
     // Payloads are streamed. Decrypt this one again, rather than buffer every payload for this rare case.
     drop(opened);
     let mut payload = Vec::new();
     let mut opened = match open_addressed(ingest, keys, received, &mut payload)? {
-        Opened::View(opened) => opened,
+        DecryptionOutcome::View(opened) => opened,
         other => return Ok(other),
     };
-    opened.erased = match (Redacted::new(formats, &opened.view, &payload, &needle), &mut opened.object) {
+    opened.erased = match (RedactedView::new(formats, &opened.view, &payload, &needle), &mut opened.object) {
         (Some(rest), Ok(object)) => {
             *object = rest.to_object(&ingest.catalog, &object.record)?;
             ErasedValues::Removed
         }
         _ => ErasedValues::Inseparable,
     };
-    Ok(Opened::View(opened))
+    Ok(DecryptionOutcome::View(opened))
 }
 
 /// Decrypts an envelope according to its addressing. A view's payload is also written to `tee`.
 fn open_addressed(
-    ingest: &Ingest,
+    ingest: &IngestService,
     keys: &AudienceKeys,
-    received: &Received,
+    received: &ReceivedEnvelope,
     tee: &mut dyn Write,
-) -> Result<Opened, ReceiveError> {
+) -> Result<DecryptionOutcome, ReceiveError> {
     match &received.header.terms().addressing {
         Addressing::Grant { stanzas, audience, .. } => grant(ingest, received, stanzas, audience),
         Addressing::Audience { audience } if received.leaf.kind == LeafKind::Publish => {
@@ -190,8 +201,10 @@ fn open_addressed(
                     verified(ingest, received, opened, key.object_key(&received.header).ok(), tee)
                 }
                 Some(Err(_)) => Err(ReceiveError::AudienceKey),
-                Some(Ok(None)) | None if is_excluded(ingest, &received.log, audience)? => Ok(Opened::NotForUs),
-                Some(Ok(None)) | None => Ok(Opened::AwaitsKey),
+                Some(Ok(None)) | None if is_excluded(ingest, &received.log, audience)? => {
+                    Ok(DecryptionOutcome::NotForUs)
+                }
+                Some(Ok(None)) | None => Ok(DecryptionOutcome::AwaitsKey),
             }
         }
         Addressing::Audience { .. } => Err(ReceiveError::LeafKind(received.leaf.kind)),
@@ -199,14 +212,14 @@ fn open_addressed(
     }
 }
 
-pub(super) fn is_erased(ingest: &Ingest, received: &Received) -> Result<bool, StoreError> {
+pub(super) fn is_erased(ingest: &IngestService, received: &ReceivedEnvelope) -> Result<bool, StoreError> {
     let is_erased = ingest.store.envelopes.is_erased(&received.digest())?;
     // After a mass withdrawal the envelope is still here.
     Ok(is_erased || withdrawal::is_withdrawn(&ingest.store, &received.log, received.index)?)
 }
 
 /// Whether the content of a leaf in the local log is stored. The opening alone may have come from a backup or survived damage.
-pub(crate) fn is_held(ingest: &Ingest, index: LeafIndex, header: &EnvelopeHeader, opening: &Opening) -> bool {
+pub(crate) fn is_held(ingest: &IngestService, index: LeafIndex, header: &EnvelopeHeader, opening: &Opening) -> bool {
     let held = match &header.terms().addressing {
         Addressing::Grant { audience, .. } => {
             let key = ingest.store.keys.audience_key(&ingest.log.id, audience);
@@ -219,7 +232,7 @@ pub(crate) fn is_held(ingest: &Ingest, index: LeafIndex, header: &EnvelopeHeader
 }
 
 /// Whether the store has the complete object, or the view at this leaf.
-fn own_object(ingest: &Ingest, index: LeafIndex, opening: &Opening) -> Result<bool, StoreError> {
+fn own_object(ingest: &IngestService, index: LeafIndex, opening: &Opening) -> Result<bool, StoreError> {
     let Ok(share) = PublishShare::from_bytes(&opening.share) else { return Ok(false) };
     for record in ingest.store.catalog.object_records(&share.uuid)? {
         let of_this_log = record.object.log == ingest.log.id && record.object.version == share.version;
@@ -231,7 +244,7 @@ fn own_object(ingest: &Ingest, index: LeafIndex, opening: &Opening) -> Result<bo
     Ok(false)
 }
 
-fn is_whole(ingest: &Ingest, received: &Received) -> Result<bool, ReceiveError> {
+fn is_whole(ingest: &IngestService, received: &ReceivedEnvelope) -> Result<bool, ReceiveError> {
     let mut digester = received.header.terms().layout().digester();
     io::copy(&mut received.body.reader(ingest)?, &mut digester).map_err(StoreError::of_stream)?;
     Ok(received.header.check_digested(digester).is_ok())
@@ -240,24 +253,24 @@ fn is_whole(ingest: &Ingest, received: &Received) -> Result<bool, ReceiveError> 
 /// Verifies and spools the payload in one pass. The spooled copy is discarded if the object is refused.
 /// With its `key`, the envelope is relayed from that copy instead of being stored too.
 fn verified(
-    ingest: &Ingest,
-    received: &Received,
+    ingest: &IngestService,
+    received: &ReceivedEnvelope,
     opened: OpenedEnvelope<impl Read>,
     key: Option<ObjectKey>,
     tee: &mut dyn Write,
-) -> Result<Opened, ReceiveError> {
+) -> Result<DecryptionOutcome, ReceiveError> {
     let OpenedEnvelope { opening, payload } = opened;
     let payload_bytes = payload.len();
     let share = match PublishShare::from_bytes(&opening.share) {
         Ok(share) => share,
         Err(PublishShareError::Codec(error)) if error.is_unknown_content() => return Ok(unreadable("record")),
         Err(PublishShareError::Kind(_)) => return Ok(unreadable("record")),
-        Err(error) => return Ok(Opened::Invalid(format!("does not verify: {error}"), opening)),
+        Err(error) => return Ok(DecryptionOutcome::Invalid(format!("does not verify: {error}"), opening)),
     };
     let name = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
     let mut stored = ingest.store.objects.payload_writer(&name)?;
     stored_view::write_front(&opening.share, payload_bytes, &mut stored).map_err(StoreError::of_stream)?;
-    let mut copied = Copied { from: payload, to: &mut stored, tee, fault: None };
+    let mut copied = CopyingReader { from: payload, to: &mut stored, tee, fault: None };
     let view = ingest.catalog.proven.read_new_digested(&mut copied, &share);
     if let Some(fault) = copied.fault {
         return Err(fault.into());
@@ -271,7 +284,7 @@ fn verified(
                 None => stored.finish()?,
             };
             let object = indexed(ingest, received, &view, payload, digest);
-            Opened::View(Box::new(OpenedView {
+            DecryptionOutcome::View(Box::new(OpenedView {
                 view,
                 object,
                 opening,
@@ -281,14 +294,14 @@ fn verified(
             }))
         }
         Err(ReadError::View(ViewError::Codec(error))) if error.is_unknown_content() => unreadable("view"),
-        Err(ReadError::View(error)) => Opened::Invalid(format!("does not verify: {error}"), opening),
+        Err(ReadError::View(error)) => DecryptionOutcome::Invalid(format!("does not verify: {error}"), opening),
         Err(ReadError::Source(error)) => return Err(OpenError::from(error).into()),
     })
 }
 
 fn indexed(
-    ingest: &Ingest,
-    received: &Received,
+    ingest: &IngestService,
+    received: &ReceivedEnvelope,
     view: &VerifiedView,
     payload: NewPayload,
     digest: ViewDigest,
@@ -313,19 +326,19 @@ fn indexed(
     Ok(ingest.catalog.new_object(record, view.units(), payload, Some(digest))?)
 }
 
-fn unreadable(part: &str) -> Opened {
-    Opened::Unreadable(format!("unknown kind or field in its {part}"))
+fn unreadable(part: &str) -> DecryptionOutcome {
+    DecryptionOutcome::Unreadable(format!("unknown kind or field in its {part}"))
 }
 
 /// Copies what is read, and keeps write errors apart from errors of the payload.
-struct Copied<'w, R> {
+struct CopyingReader<'w, R> {
     from: R,
     to: &'w mut PayloadWriter,
     tee: &'w mut dyn Write,
     fault: Option<StoreError>,
 }
 
-impl<R: Read> Read for Copied<'_, R> {
+impl<R: Read> Read for CopyingReader<'_, R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let read = self.from.read(out)?;
         let bytes = out.get(..read).unwrap_or_default();
@@ -338,34 +351,36 @@ impl<R: Read> Read for Copied<'_, R> {
 }
 
 fn grant(
-    ingest: &Ingest,
-    received: &Received,
-    stanzas: &StanzaTerms,
+    ingest: &IngestService,
+    received: &ReceivedEnvelope,
+    stanzas: &StanzaParams,
     audience: &AudienceId,
-) -> Result<Opened, ReceiveError> {
+) -> Result<DecryptionOutcome, ReceiveError> {
     let roster = roster_of(ingest, stanzas)?;
     let hubs = active_ids(&roster);
-    let Some(pair) = own_key(ingest, &roster, received.leaf.time)? else { return Ok(Opened::Outside(*audience)) };
+    let Some(pair) = own_key(ingest, &roster, received.leaf.time)? else {
+        return Ok(DecryptionOutcome::Outside(*audience));
+    };
     match open_grant(&received.header, &received.leaf, received.body.reader(ingest)?, &hubs, &ingest.me, &pair) {
         Ok(granted) => {
             let key = &granted.audience;
             let info = AudienceKeyInfo { serial: key.serial(), granted: received.leaf.time, destroy_after: None };
             let secret = Zeroizing::new(*key.secret_bytes());
-            Ok(Opened::Grant(NewAudienceKey { audience: *key.id(), secret, info }, granted.opening))
+            Ok(DecryptionOutcome::Grant(NewAudienceKey { audience: *key.id(), secret, info }, granted.opening))
         }
-        Err(OpenError::NotAddressed) => Ok(Opened::Outside(*audience)),
+        Err(OpenError::NotAddressed) => Ok(DecryptionOutcome::Outside(*audience)),
         Err(error) => Err(error.into()),
     }
 }
 
 fn direct(
-    ingest: &Ingest,
-    received: &Received,
-    stanzas: &StanzaTerms,
+    ingest: &IngestService,
+    received: &ReceivedEnvelope,
+    stanzas: &StanzaParams,
     tee: &mut dyn Write,
-) -> Result<Opened, ReceiveError> {
+) -> Result<DecryptionOutcome, ReceiveError> {
     let roster = roster_of(ingest, stanzas)?;
-    let Some(pair) = own_key(ingest, &roster, received.leaf.time)? else { return Ok(Opened::NotForUs) };
+    let Some(pair) = own_key(ingest, &roster, received.leaf.time)? else { return Ok(DecryptionOutcome::NotForUs) };
     let hubs = active_ids(&roster);
     // An announced envelope has one stanza per hub, in roster order. The stanzas of a direct delivery must be searched.
     let choice = match received.leaf.kind {
@@ -375,7 +390,7 @@ fn direct(
     match open_direct(&received.header, &received.leaf, received.body.reader(ingest)?, choice, &pair) {
         Ok(opened) if is_contacts(&received.leaf, &opened.opening) => contacts(opened),
         Ok(opened) => verified(ingest, received, opened, None, tee),
-        Err(OpenError::NotAddressed) => Ok(Opened::NotForUs),
+        Err(OpenError::NotAddressed) => Ok(DecryptionOutcome::NotForUs),
         Err(error) => Err(error.into()),
     }
 }
@@ -386,32 +401,39 @@ fn is_contacts(leaf: &Leaf, opening: &Opening) -> bool {
 }
 
 /// Parses a contact card. Errors never quote its content.
-fn contacts(opened: OpenedEnvelope<impl Read>) -> Result<Opened, ReceiveError> {
+fn contacts(opened: OpenedEnvelope<impl Read>) -> Result<DecryptionOutcome, ReceiveError> {
     if opened.payload.len() > CONTACTS_BYTES_MAX as u64 {
-        return Ok(Opened::Invalid(format!("contacts of more than {CONTACTS_BYTES_MAX} bytes"), opened.opening));
+        return Ok(DecryptionOutcome::Invalid(
+            format!("contacts of more than {CONTACTS_BYTES_MAX} bytes"),
+            opened.opening,
+        ));
     }
     let opening = opened.opening;
     let card = opened.payload.into_vec()?;
     let share = codec::decode::<ContactsShare>(&opening.share, SHARE_BYTES_MAX).map_err(ContactError::from);
     Ok(match share.and_then(|share| ContactCard::from_bytes(&card).map(|_| share.issued)) {
-        Ok(issued) => Opened::Contacts(issued, card, opening),
+        Ok(issued) => DecryptionOutcome::Contacts(issued, card, opening),
         Err(ContactError::Codec(error)) if error.is_unknown_content() => unreadable("contact card"),
-        Err(error) => Opened::Invalid(error.to_string(), opening),
+        Err(error) => DecryptionOutcome::Invalid(error.to_string(), opening),
     })
 }
 
-fn audience_key(ingest: &Ingest, log: &LogId, audience: &AudienceId) -> Result<Option<AudienceKey>, ReceiveError> {
+fn audience_key(
+    ingest: &IngestService,
+    log: &LogId,
+    audience: &AudienceId,
+) -> Result<Option<AudienceKey>, ReceiveError> {
     let Some((secret, info)) = ingest.store.keys.audience_key(log, audience)? else { return Ok(None) };
     let key = AudienceKey::from_secret_bytes(secret.as_slice(), &ingest.log.consortium, log, info.serial);
     Ok(Some(key.map_err(|_| ReceiveError::AudienceKey)?))
 }
 
 /// Records that this hub is outside an audience, so that its envelopes do not wait for a key.
-pub(super) fn exclude(ingest: &Ingest, log: &LogId, audience: &AudienceId) -> Result<(), StoreError> {
+pub(super) fn exclude(ingest: &IngestService, log: &LogId, audience: &AudienceId) -> Result<(), StoreError> {
     ingest.store.cursors.set_cursor(&exclusion(log, audience), &[1])
 }
 
-pub(super) fn is_excluded(ingest: &Ingest, log: &LogId, audience: &AudienceId) -> Result<bool, StoreError> {
+pub(super) fn is_excluded(ingest: &IngestService, log: &LogId, audience: &AudienceId) -> Result<bool, StoreError> {
     Ok(ingest.store.cursors.cursor(&exclusion(log, audience))?.is_some())
 }
 
@@ -419,7 +441,7 @@ fn exclusion(log: &LogId, audience: &AudienceId) -> String {
     format!("outside/{log}/{audience}")
 }
 
-fn roster_of(ingest: &Ingest, stanzas: &StanzaTerms) -> Result<Arc<VerifiedRoster>, ReceiveError> {
+fn roster_of(ingest: &IngestService, stanzas: &StanzaParams) -> Result<Arc<VerifiedRoster>, ReceiveError> {
     let roster = ingest.membership.by_digest(&stanzas.roster_digest);
     roster.filter(|roster| roster.version() == stanzas.roster_version).ok_or(ReceiveError::UnknownRoster)
 }
@@ -432,7 +454,7 @@ fn active_ids(roster: &VerifiedRoster) -> Vec<HubId> {
 
 /// This hub's encryption key at the given time, or `None` if the roster lists none.
 fn own_key(
-    ingest: &Ingest,
+    ingest: &IngestService,
     roster: &VerifiedRoster,
     at: UnixSeconds,
 ) -> Result<Option<Arc<EncryptionKeyPair>>, ReceiveError> {

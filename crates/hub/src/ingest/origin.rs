@@ -5,9 +5,9 @@ use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::Ingest;
-use crate::catalog::OriginFault;
-use crate::catalog::ownership::Import;
+use super::IngestService;
+use crate::catalog::OriginVerificationError;
+use crate::catalog::ownership::ImportRecord;
 use crate::withdrawal;
 
 /// Attempts (about two minutes in total) to wait for this consortium's roster to list the partner.
@@ -16,7 +16,7 @@ const ATTEMPTS_FOR_PARTNER: u32 = 6;
 const ATTEMPTS_FOR_ROSTER: u32 = 300;
 
 /// The result of checking the origin of an object that policy admits.
-pub(super) enum Checked {
+pub(super) enum OriginCheckOutcome {
     Verified,
     /// Retry from the inbox. Unlike the review queue, the inbox needs no person and has room for a whole import.
     Waits,
@@ -25,32 +25,38 @@ pub(super) enum Checked {
 }
 
 /// Verifies the origin that another hub claims for a view, if any.
-pub(super) fn check(ingest: &Ingest, record: &ObjectRecord, share: &PublishShare) -> Result<Checked, StoreError> {
+pub(super) fn check(
+    ingest: &IngestService,
+    record: &ObjectRecord,
+    share: &PublishShare,
+) -> Result<OriginCheckOutcome, StoreError> {
     let fault = match ingest.catalog.verify_origin(&ingest.membership.snapshot().roster, &record.origin, share) {
-        Ok(None) => return Ok(Checked::Verified),
-        Ok(Some(_)) if withdrawal::make_way(&ingest.store, record)? => return Ok(Checked::Verified),
-        Ok(Some(_)) => return Ok(Checked::Waits),
+        Ok(None) => return Ok(OriginCheckOutcome::Verified),
+        Ok(Some(_)) if withdrawal::drop_reimported_copies(&ingest.store, record)? => {
+            return Ok(OriginCheckOutcome::Verified);
+        }
+        Ok(Some(_)) => return Ok(OriginCheckOutcome::Waits),
         Err(fault) => fault,
     };
     let allowed = match fault {
-        OriginFault::Store(error) => return Err(error),
-        OriginFault::NoPartner(_) => ATTEMPTS_FOR_PARTNER,
-        OriginFault::NoRoster => ATTEMPTS_FOR_ROSTER,
+        OriginVerificationError::Store(error) => return Err(error),
+        OriginVerificationError::NoPartner(_) => ATTEMPTS_FOR_PARTNER,
+        OriginVerificationError::NoRoster => ATTEMPTS_FOR_ROSTER,
         _ => 0,
     };
     let made = ingest.store.queues.inbox_entry(&record.object.log, record.object.index)?.map_or(0, |row| row.attempts);
-    Ok(if made < allowed { Checked::Waits } else { Checked::Failed(fault.to_string()) })
+    Ok(if made < allowed { OriginCheckOutcome::Waits } else { OriginCheckOutcome::Failed(fault.to_string()) })
 }
 
 /// Restores the import record of an object when this hub recovers its own view from another hub.
-pub(super) fn remember(ingest: &Ingest, share: &PublishShare) -> Result<(), StoreError> {
+pub(super) fn remember(ingest: &IngestService, share: &PublishShare) -> Result<(), StoreError> {
     let Ok(Some(proof)) = OriginProof::of_share(share) else { return Ok(()) };
     if ingest.catalog.is_imported(&share.uuid)? {
         return Ok(());
     }
     let verified = ingest.catalog.verify_origin(&ingest.membership.snapshot().roster, &ingest.me, share);
     let origin = verified.ok().flatten().map(|(_, origin)| origin.hub);
-    let (name, row) = Import { partner: proof.consortium(), origin, root: share.object_root }.row(&share.uuid);
+    let (name, row) = ImportRecord { partner: proof.consortium(), origin, root: share.object_root }.row(&share.uuid);
     // Not synced: storing the view syncs it.
     ingest.store.cursors.set_cursor(&name, &row.unwrap_or_default())
 }

@@ -2,32 +2,32 @@
 
 use std::io::Read;
 
-use cresset_crypto::envelope::{AudienceKey, Draft, encrypt_for_audience};
-use cresset_protocol::envelope::Relay;
+use cresset_crypto::envelope::{AudienceKey, EnvelopeDraft, encrypt_for_audience};
+use cresset_protocol::envelope::RelayScope;
 use cresset_protocol::ids::GrantSerial;
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::{LeafFlags, LeafKind};
 use cresset_protocol::log::record::{Blinding, Opening, empty_audit};
 use cresset_protocol::sync::envelope_queue::{EnvelopeQueue, QueueInput};
-use cresset_provenance::envelopes::EnvelopeHolding;
-use cresset_provenance::fsck::{Fsck, Part};
+use cresset_provenance::envelopes::EnvelopeRetention;
+use cresset_provenance::fsck::{FsckOptions, StorePart};
 use cresset_provenance::keys::AudienceKeyInfo;
 
 use super::*;
 use crate::startup::fixture::{TestHub, view_of};
 
 /// An event with this title in an envelope for all, as Estonia's hub would publish it if it had no detectors.
-fn published(ingest: &Ingest, index: u64, title: &str) -> Received {
+fn published(ingest: &IngestService, index: u64, title: &str) -> ReceivedEnvelope {
     published_with(ingest, index, title, |_, _| ())
 }
 
 /// Like `published`, but `change` edits the share and payload first.
 pub(super) fn published_with(
-    ingest: &Ingest,
+    ingest: &IngestService,
     index: u64,
     title: &str,
     change: fn(&mut Vec<u8>, &mut Vec<u8>),
-) -> Received {
+) -> ReceivedEnvelope {
     let snapshot = ingest.membership.snapshot();
     let of_hub = &snapshot.roster.find("EE").unwrap().logs[0];
     let log = of_hub.id;
@@ -43,10 +43,10 @@ pub(super) fn published_with(
     let key = AudienceKey::generate(&ingest.log.consortium, &log, serial).unwrap();
     let info = AudienceKeyInfo { serial, granted: UnixSeconds(1), destroy_after: None };
     ingest.store.keys.put_audience_key(&log, key.id(), key.secret_bytes(), info).unwrap();
-    let draft = Draft {
+    let draft = EnvelopeDraft {
         consortium: &ingest.log.consortium,
         log: &log,
-        relay: Relay::Europe,
+        relay: RelayScope::Europe,
         opening: &opening,
         payload: &payload,
     };
@@ -60,31 +60,31 @@ pub(super) fn published_with(
         commitment: opening.commitment(&ingest.log.consortium, &log, LeafKind::Publish, flags),
         binding: cresset_protocol::ids::Binding(header.digest().0),
     };
-    Received { log, index: LeafIndex(index), leaf, header, body: body.into(), arrival: Arrival::Fetched }
+    ReceivedEnvelope { log, index: LeafIndex(index), leaf, header, body: body.into(), arrival: ArrivalRoute::Fetched }
 }
 
 /// The same envelope, as another peer would give it.
-fn copy(ingest: &Ingest, received: &Received) -> Received {
+fn copy(ingest: &IngestService, received: &ReceivedEnvelope) -> ReceivedEnvelope {
     let mut body = Vec::new();
     received.body.reader(ingest).unwrap().read_to_end(&mut body).unwrap();
-    Received { header: received.header.clone(), body: body.into(), ..*received }
+    ReceivedEnvelope { header: received.header.clone(), body: body.into(), ..*received }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn envelopes_overtake_a_batch_that_is_being_opened_and_the_batch_sees_what_changed() {
     let alone = TestHub::start(|_| ()).await;
     let ingest = &alone.services.ingest;
-    let bulk: Vec<Received> = (1..=3).map(|index| published(ingest, index, "Feed")).collect();
+    let bulk: Vec<ReceivedEnvelope> = (1..=3).map(|index| published(ingest, index, "Feed")).collect();
     let duplicate = copy(ingest, &bulk[1]);
     let erased = bulk[2].digest();
-    let opened = slice::Slice::open(ingest, bulk);
+    let opened = slice::DecryptedSlice::open(ingest, bulk);
 
-    assert_eq!(take(ingest, published(ingest, 4, "Alert")).unwrap(), Disposition::Admitted);
-    assert_eq!(take(ingest, duplicate).unwrap(), Disposition::Admitted);
+    assert_eq!(take(ingest, published(ingest, 4, "Alert")).unwrap(), IngestOutcome::Admitted);
+    assert_eq!(take(ingest, duplicate).unwrap(), IngestOutcome::Admitted);
     ingest.store.envelopes.erase_envelope(&erased).unwrap();
 
-    let taken: Vec<Disposition> = opened.store().unwrap().into_iter().map(Result::unwrap).collect();
-    assert_eq!(taken, [Disposition::Admitted, Disposition::Known, Disposition::Known]);
+    let taken: Vec<IngestOutcome> = opened.store().unwrap().into_iter().map(Result::unwrap).collect();
+    assert_eq!(taken, [IngestOutcome::Admitted, IngestOutcome::Known, IngestOutcome::Known]);
     assert_eq!(ingest.received.load(Ordering::Relaxed), 3);
 }
 
@@ -99,15 +99,15 @@ async fn of_something_classified_only_the_refusal_stays() {
     let gone = classified.digest();
     let log = ordinary.log;
     let again = copy(ingest, &classified);
-    assert_eq!(take(ingest, ordinary).unwrap(), Disposition::Admitted);
+    assert_eq!(take(ingest, ordinary).unwrap(), IngestOutcome::Admitted);
     assert!(ingest.store.envelopes.envelope(&kept).unwrap().is_some());
 
     let before = ingest.store.queues.statements(99).unwrap().len();
-    assert_eq!(take(ingest, classified).unwrap(), Disposition::Refused);
+    assert_eq!(take(ingest, classified).unwrap(), IngestOutcome::Refused);
     assert!(ingest.store.envelopes.envelope(&gone).unwrap().is_none());
-    assert_eq!(ingest.store.envelopes.status(&gone).unwrap().unwrap().holding, EnvelopeHolding::Erased);
+    assert_eq!(ingest.store.envelopes.status(&gone).unwrap().unwrap().holding, EnvelopeRetention::Erased);
     assert!(ingest.store.logs.opening(&log, LeafIndex(2)).unwrap().is_none());
-    assert_eq!(take(ingest, again).unwrap(), Disposition::Known);
+    assert_eq!(take(ingest, again).unwrap(), IngestOutcome::Known);
     assert!(ingest.store.envelopes.envelope(&gone).unwrap().is_none());
 
     let statements = ingest.store.queues.statements(99).unwrap();
@@ -129,7 +129,7 @@ async fn an_admitted_envelope_is_relayed_from_its_object_until_either_is_gone() 
         let digest = received.digest();
         let mut body = Vec::new();
         received.body.reader(ingest).unwrap().read_to_end(&mut body).unwrap();
-        assert_eq!(take(ingest, received).unwrap(), Disposition::Admitted);
+        assert_eq!(take(ingest, received).unwrap(), IngestOutcome::Admitted);
         assert_eq!(envelopes.envelope(&digest).unwrap(), Some(body));
         digest
     });
@@ -140,8 +140,12 @@ async fn an_admitted_envelope_is_relayed_from_its_object_until_either_is_gone() 
     assert!(!envelopes.holds_envelope(&of_erased_object).unwrap(), "no second copy is stored");
     let consortium = ingest.log.consortium;
     let own = ingest.log.id;
-    let report = ingest.store.fsck(&Fsck { consortium, own, is_signed: &|_, _| true, progress: &|_| {} }).unwrap();
-    assert!(report.findings.iter().all(|finding| finding.part != Part::Envelopes), "a repair would fetch it again");
+    let report =
+        ingest.store.fsck(&FsckOptions { consortium, own, is_signed: &|_, _| true, progress: &|_| {} }).unwrap();
+    assert!(
+        report.findings.iter().all(|finding| finding.part != StorePart::Envelopes),
+        "a repair would fetch it again"
+    );
 
     envelopes.erase_envelope(&erased).unwrap();
     assert_eq!(envelopes.envelope(&erased).unwrap(), None);
@@ -151,17 +155,17 @@ async fn an_admitted_envelope_is_relayed_from_its_object_until_either_is_gone() 
     let later = UnixSeconds(ingest.log.now().0 + ingest.relay_retention_s);
     assert_eq!(envelopes.expire_envelopes(later, u64::MAX, 99).unwrap(), 2);
     assert_eq!((envelopes.envelope(&expiring).unwrap(), holding(&expiring)), (None, None));
-    assert_eq!(holding(&erased), Some(EnvelopeHolding::Erased));
+    assert_eq!(holding(&erased), Some(EnvelopeRetention::Erased));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_pauses_for_a_missing_envelope_begin_anew_when_a_peer_connects() {
     let alone = TestHub::start(|_| ()).await;
     let ingest = &alone.services.ingest;
-    let Received { log, index, leaf, header, .. } = published(ingest, 0, "missing");
+    let ReceivedEnvelope { log, index, leaf, header, .. } = published(ingest, 0, "missing");
     let entry = Entry { leaf, header: Some(header.to_wire()), opening: None };
     ingest.store.logs.commit_mirror(&log, index, &[entry], None, &[]).unwrap();
-    let row = InboxEntry { awaits: Awaits::Envelope, attempts: 4, next_try: ingest.log.now() };
+    let row = InboxEntry { awaits: InboxWaitReason::Envelope, attempts: 4, next_try: ingest.log.now() };
     ingest.store.queues.put_inbox(&[(log, index, row)]).unwrap();
     let origin = ingest.membership.snapshot().roster.find("EE").unwrap().id;
     let pause_after_asking = || {
@@ -183,8 +187,9 @@ async fn the_pauses_for_a_missing_envelope_begin_anew_when_a_peer_connects() {
 async fn a_value_that_is_erased_while_a_batch_is_being_opened_is_not_stored() {
     let alone = TestHub::start(|_| ()).await;
     let ingest = &alone.services.ingest;
-    let opened = slice::Slice::open(ingest, vec![published(ingest, 1, "Kim Sample"), published(ingest, 2, "Feed")]);
+    let opened =
+        slice::DecryptedSlice::open(ingest, vec![published(ingest, 1, "Kim Sample"), published(ingest, 2, "Feed")]);
     ingest.suppressions.suppress_value("Kim Sample", true).unwrap();
-    let taken: Vec<Disposition> = opened.store().unwrap().into_iter().map(Result::unwrap).collect();
-    assert_eq!(taken, [Disposition::Refused, Disposition::Admitted]);
+    let taken: Vec<IngestOutcome> = opened.store().unwrap().into_iter().map(Result::unwrap).collect();
+    assert_eq!(taken, [IngestOutcome::Refused, IngestOutcome::Admitted]);
 }

@@ -8,13 +8,13 @@ use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId};
 use cresset_protocol::limits::SLOT_AUDIT_BYTES_MAX;
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::kinds::RecordKind;
-use cresset_protocol::log::slot::{Outcome, SlotAudit, Statement};
+use cresset_protocol::log::slot::{ReceiptOutcome, SlotAudit, SlotStatement};
 use cresset_provenance::StoreError;
-use cresset_provenance::queues::deferred::Retry;
-use cresset_provenance::queues::{Awaits, InboxEntry};
+use cresset_provenance::queues::deferred::DeferredRetry;
+use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 use tokio::task::{block_in_place, yield_now};
 
-use super::Ingest;
+use super::IngestService;
 use super::open::is_excluded;
 
 /// Cursor that is set once [`revisit_refusals`] has finished.
@@ -22,10 +22,10 @@ const REVISITED: &str = "receive/refusals-revisited";
 const PAGE: usize = 1_024;
 
 pub(crate) fn defer(
-    ingest: &Ingest,
+    ingest: &IngestService,
     log: &LogId,
     index: LeafIndex,
-    retry: Retry,
+    retry: DeferredRetry,
     reason: &str,
 ) -> Result<(), StoreError> {
     tracing::warn!(%log, %index, reason, "an object cannot be read by this version and waits for an upgrade");
@@ -33,14 +33,14 @@ pub(crate) fn defer(
 }
 
 /// Queues everything that was set aside. Called at start, before anything is received.
-pub(crate) fn resume_deferred(ingest: &Ingest) -> Result<(), StoreError> {
+pub(crate) fn resume_deferred(ingest: &IngestService) -> Result<(), StoreError> {
     while ingest.store.queues.resume_deferred(PAGE)? == PAGE {}
     Ok(())
 }
 
 /// Once per data directory, queues what a release of wire version 1 dropped because it could not read it. Those releases kept no
 /// list, so the logs are searched.
-pub(crate) async fn revisit_refusals(ingest: Arc<Ingest>) {
+pub(crate) async fn revisit_refusals(ingest: Arc<IngestService>) {
     let once = async {
         if ingest.store.cursors.cursor(REVISITED)?.is_none() {
             revisit(&ingest).await?;
@@ -53,7 +53,7 @@ pub(crate) async fn revisit_refusals(ingest: Arc<Ingest>) {
     }
 }
 
-async fn revisit(ingest: &Ingest) -> Result<(), StoreError> {
+async fn revisit(ingest: &IngestService) -> Result<(), StoreError> {
     // Read the queued statements first, so that one which moves into a slot leaf meanwhile is still found there.
     block_in_place(|| {
         let queued = ingest.store.queues.statements(usize::MAX)?;
@@ -79,7 +79,7 @@ async fn revisit(ingest: &Ingest) -> Result<(), StoreError> {
     Ok(())
 }
 
-fn revisit_slot(ingest: &Ingest, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {
+fn revisit_slot(ingest: &IngestService, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {
     let kind = ingest.store.logs.opening(log, index)?.and_then(|opening| RecordKind::of_share(&opening.share));
     if kind != Some(RecordKind::Slot) {
         return Ok(());
@@ -89,8 +89,10 @@ fn revisit_slot(ingest: &Ingest, log: &LogId, index: LeafIndex) -> Result<(), St
 }
 
 /// Requeues an object rejected as invalid, perhaps for an unknown unit kind or marking field. Other rejections are final.
-fn reopen_if_invalid(ingest: &Ingest, statement: &Statement) -> Result<(), StoreError> {
-    let Statement::Receive { target, outcome: Outcome::RefusedInvalid, .. } = statement else { return Ok(()) };
+fn reopen_if_invalid(ingest: &IngestService, statement: &SlotStatement) -> Result<(), StoreError> {
+    let SlotStatement::Receive { target, outcome: ReceiptOutcome::RefusedInvalid, .. } = statement else {
+        return Ok(());
+    };
     // A direct delivery has no header in the log and cannot be fetched again.
     match ingest.store.logs.entry(&target.log, target.index) {
         Ok(entry) if entry.header.is_some() && !is_erased(ingest, &entry)? => {
@@ -101,7 +103,7 @@ fn reopen_if_invalid(ingest: &Ingest, statement: &Statement) -> Result<(), Store
 }
 
 /// Requeues an envelope that was never opened. Earlier releases kept no record of an unknown header or suite.
-fn queue_if_unopened(ingest: &Ingest, log: &LogId, index: LeafIndex, entry: &Entry) -> Result<(), StoreError> {
+fn queue_if_unopened(ingest: &IngestService, log: &LogId, index: LeafIndex, entry: &Entry) -> Result<(), StoreError> {
     let Some(wire) = &entry.header else { return Ok(()) };
     let store = &ingest.store;
     if store.queues.inbox_entry(log, index)?.is_some()
@@ -116,10 +118,10 @@ fn queue_if_unopened(ingest: &Ingest, log: &LogId, index: LeafIndex, entry: &Ent
     {
         return Ok(());
     }
-    store.queues.put_inbox(&[(*log, index, InboxEntry::new(Awaits::Envelope))])
+    store.queues.put_inbox(&[(*log, index, InboxEntry::new(InboxWaitReason::Envelope))])
 }
 
-fn is_erased(ingest: &Ingest, entry: &Entry) -> Result<bool, StoreError> {
+fn is_erased(ingest: &IngestService, entry: &Entry) -> Result<bool, StoreError> {
     ingest.store.envelopes.is_erased(&HeaderDigest(entry.leaf.binding.0))
 }
 

@@ -6,7 +6,7 @@ use cresset_protocol::sync::heartbeat::SLOT_S;
 use cresset_token::KeyStoreError;
 use thiserror::Error;
 
-use super::Lifecycle;
+use super::LifecycleService;
 use crate::log::log_keys;
 use crate::sync::heartbeat::{HeartbeatError, HeartbeatWriter};
 
@@ -14,7 +14,7 @@ use crate::sync::heartbeat::{HeartbeatError, HeartbeatWriter};
 ///
 /// # Errors
 /// If the leaf is not written. The statements then keep waiting.
-pub fn log_waiting_statements(lifecycle: &Lifecycle) -> Result<(), HeartbeatError> {
+pub fn log_waiting_statements(lifecycle: &LifecycleService) -> Result<(), HeartbeatError> {
     let log = &lifecycle.log;
     let can_write = log.writer.status().gate_open && !log.leaving.is_ordered();
     if !can_write || lifecycle.store.queues.statements(1)?.is_empty() {
@@ -28,7 +28,7 @@ pub fn log_waiting_statements(lifecycle: &Lifecycle) -> Result<(), HeartbeatErro
 /// # Errors
 /// A [`SigningError`].
 pub fn sign(
-    lifecycle: &Lifecycle,
+    lifecycle: &LifecycleService,
     statement: &ExportStatement,
     at: UnixSeconds,
 ) -> Result<BundleSignature, SigningError> {

@@ -8,11 +8,11 @@ use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_provenance::StoreError;
 use thiserror::Error;
 
-use super::Lifecycle;
+use super::LifecycleService;
 
 /// The longest prefix of the first `size` leaves that a peer does not contradict. Leaves that the peer lacks count as agreed.
 pub(crate) async fn common_with(
-    lifecycle: &Arc<Lifecycle>,
+    lifecycle: &Arc<LifecycleService>,
     hub: HubId,
     head: &SignedCheckpoint,
     size: TreeSize,
@@ -33,7 +33,7 @@ pub(crate) async fn common_with(
 
 /// Whether the first `size` leaves here are a prefix of a peer's verified head, which is not smaller.
 pub(super) async fn agrees(
-    lifecycle: &Arc<Lifecycle>,
+    lifecycle: &Arc<LifecycleService>,
     hub: HubId,
     head: &SignedCheckpoint,
     size: TreeSize,

@@ -11,7 +11,7 @@ use cresset_protocol::log::manifest::{LogManifest, log_id_of};
 use cresset_protocol::log::package::Package;
 use cresset_protocol::log::public::PublicShare;
 
-use super::Lifecycle;
+use super::LifecycleService;
 use crate::membership::Membership;
 use crate::state::data_dir::{DataDir, DataDirError};
 
@@ -42,7 +42,7 @@ pub async fn find(
 }
 
 /// Completes when a roster lists a different log for this hub than the one this node writes.
-pub async fn superseded(lifecycle: &Lifecycle) {
+pub async fn superseded(lifecycle: &LifecycleService) {
     let mut changes = lifecycle.membership.changes();
     while lifecycle.membership.own_log().is_none_or(|log| log == lifecycle.log.id) {
         changes.mark_unchanged();

@@ -9,22 +9,22 @@ use std::time::Duration;
 use cresset_protocol::ids::{Binding, LeafIndex, LogId, UnixSeconds};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::manifest::EndReason;
-use cresset_protocol::log::public::{CloseShare, Destruction, EraseCause, ErasedExtent, PublicShare};
-use cresset_protocol::log::slot::{LeafRef, Statement};
+use cresset_protocol::log::public::{CloseShare, DestructionStatus, EraseCause, ErasedExtent, PublicShare};
+use cresset_protocol::log::slot::{LeafRef, SlotStatement};
 use cresset_protocol::suite::Suite;
 use cresset_protocol::sync::heartbeat::SLOT_S;
 use cresset_protocol::{codec, domain};
-use cresset_provenance::foreign::Fate;
+use cresset_provenance::foreign::ObjectDisposition;
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::queues::QueueNumber;
 use cresset_provenance::{NewLeaf, StoreError};
 use thiserror::Error;
 
-use super::Lifecycle;
+use super::LifecycleService;
 use crate::log::is_kept;
 use crate::state::data_dir::DataDirError;
-use crate::state::orders::LeavingOrder;
+use crate::state::orders::LeaveDecision;
 use crate::sync::heartbeat::{HeartbeatError, HeartbeatWriter};
 
 const RETRY: Duration = Duration::from_secs(2);
@@ -33,7 +33,7 @@ const STATEMENTS_PER_READ: usize = 1_024;
 const STATED: &str = "leaving/stated";
 
 /// Waits for a request to leave, and carries it out.
-pub async fn run(lifecycle: Arc<Lifecycle>) {
+pub async fn run(lifecycle: Arc<LifecycleService>) {
     let Some(order) = lifecycle.log.leaving.ordered().await else { return };
     loop {
         let work = lifecycle.clone();
@@ -54,20 +54,20 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
 }
 
 /// Index of the CLOSE leaf, once it is under a signed checkpoint.
-pub fn closed_at(lifecycle: &Lifecycle) -> Result<Option<LeafIndex>, StoreError> {
+pub fn closed_at(lifecycle: &LifecycleService) -> Result<Option<LeafIndex>, StoreError> {
     let size = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
     let is_signed = lifecycle.store.logs.head(&lifecycle.log.id)?.is_some_and(|head| head.head.size == size);
     Ok((is_signed && lifecycle.store.logs.is_closed(&lifecycle.log.id)?).then(|| LeafIndex(size.0.saturating_sub(1))))
 }
 
 /// The logs that this hub has written.
-pub fn own_logs(lifecycle: &Lifecycle) -> BTreeSet<LogId> {
+pub fn own_logs(lifecycle: &LifecycleService) -> BTreeSet<LogId> {
     let roster = lifecycle.membership.snapshot().roster.clone();
     let listed = roster.hub(&lifecycle.me).map_or(&[][..], |hub| &hub.logs);
     listed.iter().map(|log| log.id).chain([lifecycle.log.id]).collect()
 }
 
-fn leave(lifecycle: &Arc<Lifecycle>, leaving: &LeavingOrder) -> Result<(), LeavingError> {
+fn leave(lifecycle: &Arc<LifecycleService>, leaving: &LeaveDecision) -> Result<(), LeavingError> {
     // Wait for a running ingest batch to be stored; no new one starts.
     drop(lifecycle.sync.ingest.intake.lock());
     let destruction = destroy(lifecycle, leaving)?;
@@ -86,7 +86,7 @@ fn leave(lifecycle: &Arc<Lifecycle>, leaving: &LeavingOrder) -> Result<(), Leavi
 }
 
 /// Writes slot leaves until all queued statements are logged.
-fn state(lifecycle: &Arc<Lifecycle>) -> Result<(), LeavingError> {
+fn state(lifecycle: &Arc<LifecycleService>) -> Result<(), LeavingError> {
     let pulse = HeartbeatWriter::resume(lifecycle.sync.clone());
     let next = || Ok::<_, StoreError>(lifecycle.store.queues.statements(1)?.first().map(|(number, _)| *number));
     while let Some(waiting) = next()? {
@@ -100,9 +100,9 @@ fn state(lifecycle: &Arc<Lifecycle>) -> Result<(), LeavingError> {
 }
 
 /// Destroys the data received from other hubs, and then the keys.
-fn destroy(lifecycle: &Lifecycle, leaving: &LeavingOrder) -> Result<Destruction, LeavingError> {
+fn destroy(lifecycle: &LifecycleService, leaving: &LeaveDecision) -> Result<DestructionStatus, LeavingError> {
     let at = lifecycle.log.now();
-    let mut destruction = Destruction::Complete;
+    let mut destruction = DestructionStatus::Complete;
     let is_stated = lifecycle.store.cursors.cursor(STATED)?.is_some();
     let standing = lifecycle.sync.withdrawals.legal_holds()?.into_iter().map(|hold| (hold.uuid, hold.ground));
     let grounds: BTreeMap<_, _> =
@@ -110,12 +110,12 @@ fn destroy(lifecycle: &Lifecycle, leaving: &LeavingOrder) -> Result<Destruction,
     lifecycle.store.destroy_foreign_objects(&lifecycle.me, |record, leaf| {
         let hold = grounds.get(&record.object.uuid);
         if hold.is_some() {
-            destruction = Destruction::SomeKept;
+            destruction = DestructionStatus::SomeKept;
         }
         if hold.is_some() && is_stated {
-            return Fate::Stated;
+            return ObjectDisposition::Stated;
         }
-        let statement = Statement::Erase {
+        let statement = SlotStatement::Erase {
             target: LeafRef { log: record.object.log, index: record.object.index, leaf },
             extent: ErasedExtent::PayloadAndOpening,
             cause: EraseCause::Leaving,
@@ -123,7 +123,7 @@ fn destroy(lifecycle: &Lifecycle, leaving: &LeavingOrder) -> Result<Destruction,
             kept_on: hold.cloned(),
         };
         let statement = codec::encode(&statement);
-        if hold.is_some() { Fate::Kept(statement) } else { Fate::Destroyed(statement) }
+        if hold.is_some() { ObjectDisposition::Kept(statement) } else { ObjectDisposition::Destroyed(statement) }
     })?;
     lifecycle.store.cursors.set_cursor(STATED, &[])?;
     lifecycle.store.sightings.remove_sightings()?;
@@ -140,7 +140,7 @@ fn destroy(lifecycle: &Lifecycle, leaving: &LeavingOrder) -> Result<Destruction,
 }
 
 /// Discards the statements made after restoring a backup from before the CLOSE. The log already records the destruction.
-fn drop_statements(lifecycle: &Lifecycle) -> Result<(), StoreError> {
+fn drop_statements(lifecycle: &LifecycleService) -> Result<(), StoreError> {
     loop {
         let queued = lifecycle.store.queues.statements(STATEMENTS_PER_READ)?;
         if queued.is_empty() {
@@ -151,7 +151,7 @@ fn drop_statements(lifecycle: &Lifecycle) -> Result<(), StoreError> {
     }
 }
 
-fn close(lifecycle: &Lifecycle, destruction: Destruction) -> Result<(), LeavingError> {
+fn close(lifecycle: &LifecycleService, destruction: DestructionStatus) -> Result<(), LeavingError> {
     let share = PublicShare::Close(CloseShare {
         kind: KindTag,
         suite: Suite::Hybrid2026,

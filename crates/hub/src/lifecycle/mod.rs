@@ -7,14 +7,14 @@ use cresset_protocol::ids::HubId;
 use cresset_provenance::Store;
 use cresset_token::KeyStore;
 
-use self::renewal::Renewals;
+use self::renewal::RenewalState;
 use crate::log::LocalLog;
 use crate::membership::Membership;
 use crate::publish::Publisher;
 use crate::sync::Replicator;
 
 /// Rotates keys, recovers the local log, and leaves the consortium.
-pub struct Lifecycle {
+pub struct LifecycleService {
     /// This hub.
     pub me: HubId,
     pub(crate) store: Arc<Store>,
@@ -31,7 +31,7 @@ pub struct Lifecycle {
     /// Fetches lost data from peers.
     pub sync: Arc<Replicator>,
     /// The state of key renewal.
-    pub renewal: Renewals,
+    pub renewal: RenewalState,
 }
 
 pub mod audit_bundle;

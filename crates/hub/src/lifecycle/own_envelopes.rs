@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use cresset_protocol::envelope::EnvelopeHeader;
 use cresset_protocol::ids::{HubId, LeafIndex, TreeSize};
-use cresset_provenance::envelopes::EnvelopeHolding;
+use cresset_provenance::envelopes::EnvelopeRetention;
 use cresset_provenance::{Store, StoreError};
 
-use super::Lifecycle;
-use crate::ingest::{self, Arrival, Body, Received};
-use crate::log::status::Envelopes;
+use super::LifecycleService;
+use crate::ingest::{self, ArrivalRoute, ReceivedBody, ReceivedEnvelope};
+use crate::log::status::RecoveredEnvelopeCounts;
 use crate::sync::envelopes::fetch_envelope;
 
 /// Cursor with the range of leaves still to be checked.
@@ -24,7 +24,7 @@ const RANGE: &str = "own-log/envelopes";
 const LOOK_PERIOD: Duration = Duration::from_secs(3);
 const ENTRIES_PER_READ: u64 = 256;
 
-pub(crate) fn want(lifecycle: &Lifecycle, from: TreeSize, to: TreeSize) -> Result<(), StoreError> {
+pub(crate) fn want(lifecycle: &LifecycleService, from: TreeSize, to: TreeSize) -> Result<(), StoreError> {
     note(&lifecycle.store, from.0..to.0)?;
     lifecycle.log.state.envelopes.notify_one();
     Ok(())
@@ -38,13 +38,13 @@ pub fn note(store: &Store, leaves: Range<u64>) -> Result<(), StoreError> {
 }
 
 /// The result of the last pass, or an empty result if there is nothing to fetch.
-pub fn found(lifecycle: &Lifecycle) -> Result<Option<Envelopes>, StoreError> {
+pub fn found(lifecycle: &LifecycleService) -> Result<Option<RecoveredEnvelopeCounts>, StoreError> {
     let is_over = range(&lifecycle.store)?.is_none_or(|(first, end)| first >= end);
-    Ok(lifecycle.log.state.found.lock().or_else(|| is_over.then(Envelopes::default)))
+    Ok(lifecycle.log.state.found.lock().or_else(|| is_over.then(RecoveredEnvelopeCounts::default)))
 }
 
 /// Fetches while the node runs. Each hub is asked once per range, when it is connected.
-pub async fn run(lifecycle: Arc<Lifecycle>) {
+pub async fn run(lifecycle: Arc<LifecycleService>) {
     let mut asked = BTreeSet::new();
     loop {
         if tokio::time::timeout(LOOK_PERIOD, lifecycle.log.state.envelopes.notified()).await.is_ok() {
@@ -70,7 +70,11 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
 }
 
 /// One pass over a range. Missing envelopes are retried until every active hub has been asked.
-async fn pass(lifecycle: &Arc<Lifecycle>, leaves: Range<u64>, asked: &BTreeSet<HubId>) -> Result<(), StoreError> {
+async fn pass(
+    lifecycle: &Arc<LifecycleService>,
+    leaves: Range<u64>,
+    asked: &BTreeSet<HubId>,
+) -> Result<(), StoreError> {
     let mut back = 0;
     let mut missing = Vec::new();
     let mut at = leaves.start;
@@ -92,11 +96,17 @@ async fn pass(lifecycle: &Arc<Lifecycle>, leaves: Range<u64>, asked: &BTreeSet<H
                 missing.push(index);
                 continue;
             }
-            let body = Body::Kept(header.digest(), header.terms().layout().body_bytes());
-            let received =
-                Received { log: lifecycle.log.id, index, leaf: entry.leaf, header, body, arrival: Arrival::Stored };
+            let body = ReceivedBody::Kept(header.digest(), header.terms().layout().body_bytes());
+            let received = ReceivedEnvelope {
+                log: lifecycle.log.id,
+                index,
+                leaf: entry.leaf,
+                header,
+                body,
+                arrival: ArrivalRoute::Stored,
+            };
             match tokio::task::block_in_place(|| ingest::take(&lifecycle.sync.ingest, received)) {
-                Err(error) if error.is_of_bytes() => {
+                Err(error) if error.is_damaged_copy() => {
                     tracing::warn!(%index, %error, "an envelope of this log is damaged here");
                     missing.push(index);
                 }
@@ -114,7 +124,7 @@ async fn pass(lifecycle: &Arc<Lifecycle>, leaves: Range<u64>, asked: &BTreeSet<H
     let next = missing.first().filter(|_| others_may_have_it).map_or(leaves.end, |index| index.0);
     // The range may have grown meanwhile.
     let end = range(&lifecycle.store)?.map_or(leaves.end, |(_, end)| end.max(leaves.end));
-    let found = Envelopes { back, missing: missing.len() as u64 };
+    let found = RecoveredEnvelopeCounts { back, missing: missing.len() as u64 };
     tracing::info!(?found, "finished searching for the envelopes of recovered leaves");
     // Set before the range, so that a reader who sees an empty range finds the result.
     *lifecycle.log.state.found.lock() = Some(found);
@@ -122,11 +132,11 @@ async fn pass(lifecycle: &Arc<Lifecycle>, leaves: Range<u64>, asked: &BTreeSet<H
 }
 
 /// Whether a leaf's envelope, opening, and object or key are all stored.
-fn is_whole(lifecycle: &Lifecycle, index: LeafIndex, header: &EnvelopeHeader) -> Result<bool, StoreError> {
+fn is_whole(lifecycle: &LifecycleService, index: LeafIndex, header: &EnvelopeHeader) -> Result<bool, StoreError> {
     let digest = header.digest();
     match lifecycle.store.envelopes.status(&digest)?.map(|standing| standing.holding) {
         // Erased on purpose.
-        Some(EnvelopeHolding::Erased) => return Ok(true),
+        Some(EnvelopeRetention::Erased) => return Ok(true),
         Some(_) if lifecycle.store.envelopes.holds_envelope(&digest)? => {}
         _ => return Ok(false),
     }
@@ -135,7 +145,7 @@ fn is_whole(lifecycle: &Lifecycle, index: LeafIndex, header: &EnvelopeHeader) ->
 }
 
 /// Fetches an envelope from the first hub that has it, unless it is on disk. Returns whether it is here.
-async fn take_back(lifecycle: &Arc<Lifecycle>, header: &EnvelopeHeader) -> Result<bool, StoreError> {
+async fn take_back(lifecycle: &Arc<LifecycleService>, header: &EnvelopeHeader) -> Result<bool, StoreError> {
     let digest = header.digest();
     if lifecycle.store.envelopes.holds_envelope(&digest)? {
         if lifecycle.store.envelopes.status(&digest)?.is_none()

@@ -18,7 +18,7 @@ use cresset_provenance::restored::OWN_LOG_LOST as LOST;
 use cresset_provenance::{Store, StoreError};
 use thiserror::Error;
 
-use super::Lifecycle;
+use super::LifecycleService;
 use crate::lifecycle::common_prefix::{self, CommonPrefixError};
 use crate::lifecycle::own_envelopes;
 use crate::log::erasures;
@@ -38,12 +38,12 @@ pub(crate) fn mark_lost(store: &Store) -> Result<(), StoreError> {
 }
 
 /// Whether the log must be pulled back before anything is signed.
-pub fn is_wanted(lifecycle: &Lifecycle) -> Result<bool, StoreError> {
+pub fn is_wanted(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
     Ok(is_lost(lifecycle)? || lifecycle.store.is_incomplete(&lifecycle.log.id)?)
 }
 
 /// Recovers the log whenever the start-up check finds that a peer has more of it.
-pub async fn run(lifecycle: Arc<Lifecycle>) {
+pub async fn run(lifecycle: Arc<LifecycleService>) {
     loop {
         lifecycle.log.state.behind.notified().await;
         tokio::task::block_in_place(|| lifecycle.log.writer.pause());
@@ -75,7 +75,7 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
 }
 
 /// Retries until the log is complete or has ended. False if another node signs it, which an operator must resolve.
-async fn recover(lifecycle: &Arc<Lifecycle>) -> bool {
+async fn recover(lifecycle: &Arc<LifecycleService>) -> bool {
     while !matches!(lifecycle.log.data_dir.awaits_next_generation(), Ok(true)) {
         match attempt(lifecycle).await {
             Ok(()) => return true,
@@ -101,13 +101,13 @@ async fn recover(lifecycle: &Arc<Lifecycle>) -> bool {
     true
 }
 
-async fn attempt(lifecycle: &Arc<Lifecycle>) -> Result<(), PullError> {
+async fn attempt(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError> {
     let aside = tokio::task::block_in_place(|| lifecycle.store.set_aside_unsigned(&lifecycle.log.id))?;
     if aside > 0 {
         tracing::info!(leaves = aside, "requeued the unsigned leaves");
     }
     let first = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
-    erasures::look_again_from(&lifecycle.log, first)?;
+    erasures::rewind_cursors(&lifecycle.log, first)?;
     let (answers, heads) = heads(lifecycle).await;
     if is_lost(lifecycle)? {
         let needed = answers_needed(lifecycle.membership.snapshot().active().len());
@@ -144,7 +144,7 @@ async fn attempt(lifecycle: &Arc<Lifecycle>) -> Result<(), PullError> {
     lifecycle.store.cursors.set_cursor(LOST, &[])?;
     tokio::task::block_in_place(|| erasures::apply(&lifecycle.log))?;
     let settled = tokio::task::block_in_place(|| lifecycle.store.settle_queue(&lifecycle.log.id))?;
-    tokio::task::block_in_place(|| policy::log_is_back(&lifecycle.publisher.policy))?;
+    tokio::task::block_in_place(|| policy::on_log_recovered(&lifecycle.publisher.policy))?;
     let held = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
     tracing::info!(from = first.0, to = held.0, ?settled, "this log is back from peers");
     own_envelopes::want(lifecycle, first, held)?;
@@ -153,7 +153,7 @@ async fn attempt(lifecycle: &Arc<Lifecycle>) -> Result<(), PullError> {
 
 /// The hub, if any, whose head does not extend the first `size` local leaves. A hub without a proof is skipped.
 async fn contradicted(
-    lifecycle: &Arc<Lifecycle>,
+    lifecycle: &Arc<LifecycleService>,
     holders: impl Iterator<Item = HubId>,
     head: &SignedCheckpoint,
     size: TreeSize,
@@ -168,12 +168,12 @@ async fn contradicted(
     Err(refused)
 }
 
-fn is_lost(lifecycle: &Lifecycle) -> Result<bool, StoreError> {
+fn is_lost(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
     Ok(lifecycle.store.cursors.cursor(LOST)?.is_some_and(|mark| !mark.is_empty()))
 }
 
 /// How many connected peers answered, and their verified heads of this log, largest first.
-async fn heads(lifecycle: &Arc<Lifecycle>) -> (usize, Vec<(HubId, SignedCheckpoint)>) {
+async fn heads(lifecycle: &Arc<LifecycleService>) -> (usize, Vec<(HubId, SignedCheckpoint)>) {
     let mut answers = 0;
     let mut heads = Vec::new();
     for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
@@ -196,7 +196,7 @@ async fn heads(lifecycle: &Arc<Lifecycle>) -> (usize, Vec<(HubId, SignedCheckpoi
 }
 
 /// Fetches the leaves that a peer has and this disk lacks.
-async fn fetch(lifecycle: &Arc<Lifecycle>, hub: HubId, head: &SignedCheckpoint) -> Result<(), PullError> {
+async fn fetch(lifecycle: &Arc<LifecycleService>, hub: HubId, head: &SignedCheckpoint) -> Result<(), PullError> {
     loop {
         let from = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
         if from >= head.checkpoint.size {
@@ -225,7 +225,7 @@ async fn fetch(lifecycle: &Arc<Lifecycle>, hub: HubId, head: &SignedCheckpoint) 
 }
 
 /// Verifies one package against the leaves here and the head, and stores it.
-fn commit(lifecycle: &Lifecycle, hub: HubId, head: &SignedCheckpoint, bytes: &[u8]) -> Result<(), PullError> {
+fn commit(lifecycle: &LifecycleService, hub: HubId, head: &SignedCheckpoint, bytes: &[u8]) -> Result<(), PullError> {
     let frontier = lifecycle.store.logs.frontier(&lifecycle.log.id)?;
     let package = Package::decode(bytes)?;
     let verified = match package.verify(&lifecycle.log.consortium, &lifecycle.log.id, &frontier, &head.checkpoint) {
@@ -239,11 +239,11 @@ fn commit(lifecycle: &Lifecycle, hub: HubId, head: &SignedCheckpoint, bytes: &[u
 }
 
 /// Size of the newest verified head, whether its leaves are here or not.
-fn known(lifecycle: &Lifecycle) -> TreeSize {
+fn known(lifecycle: &LifecycleService) -> TreeSize {
     lifecycle.store.logs.head(&lifecycle.log.id).ok().flatten().map_or(TreeSize(0), |head| head.head.size)
 }
 
-fn progress(lifecycle: &Lifecycle, trouble: Option<String>) {
+fn progress(lifecycle: &LifecycleService, trouble: Option<String>) {
     let held = lifecycle.store.logs.log_size(&lifecycle.log.id).unwrap_or_default();
     lifecycle.log.state.set(LogStatus::PullingBack { held, of: known(lifecycle).max(held), trouble });
 }

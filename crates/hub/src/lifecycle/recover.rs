@@ -14,9 +14,9 @@ use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_provenance::StoreError;
 use serde::Serialize;
 
-use super::Lifecycle;
+use super::LifecycleService;
 use crate::lifecycle::own_envelopes;
-use crate::log::status::{self, Envelopes};
+use crate::log::status::{self, RecoveredEnvelopeCounts};
 use crate::log::{erasures, opening_backup};
 use crate::policy::PolicyError;
 
@@ -25,7 +25,7 @@ const LOOK_PERIOD: Duration = Duration::from_millis(200);
 
 /// Which openings of a log were recovered.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Openings {
+pub struct RecoveredOpenings {
     /// Backups found at other hubs.
     pub backups: u64,
     /// Leaves whose opening is private.
@@ -38,15 +38,15 @@ pub struct Openings {
 
 /// The result of a recovery.
 #[derive(Debug, Serialize)]
-pub struct Recovered {
+pub struct HubRecoveryReport {
     /// Origin of the log.
     pub origin: String,
     /// The number of leaves.
     pub leaves: u64,
     /// Private openings.
-    pub openings: Openings,
+    pub openings: RecoveredOpenings,
     /// Envelopes of published views.
-    pub envelopes: Envelopes,
+    pub envelopes: RecoveredEnvelopeCounts,
     /// Restrictions that were not recovered, and what to do about them.
     pub warnings: Vec<String>,
 }
@@ -54,10 +54,10 @@ pub struct Recovered {
 /// Waits until the log is back and can be signed, then recovers envelopes and openings. `say` receives progress
 /// messages.
 pub async fn run(
-    lifecycle: &Arc<Lifecycle>,
+    lifecycle: &Arc<LifecycleService>,
     recovery: &EncryptionKeyPair,
     say: impl Fn(&str),
-) -> Result<Recovered, StoreError> {
+) -> Result<HubRecoveryReport, StoreError> {
     let mut said = String::new();
     while !lifecycle.log.writer.status().gate_open {
         let words = status::signing(&lifecycle.log).to_string();
@@ -84,19 +84,22 @@ pub async fn run(
              policy before it"
         ));
     }
-    Ok(Recovered { origin: lifecycle.log.origin.to_string(), leaves, openings, envelopes, warnings })
+    Ok(HubRecoveryReport { origin: lifecycle.log.origin.to_string(), leaves, openings, envelopes, warnings })
 }
 
 /// A PRIVATE leaf that may refer to a backup. Only the hubs that store the backup can tell.
-struct Candidate {
+struct BackupCandidate {
     index: LeafIndex,
     leaf: Leaf,
     header: HeaderDigest,
 }
 
 /// Asks every connected hub for this log's backups, and stores the openings that verify.
-async fn openings(lifecycle: &Arc<Lifecycle>, recovery: &EncryptionKeyPair) -> Result<Openings, StoreError> {
-    let mut found = Openings::default();
+async fn openings(
+    lifecycle: &Arc<LifecycleService>,
+    recovery: &EncryptionKeyPair,
+) -> Result<RecoveredOpenings, StoreError> {
+    let mut found = RecoveredOpenings::default();
     let mut candidates = candidates(lifecycle)?;
     for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
         let mut left = Vec::new();
@@ -117,17 +120,17 @@ async fn openings(lifecycle: &Arc<Lifecycle>, recovery: &EncryptionKeyPair) -> R
         candidates = left;
     }
     // A backup may hold what was erased after it was made.
-    erasures::look_again_from(&lifecycle.log, TreeSize(0))?;
+    erasures::rewind_cursors(&lifecycle.log, TreeSize(0))?;
     erasures::apply(&lifecycle.log)?;
     account(lifecycle, &mut found)?;
     Ok(found)
 }
 
-fn candidates(lifecycle: &Lifecycle) -> Result<Vec<Candidate>, StoreError> {
+fn candidates(lifecycle: &LifecycleService) -> Result<Vec<BackupCandidate>, StoreError> {
     let mut out = Vec::new();
     for_each_leaf(lifecycle, |index, leaf| {
         if leaf.kind == LeafKind::Private {
-            out.push(Candidate { index, leaf, header: HeaderDigest(leaf.binding.0) });
+            out.push(BackupCandidate { index, leaf, header: HeaderDigest(leaf.binding.0) });
         }
         Ok(())
     })?;
@@ -135,17 +138,21 @@ fn candidates(lifecycle: &Lifecycle) -> Result<Vec<Candidate>, StoreError> {
 }
 
 /// Which candidates a hub stores, found by requesting one byte of each.
-async fn kept(lifecycle: &Lifecycle, hub: HubId, candidates: &[Candidate]) -> Result<Vec<bool>, RequestError> {
-    let range = |candidate: &Candidate| EnvelopeRange { header: candidate.header, offset: 0, length: 1 };
+async fn kept(
+    lifecycle: &LifecycleService,
+    hub: HubId,
+    candidates: &[BackupCandidate],
+) -> Result<Vec<bool>, RequestError> {
+    let range = |candidate: &BackupCandidate| EnvelopeRange { header: candidate.header, offset: 0, length: 1 };
     let answers = lifecycle.network.fetch_envelopes(hub, candidates.iter().map(range).collect()).await?;
     Ok(answers.iter().map(Result::is_ok).collect())
 }
 
 /// Fetches one backup and stores the openings that match their leaves.
 async fn take(
-    lifecycle: &Arc<Lifecycle>,
+    lifecycle: &Arc<LifecycleService>,
     hub: HubId,
-    candidate: &Candidate,
+    candidate: &BackupCandidate,
     recovery: &EncryptionKeyPair,
 ) -> Result<bool, StoreError> {
     let bytes_max = DELIVERY_BYTES_MAX + HEADER_BYTES_MAX as u64 + 2;
@@ -186,13 +193,13 @@ async fn take(
     Ok(true)
 }
 
-fn fits(lifecycle: &Lifecycle, stands: &Leaf, leaf: &BackedUpLeaf) -> bool {
+fn fits(lifecycle: &LifecycleService, stands: &Leaf, leaf: &BackedUpLeaf) -> bool {
     let opening = leaf.opening.check(&lifecycle.log.consortium, &lifecycle.log.id, stands).is_ok();
     opening && leaf.audit.as_ref().is_none_or(|audit| audit.check(&leaf.opening).is_ok())
 }
 
 /// Counts the recovered openings and lists the missing ones.
-fn account(lifecycle: &Lifecycle, found: &mut Openings) -> Result<(), StoreError> {
+fn account(lifecycle: &LifecycleService, found: &mut RecoveredOpenings) -> Result<(), StoreError> {
     for_each_leaf(lifecycle, |index, leaf| {
         if leaf.kind.opening_is_public() {
             return Ok(());
@@ -211,7 +218,7 @@ fn account(lifecycle: &Lifecycle, found: &mut Openings) -> Result<(), StoreError
 }
 
 fn for_each_leaf(
-    lifecycle: &Lifecycle,
+    lifecycle: &LifecycleService,
     mut look: impl FnMut(LeafIndex, Leaf) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
     let mut at = 0;

@@ -9,10 +9,10 @@ use cresset_network::{EntriesRequest, RequestError};
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, TreeSize};
 use cresset_protocol::log::entry::{Entry, EntryError};
 use cresset_protocol::log::package::{Package, PackageError};
-use cresset_provenance::{DiskTrouble, StoreError};
+use cresset_provenance::{StorageProblem, StoreError};
 use thiserror::Error;
 
-use super::Lifecycle;
+use super::LifecycleService;
 use crate::log::erasures;
 
 /// How often to check for work. That is usually one read of an empty column family.
@@ -21,11 +21,11 @@ const PERIOD: Duration = Duration::from_secs(5);
 const FILL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs until the node stops.
-pub async fn run(lifecycle: Arc<Lifecycle>) {
+pub async fn run(lifecycle: Arc<LifecycleService>) {
     let mut tick = tokio::time::interval(PERIOD);
     loop {
         tick.tick().await;
-        if lifecycle.store.trouble() == Some(DiskTrouble::Full) {
+        if lifecycle.store.trouble() == Some(StorageProblem::Full) {
             match tokio::task::block_in_place(|| lifecycle.store.try_writing()) {
                 Ok(()) => tracing::info!("there is room on the disk again"),
                 Err(error) => tracing::error!(%error, "cannot write to the disk"),
@@ -43,8 +43,8 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
 }
 
 /// Waits for a fatal database error, then at least `pause`, then until the disk works again. The database must then be reopened.
-pub async fn disk_is_back(lifecycle: &Lifecycle, pause: Duration) {
-    let refused = || matches!(lifecycle.store.trouble(), Some(DiskTrouble::Refused { .. }));
+pub async fn wait_for_disk_recovery(lifecycle: &LifecycleService, pause: Duration) {
+    let refused = || matches!(lifecycle.store.trouble(), Some(StorageProblem::Refused { .. }));
     let mut tick = tokio::time::interval(PERIOD);
     while !refused() {
         tick.tick().await;
@@ -62,7 +62,7 @@ pub async fn disk_is_back(lifecycle: &Lifecycle, pause: Duration) {
 }
 
 /// Asks one connected hub after the other until one has the right leaves.
-async fn fill(lifecycle: &Lifecycle, log: LogId, range: Range<u64>) {
+async fn fill(lifecycle: &LifecycleService, log: LogId, range: Range<u64>) {
     for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
         let filled = tokio::time::timeout(FILL_TIMEOUT, fill_from(lifecycle, peer.hub, log, range.clone())).await;
         match filled.unwrap_or(Err(RepairError::Slow)) {
@@ -74,7 +74,7 @@ async fn fill(lifecycle: &Lifecycle, log: LogId, range: Range<u64>) {
     }
 }
 
-async fn fill_from(lifecycle: &Lifecycle, hub: HubId, log: LogId, range: Range<u64>) -> Result<(), RepairError> {
+async fn fill_from(lifecycle: &LifecycleService, hub: HubId, log: LogId, range: Range<u64>) -> Result<(), RepairError> {
     // No proof is needed with a head that ends at the gap: the store checks each leaf against its tree.
     let request =
         EntriesRequest { log, from: LeafIndex(range.start), to: LeafIndex(range.end), head: TreeSize(range.end) };

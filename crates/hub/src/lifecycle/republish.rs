@@ -6,24 +6,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_interop::Parsed;
+use cresset_interop::ParsedObject;
 use cresset_policy::Overrides;
 use cresset_policy::release::ReleaseAudit;
 use cresset_provenance::StoreError;
 use cresset_provenance::restored::ClosedPublish;
 
-use super::Lifecycle;
+use super::LifecycleService;
 use crate::catalog::stored_view;
 use crate::log::is_kept;
-use crate::order::PublishOrder;
+use crate::order::PublishParameters;
 use crate::publish::imported::{self, ForeignView};
-use crate::publish::{self, InputError, InputFault, Outcome, Planned, PublishError};
+use crate::publish::{self, ExecutionOutcome, InputError, InputErrorKind, PlannedPublish, PublishError};
 
 const GATE_PERIOD: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_secs(10);
 
 /// Repeats such publishes whenever there are any.
-pub async fn run(lifecycle: Arc<Lifecycle>) {
+pub async fn run(lifecycle: Arc<LifecycleService>) {
     loop {
         let is_open = lifecycle.log.writer.status().gate_open;
         let waiting = if is_open { tokio::task::block_in_place(|| pass(&lifecycle)) } else { Ok(0) };
@@ -37,7 +37,7 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
     }
 }
 
-enum Refused {
+enum RepublishError {
     /// Permanent: a newer version was published, or the object is damaged.
     ForGood(String),
     /// Temporary: the roster, the policy, a key or the writer may allow it later. It was acknowledged, so it is kept.
@@ -45,19 +45,19 @@ enum Refused {
 }
 
 /// Tries each pending publish once, and returns how many are left.
-fn pass(lifecycle: &Lifecycle) -> Result<usize, StoreError> {
+fn pass(lifecycle: &LifecycleService) -> Result<usize, StoreError> {
     let mut left = 0;
     for number in lifecycle.store.closed_publishes()? {
         let closed = lifecycle.store.closed_publish(number).map_err(|error| match error {
-            StoreError::Inconsistent { .. } => Refused::ForGood(error.to_string()),
-            error => Refused::ForNow(error.to_string()),
+            StoreError::Inconsistent { .. } => RepublishError::ForGood(error.to_string()),
+            error => RepublishError::ForNow(error.to_string()),
         });
         match closed.and_then(|closed| again(lifecycle, &closed)) {
             Ok(()) => {}
-            Err(Refused::ForGood(reason)) => {
+            Err(RepublishError::ForGood(reason)) => {
                 tracing::error!(%reason, "giving up on republishing an object");
             }
-            Err(Refused::ForNow(reason)) => {
+            Err(RepublishError::ForNow(reason)) => {
                 tracing::info!(%reason, "cannot republish an object yet");
                 left += 1;
                 continue;
@@ -68,22 +68,22 @@ fn pass(lifecycle: &Lifecycle) -> Result<usize, StoreError> {
     Ok(left)
 }
 
-fn again(lifecycle: &Lifecycle, closed: &ClosedPublish) -> Result<(), Refused> {
-    let for_good = |error: &dyn std::error::Error| Refused::ForGood(error.to_string());
+fn again(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Result<(), RepublishError> {
+    let for_good = |error: &dyn std::error::Error| RepublishError::ForGood(error.to_string());
     let view = stored_view::read(&lifecycle.publisher.catalog, &closed.object).map_err(|error| for_good(&error))?;
     let asked = ReleaseAudit::from_bytes(&closed.audit.audit).map_err(|error| for_good(&error))?;
-    let order = PublishOrder::of(&asked, Overrides::of_record(&closed.audit.audit));
+    let order = PublishParameters::of(&asked, Overrides::of_record(&closed.audit.audit));
     if view.share().origin_proof.is_some() {
         let foreign = ForeignView::of_stored(&lifecycle.publisher, &closed.object).map_err(|error| for_good(&error))?;
         let plans = imported::plan_all(&lifecycle.publisher, vec![foreign], &order).map_err(refused)?;
         return execute(lifecycle, plans.into_iter().collect::<Result<_, _>>().map_err(refused)?, &order);
     }
     let object = publish::embargo::stored_object(&lifecycle.publisher, &view, &asked);
-    let mut object = object.ok_or_else(|| Refused::ForGood("the object is not complete".to_owned()))?;
+    let mut object = object.ok_or_else(|| RepublishError::ForGood("the object is not complete".to_owned()))?;
     let was_kept_at_home = asked.groups_of_recipients().is_empty();
     // The default TLP for unlabelled objects may have changed.
     lifecycle.publisher.policy.current().label(&mut object);
-    let parsed = Parsed { object, warnings: Vec::new() };
+    let parsed = ParsedObject { object, warnings: Vec::new() };
     let mut plans = publish::plan_as_marked(&lifecycle.publisher, parsed, &order).map_err(refused)?;
     plans.retain(|planned| was_kept_at_home || !planned.plan.releases_nothing());
     // With another seed, hubs that have the earlier copy would see two contents for one version.
@@ -99,25 +99,31 @@ fn again(lifecycle: &Lifecycle, closed: &ClosedPublish) -> Result<(), Refused> {
     execute(lifecycle, plans, &order)
 }
 
-fn execute(lifecycle: &Lifecycle, plans: Vec<Planned>, order: &PublishOrder) -> Result<(), Refused> {
+fn execute(
+    lifecycle: &LifecycleService,
+    plans: Vec<PlannedPublish>,
+    order: &PublishParameters,
+) -> Result<(), RepublishError> {
     match publish::execute(&lifecycle.publisher, plans, order).into_iter().next() {
-        Some(Outcome::Published(published)) if is_kept(&published.answer) => Ok(()),
-        Some(Outcome::Published(_)) => Err(Refused::ForNow("the log does not accept entries at the moment".to_owned())),
-        Some(Outcome::Refused(_, error)) => Err(refused(error)),
-        Some(Outcome::Unreleased(_)) | None => {
-            Err(Refused::ForNow("the current roster and policy allow no recipient".to_owned()))
+        Some(ExecutionOutcome::Published(published)) if is_kept(&published.answer) => Ok(()),
+        Some(ExecutionOutcome::Published(_)) => {
+            Err(RepublishError::ForNow("the log does not accept entries at the moment".to_owned()))
+        }
+        Some(ExecutionOutcome::Refused(_, error)) => Err(refused(error)),
+        Some(ExecutionOutcome::Unreleased(_)) | None => {
+            Err(RepublishError::ForNow("the current roster and policy allow no recipient".to_owned()))
         }
     }
 }
 
-fn refused(error: PublishError) -> Refused {
+fn refused(error: PublishError) -> RepublishError {
     match error {
         PublishError::OldVersion { .. }
         | PublishError::Withdrawn { .. }
-        | PublishError::Input(InputError { fault: InputFault::Withdrawn | InputFault::Stricter(_), .. })
+        | PublishError::Input(InputError { fault: InputErrorKind::Withdrawn | InputErrorKind::Stricter(_), .. })
         | PublishError::ForeignObject { .. }
         | PublishError::Imported { .. }
-        | PublishError::OtherContent { .. } => Refused::ForGood(error.to_string()),
-        error => Refused::ForNow(error.to_string()),
+        | PublishError::OtherContent { .. } => RepublishError::ForGood(error.to_string()),
+        error => RepublishError::ForNow(error.to_string()),
     }
 }

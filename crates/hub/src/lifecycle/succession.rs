@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use cresset_protocol::codec::Canonical;
 use cresset_protocol::ids::{HubId, NodeHash, TreeSize};
-use cresset_protocol::log::manifest::{EndReason, LogManifest, Prologue};
+use cresset_protocol::log::manifest::{EndReason, LogManifest, PreviousGeneration};
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::succession::SuccessionRequest;
 use cresset_provenance::StoreError;
 use cresset_token::{KeyStore, KeyStoreError};
 use thiserror::Error;
 
-use super::Lifecycle;
+use super::LifecycleService;
 use crate::lifecycle::common_prefix::{self, CommonPrefixError};
 use crate::lifecycle::renewal::connection_keys::authentication_name;
 use crate::log::log_keys;
@@ -28,14 +28,14 @@ pub struct NextGeneration {
     /// The new log.
     pub manifest: Canonical<LogManifest>,
     /// Where the current log ends.
-    pub before: Prologue,
+    pub before: PreviousGeneration,
 }
 
 /// Generates keys, manifest and request. It may be called again; the officers list one of the requests.
 ///
 /// The request fixes where the log ends, so nothing more is signed, and publishes are queued for the next generation.
 pub async fn request(
-    lifecycle: &Arc<Lifecycle>,
+    lifecycle: &Arc<LifecycleService>,
     keys: &dyn KeyStore,
     reason: EndReason,
 ) -> Result<NextGeneration, SuccessionError> {
@@ -55,7 +55,7 @@ pub async fn request(
 }
 
 async fn make(
-    lifecycle: &Arc<Lifecycle>,
+    lifecycle: &Arc<LifecycleService>,
     keys: &dyn KeyStore,
     reason: EndReason,
 ) -> Result<NextGeneration, SuccessionError> {
@@ -63,7 +63,7 @@ async fn make(
     let origin = lifecycle.log.origin.next_generation().map_err(|_| SuccessionError::Generations)?;
     let names = log_keys::names(&origin, 0)?;
     let new_keys = tokio::task::block_in_place(|| log_keys::make(keys, &names))?;
-    let before = Prologue { log: lifecycle.log.id, origin: lifecycle.log.origin.clone(), size, root, reason };
+    let before = PreviousGeneration { log: lifecycle.log.id, origin: lifecycle.log.origin.clone(), size, root, reason };
     let manifest = Canonical::new(LogManifest {
         consortium: lifecycle.log.consortium,
         hub: lifecycle.me,
@@ -86,7 +86,7 @@ async fn make(
 }
 
 /// Returns once the roster lists the requested next generation.
-pub async fn listed(lifecycle: &Lifecycle) {
+pub async fn listed(lifecycle: &LifecycleService) {
     let mut changes = lifecycle.membership.changes();
     loop {
         let roster = changes.borrow_and_update().roster.clone();
@@ -116,7 +116,7 @@ fn is_listed(
 }
 
 /// The largest signed tree that neither a connected peer nor fork evidence contradicts.
-async fn last_common(lifecycle: &Arc<Lifecycle>) -> Result<(TreeSize, NodeHash), SuccessionError> {
+async fn last_common(lifecycle: &Arc<LifecycleService>) -> Result<(TreeSize, NodeHash), SuccessionError> {
     let signed = lifecycle.store.logs.head(&lifecycle.log.id)?.map_or(TreeSize(0), |head| head.head.size);
     let held = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
     let mut size = lifecycle.store.logs.frozen_at(&lifecycle.log.id)?.unwrap_or(signed).min(signed).min(held);

@@ -7,14 +7,14 @@ use cresset_protocol::ids::{Country, LeafIndex, LogId};
 use cresset_protocol::log::writer::Head;
 use cresset_provenance::{Store, StoreError};
 
-use crate::membership::Snapshot;
+use crate::membership::MembershipSnapshot;
 
 /// With fewer other Member States, a majority says no more than a single confirmation. The auditor counts in the same way.
 const MAJORITY_STATES_MIN: usize = 3;
 
 crate::states! {
     /// A leaf's anchoring level, as reported to clients.
-    Level {
+    AnchoringLevel {
         /// Not signed yet.
         Pending = "pending",
         /// Signed by its owner only.
@@ -28,7 +28,7 @@ crate::states! {
 
 /// The confirmations of one log at one moment.
 #[derive(Clone, Debug)]
-pub struct Confirmations {
+pub struct LogConfirmations {
     /// Active Member States other than the owner's.
     pub others: usize,
     /// The largest log size that each other Member State has confirmed in a HEADS leaf.
@@ -37,9 +37,9 @@ pub struct Confirmations {
     frozen_at: Option<u64>,
 }
 
-impl Confirmations {
+impl LogConfirmations {
     /// Reads the confirmations of one log.
-    pub fn of(store: &Store, membership: &Snapshot, log: &LogId) -> Result<Self, StoreError> {
+    pub fn of(store: &Store, membership: &MembershipSnapshot, log: &LogId) -> Result<Self, StoreError> {
         let owner = membership.roster.hub_by_log(log).map(|hub| hub.country);
         let others: BTreeSet<Country> =
             membership.active().iter().map(|hub| hub.country).filter(|country| Some(*country) != owner).collect();
@@ -83,12 +83,12 @@ impl Confirmations {
     }
 
     /// The anchoring level of a leaf, as reported to clients.
-    pub fn client_level(&self, index: LeafIndex) -> Level {
+    pub fn client_level(&self, index: LeafIndex) -> AnchoringLevel {
         match self.level(index) {
-            None => Level::Held,
-            Some(Anchoring::Pending) => Level::Pending,
-            Some(Anchoring::Signed) => Level::Signed,
-            Some(Anchoring::Any | Anchoring::Majority | Anchoring::Full) => Level::Confirmed,
+            None => AnchoringLevel::Held,
+            Some(Anchoring::Pending) => AnchoringLevel::Pending,
+            Some(Anchoring::Signed) => AnchoringLevel::Signed,
+            Some(Anchoring::Any | Anchoring::Majority | Anchoring::Full) => AnchoringLevel::Confirmed,
         }
     }
 
@@ -116,11 +116,11 @@ mod tests {
     fn the_level_follows_the_states_that_confirm_a_leaf() {
         let sizes = [("EE", 1), ("FI", 2), ("FR", 2), ("LU", 3), ("NL", 3)];
         let confirmed = sizes.into_iter().map(|(country, size)| (Country::parse(country).unwrap(), size)).collect();
-        let log = Confirmations { others: 6, confirmed, signed: 4, frozen_at: Some(5) };
+        let log = LogConfirmations { others: 6, confirmed, signed: 4, frozen_at: Some(5) };
         let levels: Vec<_> = (0..6).map(|index| log.level(LeafIndex(index))).collect();
         let expected = [Anchoring::Full, Anchoring::Majority, Anchoring::Any, Anchoring::Signed, Anchoring::Pending];
         assert_eq!(levels, expected.map(Some).into_iter().chain([None]).collect::<Vec<_>>());
         assert_eq!((log.majority(), [1, 4, 6].map(|states| log.size_confirmed_by(states))), (Some(4), [3, 2, 0]));
-        assert_eq!(Confirmations { others: 2, ..log }.level(LeafIndex(2)), Some(Anchoring::Any));
+        assert_eq!(LogConfirmations { others: 2, ..log }.level(LeafIndex(2)), Some(Anchoring::Any));
     }
 }

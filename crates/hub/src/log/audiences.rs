@@ -8,10 +8,12 @@ pub mod expiry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_crypto::RandomnessError;
-use cresset_crypto::envelope::{AudienceKey, EncryptError, KeyDerivationError, Recipient, RosterTerms, encrypt_grant};
+use cresset_crypto::envelope::{
+    AudienceKey, EncryptError, KeyDerivationError, Recipient, RosterKeyContext, encrypt_grant,
+};
 use cresset_protocol::codec;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
-use cresset_protocol::envelope::{KeyGrantShare, Relay};
+use cresset_protocol::envelope::{KeyGrantShare, RelayScope};
 use cresset_protocol::ids::{GrantSerial, HubId, KeyPeriod, RosterDigest, UnixSeconds};
 use cresset_protocol::limits::{AUDIENCE_ENVELOPES_MAX, GRANTS_PER_HOUR_MAX};
 use cresset_protocol::log::kinds::KindTag;
@@ -24,25 +26,25 @@ use parking_lot::{Mutex, MutexGuard};
 use thiserror::Error;
 
 use crate::log::records::{LeafMaker, record};
-use crate::membership::Snapshot;
+use crate::membership::MembershipSnapshot;
 
 const HOUR_S: u64 = 3_600;
 
 /// The audiences in use.
 #[derive(Default)]
-pub struct Audiences {
-    state: Mutex<State>,
+pub struct AudienceKeyManager {
+    state: Mutex<AudienceKeyState>,
     granting: Mutex<()>,
 }
 
 #[derive(Default)]
-struct State {
-    open: BTreeMap<(RosterDigest, BTreeSet<HubId>), Open>,
+struct AudienceKeyState {
+    open: BTreeMap<(RosterDigest, BTreeSet<HubId>), ActiveAudienceKey>,
     last_serial: u64,
     grants: Vec<UnixSeconds>,
 }
 
-struct Open {
+struct ActiveAudienceKey {
     key: std::sync::Arc<AudienceKey>,
     until: UnixSeconds,
     envelopes: u64,
@@ -51,19 +53,19 @@ struct Open {
 }
 
 /// A key for an audience, and the grant to log before its first envelope.
-pub struct Granted {
+pub struct GrantedAudienceKey {
     /// The key.
     pub key: std::sync::Arc<AudienceKey>,
     /// KEYGRANT leaf; absent if it is in the log already.
     pub(crate) grant: Option<NewLeaf>,
 }
 
-impl Audiences {
+impl AudienceKeyManager {
     /// Takes the lock for new grants, unless all these audiences have keys. A key is shared only once its grant is
     /// durable, or an envelope could outlive a grant that was never logged.
     pub(crate) fn reserve<'a>(
         &self,
-        snapshot: &Snapshot,
+        snapshot: &MembershipSnapshot,
         me: HubId,
         now: UnixSeconds,
         audiences: impl Iterator<Item = &'a [HubId]>,
@@ -75,7 +77,7 @@ impl Audiences {
     /// Whether all these audiences have a key whose grant is in the log.
     pub(crate) fn are_in_force<'a>(
         &self,
-        snapshot: &Snapshot,
+        snapshot: &MembershipSnapshot,
         me: HubId,
         now: UnixSeconds,
         mut audiences: impl Iterator<Item = &'a [HubId]>,
@@ -92,16 +94,16 @@ impl Audiences {
         &self,
         store: &Store,
         maker: &LeafMaker<'_>,
-        snapshot: &Snapshot,
+        snapshot: &MembershipSnapshot,
         me: HubId,
         members: &[HubId],
-    ) -> Result<Granted, AudienceError> {
+    ) -> Result<GrantedAudienceKey, AudienceError> {
         let members = with(me, members);
         let mut state = self.state.lock();
         let name = (snapshot.roster.digest(), members.clone());
         if let Some(open) = state.open.get_mut(&name).filter(|open| open.in_force(maker.time)) {
             open.envelopes += 1;
-            return Ok(Granted { key: open.key.clone(), grant: None });
+            return Ok(GrantedAudienceKey { key: open.key.clone(), grant: None });
         }
         state.charge(maker.time)?;
         let serial = state.take_serial(store, maker)?;
@@ -113,8 +115,8 @@ impl Audiences {
         let key = std::sync::Arc::new(key);
         // Every roster change starts new audiences.
         state.open.retain(|(digest, _), open| *digest == name.0 && open.in_force(maker.time));
-        state.open.insert(name, Open { key: key.clone(), until, envelopes: 1, logged: false });
-        Ok(Granted { key, grant: Some(grant) })
+        state.open.insert(name, ActiveAudienceKey { key: key.clone(), until, envelopes: 1, logged: false });
+        Ok(GrantedAudienceKey { key, grant: Some(grant) })
     }
 
     /// Shares a key once its grant is durably logged.
@@ -135,13 +137,13 @@ fn with(me: HubId, members: &[HubId]) -> BTreeSet<HubId> {
     members.iter().copied().chain([me]).collect()
 }
 
-impl Open {
+impl ActiveAudienceKey {
     fn in_force(&self, now: UnixSeconds) -> bool {
         self.logged && now < self.until && self.envelopes < AUDIENCE_ENVELOPES_MAX
     }
 }
 
-impl State {
+impl AudienceKeyState {
     fn charge(&mut self, now: UnixSeconds) -> Result<(), AudienceError> {
         self.grants.retain(|at| now.0.saturating_sub(at.0) < HOUR_S);
         if self.grants.len() >= GRANTS_PER_HOUR_MAX as usize {
@@ -162,7 +164,7 @@ impl State {
 
 /// The keys of all active hubs in one period, each marked as a member or not.
 pub fn recipients<'a>(
-    snapshot: &'a Snapshot,
+    snapshot: &'a MembershipSnapshot,
     members: &BTreeSet<HubId>,
     now: UnixSeconds,
 ) -> Result<(KeyPeriod, Vec<Recipient<'a>>), AudienceError> {
@@ -178,7 +180,7 @@ pub fn recipients<'a>(
 
 /// Keys of the named hubs only: for TLP:RED.
 pub(crate) fn named_keys(
-    snapshot: &Snapshot,
+    snapshot: &MembershipSnapshot,
     hubs: &[HubId],
     now: UnixSeconds,
 ) -> Result<(KeyPeriod, Vec<EncryptionPublicKey>), AudienceError> {
@@ -188,13 +190,13 @@ pub(crate) fn named_keys(
 }
 
 /// Identifies the roster and key period for which an envelope's stanzas are encrypted.
-pub(crate) fn roster_terms(snapshot: &Snapshot, period: KeyPeriod) -> RosterTerms {
-    RosterTerms { version: snapshot.roster.version(), digest: snapshot.roster.digest(), period }
+pub(crate) fn roster_terms(snapshot: &MembershipSnapshot, period: KeyPeriod) -> RosterKeyContext {
+    RosterKeyContext { version: snapshot.roster.version(), digest: snapshot.roster.digest(), period }
 }
 
 fn grant_leaf(
     maker: &LeafMaker<'_>,
-    snapshot: &Snapshot,
+    snapshot: &MembershipSnapshot,
     key: &AudienceKey,
     members: &BTreeSet<HubId>,
     use_until: UnixSeconds,
@@ -212,7 +214,7 @@ fn grant_leaf(
     };
     let record = record(codec::encode(&share), Vec::new())?;
     // A grant reveals no recipient and holds no content, so every member may relay it.
-    let draft = maker.draft(Relay::Members, &record.opening, b"");
+    let draft = maker.draft(RelayScope::Members, &record.opening, b"");
     let mut body = Vec::new();
     let header = encrypt_grant(&draft, &roster_terms(snapshot, period), &recipients, key, &mut body)?;
     Ok(maker.with_envelope(LeafKind::KeyGrant, record, &header, body))

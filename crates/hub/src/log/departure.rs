@@ -6,22 +6,22 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::error::ServiceError;
-use crate::state::orders::LeavingOrder;
+use crate::state::orders::LeaveDecision;
 
 /// Whether this hub is leaving, and how far it is.
 #[derive(Debug)]
-pub struct Leaving {
-    order: watch::Sender<Option<Arc<LeavingOrder>>>,
+pub struct DepartureState {
+    order: watch::Sender<Option<Arc<LeaveDecision>>>,
     trouble: Mutex<Option<String>>,
 }
 
-impl Leaving {
-    pub(crate) fn resume(order: Option<LeavingOrder>) -> Self {
+impl DepartureState {
+    pub(crate) fn resume(order: Option<LeaveDecision>) -> Self {
         Self { order: watch::Sender::new(order.map(Arc::new)), trouble: Mutex::default() }
     }
 
     /// The request to leave, if there is one.
-    pub fn order(&self) -> Option<Arc<LeavingOrder>> {
+    pub fn order(&self) -> Option<Arc<LeaveDecision>> {
         self.order.borrow().clone()
     }
 
@@ -31,7 +31,7 @@ impl Leaving {
     }
 
     /// Starts leaving. The request must already be on disk.
-    pub fn begin(&self, order: LeavingOrder) {
+    pub fn begin(&self, order: LeaveDecision) {
         self.order.send_replace(Some(Arc::new(order)));
     }
 
@@ -49,7 +49,7 @@ impl Leaving {
     }
 
     /// Waits for a request to leave.
-    pub async fn ordered(&self) -> Option<Arc<LeavingOrder>> {
+    pub async fn ordered(&self) -> Option<Arc<LeaveDecision>> {
         self.order.subscribe().wait_for(Option::is_some).await.ok()?.clone()
     }
 

@@ -38,7 +38,7 @@ pub fn apply(local: &LocalLog) -> Result<(), StoreError> {
 }
 
 /// Rewinds the cursors, because the leaves from `size` on have been replaced.
-pub(crate) fn look_again_from(local: &LocalLog, size: TreeSize) -> Result<(), StoreError> {
+pub(crate) fn rewind_cursors(local: &LocalLog, size: TreeSize) -> Result<(), StoreError> {
     for cursor in [DONE, FOLLOWED] {
         if size.0 < mark(local, cursor)? {
             set_mark(local, cursor, size.0)?;

@@ -8,7 +8,7 @@ use super::LocalLog;
 
 /// Why this hub must not release anything.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Halt {
+pub enum ReleaseHaltReason {
     /// The emergency stop, with who ordered it and why.
     #[error("releases are stopped")]
     Stopped(String),
@@ -26,7 +26,7 @@ pub enum Halt {
     SuspendedTemporarily(String),
 }
 
-impl Diagnostic for Halt {
+impl Diagnostic for ReleaseHaltReason {
     fn problem(&self) -> Problem {
         match self {
             Self::Stopped(order) => Problem::hinted(
@@ -43,32 +43,32 @@ impl Diagnostic for Halt {
 
 impl LocalLog {
     /// Whether content may leave this hub now.
-    pub fn may_release(&self) -> Result<(), Halt> {
+    pub fn may_release(&self) -> Result<(), ReleaseHaltReason> {
         let snapshot = self.membership.snapshot();
         if let Some(order) = &snapshot.stopped {
-            return Err(Halt::Stopped(order.to_string()));
+            return Err(ReleaseHaltReason::Stopped(order.to_string()));
         }
         if self.leaving.is_ordered() {
-            return Err(Halt::Leaving);
+            return Err(ReleaseHaltReason::Leaving);
         }
         match (snapshot.roster.hub(&self.me).map(|hub| hub.status), snapshot.barred.get(&self.me)) {
             (Some(HubStatus::Active), None) => Ok(()),
-            (Some(HubStatus::Active), Some(block)) => Err(Halt::SuspendedTemporarily(block.to_string())),
-            (Some(HubStatus::Suspended), _) => Err(Halt::SuspendedByQuorum),
-            _ => Err(Halt::NotMember),
+            (Some(HubStatus::Active), Some(block)) => Err(ReleaseHaltReason::SuspendedTemporarily(block.to_string())),
+            (Some(HubStatus::Suspended), _) => Err(ReleaseHaltReason::SuspendedByQuorum),
+            _ => Err(ReleaseHaltReason::NotMember),
         }
     }
 
     /// Whether a release may be logged now. A temporary suspension allows logging, and only delays delivery.
-    pub(crate) fn may_log_release(&self) -> Result<(), Halt> {
+    pub(crate) fn may_log_release(&self) -> Result<(), ReleaseHaltReason> {
         match self.may_release() {
-            Err(Halt::SuspendedTemporarily(_)) => Ok(()),
+            Err(ReleaseHaltReason::SuspendedTemporarily(_)) => Ok(()),
             decision => decision,
         }
     }
 
     /// Whether releases that are logged already may be delivered now. A leaving hub still hands over the end of its log.
     pub(crate) fn may_deliver(&self) -> bool {
-        matches!(self.may_release(), Ok(()) | Err(Halt::Leaving))
+        matches!(self.may_release(), Ok(()) | Err(ReleaseHaltReason::Leaving))
     }
 }

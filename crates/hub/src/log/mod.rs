@@ -21,15 +21,15 @@ use std::sync::Arc;
 use cresset_network::transport::Clock;
 use cresset_protocol::ids::{ConsortiumId, HubId, LogId, UnixSeconds};
 use cresset_protocol::log::checkpoint::Origin;
-use cresset_provenance::{AppendAnswer, LogWriter, Store, StoreError};
+use cresset_provenance::{AppendResponse, LogWriter, Store, StoreError};
 use tokio::sync::Notify;
 
-use self::audiences::Audiences;
-use self::departure::Leaving;
+use self::audiences::AudienceKeyManager;
+use self::departure::DepartureState;
 use self::read_only::ReadOnlyLogs;
 use self::records::LeafMaker;
 use self::status::LogState;
-use self::urgency::Urgency;
+use self::urgency::UrgentWorkTracker;
 use crate::membership::Membership;
 use crate::state::data_dir::DataDir;
 
@@ -52,15 +52,15 @@ pub struct LocalLog {
     pub data_dir: DataDir,
     /// Appends and signs.
     pub writer: LogWriter,
-    pub(crate) audiences: Audiences,
+    pub(crate) audiences: AudienceKeyManager,
     /// The recovery state, which may prevent signing.
     pub state: LogState,
     /// Whether this hub is leaving.
-    pub leaving: Leaving,
+    pub leaving: DepartureState,
     /// Notified when a direct delivery is queued.
     pub outbox: Notify,
     /// Pauses bulk transfers during urgent work.
-    pub urgency: Urgency,
+    pub urgency: UrgentWorkTracker,
 }
 
 impl LocalLog {
@@ -97,10 +97,10 @@ pub fn set_mark(local: &LocalLog, name: &str, value: u64) -> Result<(), StoreErr
 }
 
 /// Whether the append is logged, or will be without further action.
-pub fn is_kept(answer: &AppendAnswer) -> bool {
-    is_durable(answer) || matches!(answer, AppendAnswer::Repeated { .. })
+pub fn is_kept(answer: &AppendResponse) -> bool {
+    is_durable(answer) || matches!(answer, AppendResponse::Repeated { .. })
 }
 
-pub(crate) fn is_durable(answer: &AppendAnswer) -> bool {
-    matches!(answer, AppendAnswer::Signed { .. } | AppendAnswer::Pending { .. } | AppendAnswer::Queued)
+pub(crate) fn is_durable(answer: &AppendResponse) -> bool {
+    matches!(answer, AppendResponse::Signed { .. } | AppendResponse::Pending { .. } | AppendResponse::Queued)
 }

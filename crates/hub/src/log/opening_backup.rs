@@ -2,12 +2,12 @@
 
 use cresset_crypto::envelope::{DirectRecipients, EncryptError, encrypt_direct};
 use cresset_protocol::codec;
-use cresset_protocol::envelope::{Addressing, EnvelopeHeader, Relay};
+use cresset_protocol::envelope::{Addressing, EnvelopeHeader, RelayScope};
 use cresset_protocol::ids::{HeaderDigest, HubId, KeyPeriod, LeafIndex, LogId, TreeSize};
 use cresset_protocol::limits::{ASSOCIATES_MAX, BACKUP_BYTES_MAX, BACKUP_LEAVES_MAX, HEADER_BYTES_MAX};
 use cresset_protocol::log::backup::{BackedUpLeaf, Backup, BackupError, keepers};
 use cresset_protocol::log::record::Opening;
-use cresset_protocol::membership::associate::Matter;
+use cresset_protocol::membership::associate::AssociateDataKind;
 use cresset_provenance::StoreError;
 use thiserror::Error;
 
@@ -43,11 +43,11 @@ pub fn next(local: &LocalLog, slot: &Opening) -> Result<NextBackup, OpeningBacku
     let payload = backup.to_payload(slot.share.len())?;
 
     // The hubs that keep it return it only to this hub.
-    let draft = local.maker(false).draft(Relay::Nobody, slot, &payload);
+    let draft = local.maker(false).draft(RelayScope::Nobody, slot, &payload);
 
     // The recovery key has no periods.
     let roster = roster_terms(&snapshot, KeyPeriod(0));
-    let auditors = snapshot.associates.iter().filter(|associate| associate.role.may_read(Matter::Openings));
+    let auditors = snapshot.associates.iter().filter(|associate| associate.role.may_read(AssociateDataKind::Openings));
     let keys: Vec<_> =
         std::iter::once(&own.recovery_key).chain(auditors.map(|auditor| &auditor.encryption)).cloned().collect();
     let mut body = Vec::new();
@@ -70,11 +70,11 @@ pub(crate) fn keepers_of(local: &LocalLog, log: &LogId) -> Vec<HubId> {
 }
 
 /// Whether an envelope looks like a backup: few recipients, not relayed, and within the size limit.
-pub(crate) fn may_be_one(header: &EnvelopeHeader) -> bool {
+pub(crate) fn may_be_backup(header: &EnvelopeHeader) -> bool {
     let terms = header.terms();
     let for_few_keys =
         matches!(&terms.addressing, Addressing::Direct { stanzas } if usize::from(stanzas.count) <= 1 + ASSOCIATES_MAX);
-    for_few_keys && terms.relay == Relay::Nobody && terms.padded_bytes <= BACKUP_BYTES_MAX as u64
+    for_few_keys && terms.relay == RelayScope::Nobody && terms.padded_bytes <= BACKUP_BYTES_MAX as u64
 }
 
 /// The stored form of a backup: header and body, since its leaf does not carry the header.

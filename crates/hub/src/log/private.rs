@@ -6,7 +6,7 @@ use cresset_crypto::{RandomnessError, random_bytes};
 use cresset_protocol::domain;
 use cresset_protocol::ids::Binding;
 use cresset_provenance::NewLeaf;
-use cresset_provenance::log_writer::{Append, Lane};
+use cresset_provenance::log_writer::{AppendRequest, Lane};
 use cresset_provenance::own_log::PublishKey;
 
 use super::records::record;
@@ -29,7 +29,7 @@ impl LocalLog {
                 let leaves = vec![NewLeaf { publish_key: Some(key), ..leaf }];
                 let sender = sender.clone();
                 // The receiver may be gone.
-                appends.push(Append { leaves, reply: Box::new(move |answer| drop(sender.send(answer))) });
+                appends.push(AppendRequest { leaves, reply: Box::new(move |answer| drop(sender.send(answer))) });
             }
         }
         let count = appends.len();

@@ -3,24 +3,24 @@
 use std::collections::BTreeMap;
 
 use cresset_crypto::random_bytes;
-use cresset_federation::{Logged, Record};
+use cresset_federation::{EncodedTransferRecord, LoggedLeaf};
 use cresset_protocol::ids::{Binding, LeafIndex, LogId, TreeSize};
 use cresset_protocol::log::record::Opening;
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::logs::StoredHead;
-use cresset_provenance::{AppendAnswer, StoreError};
+use cresset_provenance::{AppendResponse, StoreError};
 
 use super::LocalLog;
 use super::records::record;
 use crate::error::ServiceError;
 
 /// Collects one checkpoint per log, covering all leaves proven from that log.
-pub struct Checkpoints<'a> {
+pub struct CoveringCheckpoints<'a> {
     local: &'a LocalLog,
     heads: BTreeMap<LogId, StoredHead>,
 }
 
-impl<'a> Checkpoints<'a> {
+impl<'a> CoveringCheckpoints<'a> {
     /// Creates an empty collection.
     pub fn new(local: &'a LocalLog) -> Self {
         Self { local, heads: BTreeMap::new() }
@@ -33,7 +33,7 @@ impl<'a> Checkpoints<'a> {
 
     /// Returns a leaf with its opening, and adds a checkpoint that covers it. `None` if that is not possible yet: a direct delivery
     /// can arrive before its leaf, and a mirror can lag behind its checkpoint.
-    pub fn cover(&mut self, log: LogId, index: LeafIndex, opening: Opening) -> Result<Option<Logged>, StoreError> {
+    pub fn cover(&mut self, log: LogId, index: LeafIndex, opening: Opening) -> Result<Option<LoggedLeaf>, StoreError> {
         let leaf = match self.local.store.logs.entry(&log, index) {
             Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => return Ok(None),
             entry => entry?.leaf,
@@ -45,18 +45,18 @@ impl<'a> Checkpoints<'a> {
             let Some(head) = self.head_over(&log, index)? else { return Ok(None) };
             self.heads.insert(log, head);
         }
-        Ok(Some(Logged { log, index, leaf, opening }))
+        Ok(Some(LoggedLeaf { log, index, leaf, opening }))
     }
 
     /// Appends the transfer records of one file to the local log, and waits until they are signed. They may be logged despite an
     /// error.
-    pub fn log(&mut self, records: &[Record]) -> Result<Vec<Logged>, ServiceError> {
+    pub fn log(&mut self, records: &[EncodedTransferRecord]) -> Result<Vec<LoggedLeaf>, ServiceError> {
         let local = self.local;
         let mut leaves = Vec::new();
         let mut openings = Vec::new();
         // An urgent flag would reveal the transfer to every member.
         let maker = local.maker(false);
-        for Record { share, audit } in records {
+        for EncodedTransferRecord { share, audit } in records {
             let record = record(share.clone(), audit.clone()).map_err(ServiceError::internal)?;
             openings.push(record.opening.clone());
             leaves.push(maker.private(record, Binding(random_bytes().map_err(ServiceError::internal)?)));
@@ -64,9 +64,9 @@ impl<'a> Checkpoints<'a> {
         let unsigned =
             || ServiceError::not_yet("the log is not signed at the moment").hint("`cresset status` says why");
         let first = match local.writer.append_and_wait(leaves, Lane::Urgent) {
-            AppendAnswer::Signed { first, .. } => first,
-            AppendAnswer::Busy => return Err(ServiceError::busy()),
-            AppendAnswer::Refused(error) => return Err((&*error).into()),
+            AppendResponse::Signed { first, .. } => first,
+            AppendResponse::Busy => return Err(ServiceError::busy()),
+            AppendResponse::Refused(error) => return Err((&*error).into()),
             _ => return Err(unsigned()),
         };
         let mut logged = Vec::new();

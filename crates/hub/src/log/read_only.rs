@@ -6,12 +6,12 @@ use cresset_protocol::ids::{HubId, LeafIndex, LogId, NodeHash, TreeSize};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::record::{AuditPart, Opening};
 use cresset_provenance::logs::StoredHead;
-use cresset_provenance::peers::Observation;
+use cresset_provenance::peers::HeadObservation;
 use cresset_provenance::tree::LogTree;
 use cresset_provenance::{Store, StoreError};
 
-use super::anchoring::Confirmations;
-use crate::membership::Snapshot;
+use super::anchoring::LogConfirmations;
+use crate::membership::MembershipSnapshot;
 
 /// Reads the own log and the mirrors of the others.
 #[derive(Clone, Copy)]
@@ -44,7 +44,7 @@ impl<'a> ReadOnlyLogs<'a> {
     }
 
     /// The heads of a log that other hubs have reported.
-    pub fn observations(self, log: &LogId) -> Result<Vec<(HubId, Observation)>, StoreError> {
+    pub fn observations(self, log: &LogId) -> Result<Vec<(HubId, HeadObservation)>, StoreError> {
         self.0.logs.observations(log)
     }
 
@@ -64,7 +64,7 @@ impl<'a> ReadOnlyLogs<'a> {
     }
 
     /// Which Member States have confirmed how much of a log.
-    pub fn confirmations(self, membership: &Snapshot, log: &LogId) -> Result<Confirmations, StoreError> {
-        Confirmations::of(self.0, membership, log)
+    pub fn confirmations(self, membership: &MembershipSnapshot, log: &LogId) -> Result<LogConfirmations, StoreError> {
+        LogConfirmations::of(self.0, membership, log)
     }
 }

@@ -1,15 +1,15 @@
 //! Builds leaves: a share and an audit part become an opening, its commitment, and the leaf.
 
-use cresset_crypto::envelope::{Draft, Payload};
+use cresset_crypto::envelope::{EnvelopeDraft, Payload};
 use cresset_crypto::{RandomnessError, random_bytes};
-use cresset_protocol::envelope::{EnvelopeHeader, Relay};
+use cresset_protocol::envelope::{EnvelopeHeader, RelayScope};
 use cresset_protocol::ids::{Binding, ConsortiumId, HubId, LogId, NodeHash, UnixSeconds};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind, WithdrawReason};
 use cresset_protocol::log::public::PublicShare;
 use cresset_protocol::log::record::{AuditPart, Blinding, Opening};
 use cresset_provenance::NewLeaf;
-use cresset_provenance::large::Bulk;
+use cresset_provenance::large::SpooledBytes;
 use cresset_provenance::queues::Delivery;
 
 /// The log and time that leaves are built for.
@@ -26,7 +26,7 @@ pub struct LeafMaker<'a> {
 }
 
 /// An opening and its audit part, before the leaf is built.
-pub struct Record {
+pub struct BlindedRecord {
     /// Share, blinding and inner MAC.
     pub opening: Opening,
     /// The part for the auditor.
@@ -34,15 +34,15 @@ pub struct Record {
 }
 
 /// Blinds a share and an audit part (empty for none).
-pub fn record(share: Vec<u8>, audit: Vec<u8>) -> Result<Record, RandomnessError> {
+pub fn record(share: Vec<u8>, audit: Vec<u8>) -> Result<BlindedRecord, RandomnessError> {
     let audit = AuditPart { r2: Blinding::new(random_bytes()?), audit };
     let opening = Opening { r: Blinding::new(random_bytes()?), share, inner_mac: audit.inner_mac() };
-    Ok(Record { opening, audit })
+    Ok(BlindedRecord { opening, audit })
 }
 
 impl<'a> LeafMaker<'a> {
-    pub(crate) fn draft(self, relay: Relay, opening: &'a Opening, payload: &'a dyn Payload) -> Draft<'a> {
-        Draft { consortium: self.consortium, log: self.log, relay, opening, payload }
+    pub(crate) fn draft(self, relay: RelayScope, opening: &'a Opening, payload: &'a dyn Payload) -> EnvelopeDraft<'a> {
+        EnvelopeDraft { consortium: self.consortium, log: self.log, relay, opening, payload }
     }
 
     /// A leaf of a public kind: its opening replicates with it.
@@ -57,9 +57,9 @@ impl<'a> LeafMaker<'a> {
     pub(crate) fn with_envelope(
         &self,
         kind: LeafKind,
-        record: Record,
+        record: BlindedRecord,
         header: &EnvelopeHeader,
-        body: impl Into<Bulk>,
+        body: impl Into<SpooledBytes>,
     ) -> NewLeaf {
         let leaf = self.leaf(kind, &record.opening, Binding(header.digest().0), None);
         let entry = Entry { leaf, header: Some(header.to_wire()), opening: None };
@@ -72,20 +72,26 @@ impl<'a> LeafMaker<'a> {
     }
 
     /// A PRIVATE leaf. `binding` is the header digest of a directly delivered envelope, or random bytes.
-    pub fn private(&self, record: Record, binding: Binding) -> NewLeaf {
+    pub fn private(&self, record: BlindedRecord, binding: Binding) -> NewLeaf {
         let leaf = self.leaf(LeafKind::Private, &record.opening, binding, None);
         NewLeaf { opening: Some(record.opening), audit: Some(record.audit), ..NewLeaf::bare(Entry::bare(leaf)) }
     }
 
     /// A PRIVATE leaf whose envelope is delivered to these hubs.
-    pub(crate) fn direct(&self, record: Record, header: &EnvelopeHeader, body: Vec<u8>, hubs: &[HubId]) -> NewLeaf {
+    pub(crate) fn direct(
+        &self,
+        record: BlindedRecord,
+        header: &EnvelopeHeader,
+        body: Vec<u8>,
+        hubs: &[HubId],
+    ) -> NewLeaf {
         let delivery =
             |to: &HubId| Delivery { to: *to, index: None, body: header.to_wire(), attempts: 0, next_try: self.time };
         let leaf = self.private(record, Binding(header.digest().0));
         NewLeaf { envelope: Some(body.into()), deliveries: hubs.iter().map(delivery).collect(), ..leaf }
     }
 
-    pub(crate) fn withdraw(&self, record: Record, target: NodeHash, reason: WithdrawReason) -> NewLeaf {
+    pub(crate) fn withdraw(&self, record: BlindedRecord, target: NodeHash, reason: WithdrawReason) -> NewLeaf {
         let leaf = self.leaf(LeafKind::Withdraw, &record.opening, Binding(target.0), Some(reason));
         NewLeaf { opening: Some(record.opening), audit: Some(record.audit), ..NewLeaf::bare(Entry::bare(leaf)) }
     }

@@ -1,24 +1,24 @@
 //! Which hubs may hold or pass on an envelope.
 
 use cresset_network::Peer;
-use cresset_protocol::envelope::Relay;
+use cresset_protocol::envelope::RelayScope;
 use cresset_protocol::ids::{HubId, LogId};
 
 use super::LocalLog;
 use crate::membership::is_eea;
 
 /// Whether a peer may be given an envelope. The relay rule decides, except for the envelope's origin.
-pub fn may_have(local: &LocalLog, peer: &Peer, log: &LogId, relay: Relay) -> bool {
+pub fn may_have(local: &LocalLog, peer: &Peer, log: &LogId, relay: RelayScope) -> bool {
     let snapshot = local.membership.snapshot();
     let is_origin = |hub| owns(local, hub, log);
     let european = |hub| snapshot.roster.hub(hub).is_some_and(|hub| is_eea(hub.jurisdiction));
     match relay {
         // A restored hub gets its own envelopes back.
         _ if is_origin(peer.hub) => true,
-        Relay::Members => true,
-        Relay::Europe => european(&peer.hub) && (is_origin(local.me) || european(&local.me)),
+        RelayScope::Members => true,
+        RelayScope::Europe => european(&peer.hub) && (is_origin(local.me) || european(&local.me)),
         // Only from the origin itself, and only to European hubs.
-        Relay::Nobody => european(&peer.hub) && is_origin(local.me),
+        RelayScope::Nobody => european(&peer.hub) && is_origin(local.me),
     }
 }
 
@@ -27,16 +27,16 @@ pub(crate) fn owns(local: &LocalLog, hub: HubId, log: &LogId) -> bool {
 }
 
 /// Whether an envelope may be sent inline in gossip, which every member forwards.
-pub(crate) fn may_gossip(local: &LocalLog, relay: Relay) -> bool {
+pub(crate) fn may_gossip(local: &LocalLog, relay: RelayScope) -> bool {
     match relay {
-        Relay::Members => true,
-        Relay::Europe => local.membership.snapshot().active().iter().all(|hub| is_eea(hub.jurisdiction)),
-        Relay::Nobody => false,
+        RelayScope::Members => true,
+        RelayScope::Europe => local.membership.snapshot().active().iter().all(|hub| is_eea(hub.jurisdiction)),
+        RelayScope::Nobody => false,
     }
 }
 
-pub(crate) fn may_fetch(local: &LocalLog, relay: Relay) -> bool {
+pub(crate) fn may_fetch(local: &LocalLog, relay: RelayScope) -> bool {
     let snapshot = local.membership.snapshot();
     let european = snapshot.roster.hub(&local.me).is_some_and(|hub| is_eea(hub.jurisdiction));
-    !local.leaving.is_ordered() && (relay == Relay::Members || european)
+    !local.leaving.is_ordered() && (relay == RelayScope::Members || european)
 }

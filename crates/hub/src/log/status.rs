@@ -60,7 +60,7 @@ pub struct LogState {
     /// Notified when envelopes of recovered leaves should be fetched.
     pub envelopes: Notify,
     /// The result of the last such fetch.
-    pub(crate) found: Mutex<Option<Envelopes>>,
+    pub(crate) found: Mutex<Option<RecoveredEnvelopeCounts>>,
     /// A pending approval to override the start-up check.
     pub operators: TwoPersonRule,
     /// A pending approval of a roster that lacks the old quorum.
@@ -100,7 +100,7 @@ impl LogState {
 /// Whether the local log is being signed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Signing {
+pub enum SigningStatus {
     /// Signing works normally.
     Open,
     /// Why publishes wait, and what to do.
@@ -108,24 +108,24 @@ pub enum Signing {
     Stopped(String),
 }
 
-impl fmt::Display for Signing {
+impl fmt::Display for SigningStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if let Self::Stopped(reason) = self { reason } else { "open" })
     }
 }
 
 /// Whether the log is signed now.
-pub fn signing(local: &LocalLog) -> Signing {
+pub fn signing(local: &LocalLog) -> SigningStatus {
     if let Some(leaving) = local.leaving.order() {
         let reason = format!("closed: this hub is leaving the consortium, or has left, by order of {}", leaving.order);
-        return Signing::Stopped(reason);
+        return SigningStatus::Stopped(reason);
     }
     let writer = local.writer.status();
     let domain = |hub: &HubId| {
         let roster = local.membership.snapshot().roster.clone();
         roster.hub(hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone())
     };
-    Signing::Stopped(match local.state.standing() {
+    SigningStatus::Stopped(match local.state.standing() {
         LogStatus::PullingBack { held, of, trouble } => {
             let trouble = trouble.map(|trouble| format!("; {trouble}")).unwrap_or_default();
             format!("closed: this disk was restored; {held} of {of} leaves are back from peers{trouble}")
@@ -159,7 +159,7 @@ pub fn signing(local: &LocalLog) -> Signing {
                 .to_owned()
         }
         LogStatus::Writer if writer.halted => "halted: the fence was moved by another process".to_owned(),
-        LogStatus::Writer if writer.gate_open => return Signing::Open,
+        LogStatus::Writer if writer.gate_open => return SigningStatus::Open,
         LogStatus::Writer => match local.state.operators.waiting(local.now()) {
             Some(word) => format!(
                 "closed: user {} wants to open it ({}); a second user must say so with `cresset gate open`",
@@ -172,7 +172,7 @@ pub fn signing(local: &LocalLog) -> Signing {
 
 /// The result of fetching the envelopes of recovered leaves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Envelopes {
+pub struct RecoveredEnvelopeCounts {
     /// Envelopes that are stored.
     pub back: u64,
     /// Envelopes that no connected hub has.

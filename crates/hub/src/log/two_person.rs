@@ -4,12 +4,12 @@
 //! Signing from an old state forks the log permanently, so one person is not enough, and nobody can do it while a peer
 //! is known to be ahead.
 //!
-//! [`SecondPerson`] says who counts as a person where policy requires two for a release.
+//! [`SecondPersonRule`] says who counts as a person where policy requires two for a release.
 
 use cresset_protocol::ids::UnixSeconds;
 use parking_lot::Mutex;
 
-use crate::config::SecondPerson;
+use crate::config::SecondPersonRule;
 use crate::error::ServiceError;
 
 /// Marks a user number in a record as a console account. Unix user ids do not use this bit.
@@ -34,7 +34,7 @@ crate::states! {
     }
 }
 
-impl SecondPerson {
+impl SecondPersonRule {
     /// Whether somebody who signed in like this counts as one of the two people.
     pub fn counts(self, method: SignInMethod) -> bool {
         self == Self::Any || matches!(method, SignInMethod::Certificate | SignInMethod::Oidc)
@@ -65,7 +65,7 @@ pub struct OperatorApproval {
 
 /// The result of an approval.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Consent {
+pub enum TwoPersonOutcome {
     /// Another operator must approve before a deadline.
     First {
         /// The deadline.
@@ -84,14 +84,14 @@ pub struct TwoPersonRule(Mutex<Option<OperatorApproval>>);
 
 impl TwoPersonRule {
     /// Records an approval. A second one by the same user only replaces the first.
-    pub fn say(&self, word: OperatorApproval) -> Consent {
+    pub fn say(&self, word: OperatorApproval) -> TwoPersonOutcome {
         let mut held = self.0.lock();
         match held.take().filter(|first| counts(first, word.at) && first.uid != word.uid && first.about == word.about) {
-            Some(first) => Consent::Both { first },
+            Some(first) => TwoPersonOutcome::Both { first },
             None => {
                 let until = UnixSeconds(word.at.0.saturating_add(WORD_LIFE_S));
                 *held = Some(word);
-                Consent::First { until }
+                TwoPersonOutcome::First { until }
             }
         }
     }
@@ -117,14 +117,14 @@ mod tests {
     #[test]
     fn it_takes_two_people_within_ten_minutes() {
         let operators = TwoPersonRule::default();
-        assert_eq!(operators.say(word(1, 0)), Consent::First { until: UnixSeconds(600) });
-        assert_eq!(operators.say(word(1, 100)), Consent::First { until: UnixSeconds(700) });
+        assert_eq!(operators.say(word(1, 0)), TwoPersonOutcome::First { until: UnixSeconds(600) });
+        assert_eq!(operators.say(word(1, 100)), TwoPersonOutcome::First { until: UnixSeconds(700) });
         assert_eq!(operators.waiting(UnixSeconds(700)), Some(word(1, 100)));
-        assert_eq!(operators.say(word(2, 701)), Consent::First { until: UnixSeconds(1_301) });
-        assert_eq!(operators.say(word(1, 1_301)), Consent::Both { first: word(2, 701) });
+        assert_eq!(operators.say(word(2, 701)), TwoPersonOutcome::First { until: UnixSeconds(1_301) });
+        assert_eq!(operators.say(word(1, 1_301)), TwoPersonOutcome::Both { first: word(2, 701) });
         // A pair of approvals can be used only once.
-        assert!(matches!(operators.say(word(2, 1_302)), Consent::First { .. }));
+        assert!(matches!(operators.say(word(2, 1_302)), TwoPersonOutcome::First { .. }));
         let other = OperatorApproval { about: "something else".to_owned(), ..word(1, 1_303) };
-        assert!(matches!(operators.say(other), Consent::First { .. }));
+        assert!(matches!(operators.say(other), TwoPersonOutcome::First { .. }));
     }
 }

@@ -10,9 +10,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// When this hub last handled urgent work.
 #[derive(Default)]
-pub struct Urgency(Mutex<Option<Instant>>);
+pub struct UrgentWorkTracker(Mutex<Option<Instant>>);
 
-impl Urgency {
+impl UrgentWorkTracker {
     /// Notes that an urgent object is being published or received.
     pub(crate) fn note(&self) {
         *self.0.lock() = Some(Instant::now());
@@ -35,7 +35,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_recent_urgent_work_is_waited_for() {
-        let urgency = Urgency::default();
+        let urgency = UrgentWorkTracker::default();
         assert!(urgency.stand_aside().now_or_never().is_some());
         let began = Instant::now();
         urgency.note();

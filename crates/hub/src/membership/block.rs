@@ -6,24 +6,24 @@ use std::fmt;
 use cresset_protocol::ids::HubId;
 use cresset_protocol::membership::suspension::SuspensionBody;
 
-use crate::state::orders::Order;
+use crate::state::orders::OperatorDecision;
 use crate::text::{clean, time};
 
 /// The hubs that are suspended or blocked.
-pub type Blocks = BTreeMap<HubId, Block>;
+pub type BlockedHubs = BTreeMap<HubId, HubBlockReason>;
 
 /// Why a hub is suspended or blocked.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Block {
+pub enum HubBlockReason {
     /// Suspended by one officer.
     Suspended(SuspensionBody),
     /// One of two conflicting rosters no longer lists it as active.
     Disputed,
     /// Blocked by this hub's operators.
-    Blocked(Order),
+    Blocked(OperatorDecision),
 }
 
-impl fmt::Display for Block {
+impl fmt::Display for HubBlockReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Suspended(body) => {

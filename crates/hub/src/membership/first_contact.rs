@@ -11,12 +11,12 @@ use crate::membership::Membership;
 
 /// Holds releases back until a majority has confirmed the first roster.
 #[derive(Clone)]
-pub struct FirstContact {
+pub struct FirstContactCheck {
     membership: Arc<Membership>,
     network: NetworkHandle,
 }
 
-impl FirstContact {
+impl FirstContactCheck {
     /// Counts the peers of `network` as confirmations.
     pub fn new(membership: Arc<Membership>, network: NetworkHandle) -> Self {
         Self { membership, network }

@@ -12,10 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cresset_crypto::{EncryptionKeyPair, Verifier};
-use cresset_network::{RosterStanding, transport};
+use cresset_network::{PeerRosterState, transport};
 use cresset_protocol::ids::{Country, HubId, KeyPeriod, LogId, PolicyDigest, RosterDigest, RosterVersion, UnixSeconds};
 use cresset_protocol::limits::{ROSTER_FRAME_BYTES_MAX, ROSTERS_PER_MESSAGE_MAX, SUSPENSION_INTERVAL_SECONDS};
-use cresset_protocol::membership::chain::{Accepted, ChainError, RosterChain};
+use cresset_protocol::membership::chain::{ChainError, RosterAcceptance, RosterChain};
 use cresset_protocol::membership::roster::{GroupDocument, HubEntry, RosterBody, SignedRoster};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_protocol::membership::suspension::{
@@ -27,12 +27,12 @@ use rustls::pki_types::CertificateDer;
 use thiserror::Error;
 use tokio::sync::watch;
 
-use self::snapshot::{EncryptionKeys, State, for_transport, read};
+use self::snapshot::{EncryptionKeys, StoredMembership, for_transport, read};
 use crate::state::data_dir::{DataDir, DataDirError};
-use crate::state::orders::Restrictions;
+use crate::state::orders::OperatorRestrictions;
 
-pub use crate::membership::block::{Block, Blocks};
-pub use crate::membership::snapshot::Snapshot;
+pub use crate::membership::block::{BlockedHubs, HubBlockReason};
+pub use crate::membership::snapshot::MembershipSnapshot;
 
 /// Countries whose jurisdiction the default relay rule covers: EU and EEA member states.
 const EEA: [&str; 30] = [
@@ -55,8 +55,8 @@ pub struct Membership {
     data_dir: DataDir,
     root: CertificateDer<'static>,
     keys: RwLock<EncryptionKeys>,
-    state: Mutex<State>,
-    snapshot: watch::Sender<Arc<Snapshot>>,
+    state: Mutex<StoredMembership>,
+    snapshot: watch::Sender<Arc<MembershipSnapshot>>,
     transport: watch::Sender<Arc<transport::Membership>>,
     /// Hubs that had the same membership state as this one at some time since the start.
     agreeing: Mutex<BTreeSet<HubId>>,
@@ -83,7 +83,8 @@ impl Membership {
         if roster.hub(&me).is_none() {
             return Err(MembershipError::NotListed(roster.version()));
         }
-        let state = State { suspensions: suspensions_on_disk(&data_dir, &chain)?, brake: data_dir.brake()?, chain };
+        let state =
+            StoredMembership { suspensions: suspensions_on_disk(&data_dir, &chain)?, brake: data_dir.brake()?, chain };
         let root = CertificateDer::from(root);
         let revocations = Arc::new(revocation::load(&data_dir));
         let snapshot = read(&me, &keys, &kept, &state, now);
@@ -107,15 +108,15 @@ impl Membership {
     }
 
     /// The newest snapshot.
-    pub fn snapshot(&self) -> Arc<Snapshot> {
+    pub fn snapshot(&self) -> Arc<MembershipSnapshot> {
         self.snapshot.borrow().clone()
     }
 
     /// A digest of this hub's membership state.
-    pub fn standing(&self) -> RosterStanding {
+    pub fn standing(&self) -> PeerRosterState {
         let snapshot = self.snapshot();
         let kept_out = standing_digest(&snapshot.suspensions, snapshot.taken_out.as_deref());
-        RosterStanding { version: snapshot.roster.version(), digest: snapshot.roster.digest(), kept_out }
+        PeerRosterState { version: snapshot.roster.version(), digest: snapshot.roster.digest(), kept_out }
     }
 
     pub(crate) fn note_agreement(&self, hub: HubId) {
@@ -139,7 +140,7 @@ impl Membership {
     }
 
     /// Subscribes to changes.
-    pub fn changes(&self) -> watch::Receiver<Arc<Snapshot>> {
+    pub fn changes(&self) -> watch::Receiver<Arc<MembershipSnapshot>> {
         self.snapshot.subscribe()
     }
 
@@ -165,7 +166,7 @@ impl Membership {
         chain.in_force().into_iter().find(|roster| roster.hubs().iter().any(&is_it)).map(|roster| roster.version())
     }
 
-    pub(crate) fn has_twins(&self) -> bool {
+    pub(crate) fn has_roster_conflict(&self) -> bool {
         self.state.lock().chain.is_disputed()
     }
 
@@ -261,12 +262,12 @@ impl Membership {
         let mut refused = None;
         for signed in rosters {
             match next.chain.accept(signed, now, &Verifier) {
-                Ok(Accepted::Known) => {}
-                Ok(Accepted::Newer(roster) | Accepted::Rescued(roster)) => {
-                    tell_of_rescue(&roster);
+                Ok(RosterAcceptance::Known) => {}
+                Ok(RosterAcceptance::Newer(roster) | RosterAcceptance::Rescued(roster)) => {
+                    log_rescue(&roster);
                     newer = true;
                 }
-                Ok(Accepted::Twin(_)) => {
+                Ok(RosterAcceptance::Twin(_)) => {
                     tracing::error!(
                         "two valid rosters of one version: if it is the newest, no newer rights are given until officers resolve it"
                     );
@@ -284,7 +285,7 @@ impl Membership {
             return outcome;
         }
         // Suspensions by an officer whose keys changed no longer count.
-        let State { chain, suspensions, .. } = &mut next;
+        let StoredMembership { chain, suspensions, .. } = &mut next;
         suspensions.retain(|suspension| suspension.signed().verify(chain, LATER, &Verifier).is_ok());
         let version = next.chain.effective().version();
         let views = self.views(&next, now);
@@ -317,7 +318,7 @@ impl Membership {
             }) {
                 Ok((false, _)) => {}
                 Ok((true, suspension)) => {
-                    tell_of(&suspension, now);
+                    log_suspension(&suspension, now);
                     taken.push(suspension.signed().clone());
                 }
                 Err(error) => refused = refused.or(Some(error)),
@@ -334,7 +335,11 @@ impl Membership {
     }
 
     /// Changes the operators' restrictions. The change applies even if it cannot be stored, because it may be an emergency.
-    pub fn order<T>(&self, now: UnixSeconds, order: impl FnOnce(&mut Restrictions) -> T) -> Result<T, MembershipError> {
+    pub fn order<T>(
+        &self,
+        now: UnixSeconds,
+        order: impl FnOnce(&mut OperatorRestrictions) -> T,
+    ) -> Result<T, MembershipError> {
         let mut state = self.state.lock();
         let mut next = state.clone();
         let answer = order(&mut next.brake);
@@ -346,7 +351,7 @@ impl Membership {
     }
 
     /// Ends expired suspensions, and drops those that no longer need to be passed on.
-    pub(crate) fn keep_time(&self, now: UnixSeconds) {
+    pub(crate) fn expire_suspensions(&self, now: UnixSeconds) {
         // A slow write holds the lock. Try again on the next tick, without blocking the caller.
         let Some(mut state) = self.state.try_lock() else { return };
         let shown = self.snapshot();
@@ -361,14 +366,23 @@ impl Membership {
         }
     }
 
-    fn views(&self, next: &State, now: UnixSeconds) -> Result<(Snapshot, transport::Membership), MembershipError> {
+    fn views(
+        &self,
+        next: &StoredMembership,
+        now: UnixSeconds,
+    ) -> Result<(MembershipSnapshot, transport::Membership), MembershipError> {
         let known = self.snapshot().groups.clone();
         let snapshot = read(&self.me, &self.encryption_keys(), &known, next, now);
         let transport = for_transport(&self.me, &next.chain, &snapshot, &self.root, self.revocations())?;
         Ok((snapshot, transport))
     }
 
-    fn put(&self, state: &mut State, next: State, (snapshot, transport): (Snapshot, transport::Membership)) {
+    fn put(
+        &self,
+        state: &mut StoredMembership,
+        next: StoredMembership,
+        (snapshot, transport): (MembershipSnapshot, transport::Membership),
+    ) {
         *state = next;
         self.snapshot.send_replace(Arc::new(snapshot));
         self.transport.send_replace(Arc::new(transport));
@@ -396,7 +410,7 @@ fn is_forgotten(suspension: &VerifiedSuspension, now: UnixSeconds) -> bool {
     now.0.saturating_sub(suspension.body().issued.0) >= SUSPENSION_INTERVAL_SECONDS
 }
 
-fn tell_of(suspension: &VerifiedSuspension, now: UnixSeconds) {
+fn log_suspension(suspension: &VerifiedSuspension, now: UnixSeconds) {
     let body = suspension.body();
     if now < body.until {
         let until = body.until.0;
@@ -407,7 +421,7 @@ fn tell_of(suspension: &VerifiedSuspension, now: UnixSeconds) {
     }
 }
 
-fn tell_of_rescue(roster: &VerifiedRoster) {
+fn log_rescue(roster: &VerifiedRoster) {
     if roster.signed().rescue.is_some() {
         let version = roster.version();
         let digest = roster.digest();

@@ -22,18 +22,18 @@ const KEPT_BYTES_MAX: usize = 2 * REVOCATION_LIST_BYTES_MAX;
 
 #[derive(Encode, Decode)]
 #[cbor(map)]
-struct Kept {
+struct StoredRevocations {
     /// The newest list, DER.
     #[cbor(n(0), with = "minicbor::bytes")]
     list: Vec<u8>,
     /// The last roster version under which each entry applies.
     #[n(1)]
-    entries: Vec<Entry>,
+    entries: Vec<StoredRevocationEntry>,
 }
 
 #[derive(Encode, Decode)]
 #[cbor(array)]
-struct Entry {
+struct StoredRevocationEntry {
     #[cbor(n(0), with = "minicbor::bytes")]
     serial: Vec<u8>,
     #[n(1)]
@@ -41,7 +41,7 @@ struct Entry {
 }
 
 /// The result of importing a list.
-pub struct TakenIn {
+pub struct ImportedRevocationList {
     /// The list.
     pub list: RevocationList,
     /// How many of its entries apply.
@@ -70,7 +70,11 @@ pub fn next_update(data_dir: &DataDir, now: UnixSeconds) -> Option<UnixSeconds> 
 
 /// Imports a list, PEM or DER. An entry applies until a newer roster lists the hub's key again; entries older than the
 /// newest roster are already overruled.
-pub fn take_in(membership: &Membership, bytes: &[u8], now: UnixSeconds) -> Result<TakenIn, RevocationError> {
+pub fn take_in(
+    membership: &Membership,
+    bytes: &[u8],
+    now: UnixSeconds,
+) -> Result<ImportedRevocationList, RevocationError> {
     let _alone = membership.importing.lock();
     let der = match <CertificateList>::from_pem(bytes) {
         Ok(list) => list.to_der().map_err(|_| ListError::Encoding)?,
@@ -93,8 +97,9 @@ pub fn take_in(membership: &Membership, bytes: &[u8], now: UnixSeconds) -> Resul
     for gone in before.serials() {
         entries.entry(gone.clone()).or_insert(RosterVersion(0));
     }
-    let rows = entries.iter().map(|(serial, last)| Entry { serial: serial.as_bytes().to_vec(), last: *last });
-    let kept = codec::encode(&Kept { list: der, entries: rows.collect() });
+    let rows =
+        entries.iter().map(|(serial, last)| StoredRevocationEntry { serial: serial.as_bytes().to_vec(), last: *last });
+    let kept = codec::encode(&StoredRevocations { list: der, entries: rows.collect() });
     if kept.len() > KEPT_BYTES_MAX {
         return Err(RevocationError::TooMany);
     }
@@ -103,10 +108,10 @@ pub fn take_in(membership: &Membership, bytes: &[u8], now: UnixSeconds) -> Resul
     let counts = |(serial, _): &&(Serial, UnixSeconds)| revocations.refuses(serial, roster.version());
     let counting = list.entries.iter().filter(counts).count();
     membership.set_revocations(revocations);
-    Ok(TakenIn { list, counting, roster: roster.version() })
+    Ok(ImportedRevocationList { list, counting, roster: roster.version() })
 }
 
-fn kept(data_dir: &DataDir) -> Result<Option<Kept>, RevocationError> {
+fn kept(data_dir: &DataDir) -> Result<Option<StoredRevocations>, RevocationError> {
     Ok(data_dir.revocations(KEPT_BYTES_MAX)?.map(|bytes| codec::decode(&bytes, KEPT_BYTES_MAX)).transpose()?)
 }
 

@@ -14,26 +14,26 @@ use cresset_protocol::membership::group::{SealedDocument, StanzaRecipient};
 use cresset_protocol::membership::roster::{GroupDocument, GroupEntry, HubEntry, HubStatus};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_protocol::membership::suspension::{SignedSuspension, Suspensions};
-use cresset_protocol::sync::directory::Directory;
+use cresset_protocol::sync::directory::LogDirectory;
 use rustls::pki_types::CertificateDer;
 
-use super::block::{Block, Blocks};
-use crate::state::orders::{Order, Restrictions};
+use super::block::{BlockedHubs, HubBlockReason};
+use crate::state::orders::{OperatorDecision, OperatorRestrictions};
 
 /// An immutable view of the membership under one roster version.
-pub struct Snapshot {
+pub struct MembershipSnapshot {
     /// The roster.
     pub roster: Arc<VerifiedRoster>,
     /// Logs, for the sync engine.
-    pub directory: Arc<Directory>,
+    pub directory: Arc<LogDirectory>,
     /// Group documents that this hub can read.
     pub groups: BTreeMap<GroupId, GroupDocument>,
     /// Members without a log, unless a conflicting roster removes them.
     pub associates: Vec<Associate>,
     /// Suspended or blocked hubs, which receive nothing even if the roster lists them as active.
-    pub barred: Blocks,
+    pub barred: BlockedHubs,
     /// The emergency stop, if releases are stopped.
-    pub stopped: Option<Order>,
+    pub stopped: Option<OperatorDecision>,
     /// Officers' statements that other hubs may still need.
     pub suspensions: Vec<SignedSuspension>,
     /// Hubs that any roster version has named as a partner's importer. Their imports are still shown as imports.
@@ -45,25 +45,26 @@ pub struct Snapshot {
 pub(super) type EncryptionKeys = BTreeMap<KeyPeriod, Arc<EncryptionKeyPair>>;
 
 #[derive(Clone)]
-pub(super) struct State {
+pub(super) struct StoredMembership {
     pub(super) chain: RosterChain,
     pub(super) suspensions: Suspensions,
-    pub(super) brake: Restrictions,
+    pub(super) brake: OperatorRestrictions,
 }
 
-impl State {
+impl StoredMembership {
     /// The hubs that are suspended or blocked now. Of several reasons the strictest applies.
-    pub(super) fn barred(&self, now: UnixSeconds) -> Blocks {
+    pub(super) fn barred(&self, now: UnixSeconds) -> BlockedHubs {
         let roster = self.chain.effective();
-        let disputed = self.chain.taken_out_by_twins().into_iter().map(|hub| (hub, Block::Disputed));
+        let disputed = self.chain.taken_out_by_twins().into_iter().map(|hub| (hub, HubBlockReason::Disputed));
         let suspended = self.suspensions.counting(roster.active_hubs().count(), now);
-        let suspended = suspended.into_iter().map(|(hub, body)| (hub, Block::Suspended(body.clone())));
-        let blocked = self.brake.blocked.iter().map(|blocked| (blocked.hub, Block::Blocked(blocked.order.clone())));
+        let suspended = suspended.into_iter().map(|(hub, body)| (hub, HubBlockReason::Suspended(body.clone())));
+        let blocked =
+            self.brake.blocked.iter().map(|blocked| (blocked.hub, HubBlockReason::Blocked(blocked.order.clone())));
         disputed.chain(suspended).chain(blocked).collect()
     }
 }
 
-impl Snapshot {
+impl MembershipSnapshot {
     /// The consortium.
     pub fn consortium(&self) -> ConsortiumId {
         self.roster.consortium()
@@ -117,9 +118,9 @@ pub(super) fn read(
     me: &HubId,
     keys: &EncryptionKeys,
     known: &BTreeMap<GroupId, GroupDocument>,
-    state: &State,
+    state: &StoredMembership,
     now: UnixSeconds,
-) -> Snapshot {
+) -> MembershipSnapshot {
     let roster = state.chain.effective();
     let mut groups = BTreeMap::new();
     for entry in &roster.body().groups {
@@ -129,9 +130,9 @@ pub(super) fn read(
             Err(error) => tracing::warn!(group = %entry.id, %error, "a group document cannot be read"),
         }
     }
-    let directory = Directory::from_roster(roster.consortium(), roster.body());
+    let directory = LogDirectory::from_roster(roster.consortium(), roster.body());
     let news = state.suspensions.iter().filter(|suspension| suspension.is_news(now));
-    Snapshot {
+    MembershipSnapshot {
         directory: Arc::new(directory),
         groups,
         associates: state.chain.associates(),
@@ -166,7 +167,7 @@ fn open(
 pub(super) fn for_transport(
     me: &HubId,
     chain: &RosterChain,
-    snapshot: &Snapshot,
+    snapshot: &MembershipSnapshot,
     root: &CertificateDer<'static>,
     revocations: Arc<transport::Revocations>,
 ) -> Result<transport::Membership, transport::MembershipError> {
@@ -177,9 +178,9 @@ pub(super) fn for_transport(
         .with_revocations(revocations);
     let is_out = !snapshot.may_receive(me);
     Ok(membership.restrict(|member| match (member.status, snapshot.barred.get(&member.hub)) {
-        (HubStatus::Active | HubStatus::Suspended, Some(Block::Blocked(_))) => HubStatus::Removed,
+        (HubStatus::Active | HubStatus::Suspended, Some(HubBlockReason::Blocked(_))) => HubStatus::Removed,
         // A suspended hub keeps a limited session, to learn of its reinstatement.
-        (HubStatus::Active, Some(Block::Suspended(_) | Block::Disputed)) => HubStatus::Suspended,
+        (HubStatus::Active, Some(HubBlockReason::Suspended(_) | HubBlockReason::Disputed)) => HubStatus::Suspended,
         (HubStatus::Active, None) if is_out => HubStatus::Suspended,
         (status, _) => status,
     }))

@@ -14,14 +14,14 @@ use cresset_token::{FileConfig, FileKeyStore, KeyName, KeyStore, KeyStoreConfig}
 
 use super::*;
 use crate::config::HubConfig;
-use crate::lifecycle::enrol::request::{Order as Request, designation, make};
-use crate::state::orders::Order;
+use crate::lifecycle::enrol::request::{EnrolmentParams as Request, designation, make};
+use crate::state::orders::OperatorDecision;
 
 const ROLE: &str = "officer-1";
 const HOUR: u64 = 3_600;
 
 /// One officer and two hubs; the first is this one.
-struct Scene {
+struct MembershipFixture {
     data_dir: DataDir,
     root: Vec<u8>,
     officer: FileKeyStore,
@@ -52,7 +52,7 @@ fn sign(store: &FileKeyStore, message: &[u8]) -> OfficerSignatures {
     }
 }
 
-fn scene() -> Scene {
+fn scene() -> MembershipFixture {
     let directory = tempfile::tempdir().unwrap();
     let authority = Consortium::found(0);
     let store = |part: &str| FileKeyStore::open(directory.path().join(part)).unwrap();
@@ -111,7 +111,7 @@ fn scene() -> Scene {
         ..founding.clone()
     };
     let root = authority.root.to_vec();
-    let scene = Scene {
+    let scene = MembershipFixture {
         data_dir,
         root,
         officer: first,
@@ -128,7 +128,7 @@ fn scene() -> Scene {
     scene
 }
 
-impl Scene {
+impl MembershipFixture {
     fn consortium(&self) -> ConsortiumId {
         consortium_id(&codec::encode(&self.founding))
     }
@@ -196,7 +196,7 @@ fn a_suspension_counts_at_once_and_after_a_restart_until_its_end() {
 
     let membership = scene.open(UnixSeconds(end.0 - 1));
     assert_eq!(standing(&membership, &scene.other), SUSPENDED);
-    membership.keep_time(end);
+    membership.expire_suspensions(end);
     assert_eq!(standing(&membership, &scene.other), ACTIVE);
     assert_eq!(standing(&scene.open(end), &scene.other), ACTIVE);
 }
@@ -229,7 +229,7 @@ fn a_refused_suspension_keeps_back_no_other() {
     assert_eq!(standing(&membership, &scene.me).0, HubStatus::Active);
 }
 
-fn sign_by_stranger(scene: &Scene) -> OfficerSignatures {
+fn sign_by_stranger(scene: &MembershipFixture) -> OfficerSignatures {
     officer(&scene.next_officer);
     sign(&scene.next_officer, &scene.suspension(scene.me).signing_bytes())
 }
@@ -270,7 +270,7 @@ fn an_officer_whose_keys_change_has_no_say_any_more() {
 #[test]
 fn what_operators_stop_stays_so_after_a_restart() {
     let scene = scene();
-    let order = || Order { uid: 1_000, at: NOW, reason: "odd traffic".into() };
+    let order = || OperatorDecision { uid: 1_000, at: NOW, reason: "odd traffic".into() };
     let membership = scene.open(NOW);
     membership.order(NOW, |brake| brake.block(scene.other, order())).unwrap();
     membership.order(NOW, |brake| brake.releases = Some(order())).unwrap();
@@ -342,7 +342,7 @@ fn a_standing_tells_who_knows_more() {
     theirs.accept_suspensions(&[suspension], NOW).unwrap();
     assert_eq!(ours.standing(), theirs.standing());
     let later = UnixSeconds(NOW.0 + 48 * HOUR);
-    ours.keep_time(later);
+    ours.expire_suspensions(later);
     assert_eq!((ours.standing().kept_out, ours.standing()), (None, scene.open(later).standing()));
 }
 

@@ -11,11 +11,11 @@ use cresset_protocol::ids::{Binding, UnixSeconds};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::public::{PolicyShare, PublicShare};
 use cresset_protocol::suite::Suite;
-use cresset_provenance::AppendAnswer;
+use cresset_provenance::AppendResponse;
 use cresset_provenance::log_writer::Lane;
 
-use super::selection::{self, Selection};
-use super::{Alone, InForce, Policy, distribution, history};
+use super::selection::{self, PolicyBundleSelection};
+use super::{ActivePolicy, PolicyService, PolicyWriteGuard, distribution, history};
 use crate::log::is_durable;
 use crate::log::records::LeafMaker;
 use crate::policy::error::PolicyError;
@@ -28,7 +28,7 @@ const ASK_PERIOD: Duration = Duration::from_secs(5);
 const HISTORY_PERIOD: Duration = Duration::from_secs(60);
 
 /// Watches the roster and the log.
-pub async fn run(policy: Arc<Policy>, network: NetworkHandle) {
+pub async fn run(policy: Arc<PolicyService>, network: NetworkHandle) {
     let mut rosters = policy.membership.changes();
     let mut gate_was_open = false;
     let mut asked = None::<Instant>;
@@ -61,12 +61,12 @@ pub async fn run(policy: Arc<Policy>, network: NetworkHandle) {
 }
 
 /// Applies the policy that the roster and the log call for. Until then nothing is released.
-pub fn settle(policy: &Policy) -> Result<(), PolicyError> {
+pub fn settle(policy: &PolicyService) -> Result<(), PolicyError> {
     let _changing = policy.change.lock();
     settle_alone(policy, &policy.turn.write())
 }
 
-pub(super) fn settle_alone(policy: &Policy, alone: &Alone<'_>) -> Result<(), PolicyError> {
+pub(super) fn settle_alone(policy: &PolicyService, alone: &PolicyWriteGuard<'_>) -> Result<(), PolicyError> {
     let settled = try_to_settle(policy, alone);
     if let Err(fault) = &settled {
         let known = policy.in_force.write().fault.replace(fault.clone());
@@ -77,7 +77,7 @@ pub(super) fn settle_alone(policy: &Policy, alone: &Alone<'_>) -> Result<(), Pol
     settled
 }
 
-fn try_to_settle(policy: &Policy, alone: &Alone<'_>) -> Result<(), PolicyError> {
+fn try_to_settle(policy: &PolicyService, alone: &PolicyWriteGuard<'_>) -> Result<(), PolicyError> {
     if matches!(policy.fault(), Some(PolicyError::Unsure)) && policy.log.writer.status().outstanding > 0 {
         return Err(PolicyError::Unsure);
     }
@@ -93,9 +93,9 @@ fn try_to_settle(policy: &Policy, alone: &Alone<'_>) -> Result<(), PolicyError> 
 
 /// Logs the new policy and applies it, with no decision in between.
 pub(super) fn log_and_enact(
-    policy: &Policy,
-    _alone: &Alone<'_>,
-    selection: &Selection,
+    policy: &PolicyService,
+    _alone: &PolicyWriteGuard<'_>,
+    selection: &PolicyBundleSelection,
     engine: Arc<Engine>,
     at: UnixSeconds,
 ) -> Result<(), PolicyError> {
@@ -105,7 +105,7 @@ pub(super) fn log_and_enact(
     let answer = append(policy, &engine, at).map_err(|_| PolicyError::NotLogged)?;
     if !is_durable(&answer) {
         tracing::warn!(?answer, "cannot log a policy change");
-        if !matches!(answer, AppendAnswer::Unavailable) {
+        if !matches!(answer, AppendResponse::Unavailable) {
             return Err(PolicyError::NotLogged);
         }
         // Until the append's outcome is known, it is unclear which policy a decision would be logged under.
@@ -117,12 +117,12 @@ pub(super) fn log_and_enact(
     Ok(())
 }
 
-fn enact(policy: &Policy, selection: &Selection, engine: Arc<Engine>) {
-    *policy.in_force.write() = InForce { engine, consortium: selection.consortium(), fault: None };
+fn enact(policy: &PolicyService, selection: &PolicyBundleSelection, engine: Arc<Engine>) {
+    *policy.in_force.write() = ActivePolicy { engine, consortium: selection.consortium(), fault: None };
 }
 
 /// Appends the POLICY leaf as a barrier: after every earlier decision and before every later one, in any lane.
-fn append(policy: &Policy, engine: &Engine, at: UnixSeconds) -> Result<AppendAnswer, RandomnessError> {
+fn append(policy: &PolicyService, engine: &Engine, at: UnixSeconds) -> Result<AppendResponse, RandomnessError> {
     let maker = LeafMaker { consortium: &policy.log.consortium, log: &policy.log.id, time: at, urgent: false };
     let leaf = maker.public(&PublicShare::Policy(share(engine)), Binding([0; 32]))?;
     Ok(policy.log.writer.append_and_wait(vec![leaf], Lane::Barrier))

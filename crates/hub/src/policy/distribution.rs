@@ -1,17 +1,17 @@
 //! Distributes the consortium's policy bundle. Any hub serves it by its digest, which the officers signed in the
 //! roster.
 
-use cresset_network::{NetworkHandle, Refusal, RosterRequest, RosterResponse};
+use cresset_network::{NetworkHandle, RequestRejection, RosterRequest, RosterResponse};
 use cresset_policy::{Engine, EngineError, Layer, PolicyBundle};
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::PolicyDigest;
 use cresset_provenance::{Store, StoreError};
 
-use super::{Policy, history};
+use super::{PolicyService, history};
 use crate::error::{ErrorKind, ServiceError};
 
 /// Asks connected hubs in turn. Returns whether the bundle was fetched.
-pub(super) async fn fetch(policy: &Policy, network: &NetworkHandle, digest: &PolicyDigest) -> bool {
+pub(super) async fn fetch(policy: &PolicyService, network: &NetworkHandle, digest: &PolicyDigest) -> bool {
     for peer in network.peers() {
         match network.roster(peer.hub, RosterRequest::Policy(*digest)).await {
             Ok(RosterResponse::Policy(bytes)) => match take(&policy.store, digest, &bytes) {
@@ -39,17 +39,17 @@ pub(super) fn take(store: &Store, digest: &PolicyDigest, bytes: &[u8]) -> Result
 }
 
 /// Serves the consortium's bundle. National bundles are never served.
-pub fn serve(policy: &Policy, digest: &PolicyDigest) -> Result<Vec<u8>, Refusal> {
+pub fn serve(policy: &PolicyService, digest: &PolicyDigest) -> Result<Vec<u8>, RequestRejection> {
     let bundle = history::stored(&policy.store, digest).map_err(|error| {
         tracing::error!(%error, "a policy bundle cannot be read");
-        Refusal::Failed
+        RequestRejection::Failed
     })?;
     let is_public = |bundle: &PolicyBundle| bundle.layer == Layer::Consortium && policy.membership.names_policy(digest);
-    bundle.filter(is_public).map(|bundle| bundle.to_bytes()).ok_or(Refusal::NotFound)
+    bundle.filter(is_public).map(|bundle| bundle.to_bytes()).ok_or(RequestRejection::NotFound)
 }
 
 /// Stores the officers' bundle, which may arrive before the roster that names it.
-pub fn import(policy: &Policy, bundle: &PolicyBundle) -> Result<PolicyDigest, ImportError> {
+pub fn import(policy: &PolicyService, bundle: &PolicyBundle) -> Result<PolicyDigest, ImportError> {
     if bundle.layer != Layer::Consortium {
         return Err(ImportError::Layer);
     }

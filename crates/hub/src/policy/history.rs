@@ -10,7 +10,7 @@ use cresset_protocol::log::public::PublicShare;
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
-use super::Policy;
+use super::PolicyService;
 
 const ENTRIES_PER_READ: u64 = 1_024;
 const CHANGES_MAX: usize = 1_024;
@@ -20,7 +20,7 @@ const HISTORY_BYTES_MAX: usize = CHANGES_MAX * 512;
 /// A policy change, as recorded in a POLICY leaf.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Change {
+pub struct LoggedPolicyChange {
     /// The leaf index; absent while the leaf is queued.
     #[n(0)]
     pub index: Option<LeafIndex>,
@@ -35,7 +35,7 @@ pub struct Change {
     pub engine: String,
 }
 
-impl Change {
+impl LoggedPolicyChange {
     /// Reads a POLICY leaf; `None` for any other.
     pub(super) fn read(log: &LogId, entry: &Entry, index: Option<LeafIndex>) -> Option<Self> {
         let opening = entry.opening.as_ref().filter(|_| entry.leaf.kind == LeafKind::Policy)?;
@@ -54,7 +54,7 @@ impl Change {
 
     /// The national bundle, if any. The bundle's own layer decides; otherwise a roster could disable a national policy by naming
     /// it. Rosters are consulted only if this disk lost the bundle.
-    pub(super) fn national(&self, policy: &Policy) -> Result<Option<PolicyDigest>, StoreError> {
+    pub(super) fn national(&self, policy: &PolicyService) -> Result<Option<PolicyDigest>, StoreError> {
         let Some(highest) = self.highest() else { return Ok(None) };
         let is_national = match stored(&policy.store, highest)? {
             Some(bundle) => bundle.layer == Layer::National,
@@ -67,22 +67,22 @@ impl Change {
 /// The cached changes in a prefix of the log.
 #[derive(Encode, Decode)]
 #[cbor(map)]
-struct History {
+struct CachedPolicyHistory {
     #[n(0)]
     size: TreeSize,
     /// The root of that prefix, since a restore may replace its leaves.
     #[n(1)]
     root: NodeHash,
     #[n(2)]
-    changes: Vec<Change>,
+    changes: Vec<LoggedPolicyChange>,
 }
 
 /// All changes in the current log, oldest first, including durably queued ones.
-pub fn changes(store: &Store, log: &LogId) -> Result<Vec<Change>, StoreError> {
+pub fn changes(store: &Store, log: &LogId) -> Result<Vec<LoggedPolicyChange>, StoreError> {
     // Read the queue first: a leaf that is sequenced meanwhile is then seen twice, never missed.
     let queued = store.queued_entries(LeafKind::Policy)?;
     let mut changes = logged(store, log)?;
-    for change in queued.iter().filter_map(|entry| Change::read(log, entry, None)) {
+    for change in queued.iter().filter_map(|entry| LoggedPolicyChange::read(log, entry, None)) {
         if !changes.iter().any(|logged| logged.at == change.at && logged.bundles == change.bundles) {
             changes.push(change);
         }
@@ -111,14 +111,14 @@ pub(super) fn changed_since(
     Ok((size, false))
 }
 
-pub(super) struct Generations {
+pub(super) struct LogGenerations {
     /// The newest first.
     pub(super) logs: Vec<LogId>,
     /// The earlier generation that this disk lacks, if any. Its policy is unknown.
     pub(super) missing: Option<String>,
 }
 
-impl Generations {
+impl LogGenerations {
     pub(super) fn until(store: &Store, newest: &LogId) -> Result<Self, StoreError> {
         let mut logs = vec![*newest];
         let mut manifest = store.logs.log(newest)?.manifest;
@@ -138,11 +138,14 @@ impl Generations {
 }
 
 /// All changes in a log, oldest first. Reads only the leaves added since the last call.
-pub(super) fn logged(store: &Store, log: &LogId) -> Result<Vec<Change>, StoreError> {
+pub(super) fn logged(store: &Store, log: &LogId) -> Result<Vec<LoggedPolicyChange>, StoreError> {
     let name = format!("policy/history/{log}");
     let size = store.logs.log_size(log)?;
     let tree = store.logs.tree(log)?;
-    let known = store.cursors.cursor(&name)?.and_then(|bytes| codec::decode::<History>(&bytes, HISTORY_BYTES_MAX).ok());
+    let known = store
+        .cursors
+        .cursor(&name)?
+        .and_then(|bytes| codec::decode::<CachedPolicyHistory>(&bytes, HISTORY_BYTES_MAX).ok());
     let root_at = |size| tree.frontier_at(size).map(|frontier| frontier.root());
     let known = known.filter(|known| known.size <= size && root_at(known.size).is_ok_and(|root| root == known.root));
     let (mut at, mut changes) = known.map_or((0, Vec::new()), |known| (known.size.0, known.changes));
@@ -155,12 +158,12 @@ pub(super) fn logged(store: &Store, log: &LogId) -> Result<Vec<Change>, StoreErr
             return Err(StoreError::Inconsistent { what: "log" });
         }
         for entry in entries {
-            changes.extend(Change::read(log, &entry, Some(LeafIndex(at))));
+            changes.extend(LoggedPolicyChange::read(log, &entry, Some(LeafIndex(at))));
             at += 1;
         }
     }
     changes.drain(..changes.len().saturating_sub(CHANGES_MAX));
-    let history = History { size, root: root_at(size)?, changes };
+    let history = CachedPolicyHistory { size, root: root_at(size)?, changes };
     if !store.is_read_only() {
         store.cursors.set_cursor(&name, &codec::encode(&history))?;
     }

@@ -10,14 +10,14 @@ use crate::log::records::LeafMaker;
 use crate::log::two_person::OperatorApproval;
 use crate::publish::Publisher;
 use crate::publish::request::PublishQuery;
-use crate::publish::response::PublishAnswer;
+use crate::publish::response::PublishResponse;
 use crate::startup::fixture::TestHub;
 
 const ALICE: Option<u32> = Some(1_001);
 const NOT_TO_LU: &str = r#"@id("not-to-lu") @words("not to Luxembourg")
     forbid (principal, action == Action::"release", resource) when { principal.country == "LU" };"#;
 
-async fn publish(hub: &Arc<Publisher>, number: u8) -> Result<PublishAnswer, ServiceError> {
+async fn publish(hub: &Arc<Publisher>, number: u8) -> Result<PublishResponse, ServiceError> {
     let event = format!(
         r#"{{"Event":{{"uuid":"5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d{number:02x}","info":"Beacon","timestamp":"1",
         "Orgc":{{"name":"CSIRT Utopia"}},"Tag":[{{"name":"tlp:green"}}]}}}}"#
@@ -38,11 +38,11 @@ async fn reached(hub: &Arc<Publisher>, number: u8) -> Vec<String> {
 async fn no_roster_lifts_a_national_policy() {
     let alone = TestHub::start(|_| ()).await;
     let hub = &alone.services.publisher;
-    let proposal = national::Proposal { name: "law".into(), version: None, policies: NOT_TO_LU.into() };
+    let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: NOT_TO_LU.into() };
     let by =
         OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: alone.services.log.now() };
     let adopted = tokio::task::block_in_place(|| national::adopt(&alone.services.policy, &proposal, &by)).unwrap();
-    assert!(matches!(adopted, national::Ordered::Done(_)));
+    assert!(matches!(adopted, national::PolicyChangeOutcome::Done(_)));
     assert_eq!(reached(hub, 1).await, ["EE"]);
 
     let ours = alone.services.policy.current().bundles()[1];
@@ -75,10 +75,10 @@ async fn what_an_old_disk_decided_is_decided_anew_when_the_log_is_back() {
     let size = policy.store.logs.log_size(&policy.log.id).unwrap();
     policy.store.logs.commit_mirror(&policy.log.id, LeafIndex(size.0), &[leaf.entry], None, &[]).unwrap();
 
-    log_is_back(policy).unwrap();
+    on_log_recovered(policy).unwrap();
     assert_eq!(policy.store.closed_publishes().unwrap().len(), 1, "the decision of the old disk stands");
     assert_eq!(policy.current().bundles(), engine.bundles());
     assert_eq!(reached(&alone.services.publisher, 2).await, ["EE"]);
-    log_is_back(policy).unwrap();
+    on_log_recovered(policy).unwrap();
     assert_eq!(policy.store.closed_publishes().unwrap().len(), 1, "a decision under the policy of the log falls");
 }

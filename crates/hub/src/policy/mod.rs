@@ -22,27 +22,27 @@ use cresset_protocol::ids::{PolicyDigest, TreeSize};
 use cresset_provenance::Store;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use crate::config::SecondPerson;
+use crate::config::SecondPersonRule;
 use crate::log::LocalLog;
 use crate::log::two_person::TwoPersonRule;
-use crate::membership::{Membership, Snapshot};
+use crate::membership::{Membership, MembershipSnapshot};
 
 pub use crate::policy::error::PolicyError;
 pub use change::{run, settle, share};
 pub use distribution::{ImportError, import, serve};
 pub use history::stored;
-pub(crate) use outdated::log_is_back;
+pub(crate) use outdated::on_log_recovered;
 pub use outdated::take_back;
 pub(crate) use selection::reinstate_bundles;
 
 /// The policy in force.
-pub struct Policy {
+pub struct PolicyService {
     /// Who counts where a rule requires a second person.
-    pub second_person: SecondPerson,
+    pub second_person: SecondPersonRule,
     log: Arc<LocalLog>,
     store: Arc<Store>,
     membership: Arc<Membership>,
-    in_force: RwLock<InForce>,
+    in_force: RwLock<ActivePolicy>,
     /// Shared while decisions are appended, exclusive while the policy changes. So every decision lies between the
     /// POLICY leaf that it was made under and the next one.
     turn: RwLock<()>,
@@ -50,20 +50,20 @@ pub struct Policy {
     change: Mutex<()>,
     /// A pending approval of a change that needs two operators.
     operators: TwoPersonRule,
-    /// The size of the log at the last successful [`Policy::reload`].
+    /// The size of the log at the last successful [`PolicyService::reload`].
     reloaded: Mutex<Option<TreeSize>>,
 }
 
-struct InForce {
+struct ActivePolicy {
     engine: Arc<Engine>,
     consortium: Option<PolicyDigest>,
     /// Why nothing may be released under it, if so.
     fault: Option<PolicyError>,
 }
 
-impl Policy {
+impl PolicyService {
     /// Starts with the last policy in force. An error blocks releases, not the start, so the hub still receives.
-    pub fn open(local: Arc<LocalLog>, second_person: SecondPerson) -> Result<Self, EngineError> {
+    pub fn open(local: Arc<LocalLog>, second_person: SecondPersonRule) -> Result<Self, EngineError> {
         let store = &local.store;
         let log = &local.id;
         let membership = &local.membership;
@@ -71,12 +71,12 @@ impl Policy {
             let selection = selection::wanted(store, log, membership)?;
             let engine = selection.engine()?;
             let fault = (!selection::is_logged(store, log, &engine)?).then_some(PolicyError::NotLogged);
-            Ok(InForce { engine: Arc::new(engine), consortium: selection.consortium(), fault })
+            Ok(ActivePolicy { engine: Arc::new(engine), consortium: selection.consortium(), fault })
         };
         let in_force = wanted().or_else(|fault: PolicyError| {
             tracing::error!(%fault, "cannot apply the required policy");
             let (engine, consortium) = selection::last_usable(store, log)?;
-            Ok::<_, EngineError>(InForce { engine: Arc::new(engine), consortium, fault: Some(fault) })
+            Ok::<_, EngineError>(ActivePolicy { engine: Arc::new(engine), consortium, fault: Some(fault) })
         })?;
         Ok(Self {
             second_person,
@@ -99,7 +99,7 @@ impl Policy {
             let selection = selection::wanted(&self.store, &self.log.id, &self.membership)?;
             if !selection.is(self.current().bundles()) {
                 let engine = Arc::new(selection.engine()?);
-                *self.in_force.write() = InForce { engine, consortium: selection.consortium(), fault: None };
+                *self.in_force.write() = ActivePolicy { engine, consortium: selection.consortium(), fault: None };
             }
         }
         *reloaded = Some(size);
@@ -112,7 +112,7 @@ impl Policy {
     }
 
     /// The engine in force, if it is the one that log and roster call for. Nothing is released under any other.
-    pub fn for_release(&self, snapshot: &Snapshot) -> Result<Arc<Engine>, PolicyError> {
+    pub fn for_release(&self, snapshot: &MembershipSnapshot) -> Result<Arc<Engine>, PolicyError> {
         let in_force = self.in_force.read();
         match &in_force.fault {
             Some(fault) => Err(fault.clone()),
@@ -127,7 +127,7 @@ impl Policy {
     }
 
     /// The engine for the first POLICY leaf of a new log; `None` if the required policy is unavailable.
-    pub(crate) fn to_begin_with(&self) -> Option<Arc<Engine>> {
+    pub(crate) fn initial_engine(&self) -> Option<Arc<Engine>> {
         let in_force = self.in_force.read();
         matches!(in_force.fault, None | Some(PolicyError::NotLogged)).then(|| in_force.engine.clone())
     }
@@ -141,20 +141,20 @@ impl Policy {
     }
 
     /// Keeps the policy from changing until the guard is dropped.
-    pub fn turn(&self) -> Turn<'_> {
-        Turn { policy: self, _held: self.turn.read() }
+    pub fn turn(&self) -> PolicyReadGuard<'_> {
+        PolicyReadGuard { policy: self, _held: self.turn.read() }
     }
 }
 
-type Alone<'a> = RwLockWriteGuard<'a, ()>;
+type PolicyWriteGuard<'a> = RwLockWriteGuard<'a, ()>;
 
 /// Shared guard that keeps the policy unchanged.
-pub struct Turn<'a> {
-    policy: &'a Policy,
+pub struct PolicyReadGuard<'a> {
+    policy: &'a PolicyService,
     _held: RwLockReadGuard<'a, ()>,
 }
 
-impl Turn<'_> {
+impl PolicyReadGuard<'_> {
     /// Whether a decision made under these bundles is still valid.
     pub fn allows(&self, bundles: &[PolicyDigest]) -> bool {
         let in_force = self.policy.in_force.read();

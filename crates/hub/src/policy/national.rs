@@ -7,16 +7,16 @@ use cresset_protocol::ids::{PolicyDigest, UnixSeconds};
 use cresset_provenance::StoreError;
 use thiserror::Error;
 
-use super::Policy;
+use super::PolicyService;
 use super::change::log_and_enact;
-use super::history::{self, Generations, stored};
-use super::selection::{self, Selection};
+use super::history::{self, LogGenerations, stored};
+use super::selection::{self, PolicyBundleSelection};
 use crate::error::{ErrorKind, ServiceError};
-use crate::log::two_person::{Consent, OperatorApproval, SignInMethod};
+use crate::log::two_person::{OperatorApproval, SignInMethod, TwoPersonOutcome};
 use crate::policy::error::PolicyError;
 
 /// Policies that an operator wants in force.
-pub struct Proposal {
+pub struct NationalPolicyProposal {
     /// Name of the bundle.
     pub name: String,
     /// Its version; the next one if absent.
@@ -26,7 +26,7 @@ pub struct Proposal {
 }
 
 /// The result of a policy change that may need two operators.
-pub enum Ordered<T> {
+pub enum PolicyChangeOutcome<T> {
     /// The change was applied.
     Done(T),
     /// A second operator must request the same change before this time.
@@ -35,10 +35,10 @@ pub enum Ordered<T> {
 
 /// Puts a national bundle in force. On any error the current policy stays.
 pub fn adopt(
-    policy: &Policy,
-    proposal: &Proposal,
+    policy: &PolicyService,
+    proposal: &NationalPolicyProposal,
     word: &OperatorApproval,
-) -> Result<Ordered<PolicyBundle>, AdoptionError> {
+) -> Result<PolicyChangeOutcome<PolicyBundle>, AdoptionError> {
     let _changing = policy.change.lock();
     let consortium = selection::consortium(&policy.store, &policy.membership)?;
     let (adopted, _) = adopted(policy)?;
@@ -60,21 +60,21 @@ pub fn adopt(
     if bytes.len() > BUNDLE_BYTES_MAX {
         return Err(AdoptionError::TooLarge(bytes.len()));
     }
-    let selection = Selection { consortium, national: Some(bundle.clone()) };
+    let selection = PolicyBundleSelection { consortium, national: Some(bundle.clone()) };
     let engine = selection.engine()?;
-    if let Some(until) = second_word(policy, &engine, word)? {
-        return Ok(Ordered::SecondWord(until));
+    if let Some(until) = second_approval_deadline(policy, &engine, word)? {
+        return Ok(PolicyChangeOutcome::SecondWord(until));
     }
     // Store the bundle before the log refers to it.
     selection::store_national(&policy.store, &bundle.digest(), &bytes)?;
     log_and_enact(policy, &policy.turn.write(), &selection, engine.into(), word.at)?;
-    Ok(Ordered::Done(bundle))
+    Ok(PolicyChangeOutcome::Done(bundle))
 }
 
 /// The deadline for a second approval, if one is needed. Otherwise one operator could lift a second-person rule,
 /// publish, and restore it.
-fn second_word(
-    policy: &Policy,
+fn second_approval_deadline(
+    policy: &PolicyService,
     engine: &Engine,
     word: &OperatorApproval,
 ) -> Result<Option<UnixSeconds>, AdoptionError> {
@@ -86,20 +86,23 @@ fn second_word(
     }
     let about = engine.bundles().iter().map(PolicyDigest::to_string).collect();
     match policy.operators.say(OperatorApproval { about, ..word.clone() }) {
-        Consent::First { until } => Ok(Some(until)),
-        Consent::Both { .. } => Ok(None),
+        TwoPersonOutcome::First { until } => Ok(Some(until)),
+        TwoPersonOutcome::Both { .. } => Ok(None),
     }
 }
 
 /// An engine with these national policies, for dry runs only.
-pub fn try_out(policy: &Policy, policies: &str) -> Result<Engine, AdoptionError> {
+pub fn try_out(policy: &PolicyService, policies: &str) -> Result<Engine, AdoptionError> {
     let consortium = selection::consortium(&policy.store, &policy.membership)?;
     let national = Some(PolicyBundle::overlay("tried", 1, Layer::National, policies));
-    Ok(Selection { consortium, national }.engine()?)
+    Ok(PolicyBundleSelection { consortium, national }.engine()?)
 }
 
 /// Restores the previous national bundle, or none if the current one was the first.
-pub fn roll_back(policy: &Policy, word: &OperatorApproval) -> Result<Ordered<Option<PolicyBundle>>, AdoptionError> {
+pub fn roll_back(
+    policy: &PolicyService,
+    word: &OperatorApproval,
+) -> Result<PolicyChangeOutcome<Option<PolicyBundle>>, AdoptionError> {
     let _changing = policy.change.lock();
     let (adopted, missing) = adopted(policy)?;
     let now = adopted.last().copied().flatten().ok_or(AdoptionError::NothingToTakeBack)?;
@@ -110,19 +113,19 @@ pub fn roll_back(policy: &Policy, word: &OperatorApproval) -> Result<Ordered<Opt
         (None, Some(origin)) => return Err(PolicyError::HistoryMissing(origin).into()),
     };
     let consortium = selection::consortium(&policy.store, &policy.membership)?;
-    let selection = Selection { consortium, national: before.clone() };
+    let selection = PolicyBundleSelection { consortium, national: before.clone() };
     let engine = selection.engine()?;
-    if let Some(until) = second_word(policy, &engine, word)? {
-        return Ok(Ordered::SecondWord(until));
+    if let Some(until) = second_approval_deadline(policy, &engine, word)? {
+        return Ok(PolicyChangeOutcome::SecondWord(until));
     }
     log_and_enact(policy, &policy.turn.write(), &selection, engine.into(), word.at)?;
-    Ok(Ordered::Done(before))
+    Ok(PolicyChangeOutcome::Done(before))
 }
 
 /// The national bundle after each policy change in all generations, oldest first, and the generation that this disk
 /// lacks, if any.
-fn adopted(policy: &Policy) -> Result<(Vec<Option<PolicyDigest>>, Option<String>), StoreError> {
-    let Generations { logs, missing } = Generations::until(&policy.store, &policy.log.id)?;
+fn adopted(policy: &PolicyService) -> Result<(Vec<Option<PolicyDigest>>, Option<String>), StoreError> {
+    let LogGenerations { logs, missing } = LogGenerations::until(&policy.store, &policy.log.id)?;
     let mut adopted = Vec::new();
     for before in logs.iter().skip(1).rev() {
         adopted.extend(history::logged(&policy.store, before)?);

@@ -5,14 +5,14 @@ use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::LogId;
 use cresset_provenance::{Store, StoreError};
 
-use super::history::{self, Change};
-use super::{Policy, change};
+use super::history::{self, LoggedPolicyChange};
+use super::{PolicyService, change};
 
 /// Dequeues publishes that were decided under another policy than the log's, to decide them again. The writer must be paused.
 pub fn take_back(store: &Store, log: &LogId) -> Result<(), StoreError> {
     let mut in_force = history::logged(store, log)?.pop().map(|change| change.bundles);
     let taken = store.take_back_publishes(|entry, table| {
-        if let Some(change) = Change::read(log, entry, None) {
+        if let Some(change) = LoggedPolicyChange::read(log, entry, None) {
             in_force = Some(change.bundles);
         }
         // A decision of another program version cannot be read, so it cannot be repeated.
@@ -29,7 +29,7 @@ pub fn take_back(store: &Store, log: &LogId) -> Result<(), StoreError> {
 }
 
 /// After the log is pulled back: applies its last policy, also to queued publishes, before anything is written.
-pub(crate) fn log_is_back(policy: &Policy) -> Result<(), StoreError> {
+pub(crate) fn on_log_recovered(policy: &PolicyService) -> Result<(), StoreError> {
     let _changing = policy.change.lock();
     let alone = policy.turn.write();
     // An error is kept, and blocks releases.

@@ -5,7 +5,7 @@ use cresset_policy::{Engine, EngineError, Layer, PolicyBundle};
 use cresset_protocol::ids::{LogId, PolicyDigest};
 use cresset_provenance::{Store, StoreError};
 
-use super::history::{self, Change, Generations, stored};
+use super::history::{self, LogGenerations, LoggedPolicyChange, stored};
 use crate::membership::Membership;
 use crate::policy::error::PolicyError;
 
@@ -14,14 +14,14 @@ const NATIONAL: &str = "policy/national/";
 
 /// The layers above the baseline.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Selection {
+pub(super) struct PolicyBundleSelection {
     /// The bundle that the roster names.
     pub consortium: Option<PolicyBundle>,
     /// The bundle that operators adopted.
     pub national: Option<PolicyBundle>,
 }
 
-impl Selection {
+impl PolicyBundleSelection {
     /// Every layer, baseline first.
     pub(super) fn bundles(&self) -> Vec<PolicyBundle> {
         let above = self.consortium.iter().chain(&self.national).cloned();
@@ -42,14 +42,21 @@ impl Selection {
 }
 
 /// The required bundles: the consortium's from the roster, and the national one from the log.
-pub(super) fn wanted(store: &Store, log: &LogId, membership: &Membership) -> Result<Selection, PolicyError> {
-    Ok(Selection { consortium: consortium(store, membership)?, national: national(store, log, membership)? })
+pub(super) fn wanted(
+    store: &Store,
+    log: &LogId,
+    membership: &Membership,
+) -> Result<PolicyBundleSelection, PolicyError> {
+    Ok(PolicyBundleSelection {
+        consortium: consortium(store, membership)?,
+        national: national(store, log, membership)?,
+    })
 }
 
 /// Whether the log names this engine as the one in force.
 pub(super) fn is_logged(store: &Store, log: &LogId, engine: &Engine) -> Result<bool, StoreError> {
     let changes = history::changes(store, log)?;
-    let is_it = |change: &Change| change.bundles == engine.bundles() && change.engine == ENGINE_VERSION;
+    let is_it = |change: &LoggedPolicyChange| change.bundles == engine.bundles() && change.engine == ENGINE_VERSION;
     Ok(changes.last().is_some_and(is_it))
 }
 
@@ -65,7 +72,7 @@ pub(super) fn consortium(store: &Store, membership: &Membership) -> Result<Optio
 /// The last logged national bundle. A new generation inherits that of the previous one.
 fn national(store: &Store, log: &LogId, membership: &Membership) -> Result<Option<PolicyBundle>, PolicyError> {
     let change = last_change(store, log)?;
-    let Some(highest) = change.as_ref().and_then(Change::highest) else { return Ok(None) };
+    let Some(highest) = change.as_ref().and_then(LoggedPolicyChange::highest) else { return Ok(None) };
     match stored(store, highest)? {
         Some(bundle) => Ok(Some(bundle).filter(|bundle| bundle.layer == Layer::National)),
         // A roster names the bundle, so try to fetch it from peers. That alone does not prove that it is not national.
@@ -74,11 +81,11 @@ fn national(store: &Store, log: &LogId, membership: &Membership) -> Result<Optio
     }
 }
 
-pub(super) fn last_change(store: &Store, log: &LogId) -> Result<Option<Change>, PolicyError> {
+pub(super) fn last_change(store: &Store, log: &LogId) -> Result<Option<LoggedPolicyChange>, PolicyError> {
     if let Some(change) = history::changes(store, log)?.pop() {
         return Ok(Some(change));
     }
-    let generations = Generations::until(store, log)?;
+    let generations = LogGenerations::until(store, log)?;
     for before in generations.logs.iter().skip(1) {
         if let Some(change) = history::logged(store, before)?.pop() {
             return Ok(Some(change));
@@ -94,8 +101,11 @@ pub(super) fn last_usable(store: &Store, log: &LogId) -> Result<(Engine, Option<
     let above = digests.iter().skip(1).filter_map(|digest| stored(store, digest).ok().flatten());
     let mut bundles: Vec<PolicyBundle> = std::iter::once(PolicyBundle::baseline()).chain(above).collect();
     // If the newest national bundle was lost with the disk, the one before it restricts readers more than none does.
-    let highest =
-        changes.iter().rev().map_while(Change::highest).find_map(|digest| stored(store, digest).ok().flatten());
+    let highest = changes
+        .iter()
+        .rev()
+        .map_while(LoggedPolicyChange::highest)
+        .find_map(|digest| stored(store, digest).ok().flatten());
     let earlier = highest.filter(|bundle| bundle.layer == Layer::National && !bundles.contains(bundle));
     bundles.extend(earlier);
     let consortium = bundles.iter().find(|bundle| bundle.layer == Layer::Consortium).map(PolicyBundle::digest);

@@ -5,9 +5,9 @@ use cresset_protocol::codec::Canonical;
 use cresset_protocol::ids::{Binding, ConsortiumId, HubId, NodeHash, TreeSize, UnixSeconds};
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::log::key_period::LogKeyPeriod;
-use cresset_protocol::log::manifest::{EndReason, LogManifest, Prologue};
+use cresset_protocol::log::manifest::{EndReason, LogManifest, PreviousGeneration};
 use cresset_protocol::log::public::PublicShare;
-use cresset_protocol::log::writer::Pace;
+use cresset_protocol::log::writer::WriterTiming;
 use cresset_protocol::signing::LogKeys;
 use cresset_provenance::log_writer::{Lane, LogKeyNames, LogWriterConfig, SigningPeriod};
 use cresset_provenance::{LogWriter, NewLeaf, StoreOptions};
@@ -77,7 +77,7 @@ fn a_new_generation_goes_on_with_the_national_policy_and_never_silently_without(
     writer.append_and_wait(vec![leaf(&log, 1)], Lane::Barrier);
     let manifest = LogManifest::decode(&store.logs.log(&log).unwrap().manifest).unwrap();
     let next = |log: LogId, size: u64| {
-        let before = Prologue {
+        let before = PreviousGeneration {
             log,
             origin: manifest.value().origin.clone(),
             size: TreeSize(size),
@@ -122,7 +122,7 @@ fn paused_log(directory: &std::path::Path) -> (Arc<Store>, LogId, LogWriter) {
         keys: vec![SigningPeriod { period: LogKeyPeriod::from_the_start(log_keys), names }],
         // A single hub signs without waiting for peers.
         active_hubs: 1,
-        pace: Pace { normal_interval_ms: 1, ..Pace::default() },
+        pace: WriterTiming { normal_interval_ms: 1, ..WriterTiming::default() },
         fence_dir: directory.join("fence"),
         clock: Arc::new(|| UnixSeconds(1_000)),
     };

@@ -8,14 +8,18 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectStatus;
 
 use super::derived::{container_class, lacking};
-use super::response::{AffectedObject, Effect};
-use super::{Planned, Publisher, narrowing};
+use super::response::{AffectedObject, RepublishEffect};
+use super::{PlannedPublish, Publisher, narrowing};
 use crate::catalog::lineage;
 use crate::catalog::ownership::own_versions;
-use crate::membership::Snapshot;
+use crate::membership::MembershipSnapshot;
 
 /// Describes how a planned version affects earlier versions of its object, and objects derived from them.
-pub(super) fn describe(service: &Publisher, planned: &Planned, effect: Effect) -> Result<AffectedObject, StoreError> {
+pub(super) fn describe(
+    service: &Publisher,
+    planned: &PlannedPublish,
+    effect: RepublishEffect,
+) -> Result<AffectedObject, StoreError> {
     let object = &planned.parsed.object;
     let mut earlier = own_versions(&service.catalog, &object.uuid)?;
     let is_new = earlier.last().is_some_and(|newest| newest.object.version < object.version);
@@ -30,14 +34,15 @@ pub(super) fn describe(service: &Publisher, planned: &Planned, effect: Effect) -
         withdrawn_from: countries(&service.membership.snapshot(), &hubs),
         derived: derived.iter().map(ObjectUuid::hyphenated).collect(),
         needs_confirmation: false,
-        reaches_all_holders: effect != Effect::Recalled && planned.earlier.iter().all(|holders| holders.notified),
+        reaches_all_holders: effect != RepublishEffect::Recalled
+            && planned.earlier.iter().all(|holders| holders.notified),
     })
 }
 
 /// The live derived objects to withdraw because an input's earlier versions are withdrawn, or the input is now stricter.
 fn withdrawn_with(
     service: &Publisher,
-    input: &Planned,
+    input: &PlannedPublish,
     is_withdrawn: bool,
 ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
     let class = MarkingClass::from(&input.parsed.object.marking);
@@ -57,6 +62,6 @@ fn withdrawn_with(
     Ok(found)
 }
 
-pub(super) fn countries<'h>(snapshot: &Snapshot, hubs: impl IntoIterator<Item = &'h HubId>) -> Vec<String> {
+pub(super) fn countries<'h>(snapshot: &MembershipSnapshot, hubs: impl IntoIterator<Item = &'h HubId>) -> Vec<String> {
     hubs.into_iter().filter_map(|hub| Some(snapshot.roster.hub(hub)?.country.to_string())).collect()
 }

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use cresset_crypto::random_bytes;
 use cresset_policy::Overrides;
 use cresset_policy::plan::approval::Approver;
-use cresset_policy::plan::file::{Changed, PlanFile, PlannedObject};
+use cresset_policy::plan::file::{PlanFile, PlannedObject, StalePlanError};
 
-use super::{Planned, PublishError, Publisher, plan, related};
-use crate::inputs::Inputs;
-use crate::order::PublishOrder;
+use super::{PlannedPublish, PublishError, Publisher, plan, related};
+use crate::inputs::DerivationInputs;
+use crate::order::PublishParameters;
 
 /// A plan with its publisher and approvers.
 #[derive(Clone, Debug)]
@@ -24,14 +24,14 @@ pub struct ApprovedPlan {
 
 pub(crate) fn write_down(
     service: &Publisher,
-    plans: &[Planned],
-    order: &PublishOrder,
+    plans: &[PlannedPublish],
+    order: &PublishParameters,
 ) -> Result<PlanFile, PublishError> {
     let roster = service.membership.snapshot().roster.clone();
     if plans.iter().any(|planned| planned.roster != roster.digest()) {
         return Err(PublishError::RosterChanged);
     }
-    let object = |planned: &Planned| {
+    let object = |planned: &PlannedPublish| {
         let mut object = PlannedObject::new(&planned.plan, &planned.parsed.object.native_digest, random_bytes()?);
         object.overrides = planned.overrides.map(|overrides| Overrides { user: None, ..overrides });
         Ok(object)
@@ -51,7 +51,7 @@ pub fn plan_again(
     service: &Publisher,
     native: &[u8],
     approved: &ApprovedPlan,
-) -> Result<(Vec<Planned>, PublishOrder), PublishError> {
+) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
     replan(service, native, approved, false)
 }
 
@@ -60,7 +60,7 @@ pub(super) fn plan_held(
     service: &Publisher,
     native: &[u8],
     approved: &ApprovedPlan,
-) -> Result<(Vec<Planned>, PublishOrder), PublishError> {
+) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
     let is_related = related::applies_to(service.format(approved.file.media_type.as_deref()));
     replan(service, native, approved, is_related && approved.approvers.is_empty())
 }
@@ -70,17 +70,20 @@ fn replan(
     native: &[u8],
     approved: &ApprovedPlan,
     markings_may_change: bool,
-) -> Result<(Vec<Planned>, PublishOrder), PublishError> {
+) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
     let ApprovedPlan { file, publisher, approvers } = approved;
-    let first = file.objects.first().ok_or(Changed::Document)?;
-    let mut order = PublishOrder::of(&first.table, first.overrides);
-    order.amendments =
-        file.objects.iter().flat_map(|object| PublishOrder::amendments_of(&object.table, object.overrides)).collect();
+    let first = file.objects.first().ok_or(StalePlanError::Document)?;
+    let mut order = PublishParameters::of(&first.table, first.overrides);
+    order.amendments = file
+        .objects
+        .iter()
+        .flat_map(|object| PublishParameters::amendments_of(&object.table, object.overrides))
+        .collect();
     order.media_type.clone_from(&file.media_type);
-    order.derived_from = Inputs::of_plan(file).map(Box::new);
+    order.derived_from = DerivationInputs::of_plan(file).map(Box::new);
     let mut plans = plan(service, native, &order)?;
     if plans.len() != file.objects.len() {
-        return Err(Changed::Document.into());
+        return Err(StalePlanError::Document.into());
     }
     for (then, now) in file.objects.iter().zip(&mut plans) {
         now.derivation.check()?;
@@ -89,7 +92,7 @@ fn replan(
         }
         let is_approved = !approvers.is_empty();
         if now.roster != file.roster && (is_approved || now.plan.audit.needs_second_person()) {
-            return Err(Changed::Roster.into());
+            return Err(StalePlanError::Roster.into());
         }
         now.overrides.iter_mut().for_each(|overrides| overrides.user = *publisher);
         now.plan.audit.approval =

@@ -12,26 +12,26 @@ use cresset_protocol::log::private::ReleaseShare;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::dispatch::{self, Request, Terms};
+use super::dispatch::{self, PublishMode, ReleaseRequest};
 use super::hold;
 use super::limits::HOLD_SECONDS_MAX;
 use super::report::{hold_answer, planned_answer};
 use super::request::PublishQuery;
-use super::response::PublishAnswer;
+use super::response::PublishResponse;
 use super::submit;
-use super::{Planned, PublishError, Publisher, check_quality, check_second_person, derived, returning};
-use crate::catalog::manifests::Manifests;
+use super::{PlannedPublish, PublishError, Publisher, check_quality, check_second_person, derived, returning};
+use crate::catalog::manifests::ManifestCatalog;
 use crate::catalog::ownership::own_versions;
 use crate::error::ServiceError;
-use crate::order::PublishOrder;
+use crate::order::PublishParameters;
 
 /// A view follows its RELEASE within this many leaves: each hub has at most one view and one grant.
 const VIEW_DISTANCE_MAX: u64 = 2 * HUBS_MAX as u64;
 
 impl Publisher {
     /// The stored manifests.
-    pub fn manifests(&self) -> Manifests {
-        Manifests(self.catalog.clone())
+    pub fn manifests(&self) -> ManifestCatalog {
+        ManifestCatalog(self.catalog.clone())
     }
 
     /// Plans a manifest, and includes the plan file if `plan_out` is set. Except in a dry run, fails if the release would fail or
@@ -41,7 +41,7 @@ impl Publisher {
         user: Option<u32>,
         document: &[u8],
         query: &PublishQuery,
-    ) -> Result<PublishAnswer, ServiceError> {
+    ) -> Result<PublishResponse, ServiceError> {
         let order = self.manifest_order(query)?;
         let planned = self.plan_one(user, document, &order)?;
         if !query.dry_run {
@@ -50,7 +50,7 @@ impl Publisher {
         let mut object = planned_answer(self, &planned, Vec::new(), None);
         object.warnings.extend(keyless(&planned));
         let plan = query.plan_out.then(|| submit::write_down(self, &[planned], &order)).transpose()?;
-        Ok(PublishAnswer { objects: vec![object], plan, hold: None })
+        Ok(PublishResponse { objects: vec![object], plan, hold: None })
     }
 
     /// Releases a manifest or puts it on hold, according to `plan` or else `query`. Calls `prepare` once all checks pass.
@@ -62,23 +62,28 @@ impl Publisher {
         query: &PublishQuery,
         plan: Option<&[u8]>,
         prepare: impl FnOnce() -> Result<(), ServiceError>,
-    ) -> Result<PublishAnswer, ServiceError> {
+    ) -> Result<PublishResponse, ServiceError> {
         let order = self.manifest_order(query)?;
         let planned = self.plan_one(user, &document, &order)?;
         let id = planned.plan.object;
         let is_it = |held: &hold::HeldPublish| held.refused.is_none() && held.objects.iter().any(|(it, _)| *it == id);
         if let Some((number, held)) = hold::list(self)?.into_iter().find(|(_, held)| is_it(held)) {
             let objects = vec![planned_answer(self, &planned, Vec::new(), None)];
-            return Ok(PublishAnswer { objects, plan: None, hold: Some(hold_answer(self, number, &held)) });
+            return Ok(PublishResponse { objects, plan: None, hold: Some(hold_answer(self, number, &held)) });
         }
         self.check_release(&planned, query, plan.is_some())?;
         let terms = match plan {
-            Some(file) => Terms::Plan(Box::new(self.approved(user, file)?)),
-            None => Terms::Order(order),
+            Some(file) => PublishMode::Plan(Box::new(self.approved(user, file)?)),
+            None => PublishMode::Order(order),
         };
         prepare()?;
-        let request =
-            Request { native: document.into(), terms, publisher: user, hold_s: query.hold_s, keep_at_home: false };
+        let request = ReleaseRequest {
+            native: document.into(),
+            terms,
+            publisher: user,
+            hold_s: query.hold_s,
+            keep_at_home: false,
+        };
         let mut answer = dispatch::release(self, &request)?;
         answer.objects.iter_mut().for_each(|object| object.warnings.extend(keyless(&planned)));
         Ok(answer)
@@ -108,14 +113,19 @@ impl Publisher {
         Ok(None)
     }
 
-    fn manifest_order(&self, query: &PublishQuery) -> Result<PublishOrder, ServiceError> {
+    fn manifest_order(&self, query: &PublishQuery) -> Result<PublishParameters, ServiceError> {
         let order = self.order(query)?;
         let pinned = order.derived_from.as_deref().map(|inputs| derived::pin(&self.catalog, inputs)).transpose()?;
         let media_type = Some(ATTACHMENT_MEDIA_TYPE.to_owned());
-        Ok(PublishOrder { media_type, derived_from: pinned.map(Box::new), ..order })
+        Ok(PublishParameters { media_type, derived_from: pinned.map(Box::new), ..order })
     }
 
-    fn plan_one(&self, user: Option<u32>, document: &[u8], order: &PublishOrder) -> Result<Planned, ServiceError> {
+    fn plan_one(
+        &self,
+        user: Option<u32>,
+        document: &[u8],
+        order: &PublishParameters,
+    ) -> Result<PlannedPublish, ServiceError> {
         let mut plans = super::plan(self, document, order)?;
         returning::screen(self, &mut plans, user)?;
         let planned = plans.pop().ok_or_else(|| ServiceError::internal("the manifest holds no object"))?;
@@ -123,10 +133,15 @@ impl Publisher {
         Ok(planned)
     }
 
-    fn check_release(&self, planned: &Planned, query: &PublishQuery, has_plan: bool) -> Result<(), ServiceError> {
+    fn check_release(
+        &self,
+        planned: &PlannedPublish,
+        query: &PublishQuery,
+        has_plan: bool,
+    ) -> Result<(), ServiceError> {
         self.first_contact.check(self.log.now())?;
         self.log.leaving.check()?;
-        self.disk_takes_writes()?;
+        self.check_disk_not_full()?;
         self.log.may_log_release().map_err(PublishError::Halted)?;
         if query.hold_s > Some(HOLD_SECONDS_MAX) {
             return Err(ServiceError::usage(format!(
@@ -174,7 +189,7 @@ fn given_key(table: &ReleaseAudit) -> Vec<HubId> {
 }
 
 /// A warning about the hubs that get the manifest without the key.
-fn keyless(planned: &Planned) -> Option<String> {
+fn keyless(planned: &PlannedPublish) -> Option<String> {
     let holders = given_key(&planned.plan.audit);
     let hubs = planned.plan.hubs.iter().filter(|hub| hub.view.is_some() && !holders.contains(&hub.hub));
     let countries = Vec::from_iter(hubs.map(|hub| hub.country.to_string())).join(", ");

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use cresset_interop::fields::labels;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::cti::CtiObject;
-use cresset_protocol::object::marking::{Handling, Marking, Pap, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 use cresset_protocol::object::schema::FieldRoles;
 use jiff::Timestamp;
 use jiff::civil::Date;
@@ -14,14 +14,14 @@ use jiff::tz::TimeZone;
 
 use super::{PublishError, Publisher};
 use crate::catalog::ownership::{own_versions, release_table};
-use crate::config::Period;
+use crate::config::RetentionPeriod;
 use crate::error::ServiceError;
-use crate::order::{PublishOrder, destroy_by_of};
+use crate::order::{PublishParameters, destroy_by_of};
 
 /// The seconds of a retention class: one that the configuration names, or a period such as `90d`.
-pub(super) fn period_of(classes: &BTreeMap<String, Period>, class: &str) -> Result<u64, PublishError> {
+pub(super) fn period_of(classes: &BTreeMap<String, RetentionPeriod>, class: &str) -> Result<u64, PublishError> {
     let named = classes.iter().find(|(name, _)| name.eq_ignore_ascii_case(class)).map(|(_, period)| *period);
-    let period = named.or_else(|| Period::try_from(class.to_owned()).ok());
+    let period = named.or_else(|| RetentionPeriod::try_from(class.to_owned()).ok());
     period.map(|period| period.0).ok_or_else(|| {
         let mut known: Vec<&str> = classes.keys().map(String::as_str).collect();
         known.push("a period such as 90d");
@@ -41,7 +41,11 @@ pub(super) fn parse_time(text: &str, now: UnixSeconds) -> Result<UnixSeconds, Se
 }
 
 /// Marks all units with the earliest destroy-by time from the request, the saved plan and the retention tags.
-pub(super) fn apply(service: &Publisher, object: &mut CtiObject, order: &PublishOrder) -> Result<(), PublishError> {
+pub(super) fn apply(
+    service: &Publisher,
+    object: &mut CtiObject,
+    order: &PublishParameters,
+) -> Result<(), PublishError> {
     let by_class = match tagged_period(service, object)?.into_iter().chain(order.retain_s).min() {
         // A version has one marking, so publishing it to further hubs does not start the period again.
         Some(seconds) => {
@@ -52,7 +56,7 @@ pub(super) fn apply(service: &Publisher, object: &mut CtiObject, order: &Publish
     let planned = order.amendments.get(&(object.uuid, object.version)).and_then(|amended| amended.destroy_by);
     let destroy_by = [by_class, planned, order.destroy_by].into_iter().flatten().min();
     if destroy_by.is_some_and(|time| object.marking.destroy_by.is_none_or(|stated| time < stated)) {
-        let limit = Marking::stated(Handling { destroy_by, pap: Pap::Clear, ..Handling::new(Tlp::Clear) });
+        let limit = Marking::stated(HandlingRules { destroy_by, pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) });
         let limit = limit.map_err(|error| PublishError::Parse(error.into()))?;
         object.marking = object.marking.merge(&limit);
         object.units.change(|unit| unit.marking = unit.marking.merge(&limit));

@@ -8,30 +8,30 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
 use super::limits::HOLD_SECONDS_MAX;
 use super::report::{hold_answer, outcome_answer, planned_answer};
-use super::response::{AffectedObject, PublishAnswer, PublishedObject};
-use super::{ApprovedPlan, Document, Planned, Publisher, derived, hold, related, returning, unconfirmed};
+use super::response::{AffectedObject, PublishResponse, PublishedObject};
+use super::{ApprovedPlan, PlannedPublish, PublishDocument, Publisher, derived, hold, related, returning, unconfirmed};
 use crate::error::ServiceError;
-use crate::membership::Snapshot;
-use crate::order::PublishOrder;
+use crate::membership::MembershipSnapshot;
+use crate::order::PublishParameters;
 use crate::{parallel, publish, review};
 
 /// Maximum planning attempts if the membership keeps changing.
 const ATTEMPTS: usize = 3;
 
 /// Specifies how a document is published.
-pub enum Terms {
+pub enum PublishMode {
     /// Make a new plan with these recipients and options.
-    Order(PublishOrder),
+    Order(PublishParameters),
     /// Execute a saved plan.
     Plan(Box<ApprovedPlan>),
 }
 
 /// A document to be released.
-pub struct Request {
+pub struct ReleaseRequest {
     /// The normalised document.
-    pub native: Document,
+    pub native: PublishDocument,
     /// Its recipients, or a saved plan.
-    pub terms: Terms,
+    pub terms: PublishMode,
     /// The Unix user who publishes, if known.
     pub publisher: Option<u32>,
     /// Hold window in seconds; the configured one if absent.
@@ -41,35 +41,35 @@ pub struct Request {
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Sender {
+pub(super) enum PublishCaller {
     /// A person or script. The response lists the affected stored objects, and a large number of withdrawals needs confirmation.
     Operator { confirms: bool },
     /// A gateway, a connector or the hub itself. These cannot confirm, so all resulting withdrawals are applied.
     Service,
 }
 
-impl Request {
+impl ReleaseRequest {
     pub(super) fn format<'s>(&self, service: &'s Publisher) -> &'s dyn Format {
         service.format(match &self.terms {
-            Terms::Order(order) => order.media_type.as_deref(),
-            Terms::Plan(approved) => approved.file.media_type.as_deref(),
+            PublishMode::Order(order) => order.media_type.as_deref(),
+            PublishMode::Plan(approved) => approved.file.media_type.as_deref(),
         })
     }
 }
 
 /// The plans for a document under one membership snapshot.
-pub(super) struct Draft {
-    pub(super) membership: Arc<Snapshot>,
-    pub(super) plans: Vec<Planned>,
-    pub(super) order: PublishOrder,
+pub(super) struct DocumentPlans {
+    pub(super) membership: Arc<MembershipSnapshot>,
+    pub(super) plans: Vec<PlannedPublish>,
+    pub(super) order: PublishParameters,
 }
 
-impl Draft {
-    pub(super) fn of(service: &Publisher, request: &Request) -> Result<Self, ServiceError> {
+impl DocumentPlans {
+    pub(super) fn of(service: &Publisher, request: &ReleaseRequest) -> Result<Self, ServiceError> {
         let membership = service.membership.snapshot();
         let (mut plans, order) = match &request.terms {
-            Terms::Order(order) => (publish::plan(service, &request.native.bytes(), order)?, order.clone()),
-            Terms::Plan(approved) => publish::plan_again(service, &request.native.bytes(), approved)?,
+            PublishMode::Order(order) => (publish::plan(service, &request.native.bytes(), order)?, order.clone()),
+            PublishMode::Plan(approved) => publish::plan_again(service, &request.native.bytes(), approved)?,
         };
         returning::screen_release(service, &mut plans, request.publisher)?;
         Ok(Self { membership, plans, order })
@@ -80,8 +80,8 @@ impl Draft {
 pub(super) fn forecast(
     service: &Publisher,
     native: &[u8],
-    plans: &[Planned],
-    order: &PublishOrder,
+    plans: &[PlannedPublish],
+    order: &PublishParameters,
     is_confirmed: bool,
 ) -> Result<Vec<Vec<AffectedObject>>, ServiceError> {
     if !related::applies_to(service.format(order.media_type.as_deref())) {
@@ -94,25 +94,25 @@ pub(super) fn forecast(
     Ok(affected)
 }
 
-pub(super) fn release(service: &Publisher, request: &Request) -> Result<PublishAnswer, ServiceError> {
-    release_for(service, request, Sender::Service)
+pub(super) fn release(service: &Publisher, request: &ReleaseRequest) -> Result<PublishResponse, ServiceError> {
+    release_for(service, request, PublishCaller::Service)
 }
 
 pub(super) fn release_for(
     service: &Publisher,
-    request: &Request,
-    sender: Sender,
-) -> Result<PublishAnswer, ServiceError> {
+    request: &ReleaseRequest,
+    sender: PublishCaller,
+) -> Result<PublishResponse, ServiceError> {
     service.first_contact.check(service.log.now())?;
     service.log.leaving.check()?;
-    service.disk_takes_writes()?;
+    service.check_disk_not_full()?;
     if related::applies_to(request.format(service)) {
         related::note_self_marked(&service.store, &request.native.bytes())?;
     }
-    let is_urgent = matches!(&request.terms, Terms::Order(order) if order.urgent);
+    let is_urgent = matches!(&request.terms, PublishMode::Order(order) if order.urgent);
     parallel::with_urgency(is_urgent, || {
-        let draft = Draft::of(service, request)?;
-        let Sender::Operator { confirms } = sender else { return carry_out(service, request, draft) };
+        let draft = DocumentPlans::of(service, request)?;
+        let PublishCaller::Operator { confirms } = sender else { return carry_out(service, request, draft) };
         let affected = forecast(service, &request.native.bytes(), &draft.plans, &draft.order, confirms)?;
         unconfirmed::note(service, &draft.plans, &affected)?;
         let mut answer = carry_out(service, request, draft)?;
@@ -125,24 +125,28 @@ pub(super) fn release_for(
 
 pub(super) fn carry_out(
     service: &Publisher,
-    request: &Request,
-    mut draft: Draft,
-) -> Result<PublishAnswer, ServiceError> {
+    request: &ReleaseRequest,
+    mut draft: DocumentPlans,
+) -> Result<PublishResponse, ServiceError> {
     for _ in 1..ATTEMPTS {
         let membership = draft.membership.clone();
         let answer = hold_or_release(service, request, draft);
         let is_same = Arc::ptr_eq(&membership, &service.membership.snapshot());
-        if answer.is_ok() || is_same || matches!(request.terms, Terms::Plan(_)) {
+        if answer.is_ok() || is_same || matches!(request.terms, PublishMode::Plan(_)) {
             return answer;
         }
         // The membership changed before anything was released. Redo the plan and the hold window, as the new plan may release more.
-        draft = Draft::of(service, request)?;
+        draft = DocumentPlans::of(service, request)?;
     }
     hold_or_release(service, request, draft)
 }
 
-fn hold_or_release(service: &Publisher, request: &Request, draft: Draft) -> Result<PublishAnswer, ServiceError> {
-    let Draft { mut plans, order, .. } = draft;
+fn hold_or_release(
+    service: &Publisher,
+    request: &ReleaseRequest,
+    draft: DocumentPlans,
+) -> Result<PublishResponse, ServiceError> {
+    let DocumentPlans { mut plans, order, .. } = draft;
     let window_s = match request.hold_s {
         Some(asked) => asked,
         None if order.urgent => 0,
@@ -162,8 +166,8 @@ fn hold_or_release(service: &Publisher, request: &Request, draft: Draft) -> Resu
     })?;
     let objects = plans.iter().map(|planned| planned_answer(service, planned, Vec::new(), None)).collect();
     let plan = match &request.terms {
-        Terms::Plan(approved) => ApprovedPlan::clone(approved),
-        Terms::Order(_) => ApprovedPlan {
+        PublishMode::Plan(approved) => ApprovedPlan::clone(approved),
+        PublishMode::Order(_) => ApprovedPlan {
             file: publish::write_down(service, &plans, &order)?,
             publisher: request.publisher,
             approvers: BTreeSet::new(),
@@ -173,15 +177,15 @@ fn hold_or_release(service: &Publisher, request: &Request, draft: Draft) -> Resu
     if order.derived_from.is_some() {
         plans.iter().try_for_each(|planned| derived::record_on_hold(service, planned))?;
     }
-    Ok(PublishAnswer { objects, plan: None, hold: Some(hold_answer(service, number, &held)) })
+    Ok(PublishResponse { objects, plan: None, hold: Some(hold_answer(service, number, &held)) })
 }
 
 fn at_once(
     service: &Publisher,
-    request: &Request,
-    mut plans: Vec<Planned>,
-    order: &PublishOrder,
-) -> Result<PublishAnswer, ServiceError> {
+    request: &ReleaseRequest,
+    mut plans: Vec<PlannedPublish>,
+    order: &PublishParameters,
+) -> Result<PublishResponse, ServiceError> {
     // Store the review cases first, so that a crash loses none.
     let settled = review::note(
         &service.review,
@@ -216,5 +220,5 @@ fn at_once(
         });
     }
     settled.clear(&service.review, &refused)?;
-    Ok(PublishAnswer { objects, plan: None, hold: None })
+    Ok(PublishResponse { objects, plan: None, hold: None })
 }

@@ -10,19 +10,19 @@ const COMPRESSED_BYTES_MIN: usize = 16 << 20;
 
 /// A normalised document. Clones share its memory.
 #[derive(Clone)]
-pub struct Document(Arc<Mutex<Form>>);
+pub struct PublishDocument(Arc<Mutex<DocumentStorage>>);
 
-enum Form {
+enum DocumentStorage {
     Plain(Arc<Vec<u8>>),
     Compressed(Vec<u8>),
 }
 
-impl Document {
+impl PublishDocument {
     /// Returns the bytes. Drop them promptly, because the document cannot be compressed while they are in use.
     pub fn bytes(&self) -> Arc<Vec<u8>> {
         match &*self.0.lock() {
-            Form::Plain(bytes) => bytes.clone(),
-            Form::Compressed(bytes) => {
+            DocumentStorage::Plain(bytes) => bytes.clone(),
+            DocumentStorage::Compressed(bytes) => {
                 Arc::new(decompress_size_prepended(bytes).expect("bytes produced by `compress` are valid"))
             }
         }
@@ -30,20 +30,20 @@ impl Document {
 
     pub(super) fn compress(&self) {
         let mut form = self.0.lock();
-        if let Form::Plain(bytes) = &*form
+        if let DocumentStorage::Plain(bytes) = &*form
             && bytes.len() >= COMPRESSED_BYTES_MIN
             && Arc::strong_count(bytes) == 1
         {
             let mut compressed = compress_prepend_size(bytes);
             compressed.shrink_to_fit();
-            *form = Form::Compressed(compressed);
+            *form = DocumentStorage::Compressed(compressed);
         }
     }
 }
 
-impl<B: Into<Arc<Vec<u8>>>> From<B> for Document {
+impl<B: Into<Arc<Vec<u8>>>> From<B> for PublishDocument {
     fn from(bytes: B) -> Self {
-        Self(Arc::new(Mutex::new(Form::Plain(bytes.into()))))
+        Self(Arc::new(Mutex::new(DocumentStorage::Plain(bytes.into()))))
     }
 }
 
@@ -54,10 +54,10 @@ mod tests {
     #[test]
     fn a_clone_reads_the_same_bytes_after_a_large_document_was_compressed() {
         let bytes = || b"0123456789abcdef".repeat(COMPRESSED_BYTES_MIN / 16);
-        let document = Document::from(bytes());
+        let document = PublishDocument::from(bytes());
         let clone = document.clone();
         document.compress();
-        assert!(matches!(&*clone.0.lock(), Form::Compressed(compressed) if compressed.len() < 1 << 20));
+        assert!(matches!(&*clone.0.lock(), DocumentStorage::Compressed(compressed) if compressed.len() < 1 << 20));
         assert!(*clone.bytes() == bytes());
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_interop::{Parsed, fields};
+use cresset_interop::{ParsedObject, fields};
 use cresset_policy::{Overrides, ReleaseAudit};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::CtiObject;
@@ -17,10 +17,10 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 use jiff::Timestamp;
 
-use super::{Outcome, Planned, PublishError, Publisher, execute, plan_as_marked};
+use super::{ExecutionOutcome, PlannedPublish, PublishError, Publisher, execute, plan_as_marked};
 use crate::catalog::{Cursor, Query};
 use crate::log::is_kept;
-use crate::order::PublishOrder;
+use crate::order::PublishParameters;
 
 const PERIOD: Duration = Duration::from_secs(2);
 /// Maximum delay between an object's storage timestamp and its appearance in the catalog.
@@ -28,7 +28,7 @@ const STORING_SECONDS_MAX: u64 = 60;
 
 /// The local objects that wait for the end of their embargo. After a restart they are found again in the catalog.
 #[derive(Default)]
-pub struct Embargoes {
+pub struct EmbargoSchedule {
     ends: BTreeMap<ObjectUuid, UnixSeconds>,
     scanned: u64,
     /// The end of the change feed before the last scan.
@@ -36,7 +36,7 @@ pub struct Embargoes {
 }
 
 /// If a plan releases nothing and its object awaits an embargo, marks the object to be stored locally and updates the reason.
-pub(super) fn keep(service: &Publisher, planned: &mut Planned) {
+pub(super) fn keep(service: &Publisher, planned: &mut PlannedPublish) {
     let object = &planned.parsed.object;
     let end = object.marking.not_before.filter(|end| *end > service.log.now());
     let Some(end) = end.filter(|_| service.format(Some(&object.media_type)).waits_for_embargo()) else { return };
@@ -51,7 +51,7 @@ pub(super) fn keep(service: &Publisher, planned: &mut Planned) {
 
 /// Releases each object when it is due.
 pub async fn run(service: Arc<Publisher>) {
-    let mut embargoes = Embargoes::default();
+    let mut embargoes = EmbargoSchedule::default();
     loop {
         if let Err(error) = tokio::task::block_in_place(|| embargoes.pass(&service)) {
             tracing::error!(%error, "objects under embargo cannot be read");
@@ -60,7 +60,7 @@ pub async fn run(service: Arc<Publisher>) {
     }
 }
 
-impl Embargoes {
+impl EmbargoSchedule {
     /// Notes what was stored since the last pass, and releases what is due.
     pub fn pass(&mut self, service: &Publisher) -> Result<(), StoreError> {
         let now = service.log.now();
@@ -103,13 +103,13 @@ impl Embargoes {
 }
 
 /// A version that went to no hub, and was under embargo when it was published.
-struct Waiting {
+struct EmbargoedVersion {
     end: UnixSeconds,
     table: ReleaseAudit,
     overrides: Option<Overrides>,
 }
 
-fn awaited(service: &Publisher, record: &ObjectRecord) -> Result<Option<Waiting>, StoreError> {
+fn awaited(service: &Publisher, record: &ObjectRecord) -> Result<Option<EmbargoedVersion>, StoreError> {
     let summary = service.catalog.summary(record)?;
     let Some(end) = summary.and_then(|summary| summary.classes.get(summary.container)?.not_before) else {
         return Ok(None);
@@ -117,7 +117,7 @@ fn awaited(service: &Publisher, record: &ObjectRecord) -> Result<Option<Waiting>
     let Some(logged) = service.store.logs.audit_part(&record.object.log, record.object.index)? else { return Ok(None) };
     let table = ReleaseAudit::from_bytes(&logged.audit).ok();
     let table = table.filter(|table| table.situation.now < end && table.groups_of_recipients().is_empty());
-    Ok(table.map(|table| Waiting { end, table, overrides: Overrides::of_record(&logged.audit) }))
+    Ok(table.map(|table| EmbargoedVersion { end, table, overrides: Overrides::of_record(&logged.audit) }))
 }
 
 /// Releases the current version with its original addressing. Returns `false` if it must be retried.
@@ -126,14 +126,14 @@ fn release(service: &Publisher, uuid: &ObjectUuid) -> Result<bool, PublishError>
     let Some(waiting) = record.map_or(Ok(None), |record| awaited(service, &record))? else { return Ok(true) };
     let Some((_, Some(view))) = service.local_version(uuid)? else { return Ok(true) };
     let Some(object) = stored_object(service, &view, &waiting.table) else { return Ok(true) };
-    let order = PublishOrder::of(&waiting.table, waiting.overrides);
-    let mut plans = plan_as_marked(service, Parsed { object, warnings: Vec::new() }, &order)?;
+    let order = PublishParameters::of(&waiting.table, waiting.overrides);
+    let mut plans = plan_as_marked(service, ParsedObject { object, warnings: Vec::new() }, &order)?;
     plans.retain(|planned| !planned.plan.releases_nothing());
     plans.iter_mut().for_each(|planned| planned.seed = view.seed().cloned());
     match execute(service, plans, &order).into_iter().next() {
-        Some(Outcome::Published(published)) => Ok(is_kept(&published.answer)),
-        Some(Outcome::Refused(_, error)) => Err(error),
-        Some(Outcome::Unreleased(_)) | None => {
+        Some(ExecutionOutcome::Published(published)) => Ok(is_kept(&published.answer)),
+        Some(ExecutionOutcome::Refused(_, error)) => Err(error),
+        Some(ExecutionOutcome::Unreleased(_)) | None => {
             tracing::warn!(object = %uuid.hyphenated(), "an object's embargo has ended, but policy permits no recipient");
             Ok(true)
         }

@@ -9,14 +9,14 @@ use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
 
-use crate::suppression::Needle;
+use crate::suppression::SubjectValueMatcher;
 
 /// Placeholder for an erased value in text.
 const ERASED: &str = "[erased]";
 /// Placeholder for rule files, where brackets are syntax. It is valid in a name, a string and a regular expression.
 const ERASED_IN_RULES: &str = "erased_on_request";
 
-pub(crate) enum Edit {
+pub(crate) enum UnitEdit {
     Keep,
     /// Remove the unit and everything nested in it.
     Remove,
@@ -25,7 +25,7 @@ pub(crate) enum Edit {
 }
 
 #[derive(Clone, Copy)]
-pub(crate) enum Method<'a> {
+pub(crate) enum ErasureMethod<'a> {
     /// Replace the value with a placeholder in text.
     Blank,
     /// Remove every unit that contains the value. Used if the placeholder would make the document invalid.
@@ -34,24 +34,29 @@ pub(crate) enum Method<'a> {
     Replace(&'a str),
 }
 
-pub(crate) struct Eraser<'a> {
+pub(crate) struct ValueEraser<'a> {
     schema: &'a dyn Schema,
-    needle: &'a Needle,
-    method: Method<'a>,
+    needle: &'a SubjectValueMatcher,
+    method: ErasureMethod<'a>,
     replacement: &'a str,
     /// For each element with derived values, such as a STIX indicator: whether all its values match the data subject.
     sources: BTreeMap<[u8; 16], bool>,
 }
 
-impl<'a> Eraser<'a> {
-    pub(crate) fn new(schema: &'a dyn Schema, units: &Units, needle: &'a Needle, method: Method<'a>) -> Self {
+impl<'a> ValueEraser<'a> {
+    pub(crate) fn new(
+        schema: &'a dyn Schema,
+        units: &Units,
+        needle: &'a SubjectValueMatcher,
+        method: ErasureMethod<'a>,
+    ) -> Self {
         let replacement = match method {
-            Method::Replace(with) => with,
+            ErasureMethod::Replace(with) => with,
             _ if units.of_kind(UnitKind::Object).any(|unit| is_rule(&unit)) => ERASED_IN_RULES,
             _ => ERASED,
         };
         let mut sources = BTreeMap::new();
-        for unit in units.of_kind(UnitKind::Attribute).filter(|_| !matches!(method, Method::Replace(_))) {
+        for unit in units.of_kind(UnitKind::Attribute).filter(|_| !matches!(method, ErasureMethod::Replace(_))) {
             if let Some(value) = schema.value(&unit).filter(|value| is_derived(value))
                 && let Some(source) = elements_around(value).next()
             {
@@ -61,15 +66,15 @@ impl<'a> Eraser<'a> {
         Self { schema, needle, method, replacement, sources }
     }
 
-    pub(crate) fn edit(&self, unit: &Unit) -> Edit {
+    pub(crate) fn edit(&self, unit: &Unit) -> UnitEdit {
         let needle = self.needle;
         let may_go = unit.kind != UnitKind::Container;
         // References to an element have its UUID too.
         if may_go && unit.uuid.is_some_and(|uuid| self.sources.get(&uuid.0) == Some(&true)) {
-            return Edit::Remove;
+            return UnitEdit::Remove;
         }
         if !needle.is_in_unit(unit) {
-            return Edit::Keep;
+            return UnitEdit::Keep;
         }
         let mut fields = Vec::new();
         // Generalised forms are derived again.
@@ -86,17 +91,17 @@ impl<'a> Eraser<'a> {
             // In a detection rule, the text is the search pattern, so treat it as a value.
             let is_about_subject = roles.has(FieldRoles::VALUE | FieldRoles::PROSE.when(is_rule(unit)));
             let must_go = match self.method {
-                Method::Blank => is_about_subject,
-                Method::Remove => true,
-                Method::Replace(_) => false,
+                ErasureMethod::Blank => is_about_subject,
+                ErasureMethod::Remove => true,
+                ErasureMethod::Replace(_) => false,
             };
             if may_go && (must_go || !can_change) {
-                return Edit::Remove;
+                return UnitEdit::Remove;
             }
             let value = serde_json::Value::from(changed).to_string();
             fields.extend(can_change.then(|| Attribute { path: field.path.clone(), value }));
         }
-        Edit::Replace(fields)
+        UnitEdit::Replace(fields)
     }
 }
 
@@ -106,7 +111,7 @@ pub(crate) fn elements_around(field: &Attribute) -> impl Iterator<Item = [u8; 16
 }
 
 /// Whether a value is in the object's own fields, such as its title, so that all of it is about the subject.
-pub(crate) fn is_about(units: &Units, needle: &Needle) -> bool {
+pub(crate) fn is_about(units: &Units, needle: &SubjectValueMatcher) -> bool {
     units.of_kind(UnitKind::Container).any(|unit| needle.is_in_unit(&unit))
 }
 

@@ -7,7 +7,7 @@ use cresset_interop::intake::IntakeError;
 use cresset_policy::detectors::DetectorError;
 use cresset_policy::plan::PlanError;
 use cresset_policy::plan::approval::ApprovalError;
-use cresset_policy::plan::file::{Changed, PlanFileError};
+use cresset_policy::plan::file::{PlanFileError, StalePlanError};
 use cresset_policy::release::ReleaseError;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::envelope::ContentError;
@@ -22,10 +22,10 @@ use super::limits::{DELIVERY_BYTES_MAX, HOLDS_MAX};
 use crate::error::{ErrorKind, ServiceError};
 use crate::inputs::INPUTS_MAX;
 use crate::log::audiences::AudienceError;
-use crate::log::halt::Halt;
+use crate::log::halt::ReleaseHaltReason;
 use crate::policy::PolicyError;
-use crate::review::NoteError;
-use crate::suppression::Cause;
+use crate::review::OpenCaseError;
+use crate::suppression::SuppressionCause;
 
 /// Why nothing was published.
 #[derive(Debug, Error)]
@@ -71,7 +71,7 @@ pub enum PublishError {
     /// A TLP:RED view exceeds the size limit of a direct delivery.
     DirectTooLarge(usize),
     /// Releases from this hub are halted.
-    Halted(Halt),
+    Halted(ReleaseHaltReason),
     /// The roster or a recipient's status changed between plan and execution.
     RosterChanged,
     /// Another policy came into force between plan and execution.
@@ -89,7 +89,7 @@ pub enum PublishError {
     #[error(transparent)]
     PlanFile(#[from] PlanFileError),
     /// The plan is out of date.
-    Changed(Changed),
+    Changed(StalePlanError),
     /// Too many publishes are on hold.
     HoldsFull,
     /// The log writer rejected the previous object.
@@ -136,7 +136,7 @@ pub enum PublishError {
     /// The object contains erased or withdrawn content.
     Suppressed {
         /// The reason for the suppression.
-        cause: Cause,
+        cause: SuppressionCause,
         /// The affected unit, if any.
         place: String,
     },
@@ -269,8 +269,8 @@ impl From<IntakeError> for PublishError {
     }
 }
 
-impl From<Changed> for PublishError {
-    fn from(changed: Changed) -> Self {
+impl From<StalePlanError> for PublishError {
+    fn from(changed: StalePlanError) -> Self {
         Self::Changed(changed)
     }
 }
@@ -280,7 +280,7 @@ impl PublishError {
     pub const fn is_passing(&self) -> bool {
         matches!(
             self,
-            Self::Halted(Halt::Stopped(_) | Halt::SuspendedByQuorum | Halt::SuspendedTemporarily(_))
+            Self::Halted(ReleaseHaltReason::Stopped(_) | ReleaseHaltReason::SuspendedByQuorum | ReleaseHaltReason::SuspendedTemporarily(_))
                 | Self::RosterChanged
                 | Self::PolicyChanged
                 | Self::Policy(_)
@@ -309,11 +309,11 @@ impl From<PublishError> for ServiceError {
     }
 }
 
-impl From<NoteError> for PublishError {
-    fn from(error: NoteError) -> Self {
+impl From<OpenCaseError> for PublishError {
+    fn from(error: OpenCaseError) -> Self {
         match error {
-            NoteError::Parse(error) => Self::Parse(error),
-            NoteError::Store(error) => Self::Store(error),
+            OpenCaseError::Parse(error) => Self::Parse(error),
+            OpenCaseError::Store(error) => Self::Store(error),
         }
     }
 }
@@ -324,12 +324,12 @@ pub struct InputError {
     /// The input; `None` if it is inherited, because the sender of the new version may not be allowed to know about it.
     pub input: Option<ObjectUuid>,
     /// What is wrong.
-    pub fault: InputFault,
+    pub fault: InputErrorKind,
 }
 
 /// What is wrong with an input.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum InputFault {
+pub enum InputErrorKind {
     /// This hub does not have that version, or holds it for review.
     Unknown,
     /// It was withdrawn or destroyed.
@@ -345,19 +345,19 @@ impl InputError {
         let named = |uuid: ObjectUuid| format!("input `{}`", uuid.hyphenated());
         let input = self.input.map_or_else(|| "one of its inputs".to_owned(), named);
         match &self.fault {
-            InputFault::Unknown => Problem::hinted(
+            InputErrorKind::Unknown => Problem::hinted(
                 format!("{input} is unknown, or is not stored in that version"),
                 "`cresset list` shows what this hub serves; an object that waits for review cannot be an input",
             ),
-            InputFault::Withdrawn => Problem::hinted(
+            InputErrorKind::Withdrawn => Problem::hinted(
                 format!("{input} was withdrawn or destroyed"),
                 "recreate the object without that input, and list its inputs with --derived-from",
             ),
-            InputFault::Itself => Problem::hinted(
+            InputErrorKind::Itself => Problem::hinted(
                 format!("{input} is the object itself"),
                 "leave it out; a new version needs no link to the earlier one",
             ),
-            InputFault::Stricter(restriction) => Problem::hinted(
+            InputErrorKind::Stricter(restriction) => Problem::hinted(
                 format!("it is marked more openly than {input}, which has {restriction}"),
                 "give the whole object the strictest marking of its inputs",
             ),

@@ -4,25 +4,31 @@ use std::sync::Arc;
 
 use cresset_interop::files::accept_uninspected;
 use cresset_interop::intake::IntakeError;
-use cresset_interop::{About, Formats, Imported, Layout, ListOptions, WithLayout, date_list, hold_list};
+use cresset_interop::{
+    DocumentWithLayout, FileImportOptions, Formats, ImportedDocument, ListLayout, ListOptions, date_list, hold_list,
+};
 use cresset_policy::detectors::refuse_classified;
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
 
 use super::intake::DOCUMENT_BYTES_MAX;
 use super::request::PublishQuery;
-use super::response::PublishAnswer;
+use super::response::PublishResponse;
 use super::submit::take_front;
 use super::{PublishError, Publisher};
-use crate::config::UnreadText;
+use crate::config::UnreadTextAction;
 use crate::error::ServiceError;
-use crate::inputs::Inputs;
+use crate::inputs::DerivationInputs;
 
 /// The warning for an indicator list that is held for review because it contains unrecognised text.
 pub const UNREAD_TEXT_HELD: &str = "the list waits for review, because text that is not understood may restrict it";
 
 /// Like [`Formats::import`], but also rejects a list with a classification mark in a line that is not imported.
-pub fn import<'f>(formats: &'f Formats, file: Vec<u8>, about: About<'_>) -> Result<Imported<'f>, IntakeError> {
+pub fn import<'f>(
+    formats: &'f Formats,
+    file: Vec<u8>,
+    about: FileImportOptions<'_>,
+) -> Result<ImportedDocument<'f>, IntakeError> {
     import_with_options(formats, file, about, &ListOptions::default()).map(|(imported, _)| imported)
 }
 
@@ -30,9 +36,9 @@ pub fn import<'f>(formats: &'f Formats, file: Vec<u8>, about: About<'_>) -> Resu
 pub fn import_with_options<'f>(
     formats: &'f Formats,
     file: Vec<u8>,
-    about: About<'_>,
+    about: FileImportOptions<'_>,
     options: &ListOptions,
-) -> Result<WithLayout<'f>, IntakeError> {
+) -> Result<DocumentWithLayout<'f>, IntakeError> {
     let (mut imported, layout) = formats.import_with_options(file, about, options, DOCUMENT_BYTES_MAX)?;
     if let Some(text) = imported.list_text.take() {
         let field =
@@ -47,7 +53,7 @@ pub fn import_with_options<'f>(
 }
 
 /// Gives the publisher's date to the values of an imported list that have none.
-pub fn apply_date(document: &[u8], layout: Option<&mut Layout>, seen: &str) -> Result<Vec<u8>, IntakeError> {
+pub fn apply_date(document: &[u8], layout: Option<&mut ListLayout>, seen: &str) -> Result<Vec<u8>, IntakeError> {
     let layout =
         layout.ok_or_else(|| IntakeError::new("a date can only be set for an indicator list", "leave out `--seen`"))?;
     layout.undated = 0;
@@ -61,10 +67,10 @@ impl Publisher {
         user: Option<u32>,
         mut body: Vec<u8>,
         mut query: PublishQuery,
-    ) -> Result<PublishAnswer, ServiceError> {
+    ) -> Result<PublishResponse, ServiceError> {
         if let Some(length) = query.derived_from_bytes.take() {
             let list = take_front(&mut body, length)?;
-            let inputs = String::from_utf8_lossy(&list).parse::<Inputs>().map_err(ServiceError::usage)?;
+            let inputs = String::from_utf8_lossy(&list).parse::<DerivationInputs>().map_err(ServiceError::usage)?;
             query.derived_from.get_or_insert_default().0.extend(inputs.0);
         }
         let front = take_front(&mut body, query.policy_bytes.or(query.plan_bytes).unwrap_or(0))?;
@@ -89,7 +95,7 @@ impl Publisher {
         self: &Arc<Self>,
         file: Vec<u8>,
         query: &mut PublishQuery,
-    ) -> Result<(Vec<u8>, Vec<String>, Option<Layout>), ServiceError> {
+    ) -> Result<(Vec<u8>, Vec<String>, Option<ListLayout>), ServiceError> {
         let is_accepted = std::mem::take(&mut query.not_inspected);
         let (mut document, mut notes, mut layout) = self.convert(file, query).await?;
         if let Some(seen) = query.seen.take() {
@@ -99,7 +105,7 @@ impl Publisher {
             });
             (document, layout) = dated.await?;
         }
-        let holds = query.unread_text.take().or(self.unread_text).is_some_and(UnreadText::holds_unattended);
+        let holds = query.unread_text.take().or(self.unread_text).is_some_and(UnreadTextAction::holds_unattended);
         if holds && layout.as_ref().is_some_and(|layout| !layout.unread.is_empty()) {
             document = self.blocking(move |_| Ok(hold_list(&document).map_err(PublishError::Intake)?)).await?;
             notes.push(UNREAD_TEXT_HELD.to_owned());
@@ -115,7 +121,7 @@ impl Publisher {
         self: &Arc<Self>,
         file: Vec<u8>,
         query: &mut PublishQuery,
-    ) -> Result<(Vec<u8>, Vec<String>, Option<Layout>), ServiceError> {
+    ) -> Result<(Vec<u8>, Vec<String>, Option<ListLayout>), ServiceError> {
         let format = query.format.take();
         let title = query.title.take();
         let columns = query.columns.take();
@@ -134,7 +140,7 @@ impl Publisher {
             (None, _) => {}
         }
         let imported = self.blocking(move |service| {
-            let about = About { format: format.as_deref(), title: title.as_deref(), file_name: None };
+            let about = FileImportOptions { format: format.as_deref(), title: title.as_deref(), file_name: None };
             let columns = columns.iter().flat_map(|all| all.split([';', '\n'])).filter(|one| !one.trim().is_empty());
             let options = ListOptions::parse(columns, encoding.as_deref()).map_err(PublishError::Intake)?;
             let (imported, layout) =

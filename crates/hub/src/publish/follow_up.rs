@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::marking::{Marking, Tlp};
 
-use super::history::Published;
+use super::history::PublishedVersion;
 use super::report::outcome_answer;
-use super::{Planned, Publisher, execute, plan_as_marked, read_with_warnings, returning};
+use super::{PlannedPublish, Publisher, execute, plan_as_marked, read_with_warnings, returning};
 use crate::error::ServiceError;
-use crate::order::PublishOrder;
+use crate::order::PublishParameters;
 
 impl Publisher {
     /// Plans a document of one object, with `floor` merged into the marking of every unit. It blocks.
@@ -17,8 +17,8 @@ impl Publisher {
         &self,
         document: &[u8],
         floor: Option<&Marking>,
-        order: &PublishOrder,
-    ) -> Result<Planned, ServiceError> {
+        order: &PublishParameters,
+    ) -> Result<PlannedPublish, ServiceError> {
         let mut parsed = read_with_warnings(self, self.format(order.media_type.as_deref()), document)?;
         if let Some(floor) = floor {
             let object = &mut parsed.object;
@@ -30,10 +30,10 @@ impl Publisher {
     }
 
     /// Releases a plan and waits for the log, unless it has something that is on the suppression list. It blocks.
-    pub fn release_now(&self, mut planned: Planned, order: &PublishOrder) -> Result<(), ServiceError> {
+    pub fn release_now(&self, mut planned: PlannedPublish, order: &PublishParameters) -> Result<(), ServiceError> {
         self.first_contact.check(self.log.now())?;
         self.log.leaving.check()?;
-        self.disk_takes_writes()?;
+        self.check_disk_not_full()?;
         returning::screen_release(self, std::slice::from_mut(&mut planned), None)?;
         let mut outcomes = execute(self, vec![planned], order).into_iter();
         outcomes.try_for_each(|outcome| outcome_answer(self, outcome).map(drop).map_err(|(_, error)| error))
@@ -41,7 +41,7 @@ impl Publisher {
 
     /// The recipients of `unit` (default: the container) in a local object's newest version, with the strictest TLP each got.
     pub fn holders(&self, id: &ObjectUuid, unit: Option<&ObjectUuid>) -> Result<BTreeMap<HubId, Tlp>, ServiceError> {
-        let published = Published::find(self, id)?;
+        let published = PublishedVersion::find(self, id)?;
         let mut labels = Vec::new();
         let mut position = unit.is_none().then_some(0);
         for (number, known) in (0u32..).zip(published.units.iter()) {
@@ -63,7 +63,7 @@ impl Publisher {
     }
 
     /// The addressing of the latest release of a local object.
-    pub fn last_order(&self, id: &ObjectUuid) -> Result<PublishOrder, ServiceError> {
-        Ok(Published::find(self, id)?.again()?.1)
+    pub fn last_order(&self, id: &ObjectUuid) -> Result<PublishParameters, ServiceError> {
+        Ok(PublishedVersion::find(self, id)?.again()?.1)
     }
 }

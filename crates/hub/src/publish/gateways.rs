@@ -14,7 +14,7 @@ use super::hold::{HeldPublish, HoldError};
 use super::{PublishError, Publisher, hold, intake, read, read_one};
 use crate::catalog::stored_view::StoredViewError;
 use crate::catalog::{ownership, stored_view};
-use crate::log::halt::Halt;
+use crate::log::halt::ReleaseHaltReason;
 
 /// A stored version that establishes who owns an object. It discloses no content.
 pub struct KnownVersion(ObjectRecord);
@@ -47,7 +47,7 @@ impl Publisher {
         self.first_contact.check(self.log.now()).map_err(|error| error.message)?;
         self.log.leaving.check().map_err(|error| error.message)?;
         self.log.may_log_release().map_err(|halt| match halt {
-            Halt::Stopped(_) => "`cresset orders` says who stopped all releases".to_owned(),
+            ReleaseHaltReason::Stopped(_) => "`cresset orders` says who stopped all releases".to_owned(),
             halt => halt.to_string(),
         })?;
         self.policy.for_release(&self.membership.snapshot()).map(drop).map_err(|error| error.to_string())
@@ -115,7 +115,7 @@ impl Publisher {
 
     /// The stored versions of an object, of any origin, oldest first; without those that are under review or dropped.
     pub fn known_versions(&self, id: &ObjectUuid) -> Result<Vec<KnownVersion>, StoreError> {
-        Ok(ownership::versions_taken(&self.store, id)?.into_iter().map(KnownVersion).collect())
+        Ok(ownership::accepted_versions(&self.store, id)?.into_iter().map(KnownVersion).collect())
     }
 
     /// Whether a version was stored without going to any other hub.

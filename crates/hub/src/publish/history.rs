@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use cresset_interop::Parsed;
+use cresset_interop::ParsedObject;
 use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_policy::Overrides;
 use cresset_policy::release::ReleaseAudit;
@@ -16,21 +16,21 @@ use super::{PublishError, Publisher};
 use crate::catalog::stored_view;
 use crate::catalog::views::in_planned_order;
 use crate::error::ServiceError;
-use crate::order::PublishOrder;
+use crate::order::PublishParameters;
 
 /// The newest version of a local object.
-pub struct Published {
+pub struct PublishedVersion {
     /// All of its units.
     pub units: Units,
     media_type: String,
     /// `None` if it is imported.
     native_digest: Option<[u8; 32]>,
     /// Its releases whose records are stored, newest first.
-    pub releases: Vec<Release>,
+    pub releases: Vec<ReleaseRecord>,
 }
 
 /// The record of one release.
-pub struct Release {
+pub struct ReleaseRecord {
     /// When it was logged.
     pub at: UnixSeconds,
     /// The decision table, which records the units that each hub received.
@@ -38,7 +38,7 @@ pub struct Release {
     pub(super) overrides: Option<Overrides>,
 }
 
-impl Published {
+impl PublishedVersion {
     /// Loads the newest version and its release decisions.
     pub fn find(service: &Publisher, uuid: &ObjectUuid) -> Result<Self, ServiceError> {
         let own = |record: &ObjectRecord| record.standing == ObjectStatus::Own;
@@ -51,7 +51,7 @@ impl Published {
         })?;
         let mut releases = Vec::new();
         for object in copies.iter().filter(|object| object.version == newest.version) {
-            releases.extend(Release::read(service, object)?);
+            releases.extend(ReleaseRecord::read(service, object)?);
         }
         let view = stored_view::open(&service.catalog, &newest)?
             .ok_or_else(|| ServiceError::not_found("the object's content"))?;
@@ -70,7 +70,7 @@ impl Published {
     }
 
     /// The object with its released markings, and its last addressing.
-    pub fn again(&self) -> Result<(Parsed, PublishOrder), ServiceError> {
+    pub fn again(&self) -> Result<(ParsedObject, PublishParameters), ServiceError> {
         let (newest, container) = self.releases.first().zip(self.units.first()).ok_or_else(no_record)?;
         let imported = || PublishError::Imported { uuid: newest.table.object.hyphenated() };
         let object = CtiObject {
@@ -84,7 +84,7 @@ impl Published {
             units: self.units.clone(),
             native_digest: self.native_digest.ok_or_else(imported)?,
         };
-        Ok((Parsed { object, warnings: Vec::new() }, PublishOrder::of(&newest.table, newest.overrides)))
+        Ok((ParsedObject { object, warnings: Vec::new() }, PublishParameters::of(&newest.table, newest.overrides)))
     }
 }
 
@@ -92,7 +92,7 @@ fn no_record() -> ServiceError {
     ServiceError::not_found("the record of its release").hint("`cresset recover` restores lost records")
 }
 
-impl Release {
+impl ReleaseRecord {
     /// Reads the release decision of a local copy. `None` if that record is lost.
     pub(crate) fn read(service: &Publisher, object: &ObjectRef) -> Result<Option<Self>, ServiceError> {
         let at = object.index.0;
@@ -114,12 +114,12 @@ impl Release {
 }
 
 /// The current version with its released markings, and a request addressed to the recipients of all its releases.
-pub(super) fn current(service: &Publisher, uuid: &ObjectUuid) -> Result<(CtiObject, PublishOrder), ServiceError> {
+pub(super) fn current(service: &Publisher, uuid: &ObjectUuid) -> Result<(CtiObject, PublishParameters), ServiceError> {
     if service.catalog.current(uuid)?.live().is_none() {
         return Err(ServiceError::usage("the object is withdrawn"));
     }
-    let published = Published::find(service, uuid)?;
-    let (parsed, PublishOrder { mut addressing, urgent, .. }) = published.again()?;
+    let published = PublishedVersion::find(service, uuid)?;
+    let (parsed, PublishParameters { mut addressing, urgent, .. }) = published.again()?;
     for release in &published.releases {
         addressing.to.extend(&release.table.named);
         addressing.groups.extend(&release.table.situation.addressed_groups);
@@ -130,6 +130,6 @@ pub(super) fn current(service: &Publisher, uuid: &ObjectUuid) -> Result<(CtiObje
     let matchable = parsed.object.marking.purposes.contains(MATCHABLE_PURPOSE);
     Ok((
         parsed.object,
-        PublishOrder { addressing, urgent, media_type, destroy_by, matchable, ..PublishOrder::default() },
+        PublishParameters { addressing, urgent, media_type, destroy_by, matchable, ..PublishParameters::default() },
     ))
 }

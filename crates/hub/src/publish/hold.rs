@@ -12,7 +12,7 @@ use cresset_protocol::codec::{self, CodecError};
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::StoreError;
 use cresset_provenance::large::NewPayload;
-use cresset_provenance::queues::{NewEntry, Queue, QueueNumber};
+use cresset_provenance::queues::{NewQueueEntry, Queue, QueueNumber};
 use minicbor::{Decode, Encode};
 use parking_lot::{Mutex, MutexGuard};
 use thiserror::Error;
@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 
 use super::again::plan_held;
 use super::limits::HOLDS_MAX;
-use super::{ApprovedPlan, Outcome, PublishError, Publisher, execute};
+use super::{ApprovedPlan, ExecutionOutcome, PublishError, Publisher, execute};
 use crate::error::ServiceError;
 use crate::log::is_kept;
 use crate::review;
@@ -62,7 +62,7 @@ pub struct HeldPublish {
 
 /// State shared by the release task and cancellation.
 #[derive(Debug, Default)]
-pub struct Holds {
+pub struct HoldCoordinator {
     /// Held during a release, which then cannot be cancelled.
     turn: Mutex<()>,
     /// Notified when a publish is put on hold.
@@ -86,7 +86,7 @@ pub fn put(
     let objects = tables().map(|table| (table.object, table.version)).collect();
     let hubs = tables().flat_map(|table| table.groups_of_recipients().into_values().flatten()).collect();
     let held = HeldPublish { objects, hubs, since, due, publisher, approvers, refused: None };
-    let entry = NewEntry { entry: codec::encode(&held), document: pack(service, &file.to_bytes()?, native)? };
+    let entry = NewQueueEntry { entry: codec::encode(&held), document: pack(service, &file.to_bytes()?, native)? };
     let numbers = service.store.queues.enqueue(Queue::Hold, vec![entry])?;
     service.holds.changed.notify_one();
     let number = numbers.first().copied().ok_or(StoreError::Inconsistent { what: "hold" })?;
@@ -210,19 +210,19 @@ fn release(service: &Publisher, number: QueueNumber, held: HeldPublish) -> Resul
     if service.store.queues.entry(Queue::Hold, number)?.is_none() {
         return Ok(None);
     }
-    match go_out(service, number, &held) {
+    match execute_held(service, number, &held) {
         Ok(()) => tracing::info!(number = number.0, "released a held publish"),
-        Err(Fault::DealtWith) => {
+        Err(HeldReleaseError::DealtWith) => {
             tracing::warn!(
                 number = number.0,
                 "a held publish was already released or cancelled before the database was restored"
             )
         }
-        Err(Fault::ForNow(reason)) => {
+        Err(HeldReleaseError::ForNow(reason)) => {
             tracing::warn!(number = number.0, %reason, "cannot release a held publish yet; will retry");
             return Ok(Some(UnixSeconds(service.log.now().0.saturating_add(RETRY_SECONDS))));
         }
-        Err(Fault::ForGood(reason)) => {
+        Err(HeldReleaseError::ForGood(reason)) => {
             tracing::error!(number = number.0, %reason, "cannot release a held publish");
             let refused = HeldPublish { refused: Some(reason), ..held };
             service.store.queues.replace_entry(Queue::Hold, number, &codec::encode(&refused))?;
@@ -233,7 +233,7 @@ fn release(service: &Publisher, number: QueueNumber, held: HeldPublish) -> Resul
     Ok(None)
 }
 
-enum Fault {
+enum HeldReleaseError {
     /// Already released or cancelled; the entry was restored from an older database.
     DealtWith,
     /// Temporary; it is retried.
@@ -242,20 +242,21 @@ enum Fault {
     ForGood(String),
 }
 
-fn go_out(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> Result<(), Fault> {
+fn execute_held(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> Result<(), HeldReleaseError> {
     if service.log.now().0 > held.due.0.saturating_add(LATE_SECONDS_MAX) {
         let reason = "it was due more than an hour ago, while this hub was down or unable to release";
-        return Err(Fault::ForGood(reason.to_owned()));
+        return Err(HeldReleaseError::ForGood(reason.to_owned()));
     }
-    service.first_contact.check(service.log.now()).map_err(|refusal| Fault::ForNow(refusal.message))?;
-    service.log.leaving.check().map_err(|refusal| Fault::ForGood(refusal.message))?;
+    service.first_contact.check(service.log.now()).map_err(|refusal| HeldReleaseError::ForNow(refusal.message))?;
+    service.log.leaving.check().map_err(|refusal| HeldReleaseError::ForGood(refusal.message))?;
     let packed = match service.store.queues.document(Queue::Hold, number) {
         Ok(Some(packed)) => packed,
-        Ok(None) | Err(StoreError::Erased) => return Err(Fault::DealtWith),
-        Err(error @ StoreError::DataKeys { .. }) => return Err(Fault::ForGood(error.to_string())),
-        Err(error) => return Err(Fault::ForNow(error.to_string())),
+        Ok(None) | Err(StoreError::Erased) => return Err(HeldReleaseError::DealtWith),
+        Err(error @ StoreError::DataKeys { .. }) => return Err(HeldReleaseError::ForGood(error.to_string())),
+        Err(error) => return Err(HeldReleaseError::ForNow(error.to_string())),
     };
-    let (file, native) = unpack(&packed).ok_or_else(|| Fault::ForGood("its plan cannot be read".to_owned()))?;
+    let (file, native) =
+        unpack(&packed).ok_or_else(|| HeldReleaseError::ForGood("its plan cannot be read".to_owned()))?;
     let approved = ApprovedPlan { file, publisher: held.publisher, approvers: held.approvers.clone() };
     let (mut plans, order) = plan_held(service, native, &approved).map_err(fault)?;
     super::returning::screen_release(service, &mut plans, held.publisher).map_err(fault)?;
@@ -264,22 +265,26 @@ fn go_out(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> Resul
         .map_err(|error| fault(error.into()))?;
     for outcome in execute(service, plans, &order) {
         match outcome {
-            Outcome::Published(published) if is_kept(&published.answer) => {}
-            Outcome::Unreleased(_) => {}
-            Outcome::Published(_) => {
-                return Err(Fault::ForNow("the log is not accepting entries at the moment".to_owned()));
+            ExecutionOutcome::Published(published) if is_kept(&published.answer) => {}
+            ExecutionOutcome::Unreleased(_) => {}
+            ExecutionOutcome::Published(_) => {
+                return Err(HeldReleaseError::ForNow("the log is not accepting entries at the moment".to_owned()));
             }
-            Outcome::Refused(planned, error) => {
+            ExecutionOutcome::Refused(planned, error) => {
                 tracing::warn!(object = %planned.plan.object.hyphenated(), %error, "an object in a held publish was rejected");
                 return Err(fault(error));
             }
         }
     }
-    settled.clear(&service.review, &BTreeSet::new()).map_err(|error| Fault::ForNow(error.to_string()))
+    settled.clear(&service.review, &BTreeSet::new()).map_err(|error| HeldReleaseError::ForNow(error.to_string()))
 }
 
-fn fault(error: PublishError) -> Fault {
-    if error.is_passing() { Fault::ForNow(error.to_string()) } else { Fault::ForGood(error.to_string()) }
+fn fault(error: PublishError) -> HeldReleaseError {
+    if error.is_passing() {
+        HeldReleaseError::ForNow(error.to_string())
+    } else {
+        HeldReleaseError::ForGood(error.to_string())
+    }
 }
 
 /// Why the publishes on hold cannot be read or changed.

@@ -2,7 +2,7 @@
 //! options.
 
 use cresset_crypto::random_bytes;
-use cresset_interop::intake::{Amendment, Context, Normalised, StatedLabel, Summary, decode};
+use cresset_interop::intake::{Amendment, IntakeContext, IntakeSummary, NormalisedDocument, StatedLabel, decode};
 use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_interop::{Format, Warning};
 use cresset_policy::Overrides;
@@ -17,7 +17,7 @@ use super::numbering::{VERSION_STEP, numbered, numbered_key};
 use super::{PublishError, Publisher, related};
 use crate::catalog::has_purpose;
 use crate::catalog::ownership::own_versions;
-use crate::order::{Amended, Amendments, is_matchable};
+use crate::order::{EventAmendment, EventAmendments, is_matchable};
 
 /// Maximum document size after decompression.
 pub const DOCUMENT_BYTES_MAX: usize = OBJECT_BYTES_MAX as usize;
@@ -25,7 +25,7 @@ const SECRET_KEY: &str = "intake/secret";
 
 /// `--label`, `--distribution` and `--matchable`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Options {
+pub struct IntakeOptions {
     /// The TLP for objects that state none.
     pub label: Option<Tlp>,
     /// The distribution level that replaces a narrower one.
@@ -34,7 +34,7 @@ pub struct Options {
     pub matchable: bool,
 }
 
-impl Options {
+impl IntakeOptions {
     /// The options that a plan was made with, as far as they had any effect.
     pub fn of_plan(plan: &PlanFile) -> Self {
         let overrides = || plan.objects.iter().filter_map(|object| object.overrides);
@@ -51,9 +51,9 @@ pub fn take_in(
     service: &Publisher,
     format: &dyn Format,
     bytes: Vec<u8>,
-    options: Options,
+    options: IntakeOptions,
     user: Option<u32>,
-) -> Result<(Vec<u8>, Amendments), PublishError> {
+) -> Result<(Vec<u8>, EventAmendments), PublishError> {
     let (mut document, mut amendments) = amend(service, format, bytes, options, user)?;
     if related::applies_to(format) {
         document = related::renumber_resent(service, document, &mut amendments, options.matchable)?;
@@ -65,19 +65,19 @@ fn amend(
     service: &Publisher,
     format: &dyn Format,
     bytes: Vec<u8>,
-    options: Options,
+    options: IntakeOptions,
     user: Option<u32>,
-) -> Result<(Vec<u8>, Amendments), PublishError> {
+) -> Result<(Vec<u8>, EventAmendments), PublishError> {
     let secret = secret(service)?;
     let mut normalised = normalise_with(service, format, bytes, &secret)?;
     if related::applies_to(format) {
         normalised.document = related::separate_reused_ids(service, normalised.document, &secret)?;
     }
     if options.label.is_none() && options.distribution.is_none() && !normalised.lacks_timestamp {
-        return Ok((normalised.document, Amendments::new()));
+        return Ok((normalised.document, EventAmendments::new()));
     }
     let mut edits = Vec::new();
-    let mut amendments = Amendments::new();
+    let mut amendments = EventAmendments::new();
     for event in format.summarise(&normalised.document)? {
         let uuid = event.uuid.ok_or(PublishError::Parse(cresset_interop::ParseError::NoUuid("event")))?;
         let label = options.label.filter(|label| event.takes_label(*label));
@@ -99,15 +99,17 @@ fn amend(
         };
         let stated_version = stated.filter(|stated| *stated != version);
         let overrides = is_overridden.then_some(Overrides { stated_version, user, ..wanted });
-        amendments
-            .insert((uuid, version), Amended { overrides, warning: unapplied(&event, options), ..Amended::default() });
+        amendments.insert(
+            (uuid, version),
+            EventAmendment { overrides, warning: unapplied(&event, options), ..EventAmendment::default() },
+        );
         edits.push(Amendment { label, distribution: level, timestamp: Some(version.0) });
     }
     Ok((format.amend(normalised.document, &edits)?, amendments))
 }
 
 /// [`take_in`] without options for a STIX bundle whose UUID this hub has just made, and whose objects are validated. Nothing is parsed.
-pub fn take_in_validated(service: &Publisher, uuid: ObjectUuid, bundle: &str) -> Result<Vec<u8>, PublishError> {
+pub fn prepare_validated_bundle(service: &Publisher, uuid: ObjectUuid, bundle: &str) -> Result<Vec<u8>, PublishError> {
     let secret = secret(service)?;
     cresset_interop::stix::normalise_validated(uuid, bundle, |digest| {
         version_of_content(service, &uuid, &secret, digest, &Overrides::default(), false).map(|version| version.0)
@@ -124,11 +126,11 @@ fn normalise_with(
     format: &dyn Format,
     bytes: Vec<u8>,
     secret: &[u8; 32],
-) -> Result<Normalised, PublishError> {
-    Ok(format.normalise(decode(bytes, DOCUMENT_BYTES_MAX)?, &Context { secret, groups: &service.group_ids() })?)
+) -> Result<NormalisedDocument, PublishError> {
+    Ok(format.normalise(decode(bytes, DOCUMENT_BYTES_MAX)?, &IntakeContext { secret, groups: &service.group_ids() })?)
 }
 
-fn unapplied(event: &Summary, options: Options) -> Option<Warning> {
+fn unapplied(event: &IntakeSummary, options: IntakeOptions) -> Option<Warning> {
     let asked = options.label.filter(|label| !event.takes_label(*label))?;
     match event.label {
         StatedLabel::Tag(stated) | StatedLabel::InText(stated) if stated != asked => {

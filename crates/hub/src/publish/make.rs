@@ -8,8 +8,8 @@ use std::{panic, thread};
 
 use cresset_crypto::envelope::{AudienceKey, DirectRecipients, Payload, encrypt_direct, encrypt_for_audience};
 use cresset_crypto::random_bytes;
-use cresset_policy::plan::{Carriage, PlannedView};
-use cresset_protocol::envelope::Relay;
+use cresset_policy::plan::{DeliveryMode, PlannedView};
+use cresset_protocol::envelope::RelayScope;
 use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::{Binding, HubId, LeafIndex, ObjectRoot};
 use cresset_protocol::limits::{OBJECT_BYTES_MAX, RELEASE_AUDIT_BYTES_MAX, SHARE_BYTES_MAX};
@@ -25,26 +25,26 @@ use cresset_protocol::suite::Suite;
 use cresset_protocol::{codec, domain};
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::own_log::PublishKey;
-use cresset_provenance::{Bulk, NewLeaf, StoreError};
+use cresset_provenance::{NewLeaf, SpooledBytes, StoreError};
 
 use super::derived::{parents_of_views, share_with};
 use super::imported::ForeignView;
 use super::limits::DELIVERY_BYTES_MAX;
-use super::supersede::{Notice, notice_key};
-use super::{Planned, PublishError, PublishedViewLeaf, Publisher};
-use crate::catalog::ownership::versions_taken;
+use super::supersede::{SupersessionNotice, notice_key};
+use super::{PlannedPublish, PublishError, PublishedViewLeaf, Publisher};
+use crate::catalog::ownership::accepted_versions;
 use crate::catalog::stored_view::{self, StoredViewError};
-use crate::catalog::{Identity, Indexed};
+use crate::catalog::{ObjectIdentity, ObjectIndexData};
 use crate::log::audiences::{named_keys, roster_terms};
 use crate::log::records::{LeafMaker, record};
-use crate::membership::Snapshot;
+use crate::membership::MembershipSnapshot;
 
 /// With at least this many values, a second thread indexes the object while the first hashes and encrypts it.
 const TWO_THREADS_VALUES_MIN: usize = 1 << 13;
 
 /// The leaves of one object, ready for one append.
 #[derive(Default)]
-pub(super) struct Made {
+pub(super) struct ObjectLeaves {
     /// RELEASE, then grants and views.
     pub(super) leaves: Vec<NewLeaf>,
     pub(super) views: Vec<PublishedViewLeaf>,
@@ -52,24 +52,25 @@ pub(super) struct Made {
     pub(super) granted: Vec<Arc<AudienceKey>>,
 }
 
-impl Made {
+impl ObjectLeaves {
     /// Total size of the envelopes and local copies awaiting the append.
     pub(super) fn bytes(&self) -> u64 {
         let of = |leaf: &NewLeaf| {
-            leaf.envelope.as_ref().map_or(0, Bulk::len) + leaf.object.as_ref().map_or(0, |object| object.payload.len())
+            leaf.envelope.as_ref().map_or(0, SpooledBytes::len)
+                + leaf.object.as_ref().map_or(0, |object| object.payload.len())
         };
         self.leaves.iter().map(of).sum()
     }
 }
 
 /// The source from which an object's views are built.
-enum Content<'p> {
+enum ViewSource<'p> {
     /// The attribute tree of a local object.
     Tree(Box<AttributeTree<'p>>),
     Foreign(&'p ForeignView),
 }
 
-impl Content<'_> {
+impl ViewSource<'_> {
     fn share(&self, object: &CtiObject, marking: Marking) -> PublishShare {
         match self {
             Self::Tree(tree) => PublishShare::new(Suite::Hybrid2026, PublishedObject::new(object, tree), marking),
@@ -77,10 +78,10 @@ impl Content<'_> {
         }
     }
 
-    fn cut(&self, keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool) -> Result<Sent<'_>, PublishError> {
+    fn cut(&self, keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool) -> Result<OutgoingView<'_>, PublishError> {
         let sent = match self {
-            Self::Tree(tree) => Sent::View(tree.view_attributes(keep)?),
-            Self::Foreign(foreign) => Sent::Bytes(foreign.cut(keep)?),
+            Self::Tree(tree) => OutgoingView::View(tree.view_attributes(keep)?),
+            Self::Foreign(foreign) => OutgoingView::Bytes(foreign.cut(keep)?),
         };
         sent.within_limit()
     }
@@ -89,14 +90,14 @@ impl Content<'_> {
 /// Builds and encrypts the leaves of one object without logging them. `has_versions` is true if the store already knows its UUID.
 pub(super) fn make(
     service: &Publisher,
-    snapshot: &Snapshot,
+    snapshot: &MembershipSnapshot,
     maker: &LeafMaker<'_>,
-    planned: &Planned,
+    planned: &PlannedPublish,
     has_versions: bool,
-) -> Result<Made, PublishError> {
+) -> Result<ObjectLeaves, PublishError> {
     let object = &planned.parsed.object;
     let identity =
-        Identity { uuid: object.uuid, version: object.version, origin: service.me, format: &object.media_type };
+        ObjectIdentity { uuid: object.uuid, version: object.version, origin: service.me, format: &object.media_type };
     let index = || service.catalog.index_units(identity, &object.units);
     thread::scope(|scope| {
         let is_large = object.units.values() >= TWO_THREADS_VALUES_MIN;
@@ -114,20 +115,24 @@ pub(super) fn make(
     })
 }
 
-fn content_of<'p>(service: &Publisher, planned: &'p Planned, has_versions: bool) -> Result<Content<'p>, PublishError> {
+fn content_of<'p>(
+    service: &Publisher,
+    planned: &'p PlannedPublish,
+    has_versions: bool,
+) -> Result<ViewSource<'p>, PublishError> {
     let Some(foreign) = planned.foreign.as_deref() else {
-        return Ok(Content::Tree(Box::new(tree_of(service, planned, has_versions)?)));
+        return Ok(ViewSource::Tree(Box::new(tree_of(service, planned, has_versions)?)));
     };
     if has_versions {
         refuse_foreign_version(service, &planned.parsed.object)?;
         refuse_other_content(service, &planned.parsed.object, foreign.view.share().object_root)?;
     }
-    Ok(Content::Foreign(foreign))
+    Ok(ViewSource::Foreign(foreign))
 }
 
 fn tree_of<'p>(
     service: &Publisher,
-    planned: &'p Planned,
+    planned: &'p PlannedPublish,
     has_versions: bool,
 ) -> Result<AttributeTree<'p>, PublishError> {
     let object = &planned.parsed.object;
@@ -144,12 +149,12 @@ fn tree_of<'p>(
 /// Adds the leaves of a supersession notice. No local copy is stored, because this hub serves the real version.
 pub(super) fn add_notice(
     service: &Publisher,
-    snapshot: &Snapshot,
+    snapshot: &MembershipSnapshot,
     maker: &LeafMaker<'_>,
-    notice: &Notice,
-    to: &mut Made,
+    notice: &SupersessionNotice,
+    to: &mut ObjectLeaves,
 ) -> Result<(), PublishError> {
-    let Notice { held, planned } = notice;
+    let SupersessionNotice { held, planned } = notice;
     let content = content_of(service, planned, false)?;
     let mut made = leaves_of(service, snapshot, maker, planned, &content)?;
     let keyed = made.leaves.iter_mut().filter_map(|leaf| leaf.publish_key.as_mut());
@@ -161,11 +166,11 @@ pub(super) fn add_notice(
 
 fn leaves_of(
     service: &Publisher,
-    snapshot: &Snapshot,
+    snapshot: &MembershipSnapshot,
     maker: &LeafMaker<'_>,
-    planned: &Planned,
-    whole: &Content<'_>,
-) -> Result<Made, PublishError> {
+    planned: &PlannedPublish,
+    whole: &ViewSource<'_>,
+) -> Result<ObjectLeaves, PublishError> {
     let object = &planned.parsed.object;
     let strictest = object.strictest_marking();
     // The RELEASE leaf comes first, because every PUBLISH refers to it and a replay must see the decision before its effects.
@@ -182,7 +187,7 @@ fn leaves_of(
         let audit = PublishAudit { release: release_commitment, strictest: strictest.clone() };
         let content = ViewContent { share, audit: audit.to_bytes(), payload };
         let leaf = match view.carriage {
-            Carriage::Audience => {
+            DeliveryMode::Audience => {
                 let grant = service.log.audiences.key_for(&service.store, maker, snapshot, service.me, &view.hubs)?;
                 if let Some(leaf) = grant.grant {
                     granted.push(grant.key.clone());
@@ -190,9 +195,9 @@ fn leaves_of(
                 }
                 announced_view(service, maker, view, content, &grant.key)?
             }
-            Carriage::Direct => direct_view(maker, snapshot, view, content)?,
+            DeliveryMode::Direct => direct_view(maker, snapshot, view, content)?,
         };
-        let bytes = leaf.envelope.as_ref().map_or(0, Bulk::len);
+        let bytes = leaf.envelope.as_ref().map_or(0, SpooledBytes::len);
         views.push(PublishedViewLeaf { view: number, position: leaves.len(), bytes });
         let key = publish_key(object, view);
         leaves.push(NewLeaf { publish_key: Some(key), ..leaf });
@@ -200,28 +205,28 @@ fn leaves_of(
     });
     // On failure, the new key grants never reach the log and must not count against the hourly limit.
     added.inspect_err(|_| granted.iter().for_each(|key| service.log.audiences.forget(key)))?;
-    Ok(Made { leaves, views, granted })
+    Ok(ObjectLeaves { leaves, views, granted })
 }
 
 struct ViewContent<'v> {
     share: Vec<u8>,
     audit: Vec<u8>,
-    payload: Sent<'v>,
+    payload: OutgoingView<'v>,
 }
 
-enum Sent<'v> {
+enum OutgoingView<'v> {
     View(View<'v>),
     Bytes(Cow<'v, [u8]>),
 }
 
-impl Sent<'_> {
+impl OutgoingView<'_> {
     fn within_limit(self) -> Result<Self, PublishError> {
         let bytes = self.payload_bytes();
         if bytes > OBJECT_BYTES_MAX { Err(PublishError::TooLarge(bytes)) } else { Ok(self) }
     }
 }
 
-impl Payload for Sent<'_> {
+impl Payload for OutgoingView<'_> {
     fn payload_bytes(&self) -> u64 {
         match self {
             Self::View(view) => view.bytes(),
@@ -254,13 +259,13 @@ fn announced_view(
 /// A view with TLP:RED in it: a PRIVATE leaf, and one delivery per named hub.
 fn direct_view(
     maker: &LeafMaker<'_>,
-    snapshot: &Snapshot,
+    snapshot: &MembershipSnapshot,
     view: &PlannedView,
     content: ViewContent<'_>,
 ) -> Result<NewLeaf, PublishError> {
     let record = record(content.share, content.audit)?;
     let (period, keys) = named_keys(snapshot, &view.hubs, maker.time)?;
-    let draft = maker.draft(Relay::Nobody, &record.opening, &content.payload);
+    let draft = maker.draft(RelayScope::Nobody, &record.opening, &content.payload);
     let mut body = Vec::new();
     let header = encrypt_direct(&draft, &roster_terms(snapshot, period), DirectRecipients::Named(&keys), &mut body)?;
     if body.len() as u64 > DELIVERY_BYTES_MAX {
@@ -269,7 +274,11 @@ fn direct_view(
     Ok(maker.direct(record, &header, body, &view.hubs))
 }
 
-fn release_leaf(maker: &LeafMaker<'_>, snapshot: &Snapshot, planned: &Planned) -> Result<NewLeaf, PublishError> {
+fn release_leaf(
+    maker: &LeafMaker<'_>,
+    snapshot: &MembershipSnapshot,
+    planned: &PlannedPublish,
+) -> Result<NewLeaf, PublishError> {
     let plan = &planned.plan;
     let mut audit = plan.audit.to_record(planned.interventions())?;
     // Without a view, nothing else in the log would say that the object is an import.
@@ -295,20 +304,22 @@ fn release_leaf(maker: &LeafMaker<'_>, snapshot: &Snapshot, planned: &Planned) -
 fn own_object(
     service: &Publisher,
     object: &CtiObject,
-    content: &Content<'_>,
-    indexed: impl FnOnce() -> Result<Indexed, StoreError>,
+    content: &ViewSource<'_>,
+    indexed: impl FnOnce() -> Result<ObjectIndexData, StoreError>,
 ) -> Result<NewObject, PublishError> {
     let strictest = object.strictest_marking();
     let (share, full, verified) = match content {
-        Content::Tree(tree) => {
+        ViewSource::Tree(tree) => {
             let share = content.share(object, strictest.clone());
             let full = tree.full_view();
             let verified = service.catalog.proven.note_digested(&full, &share);
-            (share, Sent::View(full), verified)
+            (share, OutgoingView::View(full), verified)
         }
-        Content::Foreign(foreign) => {
-            (foreign.view.share().clone(), Sent::Bytes(Cow::Borrowed(foreign.payload.as_slice())), Some(foreign.digest))
-        }
+        ViewSource::Foreign(foreign) => (
+            foreign.view.share().clone(),
+            OutgoingView::Bytes(Cow::Borrowed(foreign.payload.as_slice())),
+            Some(foreign.digest),
+        ),
     };
     let name = ObjectRef { uuid: object.uuid, version: object.version, log: service.log.id, index: LeafIndex(0) };
     let full = full.within_limit()?;
@@ -355,7 +366,7 @@ fn seed_of(service: &Publisher, object: &CtiObject) -> Result<AttributeSeed, Pub
 
 /// Rejects an outdated version, or another hub's UUID, which every recipient would hold for review.
 fn refuse_foreign_version(service: &Publisher, object: &CtiObject) -> Result<(), PublishError> {
-    let versions = versions_taken(&service.store, &object.uuid)?;
+    let versions = accepted_versions(&service.store, &object.uuid)?;
     match versions.iter().find(|record| record.origin != service.me) {
         Some(record) => {
             let origin = service.membership.snapshot().roster.hub(&record.origin).map(|hub| hub.domain.clone());

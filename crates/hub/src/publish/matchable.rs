@@ -4,13 +4,13 @@
 
 use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_protocol::object::cti::CtiObject;
-use cresset_protocol::object::marking::{Handling, Marking, MarkingError, Pap, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, Marking, MarkingError, Pap, Tlp};
 
 use super::PublishError;
-use crate::order::PublishOrder;
+use crate::order::PublishParameters;
 
 /// Whether the request or its saved plan opts in to private matching.
-pub(super) fn is_asked(object: &CtiObject, order: &PublishOrder) -> bool {
+pub(super) fn is_asked(object: &CtiObject, order: &PublishParameters) -> bool {
     order.matchable || order.amendments.get(&(object.uuid, object.version)).is_some_and(|amended| amended.matchable)
 }
 
@@ -20,7 +20,7 @@ pub(super) fn is_marked(object: &CtiObject) -> bool {
 
 pub(super) fn mark(object: &mut CtiObject) -> Result<(), PublishError> {
     let purposes = [MATCHABLE_PURPOSE.to_owned()].into();
-    let purpose = Marking::stated(Handling { purposes, pap: Pap::Clear, ..Handling::new(Tlp::Clear) });
+    let purpose = Marking::stated(HandlingRules { purposes, pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) });
     let purpose = purpose.map_err(invalid)?;
     object.marking = object.marking.merge(&purpose);
     object.units.change(|unit| unit.marking = unit.marking.merge(&purpose));
@@ -41,7 +41,7 @@ pub(super) fn unmark(object: &mut CtiObject) -> Result<(), PublishError> {
 }
 
 fn without(marking: &Marking) -> Result<Marking, MarkingError> {
-    Marking::stated(Handling {
+    Marking::stated(HandlingRules {
         tlp: marking.tlp,
         pap: marking.pap,
         releasable_to: marking.releasable_to.clone(),

@@ -46,44 +46,44 @@ mod under_way;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cresset_interop::{Format, ParseError, Parsed, Warning};
+use cresset_interop::{Format, ParseError, ParsedObject, Warning};
 use cresset_policy::detectors::Detectors;
-use cresset_policy::plan::Origin;
+use cresset_policy::plan::ReleaseOrigin;
 use cresset_policy::{Engine, Interventions, Lane, Overrides, Recipient, ReleasePlan, plan_release_in};
 use cresset_protocol::ids::{HubId, LeafIndex, ObjectVersion, RosterDigest};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::marking::Tlp;
-use cresset_provenance::{AppendAnswer, Store};
+use cresset_provenance::{AppendResponse, Store};
 
 use self::derived::Derivation;
-use self::hold::Holds;
-use crate::benign::Benign;
+use self::hold::HoldCoordinator;
+use crate::benign::BenignValueService;
 use crate::catalog::Catalog;
-use crate::config::Period;
+use crate::config::RetentionPeriod;
 use crate::log::LocalLog;
-use crate::membership::first_contact::FirstContact;
-use crate::membership::{Membership, Snapshot};
-use crate::order::PublishOrder;
+use crate::membership::first_contact::FirstContactCheck;
+use crate::membership::{Membership, MembershipSnapshot};
+use crate::order::PublishParameters;
 use crate::parallel;
-use crate::policy::Policy;
-use crate::review::quality::Checks;
-use crate::review::quality::report::Quality;
-use crate::review::{Decided, Remembered, ReviewQueue};
-use crate::suppression::{Suppressed, Suppressions};
+use crate::policy::PolicyService;
+use crate::review::quality::QualityChecks;
+use crate::review::quality::report::QualityFindings;
+use crate::review::{RememberedAnswers, ReviewCandidate, ReviewQueue};
+use crate::suppression::{SuppressionMatch, SuppressionService};
 
 pub(crate) use again::write_down;
 pub use again::{ApprovedPlan, plan_again};
-pub use document::Document;
-pub use error::{InputError, InputFault, PublishError};
+pub use document::PublishDocument;
+pub use error::{InputError, InputErrorKind, PublishError};
 pub use gateways::KnownVersion;
-pub use obstacle::Obstacle;
-pub use owners::Claim;
+pub use obstacle::ReleaseObstacle;
+pub use owners::OwnershipClaim;
 pub use republish::MarkingAnswers;
 pub use rounds::execute;
 pub(crate) use rounds::{check_quality, check_second_person};
 pub(crate) use supersede::preview;
-pub use under_way::{Passage, UnderWay};
+pub use under_way::{ObjectLockGuard, ObjectLocks};
 
 /// Plans, holds and releases the objects of this hub.
 pub struct Publisher {
@@ -95,30 +95,30 @@ pub struct Publisher {
     /// The local log.
     pub log: Arc<LocalLog>,
     /// The policy in force.
-    pub policy: Arc<Policy>,
+    pub policy: Arc<PolicyService>,
     pub(crate) catalog: Arc<Catalog>,
     /// The review queue.
     pub review: Arc<ReviewQueue>,
     /// What must not be published again.
-    pub suppressions: Arc<Suppressions>,
+    pub suppressions: Arc<SuppressionService>,
     /// Blocks releases until the first roster is confirmed.
-    pub first_contact: FirstContact,
+    pub first_contact: FirstContactCheck,
     /// Content detectors that run before the policy decision.
     pub detectors: Detectors,
     /// Quality checks, and the hold windows that follow from them.
-    pub checks: Checks,
+    pub checks: QualityChecks,
     /// Values that must not be blocked.
-    pub benign: Arc<Benign>,
+    pub benign: Arc<BenignValueService>,
     /// Publishes on hold.
-    pub holds: Holds,
+    pub holds: HoldCoordinator,
     /// `[publish] unread_text`.
-    pub unread_text: Option<crate::config::UnreadText>,
+    pub unread_text: Option<crate::config::UnreadTextAction>,
     /// `[publish.retention]`.
-    pub(crate) retention_classes: BTreeMap<String, Period>,
+    pub(crate) retention_classes: BTreeMap<String, RetentionPeriod>,
     /// Objects that are being published right now.
-    pub(crate) under_way: UnderWay,
+    pub(crate) under_way: ObjectLocks,
     /// Caches and progress for propagating markings between STIX documents.
-    pub(crate) related: related::Related,
+    pub(crate) related: related::PropagationState,
 }
 
 impl Publisher {
@@ -130,32 +130,32 @@ impl Publisher {
 
 /// One object with its plan, not yet executed.
 #[derive(Clone)]
-pub struct Planned {
+pub struct PlannedPublish {
     /// The roster that it was planned under.
     pub roster: RosterDigest,
     /// The object.
-    pub parsed: Parsed,
+    pub parsed: ParsedObject,
     /// The units that each hub receives.
     pub plan: ReleasePlan,
     pub(crate) overrides: Option<Overrides>,
     /// Quality findings: missing fields and likely false positives.
-    pub quality: Quality,
+    pub quality: QualityFindings,
     /// The seed of its attribute tree, if this version was published before and is no longer stored.
     pub seed: Option<AttributeSeed>,
     /// The imported view, if the object came by transfer.
     pub(crate) foreign: Option<Arc<imported::ForeignView>>,
     /// Why it releases nothing, if it was planned from a document.
-    pub(crate) obstacle: Option<Obstacle>,
+    pub(crate) obstacle: Option<ReleaseObstacle>,
     /// Set if the object must be rejected because it contains erased or withdrawn content.
-    pub(crate) suppressed: Option<Suppressed>,
+    pub(crate) suppressed: Option<SuppressionMatch>,
     pub(crate) derivation: Derivation,
     /// Whether to store it locally even if nothing is released and no earlier version is stored.
     pub keep_at_home: bool,
     /// Hubs that hold an earlier version and get nothing of this one. Known after `preview` or [`execute`].
-    pub earlier: Vec<Holders>,
+    pub earlier: Vec<EarlierVersionHolders>,
 }
 
-impl Planned {
+impl PlannedPublish {
     fn interventions(&self) -> Option<Interventions> {
         let answered_signs = self.parsed.warnings.iter().find_map(|warning| match warning {
             Warning::AnsweredSigns(signs) => Some(*signs as u64),
@@ -167,7 +167,7 @@ impl Planned {
 
 /// Hubs whose newest version of an object is an earlier one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Holders {
+pub struct EarlierVersionHolders {
     /// The version that they hold.
     pub version: ObjectVersion,
     /// The TLP of its container.
@@ -179,34 +179,34 @@ pub struct Holders {
 }
 
 /// The result for one object of a document.
-pub enum Outcome {
+pub enum ExecutionOutcome {
     /// Submitted to the log writer, which has responded.
-    Published(Box<Published>),
+    Published(Box<SubmittedPublish>),
     /// It releases nothing and replaces nothing, so nothing was logged.
-    Unreleased(Box<Planned>),
+    Unreleased(Box<PlannedPublish>),
     /// Rejected; nothing was released.
-    Refused(Box<Planned>, PublishError),
+    Refused(Box<PlannedPublish>, PublishError),
 }
 
 /// One object as it was published.
-pub struct Published {
+pub struct SubmittedPublish {
     /// What was planned.
-    pub planned: Planned,
+    pub planned: PlannedPublish,
     /// The views, in the plan's order, with the position of their leaves in the append.
     pub views: Vec<PublishedViewLeaf>,
     /// Position of the RELEASE leaf in the append.
     pub release: usize,
     pub(crate) leaf_hashes: Vec<String>,
     /// The writer's response.
-    pub answer: AppendAnswer,
+    pub answer: AppendResponse,
 }
 
-impl Published {
+impl SubmittedPublish {
     /// A publish that was accepted before.
-    fn repeated(planned: Planned, first: Option<LeafIndex>) -> Self {
+    fn repeated(planned: PlannedPublish, first: Option<LeafIndex>) -> Self {
         let views = (0..planned.plan.views.len()).map(|view| PublishedViewLeaf { view, position: view, bytes: 0 });
         let views = views.collect();
-        Self { planned, views, release: 0, leaf_hashes: Vec::new(), answer: AppendAnswer::Repeated { first } }
+        Self { planned, views, release: 0, leaf_hashes: Vec::new(), answer: AppendResponse::Repeated { first } }
     }
 }
 
@@ -228,17 +228,17 @@ fn read(
     engine: &Engine,
     format: &(dyn Format + Sync),
     native: &[u8],
-) -> Result<Vec<Parsed>, PublishError> {
+) -> Result<Vec<ParsedObject>, PublishError> {
     if related::applies_to(format) {
         return related::read(service, engine, native, &[]);
     }
     let objects = format.parse_all(native).map_err(PublishError::Parse)?;
-    let marked = parallel::PUBLISH.map(Remembered::beside(&service.store, objects)?, |(mut parsed, answers)| {
+    let marked = parallel::PUBLISH.map(RememberedAnswers::beside(&service.store, objects)?, |(mut parsed, answers)| {
         marks::apply_labels(engine, format, &answers, &mut parsed)?;
         marks::apply_detectors(service, format, &answers, &mut parsed)?;
         Ok(parsed)
     });
-    let restrict = |parsed: Result<Parsed, PublishError>| {
+    let restrict = |parsed: Result<ParsedObject, PublishError>| {
         let mut parsed = parsed?;
         format.restrict_dependents(&mut parsed.object).map_err(PublishError::Parse)?;
         Ok(parsed)
@@ -256,7 +256,7 @@ pub fn read_with_warnings(
     service: &Publisher,
     format: &(dyn Format + Sync),
     native: &[u8],
-) -> Result<Parsed, PublishError> {
+) -> Result<ParsedObject, PublishError> {
     let mut objects = read(service, &service.policy.current(), format, native)?;
     match (objects.pop(), objects.len()) {
         (Some(one), 0) => Ok(one),
@@ -265,7 +265,11 @@ pub fn read_with_warnings(
 }
 
 /// Parses a document and plans each object in it.
-pub fn plan(service: &Publisher, native: &[u8], order: &PublishOrder) -> Result<Vec<Planned>, PublishError> {
+pub fn plan(
+    service: &Publisher,
+    native: &[u8],
+    order: &PublishParameters,
+) -> Result<Vec<PlannedPublish>, PublishError> {
     let snapshot = service.membership.snapshot();
     let engine = service.policy.for_release(&snapshot)?;
     plan_document(service, &snapshot, &engine, native, order)
@@ -274,23 +278,23 @@ pub fn plan(service: &Publisher, native: &[u8], order: &PublishOrder) -> Result<
 /// Plans a document with the given policy engine. Only dry runs may pass an engine other than the active one.
 fn plan_document(
     service: &Publisher,
-    snapshot: &Snapshot,
+    snapshot: &MembershipSnapshot,
     engine: &Engine,
     native: &[u8],
-    order: &PublishOrder,
-) -> Result<Vec<Planned>, PublishError> {
+    order: &PublishParameters,
+) -> Result<Vec<PlannedPublish>, PublishError> {
     let objects = read(service, engine, service.format(order.media_type.as_deref()), native)?;
     plan_objects(service, snapshot, engine, native, objects, order)
 }
 
 fn plan_objects(
     service: &Publisher,
-    snapshot: &Snapshot,
+    snapshot: &MembershipSnapshot,
     engine: &Engine,
     native: &[u8],
-    mut objects: Vec<Parsed>,
-    order: &PublishOrder,
-) -> Result<Vec<Planned>, PublishError> {
+    mut objects: Vec<ParsedObject>,
+    order: &PublishParameters,
+) -> Result<Vec<PlannedPublish>, PublishError> {
     let format = service.format(order.media_type.as_deref());
     objects.iter_mut().try_for_each(|parsed| destroy_by::apply(service, &mut parsed.object, order))?;
     for parsed in objects.iter_mut().filter(|parsed| matchable::is_asked(&parsed.object, order)) {
@@ -299,7 +303,7 @@ fn plan_objects(
     let mut plans = plan_under(service, snapshot, engine, objects, order)?;
     let schema = format.schema();
     let guard = service.benign.guard();
-    parallel::PUBLISH.map(plans.iter_mut().collect(), |planned: &mut Planned| {
+    parallel::PUBLISH.map(plans.iter_mut().collect(), |planned: &mut PlannedPublish| {
         planned.quality = service.checks.examine(&guard, schema, &planned.parsed.object, &planned.plan);
     });
     if plans.iter().any(|planned| planned.plan.releases_nothing()) {
@@ -309,7 +313,7 @@ fn plan_objects(
             let is_matchable = matchable::is_asked(&planned.parsed.object, order);
             // A matchable object is meant to stay local, so do not ask a reviewer about its distribution.
             planned.obstacle =
-                Some(Obstacle { distribution: obstacle.distribution.filter(|_| !is_matchable), ..obstacle });
+                Some(ReleaseObstacle { distribution: obstacle.distribution.filter(|_| !is_matchable), ..obstacle });
             // Store unreleased STIX documents too: they may restrict other documents, or become releasable through them.
             planned.keep_at_home = is_matchable || related::applies_to(format);
         }
@@ -318,7 +322,11 @@ fn plan_objects(
 }
 
 /// Plans an object that was marked before, as it is, under the roster and policy in force.
-pub fn plan_as_marked(service: &Publisher, object: Parsed, order: &PublishOrder) -> Result<Vec<Planned>, PublishError> {
+pub fn plan_as_marked(
+    service: &Publisher,
+    object: ParsedObject,
+    order: &PublishParameters,
+) -> Result<Vec<PlannedPublish>, PublishError> {
     let snapshot = service.membership.snapshot();
     let engine = service.policy.for_release(&snapshot)?;
     plan_under(service, &snapshot, &engine, vec![object], order)
@@ -326,14 +334,14 @@ pub fn plan_as_marked(service: &Publisher, object: Parsed, order: &PublishOrder)
 
 fn plan_under(
     service: &Publisher,
-    snapshot: &Snapshot,
+    snapshot: &MembershipSnapshot,
     engine: &Engine,
-    objects: Vec<Parsed>,
-    order: &PublishOrder,
-) -> Result<Vec<Planned>, PublishError> {
+    objects: Vec<ParsedObject>,
+    order: &PublishParameters,
+) -> Result<Vec<PlannedPublish>, PublishError> {
     let planner = Planner::new(service, snapshot, engine, order)?;
     let planned = parallel::PUBLISH.map(objects, |parsed| planner.plan(parsed, order));
-    let mut plans = planned.into_iter().collect::<Result<Vec<Planned>, PublishError>>()?;
+    let mut plans = planned.into_iter().collect::<Result<Vec<PlannedPublish>, PublishError>>()?;
     derived::attach(service, &mut plans, order.derived_from.as_deref())?;
     Ok(plans)
 }
@@ -343,22 +351,22 @@ struct Planner<'a> {
     engine: &'a Engine,
     roster: RosterDigest,
     recipients: Vec<Recipient>,
-    origin: Origin,
+    origin: ReleaseOrigin,
 }
 
 impl<'a> Planner<'a> {
     fn new(
         service: &'a Publisher,
-        snapshot: &Snapshot,
+        snapshot: &MembershipSnapshot,
         engine: &'a Engine,
-        order: &PublishOrder,
+        order: &PublishParameters,
     ) -> Result<Self, PublishError> {
         let own = snapshot.roster.hub(&service.me).ok_or(PublishError::NotListed)?;
         if order.urgent {
             service.log.urgency.note();
         }
         let lane = if order.urgent { Lane::Urgent } else { Lane::Normal };
-        let origin = Origin { hub: service.me, country: own.country, now: service.log.now(), lane };
+        let origin = ReleaseOrigin { hub: service.me, country: own.country, now: service.log.now(), lane };
         Ok(Self {
             service,
             engine,
@@ -368,18 +376,18 @@ impl<'a> Planner<'a> {
         })
     }
 
-    fn plan(&self, mut parsed: Parsed, order: &PublishOrder) -> Result<Planned, PublishError> {
+    fn plan(&self, mut parsed: ParsedObject, order: &PublishParameters) -> Result<PlannedPublish, PublishError> {
         let Self { service, engine, roster, recipients, origin } = self;
         let schema = service.catalog.formats.schema(&parsed.object.media_type);
         let plan = plan_release_in(schema, engine, &parsed.object, recipients, &order.addressing, origin)?;
         let amended = order.amendments.get(&(plan.object, plan.version));
         parsed.warnings.extend(amended.and_then(|amended| amended.warning.clone()));
-        Ok(Planned {
+        Ok(PlannedPublish {
             roster: *roster,
             parsed,
             plan,
             overrides: amended.and_then(|amended| amended.overrides),
-            quality: Quality::default(),
+            quality: QualityFindings::default(),
             seed: None,
             foreign: None,
             obstacle: None,
@@ -392,7 +400,7 @@ impl<'a> Planner<'a> {
 }
 
 /// Every hub that could be a recipient, as policy sees it.
-pub fn recipients(snapshot: &Snapshot, me: &HubId) -> Vec<Recipient> {
+pub fn recipients(snapshot: &MembershipSnapshot, me: &HubId) -> Vec<Recipient> {
     let others = snapshot.roster.hubs().iter().filter(|hub| hub.id != *me);
     others
         .map(|hub| Recipient {
@@ -409,12 +417,12 @@ pub fn recipients(snapshot: &Snapshot, me: &HubId) -> Vec<Recipient> {
         .collect()
 }
 
-fn decided<'a>(service: &'a Publisher, plans: &'a [Planned]) -> Vec<Decided<'a>> {
+fn decided<'a>(service: &'a Publisher, plans: &'a [PlannedPublish]) -> Vec<ReviewCandidate<'a>> {
     plans
         .iter()
         // The queue must not keep what was erased or withdrawn.
         .filter(|planned| returning::check(planned).is_ok())
-        .map(|planned| Decided {
+        .map(|planned| ReviewCandidate {
             format: service.format(Some(&planned.parsed.object.media_type)),
             object: &planned.parsed.object,
             plan: &planned.plan,

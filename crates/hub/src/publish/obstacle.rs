@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use cresset_interop::Warning;
-use cresset_interop::intake::{StatedLabel, Summary};
+use cresset_interop::intake::{IntakeSummary, StatedLabel};
 use cresset_protocol::object::marking::Tlp;
 
-use super::Planned;
-use crate::order::{PublishOrder, distribution_words};
+use super::PlannedPublish;
+use crate::order::{PublishParameters, distribution_words};
 use crate::review::open_signs;
 
 /// Baseline rules that follow from the event's own label, distribution and addressing.
@@ -23,7 +23,7 @@ const HANDLING_RULES: [&str; 7] = [
 
 /// Why no other hub gets any part of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Obstacle {
+pub struct ReleaseObstacle {
     /// The reason, as a clause without a full stop.
     pub reason: String,
     /// A suggested command, with the placeholders `FILE`, `ID`, `HUB`, `COLOUR` and `TEXT`.
@@ -35,7 +35,7 @@ pub struct Obstacle {
 }
 
 /// Explains a plan that releases nothing.
-pub(super) fn of(planned: &Planned, event: &Summary, order: &PublishOrder) -> Obstacle {
+pub(super) fn of(planned: &PlannedPublish, event: &IntakeSummary, order: &PublishParameters) -> ReleaseObstacle {
     let marking = &planned.parsed.object.marking;
     // A TLP colour inside another tag also counts. MISP distribution 1 implies TLP:AMBER+STRICT, but is not a label.
     let is_from_tags = !marking.tlp_is_default && (event.distribution != Some(1) || marking.tlp == Tlp::Red);
@@ -45,7 +45,8 @@ pub(super) fn of(planned: &Planned, event: &Summary, order: &PublishOrder) -> Ob
         StatedLabel::Tag(tlp) => Some(tlp),
         StatedLabel::Absent | StatedLabel::InText(_) => None,
     };
-    let plain = |reason: String, command: Option<String>| Obstacle { reason, command, distribution: None, stated };
+    let plain =
+        |reason: String, command: Option<String>| ReleaseObstacle { reason, command, distribution: None, stated };
     if planned.plan.hubs.is_empty() {
         return plain("there is no other hub".to_owned(), None);
     }
@@ -117,7 +118,7 @@ pub(super) fn of(planned: &Planned, event: &Summary, order: &PublishOrder) -> Ob
         (_, options) => format!("cresset publish {options} FILE"),
     };
     let distribution = distribution.filter(|_| stated != Some(Tlp::Red));
-    Obstacle { reason: reasons.join(", and "), command: Some(command), distribution, stated }
+    ReleaseObstacle { reason: reasons.join(", and "), command: Some(command), distribution, stated }
 }
 
 fn option_name(tlp: Tlp) -> String {
@@ -125,7 +126,7 @@ fn option_name(tlp: Tlp) -> String {
 }
 
 /// The text of the rules, if any, that would withhold the event from every hub regardless of its label.
-fn policy_words(planned: &Planned) -> Option<String> {
+fn policy_words(planned: &PlannedPublish) -> Option<String> {
     let mut words = BTreeSet::new();
     for hub in &planned.plan.hubs {
         let rules = &hub.held.first()?.rules;
@@ -134,7 +135,7 @@ fn policy_words(planned: &Planned) -> Option<String> {
     Some(Vec::from_iter(words).join("; "))
 }
 
-fn container_rules(planned: &Planned) -> Vec<&str> {
+fn container_rules(planned: &PlannedPublish) -> Vec<&str> {
     let rules = planned.plan.hubs.iter().filter_map(|hub| hub.held.first()?.rules.first());
     Vec::from_iter(rules.map(|rule| rule.words.as_str()).collect::<BTreeSet<_>>())
 }

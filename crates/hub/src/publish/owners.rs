@@ -7,12 +7,12 @@ use cresset_provenance::StoreError;
 
 use super::Publisher;
 use super::hold::{self, HoldError};
-use crate::catalog::ownership::{Claimant, Owner, Replaced, Seniority, versions_taken};
+use crate::catalog::ownership::{Claimant, Owner, OwnershipResolver, ReplacedContent, accepted_versions};
 use crate::error::ServiceError;
 
 /// An organisation's claim to own an object that it is about to publish.
 #[derive(Clone, Copy, Debug)]
-pub struct Claim<'c> {
+pub struct OwnershipClaim<'c> {
     /// The organisation.
     pub organisation: ObjectUuid,
     /// The object.
@@ -35,8 +35,8 @@ impl Publisher {
     }
 
     /// Ranks the owners of objects that share a STIX id.
-    pub fn seniority(&self) -> Seniority<'_> {
-        Seniority::new(&self.catalog)
+    pub fn seniority(&self) -> OwnershipResolver<'_> {
+        OwnershipResolver::new(&self.catalog)
     }
 
     /// See [`Catalog::replaced_stix`](crate::catalog::Catalog::replaced_stix).
@@ -44,14 +44,14 @@ impl Publisher {
         &self,
         objects: impl IntoIterator<Item = &'j str>,
         except: Option<Owner>,
-    ) -> Result<Vec<Replaced>, StoreError> {
+    ) -> Result<Vec<ReplacedContent>, StoreError> {
         self.catalog.replaced_stix(objects, except)
     }
 
     /// Whether the object, stored or on hold, belongs to another owner. That includes objects in another format, since each format
     /// has its own gateway and roles.
-    pub fn is_of_others(&self, claim: &Claim<'_>) -> Result<bool, HoldError> {
-        let versions = versions_taken(&self.store, &claim.object)?;
+    pub fn is_of_others(&self, claim: &OwnershipClaim<'_>) -> Result<bool, HoldError> {
+        let versions = accepted_versions(&self.store, &claim.object)?;
         if let Some(owner) = self.catalog.owner_of_versions(&versions)? {
             let is_other_format = versions.iter().any(|record| record.format != claim.media_type);
             return Ok(is_other_format || !Owner::Organisation(claim.organisation).may_change(owner));
@@ -62,7 +62,7 @@ impl Publisher {
 
     /// Records the owner of a new object before it is published, so that a crash cannot leave it without one. Fails, without naming
     /// the owner, if the object [belongs to somebody else](Self::is_of_others).
-    pub fn claim(&self, claim: &Claim<'_>) -> Result<(), ServiceError> {
+    pub fn claim(&self, claim: &OwnershipClaim<'_>) -> Result<(), ServiceError> {
         if self.is_of_others(claim)? {
             return Err(ServiceError::usage("somebody else publishes this object already"));
         }
@@ -77,7 +77,7 @@ impl Publisher {
     }
 
     /// Removes a claim, unless the object was stored or put on hold.
-    pub fn disclaim(&self, claim: &Claim<'_>) -> Result<(), ServiceError> {
+    pub fn disclaim(&self, claim: &OwnershipClaim<'_>) -> Result<(), ServiceError> {
         let claimant = self.catalog.claimant(&claim.object)?;
         let is_own = claimant.is_some_and(|claimant| claimant.organisation == claim.organisation);
         if is_own && self.catalog.owner(&claim.object)?.is_none() && !self.is_on_hold(&claim.object)? {
@@ -88,11 +88,11 @@ impl Publisher {
 
     /// What a document would replace: stored objects with its UUIDs, and earlier versions of its STIX objects. For operators, because
     /// it includes what policy hides.
-    pub fn replaced_by(&self, media_type: Option<&str>, document: &[u8]) -> Result<Vec<Replaced>, ServiceError> {
+    pub fn replaced_by(&self, media_type: Option<&str>, document: &[u8]) -> Result<Vec<ReplacedContent>, ServiceError> {
         let mut replaced = Vec::new();
         for view in self.draft_views(media_type, document)? {
             let object = view.share().uuid;
-            let whole = |owner| Replaced { id: object.hyphenated(), object, owner, is_superseded: true };
+            let whole = |owner| ReplacedContent { id: object.hyphenated(), object, owner, is_superseded: true };
             replaced.extend(self.catalog.owner(&object)?.map(whole));
             if view.share().media_type == STIX_MEDIA_TYPE {
                 let stix = to_stix(&self.catalog.formats, &view).map_err(|it| ServiceError::usage(it.to_string()))?;
@@ -104,11 +104,12 @@ impl Publisher {
     }
 
     /// The first STIX id of somebody else that a claimed document would replace.
-    pub fn foreign_stix_id(&self, claim: &Claim<'_>, document: &[u8]) -> Result<Option<String>, ServiceError> {
+    pub fn foreign_stix_id(&self, claim: &OwnershipClaim<'_>, document: &[u8]) -> Result<Option<String>, ServiceError> {
         if claim.media_type != STIX_MEDIA_TYPE {
             return Ok(None);
         }
-        let is_foreign = |replaced: &Replaced| !Owner::Organisation(claim.organisation).may_change(replaced.owner);
+        let is_foreign =
+            |replaced: &ReplacedContent| !Owner::Organisation(claim.organisation).may_change(replaced.owner);
         Ok(self.replaced_by(Some(claim.media_type), document)?.into_iter().find(is_foreign).map(|it| it.id))
     }
 

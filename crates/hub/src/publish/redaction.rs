@@ -3,37 +3,43 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 
-use cresset_interop::{Category, Formats};
+use cresset_interop::{FormatCategory, Formats};
 use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::redact::redact_attributes;
 use cresset_protocol::object::view::{VerifiedView, verify};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{NewObject, ObjectRecord};
 
-use super::eraser::{Edit, Eraser, Method, elements_around, is_about};
+use super::eraser::{ErasureMethod, UnitEdit, ValueEraser, elements_around, is_about};
 use crate::catalog::{Catalog, stored_view};
-use crate::suppression::Needle;
+use crate::suppression::SubjectValueMatcher;
 
-pub(crate) struct Redacted {
+pub(crate) struct RedactedView {
     pub(crate) payload: Vec<u8>,
     pub(crate) view: VerifiedView,
 }
 
 /// Whether a view has one of the values. Internal formats do not count: their pseudorandom bytes would match a short value by chance.
-pub(crate) fn has_value(formats: &Formats, view: &VerifiedView, needle: &Needle) -> bool {
+pub(crate) fn has_value(formats: &Formats, view: &VerifiedView, needle: &SubjectValueMatcher) -> bool {
     !needle.is_empty()
-        && formats.category(&view.share().media_type) != Category::Internal
+        && formats.category(&view.share().media_type) != FormatCategory::Internal
         && view.units().iter().any(|unit| needle.is_in_unit(&unit))
 }
 
-impl Redacted {
+impl RedactedView {
     /// Redacts a view, given with its payload. `None` if all of it is about the subject, or if the rest is not a valid document.
-    pub(crate) fn new(formats: &Formats, view: &VerifiedView, payload: &[u8], needle: &Needle) -> Option<Self> {
+    pub(crate) fn new(
+        formats: &Formats,
+        view: &VerifiedView,
+        payload: &[u8],
+        needle: &SubjectValueMatcher,
+    ) -> Option<Self> {
         if is_about(view.units(), needle) {
             return None;
         }
-        let eraser = Eraser::new(formats.schema(&view.share().media_type), view.units(), needle, Method::Blank);
-        let is_removed = |unit: &Unit| matches!(eraser.edit(unit), Edit::Remove);
+        let eraser =
+            ValueEraser::new(formats.schema(&view.share().media_type), view.units(), needle, ErasureMethod::Blank);
+        let is_removed = |unit: &Unit| matches!(eraser.edit(unit), UnitEdit::Remove);
         let elements = view.units().iter().filter(|unit| matches!(unit.kind, UnitKind::Attribute | UnitKind::Object));
         let gone: BTreeSet<_> =
             elements.filter(|unit| is_removed(unit)).filter_map(|unit| Some(unit.uuid?.0)).collect();

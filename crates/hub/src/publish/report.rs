@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use cresset_policy::plan::HubPlan;
 use cresset_policy::plan::file::PlannedObject;
-use cresset_policy::{Carriage, Engine, ReleaseAudit};
+use cresset_policy::{DeliveryMode, Engine, ReleaseAudit};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Tlp;
-use cresset_provenance::AppendAnswer;
+use cresset_provenance::AppendResponse;
 use cresset_provenance::objects::ObjectStatus;
 use cresset_provenance::queues::QueueNumber;
 use smol_str::{SmolStr, ToSmolStr, format_smolstr};
@@ -19,15 +19,15 @@ use super::affected::countries;
 use crate::error::ServiceError;
 use crate::publish::hold::HeldPublish;
 use crate::publish::response::{
-    Carrier, EarlierVersion, HeldObject, HeldUnit, HoldAnswer, HubRelease, LeafPosition, LeafState, NotReleased,
-    PublishedObject, PublishedView, RuleWords, UnclearUnits, UnitLabel,
+    DeliveryMethod, EarlierVersion, HeldObject, HeldUnit, HoldResponse, HubRelease, LeafPosition, LeafState,
+    NotReleasedReason, PublishedObject, PublishedView, RuleDescription, UnclearUnits, UnitLabel,
 };
-use crate::publish::{Outcome, Planned, Published};
+use crate::publish::{ExecutionOutcome, PlannedPublish, SubmittedPublish};
 use crate::review;
 
 pub(crate) fn planned_answer(
     service: &Publisher,
-    planned: &Planned,
+    planned: &PlannedPublish,
     views: Vec<PublishedView>,
     release: Option<LeafPosition>,
 ) -> PublishedObject {
@@ -42,7 +42,7 @@ pub(crate) fn planned_answer(
 }
 
 /// The response for a plan made with the given policy engine.
-pub fn plan_answer(engine: &Engine, planned: &Planned) -> PublishedObject {
+pub fn plan_answer(engine: &Engine, planned: &PlannedPublish) -> PublishedObject {
     let plan = &planned.plan;
     let label = |index: u32| {
         let unit = plan.units.get(index as usize);
@@ -63,7 +63,8 @@ pub fn plan_answer(engine: &Engine, planned: &Planned) -> PublishedObject {
             notified: holders.notified,
         }
     });
-    let not_released = planned.obstacle.clone().map(|why| NotReleased { reason: why.reason, command: why.command });
+    let not_released =
+        planned.obstacle.clone().map(|why| NotReleasedReason { reason: why.reason, command: why.command });
     PublishedObject {
         uuid: plan.object.hyphenated(),
         version: plan.version.0,
@@ -85,7 +86,7 @@ pub fn plan_answer(engine: &Engine, planned: &Planned) -> PublishedObject {
 }
 
 /// The response for a saved plan, with the current names of rules and hubs.
-pub fn drawn_answer(service: &Publisher, object: &PlannedObject) -> PublishedObject {
+pub fn saved_plan_response(service: &Publisher, object: &PlannedObject) -> PublishedObject {
     let engine = service.policy.current();
     let snapshot = service.membership.snapshot();
     let table = &object.table;
@@ -101,7 +102,7 @@ pub fn drawn_answer(service: &Publisher, object: &PlannedObject) -> PublishedObj
     let carriage = |hub: &HubPlan| {
         let mut released = hub.released.iter().filter_map(|unit| tlps.get(*unit as usize)).peekable();
         released.peek()?;
-        Some(if released.any(|tlp| *tlp == Tlp::Red) { Carriage::Direct } else { Carriage::Audience })
+        Some(if released.any(|tlp| *tlp == Tlp::Red) { DeliveryMode::Direct } else { DeliveryMode::Audience })
     };
     let domain = |hub: &HubId| snapshot.roster.hub(hub).map(|hub| hub.domain.clone()).unwrap_or_default();
     PublishedObject {
@@ -115,15 +116,15 @@ pub fn drawn_answer(service: &Publisher, object: &PlannedObject) -> PublishedObj
     }
 }
 
-fn second_person(table: &ReleaseAudit, engine: &Engine) -> Vec<RuleWords> {
+fn second_person(table: &ReleaseAudit, engine: &Engine) -> Vec<RuleDescription> {
     let rules = table.second_person_rules(engine);
-    rules.iter().map(|rule| RuleWords { rule: rule.id.clone(), words: rule.words.clone() }).collect()
+    rules.iter().map(|rule| RuleDescription { rule: rule.id.clone(), words: rule.words.clone() }).collect()
 }
 
 /// Reuses unit lists between hubs with identical plans, because an event can have 200,000 units.
 fn hub_releases(
     hubs: &[HubPlan],
-    carriage: &dyn Fn(&HubPlan) -> Option<Carriage>,
+    carriage: &dyn Fn(&HubPlan) -> Option<DeliveryMode>,
     label: &dyn Fn(u32) -> UnitLabel,
 ) -> Vec<HubRelease> {
     let mut releases: Vec<HubRelease> = Vec::new();
@@ -135,9 +136,9 @@ fn hub_releases(
             None => (hub.released.iter().map(|unit| label(*unit)).collect(), held_units(hub, label)),
         };
         let carrier = match carriage(hub) {
-            Some(Carriage::Audience) => Carrier::Audience,
-            Some(Carriage::Direct) => Carrier::Direct,
-            None => Carrier::Nothing,
+            Some(DeliveryMode::Audience) => DeliveryMethod::Audience,
+            Some(DeliveryMode::Direct) => DeliveryMethod::Direct,
+            None => DeliveryMethod::Nothing,
         };
         let country = hub.country.to_string();
         let domain = hub.domain.clone();
@@ -169,12 +170,12 @@ fn unknown(index: u32) -> UnitLabel {
 
 pub(crate) fn outcome_answer(
     service: &Publisher,
-    outcome: Outcome,
+    outcome: ExecutionOutcome,
 ) -> Result<PublishedObject, (Box<PublishedObject>, ServiceError)> {
     let (planned, error) = match outcome {
-        Outcome::Unreleased(planned) => return Ok(planned_answer(service, &planned, Vec::new(), None)),
-        Outcome::Refused(planned, error) => (planned, error.into()),
-        Outcome::Published(published) => match published_answer(service, &published) {
+        ExecutionOutcome::Unreleased(planned) => return Ok(planned_answer(service, &planned, Vec::new(), None)),
+        ExecutionOutcome::Refused(planned, error) => (planned, error.into()),
+        ExecutionOutcome::Published(published) => match published_answer(service, &published) {
             Ok(answer) => return Ok(answer),
             Err(error) => (Box::new(published.planned), error),
         },
@@ -182,18 +183,18 @@ pub(crate) fn outcome_answer(
     Err((Box::new(planned_answer(service, &planned, Vec::new(), None)), error))
 }
 
-fn published_answer(service: &Publisher, published: &Published) -> Result<PublishedObject, ServiceError> {
+fn published_answer(service: &Publisher, published: &SubmittedPublish) -> Result<PublishedObject, ServiceError> {
     let (first, size, state) = match published.answer {
-        AppendAnswer::Signed { first, size } => (Some(first), Some(size), LeafState::Signed),
-        AppendAnswer::Pending { first } => (Some(first), None, LeafState::Pending),
-        AppendAnswer::Queued => (None, None, LeafState::Pending),
-        AppendAnswer::Repeated { first } => (first, None, LeafState::Repeated),
-        AppendAnswer::Busy => return Err(ServiceError::busy()),
-        AppendAnswer::TooLarge => {
+        AppendResponse::Signed { first, size } => (Some(first), Some(size), LeafState::Signed),
+        AppendResponse::Pending { first } => (Some(first), None, LeafState::Pending),
+        AppendResponse::Queued => (None, None, LeafState::Pending),
+        AppendResponse::Repeated { first } => (first, None, LeafState::Repeated),
+        AppendResponse::Busy => return Err(ServiceError::busy()),
+        AppendResponse::TooLarge => {
             return Err(ServiceError::usage("the document needs more log entries than fit in one write")
                 .hint("publish it in parts"));
         }
-        AppendAnswer::Unavailable => {
+        AppendResponse::Unavailable => {
             let unknown = || {
                 ServiceError::internal("the log is not accepting entries")
                     .hint("check the disk; the hub's log file has the cause")
@@ -201,7 +202,7 @@ fn published_answer(service: &Publisher, published: &Published) -> Result<Publis
             // The writer timed out; the disk may show why.
             return Err(service.store.try_writing().err().map_or_else(unknown, ServiceError::from));
         }
-        AppendAnswer::Refused(ref error) => return Err(ServiceError::from(&**error)),
+        AppendResponse::Refused(ref error) => return Err(ServiceError::from(&**error)),
     };
     let repeated = state == LeafState::Repeated;
     let position = |offset: usize| LeafPosition {
@@ -220,7 +221,7 @@ fn published_answer(service: &Publisher, published: &Published) -> Result<Publis
             recipients: countries(&snapshot, &view.hubs),
             units: view.units.len(),
             bytes: leaf.bytes,
-            direct: view.carriage == Carriage::Direct,
+            direct: view.carriage == DeliveryMode::Direct,
             leaf: position(leaf.position),
         })
         .collect();
@@ -229,7 +230,7 @@ fn published_answer(service: &Publisher, published: &Published) -> Result<Publis
 }
 
 /// The response for a publish on hold.
-pub fn hold_answer(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> HoldAnswer {
+pub fn hold_answer(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> HoldResponse {
     let snapshot = service.membership.snapshot();
     // Nothing is released before the due time.
     let is_tried = held.refused.is_some() || held.due <= service.log.now();
@@ -239,7 +240,7 @@ pub fn hold_answer(service: &Publisher, number: QueueNumber, held: &HeldPublish)
         let out = versions.iter().any(|r| r.object.version == *version && r.standing == ObjectStatus::Own);
         HeldObject { uuid: uuid.hyphenated(), version: version.0, out }
     });
-    HoldAnswer {
+    HoldResponse {
         id: number.0,
         since: held.since.0,
         due: held.due.0,

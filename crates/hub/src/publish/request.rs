@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::UnreadText;
-use crate::inputs::Inputs;
+use crate::config::UnreadTextAction;
+use crate::inputs::DerivationInputs;
 
 /// `POST /v1/publish?media_type=&format=&title=&encoding=&columns=&not_inspected=&group=&to=&only=&label=&distribution=&lane=&hold_s=&destroy_by=&retention=&matchable=&unread_text=&seen=&derived_from=&derived_from_bytes=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -47,14 +47,14 @@ pub struct PublishQuery {
     pub matchable: bool,
     /// For `publish_file`: what happens to a list with text that the hub does not understand. If absent, as configured.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub unread_text: Option<UnreadText>,
+    pub unread_text: Option<UnreadTextAction>,
     /// For `publish_file`: the date for undated values in a list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seen: Option<String>,
     /// What each object of the document is derived from; this hub withdraws it when one of them is withdrawn. If absent, a new version
     /// keeps the inputs of the earlier one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub derived_from: Option<Inputs>,
+    pub derived_from: Option<DerivationInputs>,
     /// For `publish_file`: the body starts with this many bytes of further inputs, ahead of policies. A URL has no room for a long list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub derived_from_bytes: Option<u64>,

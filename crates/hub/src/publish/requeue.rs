@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use cresset_policy::plan::file::PlanFile;
 use cresset_provenance::queues::{Queue, QueueNumber};
 
-use super::dispatch::{self, Request, Terms};
+use super::dispatch::{self, PublishMode, ReleaseRequest};
 use super::hold::HeldPublish;
-use super::intake::{self, Options};
+use super::intake::{self, IntakeOptions};
 use super::{PublishError, Publisher, decided, plan};
 use crate::error::ServiceError;
-use crate::inputs::Inputs;
-use crate::order::{PublishOrder, destroy_by_of};
-use crate::review::{self, OwnCase};
+use crate::inputs::DerivationInputs;
+use crate::order::{PublishParameters, destroy_by_of};
+use crate::review::{self, LocalReviewCase};
 
 /// Puts a document on hold with the options of the publish that it replaces.
 pub(crate) fn hold(
@@ -22,14 +22,14 @@ pub(crate) fn hold(
     document: Vec<u8>,
 ) -> Result<(), ServiceError> {
     let tables = || plan.objects.iter().map(|object| &object.table);
-    let order = tables().next().map(|table| PublishOrder::of(table, None)).unwrap_or_default();
+    let order = tables().next().map(|table| PublishParameters::of(table, None)).unwrap_or_default();
     let media_type = plan.media_type.clone();
     let destroy_by = tables().filter_map(destroy_by_of).min();
     let format = service.format(media_type.as_deref());
-    let options = Options::of_plan(plan);
+    let options = IntakeOptions::of_plan(plan);
     let (native, amendments) = intake::take_in(service, format, document, options, held.publisher)?;
-    let derived_from = Inputs::of_plan(plan).map(Box::new);
-    let terms = Terms::Order(PublishOrder {
+    let derived_from = DerivationInputs::of_plan(plan).map(Box::new);
+    let terms = PublishMode::Order(PublishParameters {
         media_type,
         destroy_by,
         derived_from,
@@ -38,7 +38,8 @@ pub(crate) fn hold(
         ..order
     });
     let hold_s = Some(held.due.0.saturating_sub(service.log.now().0).max(1));
-    let request = Request { native: native.into(), terms, publisher: held.publisher, hold_s, keep_at_home: false };
+    let request =
+        ReleaseRequest { native: native.into(), terms, publisher: held.publisher, hold_s, keep_at_home: false };
     dispatch::release(service, &request).map(drop)
 }
 
@@ -46,18 +47,18 @@ pub(crate) fn hold(
 pub(crate) fn review_case(
     service: &Publisher,
     number: QueueNumber,
-    case: &OwnCase,
+    case: &LocalReviewCase,
     document: Vec<u8>,
 ) -> Result<(), PublishError> {
     let format = service.format(case.order.media_type.as_deref());
     let overrides = case.overrides.unwrap_or_default();
-    let options = Options {
+    let options = IntakeOptions {
         label: overrides.label,
         distribution: overrides.distribution.map(|(_, to)| to),
         matchable: case.order.matchable,
     };
     let (native, amendments) = intake::take_in(service, format, document, options, overrides.user)?;
-    let order = PublishOrder { amendments, ..case.order.clone() };
+    let order = PublishParameters { amendments, ..case.order.clone() };
     let plans = plan(service, &native, &order)?;
     // Distribution questions are raised only for files from an operator; the user id is irrelevant.
     let operator = case.asks_distribution().then(|| overrides.user.unwrap_or_default());

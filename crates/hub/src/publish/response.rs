@@ -6,24 +6,24 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use crate::review::quality::report::Quality;
+use crate::review::quality::report::QualityFindings;
 
 /// The response to a publish or a dry run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct PublishAnswer {
+pub struct PublishResponse {
     /// Per object of the document.
     pub objects: Vec<PublishedObject>,
     /// The plan file, if a dry run requested it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub plan: Option<PlanOut>,
+    pub plan: Option<EncodedPlanFile>,
     /// Present if the publish is on hold.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub hold: Option<HoldAnswer>,
+    pub hold: Option<HoldResponse>,
 }
 
 /// A plan as a file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct PlanOut {
+pub struct EncodedPlanFile {
     /// Hexadecimal digest.
     pub digest: String,
     /// Its bytes in base64.
@@ -32,7 +32,7 @@ pub struct PlanOut {
 
 /// A rule's id and text.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct RuleWords {
+pub struct RuleDescription {
     /// Its id.
     pub rule: String,
     /// The rule's text.
@@ -73,10 +73,10 @@ pub struct PublishedObject {
     pub unclear: Vec<UnclearUnits>,
     /// Rules that require a second person.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub second_person: Vec<RuleWords>,
+    pub second_person: Vec<RuleDescription>,
     /// Quality findings: missing fields and likely false positives.
-    #[serde(default, skip_serializing_if = "Quality::is_empty")]
-    pub quality: Quality,
+    #[serde(default, skip_serializing_if = "QualityFindings::is_empty")]
+    pub quality: QualityFindings,
     /// Warnings of parser and policy, for people.
     pub warnings: Vec<String>,
     /// What the operator's `label` and `distribution` changed, as the auditor reads it.
@@ -84,7 +84,7 @@ pub struct PublishedObject {
     pub overridden: Option<String>,
     /// Why no other hub gets anything of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub not_released: Option<NotReleased>,
+    pub not_released: Option<NotReleasedReason>,
     /// Hubs that hold an earlier version and get nothing of this one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<EarlierVersion>,
@@ -104,7 +104,7 @@ pub struct AffectedObject {
     /// The new version.
     pub version: u64,
     /// How it differs from the stored one.
-    pub effect: Effect,
+    pub effect: RepublishEffect,
     /// The ids of the STIX objects in it whose markings change.
     pub objects: Vec<String>,
     /// Countries of the hubs from which its earlier versions are withdrawn.
@@ -122,11 +122,11 @@ impl AffectedObject {
     /// What happens to it, as a sentence without a full stop.
     pub fn summary(&self) -> String {
         let effect = match self.effect {
-            Effect::Restricted => "is published again with less in it or stricter markings",
-            Effect::Released => "is published again with wider markings",
-            Effect::Changed => "is published again with some markings stricter and some wider",
-            Effect::Recalled => "is withdrawn from all hubs, because its next version cannot be released now",
-            Effect::Replaced => "is replaced by this version",
+            RepublishEffect::Restricted => "is published again with less in it or stricter markings",
+            RepublishEffect::Released => "is published again with wider markings",
+            RepublishEffect::Changed => "is published again with some markings stricter and some wider",
+            RepublishEffect::Recalled => "is withdrawn from all hubs, because its next version cannot be released now",
+            RepublishEffect::Replaced => "is replaced by this version",
         };
         let mut clauses = vec![format!("Stored object {} {effect}", self.uuid)];
         if !self.withdrawn_from.is_empty() {
@@ -142,7 +142,7 @@ impl AffectedObject {
 
 crate::states! {
     /// How the new version of a stored object differs.
-    Effect {
+    RepublishEffect {
         /// Something is restricted, or an indicator loses its values.
         Restricted = "restricted",
         /// Some content may be shared more widely.
@@ -171,7 +171,7 @@ pub struct Reassessment {
 
 /// Why no other hub gets any part of an object.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct NotReleased {
+pub struct NotReleasedReason {
     /// The reason, as one clause.
     pub reason: String,
     /// The command that would release it, or explain the policy that holds it.
@@ -203,7 +203,7 @@ pub struct HubRelease {
     /// Units held back.
     pub held: Arc<[HeldUnit]>,
     /// How the released units are delivered.
-    pub carrier: Carrier,
+    pub carrier: DeliveryMethod,
 }
 
 /// A unit named without its value.
@@ -257,7 +257,7 @@ crate::states! {
 
 crate::states! {
     /// How a release reaches a hub.
-    Carrier {
+    DeliveryMethod {
         /// In an envelope that every hub may relay.
         Audience = "audience",
         /// By direct delivery.
@@ -284,7 +284,7 @@ pub struct LeafPosition {
 
 /// A publish on hold.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct HoldAnswer {
+pub struct HoldResponse {
     /// The id for `undo`.
     pub id: u64,
     /// POSIX seconds at which it was published.

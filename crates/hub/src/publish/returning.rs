@@ -2,36 +2,36 @@
 
 use std::collections::HashMap;
 
-use cresset_interop::Category;
+use cresset_interop::FormatCategory;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::CtiObject;
 use cresset_provenance::StoreError;
 
-use super::{Planned, PublishError, Publisher, numbering};
-use crate::suppression::{Arrival, Suppressed};
+use super::{PlannedPublish, PublishError, Publisher, numbering};
+use crate::suppression::{ScreeningContext, SuppressionMatch};
 
 /// Key prefix for local objects whose served version is less restricted than a rejected newer one.
 pub(crate) const OUTDATED: &str = "suppression/outdated/";
 
 /// Notes in each plan whether its object is on the suppression list. `user` is the operator who publishes, if any.
-pub(super) fn screen(service: &Publisher, plans: &mut [Planned], user: Option<u32>) -> Result<(), PublishError> {
+pub(super) fn screen(service: &Publisher, plans: &mut [PlannedPublish], user: Option<u32>) -> Result<(), PublishError> {
     screen_except(service, plans, user, &|_, _| Ok(false))
 }
 
 /// Says whether the content of a withdrawn version may be published again.
-pub(crate) type MayReturn<'a> = &'a dyn Fn(&ObjectUuid, ObjectVersion) -> Result<bool, StoreError>;
+pub(crate) type SuppressionExemption<'a> = &'a dyn Fn(&ObjectUuid, ObjectVersion) -> Result<bool, StoreError>;
 
 pub(super) fn screen_except(
     service: &Publisher,
-    plans: &mut [Planned],
+    plans: &mut [PlannedPublish],
     user: Option<u32>,
-    is_exempt: MayReturn<'_>,
+    is_exempt: SuppressionExemption<'_>,
 ) -> Result<(), PublishError> {
     let Some(mut screening) = service.suppressions.screening()? else { return Ok(()) };
     for planned in plans {
         let object = &planned.parsed.object;
         // Megabytes of pseudorandom bytes would have a short erased value by chance.
-        if service.catalog.formats.category(&object.media_type) == Category::Internal {
+        if service.catalog.formats.category(&object.media_type) == FormatCategory::Internal {
             continue;
         }
         let has_versions = service.catalog.formats.get(&object.media_type).map_or(true, |format| format.has_versions());
@@ -42,8 +42,11 @@ pub(super) fn screen_except(
             true => Ok(is_exempt(uuid, version)? || service.catalog.may_return(uuid, version)?),
             false => Ok(false),
         };
-        let arrival =
-            Arrival { by_operator: user.is_some(), has_stated_version: &has_stated_version, may_return: &may_return };
+        let arrival = ScreeningContext {
+            by_operator: user.is_some(),
+            has_stated_version: &has_stated_version,
+            may_return: &may_return,
+        };
         planned.suppressed = screening.check(object, arrival)?;
     }
     Ok(())
@@ -52,7 +55,7 @@ pub(super) fn screen_except(
 /// [`screen`] for a release. If a rejected version has a stricter label, the served version is withdrawn to honour it.
 pub(super) fn screen_release(
     service: &Publisher,
-    plans: &mut [Planned],
+    plans: &mut [PlannedPublish],
     user: Option<u32>,
 ) -> Result<(), PublishError> {
     screen(service, plans, user)?;
@@ -60,7 +63,7 @@ pub(super) fn screen_release(
 }
 
 /// Schedules the withdrawal of served versions that are less restricted than a rejected newer one.
-pub(super) fn note_outdated(service: &Publisher, plans: &[Planned]) -> Result<(), PublishError> {
+pub(super) fn note_outdated(service: &Publisher, plans: &[PlannedPublish]) -> Result<(), PublishError> {
     for object in plans.iter().filter(|planned| planned.suppressed.is_some()).map(|planned| &planned.parsed.object) {
         if let Some(served) = wider_version(service, object)? {
             let name = format!("{OUTDATED}{}", object.uuid.hyphenated());
@@ -72,9 +75,9 @@ pub(super) fn note_outdated(service: &Publisher, plans: &[Planned]) -> Result<()
 }
 
 /// Fails if [`screen`] found suppressed content, or an input is invalid.
-pub(super) fn check(planned: &Planned) -> Result<(), PublishError> {
+pub(super) fn check(planned: &PlannedPublish) -> Result<(), PublishError> {
     planned.derivation.check()?;
-    let Some(Suppressed { cause, unit }) = &planned.suppressed else { return Ok(()) };
+    let Some(SuppressionMatch { cause, unit }) = &planned.suppressed else { return Ok(()) };
     let place = unit.as_ref().map(|(position, type_name)| format!(" (unit #{position}, {type_name})"));
     Err(PublishError::Suppressed { cause: *cause, place: place.unwrap_or_default() })
 }

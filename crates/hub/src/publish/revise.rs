@@ -17,26 +17,26 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::suite::Suite;
 use jiff::Timestamp;
 
-use super::dispatch::{self, Request, Terms};
-use super::eraser::Edit;
-use super::history::{Release, current};
-use super::intake::{self, Options};
+use super::dispatch::{self, PublishMode, ReleaseRequest};
+use super::eraser::UnitEdit;
+use super::history::{ReleaseRecord, current};
+use super::intake::{self, IntakeOptions};
 use super::numbering::{self, VERSION_STEP};
 use super::response::PublishedObject;
 use super::{PublishError, Publisher, related};
 use crate::catalog::lineage;
 use crate::catalog::ownership::own_versions;
 use crate::error::ServiceError;
-use crate::inputs::{Input, Inputs};
-use crate::order::PublishOrder;
+use crate::inputs::{DerivationInput, DerivationInputs};
+use crate::order::PublishParameters;
 
-pub(crate) struct Revised {
+pub(crate) struct RevisedDocument {
     pub(crate) document: Vec<u8>,
-    order: PublishOrder,
+    order: PublishParameters,
 }
 
 #[derive(Default)]
-struct Edited {
+struct AppliedEdits {
     changed: BTreeSet<usize>,
     removed: BTreeSet<usize>,
     /// Elements that are removed with all their contents.
@@ -45,14 +45,14 @@ struct Edited {
 }
 
 #[derive(Clone, Copy)]
-struct NextVersion {
+struct VersionAdvance {
     now: UnixSeconds,
     /// No element carries the version, so those that are not edited keep their time.
     is_numbered_here: bool,
 }
 
 /// The markings that the units of an edited object must keep.
-struct Floors {
+struct MinimumMarkings {
     hasher: RandomState,
     markings: HashMap<u64, Marking>,
 }
@@ -61,13 +61,15 @@ struct Floors {
 pub(crate) fn prepare(
     service: &Publisher,
     uuid: &ObjectUuid,
-    edit: impl Fn(&dyn Schema, &Unit) -> Edit,
-) -> Result<Revised, ServiceError> {
+    edit: impl Fn(&dyn Schema, &Unit) -> UnitEdit,
+) -> Result<RevisedDocument, ServiceError> {
     let (mut object, order) = current(service, uuid)?;
     let format = service.format(Some(&object.media_type));
     let version = object.version;
-    let next =
-        NextVersion { now: service.log.now(), is_numbered_here: numbering::is_numbered_here(service, uuid, version)? };
+    let next = VersionAdvance {
+        now: service.log.now(),
+        is_numbered_here: numbering::is_numbered_here(service, uuid, version)?,
+    };
     let edited = apply(format.schema(), &mut object, edit, Some(next))?;
     // An excerpt is rebuilt with the version of its share.
     object.version = ObjectVersion(version.0.saturating_add(VERSION_STEP));
@@ -84,16 +86,16 @@ fn checked(
     service: &Publisher,
     (uuid, version): (&ObjectUuid, ObjectVersion),
     document: Vec<u8>,
-    order: PublishOrder,
-    floors: &Floors,
-) -> Result<Revised, ServiceError> {
+    order: PublishParameters,
+    floors: &MinimumMarkings,
+) -> Result<RevisedDocument, ServiceError> {
     let format = service.format(order.media_type.as_deref());
     // Not every format keeps the operator's label in its units.
     let overrides = own_overrides(service, uuid)?;
-    let options = Options { label: overrides.label, matchable: order.matchable, ..Options::default() };
+    let options = IntakeOptions { label: overrides.label, matchable: order.matchable, ..IntakeOptions::default() };
     let (document, mut amendments) = intake::take_in(service, format, document, options, overrides.user)?;
     amendments.values_mut().for_each(|amended| amended.warning = None);
-    let mut order = PublishOrder { amendments, ..order };
+    let mut order = PublishParameters { amendments, ..order };
     for planned in super::plan(service, &document, &order)? {
         let next = &planned.parsed.object;
         if next.uuid == *uuid && next.version <= version {
@@ -105,18 +107,19 @@ fn checked(
             && let Some(sources) = lineage::sources(&service.store, uuid, version)?
         {
             // Under a new UUID it inherits no inputs.
-            let inputs = sources.iter().map(|source| Input { uuid: source.uuid, version: Some(source.version) });
-            order.derived_from = Some(Box::new(inputs.collect::<Inputs>()));
+            let inputs =
+                sources.iter().map(|source| DerivationInput { uuid: source.uuid, version: Some(source.version) });
+            order.derived_from = Some(Box::new(inputs.collect::<DerivationInputs>()));
         }
     }
-    Ok(Revised { document, order })
+    Ok(RevisedDocument { document, order })
 }
 
 /// [`prepare`] for an object that is not published yet: its document, in the same version.
 pub(crate) fn draft(
     service: &Publisher,
     mut object: CtiObject,
-    edit: impl Fn(&dyn Schema, &Unit) -> Edit,
+    edit: impl Fn(&dyn Schema, &Unit) -> UnitEdit,
 ) -> Result<Vec<u8>, ServiceError> {
     let format = service.format(Some(&object.media_type));
     let edited = apply(format.schema(), &mut object, edit, None)?;
@@ -125,8 +128,12 @@ pub(crate) fn draft(
     Ok(document)
 }
 
-fn rebuild(format: &dyn Format, object: CtiObject, edited: &Edited) -> Result<(Vec<u8>, Floors), ServiceError> {
-    let mut floors = Floors { hasher: RandomState::new(), markings: HashMap::new() };
+fn rebuild(
+    format: &dyn Format,
+    object: CtiObject,
+    edited: &AppliedEdits,
+) -> Result<(Vec<u8>, MinimumMarkings), ServiceError> {
+    let mut floors = MinimumMarkings { hasher: RandomState::new(), markings: HashMap::new() };
     for (number, unit) in object.units.iter().enumerate() {
         // An edited unit may become less restricted, since the text that restricted it may be gone, unless a tag was also lost.
         if edited.has_lost_tag || !edited.changed.contains(&number) {
@@ -144,7 +151,7 @@ fn rebuild(format: &dyn Format, object: CtiObject, edited: &Edited) -> Result<(V
     Ok((format.rebuild(&view).map_err(ServiceError::usage)?, floors))
 }
 
-impl Floors {
+impl MinimumMarkings {
     /// The key includes the value, because positional paths shift when an element is removed.
     fn key(&self, unit: &Unit, field: &Attribute) -> u64 {
         self.hasher.hash_one((&field.path, (unit.kind != UnitKind::Container).then_some(&field.value)))
@@ -162,12 +169,12 @@ impl Floors {
     }
 }
 
-impl Revised {
+impl RevisedDocument {
     /// Publishes it at once. A format that derives the UUID from the content gives it a new one.
     pub(crate) fn publish(self, service: &Publisher, user: Option<u32>) -> Result<PublishedObject, ServiceError> {
         let native = self.document.into();
-        let terms = Terms::Order(self.order);
-        let request = Request { native, terms, publisher: user, hold_s: Some(0), keep_at_home: true };
+        let terms = PublishMode::Order(self.order);
+        let request = ReleaseRequest { native, terms, publisher: user, hold_s: Some(0), keep_at_home: true };
         let published = dispatch::release(service, &request)?.objects.into_iter().next();
         let mut published = published.ok_or_else(|| ServiceError::usage("nothing is left of it"))?;
         published.refused.take().map_or(Ok(published), |reason| Err(ServiceError::usage(reason)))
@@ -176,7 +183,7 @@ impl Revised {
 
 fn own_overrides(service: &Publisher, uuid: &ObjectUuid) -> Result<Overrides, ServiceError> {
     let Some(newest) = own_versions(&service.catalog, uuid)?.pop() else { return Ok(Overrides::default()) };
-    Ok(Release::read(service, &newest.object)?.and_then(|release| release.overrides).unwrap_or_default())
+    Ok(ReleaseRecord::read(service, &newest.object)?.and_then(|release| release.overrides).unwrap_or_default())
 }
 
 /// Edits units in place. Removals are only recorded, because formats rebuild valid documents from redacted views, not from
@@ -184,10 +191,10 @@ fn own_overrides(service: &Publisher, uuid: &ObjectUuid) -> Result<Overrides, Se
 fn apply(
     schema: &dyn Schema,
     object: &mut CtiObject,
-    edit: impl Fn(&dyn Schema, &Unit) -> Edit,
-    next: Option<NextVersion>,
-) -> Result<Edited, ServiceError> {
-    let mut edited = Edited::default();
+    edit: impl Fn(&dyn Schema, &Unit) -> UnitEdit,
+    next: Option<VersionAdvance>,
+) -> Result<AppliedEdits, ServiceError> {
+    let mut edited = AppliedEdits::default();
     let mut number = 0;
     let version = object.version;
     let mut is_dated = false;
@@ -195,15 +202,15 @@ fn apply(
     object.units.change(|unit| {
         let edit = edit(schema, unit);
         match &edit {
-            Edit::Keep => {}
-            Edit::Remove => {
+            UnitEdit::Keep => {}
+            UnitEdit::Remove => {
                 edited.removed.insert(number);
                 let is_element = matches!(unit.kind, UnitKind::Attribute | UnitKind::Object);
                 edited.elements.extend(unit.uuid.filter(|_| is_element).map(|uuid| uuid.0));
                 edited.has_lost_tag |= unit.kind == UnitKind::Tag;
                 is_empty |= unit.kind == UnitKind::Container;
             }
-            Edit::Replace(fields) => {
+            UnitEdit::Replace(fields) => {
                 edited.changed.insert(number);
                 edited.has_lost_tag |= unit.kind == UnitKind::Tag;
                 unit.attributes.clone_from(fields);
@@ -211,7 +218,7 @@ fn apply(
         }
         // If the container has no time, the first unit with one carries the new version.
         let may_carry = !is_dated && (unit.kind == UnitKind::Container || next.is_some_and(|it| !it.is_numbered_here));
-        if matches!(edit, Edit::Replace(_)) || (may_carry && matches!(edit, Edit::Keep)) {
+        if matches!(edit, UnitEdit::Replace(_)) || (may_carry && matches!(edit, UnitEdit::Keep)) {
             is_dated |= next.is_some_and(|next| advance_times(schema, unit, version, next.now));
         }
         number += 1;

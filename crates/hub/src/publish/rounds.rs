@@ -4,22 +4,22 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::mpsc::{Receiver, sync_channel};
 
-use cresset_policy::plan::Carriage;
+use cresset_policy::plan::DeliveryMode;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_protocol::limits::{WRITER_OUTSTANDING_MAX, WRITER_URGENT_RESERVE};
-use cresset_provenance::log_writer::{Append, Lane};
+use cresset_provenance::log_writer::{AppendRequest, Lane};
 use cresset_provenance::objects::ObjectStatus;
-use cresset_provenance::{AppendAnswer, Prefetch};
+use cresset_provenance::{AppendResponse, Prefetch};
 use parking_lot::MutexGuard;
 
-use super::make::{Made, add_notice, make, publish_key};
+use super::make::{ObjectLeaves, add_notice, make, publish_key};
 use super::respelled::adopt_stored_digest;
-use super::supersede::{self, Succession};
-use super::{Outcome, Planned, PublishError, Published, Publisher, derived};
-use crate::log::audiences::Audiences;
+use super::supersede::{self, SupersessionPlan};
+use super::{ExecutionOutcome, PlannedPublish, PublishError, Publisher, SubmittedPublish, derived};
+use crate::log::audiences::AudienceKeyManager;
 use crate::log::is_durable;
-use crate::membership::Snapshot;
-use crate::order::PublishOrder;
+use crate::membership::MembershipSnapshot;
+use crate::order::PublishParameters;
 use crate::parallel;
 
 /// Leaves per batch. Kept small, because an alert must wait until every hub has mirrored the preceding flush.
@@ -33,10 +33,11 @@ const BATCH_OBJECTS: usize = 256;
 const BATCH_BYTES: u64 = 4 << 20;
 
 /// Executes plans in order and waits for the writer. A refused object does not block the others.
-pub fn execute(service: &Publisher, plans: Vec<Planned>, order: &PublishOrder) -> Vec<Outcome> {
+pub fn execute(service: &Publisher, plans: Vec<PlannedPublish>, order: &PublishParameters) -> Vec<ExecutionOutcome> {
     // Lock the objects until the log responds, so that one version cannot be published with different contents.
     let _passage = service.under_way.enter(plans.iter().map(|planned| planned.plan.object).collect());
-    let mut rounds = Rounds::new(service, lane(order.urgent, plans.len(), service.log.writer.status().outstanding));
+    let mut rounds =
+        AppendPipeline::new(service, lane(order.urgent, plans.len(), service.log.writer.status().outstanding));
     for batch in batches(plans) {
         if batch.iter().any(|(_, planned)| rounds.uuids.contains(&planned.plan.object)) {
             // Wait for the object's pending append, because the seed of its attribute tree may come from the stored copy.
@@ -63,7 +64,7 @@ fn lane(is_alert: bool, objects: usize, outstanding: usize) -> Lane {
 }
 
 /// Splits plans into batches that can be prepared in parallel: no UUID twice, and within the memory limit.
-fn batches(plans: Vec<Planned>) -> impl Iterator<Item = Vec<(usize, Planned)>> {
+fn batches(plans: Vec<PlannedPublish>) -> impl Iterator<Item = Vec<(usize, PlannedPublish)>> {
     let mut plans = plans.into_iter().enumerate().peekable();
     std::iter::from_fn(move || {
         let mut batch = Vec::new();
@@ -80,7 +81,7 @@ fn batches(plans: Vec<Planned>) -> impl Iterator<Item = Vec<(usize, Planned)>> {
     })
 }
 
-fn prefetch(service: &Publisher, batch: &[(usize, Planned)]) -> Prefetch {
+fn prefetch(service: &Publisher, batch: &[(usize, PlannedPublish)]) -> Prefetch {
     let plans = batch.iter().map(|(_, planned)| planned);
     let keys = plans.clone().flat_map(|it| it.plan.views.iter().map(|view| publish_key(&it.parsed.object, view)));
     service.store.prefetch_publish_states(keys).and(service.store.prefetch_records(plans.map(|it| it.plan.object)))
@@ -88,46 +89,48 @@ fn prefetch(service: &Publisher, batch: &[(usize, Planned)]) -> Prefetch {
 
 /// Submits a prepared object to the log writer, or records its outcome. `granting` is the key grant lock, if held.
 fn submit<'a>(
-    rounds: &mut Rounds<'a>,
-    (place, mut planned): (usize, Planned),
-    prepared: Result<Prepared, PublishError>,
+    rounds: &mut AppendPipeline<'a>,
+    (place, mut planned): (usize, PlannedPublish),
+    prepared: Result<PrepareOutcome, PublishError>,
     mut granting: Option<MutexGuard<'a, ()>>,
-    order: &PublishOrder,
+    order: &PublishParameters,
 ) {
     let service = rounds.service;
     let audiences = &service.log.audiences;
     let outcome = match prepared {
-        Ok(Prepared::NeedsGrant) => {
+        Ok(PrepareOutcome::NeedsGrant) => {
             let prepared = prepare(service, rounds.is_stuck, &mut planned, order, Some(&mut granting));
             return submit(rounds, (place, planned), prepared, granting, order);
         }
-        Ok(Prepared::Nothing) => Outcome::Unreleased(Box::new(planned)),
+        Ok(PrepareOutcome::Nothing) => ExecutionOutcome::Unreleased(Box::new(planned)),
         // Do not wait here: a feed of mostly known objects must not cost a flush for each.
-        Ok(Prepared::Before(first)) => Outcome::Published(Box::new(Published::repeated(planned, first))),
-        Ok(Prepared::Now(made)) => {
+        Ok(PrepareOutcome::Before(first)) => {
+            ExecutionOutcome::Published(Box::new(SubmittedPublish::repeated(planned, first)))
+        }
+        Ok(PrepareOutcome::Now(made)) => {
             let granted = made.granted.clone();
             rounds.add(place, planned, made);
             if granting.is_some() {
                 rounds.wait_for_all();
                 let logged = match rounds.done.get(&place) {
-                    Some(Outcome::Published(published)) => is_durable(&published.answer),
+                    Some(ExecutionOutcome::Published(published)) => is_durable(&published.answer),
                     _ => false,
                 };
-                let settle = if logged { Audiences::settle } else { Audiences::forget };
+                let settle = if logged { AudienceKeyManager::settle } else { AudienceKeyManager::forget };
                 granted.iter().for_each(|key| settle(audiences, key));
             }
             return;
         }
-        Err(error) => Outcome::Refused(Box::new(planned), error),
+        Err(error) => ExecutionOutcome::Refused(Box::new(planned), error),
     };
     rounds.done.insert(place, outcome);
 }
 
-enum Prepared {
+enum PrepareOutcome {
     Nothing,
     /// It was published before, at this index.
     Before(Option<LeafIndex>),
-    Now(Made),
+    Now(ObjectLeaves),
     /// An audience has no key yet, and the caller did not allow a grant.
     NeedsGrant,
 }
@@ -137,10 +140,10 @@ enum Prepared {
 fn prepare<'a>(
     service: &'a Publisher,
     is_stuck: bool,
-    planned: &mut Planned,
-    order: &PublishOrder,
+    planned: &mut PlannedPublish,
+    order: &PublishParameters,
     granting: Option<&mut Option<MutexGuard<'a, ()>>>,
-) -> Result<Prepared, PublishError> {
+) -> Result<PrepareOutcome, PublishError> {
     let audiences = &service.log.audiences;
     let snapshot = service.membership.snapshot();
     check_membership(service, &snapshot, planned)?;
@@ -170,7 +173,7 @@ fn prepare<'a>(
     {
         before = published_before(service, planned)?;
     }
-    let Succession { keep, holders, notices } = supersede::examine(service, planned, order)?;
+    let SupersessionPlan { keep, holders, notices } = supersede::examine(service, planned, order)?;
     planned.earlier = holders;
     let is_new = if releases_nothing { keep } else { before.is_none() };
     if !is_new && notices.is_empty() {
@@ -178,7 +181,9 @@ fn prepare<'a>(
             // Inputs that were forgotten can be added by publishing the same version again.
             derived::record(service, planned)?;
         }
-        return Ok(before.or(planned.keep_at_home.then_some(None)).map_or(Prepared::Nothing, Prepared::Before));
+        return Ok(before
+            .or(planned.keep_at_home.then_some(None))
+            .map_or(PrepareOutcome::Nothing, PrepareOutcome::Before));
     }
     if is_new && !releases_nothing {
         check_second_person(service, planned)?;
@@ -186,13 +191,14 @@ fn prepare<'a>(
     }
     let maker = service.log.maker(order.urgent);
     let views = planned.plan.views.iter().chain(notices.iter().flat_map(|notice| &notice.planned.plan.views));
-    let announced = views.filter(|view| view.carriage == Carriage::Audience).map(|view| view.hubs.as_slice());
+    let announced = views.filter(|view| view.carriage == DeliveryMode::Audience).map(|view| view.hubs.as_slice());
     if let Some(granting) = granting {
         *granting = audiences.reserve(&snapshot, service.me, maker.time, announced);
     } else if !audiences.are_in_force(&snapshot, service.me, maker.time, announced) {
-        return Ok(Prepared::NeedsGrant);
+        return Ok(PrepareOutcome::NeedsGrant);
     }
-    let mut made = if is_new { make(service, &snapshot, &maker, planned, has_versions)? } else { Made::default() };
+    let mut made =
+        if is_new { make(service, &snapshot, &maker, planned, has_versions)? } else { ObjectLeaves::default() };
     // In the same append, so that a crash cannot separate a version from its notices.
     for notice in &notices {
         match add_notice(service, &snapshot, &maker, notice, &mut made) {
@@ -212,11 +218,11 @@ fn prepare<'a>(
         made.granted.iter().for_each(|key| audiences.forget(key));
         return Err(error);
     }
-    Ok(Prepared::Now(made))
+    Ok(PrepareOutcome::Now(made))
 }
 
 /// Only an import may update an imported object, and an import may not update a locally authored one.
-fn check_author(service: &Publisher, planned: &Planned) -> Result<(), PublishError> {
+fn check_author(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
     let uuid = planned.plan.object;
     match (service.catalog.is_imported(&uuid)?, planned.foreign.is_some()) {
         (true, false) => Err(PublishError::Imported { uuid: uuid.hyphenated() }),
@@ -228,18 +234,22 @@ fn check_author(service: &Publisher, planned: &Planned) -> Result<(), PublishErr
 }
 
 /// Fails if policy requires a second person and none has approved exactly this release.
-pub(crate) fn check_second_person(service: &Publisher, planned: &Planned) -> Result<(), PublishError> {
+pub(crate) fn check_second_person(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
     planned.plan.audit.check_approval().map_err(|fault| {
         let rules = planned.plan.audit.second_person_rules(&service.policy.current());
         PublishError::SecondPerson { fault, rules: rules.iter().map(|rule| rule.words.clone()).collect() }
     })
 }
 
-pub(crate) fn check_quality(service: &Publisher, planned: &Planned) -> Result<(), PublishError> {
+pub(crate) fn check_quality(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
     service.checks.refusal(&planned.quality).map_or(Ok(()), |lacks| Err(PublishError::Incomplete(lacks)))
 }
 
-fn check_membership(service: &Publisher, snapshot: &Snapshot, planned: &Planned) -> Result<(), PublishError> {
+fn check_membership(
+    service: &Publisher,
+    snapshot: &MembershipSnapshot,
+    planned: &PlannedPublish,
+) -> Result<(), PublishError> {
     // An emergency stop must not prevent this hub from applying a stricter label locally.
     if !planned.plan.releases_nothing() {
         service.log.may_log_release().map_err(PublishError::Halted)?;
@@ -252,7 +262,7 @@ fn check_membership(service: &Publisher, snapshot: &Snapshot, planned: &Planned)
 }
 
 /// The index of the first view, if the same object went to the same hubs before. Nothing is encrypted or granted again.
-fn published_before(service: &Publisher, planned: &Planned) -> Result<Option<Option<LeafIndex>>, PublishError> {
+fn published_before(service: &Publisher, planned: &PlannedPublish) -> Result<Option<Option<LeafIndex>>, PublishError> {
     let mut first = None;
     for view in &planned.plan.views {
         match service.store.publish_state(&publish_key(&planned.parsed.object, view))? {
@@ -264,22 +274,22 @@ fn published_before(service: &Publisher, planned: &Planned) -> Result<Option<Opt
 }
 
 /// Appends in flight, in order.
-struct Rounds<'a> {
+struct AppendPipeline<'a> {
     service: &'a Publisher,
     lane: Lane,
     /// Objects without a response yet.
     uuids: BTreeSet<ObjectUuid>,
     /// The writer refused an append, and would refuse the following ones.
     is_stuck: bool,
-    next: Vec<(usize, Planned, Made)>,
+    next: Vec<(usize, PlannedPublish, ObjectLeaves)>,
     next_leaves: usize,
     next_bytes: u64,
-    under_way: VecDeque<Vec<(usize, Published, Receiver<AppendAnswer>)>>,
+    under_way: VecDeque<Vec<(usize, SubmittedPublish, Receiver<AppendResponse>)>>,
     /// By the object's position in the document.
-    done: BTreeMap<usize, Outcome>,
+    done: BTreeMap<usize, ExecutionOutcome>,
 }
 
-impl<'a> Rounds<'a> {
+impl<'a> AppendPipeline<'a> {
     fn new(service: &'a Publisher, lane: Lane) -> Self {
         Self {
             service,
@@ -294,7 +304,7 @@ impl<'a> Rounds<'a> {
         }
     }
 
-    fn add(&mut self, place: usize, planned: Planned, made: Made) {
+    fn add(&mut self, place: usize, planned: PlannedPublish, made: ObjectLeaves) {
         self.next_leaves += made.leaves.len();
         self.next_bytes += made.bytes();
         self.uuids.insert(planned.plan.object);
@@ -312,17 +322,18 @@ impl<'a> Rounds<'a> {
         let mut round = Vec::new();
         let mut appends = Vec::new();
         let turn = self.service.policy.turn();
-        for (place, planned, Made { leaves, views, .. }) in self.next.drain(..) {
+        for (place, planned, ObjectLeaves { leaves, views, .. }) in self.next.drain(..) {
             if !turn.allows(&planned.plan.audit.bundles) {
-                self.done.insert(place, Outcome::Refused(Box::new(planned), PublishError::PolicyChanged));
+                self.done.insert(place, ExecutionOutcome::Refused(Box::new(planned), PublishError::PolicyChanged));
                 continue;
             }
             let (sender, answer) = sync_channel(1);
             let leaf_hashes = leaves.iter().map(|leaf| leaf.entry.leaf.hash().to_string()).collect();
             // The receiver may be gone.
-            appends.push(Append { leaves, reply: Box::new(move |answer| drop(sender.send(answer))) });
+            appends.push(AppendRequest { leaves, reply: Box::new(move |answer| drop(sender.send(answer))) });
             // Stays `Unavailable` if the writer stops without responding.
-            let published = Published { planned, views, release: 0, leaf_hashes, answer: AppendAnswer::Unavailable };
+            let published =
+                SubmittedPublish { planned, views, release: 0, leaf_hashes, answer: AppendResponse::Unavailable };
             round.push((place, published, answer));
         }
         self.service.log.writer.append_all(appends, self.lane);
@@ -348,10 +359,10 @@ impl<'a> Rounds<'a> {
     fn wait_for_oldest(&mut self) {
         // Wait for the last response first, so that this thread is woken only once.
         for (place, published, answer) in self.under_way.pop_front().into_iter().flatten().rev() {
-            let answer = answer.recv().unwrap_or(AppendAnswer::Unavailable);
+            let answer = answer.recv().unwrap_or(AppendResponse::Unavailable);
             self.is_stuck |=
-                matches!(answer, AppendAnswer::Busy | AppendAnswer::Refused(_) | AppendAnswer::Unavailable);
-            self.done.insert(place, Outcome::Published(Box::new(Published { answer, ..published })));
+                matches!(answer, AppendResponse::Busy | AppendResponse::Refused(_) | AppendResponse::Unavailable);
+            self.done.insert(place, ExecutionOutcome::Published(Box::new(SubmittedPublish { answer, ..published })));
         }
     }
 }

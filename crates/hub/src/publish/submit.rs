@@ -4,20 +4,20 @@ use std::sync::Arc;
 
 use cresset_policy::Addressing;
 use cresset_protocol::object::marking::Tlp;
-use cresset_provenance::{DiskTrouble, StoreError};
+use cresset_provenance::{StorageProblem, StoreError};
 use data_encoding::BASE64;
 
-pub use super::dispatch::{Request, Terms};
-use super::dispatch::{Sender, forecast, release, release_for};
-use super::{Document, Publisher, affected, derived, destroy_by, related, republish, returning};
+use super::dispatch::{PublishCaller, forecast, release, release_for};
+pub use super::dispatch::{PublishMode, ReleaseRequest};
+use super::{PublishDocument, Publisher, affected, derived, destroy_by, related, republish, returning};
 use crate::error::ServiceError;
-use crate::order::PublishOrder;
+use crate::order::PublishParameters;
 use crate::policy::national;
-use crate::publish::intake::{self, Options};
+use crate::publish::intake::{self, IntakeOptions};
 use crate::publish::report::{plan_answer, planned_answer};
 use crate::publish::request::{Lane, PublishQuery};
-use crate::publish::response::{Effect, PlanOut, PublishAnswer, PublishedObject};
-use crate::publish::{self, Planned};
+use crate::publish::response::{EncodedPlanFile, PublishResponse, PublishedObject, RepublishEffect};
+use crate::publish::{self, PlannedPublish};
 
 #[cfg(test)]
 mod tests;
@@ -30,7 +30,7 @@ impl Publisher {
         user: Option<u32>,
         mut body: Vec<u8>,
         query: PublishQuery,
-    ) -> Result<PublishAnswer, ServiceError> {
+    ) -> Result<PublishResponse, ServiceError> {
         let options = options(query.label.as_deref(), query.distribution.as_deref())?;
         if let Some(length) = query.policy_bytes {
             if !query.dry_run || query.plan_out || query.plan_bytes.is_some() {
@@ -44,9 +44,9 @@ impl Publisher {
         let (native, terms) = match query.plan_bytes {
             None => {
                 let (native, order) = self.take_in(body, options, user, self.order(&query)?).await?;
-                (native, Terms::Order(order))
+                (native, PublishMode::Order(order))
             }
-            Some(_) if query.is_addressed() || query.dry_run || options != Options::default() => {
+            Some(_) if query.is_addressed() || query.dry_run || options != IntakeOptions::default() => {
                 return Err(ServiceError::usage(
                     "a saved plan cannot be combined with recipients, a lane, a label, a distribution or a dry run",
                 ));
@@ -64,44 +64,48 @@ impl Publisher {
             }
             Some(length) => {
                 let plan = self.approved(user, &take_front(&mut body, length)?)?;
-                let options = Options::of_plan(&plan.file);
-                let order = PublishOrder { media_type: plan.file.media_type.clone(), ..PublishOrder::default() };
+                let options = IntakeOptions::of_plan(&plan.file);
+                let order =
+                    PublishParameters { media_type: plan.file.media_type.clone(), ..PublishParameters::default() };
                 let (native, _) = self.take_in(body, options, user, order).await?;
-                (native, Terms::Plan(Box::new(plan)))
+                (native, PublishMode::Plan(Box::new(plan)))
             }
         };
         match terms {
-            Terms::Order(order) if query.dry_run => self.plan_only(native, order, user, query).await,
+            PublishMode::Order(order) if query.dry_run => self.plan_only(native, order, user, query).await,
             terms => {
                 let native = native.into();
                 let hold_s = query.hold_s;
-                let request = Request { native, terms, publisher: user, hold_s, keep_at_home: false };
-                self.release_for(request, Sender::Operator { confirms: query.confirm_withdrawals }).await
+                let request = ReleaseRequest { native, terms, publisher: user, hold_s, keep_at_home: false };
+                self.release_for(request, PublishCaller::Operator { confirms: query.confirm_withdrawals }).await
             }
         }
     }
 
     /// Publishes a gateway's document unchanged, without a user or approvals. Objects without a recipient are still stored locally.
-    pub async fn publish_handed_in(self: &Arc<Self>, native: Document) -> Result<PublishAnswer, ServiceError> {
-        let terms = Terms::Order(PublishOrder::default());
-        self.release(Request { native, terms, publisher: None, hold_s: None, keep_at_home: true }).await
+    pub async fn publish_from_gateway(
+        self: &Arc<Self>,
+        native: PublishDocument,
+    ) -> Result<PublishResponse, ServiceError> {
+        let terms = PublishMode::Order(PublishParameters::default());
+        self.release(ReleaseRequest { native, terms, publisher: None, hold_s: None, keep_at_home: true }).await
     }
 
     /// Runs a file through intake, and records the resulting amendments in `order`.
     pub async fn take_in(
         self: &Arc<Self>,
         bytes: Vec<u8>,
-        options: Options,
+        options: IntakeOptions,
         user: Option<u32>,
-        order: PublishOrder,
-    ) -> Result<(Vec<u8>, PublishOrder), ServiceError> {
+        order: PublishParameters,
+    ) -> Result<(Vec<u8>, PublishParameters), ServiceError> {
         self.blocking(move |service| {
             let format = service.format(order.media_type.as_deref());
-            let options = Options { matchable: options.matchable || order.matchable, ..options };
+            let options = IntakeOptions { matchable: options.matchable || order.matchable, ..options };
             let (native, amendments) = intake::take_in(service, format, bytes, options, user)?;
             let pinned = order.derived_from.as_deref().map(|inputs| derived::pin(&service.catalog, inputs));
             let derived_from = pinned.transpose()?.map(Box::new);
-            Ok((native, PublishOrder { amendments, derived_from, ..order }))
+            Ok((native, PublishParameters { amendments, derived_from, ..order }))
         })
         .await
     }
@@ -109,10 +113,10 @@ impl Publisher {
     async fn plan_only(
         self: &Arc<Self>,
         native: Vec<u8>,
-        order: PublishOrder,
+        order: PublishParameters,
         user: Option<u32>,
         PublishQuery { plan_out, confirm_withdrawals, .. }: PublishQuery,
-    ) -> Result<PublishAnswer, ServiceError> {
+    ) -> Result<PublishResponse, ServiceError> {
         self.blocking(move |service| {
             let mut plans = publish::plan(service, &native, &order)?;
             returning::screen(service, &mut plans, user)?;
@@ -123,13 +127,13 @@ impl Publisher {
             let mut others = forecast(service, &native, &plans, &order, confirm_withdrawals)?.into_iter();
             let mut objects = Vec::with_capacity(plans.len());
             for planned in &plans {
-                let itself = Some(affected::describe(service, planned, Effect::Replaced)?);
+                let itself = Some(affected::describe(service, planned, RepublishEffect::Replaced)?);
                 let itself = itself.filter(|it| !it.withdrawn_from.is_empty() || !it.derived.is_empty());
                 let affected = itself.into_iter().chain(others.next().unwrap_or_default()).collect();
                 objects.push(PublishedObject { affected, ..planned_answer(service, planned, Vec::new(), None) });
             }
             let plan = if plan_out { Some(write_down(service, &plans, &order)?) } else { None };
-            Ok(PublishAnswer { objects, plan, hold: None })
+            Ok(PublishResponse { objects, plan, hold: None })
         })
         .await
     }
@@ -139,23 +143,27 @@ impl Publisher {
         self: &Arc<Self>,
         policies: String,
         native: Vec<u8>,
-        order: PublishOrder,
-    ) -> Result<PublishAnswer, ServiceError> {
+        order: PublishParameters,
+    ) -> Result<PublishResponse, ServiceError> {
         self.blocking(move |service| {
             let engine = national::try_out(&service.policy, &policies)?;
             let plans = publish::plan_document(service, &service.membership.snapshot(), &engine, &native, &order)?;
             let objects = plans.iter().map(|planned| plan_answer(&engine, planned)).collect();
-            Ok(PublishAnswer { objects, plan: None, hold: None })
+            Ok(PublishResponse { objects, plan: None, hold: None })
         })
         .await
     }
 
     /// Publishes a document now, or puts it on hold.
-    pub async fn release(self: &Arc<Self>, request: Request) -> Result<PublishAnswer, ServiceError> {
-        self.release_for(request, Sender::Service).await
+    pub async fn release(self: &Arc<Self>, request: ReleaseRequest) -> Result<PublishResponse, ServiceError> {
+        self.release_for(request, PublishCaller::Service).await
     }
 
-    async fn release_for(self: &Arc<Self>, request: Request, sender: Sender) -> Result<PublishAnswer, ServiceError> {
+    async fn release_for(
+        self: &Arc<Self>,
+        request: ReleaseRequest,
+        sender: PublishCaller,
+    ) -> Result<PublishResponse, ServiceError> {
         self.blocking(move |service| {
             if !related::applies_to(request.format(service)) {
                 return release(service, &request);
@@ -169,7 +177,7 @@ impl Publisher {
     }
 
     /// Resolves the hubs and groups that a request names.
-    pub fn order(&self, query: &PublishQuery) -> Result<PublishOrder, ServiceError> {
+    pub fn order(&self, query: &PublishQuery) -> Result<PublishParameters, ServiceError> {
         let snapshot = self.membership.snapshot();
         let mut addressing = Addressing { only: query.only, ..Addressing::default() };
         for text in words(&query.to) {
@@ -191,7 +199,7 @@ impl Publisher {
         let retain_s = query.retention.as_deref().map(period).transpose()?;
         let urgent = query.lane == Lane::Urgent;
         let derived_from = query.derived_from.clone().map(Box::new);
-        Ok(PublishOrder {
+        Ok(PublishParameters {
             addressing,
             urgent,
             media_type,
@@ -199,14 +207,14 @@ impl Publisher {
             retain_s,
             derived_from,
             matchable: query.matchable,
-            ..PublishOrder::default()
+            ..PublishParameters::default()
         })
     }
 
     /// Fails at once if the disk is full, and not after a timeout.
-    pub(crate) fn disk_takes_writes(&self) -> Result<(), ServiceError> {
+    pub(crate) fn check_disk_not_full(&self) -> Result<(), ServiceError> {
         match self.store.trouble() {
-            Some(DiskTrouble::Full) => Err(StoreError::DiskFull { path: self.store.path().to_owned() }.into()),
+            Some(StorageProblem::Full) => Err(StoreError::DiskFull { path: self.store.path().to_owned() }.into()),
             _ => Ok(()),
         }
     }
@@ -223,13 +231,17 @@ impl Publisher {
 }
 
 /// Reads `--label` and `--distribution`.
-pub fn options(label: Option<&str>, distribution: Option<&str>) -> Result<Options, ServiceError> {
+pub fn options(label: Option<&str>, distribution: Option<&str>) -> Result<IntakeOptions, ServiceError> {
     let distribution = distribution.map(|name| match name.trim().to_lowercase().as_str() {
         "connected" | "2" => Ok(2),
         "all" | "3" => Ok(3),
         _ => Err(ServiceError::usage("invalid distribution: expected `connected` (2) or `all` (3)")),
     });
-    Ok(Options { label: label.map(colour).transpose()?, distribution: distribution.transpose()?, matchable: false })
+    Ok(IntakeOptions {
+        label: label.map(colour).transpose()?,
+        distribution: distribution.transpose()?,
+        matchable: false,
+    })
 }
 
 fn colour(text: &str) -> Result<Tlp, ServiceError> {
@@ -253,12 +265,12 @@ pub(super) fn take_front(body: &mut Vec<u8>, length: u64) -> Result<Vec<u8>, Ser
 
 pub(super) fn write_down(
     service: &Publisher,
-    plans: &[Planned],
-    order: &PublishOrder,
-) -> Result<PlanOut, ServiceError> {
+    plans: &[PlannedPublish],
+    order: &PublishParameters,
+) -> Result<EncodedPlanFile, ServiceError> {
     let file = publish::write_down(service, plans, order)?;
     let bytes = file.to_bytes().map_err(ServiceError::usage)?;
-    Ok(PlanOut { digest: file.digest().to_string(), file: BASE64.encode(&bytes) })
+    Ok(EncodedPlanFile { digest: file.digest().to_string(), file: BASE64.encode(&bytes) })
 }
 
 fn words(list: &Option<String>) -> impl Iterator<Item = &str> {

@@ -7,40 +7,44 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_interop::matching::MATCHABLE_PURPOSE;
-use cresset_interop::{Format, Parsed};
+use cresset_interop::{Format, ParsedObject};
 use cresset_policy::{Addressing, MarkingClass};
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
-use cresset_protocol::object::marking::{Handling, Marking, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
 use cresset_protocol::{codec, domain};
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::own_log::PublishKey;
 
 use super::derived::Derivation;
-use super::{Holders, Planned, PublishError, Publisher, plan_as_marked};
+use super::{EarlierVersionHolders, PlannedPublish, PublishError, Publisher, plan_as_marked};
 use crate::catalog::has_purpose;
 use crate::catalog::ownership::{own_versions, release_table};
-use crate::order::PublishOrder;
+use crate::order::PublishParameters;
 
 #[derive(Default)]
-pub(super) struct Succession {
+pub(super) struct SupersessionPlan {
     /// Whether to store the version locally although nothing is released.
     pub(super) keep: bool,
     /// Hubs that are left with an earlier version.
-    pub(super) holders: Vec<Holders>,
+    pub(super) holders: Vec<EarlierVersionHolders>,
     /// Notices that have not been sent before.
-    pub(super) notices: Vec<Notice>,
+    pub(super) notices: Vec<SupersessionNotice>,
 }
 
 /// Tells the holders of one version that it is superseded.
-pub(super) struct Notice {
+pub(super) struct SupersessionNotice {
     /// The version that they hold.
     pub(super) held: ObjectVersion,
-    pub(super) planned: Planned,
+    pub(super) planned: PlannedPublish,
 }
 
 /// Records in a plan which hubs would be left with an earlier version, without executing it.
-pub(crate) fn preview(service: &Publisher, planned: &mut Planned, order: &PublishOrder) -> Result<(), PublishError> {
+pub(crate) fn preview(
+    service: &Publisher,
+    planned: &mut PlannedPublish,
+    order: &PublishParameters,
+) -> Result<(), PublishError> {
     planned.earlier = match examine(service, planned, order) {
         Ok(succession) => succession.holders,
         Err(error) if error.is_passing() => return Err(error),
@@ -52,12 +56,15 @@ pub(crate) fn preview(service: &Publisher, planned: &mut Planned, order: &Publis
 
 pub(super) fn examine(
     service: &Publisher,
-    planned: &Planned,
-    order: &PublishOrder,
-) -> Result<Succession, PublishError> {
+    planned: &PlannedPublish,
+    order: &PublishParameters,
+) -> Result<SupersessionPlan, PublishError> {
     if let Some(foreign) = &planned.foreign {
         // A notice is a new version, which only the origin can create.
-        return Ok(Succession { keep: planned.plan.releases_nothing() && !foreign.is_stored, ..Succession::default() });
+        return Ok(SupersessionPlan {
+            keep: planned.plan.releases_nothing() && !foreign.is_stored,
+            ..SupersessionPlan::default()
+        });
     }
     let uuid = planned.plan.object;
     let version = planned.plan.version;
@@ -66,7 +73,7 @@ pub(super) fn examine(
     let is_stored = newest == Some(version);
     let is_later = newest.is_some_and(|newest| newest < version);
     let keep = planned.plan.releases_nothing() && !is_stored && (is_later || planned.keep_at_home);
-    let mut succession = Succession { keep, ..Succession::default() };
+    let mut succession = SupersessionPlan { keep, ..SupersessionPlan::default() };
     if !is_stored && !is_later {
         return Ok(succession);
     }
@@ -96,17 +103,17 @@ pub(super) fn examine(
         if !hubs.is_empty() {
             let format = service.format(Some(&planned.parsed.object.media_type));
             let notice = plan_notice(service, format, (uuid, notice_version), &class, &hubs, order.urgent)?;
-            succession.add(service, Notice { held, planned: notice }, class.tlp, hubs)?;
+            succession.add(service, SupersessionNotice { held, planned: notice }, class.tlp, hubs)?;
         }
     }
     Ok(succession)
 }
 
-impl Succession {
+impl SupersessionPlan {
     fn add(
         &mut self,
         service: &Publisher,
-        notice: Notice,
+        notice: SupersessionNotice,
         tlp: Tlp,
         hubs: BTreeSet<HubId>,
     ) -> Result<(), PublishError> {
@@ -120,7 +127,12 @@ impl Succession {
         let is_reached = |hub: &HubId| (is_sent || may_go) && plan.views.iter().any(|view| view.hubs.contains(hub));
         let (reached, missed): (Vec<HubId>, Vec<HubId>) = hubs.into_iter().partition(is_reached);
         let groups = [(reached, true), (missed, false)].into_iter().filter(|(hubs, _)| !hubs.is_empty());
-        self.holders.extend(groups.map(|(hubs, notified)| Holders { version: notice.held, tlp, hubs, notified }));
+        self.holders.extend(groups.map(|(hubs, notified)| EarlierVersionHolders {
+            version: notice.held,
+            tlp,
+            hubs,
+            notified,
+        }));
         if may_go && !is_sent && !plan.views.is_empty() {
             self.notices.push(notice);
         }
@@ -150,7 +162,11 @@ fn newest_held(
 }
 
 /// Rejects a stricter label on an already stored version. It cannot be applied, and must not look like "nothing to release".
-fn refuse_stricter_label(service: &Publisher, planned: &Planned, records: &[ObjectRecord]) -> Result<(), PublishError> {
+fn refuse_stricter_label(
+    service: &Publisher,
+    planned: &PlannedPublish,
+    records: &[ObjectRecord],
+) -> Result<(), PublishError> {
     let stated = planned.obstacle.as_ref().and_then(|obstacle| obstacle.stated);
     let (Some(stated), Some(record)) = (stated, records.last()) else { return Ok(()) };
     let table = release_table(&service.catalog, record)?;
@@ -170,21 +186,21 @@ fn plan_notice(
     class: &MarkingClass,
     hubs: &BTreeSet<HubId>,
     urgent: bool,
-) -> Result<Planned, PublishError> {
+) -> Result<PlannedPublish, PublishError> {
     let marking = marking_of(class).map_err(|error| PublishError::Parse(error.into()))?;
     let object = format.superseded(uuid, version, &marking).map_err(PublishError::Parse)?;
     // A notice has no secret content. A fixed seed gives a repeated notice the same root, so recipients see no conflict.
     let seed = AttributeSeed::new(object.native_digest);
     let addressing = Addressing { to: hubs.clone(), only: true, ..Addressing::default() };
-    let order = PublishOrder { addressing, urgent, ..PublishOrder::default() };
-    let planned = plan_as_marked(service, Parsed { object, warnings: Vec::new() }, &order)?.pop();
-    Ok(Planned { seed: Some(seed), derivation: Derivation::None, ..planned.ok_or(PublishError::NotListed)? })
+    let order = PublishParameters { addressing, urgent, ..PublishParameters::default() };
+    let planned = plan_as_marked(service, ParsedObject { object, warnings: Vec::new() }, &order)?.pop();
+    Ok(PlannedPublish { seed: Some(seed), derivation: Derivation::None, ..planned.ok_or(PublishError::NotListed)? })
 }
 
 /// The marking of a notice, which makes it visible to exactly those who could read the earlier version.
 fn marking_of(class: &MarkingClass) -> Result<Marking, cresset_protocol::object::marking::MarkingError> {
     let class = class.clone();
-    Marking::stated(Handling {
+    Marking::stated(HandlingRules {
         pap: class.pap,
         releasable_to: class.releasable_to,
         not_releasable_to: class.not_releasable_to,
@@ -198,7 +214,7 @@ fn marking_of(class: &MarkingClass) -> Result<Marking, cresset_protocol::object:
         destroy_by: class.destroy_by,
         strip_attribution: class.strip_attribution,
         tlp_is_default: class.tlp_is_default,
-        ..Handling::new(class.tlp)
+        ..HandlingRules::new(class.tlp)
     })
 }
 

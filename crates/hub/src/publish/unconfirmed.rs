@@ -9,7 +9,7 @@ use cresset_provenance::StoreError;
 use minicbor::{Decode, Encode};
 
 use super::response::AffectedObject;
-use super::{Planned, Publisher};
+use super::{PlannedPublish, Publisher};
 
 /// Maximum number of other objects whose versions one request may withdraw without confirmation.
 pub const WITHDRAWALS_MAX: usize = 5;
@@ -17,7 +17,7 @@ const ROWS: &str = "withdrawal/unconfirmed/";
 
 /// A version whose predecessors are withdrawn only after confirmation. It is recorded before its cause is published.
 #[derive(Encode, Decode)]
-pub(crate) struct Unconfirmed {
+pub(crate) struct UnconfirmedWithdrawal {
     #[n(0)]
     pub(crate) uuid: ObjectUuid,
     #[n(1)]
@@ -36,15 +36,19 @@ pub(super) fn flag(affected: &mut [Vec<AffectedObject>]) {
 }
 
 /// Records the flagged withdrawals, and clears stale rows from earlier attempts for the others.
-pub(super) fn note(service: &Publisher, plans: &[Planned], affected: &[Vec<AffectedObject>]) -> Result<(), StoreError> {
+pub(super) fn note(
+    service: &Publisher,
+    plans: &[PlannedPublish],
+    affected: &[Vec<AffectedObject>],
+) -> Result<(), StoreError> {
     let mut rows = Vec::new();
     for (planned, objects) in plans.iter().zip(affected) {
         for object in objects {
             let Ok(uuid) = ObjectUuid::parse_hyphenated(&object.uuid) else { continue };
             let cause = (planned.plan.object, planned.plan.version);
-            let row = Unconfirmed { uuid, version: ObjectVersion(object.version), cause };
+            let row = UnconfirmedWithdrawal { uuid, version: ObjectVersion(object.version), cause };
             // Keep an existing row, because it records which version the other hubs still hold.
-            if Unconfirmed::of(service, &uuid)?.is_none() {
+            if UnconfirmedWithdrawal::of(service, &uuid)?.is_none() {
                 rows.push((row_name(&uuid), object.needs_confirmation.then(|| codec::encode(&row))));
             }
         }
@@ -52,7 +56,7 @@ pub(super) fn note(service: &Publisher, plans: &[Planned], affected: &[Vec<Affec
     if rows.is_empty() { Ok(()) } else { service.store.cursors.change_cursors(rows) }
 }
 
-impl Unconfirmed {
+impl UnconfirmedWithdrawal {
     /// Loads an object's unconfirmed withdrawal. `None` until both its version and its cause are stored, as a publish can fail.
     pub(crate) fn of(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<Self>, StoreError> {
         let row = service.store.cursors.cursor(&row_name(uuid))?;
@@ -76,7 +80,7 @@ impl Publisher {
         let mut objects = Vec::new();
         for name in self.store.cursors.cursor_names(ROWS)? {
             if let Ok(uuid) = ObjectUuid::parse_hyphenated(&name)
-                && Unconfirmed::of(self, &uuid)?.is_some()
+                && UnconfirmedWithdrawal::of(self, &uuid)?.is_some()
                 && self.catalog.current(&uuid)?.live().is_some()
             {
                 objects.push(uuid);

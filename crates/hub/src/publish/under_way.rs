@@ -7,26 +7,26 @@ use parking_lot::{Condvar, Mutex};
 
 /// The locked objects.
 #[derive(Debug, Default)]
-pub struct UnderWay {
+pub struct ObjectLocks {
     objects: Mutex<BTreeSet<ObjectUuid>>,
     ended: Condvar,
 }
 
 /// Holds the lock on some objects until it is dropped.
-pub struct Passage<'w> {
-    under_way: &'w UnderWay,
+pub struct ObjectLockGuard<'w> {
+    under_way: &'w ObjectLocks,
     objects: BTreeSet<ObjectUuid>,
 }
 
-impl UnderWay {
+impl ObjectLocks {
     /// Waits until all of these are free, and locks them at once to avoid deadlock.
-    pub fn enter(&self, objects: BTreeSet<ObjectUuid>) -> Passage<'_> {
+    pub fn enter(&self, objects: BTreeSet<ObjectUuid>) -> ObjectLockGuard<'_> {
         let is_busy = |taken: &mut BTreeSet<ObjectUuid>| !taken.is_disjoint(&objects);
         let mut taken = self.objects.lock();
         self.ended.wait_while(&mut taken, is_busy);
         taken.extend(&objects);
         drop(taken);
-        Passage { under_way: self, objects }
+        ObjectLockGuard { under_way: self, objects }
     }
 
     /// Whether [`Self::enter`] would wait for this object.
@@ -35,7 +35,7 @@ impl UnderWay {
     }
 }
 
-impl Drop for Passage<'_> {
+impl Drop for ObjectLockGuard<'_> {
     fn drop(&mut self) {
         self.under_way.objects.lock().retain(|object| !self.objects.contains(object));
         self.under_way.ended.notify_all();
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn nobody_publishes_what_somebody_else_is_publishing() {
-        let under_way = UnderWay::default();
+        let under_way = ObjectLocks::default();
         let inside = [const { AtomicUsize::new(0) }; 4];
         let publish = |first: usize| {
             for round in 0..200 {

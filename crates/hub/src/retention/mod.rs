@@ -19,10 +19,10 @@ use crate::catalog::ownership::own_versions;
 use crate::catalog::{Change, ChangeKind, Follower};
 use crate::error::{ErrorKind, ServiceError};
 use crate::publish::Publisher;
-use crate::publish::eraser::Edit;
+use crate::publish::eraser::UnitEdit;
 use crate::publish::revise;
-use crate::review::{self, Case};
-use crate::withdrawal::{Class, Destruction, Order, Withdrawals};
+use crate::review::{self, ReviewQueueCase};
+use crate::withdrawal::{Class, DestructionOutcome, LocalWithdrawalRequest, Withdrawals};
 
 /// Names of the schedule's rows: this prefix, the time in 20 digits, a slash and the UUID.
 const DUE: &str = "retention/due/";
@@ -33,7 +33,7 @@ const RETRY_S: u64 = 60;
 const TICK: Duration = Duration::from_secs(1);
 
 /// Enforces destroy-by times.
-pub struct Retention {
+pub struct RetentionService {
     publisher: Arc<Publisher>,
     withdrawals: Arc<Withdrawals>,
     follower: Follower,
@@ -41,7 +41,7 @@ pub struct Retention {
     reviewed: parking_lot::Mutex<Option<UnixSeconds>>,
 }
 
-impl Retention {
+impl RetentionService {
     pub(crate) fn new(publisher: Arc<Publisher>, withdrawals: Arc<Withdrawals>) -> Self {
         let follower = Follower::new(publisher.catalog.clone(), "retention");
         Self { publisher, withdrawals, follower, reviewed: parking_lot::Mutex::default() }
@@ -109,7 +109,7 @@ impl Retention {
             return Ok(());
         }
         for (_, case) in review::cases(&self.publisher.review)? {
-            if let Case::Received(case) = case {
+            if let ReviewQueueCase::Received(case) = case {
                 let records = self.publisher.store.catalog.object_records(&case.object.uuid)?;
                 records.iter().try_for_each(|record| self.schedule_record(record))?;
             }
@@ -145,7 +145,7 @@ impl Retention {
         // Hide first, because this hub's own copy is destroyed only after the destruction is logged.
         expired.iter().try_for_each(|record| self.withdrawals.hide(record))?;
         let outcomes = self.withdrawals.destroy(&expired, EraseCause::Retention)?;
-        let held = expired.iter().zip(outcomes).filter(|(_, outcome)| matches!(outcome, Destruction::Held(_)));
+        let held = expired.iter().zip(outcomes).filter(|(_, outcome)| matches!(outcome, DestructionOutcome::Held(_)));
         again.extend(held.map(|(record, _)| record.object.uuid));
         Ok(again)
     }
@@ -169,8 +169,8 @@ impl Retention {
         let Some(summary) = publisher.catalog.summary(&current)? else { return Ok(false) };
         if !has_passed(summary.classes.get(summary.container).and_then(|class| class.destroy_by)) {
             let rest = revise::prepare(publisher, uuid, |_, unit| match has_passed(unit.marking.destroy_by) {
-                true => Edit::Remove,
-                false => Edit::Keep,
+                true => UnitEdit::Remove,
+                false => UnitEdit::Keep,
             });
             if let Err(error) = rest.and_then(|rest| rest.publish(publisher, None)) {
                 // Keep the object and retry: it is the only copy of the rest, and policy hides the expired units meanwhile.
@@ -190,7 +190,7 @@ impl Retention {
         }
         let reason = "its destroy-by time has passed".to_owned();
         let by = "retention".to_owned();
-        let order = Order { uuid: *uuid, class: Class::SourceProtection, reason, by };
+        let order = LocalWithdrawalRequest { uuid: *uuid, class: Class::SourceProtection, reason, by };
         self.withdrawals.withdraw_up_to(&order, current.object.version)?;
         Ok(true)
     }

@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::catalog::Current;
-use crate::config::Period;
-use crate::publish::history::Published;
+use crate::catalog::CurrentVersion;
+use crate::config::RetentionPeriod;
+use crate::publish::history::PublishedVersion;
 use crate::publish::hold;
 use crate::publish::request::PublishQuery;
 use crate::startup::fixture::TestHub;
@@ -48,7 +48,8 @@ async fn until(condition: impl Fn() -> bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_publisher_sets_the_time_by_option_tag_or_class() {
-    let hub = TestHub::start(|config| config.publish.retention = [("short".to_owned(), Period(DAY))].into()).await;
+    let hub =
+        TestHub::start(|config| config.publish.retention = [("short".to_owned(), RetentionPeriod(DAY))].into()).await;
     let now = hub.services.log.now().0;
     let with_class = |class: &str| PublishQuery { retention: Some(class.to_owned()), ..PublishQuery::default() };
     let with_time = |time: String| PublishQuery { destroy_by: Some(time), ..PublishQuery::default() };
@@ -99,10 +100,10 @@ async fn what_expires_is_destroyed_also_after_a_restart_and_the_rest_stays() {
     hub.pass(3_600);
     until(|| scheduled(&hub) == 1).await;
     assert!(is_destroyed(&hub, 1) && !is_destroyed(&hub, 2));
-    assert!(matches!(hub.services.catalog.current(&uuid(1)).unwrap(), Current::Withdrawn(_)));
+    assert!(matches!(hub.services.catalog.current(&uuid(1)).unwrap(), CurrentVersion::Withdrawn(_)));
     let kept: Vec<_> = records(&hub, 3).iter().map(|one| (one.object.version.0, one.data_key.is_some())).collect();
     assert_eq!(kept, [(10, false), (12, true)]);
-    let rest = Published::find(&hub.services.publisher, &uuid(3)).unwrap().units;
+    let rest = PublishedVersion::find(&hub.services.publisher, &uuid(3)).unwrap().units;
     let rest = format!("{:?}", rest.iter().map(|unit| unit.into_owned()).collect::<Vec<_>>());
     assert!(rest.contains("host1") && !rest.contains("host0") && !rest.contains("destroy-by"), "{rest}");
 }

@@ -5,16 +5,16 @@ use std::collections::BTreeSet;
 
 use cresset_interop::intake::Amendment;
 use cresset_interop::signs::{Fingerprint, fingerprint};
-use cresset_interop::{CorrectError, Corrected, Correction, Format, Parsed, Warning};
+use cresset_interop::{CorrectedDocument, Correction, CorrectionError, Format, ParsedObject, Warning};
 use cresset_policy::detectors::answering_element;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::{CtiObject, PathStep, Unit};
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use thiserror::Error;
 
-use super::remembered::{Entry, Remembered};
-use super::{OwnCase, ReviewQueue};
-use crate::catalog::ownership::versions_taken;
+use super::remembered::{RememberedAnswer, RememberedAnswers};
+use super::{LocalReviewCase, ReviewQueue};
+use crate::catalog::ownership::accepted_versions;
 use crate::error::ServiceError;
 
 /// Leaves one version number free for the supersession notice to hubs that do not receive the later version.
@@ -22,7 +22,7 @@ const VERSION_STEP: u64 = 2;
 
 /// The analyst's answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum ReviewerAnswer {
     /// The TLP level for an object whose label is missing or unreadable, or whose text may indicate a restriction.
     Label(Tlp),
     /// The suspected restrictions are false positives.
@@ -37,17 +37,17 @@ pub enum Answer {
 }
 
 /// The result of applying an answer to a review case.
-pub struct Answered {
+pub struct AppliedAnswer {
     /// The document to publish. There is nothing to change at the source if the hub remembers all of the answer.
-    pub corrected: Corrected,
+    pub corrected: CorrectedDocument,
     /// The version that it will have.
     pub version: ObjectVersion,
     /// The object's remembered answers before and after this one, if they differ. Save the latter before publishing.
-    pub remembered: Option<(Remembered, Remembered)>,
+    pub remembered: Option<(RememberedAnswers, RememberedAnswers)>,
 }
 
 /// The signs of restriction in an object that wait for an answer.
-pub fn open_signs(parsed: &Parsed) -> &[Fingerprint] {
+pub fn open_signs(parsed: &ParsedObject) -> &[Fingerprint] {
     let open = parsed.warnings.iter().find_map(|warning| match warning {
         Warning::OpenSigns(units) => Some(units.as_slice()),
         _ => None,
@@ -59,31 +59,31 @@ pub fn open_signs(parsed: &Parsed) -> &[Fingerprint] {
 pub fn answer(
     queue: &ReviewQueue,
     format: &dyn Format,
-    case: &OwnCase,
-    (native, parsed): (&[u8], &Parsed),
-    answer: &Answer,
-) -> Result<Answered, ServiceError> {
+    case: &LocalReviewCase,
+    (native, parsed): (&[u8], &ParsedObject),
+    answer: &ReviewerAnswer,
+) -> Result<AppliedAnswer, ServiceError> {
     let object = &parsed.object;
-    let mut entry = Entry::default();
+    let mut entry = RememberedAnswer::default();
     let corrected = match answer {
-        Answer::Label(tlp) => {
+        ReviewerAnswer::Label(tlp) => {
             (entry.signs, entry.label) = (open_signs(parsed).to_vec(), Some(*tlp));
             label(format, native, *tlp, !entry.signs.is_empty())?
         }
-        Answer::FalseAlarm if open_signs(parsed).is_empty() => return Err(AnswerError::NoSign.into()),
-        Answer::FalseAlarm => {
+        ReviewerAnswer::FalseAlarm if open_signs(parsed).is_empty() => return Err(AnswerError::NoSign.into()),
+        ReviewerAnswer::FalseAlarm => {
             entry.signs = open_signs(parsed).to_vec();
             None
         }
-        Answer::Role { units, role } => {
+        ReviewerAnswer::Role { units, role } => {
             let asked = case.units_of_unknown_role(object);
             let units = if units.is_empty() { &asked } else { units };
             roles(format, native, object, units, *role, &mut entry)?
         }
     };
     let mut corrected =
-        corrected.unwrap_or_else(|| Corrected { native: native.to_vec(), at_the_source: String::new() });
-    let stored = versions_taken(&queue.store, &object.uuid)?.into_iter().filter(|record| record.origin == queue.me);
+        corrected.unwrap_or_else(|| CorrectedDocument { native: native.to_vec(), at_the_source: String::new() });
+    let stored = accepted_versions(&queue.store, &object.uuid)?.into_iter().filter(|record| record.origin == queue.me);
     let is_stored = stored.map(|record| record.object.version).max() >= Some(object.version);
     let least = object.version.0.saturating_add(if is_stored { VERSION_STEP } else { 0 });
     entry.version = stated_version(format, &corrected.native).unwrap_or(object.version.0);
@@ -98,10 +98,10 @@ pub fn answer(
     let version = ObjectVersion(entry.version);
     let mut remembered = None;
     if !entry.signs.is_empty() || !entry.roles.is_empty() || entry.stated_version.is_some() {
-        let before = Remembered::load(&queue.store, &object.uuid)?;
-        remembered = Some((before.clone(), Remembered([before.0, vec![entry]].concat())));
+        let before = RememberedAnswers::load(&queue.store, &object.uuid)?;
+        remembered = Some((before.clone(), RememberedAnswers([before.0, vec![entry]].concat())));
     }
-    Ok(Answered { corrected, version, remembered })
+    Ok(AppliedAnswer { corrected, version, remembered })
 }
 
 fn stated_version(format: &dyn Format, native: &[u8]) -> Option<u64> {
@@ -109,17 +109,22 @@ fn stated_version(format: &dyn Format, native: &[u8]) -> Option<u64> {
 }
 
 /// Adds the label to the document; `None` if it cannot be added and only resolves suspected restrictions.
-fn label(format: &dyn Format, native: &[u8], tlp: Tlp, has_signs: bool) -> Result<Option<Corrected>, AnswerError> {
+fn label(
+    format: &dyn Format,
+    native: &[u8],
+    tlp: Tlp,
+    has_signs: bool,
+) -> Result<Option<CorrectedDocument>, AnswerError> {
     let error = match format.correct(native, &Correction::Label(tlp)) {
         Ok(corrected) => return Ok(Some(corrected)),
         Err(error) => error,
     };
     let takes_label = || format.summarise(native).is_ok_and(|all| all.iter().all(|object| object.takes_label(tlp)));
-    if error == CorrectError::Unsupported
+    if error == CorrectionError::Unsupported
         && takes_label()
         && let Ok(native) = format.amend(native.to_vec(), &[Amendment { label: Some(tlp), ..Amendment::default() }])
     {
-        return Ok(Some(Corrected { native, at_the_source: format!("label it {tlp}") }));
+        return Ok(Some(CorrectedDocument { native, at_the_source: format!("label it {tlp}") }));
     }
     if has_signs { Ok(None) } else { Err(error.into()) }
 }
@@ -131,8 +136,8 @@ fn roles(
     object: &CtiObject,
     units: &BTreeSet<u32>,
     role: IdentifierRole,
-    entry: &mut Entry,
-) -> Result<Option<Corrected>, AnswerError> {
+    entry: &mut RememberedAnswer,
+) -> Result<Option<CorrectedDocument>, AnswerError> {
     match units.last() {
         None => return Err(AnswerError::NotAsked),
         Some(last) if *last as usize >= object.units.len() => return Err(AnswerError::NoUnit(*last)),
@@ -141,7 +146,8 @@ fn roles(
     let elements: BTreeSet<_> =
         object.units.numbered(units).filter_map(|(_, unit)| element_of(object, &unit)).collect();
     let corrected = (!elements.is_empty()).then(|| format.correct(native, &Correction::Role { elements, role }));
-    let corrected = corrected.filter(|result| result.as_ref().err() != Some(&CorrectError::Unsupported)).transpose()?;
+    let corrected =
+        corrected.filter(|result| result.as_ref().err() != Some(&CorrectionError::Unsupported)).transpose()?;
     let untagged =
         object.units.numbered(units).filter(|(_, unit)| corrected.is_none() || element_of(object, unit).is_none());
     entry.roles.extend(untagged.map(|(_, unit)| (fingerprint(format.schema(), &unit), role)));
@@ -171,7 +177,7 @@ pub enum AnswerError {
     NoSign,
     /// The document cannot be corrected.
     #[error(transparent)]
-    Correct(#[from] CorrectError),
+    Correct(#[from] CorrectionError),
 }
 
 impl From<AnswerError> for ServiceError {

@@ -18,12 +18,12 @@ use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
 use crate::log::LocalLog;
-use crate::review::not_taken::NotTaken;
+use crate::review::not_taken::NotAcceptedReason;
 
-pub use answer::{Answer, AnswerError, Answered, answer, open_signs};
-pub use own::{Decided, NoteError, OwnCase, note, settle};
+pub use answer::{AnswerError, AppliedAnswer, ReviewerAnswer, answer, open_signs};
+pub use own::{LocalReviewCase, OpenCaseError, ReviewCandidate, note, settle};
 pub(crate) use own::{is_settled, open_number};
-pub use remembered::Remembered;
+pub use remembered::RememberedAnswers;
 pub use report::{HeldByRule, HeldSource, by_source};
 
 pub(crate) const CASES_MAX: usize = 10_000;
@@ -39,26 +39,26 @@ pub struct ReviewQueue {
     /// The local log.
     pub log: Arc<LocalLog>,
     /// Deadline and size limit.
-    pub terms: ReviewTerms,
+    pub terms: ReviewLimits,
     /// Drafts of gateway accounts.
-    pub drafts: Arc<dyn Drafts>,
+    pub drafts: Arc<dyn GatewayDrafts>,
 }
 
 impl ReviewQueue {
-    pub(crate) fn new(log: Arc<LocalLog>, terms: ReviewTerms, drafts: Arc<dyn Drafts>) -> Self {
+    pub(crate) fn new(log: Arc<LocalLog>, terms: ReviewLimits, drafts: Arc<dyn GatewayDrafts>) -> Self {
         Self { me: log.me, store: log.store.clone(), log, terms, drafts }
     }
 }
 
 /// A review case.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub enum Case {
+pub enum ReviewQueueCase {
     /// Another hub's object.
     #[n(0)]
     Received(#[n(0)] ReceivedCase),
     /// A local object.
     #[n(1)]
-    Own(#[n(0)] OwnCase),
+    Own(#[n(0)] LocalReviewCase),
 }
 
 /// Another hub's object, stored and not served.
@@ -70,7 +70,7 @@ pub struct ReceivedCase {
     pub object: ObjectRef,
     /// Why it is held.
     #[n(1)]
-    pub reason: NotTaken,
+    pub reason: NotAcceptedReason,
     /// The reason as text.
     #[n(2)]
     pub words: String,
@@ -79,7 +79,7 @@ pub struct ReceivedCase {
     pub since: UnixSeconds,
 }
 
-impl Case {
+impl ReviewQueueCase {
     /// Encodes the case for the store.
     pub fn to_bytes(&self) -> Vec<u8> {
         codec::encode(self)
@@ -108,9 +108,9 @@ impl Case {
 }
 
 /// All cases, oldest first. Unreadable entries are skipped.
-pub fn cases(queue: &ReviewQueue) -> Result<Vec<(QueueNumber, Case)>, StoreError> {
+pub fn cases(queue: &ReviewQueue) -> Result<Vec<(QueueNumber, ReviewQueueCase)>, StoreError> {
     let rows = queue.store.queues.list(Queue::Review, CASES_MAX)?;
-    let read = |(number, entry): (QueueNumber, Vec<u8>)| match Case::from_bytes(&entry) {
+    let read = |(number, entry): (QueueNumber, Vec<u8>)| match ReviewQueueCase::from_bytes(&entry) {
         Ok(case) => Some((number, case)),
         Err(error) => {
             tracing::error!(number = number.0, %error, "an entry of the review queue cannot be read");
@@ -124,7 +124,7 @@ pub fn cases(queue: &ReviewQueue) -> Result<Vec<(QueueNumber, Case)>, StoreError
 pub fn received_by_log(queue: &ReviewQueue) -> Result<BTreeMap<LogId, usize>, StoreError> {
     let mut counts: BTreeMap<LogId, usize> = BTreeMap::new();
     for (_, case) in cases(queue)? {
-        if let Case::Received(case) = case {
+        if let ReviewQueueCase::Received(case) = case {
             *counts.entry(case.object.log).or_default() += 1;
         }
     }
@@ -133,7 +133,7 @@ pub fn received_by_log(queue: &ReviewQueue) -> Result<BTreeMap<LogId, usize>, St
 
 /// Numbers of open review cases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Waiting {
+pub struct ReviewBacklog {
     /// Objects of other hubs.
     pub received: u64,
     /// Local objects.
@@ -145,28 +145,28 @@ pub struct Waiting {
 }
 
 /// Counts the open cases.
-pub fn waiting(queue: &ReviewQueue) -> Result<Waiting, StoreError> {
+pub fn waiting(queue: &ReviewQueue) -> Result<ReviewBacklog, StoreError> {
     let now = queue.log.now();
-    let count = |mut all: Waiting, (_, case): (QueueNumber, Case)| {
+    let count = |mut all: ReviewBacklog, (_, case): (QueueNumber, ReviewQueueCase)| {
         match case {
-            Case::Received(_) => all.received += 1,
-            Case::Own(_) => all.own += 1,
+            ReviewQueueCase::Received(_) => all.received += 1,
+            ReviewQueueCase::Own(_) => all.own += 1,
         }
         all.overdue += u64::from(due(queue, &case) <= now);
         all.oldest = Some(all.oldest.map_or(case.since(), |oldest| oldest.min(case.since())));
         all
     };
-    Ok(cases(queue)?.into_iter().fold(Waiting::default(), count))
+    Ok(cases(queue)?.into_iter().fold(ReviewBacklog::default(), count))
 }
 
 /// The deadline of a case.
-pub fn due(queue: &ReviewQueue, case: &Case) -> UnixSeconds {
+pub fn due(queue: &ReviewQueue, case: &ReviewQueueCase) -> UnixSeconds {
     UnixSeconds(case.since().0.saturating_add(queue.terms.due_s))
 }
 
 /// Settings of the review queue.
 #[derive(Clone, Copy, Debug)]
-pub struct ReviewTerms {
+pub struct ReviewLimits {
     /// Seconds after which a case is overdue.
     pub(crate) due_s: u64,
     /// Objects of other hubs with more units are held.
@@ -174,7 +174,7 @@ pub struct ReviewTerms {
 }
 
 /// Objects that gateway accounts are editing. Their authors choose the distribution, so it raises no review question.
-pub trait Drafts: Send + Sync {
+pub trait GatewayDrafts: Send + Sync {
     /// Whether an account has, or may have, a contribution to this object.
     fn may_have(&self, object: &ObjectUuid) -> bool;
 }

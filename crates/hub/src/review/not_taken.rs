@@ -11,9 +11,9 @@ macro_rules! reasons {
         /// Why a received object was not accepted. A rejected object leaves no copy; a held one waits for review.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
         #[cbor(index_only)]
-        pub enum NotTaken { $($(#[$doc])* #[n($number)] $name),* }
+        pub enum NotAcceptedReason { $($(#[$doc])* #[n($number)] $name),* }
 
-        impl NotTaken {
+        impl NotAcceptedReason {
             /// Every reason.
             pub const ALL: &'static [Self] = &[$(Self::$name),*];
 
@@ -59,10 +59,10 @@ reasons! {
 
 /// Counts per reason since the start.
 #[derive(Debug, Default)]
-pub struct NotTakenCounts([AtomicU64; NotTaken::ALL.len()]);
+pub struct NotAcceptedCounts([AtomicU64; NotAcceptedReason::ALL.len()]);
 
-impl NotTakenCounts {
-    pub(crate) fn count(&self, reason: NotTaken) {
+impl NotAcceptedCounts {
+    pub(crate) fn count(&self, reason: NotAcceptedReason) {
         if let Some(count) = self.0.get(reason as usize) {
             count.fetch_add(1, Ordering::Relaxed);
         }
@@ -71,7 +71,7 @@ impl NotTakenCounts {
     /// The count of every code.
     pub fn by_code(&self) -> BTreeMap<&'static str, u64> {
         let counts = self.0.iter().map(|count| count.load(Ordering::Relaxed));
-        NotTaken::ALL.iter().map(|reason| reason.code()).zip(counts).collect()
+        NotAcceptedReason::ALL.iter().map(|reason| reason.code()).zip(counts).collect()
     }
 }
 
@@ -84,15 +84,18 @@ mod tests {
     #[test]
     fn the_table_for_people_has_every_code_in_order() {
         let codes = TABLE.lines().filter_map(|line| line.strip_prefix("| `")?.split_once('`')).map(|(code, _)| code);
-        assert_eq!(codes.collect::<Vec<_>>(), NotTaken::ALL.iter().map(|reason| reason.code()).collect::<Vec<_>>());
+        assert_eq!(
+            codes.collect::<Vec<_>>(),
+            NotAcceptedReason::ALL.iter().map(|reason| reason.code()).collect::<Vec<_>>()
+        );
     }
 
     #[test]
     fn every_reason_has_its_own_count() {
-        let counts = NotTakenCounts::default();
-        NotTaken::ALL.iter().for_each(|reason| counts.count(*reason));
-        counts.count(NotTaken::Fork);
+        let counts = NotAcceptedCounts::default();
+        NotAcceptedReason::ALL.iter().for_each(|reason| counts.count(*reason));
+        counts.count(NotAcceptedReason::Fork);
         assert_eq!((counts.by_code()["fork"], counts.by_code()["size"]), (2, 1));
-        assert_eq!(counts.by_code().len(), NotTaken::ALL.len());
+        assert_eq!(counts.by_code().len(), NotAcceptedReason::ALL.len());
     }
 }

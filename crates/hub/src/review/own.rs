@@ -9,13 +9,13 @@ use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Marking};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
-use cresset_provenance::queues::{NewEntry, Queue, QueueNumber};
+use cresset_provenance::queues::{NewQueueEntry, Queue, QueueNumber};
 use minicbor::{Decode, Encode};
 
-use super::{CASES_MAX, Case, ReviewQueue};
-use crate::catalog::ownership::versions_taken;
+use super::{CASES_MAX, ReviewQueue, ReviewQueueCase};
+use crate::catalog::ownership::accepted_versions;
 use crate::catalog::{source_name, title};
-use crate::order::{PublishOrder, distribution_words};
+use crate::order::{PublishParameters, distribution_words};
 
 /// Pseudo rule id for the question about a MISP distribution level.
 const DISTRIBUTION: &str = "misp-distribution";
@@ -24,7 +24,7 @@ const PREFETCHED: usize = 1_024;
 /// A local object with open questions. Its document is stored separately.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct OwnCase {
+pub struct LocalReviewCase {
     /// The object.
     #[n(0)]
     pub uuid: ObjectUuid,
@@ -39,10 +39,10 @@ pub struct OwnCase {
     pub source: String,
     /// The open questions.
     #[n(4)]
-    pub questions: Vec<Question>,
+    pub questions: Vec<RuleQuestion>,
     /// To whom it was published.
     #[n(5)]
-    pub order: PublishOrder,
+    pub order: PublishParameters,
     /// When the case was opened; later versions do not reset it.
     #[n(6)]
     pub since: UnixSeconds,
@@ -54,7 +54,7 @@ pub struct OwnCase {
 /// A review question that a policy rule raises about some units.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Question {
+pub struct RuleQuestion {
     /// The rule's id.
     #[n(0)]
     pub rule: String,
@@ -66,7 +66,7 @@ pub struct Question {
     pub units: Vec<u32>,
 }
 
-impl OwnCase {
+impl LocalReviewCase {
     /// Whether the case is an operator's file that is held because of its MISP distribution.
     pub fn asks_distribution(&self) -> bool {
         self.questions.iter().any(|question| question.rule == DISTRIBUTION)
@@ -99,11 +99,11 @@ pub(crate) fn is_settled(queue: &ReviewQueue, uuid: &ObjectUuid, version: Object
 }
 
 /// The open case of an object, if any. The cursor is only a hint and may be stale.
-fn open_case(queue: &ReviewQueue, uuid: &ObjectUuid) -> Result<Option<(QueueNumber, OwnCase)>, StoreError> {
+fn open_case(queue: &ReviewQueue, uuid: &ObjectUuid) -> Result<Option<(QueueNumber, LocalReviewCase)>, StoreError> {
     let Some(number) = queue.store.cursors.number(&open_key(uuid))?.map(QueueNumber) else { return Ok(None) };
     let entry = queue.store.queues.entry(Queue::Review, number)?;
-    Ok(match entry.map(|entry| Case::from_bytes(&entry)) {
-        Some(Ok(Case::Own(case))) if case.uuid == *uuid => Some((number, case)),
+    Ok(match entry.map(|entry| ReviewQueueCase::from_bytes(&entry)) {
+        Some(Ok(ReviewQueueCase::Own(case))) if case.uuid == *uuid => Some((number, case)),
         _ => None,
     })
 }
@@ -123,17 +123,17 @@ fn open_key(uuid: &ObjectUuid) -> String {
 /// Cases to close once a publish has succeeded.
 #[must_use]
 #[derive(Debug, Default)]
-pub struct Settled(Vec<Answered>);
+pub struct ResolvedCases(Vec<ResolvedCase>);
 
 #[derive(Debug)]
-struct Answered {
+struct ResolvedCase {
     uuid: ObjectUuid,
     number: QueueNumber,
     /// The case's version, if a later version resolves it.
     version: Option<ObjectVersion>,
 }
 
-impl Settled {
+impl ResolvedCases {
     /// Closes the cases, except those of refused objects.
     pub fn clear(self, queue: &ReviewQueue, refused: &BTreeSet<ObjectUuid>) -> Result<(), StoreError> {
         let mut numbers = Vec::new();
@@ -151,13 +151,13 @@ impl Settled {
 pub fn note(
     queue: &ReviewQueue,
     native: &[u8],
-    plans: &[Decided<'_>],
-    order: &PublishOrder,
+    plans: &[ReviewCandidate<'_>],
+    order: &PublishParameters,
     publisher: Option<u32>,
-) -> Result<Settled, NoteError> {
+) -> Result<ResolvedCases, OpenCaseError> {
     // Keyed by UUID, so that the later of two versions in one document wins.
     let mut new = BTreeMap::new();
-    let mut settled = Settled::default();
+    let mut settled = ResolvedCases::default();
     let mut _prefetch;
     for (position, planned) in plans.iter().enumerate() {
         if position.is_multiple_of(PREFETCHED) {
@@ -172,7 +172,7 @@ pub fn note(
         let before = open_case(queue, &uuid)?;
         // Resubmitting a released file without its original options must not open a new case.
         let is_out = |record: &ObjectRecord| record.origin == queue.me && record.object.version >= version;
-        if planned.plan.releases_nothing() && versions_taken(&queue.store, &uuid)?.iter().any(is_out) {
+        if planned.plan.releases_nothing() && accepted_versions(&queue.store, &uuid)?.iter().any(is_out) {
             continue;
         }
         // Ask about the distribution only for operators' files. Accounts choose their own, and MISP servers have many such events.
@@ -184,7 +184,7 @@ pub fn note(
                 continue;
             }
             let version = (before.version < version).then_some(before.version);
-            settled.0.push(Answered { uuid, number, version });
+            settled.0.push(ResolvedCase { uuid, number, version });
         }
         new.extend(case.map(|case| (uuid, (case, planned))));
     }
@@ -196,9 +196,9 @@ pub fn note(
 fn put(
     queue: &ReviewQueue,
     native: &[u8],
-    new: BTreeMap<ObjectUuid, (OwnCase, &Decided<'_>)>,
+    new: BTreeMap<ObjectUuid, (LocalReviewCase, &ReviewCandidate<'_>)>,
     leaving: usize,
-) -> Result<(), NoteError> {
+) -> Result<(), OpenCaseError> {
     let Some(format) = new.values().next().map(|(_, planned)| planned.format) else { return Ok(()) };
     let max = CASES_MAX + leaving;
     if queue.store.queues.count(Queue::Review, max)? >= max {
@@ -207,14 +207,14 @@ fn put(
         return Ok(());
     }
     // Each case stores only its own object, although the document may contain several.
-    let texts = format.split(native).map_err(NoteError::Parse)?;
+    let texts = format.split(native).map_err(OpenCaseError::Parse)?;
     let mut uuids = Vec::new();
     let mut entries = Vec::new();
-    for (uuid, (case, Decided { object, .. })) in new {
+    for (uuid, (case, ReviewCandidate { object, .. })) in new {
         let text = texts.get(&object.native_digest).ok_or(StoreError::Inconsistent { what: "document for review" })?;
         let document = queue.store.queues.new_document(Queue::Review, &[text])?;
         uuids.push(uuid);
-        entries.push(NewEntry { entry: Case::Own(case).to_bytes(), document });
+        entries.push(NewQueueEntry { entry: ReviewQueueCase::Own(case).to_bytes(), document });
     }
     for (uuid, number) in uuids.iter().zip(queue.store.queues.enqueue(Queue::Review, entries)?) {
         queue.store.cursors.set_cursor(&open_key(uuid), &number.0.to_be_bytes())?;
@@ -224,18 +224,18 @@ fn put(
 
 fn case(
     queue: &ReviewQueue,
-    planned: &Decided<'_>,
-    order: &PublishOrder,
+    planned: &ReviewCandidate<'_>,
+    order: &PublishParameters,
     distribution: Option<u8>,
     since: Option<UnixSeconds>,
-) -> Option<OwnCase> {
-    let mut questions: Vec<Question> = planned
+) -> Option<LocalReviewCase> {
+    let mut questions: Vec<RuleQuestion> = planned
         .plan
         .unclear()
         .into_iter()
-        .map(|open| Question { rule: open.rule.id.clone(), words: open.rule.words.clone(), units: open.units })
+        .map(|open| RuleQuestion { rule: open.rule.id.clone(), words: open.rule.words.clone(), units: open.units })
         .collect();
-    questions.extend(distribution.map(|level| Question {
+    questions.extend(distribution.map(|level| RuleQuestion {
         rule: DISTRIBUTION.to_owned(),
         words: distribution_words(level),
         units: vec![0],
@@ -245,7 +245,7 @@ fn case(
     let is_classified =
         |marking: &Marking| marking.held == Some(HeldReason::Classified) || !marking.classifications.is_empty();
     let is_open = !questions.is_empty() && !object.units.markings().any(is_classified);
-    is_open.then(|| OwnCase {
+    is_open.then(|| LocalReviewCase {
         uuid: object.uuid,
         version: object.version,
         title: title(planned.format.schema(), &object.units),
@@ -258,7 +258,7 @@ fn case(
 }
 
 /// An object with its release plan.
-pub struct Decided<'a> {
+pub struct ReviewCandidate<'a> {
     /// The format of its document.
     pub format: &'a dyn Format,
     /// The object.
@@ -273,7 +273,7 @@ pub struct Decided<'a> {
 
 /// Why a case could not be added to the queue.
 #[derive(Debug, thiserror::Error)]
-pub enum NoteError {
+pub enum OpenCaseError {
     /// The document cannot be split into its objects.
     #[error(transparent)]
     Parse(ParseError),

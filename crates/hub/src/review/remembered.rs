@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use cresset_interop::signs::{self, Fingerprint, Verdict};
-use cresset_interop::{Format, ParseError, Parsed};
+use cresset_interop::signs::{self, Fingerprint, SignVerdict};
+use cresset_interop::{Format, ParseError, ParsedObject};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::CtiObject;
-use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Tlp};
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
@@ -15,11 +15,11 @@ const PREFETCHED: usize = 1_024;
 
 /// The answers about one object, oldest first.
 #[derive(Clone, Debug, Default, Encode, Decode)]
-pub struct Remembered(#[n(0)] pub(super) Vec<Entry>);
+pub struct RememberedAnswers(#[n(0)] pub(super) Vec<RememberedAnswer>);
 
 #[derive(Clone, Debug, Default, Encode, Decode)]
 #[cbor(map)]
-pub(super) struct Entry {
+pub(super) struct RememberedAnswer {
     /// The first version that it applies to. Earlier versions are immutable.
     #[n(0)]
     pub(super) version: u64,
@@ -37,7 +37,7 @@ pub(super) struct Entry {
     pub(super) roles: BTreeMap<Fingerprint, IdentifierRole>,
 }
 
-impl Remembered {
+impl RememberedAnswers {
     pub(super) fn load(store: &Store, uuid: &ObjectUuid) -> Result<Self, StoreError> {
         let Some(row) = store.cursors.cursor(&key(uuid))? else { return Ok(Self::default()) };
         minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "review answers" })
@@ -49,11 +49,14 @@ impl Remembered {
     }
 
     /// Pairs each object with the answers that apply to it, and sets the version that they assigned.
-    pub(crate) fn beside(store: &Store, mut objects: Vec<Parsed>) -> Result<Vec<(Parsed, Self)>, StoreError> {
+    pub(crate) fn beside(
+        store: &Store,
+        mut objects: Vec<ParsedObject>,
+    ) -> Result<Vec<(ParsedObject, Self)>, StoreError> {
         let mut all = Vec::with_capacity(objects.len());
         for chunk in objects.chunks_mut(PREFETCHED) {
             let _prefetch = store.prefetch_cursors(chunk.iter().map(|parsed| key(&parsed.object.uuid)));
-            for Parsed { object, .. } in chunk {
+            for ParsedObject { object, .. } in chunk {
                 let mut answers = Self::load(store, &object.uuid)?;
                 if let Some(entry) = answers.0.iter().rfind(|entry| entry.stated_version == Some(object.version.0)) {
                     object.version = ObjectVersion(entry.version);
@@ -66,8 +69,8 @@ impl Remembered {
     }
 
     /// Applies the restrictions indicated in an object's text, unless an answer dismisses them.
-    pub(crate) fn apply_signs(&self, format: &dyn Format, parsed: &mut Parsed) -> Result<(), ParseError> {
-        let verdict = |entry: &Entry| entry.label.map_or(Verdict::FalseAlarm, Verdict::Label);
+    pub(crate) fn apply_signs(&self, format: &dyn Format, parsed: &mut ParsedObject) -> Result<(), ParseError> {
+        let verdict = |entry: &RememberedAnswer| entry.label.map_or(SignVerdict::FalseAlarm, SignVerdict::Label);
         let verdicts = self.0.iter().flat_map(|entry| entry.signs.iter().map(move |unit| (*unit, verdict(entry))));
         signs::restrict(format, parsed, &verdicts.collect())
     }
@@ -95,7 +98,7 @@ fn key(uuid: &ObjectUuid) -> String {
 
 /// Builds a new marking with the role, because merging could only make the role stricter.
 fn with_role(marking: &Marking, role: IdentifierRole) -> Marking {
-    let handling = Handling {
+    let handling = HandlingRules {
         identifier_role: Some(role).filter(|role| *role != IdentifierRole::Attacker),
         releasable_to: marking.releasable_to.clone(),
         not_releasable_to: marking.not_releasable_to.clone(),

@@ -5,21 +5,21 @@ use std::fmt::Write as _;
 
 use serde::{Deserialize, Serialize};
 
-use super::OwnCase;
+use super::LocalReviewCase;
 
 /// Objects that a request lists; the others are counted.
 const OBJECTS_LISTED: usize = 50;
 
 /// One report per source, the one with most units first.
-pub fn by_source(cases: &[OwnCase]) -> Vec<HeldSource> {
-    let mut sources: BTreeMap<&str, Vec<&OwnCase>> = BTreeMap::new();
+pub fn by_source(cases: &[LocalReviewCase]) -> Vec<HeldSource> {
+    let mut sources: BTreeMap<&str, Vec<&LocalReviewCase>> = BTreeMap::new();
     cases.iter().for_each(|case| sources.entry(&case.source).or_default().push(case));
     let mut reports: Vec<HeldSource> = sources.into_iter().map(|(source, cases)| report(source, &cases)).collect();
     reports.sort_by_key(|report| std::cmp::Reverse(report.units));
     reports
 }
 
-fn report(source: &str, cases: &[&OwnCase]) -> HeldSource {
+fn report(source: &str, cases: &[&LocalReviewCase]) -> HeldSource {
     let mut rules: BTreeMap<&str, HeldByRule> = BTreeMap::new();
     for question in cases.iter().flat_map(|case| &case.questions) {
         let rule = rules.entry(&question.rule).or_insert_with(|| HeldByRule {
@@ -42,7 +42,7 @@ fn report(source: &str, cases: &[&OwnCase]) -> HeldSource {
 }
 
 /// Names objects by UUID and title only, never by a value.
-fn request(source: &str, cases: &[&OwnCase]) -> String {
+fn request(source: &str, cases: &[&LocalReviewCase]) -> String {
     let mut text = format!("Subject: please label {} of your objects\n\n", cases.len());
     let _ =
         writeln!(text, "Dear colleagues{},\n", if source.is_empty() { String::new() } else { format!(" of {source}") });
@@ -103,20 +103,23 @@ pub struct HeldByRule {
 mod tests {
     use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
-    use super::super::own::Question;
+    use super::super::own::RuleQuestion;
     use super::*;
-    use crate::order::PublishOrder;
+    use crate::order::PublishParameters;
 
-    fn case(n: u8, source: &str, units: &[u32]) -> OwnCase {
-        let question =
-            Question { rule: "unlabelled-not-addressed".into(), words: "no TLP stated".into(), units: units.to_vec() };
-        OwnCase {
+    fn case(n: u8, source: &str, units: &[u32]) -> LocalReviewCase {
+        let question = RuleQuestion {
+            rule: "unlabelled-not-addressed".into(),
+            words: "no TLP stated".into(),
+            units: units.to_vec(),
+        };
+        LocalReviewCase {
             uuid: ObjectUuid([n; 16]),
             version: ObjectVersion(1),
             title: format!("Beacon {n}"),
             source: source.into(),
             questions: vec![question],
-            order: PublishOrder::default(),
+            order: PublishParameters::default(),
             since: UnixSeconds(u64::from(n)),
             overrides: None,
         }
@@ -137,7 +140,7 @@ mod tests {
 
     #[test]
     fn a_long_request_says_how_many_more() {
-        let cases: Vec<OwnCase> = (0..60).map(|n| case(n, "", &[0])).collect();
+        let cases: Vec<LocalReviewCase> = (0..60).map(|n| case(n, "", &[0])).collect();
         let request = &by_source(&cases)[0].request;
         assert!(request.contains("and 10 more") && request.contains("Dear colleagues,"), "{request}");
     }

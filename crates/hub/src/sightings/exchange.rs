@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_interop::Parsed;
+use cresset_interop::ParsedObject;
 use cresset_interop::sightings::{BATCH_MAX, MarkedSighting, SIGHTINGS_MEDIA_TYPE, batch};
 use cresset_policy::Addressing;
 use cresset_protocol::ids::{HubId, ObjectUuid, RosterDigest, UnixSeconds};
@@ -20,13 +20,13 @@ use cresset_provenance::sightings::SightingName;
 use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
 
-use super::{Reported, Reporter, Sightings, find};
+use super::{ReportedSighting, SightingReporter, SightingService, find};
 use crate::catalog::stored_view;
 use crate::error::{ErrorKind, ServiceError};
 use crate::log::is_kept;
-use crate::order::PublishOrder;
-use crate::publish::history::Published;
-use crate::publish::{self, Outcome};
+use crate::order::PublishParameters;
+use crate::publish::history::PublishedVersion;
+use crate::publish::{self, ExecutionOutcome};
 
 const PERIOD: Duration = Duration::from_secs(10);
 const DUE_MAX: usize = 10_000;
@@ -35,7 +35,7 @@ const CIRCLES_MAX: usize = 16;
 const HOUR_S: u64 = 3_600;
 
 /// Forwards sightings while the node runs.
-pub async fn run(service: Arc<Sightings>) {
+pub async fn run(service: Arc<SightingService>) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let circles = Arc::new(Mutex::new(RecentAudiences::default()));
@@ -70,24 +70,24 @@ impl RecentAudiences {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Audience {
+struct SightingAudience {
     hubs: BTreeSet<HubId>,
     /// Exercise data never mixes with real data.
     exercise: bool,
 }
 
-pub(super) fn tell(service: &Sightings, circles: &mut RecentAudiences) -> Result<(), ServiceError> {
+pub(super) fn tell(service: &SightingService, circles: &mut RecentAudiences) -> Result<(), ServiceError> {
     let due = service.store.sightings.sightings_due(DUE_MAX)?;
     if due.is_empty() {
         return Ok(());
     }
     service.publisher.first_contact.check(service.log.now())?;
     service.log.leaving.check()?;
-    let mut letters = BTreeMap::<Audience, Vec<(SightingName, MarkedSighting)>>::new();
+    let mut letters = BTreeMap::<SightingAudience, Vec<(SightingName, MarkedSighting)>>::new();
     let mut staying = Vec::new();
     let mut told = Ok(());
     for names in due.chunk_by(|one, next| one.event == next.event) {
-        let reach = match names.first().map(|name| Reach::of(service, &name.event)).transpose() {
+        let reach = match names.first().map(|name| SightingRoutes::of(service, &name.event)).transpose() {
             Ok(reach) => reach.unwrap_or_default(),
             Err(error) => {
                 told = Err(error);
@@ -116,20 +116,27 @@ pub(super) fn tell(service: &Sightings, circles: &mut RecentAudiences) -> Result
     told
 }
 
-fn send(service: &Sightings, audience: &Audience, all: &[(SightingName, MarkedSighting)]) -> Result<(), ServiceError> {
+fn send(
+    service: &SightingService,
+    audience: &SightingAudience,
+    all: &[(SightingName, MarkedSighting)],
+) -> Result<(), ServiceError> {
     let (names, sightings): (Vec<SightingName>, Vec<MarkedSighting>) = all.iter().cloned().unzip();
     let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
     let object = batch(uuid, service.log.now(), audience.exercise, &sightings);
     let addressing = Addressing { to: audience.hubs.clone(), only: true, ..Addressing::default() };
-    let order = PublishOrder { addressing, ..PublishOrder::default() };
-    let mut planned = publish::plan_as_marked(&service.publisher, Parsed { object, warnings: Vec::new() }, &order)?;
+    let order = PublishParameters { addressing, ..PublishParameters::default() };
+    let mut planned =
+        publish::plan_as_marked(&service.publisher, ParsedObject { object, warnings: Vec::new() }, &order)?;
     planned.retain(|planned| !planned.plan.releases_nothing());
     for outcome in publish::execute(&service.publisher, planned, &order) {
         match outcome {
-            Outcome::Published(published) if !is_kept(&published.answer) => return Err(ServiceError::busy()),
-            Outcome::Refused(_, error) if error.is_passing() => return Err(error.into()),
-            Outcome::Refused(_, error) => tracing::warn!(%error, "cannot release sightings; they stay at this hub"),
-            Outcome::Published(_) | Outcome::Unreleased(_) => {}
+            ExecutionOutcome::Published(published) if !is_kept(&published.answer) => return Err(ServiceError::busy()),
+            ExecutionOutcome::Refused(_, error) if error.is_passing() => return Err(error.into()),
+            ExecutionOutcome::Refused(_, error) => {
+                tracing::warn!(%error, "cannot release sightings; they stay at this hub")
+            }
+            ExecutionOutcome::Published(_) | ExecutionOutcome::Unreleased(_) => {}
         }
     }
     Ok(service.store.sightings.settle_sightings(&names)?)
@@ -137,14 +144,14 @@ fn send(service: &Sightings, audience: &Audience, all: &[(SightingName, MarkedSi
 
 /// For each attribute of an event: its effective marking, and the hubs that may be told of sightings.
 #[derive(Default)]
-struct Reach {
+struct SightingRoutes {
     is_own: bool,
     attributes: HashMap<ObjectUuid, (Marking, BTreeSet<HubId>)>,
 }
 
-impl Reach {
+impl SightingRoutes {
     /// Empty for a missing or damaged event.
-    fn of(service: &Sightings, event: &ObjectUuid) -> Result<Self, ServiceError> {
+    fn of(service: &SightingService, event: &ObjectUuid) -> Result<Self, ServiceError> {
         let newest =
             service.store.catalog.current(event)?.live().filter(|record| record.format != SIGHTINGS_MEDIA_TYPE);
         let reach = match newest {
@@ -162,8 +169,8 @@ impl Reach {
     }
 
     /// For this hub's own event, sightings go to every hub that received the attribute.
-    fn of_own(service: &Sightings, event: &ObjectUuid) -> Result<Self, ServiceError> {
-        let published = Published::find(&service.publisher, event)?;
+    fn of_own(service: &SightingService, event: &ObjectUuid) -> Result<Self, ServiceError> {
+        let published = PublishedVersion::find(&service.publisher, event)?;
         let given: Vec<(HubId, BTreeSet<u32>)> = published
             .releases
             .iter()
@@ -177,27 +184,32 @@ impl Reach {
     }
 
     /// For another hub's event, sightings go only to the owner: this hub does not know who else has the attribute.
-    fn of_others(service: &Sightings, record: &ObjectRecord) -> Result<Self, ServiceError> {
+    fn of_others(service: &SightingService, record: &ObjectRecord) -> Result<Self, ServiceError> {
         let view =
             stored_view::open(&service.catalog, &record.object)?.ok_or_else(|| ServiceError::not_found("the event"))?;
         Ok(Self { is_own: false, attributes: attributes(view.units(), |_| [record.origin].into()) })
     }
 
     /// The audience and content of a forwarded sighting; `None` if it stays here.
-    fn letter(&self, service: &Sightings, reported: Reported) -> Option<(Audience, MarkedSighting)> {
+    fn letter(
+        &self,
+        service: &SightingService,
+        reported: ReportedSighting,
+    ) -> Option<(SightingAudience, MarkedSighting)> {
         let (marking, hubs) = self.attributes.get(&reported.sighting.attribute)?;
         let (marking, limit, is_passed_on) = match &reported.reporter {
-            Reporter::Account { .. } => (marking.clone(), Tlp::Amber, false),
+            SightingReporter::Account { .. } => (marking.clone(), Tlp::Amber, false),
             // Another hub's TLP:AMBER sighting is not passed on, nor one of an attribute that it was never given.
-            Reporter::Hub { hub, marking: stated, .. } if self.is_own && hubs.contains(hub) => {
+            SightingReporter::Hub { hub, marking: stated, .. } if self.is_own && hubs.contains(hub) => {
                 (marking.merge(stated), Tlp::Green, true)
             }
-            Reporter::Hub { .. } => return None,
+            SightingReporter::Hub { .. } => return None,
         };
         let snapshot = service.membership.snapshot();
         // The reporter is included, since leaving it out would cost a separate audience key.
         let hears = |hub: &&HubId| **hub != service.me && snapshot.may_receive(hub);
-        let audience = Audience { hubs: hubs.iter().filter(hears).copied().collect(), exercise: marking.exercise };
+        let audience =
+            SightingAudience { hubs: hubs.iter().filter(hears).copied().collect(), exercise: marking.exercise };
         let letter = MarkedSighting { sighting: reported.sighting, is_passed_on, marking };
         (letter.marking.tlp <= limit && !audience.hubs.is_empty()).then_some((audience, letter))
     }

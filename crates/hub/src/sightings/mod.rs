@@ -24,13 +24,13 @@ use crate::membership::Membership;
 use crate::publish::Publisher;
 
 pub use exchange::run;
-pub use reported::{Authority, Reported, Reporter};
-pub use summary::Sighted;
+pub use reported::{ReportedSighting, SightingAuthority, SightingReporter};
+pub use summary::LatestSightingTimes;
 pub(crate) use summary::compact;
 pub use visible::VisibleSighting;
 
 /// Stores and reads sightings, and forwards them to the hubs that hold the sighted attributes.
-pub struct Sightings {
+pub struct SightingService {
     /// This hub.
     pub me: HubId,
     pub(crate) store: Arc<Store>,
@@ -41,10 +41,10 @@ pub struct Sightings {
     pub(crate) catalog: Arc<Catalog>,
     /// Publishes objects of this hub.
     pub publisher: Arc<Publisher>,
-    disputed: parking_lot::Mutex<summary::Disputed>,
+    disputed: parking_lot::Mutex<summary::DisputedObjectCache>,
 }
 
-impl Sightings {
+impl SightingService {
     pub(crate) fn new(log: Arc<LocalLog>, catalog: Arc<Catalog>, publisher: Arc<Publisher>) -> Self {
         let store = log.store.clone();
         let membership = log.membership.clone();
@@ -53,32 +53,32 @@ impl Sightings {
 }
 
 /// Stores sightings, and returns the UUIDs of the new ones.
-pub fn add(store: &Store, reported: &[Reported]) -> Result<Vec<ObjectUuid>, StoreError> {
+pub fn add(store: &Store, reported: &[ReportedSighting]) -> Result<Vec<ObjectUuid>, StoreError> {
     if reported.is_empty() {
         return Ok(Vec::new());
     }
-    let new: Vec<_> = reported.iter().map(Reported::to_new).collect();
+    let new: Vec<_> = reported.iter().map(ReportedSighting::to_new).collect();
     Ok(store.sightings.add_sightings(&new)?.into_iter().map(|name| name.uuid).collect())
 }
 
 /// The sightings of an event.
-pub fn of_event(store: &Store, event: &ObjectUuid) -> Result<Vec<Reported>, StoreError> {
-    store.sightings.sightings(event)?.iter().map(|row| Reported::from_row(row)).collect()
+pub fn of_event(store: &Store, event: &ObjectUuid) -> Result<Vec<ReportedSighting>, StoreError> {
+    store.sightings.sightings(event)?.iter().map(|row| ReportedSighting::from_row(row)).collect()
 }
 
 /// One sighting.
-pub fn find(store: &Store, name: &SightingName) -> Result<Option<Reported>, StoreError> {
-    store.sightings.sighting(name)?.map(|row| Reported::from_row(&row)).transpose()
+pub fn find(store: &Store, name: &SightingName) -> Result<Option<ReportedSighting>, StoreError> {
+    store.sightings.sighting(name)?.map(|row| ReportedSighting::from_row(&row)).transpose()
 }
 
 /// Extracts the sightings from a received object. Empty if it is not a batch of sightings.
-pub fn received(hub: HubId, now: UnixSeconds, view: &VerifiedView) -> Vec<Reported> {
+pub fn received(hub: HubId, now: UnixSeconds, view: &VerifiedView) -> Vec<ReportedSighting> {
     let marked = sightings::read(view).unwrap_or_default();
-    let reported = marked.into_iter().map(|marked| Reported {
+    let reported = marked.into_iter().map(|marked| ReportedSighting {
         sighting: marked.sighting,
         stored: now,
-        authority: Authority::None,
-        reporter: Reporter::Hub { hub, marking: marked.marking, is_passed_on: marked.is_passed_on },
+        authority: SightingAuthority::None,
+        reporter: SightingReporter::Hub { hub, marking: marked.marking, is_passed_on: marked.is_passed_on },
     });
     reported.collect()
 }

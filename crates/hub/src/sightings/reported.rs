@@ -15,21 +15,21 @@ const ROW_BYTES_MAX: usize = 1 << 20;
 
 /// A sighting and where it comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Reported {
+pub struct ReportedSighting {
     /// The sighting.
     pub sighting: Sighting,
     /// When it was stored at this hub.
     pub stored: UnixSeconds,
     /// Who reported it.
-    pub reporter: Reporter,
+    pub reporter: SightingReporter,
     /// Whom it applies to, if it reports a false positive or an expiry.
-    pub authority: Authority,
+    pub authority: SightingAuthority,
 }
 
 /// The accounts for which a false-positive or expiry sighting excludes a value from detection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
-pub enum Authority {
+pub enum SightingAuthority {
     /// Nobody: the sighting comes from another hub, or was relayed by a server for its users.
     #[n(0)]
     None,
@@ -44,7 +44,7 @@ pub enum Authority {
 /// Who reported a sighting.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(flat)]
-pub enum Reporter {
+pub enum SightingReporter {
     /// An account of this hub.
     #[n(0)]
     Account {
@@ -75,7 +75,7 @@ pub enum Reporter {
 
 #[derive(Encode, Decode)]
 #[cbor(map)]
-struct Row {
+struct StoredSightingRow {
     #[n(0)]
     uuid: ObjectUuid,
     #[n(1)]
@@ -89,18 +89,18 @@ struct Row {
     #[n(5)]
     stored: UnixSeconds,
     #[n(6)]
-    reporter: Reporter,
+    reporter: SightingReporter,
     /// Absent in rows of version 0.2.
     #[n(7)]
-    authority: Option<Authority>,
+    authority: Option<SightingAuthority>,
 }
 
-impl Reported {
+impl ReportedSighting {
     pub(super) fn to_new(&self) -> NewSighting {
         let Sighting { uuid, event, attribute, seen, kind } = self.sighting;
         let stored = self.stored;
         let reporter = self.reporter.clone();
-        let row = Row {
+        let row = StoredSightingRow {
             uuid,
             event,
             attribute,
@@ -112,23 +112,26 @@ impl Reported {
         };
         let reporter = match &self.reporter {
             // False positives and expiries get a separate quota, so that an organisation's sensors cannot evict them.
-            Reporter::Account { organisation, .. } if kind != SightingKind::Seen => organisation.0.map(|byte| !byte),
-            Reporter::Account { organisation, .. } => organisation.0,
-            Reporter::Hub { hub, .. } => hub.0,
+            SightingReporter::Account { organisation, .. } if kind != SightingKind::Seen => {
+                organisation.0.map(|byte| !byte)
+            }
+            SightingReporter::Account { organisation, .. } => organisation.0,
+            SightingReporter::Hub { hub, .. } => hub.0,
         };
         NewSighting { name: self.name(), reporter, seen, sighting: codec::encode(&row) }
     }
 
     pub(super) fn from_row(bytes: &[u8]) -> Result<Self, StoreError> {
-        let row = codec::decode::<Row>(bytes, ROW_BYTES_MAX).ok();
-        let sighting = row.and_then(|Row { uuid, event, attribute, seen, kind, stored, reporter, authority }| {
-            let kind = SightingKind::of_number(kind)?;
-            let authority = authority.unwrap_or(match reporter {
-                Reporter::Account { .. } => Authority::Organisation,
-                Reporter::Hub { .. } => Authority::None,
+        let row = codec::decode::<StoredSightingRow>(bytes, ROW_BYTES_MAX).ok();
+        let sighting =
+            row.and_then(|StoredSightingRow { uuid, event, attribute, seen, kind, stored, reporter, authority }| {
+                let kind = SightingKind::of_number(kind)?;
+                let authority = authority.unwrap_or(match reporter {
+                    SightingReporter::Account { .. } => SightingAuthority::Organisation,
+                    SightingReporter::Hub { .. } => SightingAuthority::None,
+                });
+                Some(Self { sighting: Sighting { uuid, event, attribute, seen, kind }, stored, reporter, authority })
             });
-            Some(Self { sighting: Sighting { uuid, event, attribute, seen, kind }, stored, reporter, authority })
-        });
         sighting.ok_or(StoreError::Inconsistent { what: "sighting" })
     }
 
@@ -155,12 +158,13 @@ mod tests {
         };
         let account = AccountId::generate().unwrap();
         for reporter in [
-            Reporter::Account { account, organisation: ObjectUuid([5; 16]), source: "sensor".to_owned() },
-            Reporter::Hub { hub: HubId([6; 16]), marking: Marking::new(Tlp::Green), is_passed_on: true },
+            SightingReporter::Account { account, organisation: ObjectUuid([5; 16]), source: "sensor".to_owned() },
+            SightingReporter::Hub { hub: HubId([6; 16]), marking: Marking::new(Tlp::Green), is_passed_on: true },
         ] {
-            let reported = Reported { sighting, stored: UnixSeconds(7), reporter, authority: Authority::Hub };
-            assert_eq!(Reported::from_row(&reported.to_new().sighting).unwrap(), reported);
+            let reported =
+                ReportedSighting { sighting, stored: UnixSeconds(7), reporter, authority: SightingAuthority::Hub };
+            assert_eq!(ReportedSighting::from_row(&reported.to_new().sighting).unwrap(), reported);
         }
-        assert!(Reported::from_row(b"x").is_err());
+        assert!(ReportedSighting::from_row(b"x").is_err());
     }
 }

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::exchange::{RecentAudiences, tell};
 use super::*;
 use crate::access::AccountId;
-use crate::publish::history::Published;
+use crate::publish::history::PublishedVersion;
 use crate::publish::request::PublishQuery;
 use crate::startup::fixture::TestHub;
 
@@ -37,11 +37,11 @@ async fn published() -> TestHub {
     alone
 }
 
-fn hub(service: &Sightings, country: &str) -> HubId {
+fn hub(service: &SightingService, country: &str) -> HubId {
     service.membership.snapshot().roster.find(country).unwrap().id
 }
 
-fn seen(number: usize, reporter: Reporter) -> Reported {
+fn seen(number: usize, reporter: SightingReporter) -> ReportedSighting {
     let sighting = Sighting {
         uuid: ObjectUuid(uuid::Uuid::new_v4().into_bytes()),
         event: EVENT,
@@ -49,16 +49,16 @@ fn seen(number: usize, reporter: Reporter) -> Reported {
         seen: UnixSeconds(1_790_000_000),
         kind: SightingKind::Seen,
     };
-    Reported { sighting, stored: UnixSeconds(1_790_000_000), reporter, authority: Authority::None }
+    ReportedSighting { sighting, stored: UnixSeconds(1_790_000_000), reporter, authority: SightingAuthority::None }
 }
 
-fn by_account() -> Reporter {
+fn by_account() -> SightingReporter {
     let source = "sensor in the cellar".to_owned();
-    Reporter::Account { account: AccountId::generate().unwrap(), organisation: ObjectUuid([9; 16]), source }
+    SightingReporter::Account { account: AccountId::generate().unwrap(), organisation: ObjectUuid([9; 16]), source }
 }
 
 /// Forwards the due sightings, and returns how many each country received.
-fn told(service: &Sightings) -> BTreeSet<(String, usize)> {
+fn told(service: &SightingService) -> BTreeSet<(String, usize)> {
     let is_batch = |record: &ObjectRecord| record.format == SIGHTINGS_MEDIA_TYPE;
     let batches = || -> BTreeSet<ObjectUuid> {
         let records = service.store.objects.objects_from(&ObjectUuid([0; 16])).map(Result::unwrap);
@@ -68,7 +68,7 @@ fn told(service: &Sightings) -> BTreeSet<(String, usize)> {
     tokio::task::block_in_place(|| tell(service, &mut RecentAudiences::default())).unwrap();
     let mut heard = BTreeSet::new();
     for batch in &batches() - &before {
-        let published = Published::find(&service.publisher, &batch).unwrap();
+        let published = PublishedVersion::find(&service.publisher, &batch).unwrap();
         assert!(!format!("{:?}", published.units).contains("cellar"));
         for release in &published.releases {
             for (at, recipient) in release.table.recipients.iter().enumerate() {
@@ -90,7 +90,8 @@ fn countries(heard: &[(&str, usize)]) -> BTreeSet<(String, usize)> {
 async fn hubs_hear_of_what_they_have() {
     let alone = published().await;
     let service = &alone.services.sightings;
-    let store = |reported: Vec<Reported>| assert_eq!(add(&service.store, &reported).unwrap().len(), reported.len());
+    let store =
+        |reported: Vec<ReportedSighting>| assert_eq!(add(&service.store, &reported).unwrap().len(), reported.len());
     store(vec![seen(0, by_account()), seen(0, by_account())]);
     assert_eq!(told(service), countries(&[("EE", 2), ("LU", 2)]));
     store(vec![seen(1, by_account())]);
@@ -106,11 +107,12 @@ async fn the_owner_passes_on_what_the_community_may_know() {
     let alone = published().await;
     let service = &alone.services.sightings;
     let of_luxembourg =
-        |tlp| Reporter::Hub { hub: hub(service, "LU"), marking: Marking::new(tlp), is_passed_on: false };
+        |tlp| SightingReporter::Hub { hub: hub(service, "LU"), marking: Marking::new(tlp), is_passed_on: false };
     add(&service.store, &[seen(0, of_luxembourg(Tlp::Green)), seen(1, of_luxembourg(Tlp::Amber))]).unwrap();
     assert_eq!(told(service), countries(&[("EE", 1), ("LU", 1)]));
     // Estonia never received the TLP:AMBER attribute, so its sighting is not forwarded.
-    let estonia = Reporter::Hub { hub: hub(service, "EE"), marking: Marking::new(Tlp::Green), is_passed_on: false };
+    let estonia =
+        SightingReporter::Hub { hub: hub(service, "EE"), marking: Marking::new(Tlp::Green), is_passed_on: false };
     add(&service.store, &[seen(1, estonia)]).unwrap();
     assert_eq!(told(service), countries(&[]));
     // A sighting that its reporter marked TLP:AMBER is not forwarded.

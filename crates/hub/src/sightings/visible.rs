@@ -7,7 +7,7 @@ use cresset_policy::Obligation;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::{Authority, Reported, Reporter, Sightings};
+use super::{ReportedSighting, SightingAuthority, SightingReporter, SightingService};
 use crate::access::{ObjectHandle, Principal, Reader};
 
 /// Sightings that are examined when one is looked up by a UUID prefix.
@@ -17,18 +17,18 @@ const SAME_PREFIX_MAX: usize = 16;
 #[derive(Clone, Debug)]
 pub struct VisibleSighting {
     /// The sighting and its reporter.
-    pub reported: Reported,
+    pub reported: ReportedSighting,
     /// Whether policy lets a reporting hub be named.
     pub is_attributable: bool,
 }
 
-impl From<Reported> for VisibleSighting {
-    fn from(reported: Reported) -> Self {
+impl From<ReportedSighting> for VisibleSighting {
+    fn from(reported: ReportedSighting) -> Self {
         Self { reported, is_attributable: true }
     }
 }
 
-impl Sightings {
+impl SightingService {
     /// The sightings of an object whose attributes the reader sees. Those of other hubs also have to pass policy themselves.
     pub fn visible(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Vec<VisibleSighting>, StoreError> {
         let all = super::of_event(&self.log.store, &handle.object.uuid)?;
@@ -39,7 +39,7 @@ impl Sightings {
         let mut decided = HashMap::new();
         let visible = all.into_iter().filter(|reported| timed.0.binary_search(&reported.sighting.attribute).is_ok());
         let visible = visible.filter_map(|reported| {
-            let Reporter::Hub { hub, marking, .. } = &reported.reporter else { return Some(reported.into()) };
+            let SightingReporter::Hub { hub, marking, .. } = &reported.reporter else { return Some(reported.into()) };
             let decide = || reader.decider.sighting(hub, marking, reported.stored);
             let obligations = decided.entry((*hub, marking.clone())).or_insert_with(decide).as_ref()?;
             Some(VisibleSighting { is_attributable: !obligations.contains(&Obligation::StripAttribution), reported })
@@ -53,39 +53,48 @@ impl Sightings {
     }
 
     /// The sightings of an object that the principal's own organisation reported.
-    pub fn own(&self, principal: &Principal, object: &ObjectUuid) -> Result<Vec<Reported>, StoreError> {
+    pub fn own(&self, principal: &Principal, object: &ObjectUuid) -> Result<Vec<ReportedSighting>, StoreError> {
         let mut all = super::of_event(&self.log.store, object)?;
         all.retain(|reported| is_own(principal, reported));
         Ok(all)
     }
 
     /// Stores sightings, each with the name of its source; returns those that are new. A name that has an erased value is left out.
-    pub fn report(&self, principal: &Principal, seen: Vec<(Sighting, String)>) -> Result<Vec<Reported>, StoreError> {
-        let authority = if principal.client.kind.is_own() { Authority::Hub } else { Authority::Organisation };
+    pub fn report(
+        &self,
+        principal: &Principal,
+        seen: Vec<(Sighting, String)>,
+    ) -> Result<Vec<ReportedSighting>, StoreError> {
+        let authority =
+            if principal.client.kind.is_own() { SightingAuthority::Hub } else { SightingAuthority::Organisation };
         self.store_as(principal, authority, seen)
     }
 
     /// Like [`Self::report`], for sightings that a server relays from unknown organisations. They exclude nothing from detection.
-    pub fn relay(&self, principal: &Principal, seen: Vec<(Sighting, String)>) -> Result<Vec<Reported>, StoreError> {
-        self.store_as(principal, Authority::None, seen)
+    pub fn relay(
+        &self,
+        principal: &Principal,
+        seen: Vec<(Sighting, String)>,
+    ) -> Result<Vec<ReportedSighting>, StoreError> {
+        self.store_as(principal, SightingAuthority::None, seen)
     }
 
     fn store_as(
         &self,
         principal: &Principal,
-        authority: Authority,
+        authority: SightingAuthority,
         seen: Vec<(Sighting, String)>,
-    ) -> Result<Vec<Reported>, StoreError> {
+    ) -> Result<Vec<ReportedSighting>, StoreError> {
         let Principal { account, organisation, .. } = *principal;
         let erased = self.publisher.suppressions.values();
         let screened = |source: String| if erased.is_in(&source) { String::new() } else { source };
-        let reported = seen.into_iter().map(|(sighting, source)| Reported {
+        let reported = seen.into_iter().map(|(sighting, source)| ReportedSighting {
             sighting,
             stored: self.log.now(),
-            reporter: Reporter::Account { account, organisation, source: screened(source) },
+            reporter: SightingReporter::Account { account, organisation, source: screened(source) },
             authority,
         });
-        let mut reported: Vec<Reported> = reported.collect();
+        let mut reported: Vec<ReportedSighting> = reported.collect();
         let added: HashSet<ObjectUuid> = super::add(&self.log.store, &reported)?.into_iter().collect();
         reported.retain(|reported| added.contains(&reported.sighting.uuid));
         Ok(reported)
@@ -112,11 +121,11 @@ impl Sightings {
 }
 
 /// The hub's own accounts may remove any hub-wide false positive: the control socket or connector that added it cannot.
-fn may_remove(principal: &Principal, reported: &Reported) -> bool {
-    let binds_hub = reported.authority == Authority::Hub && reported.sighting.kind != SightingKind::Seen;
+fn may_remove(principal: &Principal, reported: &ReportedSighting) -> bool {
+    let binds_hub = reported.authority == SightingAuthority::Hub && reported.sighting.kind != SightingKind::Seen;
     is_own(principal, reported) || (binds_hub && principal.client.kind.is_own())
 }
 
-fn is_own(principal: &Principal, reported: &Reported) -> bool {
-    matches!(reported.reporter, Reporter::Account { organisation, .. } if organisation == principal.organisation)
+fn is_own(principal: &Principal, reported: &ReportedSighting) -> bool {
+    matches!(reported.reporter, SightingReporter::Account { organisation, .. } if organisation == principal.organisation)
 }

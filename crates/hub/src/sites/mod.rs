@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_interop::Parsed;
+use cresset_interop::ParsedObject;
 use cresset_interop::benign::SiteChecker;
 use cresset_interop::observable::Observable;
 use cresset_protocol::ids::HubId;
@@ -17,10 +17,10 @@ use tokio::task::block_in_place;
 use crate::benign::{declaration, parse_site};
 use crate::error::ServiceError;
 use crate::log::is_kept;
-use crate::order::PublishOrder;
-use crate::publish::history::Published;
-use crate::publish::{self, Outcome, PublishError, Publisher};
-use crate::suppression::Needle;
+use crate::order::PublishParameters;
+use crate::publish::history::PublishedVersion;
+use crate::publish::{self, ExecutionOutcome, PublishError, Publisher};
+use crate::suppression::SubjectValueMatcher;
 
 /// Leaves one version number free for the notice to hubs that do not get the later version.
 const VERSION_STEP: u64 = 2;
@@ -29,13 +29,13 @@ const RELOAD_PAUSE: Duration = Duration::from_millis(500);
 const RESEND_PERIOD: Duration = Duration::from_secs(30);
 
 /// Publishes this hub's site declaration. Its methods block.
-pub struct Sites {
+pub struct SiteDeclarationService {
     publisher: Arc<Publisher>,
     /// Held from reading the declaration until its next version is stored.
     changing: Mutex<()>,
 }
 
-impl Sites {
+impl SiteDeclarationService {
     pub(crate) fn new(publisher: Arc<Publisher>) -> Self {
         Self { publisher, changing: Mutex::new(()) }
     }
@@ -58,7 +58,7 @@ impl Sites {
     }
 
     /// Retracts the sites that contain a data subject's value. Returns the countries of the hubs that get the new version.
-    pub(crate) fn erase(&self, needle: &Needle) -> Result<BTreeSet<String>, ServiceError> {
+    pub(crate) fn erase(&self, needle: &SubjectValueMatcher) -> Result<BTreeSet<String>, ServiceError> {
         let recipients = self.change(|sites| Ok(sites.iter().filter(|site| !needle.is_in(site)).cloned().collect()))?;
         let membership = self.publisher.membership.snapshot();
         Ok(recipients.iter().filter_map(|id| membership.roster.hub(id)).map(|hub| hub.country.to_string()).collect())
@@ -89,7 +89,7 @@ impl Sites {
         let current = current.map(|declaration| declaration.record.object);
         let uuid = current.map_or_else(declaration::new_uuid, |object| object.uuid);
         let version = current.map_or(0, |object| object.version.0 + VERSION_STEP).max(publisher.log.now().0);
-        self.release(Parsed { object: declaration::object(uuid, version, &sites), warnings: Vec::new() })
+        self.release(ParsedObject { object: declaration::object(uuid, version, &sites), warnings: Vec::new() })
     }
 
     /// Releases the current version again, for hubs that joined or were reinstated since. With the same recipients it logs nothing.
@@ -97,7 +97,7 @@ impl Sites {
         let _changing = self.changing.lock();
         self.check_ready()?;
         let Some(current) = self.publisher.benign.own_declaration() else { return Ok(()) };
-        let (parsed, _) = Published::find(&self.publisher, &current.record.object.uuid)?.again()?;
+        let (parsed, _) = PublishedVersion::find(&self.publisher, &current.record.object.uuid)?.again()?;
         self.release(parsed).map(drop)
     }
 
@@ -111,15 +111,17 @@ impl Sites {
         log.leaving.check()
     }
 
-    fn release(&self, parsed: Parsed) -> Result<Vec<HubId>, ServiceError> {
-        let order = PublishOrder::default();
+    fn release(&self, parsed: ParsedObject) -> Result<Vec<HubId>, ServiceError> {
+        let order = PublishParameters::default();
         let mut plans = publish::plan_as_marked(&self.publisher, parsed, &order)?;
         plans.iter_mut().for_each(|planned| planned.keep_at_home = true);
         let views = plans.iter().flat_map(|planned| &planned.plan.views);
         let recipients = views.flat_map(|view| &view.hubs).copied().collect();
         match publish::execute(&self.publisher, plans, &order).pop() {
-            Some(Outcome::Published(published)) if !is_kept(&published.answer) => return Err(ServiceError::busy()),
-            Some(Outcome::Refused(_, error)) => return Err(error.into()),
+            Some(ExecutionOutcome::Published(published)) if !is_kept(&published.answer) => {
+                return Err(ServiceError::busy());
+            }
+            Some(ExecutionOutcome::Refused(_, error)) => return Err(error.into()),
             _ => {}
         }
         self.publisher.benign.reload_declarations()?;

@@ -7,15 +7,15 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use serde_json::json;
 
 use super::*;
-use crate::benign::{DeclarationStatus, Terms};
+use crate::benign::{BenignEntryOptions, DeclarationStatus};
 use crate::publish::request::PublishQuery;
-use crate::startup::Services;
+use crate::startup::HubServices;
 use crate::startup::fixture::TestHub;
-use crate::state::orders::Order;
+use crate::state::orders::OperatorDecision;
 use crate::withdrawal::tests::replicate;
 use crate::withdrawal::{self, Class};
 
-async fn hubs() -> (TestHub, Services) {
+async fn hubs() -> (TestHub, HubServices) {
     let at = TestHub::start(|_| ()).await;
     let ee = at.start_peer("EE", Formats::default()).await;
     (at, ee)
@@ -25,20 +25,20 @@ fn values(text: &str) -> Vec<String> {
     text.split_whitespace().map(str::to_owned).collect()
 }
 
-fn deliver(from: &Services, to: &Services) {
+fn deliver(from: &HubServices, to: &HubServices) {
     // Replicate twice, because a view is not admitted until earlier withdrawals are applied.
     (0..2).for_each(|_| replicate(from, to));
     to.publisher.benign.reload().unwrap();
 }
 
 /// The subset of `values` that the hub treats as benign.
-fn guarded(hub: &Services, values: &str) -> String {
+fn guarded(hub: &HubServices, values: &str) -> String {
     let guard = hub.publisher.benign.guard();
     Vec::from_iter(values.split_whitespace().filter(|value| guard.check(&Observable::read(value)).is_some())).join(" ")
 }
 
-fn set_blocked(hub: &Services, other: &Services, is_blocked: bool) {
-    let order = Order { uid: 0, at: hub.log.now(), reason: "a test".into() };
+fn set_blocked(hub: &HubServices, other: &HubServices, is_blocked: bool) {
+    let order = OperatorDecision { uid: 0, at: hub.log.now(), reason: "a test".into() };
     let changed = hub.log.membership.order(hub.log.now(), |restrictions| {
         if is_blocked {
             restrictions.block(other.log.me, order);
@@ -68,7 +68,12 @@ async fn declared_sites_are_guarded_at_other_hubs_until_retracted_or_withdrawn()
     assert_eq!(guarded(at, PROBES), "203.0.113.9");
 
     let uuid = ee.publisher.benign.own_declaration().unwrap().record.object.uuid;
-    let order = withdrawal::Order { uuid, class: Class::Error, reason: "a mistake".into(), by: "a test".into() };
+    let order = withdrawal::LocalWithdrawalRequest {
+        uuid,
+        class: Class::Error,
+        reason: "a mistake".into(),
+        by: "a test".into(),
+    };
     ee.withdrawals.withdraw(&order).unwrap();
     deliver(&ee, at);
     assert_eq!(guarded(at, PROBES), "");
@@ -81,7 +86,7 @@ async fn declared_sites_are_guarded_at_other_hubs_until_retracted_or_withdrawn()
 async fn a_refusal_outlasts_a_restart_and_other_forms_of_the_site() {
     const PROBES: &str = "bank.example c2.bad.example 203.0.113.9";
     let (hub, ee) = hubs().await;
-    let terms = Terms { by: "a test".into(), reason: "not a bank".into(), lifetime_s: None };
+    let terms = BenignEntryOptions { by: "a test".into(), reason: "not a bank".into(), lifetime_s: None };
     let refused = values("c2.bad.example 203.0.113.9");
     hub.services.publisher.benign.refuse_sites(&ee.log.me, &refused, &terms).unwrap();
     ee.sites.declare(&values("bank.example bad.example c2.bad.example a.c2.bad.example 203.0.113.0/24")).unwrap();
@@ -127,7 +132,7 @@ async fn the_receiver_applies_the_rules_itself() {
     let (hub, ee) = hubs().await;
     let sites = values("bank.example com com.ee duckdns.org m06-bank.lu 198.51.0.0/16 https://bad.example/a \"<b>");
     let receive = |object: CtiObject| {
-        ee.sites.release(Parsed { object, warnings: Vec::new() }).unwrap();
+        ee.sites.release(ParsedObject { object, warnings: Vec::new() }).unwrap();
         deliver(&ee, &hub.services);
         let declared = hub.services.publisher.benign.declared_sites().remove(0);
         (declared.guarded, declared.invalid)
@@ -161,7 +166,7 @@ async fn a_refusal_leaves_the_row_that_earlier_releases_read_unchanged() {
     let hub = TestHub::start(|_| ()).await;
     let at = &hub.services;
     let row = |name: &str| at.log.store.cursors.cursor(name).unwrap().unwrap();
-    let terms = Terms { by: "a test".into(), reason: "checked".into(), lifetime_s: None };
+    let terms = BenignEntryOptions { by: "a test".into(), reason: "checked".into(), lifetime_s: None };
     at.publisher.benign.add(&values("bank.example"), false, &terms).unwrap();
     let entries = row("benign/entries");
     let revision = row("benign/revision");

@@ -15,14 +15,14 @@ use crate::lifecycle::renewal::connection_keys;
 use crate::membership::Membership;
 use crate::state::data_dir::{DataDir, wrapping_key};
 
-pub(super) struct Credentials {
+pub(super) struct HubCredentials {
     pub(super) me: HubId,
     pub(super) data_dir: DataDir,
     pub(super) membership: Arc<Membership>,
     chain: Vec<CertificateDer<'static>>,
 }
 
-impl Credentials {
+impl HubCredentials {
     pub(super) fn read(data_dir: DataDir, keys: &dyn KeyStore, clock: &Clock) -> Result<Self, StartError> {
         let me = data_dir.manifest()?.value().hub;
         let certificates = data_dir.certificates()?;

@@ -30,15 +30,15 @@ use cresset_protocol::suite::Suite;
 use cresset_token::{FileConfig, FileKeyStore, KeyStore, KeyStoreConfig};
 use zeroize::Zeroizing;
 
-use super::{Services, Setup};
+use super::{HubDependencies, HubServices};
 use crate::catalog::stored_view;
 use crate::config::HubConfig;
-use crate::ingest::{Arrival, Disposition, Received, take};
-use crate::lifecycle::enrol::request::{Order, designation, make};
+use crate::ingest::{ArrivalRoute, IngestOutcome, ReceivedEnvelope, take};
+use crate::lifecycle::enrol::request::{EnrolmentParams, designation, make};
 use crate::log::LocalLog;
 use crate::membership::MembershipError;
-use crate::review::Drafts;
-use crate::review::quality::Checks;
+use crate::review::GatewayDrafts;
+use crate::review::quality::QualityChecks;
 use crate::state::data_dir::DataDir;
 
 /// The files of hub AT, enrolled in a roster of three hubs, with a clock that tests move.
@@ -92,7 +92,7 @@ impl TestConsortium {
     }
 
     /// Starts EE or LU beside AT, on the same clock. They connect to AT only if that is configured to listen.
-    pub async fn start_peer(&self, country: &str, formats: Formats) -> Services {
+    pub async fn start_peer(&self, country: &str, formats: Formats) -> HubServices {
         let config = config(self.directory.path(), country);
         DataDir::new(&config).set_chain(&self.chain).unwrap();
         start_services(&config, self.clock(), formats).await
@@ -155,7 +155,7 @@ impl TestConsortium {
 /// The running services of AT. No other hub runs.
 pub struct TestHub {
     /// The services.
-    pub services: Services,
+    pub services: HubServices,
     consortium: TestConsortium,
 }
 
@@ -197,23 +197,23 @@ impl TestHub {
     }
 }
 
-async fn start_services(config: &HubConfig, clock: Clock, formats: Formats) -> Services {
+async fn start_services(config: &HubConfig, clock: Clock, formats: Formats) -> HubServices {
     let services = start_unsigned(config, clock, formats).await;
     until_signed(&services.log).await;
     services
 }
 
-async fn start_unsigned(config: &HubConfig, clock: Clock, formats: Formats) -> Services {
-    let setup = Setup {
-        backend: crate::state::backend::Backend::Embedded,
+async fn start_unsigned(config: &HubConfig, clock: Clock, formats: Formats) -> HubServices {
+    let setup = HubDependencies {
+        backend: crate::state::backend::StorageBackend::Embedded,
         keys: cresset_token::open(&config.keys).unwrap(),
         clock,
         formats,
         detectors: Detectors::default(),
-        checks: Checks::load(&config.publish).unwrap(),
+        checks: QualityChecks::load(&config.publish).unwrap(),
         drafts: Arc::new(NoDrafts),
     };
-    Services::start(config, setup).await.unwrap()
+    HubServices::start(config, setup).await.unwrap()
 }
 
 impl Deref for TestHub {
@@ -226,19 +226,19 @@ impl Deref for TestHub {
 
 struct NoDrafts;
 
-impl Drafts for NoDrafts {
+impl GatewayDrafts for NoDrafts {
     fn may_have(&self, _: &ObjectUuid) -> bool {
         false
     }
 }
 
 /// Delivers one hub's grants and views to another, as replication does. Returns the outcome for each view.
-pub fn replicate(from: &Services, to: &Services) -> Vec<Disposition> {
+pub fn replicate(from: &HubServices, to: &HubServices) -> Vec<IngestOutcome> {
     replicate_since(from, to, 0)
 }
 
 /// Like [`replicate`], starting at leaf `first`.
-pub fn replicate_since(from: &Services, to: &Services, first: u64) -> Vec<Disposition> {
+pub fn replicate_since(from: &HubServices, to: &HubServices, first: u64) -> Vec<IngestOutcome> {
     let log = from.log.id;
     let store = &from.log.store;
     to.log.store.logs.register_log(&log, from.log.origin.as_str(), b"manifest").unwrap();
@@ -249,7 +249,7 @@ pub fn replicate_since(from: &Services, to: &Services, first: u64) -> Vec<Dispos
         let header = EnvelopeHeader::from_wire(&wire, &from.log.consortium, &log).unwrap();
         let Some(body) = store.envelopes.envelope(&HeaderDigest(leaf.binding.0)).unwrap() else { continue };
         let is_object = leaf.kind == LeafKind::Publish;
-        let received = Received { log, index, leaf, header, body: body.into(), arrival: Arrival::Fetched };
+        let received = ReceivedEnvelope { log, index, leaf, header, body: body.into(), arrival: ArrivalRoute::Fetched };
         dispositions.extend(Some(take(&to.ingest, received).unwrap()).filter(|_| is_object));
     }
     dispositions
@@ -289,7 +289,7 @@ fn enrol(
     let domain = format!("{}.hub.example", country.to_lowercase());
     // Nobody answers on the discard port.
     let endpoint = config.network.listen.first().map_or_else(|| "127.0.0.1:9".to_owned(), ToString::to_string);
-    let order = Order {
+    let order = EnrolmentParams {
         country: Country::parse(country).unwrap(),
         jurisdiction: Country::parse(country).unwrap(),
         endpoints: vec![endpoint.parse().unwrap()],
@@ -351,7 +351,7 @@ pub fn stored_view_of(event: &[u8]) -> Zeroizing<Vec<u8>> {
 }
 
 /// The catalog's counters once the background tasks have read what was stored, so that a difference is the caller's own work.
-pub async fn settled_counters(catalog: &crate::catalog::Catalog) -> crate::catalog::Counters {
+pub async fn settled_counters(catalog: &crate::catalog::Catalog) -> crate::catalog::CatalogCounters {
     /// Longer than any background task waits to batch changes.
     const QUIET: std::time::Duration = std::time::Duration::from_millis(2_500);
     loop {

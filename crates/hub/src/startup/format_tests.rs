@@ -9,16 +9,18 @@ mod matchable;
 use std::sync::Arc;
 
 use cresset_interop::Formats;
-use cresset_interop::observable::Sought;
+use cresset_interop::observable::SearchValue;
 use cresset_policy::detectors::NationalSources;
-use cresset_policy::{Client, Surface};
+use cresset_policy::{Client, ExportSurface};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use super::Services;
+use super::HubServices;
 use super::fixture::{TestHub, replicate};
-use crate::access::{Access, AccountId, DefaultPap, Marks, Output, Principal, Query, Reader, Term};
-use crate::ingest::Disposition;
+use crate::access::{
+    AccessService, AccountId, CarriedMarkings, DefaultPap, OutputTarget, Principal, Query, Reader, SearchTerm,
+};
+use crate::ingest::IngestOutcome;
 use crate::publish::hold;
 use crate::publish::request::PublishQuery;
 use bulletin::{Bulletin, MEDIA_TYPE};
@@ -56,8 +58,8 @@ async fn publish(hub: &TestHub, document: &Value) {
     assert!(held.is_empty(), "{held:?}");
 }
 
-fn access(hub: &Services) -> Access {
-    Access::new(
+fn access(hub: &HubServices) -> AccessService {
+    AccessService::new(
         hub.log.clone(),
         hub.policy.clone(),
         hub.catalog.clone(),
@@ -66,11 +68,15 @@ fn access(hub: &Services) -> Access {
     )
 }
 
-fn reader<'a>(access: &'a Access, request: &Arc<()>) -> Reader<'a> {
+fn reader<'a>(access: &'a AccessService, request: &Arc<()>) -> Reader<'a> {
     let account = AccountId::generate().unwrap();
     let principal =
         Principal { account, organisation: ObjectUuid([1; 16]), client: Client::ORGANISATION, assets: None };
-    access.reader(principal, Output::machine(Surface::Taxii, Marks::Exercise), Arc::downgrade(request))
+    access.reader(
+        principal,
+        OutputTarget::machine(ExportSurface::Taxii, CarriedMarkings::Exercise),
+        Arc::downgrade(request),
+    )
 }
 
 fn read(reader: &Reader<'_>, formats: &Formats) -> Option<Value> {
@@ -79,13 +85,13 @@ fn read(reader: &Reader<'_>, formats: &Formats) -> Option<Value> {
 }
 
 /// How many objects a search finds.
-fn found(reader: &Reader<'_>, term: Term) -> usize {
+fn found(reader: &Reader<'_>, term: SearchTerm) -> usize {
     let query = Query { format: Some(MEDIA_TYPE.to_owned()), terms: vec![vec![term]], ..Query::default() };
     reader.list(&query).map(Result::unwrap).count()
 }
 
-fn value(text: &str) -> Term {
-    Term::Value(Sought::read(text))
+fn value(text: &str) -> SearchTerm {
+    SearchTerm::Value(SearchValue::read(text))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -94,7 +100,7 @@ async fn a_second_format_is_published_redacted_received_searched_and_read() {
     let origin = TestHub::start_with(formats.clone()).await;
     let peer = origin.start_peer("EE", formats.clone()).await;
     publish(&origin, &document(1, "TLP:GREEN")).await;
-    assert_eq!(replicate(&origin.services, &peer), [Disposition::Admitted]);
+    assert_eq!(replicate(&origin.services, &peer), [IngestOutcome::Admitted]);
 
     // The issuer, the field without a role, the TLP:AMBER finding and the remark that repeats it are removed.
     let expected = json!({
@@ -118,13 +124,13 @@ async fn a_second_format_is_published_redacted_received_searched_and_read() {
     assert_eq!(read(&at_peer, &formats), Some(expected));
     assert_eq!(found(&at_peer, value(ADDRESS)), 1);
     assert_eq!(found(&at_peer, value("203.0.114.0/24")), 1);
-    assert_eq!(found(&at_peer, Term::Type("address".to_owned())), 1);
+    assert_eq!(found(&at_peer, SearchTerm::Type("address".to_owned())), 1);
     assert_eq!(found(&at_peer, value(RESTRICTED_HOST)), 0);
     assert_eq!(found(&at_origin, value(RESTRICTED_HOST)), 1);
 
     // A stricter version revokes the peer's access.
     publish(&origin, &document(3, "TLP:AMBER")).await;
-    assert_eq!(replicate(&origin.services, &peer), [Disposition::Known, Disposition::Admitted]);
+    assert_eq!(replicate(&origin.services, &peer), [IngestOutcome::Known, IngestOutcome::Admitted]);
     assert_eq!(read(&at_peer, &formats), Some(json!({})));
     assert_eq!(found(&at_peer, value(ADDRESS)), 0);
 }
@@ -135,6 +141,6 @@ async fn a_hub_without_the_format_holds_the_object_and_serves_nothing() {
     let origin = TestHub::start_with(formats.clone()).await;
     let peer = origin.start_peer("LU", Formats::default()).await;
     publish(&origin, &document(1, "TLP:GREEN")).await;
-    assert_eq!(replicate(&origin.services, &peer), [Disposition::Held]);
+    assert_eq!(replicate(&origin.services, &peer), [IngestOutcome::Held]);
     assert_eq!(read(&reader(&access(&peer), &Arc::new(())), &formats), None);
 }

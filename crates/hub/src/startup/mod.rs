@@ -26,44 +26,46 @@ use cresset_token::{KeyStore, KeyStoreError};
 use thiserror::Error;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
-use crate::benign::Benign;
+use crate::benign::BenignValueService;
 use crate::catalog::{Catalog, unreadable};
 use crate::cleanup;
 use crate::config::HubConfig;
-use crate::imports::Imports;
-use crate::ingest::{self, Ingest};
-use crate::lifecycle::{Lifecycle, current_log, leaving, own_envelopes, pull, renewal, repair, republish, succession};
-use crate::log::audiences::{self, Audiences};
-use crate::log::departure::Leaving;
+use crate::imports::ImportService;
+use crate::ingest::{self, IngestService};
+use crate::lifecycle::{
+    LifecycleService, current_log, leaving, own_envelopes, pull, renewal, repair, republish, succession,
+};
+use crate::log::audiences::{self, AudienceKeyManager};
+use crate::log::departure::DepartureState;
 use crate::log::status::LogState;
-use crate::log::urgency::Urgency;
+use crate::log::urgency::UrgentWorkTracker;
 use crate::log::{LocalLog, erasures};
 use crate::membership::MembershipError;
-use crate::membership::first_contact::FirstContact;
-use crate::policy::{self, Policy};
+use crate::membership::first_contact::FirstContactCheck;
+use crate::policy::{self, PolicyService};
 use crate::publish::{Publisher, embargo, hold};
-use crate::retention::Retention;
-use crate::review::quality::Checks;
-use crate::review::{Drafts, ReviewQueue, ReviewTerms};
-use crate::sightings::{self, Sightings};
-use crate::sites::Sites;
-use crate::state::backend::Backend;
+use crate::retention::RetentionService;
+use crate::review::quality::QualityChecks;
+use crate::review::{GatewayDrafts, ReviewLimits, ReviewQueue};
+use crate::sightings::{self, SightingService};
+use crate::sites::SiteDeclarationService;
+use crate::state::backend::StorageBackend;
 use crate::state::clock::system_clock;
 use crate::state::data_dir::{DataDir, DataDirError, ensure_wrapping_key, wrapping_key};
-use crate::state::folder::Folder;
+use crate::state::folder::StateDirectory;
 use crate::state::journal::{Journal, JournalError};
 use crate::state::shared_keys::SharedKeys;
-use crate::state::stamp::Stamp;
-use crate::subject::{Ledger, Subjects};
+use crate::state::stamp::RestoreDetector;
+use crate::subject::{DataSubjectService, ErasureLedger};
 use crate::supervisor::Supervisor;
-use crate::suppression::{Key, Suppressions};
+use crate::suppression::{SuppressionKey, SuppressionService};
 use crate::sync::heartbeat::HeartbeatWriter;
-use crate::sync::lanes::Lanes;
-use crate::sync::replicate::Replication;
+use crate::sync::lanes::FetchLanes;
+use crate::sync::replicate::ReplicationTask;
 use crate::sync::serve::StoreServer;
 use crate::sync::{ReplicationStatus, Replicator, SeenNote, announce, catch_up, contacts, deliver, gate, withdrawals};
 use crate::withdrawal::{self, Withdrawals};
-use credentials::Credentials;
+use credentials::HubCredentials;
 
 const DAY_S: u64 = 86_400;
 /// Capacity of the channel to the announcer; the writer thread blocks when it is full.
@@ -79,9 +81,9 @@ const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
 const CLOSE_LOOK_PERIOD: Duration = Duration::from_millis(20);
 
 /// The dependencies that the node passes to the hub, besides its configuration.
-pub struct Setup {
+pub struct HubDependencies {
     /// The storage back end.
-    pub backend: Backend,
+    pub backend: StorageBackend,
     /// The keys of the hub.
     pub keys: Arc<dyn KeyStore>,
     /// The wall clock.
@@ -91,23 +93,23 @@ pub struct Setup {
     /// The detectors that scan objects before policy decides.
     pub detectors: Detectors,
     /// Quality checks before a release.
-    pub checks: Checks,
+    pub checks: QualityChecks,
     /// The unpublished drafts of gateway accounts.
-    pub drafts: Arc<dyn Drafts>,
+    pub drafts: Arc<dyn GatewayDrafts>,
 }
 
 /// The services of a running hub. Only the code that wires them holds this value; everything else gets the services that it needs.
-pub struct Services {
+pub struct HubServices {
     /// The storage back end.
-    pub backend: Backend,
+    pub backend: StorageBackend,
     /// Direct database access that bypasses policy. For the node and the control API, never for a feature.
     pub store: Arc<Store>,
     /// The directory of the accounts. The journal sees only what is written through this value.
-    pub accounts_folder: Folder,
+    pub accounts_folder: StateDirectory,
     /// The local log.
     pub log: Arc<LocalLog>,
     /// The policy in force.
-    pub policy: Arc<Policy>,
+    pub policy: Arc<PolicyService>,
     /// The stored objects.
     pub catalog: Arc<Catalog>,
     /// The review queue.
@@ -117,19 +119,19 @@ pub struct Services {
     /// Withdrawals, destruction and legal holds.
     pub withdrawals: Arc<Withdrawals>,
     /// Imports from partner consortia.
-    pub imports: Arc<Imports>,
+    pub imports: Arc<ImportService>,
     /// Requests of data subjects.
-    pub subjects: Arc<Subjects>,
+    pub subjects: Arc<DataSubjectService>,
     /// Sightings.
-    pub sightings: Arc<Sightings>,
+    pub sightings: Arc<SightingService>,
     /// This country's declared sites.
-    pub sites: Arc<Sites>,
+    pub sites: Arc<SiteDeclarationService>,
     /// Receiving.
-    pub ingest: Arc<Ingest>,
+    pub ingest: Arc<IngestService>,
     /// Replication.
     pub sync: Arc<Replicator>,
     /// Key rotation, recovery and leaving.
-    pub lifecycle: Arc<Lifecycle>,
+    pub lifecycle: Arc<LifecycleService>,
     /// The progress of replication.
     pub replication: watch::Receiver<ReplicationStatus>,
     /// Microseconds that the last signature pair took.
@@ -138,15 +140,15 @@ pub struct Services {
     pub tasks: Supervisor,
 }
 
-struct Channels {
+struct TaskChannels {
     writer_events: mpsc::Receiver<WriterEvent>,
     seen_notes: mpsc::Receiver<SeenNote>,
     status: watch::Sender<ReplicationStatus>,
 }
 
-impl Services {
+impl HubServices {
     /// Opens everything and starts every task.
-    pub async fn start(config: &HubConfig, setup: Setup) -> Result<Self, StartError> {
+    pub async fn start(config: &HubConfig, setup: HubDependencies) -> Result<Self, StartError> {
         self_test()?;
         let keys = setup.keys.clone();
         let data_dir = DataDir::on(&setup.backend, config);
@@ -156,7 +158,7 @@ impl Services {
             ensure_wrapping_key(&*keys, &wrapping_key()?)?;
             data_dir.rewrap(&*keys)?;
         }
-        let mut credentials = Credentials::read(data_dir.clone(), &*keys, &setup.clock)?;
+        let mut credentials = HubCredentials::read(data_dir.clone(), &*keys, &setup.clock)?;
         let snapshot = credentials.membership.snapshot();
         succession::adopt(&credentials.data_dir, &snapshot.roster, &credentials.me)?;
         let manifest = credentials.data_dir.manifest()?;
@@ -167,7 +169,7 @@ impl Services {
         if Journal::new(&config.fence_dir(), &secret, folders.into(), setup.clock.clone())?.attach(&store)? {
             hold::stop_restored(&store)?;
             // The journal may have restored blocks and revocations.
-            credentials = Credentials::read(data_dir, &*keys, &setup.clock)?;
+            credentials = HubCredentials::read(data_dir, &*keys, &setup.clock)?;
         }
         policy::reinstate_bundles(&store)?;
         let server = Arc::new(StoreServer::default());
@@ -179,7 +181,7 @@ impl Services {
         let (services, channels) = Self::build(config, setup, credentials, &manifest, store.clone(), peers.clone())?;
         let Self { log, policy, catalog, publisher, subjects, sightings, ingest, sync, lifecycle, .. } = &services;
         let recalls = &services.withdrawals;
-        let Channels { writer_events, seen_notes, status } = channels;
+        let TaskChannels { writer_events, seen_notes, status } = channels;
 
         log.state.begin(log.now());
         publisher.suppressions.load()?;
@@ -188,7 +190,7 @@ impl Services {
         subjects.apply_ledger();
         ingest::resume_deferred(ingest)?;
         store.after_restore(&config.erase_dir(), || hold::stop_restored(&store))?;
-        if let Some(stamp) = Stamp::of(&services.backend, config) {
+        if let Some(stamp) = RestoreDetector::of(&services.backend, config) {
             if stamp.is_restored()? {
                 tracing::warn!("PostgreSQL was restored from a backup; publishes on hold are stopped");
                 hold::stop_restored(&store)?;
@@ -201,8 +203,8 @@ impl Services {
         writer::start(lifecycle, &manifest)?;
 
         let (noteworthy, changes) = mpsc::channel(1);
-        let lanes = Lanes::start(sync, status.clone(), &mut tasks);
-        let replicating = Replication::resume(sync.clone(), lanes, noteworthy, status)?;
+        let lanes = FetchLanes::start(sync, status.clone(), &mut tasks);
+        let replicating = ReplicationTask::resume(sync.clone(), lanes, noteworthy, status)?;
         let (keys_checked, key_check) = oneshot::channel();
         tasks.essential("replication", replicating.run(network.events, seen_notes));
         tasks.essential("announcements", announce::run(sync.clone(), writer_events, services.sign_us.clone()));
@@ -217,16 +219,18 @@ impl Services {
         tasks.restarting("receipts", on(sync, withdrawals::collect_receipts));
         tasks.restarting("destruction", on(recalls, withdrawal::destroy_when_due));
         tasks.restarting("clean-up", on(publisher, cleanup::run));
-        tasks
-            .restarting("retention", on(&Arc::new(Retention::new(publisher.clone(), recalls.clone())), Retention::run));
-        tasks.restarting("erasures", on(subjects, Subjects::enforce));
+        tasks.restarting(
+            "retention",
+            on(&Arc::new(RetentionService::new(publisher.clone(), recalls.clone())), RetentionService::run),
+        );
+        tasks.restarting("erasures", on(subjects, DataSubjectService::enforce));
         tasks.restarting("stricter versions", on(recalls, withdrawal::withdraw_too_wide));
         tasks.restarting("derived objects", on(recalls, withdrawal::withdraw_derived));
         tasks.restarting("related objects", on(publisher, crate::publish::republish::run));
         tasks.restarting("embargoes", on(publisher, embargo::run));
         tasks.restarting("sightings", on(sightings, sightings::run));
-        tasks.restarting("declared sites", on(&services.sites, Sites::follow));
-        tasks.restarting("own sites", on(&services.sites, Sites::distribute));
+        tasks.restarting("declared sites", on(&services.sites, SiteDeclarationService::follow));
+        tasks.restarting("own sites", on(&services.sites, SiteDeclarationService::distribute));
         tasks.restarting("start-up check", on(sync, gate::watch));
         tasks.restarting("direct deliveries", on(sync, deliver::run));
         tasks.restarting("contacts", on(sync, contacts::run));
@@ -257,11 +261,11 @@ impl Services {
         Ok(Self { accounts_folder, tasks, ..services })
     }
 
-    /// The services over a [`Backend::Replica`], for a process that only serves reads. It starts no task, connects to no hub and has no
+    /// The services over a [`StorageBackend::Replica`], for a process that only serves reads. It starts no task, connects to no hub and has no
     /// log key; whatever would write fails. It does not follow changes of the roster: build it again then.
-    pub fn read_only(config: &HubConfig, setup: Setup) -> Result<Self, StartError> {
+    pub fn read_only(config: &HubConfig, setup: HubDependencies) -> Result<Self, StartError> {
         self_test()?;
-        let credentials = Credentials::read(DataDir::on(&setup.backend, config), &*setup.keys, &setup.clock)?;
+        let credentials = HubCredentials::read(DataDir::on(&setup.backend, config), &*setup.keys, &setup.clock)?;
         let consortium = credentials.membership.snapshot().consortium();
         let manifest = credentials.data_dir.manifest()?;
         let store = store::open(config, &setup.backend, &*setup.keys, consortium, &manifest)?;
@@ -271,15 +275,15 @@ impl Services {
     /// Connects the services with each other. Nothing runs yet.
     fn build(
         config: &HubConfig,
-        setup: Setup,
-        credentials: Credentials,
+        setup: HubDependencies,
+        credentials: HubCredentials,
         manifest: &Canonical<LogManifest>,
         store: Arc<Store>,
         peers: NetworkHandle,
-    ) -> Result<(Self, Channels), StartError> {
-        let Setup { backend, keys, clock, formats, detectors, checks, drafts } = setup;
+    ) -> Result<(Self, TaskChannels), StartError> {
+        let HubDependencies { backend, keys, clock, formats, detectors, checks, drafts } = setup;
         let id = LogManifest::log_id(manifest);
-        let Credentials { me, data_dir, membership, .. } = credentials;
+        let HubCredentials { me, data_dir, membership, .. } = credentials;
         let secret = data_dir.pseudonym_key(&*keys)?;
         let detectors = Detectors { pseudonyms: Some(PseudonymKey::new(secret.secret_bytes())), ..detectors };
 
@@ -293,19 +297,19 @@ impl Services {
             clock,
             store: store.clone(),
             membership: membership.clone(),
-            audiences: Audiences::default(),
+            audiences: AudienceKeyManager::default(),
             state: LogState::default(),
-            leaving: Leaving::resume(data_dir.leaving()?),
+            leaving: DepartureState::resume(data_dir.leaving()?),
             data_dir,
             outbox: Notify::new(),
-            urgency: Urgency::default(),
+            urgency: UrgentWorkTracker::default(),
         });
-        let first_contact = FirstContact::new(membership.clone(), peers.clone());
-        let policy = Arc::new(Policy::open(log.clone(), config.policy.second_person)?);
+        let first_contact = FirstContactCheck::new(membership.clone(), peers.clone());
+        let policy = Arc::new(PolicyService::open(log.clone(), config.policy.second_person)?);
         let catalog = Arc::new(Catalog::new(me, store.clone(), formats));
-        let terms = ReviewTerms { due_s: config.review.due, units_max: config.review.units_max };
+        let terms = ReviewLimits { due_s: config.review.due, units_max: config.review.units_max };
         let review = Arc::new(ReviewQueue::new(log.clone(), terms, drafts));
-        let key = Key::derive(secret.secret_bytes());
+        let key = SuppressionKey::derive(secret.secret_bytes());
         let publisher = Arc::new(Publisher {
             me,
             store: store.clone(),
@@ -314,8 +318,13 @@ impl Services {
             policy: policy.clone(),
             catalog: catalog.clone(),
             review: review.clone(),
-            benign: Arc::new(Benign::open(log.clone(), catalog.clone(), checks.lists().clone(), &config.policy)?),
-            suppressions: Arc::new(Suppressions::new(log.clone(), catalog.clone(), key, &config.fence_dir())),
+            benign: Arc::new(BenignValueService::open(
+                log.clone(),
+                catalog.clone(),
+                checks.lists().clone(),
+                &config.policy,
+            )?),
+            suppressions: Arc::new(SuppressionService::new(log.clone(), catalog.clone(), key, &config.fence_dir())),
             first_contact: first_contact.clone(),
             detectors,
             checks,
@@ -325,13 +334,13 @@ impl Services {
             under_way: Default::default(),
             related: Default::default(),
         });
-        let ledger = Arc::new(Ledger::open(backend.fence(config), backend.lease().is_some())?);
+        let ledger = Arc::new(ErasureLedger::open(backend.fence(config), backend.lease().is_some())?);
         let recalls = Arc::new(Withdrawals::new(publisher.clone(), review.clone(), config.withdrawal.destroy_after));
-        let sites = Arc::new(Sites::new(publisher.clone()));
-        let subjects = Arc::new(Subjects::new(publisher.clone(), recalls.clone(), sites.clone(), ledger));
-        let imports = Arc::new(Imports::new(publisher.clone(), recalls.clone()));
-        let sightings = Arc::new(Sightings::new(log.clone(), catalog.clone(), publisher.clone()));
-        let ingest = Arc::new(Ingest {
+        let sites = Arc::new(SiteDeclarationService::new(publisher.clone()));
+        let subjects = Arc::new(DataSubjectService::new(publisher.clone(), recalls.clone(), sites.clone(), ledger));
+        let imports = Arc::new(ImportService::new(publisher.clone(), recalls.clone()));
+        let sightings = Arc::new(SightingService::new(log.clone(), catalog.clone(), publisher.clone()));
+        let ingest = Arc::new(IngestService {
             me,
             store: store.clone(),
             membership: membership.clone(),
@@ -359,7 +368,7 @@ impl Services {
             notes,
             contacts: Notify::new(),
         });
-        let lifecycle = Arc::new(Lifecycle {
+        let lifecycle = Arc::new(LifecycleService {
             me,
             store,
             membership,
@@ -392,7 +401,7 @@ impl Services {
             sign_us: Arc::default(),
             tasks: Supervisor::default(),
         };
-        Ok((services, Channels { writer_events, seen_notes, status }))
+        Ok((services, TaskChannels { writer_events, seen_notes, status }))
     }
 
     /// Stops every task and waits until the database is closed, so that another node can open it. What is durable stays;
@@ -420,9 +429,9 @@ fn on<S, F, T: Fn(Arc<S>) -> F>(service: &Arc<S>, task: T) -> impl Fn() -> F + u
 }
 
 /// Learns from peers which log this hub writes now, before anything of it is opened.
-pub async fn find_log(config: &HubConfig, backend: &Backend, keys: Arc<dyn KeyStore>) -> Result<(), StartError> {
+pub async fn find_log(config: &HubConfig, backend: &StorageBackend, keys: Arc<dyn KeyStore>) -> Result<(), StartError> {
     let clock = system_clock();
-    let credentials = Credentials::read(DataDir::on(backend, config), &*keys, &clock)?;
+    let credentials = HubCredentials::read(DataDir::on(backend, config), &*keys, &clock)?;
     // Peers that ask are told that this hub is busy.
     let network = credentials.connect(config, &keys, &clock, Arc::new(StoreServer::default()))?;
     let found = current_log::find(&credentials.data_dir, &credentials.membership, &network.handle, &clock).await;

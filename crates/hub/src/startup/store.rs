@@ -6,18 +6,18 @@ use cresset_policy::PolicyBundle;
 use cresset_protocol::codec::Canonical;
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::log::manifest::LogManifest;
-use cresset_provenance::store::Identity;
+use cresset_provenance::store::StoreIdentity;
 use cresset_provenance::{Store, StoreError, StoreOptions};
 use cresset_token::KeyStore;
 
 use crate::config::HubConfig;
-use crate::state::backend::Backend;
+use crate::state::backend::StorageBackend;
 use crate::state::data_dir::wrapping_key;
 
 /// The store with its data keys. A writer creates what is missing.
 pub(super) fn open(
     config: &HubConfig,
-    backend: &Backend,
+    backend: &StorageBackend,
     keys: &dyn KeyStore,
     consortium: ConsortiumId,
     manifest: &Canonical<LogManifest>,
@@ -26,16 +26,16 @@ pub(super) fn open(
     let key_dir = config.erase_dir();
     let wrapping = wrapping_key()?;
     let store = match backend {
-        Backend::Embedded => Store::create(&path, &StoreOptions::default())?,
-        Backend::Writer(lease) => Store::create_postgres(lease, &path)?,
-        Backend::Replica(replica) => {
+        StorageBackend::Embedded => Store::create(&path, &StoreOptions::default())?,
+        StorageBackend::Writer(lease) => Store::create_postgres(lease, &path)?,
+        StorageBackend::Replica(replica) => {
             let store = Store::open_replica(replica, &path)?;
             store.attach_data_keys(store.open_data_keys(&key_dir, keys, &wrapping)?);
             return Ok(Arc::new(store));
         }
     };
     let log = LogManifest::log_id(manifest);
-    store.bind(&Identity { consortium, hub: manifest.value().hub, log })?;
+    store.bind(&StoreIdentity { consortium, hub: manifest.value().hub, log })?;
     store.logs.register_log(&log, manifest.value().origin.as_str(), manifest.bytes())?;
     if config.former_keys.is_some() {
         store.rewrap_data_keys(&key_dir, keys, &wrapping)?;

@@ -9,9 +9,9 @@ use cresset_protocol::domain;
 use cresset_protocol::ids::{Binding, LogId};
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::log::kinds::KindTag;
-use cresset_protocol::log::manifest::{LogManifest, Prologue};
+use cresset_protocol::log::manifest::{LogManifest, PreviousGeneration};
 use cresset_protocol::log::public::{ContinuesShare, GenesisShare, PublicShare, RosterShare};
-use cresset_protocol::log::writer::Pace;
+use cresset_protocol::log::writer::WriterTiming;
 use cresset_protocol::suite::Suite;
 use cresset_provenance::log_writer::{Lane, LogWriterConfig};
 use cresset_provenance::own_log::PublishKey;
@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 
 use super::StartError;
 use crate::config::HubConfig;
-use crate::lifecycle::{Lifecycle, pull};
+use crate::lifecycle::{LifecycleService, pull};
 use crate::log::log_keys;
 use crate::log::status::LogStatus;
 use crate::membership::Membership;
@@ -48,10 +48,10 @@ pub(super) fn prepare(
         origin,
         keys: if store.is_read_only() { Vec::new() } else { log_keys::held(&*keys, listed)? },
         active_hubs: snapshot.active().len(),
-        pace: Pace {
+        pace: WriterTiming {
             sign_wait_ms: config.log.sign_wait_s.saturating_mul(1_000),
             gate_wait_ms: config.log.gate_wait_s.saturating_mul(1_000),
-            ..Pace::default()
+            ..WriterTiming::default()
         },
         fence_dir: config.fence_dir(),
         clock,
@@ -64,7 +64,7 @@ pub(super) fn prepare(
 }
 
 /// Starts the writer, unless the log has to be pulled back first.
-pub(super) fn start(lifecycle: &Lifecycle, manifest: &Canonical<LogManifest>) -> Result<(), StartError> {
+pub(super) fn start(lifecycle: &LifecycleService, manifest: &Canonical<LogManifest>) -> Result<(), StartError> {
     if lifecycle.store.logs.head(&lifecycle.log.id)?.is_some() {
         lifecycle.log.data_dir.mark_log_begun(&lifecycle.log.origin)?;
     } else if lifecycle.log.data_dir.log_has_begun(&lifecycle.log.origin)? {
@@ -94,7 +94,7 @@ pub(super) fn start(lifecycle: &Lifecycle, manifest: &Canonical<LogManifest>) ->
 }
 
 /// Closes the previous generation where the new one says, if this disk has it.
-fn close(lifecycle: &Lifecycle, before: &Prologue) -> Result<(), StartError> {
+fn close(lifecycle: &LifecycleService, before: &PreviousGeneration) -> Result<(), StartError> {
     match lifecycle.store.close_generation(&before.log, before.size) {
         Ok(cut) => {
             tracing::warn!(origin = %before.origin, size = %before.size, cut, "closed the previous log generation")
@@ -106,7 +106,7 @@ fn close(lifecycle: &Lifecycle, before: &Prologue) -> Result<(), StartError> {
 }
 
 /// Appends a new log's first leaves: GENESIS twice, CONTINUES (after the first generation), the policy if known, and the roster.
-fn open_log(lifecycle: &Lifecycle, manifest: &Canonical<LogManifest>) -> Result<(), StartError> {
+fn open_log(lifecycle: &LifecycleService, manifest: &Canonical<LogManifest>) -> Result<(), StartError> {
     let maker = lifecycle.log.maker(false);
     let suite = Suite::Hybrid2026;
     let genesis =
@@ -126,7 +126,8 @@ fn open_log(lifecycle: &Lifecycle, manifest: &Canonical<LogManifest>) -> Result<
             roster_digest: roster.digest(),
         })
     }));
-    shares.extend(lifecycle.publisher.policy.to_begin_with().map(|engine| PublicShare::Policy(policy::share(&engine))));
+    shares
+        .extend(lifecycle.publisher.policy.initial_engine().map(|engine| PublicShare::Policy(policy::share(&engine))));
     shares.push(PublicShare::Roster(RosterShare {
         kind: KindTag,
         suite,

@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
-use cresset_provenance::postgres::{Files, Lease, Replica};
+use cresset_provenance::postgres::{Lease, PostgresFiles, Replica};
 
-use super::folder::Folder;
+use super::folder::StateDirectory;
 use crate::config::HubConfig;
 
 /// The storage of one run of a node.
 #[derive(Clone, Default)]
-pub enum Backend {
+pub enum StorageBackend {
     /// RocksDB and files in the data directory.
     #[default]
     Embedded,
@@ -19,29 +19,29 @@ pub enum Backend {
     Replica(Replica),
 }
 
-impl Backend {
+impl StorageBackend {
     /// Roster chain, certificates, consortium id and operator actions.
-    pub fn roster(&self, config: &HubConfig) -> Folder {
+    pub fn roster(&self, config: &HubConfig) -> StateDirectory {
         self.folder("roster", config.data_dir.join("roster"))
     }
 
     /// Wrapped keys and the log manifest.
-    pub fn keys(&self, config: &HubConfig) -> Folder {
+    pub fn keys(&self, config: &HubConfig) -> StateDirectory {
         self.folder("keys", config.data_dir.join("keys"))
     }
 
     /// Accounts, certificate and local tags of the gateways.
-    pub fn national(&self, config: &HubConfig) -> Folder {
+    pub fn national(&self, config: &HubConfig) -> StateDirectory {
         self.folder("national", config.data_dir.join("national"))
     }
 
     /// The files beside the fence.
-    pub fn fence(&self, config: &HubConfig) -> Folder {
+    pub fn fence(&self, config: &HubConfig) -> StateDirectory {
         self.folder("fence", config.fence_dir())
     }
 
     /// The files in PostgreSQL; `None` if they are on this disk.
-    pub fn files(&self) -> Option<Files> {
+    pub fn files(&self) -> Option<PostgresFiles> {
         match self {
             Self::Embedded => None,
             Self::Writer(lease) => Some(lease.files()),
@@ -57,7 +57,7 @@ impl Backend {
         }
     }
 
-    pub(super) fn folder(&self, name: &'static str, path: PathBuf) -> Folder {
-        Folder::new(path, self.files().map(|files| (files, name)))
+    pub(super) fn folder(&self, name: &'static str, path: PathBuf) -> StateDirectory {
+        StateDirectory::new(path, self.files().map(|files| (files, name)))
     }
 }

@@ -26,11 +26,11 @@ use cresset_token::{KeyName, KeyStore, KeyStoreError};
 use minicbor::{Decode, Encode};
 
 use crate::config::HubConfig;
-use crate::state::backend::Backend;
+use crate::state::backend::StorageBackend;
 pub use crate::state::error::DataDirError;
-use crate::state::folder::Folder;
+use crate::state::folder::StateDirectory;
 pub use crate::state::folder::{create_private, read, write};
-use crate::state::orders::{LeavingOrder, Restrictions};
+use crate::state::orders::{LeaveDecision, OperatorRestrictions};
 use crate::state::past_suspensions;
 use crate::state::software_keys::SoftwareKeys;
 
@@ -61,15 +61,15 @@ const GROUPS: &str = "groups.wrapped";
 /// The small files of the data directory.
 #[derive(Clone, Debug)]
 pub struct DataDir {
-    roster: Folder,
-    keys: Folder,
+    roster: StateDirectory,
+    keys: StateDirectory,
     software_keys: SoftwareKeys,
     fence_dir: PathBuf,
 }
 
 /// A hub's certificates.
 #[derive(Clone, Debug)]
-pub struct Certificates {
+pub struct HubCertificates {
     /// Leaf and issuing CA: what goes over the wire.
     pub chain: Vec<Vec<u8>>,
     /// The consortium's root.
@@ -79,11 +79,11 @@ pub struct Certificates {
 impl DataDir {
     /// The files on this disk.
     pub fn new(config: &HubConfig) -> Self {
-        Self::on(&Backend::Embedded, config)
+        Self::on(&StorageBackend::Embedded, config)
     }
 
     /// The files where a back end keeps them.
-    pub fn on(backend: &Backend, config: &HubConfig) -> Self {
+    pub fn on(backend: &StorageBackend, config: &HubConfig) -> Self {
         Self {
             roster: backend.roster(config),
             keys: backend.keys(config),
@@ -102,7 +102,7 @@ impl DataDir {
         &self.fence_dir
     }
 
-    pub(crate) const fn roster_folder(&self) -> &Folder {
+    pub(crate) const fn roster_folder(&self) -> &StateDirectory {
         &self.roster
     }
 
@@ -180,33 +180,33 @@ impl DataDir {
     }
 
     /// The operators' blocks and emergency stop.
-    pub fn brake(&self) -> Result<Restrictions, DataDirError> {
+    pub fn brake(&self) -> Result<OperatorRestrictions, DataDirError> {
         Ok(self.roster.decode(BRAKE, BRAKE_BYTES_MAX)?.unwrap_or_default())
     }
 
-    pub(crate) fn set_brake(&self, brake: &Restrictions) -> Result<(), DataDirError> {
+    pub(crate) fn set_brake(&self, brake: &OperatorRestrictions) -> Result<(), DataDirError> {
         self.roster.write(BRAKE, &codec::encode(brake))
     }
 
     /// The request to leave the consortium, if there is one.
-    pub fn leaving(&self) -> Result<Option<LeavingOrder>, DataDirError> {
+    pub fn leaving(&self) -> Result<Option<LeaveDecision>, DataDirError> {
         self.roster.decode(LEAVING, LEAVING_BYTES_MAX)
     }
 
     /// Stores the request to leave the consortium.
-    pub fn set_leaving(&self, order: &LeavingOrder) -> Result<(), DataDirError> {
+    pub fn set_leaving(&self, order: &LeaveDecision) -> Result<(), DataDirError> {
         self.roster.write(LEAVING, &codec::encode(order))
     }
 
     /// This hub's certificates.
-    pub fn certificates(&self) -> Result<Certificates, DataDirError> {
+    pub fn certificates(&self) -> Result<HubCertificates, DataDirError> {
         let path = self.roster.path("certificates.cbor");
         let bytes = self.roster.read("certificates.cbor", CERTIFICATES_BYTES_MAX)?;
         let chain: Vec<CertificateDer> = codec::decode(&bytes, CERTIFICATES_BYTES_MAX)?;
         let mut chain: Vec<Vec<u8>> = chain.into_iter().map(|der| der.0).collect();
         let root = chain.pop().filter(|_| !chain.is_empty());
         let root = root.ok_or(DataDirError::Damaged { path, what: "a certificate chain" })?;
-        Ok(Certificates { chain, root })
+        Ok(HubCertificates { chain, root })
     }
 
     /// Stores the certificates of a welcome bundle: leaf, issuing CA, root.
@@ -358,7 +358,9 @@ impl DataDir {
     /// The saved group documents, which stay readable after their encryption keys are destroyed.
     pub(crate) fn group_documents(&self, keys: &dyn KeyStore) -> Result<Vec<GroupDocument>, DataDirError> {
         let path = self.keys.path(GROUPS);
-        let Some(stored) = self.keys.decode::<KeptGroups>(GROUPS, GROUPS_BYTES_MAX)? else { return Ok(Vec::new()) };
+        let Some(stored) = self.keys.decode::<StoredGroupDocuments>(GROUPS, GROUPS_BYTES_MAX)? else {
+            return Ok(Vec::new());
+        };
         let key = keys.unwrap(&wrapping_key()?, &groups_context(), &stored.key)?;
         let damaged = |_| DataDirError::Damaged { path, what: "group documents" };
         let documents =
@@ -373,7 +375,7 @@ impl DataDir {
         documents: &[GroupDocument],
     ) -> Result<(), DataDirError> {
         let key = DataKey::generate()?;
-        let stored = KeptGroups {
+        let stored = StoredGroupDocuments {
             key: keys.wrap(&wrapping_key()?, &groups_context(), key.secret_bytes())?,
             documents: key.encrypt(&groups_context(), &codec::encode(&documents.to_vec()))?,
         };
@@ -383,7 +385,7 @@ impl DataDir {
 
 #[derive(Encode, Decode)]
 #[cbor(map)]
-struct KeptGroups {
+struct StoredGroupDocuments {
     /// Data key, wrapped by the token.
     #[cbor(n(0), with = "minicbor::bytes")]
     key: Vec<u8>,

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use cresset_protocol::codec;
-use cresset_provenance::postgres::Files;
+use cresset_provenance::postgres::PostgresFiles;
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
@@ -17,21 +17,21 @@ use super::error::DataDirError;
 /// The store encrypts cursors that begin with `private/`.
 const SECRET_ROWS: &str = "private/file/";
 
-type Observer = Box<dyn Fn(&str) + Send + Sync>;
+type FileWriteObserver = Box<dyn Fn(&str) + Send + Sync>;
 
 /// A subdirectory of the data directory, on disk or in PostgreSQL. State that a standby needs must be stored through this type.
 #[derive(Clone)]
-pub struct Folder {
+pub struct StateDirectory {
     path: PathBuf,
     /// The database that holds the files instead of `path`, and the folder's name there.
-    shared: Option<(Files, &'static str)>,
+    shared: Option<(PostgresFiles, &'static str)>,
     /// Encrypts secrets in PostgreSQL.
     store: Option<Arc<Store>>,
-    observer: Arc<OnceLock<Observer>>,
+    observer: Arc<OnceLock<FileWriteObserver>>,
 }
 
-impl Folder {
-    pub(super) fn new(path: PathBuf, shared: Option<(Files, &'static str)>) -> Self {
+impl StateDirectory {
+    pub(super) fn new(path: PathBuf, shared: Option<(PostgresFiles, &'static str)>) -> Self {
         Self { path, shared, store: None, observer: Arc::default() }
     }
 
@@ -92,7 +92,7 @@ impl Folder {
         Ok(self.read_optional(name, bytes_max)?.map(|bytes| codec::decode(&bytes, bytes_max)).transpose()?)
     }
 
-    /// Reads what [`Folder::write_secret`] wrote. `None` if it is missing, or was encrypted under data keys that are lost.
+    /// Reads what [`StateDirectory::write_secret`] wrote. `None` if it is missing, or was encrypted under data keys that are lost.
     pub fn read_secret(&self, name: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, DataDirError> {
         let row = format!("{SECRET_ROWS}{name}");
         let (secret, is_file) = match (self.read_optional(name, bytes_max)?, &self.store) {
@@ -169,13 +169,13 @@ impl Folder {
 }
 
 /// A directory on this disk.
-impl<P: AsRef<Path> + ?Sized> From<&P> for Folder {
+impl<P: AsRef<Path> + ?Sized> From<&P> for StateDirectory {
     fn from(path: &P) -> Self {
         Self::new(path.as_ref().to_owned(), None)
     }
 }
 
-impl fmt::Debug for Folder {
+impl fmt::Debug for StateDirectory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.path("").fmt(f)
     }

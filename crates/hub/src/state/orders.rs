@@ -10,7 +10,7 @@ use crate::text::{clean, time};
 /// Who took an operator action, when and why.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Order {
+pub struct OperatorDecision {
     /// The Unix user at the other end of the control socket.
     #[n(0)]
     pub uid: u32,
@@ -25,32 +25,32 @@ pub struct Order {
 /// A hub that is blocked until further notice.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Blocked {
+pub struct OperatorHubBlock {
     /// The hub.
     #[n(0)]
     pub hub: HubId,
     /// Who blocked the hub, when and why.
     #[n(1)]
-    pub order: Order,
+    pub order: OperatorDecision,
 }
 
 /// All blocks and the emergency stop, in one file so that it is replaced atomically.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Restrictions {
+pub struct OperatorRestrictions {
     /// Blocked hubs.
     #[n(0)]
-    pub blocked: Vec<Blocked>,
+    pub blocked: Vec<OperatorHubBlock>,
     /// The emergency stop, if releases are stopped.
     #[n(1)]
-    pub releases: Option<Order>,
+    pub releases: Option<OperatorDecision>,
 }
 
-impl Restrictions {
+impl OperatorRestrictions {
     /// Blocks a hub, replacing any earlier block.
-    pub fn block(&mut self, hub: HubId, order: Order) {
+    pub fn block(&mut self, hub: HubId, order: OperatorDecision) {
         self.unblock(&hub);
-        self.blocked.push(Blocked { hub, order });
+        self.blocked.push(OperatorHubBlock { hub, order });
     }
 
     /// Returns whether the hub was blocked.
@@ -64,10 +64,10 @@ impl Restrictions {
 /// The operators' request to leave the consortium.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct LeavingOrder {
+pub struct LeaveDecision {
     /// By whom, when and why.
     #[n(0)]
-    pub order: Order,
+    pub order: OperatorDecision,
     /// Objects under a legal hold, which are kept.
     #[n(1)]
     pub holds: Vec<LegalHold>,
@@ -85,7 +85,7 @@ pub struct LegalHold {
     pub ground: String,
 }
 
-impl fmt::Display for Order {
+impl fmt::Display for OperatorDecision {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "user {} since {}: {}", self.uid, time(self.at.0), clean(&self.reason))
     }

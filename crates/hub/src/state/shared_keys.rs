@@ -8,11 +8,11 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::UnixSeconds;
 use parking_lot::Mutex;
 
-use super::backend::Backend;
+use super::backend::StorageBackend;
 use super::error::DataDirError;
-use super::folder::Folder;
+use super::folder::StateDirectory;
 use super::software_keys::{KeySnapshot, SoftwareKeys};
-use super::stamp::Stamp;
+use super::stamp::RestoreDetector;
 use crate::config::HubConfig;
 
 const FILE: &str = "snapshot.cbor";
@@ -23,14 +23,14 @@ const PERIOD: Duration = Duration::from_millis(500);
 /// The key files of this machine, and their snapshot in the database.
 pub struct SharedKeys {
     local: SoftwareKeys,
-    folder: Folder,
+    folder: StateDirectory,
     stored: Mutex<Option<KeySnapshot>>,
 }
 
 impl SharedKeys {
     /// Writes the previous writer's keys to this disk, and deletes none. `None` if the process is not a writer on PostgreSQL.
-    pub fn restore(backend: &Backend, config: &HubConfig) -> Result<Option<Self>, DataDirError> {
-        let Some(stamp) = Stamp::of(backend, config) else { return Ok(None) };
+    pub fn restore(backend: &StorageBackend, config: &HubConfig) -> Result<Option<Self>, DataDirError> {
+        let Some(stamp) = RestoreDetector::of(backend, config) else { return Ok(None) };
         let local = SoftwareKeys::new(config);
         let folder = folder(backend, config);
         let stored = folder.decode::<KeySnapshot>(FILE, FILE_BYTES_MAX)?;
@@ -41,7 +41,7 @@ impl SharedKeys {
     }
 
     /// Deletes the snapshot because this disk has or will get newer keys. If the snapshot is newer, its keys are restored first.
-    pub fn discard(backend: &Backend, config: &HubConfig) -> Result<(), DataDirError> {
+    pub fn discard(backend: &StorageBackend, config: &HubConfig) -> Result<(), DataDirError> {
         let Some(folder) = backend.lease().map(|_| folder(backend, config)) else { return Ok(()) };
         folder
             .decode::<KeySnapshot>(FILE, FILE_BYTES_MAX)?
@@ -72,6 +72,6 @@ impl SharedKeys {
     }
 }
 
-fn folder(backend: &Backend, config: &HubConfig) -> Folder {
+fn folder(backend: &StorageBackend, config: &HubConfig) -> StateDirectory {
     backend.folder("software-keys", config.data_dir.clone())
 }

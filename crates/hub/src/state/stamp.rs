@@ -9,9 +9,9 @@ use cresset_network::transport::Clock;
 use cresset_protocol::codec;
 use cresset_protocol::ids::UnixSeconds;
 
-use super::backend::Backend;
+use super::backend::StorageBackend;
 use super::error::DataDirError;
-use super::folder::{Folder, create_private};
+use super::folder::{StateDirectory, create_private};
 use crate::config::HubConfig;
 
 const FILE: &str = "writer.stamp";
@@ -20,15 +20,15 @@ const FILE_BYTES_MAX: usize = 16;
 const PERIOD: Duration = Duration::from_secs(10);
 
 /// A counter kept both in PostgreSQL and on this disk, to detect a restore.
-pub(crate) struct Stamp {
-    database: Folder,
-    disk: Folder,
+pub(crate) struct RestoreDetector {
+    database: StateDirectory,
+    disk: StateDirectory,
 }
 
-impl Stamp {
+impl RestoreDetector {
     /// `None` if the process is not a writer on PostgreSQL.
-    pub(crate) fn of(backend: &Backend, config: &HubConfig) -> Option<Self> {
-        backend.lease().map(|_| Self { database: backend.fence(config), disk: Backend::Embedded.fence(config) })
+    pub(crate) fn of(backend: &StorageBackend, config: &HubConfig) -> Option<Self> {
+        backend.lease().map(|_| Self { database: backend.fence(config), disk: StorageBackend::Embedded.fence(config) })
     }
 
     /// Whether the database has lost what this machine wrote to it.
@@ -54,7 +54,7 @@ impl Stamp {
     }
 }
 
-fn read(folder: &Folder) -> Result<u64, DataDirError> {
+fn read(folder: &StateDirectory) -> Result<u64, DataDirError> {
     let Some(bytes) = folder.read_optional(FILE, FILE_BYTES_MAX)? else { return Ok(0) };
     codec::decode(&bytes, FILE_BYTES_MAX)
         .map_err(|_| DataDirError::Damaged { path: folder.path(FILE), what: "a writer's stamp" })
@@ -67,7 +67,10 @@ mod tests {
     #[test]
     fn a_restore_is_detected_and_a_failover_is_not() {
         let root = tempfile::tempdir().unwrap();
-        let machine = |name| Stamp { database: root.path().into(), disk: Folder::from(&root.path().join(name)) };
+        let machine = |name| RestoreDetector {
+            database: root.path().into(),
+            disk: StateDirectory::from(&root.path().join(name)),
+        };
         let first = machine("first");
         let second = machine("second");
         first.raise(UnixSeconds(100)).unwrap();

@@ -3,19 +3,21 @@
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::{Findings, GatewayData, Item, Needle, Subjects, Visit};
-use crate::benign::Benign;
-use crate::datasets::{Dataset, Declaration, PersonalData};
+use super::{
+    DataSubjectService, GatewayData, SubjectDataItem, SubjectItemVisitor, SubjectSearchResults, SubjectValueMatcher,
+};
+use crate::benign::BenignValueService;
+use crate::datasets::{Dataset, DatasetDeclaration, PersonalDataHandling};
 use crate::error::ServiceError;
 use crate::suppression::RESTORED_VALUES;
 
 const PAGE: usize = 256;
 
-impl Subjects {
+impl DataSubjectService {
     /// The datasets that are declared as searched by their feature, but that no attached gateway covers.
     pub fn unattached_datasets(&self) -> Vec<Dataset> {
         let is_attached = |dataset: &Dataset| self.features().any(|feature| feature.datasets().contains(dataset));
-        declared_as(PersonalData::ErasedByFeature).filter(|dataset| !is_attached(dataset)).collect()
+        declared_as(PersonalDataHandling::ErasedByFeature).filter(|dataset| !is_attached(dataset)).collect()
     }
 
     /// Erases again the items that a restore has brought back, if the database is older than an erasure. Call it with all gateways
@@ -30,17 +32,23 @@ impl Subjects {
         Ok(store.cursors.remove_cursor(RESTORED_VALUES)?)
     }
 
-    pub(super) fn is_held(&self, item: &Item) -> Result<bool, StoreError> {
+    pub(super) fn is_held(&self, item: &SubjectDataItem) -> Result<bool, StoreError> {
         let object = item.object.as_ref().and_then(|uuid| ObjectUuid::parse_hyphenated(uuid).ok());
         Ok(object.map_or(Ok(None), |uuid| self.withdrawals.legal_hold(&uuid))?.is_some())
     }
 
     /// Visits the erasable items that contain the value.
-    pub(super) fn search_datasets(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+    pub(super) fn search_datasets(
+        &self,
+        needle: &SubjectValueMatcher,
+        visit: SubjectItemVisitor<'_>,
+    ) -> Result<(), ServiceError> {
         self.features().try_for_each(|feature| feature.search(needle, visit))?;
-        for Declaration { name, key, .. } in declared_as(PersonalData::RowsDeleted).map(Dataset::declaration) {
+        for DatasetDeclaration { name, key, .. } in
+            declared_as(PersonalDataHandling::RowsDeleted).map(Dataset::declaration)
+        {
             let rows = self.rows_with(key, needle)?;
-            if !rows.is_empty() && visit(Item::new("entries of", name, None))? {
+            if !rows.is_empty() && visit(SubjectDataItem::new("entries of", name, None))? {
                 self.publisher.store.cursors.change_cursors(rows.into_iter().map(|row| (row, None)))?;
             }
         }
@@ -48,13 +56,19 @@ impl Subjects {
     }
 
     /// Names the datasets that keep the value, and those that were not searched.
-    pub(super) fn report_datasets(&self, needle: &Needle, findings: &mut Findings) -> Result<(), StoreError> {
-        for Declaration { name, key, personal_data, .. } in Dataset::ALL.iter().map(|dataset| dataset.declaration()) {
+    pub(super) fn report_datasets(
+        &self,
+        needle: &SubjectValueMatcher,
+        findings: &mut SubjectSearchResults,
+    ) -> Result<(), StoreError> {
+        for DatasetDeclaration { name, key, personal_data, .. } in
+            Dataset::ALL.iter().map(|dataset| dataset.declaration())
+        {
             match personal_data {
-                PersonalData::RowsReported(why) if !self.rows_with(key, needle)?.is_empty() => {
+                PersonalDataHandling::RowsReported(why) if !self.rows_with(key, needle)?.is_empty() => {
                     findings.kept.push(format!("{name}: {why}"));
                 }
-                PersonalData::NotSearched(advice) => findings.unseen.push(format!("{name}: {advice}")),
+                PersonalDataHandling::NotSearched(advice) => findings.unseen.push(format!("{name}: {advice}")),
                 _ => {}
             }
         }
@@ -68,7 +82,7 @@ impl Subjects {
     }
 
     /// The full names of the plain and encrypted rows below a prefix that have the value.
-    fn rows_with(&self, prefix: &str, needle: &Needle) -> Result<Vec<String>, StoreError> {
+    fn rows_with(&self, prefix: &str, needle: &SubjectValueMatcher) -> Result<Vec<String>, StoreError> {
         let mut found = Vec::new();
         for prefix in [prefix.to_owned(), format!("private/{prefix}")] {
             let mut next = Some(String::new());
@@ -84,19 +98,19 @@ impl Subjects {
     }
 }
 
-fn declared_as(personal_data: PersonalData) -> impl Iterator<Item = Dataset> {
+fn declared_as(personal_data: PersonalDataHandling) -> impl Iterator<Item = Dataset> {
     Dataset::ALL.iter().copied().filter(move |dataset| dataset.declaration().personal_data == personal_data)
 }
 
-impl GatewayData for Benign {
+impl GatewayData for BenignValueService {
     fn datasets(&self) -> &'static [Dataset] {
         &[Dataset::BenignEntries]
     }
 
-    fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+    fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
         let mut chosen = Vec::new();
         for entry in self.entries_with(needle) {
-            let item = Item::new("benign entry", format!("of {}", crate::text::time(entry.added)), None);
+            let item = SubjectDataItem::new("benign entry", format!("of {}", crate::text::time(entry.added)), None);
             if visit(item.keeping_rest(!needle.is_in(&entry.value)))? {
                 chosen.push(entry);
             }

@@ -6,12 +6,12 @@ use std::time::Duration;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::objects::ObjectStatus;
 
-use super::Subjects;
-use super::received::Outcome;
+use super::DataSubjectService;
+use super::received::CopyErasureOutcome;
 use crate::catalog::{Change, ChangeKind, Follower};
 use crate::error::{ErrorKind, ServiceError};
 use crate::publish::returning::OUTDATED;
-use crate::withdrawal::{Class, Order};
+use crate::withdrawal::{Class, LocalWithdrawalRequest};
 
 /// How often work that failed, or that a legal hold keeps waiting, is tried again.
 const RETRY_PERIOD: Duration = Duration::from_secs(60);
@@ -19,7 +19,7 @@ const RETRY_PERIOD: Duration = Duration::from_secs(60);
 const GATHER_PAUSE: Duration = Duration::from_millis(200);
 const CHANGES_PAGE: usize = 1_024;
 
-impl Subjects {
+impl DataSubjectService {
     pub(crate) async fn enforce(self: Arc<Self>) {
         let arrivals = Follower::new(self.publisher.catalog.clone(), "erased-values");
         tokio::join!(
@@ -62,7 +62,7 @@ impl Subjects {
         for record in stored.map(|change| &change.record).filter(|it| it.standing == ObjectStatus::Admitted) {
             if let Some(outcome) = self.erase_copy(&record.object, &needle, false)? {
                 let object = record.object.uuid.hyphenated();
-                let is_whole = matches!(outcome, Outcome::Whole(_));
+                let is_whole = matches!(outcome, CopyErasureOutcome::Whole(_));
                 tracing::warn!(object, is_whole, "removed an erased value from a received object");
             }
         }
@@ -84,7 +84,12 @@ impl Subjects {
         for (name, version) in store.cursors.cursors_from(OUTDATED, "", usize::MAX)? {
             if let (Ok(uuid), Ok(version)) = (ObjectUuid::parse_hyphenated(&name), version.try_into()) {
                 let reason = "a later version has a stricter marking, and cannot be published".to_owned();
-                let order = Order { uuid, class: Class::SourceProtection, reason, by: "a stricter version".to_owned() };
+                let order = LocalWithdrawalRequest {
+                    uuid,
+                    class: Class::SourceProtection,
+                    reason,
+                    by: "a stricter version".to_owned(),
+                };
                 match self.withdrawals.withdraw_up_to(&order, ObjectVersion(u64::from_be_bytes(version))) {
                     Err(error) if error.kind != ErrorKind::NotFound => return Err(error),
                     _ => tracing::warn!(

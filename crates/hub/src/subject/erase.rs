@@ -6,18 +6,21 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::log::public::EraseCause;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::received::Outcome;
-use super::{AllowRequest, EraseRequest, ErasedObject, Erasure, Item, Needle, Rest, Subjects};
+use super::received::CopyErasureOutcome;
+use super::{
+    DataSubjectService, ErasedObject, ErasureReport, RemainderAction, SubjectAllowRequest, SubjectDataItem,
+    SubjectEraseRequest, SubjectValueMatcher,
+};
 use crate::error::{ErrorKind, ServiceError};
-use crate::publish::eraser::{Eraser, Method};
+use crate::publish::eraser::{ErasureMethod, ValueEraser};
 use crate::publish::response::PublishedObject;
-use crate::publish::revise::{self, Revised};
-use crate::withdrawal::{Class, Destruction, Order};
+use crate::publish::revise::{self, RevisedDocument};
+use crate::withdrawal::{Class, DestructionOutcome, LocalWithdrawalRequest};
 
 const REPLACEMENT_BYTES_MAX: usize = 2_048;
 
-impl Rest {
-    pub(super) fn check(&self, needle: &Needle) -> Result<(), ServiceError> {
+impl RemainderAction {
+    pub(super) fn check(&self, needle: &SubjectValueMatcher) -> Result<(), ServiceError> {
         match self {
             Self::Replace(with) if with.trim().is_empty() || with.len() > REPLACEMENT_BYTES_MAX => {
                 Err(ServiceError::usage(format!("the correct value must have 1 to {REPLACEMENT_BYTES_MAX} bytes")))
@@ -30,22 +33,22 @@ impl Rest {
     }
 }
 
-impl Subjects {
+impl DataSubjectService {
     /// Erases the value from the objects and items of a request, for the Unix user `by`. It can be repeated after an error.
-    pub fn erase(&self, request: &EraseRequest, by: u32) -> Result<Erasure, ServiceError> {
-        let needle = Needle::new(&request.value)?;
+    pub fn erase(&self, request: &SubjectEraseRequest, by: u32) -> Result<ErasureReport, ServiceError> {
+        let needle = SubjectValueMatcher::new(&request.value)?;
         request.rest.check(&needle)?;
         check_reason(&request.reason, &needle)?;
         let parse = |uuid: &String| ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("invalid UUID"));
         let objects = request.objects.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
-        let mut erasure = Erasure::default();
-        let is_correction = matches!(request.rest, Rest::Replace(_));
+        let mut erasure = ErasureReport::default();
+        let is_correction = matches!(request.rest, RemainderAction::Replace(_));
         if !is_correction {
             // Suppress the value first, so that its source cannot send it again during the erasure.
             let _intake = self.intake.lock();
             self.publisher.suppressions.suppress_value(&request.value, true)?;
         }
-        let chosen: BTreeSet<_> = request.items.iter().map(Item::key).collect();
+        let chosen: BTreeSet<_> = request.items.iter().map(SubjectDataItem::key).collect();
         if !request.items.is_empty() {
             self.search_items(&needle, &mut |item| {
                 if !chosen.contains(&item.key()) {
@@ -70,8 +73,8 @@ impl Subjects {
     }
 
     /// Lets an erased or corrected value be published and received again.
-    pub fn allow(&self, request: &AllowRequest) -> Result<(), ServiceError> {
-        check_reason(&request.reason, &Needle::new(&request.value)?)?;
+    pub fn allow(&self, request: &SubjectAllowRequest) -> Result<(), ServiceError> {
+        check_reason(&request.reason, &SubjectValueMatcher::new(&request.value)?)?;
         match self.publisher.suppressions.allow_value(&request.value)? {
             true => Ok(()),
             false => Err(ServiceError::not_found_text("this value was not erased or corrected here")
@@ -82,8 +85,8 @@ impl Subjects {
     fn erase_object(
         &self,
         uuid: &ObjectUuid,
-        needle: &Needle,
-        request: &EraseRequest,
+        needle: &SubjectValueMatcher,
+        request: &SubjectEraseRequest,
         by: u32,
     ) -> Result<ErasedObject, ServiceError> {
         let publisher = &*self.publisher;
@@ -102,13 +105,16 @@ impl Subjects {
                 Err(error) if error.kind == ErrorKind::Invalid => erased.obstacle = Some(error.message),
                 Err(error) => return Err(error),
             }
-            if erased.obstacle.is_some() && matches!(request.rest, Rest::Replace(_)) {
+            if erased.obstacle.is_some() && matches!(request.rest, RemainderAction::Replace(_)) {
                 // A failed correction must not destroy the object.
                 return Ok(erased);
             }
             let reason = request.reason.clone();
             let by = format!("user {by}");
-            self.withdrawals.withdraw_up_to(&Order { uuid: *uuid, class: Class::PersonalData, reason, by }, newest)?;
+            self.withdrawals.withdraw_up_to(
+                &LocalWithdrawalRequest { uuid: *uuid, class: Class::PersonalData, reason, by },
+                newest,
+            )?;
             erased.withdrawn = true;
             let mut doomed = publisher.store.catalog.object_records(uuid)?;
             doomed.retain(|it| it.origin == publisher.me && it.object.version <= newest && it.data_key.is_some());
@@ -118,10 +124,10 @@ impl Subjects {
             }
         }
         // Only its owner corrects an object.
-        for record in received.iter().filter(|_| !matches!(request.rest, Rest::Replace(_))) {
+        for record in received.iter().filter(|_| !matches!(request.rest, RemainderAction::Replace(_))) {
             match self.erase_copy(&record.object, needle, true)? {
-                Some(Outcome::Redacted) => drop(erased.redacted.insert(record.object.version.0)),
-                Some(Outcome::Whole(destruction)) => erased.note_destruction(record, destruction),
+                Some(CopyErasureOutcome::Redacted) => drop(erased.redacted.insert(record.object.version.0)),
+                Some(CopyErasureOutcome::Whole(destruction)) => erased.note_destruction(record, destruction),
                 None => {}
             }
         }
@@ -129,8 +135,8 @@ impl Subjects {
     }
 
     /// Whether the rest of an object is published as this hub's site declaration, which cannot be made from a document.
-    pub(super) fn redeclares_sites(&self, uuid: &ObjectUuid, rest: &Rest) -> bool {
-        matches!(rest, Rest::Republish)
+    pub(super) fn redeclares_sites(&self, uuid: &ObjectUuid, rest: &RemainderAction) -> bool {
+        matches!(rest, RemainderAction::Republish)
             && self.publisher.benign.own_declaration().is_some_and(|own| own.record.object.uuid == *uuid)
     }
 
@@ -138,8 +144,8 @@ impl Subjects {
     fn republish(
         &self,
         uuid: &ObjectUuid,
-        needle: &Needle,
-        rest: &Rest,
+        needle: &SubjectValueMatcher,
+        rest: &RemainderAction,
         by: u32,
         erased: &mut ErasedObject,
     ) -> Result<(), ServiceError> {
@@ -157,9 +163,9 @@ impl Subjects {
     pub(super) fn revise(
         &self,
         uuid: &ObjectUuid,
-        needle: &Needle,
-        rest: &Rest,
-    ) -> Result<Option<Revised>, ServiceError> {
+        needle: &SubjectValueMatcher,
+        rest: &RemainderAction,
+    ) -> Result<Option<RevisedDocument>, ServiceError> {
         let publisher = &*self.publisher;
         let prepare = |method| {
             if publisher.catalog.is_imported(uuid)? {
@@ -168,7 +174,7 @@ impl Subjects {
             let (_, view) = publisher.local_version(uuid)?.ok_or_else(|| ServiceError::usage("it is withdrawn"))?;
             let view = view.ok_or_else(|| ServiceError::usage("only a part of it was recovered after a restore"))?;
             let schema = publisher.catalog.formats.schema(&view.share().media_type);
-            let eraser = Eraser::new(schema, view.units(), needle, method);
+            let eraser = ValueEraser::new(schema, view.units(), needle, method);
             drop(view);
             let revised = revise::prepare(publisher, uuid, |_, unit| eraser.edit(unit))?;
             match needle.is_in_document(&revised.document) {
@@ -177,12 +183,14 @@ impl Subjects {
             }
         };
         match rest {
-            Rest::Withdraw => Ok(None),
-            Rest::Replace(with) => prepare(Method::Replace(with.trim())),
-            Rest::Republish => prepare(Method::Blank).or_else(|error: ServiceError| match error.kind {
-                ErrorKind::Invalid => prepare(Method::Remove).map_err(|_| error),
-                _ => Err(error),
-            }),
+            RemainderAction::Withdraw => Ok(None),
+            RemainderAction::Replace(with) => prepare(ErasureMethod::Replace(with.trim())),
+            RemainderAction::Republish => {
+                prepare(ErasureMethod::Blank).or_else(|error: ServiceError| match error.kind {
+                    ErrorKind::Invalid => prepare(ErasureMethod::Remove).map_err(|_| error),
+                    _ => Err(error),
+                })
+            }
         }
     }
 }
@@ -195,15 +203,15 @@ impl ErasedObject {
         self.republished = Some((published.uuid, published.version));
     }
 
-    fn note_destruction(&mut self, record: &ObjectRecord, outcome: Destruction) {
+    fn note_destruction(&mut self, record: &ObjectRecord, outcome: DestructionOutcome) {
         match outcome {
-            Destruction::Destroyed => drop(self.destroyed.insert(record.object.version.0)),
-            Destruction::Held(ground) => self.legal_hold = Some(ground),
+            DestructionOutcome::Destroyed => drop(self.destroyed.insert(record.object.version.0)),
+            DestructionOutcome::Held(ground) => self.legal_hold = Some(ground),
         }
     }
 }
 
-fn check_reason(reason: &str, needle: &Needle) -> Result<(), ServiceError> {
+fn check_reason(reason: &str, needle: &SubjectValueMatcher) -> Result<(), ServiceError> {
     match needle.is_in(reason) {
         true => Err(ServiceError::usage("the reason is recorded permanently, and must not contain the value")
             .hint("give the number of the request instead")),

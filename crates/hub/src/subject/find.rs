@@ -3,14 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use cresset_interop::Category;
+use cresset_interop::FormatCategory;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
-use super::{FindRequest, Findings, FoundObject, Needle, Recipient, Rest, Subjects};
-use crate::access::{AccessRecord, Action};
+use super::{
+    DataSubjectService, RemainderAction, SubjectDataRecipient, SubjectFindRequest, SubjectObjectMatch,
+    SubjectSearchResults, SubjectValueMatcher,
+};
+use crate::access::{AccessAction, AccessRecord};
 use crate::error::ServiceError;
-use crate::publish::history::Release;
+use crate::publish::history::ReleaseRecord;
 
 /// A step ends after this time, so that the caller can show progress and stop.
 const STEP_TIME: Duration = Duration::from_secs(2);
@@ -27,21 +30,21 @@ const UNSEEN: [&str; 6] = [
     "the configuration, the service log, emergency contacts, reasons in the signed log, and requests that are under way",
 ];
 
-pub(super) struct Hit {
+pub(super) struct MatchingVersion {
     pub(super) record: ObjectRecord,
     /// Positions of the units that have it.
     units: BTreeSet<u32>,
     places: BTreeSet<String>,
 }
 
-impl Subjects {
+impl DataSubjectService {
     /// One step of a search; continue at its `next`.
-    pub fn find(&self, request: &FindRequest) -> Result<Findings, ServiceError> {
-        let needle = Needle::new(&request.value)?;
+    pub fn find(&self, request: &SubjectFindRequest) -> Result<SubjectSearchResults, ServiceError> {
+        let needle = SubjectValueMatcher::new(&request.value)?;
         let store = &self.publisher.store;
         let started = Instant::now();
         request.rest.check(&needle)?;
-        let mut findings = Findings::default();
+        let mut findings = SubjectSearchResults::default();
         let from = match &request.from {
             Some(from) => ObjectUuid::parse_hyphenated(from).map_err(|_| ServiceError::usage("invalid position"))?,
             None => {
@@ -91,15 +94,15 @@ impl Subjects {
     pub(super) fn hits(
         &self,
         uuid: &ObjectUuid,
-        needle: &Needle,
+        needle: &SubjectValueMatcher,
         unreadable: &mut u64,
-    ) -> Result<Vec<Hit>, ServiceError> {
+    ) -> Result<Vec<MatchingVersion>, ServiceError> {
         let mut hits = Vec::new();
         for record in
             self.publisher.store.catalog.object_records(uuid)?.into_iter().filter(|one| one.data_key.is_some())
         {
             // Internal formats hold no personal data, but could match a short value by chance.
-            if self.publisher.catalog.formats.category(&record.format) == Category::Internal {
+            if self.publisher.catalog.formats.category(&record.format) == FormatCategory::Internal {
                 continue;
             }
             let Some(view) = self.publisher.catalog.open_if_readable(&record.object)? else {
@@ -108,26 +111,31 @@ impl Subjects {
             };
             let found = (0u32..).zip(view.units().iter()).filter(|(_, unit)| needle.is_in_unit(unit));
             let (units, places): (BTreeSet<_>, _) = found.map(|(at, unit)| (at, unit.type_name.clone())).unzip();
-            hits.extend((!units.is_empty()).then_some(Hit { record, units, places }));
+            hits.extend((!units.is_empty()).then_some(MatchingVersion { record, units, places }));
         }
         Ok(hits)
     }
 
-    pub(super) fn is_served(&self, uuid: &ObjectUuid, hits: &[Hit]) -> Result<bool, ServiceError> {
+    pub(super) fn is_served(&self, uuid: &ObjectUuid, hits: &[MatchingVersion]) -> Result<bool, ServiceError> {
         let current = self.publisher.catalog.current(uuid)?.live();
         Ok(current.is_some_and(|current| hits.iter().any(|hit| hit.record.object == current.object)))
     }
 
-    fn describe(&self, hits: &[Hit], needle: &Needle, rest: &Rest) -> Result<Option<FoundObject>, ServiceError> {
+    fn describe(
+        &self,
+        hits: &[MatchingVersion],
+        needle: &SubjectValueMatcher,
+        rest: &RemainderAction,
+    ) -> Result<Option<SubjectObjectMatch>, ServiceError> {
         let publisher = &*self.publisher;
         let own = || hits.iter().filter(|hit| hit.record.origin == publisher.me);
-        let Some(Hit { record, .. }) = own().next().or(hits.first()) else { return Ok(None) };
+        let Some(MatchingVersion { record, .. }) = own().next().or(hits.first()) else { return Ok(None) };
         let uuid = record.object.uuid;
         let snapshot = publisher.membership.snapshot();
         let name = |id: &HubId| {
             snapshot.roster.hub(id).map_or_else(|| id.to_string(), |hub| format!("{} {}", hub.country, hub.domain))
         };
-        let mut found = FoundObject {
+        let mut found = SubjectObjectMatch {
             uuid: uuid.hyphenated(),
             format: record.format.clone(),
             origin: name(&record.origin),
@@ -136,12 +144,12 @@ impl Subjects {
             served: self.is_served(&uuid, hits)?,
             places: hits.iter().flat_map(|hit| hit.places.iter().cloned()).collect(),
             legal_hold: self.withdrawals.legal_hold(&uuid)?.map(|hold| hold.ground),
-            ..FoundObject::default()
+            ..SubjectObjectMatch::default()
         };
         // The record of an import numbers the units in another order than its stored view.
         let is_imported = found.own && publisher.catalog.is_imported(&uuid)?;
         for hit in own() {
-            let hubs = match Release::read(publisher, &hit.record.object)?.filter(|_| !is_imported) {
+            let hubs = match ReleaseRecord::read(publisher, &hit.record.object)?.filter(|_| !is_imported) {
                 Some(release) => {
                     let recipients = release.table.recipients.iter().enumerate();
                     let given = recipients.filter(|(number, _)| !release.given(*number).is_disjoint(&hit.units));
@@ -158,9 +166,9 @@ impl Subjects {
         if found.own && found.served && !self.redeclares_sites(&uuid, rest) {
             found.obstacle = self.revise(&uuid, needle, rest).err().map(|error| error.message);
         }
-        if !found.own && !matches!(rest, Rest::Replace(_)) {
+        if !found.own && !matches!(rest, RemainderAction::Replace(_)) {
             let mut served = hits.iter().filter(|hit| found.served && hit.record.standing == ObjectStatus::Admitted);
-            if let Some(Hit { record, .. }) = served.next_back()
+            if let Some(MatchingVersion { record, .. }) = served.next_back()
                 && let Some(view) = publisher.catalog.open_if_readable(&record.object)?
             {
                 found.keeps_rest = self.redacted(record, &view, needle)?.is_some();
@@ -170,7 +178,7 @@ impl Subjects {
     }
 
     /// Adds the accounts whose reads and downloads are in the access log, by their pseudonyms.
-    fn add_readers(&self, objects: &mut [FoundObject]) -> Result<(), ServiceError> {
+    fn add_readers(&self, objects: &mut [SubjectObjectMatch]) -> Result<(), ServiceError> {
         let mut by_uuid: BTreeMap<_, _> = objects.iter_mut().map(|object| (object.uuid.clone(), object)).collect();
         let mut next = (!by_uuid.is_empty()).then_some(0);
         while let Some(from) = next {
@@ -178,9 +186,9 @@ impl Subjects {
             next = entries.last().map(|(number, _)| number + 1);
             let records = entries.iter().filter_map(|(_, entry)| serde_json::from_slice::<AccessRecord>(entry).ok());
             // Every action except publishing discloses data to the account, including actions that a later version adds.
-            for record in records.filter(|record| record.action != Action::Published.name()) {
+            for record in records.filter(|record| record.action != AccessAction::Published.name()) {
                 if let Some(object) = by_uuid.get_mut(&record.object) {
-                    object.accounts.insert(Recipient { name: record.account, how: record.action });
+                    object.accounts.insert(SubjectDataRecipient { name: record.account, how: record.action });
                 }
             }
         }

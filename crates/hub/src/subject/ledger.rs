@@ -10,13 +10,13 @@ use cresset_protocol::codec;
 use cresset_provenance::objects::ObjectRef;
 use parking_lot::Mutex;
 
-use super::Subjects;
-use super::received::Outcome;
+use super::DataSubjectService;
+use super::received::CopyErasureOutcome;
 use crate::catalog::ownership::is_redacted_here;
 use crate::error::ServiceError;
 use crate::state::data_dir::DataDirError;
-use crate::state::folder::{Folder, create_private};
-use crate::withdrawal::Destruction;
+use crate::state::folder::{StateDirectory, create_private};
+use crate::withdrawal::DestructionOutcome;
 
 const FILE: &str = "erased-objects.cbor";
 const COPY: &str = "erased-objects.copy";
@@ -24,16 +24,16 @@ const COPY: &str = "erased-objects.copy";
 const FILE_BYTES_MAX: usize = 64 << 20;
 
 /// The persistent list of erased versions, and those of them whose erasure is not yet confirmed.
-pub(crate) struct Ledger {
-    folder: Folder,
+pub(crate) struct ErasureLedger {
+    folder: StateDirectory,
     pending: Mutex<BTreeSet<ObjectRef>>,
     /// Held while a copy is erased. True if an interrupted erasure may have left a redacted copy in the stash.
     pub(super) erasing: Mutex<bool>,
 }
 
-impl Ledger {
+impl ErasureLedger {
     /// Reads the file in the fence's directory. A missing one is empty. A writer on PostgreSQL merges it with its copy.
-    pub(crate) fn open(folder: Folder, is_shared_writer: bool) -> Result<Self, DataDirError> {
+    pub(crate) fn open(folder: StateDirectory, is_shared_writer: bool) -> Result<Self, DataDirError> {
         let listed = read(&folder, FILE)?;
         let copied = read(&folder.directory().into(), COPY)?;
         let all = &listed | &copied;
@@ -65,18 +65,18 @@ impl Ledger {
     }
 }
 
-fn write_copy(folder: &Folder, bytes: &[u8]) -> Result<(), DataDirError> {
+fn write_copy(folder: &StateDirectory, bytes: &[u8]) -> Result<(), DataDirError> {
     create_private(folder.directory())?;
-    Folder::from(folder.directory()).write(COPY, bytes)
+    StateDirectory::from(folder.directory()).write(COPY, bytes)
 }
 
-fn read(folder: &Folder, name: &str) -> Result<BTreeSet<ObjectRef>, DataDirError> {
+fn read(folder: &StateDirectory, name: &str) -> Result<BTreeSet<ObjectRef>, DataDirError> {
     let Some(bytes) = folder.read_optional(name, FILE_BYTES_MAX)? else { return Ok(BTreeSet::new()) };
     codec::decode(&bytes, FILE_BYTES_MAX)
         .map_err(|_| DataDirError::Damaged { path: folder.path(name), what: "a list of erased objects" })
 }
 
-impl Subjects {
+impl DataSubjectService {
     /// Finishes an interrupted erasure, and erases the listed versions that are in the store.
     pub(crate) fn apply_ledger(&self) {
         let finished = self.finish_interrupted(&mut self.ledger.erasing.lock());
@@ -107,9 +107,11 @@ impl Subjects {
             Some(_) => self.erase_copy(object, &self.publisher.suppressions.erased_values(), false)?,
         };
         Ok(match (outcome, stored()?) {
-            (Some(Outcome::Whole(destruction)), _) => destruction == Destruction::Destroyed,
+            (Some(CopyErasureOutcome::Whole(destruction)), _) => destruction == DestructionOutcome::Destroyed,
             // The hub no longer knows the value, or never did: releases before the suppression list kept nothing of it.
-            (None, Some(record)) if !is_redacted_here(&record) => self.destroy_copy(&record)? == Destruction::Destroyed,
+            (None, Some(record)) if !is_redacted_here(&record) => {
+                self.destroy_copy(&record)? == DestructionOutcome::Destroyed
+            }
             _ => true,
         })
     }

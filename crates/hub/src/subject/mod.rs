@@ -19,10 +19,11 @@ use cresset_protocol::ids::ObjectUuid;
 use moka::policy::EvictionPolicy;
 use moka::sync::Cache;
 
-pub(crate) use ledger::Ledger;
+pub(crate) use ledger::ErasureLedger;
 pub use queues::rest_of;
 pub use report::{
-    AllowRequest, EraseRequest, ErasedObject, Erasure, FindRequest, Findings, FoundObject, Item, Recipient, Rest,
+    ErasedObject, ErasureReport, RemainderAction, SubjectAllowRequest, SubjectDataItem, SubjectDataRecipient,
+    SubjectEraseRequest, SubjectFindRequest, SubjectObjectMatch, SubjectSearchResults,
 };
 
 use crate::catalog::Cursor;
@@ -30,15 +31,15 @@ use crate::counted_lock::CountedLock;
 use crate::datasets::Dataset;
 use crate::error::ServiceError;
 use crate::publish::Publisher;
-use crate::sites::Sites;
-pub use crate::suppression::Needle;
+use crate::sites::SiteDeclarationService;
+pub use crate::suppression::SubjectValueMatcher;
 use crate::withdrawal::Withdrawals;
 
 /// Searches that are remembered for the erasure that may follow.
 const SEARCHES_MAX: u64 = 1_024;
 
 /// A callback that receives each item containing the value, and returns whether to erase it.
-pub type Visit<'a> = &'a mut dyn FnMut(Item) -> Result<bool, ServiceError>;
+pub type SubjectItemVisitor<'a> = &'a mut dyn FnMut(SubjectDataItem) -> Result<bool, ServiceError>;
 
 /// Searches the data that a gateway stores besides objects. All calls block.
 pub trait GatewayData: Send + Sync {
@@ -48,21 +49,21 @@ pub trait GatewayData: Send + Sync {
     }
 
     /// Visits every item that contains the value.
-    fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError>;
+    fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError>;
 
     /// The recorded recipients of an object through this gateway.
-    fn recipients(&self, _object: &ObjectUuid) -> Result<Vec<Recipient>, ServiceError> {
+    fn recipients(&self, _object: &ObjectUuid) -> Result<Vec<SubjectDataRecipient>, ServiceError> {
         Ok(Vec::new())
     }
 }
 
 /// Answers requests of data subjects. All calls block.
 #[derive(Clone)]
-pub struct Subjects {
+pub struct DataSubjectService {
     publisher: Arc<Publisher>,
     withdrawals: Arc<Withdrawals>,
-    sites: Arc<Sites>,
-    ledger: Arc<Ledger>,
+    sites: Arc<SiteDeclarationService>,
+    ledger: Arc<ErasureLedger>,
     gateways: Vec<Arc<dyn GatewayData>>,
     /// The ingest lock. It ensures that an object screened before a value was suppressed is not stored afterwards.
     pub(crate) intake: Arc<CountedLock>,
@@ -70,12 +71,12 @@ pub struct Subjects {
     searches: Cache<u64, Cursor>,
 }
 
-impl Subjects {
+impl DataSubjectService {
     pub(crate) fn new(
         publisher: Arc<Publisher>,
         withdrawals: Arc<Withdrawals>,
-        sites: Arc<Sites>,
-        ledger: Arc<Ledger>,
+        sites: Arc<SiteDeclarationService>,
+        ledger: Arc<ErasureLedger>,
     ) -> Self {
         let searches = Cache::builder().max_capacity(SEARCHES_MAX).eviction_policy(EvictionPolicy::lru()).build();
         Self { publisher, withdrawals, sites, ledger, gateways: Vec::new(), intake: Arc::default(), searches }
@@ -91,7 +92,7 @@ impl Subjects {
     }
 
     /// Visits everything but stored objects.
-    fn search_items(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+    fn search_items(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
         queues::search(&self.publisher, needle, visit)?;
         self.search_datasets(needle, visit)
     }

@@ -4,15 +4,19 @@ use cresset_protocol::object::cti::CtiObject;
 use cresset_provenance::StoreError;
 use cresset_provenance::queues::Queue;
 
-use super::{Item, Needle, Visit};
+use super::{SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher};
 use crate::catalog::ownership::own_versions;
 use crate::error::ServiceError;
-use crate::publish::eraser::{Eraser, Method, is_about};
+use crate::publish::eraser::{ErasureMethod, ValueEraser, is_about};
 use crate::publish::{Publisher, hold, requeue, revise};
-use crate::review::{self, Case};
-use crate::sightings::{self, Reporter};
+use crate::review::{self, ReviewQueueCase};
+use crate::sightings::{self, SightingReporter};
 
-pub(super) fn search(publisher: &Publisher, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+pub(super) fn search(
+    publisher: &Publisher,
+    needle: &SubjectValueMatcher,
+    visit: SubjectItemVisitor<'_>,
+) -> Result<(), ServiceError> {
     let store = &*publisher.store;
     for (number, held) in hold::list(publisher)? {
         if !readable(store.queues.document(Queue::Hold, number))?.is_some_and(|packed| needle.is_in_document(&packed)) {
@@ -23,7 +27,7 @@ pub(super) fn search(publisher: &Publisher, needle: &Needle, visit: Visit<'_>) -
         let rest = planned.and_then(|(plan, document)| {
             rest_of(publisher, plan.media_type.as_deref(), &document, needle).map(|rest| (plan, rest))
         });
-        let item = Item::new("publish on hold", number.0, held.objects.first().map(|(uuid, _)| uuid));
+        let item = SubjectDataItem::new("publish on hold", number.0, held.objects.first().map(|(uuid, _)| uuid));
         if visit(item.keeping_rest(rest.is_some()))? {
             // Requeue the redacted document first, so that a failure loses nothing. The suppression list blocks the original.
             rest.map_or(Ok(()), |(plan, rest)| requeue::hold(publisher, &held, &plan, rest))?;
@@ -32,7 +36,7 @@ pub(super) fn search(publisher: &Publisher, needle: &Needle, visit: Visit<'_>) -
     }
     for (number, case) in review::cases(&publisher.review)? {
         // The object of a received case is in the store.
-        let Case::Own(case) = case else { continue };
+        let ReviewQueueCase::Own(case) = case else { continue };
         let document = readable(store.queues.document(Queue::Review, number))?.filter(|it| needle.is_in_document(it));
         if document.is_none() && !needle.is_in(&case.title) {
             continue;
@@ -42,7 +46,7 @@ pub(super) fn search(publisher: &Publisher, needle: &Needle, visit: Visit<'_>) -
             own_versions(&publisher.catalog, &case.uuid)?.iter().any(|it| it.object.version >= case.version);
         let media_type = case.order.media_type.as_deref();
         let rest = document.filter(|_| !is_stored).and_then(|it| rest_of(publisher, media_type, &it, needle));
-        if visit(Item::new("review case", number.0, Some(&case.uuid)).keeping_rest(rest.is_some()))? {
+        if visit(SubjectDataItem::new("review case", number.0, Some(&case.uuid)).keeping_rest(rest.is_some()))? {
             match rest {
                 Some(rest) => requeue::review_case(publisher, number, &case, rest)?,
                 None => store.queues.remove(Queue::Review, &[number])?,
@@ -51,8 +55,9 @@ pub(super) fn search(publisher: &Publisher, needle: &Needle, visit: Visit<'_>) -
     }
     for event in store.sightings.sighted_events()? {
         for reported in sightings::of_event(store, &event)? {
-            let is_found = matches!(&reported.reporter, Reporter::Account { source, .. } if needle.is_in(source));
-            if is_found && visit(Item::new("sighting", reported.sighting.uuid.hyphenated(), Some(&event)))? {
+            let is_found =
+                matches!(&reported.reporter, SightingReporter::Account { source, .. } if needle.is_in(source));
+            if is_found && visit(SubjectDataItem::new("sighting", reported.sighting.uuid.hyphenated(), Some(&event)))? {
                 store.sightings.purge_sighting(&reported.name())?;
             }
         }
@@ -62,7 +67,12 @@ pub(super) fn search(publisher: &Publisher, needle: &Needle, visit: Visit<'_>) -
 
 /// Removes a value from an unpublished document. Drops each object that is wholly about the subject, or that would be invalid or
 /// less restricted without the value. Returns `None` if nothing is left.
-pub fn rest_of(publisher: &Publisher, media_type: Option<&str>, document: &[u8], needle: &Needle) -> Option<Vec<u8>> {
+pub fn rest_of(
+    publisher: &Publisher,
+    media_type: Option<&str>,
+    document: &[u8],
+    needle: &SubjectValueMatcher,
+) -> Option<Vec<u8>> {
     let format = publisher.format(media_type);
     let texts = format.split(document).ok()?;
     let rest = |object: CtiObject| {
@@ -71,11 +81,12 @@ pub fn rest_of(publisher: &Publisher, media_type: Option<&str>, document: &[u8],
             return Some(text.to_vec());
         }
         let without = |method| {
-            let eraser = Eraser::new(format.schema(), &object.units, needle, method);
+            let eraser = ValueEraser::new(format.schema(), &object.units, needle, method);
             let rest = revise::draft(publisher, object.clone(), |_, unit| eraser.edit(unit)).ok();
             rest.filter(|rest| !needle.is_in_document(rest))
         };
-        let methods = [Method::Blank, Method::Remove].into_iter().filter(|_| !is_about(&object.units, needle));
+        let methods =
+            [ErasureMethod::Blank, ErasureMethod::Remove].into_iter().filter(|_| !is_about(&object.units, needle));
         methods.filter_map(without).next()
     };
     let objects = publisher.marked_objects(media_type, document).ok()?;

@@ -13,23 +13,23 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use minicbor::bytes::ByteVec;
 
-use super::{Needle, Subjects};
+use super::{DataSubjectService, SubjectValueMatcher};
 use crate::catalog::stored_view;
 use crate::error::ServiceError;
-use crate::publish::redaction::{Redacted, has_value};
-use crate::withdrawal::Destruction;
+use crate::publish::redaction::{RedactedView, has_value};
+use crate::withdrawal::DestructionOutcome;
 
 /// The name of the stash that holds a redacted copy's record, share and payload.
 const REST: &str = "subject/rest";
 
-pub(super) enum Outcome {
+pub(super) enum CopyErasureOutcome {
     /// It is served without the value.
     Redacted,
     /// It is destroyed as a whole, or hidden under a legal hold.
-    Whole(Destruction),
+    Whole(DestructionOutcome),
 }
 
-impl Subjects {
+impl DataSubjectService {
     /// Removes a value from a received copy, or else destroys the copy. `None` if the copy lacks the value or is unreadable.
     ///
     /// With `is_ordered`, the erasure is recorded in the ledger. A new arrival needs no record: after a restore it is screened
@@ -37,9 +37,9 @@ impl Subjects {
     pub(super) fn erase_copy(
         &self,
         object: &ObjectRef,
-        needle: &Needle,
+        needle: &SubjectValueMatcher,
         is_ordered: bool,
-    ) -> Result<Option<Outcome>, ServiceError> {
+    ) -> Result<Option<CopyErasureOutcome>, ServiceError> {
         let mut is_unfinished = self.ledger.erasing.lock();
         let catalog = &self.publisher.catalog;
         self.finish_interrupted(&mut is_unfinished)?;
@@ -50,7 +50,7 @@ impl Subjects {
         if is_ordered || self.withdrawals.legal_hold(&object.uuid)?.is_some() {
             self.ledger.add(*object).map_err(ServiceError::internal)?;
         }
-        let Some(rest) = rest else { return Ok(Some(Outcome::Whole(self.destroy_copy(&record)?))) };
+        let Some(rest) = rest else { return Ok(Some(CopyErasureOutcome::Whole(self.destroy_copy(&record)?))) };
         *is_unfinished = true;
         self.stash_rest(&record, &rest)?;
         let outcome = self.replace_copy(&record, &rest)?;
@@ -71,7 +71,7 @@ impl Subjects {
         Ok(())
     }
 
-    pub(super) fn stash_rest(&self, record: &ObjectRecord, rest: &Redacted) -> Result<(), StoreError> {
+    pub(super) fn stash_rest(&self, record: &ObjectRecord, rest: &RedactedView) -> Result<(), StoreError> {
         // The title and observables may contain the value. They are derived again later.
         let record = ObjectRecord { title: String::new(), observables: Vec::new(), ..record.clone() };
         let front = codec::encode(&(record, ByteVec::from(rest.view.share().to_bytes())));
@@ -79,21 +79,22 @@ impl Subjects {
     }
 
     /// Destroys a copy, stores its redacted version, and empties the stash. Safe to repeat after any of these steps.
-    fn replace_copy(&self, record: &ObjectRecord, rest: &Redacted) -> Result<Outcome, ServiceError> {
+    fn replace_copy(&self, record: &ObjectRecord, rest: &RedactedView) -> Result<CopyErasureOutcome, ServiceError> {
         let store = &self.publisher.store;
         let copy = rest.to_object(&self.publisher.catalog, record)?;
         let stored = store.objects.object(&record.object)?;
-        let destruction = stored.map_or(Ok(Destruction::Destroyed), |stored| self.destroy_copy(&stored))?;
-        let is_stored = destruction == Destruction::Destroyed && self.withdrawals.store_unless_withdrawn(copy)?;
+        let destruction = stored.map_or(Ok(DestructionOutcome::Destroyed), |stored| self.destroy_copy(&stored))?;
+        let is_stored =
+            destruction == DestructionOutcome::Destroyed && self.withdrawals.store_unless_withdrawn(copy)?;
         store.cursors.discard_stashed(REST)?;
-        Ok(if is_stored { Outcome::Redacted } else { Outcome::Whole(destruction) })
+        Ok(if is_stored { CopyErasureOutcome::Redacted } else { CopyErasureOutcome::Whole(destruction) })
     }
 
-    pub(super) fn destroy_copy(&self, record: &ObjectRecord) -> Result<Destruction, ServiceError> {
+    pub(super) fn destroy_copy(&self, record: &ObjectRecord) -> Result<DestructionOutcome, ServiceError> {
         // This also closes the review case of a held version.
         self.withdrawals.hide(record)?;
         let outcome = self.withdrawals.destroy(std::slice::from_ref(record), EraseCause::DataSubject)?.pop();
-        Ok(outcome.unwrap_or(Destruction::Destroyed))
+        Ok(outcome.unwrap_or(DestructionOutcome::Destroyed))
     }
 
     /// A copy without the value, or `None` if the whole object must be destroyed.
@@ -101,8 +102,8 @@ impl Subjects {
         &self,
         record: &ObjectRecord,
         view: &VerifiedView,
-        needle: &Needle,
-    ) -> Result<Option<Redacted>, ServiceError> {
+        needle: &SubjectValueMatcher,
+    ) -> Result<Option<RedactedView>, ServiceError> {
         let catalog = &self.publisher.catalog;
         let uuid = &record.object.uuid;
         if record.standing != ObjectStatus::Admitted
@@ -114,7 +115,7 @@ impl Subjects {
         let Some(stored) = catalog.store.objects.read_payload(&record.object)? else { return Ok(None) };
         let mut whole = Vec::new();
         stored_view::split(stored)?.1.read_to_end(&mut whole).map_err(StoreError::of_stream)?;
-        Ok(Redacted::new(&catalog.formats, view, &whole, needle))
+        Ok(RedactedView::new(&catalog.formats, view, &whole, needle))
     }
 
     /// Whether a server has pulled the object. It accepts only newer versions, so it can only be told that the whole object is
@@ -129,10 +130,10 @@ impl Subjects {
     }
 }
 
-fn read_rest(stashed: &[u8]) -> Option<(ObjectRecord, Redacted)> {
+fn read_rest(stashed: &[u8]) -> Option<(ObjectRecord, RedactedView)> {
     let mut decoder = minicbor::Decoder::new(stashed);
     let (record, share): (ObjectRecord, ByteVec) = decoder.decode().ok()?;
     let payload = stashed.get(decoder.position()..)?.to_vec();
     let view = verify(&payload, &PublishShare::from_bytes(&share).ok()?).ok()?;
-    Some((record, Redacted { payload, view }))
+    Some((record, RedactedView { payload, view }))
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// How to handle an object of this hub whose current version contains the value.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Rest {
+pub enum RemainderAction {
     /// The whole object is withdrawn.
     #[default]
     Withdraw,
@@ -20,12 +20,12 @@ pub enum Rest {
 /// `POST /v1/subject/find`.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct FindRequest {
+pub struct SubjectFindRequest {
     /// The data subject's identifier.
     pub value: String,
     /// The planned handling of this hub's objects.
     #[serde(default)]
-    pub rest: Rest,
+    pub rest: RemainderAction,
     /// `next` of the previous response.
     #[serde(default)]
     pub from: Option<String>,
@@ -33,11 +33,11 @@ pub struct FindRequest {
 
 /// The results of one step of a search.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Findings {
+pub struct SubjectSearchResults {
     /// Objects with the value in any stored version.
-    pub objects: Vec<FoundObject>,
+    pub objects: Vec<SubjectObjectMatch>,
     /// Other items that contain the value. Only in the last step.
-    pub items: Vec<Item>,
+    pub items: Vec<SubjectDataItem>,
     /// The number of versions searched.
     pub searched: u64,
     /// The number of stored versions. Only in the first step.
@@ -55,7 +55,7 @@ pub struct Findings {
 
 /// An object with the value, and who got it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct FoundObject {
+pub struct SubjectObjectMatch {
     /// Hyphenated UUID.
     pub uuid: String,
     /// Its media type.
@@ -80,12 +80,12 @@ pub struct FoundObject {
     /// Hubs that this hub gave a unit with the value.
     pub hubs: BTreeSet<String>,
     /// Accounts and connected servers that are recorded as having got the object, or a part of it.
-    pub accounts: BTreeSet<Recipient>,
+    pub accounts: BTreeSet<SubjectDataRecipient>,
 }
 
 /// An account or a connected server that got an object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Recipient {
+pub struct SubjectDataRecipient {
     /// Its name; the pseudonym of an account that was removed.
     pub name: String,
     /// `read`, `downloaded`, `pulled` or `pushed`.
@@ -95,7 +95,7 @@ pub struct Recipient {
 /// An item that contains the value and is not a stored object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Item {
+pub struct SubjectDataItem {
     /// What it is, such as `review case` or `local tag`.
     pub kind: String,
     /// Identifies the item within its kind. Never contains the value.
@@ -110,12 +110,12 @@ pub struct Item {
 /// `POST /v1/subject/erase`: carries out a part of the plan that `find` returned.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct EraseRequest {
+pub struct SubjectEraseRequest {
     /// The data subject's identifier.
     pub value: String,
     /// How to handle this hub's objects, as given to `find`.
     #[serde(default)]
-    pub rest: Rest,
+    pub rest: RemainderAction,
     /// The reason. It is recorded, so it must not contain the value.
     pub reason: String,
     /// Hyphenated UUIDs.
@@ -123,13 +123,13 @@ pub struct EraseRequest {
     pub objects: Vec<String>,
     /// The items to erase, as returned by `find`.
     #[serde(default)]
-    pub items: BTreeSet<Item>,
+    pub items: BTreeSet<SubjectDataItem>,
 }
 
 /// `POST /v1/subject/allow`.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct AllowRequest {
+pub struct SubjectAllowRequest {
     /// A value that was erased or corrected.
     pub value: String,
     /// The reason. It is recorded, so it must not contain the value.
@@ -138,13 +138,13 @@ pub struct AllowRequest {
 
 /// The result of an erasure.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Erasure {
+pub struct ErasureReport {
     /// The result for each object of the request.
     pub objects: Vec<ErasedObject>,
     /// The items that were deleted or redacted.
-    pub items: Vec<Item>,
+    pub items: Vec<SubjectDataItem>,
     /// The items kept because of a legal hold.
-    pub held_items: Vec<Item>,
+    pub held_items: Vec<SubjectDataItem>,
 }
 
 /// The result of an erasure for one object.
@@ -176,7 +176,7 @@ pub struct ErasedObject {
     pub obstacle: Option<String>,
 }
 
-impl Item {
+impl SubjectDataItem {
     /// An item about an object.
     pub fn new(kind: &str, id: impl ToString, object: Option<&cresset_protocol::ids::ObjectUuid>) -> Self {
         let object = object.map(|uuid| uuid.hyphenated());

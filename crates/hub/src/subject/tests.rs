@@ -10,19 +10,22 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 use tokio::task::block_in_place;
 
-use super::{AllowRequest, EraseRequest, Erasure, FindRequest, Findings, Needle, Rest};
-use crate::access::{AccessRecord, AccountId, Action, Principal};
-use crate::benign::Terms;
+use super::{
+    ErasureReport, RemainderAction, SubjectAllowRequest, SubjectEraseRequest, SubjectFindRequest, SubjectSearchResults,
+    SubjectValueMatcher,
+};
+use crate::access::{AccessAction, AccessRecord, AccountId, Principal};
+use crate::benign::BenignEntryOptions;
 use crate::catalog::ChangeKind;
 use crate::error::ServiceError;
 use crate::publish::request::PublishQuery;
 use crate::publish::response::PublishedObject;
 use crate::review;
-use crate::startup::Services;
+use crate::startup::HubServices;
 use crate::startup::fixture::TestHub;
 use crate::suppression::{copy_to_backups, learn_from_backups};
 use crate::withdrawal::tests::{replicate, two_hubs};
-use crate::withdrawal::{Class, Order, Selection};
+use crate::withdrawal::{Class, DestructionScope, LocalWithdrawalRequest};
 
 const NAME: &str = "Zoë Canary";
 const TIME: &str = "2026-03-01T12:00:00.000Z";
@@ -97,57 +100,62 @@ fn query(format: &str) -> PublishQuery {
     PublishQuery { format, title, label, hold_s: Some(0), ..PublishQuery::default() }
 }
 
-async fn publish_with(hub: &Services, file: &str, query: PublishQuery) -> Result<PublishedObject, ServiceError> {
+async fn publish_with(hub: &HubServices, file: &str, query: PublishQuery) -> Result<PublishedObject, ServiceError> {
     Ok(hub.publisher.publish_file(Some(1_001), file.into(), query).await?.objects.remove(0))
 }
 
-async fn publish(hub: &Services, format: &str, file: &str) -> ObjectUuid {
+async fn publish(hub: &HubServices, format: &str, file: &str) -> ObjectUuid {
     let published = publish_with(hub, file, query(format)).await.unwrap_or_else(|error| panic!("{format}: {error}"));
     assert!(!published.views.is_empty(), "{format}: {published:?}");
     ObjectUuid::parse_hyphenated(&published.uuid).unwrap()
 }
 
-async fn refusal(hub: &Services, format: &str, file: &str) -> String {
+async fn refusal(hub: &HubServices, format: &str, file: &str) -> String {
     publish_with(hub, file, query(format)).await.map(|published| published.version).expect_err(format).message
 }
 
-fn find(hub: &Services, value: &str) -> Findings {
+fn find(hub: &HubServices, value: &str) -> SubjectSearchResults {
     let mut objects = Vec::new();
     let mut from = None;
     loop {
-        let request = FindRequest { value: value.into(), rest: Rest::Republish, from };
+        let request = SubjectFindRequest { value: value.into(), rest: RemainderAction::Republish, from };
         let step = block_in_place(|| hub.subjects.find(&request)).unwrap();
         objects.extend(step.objects);
         if step.next.is_none() {
-            return Findings { objects, ..step };
+            return SubjectSearchResults { objects, ..step };
         }
         from = step.next;
     }
 }
 
-fn erase(hub: &Services, value: &str) -> Erasure {
+fn erase(hub: &HubServices, value: &str) -> ErasureReport {
     let found = find(hub, value);
     let objects = found.objects.into_iter().map(|one| one.uuid).collect();
     let items = found.items.into_iter().collect();
-    let request =
-        EraseRequest { value: value.into(), rest: Rest::Republish, reason: "request 7".into(), objects, items };
+    let request = SubjectEraseRequest {
+        value: value.into(),
+        rest: RemainderAction::Republish,
+        reason: "request 7".into(),
+        objects,
+        items,
+    };
     block_in_place(|| hub.subjects.erase(&request, 1_001)).unwrap()
 }
 
-fn withdraw(hub: &Services, uuid: ObjectUuid, class: Class) {
-    let order = Order { uuid, class, reason: "a complaint".into(), by: "a test".into() };
+fn withdraw(hub: &HubServices, uuid: ObjectUuid, class: Class) {
+    let order = LocalWithdrawalRequest { uuid, class, reason: "a complaint".into(), by: "a test".into() };
     block_in_place(|| hub.withdrawals.withdraw(&order)).unwrap();
 }
 
 /// The document of the served version; empty if there is none.
-fn served(hub: &Services, uuid: &ObjectUuid) -> String {
+fn served(hub: &HubServices, uuid: &ObjectUuid) -> String {
     let record = hub.catalog.current(uuid).unwrap().live();
     let view = record.and_then(|record| hub.catalog.open_if_readable(&record.object).unwrap());
     view.map(|view| String::from_utf8(hub.catalog.formats.rebuild(&view).unwrap()).unwrap()).unwrap_or_default()
 }
 
 /// What a platform reads of an object over TAXII.
-fn as_stix(hub: &Services, uuid: &ObjectUuid) -> Vec<Value> {
+fn as_stix(hub: &HubServices, uuid: &ObjectUuid) -> Vec<Value> {
     let view = hub.catalog.open(&hub.catalog.current(uuid).unwrap().live().unwrap().object).unwrap().unwrap();
     let objects = to_stix(&hub.catalog.formats, &view).unwrap().objects;
     objects.iter().map(|object| serde_json::from_str(&object.json).unwrap()).collect()
@@ -191,7 +199,8 @@ async fn in_every_format_the_rest_keeps_its_recipients_and_the_value_does_not_re
     assert!(found.objects.is_empty() && found.items.is_empty(), "{found:?}");
 
     publish(owner, "misp", &event(1_780_000_100, "tlp:green", "Registered by Zoë Canaryson")).await;
-    let allow = |value: &str| owner.subjects.allow(&AllowRequest { value: value.into(), reason: "consent".into() });
+    let allow =
+        |value: &str| owner.subjects.allow(&SubjectAllowRequest { value: value.into(), reason: "consent".into() });
     assert!(allow("Somebody Else").is_err() && allow("zoë canary").is_ok());
     let uuid = publish(owner, "misp", &event(1_780_000_200, "tlp:green", NAME)).await;
     assert!(served(owner, &uuid).contains(NAME));
@@ -205,7 +214,7 @@ async fn in_every_format_a_withdrawn_file_is_refused_and_a_corrected_one_is_not(
         for ((format, file), (_, corrected)) in files(NAME).into_iter().zip(files("a customer")) {
             let uuid = publish(owner, format, &file).await;
             withdraw(owner, uuid, class);
-            block_in_place(|| owner.withdrawals.confirm(Selection::Object(uuid))).unwrap();
+            block_in_place(|| owner.withdrawals.confirm(DestructionScope::Object(uuid))).unwrap();
             // These two state their versions.
             if !["csaf", "misp"].contains(&format) {
                 publish(owner, format, &corrected).await;
@@ -238,7 +247,7 @@ async fn another_hub_refuses_the_echo_of_what_its_owner_erased() {
     erase(owner, NAME);
     replicate(owner, &peer);
     for uuid in [stix, misp] {
-        block_in_place(|| peer.withdrawals.confirm(Selection::Object(uuid))).unwrap();
+        block_in_place(|| peer.withdrawals.confirm(DestructionScope::Object(uuid))).unwrap();
     }
 
     let mut renamed = indicator(7, &remark);
@@ -306,7 +315,7 @@ async fn a_received_batch_loses_only_the_person_also_when_it_arrives_later() {
 async fn the_rest_of_a_received_batch_survives_a_crash_after_any_step() {
     let (hub, peer) = two_hubs().await;
     let subjects = &peer.subjects;
-    let needle = Needle::new("203.0.113.7").unwrap();
+    let needle = SubjectValueMatcher::new("203.0.113.7").unwrap();
     for steps in 1..=3 {
         let uuid = publish(&hub.services, "intelmq", &batch(10, &format!("batch {steps}"))).await;
         replicate(&hub.services, &peer);
@@ -496,7 +505,7 @@ async fn an_account_that_downloaded_is_a_recipient_and_one_that_published_is_not
     let hub = TestHub::start(|_| ()).await;
     let owner = &hub.services;
     let object = publish(owner, "misp", &event(1_780_000_000, "tlp:green", NAME)).await.hyphenated();
-    for (account, action) in [("author", Action::Published), ("analyst", Action::Downloaded)] {
+    for (account, action) in [("author", AccessAction::Published), ("analyst", AccessAction::Downloaded)] {
         let record =
             AccessRecord { action: action.name().into(), object: object.clone(), account: account.into(), at: 1 };
         owner.log.store.policies.put_access(&serde_json::to_vec(&record).unwrap()).unwrap();
@@ -509,7 +518,7 @@ async fn an_account_that_downloaded_is_a_recipient_and_one_that_published_is_not
 async fn benign_entries_are_erased_and_again_after_a_restore() {
     const MAILBOX: &str = "kim.sample@post.example";
     let hub = TestHub::start(|_| ()).await;
-    let terms = Terms { by: "user 1".into(), reason: format!("asked by {MAILBOX}"), lifetime_s: None };
+    let terms = BenignEntryOptions { by: "user 1".into(), reason: format!("asked by {MAILBOX}"), lifetime_s: None };
     hub.services.publisher.benign.add(&[MAILBOX.into(), "kept.example".into()], false, &terms).unwrap();
     let entries = |hub: &TestHub| {
         Vec::from_iter(hub.services.publisher.benign.entries().iter().map(|it| format!("{} {}", it.value, it.reason)))

@@ -5,8 +5,8 @@ use std::path::Path;
 use cresset_provenance::Store;
 
 use super::ENTRY;
-use super::entry::Entry;
-use super::journal::Journal;
+use super::entry::SuppressionEntry;
+use super::journal::SuppressionFile;
 use crate::error::ServiceError;
 use crate::state::data_dir::DataDirError;
 
@@ -14,20 +14,20 @@ use crate::state::data_dir::DataDirError;
 pub fn copy_to_backups(store: &Store, directory: &Path) -> Result<(), ServiceError> {
     let rows = store.cursors.cursors_from(ENTRY, "", usize::MAX)?;
     let entries = rows.iter().filter_map(|(_, row)| minicbor::decode(row).ok()).collect();
-    add(&Journal::new(directory), entries).map_err(ServiceError::internal)
+    add(&SuppressionFile::new(directory), entries).map_err(ServiceError::internal)
 }
 
 /// Merges a backup directory's list into the copy in the fence directory, which the hub reads at its next start. If the list is
 /// damaged, the entries before the damage are still added.
 pub fn learn_from_backups(directory: &Path, fence_dir: &Path) -> Result<(), DataDirError> {
-    let copy = Journal::new(directory);
+    let copy = SuppressionFile::new(directory);
     let (entries, is_intact) = copy.read();
-    add(&Journal::new(fence_dir), entries)?;
+    add(&SuppressionFile::new(fence_dir), entries)?;
     if is_intact { Ok(()) } else { Err(DataDirError::Damaged { path: copy.path(), what: "a suppression list" }) }
 }
 
 /// Merges entries into a journal, keeping the newer of two with the same name.
-fn add(journal: &Journal, mut entries: Vec<Entry>) -> Result<(), DataDirError> {
+fn add(journal: &SuppressionFile, mut entries: Vec<SuppressionEntry>) -> Result<(), DataDirError> {
     if entries.is_empty() {
         return Ok(());
     }

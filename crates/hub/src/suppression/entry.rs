@@ -4,32 +4,32 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::log::private::WithdrawCode;
 use minicbor::{Decode, Encode};
 
-use super::key::Digest;
-use super::needle::Spelling;
+use super::key::KeyedDigest;
+use super::needle::ValueSpelling;
 
 /// The suppression entry for one value, or for one version of an object.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub(super) struct Entry {
+pub(super) struct SuppressionEntry {
     #[n(0)]
     pub(super) name: String,
     /// POSIX seconds, and higher with each change. Of two copies of an entry the later one counts.
     #[n(1)]
     pub(super) changed: u64,
     #[n(2)]
-    pub(super) content: Content,
+    pub(super) content: SuppressedContent,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub(super) enum Content {
+pub(super) enum SuppressedContent {
     /// A value that was erased for a data subject.
     #[n(0)]
-    Erased(#[n(0)] Vec<Spelling>),
+    Erased(#[n(0)] Vec<ValueSpelling>),
     /// A wrong value that was corrected. Other hubs' objects may keep it.
     #[n(1)]
-    Corrected(#[n(0)] Vec<Spelling>),
+    Corrected(#[n(0)] Vec<ValueSpelling>),
     #[n(2)]
-    Withdrawn(#[n(0)] Withdrawn),
+    Withdrawn(#[n(0)] WithdrawnVersionDigests),
     /// An operator allowed it to be published again.
     #[n(3)]
     Allowed,
@@ -41,7 +41,7 @@ pub(super) enum Content {
 /// A withdrawn version. Its lists are sorted.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub(super) struct Withdrawn {
+pub(super) struct WithdrawnVersionDigests {
     #[n(0)]
     pub(super) object: ObjectUuid,
     #[n(1)]
@@ -55,20 +55,20 @@ pub(super) struct Withdrawn {
     pub(super) is_newest: bool,
     /// Digests that each identify a part of the version.
     #[n(5)]
-    pub(super) identities: Vec<Digest>,
+    pub(super) identities: Vec<KeyedDigest>,
     /// For a personal-data withdrawal, digests of the values and texts; otherwise, of the exact content.
     #[n(6)]
-    pub(super) content: Vec<Digest>,
+    pub(super) content: Vec<KeyedDigest>,
     /// For a personal-data withdrawal, digests of all fields except the title.
     #[n(7)]
-    pub(super) details: Vec<Digest>,
+    pub(super) details: Vec<KeyedDigest>,
     #[n(8)]
-    pub(super) title: Option<Digest>,
+    pub(super) title: Option<KeyedDigest>,
 }
 
-impl Withdrawn {
+impl WithdrawnVersionDigests {
     /// The digests under which the version is indexed.
-    pub(super) fn indexed(&self) -> impl Iterator<Item = Digest> {
+    pub(super) fn indexed(&self) -> impl Iterator<Item = KeyedDigest> {
         self.identities.iter().chain(&self.content).copied()
     }
 
@@ -77,7 +77,7 @@ impl Withdrawn {
     }
 }
 
-pub(super) fn name_of_value(digest: Digest) -> String {
+pub(super) fn name_of_value(digest: KeyedDigest) -> String {
     format!("value/{digest:016x}")
 }
 

@@ -7,16 +7,16 @@ use std::path::{Path, PathBuf};
 
 use cresset_protocol::codec;
 
-use super::entry::Entry;
+use super::entry::SuppressionEntry;
 use crate::state::data_dir::DataDirError;
 use crate::state::folder::{create_private, write};
 
 const FILE: &str = "suppressed.cbor";
 
 /// An append-only file of entries. It is only a second copy, so errors are logged and not fatal.
-pub(super) struct Journal(PathBuf);
+pub(super) struct SuppressionFile(PathBuf);
 
-impl Journal {
+impl SuppressionFile {
     pub(super) fn new(directory: &Path) -> Self {
         Self(directory.to_owned())
     }
@@ -26,7 +26,7 @@ impl Journal {
     }
 
     /// Returns the entries up to the first damaged one, and whether the file is intact.
-    pub(super) fn read(&self) -> (Vec<Entry>, bool) {
+    pub(super) fn read(&self) -> (Vec<SuppressionEntry>, bool) {
         let bytes = match fs::read(self.path()) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
@@ -47,7 +47,7 @@ impl Journal {
         (entries, true)
     }
 
-    pub(super) fn append(&self, entries: &[Entry]) {
+    pub(super) fn append(&self, entries: &[SuppressionEntry]) {
         let append = || {
             create_private(&self.0).map_err(io::Error::other)?;
             let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(self.path())?;
@@ -59,12 +59,12 @@ impl Journal {
         append().unwrap_or_else(warn);
     }
 
-    pub(super) fn replace(&self, entries: &[Entry]) -> Result<(), DataDirError> {
+    pub(super) fn replace(&self, entries: &[SuppressionEntry]) -> Result<(), DataDirError> {
         create_private(&self.0).and_then(|()| write(&self.path(), &encode(entries)))
     }
 }
 
-fn encode(entries: &[Entry]) -> Vec<u8> {
+fn encode(entries: &[SuppressionEntry]) -> Vec<u8> {
     entries.iter().map(codec::encode).collect::<Vec<_>>().concat()
 }
 

@@ -5,16 +5,16 @@ use std::hash::Hasher;
 use aws_lc_rs::hmac;
 
 /// A truncated MAC. Nobody without the key can search for a collision, so 64 bits suffice.
-pub(crate) type Digest = u64;
+pub(crate) type KeyedDigest = u64;
 
 /// Computes keyed digests, which reveal nothing without access to the token.
 #[derive(Clone)]
-pub(crate) struct Key {
+pub(crate) struct SuppressionKey {
     mac: hmac::Key,
     filter: (u64, u64),
 }
 
-impl Key {
+impl SuppressionKey {
     pub(crate) fn derive(secret: &[u8]) -> Self {
         let derived = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), b"cresset/suppression/1\n");
         let key = Self { mac: hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref()), filter: (0, 0) };
@@ -22,7 +22,7 @@ impl Key {
     }
 
     /// The keyed digest of `bytes`, with `purpose` as the domain separator.
-    pub(crate) fn digest(&self, purpose: &str, bytes: &[u8]) -> Digest {
+    pub(crate) fn digest(&self, purpose: &str, bytes: &[u8]) -> KeyedDigest {
         let tag = hmac::sign(&self.mac, &[purpose.as_bytes(), b"\0", bytes].concat());
         tag.as_ref().first_chunk().copied().map_or(0, u64::from_be_bytes)
     }

@@ -5,43 +5,43 @@ use std::sync::Arc;
 
 use cresset_protocol::log::leaf::WithdrawReason;
 
-use super::entry::{Content, Entry, Withdrawn};
-use super::key::{Digest, Key};
-use super::needle::Needle;
+use super::entry::{SuppressedContent, SuppressionEntry, WithdrawnVersionDigests};
+use super::key::{KeyedDigest, SuppressionKey};
+use super::needle::SubjectValueMatcher;
 
 /// Digests of withdrawn versions that are kept: some 130 MB of memory, or a million indicators.
 const DIGESTS_MAX: usize = 4_000_000;
 /// The most versions compared for one digest, newest first. Only versions of a single object share a digest that often.
 const VERSIONS_PER_DIGEST_MAX: usize = 64;
 
-pub(super) struct List {
-    key: Key,
-    entries: Vec<Entry>,
+pub(super) struct SuppressionIndex {
+    key: SuppressionKey,
+    entries: Vec<SuppressionEntry>,
     positions: BTreeMap<String, usize>,
-    index: BTreeSet<(Digest, usize)>,
+    index: BTreeSet<(KeyedDigest, usize)>,
     digests: usize,
     /// Erased and corrected values.
-    pub(super) values: Arc<Needle>,
+    pub(super) values: Arc<SubjectValueMatcher>,
     /// Erased values only.
-    pub(super) erased: Arc<Needle>,
+    pub(super) erased: Arc<SubjectValueMatcher>,
 }
 
-impl List {
-    pub(super) fn new(key: Key) -> Self {
-        let empty = Arc::new(Needle::of(&key, []));
+impl SuppressionIndex {
+    pub(super) fn new(key: SuppressionKey) -> Self {
+        let empty = Arc::new(SubjectValueMatcher::of(&key, []));
         let (entries, positions, index) = Default::default();
         Self { key, entries, positions, index, digests: 0, values: empty.clone(), erased: empty }
     }
 
-    pub(super) fn entries(&self) -> &[Entry] {
+    pub(super) fn entries(&self) -> &[SuppressionEntry] {
         &self.entries
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<&Entry> {
+    pub(super) fn get(&self, name: &str) -> Option<&SuppressionEntry> {
         self.entries.get(*self.positions.get(name)?)
     }
 
-    pub(super) fn below(&self, prefix: &str) -> impl Iterator<Item = &Entry> {
+    pub(super) fn below(&self, prefix: &str) -> impl Iterator<Item = &SuppressionEntry> {
         let named = self.positions.range(prefix.to_owned()..).take_while(move |(name, _)| name.starts_with(prefix));
         named.filter_map(|(_, position)| self.entries.get(*position))
     }
@@ -51,34 +51,36 @@ impl List {
     }
 
     /// The positions of the withdrawn versions with a digest.
-    pub(super) fn holders(&self, digest: Digest) -> impl Iterator<Item = usize> {
+    pub(super) fn holders(&self, digest: KeyedDigest) -> impl Iterator<Item = usize> {
         let found = self.index.range((digest, 0)..=(digest, usize::MAX));
         found.rev().take(VERSIONS_PER_DIGEST_MAX).map(|(_, position)| *position)
     }
 
-    pub(super) fn withdrawn(&self, position: usize) -> Option<&Withdrawn> {
+    pub(super) fn withdrawn(&self, position: usize) -> Option<&WithdrawnVersionDigests> {
         match &self.entries.get(position)?.content {
-            Content::Withdrawn(withdrawn) => Some(withdrawn),
+            SuppressedContent::Withdrawn(withdrawn) => Some(withdrawn),
             _ => None,
         }
     }
 
     /// Adds entries, each in place of an earlier one with its name.
-    pub(super) fn extend(&mut self, entries: impl IntoIterator<Item = Entry>) {
+    pub(super) fn extend(&mut self, entries: impl IntoIterator<Item = SuppressionEntry>) {
         let mut has_values = false;
         for entry in entries {
             if self.get(&entry.name).is_some_and(|known| known.changed >= entry.changed) {
                 continue;
             }
-            has_values |= !matches!(entry.content, Content::Withdrawn(_) | Content::Evicted);
+            has_values |= !matches!(entry.content, SuppressedContent::Withdrawn(_) | SuppressedContent::Evicted);
             let position = *self.positions.entry(entry.name.clone()).or_insert(self.entries.len());
-            if let Some(Entry { content: Content::Withdrawn(earlier), .. }) = self.entries.get(position) {
+            if let Some(SuppressionEntry { content: SuppressedContent::Withdrawn(earlier), .. }) =
+                self.entries.get(position)
+            {
                 for digest in earlier.indexed() {
                     self.index.remove(&(digest, position));
                 }
                 self.digests -= earlier.size();
             }
-            if let Content::Withdrawn(withdrawn) = &entry.content {
+            if let SuppressedContent::Withdrawn(withdrawn) = &entry.content {
                 self.index.extend(withdrawn.indexed().map(|digest| (digest, position)));
                 self.digests += withdrawn.size();
             }
@@ -108,13 +110,13 @@ impl List {
         surplus.map(|(entry, _)| entry.name.clone()).collect()
     }
 
-    fn needle(&self, with_corrected: bool) -> Arc<Needle> {
+    fn needle(&self, with_corrected: bool) -> Arc<SubjectValueMatcher> {
         let spellings = self.entries.iter().flat_map(|entry| match &entry.content {
-            Content::Erased(spellings) => spellings.as_slice(),
-            Content::Corrected(spellings) if with_corrected => spellings.as_slice(),
+            SuppressedContent::Erased(spellings) => spellings.as_slice(),
+            SuppressedContent::Corrected(spellings) if with_corrected => spellings.as_slice(),
             _ => &[],
         });
-        Arc::new(Needle::of(&self.key, spellings.copied()))
+        Arc::new(SubjectValueMatcher::of(&self.key, spellings.copied()))
     }
 }
 
@@ -125,8 +127,8 @@ mod tests {
 
     use super::*;
 
-    fn entry(name: &str, changed: u64, class: WithdrawReason, details: usize) -> Entry {
-        let withdrawn = Withdrawn {
+    fn entry(name: &str, changed: u64, class: WithdrawReason, details: usize) -> SuppressionEntry {
+        let withdrawn = WithdrawnVersionDigests {
             object: ObjectUuid([1; 16]),
             version: ObjectVersion(1),
             class: WithdrawCode(class),
@@ -137,12 +139,12 @@ mod tests {
             details: vec![0; details],
             title: None,
         };
-        Entry { name: name.to_owned(), changed, content: Content::Withdrawn(withdrawn) }
+        SuppressionEntry { name: name.to_owned(), changed, content: SuppressedContent::Withdrawn(withdrawn) }
     }
 
     #[test]
     fn the_later_copy_counts_and_errors_make_room_first() {
-        let mut list = List::new(Key::derive(b"secret"));
+        let mut list = SuppressionIndex::new(SuppressionKey::derive(b"secret"));
         list.extend([
             entry("a", 2, WithdrawReason::PersonalData, DIGESTS_MAX / 2),
             entry("a", 1, WithdrawReason::Error, 0),
@@ -150,7 +152,7 @@ mod tests {
         assert_eq!((list.holders(2).count(), list.holders(1).count(), list.surplus().len()), (1, 0, 0));
         list.extend([entry("b", 3, WithdrawReason::Error, DIGESTS_MAX / 2)]);
         assert_eq!(list.surplus(), ["b"]);
-        list.extend([Entry { name: "b".to_owned(), changed: 4, content: Content::Evicted }]);
+        list.extend([SuppressionEntry { name: "b".to_owned(), changed: 4, content: SuppressedContent::Evicted }]);
         assert_eq!((list.holders(3).count(), list.surplus().len()), (0, 0));
     }
 }

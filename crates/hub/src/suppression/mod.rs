@@ -22,18 +22,18 @@ use cresset_provenance::StoreError;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
-use self::entry::{Content, Entry, name_of_object, name_of_value, name_of_version};
-use self::journal::Journal;
-use self::list::List;
+use self::entry::{SuppressedContent, SuppressionEntry, name_of_object, name_of_value, name_of_version};
+use self::journal::SuppressionFile;
+use self::list::SuppressionIndex;
 use crate::catalog::Catalog;
 use crate::error::ServiceError;
 use crate::log::LocalLog;
 
 pub use backup::{copy_to_backups, learn_from_backups};
-pub(crate) use key::Key;
-pub use needle::Needle;
-pub(crate) use screening::Arrival;
-pub use screening::{Cause, Screening, Suppressed};
+pub(crate) use key::SuppressionKey;
+pub use needle::SubjectValueMatcher;
+pub(crate) use screening::ScreeningContext;
+pub use screening::{SuppressionCause, SuppressionMatch, SuppressionScreener};
 pub(crate) use withdrawn::pending_rows;
 
 const ENTRY: &str = "suppression/entry/";
@@ -41,13 +41,13 @@ const ENTRY: &str = "suppression/entry/";
 pub(crate) const RESTORED_VALUES: &str = "suppression/restored-values";
 
 /// Remembers what must not be published again. Every method blocks.
-pub struct Suppressions {
+pub struct SuppressionService {
     log: Arc<LocalLog>,
     pub(crate) catalog: Arc<Catalog>,
-    pub(crate) key: Key,
-    list: RwLock<List>,
+    pub(crate) key: SuppressionKey,
+    list: RwLock<SuppressionIndex>,
     /// Locked while entries are changed.
-    journal: Mutex<Journal>,
+    journal: Mutex<SuppressionFile>,
     /// Whether versions may have been withdrawn that have no entry yet.
     has_pending: AtomicBool,
     /// Held while pending versions are given their entries.
@@ -56,15 +56,15 @@ pub struct Suppressions {
     pub(crate) outdated: Notify,
 }
 
-impl Suppressions {
+impl SuppressionService {
     /// An empty list, until it is [loaded](Self::load).
-    pub(crate) fn new(log: Arc<LocalLog>, catalog: Arc<Catalog>, key: Key, fence_dir: &Path) -> Self {
+    pub(crate) fn new(log: Arc<LocalLog>, catalog: Arc<Catalog>, key: SuppressionKey, fence_dir: &Path) -> Self {
         Self {
             log,
             catalog,
-            list: RwLock::new(List::new(key.clone())),
+            list: RwLock::new(SuppressionIndex::new(key.clone())),
             key,
-            journal: Mutex::new(Journal::new(fence_dir)),
+            journal: Mutex::new(SuppressionFile::new(fence_dir)),
             has_pending: AtomicBool::new(true),
             catching_up: Mutex::new(()),
             outdated: Notify::new(),
@@ -78,10 +78,11 @@ impl Suppressions {
         let rows = self.catalog.store.cursors.cursors_from(ENTRY, "", usize::MAX)?;
         list.extend(rows.into_iter().filter_map(|(_, row)| minicbor::decode(&row).ok()));
         let (mut copied, is_intact) = journal.read();
-        let is_current = |entry: &Entry| list.get(&entry.name).is_some_and(|known| known.changed == entry.changed);
+        let is_current =
+            |entry: &SuppressionEntry| list.get(&entry.name).is_some_and(|known| known.changed == entry.changed);
         let is_same = is_intact && copied.len() == list.entries().len() && copied.iter().all(is_current);
         copied.retain(|entry| list.get(&entry.name).is_none_or(|known| known.changed < entry.changed));
-        if copied.iter().any(|entry| matches!(entry.content, Content::Erased(_))) {
+        if copied.iter().any(|entry| matches!(entry.content, SuppressedContent::Erased(_))) {
             self.catalog.store.cursors.set_cursor(RESTORED_VALUES, &[1])?;
         }
         if !copied.is_empty() {
@@ -98,9 +99,11 @@ impl Suppressions {
     pub(crate) fn suppress_value(&self, value: &str, is_erased: bool) -> Result<(), ServiceError> {
         let spellings = needle::spellings(&self.key, value)?;
         let Some(name) = spellings.first().map(|canonical| name_of_value(canonical.digest)) else { return Ok(()) };
-        let content = if is_erased { Content::Erased(spellings) } else { Content::Corrected(spellings) };
-        let is_known =
-            |known: &Entry| known.content == content || (!is_erased && matches!(known.content, Content::Erased(_)));
+        let content =
+            if is_erased { SuppressedContent::Erased(spellings) } else { SuppressedContent::Corrected(spellings) };
+        let is_known = |known: &SuppressionEntry| {
+            known.content == content || (!is_erased && matches!(known.content, SuppressedContent::Erased(_)))
+        };
         if self.list.read().get(&name).is_some_and(is_known) {
             return Ok(());
         }
@@ -121,38 +124,41 @@ impl Suppressions {
 
     /// Whether an operator allowed the content of a withdrawn version.
     pub(crate) fn is_allowed(&self, object: &ObjectUuid, version: ObjectVersion) -> bool {
-        self.list.read().get(&name_of_version(object, version)).is_some_and(|entry| entry.content == Content::Allowed)
+        self.list
+            .read()
+            .get(&name_of_version(object, version))
+            .is_some_and(|entry| entry.content == SuppressedContent::Allowed)
     }
 
-    pub(crate) fn erased_values(&self) -> Arc<Needle> {
+    pub(crate) fn erased_values(&self) -> Arc<SubjectValueMatcher> {
         self.list.read().erased.clone()
     }
 
-    pub(crate) fn values(&self) -> Arc<Needle> {
+    pub(crate) fn values(&self) -> Arc<SubjectValueMatcher> {
         self.list.read().values.clone()
     }
 
     fn allow(&self, prefix: &str) -> Result<bool, StoreError> {
-        let allowed = |entry: &Entry| (entry.name.clone(), Content::Allowed);
+        let allowed = |entry: &SuppressionEntry| (entry.name.clone(), SuppressedContent::Allowed);
         let changes: Vec<_> = self.list.read().below(prefix).map(allowed).collect();
         let is_listed = !changes.is_empty();
         self.put(changes).map(|()| is_listed)
     }
 
     /// Stores entries, and evicts as many as it takes for the list to fit.
-    fn put(&self, mut changes: Vec<(String, Content)>) -> Result<(), StoreError> {
+    fn put(&self, mut changes: Vec<(String, SuppressedContent)>) -> Result<(), StoreError> {
         let journal = self.journal.lock();
         while !changes.is_empty() {
-            let entry = |(name, content): (String, Content)| {
+            let entry = |(name, content): (String, SuppressedContent)| {
                 let after_last = self.list.read().get(&name).map_or(0, |known| known.changed.saturating_add(1));
-                Entry { name, changed: after_last.max(self.log.now().0), content }
+                SuppressionEntry { name, changed: after_last.max(self.log.now().0), content }
             };
-            let entries: Vec<Entry> = changes.into_iter().map(entry).collect();
+            let entries: Vec<SuppressionEntry> = changes.into_iter().map(entry).collect();
             self.catalog.store.cursors.change_cursors(entries.iter().map(row))?;
             journal.append(&entries);
             let mut list = self.list.write();
             list.extend(entries);
-            changes = list.surplus().into_iter().map(|name| (name, Content::Evicted)).collect();
+            changes = list.surplus().into_iter().map(|name| (name, SuppressedContent::Evicted)).collect();
             if !changes.is_empty() {
                 tracing::warn!(versions = changes.len(), "the suppression list is full and forgets withdrawn versions");
             }
@@ -161,6 +167,6 @@ impl Suppressions {
     }
 }
 
-fn row(entry: &Entry) -> (String, Option<Vec<u8>>) {
+fn row(entry: &SuppressionEntry) -> (String, Option<Vec<u8>>) {
     (format!("{ENTRY}{}", entry.name), Some(codec::encode(entry)))
 }

@@ -11,7 +11,7 @@ use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
 use data_encoding::BASE64_MIME;
 use minicbor::{Decode, Encode};
 
-use super::key::{Digest, Key};
+use super::key::{KeyedDigest, SuppressionKey};
 use crate::error::ServiceError;
 
 /// Shorter values match too much to be erased safely.
@@ -24,23 +24,23 @@ const TAIL_TOKENS_MAX: usize = 32;
 
 /// One way to write a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-pub(super) struct Spelling {
+pub(super) struct ValueSpelling {
     /// The digest of all its tokens.
     #[n(0)]
-    pub(super) digest: Digest,
-    /// The [`Key::filter`] of its first token.
+    pub(super) digest: KeyedDigest,
+    /// The [`SuppressionKey::filter`] of its first token.
     #[n(1)]
     start: u16,
     #[n(2)]
     tokens: usize,
     #[n(3)]
-    context: Context,
+    context: SpellingContext,
 }
 
 /// The contexts in which a spelling counts as a match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
-enum Context {
+enum SpellingContext {
     #[n(0)]
     Anywhere,
     /// Anywhere except inside a longer e-mail address.
@@ -52,7 +52,7 @@ enum Context {
 }
 
 /// The spellings of a value that differ in their tokens, the canonical one first. Errors do not repeat the value.
-pub(super) fn spellings(key: &Key, value: &str) -> Result<Vec<Spelling>, ServiceError> {
+pub(super) fn spellings(key: &SuppressionKey, value: &str) -> Result<Vec<ValueSpelling>, ServiceError> {
     let value = value.trim();
     if !(CHARS_MIN..=CHARS_MAX).contains(&value.chars().count()) || !value.contains(char::is_alphanumeric) {
         return Err(ServiceError::usage(format!(
@@ -61,43 +61,43 @@ pub(super) fn spellings(key: &Key, value: &str) -> Result<Vec<Spelling>, Service
     }
     let observable = Observable::read(value);
     let canonical = observable.to_string();
-    let context = if canonical.contains('@') { Context::Mailbox } else { Context::Anywhere };
+    let context = if canonical.contains('@') { SpellingContext::Mailbox } else { SpellingContext::Anywhere };
     let mut texts = vec![(canonical.clone(), context), (value.to_owned(), context)];
     if matches!(observable, Observable::Mailbox(_)) {
-        texts.extend(["_", "_at_"].map(|at| (canonical.replace('@', at), Context::FileName)));
+        texts.extend(["_", "_at_"].map(|at| (canonical.replace('@', at), SpellingContext::FileName)));
     }
-    let spelling = |(text, context): (String, Context)| {
+    let spelling = |(text, context): (String, SpellingContext)| {
         let tokens: Vec<Token> = tokens(&text).collect();
         let start = key.filter(&tokens.first()?.text);
-        Some(Spelling { digest: digest(key, tokens.iter()), start, tokens: tokens.len(), context })
+        Some(ValueSpelling { digest: digest(key, tokens.iter()), start, tokens: tokens.len(), context })
     };
-    let mut spellings: Vec<Spelling> = texts.into_iter().filter_map(spelling).collect();
+    let mut spellings: Vec<ValueSpelling> = texts.into_iter().filter_map(spelling).collect();
     spellings.dedup();
     Ok(spellings)
 }
 
-fn digest<'t>(key: &Key, tokens: impl Iterator<Item = &'t Token>) -> Digest {
+fn digest<'t>(key: &SuppressionKey, tokens: impl Iterator<Item = &'t Token>) -> KeyedDigest {
     key.digest("tokens", tokens.flat_map(|token| [token.text.as_str(), "\0"]).collect::<String>().as_bytes())
 }
 
 /// Matches values as whole words, in every spelling that search knows. It has no `Debug`, so that it cannot be logged.
 #[derive(Clone)]
-pub struct Needle {
-    key: Key,
+pub struct SubjectValueMatcher {
+    key: SuppressionKey,
     /// The spellings' lengths in tokens, by the filter of their first token.
     lengths: HashMap<u16, BTreeSet<usize>>,
-    contexts: HashMap<Digest, Context>,
+    contexts: HashMap<KeyedDigest, SpellingContext>,
 }
 
-impl Needle {
+impl SubjectValueMatcher {
     /// Builds a matcher for one value. Errors do not quote the value.
     pub fn new(value: &str) -> Result<Self, ServiceError> {
         // These digests are never stored, so the key need not be secret.
-        let key = Key::derive(b"needle");
+        let key = SuppressionKey::derive(b"needle");
         Ok(Self::of(&key, spellings(&key, value)?))
     }
 
-    pub(super) fn of(key: &Key, spellings: impl IntoIterator<Item = Spelling>) -> Self {
+    pub(super) fn of(key: &SuppressionKey, spellings: impl IntoIterator<Item = ValueSpelling>) -> Self {
         let mut needle = Self { key: key.clone(), lengths: HashMap::new(), contexts: HashMap::new() };
         for spelling in spellings {
             needle.lengths.entry(spelling.start).or_default().insert(spelling.tokens);
@@ -145,7 +145,7 @@ impl Needle {
     }
 
     /// The digests of the spellings that occur in a unit.
-    pub(super) fn found_in(&self, unit: &Unit) -> BTreeSet<Digest> {
+    pub(super) fn found_in(&self, unit: &Unit) -> BTreeSet<KeyedDigest> {
         let mut found = BTreeSet::new();
         let mut search = |text: &str| found.extend(self.occurrences(text).map(|(_, digest)| digest));
         for field in &unit.attributes {
@@ -168,7 +168,7 @@ impl Needle {
     }
 
     /// The longest spelling at each token that starts one.
-    fn occurrences(&self, text: &str) -> impl Iterator<Item = (Range<usize>, Digest)> {
+    fn occurrences(&self, text: &str) -> impl Iterator<Item = (Range<usize>, KeyedDigest)> {
         let mut rest = tokens(text);
         let mut ahead = VecDeque::new();
         let mut behind: [Option<Token>; 2] = [None, None];
@@ -192,7 +192,7 @@ impl Needle {
     }
 }
 
-impl Context {
+impl SpellingContext {
     /// Whether a spelling between these tokens counts as a match.
     fn fits(self, behind: &[Option<Token>; 2], tail: &[Token]) -> bool {
         let joiner = match behind {
@@ -283,15 +283,17 @@ mod tests {
             ("山田太郎", "被害者は山田太郎です", true),
         ];
         for (value, text, expected) in cases {
-            assert_eq!(Needle::new(value).unwrap().is_in(text), expected, "{value} in {text}");
+            assert_eq!(SubjectValueMatcher::new(value).unwrap().is_in(text), expected, "{value} in {text}");
         }
-        assert!([" ab ", "...", &"a".repeat(CHARS_MAX + 1)].iter().all(|value| Needle::new(value).is_err()));
-        assert!(Needle::new(&"ſ.".repeat(CHARS_MAX / 2)).is_ok());
+        assert!(
+            [" ab ", "...", &"a".repeat(CHARS_MAX + 1)].iter().all(|value| SubjectValueMatcher::new(value).is_err())
+        );
+        assert!(SubjectValueMatcher::new(&"ſ.".repeat(CHARS_MAX / 2)).is_ok());
     }
 
     #[test]
     fn it_sees_through_escapes_and_attachments() {
-        let needle = Needle::new("Zoë Müller").unwrap();
+        let needle = SubjectValueMatcher::new("Zoë Müller").unwrap();
         let utf16 = |bytes: fn(u16) -> [u8; 2]| Vec::from_iter("From: Zoë Müller".encode_utf16().flat_map(bytes));
         let files = [
             "From: Zoë Müller".as_bytes().to_vec(),
@@ -309,6 +311,8 @@ mod tests {
         assert!(needle.is_in_document(br#"plan"{"x":"\"","comment":"a\nZo\u00eb M\u00fcller"}"#));
         assert!(!needle.is_in_document(b"{\"comment\":\"Zo\xff\\"));
         assert_eq!(needle.replace("Zoë Müller, zoe\u{308} müller; Zoë Müllers", "X"), "X, X; Zoë Müllers");
-        assert!(Needle::new("https://x.example/~ann").unwrap().is_in_content("hxxps://X.example:443/%7Eann"));
+        assert!(
+            SubjectValueMatcher::new("https://x.example/~ann").unwrap().is_in_content("hxxps://X.example:443/%7Eann")
+        );
     }
 }

@@ -13,27 +13,27 @@ use cresset_protocol::object::schema::Schema;
 use cresset_provenance::StoreError;
 use thiserror::Error;
 
-use super::Suppressions;
-use super::entry::Withdrawn;
-use super::key::Digest;
-use super::list::List;
-use crate::catalog::{Query, Term};
+use super::SuppressionService;
+use super::entry::WithdrawnVersionDigests;
+use super::key::KeyedDigest;
+use super::list::SuppressionIndex;
+use crate::catalog::{Query, SearchTerm};
 
 /// Served objects that are opened to find one element or value.
 const CANDIDATES_MAX: usize = 8;
 
 /// Why an object must not be published.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Suppressed {
+pub struct SuppressionMatch {
     /// The kind of suppressed content.
-    pub cause: Cause,
+    pub cause: SuppressionCause,
     /// The position and type of the first matching unit, or `None` if the whole object matches.
     pub unit: Option<(usize, String)>,
 }
 
 /// The kind of suppressed content in an object. No message quotes a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub enum Cause {
+pub enum SuppressionCause {
     /// A value of a data subject.
     #[error("it has a value that was erased or corrected here for a data subject")]
     Erased,
@@ -45,12 +45,12 @@ pub enum Cause {
         /// Its version.
         version: ObjectVersion,
     },
-    /// Like `Withdrawn`, for an API client, which may not know of the withdrawn object. The service log names it.
+    /// Like `WithdrawnVersionDigests`, for an API client, which may not know of the withdrawn object. The service log names it.
     #[error("an object was withdrawn, and this has its content again")]
     WithdrawnUnnamed,
 }
 
-impl Cause {
+impl SuppressionCause {
     /// What the sender can do.
     pub fn remedy(&self) -> String {
         let command = match self {
@@ -69,7 +69,7 @@ impl Cause {
 
 /// How an object reaches the hub.
 #[derive(Clone, Copy)]
-pub(crate) struct Arrival<'a> {
+pub(crate) struct ScreeningContext<'a> {
     /// An operator publishes it, and not a program.
     pub(crate) by_operator: bool,
     /// Whether its version comes from its source, and not from this hub.
@@ -79,57 +79,66 @@ pub(crate) struct Arrival<'a> {
 }
 
 /// Screens the objects of one request, and caches the digests of served objects.
-pub struct Screening<'s> {
-    service: &'s Suppressions,
+pub struct SuppressionScreener<'s> {
+    service: &'s SuppressionService,
     opened: HashSet<ObjectUuid>,
     /// Withdrawn objects that the service log has named.
     logged: HashSet<ObjectUuid>,
     /// The digests of the opened objects, each with its least restrictive TLP.
-    served: HashMap<Digest, Tlp>,
+    served: HashMap<KeyedDigest, Tlp>,
 }
 
-struct Hit {
+struct DigestMatch {
     /// `None` for the object as a whole.
     source: Option<(usize, Fingerprint)>,
     tlp: Tlp,
 }
 
-impl Suppressions {
+impl SuppressionService {
     /// Starts a check; `None` if the list is empty.
-    pub fn screening(&self) -> Result<Option<Screening<'_>>, StoreError> {
+    pub fn screening(&self) -> Result<Option<SuppressionScreener<'_>>, StoreError> {
         self.catch_up()?;
         let list = self.list.read();
-        let screening =
-            Screening { service: self, opened: HashSet::new(), logged: HashSet::new(), served: HashMap::new() };
+        let screening = SuppressionScreener {
+            service: self,
+            opened: HashSet::new(),
+            logged: HashSet::new(),
+            served: HashMap::new(),
+        };
         Ok((list.has_withdrawn() || !list.values.is_empty()).then_some(screening))
     }
 }
 
-impl Screening<'_> {
+impl SuppressionScreener<'_> {
     /// Checks one part of a request, so that a gateway can reject it and accept the others. Publishing checks them again.
-    pub fn check_part(&mut self, part: &CtiObject) -> Result<Option<Cause>, StoreError> {
-        let arrival = Arrival { by_operator: false, has_stated_version: &|| Ok(true), may_return: &|_, _| Ok(false) };
+    pub fn check_part(&mut self, part: &CtiObject) -> Result<Option<SuppressionCause>, StoreError> {
+        let arrival =
+            ScreeningContext { by_operator: false, has_stated_version: &|| Ok(true), may_return: &|_, _| Ok(false) };
         Ok(self.check(part, arrival)?.map(|suppressed| suppressed.cause))
     }
 
-    pub(crate) fn check(&mut self, object: &CtiObject, arrival: Arrival<'_>) -> Result<Option<Suppressed>, StoreError> {
+    pub(crate) fn check(
+        &mut self,
+        object: &CtiObject,
+        arrival: ScreeningContext<'_>,
+    ) -> Result<Option<SuppressionMatch>, StoreError> {
         let found = match self.unit_with_erased_value(object)? {
-            Some(position) => Some((Cause::Erased, Some(position))),
+            Some(position) => Some((SuppressionCause::Erased, Some(position))),
             None => self.withdrawn_content(object, arrival)?,
         };
         let found = match found {
-            Some((Cause::Withdrawn { object: withdrawn, .. }, position))
+            Some((SuppressionCause::Withdrawn { object: withdrawn, .. }, position))
                 if !arrival.by_operator && withdrawn != object.uuid =>
             {
                 if self.logged.insert(withdrawn) {
                     tracing::warn!(withdrawn = %withdrawn.hyphenated(), "content of a withdrawn object was sent again");
                 }
-                Some((Cause::WithdrawnUnnamed, position))
+                Some((SuppressionCause::WithdrawnUnnamed, position))
             }
             found => found,
         };
         let named = |position: usize| Some((position, object.units.get(position)?.type_name.clone()));
-        Ok(found.map(|(cause, position)| Suppressed { cause, unit: position.and_then(named) }))
+        Ok(found.map(|(cause, position)| SuppressionMatch { cause, unit: position.and_then(named) }))
     }
 
     /// Finds the first unit with an erased value. Values still in the served version are ignored: this version may remove another.
@@ -156,8 +165,8 @@ impl Screening<'_> {
     fn withdrawn_content(
         &mut self,
         object: &CtiObject,
-        arrival: Arrival<'_>,
-    ) -> Result<Option<(Cause, Option<usize>)>, StoreError> {
+        arrival: ScreeningContext<'_>,
+    ) -> Result<Option<(SuppressionCause, Option<usize>)>, StoreError> {
         let service = self.service;
         let list = service.list.read();
         let schema = service.catalog.formats.schema(&object.media_type);
@@ -165,7 +174,7 @@ impl Screening<'_> {
         if hits.is_empty() {
             return Ok(None);
         }
-        let mut by_version = BTreeMap::<usize, Vec<(Digest, &Hit)>>::new();
+        let mut by_version = BTreeMap::<usize, Vec<(KeyedDigest, &DigestMatch)>>::new();
         for (digest, hit) in &hits {
             list.holders(*digest).for_each(|position| by_version.entry(position).or_default().push((*digest, hit)));
         }
@@ -176,7 +185,7 @@ impl Screening<'_> {
             if (arrival.may_return)(&withdrawn.object, withdrawn.version)? {
                 continue;
             }
-            let cause = Cause::Withdrawn { object: withdrawn.object, version: withdrawn.version };
+            let cause = SuppressionCause::Withdrawn { object: withdrawn.object, version: withdrawn.version };
             let is_same = withdrawn.is_own && withdrawn.object == object.uuid;
             if is_same && is_stated && object.version <= withdrawn.version {
                 return Ok(Some((cause, None)));
@@ -206,28 +215,33 @@ impl Screening<'_> {
         Ok(None)
     }
 
-    fn hits(&self, list: &List, schema: &dyn Schema, object: &CtiObject) -> BTreeMap<Digest, Hit> {
+    fn hits(
+        &self,
+        list: &SuppressionIndex,
+        schema: &dyn Schema,
+        object: &CtiObject,
+    ) -> BTreeMap<KeyedDigest, DigestMatch> {
         let key = &self.service.key;
         let mut hits = BTreeMap::new();
-        let mut look_up = |digest, hit: Hit| {
-            let is_wider = |known: &Hit| hit.tlp < known.tlp;
+        let mut look_up = |digest, hit: DigestMatch| {
+            let is_wider = |known: &DigestMatch| hit.tlp < known.tlp;
             if list.holders(digest).next().is_some() && hits.get(&digest).is_none_or(is_wider) {
                 hits.insert(digest, hit);
             }
         };
         for digest in key.of_exact(schema, &object.units).into_iter().chain([key.of_object(&object.uuid)]) {
-            look_up(digest, Hit { source: None, tlp: object.marking.tlp });
+            look_up(digest, DigestMatch { source: None, tlp: object.marking.tlp });
         }
         for (position, unit) in object.units.iter().enumerate() {
             for fingerprint in fingerprint::in_unit(schema, &unit) {
                 let digest = key.of_fingerprint(&fingerprint);
-                look_up(digest, Hit { source: Some((position, fingerprint)), tlp: unit.marking.tlp });
+                look_up(digest, DigestMatch { source: Some((position, fingerprint)), tlp: unit.marking.tlp });
             }
         }
         hits
     }
 
-    fn details(&self, schema: &dyn Schema, object: &CtiObject) -> HashSet<Digest> {
+    fn details(&self, schema: &dyn Schema, object: &CtiObject) -> HashSet<KeyedDigest> {
         let all = object.units.iter().flat_map(|unit| self.service.key.of_details(schema, &unit));
         all.map(|(digest, _)| digest).collect()
     }
@@ -236,10 +250,10 @@ impl Screening<'_> {
     /// knows which was wrong. The exception is a part that the owner's next version omitted after a personal-data withdrawal.
     fn returning_part<'h>(
         &mut self,
-        withdrawn: &Withdrawn,
-        hits: &[(Digest, &'h Hit)],
+        withdrawn: &WithdrawnVersionDigests,
+        hits: &[(KeyedDigest, &'h DigestMatch)],
         is_correction: bool,
-    ) -> Result<Option<&'h Hit>, StoreError> {
+    ) -> Result<Option<&'h DigestMatch>, StoreError> {
         let next = self.service.catalog.current(&withdrawn.object)?.live();
         // The notice that an object is superseded has one unit.
         let has_successor = next.is_some_and(|next| next.object.version > withdrawn.version && next.units > 1);
@@ -257,16 +271,22 @@ impl Screening<'_> {
     }
 
     /// Whether any served object, such as the withdrawn one's successor, has this digest under `tlp` or a less restrictive label.
-    fn is_served(&mut self, withdrawn: &ObjectUuid, digest: Digest, hit: &Hit, tlp: Tlp) -> Result<bool, StoreError> {
+    fn is_served(
+        &mut self,
+        withdrawn: &ObjectUuid,
+        digest: KeyedDigest,
+        hit: &DigestMatch,
+        tlp: Tlp,
+    ) -> Result<bool, StoreError> {
         let is_known = |this: &Self| this.served.get(&digest).is_some_and(|served| *served <= tlp);
         self.open(withdrawn)?;
         let term = match hit.source.as_ref().map(|(_, fingerprint)| fingerprint) {
             _ if is_known(self) => return Ok(true),
             Some(Fingerprint::Version { element, .. } | Fingerprint::Element { element, .. }) => {
-                Term::Element(*element)
+                SearchTerm::Element(*element)
             }
             Some(Fingerprint::Observation { value, .. } | Fingerprint::Value { value, .. }) => {
-                Term::Exact(value.clone())
+                SearchTerm::Exact(value.clone())
             }
             Some(Fingerprint::Text(_)) | None => return Ok(false),
         };
@@ -283,7 +303,7 @@ impl Screening<'_> {
 
     /// Caches the digests of an object's served version.
     fn open(&mut self, uuid: &ObjectUuid) -> Result<(), StoreError> {
-        let Suppressions { catalog, key, .. } = self.service;
+        let SuppressionService { catalog, key, .. } = self.service;
         if !self.opened.insert(*uuid) {
             return Ok(());
         }

@@ -14,15 +14,15 @@ use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
-use super::Suppressions;
-use super::entry::{Content, Withdrawn, name_of_version};
-use super::key::{Digest, Key};
+use super::SuppressionService;
+use super::entry::{SuppressedContent, WithdrawnVersionDigests, name_of_version};
+use super::key::{KeyedDigest, SuppressionKey};
 
 /// Prefix of the rows that name a version without an entry.
 const PENDING: &str = "suppression/pending/";
 const PAGE: usize = 64;
 
-/// The rows that queue withdrawn copies; write them together with the withdrawal, and then call [`Suppressions::notice_pending`].
+/// The rows that queue withdrawn copies; write them together with the withdrawal, and then call [`SuppressionService::notice_pending`].
 pub(crate) fn pending_rows<'r>(
     withdrawn: impl Iterator<Item = (&'r ObjectRecord, WithdrawReason)>,
 ) -> Vec<(String, Option<Vec<u8>>)> {
@@ -40,7 +40,7 @@ pub(crate) fn pending_rows<'r>(
     copies.into_iter().map(row).collect()
 }
 
-impl Suppressions {
+impl SuppressionService {
     pub(crate) fn notice_pending(&self) {
         self.has_pending.store(true, Ordering::SeqCst);
     }
@@ -57,13 +57,14 @@ impl Suppressions {
             if rows.is_empty() {
                 return Ok(());
             }
-            let mut changes = BTreeMap::<String, Content>::new();
+            let mut changes = BTreeMap::<String, SuppressedContent>::new();
             for (object, class, is_newest) in rows.iter().filter_map(|(_, row)| minicbor::decode(row).ok()) {
                 let entry = self.entry_of(&object, class, is_newest)?;
                 let name = name_of_version(&object.uuid, object.version);
                 // Rows are ordered by class, and personal data comes directly after error.
-                if !matches!(changes.get(&name), Some(Content::Withdrawn(it)) if it.class.0 != WithdrawReason::Error) {
-                    changes.extend(entry.map(|entry| (name, Content::Withdrawn(entry))));
+                if !matches!(changes.get(&name), Some(SuppressedContent::Withdrawn(it)) if it.class.0 != WithdrawReason::Error)
+                {
+                    changes.extend(entry.map(|entry| (name, SuppressedContent::Withdrawn(entry))));
                 }
             }
             self.put(changes.into_iter().collect())?;
@@ -78,10 +79,10 @@ impl Suppressions {
         object: &ObjectRef,
         class: WithdrawCode,
         is_newest: bool,
-    ) -> Result<Option<Withdrawn>, StoreError> {
+    ) -> Result<Option<WithdrawnVersionDigests>, StoreError> {
         let name = name_of_version(&object.uuid, object.version);
         let is_settled = self.list.read().get(&name).is_some_and(|known| match &known.content {
-            Content::Withdrawn(known) => {
+            SuppressedContent::Withdrawn(known) => {
                 known.class == class
                     || known.class.0 == WithdrawReason::PersonalData
                     || class.0 == WithdrawReason::Error
@@ -90,7 +91,7 @@ impl Suppressions {
         });
         let Some(record) = self.catalog.store.objects.object(object)?.filter(|_| !is_settled) else { return Ok(None) };
         let Some(view) = self.catalog.open_if_readable(object)? else { return Ok(None) };
-        let mut entry = Withdrawn {
+        let mut entry = WithdrawnVersionDigests {
             object: object.uuid,
             version: object.version,
             class,
@@ -106,12 +107,12 @@ impl Suppressions {
     }
 }
 
-impl Withdrawn {
+impl WithdrawnVersionDigests {
     pub(super) fn is_personal(&self) -> bool {
         self.class.0 == WithdrawReason::PersonalData
     }
 
-    fn fill(&mut self, key: &Key, schema: &dyn Schema, units: &Units) {
+    fn fill(&mut self, key: &SuppressionKey, schema: &dyn Schema, units: &Units) {
         let is_personal = self.is_personal();
         // A platform that pushes an element back may have changed its timestamp, so match any version. This hub's own objects and
         // withdrawals for an error are exempt, because they may be corrected.
@@ -147,22 +148,22 @@ impl Withdrawn {
     }
 }
 
-impl Key {
-    pub(super) fn of_object(&self, object: &ObjectUuid) -> Digest {
+impl SuppressionKey {
+    pub(super) fn of_object(&self, object: &ObjectUuid) -> KeyedDigest {
         self.digest("object", &object.0)
     }
 
-    pub(super) fn of_fingerprint(&self, fingerprint: &Fingerprint) -> Digest {
+    pub(super) fn of_fingerprint(&self, fingerprint: &Fingerprint) -> KeyedDigest {
         self.digest("fingerprint", &fingerprint.to_bytes())
     }
 
     /// The digests of a unit's details, each with whether it is the title.
-    pub(super) fn of_details(&self, schema: &dyn Schema, unit: &Unit) -> Vec<(Digest, bool)> {
+    pub(super) fn of_details(&self, schema: &dyn Schema, unit: &Unit) -> Vec<(KeyedDigest, bool)> {
         let details = fingerprint::details(schema, unit);
         details.map(|(text, is_title)| (self.digest("detail", text.as_bytes()), is_title)).collect()
     }
 
-    pub(super) fn of_exact(&self, schema: &dyn Schema, units: &Units) -> Vec<Digest> {
+    pub(super) fn of_exact(&self, schema: &dyn Schema, units: &Units) -> Vec<KeyedDigest> {
         fingerprint::exact(schema, units).iter().map(|digest| self.digest("exact", digest)).collect()
     }
 }

@@ -10,14 +10,14 @@ use std::time::Duration;
 use cresset_crypto::RandomnessError;
 use cresset_crypto::envelope::{DirectRecipients, EncryptError, encrypt_direct};
 use cresset_protocol::codec;
-use cresset_protocol::envelope::Relay;
+use cresset_protocol::envelope::RelayScope;
 use cresset_protocol::ids::{HeaderDigest, HubId, LogId, UnixSeconds};
 use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::membership::contacts::ContactsShare;
 use cresset_protocol::suite::Suite;
 use cresset_provenance::contacts::StoredContacts;
-use cresset_provenance::envelopes::EnvelopeHolding;
+use cresset_provenance::envelopes::EnvelopeRetention;
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::{NewLeaf, StoreError};
 use minicbor::{Decode, Encode};
@@ -27,7 +27,7 @@ use super::Replicator;
 use crate::log::audiences::{AudienceError, named_keys, roster_terms};
 use crate::log::is_durable;
 use crate::log::records::{LeafMaker, record};
-use crate::membership::Snapshot;
+use crate::membership::MembershipSnapshot;
 
 /// Cursor that records who was sent which card.
 const SENT: &str = "contacts/sent";
@@ -45,7 +45,7 @@ const HUBS_PER_ENVELOPE: usize = 16;
 
 #[derive(Clone, Default, Encode, Decode)]
 #[cbor(map)]
-struct Sent {
+struct ContactCardDeliveryState {
     /// When the card was issued.
     #[n(0)]
     issued: UnixSeconds,
@@ -64,7 +64,7 @@ pub async fn run(sync: Arc<Replicator>) {
     let mut changes = sync.membership.changes();
     loop {
         let outcome = tokio::task::block_in_place(|| {
-            forget_strangers(&sync)?;
+            erase_stale_cards(&sync)?;
             send(&sync)
         });
         if let Err(error) = outcome {
@@ -107,13 +107,13 @@ fn own(sync: &Replicator) -> Result<Option<StoredContacts>, StoreError> {
 }
 
 /// The hubs that receive this hub's card: all other active hubs that are not suspended or blocked.
-fn recipients(snapshot: &Snapshot, me: &HubId) -> Vec<HubId> {
+fn recipients(snapshot: &MembershipSnapshot, me: &HubId) -> Vec<HubId> {
     let active = snapshot.active().into_iter().map(|hub| hub.id);
     active.filter(|hub| hub != me && snapshot.may_receive(hub)).collect()
 }
 
 /// Destroys the cards of hubs that left or fell silent, and all other hubs' cards if this one left.
-fn forget_strangers(sync: &Replicator) -> Result<(), ContactsError> {
+fn erase_stale_cards(sync: &Replicator) -> Result<(), ContactsError> {
     let roster = sync.membership.snapshot().roster.clone();
     let belongs = |hub: &HubId| roster.hub(hub).is_some_and(|hub| hub.status.in_standing());
     for held in sync.store.contacts()? {
@@ -141,8 +141,11 @@ fn send(sync: &Replicator) -> Result<(), ContactsError> {
         card.issued = now;
     }
     let is_new = before.issued != card.issued || before.log != Some(sync.log.id);
-    let mut next =
-        if is_new { Sent { issued: card.issued, log: Some(sync.log.id), ..Sent::default() } } else { before.clone() };
+    let mut next = if is_new {
+        ContactCardDeliveryState { issued: card.issued, log: Some(sync.log.id), ..ContactCardDeliveryState::default() }
+    } else {
+        before.clone()
+    };
     let lacking: Vec<HubId> =
         recipients(&snapshot, &sync.me).into_iter().filter(|hub| !next.to.contains(hub)).collect();
     if lacking.is_empty() && !is_new {
@@ -159,7 +162,7 @@ fn send(sync: &Replicator) -> Result<(), ContactsError> {
     // Record the envelopes before they exist, or a crash could leave one that is never destroyed.
     let mut replaced = before.envelopes.clone();
     replaced.retain(|header| !next.envelopes.contains(header));
-    let noted = Sent { envelopes: [replaced.as_slice(), &next.envelopes].concat(), ..before };
+    let noted = ContactCardDeliveryState { envelopes: [replaced.as_slice(), &next.envelopes].concat(), ..before };
     sync.store.cursors.set_cursor(SENT, &codec::encode(&noted))?;
     if !leaves.is_empty() {
         match sync.log.writer.append_and_wait(leaves, Lane::Normal) {
@@ -193,28 +196,29 @@ fn erase_replaced(sync: &Replicator, card: &StoredContacts) -> Result<(), StoreE
 /// Builds the PRIVATE leaf for a card, with one delivery per hub.
 fn leaf(
     maker: &LeafMaker<'_>,
-    snapshot: &Snapshot,
+    snapshot: &MembershipSnapshot,
     card: &StoredContacts,
     hubs: &[HubId],
 ) -> Result<(HeaderDigest, NewLeaf), ContactsError> {
     let share = ContactsShare { kind: KindTag, suite: Suite::Hybrid2026, issued: card.issued };
     let record = record(codec::encode(&share), Vec::new())?;
     let (period, keys) = named_keys(snapshot, hubs, maker.time)?;
-    let draft = maker.draft(Relay::Nobody, &record.opening, &card.card);
+    let draft = maker.draft(RelayScope::Nobody, &record.opening, &card.card);
     let mut body = Vec::new();
     let header = encrypt_direct(&draft, &roster_terms(snapshot, period), DirectRecipients::Named(&keys), &mut body)?;
     Ok((header.digest(), maker.direct(record, &header, body, hubs)))
 }
 
 /// The delivery state; an unreadable one counts as nothing sent.
-fn sent(sync: &Replicator) -> Result<Sent, StoreError> {
+fn sent(sync: &Replicator) -> Result<ContactCardDeliveryState, StoreError> {
     let bytes = sync.store.cursors.cursor(SENT)?;
-    let mut sent: Sent = bytes.and_then(|bytes| codec::decode(&bytes, SENT_BYTES_MAX).ok()).unwrap_or_default();
+    let mut sent: ContactCardDeliveryState =
+        bytes.and_then(|bytes| codec::decode(&bytes, SENT_BYTES_MAX).ok()).unwrap_or_default();
     if sent.envelopes.len() > ENVELOPES_UNASKED_MAX {
         let mut known = Vec::new();
         for header in sent.envelopes {
             let standing = sync.store.envelopes.status(&header)?;
-            known.extend(standing.filter(|standing| standing.holding != EnvelopeHolding::Erased).map(|_| header));
+            known.extend(standing.filter(|standing| standing.holding != EnvelopeRetention::Erased).map(|_| header));
         }
         sent.envelopes = known;
     }

@@ -4,20 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cresset_network::{Delivery, DeliveryAck, DeliveryHead, Refusal, RequestError};
+use cresset_network::{Delivery, DeliveryAck, DeliveryHead, RequestError, RequestRejection};
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, header_digest_of_wire};
 use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, UnixSeconds};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::merkle::{prove_inclusion, verify_inclusion};
-use cresset_protocol::sync::directory::NoteRefused;
+use cresset_protocol::sync::directory::NoteVerifyError;
 use cresset_provenance::StoreError;
-use cresset_provenance::queues::deferred::Retry;
+use cresset_provenance::queues::deferred::DeferredRetry;
 use cresset_provenance::queues::{Delivery as Queued, QueueNumber};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 use super::Replicator;
-use crate::ingest::{self, Arrival, Disposition, ENVELOPE_BYTES_MAX, Received};
+use crate::ingest::{self, ArrivalRoute, ENVELOPE_BYTES_MAX, IngestOutcome, ReceivedEnvelope};
 use crate::log::opening_backup;
 
 /// Polling period of the outbox. Short, because the first attempt often precedes the recipient's mirror of the leaf.
@@ -144,12 +144,12 @@ async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Opt
         Ok(DeliveryAck::Stored | DeliveryAck::Known | DeliveryAck::WillFetch) => {
             sync.store.queues.finish_delivery(&to, number)
         }
-        Err(RequestError::Refused(refusal @ (Refusal::Invalid | Refusal::DoesNotVerify))) => {
+        Err(RequestError::Refused(refusal @ (RequestRejection::Invalid | RequestRejection::DoesNotVerify))) => {
             tracing::error!(%to, %refusal, "a delivery was permanently rejected; it stays in the outbox for inspection");
             let _ = sync.store.queues.update_delivery(number, &Queued { next_try: NEVER, ..queued });
             return None;
         }
-        Err(RequestError::Refused(Refusal::Busy)) if pause.is_some() => return pause,
+        Err(RequestError::Refused(RequestRejection::Busy)) if pause.is_some() => return pause,
         Err(error) => {
             tracing::debug!(%to, %error, "a delivery failed; retrying later");
             let attempts = queued.attempts.saturating_add(1);
@@ -194,69 +194,74 @@ fn find_leaf(sync: &Replicator, index: LeafIndex, header: &[u8]) -> Option<(LogI
 }
 
 /// Accepts a delivery if its leaf is under a verified checkpoint and binds its header.
-pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<DeliveryAck, Refusal> {
+pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<DeliveryAck, RequestRejection> {
     // A leaving hub has declared that it holds no data of other hubs.
     if sync.log.leaving.is_ordered() {
-        return Err(Refusal::NotAllowed);
+        return Err(RequestRejection::NotAllowed);
     }
     let head = delivery.head;
     let snapshot = sync.membership.snapshot();
-    let known = snapshot.directory.log(&head.log).filter(|known| known.hub == from).ok_or(Refusal::NotAllowed)?;
+    let known =
+        snapshot.directory.log(&head.log).filter(|known| known.hub == from).ok_or(RequestRejection::NotAllowed)?;
     let kind = head.leaf.kind;
     if delivery.envelope.len() as u64 > ENVELOPE_BYTES_MAX || (kind != LeafKind::Private && kind.is_known()) {
-        return Err(Refusal::Invalid);
+        return Err(RequestRejection::Invalid);
     }
-    let digest =
-        header_digest_of_wire(&head.header, &sync.log.consortium, &head.log).map_err(|_| Refusal::DoesNotVerify)?;
+    let digest = header_digest_of_wire(&head.header, &sync.log.consortium, &head.log)
+        .map_err(|_| RequestRejection::DoesNotVerify)?;
     // `None` for a header from a later version: its digest can be checked, the body cannot.
     let header = EnvelopeHeader::from_wire(&head.header, &sync.log.consortium, &head.log).ok();
     if header.as_ref().is_some_and(|header| !matches!(header.terms().addressing, Addressing::Direct { .. })) {
-        return Err(Refusal::Invalid);
+        return Err(RequestRejection::Invalid);
     }
     let header_fits = digest.0 == head.leaf.binding.0
         && header.as_ref().is_none_or(|header| header.check_body(&delivery.envelope).is_ok());
     let note = known.parse_note(&head.note).map_err(|error| match error {
         // Our roster may be older than the sender's.
-        NoteRefused::UnknownKeys => Refusal::Busy,
-        _ => Refusal::DoesNotVerify,
+        NoteVerifyError::UnknownKeys => RequestRejection::Busy,
+        _ => RequestRejection::DoesNotVerify,
     })?;
-    let checkpoint = known.verify_note(note, &cresset_crypto::Verifier).map_err(|_| Refusal::DoesNotVerify)?;
+    let checkpoint = known.verify_note(note, &cresset_crypto::Verifier).map_err(|_| RequestRejection::DoesNotVerify)?;
     // This may be the only copy of the note, so compare it like any other head.
     let _ = sync.notes.try_send((from, head.log, head.note.clone()));
     let tree = &checkpoint.checkpoint;
     if !header_fits || verify_inclusion(&head.leaf.hash(), head.index, tree.size, &head.proof, &tree.root).is_err() {
-        return Err(Refusal::DoesNotVerify);
+        return Err(RequestRejection::DoesNotVerify);
     }
     // A leaf after a fork is not trusted, and the mirror may never reach it.
-    if sync.store.logs.is_behind_fork(&head.log, head.index).map_err(|_| Refusal::Failed)? {
-        return Err(Refusal::DoesNotVerify);
+    if sync.store.logs.is_behind_fork(&head.log, head.index).map_err(|_| RequestRejection::Failed)? {
+        return Err(RequestRejection::DoesNotVerify);
     }
     // The mirror must have the same leaf, or the sender could show this hub a history that nobody else sees.
-    let mirrored = sync.store.logs.entry(&head.log, head.index).map_err(|_| Refusal::Busy)?;
+    let mirrored = sync.store.logs.entry(&head.log, head.index).map_err(|_| RequestRejection::Busy)?;
     if mirrored.leaf != head.leaf {
-        return Err(Refusal::DoesNotVerify);
+        return Err(RequestRejection::DoesNotVerify);
     }
     let log = head.log;
     let index = head.index;
     let leaf = head.leaf;
     let Some(header) = header else {
-        ingest::defer(&sync.ingest, &log, index, Retry::Delivery, "unknown envelope header")
-            .map_err(|_| Refusal::Failed)?;
-        return Err(Refusal::Busy);
+        ingest::defer(&sync.ingest, &log, index, DeferredRetry::Delivery, "unknown envelope header")
+            .map_err(|_| RequestRejection::Failed)?;
+        return Err(RequestRejection::Busy);
     };
     // If this hub keeps the sender's backups, it stores the envelope although it cannot decrypt it.
-    let kept = (opening_backup::may_be_one(&header) && opening_backup::keepers_of(&sync.log, &log).contains(&sync.me))
-        .then(|| (header.digest(), opening_backup::to_kept(&header, &delivery.envelope)));
+    let kept = (opening_backup::may_be_backup(&header)
+        && opening_backup::keepers_of(&sync.log, &log).contains(&sync.me))
+    .then(|| (header.digest(), opening_backup::to_kept(&header, &delivery.envelope)));
     let body = delivery.envelope.into();
-    match ingest::take(&sync.ingest, Received { log, index, leaf, header, body, arrival: Arrival::Delivered }) {
-        Ok(Disposition::Known) => Ok(DeliveryAck::Known),
+    match ingest::take(
+        &sync.ingest,
+        ReceivedEnvelope { log, index, leaf, header, body, arrival: ArrivalRoute::Delivered },
+    ) {
+        Ok(IngestOutcome::Known) => Ok(DeliveryAck::Known),
         // Not acknowledged: the sender keeps it and tries again, so that it arrives after an upgrade.
-        Ok(Disposition::Deferred) => Err(Refusal::Busy),
-        Ok(Disposition::NotForUs) => {
-            let (digest, kept) = kept.ok_or(Refusal::NotAllowed)?;
+        Ok(IngestOutcome::Deferred) => Err(RequestRejection::Busy),
+        Ok(IngestOutcome::NotForUs) => {
+            let (digest, kept) = kept.ok_or(RequestRejection::NotAllowed)?;
             sync.store.envelopes.keep_backup(&log, &digest, &kept).map(|()| DeliveryAck::Stored).map_err(|error| {
                 tracing::error!(%error, "another hub's opening backup cannot be stored");
-                Refusal::Failed
+                RequestRejection::Failed
             })
         }
         Ok(_) => {
@@ -266,7 +271,7 @@ pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<Deli
         }
         Err(error) => {
             tracing::warn!(%log, %index, %error, "cannot process a delivery");
-            Err(if error.is_final() { Refusal::DoesNotVerify } else { Refusal::Failed })
+            Err(if error.is_final() { RequestRejection::DoesNotVerify } else { RequestRejection::Failed })
         }
     }
 }

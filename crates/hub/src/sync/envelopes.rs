@@ -12,13 +12,13 @@ use cresset_protocol::limits::ENVELOPE_RANGE_BYTES_MAX;
 use cresset_protocol::sync::envelope_queue::{
     EnvelopeQueue, EnvelopeRequest, LeafPosition, QueueInput, WantedEnvelope,
 };
-use cresset_provenance::{Bulk, StoreError};
+use cresset_provenance::{SpooledBytes, StoreError};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, block_in_place};
 use tokio::time::MissedTickBehavior;
 
 use super::{ReplicationStatus, Replicator};
-use crate::ingest::{self, Arrival, Body, Ingest, ReceiveError, Received};
+use crate::ingest::{self, ArrivalRoute, IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope};
 use crate::parallel;
 
 const ANSWERS_WAITING_MAX: usize = 4;
@@ -29,10 +29,10 @@ const REFILL_BELOW: usize = 1_024;
 /// With a longer queue, read the inbox only every so many ticks.
 const TICKS_WHILE_BUSY: u32 = 5;
 
-pub(super) struct Envelopes {
+pub(super) struct EnvelopeFetcher {
     sync: Arc<Replicator>,
     queue: EnvelopeQueue,
-    answers: mpsc::Sender<Answer>,
+    answers: mpsc::Sender<EnvelopeFetchResponse>,
     status: watch::Sender<ReplicationStatus>,
     /// Whether this task processes the inbox. Only one of the two does, and it retries the failures of both.
     has_inbox: bool,
@@ -44,12 +44,12 @@ pub(super) struct Envelopes {
 }
 
 /// The response to a request: the body of each envelope, if the peer had it.
-struct Answer {
+struct EnvelopeFetchResponse {
     request: EnvelopeRequest,
-    bodies: Vec<Option<Bulk>>,
+    bodies: Vec<Option<SpooledBytes>>,
 }
 
-impl Envelopes {
+impl EnvelopeFetcher {
     pub(super) async fn run(
         sync: Arc<Replicator>,
         mut inputs: mpsc::Receiver<Vec<QueueInput>>,
@@ -96,7 +96,7 @@ impl Envelopes {
         }
     }
 
-    fn answered(&mut self, Answer { request, bodies }: Answer) {
+    fn answered(&mut self, EnvelopeFetchResponse { request, bodies }: EnvelopeFetchResponse) {
         let given = request.envelopes.iter().zip(bodies);
         let given = given.filter_map(|(envelope, body)| Some((envelope.leaf, body?))).collect();
         if let Err(error) = self.deal_with(given) {
@@ -109,7 +109,7 @@ impl Envelopes {
         }
     }
 
-    fn deal_with(&mut self, given: Vec<(LeafPosition, Bulk)>) -> Result<(), StoreError> {
+    fn deal_with(&mut self, given: Vec<(LeafPosition, SpooledBytes)>) -> Result<(), StoreError> {
         let sync = self.sync.clone();
         let leaves: Vec<LeafPosition> = given.iter().map(|(leaf, _)| *leaf).collect();
         let of_logs = leaves.chunk_by(|a, b| a.log == b.log).filter_map(|of_log| Some((of_log.first()?.log, of_log)));
@@ -122,8 +122,15 @@ impl Envelopes {
             let Some(entry) = entry else { continue };
             let wire = entry.header.as_deref().unwrap_or_default();
             if let Ok(header) = EnvelopeHeader::from_wire(wire, &sync.log.consortium, &log) {
-                let body = Body::Brought(body);
-                batch.push(Received { log, index, leaf: entry.leaf, header, body, arrival: Arrival::Fetched });
+                let body = ReceivedBody::Brought(body);
+                batch.push(ReceivedEnvelope {
+                    log,
+                    index,
+                    leaf: entry.leaf,
+                    header,
+                    body,
+                    arrival: ArrivalRoute::Fetched,
+                });
             }
         }
         let refused = take(&sync.ingest, batch, !self.has_inbox)?;
@@ -162,9 +169,9 @@ impl Envelopes {
     }
 
     /// Opens one large envelope. Logs are served round-robin, so that no hub can starve another.
-    fn open_one_of(&mut self, large: Vec<Received>) {
+    fn open_one_of(&mut self, large: Vec<ReceivedEnvelope>) {
         let last = self.opening.as_ref().map(|(log, _)| *log);
-        let turn = |received: &Received| (Some(received.log) <= last, received.log);
+        let turn = |received: &ReceivedEnvelope| (Some(received.log) <= last, received.log);
         let Some(received) = large.into_iter().min_by_key(turn) else { return };
         let sync = self.sync.clone();
         let log = received.log;
@@ -187,7 +194,7 @@ impl Envelopes {
                     Vec::new()
                 });
                 // The node may be stopping; then nobody waits.
-                let _ = answers.send(Answer { request, bodies }).await;
+                let _ = answers.send(EnvelopeFetchResponse { request, bodies }).await;
             });
         }
     }
@@ -195,8 +202,8 @@ impl Envelopes {
 
 /// Ingests a batch, and returns the leaves whose envelopes did not match their headers. An urgent batch bypasses the thread pool.
 pub(super) fn take(
-    ingest: &Ingest,
-    batch: Vec<Received>,
+    ingest: &IngestService,
+    batch: Vec<ReceivedEnvelope>,
     is_urgent: bool,
 ) -> Result<BTreeSet<LeafPosition>, StoreError> {
     let leaves: Vec<_> =
@@ -223,7 +230,7 @@ pub(crate) async fn fetch_envelope(
     sync: &Replicator,
     hub: HubId,
     header: &EnvelopeHeader,
-) -> Result<Option<Bulk>, RequestError> {
+) -> Result<Option<SpooledBytes>, RequestError> {
     let layout = header.terms().layout();
     let body = fetch_large(sync, hub, header.digest(), layout.body_bytes()).await?;
     let mut digester = layout.digester();
@@ -233,7 +240,12 @@ pub(crate) async fn fetch_envelope(
 }
 
 /// Fetches an envelope in ranges, spooling it to disk.
-async fn fetch_large(sync: &Replicator, hub: HubId, digest: HeaderDigest, bytes: u64) -> Result<Bulk, RequestError> {
+async fn fetch_large(
+    sync: &Replicator,
+    hub: HubId,
+    digest: HeaderDigest,
+    bytes: u64,
+) -> Result<SpooledBytes, RequestError> {
     let not_kept = |error: StoreError| RequestError::NotKept(io::Error::other(error));
     let mut body = sync.store.envelopes.spool().map_err(not_kept)?;
     let fetched = sync.network.fetch_envelope(hub, digest, bytes, &mut body).await;
@@ -241,7 +253,7 @@ async fn fetch_large(sync: &Replicator, hub: HubId, digest: HeaderDigest, bytes:
     block_in_place(|| fetched.and_then(|_| body.finish().map_err(not_kept)))
 }
 
-async fn fetch(sync: &Replicator, request: &EnvelopeRequest) -> Result<Vec<Option<Bulk>>, RequestError> {
+async fn fetch(sync: &Replicator, request: &EnvelopeRequest) -> Result<Vec<Option<SpooledBytes>>, RequestError> {
     if let [large] = request.envelopes.as_slice()
         && large.bytes > ENVELOPE_RANGE_BYTES_MAX
     {

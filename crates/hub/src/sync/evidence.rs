@@ -7,7 +7,7 @@ use cresset_protocol::ids::{Binding, LogId, TreeSize, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::log::evidence::EvidenceShare;
 use cresset_protocol::log::public::PublicShare;
-use cresset_protocol::sync::engine::{Engine, STALE_S};
+use cresset_protocol::sync::engine::{STALE_S, SyncEngine};
 use cresset_protocol::{codec, domain};
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::own_log::PublishKey;
@@ -17,7 +17,7 @@ use crate::log::LocalLog;
 
 /// The status of another hub's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LogStanding {
+pub enum MirroredLogStatus {
     /// The log is growing normally.
     Growing,
     /// No larger head for half an hour: its hub is down, or somebody holds its checkpoints back.
@@ -28,7 +28,7 @@ pub enum LogStanding {
     Closed,
 }
 
-pub(crate) fn resume(local: &LocalLog, engine: &mut Engine) -> Result<(), StoreError> {
+pub(crate) fn resume(local: &LocalLog, engine: &mut SyncEngine) -> Result<(), StoreError> {
     for (_, _, bytes) in local.store.logs.all_evidence()? {
         let Ok(share) = codec::decode::<EvidenceShare>(&bytes, SHARE_BYTES_MAX) else { continue };
         engine.resume_frozen(&share);
@@ -54,16 +54,16 @@ pub fn record(local: &LocalLog, at: TreeSize, share: &EvidenceShare) -> Result<(
 }
 
 /// The status of a log, from the store.
-pub fn standing(local: &LocalLog, log: &LogId, head_time: Option<UnixSeconds>) -> LogStanding {
+pub fn standing(local: &LocalLog, log: &LogId, head_time: Option<UnixSeconds>) -> MirroredLogStatus {
     match local.store.logs.frozen_at(log) {
-        Ok(Some(at)) => LogStanding::Frozen(at),
-        _ if matches!(local.store.logs.is_closed(log), Ok(true)) => LogStanding::Closed,
-        _ if head_time.is_some_and(|time| local.now().0.saturating_sub(time.0) > STALE_S) => LogStanding::Stale,
-        _ => LogStanding::Growing,
+        Ok(Some(at)) => MirroredLogStatus::Frozen(at),
+        _ if matches!(local.store.logs.is_closed(log), Ok(true)) => MirroredLogStatus::Closed,
+        _ if head_time.is_some_and(|time| local.now().0.saturating_sub(time.0) > STALE_S) => MirroredLogStatus::Stale,
+        _ => MirroredLogStatus::Growing,
     }
 }
 
-impl std::fmt::Display for LogStanding {
+impl std::fmt::Display for MirroredLogStatus {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Growing => f.write_str("growing"),

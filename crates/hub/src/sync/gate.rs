@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cresset_crypto::Verifier;
-use cresset_network::{Peer, Refusal, RequestError};
+use cresset_network::{Peer, RequestError, RequestRejection};
 use cresset_protocol::ids::{HubId, TreeSize};
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::key_period::LogKeyPeriod;
-use cresset_protocol::log::writer::{Head, PeerView};
+use cresset_protocol::log::writer::{Head, PeerHeadReport};
 use cresset_provenance::StoreError;
 use tokio::task::JoinSet;
 
@@ -43,7 +43,7 @@ pub async fn watch(sync: Arc<Replicator>) {
         } else if is_open {
             ask_next(&sync).await;
         } else {
-            go_on(&sync);
+            resume_after_other_node(&sync);
             ask_all(&sync).await;
         }
     }
@@ -76,7 +76,7 @@ fn wait_for_the_other(sync: &Replicator) {
     }
 }
 
-fn go_on(sync: &Replicator) {
+fn resume_after_other_node(sync: &Replicator) {
     if sync.log.state.standing() == LogStatus::Elsewhere {
         // Signatures that the other node has made so far no longer raise the second-node alarm.
         sync.log.state.begin(sync.log.now());
@@ -116,7 +116,7 @@ pub(crate) async fn ask_next(sync: &Arc<Replicator>) {
 async fn ask_briefly(sync: &Replicator, hub: HubId) {
     match tokio::time::timeout(ANSWER_TIMEOUT, head_at(sync, hub)).await {
         Ok(Ok(Some(head))) => tokio::task::block_in_place(|| report_head(sync, hub, &head)),
-        Ok(Ok(None)) => tokio::task::block_in_place(|| sync.log.writer.peer_head(hub, PeerView::Nothing)),
+        Ok(Ok(None)) => tokio::task::block_in_place(|| sync.log.writer.peer_head(hub, PeerHeadReport::Nothing)),
         Ok(Err(error)) => tracing::debug!(%hub, %error, "cannot get a peer's checkpoint of this log"),
         Err(_) => tracing::debug!(%hub, "timed out waiting for a peer's checkpoint of this log"),
     }
@@ -133,7 +133,7 @@ pub(crate) async fn head_at(sync: &Replicator, hub: HubId) -> Result<Option<Sign
             // An invalid head is an error. It must not count as "the peer has nothing".
             verified.map(Some).ok_or(RequestError::UnexpectedAnswer)
         }
-        Err(RequestError::Refused(Refusal::NotFound)) => Ok(None),
+        Err(RequestError::Refused(RequestRejection::NotFound)) => Ok(None),
         Err(error) => Err(error),
     }
 }
@@ -150,13 +150,13 @@ pub(crate) fn report_head(sync: &Replicator, from: HubId, head: &SignedCheckpoin
 }
 
 /// Compares a peer's head with the local log. Only signed leaves can be contradicted, since later ones were never released.
-fn view_of(sync: &Replicator, head: &SignedCheckpoint) -> Result<PeerView, StoreError> {
+fn view_of(sync: &Replicator, head: &SignedCheckpoint) -> Result<PeerHeadReport, StoreError> {
     let told = Head { size: head.checkpoint.size, root: head.checkpoint.root };
     let signed = sync.store.logs.head(&sync.log.id)?.map_or(TreeSize(0), |signed| signed.head.size);
     let tree = sync.store.logs.tree(&sync.log.id)?;
     let comparable = told.size < signed && told.size <= tree.size();
     let agrees = !comparable || tree.frontier_at(told.size)?.root() == told.root;
-    Ok(if agrees { PeerView::Head(told) } else { PeerView::Contradicts(told) })
+    Ok(if agrees { PeerHeadReport::Head(told) } else { PeerHeadReport::Contradicts(told) })
 }
 
 fn verified(sync: &Replicator, note: &str) -> Option<SignedCheckpoint> {

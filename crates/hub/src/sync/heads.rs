@@ -6,7 +6,7 @@ use cresset_protocol::log::evidence::LeafPath;
 use cresset_protocol::log::heads::LogHead;
 use cresset_protocol::log::merkle::root_of;
 use cresset_protocol::sync::comparison::{
-    Comparison, NOTES_PER_REQUEST_MAX, QUESTIONS_PER_COMPARISON_MAX, Stretch, WantedNote,
+    HeadRangeDigest, HeadsComparison, NOTES_PER_REQUEST_MAX, QUESTIONS_PER_COMPARISON_MAX, WantedNote,
 };
 use cresset_provenance::StoreError;
 use thiserror::Error;
@@ -17,7 +17,7 @@ use super::Replicator;
 pub(super) async fn compare(sync: &Replicator, hub: HubId) -> Result<Vec<LogHead>, CompareError> {
     let table = tokio::task::block_in_place(|| sync.store.logs.heads())?;
     let mut news = Vec::new();
-    let mut questions = vec![Stretch::whole(&table)];
+    let mut questions = vec![HeadRangeDigest::whole(&table)];
     for _ in 0..QUESTIONS_PER_COMPARISON_MAX {
         let Some(question) = questions.pop() else { break };
         let follow_up = sync.network.compare_heads(hub, question).await?.follow_up(&table);
@@ -27,8 +27,8 @@ pub(super) async fn compare(sync: &Replicator, hub: HubId) -> Result<Vec<LogHead
     Ok(news)
 }
 
-pub(super) fn answer(sync: &Replicator, asked: &Stretch) -> Result<Comparison, StoreError> {
-    Ok(Comparison::answer(&sync.store.logs.heads()?, asked))
+pub(super) fn answer(sync: &Replicator, asked: &HeadRangeDigest) -> Result<HeadsComparison, StoreError> {
+    Ok(HeadsComparison::answer(&sync.store.logs.heads()?, asked))
 }
 
 /// The requested signed checkpoints that this hub has.

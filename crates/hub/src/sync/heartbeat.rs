@@ -14,12 +14,12 @@ use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::merkle::Frontier;
 use cresset_protocol::log::public::{HeadsShare, PublicShare};
 use cresset_protocol::log::record::Blinding;
-use cresset_protocol::log::slot::{Slot, SlotAudit, Statement};
+use cresset_protocol::log::slot::{Slot, SlotAudit, SlotStatement};
 use cresset_protocol::suite::Suite;
-use cresset_protocol::sync::heartbeat::{Due, Heartbeat};
+use cresset_protocol::sync::heartbeat::{DueLeaf, Heartbeat};
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::queues::QueueNumber;
-use cresset_provenance::{AppendAnswer, NewLeaf, StoreError};
+use cresset_provenance::{AppendResponse, NewLeaf, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
@@ -42,18 +42,18 @@ const AUDIT_FRAMING_BYTES: usize = 256;
 /// Writes the heartbeat's leaves.
 pub struct HeartbeatWriter {
     sync: Arc<Replicator>,
-    named: Mutex<Named>,
+    named: Mutex<LoggedHeads>,
 }
 
 /// The heads recorded by the HEADS leaves in a prefix of the local log.
 #[derive(Clone, Default)]
-struct Named {
+struct LoggedHeads {
     table: HeadsTable,
     /// The frontier of that prefix, to detect that a restore has replaced its leaves.
     by: Frontier,
 }
 
-impl Named {
+impl LoggedHeads {
     /// Reads what the HEADS leaves in the next page of the log say, and returns whether there are more pages.
     fn read_page(&mut self, sync: &Replicator) -> Result<bool, StoreError> {
         let size = sync.store.logs.log_size(&sync.log.id)?;
@@ -107,7 +107,7 @@ impl HeartbeatWriter {
                     if overdue.is_empty() || is_leaving || !self.sync.log.writer.status().gate_open {
                         continue;
                     }
-                    if Instant::now() >= *beat.get_or_insert_with(|| Instant::now() + some_of(SPREAD)) {
+                    if Instant::now() >= *beat.get_or_insert_with(|| Instant::now() + random_fraction_of(SPREAD)) {
                         beat = None;
                         // An idle second node writes only heartbeat leaves, so check for it here.
                         gate::ask_next(&self.sync).await;
@@ -119,11 +119,11 @@ impl HeartbeatWriter {
     }
 
     /// Writes the due leaves in cancellable steps, because after an import either kind of leaf can take minutes of reading.
-    async fn write_overdue(&self, overdue: &mut VecDeque<Due>) {
+    async fn write_overdue(&self, overdue: &mut VecDeque<DueLeaf>) {
         while let Some(due) = overdue.front().copied() {
             let more = tokio::task::block_in_place(|| match due {
-                Due::Heads => self.heads(),
-                Due::Slot { start } => self.slot_leaf(start),
+                DueLeaf::Heads => self.heads(),
+                DueLeaf::Slot { start } => self.slot_leaf(start),
             });
             match more {
                 Ok(true) => tokio::task::yield_now().await,
@@ -180,7 +180,7 @@ impl HeartbeatWriter {
     /// Writes one leaf of a slot, and returns whether another one has to follow.
     fn slot_leaf(&self, start: UnixSeconds) -> Result<bool, HeartbeatError> {
         let queued = fitting(self.sync.store.queues.statements(SLOT_STATEMENTS_MAX)?);
-        let statements: Vec<Statement> =
+        let statements: Vec<SlotStatement> =
             queued.iter().filter_map(|(_, bytes)| codec::decode(bytes, SHARE_BYTES_MAX).ok()).collect();
         let seed = Blinding::new(random_bytes()?);
         let slot = Slot::build(start, &seed, statements.clone())?;
@@ -201,14 +201,14 @@ impl HeartbeatWriter {
     fn append(&self, leaf: NewLeaf) -> Result<(), HeartbeatError> {
         match self.sync.log.writer.append_and_wait(vec![leaf], Lane::Urgent) {
             // A queued leaf will be written after the current flush.
-            AppendAnswer::Signed { .. } | AppendAnswer::Pending { .. } | AppendAnswer::Queued => Ok(()),
+            AppendResponse::Signed { .. } | AppendResponse::Pending { .. } | AppendResponse::Queued => Ok(()),
             answer => Err(HeartbeatError::NotWritten(format!("{answer:?}"))),
         }
     }
 }
 
 /// A random fraction of a duration; the whole if there is no randomness.
-fn some_of(whole: Duration) -> Duration {
+fn random_fraction_of(whole: Duration) -> Duration {
     whole * random_bytes::<1>().map_or(u32::from(u8::MAX), |[byte]| u32::from(byte)) / u32::from(u8::MAX)
 }
 
@@ -260,9 +260,9 @@ mod tests {
         let maker = hub.services.log.maker(false);
         let leaf = |_| maker.private(record(vec![1], Vec::new()).unwrap(), Binding(random_bytes().unwrap()));
         let answer = hub.services.log.writer.append_and_wait((0..ENTRIES_PER_READ).map(leaf).collect(), Lane::Urgent);
-        assert!(matches!(answer, AppendAnswer::Signed { .. }), "{answer:?}");
+        assert!(matches!(answer, AppendResponse::Signed { .. }), "{answer:?}");
 
-        let mut overdue = VecDeque::from([Due::Heads]);
+        let mut overdue = VecDeque::from([DueLeaf::Heads]);
         assert!(heartbeat.write_overdue(&mut overdue).now_or_never().is_none());
         assert_eq!((heartbeat.named.lock().by.size().0, overdue.len()), (ENTRIES_PER_READ, 1));
         assert!(!heartbeat.named.lock().read_page(&heartbeat.sync).unwrap());

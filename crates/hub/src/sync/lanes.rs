@@ -5,13 +5,13 @@ use std::sync::Arc;
 use cresset_protocol::ids::LeafIndex;
 use cresset_protocol::limits::ENVELOPE_RANGE_BYTES_MAX;
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
-use cresset_protocol::sync::engine::Commit;
+use cresset_protocol::sync::engine::MirrorCommit;
 use cresset_protocol::sync::envelope_queue::{LeafPosition, QueueInput};
 use tokio::sync::{mpsc, watch};
 
-use super::envelopes::{self, Envelopes};
+use super::envelopes::{self, EnvelopeFetcher};
 use super::{ReplicationStatus, Replicator};
-use crate::ingest::{self, Arrival, Received};
+use crate::ingest::{self, ArrivalRoute, ReceivedEnvelope};
 use crate::log::relay::may_fetch;
 use crate::supervisor::Supervisor;
 
@@ -21,30 +21,30 @@ const COMMITS_WAITING_MAX: usize = 256;
 const URGENT_PER_COMMIT_MAX: usize = 64;
 
 /// The input channels of the urgent and the bulk fetch task.
-pub(crate) struct Lanes {
+pub(crate) struct FetchLanes {
     sync: Arc<Replicator>,
     urgent: mpsc::Sender<Vec<QueueInput>>,
     bulk: mpsc::Sender<Vec<QueueInput>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Route {
+enum FetchRoute {
     Urgent,
     Bulk,
     /// A grant has to precede the envelopes of either lane.
     Both,
 }
 
-impl Lanes {
+impl FetchLanes {
     pub(crate) fn start(
         sync: &Arc<Replicator>,
         status: watch::Sender<ReplicationStatus>,
         tasks: &mut Supervisor,
     ) -> Self {
         let (urgent, inputs) = mpsc::channel(COMMITS_WAITING_MAX);
-        tasks.essential("urgent envelopes", Envelopes::run(sync.clone(), inputs, status.clone(), false));
+        tasks.essential("urgent envelopes", EnvelopeFetcher::run(sync.clone(), inputs, status.clone(), false));
         let (bulk, inputs) = mpsc::channel(COMMITS_WAITING_MAX);
-        tasks.essential("envelopes", Envelopes::run(sync.clone(), inputs, status, true));
+        tasks.essential("envelopes", EnvelopeFetcher::run(sync.clone(), inputs, status, true));
         Self { sync: sync.clone(), urgent, bulk }
     }
 
@@ -53,7 +53,7 @@ impl Lanes {
     }
 
     /// Ingests the inline envelopes of committed leaves, and queues the others for fetching.
-    pub(super) async fn committed(&self, commit: &Commit) {
+    pub(super) async fn committed(&self, commit: &MirrorCommit) {
         let sync = &self.sync;
         let log = commit.log;
         if commit.entries.iter().any(|entry| entry.leaf().flags.urgent) {
@@ -71,12 +71,12 @@ impl Lanes {
                 let leaf = *entry.leaf();
                 let header = header.clone();
                 let body = envelope.bytes.clone().into();
-                inline.push(Received { log, index, leaf, header, body, arrival: Arrival::Inline });
+                inline.push(ReceivedEnvelope { log, index, leaf, header, body, arrival: ArrivalRoute::Inline });
             } else if let Some(wanted) = ingest::wanted(&sync.ingest, LeafPosition { log, index }, header) {
                 match route(entry.leaf(), header.terms().layout().body_bytes(), urgent.len()) {
-                    Route::Urgent => urgent.push(wanted),
-                    Route::Bulk => bulk.push(wanted),
-                    Route::Both => {
+                    FetchRoute::Urgent => urgent.push(wanted),
+                    FetchRoute::Bulk => bulk.push(wanted),
+                    FetchRoute::Both => {
                         urgent.push(wanted.clone());
                         bulk.push(wanted);
                     }
@@ -103,12 +103,12 @@ impl Lanes {
 }
 
 /// Picks the lane. `ahead` counts the commit's urgent envelopes so far. A large envelope is bulk, since it would delay the others.
-fn route(leaf: &Leaf, bytes: u64, ahead: usize) -> Route {
+fn route(leaf: &Leaf, bytes: u64, ahead: usize) -> FetchRoute {
     match leaf.kind {
-        _ if bytes > ENVELOPE_RANGE_BYTES_MAX || ahead >= URGENT_PER_COMMIT_MAX => Route::Bulk,
-        LeafKind::KeyGrant => Route::Both,
-        _ if leaf.flags.urgent => Route::Urgent,
-        _ => Route::Bulk,
+        _ if bytes > ENVELOPE_RANGE_BYTES_MAX || ahead >= URGENT_PER_COMMIT_MAX => FetchRoute::Bulk,
+        LeafKind::KeyGrant => FetchRoute::Both,
+        _ if leaf.flags.urgent => FetchRoute::Urgent,
+        _ => FetchRoute::Bulk,
     }
 }
 

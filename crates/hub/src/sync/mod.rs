@@ -28,11 +28,11 @@ use cresset_provenance::Store;
 use cresset_provenance::logs::StoredHead;
 use tokio::sync::{Notify, mpsc};
 
-use crate::ingest::Ingest;
+use crate::ingest::IngestService;
 use crate::log::LocalLog;
 use crate::membership::Membership;
-use crate::membership::first_contact::FirstContact;
-use crate::policy::Policy;
+use crate::membership::first_contact::FirstContactCheck;
+use crate::policy::PolicyService;
 use crate::withdrawal::Withdrawals;
 
 /// What the replication tasks and the server for peers share.
@@ -47,11 +47,11 @@ pub struct Replicator {
     /// The connection to peers.
     pub network: NetworkHandle,
     /// Holds releases back until the first roster is confirmed.
-    pub first_contact: FirstContact,
+    pub first_contact: FirstContactCheck,
     /// The policy in force.
-    pub policy: Arc<Policy>,
+    pub policy: Arc<PolicyService>,
     /// Processes incoming envelopes.
-    pub ingest: Arc<Ingest>,
+    pub ingest: Arc<IngestService>,
     /// Applies the withdrawals that arrive.
     pub withdrawals: Arc<Withdrawals>,
     /// Receives the signed checkpoints of direct deliveries, to compare them with the mirror.

@@ -13,15 +13,17 @@ use cresset_protocol::log::manifest::log_id_of;
 use cresset_protocol::log::public::{PublicShare, RosterShare};
 use cresset_protocol::log::writer::Head;
 use cresset_protocol::sync::comparison::WantedNote;
-use cresset_protocol::sync::engine::{Commit, Engine, Input, MirrorState, Offence, Output};
+use cresset_protocol::sync::engine::{
+    MirrorCommit, MirrorState, ProtocolViolation, SyncEngine, SyncEngineInput, SyncEngineOutput,
+};
 use cresset_protocol::sync::envelope_queue::QueueInput;
 use cresset_provenance::StoreError;
-use cresset_provenance::logs::peers::Observation;
+use cresset_provenance::logs::peers::HeadObservation;
 use tokio::sync::mpsc;
 
 use super::{ReplicationStatus, Replicator};
 use crate::log::relay::may_fetch;
-use crate::sync::lanes::Lanes;
+use crate::sync::lanes::FetchLanes;
 use crate::sync::roster_push::PushTask;
 use crate::sync::{SeenNote, evidence, gate, heads};
 
@@ -30,20 +32,20 @@ const BAD_GENESIS: &str = "genesis leaf of a mirror";
 const TICK: Duration = Duration::from_secs(1);
 
 /// The state of the replication task.
-pub struct Replication {
+pub struct ReplicationTask {
     sync: Arc<Replicator>,
-    engine: Engine,
-    lanes: Lanes,
-    arrived: mpsc::Sender<Input>,
-    inbox: mpsc::Receiver<Input>,
+    engine: SyncEngine,
+    lanes: FetchLanes,
+    arrived: mpsc::Sender<SyncEngineInput>,
+    inbox: mpsc::Receiver<SyncEngineInput>,
     noteworthy: mpsc::Sender<()>,
     status: tokio::sync::watch::Sender<ReplicationStatus>,
 }
 
-impl Replication {
+impl ReplicationTask {
     pub(crate) fn resume(
         sync: Arc<Replicator>,
-        lanes: Lanes,
+        lanes: FetchLanes,
         noteworthy: mpsc::Sender<()>,
         status: tokio::sync::watch::Sender<ReplicationStatus>,
     ) -> Result<Self, StoreError> {
@@ -65,11 +67,11 @@ impl Replication {
                 },
                 Some(input) = self.inbox.recv() => self.step(input).await,
                 Some((from, log, note)) = seen_notes.recv() => {
-                    self.step(Input::Notes { from, notes: vec![(log, note)] }).await;
+                    self.step(SyncEngineInput::Notes { from, notes: vec![(log, note)] }).await;
                 }
                 Ok(()) = changes.changed() => {
                     let directory = changes.borrow_and_update().directory.clone();
-                    self.step(Input::Directory(directory)).await;
+                    self.step(SyncEngineInput::Directory(directory)).await;
                 }
                 _ = tick.tick() => self.tick().await,
             }
@@ -83,7 +85,7 @@ impl Replication {
                 couriers.insert(peer.hub, PushTask::start(self.sync.clone(), peer.hub));
                 tracing::info!(hub = %peer.hub, limited = peer.limited, "peer connected");
                 if !peer.limited {
-                    self.step(Input::PeerUp(peer.hub)).await;
+                    self.step(SyncEngineInput::PeerUp(peer.hub)).await;
                     self.lanes.peer_changed(QueueInput::PeerUp(peer.hub)).await;
                     self.sync.log.outbox.notify_one();
                 }
@@ -91,39 +93,39 @@ impl Replication {
             NetworkEvent::PeerDown(hub) => {
                 couriers.remove(&hub);
                 tracing::info!(%hub, "peer gone");
-                self.step(Input::PeerDown(hub)).await;
+                self.step(SyncEngineInput::PeerDown(hub)).await;
                 self.lanes.peer_changed(QueueInput::PeerDown(hub)).await;
             }
             NetworkEvent::Announcement { id, from, bytes } => {
-                self.step(Input::Announcement { from, id, bytes }).await;
+                self.step(SyncEngineInput::Announcement { from, id, bytes }).await;
             }
         }
     }
 
     async fn tick(&mut self) {
-        tokio::task::block_in_place(|| self.sync.membership.keep_time(self.sync.log.now()));
+        tokio::task::block_in_place(|| self.sync.membership.expire_suspensions(self.sync.log.now()));
         self.sync.ingest.catalog.proven.tick();
-        self.step(Input::Tick).await;
+        self.step(SyncEngineInput::Tick).await;
         let lag = self.engine.lag();
         self.status.send_modify(|status| status.lag = lag);
     }
 
-    async fn step(&mut self, input: Input) {
+    async fn step(&mut self, input: SyncEngineInput) {
         for output in self.engine.step(self.sync.log.now(), input, &*self.sync.store.logs) {
             self.execute(output).await;
         }
     }
 
-    async fn execute(&mut self, output: Output) {
+    async fn execute(&mut self, output: SyncEngineOutput) {
         match output {
-            Output::Report { id, from, verdict } => {
+            SyncEngineOutput::Report { id, from, verdict } => {
                 // The network may be stopping; then nobody waits for a verdict.
                 let _ = self.sync.network.report_validation(id, from, verdict).await;
             }
-            Output::AskHeads(hub) => self.ask_heads(hub),
-            Output::AskNotes { peer, wanted } => self.ask_notes(peer, wanted),
-            Output::Fetch { peer, log, from, to, head } => self.fetch_entries(peer, log, from, to, head),
-            Output::Commit(commit) => {
+            SyncEngineOutput::AskHeads(hub) => self.ask_heads(hub),
+            SyncEngineOutput::AskNotes { peer, wanted } => self.ask_notes(peer, wanted),
+            SyncEngineOutput::Fetch { peer, log, from, to, head } => self.fetch_entries(peer, log, from, to, head),
+            SyncEngineOutput::Commit(commit) => {
                 match tokio::task::block_in_place(|| self.commit(&commit)) {
                     Ok(()) => self.lanes.committed(&commit).await,
                     // These errors must not restart the engine for every further leaf of that log.
@@ -138,16 +140,16 @@ impl Replication {
                     }
                 }
             }
-            Output::OwnHead { from, log, head } => {
+            SyncEngineOutput::OwnHead { from, log, head } => {
                 if log == self.sync.log.id {
                     tokio::task::block_in_place(|| gate::report_head(&self.sync, from, &head));
                 }
             }
-            Output::Misbehaviour { peer, what } => self.misbehaviour(peer, what).await,
-            Output::AskPath { peer, log, index, size, root } => {
+            SyncEngineOutput::Misbehaviour { peer, what } => self.misbehaviour(peer, what).await,
+            SyncEngineOutput::AskPath { peer, log, index, size, root } => {
                 self.ask_path(peer, PathRequest { log, index, size, root });
             }
-            Output::Convicted { at, evidence } => {
+            SyncEngineOutput::Convicted { at, evidence } => {
                 self.count("forked-log".into());
                 let record = || {
                     // Hold the ingest lock, so that no object passes the fork check and is then stored after the log is frozen.
@@ -158,11 +160,13 @@ impl Replication {
                     tracing::error!(log = %evidence.log, %error, "evidence of a fork cannot be stored");
                 }
             }
-            Output::Testify(evidence) => tokio::task::block_in_place(|| evidence::testify(&self.sync.log, &evidence)),
+            SyncEngineOutput::Testify(evidence) => {
+                tokio::task::block_in_place(|| evidence::testify(&self.sync.log, &evidence))
+            }
         }
     }
 
-    fn commit(&self, commit: &Commit) -> Result<(), StoreError> {
+    fn commit(&self, commit: &MirrorCommit) -> Result<(), StoreError> {
         let entries: Vec<Entry> = commit.entries.iter().map(|entry| entry.entry().clone()).collect();
         self.register(commit)?;
         let complete = commit.frontier.size() == commit.checkpoint.checkpoint.size;
@@ -189,7 +193,7 @@ impl Replication {
     }
 
     /// A log becomes known with its first leaf, whose public opening holds the manifest.
-    fn register(&self, commit: &Commit) -> Result<(), StoreError> {
+    fn register(&self, commit: &MirrorCommit) -> Result<(), StoreError> {
         let directory = self.sync.membership.snapshot().directory.clone();
         let (0, Some(known), Some(genesis)) = (commit.first.0, directory.log(&commit.log), commit.entries.first())
         else {
@@ -220,7 +224,7 @@ impl Replication {
         let snapshot = self.sync.membership.snapshot();
         let Some(hub) = snapshot.roster.hub_by_log(log) else { return Ok(()) };
         for head in &share.heads {
-            let observation = Observation {
+            let observation = HeadObservation {
                 head: Head { size: head.size, root: head.root },
                 heard: self.sync.log.now(),
                 confirmed_by: Some(index.0),
@@ -243,7 +247,7 @@ impl Replication {
             }
             match heads::compare(&sync, hub).await {
                 Ok(heads) if heads.is_empty() => {}
-                Ok(heads) => drop(arrived.send(Input::Heads { from: hub, heads }).await),
+                Ok(heads) => drop(arrived.send(SyncEngineInput::Heads { from: hub, heads }).await),
                 Err(error) => tracing::debug!(%hub, %error, "heads were not compared"),
             }
         });
@@ -256,7 +260,7 @@ impl Replication {
             match network.request_notes(hub, wanted).await {
                 Ok(notes) => {
                     let notes = notes.into_iter().map(|head| (head.log, head.note)).collect();
-                    let _ = arrived.send(Input::Notes { from: hub, notes }).await;
+                    let _ = arrived.send(SyncEngineInput::Notes { from: hub, notes }).await;
                 }
                 Err(error) => tracing::debug!(%hub, %error, "cannot fetch checkpoints"),
             }
@@ -269,7 +273,8 @@ impl Replication {
         tokio::spawn(async move {
             let path = network.request_path(hub, request).await;
             let path = path.inspect_err(|error| tracing::debug!(%hub, %error, "a peer has another history")).ok();
-            let _ = arrived.send(Input::Path { from: hub, log: request.log, index: request.index, path }).await;
+            let _ =
+                arrived.send(SyncEngineInput::Path { from: hub, log: request.log, index: request.index, path }).await;
         });
     }
 
@@ -281,7 +286,7 @@ impl Replication {
             let fetched: Result<(), RequestError> = async {
                 let mut packages = network.fetch_entries(hub, request).await?;
                 while let Some(bytes) = packages.next().await? {
-                    let _ = arrived.send(Input::Package { from: hub, log, bytes }).await;
+                    let _ = arrived.send(SyncEngineInput::Package { from: hub, log, bytes }).await;
                 }
                 Ok(())
             }
@@ -289,14 +294,14 @@ impl Replication {
             if let Err(error) = fetched {
                 tracing::debug!(%hub, %log, %error, "a fetch of entries ended early");
             }
-            let _ = arrived.send(Input::FetchEnded { from: hub, log }).await;
+            let _ = arrived.send(SyncEngineInput::FetchEnded { from: hub, log }).await;
         });
     }
 
-    async fn misbehaviour(&mut self, peer: HubId, what: Offence) {
+    async fn misbehaviour(&mut self, peer: HubId, what: ProtocolViolation) {
         tracing::warn!(%peer, ?what, "a peer broke the protocol");
         self.count(format!("{what:?}").to_lowercase());
-        if matches!(what, Offence::Head) {
+        if matches!(what, ProtocolViolation::Head) {
             let _ = self.sync.network.disconnect(peer).await;
         }
     }
@@ -310,9 +315,10 @@ impl Replication {
             Ok(engine) => {
                 self.engine = engine;
                 for peer in self.sync.network.peers().into_iter().filter(|peer| !peer.limited) {
-                    for output in self.engine.step(self.sync.log.now(), Input::PeerUp(peer.hub), &*self.sync.store.logs)
+                    for output in
+                        self.engine.step(self.sync.log.now(), SyncEngineInput::PeerUp(peer.hub), &*self.sync.store.logs)
                     {
-                        if let Output::AskHeads(hub) = output {
+                        if let SyncEngineOutput::AskHeads(hub) = output {
                             self.ask_heads(hub);
                         }
                     }
@@ -323,7 +329,7 @@ impl Replication {
     }
 }
 
-fn stored_engine(sync: &Replicator) -> Result<Engine, StoreError> {
+fn stored_engine(sync: &Replicator) -> Result<SyncEngine, StoreError> {
     let directory = sync.membership.snapshot().directory.clone();
     let mut stored = BTreeMap::new();
     for record in sync.store.logs.logs()? {
@@ -331,7 +337,7 @@ fn stored_engine(sync: &Replicator) -> Result<Engine, StoreError> {
             stored.insert(record.id, mirror_state(sync, &record.id)?);
         }
     }
-    let mut engine = Engine::new(sync.me, directory, Arc::new(Verifier), stored);
+    let mut engine = SyncEngine::new(sync.me, directory, Arc::new(Verifier), stored);
     evidence::resume(&sync.log, &mut engine)?;
     Ok(engine)
 }

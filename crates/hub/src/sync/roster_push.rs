@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_network::{Refusal, RequestError, RosterRequest, RosterResponse, RosterStanding};
+use cresset_network::{PeerRosterState, RequestError, RequestRejection, RosterRequest, RosterResponse};
 use cresset_protocol::ids::{HubId, RosterDigest, RosterVersion};
 use cresset_protocol::limits::SUSPENSIONS_PER_MESSAGE_MAX;
 use cresset_protocol::membership::suspension::SignedSuspension;
@@ -100,7 +100,7 @@ impl RosterPusher {
     }
 
     /// Pushes suspensions; an empty list only asks for the hub's state.
-    async fn push(&mut self, suspensions: Vec<SignedSuspension>) -> Result<RosterStanding, RequestError> {
+    async fn push(&mut self, suspensions: Vec<SignedSuspension>) -> Result<PeerRosterState, RequestError> {
         let pushed = tokio::time::timeout(ANSWER_MAX, self.sync.network.push_suspensions(self.hub, suspensions));
         let standing = pushed.await.map_err(|_| RequestError::TimedOut)??;
         self.roster = Some(standing.digest);
@@ -119,7 +119,7 @@ impl RosterPusher {
         if theirs <= membership.newest_version() {
             for some in portions(membership.rosters_after(before)) {
                 match network.push_roster(self.hub, some).await {
-                    Ok(_) | Err(RequestError::Refused(Refusal::DoesNotVerify)) => {}
+                    Ok(_) | Err(RequestError::Refused(RequestRejection::DoesNotVerify)) => {}
                     Err(error) => return Err(error),
                 }
             }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cresset_network::{
     Delivery, DeliveryAck, EntriesRequest, EnvelopeBytes, EnvelopeRange, Head, LogRequest, LogResponse, Peer, Receipt,
-    ReceiptsRequest, Refusal, RosterRequest, RosterResponse, Serve,
+    ReceiptsRequest, RequestRejection, RosterRequest, RosterResponse, Serve,
 };
 use cresset_protocol::envelope::EnvelopeHeader;
 use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId};
@@ -31,8 +31,8 @@ impl StoreServer {
         let _ = self.sync.set(sync);
     }
 
-    fn sync(&self) -> Result<&Replicator, Refusal> {
-        self.sync.get().map(|sync| &**sync).ok_or(Refusal::Busy)
+    fn sync(&self) -> Result<&Replicator, RequestRejection> {
+        self.sync.get().map(|sync| &**sync).ok_or(RequestRejection::Busy)
     }
 }
 
@@ -41,7 +41,9 @@ impl Serve for StoreServer {
         let answer = self.sync().and_then(|sync| match request {
             LogRequest::Heads(asked) => heads::answer(sync, &asked).map(LogResponse::Heads).map_err(refusal),
             LogRequest::Checkpoint(log) => checkpoint(sync, &log).map(LogResponse::Checkpoint),
-            LogRequest::Path(asked) => heads::path(sync, &asked).map(LogResponse::Path).ok_or(Refusal::NotFound),
+            LogRequest::Path(asked) => {
+                heads::path(sync, &asked).map(LogResponse::Path).ok_or(RequestRejection::NotFound)
+            }
             LogRequest::Notes(wanted) => heads::notes(sync, &wanted).map(LogResponse::Notes).map_err(refusal),
         });
         answer.unwrap_or_else(LogResponse::Refused)
@@ -56,7 +58,7 @@ impl Serve for StoreServer {
             RosterRequest::Push(rosters) => {
                 sync.membership.accept(&rosters, sync.log.now()).map_err(|error| {
                     tracing::warn!(%error, "a pushed roster is refused");
-                    Refusal::DoesNotVerify
+                    RequestRejection::DoesNotVerify
                 })?;
                 Ok(RosterResponse::Standing(sync.membership.standing()))
             }
@@ -66,7 +68,7 @@ impl Serve for StoreServer {
             RosterRequest::Suspensions(suspensions) => {
                 sync.membership.accept_suspensions(&suspensions, sync.log.now()).map_err(|error| {
                     tracing::warn!(%error, "a pushed suspension is refused");
-                    Refusal::DoesNotVerify
+                    RequestRejection::DoesNotVerify
                 })?;
                 Ok(RosterResponse::Standing(sync.membership.standing()))
             }
@@ -75,88 +77,93 @@ impl Serve for StoreServer {
         answer.unwrap_or_else(RosterResponse::Refused)
     }
 
-    fn package(&self, _: &Peer, request: &EntriesRequest, at: LeafIndex) -> Result<(Vec<u8>, LeafIndex), Refusal> {
+    fn package(
+        &self,
+        _: &Peer,
+        request: &EntriesRequest,
+        at: LeafIndex,
+    ) -> Result<(Vec<u8>, LeafIndex), RequestRejection> {
         let sync = self.sync()?;
         let tree = sync.store.logs.tree(&request.log).map_err(refusal)?;
         let frozen = sync.store.logs.frozen_at(&request.log).map_err(refusal)?;
         if tree.size() < request.head || frozen.is_some_and(|frozen| request.to.0 > frozen.0) {
-            return Err(Refusal::NotFound);
+            return Err(RequestRejection::NotFound);
         }
         let end = Package::end_after(at, request.head).min(request.to.0).min(at.0 + PACKAGE_LEAVES);
         let entries = sync.store.logs.entries(&request.log, at.0..end).map_err(refusal)?;
-        let package = Package::pack(at, entries, request.head, &tree).map_err(|_| Refusal::Failed)?;
+        let package = Package::pack(at, entries, request.head, &tree).map_err(|_| RequestRejection::Failed)?;
         let next = LeafIndex(at.0 + package.entries.len() as u64);
         Ok((package.to_bytes(), next))
     }
 
-    fn envelope(&self, peer: &Peer, range: &EnvelopeRange) -> Result<EnvelopeBytes, Refusal> {
+    fn envelope(&self, peer: &Peer, range: &EnvelopeRange) -> Result<EnvelopeBytes, RequestRejection> {
         let sync = self.sync()?;
         let (total, bytes) = match sync.store.envelopes.kept_backup(&range.header).map_err(refusal)? {
             Some((log, backup)) if owns(&sync.log, peer.hub, &log) => {
-                let from = usize::try_from(range.offset).map_err(|_| Refusal::Invalid)?;
-                let rest = backup.get(from..).ok_or(Refusal::Invalid)?;
+                let from = usize::try_from(range.offset).map_err(|_| RequestRejection::Invalid)?;
+                let rest = backup.get(from..).ok_or(RequestRejection::Invalid)?;
                 let part = rest.get(..usize::try_from(range.length).unwrap_or(usize::MAX)).unwrap_or(rest);
                 (backup.len() as u64, part.to_vec())
             }
-            Some(_) => return Err(Refusal::NotAllowed),
+            Some(_) => return Err(RequestRejection::NotAllowed),
             None => {
                 let (log, header) = header_of(sync, &range.header)?;
                 if !may_have(&sync.log, peer, &log, header.terms().relay) {
-                    return Err(Refusal::NotAllowed);
+                    return Err(RequestRejection::NotAllowed);
                 }
                 // Serve none of this hub's envelopes while releases are stopped, or before the start-up check has passed: a
                 // restored disk may hold objects that were withdrawn since.
                 let is_held = !sync.log.writer.status().gate_open || !sync.log.may_deliver();
                 if owns(&sync.log, sync.me, &log) && is_held {
-                    return Err(Refusal::Busy);
+                    return Err(RequestRejection::Busy);
                 }
                 let part = sync.store.envelopes.envelope_range(&range.header, range.offset, range.length);
-                part.map_err(refusal)?.ok_or(Refusal::NotFound)?
+                part.map_err(refusal)?.ok_or(RequestRejection::NotFound)?
             }
         };
         if range.offset > total {
-            return Err(Refusal::Invalid);
+            return Err(RequestRejection::Invalid);
         }
         Ok(EnvelopeBytes { total, bytes })
     }
 
-    fn deliver(&self, peer: &Peer, delivery: Delivery) -> Result<DeliveryAck, Refusal> {
+    fn deliver(&self, peer: &Peer, delivery: Delivery) -> Result<DeliveryAck, RequestRejection> {
         deliver::accept(self.sync()?, peer.hub, delivery)
     }
 
-    fn receipts(&self, peer: &Peer, request: &ReceiptsRequest) -> Result<Vec<Receipt>, Refusal> {
+    fn receipts(&self, peer: &Peer, request: &ReceiptsRequest) -> Result<Vec<Receipt>, RequestRejection> {
         let sync = self.sync()?;
         let receipt = |(log, index): &(LogId, LeafIndex)| match owns(&sync.log, peer.hub, log) {
             true => sync.withdrawals.receipt(log, *index).map_err(refusal),
-            false => Err(Refusal::NotAllowed),
+            false => Err(RequestRejection::NotAllowed),
         };
         request.views.iter().map(receipt).collect()
     }
 }
 
-fn header_of(sync: &Replicator, digest: &HeaderDigest) -> Result<(LogId, EnvelopeHeader), Refusal> {
-    let (log, index) = sync.store.logs.locate_header(digest).map_err(refusal)?.ok_or(Refusal::NotFound)?;
+fn header_of(sync: &Replicator, digest: &HeaderDigest) -> Result<(LogId, EnvelopeHeader), RequestRejection> {
+    let (log, index) = sync.store.logs.locate_header(digest).map_err(refusal)?.ok_or(RequestRejection::NotFound)?;
     let is_withdrawn = withdrawal::is_withdrawn(&sync.store, &log, index).map_err(refusal)?;
     if is_withdrawn || sync.store.logs.is_behind_fork(&log, index).map_err(refusal)? {
-        return Err(Refusal::NotFound);
+        return Err(RequestRejection::NotFound);
     }
     let entry = sync.store.logs.entry(&log, index).map_err(refusal)?;
-    let wire = entry.header.ok_or(Refusal::NotFound)?;
-    let header = EnvelopeHeader::from_wire(&wire, &sync.log.consortium, &log).map_err(|_| Refusal::Failed)?;
+    let wire = entry.header.ok_or(RequestRejection::NotFound)?;
+    let header = EnvelopeHeader::from_wire(&wire, &sync.log.consortium, &log).map_err(|_| RequestRejection::Failed)?;
     Ok((log, header))
 }
 
-fn checkpoint(sync: &Replicator, log: &LogId) -> Result<Head, Refusal> {
-    let head = sync.store.logs.head(log).map_err(refusal)?.ok_or(Refusal::NotFound)?;
+fn checkpoint(sync: &Replicator, log: &LogId) -> Result<Head, RequestRejection> {
+    let head = sync.store.logs.head(log).map_err(refusal)?.ok_or(RequestRejection::NotFound)?;
     Ok(Head { log: *log, note: head.note })
 }
 
-fn refusal(error: StoreError) -> Refusal {
+fn refusal(error: StoreError) -> RequestRejection {
     match error {
-        StoreError::UnknownLog { .. } => Refusal::NotFound,
+        StoreError::UnknownLog { .. } => RequestRejection::NotFound,
         error => {
             tracing::error!(%error, "the store cannot answer a peer");
-            Refusal::Failed
+            RequestRejection::Failed
         }
     }
 }

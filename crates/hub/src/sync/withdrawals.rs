@@ -8,7 +8,7 @@ use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::REASON_BYTES_MAX;
 
 use super::Replicator;
-use crate::withdrawal::{Recall, Report};
+use crate::withdrawal::{ComplianceReport, WithdrawalRecord};
 
 /// How often the logs are read without a notification.
 const FOLLOW_PERIOD: Duration = Duration::from_secs(5);
@@ -53,14 +53,14 @@ pub(crate) async fn collect_receipts(sync: Arc<Replicator>) {
 }
 
 /// Asks every connected hub about these withdrawals now, even if it has reported before: it may have been restored since.
-pub async fn refresh(sync: &Replicator, recalls: &[Recall]) {
+pub async fn refresh(sync: &Replicator, recalls: &[WithdrawalRecord]) {
     ask_all(sync, recalls, |recall, hub| !recall.views_for(hub).is_empty()).await;
 }
 
-async fn ask_all(sync: &Replicator, recalls: &[Recall], is_asked: fn(&Recall, &HubId) -> bool) {
+async fn ask_all(sync: &Replicator, recalls: &[WithdrawalRecord], is_asked: fn(&WithdrawalRecord, &HubId) -> bool) {
     let hubs = sync.network.peers().into_iter().filter(|peer| !peer.limited).map(|peer| peer.hub);
     let asking = hubs.map(|hub| async move {
-        let recalls: Vec<&Recall> = recalls.iter().filter(|recall| is_asked(recall, &hub)).collect();
+        let recalls: Vec<&WithdrawalRecord> = recalls.iter().filter(|recall| is_asked(recall, &hub)).collect();
         for recalls in recalls.chunks(RECEIPTS_PER_REQUEST_MAX) {
             let asked = tokio::time::timeout(ASK_TIMEOUT, ask(sync, hub, recalls)).await;
             let receipts = match asked.unwrap_or(Err(RequestError::TimedOut)) {
@@ -68,7 +68,7 @@ async fn ask_all(sync: &Replicator, recalls: &[Recall], is_asked: fn(&Recall, &H
                 Err(RequestError::Unsupported) => vec![None; recalls.len()],
                 Err(error) => return tracing::debug!(%hub, %error, "cannot fetch receipts"),
             };
-            let reports = receipts.into_iter().map(|receipt| Report { receipt, at: sync.log.now() });
+            let reports = receipts.into_iter().map(|receipt| ComplianceReport { receipt, at: sync.log.now() });
             let reports = recalls.iter().copied().zip(reports).collect();
             if let Err(error) = tokio::task::block_in_place(|| sync.withdrawals.note_reports(hub, reports)) {
                 return tracing::error!(%hub, %error, "receipts cannot be stored");
@@ -79,7 +79,11 @@ async fn ask_all(sync: &Replicator, recalls: &[Recall], is_asked: fn(&Recall, &H
 }
 
 /// For each withdrawal, the worst of a hub's receipts for its views.
-async fn ask(sync: &Replicator, hub: HubId, recalls: &[&Recall]) -> Result<Vec<Option<Receipt>>, RequestError> {
+async fn ask(
+    sync: &Replicator,
+    hub: HubId,
+    recalls: &[&WithdrawalRecord],
+) -> Result<Vec<Option<Receipt>>, RequestError> {
     let views: Vec<_> = recalls.iter().map(|recall| recall.views_for(&hub)).collect();
     let mut receipts = Vec::new();
     for views in views.concat().chunks(RECEIPTS_PER_REQUEST_MAX) {

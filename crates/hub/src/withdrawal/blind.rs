@@ -10,7 +10,7 @@ use cresset_protocol::ids::UnixSeconds;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRef, ObjectStatus};
 
-use super::{Case, Withdrawals};
+use super::{WithdrawalCase, Withdrawals};
 
 impl Withdrawals {
     /// A counter that changes whenever a withdrawal is applied. It resets on restart.
@@ -39,7 +39,7 @@ impl Withdrawals {
         Ok(withdrawals)
     }
 
-    fn publication(&self, case: &Case, until: UnixSeconds) -> Result<Option<PublicationDigest>, StoreError> {
+    fn publication(&self, case: &WithdrawalCase, until: UnixSeconds) -> Result<Option<PublicationDigest>, StoreError> {
         let leaf = match self.store.logs.entry(&case.log, case.index) {
             Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => return Ok(None),
             entry => entry?.leaf,

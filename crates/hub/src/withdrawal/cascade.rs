@@ -9,11 +9,11 @@ use cresset_policy::MarkingClass;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
-use cresset_provenance::withdrawal::Update;
+use cresset_provenance::withdrawal::WithdrawalBatch;
 
-use super::class::asks_more;
-use super::{Case, Class, Order, Withdrawals, class_name, rows};
-use crate::catalog::lineage::{self, Source};
+use super::class::is_stronger_class;
+use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals, class_name, rows};
+use crate::catalog::lineage::{self, LineageSource};
 use crate::catalog::ownership::own_versions;
 use crate::catalog::{ChangeKind, Cursor, Follower};
 use crate::error::ServiceError;
@@ -52,7 +52,7 @@ pub async fn withdraw_derived(service: Arc<Withdrawals>) {
     }
 }
 
-pub(super) fn queue(source: &Source, class: Class, update: &mut Update) {
+pub(super) fn queue(source: &LineageSource, class: Class, update: &mut WithdrawalBatch) {
     let name = format!("{QUEUED}{}/{}/{}", source.uuid, source.version, class_name(class));
     update.cursors.extend([lineage::withdrawal_row(source, class), rows::put(name, &source.uuid)]);
 }
@@ -60,11 +60,11 @@ pub(super) fn queue(source: &Source, class: Class, update: &mut Update) {
 impl Withdrawals {
     /// Queues a case's copy. An unconfirmed mass withdrawal by another hub or a partner cascades as `Class::Error`, so that a
     /// stolen key cannot have copies destroyed in this hub's name.
-    pub(super) fn queue_case(&self, case: &Case, update: &mut Update) {
+    pub(super) fn queue_case(&self, case: &WithdrawalCase, update: &mut WithdrawalBatch) {
         let Some(object) = case.object else { return };
         let is_own = || case.origin == self.log.me && matches!(self.partner_of(case.origin, case.object), Ok(None));
         let class = if case.is_stopped() && !is_own() { Class::Error } else { case.class.0 };
-        queue(&Source { uuid: object.uuid, version: object.version, origin: case.origin }, class, update);
+        queue(&LineageSource { uuid: object.uuid, version: object.version, origin: case.origin }, class, update);
     }
 
     /// One round; returns whether there may be more to do.
@@ -131,11 +131,11 @@ impl Withdrawals {
     fn follow_sources(
         &self,
         derived: &ObjectRecord,
-        sources: impl IntoIterator<Item = Source>,
+        sources: impl IntoIterator<Item = LineageSource>,
     ) -> Result<(), ServiceError> {
         let object = derived.object;
         let marking = container_class(&self.publisher.catalog, derived)?;
-        let mut strongest = Case::get(&self.store, &object.log, object.index)?.map(|case| case.class.0);
+        let mut strongest = WithdrawalCase::get(&self.store, &object.log, object.index)?.map(|case| case.class.0);
         let mut cause = None;
         for source in sources {
             let (class, reason) = match lineage::withdrawal_of(&self.store, &source)? {
@@ -143,20 +143,21 @@ impl Withdrawals {
                 None if self.is_stricter_now(&source, marking.as_ref())? => (Class::SourceProtection, INPUT_RESTRICTED),
                 None => continue,
             };
-            if strongest.is_none_or(|first| asks_more(class, first)) {
+            if strongest.is_none_or(|first| is_stronger_class(class, first)) {
                 strongest = Some(class);
                 cause = Some((source.uuid, class, reason));
             }
         }
         let Some((input, class, reason)) = cause else { return Ok(()) };
-        let order = Order { uuid: object.uuid, class, reason: reason.to_owned(), by: "an input".to_owned() };
+        let order =
+            LocalWithdrawalRequest { uuid: object.uuid, class, reason: reason.to_owned(), by: "an input".to_owned() };
         self.withdraw_up_to(&order, object.version)?;
         tracing::warn!(object = %object.uuid.hyphenated(), input = %input.hyphenated(), reason, "a derived object is withdrawn");
         Ok(())
     }
 
     /// Whether a later version of a source has a restriction that the derived object lacks.
-    fn is_stricter_now(&self, source: &Source, derived: Option<&MarkingClass>) -> Result<bool, StoreError> {
+    fn is_stricter_now(&self, source: &LineageSource, derived: Option<&MarkingClass>) -> Result<bool, StoreError> {
         let catalog = &self.publisher.catalog;
         let later = catalog.current(&source.uuid)?.live().filter(|record| record.object.version > source.version);
         let (Some(later), Some(derived)) = (later, derived) else { return Ok(false) };

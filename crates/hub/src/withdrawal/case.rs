@@ -4,7 +4,7 @@ use cresset_network::Receipt;
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::private::WithdrawCode;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
-use cresset_provenance::withdrawal::Update;
+use cresset_provenance::withdrawal::WithdrawalBatch;
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
@@ -18,7 +18,7 @@ const OPEN: &str = "withdrawal/open/";
 /// A withdrawn view, or this hub's own copy of a withdrawn version.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Case {
+pub struct WithdrawalCase {
     /// The hub that withdrew it.
     #[n(0)]
     pub origin: HubId,
@@ -48,12 +48,12 @@ pub struct Case {
     pub destroyed: Option<UnixSeconds>,
 }
 
-impl Case {
+impl WithdrawalCase {
     pub(crate) fn get(store: &Store, log: &LogId, index: LeafIndex) -> Result<Option<Self>, StoreError> {
         rows::get(store, &rows::of_leaf(CASE, log, index))
     }
 
-    pub(super) fn save(&self, is_open: bool, update: &mut Update) {
+    pub(super) fn save(&self, is_open: bool, update: &mut WithdrawalBatch) {
         update.cursors.push(rows::put(rows::of_leaf(CASE, &self.log, self.index), self));
         update.cursors.push((rows::of_leaf(OPEN, &self.log, self.index), is_open.then(Vec::new)));
     }
@@ -71,19 +71,21 @@ pub fn is_withdrawn(store: &Store, log: &LogId, index: LeafIndex) -> Result<bool
 
 impl Withdrawals {
     /// All cases.
-    pub fn cases(&self) -> Result<Vec<Case>, StoreError> {
+    pub fn cases(&self) -> Result<Vec<WithdrawalCase>, StoreError> {
         rows::all(&self.store, CASE)
     }
 
     /// The cases in which something is still to be destroyed.
-    pub fn open_cases(&self) -> Result<Vec<Case>, StoreError> {
+    pub fn open_cases(&self) -> Result<Vec<WithdrawalCase>, StoreError> {
         let names = self.store.cursors.cursor_names(OPEN)?;
         names.iter().filter_map(|name| rows::get(&self.store, &format!("{CASE}{name}")).transpose()).collect()
     }
 
     /// The cases of an object's stored versions, oldest version first.
-    pub fn cases_of(&self, uuid: &ObjectUuid) -> Result<Vec<Case>, StoreError> {
-        let case = |record: &ObjectRecord| Case::get(&self.store, &record.object.log, record.object.index).transpose();
+    pub fn cases_of(&self, uuid: &ObjectUuid) -> Result<Vec<WithdrawalCase>, StoreError> {
+        let case = |record: &ObjectRecord| {
+            WithdrawalCase::get(&self.store, &record.object.log, record.object.index).transpose()
+        };
         self.store.catalog.object_records(uuid)?.iter().filter_map(case).collect()
     }
 
@@ -94,7 +96,7 @@ impl Withdrawals {
 
     /// The receipt that this hub gives the owner of a leaf.
     pub(crate) fn receipt(&self, log: &LogId, index: LeafIndex) -> Result<Receipt, StoreError> {
-        if let Some(case) = Case::get(&self.store, log, index)? {
+        if let Some(case) = WithdrawalCase::get(&self.store, log, index)? {
             return self.state(&case);
         }
         // A hub that never opened a direct view cannot recognise its withdrawal, and has nothing to do.
@@ -103,7 +105,7 @@ impl Withdrawals {
     }
 
     /// The status of the copy in a case.
-    pub fn state(&self, case: &Case) -> Result<Receipt, StoreError> {
+    pub fn state(&self, case: &WithdrawalCase) -> Result<Receipt, StoreError> {
         let Some(object) = &case.object else { return Ok(Receipt::NoCopy) };
         if let Some(at) = case.destroyed {
             return Ok(Receipt::Destroyed(at));

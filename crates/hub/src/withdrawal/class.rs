@@ -22,7 +22,7 @@ pub fn parse_class(name: &str) -> Result<Class, String> {
 }
 
 /// Whether `second` is a stronger class than `first`. A repeated withdrawal has no effect unless it is stronger.
-pub fn asks_more(second: Class, first: Class) -> bool {
+pub fn is_stronger_class(second: Class, first: Class) -> bool {
     let rank = |class| match class {
         Class::Error => 0,
         Class::LegalOrder => 1,

@@ -8,16 +8,16 @@ use cresset_network::Receipt;
 use cresset_protocol::ids::{Binding, HeaderDigest, HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::public::{EraseCause, EraseShare, ErasedExtent, PublicShare};
-use cresset_protocol::log::slot::{LeafRef, Statement};
+use cresset_protocol::log::slot::{LeafRef, SlotStatement};
 use cresset_protocol::suite::Suite;
 use cresset_protocol::{codec, domain};
 use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::own_log::PublishKey;
-use cresset_provenance::withdrawal::Update;
+use cresset_provenance::withdrawal::WithdrawalBatch;
 use cresset_provenance::{NewLeaf, StoreError};
 
 use super::order::LEAVES_PER_APPEND;
-use super::{Case, Class, Withdrawals, rows};
+use super::{Class, WithdrawalCase, Withdrawals, rows};
 use crate::error::ServiceError;
 
 /// Key prefix for the last logged legal ground of a copy under a legal hold.
@@ -27,7 +27,7 @@ const PERIOD: Duration = Duration::from_secs(60);
 
 /// The result of trying to destroy a copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Destruction {
+pub enum DestructionOutcome {
     /// The copy is destroyed.
     Destroyed,
     /// It is kept on this legal ground, and not served.
@@ -36,7 +36,7 @@ pub enum Destruction {
 
 /// The withdrawn copies whose destruction a person confirms.
 #[derive(Clone, Copy, Debug)]
-pub enum Selection {
+pub enum DestructionScope {
     /// All withdrawn copies of one object, whatever the class.
     Object(ObjectUuid),
     /// All copies whose destruction one hub has requested.
@@ -61,7 +61,11 @@ pub async fn destroy_when_due(service: Arc<Withdrawals>) {
 
 impl Withdrawals {
     /// Destroys local or received versions, except those under a legal hold. Call it again for those once the hold ends.
-    pub fn destroy(&self, records: &[ObjectRecord], cause: EraseCause) -> Result<Vec<Destruction>, ServiceError> {
+    pub fn destroy(
+        &self,
+        records: &[ObjectRecord],
+        cause: EraseCause,
+    ) -> Result<Vec<DestructionOutcome>, ServiceError> {
         let mut outcomes = Vec::with_capacity(records.len());
         for records in records.chunks(LEAVES_PER_APPEND) {
             outcomes.extend(self.destroy_some(records, cause, true)?);
@@ -75,24 +79,24 @@ impl Withdrawals {
         records: &[ObjectRecord],
         cause: EraseCause,
         is_due: bool,
-    ) -> Result<Vec<Destruction>, ServiceError> {
+    ) -> Result<Vec<DestructionOutcome>, ServiceError> {
         self.publisher.suppressions.catch_up()?;
         let _destroying = self.destroying.lock();
         let now = self.log.now();
-        let mut update = Update::default();
+        let mut update = WithdrawalBatch::default();
         let mut outcomes = Vec::new();
         let mut own = Vec::new();
         let mut envelopes = Vec::new();
         for object in records.iter().map(|record| record.object) {
             let Some(record) = self.store.objects.object(&object)?.filter(|record| record.data_key.is_some()) else {
-                outcomes.push(Destruction::Destroyed);
+                outcomes.push(DestructionOutcome::Destroyed);
                 continue;
             };
             let ground = self.legal_hold(&object.uuid)?.map(|hold| hold.ground);
             if ground.is_none() && !is_due {
                 continue;
             }
-            outcomes.push(ground.clone().map_or(Destruction::Destroyed, Destruction::Held));
+            outcomes.push(ground.clone().map_or(DestructionOutcome::Destroyed, DestructionOutcome::Held));
             let stated = rows::of_leaf(STATED_GROUND, &object.log, object.index);
             if ground.is_some() && ground == rows::get(&self.store, &stated)? {
                 continue;
@@ -101,7 +105,7 @@ impl Withdrawals {
             if record.origin != self.log.me {
                 let target = self.leaf_of(&record)?;
                 let extent = ErasedExtent::Payload;
-                let statement = Statement::Erase { target, extent, cause, at: now, kept_on: ground.clone() };
+                let statement = SlotStatement::Erase { target, extent, cause, at: now, kept_on: ground.clone() };
                 update.statements.push(codec::encode(&statement));
             }
             if ground.is_some() {
@@ -147,17 +151,17 @@ impl Withdrawals {
     }
 
     /// Confirms and performs the destruction of withdrawn copies, except under a legal hold. Returns the updated cases.
-    pub fn confirm(&self, selection: Selection) -> Result<Vec<Case>, ServiceError> {
+    pub fn confirm(&self, selection: DestructionScope) -> Result<Vec<WithdrawalCase>, ServiceError> {
         let cases = {
             let _cases = self.cases.lock();
             let mut cases = match selection {
-                Selection::Object(uuid) => self.cases_of(&uuid)?,
-                Selection::From(hub) => {
-                    let is_asked = |case: &Case| case.object.is_none() || case.class.0 != Class::Error;
+                DestructionScope::Object(uuid) => self.cases_of(&uuid)?,
+                DestructionScope::From(hub) => {
+                    let is_asked = |case: &WithdrawalCase| case.object.is_none() || case.class.0 != Class::Error;
                     self.open_cases()?.into_iter().filter(|case| case.origin == hub && is_asked(case)).collect()
                 }
             };
-            let mut update = Update::default();
+            let mut update = WithdrawalBatch::default();
             for case in &mut cases {
                 case.is_confirmed = true;
                 case.save(true, &mut update);
@@ -168,12 +172,13 @@ impl Withdrawals {
             cases
         };
         self.settle(cases.clone())?;
-        let current = cases.iter().filter_map(|case| Case::get(&self.store, &case.log, case.index).transpose());
+        let current =
+            cases.iter().filter_map(|case| WithdrawalCase::get(&self.store, &case.log, case.index).transpose());
         Ok(current.collect::<Result<_, _>>()?)
     }
 
     /// Destroys the copies and envelopes that are due, and returns the next deadline.
-    pub(super) fn settle(&self, cases: Vec<Case>) -> Result<Option<UnixSeconds>, ServiceError> {
+    pub(super) fn settle(&self, cases: Vec<WithdrawalCase>) -> Result<Option<UnixSeconds>, ServiceError> {
         let now = self.log.now();
         let mut held = Vec::new();
         let mut envelopes = Vec::new();
@@ -204,29 +209,29 @@ impl Withdrawals {
         self.close(closed)?;
         self.destroy_some(&held, EraseCause::Withdrawn, false)?;
         for due in [received, own] {
-            let (cases, records): (Vec<Case>, Vec<ObjectRecord>) = due.into_iter().unzip();
+            let (cases, records): (Vec<WithdrawalCase>, Vec<ObjectRecord>) = due.into_iter().unzip();
             let outcomes = cases.into_iter().zip(self.destroy(&records, EraseCause::Withdrawn)?);
-            let destroyed = outcomes.filter(|(_, outcome)| *outcome == Destruction::Destroyed);
+            let destroyed = outcomes.filter(|(_, outcome)| *outcome == DestructionOutcome::Destroyed);
             self.close(destroyed.map(|(case, _)| (case, Some(now))).collect())?;
         }
         Ok(deadlines.pop_first())
     }
 
     /// The envelope of a withdrawn leaf. A local copy is stored at its RELEASE leaf, which has none.
-    fn envelope_of(&self, case: &Case) -> Result<Option<HeaderDigest>, StoreError> {
+    fn envelope_of(&self, case: &WithdrawalCase) -> Result<Option<HeaderDigest>, StoreError> {
         let entry = self.store.logs.entry(&case.log, case.index)?;
         Ok(entry.header.is_some().then_some(HeaderDigest(entry.leaf.binding.0)))
     }
 
     /// Closes cases, and records the time of destruction where one is given.
-    fn close(&self, cases: Vec<(Case, Option<UnixSeconds>)>) -> Result<(), StoreError> {
+    fn close(&self, cases: Vec<(WithdrawalCase, Option<UnixSeconds>)>) -> Result<(), StoreError> {
         let _cases = self.cases.lock();
-        let mut update = Update::default();
+        let mut update = WithdrawalBatch::default();
         for (case, destroyed) in cases {
-            let Some(current) = Case::get(&self.store, &case.log, case.index)? else { continue };
+            let Some(current) = WithdrawalCase::get(&self.store, &case.log, case.index)? else { continue };
             // A second withdrawal or a confirmation may have come meanwhile.
             if destroyed.is_some() || current == case {
-                Case { destroyed: current.destroyed.or(destroyed), ..current }.save(false, &mut update);
+                WithdrawalCase { destroyed: current.destroyed.or(destroyed), ..current }.save(false, &mut update);
             }
         }
         if update.cursors.is_empty() { Ok(()) } else { self.store.update(update) }

@@ -6,7 +6,7 @@ use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::log::private::{WithdrawCode, withdrawal_binding};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_provenance::objects::ObjectRecord;
-use cresset_provenance::withdrawal::Update;
+use cresset_provenance::withdrawal::WithdrawalBatch;
 use cresset_provenance::{Store, StoreError};
 
 use super::{Class, Withdrawals, rows};
@@ -34,7 +34,7 @@ impl Withdrawals {
     /// Indexes the withdrawal bindings of local and received direct views stored since the last call. Returns whether more remain.
     pub(super) fn learn_direct_views(&self) -> Result<bool, StoreError> {
         let catalog = &self.publisher.catalog;
-        let mut update = Update::default();
+        let mut update = WithdrawalBatch::default();
         let mut views: Vec<(LogId, LeafIndex)> = rows::all(&self.store, EXPECTED)?;
         let follower = Follower::with_key(catalog.clone(), FEED);
         let after = follower.position()?.unwrap_or(Cursor::START);

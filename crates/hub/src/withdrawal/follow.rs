@@ -7,16 +7,16 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::{Binding, ConsortiumId, HubId, LeafIndex, LogId, NodeHash, UnixSeconds};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::private::WithdrawCode;
-use cresset_protocol::log::slot::{LeafRef, Statement};
+use cresset_protocol::log::slot::{LeafRef, SlotStatement};
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::queues::Queue;
-use cresset_provenance::withdrawal::Update;
+use cresset_provenance::withdrawal::WithdrawalBatch;
 use cresset_provenance::{Store, StoreError};
 
-use super::class::asks_more;
-use super::mass::Recent;
-use super::{Case, Class, Withdrawals, direct, unshared};
+use super::class::is_stronger_class;
+use super::mass::RecentWithdrawals;
+use super::{Class, WithdrawalCase, Withdrawals, direct, unshared};
 use crate::counted_lock::CountedLock;
 use crate::log::erasures::FOLLOWED;
 use crate::{review, suppression};
@@ -24,7 +24,7 @@ use crate::{review, suppression};
 const LEAVES_PER_ROUND: u64 = 8_192;
 
 #[derive(Clone, Copy)]
-pub(super) struct Found {
+pub(super) struct LoggedWithdrawal {
     /// The withdrawn leaf.
     pub(super) log: LogId,
     pub(super) index: LeafIndex,
@@ -106,8 +106,8 @@ impl Withdrawals {
         &self,
         origin: &HubEntry,
         leaf: &Leaf,
-        own_targets: &BTreeMap<Binding, unshared::Target>,
-    ) -> Result<Option<Found>, StoreError> {
+        own_targets: &BTreeMap<Binding, unshared::WithdrawnLeaf>,
+    ) -> Result<Option<LoggedWithdrawal>, StoreError> {
         let at = leaf.time.min(self.log.now());
         match (leaf.kind, leaf.flags.withdraw) {
             (LeafKind::Withdraw, Some(class)) => {
@@ -115,7 +115,7 @@ impl Withdrawals {
                     match self.store.logs.index_of(&log, &NodeHash(leaf.binding.0)) {
                         // Only PUBLISH leaves can be withdrawn: a key grant is shared by all objects of its audience.
                         Ok(Some(index)) if self.store.logs.entry(&log, index)?.leaf.kind == LeafKind::Publish => {
-                            return Ok(Some(Found { log, index, class, at, needs_person: false }));
+                            return Ok(Some(LoggedWithdrawal { log, index, class, at, needs_person: false }));
                         }
                         Ok(_) | Err(StoreError::UnknownLog { .. }) => {}
                         Err(error) => return Err(error),
@@ -128,7 +128,7 @@ impl Withdrawals {
                     direct::target(&self.store, &leaf.binding)?.map(|(log, index, class)| (log, index, class.0));
                 let target = target.or_else(|| own_targets.get(&leaf.binding).copied());
                 let target = target.filter(|(log, ..)| origin.logs.iter().any(|own| own.id == *log));
-                Ok(target.map(|(log, index, class)| Found { log, index, class, at, needs_person: false }))
+                Ok(target.map(|(log, index, class)| LoggedWithdrawal { log, index, class, at, needs_person: false }))
             }
             _ => Ok(None),
         }
@@ -139,34 +139,36 @@ impl Withdrawals {
         &self,
         origin: HubId,
         log_size: u64,
-        withdrawn: Vec<(Found, Option<ObjectRecord>)>,
+        withdrawn: Vec<(LoggedWithdrawal, Option<ObjectRecord>)>,
     ) -> Result<(), StoreError> {
         let _cases = self.cases.lock();
         let now = self.log.now();
-        let mut update = Update::default();
+        let mut update = WithdrawalBatch::default();
         // Local copies are passed one object at a time. The mass withdrawal limit counts each partner separately from this hub.
         let first = withdrawn.first().and_then(|(_, copy)| copy.as_ref()).map(|copy| copy.object);
         let partner = self.partner_of(origin, first)?;
         let counted = partner.map_or_else(|| origin.to_string(), |partner| partner.to_string());
-        let mut recent = Recent::of(&self.store, &counted, now)?;
+        let mut recent = RecentWithdrawals::of(&self.store, &counted, now)?;
         let was_mass = recent.is_mass(log_size);
         let copies = withdrawn.iter().filter_map(|(found, copy)| Some((copy.as_ref()?, found.class)));
         update.cursors = suppression::pending_rows(copies);
-        let mut cases: BTreeMap<(LogId, LeafIndex), Case> = BTreeMap::new();
-        for (Found { log, index, class, at, needs_person }, copy) in withdrawn {
+        let mut cases: BTreeMap<(LogId, LeafIndex), WithdrawalCase> = BTreeMap::new();
+        for (LoggedWithdrawal { log, index, class, at, needs_person }, copy) in withdrawn {
             let before = match cases.get(&(log, index)) {
                 Some(case) => Some(case.clone()),
-                None => Case::get(&self.store, &log, index)?,
+                None => WithdrawalCase::get(&self.store, &log, index)?,
             };
             let case = match before {
-                Some(case) if case.destroyed.is_some() || !asks_more(class, case.class.0) => continue,
+                Some(case) if case.destroyed.is_some() || !is_stronger_class(class, case.class.0) => continue,
                 // A deadline that is running is not extended.
-                Some(case) if case.class.0 == Class::SourceProtection => Case { class: WithdrawCode(class), ..case },
-                Some(case) => Case { class: WithdrawCode(class), since: at, ..case },
+                Some(case) if case.class.0 == Class::SourceProtection => {
+                    WithdrawalCase { class: WithdrawCode(class), ..case }
+                }
+                Some(case) => WithdrawalCase { class: WithdrawCode(class), since: at, ..case },
                 None => {
                     copy.iter().try_for_each(|record| self.stop_serving(record, &mut update))?;
                     self.store.queues.remove_inbox(&log, index)?;
-                    Case {
+                    WithdrawalCase {
                         origin,
                         log,
                         index,
@@ -218,10 +220,10 @@ impl Withdrawals {
         Ok(self.publisher.catalog.import(&copy.uuid)?.map(|import| import.partner))
     }
 
-    fn stop_serving(&self, record: &ObjectRecord, update: &mut Update) -> Result<(), StoreError> {
+    fn stop_serving(&self, record: &ObjectRecord, update: &mut WithdrawalBatch) -> Result<(), StoreError> {
         self.hide_in(record, update)?;
         if record.origin != self.log.me {
-            let statement = Statement::Ack { target: self.leaf_of(record)?, at: self.log.now() };
+            let statement = SlotStatement::Ack { target: self.leaf_of(record)?, at: self.log.now() };
             update.statements.push(codec::encode(&statement));
         }
         Ok(())
@@ -229,20 +231,19 @@ impl Withdrawals {
 
     /// Stops serving one stored version, and keeps it.
     pub fn hide(&self, record: &ObjectRecord) -> Result<(), StoreError> {
-        let mut update = Update::default();
+        let mut update = WithdrawalBatch::default();
         self.hide_in(record, &mut update)?;
         if update.standings.is_empty() { Ok(()) } else { self.store.update(update) }
     }
 
-    pub(super) fn hide_in(&self, record: &ObjectRecord, update: &mut Update) -> Result<(), StoreError> {
+    pub(super) fn hide_in(&self, record: &ObjectRecord, update: &mut WithdrawalBatch) -> Result<(), StoreError> {
         match record.standing {
             ObjectStatus::Own | ObjectStatus::Admitted => {
                 update.standings.push((record.object, ObjectStatus::Withdrawn));
             }
             // Drop it instead of marking it withdrawn: it was never served, and its UUID may belong to another hub.
             ObjectStatus::Held => {
-                let is_its =
-                    |case: &review::Case| matches!(case, review::Case::Received(held) if held.object == record.object);
+                let is_its = |case: &review::ReviewQueueCase| matches!(case, review::ReviewQueueCase::Received(held) if held.object == record.object);
                 let cases = review::cases(&self.review)?.into_iter().filter(|(_, case)| is_its(case));
                 self.store.queues.remove(Queue::Review, &cases.map(|(number, _)| number).collect::<Vec<_>>())?;
                 update.standings.push((record.object, ObjectStatus::Dropped));

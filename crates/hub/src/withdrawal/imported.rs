@@ -7,23 +7,23 @@ use std::collections::BTreeSet;
 
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
-use cresset_provenance::withdrawal::Update;
+use cresset_provenance::withdrawal::WithdrawalBatch;
 use cresset_provenance::{Store, StoreError};
 
 use super::follow::followed;
-use super::{Case, Class, Order, Withdrawals};
-use crate::catalog::ownership::{own_versions, versions_taken};
+use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals};
+use crate::catalog::ownership::{accepted_versions, own_versions};
 use crate::error::ServiceError;
 
 /// The requester recorded for withdrawals caused by a partner's transfer files.
 const BY_TRANSFER: &str = "a transfer";
 
-const fn can_be_taken_back(class: Class) -> bool {
+const fn allows_reimport(class: Class) -> bool {
     matches!(class, Class::Error | Class::SourceProtection)
 }
 
-fn order(uuid: &ObjectUuid, class: Class, reason: &str) -> Order {
-    Order { uuid: *uuid, class, reason: reason.to_owned(), by: BY_TRANSFER.to_owned() }
+fn order(uuid: &ObjectUuid, class: Class, reason: &str) -> LocalWithdrawalRequest {
+    LocalWithdrawalRequest { uuid: *uuid, class, reason: reason.to_owned(), by: BY_TRANSFER.to_owned() }
 }
 
 impl Withdrawals {
@@ -41,7 +41,7 @@ impl Withdrawals {
         class: Class,
         reason: &str,
     ) -> Result<bool, ServiceError> {
-        Ok(!self.withdraw_copies(&order(uuid, class, reason), last, can_be_taken_back(class))?.is_repeated)
+        Ok(!self.withdraw_copies(&order(uuid, class, reason), last, allows_reimport(class))?.is_repeated)
     }
 
     /// Withdraws earlier versions from the hubs that miss the new one, since an importer cannot create a supersession notice.
@@ -65,9 +65,9 @@ impl Withdrawals {
 
 /// Drops the withdrawn copies that another hub's re-imported view replaces. Returns `false` without changes if an earlier
 /// withdrawal in the log may still be unapplied. The caller must hold the ingest lock.
-pub(crate) fn make_way(store: &Store, new: &ObjectRecord) -> Result<bool, StoreError> {
+pub(crate) fn drop_reimported_copies(store: &Store, new: &ObjectRecord) -> Result<bool, StoreError> {
     let (new, origin) = (new.object, new.origin);
-    let mut others = versions_taken(store, &new.uuid)?;
+    let mut others = accepted_versions(store, &new.uuid)?;
     others.retain(|record| record.origin == origin && record.object.version == new.version && record.object != new);
     if others.is_empty() {
         return Ok(true);
@@ -76,11 +76,11 @@ pub(crate) fn make_way(store: &Store, new: &ObjectRecord) -> Result<bool, StoreE
     if followed(store, &new.log)? < in_log.fold(new.index, Ord::max).0 {
         return Ok(false);
     }
-    let mut update = Update::default();
+    let mut update = WithdrawalBatch::default();
     for old in others.iter().filter(|record| record.standing == ObjectStatus::Withdrawn).map(|record| record.object) {
         // Without a case, this hub destroyed the copy for reasons of its own.
-        let case = Case::get(store, &old.log, old.index)?;
-        if case.is_some_and(|case| can_be_taken_back(case.class.0)) && (old.log != new.log || old.index < new.index) {
+        let case = WithdrawalCase::get(store, &old.log, old.index)?;
+        if case.is_some_and(|case| allows_reimport(case.class.0)) && (old.log != new.log || old.index < new.index) {
             update.standings.push((old, ObjectStatus::Dropped));
         }
     }

@@ -14,8 +14,8 @@ use data_encoding::HEXLOWER;
 use minicbor::{Decode, Encode};
 
 use super::follow::followed;
-use super::{Order, Withdrawals, is_withdrawn, rows};
-use crate::catalog::views::View;
+use super::{LocalWithdrawalRequest, Withdrawals, is_withdrawn, rows};
+use crate::catalog::views::ReleasedView;
 use crate::error::ServiceError;
 
 /// Key prefix for withdrawal requests. The rows are encrypted, because they contain the reason.
@@ -26,7 +26,7 @@ const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
 #[derive(Encode, Decode)]
 #[cbor(map)]
-struct StoredOrder {
+struct JournaledWithdrawal {
     #[n(0)]
     uuid: ObjectUuid,
     #[n(1)]
@@ -38,15 +38,20 @@ struct StoredOrder {
     #[n(4)]
     at: UnixSeconds,
     #[n(5)]
-    views: Vec<View>,
+    views: Vec<ReleasedView>,
     /// The local copies to hide; empty if a later version replaces them.
     #[n(6)]
     copies: Vec<ObjectRef>,
 }
 
-impl StoredOrder {
-    fn order(&self) -> Order {
-        Order { uuid: self.uuid, class: self.class.0, reason: self.reason.clone(), by: self.by.clone() }
+impl JournaledWithdrawal {
+    fn order(&self) -> LocalWithdrawalRequest {
+        LocalWithdrawalRequest {
+            uuid: self.uuid,
+            class: self.class.0,
+            reason: self.reason.clone(),
+            by: self.by.clone(),
+        }
     }
 }
 
@@ -67,15 +72,15 @@ impl Withdrawals {
     /// Stores a request whose leaves are durable, and returns its row name.
     pub(super) fn store_order(
         &self,
-        order: &Order,
-        views: &[View],
+        order: &LocalWithdrawalRequest,
+        views: &[ReleasedView],
         own: &[ObjectRecord],
     ) -> Result<String, StoreError> {
-        let Order { uuid, class, reason, by } = order.clone();
+        let LocalWithdrawalRequest { uuid, class, reason, by } = order.clone();
         let class = WithdrawCode(class);
         let name = HEXLOWER.encode(&domain::WITHDRAW.digest(&[b"order", &codec::encode(&(class, views))]));
         let copies = own.iter().map(|record| record.object).collect();
-        let stored = StoredOrder { uuid, class, reason, by, at: self.log.now(), views: views.to_vec(), copies };
+        let stored = JournaledWithdrawal { uuid, class, reason, by, at: self.log.now(), views: views.to_vec(), copies };
         self.store.cursors.set_cursor(&format!("{ORDER}{name}"), &codec::encode(&stored))?;
         Ok(name)
     }
@@ -96,8 +101,10 @@ impl Withdrawals {
         Ok(names)
     }
 
-    fn hide_copies(&self, name: &str) -> Result<Option<StoredOrder>, StoreError> {
-        let Some(stored) = rows::get::<StoredOrder>(&self.store, &format!("{ORDER}{name}"))? else { return Ok(None) };
+    fn hide_copies(&self, name: &str) -> Result<Option<JournaledWithdrawal>, StoreError> {
+        let Some(stored) = rows::get::<JournaledWithdrawal>(&self.store, &format!("{ORDER}{name}"))? else {
+            return Ok(None);
+        };
         if stored.copies.is_empty() {
             self.hide_covered(&stored.order(), &stored.views, stored.at)?;
         } else {
@@ -118,9 +125,9 @@ impl Withdrawals {
         let _ordering = self.ordering.read();
         let Some(stored) = self.hide_copies(name)? else { return Ok(()) };
         let order = stored.order();
-        let mut views = self.not_yet_recalled(&order, stored.views)?;
+        let mut views = self.not_yet_withdrawn(&order, stored.views)?;
         // A view that was never signed is lost too, and another leaf may have its index.
-        views.retain(|View { leaf, .. }| {
+        views.retain(|ReleasedView { leaf, .. }| {
             self.store.logs.entry(&leaf.log, leaf.index).is_ok_and(|entry| entry.leaf.hash() == leaf.leaf)
         });
         let mut unlogged = Vec::new();
@@ -134,7 +141,7 @@ impl Withdrawals {
             unlogged.extend(needs_leaf.then(|| view.clone()));
         }
         self.log_withdrawal(&order, &unlogged)?;
-        self.note_recall(&order, &views, stored.at)?;
+        self.register_withdrawal(&order, &views, stored.at)?;
         Ok(self.mark_applied(name)?)
     }
 }

@@ -3,7 +3,7 @@
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::limits::REASON_BYTES_MAX;
 use cresset_provenance::StoreError;
-use cresset_provenance::withdrawal::Update;
+use cresset_provenance::withdrawal::WithdrawalBatch;
 use minicbor::{Decode, Encode};
 
 use super::{Withdrawals, rows};
@@ -49,7 +49,10 @@ impl Withdrawals {
             return Err(ServiceError::not_found_text(message));
         }
         let hold = LegalHold { uuid, ground: ground.to_owned(), since: self.log.now() };
-        self.store.update(Update { cursors: vec![rows::put(format!("{HOLD}{uuid}"), &hold)], ..Update::default() })?;
+        self.store.update(WithdrawalBatch {
+            cursors: vec![rows::put(format!("{HOLD}{uuid}"), &hold)],
+            ..WithdrawalBatch::default()
+        })?;
         self.due.notify_one();
         Ok(hold)
     }
@@ -60,7 +63,8 @@ impl Withdrawals {
             ServiceError::not_found_text(format!("object {} has no legal hold", uuid.hyphenated()))
                 .hint("`cresset legal-hold list` shows the holds")
         })?;
-        self.store.update(Update { cursors: vec![(format!("{HOLD}{uuid}"), None)], ..Update::default() })?;
+        self.store
+            .update(WithdrawalBatch { cursors: vec![(format!("{HOLD}{uuid}"), None)], ..WithdrawalBatch::default() })?;
         self.due.notify_one();
         Ok(hold)
     }

@@ -1,11 +1,11 @@
 //! The limit on withdrawals, so that a stolen key cannot have every hub delete what it holds.
 
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
-use cresset_provenance::withdrawal::Update;
+use cresset_provenance::withdrawal::WithdrawalBatch;
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
-use super::{Case, Class, rows};
+use super::{Class, WithdrawalCase, rows};
 
 const RECENT: &str = "withdrawal/recent/";
 const WINDOW_S: u64 = 86_400;
@@ -16,7 +16,7 @@ const LIMIT_MAX: u64 = 100;
 /// Deletions that one hub or partner requested within the window. Uses the local clock, as an attacker could backdate leaves.
 #[derive(Default, Encode, Decode)]
 #[cbor(map)]
-pub(super) struct Recent {
+pub(super) struct RecentWithdrawals {
     /// Objects, so that one with many versions counts once.
     #[n(0)]
     objects: Vec<(UnixSeconds, ObjectUuid)>,
@@ -25,7 +25,7 @@ pub(super) struct Recent {
     envelopes: Vec<UnixSeconds>,
 }
 
-impl Recent {
+impl RecentWithdrawals {
     pub(super) fn of(store: &Store, origin: &str, now: UnixSeconds) -> Result<Self, StoreError> {
         let mut recent: Self = rows::get(store, &format!("{RECENT}{origin}"))?.unwrap_or_default();
         recent.objects.retain(|(at, _)| at.0.saturating_add(WINDOW_S) > now.0);
@@ -33,7 +33,7 @@ impl Recent {
         Ok(recent)
     }
 
-    pub(super) fn count(&mut self, case: &Case, now: UnixSeconds) {
+    pub(super) fn count(&mut self, case: &WithdrawalCase, now: UnixSeconds) {
         match &case.object {
             None => push(&mut self.envelopes, now),
             Some(object)
@@ -51,14 +51,14 @@ impl Recent {
     }
 
     /// Whether a case needs confirmation. Relayed envelopes count separately, so that routine corrections never delay an erasure.
-    pub(super) fn stops(&self, case: &Case, log_size: u64) -> bool {
+    pub(super) fn stops(&self, case: &WithdrawalCase, log_size: u64) -> bool {
         match case.object {
             Some(_) => case.class.0 != Class::Error && self.is_mass(log_size),
             None => self.envelopes.len() as u64 > limit(log_size),
         }
     }
 
-    pub(super) fn save(&self, origin: &str, update: &mut Update) {
+    pub(super) fn save(&self, origin: &str, update: &mut WithdrawalBatch) {
         update.cursors.push(rows::put(format!("{RECENT}{origin}"), self));
     }
 }

@@ -37,17 +37,17 @@ use crate::publish::Publisher;
 use crate::review::ReviewQueue;
 
 pub use cascade::withdraw_derived;
-pub use case::{Case, is_withdrawn};
-pub use class::{CLASSES, Class, asks_more, class_name, parse_class};
-pub use destruction::{Destruction, Selection, destroy_when_due};
+pub use case::{WithdrawalCase, is_withdrawn};
+pub use class::{CLASSES, Class, class_name, is_stronger_class, parse_class};
+pub use destruction::{DestructionOutcome, DestructionScope, destroy_when_due};
 pub(crate) use direct::expect_direct;
-pub(crate) use imported::make_way;
+pub(crate) use imported::drop_reimported_copies;
 pub(crate) use journaled::finish_unapplied;
 pub use legal_hold::LegalHold;
-pub use order::{Order, Withdrawn};
-pub use recall::{HubOutcome, Recall, Report};
+pub use order::{LocalWithdrawalOutcome, LocalWithdrawalRequest};
+pub use recall::{ComplianceReport, ComplianceStatus, WithdrawalRecord};
 pub use too_wide::withdraw_too_wide;
-pub use undelivered::{Exclusion, Undelivered};
+pub use undelivered::{UndeliveredReason, UnnotifiedRecipient};
 
 /// Withdraws, hides and destroys objects. Every method blocks.
 pub struct Withdrawals {
@@ -61,9 +61,9 @@ pub struct Withdrawals {
     following: Mutex<()>,
     /// Read-locked during a withdrawal, so that the scan of the local log does not mistake it for one interrupted by a crash.
     ordering: RwLock<()>,
-    /// Held while a [`Case`] is read and written back.
+    /// Held while a [`WithdrawalCase`] is read and written back.
     cases: Mutex<()>,
-    /// Held while a [`Recall`] is read and written back.
+    /// Held while a [`WithdrawalRecord`] is read and written back.
     recalls: Mutex<()>,
     /// Held from the check for a legal hold to the destruction, so that a hold is never placed in between.
     destroying: Mutex<()>,

@@ -12,12 +12,12 @@ use cresset_protocol::suite::Suite;
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::own_log::PublishKey;
-use cresset_provenance::{AppendAnswer, NewLeaf, StoreError};
+use cresset_provenance::{AppendResponse, NewLeaf, StoreError};
 
-use super::follow::Found;
+use super::follow::LoggedWithdrawal;
 use super::{Class, Withdrawals};
-use crate::catalog::ownership::{own_versions, returnable_row, versions_taken};
-use crate::catalog::views::View;
+use crate::catalog::ownership::{accepted_versions, own_versions, returnable_row};
+use crate::catalog::views::ReleasedView;
 use crate::error::ServiceError;
 use crate::log::erasures::version_at;
 use crate::log::is_kept;
@@ -31,7 +31,7 @@ const BUSY_PAUSE: Duration = Duration::from_millis(100);
 
 /// A request to withdraw an object.
 #[derive(Clone, Debug)]
-pub struct Order {
+pub struct LocalWithdrawalRequest {
     /// The object.
     pub uuid: ObjectUuid,
     /// What the holders are asked to do.
@@ -44,7 +44,7 @@ pub struct Order {
 
 /// The result of a withdrawal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Withdrawn {
+pub struct LocalWithdrawalOutcome {
     /// The number of versions.
     pub versions: usize,
     /// The hubs that received a withdrawn version.
@@ -71,22 +71,26 @@ impl Withdrawals {
     }
 
     /// Withdraws all versions of a local object and cancels its held publishes. Only a newer version can be published afterwards.
-    pub fn withdraw(&self, order: &Order) -> Result<Withdrawn, ServiceError> {
+    pub fn withdraw(&self, order: &LocalWithdrawalRequest) -> Result<LocalWithdrawalOutcome, ServiceError> {
         self.withdraw_up_to(order, ObjectVersion(u64::MAX))
     }
 
     /// [`Self::withdraw`] for the versions up to and including `last`.
-    pub fn withdraw_up_to(&self, order: &Order, last: ObjectVersion) -> Result<Withdrawn, ServiceError> {
+    pub fn withdraw_up_to(
+        &self,
+        order: &LocalWithdrawalRequest,
+        last: ObjectVersion,
+    ) -> Result<LocalWithdrawalOutcome, ServiceError> {
         self.withdraw_copies(order, last, false)
     }
 
     /// With `may_return`, the partner may send the versions of an imported object again.
     pub(super) fn withdraw_copies(
         &self,
-        order: &Order,
+        order: &LocalWithdrawalRequest,
         last: ObjectVersion,
         may_return: bool,
-    ) -> Result<Withdrawn, ServiceError> {
+    ) -> Result<LocalWithdrawalOutcome, ServiceError> {
         if order.reason.trim().is_empty() || order.reason.len() > REASON_BYTES_MAX {
             return Err(ServiceError::usage(format!("a withdrawal needs a reason of 1 to {REASON_BYTES_MAX} bytes")));
         }
@@ -109,7 +113,7 @@ impl Withdrawals {
         let may_lack_hubs = views.iter().any(|view| view.is_release_lost);
         let hubs = views.into_iter().flat_map(|view| view.hubs).collect();
         let is_signed = signed.unwrap_or_else(|| self.log.writer.status().gate_open);
-        Ok(Withdrawn { versions, hubs, may_lack_hubs, is_repeated: signed.is_none(), is_signed })
+        Ok(LocalWithdrawalOutcome { versions, hubs, may_lack_hubs, is_repeated: signed.is_none(), is_signed })
     }
 
     /// Records whether these imported copies may be imported again after the withdrawal. A permanent withdrawal stays permanent.
@@ -126,23 +130,27 @@ impl Withdrawals {
     /// Logs the withdrawal of any remaining views, and stops serving `own`. Returns whether it is signed; `None` if none remained.
     pub(super) fn withdraw_views(
         &self,
-        order: &Order,
-        views: &[View],
+        order: &LocalWithdrawalRequest,
+        views: &[ReleasedView],
         own: &[ObjectRecord],
     ) -> Result<Option<bool>, ServiceError> {
         let _ordering = self.ordering.read();
-        let views = self.not_yet_recalled(order, views.to_vec())?;
+        let views = self.not_yet_withdrawn(order, views.to_vec())?;
         let is_signed = self.log_withdrawal(order, &views)?;
         let stored = is_signed.map(|_| self.store_order(order, &views, own)).transpose()?;
         // Update the register last, because a replay of the log skips withdrawals that are already in it.
         self.hide_own(own, order.class, self.log.now(), false)?;
-        self.note_recall(order, &views, self.log.now())?;
+        self.register_withdrawal(order, &views, self.log.now())?;
         stored.map_or(Ok(()), |name| self.mark_applied(&name))?;
         Ok(is_signed)
     }
 
     /// Appends a leaf for each view. Returns whether they are signed; `None` without views.
-    pub(super) fn log_withdrawal(&self, order: &Order, views: &[View]) -> Result<Option<bool>, ServiceError> {
+    pub(super) fn log_withdrawal(
+        &self,
+        order: &LocalWithdrawalRequest,
+        views: &[ReleasedView],
+    ) -> Result<Option<bool>, ServiceError> {
         let mut is_signed = None;
         for views in views.chunks(LEAVES_PER_APPEND) {
             is_signed = Some(self.append(|| views.iter().map(|view| self.withdraw_leaf(order, view)).collect())?);
@@ -150,14 +158,18 @@ impl Withdrawals {
         Ok(is_signed)
     }
 
-    pub(super) fn not_yet_recalled(&self, order: &Order, mut views: Vec<View>) -> Result<Vec<View>, StoreError> {
+    pub(super) fn not_yet_withdrawn(
+        &self,
+        order: &LocalWithdrawalRequest,
+        mut views: Vec<ReleasedView>,
+    ) -> Result<Vec<ReleasedView>, StoreError> {
         if let Some(recall) = self.recall(&order.uuid)? {
             views.retain(|view| !recall.covers(&view.leaf, order.class));
         }
         Ok(views)
     }
 
-    fn withdraw_leaf(&self, order: &Order, view: &View) -> Result<NewLeaf, ServiceError> {
+    fn withdraw_leaf(&self, order: &LocalWithdrawalRequest, view: &ReleasedView) -> Result<NewLeaf, ServiceError> {
         let target = view.leaf;
         let share = WithdrawShare {
             kind: KindTag,
@@ -184,10 +196,10 @@ impl Withdrawals {
     pub(super) fn append(&self, leaves: impl Fn() -> Result<Vec<NewLeaf>, ServiceError>) -> Result<bool, ServiceError> {
         for _ in 0..TRIES_WHILE_BUSY {
             match self.log.writer.append_and_wait(leaves()?, Lane::Urgent) {
-                AppendAnswer::Signed { .. } | AppendAnswer::Repeated { first: Some(_) } => return Ok(true),
+                AppendResponse::Signed { .. } | AppendResponse::Repeated { first: Some(_) } => return Ok(true),
                 answer if is_kept(&answer) => return Ok(false),
-                AppendAnswer::Busy => std::thread::sleep(BUSY_PAUSE),
-                AppendAnswer::Refused(error) => return Err((&*error).into()),
+                AppendResponse::Busy => std::thread::sleep(BUSY_PAUSE),
+                AppendResponse::Refused(error) => return Err((&*error).into()),
                 _ => break,
             }
         }
@@ -196,7 +208,7 @@ impl Withdrawals {
     }
 
     /// Applies withdrawals found in the local log, with their reasons. This has an effect only after a crash or restore.
-    pub(super) fn apply_own(&self, found: Vec<(Found, String)>) -> Result<(), StoreError> {
+    pub(super) fn apply_own(&self, found: Vec<(LoggedWithdrawal, String)>) -> Result<(), StoreError> {
         let mut orders = BTreeMap::new();
         let mut unknown = Vec::new();
         for (found, reason) in found {
@@ -205,7 +217,7 @@ impl Withdrawals {
                 unknown.push((found, None));
                 continue;
             };
-            let order = Order { uuid, class: found.class, reason, by: String::new() };
+            let order = LocalWithdrawalRequest { uuid, class: found.class, reason, by: String::new() };
             let (.., leaves) =
                 orders.entry((uuid, found.class as u8)).or_insert_with(|| (order, found.at, BTreeSet::new()));
             leaves.insert((found.log, found.index));
@@ -214,15 +226,20 @@ impl Withdrawals {
             let records = own_versions(&self.publisher.catalog, &order.uuid)?;
             let mut views = self.publisher.catalog.views_of_all(&records)?;
             views.retain(|view| leaves.contains(&(view.leaf.log, view.leaf.index)));
-            let views = self.not_yet_recalled(&order, views)?;
+            let views = self.not_yet_withdrawn(&order, views)?;
             self.hide_covered(&order, &views, at)?;
-            self.note_recall(&order, &views, at)?;
+            self.register_withdrawal(&order, &views, at)?;
         }
         self.open_cases_for(self.log.me, 0, unknown)
     }
 
     /// Hides the local copies up to the newest version of these withdrawn views.
-    pub(super) fn hide_covered(&self, order: &Order, views: &[View], at: UnixSeconds) -> Result<(), StoreError> {
+    pub(super) fn hide_covered(
+        &self,
+        order: &LocalWithdrawalRequest,
+        views: &[ReleasedView],
+        at: UnixSeconds,
+    ) -> Result<(), StoreError> {
         let Some(last) = views.iter().map(|view| view.version).max() else { return Ok(()) };
         let records = own_versions(&self.publisher.catalog, &order.uuid)?;
         let (covered, later): (Vec<_>, Vec<_>) = records.into_iter().partition(|record| record.object.version <= last);
@@ -242,7 +259,8 @@ impl Withdrawals {
         needs_person: bool,
     ) -> Result<(), StoreError> {
         let withdrawn = |record: &ObjectRecord| {
-            let found = Found { log: record.object.log, index: record.object.index, class, at, needs_person };
+            let found =
+                LoggedWithdrawal { log: record.object.log, index: record.object.index, class, at, needs_person };
             (found, Some(record.clone()))
         };
         let size = self.store.logs.log_size(&self.log.id)?.0;
@@ -251,7 +269,7 @@ impl Withdrawals {
 
     fn not_withdrawable(&self, uuid: &ObjectUuid) -> Result<ServiceError, ServiceError> {
         let id = uuid.hyphenated();
-        if let Some(record) = versions_taken(&self.store, uuid)?.iter().find(|record| record.origin != self.log.me) {
+        if let Some(record) = accepted_versions(&self.store, uuid)?.iter().find(|record| record.origin != self.log.me) {
             let owner = self.log.membership.snapshot().roster.hub(&record.origin).map(|hub| hub.domain.clone());
             let message =
                 format!("object {id} belongs to {}, and only its owner can withdraw it", owner.unwrap_or_default());

@@ -8,12 +8,12 @@ use cresset_protocol::log::private::WithdrawCode;
 use cresset_protocol::log::slot::LeafRef;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
 use cresset_provenance::StoreError;
-use cresset_provenance::withdrawal::Update;
+use cresset_provenance::withdrawal::WithdrawalBatch;
 use minicbor::{Decode, Encode};
 
-use super::class::asks_more;
-use super::{Class, Order, Withdrawals, rows};
-use crate::catalog::views::View;
+use super::class::is_stronger_class;
+use super::{Class, LocalWithdrawalRequest, Withdrawals, rows};
+use crate::catalog::views::ReleasedView;
 
 /// Key prefix for the register. The rows are encrypted, because they contain the reason.
 const RECALL: &str = "private/withdrawal/recall/";
@@ -26,7 +26,7 @@ const DESTRUCTION_DEADLINE_S: u64 = 73 * 3_600;
 /// The record of a local object's withdrawal.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Recall {
+pub struct WithdrawalRecord {
     /// The object.
     #[n(0)]
     pub uuid: ObjectUuid,
@@ -44,16 +44,16 @@ pub struct Recall {
     pub at: UnixSeconds,
     /// The withdrawn views by leaf hash, each with its class.
     #[n(5)]
-    views: BTreeMap<NodeHash, (View, WithdrawCode)>,
+    views: BTreeMap<NodeHash, (ReleasedView, WithdrawCode)>,
     /// The latest report from each hub.
     #[n(6)]
-    pub reports: BTreeMap<HubId, Report>,
+    pub reports: BTreeMap<HubId, ComplianceReport>,
 }
 
 /// A hub's last response.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Report {
+pub struct ComplianceReport {
     /// The least compliant of its receipts; `None` if its software release does not support withdrawals.
     #[n(0)]
     pub receipt: Option<Receipt>,
@@ -64,7 +64,7 @@ pub struct Report {
 
 /// A hub's compliance with a withdrawal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum HubOutcome {
+pub enum ComplianceStatus {
     /// It has complied, or still has time.
     Reported(Receipt),
     /// It has responded, but has neither complied in time nor stated a legal ground.
@@ -75,9 +75,9 @@ pub enum HubOutcome {
     Unreachable,
 }
 
-impl Recall {
+impl WithdrawalRecord {
     pub(super) fn covers(&self, leaf: &LeafRef, class: Class) -> bool {
-        self.views.get(&leaf.leaf).is_some_and(|(_, first)| !asks_more(class, first.0))
+        self.views.get(&leaf.leaf).is_some_and(|(_, first)| !is_stronger_class(class, first.0))
     }
 
     /// The number of withdrawn versions.
@@ -102,15 +102,15 @@ impl Recall {
     }
 
     /// The compliance status of a hub.
-    pub fn outcome(&self, hub: &HubId, now: UnixSeconds) -> HubOutcome {
-        let Some(report) = self.reports.get(hub) else { return HubOutcome::Unreachable };
-        let Some(receipt) = report.receipt.clone() else { return HubOutcome::Unsupported };
-        if self.is_overdue_at(hub, now) { HubOutcome::Overdue } else { HubOutcome::Reported(receipt) }
+    pub fn outcome(&self, hub: &HubId, now: UnixSeconds) -> ComplianceStatus {
+        let Some(report) = self.reports.get(hub) else { return ComplianceStatus::Unreachable };
+        let Some(receipt) = report.receipt.clone() else { return ComplianceStatus::Unsupported };
+        if self.is_overdue_at(hub, now) { ComplianceStatus::Overdue } else { ComplianceStatus::Reported(receipt) }
     }
 
     /// Whether a recipient, even an offline one, has missed the deadline without stating a legal ground.
     pub fn is_overdue_at(&self, hub: &HubId, now: UnixSeconds) -> bool {
-        let is_held = matches!(self.reports.get(hub), Some(Report { receipt: Some(Receipt::Held(_)), .. }));
+        let is_held = matches!(self.reports.get(hub), Some(ComplianceReport { receipt: Some(Receipt::Held(_)), .. }));
         let is_late = now.0 > self.at.0.saturating_add(DESTRUCTION_DEADLINE_S);
         is_late && self.was_given_to(hub) && !is_held && !self.is_settled_with(hub)
     }
@@ -124,33 +124,40 @@ impl Recall {
 
 impl Withdrawals {
     /// The withdrawal record of a local object, if any.
-    pub fn recall(&self, uuid: &ObjectUuid) -> Result<Option<Recall>, StoreError> {
+    pub fn recall(&self, uuid: &ObjectUuid) -> Result<Option<WithdrawalRecord>, StoreError> {
         rows::get(&self.store, &format!("{RECALL}{uuid}"))
     }
 
     /// All withdrawal records of local objects.
-    pub fn recalls(&self) -> Result<Vec<Recall>, StoreError> {
+    pub fn recalls(&self) -> Result<Vec<WithdrawalRecord>, StoreError> {
         rows::all(&self.store, RECALL)
     }
 
     /// The withdrawals that still lack a final receipt from an active or suspended hub.
-    pub fn pending_recalls(&self) -> Result<Vec<Recall>, StoreError> {
+    pub fn pending_recalls(&self) -> Result<Vec<WithdrawalRecord>, StoreError> {
         let names = self.store.cursors.cursor_names(PENDING)?;
         names.iter().filter_map(|name| rows::get(&self.store, &format!("{RECALL}{name}")).transpose()).collect()
     }
 
     /// Adds logged withdrawals to the register, and deletes their envelopes, so that nobody can fetch them or is sent them.
-    pub(super) fn note_recall(&self, order: &Order, views: &[View], at: UnixSeconds) -> Result<(), StoreError> {
+    pub(super) fn register_withdrawal(
+        &self,
+        order: &LocalWithdrawalRequest,
+        views: &[ReleasedView],
+        at: UnixSeconds,
+    ) -> Result<(), StoreError> {
         let _recalls = self.recalls.lock();
         let before = self.recall(&order.uuid)?;
-        let is_new = |view: &&View| before.as_ref().is_none_or(|recall| !recall.covers(&view.leaf, order.class));
-        let new: Vec<&View> = views.iter().filter(is_new).collect();
+        let is_new =
+            |view: &&ReleasedView| before.as_ref().is_none_or(|recall| !recall.covers(&view.leaf, order.class));
+        let new: Vec<&ReleasedView> = views.iter().filter(is_new).collect();
         if new.is_empty() {
             return Ok(());
         }
-        let Order { uuid, class, reason, by } = order.clone();
+        let LocalWithdrawalRequest { uuid, class, reason, by } = order.clone();
         let views = before.map(|recall| recall.views).unwrap_or_default();
-        let mut recall = Recall { uuid, class: WithdrawCode(class), reason, by, at, views, reports: BTreeMap::new() };
+        let mut recall =
+            WithdrawalRecord { uuid, class: WithdrawCode(class), reason, by, at, views, reports: BTreeMap::new() };
         recall.views.extend(new.iter().map(|view| (view.leaf.leaf, ((*view).clone(), WithdrawCode(class)))));
         self.store.envelopes.erase_envelopes(&new.iter().filter_map(|view| view.envelope).collect::<Vec<_>>())?;
         self.save_recalls(&[recall])?;
@@ -159,7 +166,11 @@ impl Withdrawals {
     }
 
     /// Records a hub's reports. A report is discarded if more views were withdrawn since it was requested.
-    pub(crate) fn note_reports(&self, hub: HubId, reports: Vec<(&Recall, Report)>) -> Result<(), StoreError> {
+    pub(crate) fn note_reports(
+        &self,
+        hub: HubId,
+        reports: Vec<(&WithdrawalRecord, ComplianceReport)>,
+    ) -> Result<(), StoreError> {
         let _recalls = self.recalls.lock();
         let mut changed = Vec::new();
         for (asked, report) in reports {
@@ -171,9 +182,9 @@ impl Withdrawals {
         self.save_recalls(&changed)
     }
 
-    fn save_recalls(&self, recalls: &[Recall]) -> Result<(), StoreError> {
+    fn save_recalls(&self, recalls: &[WithdrawalRecord]) -> Result<(), StoreError> {
         let snapshot = self.log.membership.snapshot();
-        let mut update = Update::default();
+        let mut update = WithdrawalBatch::default();
         // A suspended hub is asked once it is reinstated.
         let may_answer = |hub: &&HubEntry| matches!(hub.status, HubStatus::Active | HubStatus::Suspended);
         let hubs = snapshot.roster.hubs().iter().filter(may_answer).map(|hub| hub.id);

@@ -2,7 +2,7 @@
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::objects::NewObject;
-use cresset_provenance::{Reception, StoreError};
+use cresset_provenance::{ProcessedLeaf, StoreError};
 
 use super::{Withdrawals, is_withdrawn};
 use crate::suppression::pending_rows;
@@ -25,7 +25,9 @@ impl Withdrawals {
         if is_withdrawn(&self.store, &log, index)? {
             return Ok(false);
         }
-        self.store.receive(vec![Reception { object: Some(copy), ..Reception::nothing(log, index) }]).map(|()| true)
+        self.store
+            .receive(vec![ProcessedLeaf { object: Some(copy), ..ProcessedLeaf::nothing(log, index) }])
+            .map(|()| true)
     }
 
     /// Backfills the suppression list with copies that an earlier release withdrew but did not destroy.

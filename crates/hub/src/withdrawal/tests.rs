@@ -9,15 +9,15 @@ use cresset_protocol::codec;
 use cresset_protocol::envelope::EnvelopeHeader;
 use cresset_protocol::ids::{HeaderDigest, LeafIndex, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::leaf::LeafKind;
-use cresset_protocol::log::slot::Statement;
+use cresset_protocol::log::slot::SlotStatement;
 use serde_json::json;
 
-use super::{Class, HubOutcome, Order, Report, Selection};
-use crate::catalog::Current;
+use super::{Class, ComplianceReport, ComplianceStatus, DestructionScope, LocalWithdrawalRequest};
+use crate::catalog::CurrentVersion;
 use crate::error::ErrorKind;
-use crate::ingest::{Arrival, Received, take};
+use crate::ingest::{ArrivalRoute, ReceivedEnvelope, take};
 use crate::publish::request::PublishQuery;
-use crate::startup::Services;
+use crate::startup::HubServices;
 use crate::startup::fixture::TestHub;
 
 const GRACE_S: u64 = 72 * 3_600;
@@ -50,30 +50,31 @@ async fn green(hub: &TestHub, number: u8, version: u64) -> String {
     publish(hub, event(number, version, "tlp:green", "tlp:green"), None).await
 }
 
-fn withdraw(hub: &Services, number: u8, class: Class) -> super::Withdrawn {
-    let order = Order { uuid: id(number), class, reason: "a mistake".to_owned(), by: "a test".to_owned() };
+fn withdraw(hub: &HubServices, number: u8, class: Class) -> super::LocalWithdrawalOutcome {
+    let order =
+        LocalWithdrawalRequest { uuid: id(number), class, reason: "a mistake".to_owned(), by: "a test".to_owned() };
     tokio::task::block_in_place(|| hub.withdrawals.withdraw(&order)).unwrap()
 }
 
 /// The envelopes that a hub can get now, by fetching or as deliveries.
-fn envelopes(from: &Services, to: &Services) -> Vec<Received> {
+fn envelopes(from: &HubServices, to: &HubServices) -> Vec<ReceivedEnvelope> {
     let log = from.log.id;
     let store = &from.log.store;
     let deliveries = store.queues.deliveries_to(&to.log.me, 1_000).unwrap();
     let envelope = |(index, entry): (LeafIndex, cresset_protocol::log::entry::Entry)| {
         let delivered = deliveries.iter().find(|(_, delivery)| delivery.index == Some(index));
         let (wire, arrival) = match entry.header {
-            Some(wire) => (wire, Arrival::Fetched),
-            None => (delivered?.1.body.clone(), Arrival::Delivered),
+            Some(wire) => (wire, ArrivalRoute::Fetched),
+            None => (delivered?.1.body.clone(), ArrivalRoute::Delivered),
         };
         let header = EnvelopeHeader::from_wire(&wire, &from.log.consortium, &log).unwrap();
         let body = store.envelopes.envelope(&HeaderDigest(entry.leaf.binding.0)).unwrap()?.into();
-        Some(Received { log, index, leaf: entry.leaf, header, body, arrival })
+        Some(ReceivedEnvelope { log, index, leaf: entry.leaf, header, body, arrival })
     };
     (0..).map(LeafIndex).zip(store.logs.entries(&log, 0..u64::MAX).unwrap()).filter_map(envelope).collect()
 }
 
-fn mirror(from: &Services, to: &Services) {
+fn mirror(from: &HubServices, to: &HubServices) {
     let log = from.log.id;
     let store = &to.log.store;
     store.logs.register_log(&log, from.log.origin.as_str(), b"manifest").unwrap();
@@ -85,53 +86,53 @@ fn mirror(from: &Services, to: &Services) {
 }
 
 /// Does now what the background tasks would do.
-fn work(hub: &Services) {
+fn work(hub: &HubServices) {
     tokio::task::block_in_place(|| {
         while hub.withdrawals.follow(&hub.ingest.intake).unwrap() {}
         hub.withdrawals.settle(hub.withdrawals.open_cases().unwrap()).unwrap();
     });
 }
 
-pub(crate) fn replicate(from: &Services, to: &Services) {
+pub(crate) fn replicate(from: &HubServices, to: &HubServices) {
     mirror(from, to);
     envelopes(from, to).into_iter().for_each(|received| drop(take(&to.ingest, received)));
     work(to);
 }
 
-fn is_served(hub: &Services, number: u8) -> bool {
-    matches!(hub.catalog.current(&id(number)).unwrap(), Current::Live(_))
+fn is_served(hub: &HubServices, number: u8) -> bool {
+    matches!(hub.catalog.current(&id(number)).unwrap(), CurrentVersion::Live(_))
 }
 
-fn copies(hub: &Services, number: u8) -> usize {
+fn copies(hub: &HubServices, number: u8) -> usize {
     hub.log.store.catalog.object_records(&id(number)).unwrap().iter().filter(|record| record.data_key.is_some()).count()
 }
 
 /// What a hub would answer the owner.
-fn receipt(owner: &Services, hub: &Services, number: u8) -> Receipt {
+fn receipt(owner: &HubServices, hub: &HubServices, number: u8) -> Receipt {
     let views = owner.withdrawals.recall(&id(number)).unwrap().unwrap().views_for(&hub.log.me);
     views.iter().map(|(log, index)| hub.withdrawals.receipt(log, *index).unwrap()).max().unwrap()
 }
 
 /// The statements about withdrawals that a hub has logged or will log.
-fn statements(hub: &Services) -> Vec<Statement> {
+fn statements(hub: &HubServices) -> Vec<SlotStatement> {
     let store = &hub.log.store;
     let queued = store.queues.statements(1_000).unwrap();
-    let mut all: Vec<Statement> = queued.iter().map(|(_, bytes)| codec::decode(bytes, 1 << 16).unwrap()).collect();
+    let mut all: Vec<SlotStatement> = queued.iter().map(|(_, bytes)| codec::decode(bytes, 1 << 16).unwrap()).collect();
     for (_, part) in store.logs.audit_parts(&hub.log.id, LeafIndex(0), 1_000).unwrap() {
         let slot = cresset_protocol::log::slot::SlotAudit::decode(&part.audit);
         all.extend(
             slot.into_iter().flat_map(|slot| slot.statements).filter(|one| !all.contains(one)).collect::<Vec<_>>(),
         );
     }
-    all.retain(|statement| !matches!(statement, Statement::Receive { .. }));
+    all.retain(|statement| !matches!(statement, SlotStatement::Receive { .. }));
     all
 }
 
-fn leaves(hub: &Services, kind: LeafKind) -> usize {
+fn leaves(hub: &HubServices, kind: LeafKind) -> usize {
     hub.log.store.logs.entries(&hub.log.id, 0..u64::MAX).unwrap().iter().filter(|entry| entry.leaf.kind == kind).count()
 }
 
-pub(crate) async fn two_hubs() -> (TestHub, Services) {
+pub(crate) async fn two_hubs() -> (TestHub, HubServices) {
     let owner = TestHub::start(|_| ()).await;
     let peer = owner.start_peer("EE", Formats::default()).await;
     (owner, peer)
@@ -167,8 +168,8 @@ async fn personal_data_is_hidden_at_once_and_destroyed_after_the_grace_period() 
     assert_eq!(receipt(owner, &peer, 1), Receipt::Destroyed(peer.log.now()));
     assert_eq!((leaves(owner, LeafKind::Withdraw), leaves(owner, LeafKind::Erase)), (2, 2));
     let stated = statements(&peer);
-    assert_eq!(stated.iter().filter(|one| matches!(one, Statement::Ack { .. })).count(), 2, "{stated:?}");
-    assert_eq!(stated.iter().filter(|one| matches!(one, Statement::Erase { kept_on: None, .. })).count(), 2);
+    assert_eq!(stated.iter().filter(|one| matches!(one, SlotStatement::Ack { .. })).count(), 2, "{stated:?}");
+    assert_eq!(stated.iter().filter(|one| matches!(one, SlotStatement::Erase { kept_on: None, .. })).count(), 2);
     assert!(peer.withdrawals.open_cases().unwrap().is_empty());
 }
 
@@ -188,7 +189,7 @@ async fn an_error_is_kept_until_a_stronger_class_follows_and_only_a_newer_versio
     green(&hub, 1, 200).await;
     replicate(owner, &peer);
     work(owner);
-    peer.withdrawals.confirm(Selection::Object(id(1))).unwrap();
+    peer.withdrawals.confirm(DestructionScope::Object(id(1))).unwrap();
     assert_eq!((is_served(owner, 1), is_served(&peer, 1), copies(&peer, 1)), (true, true, 1));
 }
 
@@ -201,11 +202,11 @@ async fn a_legal_hold_wins_is_stated_and_is_reported() {
     peer.withdrawals.place_hold(id(1), "court order 7").unwrap();
     withdraw(owner, 1, Class::PersonalData);
     replicate(owner, &peer);
-    peer.withdrawals.confirm(Selection::Object(id(1))).unwrap();
+    peer.withdrawals.confirm(DestructionScope::Object(id(1))).unwrap();
     work(&peer);
     assert_eq!((is_served(&peer, 1), copies(&peer, 1)), (false, 1));
     assert_eq!(receipt(owner, &peer, 1), Receipt::Held("court order 7".to_owned()));
-    let is_kept = |one: &&Statement| matches!(one, Statement::Erase { kept_on: Some(_), .. });
+    let is_kept = |one: &&SlotStatement| matches!(one, SlotStatement::Erase { kept_on: Some(_), .. });
     assert_eq!(statements(&peer).iter().filter(is_kept).count(), 1);
 
     peer.withdrawals.release_hold(&id(1)).unwrap();
@@ -236,7 +237,7 @@ async fn a_mass_withdrawal_stops_serving_and_deletes_nothing_without_a_person() 
     let envelope = peer.log.store.catalog.object_records(&id(11)).unwrap()[0].header.unwrap();
     assert!(peer.log.store.envelopes.holds_envelope(&envelope).unwrap());
 
-    peer.withdrawals.confirm(Selection::From(owner.log.me)).unwrap();
+    peer.withdrawals.confirm(DestructionScope::From(owner.log.me)).unwrap();
     assert!((1..=11).all(|number| copies(&peer, number) == 0));
     assert!(!peer.log.store.envelopes.holds_envelope(&envelope).unwrap());
 }
@@ -306,7 +307,8 @@ async fn an_unknown_or_foreign_object_is_refused_and_nothing_is_logged() {
     green(&hub, 1, 100).await;
     replicate(&hub.services, &peer);
     let refusal = |number| {
-        let order = Order { uuid: id(number), class: Class::Error, reason: "r".to_owned(), by: String::new() };
+        let order =
+            LocalWithdrawalRequest { uuid: id(number), class: Class::Error, reason: "r".to_owned(), by: String::new() };
         peer.withdrawals.withdraw(&order).unwrap_err()
     };
     assert!(refusal(1).message.contains("belongs to at.hub.example"));
@@ -324,16 +326,16 @@ async fn a_recipient_is_unreachable_then_overdue_until_it_complies() {
     let outcome_after = |receipt: Option<Receipt>| {
         let asked = service.recall(&id(1)).unwrap().unwrap();
         let at = peer.log.now();
-        service.note_reports(ee, vec![(&asked, Report { receipt, at })]).unwrap();
+        service.note_reports(ee, vec![(&asked, ComplianceReport { receipt, at })]).unwrap();
         service.recall(&id(1)).unwrap().unwrap().outcome(&ee, at)
     };
-    assert_eq!(service.recall(&id(1)).unwrap().unwrap().outcome(&ee, peer.log.now()), HubOutcome::Unreachable);
-    assert_eq!(outcome_after(None), HubOutcome::Unsupported);
-    assert_eq!(outcome_after(Some(Receipt::AwaitsPerson)), HubOutcome::Reported(Receipt::AwaitsPerson));
+    assert_eq!(service.recall(&id(1)).unwrap().unwrap().outcome(&ee, peer.log.now()), ComplianceStatus::Unreachable);
+    assert_eq!(outcome_after(None), ComplianceStatus::Unsupported);
+    assert_eq!(outcome_after(Some(Receipt::AwaitsPerson)), ComplianceStatus::Reported(Receipt::AwaitsPerson));
     hub.pass(GRACE_S + 7_200);
-    assert_eq!(outcome_after(Some(Receipt::AwaitsPerson)), HubOutcome::Overdue);
+    assert_eq!(outcome_after(Some(Receipt::AwaitsPerson)), ComplianceStatus::Overdue);
     let held = Receipt::Held("a law".to_owned());
-    assert_eq!(outcome_after(Some(held.clone())), HubOutcome::Reported(held));
+    assert_eq!(outcome_after(Some(held.clone())), ComplianceStatus::Reported(held));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -344,7 +346,7 @@ async fn no_public_leaf_points_at_a_destroyed_red_view() {
     let record = owner.log.store.catalog.object_records(&id(1)).unwrap().remove(0);
     let view = owner.catalog.views_of(&record).unwrap().remove(0);
     withdraw(owner, 1, Class::PersonalData);
-    tokio::task::block_in_place(|| owner.withdrawals.confirm(Selection::Object(id(1)))).unwrap();
+    tokio::task::block_in_place(|| owner.withdrawals.confirm(DestructionScope::Object(id(1)))).unwrap();
     let entries = owner.log.store.logs.entries(&owner.log.id, 0..u64::MAX).unwrap();
     assert!(view.is_direct && entries.iter().all(|entry| entry.leaf.binding.0 != view.leaf.leaf.0));
     assert_eq!((copies(owner, 1), leaves(owner, LeafKind::Erase)), (0, 1));

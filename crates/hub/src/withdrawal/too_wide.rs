@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
-use cresset_provenance::withdrawal::Update;
+use cresset_provenance::withdrawal::WithdrawalBatch;
 
-use super::{Class, Order, Withdrawals, cascade};
-use crate::catalog::lineage::Source;
+use super::{Class, LocalWithdrawalRequest, Withdrawals, cascade};
+use crate::catalog::lineage::LineageSource;
 use crate::catalog::ownership::{own_versions, release_table};
 use crate::catalog::views::in_planned_order;
 use crate::catalog::{ChangeKind, Follower};
 use crate::error::ServiceError;
 use crate::publish::narrowing;
-use crate::publish::unconfirmed::Unconfirmed;
+use crate::publish::unconfirmed::UnconfirmedWithdrawal;
 
 /// The position in the change feed up to which new versions were examined.
 const FEED: &str = "withdrawal/stricter-feed";
@@ -83,7 +83,8 @@ impl Withdrawals {
         let Some(table) = release_table(catalog, new)? else { return Ok(()) };
         let units = || Ok(catalog.open_if_readable(&new.object)?.map(|view| in_planned_order(view.units())));
         let mut hubs = narrowing::hubs(catalog, &earlier, &table, units)?;
-        let unconfirmed = Unconfirmed::of(&self.publisher, &uuid)?.filter(|waiting| waiting.version <= version);
+        let unconfirmed =
+            UnconfirmedWithdrawal::of(&self.publisher, &uuid)?.filter(|waiting| waiting.version <= version);
         // A later version resolves an unconfirmed withdrawal: it either releases the units again, or they are withdrawn now.
         if let Some(waiting) = unconfirmed.as_ref().filter(|waiting| waiting.version < version) {
             let before = Vec::from_iter(earlier.iter().filter(|old| old.object.version < waiting.version).cloned());
@@ -100,9 +101,9 @@ impl Withdrawals {
         // Also withdraw unreleased versions, because a restore that loses the new version would serve them again.
         views.retain(|view| !view.hubs.is_disjoint(&hubs) || view.envelope.is_none());
         // The local copies are kept, but objects derived from them may also have been shared too widely.
-        let mut update = Update::default();
+        let mut update = WithdrawalBatch::default();
         for view in views.iter().filter(|view| view.envelope.is_some()) {
-            let source = Source { uuid, version: view.version, origin: self.log.me };
+            let source = LineageSource { uuid, version: view.version, origin: self.log.me };
             cascade::queue(&source, Class::SourceProtection, &mut update);
         }
         self.store.update(update)?;
@@ -112,7 +113,12 @@ impl Withdrawals {
             return Ok(());
         }
         let reason = format!("version {version} has a stricter marking");
-        let order = Order { uuid, class: Class::SourceProtection, reason, by: "a stricter version".to_owned() };
+        let order = LocalWithdrawalRequest {
+            uuid,
+            class: Class::SourceProtection,
+            reason,
+            by: "a stricter version".to_owned(),
+        };
         self.withdraw_views(&order, &views, &[])?;
         settle()
     }

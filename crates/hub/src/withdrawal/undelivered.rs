@@ -8,13 +8,13 @@ use cresset_protocol::membership::roster::{HubEntry, HubStatus};
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 
-use super::{Recall, Withdrawals};
-use crate::membership::{Block, Snapshot};
+use super::{WithdrawalRecord, Withdrawals};
+use crate::membership::{HubBlockReason, MembershipSnapshot};
 
 /// Why a hub is sent no withdrawal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Exclusion {
+pub enum UndeliveredReason {
     /// This hub's operators have blocked it.
     Blocked,
     /// Officers have suspended it.
@@ -25,7 +25,7 @@ pub enum Exclusion {
     Left,
 }
 
-impl Exclusion {
+impl UndeliveredReason {
     /// What it means for the withdrawal, and what to do.
     pub const fn advice(self) -> &'static str {
         match self {
@@ -39,46 +39,46 @@ impl Exclusion {
 
 /// A hub that was given an object, and is not sent its withdrawal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Undelivered {
+pub struct UnnotifiedRecipient {
     /// Two-letter country code.
     pub country: String,
     /// DNS name.
     pub domain: String,
     /// Why the withdrawal is not sent.
-    pub reason: Exclusion,
+    pub reason: UndeliveredReason,
 }
 
-impl fmt::Display for Undelivered {
+impl fmt::Display for UnnotifiedRecipient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}: {}", self.country, self.domain, self.reason.advice())
     }
 }
 
-impl Recall {
+impl WithdrawalRecord {
     /// Why a hub is not sent this withdrawal; `None` if it is, or has reported that it knows it.
-    pub fn exclusion(&self, snapshot: &Snapshot, hub: &HubEntry) -> Option<Exclusion> {
+    pub fn exclusion(&self, snapshot: &MembershipSnapshot, hub: &HubEntry) -> Option<UndeliveredReason> {
         let receipt = self.reports.get(&hub.id).and_then(|report| report.receipt.as_ref());
         if receipt.is_some_and(|receipt| *receipt != Receipt::Unaware) {
             return None;
         }
         match (hub.status, snapshot.barred.get(&hub.id)) {
-            (HubStatus::Removed, _) => Some(Exclusion::Removed),
-            (HubStatus::Left, _) => Some(Exclusion::Left),
+            (HubStatus::Removed, _) => Some(UndeliveredReason::Removed),
+            (HubStatus::Left, _) => Some(UndeliveredReason::Left),
             (HubStatus::Active, None) => None,
-            (HubStatus::Active, Some(Block::Blocked(_))) => Some(Exclusion::Blocked),
-            (HubStatus::Active | HubStatus::Suspended, _) => Some(Exclusion::Suspended),
+            (HubStatus::Active, Some(HubBlockReason::Blocked(_))) => Some(UndeliveredReason::Blocked),
+            (HubStatus::Active | HubStatus::Suspended, _) => Some(UndeliveredReason::Suspended),
         }
     }
 }
 
 impl Withdrawals {
     /// The recipients of a withdrawn object that are not sent its withdrawal.
-    pub fn undelivered(&self, uuid: &ObjectUuid) -> Result<Vec<Undelivered>, StoreError> {
+    pub fn undelivered(&self, uuid: &ObjectUuid) -> Result<Vec<UnnotifiedRecipient>, StoreError> {
         let Some(recall) = self.recall(uuid)? else { return Ok(Vec::new()) };
         let snapshot = self.log.membership.snapshot();
         let undelivered = |hub: &HubEntry| {
             let reason = recall.exclusion(&snapshot, hub).filter(|_| recall.was_given_to(&hub.id))?;
-            Some(Undelivered { country: hub.country.to_string(), domain: hub.domain.clone(), reason })
+            Some(UnnotifiedRecipient { country: hub.country.to_string(), domain: hub.domain.clone(), reason })
         };
         Ok(snapshot.roster.hubs().iter().filter_map(undelivered).collect())
     }

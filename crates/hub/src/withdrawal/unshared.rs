@@ -14,7 +14,7 @@ use super::Class;
 
 const OPENINGS_PER_READ: usize = 4_096;
 
-pub(super) type Target = (LogId, LeafIndex, Class);
+pub(super) type WithdrawnLeaf = (LogId, LeafIndex, Class);
 
 /// Maps the bindings of these local PRIVATE leaves to the leaves that they withdraw. The openings of `generations` are scanned only
 /// if a leaf's own opening was lost in a restore.
@@ -23,7 +23,7 @@ pub(super) fn targets<'l>(
     log: &LogId,
     leaves: impl Iterator<Item = (LeafIndex, &'l Leaf)>,
     generations: impl Iterator<Item = LogId>,
-) -> Result<BTreeMap<Binding, Target>, StoreError> {
+) -> Result<BTreeMap<Binding, WithdrawnLeaf>, StoreError> {
     let mut found = BTreeMap::new();
     let mut unopened = Vec::new();
     for (index, leaf) in leaves {
@@ -48,7 +48,7 @@ pub(super) fn targets<'l>(
 }
 
 /// The releases without views that one of these sorted bindings withdraws.
-fn scan(store: &Store, log: LogId, bindings: &[Binding]) -> Result<Vec<(Binding, Target)>, StoreError> {
+fn scan(store: &Store, log: LogId, bindings: &[Binding]) -> Result<Vec<(Binding, WithdrawnLeaf)>, StoreError> {
     let mut found = Vec::new();
     let mut from = LeafIndex(0);
     loop {

@@ -3,7 +3,7 @@
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::{CtiObject, ObjectKind, UnitKind};
-use cresset_protocol::object::marking::{Handling, Marking, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::view::VerifiedView;
 use serde::Serialize;
@@ -13,10 +13,12 @@ use serde_json::Value;
 use super::document::Alert;
 use super::message::Message;
 use super::schema::AlertSchema;
-use super::validate::Invalid;
-use crate::format::{Category, Format, Loss, ParseError, Parsed, RebuildError, TransferScope, check_media_type};
-use crate::intake::{Context, IntakeError, Normalised, Sample};
-use crate::json::{self, Part, Step};
+use super::validate::FieldErrors;
+use crate::format::{
+    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, check_media_type,
+};
+use crate::intake::{FileSample, IntakeContext, IntakeError, NormalisedDocument};
+use crate::json::{self, Step, UnitSpec};
 
 /// Media type of alerts.
 pub const ALERT_MEDIA_TYPE: &str = "application/vnd.cresset.alert+json";
@@ -66,11 +68,11 @@ impl Format for AlertFormat {
         TransferScope::Anywhere
     }
 
-    fn recognises(&self, sample: &Sample<'_>) -> bool {
+    fn recognises(&self, sample: &FileSample<'_>) -> bool {
         ["severity", "aware_at", "tlp"].iter().all(|key| sample.has(key))
     }
 
-    fn normalise(&self, text: Vec<u8>, _: &Context<'_>) -> Result<Normalised, IntakeError> {
+    fn normalise(&self, text: Vec<u8>, _: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
         let hint = "`cresset alert send` writes a valid alert";
         let alert =
             read(&text, Alert::faults).map_err(|faults| IntakeError::new(format!("invalid alert: {faults}"), hint))?;
@@ -79,12 +81,12 @@ impl Format for AlertFormat {
             let hint = "`cresset alert early-warning` prepares one";
             return Err(IntakeError::new("early warnings are not published from files", hint));
         }
-        Ok(Normalised { document: text, lacks_timestamp: false })
+        Ok(NormalisedDocument { document: text, lacks_timestamp: false })
     }
 
-    fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError> {
+    fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
         let alert = read(native, Alert::faults).map_err(|_| invalid("alert"))?;
-        let handling = Handling { exercise: alert.exercise, ..Handling::new(alert.tlp) };
+        let handling = HandlingRules { exercise: alert.exercise, ..HandlingRules::new(alert.tlp) };
         parse(native, ALERT_MEDIA_TYPE, (&alert.id, alert.version), handling)
     }
 
@@ -106,8 +108,8 @@ impl Format for MessageFormat {
         MESSAGE_MEDIA_TYPE
     }
 
-    fn category(&self) -> Category {
-        Category::Reference
+    fn category(&self) -> FormatCategory {
+        FormatCategory::Reference
     }
 
     fn transfer_scope(&self) -> TransferScope {
@@ -115,13 +117,13 @@ impl Format for MessageFormat {
     }
 
     /// Always fails: a message read from a file could bypass the marking and audience of the object that it refers to.
-    fn normalise(&self, _: Vec<u8>, _: &Context<'_>) -> Result<Normalised, IntakeError> {
+    fn normalise(&self, _: Vec<u8>, _: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
         Err(IntakeError::new("messages are not published from files", "`cresset alert ask` sends one"))
     }
 
-    fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError> {
+    fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
         let message = read(native, Message::faults).map_err(|_| invalid("message"))?;
-        let handling = Handling { exercise: message.exercise, ..Handling::new(message.tlp) };
+        let handling = HandlingRules { exercise: message.exercise, ..HandlingRules::new(message.tlp) };
         parse(native, MESSAGE_MEDIA_TYPE, (&message.id, 1), handling)
     }
 
@@ -143,11 +145,11 @@ fn invalid(format: &'static str) -> ParseError {
 }
 
 /// Parses a locally written document. Unknown fields are rejected, because they would be shared unchecked.
-fn read<T: Serialize + DeserializeOwned>(native: &[u8], faults: fn(&T) -> Invalid) -> Result<T, Invalid> {
+fn read<T: Serialize + DeserializeOwned>(native: &[u8], faults: fn(&T) -> FieldErrors) -> Result<T, FieldErrors> {
     if native.len() > DOCUMENT_BYTES_MAX {
-        return Err(Invalid::of("document", format!("has more than {DOCUMENT_BYTES_MAX} bytes")));
+        return Err(FieldErrors::of("document", format!("has more than {DOCUMENT_BYTES_MAX} bytes")));
     }
-    let unreadable = |error: serde_json::Error| Invalid::of("document", error.to_string());
+    let unreadable = |error: serde_json::Error| FieldErrors::of("document", error.to_string());
     let document: T = serde_json::from_slice(native).map_err(unreadable)?;
     let stated: Value = serde_json::from_slice(native).map_err(unreadable)?;
     let mut faults = faults(&document);
@@ -170,17 +172,17 @@ fn parse(
     native: &[u8],
     media_type: &'static str,
     (id, version): (&str, u64),
-    handling: Handling,
-) -> Result<Vec<Parsed>, ParseError> {
+    handling: HandlingRules,
+) -> Result<Vec<ParsedObject>, ParseError> {
     let name = crate::short_name(media_type);
     let uuid = ObjectUuid::parse_hyphenated(id).map_err(|_| ParseError::NoUuid(name))?;
     let marking = Marking::stated(handling)?;
-    let container = Part::new(UnitKind::Container, name, marking.clone()).with_uuid(uuid);
+    let container = UnitSpec::new(UnitKind::Container, name, marking.clone()).with_uuid(uuid);
     // The detectors would otherwise hold back the position together with a link that names an internal host.
     let units = json::cut(&json::parse(native)?, container, |place, _| {
         Ok(match place {
             [Step::Key("sensor"), Step::Key(key @ ("asset" | "imagery"))] => {
-                Some(Part::new(UnitKind::Other, *key, marking.clone()))
+                Some(UnitSpec::new(UnitKind::Other, *key, marking.clone()))
             }
             _ => None,
         })
@@ -195,7 +197,7 @@ fn parse(
         units,
         native_digest: NATIVE.digest(&[native]),
     };
-    Ok(vec![Parsed { object, warnings: Vec::new() }])
+    Ok(vec![ParsedObject { object, warnings: Vec::new() }])
 }
 
 /// An invalid document from another hub fails here, and so waits for review instead of being stored unseen.

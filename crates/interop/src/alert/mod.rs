@@ -18,5 +18,7 @@ pub use format::{ALERT_MEDIA_TYPE, AlertFormat, MESSAGE_MEDIA_TYPE, MessageForma
 pub use geometry::{Geometry, POSITIONS_MAX};
 pub use message::Message;
 pub(crate) use validate::TIME_MAX;
-pub use validate::{FieldError, Invalid, LIST_MAX, TEXT_CHARS_MAX, TITLE_CHARS_MAX};
+pub use validate::{FieldError, FieldErrors, LIST_MAX, TEXT_CHARS_MAX, TITLE_CHARS_MAX};
 pub use vocabulary::{AlertKind, MessageKind, SECTORS, Severity, tlp_label};
+
+pub use self::FieldErrors as Invalid; // former name

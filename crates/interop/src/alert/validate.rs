@@ -30,9 +30,9 @@ pub struct FieldError {
 
 /// All validation errors of a document or form.
 #[derive(Clone, Debug, Default, PartialEq, Eq, thiserror::Error)]
-pub struct Invalid(pub Vec<FieldError>);
+pub struct FieldErrors(pub Vec<FieldError>);
 
-impl Invalid {
+impl FieldErrors {
     /// Creates a list with one error.
     pub fn of(field: &str, reason: impl Into<String>) -> Self {
         Self(vec![FieldError { field: field.to_owned(), reason: reason.into() }])
@@ -93,7 +93,7 @@ impl Invalid {
     }
 }
 
-impl fmt::Display for Invalid {
+impl fmt::Display for FieldErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let faults: Vec<String> = self.0.iter().map(|fault| format!("{}: {}", fault.field, fault.reason)).collect();
         f.write_str(&faults.join("; "))
@@ -102,7 +102,7 @@ impl fmt::Display for Invalid {
 
 impl Alert {
     /// Validates an outgoing alert.
-    pub fn faults(&self) -> Invalid {
+    pub fn faults(&self) -> FieldErrors {
         let mut faults = self.faults_as_received();
         faults.require("title", !self.title.trim().is_empty(), "must not be empty");
         faults.require("aware_at", self.aware_at.is_some(), "is required");
@@ -121,8 +121,8 @@ impl Alert {
     }
 
     /// Validates a received alert leniently: policy may have removed fields, and a later release may know more sectors.
-    pub(super) fn faults_as_received(&self) -> Invalid {
-        let mut faults = Invalid::default();
+    pub(super) fn faults_as_received(&self) -> FieldErrors {
+        let mut faults = FieldErrors::default();
         faults.uuid("id", Some(&self.id));
         faults.require("version", self.version > 0, "starts at 1");
         faults.line("title", &self.title, TITLE_CHARS_MAX);
@@ -152,7 +152,7 @@ impl Alert {
 
 impl Message {
     /// Validates an outgoing message.
-    pub fn faults(&self) -> Invalid {
+    pub fn faults(&self) -> FieldErrors {
         let mut faults = self.faults_as_received();
         faults.require("text", self.is_receipt() || !self.text.trim().is_empty(), "must not be empty");
         faults
@@ -163,8 +163,8 @@ impl Message {
         matches!(self.kind, MessageKind::Receipt | MessageKind::Acknowledgement)
     }
 
-    pub(super) fn faults_as_received(&self) -> Invalid {
-        let mut faults = Invalid::default();
+    pub(super) fn faults_as_received(&self) -> FieldErrors {
+        let mut faults = FieldErrors::default();
         faults.uuid("id", Some(&self.id));
         faults.uuid("about", self.about.as_deref());
         faults.uuid("unit", self.unit.as_deref());

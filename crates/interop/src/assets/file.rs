@@ -1,6 +1,6 @@
 //! A file with the assets of one organisation.
 
-use super::product::Notation;
+use super::product::ProductNotation;
 use super::{Asset, AssetKind, Assets, network};
 use crate::intake::{IntakeError, Position};
 use crate::list::{Row, read_rows};
@@ -46,9 +46,9 @@ fn without_remark(line: &str) -> &str {
 fn with_kind(text: &str) -> (Option<AssetKind>, String) {
     let text = text.trim_matches('"');
     let first = text.split_whitespace().next().unwrap_or_default();
-    let kind = match Notation::of(text) {
-        Notation::Name if network::is_like(first) || network::is_like(text) => AssetKind::Network,
-        Notation::Name if first.trim_end_matches('.').contains('.') => AssetKind::Domain,
+    let kind = match ProductNotation::of(text) {
+        ProductNotation::Name if network::is_like(first) || network::is_like(text) => AssetKind::Network,
+        ProductNotation::Name if first.trim_end_matches('.').contains('.') => AssetKind::Domain,
         _ => AssetKind::Product,
     };
     (Some(kind), list_cell(&[text.to_owned()]))

@@ -20,8 +20,10 @@ use crate::spreadsheet::{heading_key, list_items};
 
 pub use file::{ASSET_FILE_BYTES_MAX, read_file};
 pub use network::AddressRange;
-pub use product::{Notation, Product};
-pub use victims::{Exposure, VictimUnits};
+pub use product::{Product, ProductNotation};
+pub use victims::{UnitVisibility, VictimUnits};
+
+pub use self::{ProductNotation as Notation, UnitVisibility as Exposure}; // former names
 
 const ENTRY_BYTES_MAX: usize = 512;
 /// Maximum characters of an entry quoted in an error.
@@ -130,7 +132,7 @@ impl Asset {
                     AddressRange::read(item).is_ok() || !item.split_whitespace().all(network::is_like)
                 }
                 AssetKind::Domain => !item.split_whitespace().all(|word| word.contains('.')),
-                AssetKind::Product => Notation::of(item) == Notation::Name,
+                AssetKind::Product => ProductNotation::of(item) == ProductNotation::Name,
             };
             let entries: Vec<&str> = if is_one { vec![item] } else { item.split_whitespace().collect() };
             for entry in entries {

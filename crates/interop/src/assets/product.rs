@@ -2,7 +2,7 @@
 
 /// How a product is named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Notation {
+pub enum ProductNotation {
     /// CPE 2.2 or 2.3.
     Cpe,
     /// A package URL.
@@ -16,7 +16,7 @@ pub enum Notation {
 #[non_exhaustive]
 pub struct Product {
     /// How it was named.
-    pub notation: Notation,
+    pub notation: ProductNotation,
     /// The type of a package, such as `maven`.
     pub package_type: Option<String>,
     /// The CPE vendor or package namespace. In a plain name, the vendor cannot be separated and is part of `name`.
@@ -27,7 +27,7 @@ pub struct Product {
     pub version: Option<String>,
 }
 
-impl Notation {
+impl ProductNotation {
     pub(super) fn of(text: &str) -> Self {
         match text.get(..4) {
             Some(start) if start.eq_ignore_ascii_case("cpe:") => Self::Cpe,
@@ -41,10 +41,10 @@ impl Product {
     /// Parses a product, or returns `None`. In a plain name, the version follows `@`, or is a last word such as `7.2` or `v7.2`.
     pub fn read(text: &str) -> Option<Self> {
         let text = text.trim().to_lowercase();
-        match Notation::of(&text) {
-            Notation::Cpe => Self::of_cpe(&text),
-            Notation::Purl => Self::of_purl(&text),
-            Notation::Name => Self::of_words(&text),
+        match ProductNotation::of(&text) {
+            ProductNotation::Cpe => Self::of_cpe(&text),
+            ProductNotation::Purl => Self::of_purl(&text),
+            ProductNotation::Name => Self::of_words(&text),
         }
     }
 
@@ -56,7 +56,7 @@ impl Product {
         let stated = |at: usize| fields.get(at).filter(|field| !matches!(field.as_str(), "" | "*" | "-")).cloned();
         let has_part = stated(0).is_none_or(|part| matches!(part.as_str(), "a" | "h" | "o"));
         let name = stated(2).filter(|_| has_part && !text.contains(char::is_whitespace))?;
-        Some(Self { notation: Notation::Cpe, package_type: None, vendor: stated(1), name, version: stated(3) })
+        Some(Self { notation: ProductNotation::Cpe, package_type: None, vendor: stated(1), name, version: stated(3) })
     }
 
     fn of_purl(text: &str) -> Option<Self> {
@@ -66,7 +66,7 @@ impl Product {
         let (name, version) = last.split_once('@').unwrap_or((last, ""));
         let stated = |part: &str| (!part.is_empty()).then(|| percent_decoded(part));
         Some(Self {
-            notation: Notation::Purl,
+            notation: ProductNotation::Purl,
             package_type: stated(package_type),
             vendor: stated(namespace),
             name: stated(name)?,
@@ -82,7 +82,7 @@ impl Product {
         let name = parts.map_or(text, |(name, _)| name).split_whitespace().collect::<Vec<_>>().join(" ");
         let version = parts.map(|(_, version)| version.trim().trim_start_matches('v').to_owned());
         let is_name = name.contains(char::is_alphabetic);
-        is_name.then_some(Self { notation: Notation::Name, package_type: None, vendor: None, name, version })
+        is_name.then_some(Self { notation: ProductNotation::Name, package_type: None, vendor: None, name, version })
     }
 }
 
@@ -92,12 +92,16 @@ pub(super) fn canonical(text: &str) -> Result<String, String> {
     if text.contains(|c: char| c.is_control() || matches!(c, ';' | '|')) {
         return Err("is not one product: give each by itself".to_owned());
     }
-    let reason = match (Notation::of(&text), Product::read(&text)) {
-        (Notation::Purl, Some(_)) => return Ok(text),
+    let reason = match (ProductNotation::of(&text), Product::read(&text)) {
+        (ProductNotation::Purl, Some(_)) => return Ok(text),
         (_, Some(_)) => return Ok(text.to_lowercase()),
-        (Notation::Cpe, None) => "is not the CPE name of a product: write it like cpe:2.3:o:fortinet:fortios:7.2.4",
-        (Notation::Purl, None) => "is not a package URL: write it like pkg:pypi/django@5.1",
-        (Notation::Name, None) => "is not a product: give a CPE name, a package URL, or vendor and product in words",
+        (ProductNotation::Cpe, None) => {
+            "is not the CPE name of a product: write it like cpe:2.3:o:fortinet:fortios:7.2.4"
+        }
+        (ProductNotation::Purl, None) => "is not a package URL: write it like pkg:pypi/django@5.1",
+        (ProductNotation::Name, None) => {
+            "is not a product: give a CPE name, a package URL, or vendor and product in words"
+        }
     };
     Err(reason.to_owned())
 }

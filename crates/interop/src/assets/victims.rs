@@ -23,11 +23,11 @@ use crate::observable::{Observable, in_text, of_unit_in};
 const IDENTIFIER_BYTES: usize = 80;
 
 /// The UUID of an element; `None` for the object as a whole.
-type Element = Option<[u8; 16]>;
+type ElementUuid = Option<[u8; 16]>;
 
 /// How much of a unit an organisation sees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Exposure {
+pub enum UnitVisibility {
     /// Nothing.
     Hidden,
     /// Only non-identifying fields, because the unit also contains other organisations' victims.
@@ -40,19 +40,19 @@ pub enum Exposure {
 #[derive(Debug)]
 pub struct VictimUnits {
     /// In the order of the view.
-    entries: Vec<Entry>,
+    entries: Vec<VictimUnit>,
     /// How many elements have identifiers.
     elements: usize,
 }
 
 #[derive(Debug)]
-struct Entry {
+struct VictimUnit {
     number: usize,
     identifiers: Vec<Observable>,
     /// All enclosing elements if the unit has identifiers; otherwise the element whose result it inherits, if any.
     elements: Vec<usize>,
     /// The unit's exposure if its element has victims both inside and outside the assets.
-    if_mixed: Exposure,
+    if_mixed: UnitVisibility,
 }
 
 impl VictimUnits {
@@ -64,7 +64,7 @@ impl VictimUnits {
         let is_batch = view.share().media_type == INTELMQ_MEDIA_TYPE;
         // Events in a victim notification are not marked with the victim role, which would block delivery to the victims' country.
         let is_notification = is_batch && container.as_deref().is_some_and(intelmq::is_notification);
-        let mut numbers = HashMap::<Element, usize>::new();
+        let mut numbers = HashMap::<ElementUuid, usize>::new();
         let mut found = Vec::new();
         for (number, unit) in view.units().iter().enumerate() {
             let unit: &Unit = &unit;
@@ -78,7 +78,7 @@ impl VictimUnits {
             let Some(first) = shown.attributes.first() else { continue };
             let uuids =
                 first.path.iter().filter_map(|step| if let PathStep::Uuid(id) = step { Some(*id) } else { None });
-            let mut around: Vec<Element> =
+            let mut around: Vec<ElementUuid> =
                 is_all_protected.then_some(None).into_iter().chain(uuids.map(Some)).collect();
             // What somebody proposes or quotes inside an element need not be about the same victim.
             if matches!(schema.unit_role(unit), UnitRole::Proposal | UnitRole::Quotation) {
@@ -92,9 +92,9 @@ impl VictimUnits {
                     elements.push(*numbers.entry(element).or_insert(next));
                 }
             }
-            found.push((Entry { number, identifiers, elements, if_mixed: if_mixed(schema, &shown) }, around));
+            found.push((VictimUnit { number, identifiers, elements, if_mixed: if_mixed(schema, &shown) }, around));
         }
-        let follow = |(mut entry, around): (Entry, Vec<Element>)| {
+        let follow = |(mut entry, around): (VictimUnit, Vec<ElementUuid>)| {
             entry.elements.extend(around.iter().rev().find_map(|element| numbers.get(element).copied()));
             entry
         };
@@ -108,13 +108,13 @@ impl VictimUnits {
 
     /// Approximate memory use.
     pub fn bytes(&self) -> usize {
-        let of_entry = |entry: &Entry| entry.identifiers.len() * IDENTIFIER_BYTES + size_of_val(&*entry.elements);
+        let of_entry = |entry: &VictimUnit| entry.identifiers.len() * IDENTIFIER_BYTES + size_of_val(&*entry.elements);
         size_of_val(&*self.entries) + self.entries.iter().map(of_entry).sum::<usize>()
     }
 
     /// How much an organisation sees of each of the [units](Self::units).
-    pub fn select(&self, assets: &Assets) -> Vec<Exposure> {
-        let is_inside = |entry: &Entry| entry.identifiers.iter().any(|value| assets.covers(value));
+    pub fn select(&self, assets: &Assets) -> Vec<UnitVisibility> {
+        let is_inside = |entry: &VictimUnit| entry.identifiers.iter().any(|value| assets.covers(value));
         let inside: Vec<bool> = self.entries.iter().map(is_inside).collect();
         // For each element, whether it has a victim inside, and one outside.
         let mut sides = vec![(false, false); self.elements];
@@ -126,12 +126,12 @@ impl VictimUnits {
                 }
             }
         }
-        let exposure = |(entry, is_inside): (&Entry, bool)| {
+        let exposure = |(entry, is_inside): (&VictimUnit, bool)| {
             let followed = entry.elements.first().filter(|_| entry.identifiers.is_empty());
             match (is_inside, followed.and_then(|element| sides.get(*element).copied())) {
-                (true, _) | (false, Some((true, false))) => Exposure::Whole,
+                (true, _) | (false, Some((true, false))) => UnitVisibility::Whole,
                 (false, Some((true, true))) => entry.if_mixed,
-                (false, _) => Exposure::Hidden,
+                (false, _) => UnitVisibility::Hidden,
             }
         };
         self.entries.iter().zip(inside).map(exposure).collect()
@@ -141,23 +141,23 @@ impl VictimUnits {
     pub fn filter<'a>(
         &'a self,
         schema: &'a dyn Schema,
-        exposures: &'a [Exposure],
+        exposures: &'a [UnitVisibility],
     ) -> impl Fn(usize, &Unit, &Attribute) -> bool {
-        let hidden = self.entries.iter().zip(exposures).filter(|(_, exposure)| **exposure == Exposure::Hidden);
+        let hidden = self.entries.iter().zip(exposures).filter(|(_, exposure)| **exposure == UnitVisibility::Hidden);
         let is_host = |value: &&Observable| matches!(value, Observable::Address(_) | Observable::Domain(_));
         let foreign: HashSet<&Observable> = hidden.flat_map(|(entry, _)| &entry.identifiers).filter(is_host).collect();
         move |number: usize, unit: &Unit, field: &Attribute| {
             let Ok(at) = self.entries.binary_search_by_key(&number, |entry| entry.number) else { return true };
             let has = |roles: FieldRoles| schema.roles(unit, field).has(roles);
             match self.entries.get(at).zip(exposures.get(at)) {
-                Some((entry, Exposure::Whole)) => {
+                Some((entry, UnitVisibility::Whole)) => {
                     let is_foreign =
                         |value: Observable| foreign.contains(&value) && !entry.identifiers.contains(&value);
                     let is_text = has(FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::TITLE);
                     !(is_text && text(field).is_some_and(|text| in_text(&text).any(is_foreign)))
                 }
-                Some((_, Exposure::Structure)) => has(FieldRoles::STRUCTURE | FieldRoles::VOCABULARY),
-                Some((_, Exposure::Hidden)) | None => false,
+                Some((_, UnitVisibility::Structure)) => has(FieldRoles::STRUCTURE | FieldRoles::VOCABULARY),
+                Some((_, UnitVisibility::Hidden)) | None => false,
             }
         }
     }
@@ -180,12 +180,12 @@ fn identifiers(schema: &dyn Schema, unit: &Unit, is_batch: bool) -> Vec<Observab
 }
 
 /// Exposure in an element with victims of several organisations: each still needs the element's structure and handling labels.
-fn if_mixed(schema: &dyn Schema, unit: &Unit) -> Exposure {
+fn if_mixed(schema: &dyn Schema, unit: &Unit) -> UnitVisibility {
     let is_handling =
         |tag: &str| matches!(Label::of_tag(tag), Label::Tlp(_) | Label::Pap(_) | Label::ChathamHouse | Label::Exercise);
     match unit.kind {
-        UnitKind::Container | UnitKind::Object => Exposure::Structure,
-        UnitKind::Tag if texts(schema, unit, FieldRoles::LABEL).any(|tag| is_handling(&tag)) => Exposure::Whole,
-        _ => Exposure::Hidden,
+        UnitKind::Container | UnitKind::Object => UnitVisibility::Structure,
+        UnitKind::Tag if texts(schema, unit, FieldRoles::LABEL).any(|tag| is_handling(&tag)) => UnitVisibility::Whole,
+        _ => UnitVisibility::Hidden,
     }
 }

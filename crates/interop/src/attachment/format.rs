@@ -3,7 +3,7 @@
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::{CtiObject, ObjectKind, UnitKind};
-use cresset_protocol::object::marking::{Handling, Marking};
+use cresset_protocol::object::marking::{HandlingRules, Marking};
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::view::VerifiedView;
 use serde::Deserialize;
@@ -12,9 +12,9 @@ use serde_json::Value;
 use super::key::{ContentKey, without_key};
 use super::manifest::{ATTACHMENT_MEDIA_TYPE, Manifest};
 use super::schema::{ABOUT, AttachmentSchema, FILE_NAME};
-use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, Warning, check_media_type};
-use crate::intake::{Context, IntakeError, Normalised, Sample};
-use crate::json::{self, Derived, Part, Step};
+use crate::format::{Format, Loss, ParseError, ParsedObject, RebuildError, Warning, check_media_type};
+use crate::intake::{FileSample, IntakeContext, IntakeError, NormalisedDocument};
+use crate::json::{self, DerivedUnit, Step, UnitSpec};
 
 /// Maximum document size. It exceeds the sum of all field limits.
 const DOCUMENT_BYTES_MAX: usize = 128 << 10;
@@ -45,23 +45,23 @@ impl Format for AttachmentFormat {
         ATTACHMENT_MEDIA_TYPE
     }
 
-    fn recognises(&self, sample: &Sample<'_>) -> bool {
+    fn recognises(&self, sample: &FileSample<'_>) -> bool {
         ["root", "sha256", "size", "kind", "tlp"].iter().all(|key| sample.has(key))
     }
 
     /// Always fails: a manifest file could claim any root digest, including that of content shared with other hubs.
-    fn normalise(&self, _: Vec<u8>, _: &Context<'_>) -> Result<Normalised, IntakeError> {
+    fn normalise(&self, _: Vec<u8>, _: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
         let hint = "`cresset attachment add FILE` shares the content and makes its manifest";
         Err(IntakeError::new("manifests of attachments are not published from files", hint))
     }
 
-    fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError> {
+    fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
         let reason = "a field is missing, unknown or invalid";
         let manifest = read(native).ok_or(ParseError::NotThisFormat { format: "attachment", reason })?;
-        let marking = Marking::stated(Handling::new(manifest.tlp))?;
+        let marking = Marking::stated(HandlingRules::new(manifest.tlp))?;
         let is_telemetry = manifest.description.kind.is_telemetry();
-        let mut container = Part::new(UnitKind::Container, "attachment", marking.clone()).with_uuid(manifest.id);
-        container.derived.extend(is_telemetry.then(|| Derived {
+        let mut container = UnitSpec::new(UnitKind::Container, "attachment", marking.clone()).with_uuid(manifest.id);
+        container.derived.extend(is_telemetry.then(|| DerivedUnit {
             kind: UnitKind::Tag,
             type_name: "tag".to_owned(),
             uuid: None,
@@ -70,7 +70,7 @@ impl Format for AttachmentFormat {
         }));
         let about = manifest.description.about.as_deref().and_then(|text| ObjectUuid::parse_hyphenated(text).ok());
         let units = json::cut(&json::parse(native)?, container, |place, _| {
-            let part = |kind, type_name: &str| Part::new(kind, type_name, marking.clone());
+            let part = |kind, type_name: &str| UnitSpec::new(kind, type_name, marking.clone());
             Ok(match place {
                 [Step::Key("name")] => Some(part(UnitKind::Attribute, FILE_NAME)),
                 [Step::Key("sha256")] => Some(part(UnitKind::Attribute, "sha256")),
@@ -88,7 +88,7 @@ impl Format for AttachmentFormat {
             units,
             native_digest: NATIVE.digest(&[native]),
         };
-        Ok(vec![Parsed { object, warnings: vec![Warning::ContentNotInspected] }])
+        Ok(vec![ParsedObject { object, warnings: vec![Warning::ContentNotInspected] }])
     }
 
     /// Applies the strictest marking to all units: a restriction on the title or name also restricts the content.

@@ -6,7 +6,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use serde::{Deserialize, Serialize};
 
-use crate::alert::{Geometry, Invalid, TIME_MAX, TITLE_CHARS_MAX, tlp_label};
+use crate::alert::{FieldErrors, Geometry, TIME_MAX, TITLE_CHARS_MAX, tlp_label};
 
 /// Media type of manifests.
 pub const ATTACHMENT_MEDIA_TYPE: &str = "application/vnd.cresset.attachment+json";
@@ -66,7 +66,7 @@ impl fmt::Display for AttachmentKind {
 
 /// What a publisher says about a file. Policy may withhold its texts, which are then empty.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Description {
+pub struct AttachmentDescription {
     /// A one-line summary.
     #[serde(default)]
     pub title: String,
@@ -91,17 +91,17 @@ pub struct Description {
     pub geometry: Option<Geometry>,
 }
 
-impl Description {
+impl AttachmentDescription {
     /// Validates a description before publishing.
-    pub fn faults(&self) -> Invalid {
+    pub fn faults(&self) -> FieldErrors {
         let mut faults = self.faults_as_received();
         faults.require("title", !self.title.trim().is_empty(), "must not be empty");
         faults.require("name", !self.name.trim().is_empty(), "must not be empty");
         faults
     }
 
-    fn faults_as_received(&self) -> Invalid {
-        let mut faults = Invalid::default();
+    fn faults_as_received(&self) -> FieldErrors {
+        let mut faults = FieldErrors::default();
         faults.line("title", &self.title, TITLE_CHARS_MAX);
         faults.line("name", &self.name, NAME_BYTES_MAX);
         if self.name.len() > NAME_BYTES_MAX {
@@ -136,7 +136,7 @@ pub struct Manifest {
     pub tlp: Tlp,
     /// What its publisher says about it.
     #[serde(flatten)]
-    pub description: Description,
+    pub description: AttachmentDescription,
     /// Content size in bytes.
     pub size: u64,
     /// SHA-256 of the content in lower-case hexadecimal; empty if policy withholds it.
@@ -149,7 +149,7 @@ pub struct Manifest {
 
 impl Manifest {
     /// Validates a manifest before publishing.
-    pub fn faults(&self) -> Invalid {
+    pub fn faults(&self) -> FieldErrors {
         let mut faults = self.description.faults();
         faults.0.extend(self.content_faults().0);
         faults.require("sha256", !self.sha256.is_empty(), "is required");
@@ -161,8 +161,8 @@ impl Manifest {
         self.description.faults_as_received().0.is_empty() && self.content_faults().0.is_empty()
     }
 
-    fn content_faults(&self) -> Invalid {
-        let mut faults = Invalid::default();
+    fn content_faults(&self) -> FieldErrors {
+        let mut faults = FieldErrors::default();
         faults.require("size", self.size > 0, "the file is empty");
         if self.size > ATTACHMENT_BYTES_MAX {
             let max = ATTACHMENT_BYTES_MAX >> 30;

@@ -13,5 +13,7 @@ mod tests;
 pub use format::AttachmentFormat;
 pub use key::{ContentKey, without_key};
 pub use manifest::{
-    ATTACHMENT_BYTES_MAX, ATTACHMENT_MEDIA_TYPE, AttachmentKind, Description, Manifest, NAME_BYTES_MAX,
+    ATTACHMENT_BYTES_MAX, ATTACHMENT_MEDIA_TYPE, AttachmentDescription, AttachmentKind, Manifest, NAME_BYTES_MAX,
 };
+
+pub use self::AttachmentDescription as Description; // former name

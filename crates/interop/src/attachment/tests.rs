@@ -11,13 +11,13 @@ use super::key::is_key;
 use super::*;
 use crate::alert::Geometry;
 use crate::convert::{to_misp, to_stix};
-use crate::intake::Context;
+use crate::intake::IntakeContext;
 use crate::{Format, Formats, TransferScope, fields, fingerprint};
 
 const KEY: ContentKey = ContentKey([0xcd; 32]);
 
 fn manifest() -> Manifest {
-    let description = Description {
+    let description = AttachmentDescription {
         title: "Cable 2 from above".into(),
         name: "cable2.tif".into(),
         media_type: "image/tiff".into(),
@@ -79,7 +79,7 @@ fn only_the_key_has_no_role_and_it_is_no_detail_of_the_content() {
 fn a_file_is_never_a_manifest() {
     let document = manifest().document(&KEY).to_string().into_bytes();
     assert_eq!(Formats::default().recognise(&document).map(|format| format.name()), Some("attachment"));
-    assert!(AttachmentFormat.normalise(document, &Context { secret: &[0; 32], groups: &[] }).is_err());
+    assert!(AttachmentFormat.normalise(document, &IntakeContext { secret: &[0; 32], groups: &[] }).is_err());
 }
 
 #[test]

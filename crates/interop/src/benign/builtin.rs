@@ -8,8 +8,8 @@ use cresset_protocol::ids::Country;
 use flate2::read::GzDecoder;
 use ipnet::IpNet;
 
-use super::index::{Index, Scope};
-use super::reason::Category;
+use super::index::{GuardIndex, GuardScope};
+use super::reason::BenignCategory;
 use crate::observable::Observable;
 
 const CURATED: &str = include_str!("data/curated.txt");
@@ -25,7 +25,7 @@ pub(super) const MEMBER_STATES: [&str; 27] = [
 ];
 
 /// Everything but public suffixes and national sites. It is built on first use.
-pub(super) static BUILT_IN: LazyLock<Index> = LazyLock::new(|| {
+pub(super) static BUILT_IN: LazyLock<GuardIndex> = LazyLock::new(|| {
     let mut unpacked = String::new();
     // Cannot fail: the data is compiled in, and a test checks its last section.
     let _ = GzDecoder::new(FROM_WARNING_LISTS).read_to_string(&mut unpacked);
@@ -33,20 +33,20 @@ pub(super) static BUILT_IN: LazyLock<Index> = LazyLock::new(|| {
 });
 
 /// The sites of the member states. Unlike popular hosts, they do not stop a warning list from guarding their URLs.
-pub(super) static NATIONAL: LazyLock<Index> = LazyLock::new(|| index(&[NATIONAL_SITES, WIKIDATA_BANKS]));
+pub(super) static NATIONAL: LazyLock<GuardIndex> = LazyLock::new(|| index(&[NATIONAL_SITES, WIKIDATA_BANKS]));
 
 /// The raw data, hashed into the guard's cache key.
 pub(super) const SOURCES: [&[u8]; 5] =
     [CURATED.as_bytes(), FROM_WARNING_LISTS, SHARED.as_bytes(), NATIONAL_SITES.as_bytes(), WIKIDATA_BANKS.as_bytes()];
 
-fn index(files: &[&str]) -> Index {
-    let mut index = Index::default();
-    let mut scope = Scope::Host;
+fn index(files: &[&str]) -> GuardIndex {
+    let mut index = GuardIndex::default();
+    let mut scope = GuardScope::Host;
     let mut is_shared = false;
     for line in files.iter().flat_map(|file| file.lines()).filter(|line| !line.starts_with('#')) {
         if let Some((category, section_scope)) = section(line) {
             scope = section_scope;
-            is_shared = category == Category::SharedHosting;
+            is_shared = category == BenignCategory::SharedHosting;
             index.begin(category);
             continue;
         }
@@ -54,7 +54,7 @@ fn index(files: &[&str]) -> Index {
         for entry in line.split_whitespace().map(|entry| entry.trim_end_matches('?')) {
             if let Some(network) = network(entry) {
                 index.add_network(network);
-            } else if entry.contains('.') || scope == Scope::TreeAndUrls {
+            } else if entry.contains('.') || scope == GuardScope::TreeAndUrls {
                 index.add_name(entry, scope, is_shared);
             } else {
                 index.add(&Observable::read(entry), scope);
@@ -64,21 +64,21 @@ fn index(files: &[&str]) -> Index {
     index.finish()
 }
 
-pub(super) fn section(line: &str) -> Option<(Category, Scope)> {
+pub(super) fn section(line: &str) -> Option<(BenignCategory, GuardScope)> {
     Some(match line {
-        "[special-purpose]" => (Category::SpecialPurpose, Scope::TreeAndUrls),
-        "[root-servers]" => (Category::RootServer, Scope::Tree),
-        "[resolvers]" => (Category::PublicResolver, Scope::Tree),
-        "[eu-institutions]" => (Category::EuInstitution, Scope::Tree),
-        "[shared-hosting]" => (Category::SharedHosting, Scope::Host),
-        "[top-sites]" => (Category::PopularDomain, Scope::Site),
-        "[top-hosts]" => (Category::PopularDomain, Scope::Host),
-        "[empty-files]" => (Category::EmptyFile, Scope::Host),
-        "[tunnel-hosts]" => (Category::TunnelHost, Scope::Tree),
-        "[front-ends]" => (Category::FrontEnd, Scope::Host),
+        "[special-purpose]" => (BenignCategory::SpecialPurpose, GuardScope::TreeAndUrls),
+        "[root-servers]" => (BenignCategory::RootServer, GuardScope::Tree),
+        "[resolvers]" => (BenignCategory::PublicResolver, GuardScope::Tree),
+        "[eu-institutions]" => (BenignCategory::EuInstitution, GuardScope::Tree),
+        "[shared-hosting]" => (BenignCategory::SharedHosting, GuardScope::Host),
+        "[top-sites]" => (BenignCategory::PopularDomain, GuardScope::Site),
+        "[top-hosts]" => (BenignCategory::PopularDomain, GuardScope::Host),
+        "[empty-files]" => (BenignCategory::EmptyFile, GuardScope::Host),
+        "[tunnel-hosts]" => (BenignCategory::TunnelHost, GuardScope::Tree),
+        "[front-ends]" => (BenignCategory::FrontEnd, GuardScope::Host),
         _ => {
             let (country, kind) = line.strip_prefix('[')?.strip_suffix(']')?.split_once(' ')?;
-            (Category::NationalSite(Country::parse(country).ok()?, kind.into()), Scope::Tree)
+            (BenignCategory::NationalSite(Country::parse(country).ok()?, kind.into()), GuardScope::Tree)
         }
     })
 }

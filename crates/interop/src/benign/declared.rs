@@ -5,8 +5,8 @@ use ipnet::IpNet;
 use thiserror::Error;
 
 use super::builtin::{BUILT_IN, MEMBER_STATES};
-use super::index::{Index, Matches, Scope};
-use super::reason::Category;
+use super::index::{GuardIndex, GuardScope, NameMatches};
+use super::reason::BenignCategory;
 use super::suffix_len;
 use crate::observable::Observable;
 
@@ -27,7 +27,7 @@ pub enum SiteError {
     NotASite,
     /// The site does not belong to a single organisation.
     #[error("it is {0}")]
-    Shared(Category),
+    Shared(BenignCategory),
     /// The domain belongs to another member state, whose hub must declare it.
     #[error("it is below the top-level domain of another member state")]
     OtherState,
@@ -70,17 +70,17 @@ impl SiteChecker {
 
     fn domain(&mut self, name: &str) -> Result<(), SiteError> {
         if suffix_len(name) >= name.len() {
-            return Err(SiteError::Shared(Category::PublicSuffix));
+            return Err(SiteError::Shared(BenignCategory::PublicSuffix));
         }
         // The index reports shared hosting only for the names below it.
         let subdomain = format!("_.{name}");
-        let mut matches = Matches::default();
+        let mut matches = NameMatches::default();
         BUILT_IN.name(&subdomain, &mut matches);
         if matches.shared_len == name.len() {
-            return Err(SiteError::Shared(Category::SharedHosting));
+            return Err(SiteError::Shared(BenignCategory::SharedHosting));
         }
         if matches.urls.is_some() {
-            return Err(SiteError::Shared(Category::SpecialPurpose));
+            return Err(SiteError::Shared(BenignCategory::SpecialPurpose));
         }
         let top_level = name.rsplit('.').next().unwrap_or(name).to_ascii_uppercase();
         // The EU writes EL for Greece.
@@ -98,8 +98,8 @@ impl SiteChecker {
         if network.prefix_len() < shortest {
             return Err(SiteError::TooWide(shortest));
         }
-        if BUILT_IN.network(network).is_some_and(|reason| reason.category == Category::SpecialPurpose) {
-            return Err(SiteError::Shared(Category::SpecialPurpose));
+        if BUILT_IN.network(network).is_some_and(|reason| reason.category == BenignCategory::SpecialPurpose) {
+            return Err(SiteError::Shared(BenignCategory::SpecialPurpose));
         }
         count(&mut self.networks, NETWORKS_MAX, "addresses and networks")
     }
@@ -112,14 +112,14 @@ fn count(counter: &mut usize, limit: usize, what: &'static str) -> Result<(), Si
 
 /// The sites that an operator has refused.
 #[derive(Debug)]
-pub struct RefusedSites(Index);
+pub struct RefusedSites(GuardIndex);
 
 impl RefusedSites {
     /// Builds an index of the sites.
     pub fn new(sites: impl IntoIterator<Item = Observable>) -> Self {
-        let mut index = Index::default();
-        index.begin(Category::Operator);
-        sites.into_iter().for_each(|site| index.add(&site, Scope::Tree));
+        let mut index = GuardIndex::default();
+        index.begin(BenignCategory::Operator);
+        sites.into_iter().for_each(|site| index.add(&site, GuardScope::Tree));
         Self(index.finish())
     }
 
@@ -127,7 +127,7 @@ impl RefusedSites {
     pub fn overlaps(&self, site: &Observable) -> bool {
         match site {
             Observable::Domain(name) => {
-                let mut matches = Matches::default();
+                let mut matches = NameMatches::default();
                 self.0.name(name.as_str(), &mut matches);
                 matches.exact.is_some() || matches.parent.is_some()
             }

@@ -5,12 +5,12 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::reason::{Category, Reason};
+use super::reason::{BenignCategory, BenignReason};
 use crate::observable::Observable;
 
 /// How much an entry for a name guards, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Scope {
+pub(super) enum GuardScope {
     /// Only the name, as the parent of another entry: blocking a domain also blocks its subdomains.
     Parent,
     /// The name and its `www`.
@@ -24,15 +24,15 @@ pub(super) enum Scope {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Name {
-    scope: Scope,
+struct GuardedName {
+    scope: GuardScope,
     /// Whether its subdomains belong to tenants.
     is_shared: bool,
     category: u32,
 }
 
 #[derive(Debug)]
-struct Network {
+struct GuardedNetwork {
     first: IpAddr,
     last: IpAddr,
     prefix_len: u8,
@@ -41,38 +41,38 @@ struct Network {
 
 /// The entries of one source. Call [`Self::finish`] after the last one is added.
 #[derive(Debug, Default)]
-pub(super) struct Index {
-    categories: Vec<Category>,
+pub(super) struct GuardIndex {
+    categories: Vec<BenignCategory>,
     /// Also contains all parents of each name, so a lookup can stop at the first missing label.
-    names: HashMap<Box<str>, Name>,
+    names: HashMap<Box<str>, GuardedName>,
     /// Ascending and disjoint.
-    networks: Vec<Network>,
+    networks: Vec<GuardedNetwork>,
     others: HashMap<Observable, u32>,
 }
 
 /// The index entries that match a name or its parents.
 #[derive(Default)]
-pub(super) struct Matches<'a> {
-    /// An entry for the name itself; one with [`Scope::Parent`] only if there is no other.
-    pub(super) exact: Option<(Scope, &'a Category)>,
+pub(super) struct NameMatches<'a> {
+    /// An entry for the name itself; one with [`GuardScope::Parent`] only if there is no other.
+    pub(super) exact: Option<(GuardScope, &'a BenignCategory)>,
     /// A parent entry that guards the name unconditionally.
-    pub(super) parent: Option<(&'a str, &'a Category)>,
-    /// The nearest parent with [`Scope::Site`].
-    pub(super) site: Option<(&'a str, &'a Category)>,
-    /// An entry with [`Scope::TreeAndUrls`] for it or a parent.
-    pub(super) urls: Option<(&'a str, &'a Category)>,
+    pub(super) parent: Option<(&'a str, &'a BenignCategory)>,
+    /// The nearest parent with [`GuardScope::Site`].
+    pub(super) site: Option<(&'a str, &'a BenignCategory)>,
+    /// An entry with [`GuardScope::TreeAndUrls`] for it or a parent.
+    pub(super) urls: Option<(&'a str, &'a BenignCategory)>,
     /// The length of the nearest parent that is shared hosting, or 0.
     pub(super) shared_len: usize,
 }
 
-impl Index {
+impl GuardIndex {
     /// Sets the category of the entries that follow.
-    pub(super) fn begin(&mut self, category: Category) {
+    pub(super) fn begin(&mut self, category: BenignCategory) {
         self.categories.push(category);
     }
 
     /// Adds a value. `scope` applies if it is a name.
-    pub(super) fn add(&mut self, value: &Observable, scope: Scope) {
+    pub(super) fn add(&mut self, value: &Observable, scope: GuardScope) {
         match value {
             Observable::Address(address) => self.add_network((*address).into()),
             Observable::Network(network) => self.add_network(*network),
@@ -84,18 +84,18 @@ impl Index {
     }
 
     /// Adds a name in DNS form, which may be a top-level domain.
-    pub(super) fn add_name(&mut self, name: &str, scope: Scope, is_shared: bool) {
+    pub(super) fn add_name(&mut self, name: &str, scope: GuardScope, is_shared: bool) {
         let category = self.current();
         for suffix in suffixes(name) {
             let (scope, is_shared) =
-                if suffix.len() == name.len() { (scope, is_shared) } else { (Scope::Parent, false) };
+                if suffix.len() == name.len() { (scope, is_shared) } else { (GuardScope::Parent, false) };
             if let Some(known) = self.names.get_mut(suffix) {
                 known.is_shared |= is_shared;
                 if known.scope < scope {
                     (known.scope, known.category) = (scope, category);
                 }
             } else {
-                self.names.insert(suffix.into(), Name { scope, is_shared, category });
+                self.names.insert(suffix.into(), GuardedName { scope, is_shared, category });
             }
         }
     }
@@ -104,7 +104,7 @@ impl Index {
         let first = network.network();
         let last = network.broadcast();
         let category = self.current();
-        self.networks.push(Network { first, last, prefix_len: network.prefix_len(), category });
+        self.networks.push(GuardedNetwork { first, last, prefix_len: network.prefix_len(), category });
     }
 
     /// Sorts the networks, and drops those inside others. Two CIDR blocks are either disjoint or nested.
@@ -116,29 +116,31 @@ impl Index {
     }
 
     /// Finds an entry that overlaps a network.
-    pub(super) fn network(&self, network: IpNet) -> Option<Reason> {
+    pub(super) fn network(&self, network: IpNet) -> Option<BenignReason> {
         let first = network.network();
         let last = network.broadcast();
         let before = self.networks.partition_point(|entry| entry.first <= last).checked_sub(1)?;
         let entry = self.networks.get(before).filter(|entry| entry.last >= first)?;
         let category = self.category(entry.category)?;
         Some(match entry.prefix_len.cmp(&network.prefix_len()) {
-            std::cmp::Ordering::Equal => Reason::same(category.clone()),
-            std::cmp::Ordering::Less => Reason::within(category, format_args!("{}/{}", entry.first, entry.prefix_len)),
-            std::cmp::Ordering::Greater => Reason::contains(category),
+            std::cmp::Ordering::Equal => BenignReason::same(category.clone()),
+            std::cmp::Ordering::Less => {
+                BenignReason::within(category, format_args!("{}/{}", entry.first, entry.prefix_len))
+            }
+            std::cmp::Ordering::Greater => BenignReason::contains(category),
         })
     }
 
     /// Adds the entries for a name and its parents to `matches`. Among equals, an earlier index wins.
-    pub(super) fn name<'a>(&'a self, name: &'a str, matches: &mut Matches<'a>) {
+    pub(super) fn name<'a>(&'a self, name: &'a str, matches: &mut NameMatches<'a>) {
         for suffix in suffixes(name) {
             let Some(entry) = self.names.get(suffix) else { return };
             let Some(category) = self.category(entry.category) else { return };
-            if entry.scope == Scope::TreeAndUrls {
+            if entry.scope == GuardScope::TreeAndUrls {
                 matches.urls.get_or_insert((suffix, category));
             }
             if suffix.len() == name.len() {
-                if matches.exact.is_none_or(|(scope, _)| scope == Scope::Parent && scope < entry.scope) {
+                if matches.exact.is_none_or(|(scope, _)| scope == GuardScope::Parent && scope < entry.scope) {
                     matches.exact = Some((entry.scope, category));
                 }
                 return;
@@ -146,26 +148,26 @@ impl Index {
             if entry.is_shared {
                 matches.shared_len = matches.shared_len.max(suffix.len());
             }
-            let is_www = entry.scope >= Scope::Host && name.strip_prefix("www.") == Some(suffix);
-            if entry.scope >= Scope::Tree || is_www {
+            let is_www = entry.scope >= GuardScope::Host && name.strip_prefix("www.") == Some(suffix);
+            if entry.scope >= GuardScope::Tree || is_www {
                 matches.parent.get_or_insert((suffix, category));
             }
-            if entry.scope == Scope::Site && matches.site.is_none_or(|(known, _)| known.len() < suffix.len()) {
+            if entry.scope == GuardScope::Site && matches.site.is_none_or(|(known, _)| known.len() < suffix.len()) {
                 matches.site = Some((suffix, category));
             }
         }
     }
 
     /// Finds a value that is neither a name nor a network.
-    pub(super) fn other(&self, value: &Observable) -> Option<Reason> {
-        self.category(*self.others.get(value)?).cloned().map(Reason::same)
+    pub(super) fn other(&self, value: &Observable) -> Option<BenignReason> {
+        self.category(*self.others.get(value)?).cloned().map(BenignReason::same)
     }
 
     fn current(&self) -> u32 {
         self.categories.len().saturating_sub(1) as u32
     }
 
-    fn category(&self, number: u32) -> Option<&Category> {
+    fn category(&self, number: u32) -> Option<&BenignCategory> {
         self.categories.get(number as usize)
     }
 }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use sha2::{Digest, Sha256};
 
 use super::builtin::network;
-use super::index::{Index, Scope};
-use super::reason::{Category, Reason};
+use super::index::{GuardIndex, GuardScope};
+use super::reason::{BenignCategory, BenignReason};
 use crate::observable::{DomainName, Observable};
 use crate::warninglist::{ListKind, WarningList, WarningLists};
 
@@ -20,14 +20,14 @@ const SHARED_HOSTING_WORDS: [&str; 5] = ["dynamic dns", "living off trusted site
 #[derive(Debug, Default)]
 pub struct IndexedLists {
     lists: WarningLists,
-    pub(super) index: Index,
-    /// For each [`Kind`], the lists that must be searched directly because their entries are not indexed.
-    unindexed: [Vec<Arc<WarningList>>; Kind::ALL.len()],
+    pub(super) index: GuardIndex,
+    /// For each [`ListedValueKind`], the lists that must be searched directly because their entries are not indexed.
+    unindexed: [Vec<Arc<WarningList>>; ListedValueKind::ALL.len()],
     pub(super) digest: [u8; 32],
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum ListedValueKind {
     Network,
     Name,
     Url,
@@ -35,7 +35,7 @@ enum Kind {
     Digest,
 }
 
-impl Kind {
+impl ListedValueKind {
     const ALL: [Self; 5] = [Self::Network, Self::Name, Self::Url, Self::Mailbox, Self::Digest];
 
     fn of(value: &Observable) -> Option<Self> {
@@ -66,17 +66,19 @@ impl Kind {
 impl IndexedLists {
     /// Indexes lists.
     pub fn new(lists: WarningLists) -> Self {
-        let mut index = Index::default();
+        let mut index = GuardIndex::default();
         let mut digest = Sha256::new();
         for list in lists.iter() {
-            index.begin(Category::WarningList(list.name.as_str().into()));
+            index.begin(BenignCategory::WarningList(list.name.as_str().into()));
             add(&mut index, list);
             digest.update(list.digest());
         }
-        let unindexed = Kind::ALL.map(|kind| {
+        let unindexed = ListedValueKind::ALL.map(|kind| {
             let is_asked = |list: &&Arc<WarningList>| match list.kind {
                 ListKind::Substring | ListKind::Regex => kind.is_in(list),
-                ListKind::String => !matches!(kind, Kind::Network | Kind::Name) && kind.is_in(list),
+                ListKind::String => {
+                    !matches!(kind, ListedValueKind::Network | ListedValueKind::Name) && kind.is_in(list)
+                }
                 ListKind::Hostname | ListKind::Cidr => false,
             };
             lists.shared().iter().filter(is_asked).cloned().collect::<Vec<_>>()
@@ -90,33 +92,33 @@ impl IndexedLists {
     }
 
     /// Finds a value among the entries that are not in the index.
-    pub(super) fn find(&self, value: &Observable) -> Option<Reason> {
-        let lists = self.unindexed.get(Kind::of(value)? as usize).filter(|lists| !lists.is_empty())?;
+    pub(super) fn find(&self, value: &Observable) -> Option<BenignReason> {
+        let lists = self.unindexed.get(ListedValueKind::of(value)? as usize).filter(|lists| !lists.is_empty())?;
         WarningList::first_with_text(lists, value.to_string()).map(reason)
     }
 
     /// Finds a file name, user agent or other text by MISP's rules.
-    pub(super) fn find_text(&self, type_name: &str, value: &str) -> Option<Reason> {
+    pub(super) fn find_text(&self, type_name: &str, value: &str) -> Option<BenignReason> {
         self.lists.find(type_name, value).first().map(|listed| reason(listed.list))
     }
 }
 
-fn reason(list: &WarningList) -> Reason {
-    Reason::same(Category::WarningList(list.name.as_str().into()))
+fn reason(list: &WarningList) -> BenignReason {
+    BenignReason::same(BenignCategory::WarningList(list.name.as_str().into()))
 }
 
-fn add(index: &mut Index, list: &WarningList) {
+fn add(index: &mut GuardIndex, list: &WarningList) {
     let title = list.name.to_lowercase();
     let is_shared = SHARED_HOSTING_WORDS.iter().any(|words| title.contains(words));
     let scope = match list.kind {
-        ListKind::Hostname if is_shared => Scope::Host,
-        ListKind::Hostname if title.starts_with("top ") => Scope::Site,
-        ListKind::Hostname if Kind::Url.is_in(list) => Scope::TreeAndUrls,
-        ListKind::Hostname => Scope::Tree,
-        _ => Scope::Host,
+        ListKind::Hostname if is_shared => GuardScope::Host,
+        ListKind::Hostname if title.starts_with("top ") => GuardScope::Site,
+        ListKind::Hostname if ListedValueKind::Url.is_in(list) => GuardScope::TreeAndUrls,
+        ListKind::Hostname => GuardScope::Tree,
+        _ => GuardScope::Host,
     };
-    let has_networks = Kind::Network.is_in(list);
-    let has_names = Kind::Name.is_in(list);
+    let has_networks = ListedValueKind::Network.is_in(list);
+    let has_names = ListedValueKind::Name.is_in(list);
     list.networks().for_each(|network| index.add_network(network));
     for entry in list.texts() {
         if let Some(network) = network(entry) {
@@ -127,7 +129,7 @@ fn add(index: &mut Index, list: &WarningList) {
             index.add_name(entry, scope, is_shared);
         } else if has_names && entry.contains('.') {
             // Lists of whole values write `.example.com` for a domain with its subdomains.
-            let (name, scope) = entry.strip_prefix('.').map_or((entry, scope), |name| (name, Scope::Site));
+            let (name, scope) = entry.strip_prefix('.').map_or((entry, scope), |name| (name, GuardScope::Site));
             if name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_')) {
                 index.add_name(name.trim_end_matches('.'), scope, is_shared);
             } else if let Some(name) = DomainName::read(name) {

@@ -22,7 +22,7 @@ use psl::Psl;
 use sha2::{Digest, Sha256};
 
 use self::builtin::{BUILT_IN, NATIONAL};
-use self::index::{Index, Matches, Scope};
+use self::index::{GuardIndex, GuardScope, NameMatches};
 use crate::indicator::{Indicator, RULE_TYPES};
 use crate::misp::default_category;
 use crate::observable::{DomainName, Host, Observable, WebAddress, refanged, stated, values_in};
@@ -30,7 +30,9 @@ use crate::warninglist::WarningLists;
 
 pub use declared::{RefusedSites, SITES_MAX, SiteChecker, SiteError};
 pub use lists::IndexedLists;
-pub use reason::{Category, Reason, Relation};
+pub use reason::{BenignCategory, BenignReason, BenignRelation};
+
+pub use self::{BenignCategory as Category, BenignReason as Reason, BenignRelation as Relation}; // former names
 
 /// The widest IPv4 network that may be listed.
 pub const IPV4_PREFIX_MIN: u8 = 16;
@@ -59,8 +61,8 @@ pub struct LocalValues {
 /// Decides which values detection systems must not act on. The default has only the built-in data.
 #[derive(Debug)]
 pub struct Guard {
-    local: Index,
-    declared: Index,
+    local: GuardIndex,
+    declared: GuardIndex,
     lists: Arc<IndexedLists>,
     allowed: HashSet<Observable>,
     allowed_networks: Vec<IpNet>,
@@ -77,11 +79,11 @@ impl Guard {
     /// The built-in data with warning lists and a hub's own values.
     pub fn new(lists: Arc<IndexedLists>, values: &LocalValues) -> Self {
         let LocalValues { own, constituents, benign, allowed, declared: declarations } = values;
-        let mut local = Index::default();
+        let mut local = GuardIndex::default();
         for (values, category, scope) in [
-            (benign, Category::Operator, Scope::Tree),
-            (own, Category::Own, Scope::Tree),
-            (constituents, Category::Own, Scope::Site),
+            (benign, BenignCategory::Operator, GuardScope::Tree),
+            (own, BenignCategory::Own, GuardScope::Tree),
+            (constituents, BenignCategory::Own, GuardScope::Site),
         ] {
             local.begin(category);
             values.iter().for_each(|value| local.add(value, scope));
@@ -91,11 +93,11 @@ impl Guard {
             values.iter().for_each(|value| digest.update(format!("{value}\n")));
             digest.update([0_u8]);
         }
-        let mut declared = Index::default();
+        let mut declared = GuardIndex::default();
         for (hub, sites) in declarations.iter().filter(|(_, sites)| !sites.is_empty()) {
-            declared.begin(Category::Declared(hub.as_str().into()));
+            declared.begin(BenignCategory::Declared(hub.as_str().into()));
             for site in sites {
-                declared.add(site, Scope::Site);
+                declared.add(site, GuardScope::Site);
                 digest.update(format!("{hub} {site}\n"));
             }
         }
@@ -122,7 +124,7 @@ impl Guard {
     }
 
     /// Why a value must not be listed; `None` if it may be.
-    pub fn check(&self, value: &Observable) -> Option<Reason> {
+    pub fn check(&self, value: &Observable) -> Option<BenignReason> {
         let reason = match value {
             Observable::Address(address) => self.network((*address).into()),
             Observable::Network(network) => self.network(*network),
@@ -139,7 +141,7 @@ impl Guard {
     }
 
     /// Returns a reason if any of the indicator's values is guarded. Detection rules are never guarded.
-    pub fn check_indicator(&self, indicator: &Indicator) -> Option<Reason> {
+    pub fn check_indicator(&self, indicator: &Indicator) -> Option<BenignReason> {
         let Indicator { type_name, value, observables, .. } = indicator;
         if let Some(reason) = wildcard_parent(type_name, value).and_then(|parent| self.check(&parent)) {
             return Some(reason);
@@ -152,7 +154,7 @@ impl Guard {
     }
 
     /// The first guarded value of a unit that is an indicator for detection.
-    pub fn check_unit(&self, schema: &dyn Schema, unit: &Unit) -> Option<(Observable, Reason)> {
+    pub fn check_unit(&self, schema: &dyn Schema, unit: &Unit) -> Option<(Observable, BenignReason)> {
         let role = unit.marking.identifier_role;
         let is_victim = matches!(role, Some(IdentifierRole::Victim | IdentifierRole::Bystander));
         if is_victim || schema.is_deleted(unit) || !schema.is_for_detection(unit) {
@@ -167,22 +169,22 @@ impl Guard {
         values.find_map(|value| self.check(&value).map(|reason| (value, reason)))
     }
 
-    fn indexes(&self) -> [&Index; 5] {
+    fn indexes(&self) -> [&GuardIndex; 5] {
         [&*NATIONAL, &*BUILT_IN, &self.local, &self.lists.index, &self.declared]
     }
 
-    fn other(&self, value: &Observable) -> Option<Reason> {
+    fn other(&self, value: &Observable) -> Option<BenignReason> {
         self.indexes().into_iter().find_map(|index| index.other(value))
     }
 
-    fn host(&self, host: &Host) -> Option<Reason> {
+    fn host(&self, host: &Host) -> Option<BenignReason> {
         self.check(&Observable::from(host.clone())).map(|reason| reason.of_host(host))
     }
 
-    fn network(&self, network: IpNet) -> Option<Reason> {
+    fn network(&self, network: IpNet) -> Option<BenignReason> {
         let shortest = if matches!(network, IpNet::V4(_)) { IPV4_PREFIX_MIN } else { IPV6_PREFIX_MIN };
         let reason = match network.prefix_len() < shortest {
-            true => Reason::same(Category::WideNetwork),
+            true => BenignReason::same(BenignCategory::WideNetwork),
             false => self.indexes().into_iter().find_map(|index| index.network(network))?,
         };
         if self.allows(network) { self.local.network(network) } else { Some(reason) }
@@ -200,39 +202,39 @@ impl Guard {
         }
     }
 
-    fn matches<'a>(&'a self, name: &'a str) -> Matches<'a> {
-        let mut matches = Matches::default();
+    fn matches<'a>(&'a self, name: &'a str) -> NameMatches<'a> {
+        let mut matches = NameMatches::default();
         self.indexes().into_iter().for_each(|index| index.name(name, &mut matches));
         matches
     }
 
-    fn name(&self, name: &str) -> Option<Reason> {
+    fn name(&self, name: &str) -> Option<BenignReason> {
         let suffix_len = suffix_len(name);
         if suffix_len >= name.len() {
-            return Some(Reason::same(Category::PublicSuffix));
+            return Some(BenignReason::same(BenignCategory::PublicSuffix));
         }
-        let Matches { exact, parent, site, shared_len, .. } = self.matches(name);
+        let NameMatches { exact, parent, site, shared_len, .. } = self.matches(name);
         let site = site.filter(|(site, _)| site.len() > suffix_len.max(shared_len));
         match (exact, parent.or(site)) {
-            (Some((scope, category)), _) if scope > Scope::Parent => Some(Reason::same(category.clone())),
-            (_, Some((parent, category))) => Some(Reason::within(category, parent)),
-            (Some((_, category)), None) => Some(Reason::contains(category)),
+            (Some((scope, category)), _) if scope > GuardScope::Parent => Some(BenignReason::same(category.clone())),
+            (_, Some((parent, category))) => Some(BenignReason::within(category, parent)),
+            (Some((_, category)), None) => Some(BenignReason::contains(category)),
             (None, None) => {
                 let suffix = name.strip_prefix("www.").filter(|rest| rest.len() == suffix_len && rest.contains('.'))?;
-                Some(Reason::within(&Category::PublicSuffix, suffix))
+                Some(BenignReason::within(&BenignCategory::PublicSuffix, suffix))
             }
         }
     }
 
     /// A sender is guarded only at own and benign domains: anybody can have a mailbox at a popular one.
-    fn mail_domain(&self, name: &str) -> Option<Reason> {
-        let mut matches = Matches::default();
+    fn mail_domain(&self, name: &str) -> Option<BenignReason> {
+        let mut matches = NameMatches::default();
         self.local.name(name, &mut matches);
-        let exact = matches.exact.filter(|(scope, _)| *scope >= Scope::Tree).map(|(_, category)| (name, category));
-        exact.or(matches.parent).map(|(entry, category)| Reason::within(category, entry))
+        let exact = matches.exact.filter(|(scope, _)| *scope >= GuardScope::Tree).map(|(_, category)| (name, category));
+        exact.or(matches.parent).map(|(entry, category)| BenignReason::within(category, entry))
     }
 
-    fn url(&self, url: &WebAddress) -> Option<Reason> {
+    fn url(&self, url: &WebAddress) -> Option<BenignReason> {
         // The URL is canonical, so it can be split without parsing it again.
         let (_, rest) = url.as_str().split_once("://")?;
         let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
@@ -245,17 +247,18 @@ impl Guard {
         let reason = match builtin::network(host) {
             Some(address) => {
                 let reason = self.network(address)?;
-                (is_root || reason.category == Category::SpecialPurpose).then_some(reason)?
+                (is_root || reason.category == BenignCategory::SpecialPurpose).then_some(reason)?
             }
             None if is_root => self.name(host)?,
             None => {
                 let (entry, category) = self.matches(host).urls?;
                 // A page on a popular host stays listable even if some other list has that host.
-                let mut built_in = Matches::default();
+                let mut built_in = NameMatches::default();
                 BUILT_IN.name(host, &mut built_in);
                 let is_popular =
-                    built_in.site.is_some() || built_in.exact.is_some_and(|(scope, _)| scope > Scope::Parent);
-                (*category == Category::SpecialPurpose || !is_popular).then(|| Reason::within(category, entry))?
+                    built_in.site.is_some() || built_in.exact.is_some_and(|(scope, _)| scope > GuardScope::Parent);
+                (*category == BenignCategory::SpecialPurpose || !is_popular)
+                    .then(|| BenignReason::within(category, entry))?
             }
         };
         let is_allowed = !self.allowed.is_empty() && self.allowed.contains(&Observable::read(host));

@@ -8,7 +8,7 @@ use cresset_protocol::ids::Country;
 /// What makes a value benign.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Category {
+pub enum BenignCategory {
     /// A name below which anybody can register others.
     PublicSuffix,
     /// Private, local, multicast and reserved addresses and names.
@@ -43,7 +43,7 @@ pub enum Category {
     FrontEnd,
 }
 
-impl Display for Category {
+impl Display for BenignCategory {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::PublicSuffix => "a public suffix",
@@ -69,7 +69,7 @@ impl Display for Category {
 /// How a value relates to the entry that guards it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Relation {
+pub enum BenignRelation {
     /// The value equals the entry.
     Same,
     /// It is a subdomain, address or URL of this entry.
@@ -81,39 +81,39 @@ pub enum Relation {
 /// Why detection systems must not act on a value. It is displayed as a phrase that can follow "is".
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Reason {
+pub struct BenignReason {
     /// What the entry is.
-    pub category: Category,
+    pub category: BenignCategory,
     /// How the value relates to it.
-    pub relation: Relation,
+    pub relation: BenignRelation,
 }
 
-impl Reason {
-    pub(super) fn same(category: Category) -> Self {
-        Self { category, relation: Relation::Same }
+impl BenignReason {
+    pub(super) fn same(category: BenignCategory) -> Self {
+        Self { category, relation: BenignRelation::Same }
     }
 
-    pub(super) fn within(category: &Category, entry: impl Display) -> Self {
-        Self { category: category.clone(), relation: Relation::Within(entry.to_string()) }
+    pub(super) fn within(category: &BenignCategory, entry: impl Display) -> Self {
+        Self { category: category.clone(), relation: BenignRelation::Within(entry.to_string()) }
     }
 
-    pub(super) fn contains(category: &Category) -> Self {
-        Self { category: category.clone(), relation: Relation::Contains }
+    pub(super) fn contains(category: &BenignCategory) -> Self {
+        Self { category: category.clone(), relation: BenignRelation::Contains }
     }
 
     /// Turns the reason for a host into the reason for a URL, port or mailbox on that host.
     pub(super) fn of_host(self, host: impl Display) -> Self {
-        if self.relation == Relation::Same { Self::within(&self.category, host) } else { self }
+        if self.relation == BenignRelation::Same { Self::within(&self.category, host) } else { self }
     }
 }
 
-impl Display for Reason {
+impl Display for BenignReason {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let category = &self.category;
         match &self.relation {
-            Relation::Same => category.fmt(f),
-            Relation::Within(entry) => write!(f, "part of {entry}, which is {category}"),
-            Relation::Contains => write!(f, "too broad: part of it is {category}"),
+            BenignRelation::Same => category.fmt(f),
+            BenignRelation::Within(entry) => write!(f, "part of {entry}, which is {category}"),
+            BenignRelation::Contains => write!(f, "too broad: part of it is {category}"),
         }
     }
 }

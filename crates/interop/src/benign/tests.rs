@@ -9,7 +9,7 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::suite::Suite;
 use serde_json::json;
 
-use super::{Category, Guard, IndexedLists, LocalValues, SiteChecker, SiteError};
+use super::{BenignCategory, Guard, IndexedLists, LocalValues, SiteChecker, SiteError};
 use crate::Format;
 use crate::indicator::indicators;
 use crate::misp::MispFormat;
@@ -160,7 +160,7 @@ fn own_values_are_guarded_with_their_parents_and_exceptions_are_narrow() {
         "ee.hub.example https://grid.example/phish m06-tenant.duckdns.org old.grid.example https://old.grid.example/ 198.18.0.0/15
          198.18.9.1 8.8.4.4 8.8.4.4:53 files.example",
     );
-    assert_eq!(guard.check(&Observable::read("203.0.113.53")).unwrap().category, Category::Operator);
+    assert_eq!(guard.check(&Observable::read("203.0.113.53")).unwrap().category, BenignCategory::Operator);
     assert_eq!(guard.generation(), Guard::new(Arc::default(), &local).generation());
     assert_ne!(guard.generation(), Guard::default().generation());
 }
@@ -223,11 +223,11 @@ fn a_declaration_is_limited_in_what_it_names_and_in_size() {
         ("m06-bank.at", Ok(())),
         ("m06-bank.com", Ok(())),
         ("203.0.113.0/24", Ok(())),
-        ("co.at", Err(SiteError::Shared(Category::PublicSuffix))),
-        ("github.io", Err(SiteError::Shared(Category::PublicSuffix))),
-        ("serveo.net", Err(SiteError::Shared(Category::SharedHosting))),
-        ("pc.corp.local", Err(SiteError::Shared(Category::SpecialPurpose))),
-        ("10.1.2.3", Err(SiteError::Shared(Category::SpecialPurpose))),
+        ("co.at", Err(SiteError::Shared(BenignCategory::PublicSuffix))),
+        ("github.io", Err(SiteError::Shared(BenignCategory::PublicSuffix))),
+        ("serveo.net", Err(SiteError::Shared(BenignCategory::SharedHosting))),
+        ("pc.corp.local", Err(SiteError::Shared(BenignCategory::SpecialPurpose))),
+        ("10.1.2.3", Err(SiteError::Shared(BenignCategory::SpecialPurpose))),
         ("m06-bank.lu", Err(SiteError::OtherState)),
         ("203.0.112.0/23", Err(SiteError::TooWide(24))),
         ("2001:db8::/47", Err(SiteError::TooWide(48))),

@@ -11,7 +11,7 @@ use crate::indicator::derived_uuid;
 use crate::misp::server::portable_uuid;
 
 /// The last group of a UUID.
-type Suffix = [u8; 6];
+type UuidSuffix = [u8; 6];
 
 /// Whether a conversion generated this element of the event.
 pub fn is_converted_element(event: &ObjectUuid, element: &ObjectUuid) -> bool {
@@ -37,6 +37,6 @@ pub(super) fn origin_tag(format: &str) -> String {
 }
 
 /// MISP servers store it, so it must never change.
-fn suffix(event: &ObjectUuid) -> Suffix {
+fn suffix(event: &ObjectUuid) -> UuidSuffix {
     derived_uuid(&portable_uuid(event), "converted event").0.last_chunk().copied().unwrap_or_default()
 }

@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use super::for_server::{element_uuid, origin_tag};
-use super::texts::Texts;
+use super::texts::ReportTexts;
 use crate::fields::texts;
 use crate::format::{Loss, RebuildError};
 use crate::indicator::{self, Indicator, derived_uuid};
@@ -41,7 +41,7 @@ pub struct MispEvent {
 /// # Errors
 /// Fails for an unknown format, or too many values for one event.
 pub fn to_misp(formats: &Formats, view: &VerifiedView) -> Result<Option<MispEvent>, RebuildError> {
-    convert(formats, view, Purpose::Reading)
+    convert(formats, view, ConversionTarget::Reading)
 }
 
 /// Like [`to_misp`], for storage on a MISP server: removes duplicate values, adds texts and conditions of use, and assigns UUIDs
@@ -50,16 +50,22 @@ pub fn to_misp(formats: &Formats, view: &VerifiedView) -> Result<Option<MispEven
 /// # Errors
 /// As [`to_misp`].
 pub fn to_misp_for_server(formats: &Formats, view: &VerifiedView) -> Result<Option<MispEvent>, RebuildError> {
-    convert(formats, view, Purpose::Server)
+    convert(formats, view, ConversionTarget::Server)
 }
 
-fn convert(formats: &Formats, view: &VerifiedView, purpose: Purpose) -> Result<Option<MispEvent>, RebuildError> {
-    let Some(Event { mut units, losses }) = Event::of(formats, view, purpose)? else { return Ok(None) };
+fn convert(
+    formats: &Formats,
+    view: &VerifiedView,
+    purpose: ConversionTarget,
+) -> Result<Option<MispEvent>, RebuildError> {
+    let Some(ConvertedEventUnits { mut units, losses }) = ConvertedEventUnits::of(formats, view, purpose)? else {
+        return Ok(None);
+    };
     let share = view.share();
     let format = formats.get(&view.share().media_type)?.name();
     let uuid = match purpose {
-        Purpose::Reading => derived_uuid(&share.uuid, "losses"),
-        Purpose::Server => element_uuid(&share.uuid, "losses"),
+        ConversionTarget::Reading => derived_uuid(&share.uuid, "losses"),
+        ConversionTarget::Server => element_uuid(&share.uuid, "losses"),
     };
     let lines: String = losses.iter().map(|loss| format!("\n* {}", loss.what)).collect();
     let content = format!("Converted from the format `{format}`. Not carried over:\n{lines}");
@@ -68,32 +74,36 @@ fn convert(formats: &Formats, view: &VerifiedView, purpose: Purpose) -> Result<O
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(super) enum ConversionTarget {
     /// Attributes keep the UUIDs of their units.
     Reading,
     /// See [`to_misp_for_server`].
     Server,
 }
 
-pub(super) struct Event {
+pub(super) struct ConvertedEventUnits {
     pub(super) units: Units,
     pub(super) losses: Vec<Loss>,
 }
 
-impl Event {
-    pub(super) fn of(formats: &Formats, view: &VerifiedView, purpose: Purpose) -> Result<Option<Self>, RebuildError> {
+impl ConvertedEventUnits {
+    pub(super) fn of(
+        formats: &Formats,
+        view: &VerifiedView,
+        purpose: ConversionTarget,
+    ) -> Result<Option<Self>, RebuildError> {
         let format = formats.get(&view.share().media_type)?;
         let schema = format.schema();
         let event = view.share().uuid;
-        let is_for_server = purpose == Purpose::Server;
+        let is_for_server = purpose == ConversionTarget::Server;
         let Some(container) = view.units().of_kind(UnitKind::Container).next() else { return Ok(None) };
         let mut units = own_units(schema, view, &container.marking, format.name());
-        let tags = Tags::of(schema, view);
+        let tags = DescriptiveTags::of(schema, view);
         let mut uuids = HashSet::new();
-        let mut report = Report { has_texts: is_for_server, ..Report::default() };
+        let mut report = LossCounter { has_texts: is_for_server, ..LossCounter::default() };
         let identity = |one: &Indicator| match purpose {
-            Purpose::Reading => one.uuid,
-            Purpose::Server => element_uuid(&event, &format!("{} {}", one.type_name, one.value)),
+            ConversionTarget::Reading => one.uuid,
+            ConversionTarget::Server => element_uuid(&event, &format!("{} {}", one.type_name, one.value)),
         };
         // Where a value is both observed and an indicator, the server gets the indicator.
         let all = is_for_server.then(|| indicator::indicators(schema, view)).into_iter().flatten();
@@ -125,7 +135,7 @@ impl Event {
         if is_for_server {
             let own = event_conditions.into_iter().chain([origin_tag(format.name())]);
             units.extend(own.map(|name| tag(&name, &container.marking, &[key("Event")])));
-            let Texts { by_marking, omitted } = Texts::of(schema, view.units(), &container.marking);
+            let ReportTexts { by_marking, omitted } = ReportTexts::of(schema, view.units(), &container.marking);
             for (number, (marking, content)) in by_marking.into_iter().enumerate() {
                 // MISP has no tags on reports.
                 let name = format!("Texts ({})", marking.tlp.label());
@@ -193,14 +203,14 @@ fn own_units(schema: &dyn Schema, view: &VerifiedView, container: &Marking, form
     units.into()
 }
 
-fn attribute(indicator: Indicator, place: &[PathStep], purpose: Purpose) -> Unit {
+fn attribute(indicator: Indicator, place: &[PathStep], purpose: ConversionTarget) -> Unit {
     let Indicator { uuid, type_name, value, marking, .. } = indicator;
     let time = |seconds: u64| Some(Timestamp::from_second(seconds.try_into().ok()?).ok()?.to_string());
     let optional = [
         ("first_seen", indicator.first_seen.and_then(time)),
         ("last_seen", indicator.last_seen.and_then(time)),
         ("comment", indicator.comment),
-        ("valid_until", indicator.valid_until.filter(|_| purpose == Purpose::Reading).and_then(time)),
+        ("valid_until", indicator.valid_until.filter(|_| purpose == ConversionTarget::Reading).and_then(time)),
     ];
     let fields = [
         ("uuid", uuid.hyphenated().into()),
@@ -212,7 +222,7 @@ fn attribute(indicator: Indicator, place: &[PathStep], purpose: Purpose) -> Unit
     ];
     let fields = fields.into_iter().chain(optional.into_iter().filter_map(|(key, text)| Some((key, text?.into()))));
     // The names of vendors and products would link every advisory to every other.
-    let is_name = purpose == Purpose::Server && type_name == "text";
+    let is_name = purpose == ConversionTarget::Server && type_name == "text";
     let fields = fields.chain(is_name.then(|| ("disable_correlation", true.into())));
     Unit { uuid: Some(uuid), ..unit(UnitKind::Attribute, &type_name, &marking, place, fields) }
 }
@@ -245,13 +255,13 @@ fn key(name: &str) -> PathStep {
 
 /// Descriptive tags. Handling tags are left out, because markings carry that information.
 #[derive(Default)]
-struct Tags {
+struct DescriptiveTags {
     of_object: BTreeMap<String, Marking>,
     /// Keyed by the path of the outermost list element that contains the tag.
     of_elements: HashMap<Vec<PathStep>, BTreeMap<String, Marking>>,
 }
 
-impl Tags {
+impl DescriptiveTags {
     fn of(schema: &dyn Schema, view: &VerifiedView) -> Self {
         let mut tags = Self::default();
         for unit in view.units().of_kind(UnitKind::Tag) {
@@ -281,7 +291,7 @@ fn element_of(unit: &Unit) -> Option<&[PathStep]> {
 
 /// Counts dropped content for the loss report.
 #[derive(Default)]
-struct Report {
+struct LossCounter {
     by_type: BTreeMap<String, usize>,
     skipped_values: usize,
     has_expiry: bool,
@@ -290,7 +300,7 @@ struct Report {
     omitted_texts: usize,
 }
 
-impl Report {
+impl LossCounter {
     fn add(&mut self, schema: &dyn Schema, unit: &Unit) {
         match unit.kind {
             UnitKind::Attribute => self.skipped_values += 1,

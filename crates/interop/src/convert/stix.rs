@@ -8,15 +8,15 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::view::VerifiedView;
 use serde_json::Value;
 
-use super::misp::{Event, Purpose, strictest, view_of};
+use super::misp::{ConversionTarget, ConvertedEventUnits, strictest, view_of};
 use crate::format::{Loss, RebuildError};
 use crate::json;
 use crate::misp::MISP_MEDIA_TYPE;
-use crate::misp::server::{Organisation, Portions, ServerContext, is_annotation_event};
+use crate::misp::server::{EventPortions, Organisation, ServerContext, is_annotation_event};
 use crate::moment::in_seconds;
 use crate::registry::Formats;
 use crate::stix::{
-    Defaults, EventConverter, STIX_MEDIA_TYPE, TlpVersion, colour_of, definition_of, each_object, is_observable,
+    DefaultTlpMode, EventConverter, STIX_MEDIA_TYPE, TlpVersion, colour_of, definition_of, each_object, is_observable,
     write_labels,
 };
 
@@ -62,8 +62,8 @@ pub fn to_stix(formats: &Formats, view: &VerifiedView) -> Result<StixObjects, Re
         // These carry notes on other events between hubs, and are not intelligence themselves.
         MISP_MEDIA_TYPE if is_annotation_event(&view.share().uuid) => Ok(StixObjects::default()),
         MISP_MEDIA_TYPE => of_event(view.clone(), Vec::new()),
-        _ => match Event::of(formats, view, Purpose::Reading)? {
-            Some(Event { units, losses }) => of_event(view_of(view, units)?, losses),
+        _ => match ConvertedEventUnits::of(formats, view, ConversionTarget::Reading)? {
+            Some(ConvertedEventUnits { units, losses }) => of_event(view_of(view, units)?, losses),
             None => Ok(StixObjects::default()),
         },
     }
@@ -72,7 +72,7 @@ pub fn to_stix(formats: &Formats, view: &VerifiedView) -> Result<StixObjects, Re
 fn native(view: &VerifiedView) -> Result<StixObjects, RebuildError> {
     let mut objects = Vec::new();
     let mut colours = BTreeMap::<String, Marking>::new();
-    let mut losses = each_object(view, Defaults::Written, |object, marking| {
+    let mut losses = each_object(view, DefaultTlpMode::Written, |object, marking| {
         let text = |key| object.get(key).and_then(json::Value::text).map(String::from);
         let object_of = StixObject::new(text, marking, object.raw.to_owned());
         let ids = object.get("object_marking_refs").into_iter().flat_map(json::Value::members);
@@ -94,10 +94,10 @@ fn native(view: &VerifiedView) -> Result<StixObjects, RebuildError> {
 }
 
 fn of_event(view: VerifiedView, losses: Vec<Loss>) -> Result<StixObjects, RebuildError> {
-    let markings = Markings::of(&view);
+    let markings = MarkingsByDefinition::of(&view);
     let unnamed = Organisation { uuid: ObjectUuid(UNNAMED_SOURCE.to_be_bytes()), name: "Unnamed source".to_owned() };
     let published = UnixSeconds(in_seconds(view.share().version.0));
-    let portions = Portions::new(view, ServerContext { host: &unnamed, creator: &unnamed, published })?;
+    let portions = EventPortions::new(view, ServerContext { host: &unnamed, creator: &unnamed, published })?;
     let mut converter = EventConverter::default();
     let mut objects = Vec::new();
     let mut last = None;
@@ -114,13 +114,13 @@ fn of_event(view: VerifiedView, losses: Vec<Loss>) -> Result<StixObjects, Rebuil
 }
 
 /// Recovers a converted object's full marking from its STIX marking references, which carry less information.
-struct Markings {
+struct MarkingsByDefinition {
     by_definitions: HashMap<BTreeSet<String>, Marking>,
     container: Marking,
     strictest: Marking,
 }
 
-impl Markings {
+impl MarkingsByDefinition {
     fn of(view: &VerifiedView) -> Self {
         let mut by_definitions = HashMap::<_, Marking>::new();
         for marking in BTreeSet::from_iter(view.units().markings()) {

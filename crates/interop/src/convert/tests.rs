@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::misp::MispFormat;
-use crate::misp::server::{Organisation, Portions, ServedEvent, ServerContext};
+use crate::misp::server::{EventPortions, Organisation, ServedEvent, ServerContext};
 use crate::stix::fixtures::{SAMPLE, bundle, indicator, object, parsed, up_to};
 use crate::stix::validate;
 use crate::{Format, Formats, json};
@@ -17,7 +17,8 @@ fn served(view: &VerifiedView) -> Option<Value> {
 fn rendered(event: MispEvent) -> Option<Value> {
     let host = Organisation { uuid: ObjectUuid([7; 16]), name: "hub".to_owned() };
     let portions =
-        Portions::new(event.view, ServerContext { host: &host, creator: &host, published: UnixSeconds(1) }).unwrap();
+        EventPortions::new(event.view, ServerContext { host: &host, creator: &host, published: UnixSeconds(1) })
+            .unwrap();
     Some(ServedEvent::joined(portions.iter()).unwrap()?.into_document()["Event"].take())
 }
 

@@ -15,13 +15,13 @@ const TEXTS_BYTES_MAX: usize = 1 << 20;
 
 /// The texts of an object that belong to no single value.
 #[derive(Default)]
-pub(super) struct Texts {
+pub(super) struct ReportTexts {
     /// One report for each marking, so that a stricter text does not restrict the others.
     pub(super) by_marking: BTreeMap<Marking, String>,
     pub(super) omitted: usize,
 }
 
-impl Texts {
+impl ReportTexts {
     pub(super) fn of(schema: &dyn Schema, units: &Units, container: &Marking) -> Self {
         let mut all = Self::default();
         let mut bytes = 0;

@@ -14,8 +14,8 @@ use super::repair::{fill, repair};
 use super::units::{self, CSAF_MEDIA_TYPE};
 use super::{Advisory, CsafVersion, Violation, is_csaf, validate, write_labels};
 use crate::fields;
-use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, TransferScope};
-use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample};
+use crate::format::{Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope};
+use crate::intake::{Amendment, FileSample, IntakeContext, IntakeError, NormalisedDocument};
 use crate::json::{self, JsonError, Value};
 
 /// Maximum size of an advisory, which is validated in memory. CSAF 2.0 recommends 15 MB, and 2.1 recommends 50 MB.
@@ -39,7 +39,7 @@ impl Format for CsafFormat {
         self
     }
 
-    fn recognises(&self, sample: &Sample<'_>) -> bool {
+    fn recognises(&self, sample: &FileSample<'_>) -> bool {
         sample.json().is_some_and(is_csaf)
     }
 
@@ -56,7 +56,7 @@ impl Format for CsafFormat {
         speaks_for_advisory(|key| fields::text(member(key)?))
     }
 
-    fn normalise(&self, text: Vec<u8>, _: &Context<'_>) -> Result<Normalised, IntakeError> {
+    fn normalise(&self, text: Vec<u8>, _: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
         let invalid_json = |error: JsonError| {
             IntakeError::new(format!("invalid JSON: {}", error.fault), "export the advisory again")
                 .at(&text, error.offset)
@@ -74,7 +74,7 @@ impl Format for CsafFormat {
         if count == 0 {
             return Err(IntakeError::new("the file is empty", "export the advisory again"));
         }
-        Ok(Normalised { document: text, lacks_timestamp: false })
+        Ok(NormalisedDocument { document: text, lacks_timestamp: false })
     }
 
     fn amend(&self, document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
@@ -95,7 +95,7 @@ impl Format for CsafFormat {
         Ok(amended)
     }
 
-    fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError> {
+    fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
         json::parse_sequence(native)?.map(|document| units::parse(&document?)).collect()
     }
 

@@ -9,7 +9,8 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use crate::format::{ParseError, Warning};
 use crate::json::{self, Kind, Value};
 use crate::labelling::{
-    Label, MarkedDocument, Part, Reading, Stated, Written, colour_loss, four_colours, losses, narrowest_tlp, printable,
+    Label, LabelCollector, MarkedDocument, MarkingPart, StatedHandling, WrittenLabels, colour_loss, four_colours,
+    losses, narrowest_tlp, printable,
 };
 use crate::misp::tags_beside_tlp;
 use crate::signs;
@@ -36,8 +37,8 @@ pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, Pars
     Ok(MarkedDocument { format: "CSAF", name, marking, elements: Vec::new(), warnings })
 }
 
-pub(super) fn stated(head: &Value<'_>, warnings: &mut Vec<Warning>) -> Stated {
-    let mut reading = Reading::new("advisory", warnings);
+pub(super) fn stated(head: &Value<'_>, warnings: &mut Vec<Warning>) -> StatedHandling {
+    let mut reading = LabelCollector::new("advisory", warnings);
     let Some(distribution) = head.get("distribution") else { return reading.finish() };
     let label = distribution.get("tlp").map(|tlp| tlp.get("label").and_then(Value::text));
     match label {
@@ -50,11 +51,11 @@ pub(super) fn stated(head: &Value<'_>, warnings: &mut Vec<Warning>) -> Stated {
     if let Some(text) = distribution.get("text").and_then(Value::text) {
         // Lines that are not labels form the terms of use. A TLP level mentioned in the terms can only restrict.
         let is_label =
-            |line: &&str| is_condition(line) || !matches!(Label::of_tag(line), Label::Other | Label::Held(_));
+            |line: &&str| is_condition_tag(line) || !matches!(Label::of_tag(line), Label::Other | Label::Held(_));
         let (labels, terms): (Vec<&str>, Vec<&str>) = text.lines().partition(is_label);
         labels.into_iter().for_each(|label| reading.tag(label.trim()));
         let terms = terms.join("\n");
-        let mut stated = Stated::default();
+        let mut stated = StatedHandling::default();
         if !terms.trim().is_empty() {
             stated.add_term(terms.trim());
             reading.add(&stated);
@@ -72,13 +73,13 @@ pub(super) fn stated(head: &Value<'_>, warnings: &mut Vec<Warning>) -> Stated {
                 Some(BTreeSet::new())
             }
         };
-        reading.add(&Stated { groups, ..Stated::default() });
+        reading.add(&StatedHandling { groups, ..StatedHandling::default() });
     }
     reading.finish()
 }
 
 /// Whether a line is a machine tag such as `cresset:not-before="2027-01-15"`.
-fn is_condition(line: &str) -> bool {
+fn is_condition_tag(line: &str) -> bool {
     line.split_once(':').is_some_and(|(name, rest)| name.trim().eq_ignore_ascii_case("cresset") && rest.contains('='))
 }
 
@@ -86,14 +87,14 @@ fn is_condition(line: &str) -> bool {
 ///
 /// CSAF has no labels for parts, so authors write them into a note's title, audience or text. They can only restrict. Unclear
 /// signs, and signs about the whole advisory, are left to the later scan of the parsed object.
-pub(super) fn read_texts(value: &Value<'_>, is_apart: fn(&str) -> bool, around: Tlp, reading: &mut Reading<'_>) {
+pub(super) fn read_texts(value: &Value<'_>, is_apart: fn(&str) -> bool, around: Tlp, reading: &mut LabelCollector<'_>) {
     if let Some(text) = value.text() {
         let signs = signs::in_text(&text);
         if let Some(tlp) = signs.tlp.filter(|tlp| *tlp > around && !signs.is_about_document) {
             reading.label(Label::AtLeast(tlp), tlp.label());
         }
         let is_tag =
-            |line: &&str| is_condition(line) || line.len() < 16 && matches!(Label::of_tag(line), Label::Pap(_));
+            |line: &&str| is_condition_tag(line) || line.len() < 16 && matches!(Label::of_tag(line), Label::Pap(_));
         text.lines().filter(is_tag).for_each(|line| reading.tag(line.trim()));
     } else if let Kind::Object(members) = &value.kind {
         // No colour is stricter than TLP:RED, so only the tags of such a note are read here.
@@ -144,10 +145,16 @@ impl CsafVersion {
     }
 
     /// The parts of a marking, other than TLP, that this version can express.
-    pub const fn sayable(self) -> &'static [Part] {
+    pub const fn sayable(self) -> &'static [MarkingPart] {
         match self {
-            Self::V2_0 => &[Part::Pap, Part::Exercise, Part::Terms, Part::Attribution],
-            Self::V2_1 => &[Part::Pap, Part::Group, Part::Exercise, Part::Terms, Part::Attribution],
+            Self::V2_0 => &[MarkingPart::Pap, MarkingPart::Exercise, MarkingPart::Terms, MarkingPart::Attribution],
+            Self::V2_1 => &[
+                MarkingPart::Pap,
+                MarkingPart::Group,
+                MarkingPart::Exercise,
+                MarkingPart::Terms,
+                MarkingPart::Attribution,
+            ],
         }
     }
 }
@@ -164,7 +171,7 @@ pub struct CsafLabels {
 }
 
 /// Writes a marking for an advisory.
-pub fn write_labels(marking: &Marking, version: CsafVersion) -> Written<CsafLabels> {
+pub fn write_labels(marking: &Marking, version: CsafVersion) -> WrittenLabels<CsafLabels> {
     let tlp = narrowest_tlp(marking, version.sayable());
     let mut losses = losses(marking, version.sayable());
     let (label, sharing_group) = match version {
@@ -178,7 +185,7 @@ pub fn write_labels(marking: &Marking, version: CsafVersion) -> Written<CsafLabe
         }
     };
     let text = [tags_beside_tlp(marking), marking.licences.iter().cloned().collect()].concat().join("\n");
-    Written { labels: CsafLabels { tlp: label, sharing_group, text }, losses }
+    WrittenLabels { labels: CsafLabels { tlp: label, sharing_group, text }, losses }
 }
 
 const fn capital(tlp: Tlp) -> &'static str {

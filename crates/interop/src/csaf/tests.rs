@@ -9,8 +9,8 @@ use cresset_test_support::{data, files_under};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::intake::{Amendment, Context, IntakeError};
-use crate::observable::{Sought, of_unit_in};
+use crate::intake::{Amendment, IntakeContext, IntakeError};
+use crate::observable::{SearchValue, of_unit_in};
 use crate::{Format, json};
 
 fn sample() -> Value {
@@ -22,7 +22,7 @@ fn bytes(document: &Value) -> Vec<u8> {
 }
 
 fn intake(text: &[u8]) -> Result<Vec<u8>, IntakeError> {
-    CsafFormat.normalise(text.to_vec(), &Context { secret: &[0; 32], groups: &[] }).map(|it| it.document)
+    CsafFormat.normalise(text.to_vec(), &IntakeContext { secret: &[0; 32], groups: &[] }).map(|it| it.document)
 }
 
 fn view(text: &[u8]) -> VerifiedView {
@@ -161,7 +161,7 @@ fn advisories_are_found_by_cve_product_and_id_and_never_blocked() {
     for text in
         ["cve-2026-990042", "pump controller", "Pump Controller 4.2", "Example Controls", cpe, "EXCERT-2026-0042"]
     {
-        assert!(held.iter().any(|it| Sought::read(text).accepts(it)), "{text}");
+        assert!(held.iter().any(|it| SearchValue::read(text).accepts(it)), "{text}");
     }
     assert!(!object.units.iter().any(|unit| CsafFormat.is_for_detection(&unit)));
 }

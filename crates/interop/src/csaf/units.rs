@@ -8,10 +8,10 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 
 use super::advisory::{Advisory, file_name, file_uuid};
 use super::labels;
-use crate::format::{ParseError, Parsed, Warning};
+use crate::format::{ParseError, ParsedObject, Warning};
 use crate::json::Step::{Index, Key};
-use crate::json::{self, Part, Step, Value};
-use crate::labelling::{Reading, Stated};
+use crate::json::{self, Step, UnitSpec, Value};
+use crate::labelling::{LabelCollector, StatedHandling};
 
 /// Maximum number of parts for which label warnings are reported.
 const WARNED_PARTS_MAX: usize = 50;
@@ -41,7 +41,7 @@ fn is_apart(key: &str) -> bool {
     item_type(key).is_some() || matches!(key, "vulnerabilities" | "distribution" | "revision_history")
 }
 
-pub(super) fn parse(document: &Value<'_>) -> Result<Parsed, ParseError> {
+pub(super) fn parse(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
     let advisory = Advisory::read(document)?;
     let mut warnings = Vec::new();
     let stated = document.get("document").map(|head| labels::stated(head, &mut warnings)).unwrap_or_default();
@@ -61,21 +61,23 @@ pub(super) fn parse(document: &Value<'_>) -> Result<Parsed, ParseError> {
         // Merging lets units with equal markings share one allocation.
         Ok(marking.merge(&own))
     };
-    let container = Part::new(UnitKind::Container, "advisory", marking.clone()).with_uuid(advisory.uuid());
+    let container = UnitSpec::new(UnitKind::Container, "advisory", marking.clone()).with_uuid(advisory.uuid());
     let units = json::cut(document, container, |path, value| {
-        let plain = |kind, type_name: &str| Part::new(kind, type_name, marking.clone());
+        let plain = |kind, type_name: &str| UnitSpec::new(kind, type_name, marking.clone());
         Ok(match path {
             [Key("document"), Key("tracking"), Key("id")] => {
                 Some(plain(UnitKind::Attribute, "advisory-id").with_uuid(file_uuid(&file_name(&advisory.id))))
             }
             [Key("document"), Key("tracking"), Key("revision_history"), Index(_), Key("summary")] => {
-                Some(Part::new(UnitKind::Other, "revision", labelled(path, value)?))
+                Some(UnitSpec::new(UnitKind::Other, "revision", labelled(path, value)?))
             }
             [Key("document"), Key(list), Index(_)] | [Key("vulnerabilities"), Index(_), Key(list), Index(_)] => {
-                let part = |name| Ok::<_, ParseError>(Part::new(UnitKind::Other, name, labelled(path, value)?));
+                let part = |name| Ok::<_, ParseError>(UnitSpec::new(UnitKind::Other, name, labelled(path, value)?));
                 item_type(list).map(part).transpose()?
             }
-            [Key("vulnerabilities"), Index(_)] => Some(Part::new(UnitKind::Object, "finding", labelled(path, value)?)),
+            [Key("vulnerabilities"), Index(_)] => {
+                Some(UnitSpec::new(UnitKind::Object, "finding", labelled(path, value)?))
+            }
             [Key("vulnerabilities"), Index(_), Key("cve")] => Some(plain(UnitKind::Attribute, "vulnerability")),
             [Key("vulnerabilities"), Index(_), Key("product_status"), Key(_)] => Some(plain(UnitKind::Other, "status")),
             [Key("product_tree"), inside @ ..] => in_product_tree(inside, value).map(|(kind, name)| plain(kind, name)),
@@ -96,7 +98,7 @@ pub(super) fn parse(document: &Value<'_>) -> Result<Parsed, ParseError> {
         units,
         native_digest: NATIVE.digest(&[document.raw.as_bytes()]),
     };
-    Ok(Parsed { object, warnings })
+    Ok(ParsedObject { object, warnings })
 }
 
 /// Names, CPEs and package URLs are attributes, so that search finds them.
@@ -120,8 +122,13 @@ fn in_product_tree(path: &[Step<'_>], value: &Value<'_>) -> Option<(UnitKind, &'
     })
 }
 
-fn with_labels_in(value: &Value<'_>, around: &Stated, place: &str, warnings: &mut Vec<Warning>) -> Stated {
-    let mut reading = Reading::new(place, warnings);
+fn with_labels_in(
+    value: &Value<'_>,
+    around: &StatedHandling,
+    place: &str,
+    warnings: &mut Vec<Warning>,
+) -> StatedHandling {
+    let mut reading = LabelCollector::new(place, warnings);
     labels::read_texts(value, is_apart, around.tlp.max(around.floor).unwrap_or(Tlp::Clear), &mut reading);
     around.and(&reading.finish())
 }

@@ -4,7 +4,7 @@ use std::io::{Cursor, Read};
 
 use zip::{CompressionMethod, ZipArchive};
 
-use super::{Unread, spend};
+use super::{ExtractionError, spend};
 
 /// Maximum members in an archive. A presentation has about four per slide.
 const MEMBERS_MAX: usize = 10_000;
@@ -22,14 +22,14 @@ pub(crate) struct Archive<'f> {
 }
 
 impl<'f> Archive<'f> {
-    pub(crate) fn open(file: &'f [u8]) -> Result<Self, Unread> {
+    pub(crate) fn open(file: &'f [u8]) -> Result<Self, ExtractionError> {
         // The library allocates for each directory entry as it opens the file.
         if file.windows(4).filter(|bytes| matches!(bytes, [b'P', b'K', 1, 2])).count() > MEMBERS_MAX {
-            return Err(Unread::TooLarge);
+            return Err(ExtractionError::TooLarge);
         }
-        let zip = ZipArchive::new(Cursor::new(file)).map_err(|_| Unread::Damaged)?;
+        let zip = ZipArchive::new(Cursor::new(file)).map_err(|_| ExtractionError::Damaged)?;
         if zip.has_duplicate_names() {
-            return Err(Unread::Damaged);
+            return Err(ExtractionError::Damaged);
         }
         let with_slashes = |name: &[u8]| name.iter().map(|byte| if *byte == b'\\' { b'/' } else { *byte }).collect();
         let names = zip.file_names_raw().map(with_slashes).collect();
@@ -61,27 +61,27 @@ impl<'f> Archive<'f> {
         comments
     }
 
-    pub(crate) fn inflate(&mut self, index: usize, bytes_left: &mut usize) -> Result<Vec<u8>, Unread> {
+    pub(crate) fn inflate(&mut self, index: usize, bytes_left: &mut usize) -> Result<Vec<u8>, ExtractionError> {
         match self.zip.by_index_raw(index).map(|member| (member.encrypted(), member.compression())) {
             Ok((false, CompressionMethod::Stored | CompressionMethod::Deflated)) => {}
-            Ok((false, _)) => return Err(Unread::Compression),
-            Ok((true, _)) => return Err(Unread::Encrypted),
-            Err(_) => return Err(Unread::Damaged),
+            Ok((false, _)) => return Err(ExtractionError::Compression),
+            Ok((true, _)) => return Err(ExtractionError::Encrypted),
+            Err(_) => return Err(ExtractionError::Damaged),
         }
-        let member = self.zip.by_index(index).map_err(|_| Unread::Damaged)?;
+        let member = self.zip.by_index(index).map_err(|_| ExtractionError::Damaged)?;
         // Members can overlap, so the compressed bytes count too.
         spend(bytes_left, usize::try_from(member.compressed_size()).unwrap_or(usize::MAX))?;
         let limit = MEMBER_BYTES_MAX.min(*bytes_left);
         if member.size() > limit as u64 {
-            return Err(Unread::TooLarge);
+            return Err(ExtractionError::TooLarge);
         }
         let mut bytes = Vec::new();
         let outcome = member.take(limit as u64 + 1).read_to_end(&mut bytes);
         spend(bytes_left, bytes.len())?;
         match outcome {
-            Ok(length) if length > limit => Err(Unread::TooLarge),
+            Ok(length) if length > limit => Err(ExtractionError::TooLarge),
             Ok(_) => Ok(bytes),
-            Err(_) => Err(Unread::Damaged),
+            Err(_) => Err(ExtractionError::Damaged),
         }
     }
 }

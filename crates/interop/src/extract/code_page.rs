@@ -49,10 +49,10 @@ const PUNCTUATION: &str = "\u{a0}\u{ad}–—‘’‚“”„«»…•·€£
 
 /// A character encoding by its usual name: `windows-1250`, `1250`, `iso-8859-2`, `cp852`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CodePage(Table);
+pub struct CodePage(CodePageTable);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Table {
+enum CodePageTable {
     Standard(&'static Encoding),
     Dos { name: &'static str, upper_half: &'static str },
 }
@@ -66,7 +66,9 @@ impl FromStr for CodePage {
         let dos = DOS.into_iter().find(|(known, _)| *known == name);
         let standard = Encoding::for_label(name.as_bytes())
             .filter(|encoding| encoding.is_ascii_compatible() && *encoding != encoding_rs::UTF_8);
-        let table = dos.map(|(name, upper_half)| Table::Dos { name, upper_half }).or(standard.map(Table::Standard));
+        let table = dos
+            .map(|(name, upper_half)| CodePageTable::Dos { name, upper_half })
+            .or(standard.map(CodePageTable::Standard));
         table.map(Self).ok_or_else(|| {
             let hint = "name one such as windows-1250 or iso-8859-2; UTF-8 and UTF-16 need no option";
             IntakeError::new(format!("unknown code page `{}`", name.escape_debug()), hint)
@@ -77,15 +79,15 @@ impl FromStr for CodePage {
 impl fmt::Display for CodePage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.0 {
-            Table::Standard(encoding) => encoding.name(),
-            Table::Dos { name, .. } => name,
+            CodePageTable::Standard(encoding) => encoding.name(),
+            CodePageTable::Dos { name, .. } => name,
         })
     }
 }
 
 impl CodePage {
     pub(crate) fn western() -> Self {
-        Self(Table::Standard(WINDOWS_1252))
+        Self(CodePageTable::Standard(WINDOWS_1252))
     }
 
     /// Lines that are valid UTF-8 stay as they are: a file that was edited on two systems has both encodings.
@@ -94,8 +96,8 @@ impl CodePage {
         for line in bytes.split_inclusive(|byte| *byte == b'\n') {
             match (from_utf8(line), self.0) {
                 (Ok(line), _) => text.push_str(line),
-                (_, Table::Standard(encoding)) => text.push_str(&encoding.decode_without_bom_handling(line).0),
-                (_, Table::Dos { upper_half, .. }) => text.extend(line.iter().map(|byte| {
+                (_, CodePageTable::Standard(encoding)) => text.push_str(&encoding.decode_without_bom_handling(line).0),
+                (_, CodePageTable::Dos { upper_half, .. }) => text.extend(line.iter().map(|byte| {
                     let upper = byte.checked_sub(0x80).and_then(|at| upper_half.chars().nth(at.into()));
                     upper.unwrap_or(char::from(*byte))
                 })),
@@ -108,7 +110,7 @@ impl CodePage {
 /// The distinct cells and clauses of a text that are not UTF-8.
 pub(crate) struct LegacyText<'b>(Vec<&'b [u8]>);
 
-pub(crate) struct Detection {
+pub(crate) struct CodePageGuess {
     pub(crate) code_page: CodePage,
     /// Another code page that is about as likely, and decodes differently.
     pub(crate) rival: Option<CodePage>,
@@ -133,12 +135,13 @@ impl<'b> LegacyText<'b> {
     }
 
     /// Guesses the code page. Statistics are unreliable for few words, so the result must also fit a European alphabet.
-    pub(crate) fn detect(&self) -> Detection {
+    pub(crate) fn detect(&self) -> CodePageGuess {
         let sample = self.0.join(&b'\n');
         let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
         detector.feed(&sample, true);
-        let guess =
-            |domain: &str| CodePage(Table::Standard(detector.guess(Some(domain.as_bytes()), Utf8Detection::Deny)));
+        let guess = |domain: &str| {
+            CodePage(CodePageTable::Standard(detector.guess(Some(domain.as_bytes()), Utf8Detection::Deny)))
+        };
         let is_plausible = |page: &CodePage| page.decode(&sample).lines().all(is_one_language);
         let generic = guess("com");
         let guesses = [generic].into_iter().chain(WINDOWS.map(|(_, domain)| guess(domain)));
@@ -148,13 +151,13 @@ impl<'b> LegacyText<'b> {
         }
         if candidates.is_empty() {
             // A wrong multi-byte encoding would swallow ASCII letters.
-            let is_single_byte = matches!(generic.0, Table::Standard(encoding) if encoding.is_single_byte());
+            let is_single_byte = matches!(generic.0, CodePageTable::Standard(encoding) if encoding.is_single_byte());
             candidates.extend(is_single_byte.then_some(generic));
             candidates.extend([CodePage::western(), generic]);
         }
         let code_page = candidates.first().copied().unwrap_or(generic);
         let text = code_page.decode(&sample);
-        Detection { code_page, rival: candidates.into_iter().find(|page| page.decode(&sample) != text) }
+        CodePageGuess { code_page, rival: candidates.into_iter().find(|page| page.decode(&sample) != text) }
     }
 
     /// Both decodings of the first fragment on which two code pages differ.

@@ -1,6 +1,6 @@
 //! Writes paragraphs and tables as lines of tab-separated cells, so that each cell stays below its header.
 
-use super::{TEXT_BYTES_MAX, Unread};
+use super::{ExtractionError, TEXT_BYTES_MAX};
 
 /// Maximum table nesting. HTML mail uses nested tables for layout.
 const DEPTH_MAX: usize = 64;
@@ -15,7 +15,7 @@ pub(crate) fn tsv_cell(text: &str) -> String {
 
 /// How a cell is merged with its neighbours.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Span {
+pub(crate) struct CellSpan {
     pub(crate) columns: usize,
     /// The rows that it covers, as HTML states it.
     pub(crate) rows: usize,
@@ -50,13 +50,13 @@ impl Table {
 }
 
 #[derive(Default)]
-pub(crate) struct Grid {
+pub(crate) struct TableTextWriter {
     text: String,
     tables: Vec<Table>,
     row_bytes: usize,
 }
 
-impl Grid {
+impl TableTextWriter {
     /// The text of the open cell, or else that around the cells.
     pub(crate) fn text(&mut self) -> &mut String {
         let Some(table) = self.tables.last_mut() else { return &mut self.text };
@@ -70,19 +70,19 @@ impl Grid {
         }
     }
 
-    pub(crate) fn begin_table(&mut self) -> Result<(), Unread> {
+    pub(crate) fn begin_table(&mut self) -> Result<(), ExtractionError> {
         self.tables.push(Table::default());
-        if self.tables.len() > DEPTH_MAX { Err(Unread::TooLarge) } else { Ok(()) }
+        if self.tables.len() > DEPTH_MAX { Err(ExtractionError::TooLarge) } else { Ok(()) }
     }
 
-    pub(crate) fn begin_cell(&mut self, span: Span) -> Result<(), Unread> {
+    pub(crate) fn begin_cell(&mut self, span: CellSpan) -> Result<(), ExtractionError> {
         if self.tables.is_empty() {
             self.begin_table()?;
         }
         let Some(table) = self.tables.last_mut() else { return Ok(()) };
         table.repeat_merged_cells();
         if table.row.len() >= COLUMNS_MAX {
-            return Err(Unread::TooLarge);
+            return Err(ExtractionError::TooLarge);
         }
         table.open = Some(table.row.len());
         for _ in 0..span.columns.clamp(1, COLUMNS_MAX / 4) {
@@ -93,12 +93,12 @@ impl Grid {
         Ok(())
     }
 
-    pub(crate) fn end_row(&mut self) -> Result<(), Unread> {
+    pub(crate) fn end_row(&mut self) -> Result<(), ExtractionError> {
         let Some(table) = self.tables.last_mut().filter(|table| table.open.is_some()) else { return Ok(()) };
         table.repeat_merged_cells();
         self.row_bytes += table.row.iter().map(|cell| cell.text.len() + 1).sum::<usize>();
         if self.row_bytes > TEXT_BYTES_MAX {
-            return Err(Unread::TooLarge);
+            return Err(ExtractionError::TooLarge);
         }
         let filled: Vec<&str> = table.row.iter().map(|cell| cell.text.trim()).filter(|it| !it.is_empty()).collect();
         table.has_columns |= filled.len() > 1 && !filled.iter().any(|text| text.contains('\t'));
@@ -112,7 +112,7 @@ impl Grid {
         Ok(())
     }
 
-    pub(crate) fn end_table(&mut self) -> Result<(), Unread> {
+    pub(crate) fn end_table(&mut self) -> Result<(), ExtractionError> {
         self.end_row()?;
         if let Some(table) = self.tables.pop() {
             self.end_line();
@@ -121,7 +121,7 @@ impl Grid {
         Ok(())
     }
 
-    pub(crate) fn finish(mut self) -> Result<String, Unread> {
+    pub(crate) fn finish(mut self) -> Result<String, ExtractionError> {
         while !self.tables.is_empty() {
             self.end_table()?;
         }

@@ -2,8 +2,8 @@
 
 use mail_parser::decoders::html::add_html_token;
 
-use super::Unread;
-use super::grid::{Grid, Span};
+use super::ExtractionError;
+use super::grid::{CellSpan, TableTextWriter};
 
 /// Elements that do not break a line.
 const INLINE: [&str; 25] = [
@@ -35,7 +35,7 @@ const INLINE: [&str; 25] = [
 ];
 const ENTITY_BYTES_MAX: usize = 34;
 
-pub(crate) struct Html {
+pub(crate) struct HtmlText {
     pub(crate) text: String,
     /// Comments, tooltips and the descriptions of pictures.
     pub(crate) hidden: String,
@@ -46,8 +46,8 @@ pub(crate) fn is_html(text: &str) -> bool {
     ["<!doctype html", "<html", "<body", "<table"].iter().any(|tag| start.starts_with(tag))
 }
 
-pub(crate) fn read(markup: &str) -> Result<Html, Unread> {
-    let mut grid = Grid::default();
+pub(crate) fn read(markup: &str) -> Result<HtmlText, ExtractionError> {
+    let mut grid = TableTextWriter::default();
     let mut hidden = String::new();
     let mut is_preformatted = false;
     let mut rest = markup;
@@ -84,7 +84,7 @@ pub(crate) fn read(markup: &str) -> Result<Html, Unread> {
             ("table", true) => grid.end_table()?,
             ("tr", _) => grid.end_row()?,
             ("td" | "th", false) => {
-                grid.begin_cell(Span { columns: number("colspan"), rows: number("rowspan"), continues: false })?;
+                grid.begin_cell(CellSpan { columns: number("colspan"), rows: number("rowspan"), continues: false })?;
             }
             ("br", _) => grid.text().push('\n'),
             ("pre", _) => {
@@ -96,7 +96,7 @@ pub(crate) fn read(markup: &str) -> Result<Html, Unread> {
         }
     }
     write(grid.text(), rest, is_preformatted);
-    Ok(Html { text: grid.finish()?, hidden })
+    Ok(HtmlText { text: grid.finish()?, hidden })
 }
 
 /// Appends text with its entities resolved and its white space collapsed.

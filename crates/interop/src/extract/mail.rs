@@ -8,7 +8,7 @@ use mail_parser::decoders::charsets::map::charset_decoder;
 use mail_parser::parsers::MessageStream;
 use mail_parser::{Message, MessageParser, MimeHeaders};
 
-use super::{CodePage, Piece, Place, Unread, find};
+use super::{CodePage, ExtractionError, TextFragment, TextLocation, find};
 
 const PARTS_MAX: usize = 1_000;
 /// Maximum multipart nesting.
@@ -28,21 +28,21 @@ const ENCRYPTED: [&str; 4] = ["encrypted", "pkcs7-mime", "x-pkcs7-mime", "x-micr
 pub(crate) struct Mail {
     pub(crate) subject: String,
     /// The headers of the message and its parts.
-    pub(crate) headers: Vec<Piece>,
-    pub(crate) parts: Vec<Part>,
+    pub(crate) headers: Vec<TextFragment>,
+    pub(crate) parts: Vec<MimePart>,
     header_bytes: usize,
 }
 
-pub(crate) struct Part {
-    pub(crate) role: Role,
+pub(crate) struct MimePart {
+    pub(crate) role: MimePartRole,
     pub(crate) file_name: Option<String>,
     pub(crate) is_html: bool,
     pub(crate) code_page: Option<CodePage>,
-    pub(crate) content: Result<Vec<u8>, Unread>,
+    pub(crate) content: Result<Vec<u8>, ExtractionError>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Role {
+pub(crate) enum MimePartRole {
     Body,
     Attachment,
     /// What a mail program does not show: another version of the body, or text around the parts.
@@ -63,7 +63,7 @@ pub(crate) fn is_mail(file: &[u8]) -> bool {
 }
 
 /// Splits an mbox file into messages. Any other file is a single message.
-pub(crate) fn messages(file: &[u8]) -> Result<Vec<&[u8]>, Unread> {
+pub(crate) fn messages(file: &[u8]) -> Result<Vec<&[u8]>, ExtractionError> {
     if !file.starts_with(b"From ") {
         return Ok(vec![file]);
     }
@@ -73,9 +73,9 @@ pub(crate) fn messages(file: &[u8]) -> Result<Vec<&[u8]>, Unread> {
 
 /// # Errors
 /// Fails if the message is truncated or exceeds a limit. An error in a single part is returned in that part's `content`.
-pub(crate) fn read(file: &[u8]) -> Result<Mail, Unread> {
+pub(crate) fn read(file: &[u8]) -> Result<Mail, ExtractionError> {
     let mut mail = Mail::default();
-    mail.entity(without_prefix(file), Role::Body, 0)?;
+    mail.entity(without_prefix(file), MimePartRole::Body, 0)?;
     Ok(mail)
 }
 
@@ -85,16 +85,16 @@ pub(super) fn quoted_printable(bytes: &[u8]) -> Option<Vec<u8>> {
 }
 
 impl Mail {
-    fn entity(&mut self, bytes: &[u8], role: Role, depth: usize) -> Result<(), Unread> {
+    fn entity(&mut self, bytes: &[u8], role: MimePartRole, depth: usize) -> Result<(), ExtractionError> {
         let (head, body) = split_head(bytes);
         self.header_bytes += head.len();
         if depth > DEPTH_MAX || self.parts.len() >= PARTS_MAX || self.header_bytes > HEADER_BYTES_MAX {
-            return Err(Unread::TooLarge);
+            return Err(ExtractionError::TooLarge);
         }
         // Add a header, so that a part without headers still parses.
         let terminated = [b"MIME-Version: 1.0\n", head, b"\n\n"].concat();
         let parser = MessageParser::new().with_mime_headers().default_header_text();
-        let headers = parser.parse_headers(&terminated).ok_or(Unread::Damaged)?;
+        let headers = parser.parse_headers(&terminated).ok_or(ExtractionError::Damaged)?;
         self.add_headers(&headers);
         if std::str::from_utf8(head).is_err() {
             self.add_hidden(head);
@@ -113,24 +113,25 @@ impl Mail {
         let file_name = headers.attachment_name().map(str::to_owned);
         let is_attached = headers.content_disposition().is_some_and(|it| it.is_attachment());
         let role = match (kind, subtype) {
-            ("text", "vcard" | "x-vcard" | "calendar" | "rfc822-headers") => Role::Hidden,
+            ("text", "vcard" | "x-vcard" | "calendar" | "rfc822-headers") => MimePartRole::Hidden,
             ("text", "plain" | "html") if !is_attached && file_name.is_none() => role,
-            _ => Role::Attachment,
+            _ => MimePartRole::Attachment,
         };
         let charset = parameter("charset").to_ascii_lowercase();
         let mut content = match subtype {
-            _ if is_encrypted => Err(Unread::Encrypted),
-            "partial" | "external-body" => Err(Unread::Damaged),
+            _ if is_encrypted => Err(ExtractionError::Encrypted),
+            "partial" | "external-body" => Err(ExtractionError::Damaged),
             _ => decode_body(body, headers.content_transfer_encoding().unwrap_or_default(), &charset),
         };
         if parameter("format").eq_ignore_ascii_case("flowed") {
             content = content.map(|text| unflow(&text, parameter("delsp").eq_ignore_ascii_case("yes")));
         }
         // Mail programs declare their default for a file whose code page they do not know.
-        let is_default =
-            |page: &CodePage| charset.contains("ascii") || role == Role::Attachment && *page == CodePage::western();
+        let is_default = |page: &CodePage| {
+            charset.contains("ascii") || role == MimePartRole::Attachment && *page == CodePage::western()
+        };
         let code_page = charset.parse().ok().filter(|page| !is_default(page));
-        self.parts.push(Part { role, file_name, is_html: subtype == "html", code_page, content });
+        self.parts.push(MimePart { role, file_name, is_html: subtype == "html", code_page, content });
         Ok(())
     }
 
@@ -139,24 +140,27 @@ impl Mail {
         body: &[u8],
         boundary: &str,
         is_alternative: bool,
-        role: Role,
+        role: MimePartRole,
         depth: usize,
-    ) -> Result<(), Unread> {
+    ) -> Result<(), ExtractionError> {
         let delimiter = format!("--{boundary}");
         let is_delimiter =
             |line: &[u8], suffix: &[u8]| line.trim_ascii_end().strip_prefix(delimiter.as_bytes()) == Some(suffix);
         let closed = split_at_lines(body, |line, _| is_delimiter(line, b"--"))?;
-        let [inside, epilogue] = closed.as_slice() else { return Err(Unread::Damaged) };
+        let [inside, epilogue] = closed.as_slice() else { return Err(ExtractionError::Damaged) };
         let sections = split_at_lines(inside, |line, _| is_delimiter(line, b""))?;
-        let [preamble, entities @ ..] = sections.as_slice() else { return Err(Unread::Damaged) };
+        let [preamble, entities @ ..] = sections.as_slice() else { return Err(ExtractionError::Damaged) };
         self.add_hidden(preamble);
         self.add_hidden(epilogue);
         let first = self.parts.len();
         entities.iter().try_for_each(|entity| self.entity(entity, role, depth + 1))?;
         // Prefer the HTML body: the plain version has lost the table headings that say whether an address is a victim's.
         let added = self.parts.get_mut(first..).unwrap_or_default();
-        if is_alternative && added.iter().any(|part| part.role == Role::Body && part.is_html) {
-            added.iter_mut().filter(|it| it.role == Role::Body && !it.is_html).for_each(|it| it.role = Role::Hidden);
+        if is_alternative && added.iter().any(|part| part.role == MimePartRole::Body && part.is_html) {
+            added
+                .iter_mut()
+                .filter(|it| it.role == MimePartRole::Body && !it.is_html)
+                .for_each(|it| it.role = MimePartRole::Hidden);
         }
         Ok(())
     }
@@ -164,7 +168,13 @@ impl Mail {
     fn add_hidden(&mut self, text: &[u8]) {
         if !text.trim_ascii().is_empty() {
             let content = Ok(text.to_vec());
-            self.parts.push(Part { role: Role::Hidden, file_name: None, is_html: false, code_page: None, content });
+            self.parts.push(MimePart {
+                role: MimePartRole::Hidden,
+                file_name: None,
+                is_html: false,
+                code_page: None,
+                content,
+            });
         }
     }
 
@@ -174,37 +184,39 @@ impl Mail {
             match header.name().to_ascii_lowercase().as_str() {
                 "subject" => {
                     self.subject.extend([if self.subject.is_empty() { "" } else { " " }, value]);
-                    self.headers.push(Piece { place: Place::Margin, text: value.to_owned() });
+                    self.headers.push(TextFragment { place: TextLocation::Margin, text: value.to_owned() });
                 }
                 // RFC 2156: `Personal`, `Private` or `Company-Confidential`.
                 "sensitivity" if value.eq_ignore_ascii_case("normal") => {}
-                "sensitivity" => self.headers.push(Piece::property("Sensitivity", &format!("Confidential ({value})"))),
+                "sensitivity" => {
+                    self.headers.push(TextFragment::property("Sensitivity", &format!("Confidential ({value})")))
+                }
                 "msip_labels" => {
                     let properties = value.split(';').filter_map(|property| property.trim().split_once('='));
-                    self.headers.extend(properties.map(|(name, value)| Piece::property(name, value)));
+                    self.headers.extend(properties.map(|(name, value)| TextFragment::property(name, value)));
                 }
                 name if OPAQUE.iter().any(|word| name.contains(word)) => {}
-                _ => self.headers.push(Piece::property(header.name(), value)),
+                _ => self.headers.push(TextFragment::property(header.name(), value)),
             }
         }
     }
 }
 
 /// Decodes the transfer encoding, and converts character sets that are not ASCII-compatible.
-fn decode_body(body: &[u8], transfer_encoding: &str, charset: &str) -> Result<Vec<u8>, Unread> {
+fn decode_body(body: &[u8], transfer_encoding: &str, charset: &str) -> Result<Vec<u8>, ExtractionError> {
     let bytes = match transfer_encoding.trim().to_ascii_lowercase().as_str() {
         // The library drops an incomplete last group without an error.
         "base64" if body.iter().filter(|byte| !byte.is_ascii_whitespace()).count() % 4 != 0 => None,
         "base64" => base64_decode(body),
         "quoted-printable" => quoted_printable(body),
         "" | "7bit" | "7-bit" | "8bit" | "8-bit" | "binary" => Some(body.to_vec()),
-        _ => return Err(Unread::Binary),
+        _ => return Err(ExtractionError::Binary),
     };
-    let bytes = bytes.ok_or(Unread::Damaged)?;
+    let bytes = bytes.ok_or(ExtractionError::Damaged)?;
     if ["", "utf-8", "utf8", "binary", "unknown-8bit"].contains(&charset) || charset.parse::<CodePage>().is_ok() {
         return Ok(bytes);
     }
-    charset_decoder(charset.as_bytes()).map(|decode| decode(&bytes).into_bytes()).ok_or(Unread::Binary)
+    charset_decoder(charset.as_bytes()).map(|decode| decode(&bytes).into_bytes()).ok_or(ExtractionError::Binary)
 }
 
 /// Joins the lines that the sender's program has wrapped (RFC 3676).
@@ -231,7 +243,7 @@ fn lines(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// The sections between separator lines. The predicate gets a line and what follows it.
-fn split_at_lines(bytes: &[u8], is_separator: impl Fn(&[u8], &[u8]) -> bool) -> Result<Vec<&[u8]>, Unread> {
+fn split_at_lines(bytes: &[u8], is_separator: impl Fn(&[u8], &[u8]) -> bool) -> Result<Vec<&[u8]>, ExtractionError> {
     let mut sections = Vec::new();
     let mut start = 0;
     let mut end = 0;
@@ -242,7 +254,7 @@ fn split_at_lines(bytes: &[u8], is_separator: impl Fn(&[u8], &[u8]) -> bool) -> 
             start = end;
         }
         if sections.len() > PARTS_MAX {
-            return Err(Unread::TooLarge);
+            return Err(ExtractionError::TooLarge);
         }
     }
     sections.extend(bytes.get(start..));

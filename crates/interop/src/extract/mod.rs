@@ -21,12 +21,14 @@ use thiserror::Error;
 
 pub(crate) use archive::{Archive, is_zip};
 pub use code_page::CodePage;
-pub(crate) use code_page::{Detection, LegacyText};
-pub(crate) use grid::{Grid, Span, tsv_cell};
+pub(crate) use code_page::{CodePageGuess, LegacyText};
+pub(crate) use grid::{CellSpan, TableTextWriter, tsv_cell};
 pub(crate) use pdf::is_pdf;
 pub use text::decode_text;
 pub(crate) use text::{declares_quoted_printable, encoded_content, windows_1252};
 pub(crate) use xml::attributes;
+
+pub use self::{ExtractedText as Extracted, ExtractionError as Unread, TextFragment as Piece, TextLocation as Place}; // former names
 
 /// Maximum text extracted from one file.
 const TEXT_BYTES_MAX: usize = 64 << 20;
@@ -40,14 +42,14 @@ const IMAGES: [&[u8]; 5] = [b"\x89PNG", b"\xff\xd8\xff", b"GIF8", b"II*\0", b"MM
 
 /// The text extracted from a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Extracted {
+pub struct ExtractedText {
     /// The text fragments found.
-    pub pieces: Vec<Piece>,
+    pub pieces: Vec<TextFragment>,
     /// Why some or all of it could not be read.
-    pub unread: Option<Unread>,
+    pub unread: Option<ExtractionError>,
 }
 
-impl Extracted {
+impl ExtractedText {
     /// The text of each piece.
     pub fn texts(&self) -> impl Iterator<Item = &str> {
         self.pieces.iter().map(|piece| piece.text.as_str())
@@ -57,7 +59,7 @@ impl Extracted {
     pub fn text(&self) -> String {
         let mut text = String::new();
         for piece in &self.pieces {
-            if let Place::Property(name) = &piece.place {
+            if let TextLocation::Property(name) = &piece.place {
                 text.extend([name, ": "]);
             }
             text.extend([&piece.text, "\n\n"]);
@@ -68,22 +70,22 @@ impl Extracted {
 
 /// A fragment of text from a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Piece {
+pub struct TextFragment {
     /// Where in the file the text was found.
-    pub place: Place,
+    pub place: TextLocation,
     /// The text, with line breaks between paragraphs and rows, and tabs between cells.
     pub text: String,
 }
 
-impl Piece {
+impl TextFragment {
     pub(crate) fn property(name: &str, value: &str) -> Self {
-        Self { place: Place::Property(name.to_owned()), text: value.to_owned() }
+        Self { place: TextLocation::Property(name.to_owned()), text: value.to_owned() }
     }
 }
 
 /// The part of a file in which a text was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum TextLocation {
     /// The content. In a PDF it includes headers and footers.
     Body,
     /// A header, a footer or a watermark.
@@ -97,7 +99,7 @@ pub enum Place {
 /// Why a file, or a part of it, could not be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub enum Unread {
+pub enum ExtractionError {
     /// It needs a password or a key.
     #[error("it is encrypted")]
     Encrypted,
@@ -128,20 +130,20 @@ pub enum Unread {
 }
 
 /// Extracts text from any file. For an unknown format, returns the runs of printable characters.
-pub fn read(file: &[u8]) -> Extracted {
-    let mut sink = Sink::new();
+pub fn read(file: &[u8]) -> ExtractedText {
+    let mut sink = TextCollector::new();
     read_into(&mut sink, file);
     sink.found
 }
 
 /// Extracts text from an object's attachments. They share one file's decompression budget, plus `RATIO` times their size.
 #[derive(Default)]
-pub(crate) struct Attachments {
+pub(crate) struct AttachmentExtractor {
     /// Bytes decompressed beyond the `RATIO` allowance.
     overdrawn: usize,
 }
 
-impl Attachments {
+impl AttachmentExtractor {
     /// A compression ratio that ordinary documents do not reach.
     const RATIO: usize = 50;
 
@@ -149,7 +151,7 @@ impl Attachments {
     pub(crate) fn text(&mut self, file: &[u8]) -> Option<String> {
         self.overdrawn = self.overdrawn.saturating_sub(file.len().saturating_mul(Self::RATIO));
         let allowed = INFLATED_BYTES_MAX - self.overdrawn;
-        let mut sink = Sink { inflated_left: allowed, ..Sink::new() };
+        let mut sink = TextCollector { inflated_left: allowed, ..TextCollector::new() };
         read_into(&mut sink, file);
         self.overdrawn += allowed - sink.inflated_left;
         (sink.inflated_left > 0 || allowed == INFLATED_BYTES_MAX).then(|| sink.found.text())
@@ -161,61 +163,66 @@ impl Attachments {
 ///
 /// # Errors
 /// A file that is encrypted, damaged, beyond a limit, or not an office document.
-pub fn outside_cells(file: &[u8]) -> Result<Vec<Piece>, Unread> {
+pub fn outside_cells(file: &[u8]) -> Result<Vec<TextFragment>, ExtractionError> {
     outside_cells_within(file, &mut { INFLATED_BYTES_MAX })
 }
 
 /// As [`outside_cells`], for a file that shares its budget for decompressed bytes with others.
-pub(crate) fn outside_cells_within(file: &[u8], inflated_left: &mut usize) -> Result<Vec<Piece>, Unread> {
-    Ok(Sink::within(inflated_left, |sink| office::read(sink, file, xml::Cells::Skip))?.found.pieces)
+pub(crate) fn outside_cells_within(
+    file: &[u8],
+    inflated_left: &mut usize,
+) -> Result<Vec<TextFragment>, ExtractionError> {
+    Ok(TextCollector::within(inflated_left, |sink| office::read(sink, file, xml::CellHandling::Skip))?.found.pieces)
 }
 
 /// The text of a PDF or Word document, split into the visible body and the rest.
-pub(crate) struct Content {
+pub(crate) struct DocumentText {
     /// The current pages in their order, or the main text.
     pub(crate) body: Vec<String>,
     /// Margins, comments, properties, embedded files and earlier revisions.
-    pub(crate) other: Vec<Piece>,
-    pub(crate) unread: Option<Unread>,
+    pub(crate) other: Vec<TextFragment>,
+    pub(crate) unread: Option<ExtractionError>,
 }
 
 /// # Errors
 /// A file that is encrypted, damaged or beyond a limit.
-pub(crate) fn content(file: &[u8], inflated_left: &mut usize) -> Result<Content, Unread> {
-    let read =
-        |sink: &mut Sink| if is_zip(file) { office::read(sink, file, xml::Cells::Read) } else { pdf::read(sink, file) };
-    let Sink { found: Extracted { mut pieces, unread }, body, .. } = Sink::within(inflated_left, read)?;
-    if let Some(reason @ (Unread::Damaged | Unread::TooLarge)) = unread {
+pub(crate) fn content(file: &[u8], inflated_left: &mut usize) -> Result<DocumentText, ExtractionError> {
+    let read = |sink: &mut TextCollector| {
+        if is_zip(file) { office::read(sink, file, xml::CellHandling::Read) } else { pdf::read(sink, file) }
+    };
+    let TextCollector { found: ExtractedText { mut pieces, unread }, body, .. } =
+        TextCollector::within(inflated_left, read)?;
+    if let Some(reason @ (ExtractionError::Damaged | ExtractionError::TooLarge)) = unread {
         return Err(reason);
     }
-    let body = pieces.extract_if(body, |piece| piece.place == Place::Body).map(|piece| piece.text).collect();
-    Ok(Content { body, other: pieces, unread })
+    let body = pieces.extract_if(body, |piece| piece.place == TextLocation::Body).map(|piece| piece.text).collect();
+    Ok(DocumentText { body, other: pieces, unread })
 }
 
-fn read_into(sink: &mut Sink, file: &[u8]) {
+fn read_into(sink: &mut TextCollector, file: &[u8]) {
     let begins_with = |signatures: &[&[u8]]| signatures.iter().any(|signature| file.starts_with(signature));
     let outcome = if pdf::is_pdf(file) {
         pdf::read(sink, file)
     } else if is_zip(file) {
-        office::read(sink, file, xml::Cells::Read)
+        office::read(sink, file, xml::CellHandling::Read)
     } else if let Some(text) = decode_text(file) {
         return text::read(sink, file, &text).unwrap_or_else(|reason| sink.note(reason));
     } else if begins_with(&ARCHIVES) {
-        Err(Unread::Archive)
+        Err(ExtractionError::Archive)
     } else if begins_with(&IMAGES) {
-        Err(Unread::Image)
+        Err(ExtractionError::Image)
     } else {
-        Err(Unread::Binary)
+        Err(ExtractionError::Binary)
     };
     if let Err(reason) = outcome {
         sink.note(reason);
-        sink.push(Place::Body, &text::printable_runs(file)).unwrap_or_else(|reason| sink.note(reason));
+        sink.push(TextLocation::Body, &text::printable_runs(file)).unwrap_or_else(|reason| sink.note(reason));
     }
 }
 
 /// Collects the pieces of one file within the limits.
-struct Sink {
-    found: Extracted,
+struct TextCollector {
+    found: ExtractedText,
     text_left: usize,
     inflated_left: usize,
     depth: usize,
@@ -223,10 +230,10 @@ struct Sink {
     body: std::ops::Range<usize>,
 }
 
-impl Sink {
+impl TextCollector {
     fn new() -> Self {
         Self {
-            found: Extracted::default(),
+            found: ExtractedText::default(),
             text_left: TEXT_BYTES_MAX,
             inflated_left: INFLATED_BYTES_MAX,
             depth: 0,
@@ -235,7 +242,10 @@ impl Sink {
     }
 
     /// Reads with what is left of a shared budget for decompressed bytes.
-    fn within(inflated_left: &mut usize, read: impl FnOnce(&mut Self) -> Result<(), Unread>) -> Result<Self, Unread> {
+    fn within(
+        inflated_left: &mut usize,
+        read: impl FnOnce(&mut Self) -> Result<(), ExtractionError>,
+    ) -> Result<Self, ExtractionError> {
         let mut sink = Self { inflated_left: *inflated_left, ..Self::new() };
         let outcome = read(&mut sink);
         *inflated_left = sink.inflated_left;
@@ -250,45 +260,45 @@ impl Sink {
     }
 
     /// Adds a text, or as much of it as fits.
-    fn push(&mut self, place: Place, text: &str) -> Result<(), Unread> {
+    fn push(&mut self, place: TextLocation, text: &str) -> Result<(), ExtractionError> {
         let text = text.trim_end();
         if text.is_empty() {
             return Ok(());
         }
-        let name = if let Place::Property(name) = &place { name.len() } else { 0 };
-        let room = self.text_left.checked_sub(2 * size_of::<Piece>() + name).ok_or(Unread::TooLarge)?;
+        let name = if let TextLocation::Property(name) = &place { name.len() } else { 0 };
+        let room = self.text_left.checked_sub(2 * size_of::<TextFragment>() + name).ok_or(ExtractionError::TooLarge)?;
         let (kept, rest) = text.split_at(text.floor_char_boundary(room));
         self.text_left = room - kept.len();
-        self.found.pieces.push(Piece { place, text: kept.to_owned() });
-        if rest.is_empty() { Ok(()) } else { Err(Unread::TooLarge) }
+        self.found.pieces.push(TextFragment { place, text: kept.to_owned() });
+        if rest.is_empty() { Ok(()) } else { Err(ExtractionError::TooLarge) }
     }
 
     /// Charges decompressed bytes, or equivalent work or memory, to the budget.
-    fn spend(&mut self, bytes: usize) -> Result<(), Unread> {
+    fn spend(&mut self, bytes: usize) -> Result<(), ExtractionError> {
         spend(&mut self.inflated_left, bytes)
     }
 
     /// Records that something was not read. The first reason is kept.
-    fn note(&mut self, reason: Unread) {
+    fn note(&mut self, reason: ExtractionError) {
         self.found.unread.get_or_insert(reason);
     }
 
     fn embedded(&mut self, file: &[u8]) {
         if self.depth == EMBEDDING_DEPTH_MAX {
-            return self.note(Unread::Embedded);
+            return self.note(ExtractionError::Embedded);
         }
         let before = self.found.unread.take();
         self.depth += 1;
         read_into(self, file);
         self.depth -= 1;
-        self.found.unread = before.or(self.found.unread.map(|_| Unread::Embedded));
+        self.found.unread = before.or(self.found.unread.map(|_| ExtractionError::Embedded));
     }
 }
 
-fn spend(budget: &mut usize, bytes: usize) -> Result<(), Unread> {
+fn spend(budget: &mut usize, bytes: usize) -> Result<(), ExtractionError> {
     let left = budget.checked_sub(bytes);
     *budget = left.unwrap_or(0);
-    left.map(drop).ok_or(Unread::TooLarge)
+    left.map(drop).ok_or(ExtractionError::TooLarge)
 }
 
 fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {

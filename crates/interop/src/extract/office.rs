@@ -1,17 +1,17 @@
 //! The parts of an Office Open XML or OpenDocument package.
 
-use super::xml::{self, Cells, SharedStrings};
-use super::{Archive, Place, Sink, Unread, decode_text};
+use super::xml::{self, CellHandling, SharedStrings};
+use super::{Archive, ExtractionError, TextCollector, TextLocation, decode_text};
 
 const PICTURES: [&str; 12] = ["bmp", "emf", "gif", "jpeg", "jpg", "png", "svm", "tif", "tiff", "wdp", "webp", "wmf"];
 const FONTS: [&str; 4] = ["fntdata", "odttf", "otf", "ttf"];
 /// Parts that only repeat or arrange the content.
 const DERIVED: [&str; 5] = ["mimetype", "layout-cache", "printersettings", "thumbnail", "objectreplacements/"];
 
-pub(super) fn read(sink: &mut Sink, file: &[u8], cells: Cells) -> Result<(), Unread> {
+pub(super) fn read(sink: &mut TextCollector, file: &[u8], cells: CellHandling) -> Result<(), ExtractionError> {
     let mut package = Archive::open(file)?;
     if !package.is_office_document() {
-        return Err(Unread::Archive);
+        return Err(ExtractionError::Archive);
     }
     let body = package.word_body();
     let names = package.names.iter().map(|name| String::from_utf8_lossy(name).to_lowercase());
@@ -26,7 +26,7 @@ pub(super) fn read(sink: &mut Sink, file: &[u8], cells: Cells) -> Result<(), Unr
         match name.rsplit('.').next().unwrap_or_default() {
             _ if bytes.is_empty() || DERIVED.iter().any(|derived| name.contains(derived)) => {}
             "xml" | "rels" | "rdf" | "vml" | "svg" => {
-                let text = decode_text(&bytes).ok_or(Unread::Damaged)?;
+                let text = decode_text(&bytes).ok_or(ExtractionError::Damaged)?;
                 let first = sink.found.pieces.len();
                 xml::read(sink, &text, place_of(name), cells, &mut strings)?;
                 if body == Some(*index) {
@@ -38,25 +38,25 @@ pub(super) fn read(sink: &mut Sink, file: &[u8], cells: Cells) -> Result<(), Unr
             _ => sink.embedded(&bytes),
         }
     }
-    if cells == Cells::Read {
-        strings.unused().try_for_each(|text| sink.push(Place::Body, text))?;
+    if cells == CellHandling::Read {
+        strings.unused().try_for_each(|text| sink.push(TextLocation::Body, text))?;
     }
-    sink.push(Place::Comment, &String::from_utf8_lossy(&package.comments()))?;
-    if has_pictures && !sink.found.pieces.iter().skip(first_piece).any(|piece| piece.place == Place::Body) {
-        sink.note(Unread::Image);
+    sink.push(TextLocation::Comment, &String::from_utf8_lossy(&package.comments()))?;
+    if has_pictures && !sink.found.pieces.iter().skip(first_piece).any(|piece| piece.place == TextLocation::Body) {
+        sink.note(ExtractionError::Image);
     }
     Ok(())
 }
 
-fn place_of(part: &str) -> Place {
+fn place_of(part: &str) -> TextLocation {
     let is_any = |words: &[&str]| words.iter().any(|word| part.contains(word));
     if is_any(&["docprops/", "docmetadata/", "customxml/", "meta.xml", "settings.xml", ".rdf"]) {
-        Place::Property(String::new())
+        TextLocation::Property(String::new())
     } else if is_any(&["comment", "notesslide"]) {
-        Place::Comment
+        TextLocation::Comment
     } else if is_any(&["header", "footer", "master", "slidelayout", "styles.xml"]) {
-        Place::Margin
+        TextLocation::Margin
     } else {
-        Place::Body
+        TextLocation::Body
     }
 }

@@ -3,19 +3,19 @@ use super::*;
 
 const STEPS: &str = "BT /F 10 Tf (Steps) Tj ET";
 
-fn texts(pieces: &[Piece], place: &Place) -> Vec<String> {
+fn texts(pieces: &[TextFragment], place: &TextLocation) -> Vec<String> {
     pieces.iter().filter(|piece| piece.place == *place).map(|piece| piece.text.clone()).collect()
 }
 
 /// The texts found at `place`. Asserts that the whole file was readable.
-fn found(file: &[u8], place: Place) -> Vec<String> {
+fn found(file: &[u8], place: TextLocation) -> Vec<String> {
     let extracted = read(file);
     assert_eq!(extracted.unread, None);
     texts(&extracted.pieces, &place)
 }
 
-fn property(name: &str) -> Place {
-    Place::Property(name.to_owned())
+fn property(name: &str) -> TextLocation {
+    TextLocation::Property(name.to_owned())
 }
 
 #[test]
@@ -31,16 +31,16 @@ fn text_is_decoded_from_the_usual_encodings() {
     for file in files {
         assert_eq!(decode_text(&file).as_deref(), Some("für €"));
     }
-    assert_eq!(found(b"J=C3=BCr=\r\ngen", Place::Body)[1], "Jürgen");
+    assert_eq!(found(b"J=C3=BCr=\r\ngen", TextLocation::Body)[1], "Jürgen");
     let binary = [&b"\0\0\x01plain text\xff\x01\x02"[..], &utf16("wide text", u16::to_le_bytes), &[0xff; 30]].concat();
-    assert_eq!(texts(&read(&binary).pieces, &Place::Body), ["plain text\nwide text"]);
+    assert_eq!(texts(&read(&binary).pieces, &TextLocation::Body), ["plain text\nwide text"]);
 }
 
 #[test]
 fn glyphs_of_a_pdf_become_words_cells_and_lines() {
     let content = r"BT /F 10 Tf (TL) Tj ET BT 10 0 Td [(P) 30 (:) -400 (f\374r \(us\))] TJ 200 0 Td <41 42> Tj
         12 TL (next) ' ET BI /W 1 ID ((( EI";
-    assert_eq!(found(&pdf(content, ""), Place::Body), ["TLP: für (us)\tAB\nnext"]);
+    assert_eq!(found(&pdf(content, ""), TextLocation::Body), ["TLP: für (us)\tAB\nnext"]);
 }
 
 #[test]
@@ -48,11 +48,11 @@ fn fonts_of_a_pdf_map_codes_to_characters() {
     let map = b"1 beginbfchar <0001> <0054> endbfchar 2 beginbfrange <0002> <0006> <004C> <0007> <0007> [<00660069>] endbfrange";
     let composite = b"4 0 obj <</Type /Font /DescendantFonts [<</W [1 [600]]>>] /ToUnicode 6 0 R>> endobj\n";
     let file = pdf("BT /G 9 Tf <0001000200060007> Tj ET", [&composite[..], &stream(6, "", map)].concat());
-    assert_eq!(found(&file, Place::Body), ["TLPfi"]);
+    assert_eq!(found(&file, TextLocation::Body), ["TLPfi"]);
     let simple = "4 0 obj <</Type /Font /Encoding <</Differences [1 /g17 /R /uni0045 /D]>> >> endobj";
-    assert_eq!(found(&pdf("BT /G 9 Tf <01020304> Tj ET", simple), Place::Body), ["RED"]);
+    assert_eq!(found(&pdf("BT /G 9 Tf <01020304> Tj ET", simple), TextLocation::Body), ["RED"]);
     let unmapped = pdf("BT /F 9 Tf (Steps) Tj /G 9 Tf <000100020003000400050006> Tj ET", composite);
-    assert_eq!(read(&unmapped).unread, Some(Unread::Font));
+    assert_eq!(read(&unmapped).unread, Some(ExtractionError::Font));
 }
 
 #[test]
@@ -65,30 +65,36 @@ fn a_pdf_gives_its_forms_annotations_properties_and_earlier_revisions() {
         stream(3, "", b"/X Do"),
     ];
     let file = pdf(STEPS, objects.concat());
-    assert_eq!(found(&file, Place::Body), ["attached", "stamp", "Steps"]);
-    assert!(found(&file, Place::Comment).contains(&"a note".to_owned()));
+    assert_eq!(found(&file, TextLocation::Body), ["attached", "stamp", "Steps"]);
+    assert!(found(&file, TextLocation::Comment).contains(&"a note".to_owned()));
     assert_eq!([found(&file, property("Keywords")), found(&file, property("title"))], [["ü"], ["Plan"]]);
 }
 
 #[test]
 fn an_office_document_gives_its_margins_comments_and_properties() {
     let runs = "<w:p><w:r><w:t>R&amp;</w:t></w:r>\n  <w:r><w:t>D</w:t></w:r></w:p><v:textpath string=\"DRAFT\"/>";
-    assert_eq!(found(&docx("word/header1.xml", runs), Place::Margin), ["DRAFT", "R&D"]);
-    assert_eq!(found(&docx("ppt/notesSlides/notesSlide1.xml", "<a:p><a:t>Say</a:t></a:p>"), Place::Comment), ["Say"]);
+    assert_eq!(found(&docx("word/header1.xml", runs), TextLocation::Margin), ["DRAFT", "R&D"]);
+    assert_eq!(
+        found(&docx("ppt/notesSlides/notesSlide1.xml", "<a:p><a:t>Say</a:t></a:p>"), TextLocation::Comment),
+        ["Say"]
+    );
     let custom = docx("docProps/custom.xml", r#"<property name="Level"><vt:lpwstr>High</vt:lpwstr></property>"#);
     assert_eq!(found(&custom, property("Level")), ["High"]);
     let table = docx("word/footnotes.xml", "<w:tr><w:tc><w:p>a</w:p></w:tc><w:tc><w:p>b</w:p></w:tc></w:tr>");
-    assert_eq!(found(&table, Place::Body), ["Steps", "a\tb"]);
+    assert_eq!(found(&table, TextLocation::Body), ["Steps", "a\tb"]);
 }
 
 #[test]
 fn a_spreadsheet_gives_its_cells_apart_from_the_rest() {
     let workbook =
         xlsx("<oddFooter>&amp;L&amp;\"Arial,Bold\"&amp;12Left&amp;RR&amp;&amp;D</oddFooter>", ["a", "b", "c", "d"]);
-    assert_eq!(found(&workbook, Place::Body), ["a\t\tb\t\nc\t\td"]);
-    assert_eq!(outside_cells(&workbook).unwrap(), [Piece { place: Place::Margin, text: "Left\nR&D".to_owned() }]);
+    assert_eq!(found(&workbook, TextLocation::Body), ["a\t\tb\t\nc\t\td"]);
+    assert_eq!(
+        outside_cells(&workbook).unwrap(),
+        [TextFragment { place: TextLocation::Margin, text: "Left\nR&D".to_owned() }]
+    );
     let sheet = ods("<office:annotation><text:p>Checked</text:p></office:annotation>");
-    assert_eq!(found(&sheet, Place::Body), ["a.example"]);
+    assert_eq!(found(&sheet, TextLocation::Body), ["a.example"]);
     let rest = outside_cells(&sheet).unwrap();
     assert_eq!(rest.iter().map(|piece| piece.text.as_str()).collect::<Vec<_>>(), ["Hosts", "Checked"]);
 }
@@ -97,17 +103,17 @@ fn a_spreadsheet_gives_its_cells_apart_from_the_rest() {
 fn what_cannot_be_read_says_why() {
     let types = ("[Content_Types].xml", "<Types/>");
     let cases = [
-        (pdf(STEPS, "trailer <</Encrypt 9 0 R>>"), Unread::Encrypted),
-        (package(&[("META-INF/manifest.xml", "<m><m:encryption-data/></m>")]), Unread::Encrypted),
-        (b"-----BEGIN PGP MESSAGE-----\n".to_vec(), Unread::Encrypted),
-        (pdf("/Scan Do", ""), Unread::Image),
-        (package(&[types, ("word/media/image1.png", "scan")]), Unread::Image),
-        (package(&[("notes.txt", "Steps")]), Unread::Archive),
-        (docx("word/embeddings/oleObject1.bin", "\0\0"), Unread::Embedded),
-        (b"Content-Transfer-Encoding: BASE64\n\nVExQ".to_vec(), Unread::Embedded),
-        (b"\xd0\xcf\x11\xe0\0\0".to_vec(), Unread::Binary),
-        (pdf(STEPS, "")[..300].to_vec(), Unread::Damaged),
-        (docx("word/footer1.xml", "&entity;"), Unread::Damaged),
+        (pdf(STEPS, "trailer <</Encrypt 9 0 R>>"), ExtractionError::Encrypted),
+        (package(&[("META-INF/manifest.xml", "<m><m:encryption-data/></m>")]), ExtractionError::Encrypted),
+        (b"-----BEGIN PGP MESSAGE-----\n".to_vec(), ExtractionError::Encrypted),
+        (pdf("/Scan Do", ""), ExtractionError::Image),
+        (package(&[types, ("word/media/image1.png", "scan")]), ExtractionError::Image),
+        (package(&[("notes.txt", "Steps")]), ExtractionError::Archive),
+        (docx("word/embeddings/oleObject1.bin", "\0\0"), ExtractionError::Embedded),
+        (b"Content-Transfer-Encoding: BASE64\n\nVExQ".to_vec(), ExtractionError::Embedded),
+        (b"\xd0\xcf\x11\xe0\0\0".to_vec(), ExtractionError::Binary),
+        (pdf(STEPS, "")[..300].to_vec(), ExtractionError::Damaged),
+        (docx("word/footer1.xml", "&entity;"), ExtractionError::Damaged),
     ];
     for (number, (file, reason)) in cases.into_iter().enumerate() {
         assert_eq!(read(&file).unread, Some(reason), "file {number}");
@@ -148,11 +154,11 @@ mod slow {
         ];
         let check = move || {
             for (number, file) in files.iter().enumerate() {
-                assert_eq!(read(file).unread, Some(Unread::TooLarge), "file {number}");
+                assert_eq!(read(file).unread, Some(ExtractionError::TooLarge), "file {number}");
             }
             let lengths: String =
                 (9..20_000).map(|n| format!("{n} 0 obj <</N 1 /Length {} 0 R>> stream\nendstream\n", n + 1)).collect();
-            assert_eq!(found(&pdf(STEPS, lengths), Place::Body), ["Steps"]);
+            assert_eq!(found(&pdf(STEPS, lengths), TextLocation::Body), ["Steps"]);
         };
         std::thread::Builder::new().stack_size(512 << 10).spawn(check).unwrap().join().unwrap();
     }

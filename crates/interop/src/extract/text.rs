@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
-use super::{CodePage, LegacyText, Place, Sink, Unread, html, mail};
+use super::{CodePage, ExtractionError, LegacyText, TextCollector, TextLocation, html, mail};
 
 /// Bytes that decide whether a file without a byte order mark is UTF-16.
 const SAMPLE_BYTES: usize = 4096;
@@ -43,7 +43,7 @@ fn unmarked_encoding(bytes: &[u8]) -> &'static Encoding {
 }
 
 /// Adds a file's text as is, and again without transfer encoding, without markup, and in other code pages.
-pub(super) fn read(sink: &mut Sink, file: &[u8], text: &str) -> Result<(), Unread> {
+pub(super) fn read(sink: &mut TextCollector, file: &[u8], text: &str) -> Result<(), ExtractionError> {
     let is_mail = mail::is_mail(file);
     push_readings(sink, file, text, !is_mail && !is_quoted_printable(text))?;
     if is_mail {
@@ -60,24 +60,24 @@ pub(super) fn read(sink: &mut Sink, file: &[u8], text: &str) -> Result<(), Unrea
     encoded_content(text).map_or(Ok(()), Err)
 }
 
-fn push_readings(sink: &mut Sink, bytes: &[u8], text: &str, may_be_html: bool) -> Result<(), Unread> {
+fn push_readings(sink: &mut TextCollector, bytes: &[u8], text: &str, may_be_html: bool) -> Result<(), ExtractionError> {
     let is_utf16 = bytes.contains(&0) || matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
     let legacy = LegacyText::of(bytes).filter(|_| !is_utf16).map(|legacy| (legacy.detect().code_page, legacy));
     let text = legacy.as_ref().map_or(Cow::Borrowed(text), |(code_page, _)| code_page.decode(bytes).into());
-    sink.push(Place::Body, &text)?;
+    sink.push(TextLocation::Body, &text)?;
     if may_be_html && text.contains("</") {
-        sink.push(Place::Body, &html::read(&text)?.text)?;
+        sink.push(TextLocation::Body, &html::read(&text)?.text)?;
     }
     let Some((code_page, legacy)) = legacy else { return Ok(()) };
     let others: Vec<String> = legacy.readings(code_page).flat_map(|(_, others)| others).collect();
-    sink.push(Place::Body, &others.join("\n"))
+    sink.push(TextLocation::Body, &others.join("\n"))
 }
 
-fn read_mail(sink: &mut Sink, message: &[u8]) -> Result<(), Unread> {
+fn read_mail(sink: &mut TextCollector, message: &[u8]) -> Result<(), ExtractionError> {
     let mail = mail::read(message)?;
     for header in mail.headers {
         // A sign in the subject counts like one in the text.
-        sink.push(if header.place == Place::Margin { Place::Body } else { header.place }, &header.text)?;
+        sink.push(if header.place == TextLocation::Margin { TextLocation::Body } else { header.place }, &header.text)?;
     }
     for part in mail.parts {
         match part.content {
@@ -89,14 +89,14 @@ fn read_mail(sink: &mut Sink, message: &[u8]) -> Result<(), Unread> {
 }
 
 /// Detects encrypted or encoded content within a text.
-pub(crate) fn encoded_content(text: &str) -> Option<Unread> {
+pub(crate) fn encoded_content(text: &str) -> Option<ExtractionError> {
     let has_line = |start| lines_after(text, start).next().is_some();
     if has_line("-----BEGIN PGP MESSAGE") || has_line("-----BEGIN AGE ENCRYPTED") {
-        Some(Unread::Encrypted)
+        Some(ExtractionError::Encrypted)
     } else if declares_encoding(text, "base64") || has_line("begin 644 ") || text.contains("<office:binary-data") {
-        Some(Unread::Embedded)
+        Some(ExtractionError::Embedded)
     } else if text.starts_with("{\\rtf") || text.starts_with("%!PS") {
-        Some(Unread::Binary)
+        Some(ExtractionError::Binary)
     } else {
         None
     }

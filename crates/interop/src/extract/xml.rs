@@ -6,7 +6,7 @@ use quick_xml::Reader;
 use quick_xml::escape::{resolve_predefined_entity, unescape};
 use quick_xml::events::{BytesStart, Event};
 
-use super::{Place, Sink, TEXT_BYTES_MAX, Unread};
+use super::{ExtractionError, TEXT_BYTES_MAX, TextCollector, TextLocation};
 
 const DEPTH_MAX: usize = 256;
 const SHARED_STRINGS_MAX: usize = 2_000_000;
@@ -19,7 +19,7 @@ const VALUES: [&str; 10] = ["Alt", "Bag", "Seq", "li", "lpstr", "lpwstr", "bstr"
 const LAYOUT: [&str; 7] = ["posOffset", "align", "pctWidth", "pctHeight", "ClientData", "from", "to"];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Cells {
+pub(super) enum CellHandling {
     Read,
     Skip,
 }
@@ -35,8 +35,8 @@ impl SharedStrings {
 }
 
 /// Where an element's text is written.
-enum Target {
-    Piece(Place),
+enum TextDestination {
+    Piece(TextLocation),
     /// A header or footer of a worksheet, which has formatting codes.
     SheetMargin,
     SharedString,
@@ -46,23 +46,23 @@ enum Target {
 }
 
 /// An element whose text is collected separately from its parent's.
-struct Scope {
+struct TextScope {
     depth: usize,
-    target: Target,
+    target: TextDestination,
     text: String,
 }
 
 /// Extracts the text of an XML part as `place`. In a properties part, each element becomes a property.
 pub(super) fn read(
-    sink: &mut Sink,
+    sink: &mut TextCollector,
     xml: &str,
-    place: Place,
-    cells: Cells,
+    place: TextLocation,
+    cells: CellHandling,
     strings: &mut SharedStrings,
-) -> Result<(), Unread> {
-    let is_properties = matches!(place, Place::Property(_));
-    let scopes = vec![Scope { depth: 0, target: Target::Piece(place), text: String::new() }];
-    let mut walk = Walk { sink, strings, cells, is_properties, scopes, depth: 0, column: 0, repeats: 1 };
+) -> Result<(), ExtractionError> {
+    let is_properties = matches!(place, TextLocation::Property(_));
+    let scopes = vec![TextScope { depth: 0, target: TextDestination::Piece(place), text: String::new() }];
+    let mut walk = XmlTextWalker { sink, strings, cells, is_properties, scopes, depth: 0, column: 0, repeats: 1 };
     let outcome = walk.all(xml);
     // Keep the text that was read before an error.
     while !walk.scopes.is_empty() {
@@ -71,12 +71,12 @@ pub(super) fn read(
     outcome
 }
 
-struct Walk<'w> {
-    sink: &'w mut Sink,
+struct XmlTextWalker<'w> {
+    sink: &'w mut TextCollector,
     strings: &'w mut SharedStrings,
-    cells: Cells,
+    cells: CellHandling,
     is_properties: bool,
-    scopes: Vec<Scope>,
+    scopes: Vec<TextScope>,
     depth: usize,
     /// Cells so far in this row.
     column: usize,
@@ -84,14 +84,14 @@ struct Walk<'w> {
     repeats: usize,
 }
 
-impl Walk<'_> {
-    fn all(&mut self, xml: &str) -> Result<(), Unread> {
+impl XmlTextWalker<'_> {
+    fn all(&mut self, xml: &str) -> Result<(), ExtractionError> {
         let mut reader = Reader::from_str(xml);
         let config = reader.config_mut();
         // Excel's VML has unclosed `<br>`.
         (config.expand_empty_elements, config.check_end_names) = (true, false);
         loop {
-            match reader.read_event().map_err(|_| Unread::Damaged)? {
+            match reader.read_event().map_err(|_| ExtractionError::Damaged)? {
                 Event::Start(element) => self.start(&element)?,
                 Event::End(element) => self.end(element.local_name().into_inner())?,
                 // Line breaks between elements only indent the XML.
@@ -101,58 +101,58 @@ impl Walk<'_> {
                 Event::GeneralRef(name) => match name.resolve_char_ref() {
                     Ok(Some(character)) => self.write(character.encode_utf8(&mut [0; 4]))?,
                     // DTD entities are not expanded, since a few can expand to gigabytes.
-                    _ => self.write(resolve_predefined_entity(&name).ok_or(Unread::Damaged)?)?,
+                    _ => self.write(resolve_predefined_entity(&name).ok_or(ExtractionError::Damaged)?)?,
                 },
-                Event::Comment(text) => self.sink.push(Place::Comment, &text)?,
+                Event::Comment(text) => self.sink.push(TextLocation::Comment, &text)?,
                 Event::Eof => return Ok(()),
                 Event::Empty(_) | Event::Decl(_) | Event::PI(_) | Event::DocType(_) => {}
             }
         }
     }
 
-    fn start(&mut self, element: &BytesStart<'_>) -> Result<(), Unread> {
+    fn start(&mut self, element: &BytesStart<'_>) -> Result<(), ExtractionError> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return Err(Unread::TooLarge);
+            return Err(ExtractionError::TooLarge);
         }
         let name = element.local_name().into_inner();
         self.read_attributes(name, element)?;
         let target = match name {
-            "encryption-data" => return Err(Unread::Encrypted),
+            "encryption-data" => return Err(ExtractionError::Encrypted),
             _ if self.is_properties && VALUES.contains(&name) => None,
             _ if self.is_properties => {
-                Some(Target::Piece(property(attribute(element, "name").as_deref().unwrap_or(name))))
+                Some(TextDestination::Piece(property(attribute(element, "name").as_deref().unwrap_or(name))))
             }
             "oddHeader" | "oddFooter" | "evenHeader" | "evenFooter" | "firstHeader" | "firstFooter" => {
-                Some(Target::SheetMargin)
+                Some(TextDestination::SheetMargin)
             }
-            "annotation" | "notes" => Some(Target::Piece(Place::Comment)),
-            "frame" | "custom-shape" => Some(Target::Piece(Place::Body)),
-            "sst" | "sheetData" | "table-row" if self.cells == Cells::Skip => Some(Target::Nothing),
-            "si" | "c" if self.cells == Cells::Skip => None,
-            "si" => Some(Target::SharedString),
+            "annotation" | "notes" => Some(TextDestination::Piece(TextLocation::Comment)),
+            "frame" | "custom-shape" => Some(TextDestination::Piece(TextLocation::Body)),
+            "sst" | "sheetData" | "table-row" if self.cells == CellHandling::Skip => Some(TextDestination::Nothing),
+            "si" | "c" if self.cells == CellHandling::Skip => None,
+            "si" => Some(TextDestination::SharedString),
             "c" => {
                 let column = attribute(element, "r").map_or(0, |reference| column_of(&reference));
                 self.end_cells(column.saturating_sub(self.column))?;
-                attribute(element, "t").filter(|kind| kind == "s").map(|_| Target::StringNumber)
+                attribute(element, "t").filter(|kind| kind == "s").map(|_| TextDestination::StringNumber)
             }
             "table-cell" | "covered-table-cell" => {
                 let repeats = attribute(element, "number-columns-repeated").and_then(|count| count.parse().ok());
                 self.repeats = repeats.unwrap_or(1);
                 None
             }
-            _ => LAYOUT.contains(&name).then_some(Target::Nothing),
+            _ => LAYOUT.contains(&name).then_some(TextDestination::Nothing),
         };
-        self.scopes.extend(target.map(|target| Scope { depth: self.depth, target, text: String::new() }));
+        self.scopes.extend(target.map(|target| TextScope { depth: self.depth, target, text: String::new() }));
         Ok(())
     }
 
     /// The attributes that hold text for people.
-    fn read_attributes(&mut self, name: &str, element: &BytesStart<'_>) -> Result<(), Unread> {
+    fn read_attributes(&mut self, name: &str, element: &BytesStart<'_>) -> Result<(), ExtractionError> {
         let own_name = attribute(element, "name").map(|name| property(&name));
         for (key, value) in attributes(element) {
             let place = match (name, key) {
-                ("textpath", "string") => Place::Margin,
+                ("textpath", "string") => TextLocation::Margin,
                 ("sheet" | "table", "name") => property("sheet"),
                 (_, "descr" | "alt" | "label" | "title" | "tooltip" | "prompt" | "author" | "displayName") => {
                     property(key)
@@ -171,7 +171,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn end(&mut self, name: &str) -> Result<(), Unread> {
+    fn end(&mut self, name: &str) -> Result<(), ExtractionError> {
         if self.depth > 0 && self.scopes.last().is_some_and(|scope| scope.depth == self.depth) {
             self.close_scope()?;
         }
@@ -197,15 +197,15 @@ impl Walk<'_> {
         }
     }
 
-    fn end_cells(&mut self, count: usize) -> Result<(), Unread> {
+    fn end_cells(&mut self, count: usize) -> Result<(), ExtractionError> {
         self.column = self.column.saturating_add(count);
         self.write(&"\t".repeat(count.min(EMPTY_CELLS_MAX)))
     }
 
-    fn write(&mut self, text: &str) -> Result<(), Unread> {
+    fn write(&mut self, text: &str) -> Result<(), ExtractionError> {
         match self.scopes.last_mut() {
-            None | Some(Scope { target: Target::Nothing, .. }) => Ok(()),
-            Some(scope) if scope.text.len() > TEXT_BYTES_MAX => Err(Unread::TooLarge),
+            None | Some(TextScope { target: TextDestination::Nothing, .. }) => Ok(()),
+            Some(scope) if scope.text.len() > TEXT_BYTES_MAX => Err(ExtractionError::TooLarge),
             Some(scope) => {
                 scope.text.push_str(text);
                 // A shared string or a repeated cell is larger than its XML.
@@ -214,30 +214,32 @@ impl Walk<'_> {
         }
     }
 
-    fn close_scope(&mut self) -> Result<(), Unread> {
-        let Some(Scope { target, text, .. }) = self.scopes.pop() else { return Ok(()) };
+    fn close_scope(&mut self) -> Result<(), ExtractionError> {
+        let Some(TextScope { target, text, .. }) = self.scopes.pop() else { return Ok(()) };
         match target {
-            Target::Piece(place) => self.sink.push(place, &text),
-            Target::SheetMargin => self.sink.push(Place::Margin, &without_codes(&text)),
-            Target::SharedString if self.strings.0.len() == SHARED_STRINGS_MAX => Err(Unread::TooLarge),
-            Target::SharedString => {
+            TextDestination::Piece(place) => self.sink.push(place, &text),
+            TextDestination::SheetMargin => self.sink.push(TextLocation::Margin, &without_codes(&text)),
+            TextDestination::SharedString if self.strings.0.len() == SHARED_STRINGS_MAX => {
+                Err(ExtractionError::TooLarge)
+            }
+            TextDestination::SharedString => {
                 self.strings.0.push((text.into(), false));
                 Ok(())
             }
-            Target::StringNumber => {
+            TextDestination::StringNumber => {
                 let string = text.trim().parse().ok().and_then(|number: usize| self.strings.0.get_mut(number));
                 let Some((text, is_used)) = string else { return Ok(()) };
                 *is_used = true;
                 let text = text.replace(['\n', '\t'], " ");
                 self.write(&text)
             }
-            Target::Nothing => Ok(()),
+            TextDestination::Nothing => Ok(()),
         }
     }
 }
 
-fn property(name: &str) -> Place {
-    Place::Property(name.split_at(name.floor_char_boundary(NAME_BYTES_MAX)).0.to_owned())
+fn property(name: &str) -> TextLocation {
+    TextLocation::Property(name.split_at(name.floor_char_boundary(NAME_BYTES_MAX)).0.to_owned())
 }
 
 pub(crate) fn attributes<'e>(element: &'e BytesStart<'_>) -> impl Iterator<Item = (&'e str, Cow<'e, str>)> {

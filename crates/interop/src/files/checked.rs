@@ -4,7 +4,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::units::Units;
 
 use super::document::{FileKind, digest};
-use super::part::Part;
+use super::part::FilePart;
 use super::{sigma, units, yara};
 
 /// Estimated memory of one name or reference beside its text.
@@ -17,13 +17,13 @@ pub struct CheckedFile {
     pub(super) text: String,
     pub(super) digest: [u8; 32],
     /// The parsed rules, or the parse error.
-    pub(super) rules: Result<Rules, String>,
+    pub(super) rules: Result<ParsedRules, String>,
     tlp: Tlp,
 }
 
-pub(super) enum Rules {
-    Sigma(Vec<sigma::Item>),
-    Yara(Vec<yara::Item>),
+pub(super) enum ParsedRules {
+    Sigma(Vec<sigma::SigmaItem>),
+    Yara(Vec<yara::YaraItem>),
     None,
 }
 
@@ -35,13 +35,13 @@ impl CheckedFile {
         let rules = match kind {
             FileKind::Sigma => sigma::items(&text).map(|mut items| {
                 items.iter_mut().for_each(|item| item.part.values = String::new());
-                Rules::Sigma(items)
+                ParsedRules::Sigma(items)
             }),
             FileKind::Yara => yara::items(&text).map(|mut items| {
                 items.iter_mut().for_each(|item| item.part.values = String::new());
-                Rules::Yara(items)
+                ParsedRules::Yara(items)
             }),
-            FileKind::File => Ok(Rules::None),
+            FileKind::File => Ok(ParsedRules::None),
         };
         let tlp = units.markings().map(|marking| marking.tlp).max().unwrap_or(Tlp::Red);
         Self { digest: digest(&[text.as_bytes()]), text, rules: rules.map_err(|error| error.cause), tlp }
@@ -59,18 +59,18 @@ impl CheckedFile {
 
     /// Approximate heap memory use.
     pub fn bytes(&self) -> usize {
-        let of_part = |part: &Part, entries: usize| {
+        let of_part = |part: &FilePart, entries: usize| {
             let needs = 2 * size_of_val(part.needs.as_slice());
-            size_of::<yara::Item>() + 2 * part.name.len() + needs + ENTRY_BYTES * (entries + 1)
+            size_of::<yara::YaraItem>() + 2 * part.name.len() + needs + ENTRY_BYTES * (entries + 1)
         };
         let parts: usize = match &self.rules {
-            Ok(Rules::Sigma(items)) => {
+            Ok(ParsedRules::Sigma(items)) => {
                 items.iter().map(|item| of_part(&item.part, item.names.len() + item.references.len())).sum()
             }
-            Ok(Rules::Yara(items)) => {
+            Ok(ParsedRules::Yara(items)) => {
                 items.iter().map(|item| of_part(&item.part, item.externals.len() + item.references.len())).sum()
             }
-            Ok(Rules::None) | Err(_) => 0,
+            Ok(ParsedRules::None) | Err(_) => 0,
         };
         self.text.capacity() + parts
     }

@@ -51,7 +51,7 @@ impl FileKind {
 /// One wrapped file. It is written on one line, and several follow each other as JSON Lines.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Document {
+pub(super) struct WrappedFile {
     #[serde(rename = "cresset_format")]
     pub(super) kind: FileKind,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -80,7 +80,7 @@ pub(super) struct Document {
     pub(super) base64: Option<String>,
 }
 
-impl Document {
+impl WrappedFile {
     pub(super) fn empty(kind: FileKind) -> Self {
         Self { kind, ..Self::default() }
     }
@@ -145,8 +145,8 @@ impl Document {
 pub fn accept_uninspected(native: &[u8]) -> Result<Vec<u8>, IntakeError> {
     let not_a_file = |_| IntakeError::new("only a signed file can go uninspected", "add `--format file`");
     let mut accepted = Vec::new();
-    for document in Document::each(FileKind::File, native) {
-        Document { not_inspected: true, ..document.map_err(not_a_file)?.0 }.write(&mut accepted);
+    for document in WrappedFile::each(FileKind::File, native) {
+        WrappedFile { not_inspected: true, ..document.map_err(not_a_file)?.0 }.write(&mut accepted);
     }
     Ok(accepted)
 }

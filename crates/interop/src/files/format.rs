@@ -10,14 +10,16 @@ use cresset_protocol::object::schema::{FieldRoles, Schema, ValueType};
 use cresset_protocol::object::view::VerifiedView;
 use serde::Deserialize;
 
-use super::document::{Document, FILE_BYTES_MAX, FileKind, KIND_KEY, derived_uuid, digest, invalid};
-use super::marked::{self, Marked};
+use super::document::{FILE_BYTES_MAX, FileKind, KIND_KEY, WrappedFile, derived_uuid, digest, invalid};
+use super::marked::{self, MarkedFile};
 use super::part::PartKind;
 use super::{needs, saved, sigma, units, yara};
-use crate::correction::{CorrectError, Corrected, Correction};
+use crate::correction::{CorrectedDocument, Correction, CorrectionError};
 use crate::fields;
-use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, TransferScope};
-use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, StatedLabel, Summary};
+use crate::format::{Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope};
+use crate::intake::{
+    Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel,
+};
 
 /// The format of Sigma files, of YARA files or of any file.
 #[derive(Clone, Copy, Debug)]
@@ -63,7 +65,7 @@ impl Format for FileFormat {
         self
     }
 
-    fn recognises(&self, sample: &Sample<'_>) -> bool {
+    fn recognises(&self, sample: &FileSample<'_>) -> bool {
         if sample.json().is_some() {
             return sample.text_of(KIND_KEY).is_some_and(|kind| kind == self.0.name());
         }
@@ -85,16 +87,16 @@ impl Format for FileFormat {
         }
         let is_rules = self.0 != FileKind::File && file.len() <= FILE_BYTES_MAX;
         let file = if is_rules { saved::rule_text(self.0, file).into_bytes() } else { file };
-        Ok((Document::of(self.0, title, file)?.line(), true))
+        Ok((WrappedFile::of(self.0, title, file)?.line(), true))
     }
 
     fn file_in(&self, document: &serde_json::Value) -> Option<Vec<u8>> {
-        Some(Document::deserialize(document).ok()?.file().unwrap_or_default().into_owned())
+        Some(WrappedFile::deserialize(document).ok()?.file().unwrap_or_default().into_owned())
     }
 
-    fn normalise(&self, text: Vec<u8>, hub: &Context<'_>) -> Result<Normalised, IntakeError> {
-        let mut normalised = Normalised { document: Vec::new(), lacks_timestamp: false };
-        for document in Document::each(self.0, &text) {
+    fn normalise(&self, text: Vec<u8>, hub: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
+        let mut normalised = NormalisedDocument { document: Vec::new(), lacks_timestamp: false };
+        for document in WrappedFile::each(self.0, &text) {
             let (mut document, _) = document?;
             let identity = identity(&document)?;
             document.uuid.get_or_insert_with(|| derived_uuid(&[hub.secret, &identity]).hyphenated());
@@ -104,22 +106,22 @@ impl Format for FileFormat {
         if normalised.document.is_empty() { Err(invalid("it is empty")) } else { Ok(normalised) }
     }
 
-    fn summarise(&self, native: &[u8]) -> Result<Vec<Summary>, IntakeError> {
-        let summary = |(document, line): (Document, &[u8])| {
-            Ok(Summary {
+    fn summarise(&self, native: &[u8]) -> Result<Vec<IntakeSummary>, IntakeError> {
+        let summary = |(document, line): (WrappedFile, &[u8])| {
+            Ok(IntakeSummary {
                 uuid: uuid_of(&document),
                 timestamp: document.version,
                 digest: Some(digest(&[line])),
-                label: stated_label(&Marked::of(&document)?),
+                label: stated_label(&MarkedFile::of(&document)?),
                 distribution: None,
             })
         };
-        Document::each(self.0, native).map(|document| summary(document?)).collect()
+        WrappedFile::each(self.0, native).map(|document| summary(document?)).collect()
     }
 
     fn amend(&self, native: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
         let mut amended = Vec::new();
-        for (document, amendment) in Document::each(self.0, &native).zip(amendments) {
+        for (document, amendment) in WrappedFile::each(self.0, &native).zip(amendments) {
             let (mut document, _) = document?;
             document.tlp = amendment.label.map(|tlp| tlp.label().to_owned()).or(document.tlp);
             document.version = amendment.timestamp.or(document.version);
@@ -128,9 +130,9 @@ impl Format for FileFormat {
         Ok(amended)
     }
 
-    fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError> {
-        let parse = |(document, line): (Document, &[u8])| {
-            let marked = Marked::of(&document).map_err(|_| self.not_normalised())?;
+    fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
+        let parse = |(document, line): (WrappedFile, &[u8])| {
+            let marked = MarkedFile::of(&document).map_err(|_| self.not_normalised())?;
             let uuid = uuid_of(&document).ok_or(ParseError::NoUuid("file"))?;
             let object = CtiObject {
                 uuid,
@@ -142,9 +144,9 @@ impl Format for FileFormat {
                 units: units::of(&document, &marked, uuid)?,
                 native_digest: NATIVE.digest(&[line]),
             };
-            Ok(Parsed { object, warnings: marked.warnings })
+            Ok(ParsedObject { object, warnings: marked.warnings })
         };
-        Document::each(self.0, native).map(|document| parse(document.map_err(|_| self.not_normalised())?)).collect()
+        WrappedFile::each(self.0, native).map(|document| parse(document.map_err(|_| self.not_normalised())?)).collect()
     }
 
     fn restrict_dependents(&self, object: &mut CtiObject) -> Result<(), ParseError> {
@@ -158,7 +160,7 @@ impl Format for FileFormat {
     }
 
     fn split<'n>(&self, native: &'n [u8]) -> Result<BTreeMap<[u8; 32], &'n [u8]>, ParseError> {
-        let lines = Document::each(self.0, native).map(|document| document.map_err(|_| self.not_normalised()));
+        let lines = WrappedFile::each(self.0, native).map(|document| document.map_err(|_| self.not_normalised()));
         lines.map(|document| document.map(|(_, line)| (NATIVE.digest(&[line]), line))).collect()
     }
 
@@ -173,30 +175,30 @@ impl Format for FileFormat {
         Vec::from_iter((left_out > 0).then(|| Loss { what: format!("{left_out} rules that need a withheld rule") }))
     }
 
-    fn correct(&self, native: &[u8], correction: &Correction) -> Result<Corrected, CorrectError> {
+    fn correct(&self, native: &[u8], correction: &Correction) -> Result<CorrectedDocument, CorrectionError> {
         let (mut document, _) =
-            Document::each(self.0, native).next().and_then(Result::ok).ok_or(CorrectError::Unsupported)?;
+            WrappedFile::each(self.0, native).next().and_then(Result::ok).ok_or(CorrectionError::Unsupported)?;
         let at_the_source = match correction {
             Correction::Label(tlp) => {
-                let marked = Marked::of(&document).map_err(|_| CorrectError::Unsupported)?;
+                let marked = MarkedFile::of(&document).map_err(|_| CorrectionError::Unsupported)?;
                 match stated_label(&marked) {
-                    StatedLabel::Unreadable => return Err(CorrectError::Unsupported),
+                    StatedLabel::Unreadable => return Err(CorrectionError::Unsupported),
                     _ if marked.has_question => document.reviewed = true,
                     StatedLabel::Absent => {}
                     StatedLabel::InText(stated) if *tlp >= stated => {}
-                    StatedLabel::Tag(_) | StatedLabel::InText(_) => return Err(CorrectError::Labelled),
+                    StatedLabel::Tag(_) | StatedLabel::InText(_) => return Err(CorrectionError::Labelled),
                 }
                 document.tlp = Some(marked.container.tlp.map_or(*tlp, |given| given.max(*tlp)).label().to_owned());
                 format!("publish it with `--label {tlp}`")
             }
             Correction::Role { elements, role } => {
-                let tag = role.tag().ok_or(CorrectError::NoRole)?;
+                let tag = role.tag().ok_or(CorrectionError::NoRole)?;
                 document.answers.extend(elements.iter().map(|element| (element.hyphenated(), tag.to_owned())));
                 format!("write `{tag}` in a comment of each such rule or file")
             }
         };
-        document.version = Some(document.version.ok_or(CorrectError::NoVersion)?.saturating_add(1));
-        Ok(Corrected { native: document.line(), at_the_source })
+        document.version = Some(document.version.ok_or(CorrectionError::NoVersion)?.saturating_add(1));
+        Ok(CorrectedDocument { native: document.line(), at_the_source })
     }
 }
 
@@ -208,7 +210,7 @@ impl FileFormat {
 }
 
 /// Identifies a rule file by its title and first rule, so that edits become new versions, and other files by title and content.
-fn identity(document: &Document) -> Result<[u8; 32], IntakeError> {
+fn identity(document: &WrappedFile) -> Result<[u8; 32], IntakeError> {
     let parts = marked::parts(document)?;
     let content = match (document.kind, &document.text, &document.base64) {
         (FileKind::File, Some(content), _) | (FileKind::File, _, Some(content)) => Some(content),
@@ -218,11 +220,11 @@ fn identity(document: &Document) -> Result<[u8; 32], IntakeError> {
     Ok(digest(&[document.kind.name().as_bytes(), title, content]))
 }
 
-fn uuid_of(document: &Document) -> Option<ObjectUuid> {
+fn uuid_of(document: &WrappedFile) -> Option<ObjectUuid> {
     ObjectUuid::parse_hyphenated(document.uuid.as_deref()?).ok()
 }
 
-fn stated_label(marked: &Marked) -> StatedLabel {
+fn stated_label(marked: &MarkedFile) -> StatedLabel {
     let stated = &marked.container;
     match (stated.held, stated.tlp, stated.floor) {
         (Some(_), ..) => StatedLabel::Unreadable,

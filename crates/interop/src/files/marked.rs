@@ -5,50 +5,50 @@ use std::ops::Range;
 
 use cresset_protocol::object::marking::{HeldReason, Marking, MarkingError, Pap, Tlp};
 
-use super::document::{Document, FileKind};
+use super::document::{FileKind, WrappedFile};
 use super::inspect::inspect;
-use super::part::{External, Part, PartKind, require_valid_rule, users};
+use super::part::{FilePart, PartKind, UnmetRequirement, require_valid_rule, users};
 use super::{sigma, yara};
 use crate::format::Warning;
 use crate::intake::IntakeError;
-use crate::labelling::{Label, Reading, Stated, printable};
-use crate::signs::{self, Signs};
+use crate::labelling::{Label, LabelCollector, StatedHandling, printable};
+use crate::signs::{self, RestrictionSigns};
 
 /// Maximum number of invalid rules reported individually per file.
 const FAULTS_LISTED_MAX: usize = 20;
 
 /// A file split into parts, with the handling labels of each.
-pub(super) struct Marked {
-    pub(super) parts: Vec<Part>,
-    pub(super) container: Stated,
+pub(super) struct MarkedFile {
+    pub(super) parts: Vec<FilePart>,
+    pub(super) container: StatedHandling,
     /// The labels of each part.
-    pub(super) stated: Vec<Stated>,
+    pub(super) stated: Vec<StatedHandling>,
     /// Whether a signed file needs review, because it is unreadable or has an ambiguous sign of restriction.
     pub(super) has_question: bool,
     pub(super) warnings: Vec<Warning>,
 }
 
 /// Lints a file and splits it into parts.
-pub(super) fn parts(document: &Document) -> Result<Vec<Part>, IntakeError> {
+pub(super) fn parts(document: &WrappedFile) -> Result<Vec<FilePart>, IntakeError> {
     let text = document.text.as_deref().unwrap_or_default();
-    let parts: Vec<Part> = match document.kind {
+    let parts: Vec<FilePart> = match document.kind {
         FileKind::Sigma => sigma::items(text)?.into_iter().map(|item| item.part).collect(),
         FileKind::Yara => yara::items(text)?.into_iter().map(|item| item.part).collect(),
-        FileKind::File => vec![Part { range: 0..text.len(), body: 0..text.len(), ..Part::default() }],
+        FileKind::File => vec![FilePart { range: 0..text.len(), body: 0..text.len(), ..FilePart::default() }],
     };
     require_valid_rule(text, &parts)?;
     Ok(parts)
 }
 
-impl Marked {
+impl MarkedFile {
     /// Lints a file and reads its labels.
-    pub(super) fn of(document: &Document) -> Result<Self, IntakeError> {
+    pub(super) fn of(document: &WrappedFile) -> Result<Self, IntakeError> {
         let floor = document.title.as_deref().and_then(|title| signs::in_text(title).tlp);
         let parts = parts(document)?;
-        let container = Stated { floor, ..Stated::default() };
+        let container = StatedHandling { floor, ..StatedHandling::default() };
         let mut marked = Self { parts, container, stated: Vec::new(), has_question: false, warnings: Vec::new() };
         if let Some(label) = &document.tlp {
-            let mut reading = Reading::new("file", &mut marked.warnings);
+            let mut reading = LabelCollector::new("file", &mut marked.warnings);
             reading.label(signs::colour(label).map_or(Label::Held(HeldReason::UnknownLabel), Label::Tlp), label);
             marked.container = marked.container.and(&reading.finish());
         }
@@ -62,12 +62,12 @@ impl Marked {
     }
 
     /// Combines a part's labels with the file's into a marking.
-    pub(super) fn marking(&self, stated: &Stated) -> Result<Marking, MarkingError> {
+    pub(super) fn marking(&self, stated: &StatedHandling) -> Result<Marking, MarkingError> {
         let held = self.has_question.then_some(HeldReason::UnknownLabel);
-        stated.and(&self.container).and(&Stated { held, ..Stated::default() }).marking()
+        stated.and(&self.container).and(&StatedHandling { held, ..StatedHandling::default() }).marking()
     }
 
-    fn read_signed_file(&mut self, document: &Document) {
+    fn read_signed_file(&mut self, document: &WrappedFile) {
         let (found, unread) = inspect(&document.file().unwrap_or_default(), document.text.is_some());
         self.stated.push(read("file", &mut self.warnings, restricting(found)));
         let is_accepted = document.not_inspected || document.reviewed;
@@ -90,7 +90,7 @@ impl Marked {
             let found = part.signs.and(above).and(restricting(signs_in(start..part.range.end)));
             let mut own = read(&place, &mut self.warnings, found);
             if let Some(label) = part.unreadable_label.clone() {
-                own = own.and(&Stated::held());
+                own = own.and(&StatedHandling::held());
                 self.warnings.push(Warning::HeldLabel { label, place });
             }
             // Comments above an import are about the file.
@@ -114,13 +114,13 @@ impl Marked {
         let mut unloadable = 0;
         for part in self.parts.iter().filter(|part| part.kind == PartKind::Content && part.fault.is_none()) {
             let (Some(external), rule) = (&part.external, printable(&part.name)) else { continue };
-            unloadable += usize::from(matches!(external, External::Unloadable(_)));
+            unloadable += usize::from(matches!(external, UnmetRequirement::Unloadable(_)));
             self.warnings.push(match external {
-                External::Name(name) => Warning::ExternalVariable { rule, name: printable(name) },
-                External::Aggregation => Warning::SigmaAggregation { rule },
-                External::Rules => Warning::FilterOfOtherFiles { rule },
-                External::Unloadable(_) if unloadable > FAULTS_LISTED_MAX => continue,
-                External::Unloadable(fault) => Warning::UnloadableRule { rule, fault: fault.in_file(text) },
+                UnmetRequirement::Name(name) => Warning::ExternalVariable { rule, name: printable(name) },
+                UnmetRequirement::Aggregation => Warning::SigmaAggregation { rule },
+                UnmetRequirement::Rules => Warning::FilterOfOtherFiles { rule },
+                UnmetRequirement::Unloadable(_) if unloadable > FAULTS_LISTED_MAX => continue,
+                UnmetRequirement::Unloadable(fault) => Warning::UnloadableRule { rule, fault: fault.in_file(text) },
             });
         }
         let more = unloadable.saturating_sub(FAULTS_LISTED_MAX);
@@ -134,7 +134,7 @@ impl Marked {
         while let Some(position) = changed.pop_first() {
             let Some(needed) = self.stated.get(position) else { continue };
             // Only restrictions pass on: a rule without a label does not get one from the rules that it uses.
-            let limits = Stated { tlp: None, floor: needed.tlp.max(needed.floor), ..needed.clone() };
+            let limits = StatedHandling { tlp: None, floor: needed.tlp.max(needed.floor), ..needed.clone() };
             for user in users.get(position).into_iter().flatten() {
                 let Some(stated) = self.stated.get_mut(*user) else { continue };
                 let before = (stated.floor, stated.marking().ok());
@@ -146,20 +146,20 @@ impl Marked {
 
     /// Gives the container the level of its least restricted valid rule. It counts as labelled only if all valid rules are.
     fn mark_container(&mut self) {
-        let is_rule = |part: &Part| part.kind == PartKind::Content && part.fault.is_none();
+        let is_rule = |part: &FilePart| part.kind == PartKind::Content && part.fault.is_none();
         let rules = || self.parts.iter().zip(&self.stated).filter(|(part, _)| is_rule(part)).map(|(_, stated)| stated);
-        let widest = Stated {
+        let widest = StatedHandling {
             tlp: rules().map(|rule| rule.tlp.and(level(rule))).min().flatten().filter(|_| self.container.tlp.is_none()),
             floor: rules().map(level).min().flatten(),
             held: rules().map(|rule| rule.held).min().flatten(),
-            ..Stated::default()
+            ..StatedHandling::default()
         };
         self.container = self.container.and(&widest);
     }
 }
 
 /// The strictest stated TLP level.
-pub(super) fn level(stated: &Stated) -> Option<Tlp> {
+pub(super) fn level(stated: &StatedHandling) -> Option<Tlp> {
     stated.held.map(|_| Tlp::Red).max(stated.tlp).max(stated.floor)
 }
 
@@ -174,12 +174,12 @@ pub(super) fn has_unclear_comment(kind: FileKind, text: &str) -> bool {
 }
 
 /// Keeps only the signs that tighten a marking, and drops those that would set a label.
-fn restricting(found: Signs) -> Signs {
-    Signs { label: None, pap: found.pap.filter(|pap| *pap > Pap::Green), ..found }
+fn restricting(found: RestrictionSigns) -> RestrictionSigns {
+    RestrictionSigns { label: None, pap: found.pap.filter(|pap| *pap > Pap::Green), ..found }
 }
 
-fn read(place: &str, warnings: &mut Vec<Warning>, found: Signs) -> Stated {
-    let mut reading = Reading::new(place, warnings);
+fn read(place: &str, warnings: &mut Vec<Warning>, found: RestrictionSigns) -> StatedHandling {
+    let mut reading = LabelCollector::new(place, warnings);
     found.labels().into_iter().for_each(|label| reading.label(label, found.tlp.map_or("", Tlp::label)));
     reading.finish()
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::document::FILE_BYTES_MAX;
 use crate::intake::IntakeError;
 use crate::labelling::printable;
-use crate::signs::{self, FieldKind, Signs};
+use crate::signs::{self, FieldKind, RestrictionSigns};
 
 /// Maximum rules per file. The largest public collections have about 12,000.
 pub(super) const PARTS_MAX: usize = 100_000;
@@ -29,7 +29,7 @@ pub(super) enum PartKind {
 
 /// An unmet requirement that keeps a rule out of rule sets.
 #[derive(Clone, Debug)]
-pub(super) enum External {
+pub(super) enum UnmetRequirement {
     /// A variable or module that a plain YARA scanner does not have.
     Name(String),
     /// The rules that a Sigma filter applies to.
@@ -37,12 +37,12 @@ pub(super) enum External {
     /// A converter for the aggregations of Sigma 1. pySigma loads such a rule, and then fails to convert the set.
     Aggregation,
     /// At least one supported tool rejects the rule. It is still shared, since its author's tool may accept it.
-    Unloadable(Fault),
+    Unloadable(RuleFileError),
 }
 
 /// A section of a file. The parts cover the file without gaps.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Part {
+pub(super) struct FilePart {
     pub(super) kind: PartKind,
     pub(super) range: Range<usize>,
     /// The range without leading comments and without the file's trailing comments.
@@ -51,21 +51,21 @@ pub(super) struct Part {
     /// What identifies a rule across versions of its file.
     pub(super) identity: String,
     /// What its fields and tags say about handling.
-    pub(super) signs: Signs,
+    pub(super) signs: RestrictionSigns,
     /// The value of a TLP field that is not a valid level.
     pub(super) unreadable_label: Option<String>,
     /// Indices of the parts that this part depends on.
     pub(super) needs: Vec<usize>,
     /// The rule's search strings and ids, one per line.
     pub(super) values: String,
-    pub(super) external: Option<External>,
+    pub(super) external: Option<UnmetRequirement>,
     /// Why the rule is invalid, if it is.
-    pub(super) fault: Option<Fault>,
+    pub(super) fault: Option<RuleFileError>,
     /// Whether the rule is invalid only because a dependency is.
     pub(super) has_inherited_fault: bool,
 }
 
-impl Part {
+impl FilePart {
     pub(super) fn header(range: Range<usize>) -> Self {
         Self { kind: PartKind::Header, body: range.clone(), range, ..Self::default() }
     }
@@ -87,7 +87,7 @@ impl Part {
 
 /// An error in a rule file. The line number is computed only for display, since that requires scanning the file.
 #[derive(Clone, Debug)]
-pub(super) struct Fault {
+pub(super) struct RuleFileError {
     at: usize,
     cause: String,
     hint: &'static str,
@@ -95,7 +95,7 @@ pub(super) struct Fault {
     pub(super) is_minor: bool,
 }
 
-impl Fault {
+impl RuleFileError {
     pub(super) fn new(at: usize, cause: impl Into<String>, hint: &'static str) -> Self {
         Self { at, cause: cause.into(), hint, is_minor: false }
     }
@@ -118,15 +118,19 @@ impl Fault {
     }
 }
 
-pub(super) fn check_rule_size(rule: &Range<usize>) -> Result<(), Fault> {
+pub(super) fn check_rule_size(rule: &Range<usize>) -> Result<(), RuleFileError> {
     if rule.len() <= RULE_BYTES_MAX {
         return Ok(());
     }
-    Err(Fault::new(rule.start, format!("the rule has more than {} MiB", RULE_BYTES_MAX >> 20), "split the rule"))
+    Err(RuleFileError::new(
+        rule.start,
+        format!("the rule has more than {} MiB", RULE_BYTES_MAX >> 20),
+        "split the rule",
+    ))
 }
 
 /// For each part, the positions of the parts that need it.
-pub(super) fn users<'p>(parts: impl ExactSizeIterator<Item = &'p Part>) -> Vec<Vec<usize>> {
+pub(super) fn users<'p>(parts: impl ExactSizeIterator<Item = &'p FilePart>) -> Vec<Vec<usize>> {
     let mut users = vec![Vec::new(); parts.len()];
     for (position, part) in parts.enumerate() {
         for needed in &part.needs {
@@ -137,7 +141,7 @@ pub(super) fn users<'p>(parts: impl ExactSizeIterator<Item = &'p Part>) -> Vec<V
 }
 
 /// Marks rules that depend on an invalid rule as invalid. Fails if the file has no rules.
-pub(super) fn spread_faults(mut parts: Vec<&mut Part>, no_rule: &str) -> Result<(), IntakeError> {
+pub(super) fn propagate_rule_errors(mut parts: Vec<&mut FilePart>, no_rule: &str) -> Result<(), IntakeError> {
     if parts.iter().all(|part| part.kind != PartKind::Content) {
         return Err(IntakeError::new(no_rule, "publish a file that has one"));
     }
@@ -152,7 +156,7 @@ pub(super) fn spread_faults(mut parts: Vec<&mut Part>, no_rule: &str) -> Result<
         for user in users.get(position).into_iter().flatten() {
             let Some(part) = parts.get_mut(*user).filter(|part| part.fault.is_none()) else { continue };
             let cause = format!("it needs the invalid rule `{name}`");
-            part.fault = Some(Fault::new(part.body.start, cause, "correct that rule"));
+            part.fault = Some(RuleFileError::new(part.body.start, cause, "correct that rule"));
             part.has_inherited_fault = true;
             failed.push(*user);
         }
@@ -161,7 +165,7 @@ pub(super) fn spread_faults(mut parts: Vec<&mut Part>, no_rule: &str) -> Result<
 }
 
 /// Returns the first rule error if the file has no valid rule.
-pub(super) fn require_valid_rule(text: &str, parts: &[Part]) -> Result<(), IntakeError> {
+pub(super) fn require_valid_rule(text: &str, parts: &[FilePart]) -> Result<(), IntakeError> {
     let has_valid = parts.iter().any(|part| part.kind == PartKind::Content && part.fault.is_none());
     let first = parts.iter().filter(|part| !part.has_inherited_fault).find_map(|part| part.fault.as_ref());
     first.filter(|_| !has_valid).map_or(Ok(()), |fault| Err(fault.in_file(text)))
@@ -187,7 +191,7 @@ pub(super) fn check_text(text: &str, is_refused: fn(char) -> bool) -> Result<(),
     let refused = text.char_indices().find(|(at, c)| is_lone_return(*at, *c) || is_refused(*c));
     let Some((at, c)) = refused else { return Ok(()) };
     let cause = format!("invalid character U+{:04X}", u32::from(c));
-    Err(Fault::new(at, cause, "remove it, and save the file with Unix or Windows line ends").in_file(text))
+    Err(RuleFileError::new(at, cause, "remove it, and save the file with Unix or Windows line ends").in_file(text))
 }
 
 pub(super) fn too_many(what: &str, limit: usize) -> IntakeError {

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::units::Units;
 
-use super::checked::{CheckedFile, Rules};
+use super::checked::{CheckedFile, ParsedRules};
 use super::document::{FileKind, derived_uuid};
-use super::part::{External, Part, PartKind, splice, users};
+use super::part::{FilePart, PartKind, UnmetRequirement, splice, users};
 use super::{sigma, yara};
 use crate::labelling::printable;
 
@@ -63,9 +63,9 @@ impl RuleSet {
         }
         let source = format!("{}, object {} from {}", file.tlp(), uuid.hyphenated(), printable(origin));
         match &file.rules {
-            Ok(Rules::Sigma(items)) => self.sigma(uuid, &source, &file.text, items),
-            Ok(Rules::Yara(items)) => self.yara(uuid, &source, &file.text, items),
-            Ok(Rules::None) => String::new(),
+            Ok(ParsedRules::Sigma(items)) => self.sigma(uuid, &source, &file.text, items),
+            Ok(ParsedRules::Yara(items)) => self.yara(uuid, &source, &file.text, items),
+            Ok(ParsedRules::None) => String::new(),
             Err(cause) => self.note(&source, &format!("has no rule that can be loaded: {cause}")),
         }
     }
@@ -74,13 +74,15 @@ impl RuleSet {
     pub fn bytes_max(kind: FileKind, origin: &str, file: &CheckedFile) -> usize {
         let mut set = Self::new(kind, false);
         let names: usize = match &file.rules {
-            Ok(Rules::Sigma(items)) => items.iter().map(|item| 1 + item.names.len() + item.references.len()).sum(),
-            Ok(Rules::Yara(items)) => {
+            Ok(ParsedRules::Sigma(items)) => {
+                items.iter().map(|item| 1 + item.names.len() + item.references.len()).sum()
+            }
+            Ok(ParsedRules::Yara(items)) => {
                 set = set.with_defined(items.iter().flat_map(|item| &item.externals).map(String::as_str));
                 let used: usize = items.iter().flat_map(|item| &item.references).map(|(_, rules)| rules.len()).sum();
                 used + items.iter().map(|item| 1 + item.part.needs.len()).sum::<usize>()
             }
-            Ok(Rules::None) | Err(_) => 0,
+            Ok(ParsedRules::None) | Err(_) => 0,
         };
         set.add_checked(ObjectUuid([0; 16]), origin, file).len() + GROWTH_BYTES_MAX * names
     }
@@ -104,7 +106,7 @@ impl RuleSet {
         given
     }
 
-    fn sigma(&mut self, uuid: ObjectUuid, source: &str, text: &str, items: &[sigma::Item]) -> String {
+    fn sigma(&mut self, uuid: ObjectUuid, source: &str, text: &str, items: &[sigma::SigmaItem]) -> String {
         // Maps each original name to its first rule's name in the set, and to the number of rules that have it.
         let mut renamed = BTreeMap::<&str, (String, u32)>::new();
         let mut edits = Vec::new();
@@ -118,7 +120,7 @@ impl RuleSet {
             }
             edits.push(own);
         }
-        let parts: Vec<&Part> = items.iter().map(|item| &item.part).collect();
+        let parts: Vec<&FilePart> = items.iter().map(|item| &item.part).collect();
         let reasons = with_dependents(&parts, parts.iter().map(|part| own_reason(part)).collect());
         let mut out = String::new();
         let mut header = "";
@@ -155,7 +157,7 @@ impl RuleSet {
     }
 
     /// Why the set must omit a YARA rule or import, ignoring its dependencies.
-    fn yara_reason(&mut self, item: &yara::Item) -> Option<String> {
+    fn yara_reason(&mut self, item: &yara::YaraItem) -> Option<String> {
         if let Some(reason) = own_reason(&item.part) {
             return Some(reason);
         }
@@ -169,9 +171,9 @@ impl RuleSet {
         None
     }
 
-    fn yara(&mut self, uuid: ObjectUuid, source: &str, text: &str, items: &[yara::Item]) -> String {
-        let is_rule = |item: &yara::Item| item.part.kind == PartKind::Content;
-        let name_of = |item: &yara::Item| {
+    fn yara(&mut self, uuid: ObjectUuid, source: &str, text: &str, items: &[yara::YaraItem]) -> String {
+        let is_rule = |item: &yara::YaraItem| item.part.kind == PartKind::Content;
+        let name_of = |item: &yara::YaraItem| {
             let name = item.part.name.as_str();
             let stem = name.get(..yara::NAME_BYTES_MAX - SUFFIX_BYTES).unwrap_or(name);
             match is_rule(item) && item.part.fault.is_none() {
@@ -180,7 +182,7 @@ impl RuleSet {
             }
         };
         let names: Vec<String> = items.iter().map(name_of).collect();
-        let parts: Vec<&Part> = items.iter().map(|item| &item.part).collect();
+        let parts: Vec<&FilePart> = items.iter().map(|item| &item.part).collect();
         let reasons = with_dependents(&parts, items.iter().map(|item| self.yara_reason(item)).collect());
         let joined = |positions: &[usize], separator: &str| {
             positions.iter().filter_map(|at| names.get(*at)).map(String::as_str).collect::<Vec<_>>().join(separator)
@@ -225,19 +227,19 @@ impl RuleSet {
 }
 
 /// Why every set must omit this rule, whatever the reader's tools support.
-fn own_reason(part: &Part) -> Option<String> {
+fn own_reason(part: &FilePart) -> Option<String> {
     match (&part.fault, &part.external) {
         (Some(fault), _) => Some(format!("is invalid: {}", fault.cause())),
-        (None, Some(External::Unloadable(fault))) => Some(format!("does not load: {}", fault.cause())),
+        (None, Some(UnmetRequirement::Unloadable(fault))) => Some(format!("does not load: {}", fault.cause())),
         // No hub may filter the rules of another.
-        (None, Some(External::Rules)) => Some("filters rules of other files".to_owned()),
-        (None, Some(External::Aggregation)) => Some("needs an aggregation of Sigma 1".to_owned()),
-        (None, Some(External::Name(_)) | None) => None,
+        (None, Some(UnmetRequirement::Rules)) => Some("filters rules of other files".to_owned()),
+        (None, Some(UnmetRequirement::Aggregation)) => Some("needs an aggregation of Sigma 1".to_owned()),
+        (None, Some(UnmetRequirement::Name(_)) | None) => None,
     }
 }
 
 /// Extends `reasons` to all parts that transitively depend on an omitted part.
-fn with_dependents(parts: &[&Part], mut reasons: Vec<Option<String>>) -> Vec<Option<String>> {
+fn with_dependents(parts: &[&FilePart], mut reasons: Vec<Option<String>>) -> Vec<Option<String>> {
     let users = users(parts.iter().copied());
     let mut open: Vec<usize> = (0..).zip(&reasons).filter(|(_, it)| it.is_some()).map(|(at, _)| at).collect();
     while let Some(position) = open.pop() {

@@ -10,9 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::part::{
-    External, Fault, PARTS_MAX, Part, PartKind, REFERENCES_MAX, check_text, header_end, spread_faults, too_many, users,
+    FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleFileError, UnmetRequirement, check_text, header_end,
+    propagate_rule_errors, too_many, users,
 };
-use super::yaml::{self, Budget, Node, Value};
+use super::yaml::{self, CopyBudget, YamlNode, YamlValue};
 use crate::intake::IntakeError;
 use crate::labelling::printable;
 
@@ -23,12 +24,12 @@ const FILTERS_MAX: usize = 8;
 
 /// A part of a Sigma file with the places that [`RuleSet`](super::RuleSet) rewrites.
 #[derive(Default)]
-pub(super) struct Item {
-    pub(super) part: Part,
+pub(super) struct SigmaItem {
+    pub(super) part: FilePart,
     /// Its `id` and `name`.
-    pub(super) names: Vec<Name>,
+    pub(super) names: Vec<SigmaRuleName>,
     /// The ids and names of the rules that it refers to.
-    pub(super) references: Vec<Name>,
+    pub(super) references: Vec<SigmaRuleName>,
     /// Those of `names` that a template replaces.
     overridden: Vec<String>,
     /// Whether the first of `names` is its `id`.
@@ -37,7 +38,7 @@ pub(super) struct Item {
 }
 
 /// A normalised id or name, and its range in the file.
-pub(super) struct Name {
+pub(super) struct SigmaRuleName {
     pub(super) text: String,
     pub(super) range: Range<usize>,
 }
@@ -60,21 +61,22 @@ fn value_of<'t>(text: &'t str, key: &str) -> Option<&'t str> {
 }
 
 /// Splits a file into parts, including invalid rules.
-pub(super) fn items(text: &str) -> Result<Vec<Item>, IntakeError> {
+pub(super) fn items(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
     check_text(text, |c| (c.is_control() && !"\t\r\n".contains(c)) || "\u{2028}\u{2029}\u{fffe}\u{ffff}".contains(c))?;
     if text.lines().filter(|line| is_separator(line)).count() > PARTS_MAX {
         return Err(too_many("rules", PARTS_MAX));
     }
     let mut start = header(text);
     let mut references = 0;
-    let mut file = File { text, items: Vec::new(), budget: Budget::new(), template: None, previous: None };
-    file.items.extend((start > 0).then(|| Item { part: Part::header(0..start), ..Item::default() }));
+    let mut file =
+        SigmaFileParser { text, items: Vec::new(), budget: CopyBudget::new(), template: None, previous: None };
+    file.items.extend((start > 0).then(|| SigmaItem { part: FilePart::header(0..start), ..SigmaItem::default() }));
     for document in documents(text, start) {
         // A document of comments belongs to the next rule.
         let Some(root) = yaml::parse(text, document.clone(), &mut file.budget).transpose() else { continue };
         let code = lines(text, document.start).find(|(_, line)| !is_comment(line) && !is_separator(line));
         let body = root.as_ref().map_or_else(|_| code.map_or(start, |(at, _)| at.min(document.end)), |root| root.at);
-        let part = Part { range: start..document.end, body: body..document.end, ..Part::default() };
+        let part = FilePart { range: start..document.end, body: body..document.end, ..FilePart::default() };
         let item = file.item(part, root).map_err(|fault| fault.in_file(text))?;
         references += item.references.len();
         if references > REFERENCES_MAX {
@@ -87,28 +89,32 @@ pub(super) fn items(text: &str) -> Result<Vec<Item>, IntakeError> {
     items.last_mut().into_iter().for_each(|last| last.part.range.end = text.len());
     resolve(&mut items);
     mark_cycles(&mut items);
-    spread_faults(items.iter_mut().map(|item| &mut item.part).collect(), "it holds no Sigma rule")?;
+    propagate_rule_errors(items.iter_mut().map(|item| &mut item.part).collect(), "it holds no Sigma rule")?;
     Ok(items)
 }
 
-fn invalid(at: usize, cause: &str) -> Fault {
-    Fault::new(at, format!("invalid Sigma rule: {cause}"), "correct the rule there; `sigma check FILE` says more")
+fn invalid(at: usize, cause: &str) -> RuleFileError {
+    RuleFileError::new(
+        at,
+        format!("invalid Sigma rule: {cause}"),
+        "correct the rule there; `sigma check FILE` says more",
+    )
 }
 
-struct File<'t> {
+struct SigmaFileParser<'t> {
     text: &'t str,
-    items: Vec<Item>,
-    budget: Budget,
+    items: Vec<SigmaItem>,
+    budget: CopyBudget,
     /// The last `action: global` or `reset` with its position, and what it adds to each rule.
-    template: Option<(usize, Option<Node>)>,
+    template: Option<(usize, Option<YamlNode>)>,
     /// The last rule with its position, for `action: repeat`.
-    previous: Option<(usize, Node)>,
+    previous: Option<(usize, YamlNode)>,
 }
 
-impl File<'_> {
+impl SigmaFileParser<'_> {
     /// Records a rule's error in its item. An invalid template or non-rule fails the whole file, since it may affect other rules.
-    fn item(&mut self, part: Part, root: Result<Node, Fault>) -> Result<Item, Fault> {
-        let mut item = Item { part, ..Item::default() };
+    fn item(&mut self, part: FilePart, root: Result<YamlNode, RuleFileError>) -> Result<SigmaItem, RuleFileError> {
+        let mut item = SigmaItem { part, ..SigmaItem::default() };
         let source = self.text.get(item.part.range.clone()).unwrap_or_default();
         let is_template = source.lines().any(|line| line.starts_with("action:") && !line.contains("repeat"));
         let is_parsed = root.is_ok();
@@ -123,8 +129,9 @@ impl File<'_> {
             Ok(()) => {}
         }
         if let Some((at, _)) = lines(source, 0).find(|(_, line)| line.starts_with('\u{feff}')) {
-            let fault = Fault::new(item.part.range.start + at, "a line begins with a byte order mark", "remove it");
-            item.part.external = Some(External::Unloadable(fault));
+            let fault =
+                RuleFileError::new(item.part.range.start + at, "a line begins with a byte order mark", "remove it");
+            item.part.external = Some(UnmetRequirement::Unloadable(fault));
         }
         if !is_parsed {
             item.part.name = value_of(source, "title").unwrap_or_default().to_owned();
@@ -134,7 +141,7 @@ impl File<'_> {
         Ok(item)
     }
 
-    fn document(&mut self, item: &mut Item, mut root: Node) -> Result<(), Fault> {
+    fn document(&mut self, item: &mut SigmaItem, mut root: YamlNode) -> Result<(), RuleFileError> {
         let position = self.items.len();
         let at = root.at;
         describe(&mut item.part, &root);
@@ -154,7 +161,7 @@ impl File<'_> {
                 let (needed, previous) = self.previous.as_ref().ok_or_else(no_rule)?;
                 item.part.needs.push(*needed);
                 let repeated = self.items.get(*needed).and_then(|repeated| repeated.part.external.clone());
-                item.part.external = repeated.filter(|external| matches!(external, External::Aggregation));
+                item.part.external = repeated.filter(|external| matches!(external, UnmetRequirement::Aggregation));
                 let changes = std::mem::replace(&mut root, self.budget.copy(previous, at)?);
                 root.update(changes)?;
             }
@@ -177,9 +184,9 @@ impl File<'_> {
         let is_plain = root.get("correlation").or(root.get("filter")).is_none();
         require::ensure(is_plain, &root, "`correlation` and `filter` do not work with `action`")?;
         check(&mut item.part, &root)?;
-        root.get("title").and_then(Node::text).unwrap_or_default().clone_into(&mut item.part.name);
+        root.get("title").and_then(YamlNode::text).unwrap_or_default().clone_into(&mut item.part.name);
         if detection::has_aggregation(&root) {
-            item.part.external = Some(External::Aggregation);
+            item.part.external = Some(UnmetRequirement::Aggregation);
         }
         self.previous = Some((position, root));
         Ok(())
@@ -187,9 +194,9 @@ impl File<'_> {
 }
 
 /// Lints a rule. A rule with only a minor error is shared, but omitted from rule sets.
-fn check(part: &mut Part, root: &Node) -> Result<(), Fault> {
+fn check(part: &mut FilePart, root: &YamlNode) -> Result<(), RuleFileError> {
     match lint::rule(root) {
-        Err(fault) if fault.is_minor => part.external = Some(External::Unloadable(fault)),
+        Err(fault) if fault.is_minor => part.external = Some(UnmetRequirement::Unloadable(fault)),
         other => other?,
     }
     Ok(())
@@ -242,10 +249,10 @@ fn documents(text: &str, start: usize) -> Vec<Range<usize>> {
 }
 
 /// Reads the title, labels and values of a document.
-fn describe(part: &mut Part, root: &Node) {
-    root.get("title").and_then(Node::text).unwrap_or_default().clone_into(&mut part.name);
+fn describe(part: &mut FilePart, root: &YamlNode) {
+    root.get("title").and_then(YamlNode::text).unwrap_or_default().clone_into(&mut part.name);
     for (key, value) in root.members() {
-        let texts = value.items().iter().filter_map(Node::text);
+        let texts = value.items().iter().filter_map(YamlNode::text);
         match key.text().unwrap_or_default() {
             "tags" => texts.filter_map(|tag| tag.split_once('.')).for_each(|(name, tag)| part.add_field(name, tag)),
             "id" | "detection" => add_values(part, value),
@@ -254,31 +261,31 @@ fn describe(part: &mut Part, root: &Node) {
     }
 }
 
-fn add_values(part: &mut Part, node: &Node) {
+fn add_values(part: &mut FilePart, node: &YamlNode) {
     match &node.value {
-        Value::Null => {}
-        Value::Scalar(text, _) => part.add_value(text.trim_matches('*')),
-        Value::List(items) => items.iter().for_each(|item| add_values(part, item)),
-        Value::Map(members) => members.iter().for_each(|(_, value)| add_values(part, value)),
+        YamlValue::Null => {}
+        YamlValue::Scalar(text, _) => part.add_value(text.trim_matches('*')),
+        YamlValue::List(items) => items.iter().for_each(|item| add_values(part, item)),
+        YamlValue::Map(members) => members.iter().for_each(|(_, value)| add_values(part, value)),
     }
 }
 
 /// Finds the rules that a correlation or filter names.
-fn refer(text: &str, item: &mut Item, root: &Node) -> Result<(), Fault> {
+fn refer(text: &str, item: &mut SigmaItem, root: &YamlNode) -> Result<(), RuleFileError> {
     item.is_filter = root.get("correlation").is_none();
     let Some(section) = root.get("correlation").or(root.get("filter")) else { return Ok(()) };
-    let rules = section.get("rules").map_or(&[][..], Node::items);
+    let rules = section.get("rules").map_or(&[][..], YamlNode::items);
     if item.is_filter && rules.iter().all(|rule| rule.text().is_some_and(|rule| rule.eq_ignore_ascii_case("any"))) {
-        item.part.external = Some(External::Rules);
+        item.part.external = Some(UnmetRequirement::Rules);
         return Ok(());
     }
-    let aliases = section.get("aliases").filter(|_| !item.is_filter).into_iter().flat_map(Node::members);
+    let aliases = section.get("aliases").filter(|_| !item.is_filter).into_iter().flat_map(YamlNode::members);
     let aliased = aliases.flat_map(|(_, fields)| fields.members()).map(|(rule, _)| rule);
-    let named: Vec<&Node> = rules.iter().chain(aliased).collect();
+    let named: Vec<&YamlNode> = rules.iter().chain(aliased).collect();
     item.references = named.iter().map(|node| name(text, node)).collect::<Result<_, _>>()?;
     // pySigma treats a number as an index, and applies such a filter to the rules of every file.
     if let Some(node) = named.iter().find(|node| !node.is_string()) {
-        item.part.external = Some(External::Unloadable(invalid(node.at, "the name of the rule needs quotes")));
+        item.part.external = Some(UnmetRequirement::Unloadable(invalid(node.at, "the name of the rule needs quotes")));
     }
     // A condition such as `a and not b`.
     if let Some(node) = section.get("condition").filter(|node| !item.is_filter && node.is_string()) {
@@ -287,18 +294,18 @@ fn refer(text: &str, item: &mut Item, root: &Node) -> Result<(), Fault> {
             let found = text.get(at..item.part.range.end).and_then(|rest| rest.find(word));
             let start = at + found.ok_or_else(|| not_plain(node))?;
             at = start + word.len();
-            let name = || Name { text: word.to_owned(), range: start..at };
+            let name = || SigmaRuleName { text: word.to_owned(), range: start..at };
             item.references.extend(condition::is_operand(word).then(name));
         }
     }
     Ok(())
 }
 
-fn not_plain(node: &Node) -> Fault {
-    Fault::new(node.at, "invalid Sigma rule: expected a plain name", "write it on one line, without escapes")
+fn not_plain(node: &YamlNode) -> RuleFileError {
+    RuleFileError::new(node.at, "invalid Sigma rule: expected a plain name", "write it on one line, without escapes")
 }
 
-fn name(text: &str, node: &Node) -> Result<Name, Fault> {
+fn name(text: &str, node: &YamlNode) -> Result<SigmaRuleName, RuleFileError> {
     let written = node.text().unwrap_or_default();
     let rest = text.get(node.at..).unwrap_or_default();
     let start = node.at + usize::from(rest.starts_with(['"', '\'']));
@@ -306,7 +313,7 @@ fn name(text: &str, node: &Node) -> Result<Name, Fault> {
         return Err(not_plain(node));
     }
     let compared = lint::uuid(written).map_or_else(|| written.to_owned(), |id| id.to_string());
-    Ok(Name { text: compared, range: start..start + written.len() })
+    Ok(SigmaRuleName { text: compared, range: start..start + written.len() })
 }
 
 /// Whether Python may parse a name as a UUID, which pySigma then looks up among the ids of all files.
@@ -317,10 +324,11 @@ pub(super) fn resembles_id(name: &str) -> bool {
 }
 
 /// Resolves references. Unlike a filter, a correlation may refer only to its own file, since other hubs may lack other files.
-fn resolve(items: &mut [Item]) {
+fn resolve(items: &mut [SigmaItem]) {
     // `None` for a name that several rules have.
     let mut positions = BTreeMap::<String, Option<usize>>::new();
-    let is_served = |item: &Item| !item.is_filter && !matches!(item.part.external, Some(External::Aggregation));
+    let is_served =
+        |item: &SigmaItem| !item.is_filter && !matches!(item.part.external, Some(UnmetRequirement::Aggregation));
     let is_served: Vec<bool> = items.iter().map(is_served).collect();
     for (position, item) in items.iter().enumerate().filter(|(_, item)| item.part.kind == PartKind::Content) {
         for name in &item.names {
@@ -335,8 +343,8 @@ fn resolve(items: &mut [Item]) {
     let mut overridden: BTreeSet<String> = templates.flat_map(|item| &item.names).map(|it| it.text.clone()).collect();
     overridden.extend(items.iter().flat_map(|item| &item.overridden).cloned());
     let mut filters = BTreeMap::<usize, usize>::new();
-    for (position, Item { part, references, is_filter, .. }) in items.iter_mut().enumerate() {
-        for Name { text, range } in references.iter() {
+    for (position, SigmaItem { part, references, is_filter, .. }) in items.iter_mut().enumerate() {
+        for SigmaRuleName { text, range } in references.iter() {
             match positions.get(text) {
                 Some(Some(needed)) if is_served.get(*needed) == Some(&false) => {
                     let cause = format!("`{}` is a filter or has `|` in its condition", printable(text));
@@ -346,29 +354,39 @@ fn resolve(items: &mut [Item]) {
                     part.needs.push(*needed);
                     if resembles_id(text) && !ids.contains(text) {
                         let cause = format!("pySigma treats the name `{}` as an id", printable(text));
-                        part.external = Some(External::Unloadable(Fault::new(range.start, cause, "rename that rule")));
+                        part.external = Some(UnmetRequirement::Unloadable(RuleFileError::new(
+                            range.start,
+                            cause,
+                            "rename that rule",
+                        )));
                     }
                     if overridden.contains(text) {
                         let cause = format!("an `action: global` template overrides `{}`", printable(text));
                         let hint = "remove `id` and `name` from the template";
-                        part.external = Some(External::Unloadable(Fault::new(range.start, cause, hint)));
+                        part.external =
+                            Some(UnmetRequirement::Unloadable(RuleFileError::new(range.start, cause, hint)));
                     }
                     let count = filters.entry(*needed).or_default();
                     *count += usize::from(*is_filter);
                     if *is_filter && *count > FILTERS_MAX {
                         let cause = format!("`{}` has more than {FILTERS_MAX} filters", printable(text));
-                        part.external = Some(External::Unloadable(Fault::new(range.start, cause, "join them")));
+                        part.external =
+                            Some(UnmetRequirement::Unloadable(RuleFileError::new(range.start, cause, "join them")));
                     }
                 }
                 Some(None) => {
                     let cause = format!("two rules are called `{}`", printable(text));
-                    part.fault.get_or_insert(Fault::new(range.start, cause, "give each rule its own id and name"));
+                    part.fault.get_or_insert(RuleFileError::new(
+                        range.start,
+                        cause,
+                        "give each rule its own id and name",
+                    ));
                 }
-                _ if *is_filter => part.external = Some(External::Rules),
+                _ if *is_filter => part.external = Some(UnmetRequirement::Rules),
                 _ => {
                     let cause = format!("the rule `{}` is not among the other rules of this file", printable(text));
                     let hint = "put both in one file, with `---` between them";
-                    part.fault.get_or_insert(Fault::new(range.start, cause, hint));
+                    part.fault.get_or_insert(RuleFileError::new(range.start, cause, hint));
                 }
             }
         }
@@ -376,7 +394,7 @@ fn resolve(items: &mut [Item]) {
 }
 
 /// pySigma loads correlations that refer to each other, and then fails to convert the set.
-fn mark_cycles(items: &mut [Item]) {
+fn mark_cycles(items: &mut [SigmaItem]) {
     let users = users(items.iter().map(|item| &item.part));
     // Topological sort: parts still waiting at the end are in a cycle or depend on one.
     let mut waiting: Vec<usize> = items.iter().map(|item| item.part.needs.len()).collect();
@@ -389,7 +407,7 @@ fn mark_cycles(items: &mut [Item]) {
         }
     }
     for (item, _) in items.iter_mut().zip(waiting).filter(|(_, count)| *count > 0) {
-        let fault = Fault::new(item.part.body.start, "its references lead to a cycle", "break the cycle");
-        item.part.external = Some(External::Unloadable(fault));
+        let fault = RuleFileError::new(item.part.body.start, "its references lead to a cycle", "break the cycle");
+        item.part.external = Some(UnmetRequirement::Unloadable(fault));
     }
 }

@@ -9,8 +9,8 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::Units;
 
 use super::*;
-use crate::intake::{Amendment, Context, IntakeError};
-use crate::{About, Format, Formats, Parsed};
+use crate::intake::{Amendment, IntakeContext, IntakeError};
+use crate::{FileImportOptions, Format, Formats, ParsedObject};
 
 const YARA: &str = r#"/* Licence: DRL 1.1
    TLP:GREEN */
@@ -55,15 +55,15 @@ fn take_in(file: &[u8], format: Option<&str>, label: Option<Tlp>) -> Result<CtiO
     parse(file, format, label).map(|parsed| parsed.object)
 }
 
-fn parse(file: &[u8], format: Option<&str>, label: Option<Tlp>) -> Result<Parsed, IntakeError> {
+fn parse(file: &[u8], format: Option<&str>, label: Option<Tlp>) -> Result<ParsedObject, IntakeError> {
     let formats = Formats::default();
-    let about = About { format, file_name: Some("file"), ..About::default() };
+    let about = FileImportOptions { format, file_name: Some("file"), ..FileImportOptions::default() };
     let imported = formats.import(file.to_vec(), about, usize::MAX)?;
     Ok(imported.format.parse_one(&amended(imported.format, imported.document, label)?).unwrap())
 }
 
 fn amended(format: &dyn Format, document: Vec<u8>, label: Option<Tlp>) -> Result<Vec<u8>, IntakeError> {
-    let document = format.normalise(document, &Context { secret: &[0; 32], groups: &[] })?.document;
+    let document = format.normalise(document, &IntakeContext { secret: &[0; 32], groups: &[] })?.document;
     let takes = format.summarise(&document)?.remove(0);
     let amendment =
         Amendment { label: label.filter(|label| takes.takes_label(*label)), timestamp: Some(1), distribution: None };

@@ -7,9 +7,9 @@ use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use cresset_protocol::object::units::Units;
 
-use super::document::{Document, FileKind, KIND_KEY, derived_uuid};
-use super::marked::{Marked, level};
-use super::part::{PARTS_MAX, Part, PartKind, REFERENCES_MAX};
+use super::document::{FileKind, KIND_KEY, WrappedFile, derived_uuid};
+use super::marked::{MarkedFile, level};
+use super::part::{FilePart, PARTS_MAX, PartKind, REFERENCES_MAX};
 use crate::fields;
 use crate::format::{ParseError, RebuildError};
 use crate::misp::server::indicators;
@@ -20,7 +20,7 @@ const NEEDS_MAX: usize = 4 * REFERENCES_MAX;
 const ROLES: [IdentifierRole; 3] = [IdentifierRole::Victim, IdentifierRole::Bystander, IdentifierRole::Attacker];
 
 /// The container, then each part with its `cresset:identifier` tag.
-pub(super) fn of(document: &Document, marked: &Marked, uuid: ObjectUuid) -> Result<Units, ParseError> {
+pub(super) fn of(document: &WrappedFile, marked: &MarkedFile, uuid: ObjectUuid) -> Result<Units, ParseError> {
     let mut units = Units::default();
     let first_tag = [PathStep::Key("tags".into()), PathStep::Ordinal(0)];
     let mut add = |unit: Unit, place: &[PathStep], text: &str| {
@@ -74,9 +74,9 @@ pub(super) fn of(document: &Document, marked: &Marked, uuid: ObjectUuid) -> Resu
 }
 
 /// Derives part UUIDs that are stable across versions. Positions are not used, as they would reveal withheld rules.
-fn part_ids(parts: &[Part], object: ObjectUuid) -> Vec<ObjectUuid> {
+fn part_ids(parts: &[FilePart], object: ObjectUuid) -> Vec<ObjectUuid> {
     let mut seen = BTreeMap::new();
-    let id = |part: &Part| {
+    let id = |part: &FilePart| {
         let name = format!("{:?} {} {}", part.kind, part.identity, part.name);
         let count: &mut u32 = seen.entry(name.clone()).or_default();
         *count += 1;
@@ -99,8 +99,8 @@ fn field(place: &[PathStep], key: &str, text: &str) -> Attribute {
 }
 
 /// Rebuilds the document from units. Also returns the number of rules omitted because a dependency is missing.
-pub(super) fn rebuild(kind: FileKind, units: &Units) -> Result<(Document, usize), RebuildError> {
-    let mut document = Document::empty(kind);
+pub(super) fn rebuild(kind: FileKind, units: &Units) -> Result<(WrappedFile, usize), RebuildError> {
+    let mut document = WrappedFile::empty(kind);
     let mut texts = Vec::new();
     let mut users = BTreeMap::<Option<ObjectUuid>, Vec<Option<ObjectUuid>>>::new();
     let mut references = 0;

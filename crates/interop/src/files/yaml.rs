@@ -10,14 +10,14 @@ use std::ops::Range;
 use cresset_protocol::limits::NESTING_DEPTH_MAX;
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle, StrInput};
 
-use super::part::{Fault, check_rule_size};
-pub(super) use scalar::Type;
+use super::part::{RuleFileError, check_rule_size};
+pub(super) use scalar::YamlScalarType;
 
 /// Maximum lines and commas per document, which bounds its values. The parser may buffer a whole `[…]` before its first event.
 const SEPARATORS_MAX: usize = 200_000;
 /// Maximum under-indented strings and lists repaired per document. Each needs another parse.
 const JOINS_MAX: usize = 16;
-/// Maximum total [`Node::weight`] that the aliases and templates of a file may copy.
+/// Maximum total [`YamlNode::weight`] that the aliases and templates of a file may copy.
 const COPIED_BYTES_MAX: usize = 32 << 20;
 /// Values that the aliases of one document may copy, and the length of a key: pySigma's limits.
 const ALIASED_MAX: usize = 10_000;
@@ -25,54 +25,54 @@ const KEY_BYTES_MAX: usize = 1_000;
 const CORRECT: &str = "correct the file there; check the indentation, and quote values with `:`, `*` or `%`";
 
 #[derive(Clone)]
-pub(super) struct Node {
+pub(super) struct YamlNode {
     pub(super) at: usize,
-    pub(super) value: Value,
+    pub(super) value: YamlValue,
 }
 
 #[derive(Clone)]
-pub(super) enum Value {
+pub(super) enum YamlValue {
     Null,
-    Scalar(String, Type),
-    List(Vec<Node>),
+    Scalar(String, YamlScalarType),
+    List(Vec<YamlNode>),
     /// Keys are scalars. For duplicate keys, the last one wins.
-    Map(Vec<(Node, Node)>),
+    Map(Vec<(YamlNode, YamlNode)>),
 }
 
 /// The remaining bytes that a file may copy. A few aliases can expand to gigabytes.
-pub(super) struct Budget(usize);
+pub(super) struct CopyBudget(usize);
 
-impl Budget {
+impl CopyBudget {
     pub(super) const fn new() -> Self {
         Self(COPIED_BYTES_MAX)
     }
 
     /// Clones a node and charges it to the budget. `at` is the offset for errors.
-    pub(super) fn copy(&mut self, node: &Node, at: usize) -> Result<Node, Fault> {
+    pub(super) fn copy(&mut self, node: &YamlNode, at: usize) -> Result<YamlNode, RuleFileError> {
         // Skip `weight()` once the budget is spent, because it walks the whole node.
         self.0 = if self.0 == 0 { 0 } else { self.0.saturating_sub(node.weight()) };
         if self.0 == 0 {
             let cause = format!("aliases and templates expand to more than {} MiB", COPIED_BYTES_MAX >> 20);
-            return Err(Fault::new(at, cause, "write the values out, or split the file"));
+            return Err(RuleFileError::new(at, cause, "write the values out, or split the file"));
         }
         Ok(node.clone())
     }
 }
 
-impl Node {
+impl YamlNode {
     /// A member of a map, unless it is null.
     pub(super) fn get(&self, key: &str) -> Option<&Self> {
         let member = self.members().iter().rfind(|(name, _)| name.text() == Some(key));
-        member.map(|(_, value)| value).filter(|node| !matches!(node.value, Value::Null))
+        member.map(|(_, value)| value).filter(|node| !matches!(node.value, YamlValue::Null))
     }
 
     pub(super) fn members(&self) -> &[(Self, Self)] {
-        if let Value::Map(members) = &self.value { members } else { &[] }
+        if let YamlValue::Map(members) = &self.value { members } else { &[] }
     }
 
     /// The items of a list, or else the node itself.
     pub(super) fn items(&self) -> &[Self] {
-        if let Value::List(items) = &self.value { items } else { std::slice::from_ref(self) }
+        if let YamlValue::List(items) = &self.value { items } else { std::slice::from_ref(self) }
     }
 
     /// A map's members by key. For duplicate keys, the last one wins.
@@ -81,26 +81,26 @@ impl Node {
     }
 
     pub(super) fn text(&self) -> Option<&str> {
-        if let Value::Scalar(text, _) = &self.value { Some(text) } else { None }
+        if let YamlValue::Scalar(text, _) = &self.value { Some(text) } else { None }
     }
 
-    pub(super) fn is(&self, wanted: Type) -> bool {
-        matches!(self.value, Value::Scalar(_, found) if found == wanted)
+    pub(super) fn is(&self, wanted: YamlScalarType) -> bool {
+        matches!(self.value, YamlValue::Scalar(_, found) if found == wanted)
     }
 
     pub(super) fn is_string(&self) -> bool {
-        self.is(Type::String)
+        self.is(YamlScalarType::String)
     }
 
     /// Whether it is a number that Python can make a float of.
     pub(super) fn is_finite_number(&self) -> bool {
-        self.is(Type::Number) && self.text().is_some_and(scalar::is_finite)
+        self.is(YamlScalarType::Number) && self.text().is_some_and(scalar::is_finite)
     }
 
     /// Merges another map into this one recursively. A non-map value replaces this node.
-    pub(super) fn update(&mut self, other: Self) -> Result<(), Fault> {
+    pub(super) fn update(&mut self, other: Self) -> Result<(), RuleFileError> {
         match (&mut self.value, other.value) {
-            (Value::Map(members), Value::Map(others)) => {
+            (YamlValue::Map(members), YamlValue::Map(others)) => {
                 let keys = members.iter().map(|(key, _)| key.text().unwrap_or_default().to_owned());
                 let positions: BTreeMap<String, usize> = keys.zip(0..).collect();
                 for (key, value) in others {
@@ -110,7 +110,7 @@ impl Node {
                     }
                 }
             }
-            (_, Value::Map(_)) => return Err(invalid(other.at, "a map cannot be merged into a list or a value")),
+            (_, YamlValue::Map(_)) => return Err(invalid(other.at, "a map cannot be merged into a list or a value")),
             (_, value) => *self = Self { at: other.at, value },
         }
         Ok(())
@@ -118,7 +118,7 @@ impl Node {
 
     /// The items of a list, or the keys and values of a map.
     fn children(&self) -> impl Iterator<Item = &Self> {
-        let items = if let Value::List(items) = &self.value { items.as_slice() } else { &[] };
+        let items = if let YamlValue::List(items) = &self.value { items.as_slice() } else { &[] };
         items.iter().chain(self.members().iter().flat_map(|(key, value)| [key, value]))
     }
 
@@ -137,17 +137,21 @@ impl Node {
 }
 
 /// Parses the single document in a range of a file; `None` if it has only comments.
-pub(super) fn parse(text: &str, within: Range<usize>, budget: &mut Budget) -> Result<Option<Node>, Fault> {
+pub(super) fn parse(
+    text: &str,
+    within: Range<usize>,
+    budget: &mut CopyBudget,
+) -> Result<Option<YamlNode>, RuleFileError> {
     check_rule_size(&within)?;
     let source = text.get(within.clone()).unwrap_or_default();
     if source.bytes().filter(|byte| b",\n".contains(byte)).count() > SEPARATORS_MAX {
         let cause = format!("the rule has more than {SEPARATORS_MAX} lines and commas");
-        return Err(Fault::new(within.start, cause, "split the rule"));
+        return Err(RuleFileError::new(within.start, cause, "split the rule"));
     }
     let mut source = Cow::Borrowed(source);
     let mut first_fault = None;
     for _ in 0..JOINS_MAX {
-        let mut reader = Reader::new(&source, within.start, budget);
+        let mut reader = YamlReader::new(&source, within.start, budget);
         let fault = match reader.document() {
             Ok(root) => return Ok(root),
             Err(fault) => fault,
@@ -160,32 +164,32 @@ pub(super) fn parse(text: &str, within: Range<usize>, budget: &mut Budget) -> Re
     Err(first_fault.unwrap_or_else(|| invalid(within.start, "invalid indentation")))
 }
 
-fn invalid(at: usize, cause: &str) -> Fault {
-    Fault::new(at, format!("invalid YAML: {cause}"), CORRECT)
+fn invalid(at: usize, cause: &str) -> RuleFileError {
+    RuleFileError::new(at, format!("invalid YAML: {cause}"), CORRECT)
 }
 
-struct Reader<'t> {
+struct YamlReader<'t> {
     source: &'t str,
     parser: Parser<'t, StrInput<'t>>,
     /// The offset of the source in its file.
     start: usize,
     /// The last position looked up, as character index and byte offset. The parser counts characters.
     last: (usize, usize),
-    anchors: BTreeMap<usize, Node>,
+    anchors: BTreeMap<usize, YamlNode>,
     anchor_names: BTreeSet<&'t str>,
     aliased: usize,
     /// Whether the last event began `[…]` or `{…}`, and whether the next value is inside one.
     opens_flow: bool,
     is_in_flow: bool,
-    budget: &'t mut Budget,
+    budget: &'t mut CopyBudget,
     /// The quoted and block scalars so far.
     texts: Vec<Range<usize>>,
     /// Where the parser found too little indentation, and whether that is a quoted string.
     misindented: Option<(usize, bool)>,
 }
 
-impl<'t> Reader<'t> {
-    fn new(source: &'t str, start: usize, budget: &'t mut Budget) -> Self {
+impl<'t> YamlReader<'t> {
+    fn new(source: &'t str, start: usize, budget: &'t mut CopyBudget) -> Self {
         Self {
             source,
             parser: Parser::new_from_str(source),
@@ -202,7 +206,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    fn document(&mut self) -> Result<Option<Node>, Fault> {
+    fn document(&mut self) -> Result<Option<YamlNode>, RuleFileError> {
         let mut root = None;
         loop {
             match self.next()? {
@@ -213,12 +217,16 @@ impl<'t> Reader<'t> {
             }
         }
         if let Some(at) = dialect::stray_tab(self.source, &self.texts) {
-            return Err(Fault::new(self.start + at, "invalid YAML: a tab outside quotes", "replace it with spaces"));
+            return Err(RuleFileError::new(
+                self.start + at,
+                "invalid YAML: a tab outside quotes",
+                "replace it with spaces",
+            ));
         }
-        Ok(root.filter(|root: &Node| !matches!(root.value, Value::Null)))
+        Ok(root.filter(|root: &YamlNode| !matches!(root.value, YamlValue::Null)))
     }
 
-    fn next(&mut self) -> Result<(Event<'t>, usize), Fault> {
+    fn next(&mut self) -> Result<(Event<'t>, usize), RuleFileError> {
         match self.parser.next_event() {
             Some(Ok((event, span))) => {
                 let at = self.offset(&span.start);
@@ -254,7 +262,7 @@ impl<'t> Reader<'t> {
         offset
     }
 
-    fn node(&mut self, event: Event<'t>, at: usize, depth: usize) -> Result<Node, Fault> {
+    fn node(&mut self, event: Event<'t>, at: usize, depth: usize) -> Result<YamlNode, RuleFileError> {
         let too_deep = || invalid(at, &format!("nested deeper than {NESTING_DEPTH_MAX}"));
         let (value, anchor) = match event {
             _ if depth > NESTING_DEPTH_MAX => return Err(too_deep()),
@@ -263,19 +271,19 @@ impl<'t> Reader<'t> {
             }
             Event::Scalar(text, ScalarStyle::Plain, anchor, None) => {
                 let kind = scalar::type_of(&text).map_err(|cause| invalid(at, cause))?;
-                (kind.map_or(Value::Null, |kind| Value::Scalar(text.into_owned(), kind)), anchor)
+                (kind.map_or(YamlValue::Null, |kind| YamlValue::Scalar(text.into_owned(), kind)), anchor)
             }
             Event::Scalar(text, _, anchor, tag)
                 if tag.as_ref().is_none_or(|tag| tag.is_yaml_core_schema() && tag.suffix == "str") =>
             {
-                (Value::Scalar(text.into_owned(), Type::String), anchor)
+                (YamlValue::Scalar(text.into_owned(), YamlScalarType::String), anchor)
             }
             Event::SequenceStart(anchor, None) => {
                 let items = self.children(depth)?;
                 items.iter().try_for_each(check_value)?;
-                (Value::List(items), anchor)
+                (YamlValue::List(items), anchor)
             }
-            Event::MappingStart(anchor, None) => (Value::Map(self.members(depth)?), anchor),
+            Event::MappingStart(anchor, None) => (YamlValue::Map(self.members(depth)?), anchor),
             Event::Alias(anchor) => {
                 let original = self.anchors.get(&anchor).ok_or_else(|| invalid(at, "an alias refers to itself"))?;
                 let copy = self.budget.copy(original, at)?;
@@ -288,10 +296,10 @@ impl<'t> Reader<'t> {
             // A tag can ask a careless loader to run code.
             _ => {
                 let hint = "put a value that begins with `!` in quotes";
-                return Err(Fault::new(at, "YAML tags are not supported", hint));
+                return Err(RuleFileError::new(at, "YAML tags are not supported", hint));
             }
         };
-        let node = Node { at, value };
+        let node = YamlNode { at, value };
         if anchor > 0 {
             let name = dialect::anchor_at(self.source, at - self.start);
             if !dialect::is_anchor_name(name) || !self.anchor_names.insert(name) {
@@ -303,7 +311,7 @@ impl<'t> Reader<'t> {
     }
 
     /// The values of the list or map that the last event began.
-    fn children(&mut self, depth: usize) -> Result<Vec<Node>, Fault> {
+    fn children(&mut self, depth: usize) -> Result<Vec<YamlNode>, RuleFileError> {
         let mut children = Vec::new();
         let was_in_flow = self.is_in_flow;
         self.is_in_flow |= self.opens_flow;
@@ -320,7 +328,7 @@ impl<'t> Reader<'t> {
     }
 
     /// Reads a map. Members merged by `<<` come first, so that the map's own override them.
-    fn members(&mut self, depth: usize) -> Result<Vec<(Node, Node)>, Fault> {
+    fn members(&mut self, depth: usize) -> Result<Vec<(YamlNode, YamlNode)>, RuleFileError> {
         let mut children = self.children(depth)?.into_iter();
         let mut merged = Vec::new();
         let mut members = Vec::new();
@@ -328,9 +336,9 @@ impl<'t> Reader<'t> {
             check_value(&value)?;
             let name = key.text().filter(|name| name.len() <= KEY_BYTES_MAX);
             match name.ok_or_else(|| invalid(key.at, "a key must be a name"))? {
-                "<<" if !key.is(Type::Merge) => members.push((key, value)),
-                "<<" if value.items().iter().all(|map| matches!(map.value, Value::Map(_))) => {
-                    merged.extend(value.items().iter().rev().flat_map(Node::members).cloned());
+                "<<" if !key.is(YamlScalarType::Merge) => members.push((key, value)),
+                "<<" if value.items().iter().all(|map| matches!(map.value, YamlValue::Map(_))) => {
+                    merged.extend(value.items().iter().rev().flat_map(YamlNode::members).cloned());
                 }
                 "<<" => return Err(invalid(value.at, "`<<` needs a map")),
                 _ => members.push((key, value)),
@@ -341,6 +349,6 @@ impl<'t> Reader<'t> {
     }
 }
 
-fn check_value(value: &Node) -> Result<(), Fault> {
-    if value.is(Type::Merge) { Err(invalid(value.at, "`<<` needs quotes")) } else { Ok(()) }
+fn check_value(value: &YamlNode) -> Result<(), RuleFileError> {
+    if value.is(YamlScalarType::Merge) { Err(invalid(value.at, "`<<` needs quotes")) } else { Ok(()) }
 }

@@ -19,15 +19,15 @@ use boreal_parser::file::YaraFileComponent;
 use boreal_parser::rule::{MetadataValue, Rule, VariableDeclarationValue};
 
 use super::part::{
-    External, Fault, PARTS_MAX, Part, PartKind, REFERENCES_MAX, check_rule_size, check_text, header_end, splice,
-    spread_faults, too_many,
+    FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleFileError, UnmetRequirement, check_rule_size, check_text,
+    header_end, propagate_rule_errors, splice, too_many,
 };
 use crate::intake::IntakeError;
 use crate::labelling::printable;
-use cut::{Extent, NESTING_MAX};
+use cut::{ItemExtent, NESTING_MAX};
 use modules::MODULES;
-use tokens::{Kind, Token, tokens};
-use types::Type;
+use tokens::{Token, YaraTokenKind, tokens};
+use types::YaraType;
 pub(super) use words::NAME_BYTES_MAX;
 
 /// The external variables of LOKI and THOR, which public rules use. All are strings.
@@ -40,8 +40,8 @@ const CORRECT: &str = "correct the rule there; `yr check FILE` says more";
 
 /// A part of a YARA file with the places that [`RuleSet`](super::RuleSet) rewrites.
 #[derive(Default)]
-pub(super) struct Item {
-    pub(super) part: Part,
+pub(super) struct YaraItem {
+    pub(super) part: FilePart,
     /// The name of a rule, or all of an import.
     pub(super) name: Range<usize>,
     /// The keyword `global`.
@@ -53,9 +53,9 @@ pub(super) struct Item {
     pub(super) externals: BTreeSet<String>,
 }
 
-impl Item {
+impl YaraItem {
     fn add_external(&mut self, name: &str) {
-        self.part.external.get_or_insert_with(|| External::Name(name.to_owned()));
+        self.part.external.get_or_insert_with(|| UnmetRequirement::Name(name.to_owned()));
         self.externals.insert(name.to_owned());
     }
 }
@@ -70,8 +70,10 @@ pub(super) fn joinable(text: &str) -> String {
     let mut joinable = String::with_capacity(text.len());
     for token in tokens(text, 0) {
         match (token.kind, token.text.strip_prefix("/*")) {
-            (Kind::Space, _) => joinable.extend(token.text.chars().map(|c| if c == '\u{c}' { ' ' } else { c })),
-            (Kind::Comment, Some(inside)) if !inside.ends_with("*/") => joinable.extend([token.text, " */"]),
+            (YaraTokenKind::Space, _) => {
+                joinable.extend(token.text.chars().map(|c| if c == '\u{c}' { ' ' } else { c }))
+            }
+            (YaraTokenKind::Comment, Some(inside)) if !inside.ends_with("*/") => joinable.extend([token.text, " */"]),
             _ => joinable.push_str(token.text),
         }
     }
@@ -108,19 +110,22 @@ pub(super) fn comments_around(text: &str) -> String {
 }
 
 /// Splits a file into parts, including invalid rules.
-pub(super) fn items(text: &str) -> Result<Vec<Item>, IntakeError> {
+pub(super) fn items(text: &str) -> Result<Vec<YaraItem>, IntakeError> {
     check_text(text, |c| c == '\0')?;
     let comments = tokens(text, 0).take_while(|token| !token.is_code());
-    let mut at = header_end(text, comments.filter(|token| token.kind == Kind::Space).map(|token| token.range()));
-    let mut file = File { text, items: Vec::new(), rules: BTreeMap::new(), imports: BTreeMap::new(), references: 0 };
-    file.items.extend((at > 0).then(|| Item { part: Part::header(0..at), ..Item::default() }));
+    let mut at =
+        header_end(text, comments.filter(|token| token.kind == YaraTokenKind::Space).map(|token| token.range()));
+    let mut file =
+        YaraFileParser { text, items: Vec::new(), rules: BTreeMap::new(), imports: BTreeMap::new(), references: 0 };
+    file.items.extend((at > 0).then(|| YaraItem { part: FilePart::header(0..at), ..YaraItem::default() }));
     while let Some(extent) = cut::next_item(text, at) {
         // A comment on the line of the closing brace is about this rule.
         let line = tokens(text, extent.code.end).take_while(|token| !token.is_code());
-        let end =
-            line.filter(|token| token.kind == Kind::Space).find_map(|gap| Some(gap.start + gap.text.find('\n')? + 1));
+        let end = line
+            .filter(|token| token.kind == YaraTokenKind::Space)
+            .find_map(|gap| Some(gap.start + gap.text.find('\n')? + 1));
         let end = end.unwrap_or(extent.code.end);
-        let part = Part { range: at..end, body: extent.code.start..end, ..Part::default() };
+        let part = FilePart { range: at..end, body: extent.code.start..end, ..FilePart::default() };
         file.add(part, &extent).map_err(|fault| fault.in_file(text))?;
         if file.items.len() > PARTS_MAX {
             return Err(too_many("rules", PARTS_MAX));
@@ -136,37 +141,37 @@ pub(super) fn items(text: &str) -> Result<Vec<Item>, IntakeError> {
     file.finish()
 }
 
-fn syntax_error(at: usize) -> Fault {
-    Fault::new(at, "invalid YARA: syntax error", CORRECT)
+fn syntax_error(at: usize) -> RuleFileError {
+    RuleFileError::new(at, "invalid YARA: syntax error", CORRECT)
 }
 
 /// Reports a stray character that is hard to see in an editor, such as a typographic quote or a terminal escape code.
-fn foreign_character(text: &str, within: &Range<usize>) -> Option<Fault> {
-    code(text, within).filter(|token| token.kind == Kind::Mark).find_map(|token| {
+fn foreign_character(text: &str, within: &Range<usize>) -> Option<RuleFileError> {
+    code(text, within).filter(|token| token.kind == YaraTokenKind::Mark).find_map(|token| {
         let character = token.text.chars().find(|c| !c.is_ascii_graphic())?;
         let cause =
             format!("invalid YARA: the character U+{:04X} is outside strings and comments", u32::from(character));
-        Some(Fault::new(token.start, cause, "remove it, or replace it with its ASCII form"))
+        Some(RuleFileError::new(token.start, cause, "remove it, or replace it with its ASCII form"))
     })
 }
 
-struct File<'t> {
+struct YaraFileParser<'t> {
     text: &'t str,
-    items: Vec<Item>,
+    items: Vec<YaraItem>,
     /// Indices into `items`, by name.
     rules: BTreeMap<String, usize>,
     imports: BTreeMap<String, usize>,
     references: usize,
 }
 
-impl<'t> File<'t> {
+impl<'t> YaraFileParser<'t> {
     /// Records a rule's error in its item. An error outside a rule fails the whole file, since it could affect any rule.
-    fn add(&mut self, part: Part, extent: &Extent<'t>) -> Result<(), Fault> {
+    fn add(&mut self, part: FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleFileError> {
         let Some(name) = extent.name else {
             return match self.items.last_mut().filter(|last| last.part.fault.is_some()) {
                 _ if extent.is_directive => self.directive(part, extent),
                 // The rest of a rule that a brace ended early.
-                Some(Item { part: last, .. }) => {
+                Some(YaraItem { part: last, .. }) => {
                     (last.range.end, last.body) = (part.range.end, part.range.end..part.range.end);
                     add_literals(last, self.text, &extent.code);
                     Ok(())
@@ -174,8 +179,8 @@ impl<'t> File<'t> {
                 None => Err(foreign_character(self.text, &extent.code).unwrap_or(syntax_error(extent.code.start))),
             };
         };
-        let part = Part { name: name.text.to_owned(), identity: name.text.to_owned(), ..part };
-        let mut item = Item { part, name: name.range(), global: extent.global.clone(), ..Item::default() };
+        let part = FilePart { name: name.text.to_owned(), identity: name.text.to_owned(), ..part };
+        let mut item = YaraItem { part, name: name.range(), global: extent.global.clone(), ..YaraItem::default() };
         if let Err(fault) = self.rule(&mut item, extent) {
             let part = &mut item.part;
             (part.fault, part.external) = (foreign_character(self.text, &extent.code).or(Some(fault)), None);
@@ -190,7 +195,7 @@ impl<'t> File<'t> {
         Ok(())
     }
 
-    fn parse(&self, code: &Range<usize>, condition: &[Token<'_>]) -> Result<YaraFileComponent, Fault> {
+    fn parse(&self, code: &Range<usize>, condition: &[Token<'_>]) -> Result<YaraFileComponent, RuleFileError> {
         check_rule_size(code)?;
         // The parser counts each bracket twice.
         let limits = Params::default()
@@ -200,15 +205,19 @@ impl<'t> File<'t> {
         let mut parsed = boreal_parser::parse_with_params(&source, limits).map_err(|error| {
             let diagnostic = error.to_diagnostic();
             let offset = diagnostic.labels.first().map_or(0, |label| label.range.start);
-            Fault::new(code.start + offset, format!("invalid YARA: {}", diagnostic.message), CORRECT)
+            RuleFileError::new(code.start + offset, format!("invalid YARA: {}", diagnostic.message), CORRECT)
         })?;
         parsed.components.pop().filter(|_| parsed.components.is_empty()).ok_or_else(|| syntax_error(code.start))
     }
 
-    fn directive(&mut self, part: Part, extent: &Extent<'t>) -> Result<(), Fault> {
+    fn directive(&mut self, part: FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleFileError> {
         let YaraFileComponent::Import(import) = self.parse(&extent.code, &[])? else {
             let hint = "publish the included files themselves, or paste their rules in";
-            return Err(Fault::new(extent.code.start, "`include` names a file that other hubs do not have", hint));
+            return Err(RuleFileError::new(
+                extent.code.start,
+                "`include` names a file that other hubs do not have",
+                hint,
+            ));
         };
         // YARA-X rejects escapes in an import.
         if code(self.text, &extent.code).any(|token| token.text.contains('\\')) {
@@ -216,17 +225,18 @@ impl<'t> File<'t> {
         }
         self.imports.entry(import.name.clone()).or_insert(self.items.len());
         let externals = (!MODULES.contains(&import.name.as_str())).then(|| import.name.clone()).into_iter().collect();
-        let (name, part) = (part.body.clone(), Part { kind: PartKind::Import, name: import.name, ..part });
-        self.items.push(Item { part, name, externals, ..Item::default() });
+        let (name, part) = (part.body.clone(), FilePart { kind: PartKind::Import, name: import.name, ..part });
+        self.items.push(YaraItem { part, name, externals, ..YaraItem::default() });
         Ok(())
     }
 
-    fn rule(&mut self, item: &mut Item, extent: &Extent<'t>) -> Result<(), Fault> {
+    fn rule(&mut self, item: &mut YaraItem, extent: &ItemExtent<'t>) -> Result<(), RuleFileError> {
         check_rule_size(&extent.code)?;
         let code: Vec<Token<'_>> = code(self.text, &extent.code).collect();
         // The limits are only effective if the parser and our tokeniser agree on where strings end.
-        if let Some(open) = code.iter().find(|token| token.kind == Kind::Literal && token.text.ends_with('\n')) {
-            return Err(Fault::new(open.start, "invalid YARA: the string does not end in its line", CORRECT));
+        if let Some(open) = code.iter().find(|token| token.kind == YaraTokenKind::Literal && token.text.ends_with('\n'))
+        {
+            return Err(RuleFileError::new(open.start, "invalid YARA: the string does not end in its line", CORRECT));
         }
         let keyword = code.windows(2).position(|pair| matches!(pair, [a, b] if a.text == "condition" && b.text == ":"));
         let condition = keyword.and_then(|keyword| code.get(keyword + 2..)).unwrap_or_default();
@@ -237,11 +247,11 @@ impl<'t> File<'t> {
         describe(&mut item.part, &rule);
         if rule.name.len() > NAME_BYTES_MAX {
             let cause = format!("the rule's name has more than {NAME_BYTES_MAX} characters");
-            return Err(Fault::new(item.name.start, cause, "shorten it"));
+            return Err(RuleFileError::new(item.name.start, cause, "shorten it"));
         }
         if self.rules.contains_key(&rule.name) {
             let cause = format!("there are two rules named `{}`", rule.name);
-            return Err(Fault::new(item.name.start, cause, "rename one"));
+            return Err(RuleFileError::new(item.name.start, cause, "rename one"));
         }
         let condition = condition.split_last().map_or(&[][..], |(_brace, condition)| condition);
         item.condition =
@@ -249,44 +259,50 @@ impl<'t> File<'t> {
         Self::check_patterns(&rule, extent.code.start, condition)?;
         self.resolve(item, condition)?;
         if let Err(fault) = self.check_compiles(item, &rule, &code, &extent.code) {
-            item.part.external = Some(External::Unloadable(fault.shifted(extent.code.start)));
+            item.part.external = Some(UnmetRequirement::Unloadable(fault.shifted(extent.code.start)));
         }
         Ok(())
     }
 
     /// Whether both YARA and YARA-X compile a rule whose names are resolved.
-    fn check_compiles(&self, item: &Item, rule: &Rule, code: &[Token<'_>], within: &Range<usize>) -> Result<(), Fault> {
+    fn check_compiles(
+        &self,
+        item: &YaraItem,
+        rule: &Rule,
+        code: &[Token<'_>],
+        within: &Range<usize>,
+    ) -> Result<(), RuleFileError> {
         let source = self.text.get(within.clone()).unwrap_or_default();
         words::check(rule, code, within.start)?;
         strings::check(&rule.variables, source)?;
         let needs: BTreeSet<usize> = item.part.needs.iter().copied().collect();
         let resolve = |at: usize, name: &str| {
             if item.references.binary_search_by_key(&(within.start + at), |(range, _)| range.start).is_ok() {
-                Some(Type::Rule)
+                Some(YaraType::Rule)
             } else if item.externals.contains(name) {
-                Some(if USUAL_VARIABLES.contains(&name) { Type::Text } else { Type::Unknown })
+                Some(if USUAL_VARIABLES.contains(&name) { YaraType::Text } else { YaraType::Unknown })
             } else {
                 let is_module = self.imports.get(name).is_some_and(|import| needs.contains(import));
-                is_module.then(|| Type::Member(name.to_owned()))
+                is_module.then(|| YaraType::Member(name.to_owned()))
             }
         };
         types::check(&rule.condition, source, &resolve)
     }
 
     /// Scanners refuse a rule with a string that is undefined, defined twice or never used.
-    fn check_patterns(rule: &Rule, start: usize, condition: &[Token<'_>]) -> Result<(), Fault> {
+    fn check_patterns(rule: &Rule, start: usize, condition: &[Token<'_>]) -> Result<(), RuleFileError> {
         let mut defined = BTreeMap::new();
         for variable in &rule.variables {
             let at = start + variable.span.start;
             if defined.insert(variable.name.as_str(), at).is_some() && !variable.name.is_empty() {
                 let cause = format!("there are two strings named `${}`", printable(&variable.name));
-                return Err(Fault::new(at, cause, "rename one"));
+                return Err(RuleFileError::new(at, cause, "rename one"));
             }
         }
         let mut unused = defined.clone();
         let mut seen = BTreeSet::new();
-        for token in condition.iter().filter(|token| token.kind == Kind::Pattern || token.text == "them") {
-            let name = if token.kind == Kind::Pattern { token.text.get(1..).unwrap_or_default() } else { "*" };
+        for token in condition.iter().filter(|token| token.kind == YaraTokenKind::Pattern || token.text == "them") {
+            let name = if token.kind == YaraTokenKind::Pattern { token.text.get(1..).unwrap_or_default() } else { "*" };
             // A bare `$` refers to the current string of a loop.
             if name.is_empty() || !seen.insert(name) {
                 continue;
@@ -297,18 +313,18 @@ impl<'t> File<'t> {
                 from.take_while(|known| prefix.map_or(*known == name, |it| known.starts_with(it))).peekable();
             if matching.peek().is_none() {
                 let cause = format!("`{}` names no string of the rule", printable(token.text));
-                return Err(Fault::new(token.start, cause, CORRECT));
+                return Err(RuleFileError::new(token.start, cause, CORRECT));
             }
             for known in matching {
                 unused.remove(known);
             }
         }
         let Some((name, at)) = unused.into_iter().find(|(name, _)| !name.starts_with('_')) else { return Ok(()) };
-        Err(Fault::new(at, format!("the condition does not use `${}`", printable(name)), "use or remove it"))
+        Err(RuleFileError::new(at, format!("the condition does not use `${}`", printable(name)), "use or remove it"))
     }
 
     /// Finds what each name in a condition stands for: a loop variable, a module, earlier rules, or else an external variable.
-    fn resolve(&mut self, item: &mut Item, condition: &[Token<'_>]) -> Result<(), Fault> {
+    fn resolve(&mut self, item: &mut YaraItem, condition: &[Token<'_>]) -> Result<(), RuleFileError> {
         let text_at = |at: usize| condition.get(at).map_or("", |token| token.text);
         let mut locals = BTreeSet::new();
         let mut modules = BTreeSet::new();
@@ -318,7 +334,7 @@ impl<'t> File<'t> {
             if ["and", "or"].contains(&name) && ["", "(", "and", "or", "not"].contains(&text_at(at.wrapping_sub(1))) {
                 return Err(syntax_error(token.start));
             }
-            let is_name = token.kind == Kind::Word && !name.starts_with(|first: char| first.is_ascii_digit());
+            let is_name = token.kind == YaraTokenKind::Word && !name.starts_with(|first: char| first.is_ascii_digit());
             if !is_name || text_at(at.wrapping_sub(1)) == "." || words::OPERATORS.split(' ').any(|word| word == name) {
                 continue;
             }
@@ -349,7 +365,7 @@ impl<'t> File<'t> {
                 item.references.push((token.start..star.unwrap_or(token).range().end, rules));
             } else if text_at(at + 1) == "." {
                 let cause = format!("module `{}` is not imported", printable(name));
-                return Err(Fault::new(token.start, cause, "import it above the rule"));
+                return Err(RuleFileError::new(token.start, cause, "import it above the rule"));
             } else {
                 item.add_external(name);
             }
@@ -358,7 +374,7 @@ impl<'t> File<'t> {
     }
 
     /// A global rule is part of the condition of every other rule.
-    fn finish(mut self) -> Result<Vec<Item>, IntakeError> {
+    fn finish(mut self) -> Result<Vec<YaraItem>, IntakeError> {
         let globals = self.items.iter().enumerate().filter(|(_, item)| item.global.is_some());
         let globals: Vec<usize> = globals.map(|(position, _)| position).collect();
         if globals.len().saturating_mul(self.items.len()) > REFERENCES_MAX {
@@ -369,7 +385,7 @@ impl<'t> File<'t> {
                 item.part.needs.extend(&globals);
             }
         }
-        spread_faults(self.items.iter_mut().map(|item| &mut item.part).collect(), "it holds no YARA rule")?;
+        propagate_rule_errors(self.items.iter_mut().map(|item| &mut item.part).collect(), "it holds no YARA rule")?;
         Ok(self.items)
     }
 }
@@ -381,7 +397,8 @@ fn code<'t>(text: &'t str, within: &Range<usize>) -> impl Iterator<Item = Token<
 /// Replaces underscores in the condition's names with `X`, because the parser would read `not_packed` as `not _packed`.
 fn masked(text: &str, code: &Range<usize>, condition: &[Token<'_>]) -> String {
     let follows_dot = std::iter::once(false).chain(condition.iter().map(|token| token.text == "."));
-    let names = condition.iter().zip(follows_dot).filter(|(token, is_field)| token.kind == Kind::Word && !is_field);
+    let names =
+        condition.iter().zip(follows_dot).filter(|(token, is_field)| token.kind == YaraTokenKind::Word && !is_field);
     let mut masked = String::with_capacity(code.len());
     let edits =
         names.filter(|(token, _)| token.text.contains('_')).map(|(it, _)| (it.range(), it.text.replace('_', "X")));
@@ -390,7 +407,7 @@ fn masked(text: &str, code: &Range<usize>, condition: &[Token<'_>]) -> String {
 }
 
 /// Reads the labels and values of a rule.
-fn describe(part: &mut Part, rule: &Rule) {
+fn describe(part: &mut FilePart, rule: &Rule) {
     for field in &rule.metadatas {
         let value = match &field.value {
             MetadataValue::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
@@ -413,10 +430,10 @@ fn describe(part: &mut Part, rule: &Rule) {
 }
 
 /// Collects the string literals of an invalid rule. If it is restricted, less restricted rules may not repeat them.
-fn add_literals(part: &mut Part, text: &str, within: &Range<usize>) {
-    let mut before = [Kind::Space; 2];
+fn add_literals(part: &mut FilePart, text: &str, within: &Range<usize>) {
+    let mut before = [YaraTokenKind::Space; 2];
     for token in code(text, within) {
-        if token.kind == Kind::Literal && before == [Kind::Pattern, Kind::Mark] {
+        if token.kind == YaraTokenKind::Literal && before == [YaraTokenKind::Pattern, YaraTokenKind::Mark] {
             part.add_value(token.text.trim_matches('"'));
         }
         before = [before[1], token.kind];

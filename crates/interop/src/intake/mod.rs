@@ -10,13 +10,17 @@ use cresset_protocol::ids::GroupId;
 
 pub use encoding::decode;
 pub use error::{IntakeError, Position};
-pub use sample::Sample;
+pub use sample::FileSample;
 pub(crate) use sample::is_markup;
-pub use summary::{Amendment, StatedLabel, Summary};
+pub use summary::{Amendment, IntakeSummary, StatedLabel};
+
+pub use self::{
+    FileSample as Sample, IntakeContext as Context, IntakeSummary as Summary, NormalisedDocument as Normalised,
+}; // former names
 
 /// A document that is ready for parsing. It may hold several objects.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Normalised {
+pub struct NormalisedDocument {
     /// Its bytes.
     pub document: Vec<u8>,
     /// Whether an object has no version until it is [amended](crate::Format::amend).
@@ -25,7 +29,7 @@ pub struct Normalised {
 
 /// The hub's data that a format needs to normalise a document.
 #[derive(Clone, Copy)]
-pub struct Context<'a> {
+pub struct IntakeContext<'a> {
     /// A secret for deriving missing UUIDs, so that a UUID cannot be used to confirm a guess about the content.
     pub secret: &'a [u8; 32],
     /// The sharing groups that the hub knows.

@@ -5,14 +5,14 @@ use std::borrow::Cow;
 use crate::json::{self, Kind, Value};
 
 /// A decoded file, parsed once for all formats.
-pub struct Sample<'a> {
+pub struct FileSample<'a> {
     /// The whole file.
     pub text: &'a [u8],
     json: Option<Value<'a>>,
     first_member: Option<Value<'a>>,
 }
 
-impl<'a> Sample<'a> {
+impl<'a> FileSample<'a> {
     /// Parses the start of a decoded file.
     pub fn of(text: &'a [u8]) -> Self {
         let json = json::parse_sequence(text).ok().and_then(|mut values| values.next()?.ok());

@@ -18,7 +18,7 @@ pub enum StatedLabel {
 
 /// The fields of an object that decide what may be added to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Summary {
+pub struct IntakeSummary {
     /// Its identity.
     pub uuid: Option<ObjectUuid>,
     /// Its version.
@@ -31,7 +31,7 @@ pub struct Summary {
     pub distribution: Option<u8>,
 }
 
-impl Summary {
+impl IntakeSummary {
     /// Whether this label can be added without weakening or contradicting one that the object has.
     pub fn takes_label(&self, label: Tlp) -> bool {
         match self.label {
@@ -50,9 +50,9 @@ impl Summary {
 /// Changes to apply to an object before parsing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Amendment {
-    /// A TLP tag to add, if the object [accepts it](Summary::takes_label). Stricter labels on elements still apply.
+    /// A TLP tag to add, if the object [accepts it](IntakeSummary::takes_label). Stricter labels on elements still apply.
     pub label: Option<Tlp>,
-    /// A distribution level to set, if the object [accepts it](Summary::takes_distribution). Elements with the object's old level
+    /// A distribution level to set, if the object [accepts it](IntakeSummary::takes_distribution). Elements with the object's old level
     /// change too, unless that level is 0.
     pub distribution: Option<u8>,
     /// The version to set.

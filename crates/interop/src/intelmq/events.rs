@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use cresset_protocol::ids::Country;
 use cresset_protocol::object::marking::Tlp;
 
-use super::harmonization::{FEED, FieldType, OBJECT, Source};
+use super::harmonization::{FEED, FieldType, OBJECT, ReportedHostRole};
 use super::labels::{is_event, is_routable};
 use crate::intake::IntakeError;
 use crate::json::{self, JsonError, Kind, Value, quoted, write_key};
@@ -154,7 +154,10 @@ pub(super) fn feed_of<'a>(event: &Value<'a>) -> Option<Cow<'a, str>> {
 
 /// The country of the source, if that is a victim.
 pub(super) fn victim_country(event: &Value<'_>) -> Option<Country> {
-    let code = event.get("source.geolocation.cc").filter(|_| Source::of_event(event) == Source::Victim)?.text()?;
+    let code = event
+        .get("source.geolocation.cc")
+        .filter(|_| ReportedHostRole::of_event(event) == ReportedHostRole::Victim)?
+        .text()?;
     Country::parse(&code.to_ascii_uppercase()).ok()
 }
 

@@ -11,13 +11,13 @@ use jiff::Timestamp;
 use super::batch::EVENTS;
 use super::harmonization::{FEED, HUB, OBJECT, TAGS, TYPE};
 use super::labels::write_labels;
-use super::line::{Line, extra_key};
+use super::line::{EventLineWriter, extra_key};
 use super::schema::INTELMQ_MEDIA_TYPE;
 use super::victims::is_notification;
 use crate::fields::texts;
 use crate::format::RebuildError;
 use crate::indicator::{Indicator, indicators};
-use crate::json::{self, Member, quoted};
+use crate::json::{self, RebuiltMember, quoted};
 use crate::labelling::{condition_tags, four_colours};
 use crate::observable::Observable;
 use crate::registry::Formats;
@@ -47,7 +47,7 @@ pub fn export_identified(
     hub: Option<&str>,
     mut emit: impl FnMut(Option<ObjectUuid>, String),
 ) -> Result<usize, RebuildError> {
-    let mut finish = |indicator: Option<ObjectUuid>, mut event: Line| {
+    let mut finish = |indicator: Option<ObjectUuid>, mut event: EventLineWriter| {
         event.put_text(OBJECT, &view.share().uuid.hyphenated());
         hub.inspect(|hub| event.put_text(HUB, hub));
         emit(indicator, event.finish());
@@ -56,7 +56,7 @@ pub fn export_identified(
     let container = view.units().of_kind(UnitKind::Container).next();
     if view.share().media_type == INTELMQ_MEDIA_TYPE {
         let is_notification = container.as_deref().is_some_and(is_notification);
-        let visit = |member: Member| {
+        let visit = |member: RebuiltMember| {
             let uuid = if let PathStep::Uuid(uuid) = member.step { Some(ObjectUuid(uuid)) } else { None };
             of_member(&member, is_notification).map(|event| finish(uuid, event))
         };
@@ -79,9 +79,9 @@ pub fn export_identified(
     Ok(skipped)
 }
 
-fn of_member(member: &Member, is_notification: bool) -> Result<Line, RebuildError> {
+fn of_member(member: &RebuiltMember, is_notification: bool) -> Result<EventLineWriter, RebuildError> {
     let stored = json::parse(member.json.as_bytes()).map_err(RebuildError::Value)?;
-    let mut event = Line::default();
+    let mut event = EventLineWriter::default();
     for (key, value) in stored.fields() {
         // The hub sets these fields itself.
         if key != "tlp" && ![OBJECT, HUB].contains(&extra_key(key).as_str()) {
@@ -113,13 +113,13 @@ fn generalised(key: &str, form: CoarserForm, token: &str) -> (String, String) {
     }
 }
 
-fn of_indicator(indicator: &Indicator) -> Option<Line> {
+fn of_indicator(indicator: &Indicator) -> Option<EventLineWriter> {
     let fields: Vec<_> = indicator.observables.iter().flat_map(fields_for).collect();
     if fields.is_empty() || !indicator.to_detect {
         return None;
     }
     let marking = &indicator.marking;
-    let mut event = Line::default();
+    let mut event = EventLineWriter::default();
     let classification = match fields.iter().all(|(key, _)| key.starts_with("malware.")) {
         _ if marking.exercise => "test",
         true => "malware",

@@ -14,10 +14,12 @@ use super::events::{ObjectWriter, check, invalid_json};
 use super::harmonization::TAGS;
 use super::labels::{is_intelmq, stated_by};
 use super::schema::{INTELMQ_MEDIA_TYPE, IntelMqSchema};
-use super::units::{Marker, object_of};
-use crate::correction::{CorrectError, Corrected, Correction};
-use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, TransferScope};
-use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, StatedLabel, Summary};
+use super::units::{EventMarker, object_of};
+use crate::correction::{CorrectedDocument, Correction, CorrectionError};
+use crate::format::{Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope};
+use crate::intake::{
+    Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel,
+};
 use crate::json::{self, Value, quoted};
 use crate::labelling::four_colours;
 
@@ -34,7 +36,7 @@ impl Format for IntelMqFormat {
         TransferScope::Anywhere
     }
 
-    fn recognises(&self, sample: &Sample<'_>) -> bool {
+    fn recognises(&self, sample: &FileSample<'_>) -> bool {
         sample.object().is_some_and(is_intelmq)
     }
 
@@ -46,7 +48,7 @@ impl Format for IntelMqFormat {
         true
     }
 
-    fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError> {
+    fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
         json::parse_sequence(native)?.map(|batch| object_of(&batch?)).collect()
     }
 
@@ -63,28 +65,31 @@ impl Format for IntelMqFormat {
         json::generalised_losses(view.units())
     }
 
-    fn normalise(&self, text: Vec<u8>, hub: &Context<'_>) -> Result<Normalised, IntakeError> {
+    fn normalise(&self, text: Vec<u8>, hub: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
         // Parsing the start of a large array would mean parsing all of it.
         let is_object = text.trim_ascii_start().starts_with(b"{");
         let first = json::parse_sequence(&text).ok().filter(|_| is_object).and_then(|mut values| values.next()?.ok());
         if !first.is_some_and(|first| is_batch(&first)) {
-            return Ok(Normalised { document: batches_of_file(&text, hub.secret)?.into(), lacks_timestamp: true });
+            return Ok(NormalisedDocument {
+                document: batches_of_file(&text, hub.secret)?.into(),
+                lacks_timestamp: true,
+            });
         }
         let mut lacks_timestamp = false;
         each_batch(&text, |_, batch, events| {
             lacks_timestamp |= batch.timestamp.is_none();
             events.members().try_for_each(|event| check(&event).map_err(|cause| invalid(&text, &event, cause)))
         })?;
-        Ok(Normalised { document: text, lacks_timestamp })
+        Ok(NormalisedDocument { document: text, lacks_timestamp })
     }
 
-    fn summarise(&self, document: &[u8]) -> Result<Vec<Summary>, IntakeError> {
+    fn summarise(&self, document: &[u8]) -> Result<Vec<IntakeSummary>, IntakeError> {
         let mut summaries = Vec::new();
         each_batch(document, |whole, batch, events| {
             let digest = batch.timestamp.is_none().then(|| NATIVE.digest(&[whole.raw.as_bytes()]));
             let uuid = Some(batch.uuid);
             let label = label_of(&batch, events);
-            summaries.push(Summary { uuid, timestamp: batch.timestamp, digest, label, distribution: None });
+            summaries.push(IntakeSummary { uuid, timestamp: batch.timestamp, digest, label, distribution: None });
             Ok(())
         })?;
         Ok(summaries)
@@ -104,29 +109,32 @@ impl Format for IntelMqFormat {
         Ok(amended.into())
     }
 
-    fn correct(&self, native: &[u8], correction: &Correction) -> Result<Corrected, CorrectError> {
+    fn correct(&self, native: &[u8], correction: &Correction) -> Result<CorrectedDocument, CorrectionError> {
         let document = json::parse_large(native)?;
-        let (batch, events) = Batch::read(&document).map_err(|_| CorrectError::Unsupported)?;
-        let timestamp = batch.timestamp.and_then(|version| version.checked_add(1)).ok_or(CorrectError::NoVersion)?;
+        let (batch, events) = Batch::read(&document).map_err(|_| CorrectionError::Unsupported)?;
+        let timestamp = batch.timestamp.and_then(|version| version.checked_add(1)).ok_or(CorrectionError::NoVersion)?;
         let (corrected, at_the_source) = match correction {
             Correction::Label(tlp) => {
                 let unreadable = |event: &Value<'_>| stated_by(event, &mut Vec::new()).tlp.is_none();
                 let label = quoted(tlp.label().trim_start_matches("TLP:"));
                 let corrected = rewrite(events, |event| Ok(unreadable(event).then(|| ("tlp", label.clone()))))?;
-                (corrected.ok_or(CorrectError::Labelled)?, format!("set `tlp` to {}", four_colours(*tlp)))
+                (corrected.ok_or(CorrectionError::Labelled)?, format!("set `tlp` to {}", four_colours(*tlp)))
             }
             Correction::Role { elements, role } => {
-                let tag = IdentifierRole::tag(*role).ok_or(CorrectError::NoRole)?;
-                let mut marker = Marker::new(&batch).map_err(|_| CorrectError::Unsupported)?;
+                let tag = IdentifierRole::tag(*role).ok_or(CorrectionError::NoRole)?;
+                let mut marker = EventMarker::new(&batch).map_err(|_| CorrectionError::Unsupported)?;
                 let corrected = rewrite(events, |event| {
-                    let (uuid, _) = marker.next(event).map_err(|_| CorrectError::Unsupported)?;
+                    let (uuid, _) = marker.next(event).map_err(|_| CorrectionError::Unsupported)?;
                     Ok(elements.contains(&uuid).then(|| (TAGS, with_tag(event, tag))))
                 })?;
                 let advice = format!("set `classification.type`, or add `{tag}` to `{TAGS}`");
-                (corrected.ok_or(CorrectError::NoElement)?, advice)
+                (corrected.ok_or(CorrectionError::NoElement)?, advice)
             }
         };
-        Ok(Corrected { native: Batch { timestamp: Some(timestamp), ..batch }.write(&corrected).into(), at_the_source })
+        Ok(CorrectedDocument {
+            native: Batch { timestamp: Some(timestamp), ..batch }.write(&corrected).into(),
+            at_the_source,
+        })
     }
 
     fn split<'n>(&self, native: &'n [u8]) -> Result<BTreeMap<[u8; 32], &'n [u8]>, ParseError> {
@@ -169,8 +177,8 @@ fn label_of(batch: &Batch, events: &Value<'_>) -> StatedLabel {
 /// Sets the field that `change` returns in each event, and joins the events with commas. `None` if nothing changed.
 fn rewrite(
     events: &Value<'_>,
-    mut change: impl FnMut(&Value<'_>) -> Result<Option<(&'static str, String)>, CorrectError>,
-) -> Result<Option<String>, CorrectError> {
+    mut change: impl FnMut(&Value<'_>) -> Result<Option<(&'static str, String)>, CorrectionError>,
+) -> Result<Option<String>, CorrectionError> {
     let mut written = Vec::new();
     let mut is_changed = false;
     for event in events.members() {

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-pub(super) use crate::classification::Source;
+pub(super) use crate::classification::ReportedHostRole;
 use crate::fields::seconds;
 use crate::json::{Kind, Value};
 use crate::observable::DomainName;
@@ -120,7 +120,7 @@ pub(super) fn is_empty(value: &Value<'_>) -> bool {
     value.kind == Kind::Scalar && matches!(value.raw, "null" | "\"\"" | "\"-\"" | "\"N/A\"")
 }
 
-impl Source {
+impl ReportedHostRole {
     pub(super) fn of_event(event: &Value<'_>) -> Self {
         event.get(TYPE).and_then(Value::text).and_then(|name| Self::of(&name)).unwrap_or(Self::Unknown)
     }

@@ -5,10 +5,10 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 
 use super::harmonization::{TAGS, is_empty};
 use crate::format::{ParseError, Warning};
-use crate::json::{self, JsonError, JsonFault, Kind, Value};
+use crate::json::{self, JsonError, JsonErrorKind, Kind, Value};
 use crate::labelling::{
-    Label, MarkedDocument, MarkedElement, Part, Reading, Stated, Written, colour_loss, four_colours, losses,
-    narrowest_tlp, without_case_and_spaces,
+    Label, LabelCollector, MarkedDocument, MarkedElement, MarkingPart, StatedHandling, WrittenLabels, colour_loss,
+    four_colours, losses, narrowest_tlp, without_case_and_spaces,
 };
 use crate::signs;
 
@@ -62,7 +62,7 @@ pub(crate) fn read_lines(native: &[u8]) -> Result<MarkedDocument, ParseError> {
         let within = |error: JsonError| JsonError { offset: offset + error.offset, ..error };
         if !line.trim_ascii().is_empty() {
             if markings.len() == ATTRIBUTES_MAX {
-                return Err(JsonError { offset, fault: JsonFault::Count }.into());
+                return Err(JsonError { offset, fault: JsonErrorKind::Count }.into());
             }
             markings.push(marking_of(&json::parse(line).map_err(within)?, &mut warnings)?);
         }
@@ -88,8 +88,8 @@ fn marking_of(event: &Value<'_>, warnings: &mut Vec<Warning>) -> Result<Marking,
 }
 
 /// Reads an event's labels: `tlp`, tags, and restrictions in free-text fields.
-pub(super) fn stated_by(event: &Value<'_>, warnings: &mut Vec<Warning>) -> Stated {
-    let mut reading = Reading::new("event", warnings);
+pub(super) fn stated_by(event: &Value<'_>, warnings: &mut Vec<Warning>) -> StatedHandling {
+    let mut reading = LabelCollector::new("event", warnings);
     match event.get("tlp").filter(|tlp| tlp.raw != "null").map(Value::text) {
         None => {}
         Some(Some(colour)) => reading.label(Label::of_colour(&colour), &colour),
@@ -112,10 +112,13 @@ pub(super) fn stated_by(event: &Value<'_>, warnings: &mut Vec<Warning>) -> State
     reading.finish()
 }
 
-fn read_tag(reading: &mut Reading<'_>, tag: &Value<'_>) {
+fn read_tag(reading: &mut LabelCollector<'_>, tag: &Value<'_>) {
     let Some(name) = tag.text() else { return reading.malformed(TAGS) };
     reading.tag(&name);
-    reading.add(&Stated { role: IdentifierRole::of_tag(&without_case_and_spaces(&name)), ..Stated::default() });
+    reading.add(&StatedHandling {
+        role: IdentifierRole::of_tag(&without_case_and_spaces(&name)),
+        ..StatedHandling::default()
+    });
 }
 
 /// Whether an event may be routed to a hub automatically. For TLP:RED, a person must name the recipient.
@@ -125,14 +128,14 @@ pub(super) fn is_routable(event: &Value<'_>) -> bool {
 }
 
 /// The parts of a marking, other than TLP, that IntelMQ can express.
-pub const SAYABLE: [Part; 0] = [];
+pub const SAYABLE: [MarkingPart; 0] = [];
 
 /// Writes a marking for an event's `tlp`.
-pub fn write_labels(marking: &Marking) -> Written<&'static str> {
+pub fn write_labels(marking: &Marking) -> WrittenLabels<&'static str> {
     let tlp = narrowest_tlp(marking, &SAYABLE);
     let mut losses = losses(marking, &SAYABLE);
     losses.extend(colour_loss(tlp));
-    Written { labels: four_colours(tlp), losses }
+    WrittenLabels { labels: four_colours(tlp), losses }
 }
 
 #[cfg(test)]
@@ -160,7 +163,7 @@ mod tests {
     #[test]
     fn a_fault_in_a_line_is_found_at_its_offset() {
         let error = read_labels(b"{\"source.ip\":1}\n{\"source.ip\":}").unwrap_err();
-        assert_eq!(error, JsonError { offset: 29, fault: JsonFault::Unexpected }.into());
+        assert_eq!(error, JsonError { offset: 29, fault: JsonErrorKind::Unexpected }.into());
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! One served event, written so that IntelMQ 3.5 parses it.
 //!
-//! IntelMQ's JSON parser aborts a whole download at the first invalid key or value. [`Line::put`] therefore moves such fields to
+//! IntelMQ's JSON parser aborts a whole download at the first invalid key or value. [`EventLineWriter::put`] therefore moves such fields to
 //! `extra`, where IntelMQ accepts anything.
 
 use std::borrow::Cow;
@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use unicode_normalization::UnicodeNormalization;
 
 use super::events::ObjectWriter;
-use super::harmonization::{FieldType, Source, TYPE, integer, is_empty, is_host_name};
+use super::harmonization::{FieldType, ReportedHostRole, TYPE, integer, is_empty, is_host_name};
 use crate::fields::seconds;
 use crate::json;
 use crate::json::quoted;
@@ -36,12 +36,12 @@ const TRANSPORTS: &str = "tcp,udp,icmp,ip,igmp,ggp,ipencap,st2,cbt,egp,igp,bbn-r
 
 /// Writes one event. If a key is added twice, the first value wins.
 #[derive(Default)]
-pub(super) struct Line {
+pub(super) struct EventLineWriter {
     fields: ObjectWriter,
     keys: HashSet<String>,
 }
 
-impl Line {
+impl EventLineWriter {
     /// Adds a field, given as a JSON text.
     pub(super) fn put(&mut self, key: &str, json: &str) {
         let has_long_number = !json.starts_with('"')
@@ -130,7 +130,7 @@ fn is_valid_text(key: &str, name: &str, text: &str) -> bool {
     let is_among = |words: &str| words.split(',').any(|word| word.eq_ignore_ascii_case(text));
     let is_printable = text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
     match (key, name) {
-        (TYPE, _) => Source::of(text).is_some(),
+        (TYPE, _) => ReportedHostRole::of(text).is_some(),
         ("classification.taxonomy", _) => is_among(TAXONOMIES),
         ("protocol.transport", _) => is_among(TRANSPORTS),
         ("protocol.application", _) => is_printable && text.len() <= 100,
@@ -193,7 +193,7 @@ mod tests {
     fn a_field_that_intelmq_refuses_is_respelled_or_moved() {
         for case in include_str!("../../../../testnet/fixtures/intelmq-fields.ndjson").lines() {
             let case = serde_json::from_str::<Value>(case).unwrap();
-            let mut line = Line::default();
+            let mut line = EventLineWriter::default();
             for (key, value) in case["given"].as_object().unwrap() {
                 line.put(key, &value.to_string());
             }
@@ -205,7 +205,7 @@ mod tests {
 
     #[test]
     fn a_line_has_no_repeated_key_line_break_or_endless_number() {
-        let mut line = Line::default();
+        let mut line = EventLineWriter::default();
         let digits = "1".repeat(DIGITS_MAX + 1);
         line.put("extra.a", "[1,\n2]");
         line.put("extra.A", "3");

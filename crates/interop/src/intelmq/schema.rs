@@ -5,7 +5,7 @@ use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::{FieldRoles, MispSchema, Schema, UnitRole, ValueKind, ValueType};
 
 use super::batch::EVENTS;
-use super::harmonization::{FieldType, Source, TAGS, TYPE};
+use super::harmonization::{FieldType, ReportedHostRole, TAGS, TYPE};
 use crate::fields::{seconds, text};
 pub use crate::format::INTELMQ_MEDIA_TYPE;
 
@@ -40,13 +40,13 @@ impl Schema for IntelMqSchema {
 
     fn is_for_detection(&self, unit: &Unit) -> bool {
         let classification = unit.attributes.iter().find(|field| event_key(field) == Some(TYPE)).and_then(text);
-        let source = classification.and_then(|name| Source::of(&name));
+        let source = classification.and_then(|name| ReportedHostRole::of(&name));
         // Only an event's own unit has a UUID. Its further names and addresses are context.
         let is_context = unit.uuid.is_none() && !HASH_TYPES.contains(&unit.type_name.as_str());
         self.unit_role(unit) == UnitRole::Indicator
             && !is_context
             && unit.marking.identifier_role.unwrap_or_default() == IdentifierRole::Attacker
-            && !matches!(source, Some(Source::Victim | Source::Informational))
+            && !matches!(source, Some(ReportedHostRole::Victim | ReportedHostRole::Informational))
     }
 
     fn free_keys<'f>(&self, field: &'f Attribute) -> &'f [PathStep] {

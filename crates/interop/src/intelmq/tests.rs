@@ -10,19 +10,19 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::indicator::indicators;
-use crate::intake::{Amendment, Context, IntakeError};
+use crate::intake::{Amendment, IntakeContext, IntakeError};
 use crate::misp::MispFormat;
-use crate::{Correction, Format, Formats, Parsed};
+use crate::{Correction, Format, Formats, ParsedObject};
 
 const SAMPLE: &str = include_str!("../../../../testnet/samples/intelmq.ndjson");
 
 fn document(text: &str, label: Option<Tlp>) -> Result<Vec<u8>, IntakeError> {
-    let normalised = IntelMqFormat.normalise(text.into(), &Context { secret: &[7; 32], groups: &[] })?;
+    let normalised = IntelMqFormat.normalise(text.into(), &IntakeContext { secret: &[7; 32], groups: &[] })?;
     let amendment = Amendment { label, distribution: None, timestamp: Some(1_790_000_000) };
     IntelMqFormat.amend(normalised.document, &[amendment; 8])
 }
 
-fn parsed(text: &str) -> Vec<Parsed> {
+fn parsed(text: &str) -> Vec<ParsedObject> {
     IntelMqFormat.parse_all(&document(text, None).unwrap()).unwrap()
 }
 
@@ -144,7 +144,7 @@ fn nested_keys_are_read_like_flat_ones() {
 fn an_invalid_event_fails_alone_and_is_named() {
     let text =
         "{\"source.ip\":\n{\"source.ip\":\"203.0.113.1\"}\n\n{\"source.ip\":\"nowhere\"}\n7\n{\"__type\":\"Report\"}\n";
-    let Parsed { object, warnings } = parsed(text).remove(0);
+    let ParsedObject { object, warnings } = parsed(text).remove(0);
     assert_eq!(rebuilt(&view(object)), json!([{ "source.ip": "203.0.113.1" }]));
     let warnings = Vec::from_iter(warnings.iter().map(ToString::to_string));
     assert_eq!(warnings.len(), 4, "{warnings:?}");

@@ -8,17 +8,17 @@ use cresset_protocol::codec;
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::limits::UNIT_ATTRIBUTES_MAX;
-use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, Path, PathStep, Unit, UnitKind, path_octets};
-use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Pap, Tlp};
+use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, Path, PathStep, Unit, UnitKind, path_bytes};
+use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Pap, Tlp};
 use cresset_protocol::object::units::Units;
 use uuid::Uuid;
 
 use super::batch::{Batch, EVENTS, SKIPPED};
 use super::events::{check, feed_of, victim_country};
-use super::harmonization::{FieldType, Source, TAGS, is_empty};
+use super::harmonization::{FieldType, ReportedHostRole, TAGS, is_empty};
 use super::labels::{FORMAT, stated_by};
 use super::schema::{INTELMQ_MEDIA_TYPE, NATIONAL, TARGET, hash_type};
-use crate::format::{ParseError, Parsed, Warning};
+use crate::format::{ParseError, ParsedObject, Warning};
 use crate::json::{Kind, Value};
 use crate::labelling::printable;
 
@@ -30,7 +30,7 @@ const KEY_BYTES_MAX: usize = 4 << 20;
 const SHARED_EXTRAS: [&str; 6] =
     [TAGS, "extra.tags", "extra.first_seen", "extra.last_seen", "extra.valid_until", "extra.confidence"];
 
-pub(super) struct Marker<'b> {
+pub(super) struct EventMarker<'b> {
     batch: &'b Batch,
     /// A UUID namespace and event count per marking, so that withheld events leave no gaps in the numbering.
     classes: BTreeMap<Marking, (Uuid, u32)>,
@@ -39,11 +39,14 @@ pub(super) struct Marker<'b> {
     pub(super) warnings: Vec<Warning>,
 }
 
-impl<'b> Marker<'b> {
+impl<'b> EventMarker<'b> {
     pub(super) fn new(batch: &'b Batch) -> Result<Self, ParseError> {
         // Replaces the victim role, which no policy releases. It allows the same readers at the recipient, and no blocking.
-        let to =
-            |country| Handling { pap: Pap::Red, releasable_to: Some([country].into()), ..Handling::new(Tlp::Amber) };
+        let to = |country| HandlingRules {
+            pap: Pap::Red,
+            releasable_to: Some([country].into()),
+            ..HandlingRules::new(Tlp::Amber)
+        };
         let notification = batch.notify.map(|country| Marking::stated(to(country))).transpose()?;
         Ok(Self { batch, classes: BTreeMap::new(), notification, warnings: Vec::new() })
     }
@@ -54,7 +57,7 @@ impl<'b> Marker<'b> {
         self.warnings.truncate(WARNINGS_MAX);
         stated.tlp = stated.tlp.or(self.batch.default_tlp);
         let is_notified = self.batch.notify.is_some() && victim_country(event) == self.batch.notify;
-        let classified = if is_notified { IdentifierRole::Attacker } else { Source::of_event(event).role() };
+        let classified = if is_notified { IdentifierRole::Attacker } else { ReportedHostRole::of_event(event).role() };
         let role = match stated.role {
             Some(tagged) if classified == IdentifierRole::Unknown => tagged,
             tagged => classified.max(tagged.unwrap_or(classified)),
@@ -73,17 +76,20 @@ impl<'b> Marker<'b> {
         let widest = self.classes.keys().map(|marking| (marking.tlp, !marking.tlp_is_default)).min();
         let (tlp, is_stated) = widest.unwrap_or((Tlp::AmberStrict, false));
         let pap = self.classes.keys().map(|marking| marking.pap).min().unwrap_or(Pap::Amber);
-        let marking = Marking::stated(Handling { pap, tlp_is_default: !is_stated, ..Handling::new(tlp) })?;
+        let marking = Marking::stated(HandlingRules { pap, tlp_is_default: !is_stated, ..HandlingRules::new(tlp) })?;
         Ok(self.notification.as_ref().map_or_else(|| marking.clone(), |all| marking.merge(all)))
     }
 }
 
-pub(super) fn object_of(document: &Value<'_>) -> Result<Parsed, ParseError> {
+pub(super) fn object_of(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
     let (batch, events) = Batch::read(document)?;
-    let mut marker = Marker::new(&batch)?;
+    let mut marker = EventMarker::new(&batch)?;
     let mut units = Units::default();
-    let victim =
-        Handling { pap: Pap::Clear, identifier_role: Some(IdentifierRole::Victim), ..Handling::new(Tlp::Clear) };
+    let victim = HandlingRules {
+        pap: Pap::Clear,
+        identifier_role: Some(IdentifierRole::Victim),
+        ..HandlingRules::new(Tlp::Clear)
+    };
     let victim = Marking::stated(victim)?;
     for event in events.members() {
         check(&event).map_err(|_| ParseError::NotThisFormat { format: FORMAT, reason: "an event is invalid" })?;
@@ -124,7 +130,7 @@ pub(super) fn object_of(document: &Value<'_>) -> Result<Parsed, ParseError> {
         units: units.behind(container),
         native_digest: NATIVE.digest(&[document.raw.as_bytes()]),
     };
-    Ok(Parsed { object, warnings })
+    Ok(ParsedObject { object, warnings })
 }
 
 /// Splits an event into units. The main unit comes first, so that detector findings in it also restrict the others.
@@ -134,7 +140,7 @@ fn units_of_event(
     marking: &Marking,
     victim: &Marking,
 ) -> Result<Vec<Unit>, ParseError> {
-    let source = Source::of_event(event);
+    let source = ReportedHostRole::of_event(event);
     let subject = subject_type(event, source);
     let mut own = unit(UnitKind::Attribute, subject, marking);
     own.uuid = Some(uuid);
@@ -146,7 +152,8 @@ fn units_of_event(
     for (key, value) in event.fields() {
         path.push(PathStep::Key(key.into()));
         // Make the value an indicator of its own, so that a victim event naming the same server does not hold it back.
-        let further = type_of(key, source).filter(|it| *it != subject && source != Source::Victim && !is_empty(value));
+        let further =
+            type_of(key, source).filter(|it| *it != subject && source != ReportedHostRole::Victim && !is_empty(value));
         if let Some(type_name) = further {
             let mut further = unit(UnitKind::Attribute, type_name, marking);
             add_leaves(&mut further, &mut path, value, &mut key_bytes)?;
@@ -172,18 +179,18 @@ fn units_of_event(
 /// Whether a field stays in the country even if its event is shared: attack targets, internal hosts, the raw record and its hash,
 /// the feed URL (which may contain a key), and unknown fields. A victim event leaves only as a notification, which needs its
 /// details.
-fn is_national(key: &str, source: Source) -> bool {
+fn is_national(key: &str, source: ReportedHostRole) -> bool {
     let is_unknown_extra = key.starts_with("extra.") && !SHARED_EXTRAS.contains(&key);
     let may_name_target = key.starts_with("destination.") || key == "event_description.target" || is_unknown_extra;
     matches!(key, "raw" | "output" | "event_hash" | "feed.url")
         || key.ends_with(".local_ip")
         || key.ends_with(".local_hostname")
-        || (may_name_target && source != Source::Victim)
+        || (may_name_target && source != ReportedHostRole::Victim)
         || FieldType::of(key).is_none()
 }
 
 /// The MISP type of a field that names the source or a file.
-fn type_of(key: &str, source: Source) -> Option<&'static str> {
+fn type_of(key: &str, source: ReportedHostRole) -> Option<&'static str> {
     match key {
         "source.ip" if source.is_machine() => Some("ip-src"),
         "source.ip" => Some("ip-dst"),
@@ -194,7 +201,7 @@ fn type_of(key: &str, source: Source) -> Option<&'static str> {
 }
 
 /// The type of an event's main value. A URL's host and address are only context, because others may share them.
-fn subject_type(event: &Value<'_>, source: Source) -> &'static str {
+fn subject_type(event: &Value<'_>, source: ReportedHostRole) -> &'static str {
     const HASHES: [&str; 3] = ["malware.hash.sha256", "malware.hash.sha1", "malware.hash.md5"];
     let keys = source.is_machine().then_some("source.ip").into_iter();
     let mut keys =
@@ -244,7 +251,7 @@ fn add_leaves(unit: &mut Unit, path: &mut Path, value: &Value<'_>, key_bytes: &m
         }
     };
     if unit.attributes.len() == before {
-        *key_bytes += path_octets(path) as usize;
+        *key_bytes += path_bytes(path) as usize;
         unit.attributes.push(Attribute { path: path.clone(), value: leaf.to_owned() });
     }
     if unit.attributes.len() > UNIT_ATTRIBUTES_MAX || *key_bytes > KEY_BYTES_MAX {

@@ -10,17 +10,17 @@ use crate::json::parser::{Kind, parse};
 /// Builds a document from fields in any order. Members keep the order in which they first appear.
 #[derive(Default)]
 pub struct DocumentBuilder {
-    root: Option<Node>,
+    root: Option<JsonNode>,
 }
 
-enum Node {
+enum JsonNode {
     Token(String),
-    Container(Container),
+    Container(JsonContainer),
 }
 
-struct Container {
+struct JsonContainer {
     is_object: bool,
-    members: Vec<(PathStep, Node)>,
+    members: Vec<(PathStep, JsonNode)>,
     /// The position of each member. Empty until there are more than `SCANNED_MAX`.
     index: BTreeMap<PathStep, usize>,
 }
@@ -51,12 +51,12 @@ impl DocumentBuilder {
             if self.root.is_some() {
                 return Err(RebuildError::Conflict);
             }
-            self.root = Some(Node::Token(token.raw.to_owned()));
+            self.root = Some(JsonNode::Token(token.raw.to_owned()));
             return Ok(());
         };
-        match self.root.get_or_insert_with(|| Node::Container(Container::for_step(first))) {
-            Node::Container(container) => container.insert(first, rest, token.raw),
-            Node::Token(_) => Err(RebuildError::Conflict),
+        match self.root.get_or_insert_with(|| JsonNode::Container(JsonContainer::for_step(first))) {
+            JsonNode::Container(container) => container.insert(first, rest, token.raw),
+            JsonNode::Token(_) => Err(RebuildError::Conflict),
         }
     }
 
@@ -65,7 +65,7 @@ impl DocumentBuilder {
         let mut node = self.root.as_ref();
         for step in path {
             node = match node {
-                Some(Node::Container(container)) => container.get(step),
+                Some(JsonNode::Container(container)) => container.get(step),
                 _ => return false,
             };
         }
@@ -80,12 +80,12 @@ impl DocumentBuilder {
     }
 }
 
-impl Container {
+impl JsonContainer {
     fn for_step(step: &PathStep) -> Self {
         Self { is_object: matches!(step, PathStep::Key(_)), members: Vec::new(), index: BTreeMap::new() }
     }
 
-    fn get(&self, step: &PathStep) -> Option<&Node> {
+    fn get(&self, step: &PathStep) -> Option<&JsonNode> {
         self.members.get(self.place_of(step)?).map(|(_, node)| node)
     }
 
@@ -104,22 +104,22 @@ impl Container {
         }
         let known = self.place_of(step).and_then(|at| self.members.get_mut(at));
         match (known, rest.split_first()) {
-            (Some((_, Node::Container(container))), Some((next, rest))) => container.insert(next, rest, token),
+            (Some((_, JsonNode::Container(container))), Some((next, rest))) => container.insert(next, rest, token),
             (Some(_), _) => Err(RebuildError::Conflict),
             (None, None) => {
-                self.push(step, Node::Token(token.to_owned()));
+                self.push(step, JsonNode::Token(token.to_owned()));
                 Ok(())
             }
             (None, Some((next, rest))) => {
                 let mut container = Self::for_step(next);
                 container.insert(next, rest, token)?;
-                self.push(step, Node::Container(container));
+                self.push(step, JsonNode::Container(container));
                 Ok(())
             }
         }
     }
 
-    fn push(&mut self, step: &PathStep, node: Node) {
+    fn push(&mut self, step: &PathStep, node: JsonNode) {
         self.members.push((step.clone(), node));
         if self.members.len() > SCANNED_MAX {
             let first = self.index.len();
@@ -129,10 +129,10 @@ impl Container {
     }
 }
 
-fn write_node(node: &Node, out: &mut String) {
+fn write_node(node: &JsonNode, out: &mut String) {
     match node {
-        Node::Token(token) => out.push_str(token),
-        Node::Container(container) => {
+        JsonNode::Token(token) => out.push_str(token),
+        JsonNode::Container(container) => {
             let (open, close) = if container.is_object { ('{', '}') } else { ('[', ']') };
             out.push(open);
             for (i, (step, member)) in container.members.iter().enumerate() {

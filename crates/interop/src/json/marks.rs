@@ -4,12 +4,12 @@
 pub fn marks(json: &[u8]) -> impl Iterator<Item = u8> {
     let mut is_text = false;
     let mut is_escaped = false;
-    json.iter().copied().filter(move |octet| {
-        match octet {
+    json.iter().copied().filter(move |byte| {
+        match byte {
             _ if is_escaped => is_escaped = false,
             b'\\' => is_escaped = is_text,
             b'"' => is_text = !is_text,
-            _ => return !is_text && b"[]{},:".contains(octet),
+            _ => return !is_text && b"[]{},:".contains(byte),
         }
         false
     })

@@ -13,15 +13,17 @@ mod rebuild;
 mod steps;
 mod units;
 
-pub use crate::error::{JsonError, JsonFault};
+pub use crate::error::{JsonError, JsonErrorKind};
 pub use document::DocumentBuilder;
 pub(crate) use document::{quoted, write_key};
 pub use marks::marks;
 pub(crate) use parser::offset_in;
 pub use parser::{Kind, LongArray, Value, bytes_parsed, parse, parse_large, parse_sequence};
-pub use rebuild::{Member, each_member, generalised_losses, rebuild};
-pub(crate) use steps::Steps;
-pub use units::{Derived, Part, Step, cut, is_derived, keys};
+pub use rebuild::{RebuiltMember, each_member, generalised_losses, rebuild};
+pub(crate) use steps::PathStepAllocator;
+pub use units::{DerivedUnit, Step, UnitSpec, cut, is_derived, keys};
+
+pub use self::{DerivedUnit as Derived, JsonErrorKind as JsonFault, RebuiltMember as Member, UnitSpec as Part}; // former names
 
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use cresset_protocol::limits::{ATTRIBUTES_MAX, NESTING_DEPTH_MAX, OBJECT_BYTES_MAX};
 
-use crate::error::{JsonError, JsonFault, KEYS_MAX};
+use crate::error::{JsonError, JsonErrorKind, KEYS_MAX};
 
 /// A JSON value with the exact text that it was written as.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -157,12 +157,12 @@ const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 fn text_of(bytes: &[u8]) -> Result<&str, JsonError> {
     if bytes.len() as u64 > OBJECT_BYTES_MAX {
-        return Err(JsonError { offset: bytes.len(), fault: JsonFault::TooLarge });
+        return Err(JsonError { offset: bytes.len(), fault: JsonErrorKind::TooLarge });
     }
     if bytes.starts_with(BYTE_ORDER_MARK) {
-        return Err(JsonError { offset: 0, fault: JsonFault::ByteOrderMark });
+        return Err(JsonError { offset: 0, fault: JsonErrorKind::ByteOrderMark });
     }
-    std::str::from_utf8(bytes).map_err(|error| JsonError { offset: error.valid_up_to(), fault: JsonFault::Utf8 })
+    std::str::from_utf8(bytes).map_err(|error| JsonError { offset: error.valid_up_to(), fault: JsonErrorKind::Utf8 })
 }
 
 fn parse_with(bytes: &[u8], long_levels: u8) -> Result<Value<'_>, JsonError> {
@@ -171,7 +171,7 @@ fn parse_with(bytes: &[u8], long_levels: u8) -> Result<Value<'_>, JsonError> {
     parser.skip_space();
     match parser.peek() {
         None => Ok(value),
-        Some(_) => Err(parser.fault(JsonFault::Trailing)),
+        Some(_) => Err(parser.fault(JsonErrorKind::Trailing)),
     }
 }
 
@@ -209,11 +209,11 @@ impl<'a> Parser<'a> {
         self.skip_space();
         self.values += 1;
         if self.values > ATTRIBUTES_MAX {
-            return Err(self.fault(JsonFault::Count));
+            return Err(self.fault(JsonErrorKind::Count));
         }
         let start = self.at;
         let kind = match self.peek() {
-            None => return Err(self.fault(JsonFault::End)),
+            None => return Err(self.fault(JsonErrorKind::End)),
             Some(b'{') => Kind::Object(self.object(depth)?),
             Some(b'[') => self.array(depth)?,
             Some(b'"') => self.string().map(|_| Kind::Scalar)?,
@@ -234,7 +234,7 @@ impl<'a> Parser<'a> {
         loop {
             self.skip_space();
             if members.len() == KEYS_MAX {
-                return Err(self.fault(JsonFault::Keys));
+                return Err(self.fault(JsonErrorKind::Keys));
             }
             if self.peek() != Some(b'"') {
                 return Err(self.unexpected());
@@ -244,10 +244,10 @@ impl<'a> Parser<'a> {
                 true => decode_string(self.since(start)),
                 false => self.text.get(start + 1..self.at - 1).map(Cow::Borrowed),
             };
-            let key = key.ok_or(JsonError { offset: start, fault: JsonFault::Escape })?;
+            let key = key.ok_or(JsonError { offset: start, fault: JsonErrorKind::Escape })?;
             let is_among_first = members.iter().take(KEYS_SCANNED).any(|(known, _)| *known == key);
             if is_among_first || (members.len() >= KEYS_SCANNED && !seen.insert(key.clone())) {
-                return Err(JsonError { offset: start, fault: JsonFault::DuplicateKey });
+                return Err(JsonError { offset: start, fault: JsonErrorKind::DuplicateKey });
             }
             self.skip_space();
             self.expect(b':')?;
@@ -291,7 +291,7 @@ impl<'a> Parser<'a> {
 
     fn open(&mut self, depth: usize) -> Result<(), JsonError> {
         if depth >= NESTING_DEPTH_MAX {
-            return Err(self.fault(JsonFault::Depth));
+            return Err(self.fault(JsonErrorKind::Depth));
         }
         self.at += 1;
         Ok(())
@@ -304,7 +304,7 @@ impl<'a> Parser<'a> {
         loop {
             self.at += plain_bytes(self.bytes.get(self.at..).unwrap_or_default());
             match self.peek() {
-                None => return Err(self.fault(JsonFault::End)),
+                None => return Err(self.fault(JsonErrorKind::End)),
                 Some(b'"') => {
                     self.at += 1;
                     return Ok(has_escape);
@@ -313,7 +313,7 @@ impl<'a> Parser<'a> {
                     self.escape()?;
                     has_escape = true;
                 }
-                Some(_) => return Err(self.fault(JsonFault::Control)),
+                Some(_) => return Err(self.fault(JsonErrorKind::Control)),
             }
         }
     }
@@ -327,17 +327,17 @@ impl<'a> Parser<'a> {
                 Ok(())
             }
             Some(b'u') => match self.code_unit()? {
-                0xdc00..=0xdfff => Err(JsonError { offset: start, fault: JsonFault::Surrogate }),
+                0xdc00..=0xdfff => Err(JsonError { offset: start, fault: JsonErrorKind::Surrogate }),
                 0xd800..=0xdbff => self.low_surrogate(start),
                 _ => Ok(()),
             },
-            Some(_) => Err(JsonError { offset: start, fault: JsonFault::Escape }),
-            None => Err(self.fault(JsonFault::End)),
+            Some(_) => Err(JsonError { offset: start, fault: JsonErrorKind::Escape }),
+            None => Err(self.fault(JsonErrorKind::End)),
         }
     }
 
     fn low_surrogate(&mut self, start: usize) -> Result<(), JsonError> {
-        let lone = JsonError { offset: start, fault: JsonFault::Surrogate };
+        let lone = JsonError { offset: start, fault: JsonErrorKind::Surrogate };
         if !(self.take_if(b'\\') && self.peek() == Some(b'u')) {
             return Err(lone);
         }
@@ -353,7 +353,7 @@ impl<'a> Parser<'a> {
         let mut unit = 0;
         for _ in 0..4 {
             let digit = self.peek().and_then(|byte| char::from(byte).to_digit(16));
-            unit = unit << 4 | digit.ok_or_else(|| self.fault(JsonFault::Escape))? as u16;
+            unit = unit << 4 | digit.ok_or_else(|| self.fault(JsonErrorKind::Escape))? as u16;
             self.at += 1;
         }
         Ok(unit)
@@ -361,7 +361,7 @@ impl<'a> Parser<'a> {
 
     fn number(&mut self) -> Result<(), JsonError> {
         let start = self.at;
-        let malformed = JsonError { offset: start, fault: JsonFault::Number };
+        let malformed = JsonError { offset: start, fault: JsonErrorKind::Number };
         self.take_if(b'-');
         if !self.take_if(b'0') && self.digits() == 0 {
             return Err(malformed);
@@ -424,10 +424,10 @@ impl<'a> Parser<'a> {
     }
 
     fn unexpected(&self) -> JsonError {
-        self.fault(if self.peek().is_none() { JsonFault::End } else { JsonFault::Unexpected })
+        self.fault(if self.peek().is_none() { JsonErrorKind::End } else { JsonErrorKind::Unexpected })
     }
 
-    fn fault(&self, fault: JsonFault) -> JsonError {
+    fn fault(&self, fault: JsonErrorKind) -> JsonError {
         JsonError { offset: self.at, fault }
     }
 }

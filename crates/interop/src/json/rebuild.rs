@@ -14,7 +14,7 @@ use crate::json::units::is_derived;
 
 /// The disclosed part of one array member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct RebuiltMember {
     /// The path step that identifies the member in the array.
     pub step: PathStep,
     /// Its text, without generalised values; `{}` if it has nothing else.
@@ -44,7 +44,7 @@ pub fn rebuild(units: &Units) -> Result<DocumentBuilder, RebuildError> {
 pub fn each_member(
     units: &Units,
     list: &[&str],
-    mut visit: impl FnMut(Member) -> Result<(), RebuildError>,
+    mut visit: impl FnMut(RebuiltMember) -> Result<(), RebuildError>,
 ) -> Result<(), RebuildError> {
     let list: Path = list.iter().map(|key| PathStep::Key((*key).into())).collect();
     // A redacted copy is sorted by marking, so the units of one member can be far apart.
@@ -63,13 +63,13 @@ pub fn each_member(
             && !unit.attributes.iter().any(is_derived)
             && let Some(json) = in_order::text_of(&unit.attributes, depth)
         {
-            visit(Member { step: step.clone(), json, marking: unit.marking.clone(), generalised: Vec::new() })?;
+            visit(RebuiltMember { step: step.clone(), json, marking: unit.marking.clone(), generalised: Vec::new() })?;
             continue;
         }
         let (mut document, mut member) = open.remove(step).unwrap_or_else(|| {
             let step = step.clone();
             let marking = unit.marking.clone();
-            (DocumentBuilder::default(), Member { step, json: String::new(), marking, generalised: Vec::new() })
+            (DocumentBuilder::default(), RebuiltMember { step, json: String::new(), marking, generalised: Vec::new() })
         });
         for field in stated(&unit) {
             document.insert(field.path.get(depth..).unwrap_or_default(), &field.value)?;
@@ -80,7 +80,7 @@ pub fn each_member(
         }
         if is_last {
             let json = document.finish().and_then(|bytes| String::from_utf8(bytes).ok());
-            visit(Member { json: json.unwrap_or_else(|| "{}".to_owned()), ..member })?;
+            visit(RebuiltMember { json: json.unwrap_or_else(|| "{}".to_owned()), ..member })?;
         } else {
             open.insert(step.clone(), (document, member));
         }

@@ -9,14 +9,14 @@ use sha2::{Digest, Sha256};
 
 /// Assigns path steps to the members of an array, so that withheld members leave no visible gaps.
 #[derive(Default)]
-pub(crate) struct Steps {
+pub(crate) struct PathStepAllocator {
     used: BTreeSet<PathStep>,
     plain: u32,
     /// The next ordinal for each marking other than the container's, keyed by that marking's first ordinal.
     of_class: BTreeMap<u32, u32>,
 }
 
-impl Steps {
+impl PathStepAllocator {
     /// Returns `named` if it is unused, otherwise the next ordinal for `marking`. If the member is a unit, `outer` is the marking
     /// of the unit that contains the array.
     pub(crate) fn next(&mut self, named: Option<PathStep>, marking: &Marking, outer: Option<&Marking>) -> PathStep {

@@ -7,7 +7,7 @@ use cresset_protocol::object::cti::PathStep;
 use proptest::prelude::*;
 
 use crate::format::RebuildError;
-use crate::json::{DocumentBuilder, JsonError, JsonFault, Kind, parse};
+use crate::json::{DocumentBuilder, JsonError, JsonErrorKind, Kind, parse};
 
 fn refusal(bytes: &[u8]) -> JsonError {
     parse(bytes).unwrap_err()
@@ -18,34 +18,34 @@ fn every_refusal_names_its_fault_and_offset() {
     let check = |bytes: &[u8], offset, fault| {
         assert_eq!(refusal(bytes), JsonError { offset, fault }, "{}", bytes.escape_ascii())
     };
-    check(b"", 0, JsonFault::End);
-    check(b"\xef\xbb\xbf{}", 0, JsonFault::ByteOrderMark);
-    check(b"[\"\xff\"]", 2, JsonFault::Utf8);
-    check(b"[1,]", 3, JsonFault::Unexpected);
-    check(b"[1 2]", 3, JsonFault::Unexpected);
-    check(b"{} {}", 3, JsonFault::Trailing);
-    check(b"[01]", 1, JsonFault::Number);
-    check(b"[1.]", 1, JsonFault::Number);
-    check(b"[-]", 1, JsonFault::Number);
-    check(b"[\"a\nb\"]", 3, JsonFault::Control);
-    check(b"[\"\\x\"]", 2, JsonFault::Escape);
-    check(b"[\"\\u12g4\"]", 6, JsonFault::Escape);
-    check(b"[\"\\ud800\"]", 2, JsonFault::Surrogate);
-    check(b"[\"\\udc00\"]", 2, JsonFault::Surrogate);
-    check(b"[\"\\ud800\\u0041\"]", 2, JsonFault::Surrogate);
-    check(b"{\"a\":1,\"b\":2,\"a\":3}", 13, JsonFault::DuplicateKey);
-    check(b"{\"a\":1,\"\\u0061\":3}", 7, JsonFault::DuplicateKey);
-    check(b"{\"a\"", 4, JsonFault::End);
+    check(b"", 0, JsonErrorKind::End);
+    check(b"\xef\xbb\xbf{}", 0, JsonErrorKind::ByteOrderMark);
+    check(b"[\"\xff\"]", 2, JsonErrorKind::Utf8);
+    check(b"[1,]", 3, JsonErrorKind::Unexpected);
+    check(b"[1 2]", 3, JsonErrorKind::Unexpected);
+    check(b"{} {}", 3, JsonErrorKind::Trailing);
+    check(b"[01]", 1, JsonErrorKind::Number);
+    check(b"[1.]", 1, JsonErrorKind::Number);
+    check(b"[-]", 1, JsonErrorKind::Number);
+    check(b"[\"a\nb\"]", 3, JsonErrorKind::Control);
+    check(b"[\"\\x\"]", 2, JsonErrorKind::Escape);
+    check(b"[\"\\u12g4\"]", 6, JsonErrorKind::Escape);
+    check(b"[\"\\ud800\"]", 2, JsonErrorKind::Surrogate);
+    check(b"[\"\\udc00\"]", 2, JsonErrorKind::Surrogate);
+    check(b"[\"\\ud800\\u0041\"]", 2, JsonErrorKind::Surrogate);
+    check(b"{\"a\":1,\"b\":2,\"a\":3}", 13, JsonErrorKind::DuplicateKey);
+    check(b"{\"a\":1,\"\\u0061\":3}", 7, JsonErrorKind::DuplicateKey);
+    check(b"{\"a\"", 4, JsonErrorKind::End);
 }
 
 #[test]
 fn depth_and_count_are_bounded() {
     let nested = |depth: usize| ["[".repeat(depth), "]".repeat(depth)].concat();
     assert!(parse(nested(NESTING_DEPTH_MAX).as_bytes()).is_ok());
-    assert_eq!(refusal(nested(NESTING_DEPTH_MAX + 1).as_bytes()).fault, JsonFault::Depth);
-    assert_eq!(refusal(nested(1_000_000).as_bytes()).fault, JsonFault::Depth);
+    assert_eq!(refusal(nested(NESTING_DEPTH_MAX + 1).as_bytes()).fault, JsonErrorKind::Depth);
+    assert_eq!(refusal(nested(1_000_000).as_bytes()).fault, JsonErrorKind::Depth);
     let many = format!("[{}1]", "1,".repeat(ATTRIBUTES_MAX));
-    assert_eq!(refusal(many.as_bytes()).fault, JsonFault::Count);
+    assert_eq!(refusal(many.as_bytes()).fault, JsonErrorKind::Count);
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn hostile_attributes_make_no_document() {
         let outcome = paths.iter().try_for_each(|(path, value)| document.insert(path, value));
         assert_eq!(outcome.unwrap_err(), expected);
     };
-    let unexpected = JsonError { offset: 0, fault: JsonFault::Unexpected };
+    let unexpected = JsonError { offset: 0, fault: JsonErrorKind::Unexpected };
     check(&[(&[key("a")], "x\",\"b\":1")], RebuildError::Value(unexpected));
     check(&[(&[key("a")], "[1]")], RebuildError::Container);
     check(&[(&[key("a")], "1"), (&[key("a")], "2")], RebuildError::Conflict);
@@ -142,6 +142,9 @@ proptest! {
 fn a_key_is_found_again_wherever_it_stands() {
     let keys: String = (0..60).map(|n| format!(r#""{n}":1,"#)).collect();
     for twice in 0..60 {
-        assert_eq!(parse(format!(r#"{{{keys}"{twice}":1}}"#).as_bytes()).unwrap_err().fault, JsonFault::DuplicateKey);
+        assert_eq!(
+            parse(format!(r#"{{{keys}"{twice}":1}}"#).as_bytes()).unwrap_err().fault,
+            JsonErrorKind::DuplicateKey
+        );
     }
 }

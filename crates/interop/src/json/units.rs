@@ -2,13 +2,13 @@
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::limits::{OBJECT_PATHS_BYTES_MAX, UNIT_ATTRIBUTES_MAX};
-use cresset_protocol::object::cti::{Attribute, Path, PathStep, Unit, UnitKind, path_octets};
+use cresset_protocol::object::cti::{Attribute, Path, PathStep, Unit, UnitKind, path_bytes};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::Units;
 
 use crate::error::ParseError;
 use crate::json::parser::{Kind, Value};
-use crate::json::steps::Steps;
+use crate::json::steps::PathStepAllocator;
 
 /// Maximum number of units inside one top-level unit, which is held in memory as a whole.
 const OPEN_UNITS_MAX: usize = 1 << 17;
@@ -30,7 +30,7 @@ pub enum Step<'a> {
 
 /// Describes a unit that starts at a JSON value.
 #[derive(Clone, Debug)]
-pub struct Part {
+pub struct UnitSpec {
     /// The kind of unit.
     pub kind: UnitKind,
     /// The format's name for the unit's type. It must not contain a value.
@@ -40,12 +40,12 @@ pub struct Part {
     /// The unit's own marking, which is merged with its parent's.
     pub marking: Marking,
     /// Units derived from this one.
-    pub derived: Vec<Derived>,
+    pub derived: Vec<DerivedUnit>,
 }
 
 /// A unit computed from the document, such as a value in a pattern. It is indexed and subject to policy, but never rebuilt.
 #[derive(Clone, Debug)]
-pub struct Derived {
+pub struct DerivedUnit {
     /// The kind of unit.
     pub kind: UnitKind,
     /// The format's name for the unit's type.
@@ -58,7 +58,7 @@ pub struct Derived {
     pub fields: Vec<(&'static str, String)>,
 }
 
-impl Part {
+impl UnitSpec {
     /// A unit without a UUID or derived units.
     pub fn new(kind: UnitKind, type_name: impl Into<String>, marking: Marking) -> Self {
         Self { kind, type_name: type_name.into(), uuid: None, marking, derived: Vec::new() }
@@ -80,11 +80,17 @@ impl Part {
 /// Any error from `rule`, or [`ParseError::Overfull`] if a unit or the object exceeds its limits.
 pub fn cut(
     document: &Value<'_>,
-    container: Part,
-    mut rule: impl FnMut(&[Step<'_>], &Value<'_>) -> Result<Option<Part>, ParseError>,
+    container: UnitSpec,
+    mut rule: impl FnMut(&[Step<'_>], &Value<'_>) -> Result<Option<UnitSpec>, ParseError>,
 ) -> Result<Units, ParseError> {
-    let mut cutter =
-        Cutter { rule: &mut rule, path: Path::new(), open: Vec::new(), done: Units::default(), paths: 0, flushed: 0 };
+    let mut cutter = JsonSplitter {
+        rule: &mut rule,
+        path: Path::new(),
+        open: Vec::new(),
+        done: Units::default(),
+        paths: 0,
+        flushed: 0,
+    };
     let marking = container.marking.clone();
     cutter.unit(container, document, &[], &marking)?;
     cutter.flush();
@@ -94,7 +100,7 @@ pub fn cut(
     })
 }
 
-/// Whether a field belongs to a [`Derived`] unit.
+/// Whether a field belongs to a [`DerivedUnit`] unit.
 pub fn is_derived(field: &Attribute) -> bool {
     field.path.iter().any(|step| matches!(step, PathStep::Tag(name) if name == DERIVED))
 }
@@ -107,10 +113,10 @@ pub fn keys(field: &Attribute) -> impl DoubleEndedIterator<Item = &str> {
     })
 }
 
-type Rule<'r> = &'r mut dyn FnMut(&[Step<'_>], &Value<'_>) -> Result<Option<Part>, ParseError>;
+type SplitRule<'r> = &'r mut dyn FnMut(&[Step<'_>], &Value<'_>) -> Result<Option<UnitSpec>, ParseError>;
 
-struct Cutter<'r> {
-    rule: Rule<'r>,
+struct JsonSplitter<'r> {
+    rule: SplitRule<'r>,
     path: Path,
     /// The container, followed by the units that may still receive fields.
     open: Vec<Unit>,
@@ -122,18 +128,24 @@ struct Cutter<'r> {
 
 /// The unit that receives the fields at the current position.
 #[derive(Clone, Copy)]
-struct Around<'m> {
+struct EnclosingUnit<'m> {
     unit: usize,
     marking: &'m Marking,
 }
 
-impl Cutter<'_> {
+impl JsonSplitter<'_> {
     /// Opens a unit at the current path; `marking` is its effective one.
-    fn unit(&mut self, part: Part, value: &Value<'_>, place: &[Step<'_>], marking: &Marking) -> Result<(), ParseError> {
+    fn unit(
+        &mut self,
+        part: UnitSpec,
+        value: &Value<'_>,
+        place: &[Step<'_>],
+        marking: &Marking,
+    ) -> Result<(), ParseError> {
         let unit = self.open(part.kind, part.type_name, part.uuid, marking.clone());
-        self.inside(value, place, Around { unit, marking })?;
-        let mut steps = Steps::default();
-        for Derived { kind, type_name, uuid, marking: own, fields } in part.derived {
+        self.inside(value, place, EnclosingUnit { unit, marking })?;
+        let mut steps = PathStepAllocator::default();
+        for DerivedUnit { kind, type_name, uuid, marking: own, fields } in part.derived {
             let own = own.merge(marking);
             let step = steps.next(uuid.map(|uuid| PathStep::Uuid(uuid.0)), &own, Some(marking));
             let unit = self.open(kind, type_name, uuid, own);
@@ -149,7 +161,7 @@ impl Cutter<'_> {
     }
 
     /// Assigns the contents of `value` to the enclosing unit or to nested units.
-    fn inside(&mut self, value: &Value<'_>, place: &[Step<'_>], around: Around<'_>) -> Result<(), ParseError> {
+    fn inside(&mut self, value: &Value<'_>, place: &[Step<'_>], around: EnclosingUnit<'_>) -> Result<(), ParseError> {
         match &value.kind {
             Kind::Object(members) if !members.is_empty() => {
                 let mut place = place.to_vec();
@@ -173,13 +185,13 @@ impl Cutter<'_> {
         }
     }
 
-    fn list(&mut self, list: &Value<'_>, place: &[Step<'_>], around: Around<'_>) -> Result<(), ParseError> {
+    fn list(&mut self, list: &Value<'_>, place: &[Step<'_>], around: EnclosingUnit<'_>) -> Result<(), ParseError> {
         let mut place = place.to_vec();
-        let mut steps = Steps::default();
+        let mut steps = PathStepAllocator::default();
         for (index, member) in list.members().enumerate() {
             place.push(Step::Index(index));
             let part = (self.rule)(&place, &member)?;
-            let part = part.unwrap_or_else(|| Part::new(UnitKind::Other, SIBLING, around.marking.clone()));
+            let part = part.unwrap_or_else(|| UnitSpec::new(UnitKind::Other, SIBLING, around.marking.clone()));
             let marking = merged(&part.marking, around.marking)?;
             self.path.push(steps.next(part.uuid.map(|uuid| PathStep::Uuid(uuid.0)), &marking, Some(around.marking)));
             self.unit(part, &member, &place, &marking)?;
@@ -213,7 +225,7 @@ impl Cutter<'_> {
         Ok(false)
     }
 
-    fn keep(&mut self, value: &Value<'_>, around: Around<'_>) -> Result<(), ParseError> {
+    fn keep(&mut self, value: &Value<'_>, around: EnclosingUnit<'_>) -> Result<(), ParseError> {
         match &value.kind {
             Kind::Scalar => self.put(around.unit, value.raw.to_owned()),
             Kind::Object(members) if members.is_empty() => self.put(around.unit, "{}".to_owned()),
@@ -227,7 +239,7 @@ impl Cutter<'_> {
         }
     }
 
-    fn keep_at(&mut self, step: PathStep, value: &Value<'_>, around: Around<'_>) -> Result<(), ParseError> {
+    fn keep_at(&mut self, step: PathStep, value: &Value<'_>, around: EnclosingUnit<'_>) -> Result<(), ParseError> {
         self.path.push(step);
         self.keep(value, around)?;
         self.path.pop();
@@ -242,7 +254,7 @@ impl Cutter<'_> {
     fn put(&mut self, unit: usize, value: String) -> Result<(), ParseError> {
         let Some(unit) = self.open.get_mut(unit) else { return Ok(()) };
         unit.attributes.push(Attribute { path: self.path.clone(), value });
-        self.paths += path_octets(&self.path);
+        self.paths += path_bytes(&self.path);
         let is_overfull = unit.attributes.len() > UNIT_ATTRIBUTES_MAX
             || self.open.len() > OPEN_UNITS_MAX
             || self.paths - self.flushed > OPEN_PATHS_BYTES_MAX
@@ -251,7 +263,7 @@ impl Cutter<'_> {
     }
 
     /// Leaves a member. On returning to the container, flushes the completed units.
-    fn leave(&mut self, around: Around<'_>) {
+    fn leave(&mut self, around: EnclosingUnit<'_>) {
         self.path.pop();
         if around.unit == 0 {
             self.flush();

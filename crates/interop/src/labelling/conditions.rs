@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use cresset_protocol::ids::{Country, HubId, UnixSeconds};
 use cresset_protocol::limits::MARKING_TEXT_BYTES_MAX;
-use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Pap, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Pap, Tlp};
 use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
@@ -19,7 +19,7 @@ const ALIASES: [(&str, &str, &str); 2] =
 
 /// What a tag says about conditions of use.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Condition {
+pub(super) enum UsageCondition {
     /// The tag is not a condition.
     None,
     /// A marking that has this condition and no other limit, to be merged into the element's.
@@ -28,7 +28,7 @@ pub(super) enum Condition {
     Invalid,
 }
 
-impl Condition {
+impl UsageCondition {
     /// Reads a tag such as `cresset:not-before="2027-01-15"`. Letter case, quotes and surrounding spaces do not matter.
     pub(super) fn of_tag(tag: &str) -> Self {
         if let Some((_, predicate, value)) = ALIASES.iter().find(|(alias, ..)| alias.eq_ignore_ascii_case(tag.trim())) {
@@ -76,8 +76,8 @@ pub(crate) fn condition_tags(marking: &Marking) -> Vec<String> {
     tags
 }
 
-fn handling(predicate: &str, value: &str) -> Option<Handling> {
-    let mut handling = Handling { pap: Pap::Clear, ..Handling::new(Tlp::Clear) };
+fn handling(predicate: &str, value: &str) -> Option<HandlingRules> {
+    let mut handling = HandlingRules { pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) };
     match predicate {
         "purpose" => handling.purposes = term(value)?,
         "lawful-basis" => handling.lawful_bases = term(value)?,
@@ -163,7 +163,7 @@ mod tests {
             &[],
         );
         let hubs = BTreeSet::from([HubId([0xab; HubId::LEN])]);
-        let expected = Handling {
+        let expected = HandlingRules {
             purposes: ["coordinated-disclosure".to_owned()].into(),
             lawful_bases: ["gdpr-6-1-e".to_owned()].into(),
             licences: ["internal-use".to_owned()].into(),
@@ -173,7 +173,7 @@ mod tests {
             not_releasable_to: [country("CH").unwrap()].into(),
             releasable_to_hubs: Some(hubs.clone()),
             not_releasable_to_hubs: hubs,
-            ..Handling::new(Tlp::Green)
+            ..HandlingRules::new(Tlp::Green)
         };
         assert_eq!(*event, expected);
         assert!(attribute.at_least_as_strict_as(&event));

@@ -98,7 +98,7 @@ impl<'t> Label<'t> {
 
     fn of_odd_name(name: &str) -> Self {
         let skeleton = skeleton(name);
-        if claims(&skeleton, "tlp") || names_a_colour_at_once(name) {
+        if claims(&skeleton, "tlp") || imitates_tlp_with_capital_i(name) {
             let plain = skeleton.starts_with("tlp:") && is_plain(name);
             return Self::Held(if plain { HeldReason::UnknownLabel } else { HeldReason::LookAlikeLabel });
         }
@@ -167,7 +167,7 @@ fn names_a_colour(skeleton: &str) -> bool {
 }
 
 /// Detects a leading `TIP:RED`, where `I` imitates `l`. A colour must follow, because tags such as `TIP:vendor` exist.
-fn names_a_colour_at_once(name: &str) -> bool {
+fn imitates_tlp_with_capital_i(name: &str) -> bool {
     name.contains('I') && skeleton(&name.replace('I', "l")).strip_prefix("tlp").is_some_and(begins_with_colour)
 }
 

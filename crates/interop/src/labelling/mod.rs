@@ -12,9 +12,9 @@ use cresset_protocol::object::marking::Marking;
 pub(crate) use conditions::condition_tags;
 pub(crate) use iep_terms::LIMITS;
 pub(crate) use label::{Label, is_invisible, look_alike, without_case_and_spaces};
-pub(crate) use stated::{Reading, Stated, is_restriction, printable, read_term};
+pub(crate) use stated::{LabelCollector, StatedHandling, is_restriction, printable, read_term};
 pub use stated_pap::states_pap_amber;
-pub use written::{Part, Written};
+pub use written::{MarkingPart, WrittenLabels};
 pub(crate) use written::{colour_loss, four_colours, losses, narrowest_tlp};
 
 use crate::format::Warning;

@@ -6,16 +6,16 @@ use std::collections::BTreeSet;
 
 use cresset_protocol::ids::GroupId;
 use cresset_protocol::limits::MARKING_TEXT_BYTES_MAX;
-use cresset_protocol::object::marking::{Handling, HeldReason, IdentifierRole, Marking, MarkingError, Pap, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, HeldReason, IdentifierRole, Marking, MarkingError, Pap, Tlp};
 
 use crate::format::Warning;
-use crate::labelling::conditions::Condition;
+use crate::labelling::conditions::UsageCondition;
 use crate::labelling::iep_terms::{LIMITS, pap_of};
 use crate::labelling::label::Label;
 
 /// Handling data as stated, defaults not filled in.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Stated {
+pub(crate) struct StatedHandling {
     pub(crate) tlp: Option<Tlp>,
     /// A minimum TLP that does not count as a label. It comes from MISP's distribution, or a level mentioned in text.
     pub(crate) floor: Option<Tlp>,
@@ -31,7 +31,7 @@ pub(crate) struct Stated {
     pub(crate) conditions: Option<Marking>,
 }
 
-impl Stated {
+impl StatedHandling {
     /// The handling for an unreadable label: held for review.
     pub(crate) fn held() -> Self {
         Self { held: Some(HeldReason::UnknownLabel), ..Self::default() }
@@ -86,13 +86,13 @@ impl Stated {
     /// Fails if the marking would exceed its limits.
     pub(crate) fn marking(&self) -> Result<Marking, MarkingError> {
         let base = match (self.held, self.tlp, self.floor) {
-            (Some(reason), ..) => Handling::held(reason),
-            (None, Some(tlp), floor) => Handling::new(tlp.max(floor.unwrap_or(tlp))),
+            (Some(reason), ..) => HandlingRules::held(reason),
+            (None, Some(tlp), floor) => HandlingRules::new(tlp.max(floor.unwrap_or(tlp))),
             // Mark it as labelled, so that a default TLP agreed for the source cannot override the floor.
-            (None, None, Some(floor)) if floor >= Tlp::Amber => Handling::new(floor.max(Tlp::AmberStrict)),
-            (None, None, _) => Handling::unlabelled(),
+            (None, None, Some(floor)) if floor >= Tlp::Amber => HandlingRules::new(floor.max(Tlp::AmberStrict)),
+            (None, None, _) => HandlingRules::unlabelled(),
         };
-        let marking = Marking::stated(Handling {
+        let marking = Marking::stated(HandlingRules {
             pap: self.pap.unwrap_or(base.pap),
             groups: self.groups.clone(),
             classifications: self.classifications.iter().copied().map(str::to_owned).collect(),
@@ -123,43 +123,43 @@ fn shortened(text: &str) -> String {
 }
 
 /// Accumulates the labels of one element, and warnings about them.
-pub(crate) struct Reading<'r> {
+pub(crate) struct LabelCollector<'r> {
     place: &'r str,
     warnings: &'r mut Vec<Warning>,
-    stated: Stated,
+    stated: StatedHandling,
     tlps: BTreeSet<Tlp>,
     paps: BTreeSet<Pap>,
 }
 
-impl<'r> Reading<'r> {
+impl<'r> LabelCollector<'r> {
     /// `place` names the element in warnings.
     pub(crate) fn new(place: &'r str, warnings: &'r mut Vec<Warning>) -> Self {
-        Self { place, warnings, stated: Stated::default(), tlps: BTreeSet::new(), paps: BTreeSet::new() }
+        Self { place, warnings, stated: StatedHandling::default(), tlps: BTreeSet::new(), paps: BTreeSet::new() }
     }
 
     /// Adds a label; `written` is its original text.
     pub(crate) fn label(&mut self, label: Label<'_>, written: &str) {
         match label {
-            Label::Tlp(tlp) => self.add(&Stated { tlp: Some(tlp), ..Stated::default() }),
+            Label::Tlp(tlp) => self.add(&StatedHandling { tlp: Some(tlp), ..StatedHandling::default() }),
             Label::AtLeast(floor) => {
                 self.stated.floor = self.stated.floor.max(Some(floor));
                 if floor >= Tlp::Amber {
                     self.warn(Warning::ColourInTag { label: printable(written), place: self.place.to_owned(), floor });
                 }
             }
-            Label::NoSync => self.add(&Stated::default().own_organisation_only()),
-            Label::Pap(pap) => self.add(&Stated { pap: Some(pap), ..Stated::default() }),
+            Label::NoSync => self.add(&StatedHandling::default().own_organisation_only()),
+            Label::Pap(pap) => self.add(&StatedHandling { pap: Some(pap), ..StatedHandling::default() }),
             Label::UnknownPap => {
-                self.add(&Stated { pap: Some(Pap::Red), ..Stated::default() });
+                self.add(&StatedHandling { pap: Some(Pap::Red), ..StatedHandling::default() });
                 self.warn(Warning::UnknownPap { label: printable(written), place: self.place.to_owned() });
             }
             Label::Held(reason) => {
-                self.add(&Stated { held: Some(reason), ..Stated::default() });
+                self.add(&StatedHandling { held: Some(reason), ..StatedHandling::default() });
                 self.warn(Warning::HeldLabel { label: printable(written), place: self.place.to_owned() });
             }
             Label::Classified(scheme) => {
                 let held = Some(HeldReason::Classified);
-                self.add(&Stated { held, classifications: [scheme].into(), ..Stated::default() });
+                self.add(&StatedHandling { held, classifications: [scheme].into(), ..StatedHandling::default() });
             }
             Label::ChathamHouse => self.stated.strip_attribution = true,
             Label::Exercise => self.stated.exercise = true,
@@ -169,12 +169,15 @@ impl<'r> Reading<'r> {
     }
 
     fn condition(&mut self, tag: &str) {
-        match Condition::of_tag(tag) {
-            Condition::None => {}
+        match UsageCondition::of_tag(tag) {
+            UsageCondition::None => {}
             // Once a limit is exceeded the document will be rejected, so stop accumulating.
-            Condition::Stated(_) if self.stated.conditions.as_ref().is_some_and(|all| all.check_limits().is_err()) => {}
-            Condition::Stated(marking) => self.add(&Stated { conditions: Some(marking), ..Stated::default() }),
-            Condition::Invalid => self.label(Label::Held(HeldReason::UnknownLabel), tag),
+            UsageCondition::Stated(_)
+                if self.stated.conditions.as_ref().is_some_and(|all| all.check_limits().is_err()) => {}
+            UsageCondition::Stated(marking) => {
+                self.add(&StatedHandling { conditions: Some(marking), ..StatedHandling::default() })
+            }
+            UsageCondition::Invalid => self.label(Label::Held(HeldReason::UnknownLabel), tag),
         }
     }
 
@@ -204,7 +207,7 @@ impl<'r> Reading<'r> {
         }
     }
 
-    pub(crate) fn add(&mut self, other: &Stated) {
+    pub(crate) fn add(&mut self, other: &StatedHandling) {
         self.tlps.extend(other.tlp);
         self.paps.extend(other.pap);
         self.stated = self.stated.and(other);
@@ -212,7 +215,7 @@ impl<'r> Reading<'r> {
 
     /// Holds the element, because a malformed label field could mean anything.
     pub(crate) fn malformed(&mut self, field: &'static str) {
-        self.add(&Stated::held());
+        self.add(&StatedHandling::held());
         self.warn(Warning::MalformedLabels { field, place: self.place.to_owned() });
     }
 
@@ -221,7 +224,7 @@ impl<'r> Reading<'r> {
     }
 
     /// Returns the element's own labels, and warns if they conflict.
-    pub(crate) fn finish(self) -> Stated {
+    pub(crate) fn finish(self) -> StatedHandling {
         for (scheme, count) in [("TLP", self.tlps.len()), ("PAP", self.paps.len())] {
             if count > 1 {
                 self.warnings.push(Warning::SeveralLabels { scheme, place: self.place.to_owned() });
@@ -234,7 +237,7 @@ impl<'r> Reading<'r> {
 /// Whether a tag is more restrictive than TLP:GREEN.
 pub(crate) fn is_restriction(tag: &str) -> bool {
     let mut warnings = Vec::new();
-    let mut reading = Reading::new("tag", &mut warnings);
+    let mut reading = LabelCollector::new("tag", &mut warnings);
     reading.tag(tag);
     let stated = reading.finish();
     stated.tlp.max(stated.floor) > Some(Tlp::Green)
@@ -249,7 +252,7 @@ pub(crate) fn printable(text: &str) -> String {
 }
 
 /// Adds one IEP term to `reading`.
-pub(crate) fn read_term(reading: &mut Reading<'_>, field: &str, value: &str) {
+pub(crate) fn read_term(reading: &mut LabelCollector<'_>, field: &str, value: &str) {
     let label = match (field, value) {
         ("tlp", colour) => Label::of_colour(colour),
         ("permitted_actions", actions) => match pap_of(actions) {

@@ -8,7 +8,7 @@ use crate::format::Loss;
 
 /// A marking as labels of a target format, and what that format cannot express.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Written<T> {
+pub struct WrittenLabels<T> {
     /// The labels.
     pub labels: T,
     /// The parts of the marking that were lost.
@@ -17,7 +17,7 @@ pub struct Written<T> {
 
 /// A part of a marking beyond TLP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum MarkingPart {
     /// PAP.
     Pap,
     /// Restriction to a single sharing group.
@@ -40,7 +40,7 @@ pub enum Part {
     Review,
 }
 
-impl Part {
+impl MarkingPart {
     /// All parts.
     pub const ALL: [Self; 10] = [
         Self::Pap,
@@ -94,21 +94,21 @@ impl Part {
 }
 
 /// The parts of a marking that are lost in a format that supports only `sayable`.
-pub(crate) fn losses(marking: &Marking, sayable: &[Part]) -> Vec<Loss> {
-    let lost = Part::ALL.into_iter().filter(|part| part.is_in(marking) && !can_say(marking, sayable, *part));
+pub(crate) fn losses(marking: &Marking, sayable: &[MarkingPart]) -> Vec<Loss> {
+    let lost = MarkingPart::ALL.into_iter().filter(|part| part.is_in(marking) && !can_say(marking, sayable, *part));
     lost.map(|part| Loss { what: part.words().to_owned() }).collect()
 }
 
 /// The TLP to write: the marking's own, or a stricter one if the format cannot express its recipient limits.
 ///
 /// A marking that is held or has no recipients becomes RED. Other limits become AMBER+STRICT, which forbids passing it on.
-pub(crate) fn narrowest_tlp(marking: &Marking, sayable: &[Part]) -> Tlp {
+pub(crate) fn narrowest_tlp(marking: &Marking, sayable: &[MarkingPart]) -> Tlp {
     let nobody = |set: Option<usize>| set == Some(0);
-    let withheld = Part::Review.is_in(marking)
+    let withheld = MarkingPart::Review.is_in(marking)
         || nobody(marking.groups.as_ref().map(BTreeSet::len))
         || nobody(marking.releasable_to.as_ref().map(BTreeSet::len))
         || nobody(marking.releasable_to_hubs.as_ref().map(BTreeSet::len));
-    let limited = [Part::Group, Part::Releasability]
+    let limited = [MarkingPart::Group, MarkingPart::Releasability]
         .into_iter()
         .any(|part| part.is_in(marking) && !can_say(marking, sayable, part));
     match (withheld, limited) {
@@ -119,8 +119,8 @@ pub(crate) fn narrowest_tlp(marking: &Marking, sayable: &[Part]) -> Tlp {
 }
 
 /// Whether the format can express this part. Formats can name one sharing group, but a marking may have several.
-fn can_say(marking: &Marking, sayable: &[Part], part: Part) -> bool {
-    let several = part == Part::Group && marking.groups.as_ref().is_some_and(|groups| groups.len() != 1);
+fn can_say(marking: &Marking, sayable: &[MarkingPart], part: MarkingPart) -> bool {
+    let several = part == MarkingPart::Group && marking.groups.as_ref().is_some_and(|groups| groups.len() != 1);
     sayable.contains(&part) && !several
 }
 
@@ -142,37 +142,52 @@ pub(crate) fn colour_loss(tlp: Tlp) -> Option<Loss> {
 #[cfg(test)]
 mod tests {
     use cresset_protocol::ids::GroupId;
-    use cresset_protocol::object::marking::{Handling, HeldReason};
+    use cresset_protocol::object::marking::{HandlingRules, HeldReason};
 
     use super::*;
 
     #[test]
     fn limits_that_a_language_cannot_say_become_a_stricter_label() {
         let groups = |numbers: &[u8]| Some(numbers.iter().map(|number| GroupId([*number; 16])).collect());
-        let check = |handling: Handling, sayable: &[Part], tlp, lost: &[Part]| {
+        let check = |handling: HandlingRules, sayable: &[MarkingPart], tlp, lost: &[MarkingPart]| {
             let marking = Marking::stated(handling).unwrap();
             assert_eq!(narrowest_tlp(&marking, sayable), tlp, "{marking:?}");
             let words: Vec<_> = losses(&marking, sayable).into_iter().map(|loss| loss.what).collect();
             assert_eq!(words, lost.iter().map(|part| part.words()).collect::<Vec<_>>(), "{marking:?}");
         };
-        let green = || Handling::new(Tlp::Green);
-        check(green(), &[Part::Pap], Tlp::Green, &[]);
-        check(Handling { groups: groups(&[1]), ..green() }, &[Part::Pap, Part::Group], Tlp::Green, &[]);
-        check(Handling { groups: groups(&[1]), ..green() }, &[Part::Pap], Tlp::AmberStrict, &[Part::Group]);
+        let green = || HandlingRules::new(Tlp::Green);
+        check(green(), &[MarkingPart::Pap], Tlp::Green, &[]);
         check(
-            Handling { groups: groups(&[1, 2]), ..green() },
-            &[Part::Pap, Part::Group],
-            Tlp::AmberStrict,
-            &[Part::Group],
+            HandlingRules { groups: groups(&[1]), ..green() },
+            &[MarkingPart::Pap, MarkingPart::Group],
+            Tlp::Green,
+            &[],
         );
-        check(Handling { groups: groups(&[]), ..green() }, &[Part::Group], Tlp::Red, &[Part::Pap, Part::Group]);
+        check(
+            HandlingRules { groups: groups(&[1]), ..green() },
+            &[MarkingPart::Pap],
+            Tlp::AmberStrict,
+            &[MarkingPart::Group],
+        );
+        check(
+            HandlingRules { groups: groups(&[1, 2]), ..green() },
+            &[MarkingPart::Pap, MarkingPart::Group],
+            Tlp::AmberStrict,
+            &[MarkingPart::Group],
+        );
+        check(
+            HandlingRules { groups: groups(&[]), ..green() },
+            &[MarkingPart::Group],
+            Tlp::Red,
+            &[MarkingPart::Pap, MarkingPart::Group],
+        );
         let countries = [cresset_protocol::ids::Country::parse("AT").unwrap()].into();
         check(
-            Handling { not_releasable_to: countries, ..green() },
+            HandlingRules { not_releasable_to: countries, ..green() },
             &[],
             Tlp::AmberStrict,
-            &[Part::Pap, Part::Releasability],
+            &[MarkingPart::Pap, MarkingPart::Releasability],
         );
-        check(Handling::held(HeldReason::UnknownLabel), &[Part::Pap], Tlp::Red, &[Part::Review]);
+        check(HandlingRules::held(HeldReason::UnknownLabel), &[MarkingPart::Pap], Tlp::Red, &[MarkingPart::Review]);
     }
 }

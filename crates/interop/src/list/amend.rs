@@ -12,7 +12,7 @@ use crate::intake::IntakeError;
 use crate::labelling::printable;
 
 /// A JSON object whose members stay unparsed, because a list can have half a million attributes.
-type Object = BTreeMap<String, Box<RawValue>>;
+type RawJsonObject = BTreeMap<String, Box<RawValue>>;
 
 /// When the values of a list were seen, as its publisher states it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub fn date_list(event: &[u8], seen: ListDate) -> Result<Vec<u8>, IntakeError> {
     edit(event, "Attribute", |attributes| {
         let time = to_raw_value(&seen.0.to_string())?;
         for attribute in attributes {
-            let mut fields: Object = serde_json::from_str(attribute.get())?;
+            let mut fields: RawJsonObject = serde_json::from_str(attribute.get())?;
             fields.entry("last_seen".to_owned()).or_insert_with(|| time.clone());
             *attribute = to_raw_value(&fields)?;
         }
@@ -65,7 +65,7 @@ fn edit(
     key: &str,
     change: impl FnOnce(&mut Vec<Box<RawValue>>) -> serde_json::Result<()>,
 ) -> Result<Vec<u8>, IntakeError> {
-    let edited = serde_json::from_slice(document).and_then(|mut wrapper: BTreeMap<String, Object>| {
+    let edited = serde_json::from_slice(document).and_then(|mut wrapper: BTreeMap<String, RawJsonObject>| {
         let event =
             wrapper.get_mut("Event").ok_or_else(|| <serde_json::Error as serde::de::Error>::missing_field("Event"))?;
         let mut members = serde_json::from_str(event.get(key).map_or("[]", |list| list.get()))?;

@@ -1,7 +1,7 @@
 //! The values that a cell or a line begins with.
 
-use super::entry::{Entry, takes_text};
-use super::hint::Hint;
+use super::entry::{TypedListValue, takes_text};
+use super::hint::TypeHint;
 use super::range;
 use crate::observable::refanged;
 
@@ -11,8 +11,8 @@ const REGISTRY_ROOTS: [&str; 6] = ["HKEY_", "HKCU\\", "HKLM\\", "HKCR\\", "HKU\\
 
 /// Some values, and the text after them.
 #[derive(Default)]
-pub(super) struct Values<'t> {
-    pub(super) entries: Vec<Entry>,
+pub(super) struct LeadingValues<'t> {
+    pub(super) entries: Vec<TypedListValue>,
     pub(super) rest: &'t str,
 }
 
@@ -22,44 +22,44 @@ pub(super) fn is_blank(cell: &str) -> bool {
 }
 
 pub(super) fn is_values(cell: &str) -> bool {
-    let Values { entries, rest } = leading(cell, Hint::Any);
+    let LeadingValues { entries, rest } = leading(cell, TypeHint::Any);
     !entries.is_empty() && rest.is_empty()
 }
 
 /// Whether a cell begins with an IP address or a network.
 pub(super) fn is_address(cell: &str) -> bool {
-    leading(cell, Hint::Any).entries.first().is_some_and(Entry::is_address)
+    leading(cell, TypeHint::Any).entries.first().is_some_and(TypedListValue::is_address)
 }
 
 /// The values of a text whose type its column or its prefix states.
-pub(super) fn stated(text: &str, hint: Hint) -> Values<'_> {
+pub(super) fn stated(text: &str, hint: TypeHint) -> LeadingValues<'_> {
     let mut values = leading(text, hint);
     let is_whole_text = match hint {
         // A file can be called `evil.com` or `a@b.zip`, and a "file" can be given by its hash or its URL.
-        Hint::File => !values.entries.first().is_some_and(|first| {
+        TypeHint::File => !values.entries.first().is_some_and(|first| {
             first.is_digest() || first.type_name == "url" || first.type_name == "filename" && values.rest.is_empty()
         }),
-        Hint::Name => true,
-        Hint::Type("uri") => values.entries.is_empty(),
-        Hint::Type(name) => takes_text(name),
+        TypeHint::Name => true,
+        TypeHint::Type("uri") => values.entries.is_empty(),
+        TypeHint::Type(name) => takes_text(name),
         _ => values.entries.is_empty(),
     };
-    if let Some(entry) = is_whole_text.then(|| Entry::of_text(text, hint)).flatten() {
-        values = Values { entries: vec![entry], rest: "" };
+    if let Some(entry) = is_whole_text.then(|| TypedListValue::of_text(text, hint)).flatten() {
+        values = LeadingValues { entries: vec![entry], rest: "" };
     }
     values.entries.iter_mut().for_each(|entry| entry.is_announced = true);
     values
 }
 
 /// The run of values at the beginning of a text.
-pub(super) fn leading(text: &str, hint: Hint) -> Values<'_> {
-    let mut values = Values { entries: Vec::new(), rest: skip_separators(text) };
+pub(super) fn leading(text: &str, hint: TypeHint) -> LeadingValues<'_> {
+    let mut values = LeadingValues { entries: Vec::new(), rest: skip_separators(text) };
     if let Some(entry) = path(values.rest, hint) {
-        return Values { entries: vec![entry], rest: "" };
+        return LeadingValues { entries: vec![entry], rest: "" };
     }
     while let Some((entries, rest)) = next(values.rest, hint) {
         // A name after a hash, or a file name after any value, is a description and not a further indicator.
-        let describes = |first: &Entry, entry: &Entry| {
+        let describes = |first: &TypedListValue, entry: &TypedListValue| {
             let is_name = !entry.is_for_detection() || entry.is_host() && first.is_digest() && !entry.is_defanged;
             is_name && first.is_for_detection()
         };
@@ -67,7 +67,7 @@ pub(super) fn leading(text: &str, hint: Hint) -> Values<'_> {
             break;
         }
         if values.entries.len() >= VALUES_MAX {
-            return Values { entries: Vec::new(), rest: text };
+            return LeadingValues { entries: Vec::new(), rest: text };
         }
         values.entries.extend(entries);
         values.rest = skip_separators(rest);
@@ -76,34 +76,37 @@ pub(super) fn leading(text: &str, hint: Hint) -> Values<'_> {
 }
 
 /// A registry key, or a path under a heading for files. Both can have spaces.
-fn path(text: &str, hint: Hint) -> Option<Entry> {
+fn path(text: &str, hint: TypeHint) -> Option<TypedListValue> {
     let bare = text.trim_start_matches('`');
     let is_path = || bare.starts_with(['%', '/', '~']) || bare.get(1..3) == Some(":\\");
     match hint {
         _ if [" -", " /", " (", "\t"].iter().any(|remark| bare.contains(remark)) => None,
-        _ if REGISTRY_ROOTS.iter().any(|root| bare.starts_with(root)) => Entry::of_text(text, Hint::Type("regkey")),
-        Hint::File | Hint::Type("pdb") if is_path() => Entry::of_text(text, hint),
+        _ if REGISTRY_ROOTS.iter().any(|root| bare.starts_with(root)) => {
+            TypedListValue::of_text(text, TypeHint::Type("regkey"))
+        }
+        TypeHint::File | TypeHint::Type("pdb") if is_path() => TypedListValue::of_text(text, hint),
         _ => None,
     }
 }
 
-fn next(text: &str, hint: Hint) -> Option<(Vec<Entry>, &str)> {
+fn next(text: &str, hint: TypeHint) -> Option<(Vec<TypedListValue>, &str)> {
     let (word, after) = piece(text);
     let (second, after_second) = piece(after.trim_start());
     let (third, after_third) = piece(after_second.trim_start());
     if let Some((entries, taken)) = range::read(&[word, second, third], hint) {
         return Some((entries, *[after, after_second, after_third].get(taken - 1)?));
     }
-    let entry = Entry::of(word, hint)?;
+    let entry = TypedListValue::of(word, hint)?;
     // A URL can have commas, and MISP writes a port as `|443`.
     if let Some(inside) = after.strip_prefix([',', ';', '|']) {
         let following = piece(inside).0;
         let is_port = after.starts_with('|') && following.parse::<u16>().is_ok();
-        let is_in_url = refanged(word).contains("://") && !following.is_empty() && Entry::of(following, hint).is_none();
+        let is_in_url =
+            refanged(word).contains("://") && !following.is_empty() && TypedListValue::of(following, hint).is_none();
         if is_port || is_in_url {
             let end = if is_port { word.len() + 1 + following.len() } else { text.find(' ').unwrap_or(text.len()) };
             let (whole, rest) = text.split_at_checked(end)?;
-            return Some((vec![Entry::of(whole, hint)?], rest));
+            return Some((vec![TypedListValue::of(whole, hint)?], rest));
         }
     }
     Some((vec![entry], after))

@@ -7,8 +7,8 @@ use std::str::FromStr;
 pub(super) use feeds::is_abuse_report;
 
 use super::cell::{self, is_blank, short};
-use super::entry::Entry;
-use super::hint::{self, Hint, has_any, is_in, words};
+use super::entry::TypedListValue;
+use super::hint::{self, TypeHint, has_any, is_in, words};
 use super::layout::ColumnUse;
 use super::{handling, range};
 use crate::intake::IntakeError;
@@ -17,8 +17,8 @@ use crate::labelling::printable;
 use crate::signs::{self, FieldKind};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Meaning {
-    Values(Hint),
+pub(super) enum ColumnMeaning {
+    Values(TypeHint),
     /// The last address of a range, or its mask.
     RangeEnd,
     Type,
@@ -42,41 +42,49 @@ pub(super) enum Meaning {
 }
 
 /// Each meaning, its `--column` name, and its headers in lower case without spaces or punctuation.
-const MEANINGS: [(Meaning, &str, &str); 14] = [
-    (Meaning::Type, "type", "type typ tipo indicatortype ioctype entitytype observabletype valuetype attributetype"),
+const MEANINGS: [(ColumnMeaning, &str, &str); 14] = [
     (
-        Meaning::Comment,
+        ColumnMeaning::Type,
+        "type",
+        "type typ tipo indicatortype ioctype entitytype observabletype valuetype attributetype",
+    ),
+    (
+        ColumnMeaning::Comment,
         "comment",
         "comment comments description descriptions context note notes remark remarks kommentar bemerkung beschreibung \
          commentaire comentario descripción descrizione opmerking omschrijving opis komentarz",
     ),
-    (Meaning::Label, "label", ""),
-    (Meaning::Distribution, "distribution", ""),
-    (Meaning::Detection, "detection", "toids ids block malicious ismalicious"),
-    (Meaning::Benign, "benign", "benign isbenign falsepositive fp whitelisted allowlisted allowed deleted revoked"),
-    (Meaning::Victim, "victim", ""),
+    (ColumnMeaning::Label, "label", ""),
+    (ColumnMeaning::Distribution, "distribution", ""),
+    (ColumnMeaning::Detection, "detection", "toids ids block malicious ismalicious"),
     (
-        Meaning::Category,
+        ColumnMeaning::Benign,
+        "benign",
+        "benign isbenign falsepositive fp whitelisted allowlisted allowed deleted revoked",
+    ),
+    (ColumnMeaning::Victim, "victim", ""),
+    (
+        ColumnMeaning::Category,
         "category",
         "category categories report reporttype classificationtype eventtype incidenttype threattype threatcategory abusetype \
          kategorie kategoria catégorie categoria categoría categorie",
     ),
     (
-        Meaning::Date,
+        ColumnMeaning::Date,
         "date",
         "date time timestamp datetime ts seen observed detected reported added dateadded updated lastupdated eventtime \
          eventdate timesource sourcetime datum zeit zeitpunkt zeitstempel fecha czas horodatage",
     ),
-    (Meaning::FirstSeen, "first-seen", "firstseen firstobserved firstseendate datefirstseen validfrom gültigab"),
-    (Meaning::LastSeen, "last-seen", "lastseen lastobserved lastseendate datelastseen lastonline"),
+    (ColumnMeaning::FirstSeen, "first-seen", "firstseen firstobserved firstseendate datefirstseen validfrom gültigab"),
+    (ColumnMeaning::LastSeen, "last-seen", "lastseen lastobserved lastseendate datelastseen lastonline"),
     (
-        Meaning::ValidUntil,
+        ColumnMeaning::ValidUntil,
         "valid-until",
         "validuntil validto validtill validthrough expires expireson expiresat expiry expirydate expiration expirationdate \
          expirationtime expirationdatetime gültigbis ablaufdatum",
     ),
-    (Meaning::RangeEnd, "range-end", "endip ipend lastip toip ipto rangeend endaddress netmask mask subnetmask"),
-    (Meaning::Ignore, "ignore", ""),
+    (ColumnMeaning::RangeEnd, "range-end", "endip ipend lastip toip ipto rangeend endaddress netmask mask subnetmask"),
+    (ColumnMeaning::Ignore, "ignore", ""),
 ];
 /// Headers of reports about vulnerable, exposed or infected hosts, such as Shadowserver's and those of scanners.
 const SCAN_HEADERS: &str = "geo naics banner cvss plugin qid vulnerable vulnerability vulnerabilities vuln vulns infection \
@@ -86,7 +94,7 @@ const RECIPIENTS: &str = "recipient recipients rcpt empfänger destinataire";
 const SOURCES: &str = "src source srcip ipsrc sender from";
 const DESTINATIONS: &str = "dst dest destination dstip ipdst";
 
-impl Meaning {
+impl ColumnMeaning {
     fn name(self) -> &'static str {
         match self {
             Self::Values(hint) => hint.describe(),
@@ -122,18 +130,18 @@ impl Meaning {
         }
         let known = MEANINGS.iter().find(|(.., headers)| is_in(headers, &joined)).map(|(meaning, ..)| *meaning);
         // Such columns only describe an indicator, or link to a ticket.
-        let describes = |hint: &Hint| matches!(hint, Hint::Name | Hint::Reference | Hint::Type("AS"));
-        let is_about_values =
-            has_any(&words, "id status type size count country malware") && Hint::topic(&words) == Some(Hint::Any);
-        known.or_else(|| Hint::named(&words).filter(|hint| !describes(hint) && !is_about_values).map(Self::Values))
+        let describes = |hint: &TypeHint| matches!(hint, TypeHint::Name | TypeHint::Reference | TypeHint::Type("AS"));
+        let is_about_values = has_any(&words, "id status type size count country malware")
+            && TypeHint::topic(&words) == Some(TypeHint::Any);
+        known.or_else(|| TypeHint::named(&words).filter(|hint| !describes(hint) && !is_about_values).map(Self::Values))
     }
 
     fn of_intelmq(field: &str) -> Self {
         match field {
-            "source.ip" => Self::Values(Hint::Address),
-            "source.fqdn" => Self::Values(Hint::Host),
-            "source.url" => Self::Values(Hint::Url),
-            "malware.hash.md5" | "malware.hash.sha1" | "malware.hash.sha256" => Self::Values(Hint::Digest),
+            "source.ip" => Self::Values(TypeHint::Address),
+            "source.fqdn" => Self::Values(TypeHint::Host),
+            "source.url" => Self::Values(TypeHint::Url),
+            "malware.hash.md5" | "malware.hash.sha1" | "malware.hash.sha256" => Self::Values(TypeHint::Digest),
             "destination.ip" | "destination.fqdn" | "destination.url" | "destination.account" => Self::Victim,
             "classification.type" => Self::Category,
             "time.source" => Self::LastSeen,
@@ -153,7 +161,7 @@ impl Meaning {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ColumnChoice {
     pub(super) name: String,
-    pub(super) meaning: Meaning,
+    pub(super) meaning: ColumnMeaning,
 }
 
 impl FromStr for ColumnChoice {
@@ -165,7 +173,8 @@ impl FromStr for ColumnChoice {
         let invalid = |what: &str| IntakeError::new(format!("invalid column `{}`: {what}", printable(text)), HINT);
         let (name, meaning) = text.rsplit_once('=').ok_or_else(|| invalid("it has no `=`"))?;
         let known = MEANINGS.iter().find(|(_, name, _)| meaning.trim().eq_ignore_ascii_case(name));
-        let meaning = known.map(|(meaning, ..)| *meaning).or_else(|| Hint::of_type(meaning).map(Meaning::Values));
+        let meaning =
+            known.map(|(meaning, ..)| *meaning).or_else(|| TypeHint::of_type(meaning).map(ColumnMeaning::Values));
         Ok(Self { name: name.trim().to_owned(), meaning: meaning.ok_or_else(|| invalid("unknown meaning"))? })
     }
 }
@@ -178,7 +187,7 @@ impl ColumnChoice {
 
 pub(super) struct Column {
     pub(super) header: String,
-    pub(super) meaning: Meaning,
+    pub(super) meaning: ColumnMeaning,
     /// Whether its header calls its values the attacker's.
     pub(super) is_hostile: bool,
     /// Whether its header says how to read the signs in its cells.
@@ -193,28 +202,28 @@ pub(super) struct Column {
 
 impl Column {
     fn new(header: &str) -> Self {
-        let meaning = Meaning::of(header);
+        let meaning = ColumnMeaning::of(header);
         let words = words(header);
         Self {
             header: header.to_owned(),
-            meaning: meaning.unwrap_or(Meaning::Ignore),
+            meaning: meaning.unwrap_or(ColumnMeaning::Ignore),
             is_hostile: hint::is_hostile(&words)
                 && !is_dotted_field(header)
                 && !has_any(&words, "indicator indicators ioc iocs"),
-            is_label_field: matches!(meaning, Some(Meaning::Label | Meaning::Distribution)),
-            is_category: meaning == Some(Meaning::Category),
+            is_label_field: matches!(meaning, Some(ColumnMeaning::Label | ColumnMeaning::Distribution)),
+            is_category: meaning == Some(ColumnMeaning::Category),
             is_quotation: signs::names_quotation(header),
             decided_by: if meaning.is_some() { "header" } else { "unknown" },
             words,
         }
     }
 
-    fn set(&mut self, meaning: Meaning, decided_by: &'static str) {
+    fn set(&mut self, meaning: ColumnMeaning, decided_by: &'static str) {
         (self.meaning, self.decided_by) = (meaning, decided_by);
     }
 
     fn is_network(&self) -> bool {
-        matches!(self.meaning, Meaning::Values(hint) if hint.is_network())
+        matches!(self.meaning, ColumnMeaning::Values(hint) if hint.is_network())
     }
 
     /// Whether its header or the operator calls its values indicators.
@@ -231,7 +240,7 @@ impl Column {
     }
 
     pub(super) fn report(&self, at: usize) -> ColumnUse {
-        use Meaning::{Comment, Date, FirstSeen, LastSeen, RangeEnd, Type, ValidUntil, Values};
+        use ColumnMeaning::{Comment, Date, FirstSeen, LastSeen, RangeEnd, Type, ValidUntil, Values};
         ColumnUse {
             number: at + 1,
             name: short(&self.header),
@@ -269,33 +278,37 @@ pub(super) fn columns(
     feeds::find_networks_and_contacts(&mut columns, sample);
 
     // `Indicator,Data,Note` has the types under `Indicator`.
-    let mut has_type = columns.iter().any(|column| column.meaning == Meaning::Type);
+    let mut has_type = columns.iter().any(|column| column.meaning == ColumnMeaning::Type);
     for (at, column) in columns.iter_mut().enumerate() {
-        let is_type = |cell: &str| Hint::of_type(cell).is_some() && !cell::is_values(cell);
-        let is_generic = column.meaning == Meaning::Values(Hint::Any);
-        let has_no_value = || !cells(sample, at).any(|cell| !cell::leading(cell, Hint::Any).entries.is_empty());
+        let is_type = |cell: &str| TypeHint::of_type(cell).is_some() && !cell::is_values(cell);
+        let is_generic = column.meaning == ColumnMeaning::Values(TypeHint::Any);
+        let has_no_value = || !cells(sample, at).any(|cell| !cell::leading(cell, TypeHint::Any).entries.is_empty());
         if !has_type && (is_generic || column.decided_by == "unknown") && most(sample, at, &is_type) {
-            let is_exact =
-                cells(sample, at).any(|cell| !matches!(Hint::of_type(cell), Some(Hint::Any | Hint::Name) | None));
+            let is_exact = cells(sample, at)
+                .any(|cell| !matches!(TypeHint::of_type(cell), Some(TypeHint::Any | TypeHint::Name) | None));
             has_type = is_exact;
-            let (meaning, by) = if is_exact { (Meaning::Type, "content") } else { (Meaning::Ignore, "unknown") };
+            let (meaning, by) =
+                if is_exact { (ColumnMeaning::Type, "content") } else { (ColumnMeaning::Ignore, "unknown") };
             column.set(meaning, by);
         } else if is_generic && !has_type && cells(sample, at).next().is_some() && has_no_value() {
-            column.set(Meaning::Ignore, "unknown");
+            column.set(ColumnMeaning::Ignore, "unknown");
         }
     }
     by_other_columns(&mut columns, sample);
     for (at, column) in columns.iter_mut().enumerate() {
         let Some(choice) = choices.iter().rfind(|choice| choice.is_for(at + 1, &column.header)) else { continue };
-        if column.meaning == Meaning::Victim && column.decided_by == "header" && choice.meaning != Meaning::Victim {
+        if column.meaning == ColumnMeaning::Victim
+            && column.decided_by == "header"
+            && choice.meaning != ColumnMeaning::Victim
+        {
             let header = printable(&column.header);
             let cause = format!("the column `{header}` names victims, and `--column` does not override that");
             return Err(IntakeError::new(cause, "if its header is wrong, correct it in the file"));
         }
         column.set(choice.meaning, "option");
-        column.is_category |= choice.meaning == Meaning::Category;
+        column.is_category |= choice.meaning == ColumnMeaning::Category;
     }
-    let is_main = |column: &Column| matches!(column.meaning, Meaning::Values(hint) if hint != Hint::File);
+    let is_main = |column: &Column| matches!(column.meaning, ColumnMeaning::Values(hint) if hint != TypeHint::File);
     if !columns.iter().any(is_main) {
         by_content(&mut columns, sample);
     }
@@ -305,7 +318,7 @@ pub(super) fn columns(
 /// Finds the columns whose hosts are more likely victims or sources than indicators.
 fn by_other_columns(columns: &mut [Column], sample: &[Vec<String>]) {
     let any = |is: &dyn Fn(&Column) -> bool| columns.iter().any(is);
-    let has_generic = any(&|column| column.meaning == Meaning::Values(Hint::Any) && !column.is_hostile);
+    let has_generic = any(&|column| column.meaning == ColumnMeaning::Values(TypeHint::Any) && !column.is_hostile);
     let has_header = |list: &str| any(&|column| has_any(&column.words, list));
     let is_scan = has_header(SCAN_HEADERS)
         || has_header("cve") && has_header("port")
@@ -314,9 +327,9 @@ fn by_other_columns(columns: &mut [Column], sample: &[Vec<String>]) {
         || any(&|column| column.is_network() && !column.is_destination()) && is_abuse_report(columns, sample);
     for column in columns.iter_mut().filter(|column| column.is_network() && !column.is_hostile) {
         if is_scan && !has_generic || is_flow && has_any(&column.words, DESTINATIONS) {
-            column.set(Meaning::Victim, "other columns");
+            column.set(ColumnMeaning::Victim, "other columns");
         } else if has_generic {
-            column.set(Meaning::Ignore, "unknown");
+            column.set(ColumnMeaning::Ignore, "unknown");
         }
     }
 }
@@ -324,7 +337,9 @@ fn by_other_columns(columns: &mut [Column], sample: &[Vec<String>]) {
 /// Selects all columns of hashes or defanged values, and one of plain values. If several plain columns have headers, none is
 /// selected, since any could list victims.
 fn by_content(columns: &mut [Column], sample: &[Vec<String>]) {
-    let begins = |cell: &str, is: fn(&Entry) -> bool| cell::leading(cell, Hint::Any).entries.first().is_some_and(is);
+    let begins = |cell: &str, is: fn(&TypedListValue) -> bool| {
+        cell::leading(cell, TypeHint::Any).entries.first().is_some_and(is)
+    };
     let is_open =
         |(_, column): &(usize, &Column)| column.decided_by == "unknown" && !hint::is_third_party(&column.words);
     let open = || columns.iter().enumerate().filter(is_open).map(|(at, _)| at);
@@ -343,10 +358,10 @@ fn by_content(columns: &mut [Column], sample: &[Vec<String>]) {
         let is_range =
             |row: &Vec<String>| row.get(at).zip(row.get(at + 1)).is_some_and(|(a, b)| range::is_network(a, b));
         if let Some(end) = columns.get_mut(at + 1).filter(|_| sample.iter().all(is_range)) {
-            end.set(Meaning::RangeEnd, "content");
+            end.set(ColumnMeaning::RangeEnd, "content");
         }
-        if let Some(column) = columns.get_mut(at).filter(|column| column.meaning != Meaning::RangeEnd) {
-            column.set(Meaning::Values(Hint::Any), "content");
+        if let Some(column) = columns.get_mut(at).filter(|column| column.meaning != ColumnMeaning::RangeEnd) {
+            column.set(ColumnMeaning::Values(TypeHint::Any), "content");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Recognises the type of one value of a list.
 
-use super::hint::{Hint, is_in};
+use super::hint::{TypeHint, is_in};
 use crate::misp::server::indicator;
 use crate::observable::{DomainName, plain_value, refanged, unwrapped};
 
@@ -30,7 +30,7 @@ const NOT_FOR_DETECTION: [&str; 9] =
 
 /// Why a value's inferred type is uncertain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Doubt {
+pub(super) enum TypeAmbiguity {
     FileOrDomain,
     PackageOrDomain,
     LinkOrIndicator,
@@ -40,7 +40,7 @@ pub(super) enum Doubt {
     ConditionalRule,
 }
 
-impl Doubt {
+impl TypeAmbiguity {
     pub(super) const fn explain(self) -> &'static str {
         match self {
             Self::FileOrDomain => "was read as a file name, but could be a domain",
@@ -65,13 +65,13 @@ impl Doubt {
 
 /// A value with its MISP type.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Entry {
+pub(super) struct TypedListValue {
     pub(super) type_name: &'static str,
     pub(super) value: String,
     pub(super) is_defanged: bool,
     /// Whether a header, a heading or a prefix says that it is an indicator.
     pub(super) is_announced: bool,
-    pub(super) doubt: Option<Doubt>,
+    pub(super) doubt: Option<TypeAmbiguity>,
     /// Whether the type (host or app id) was inferred from syntax alone, so that it could also be a file name.
     pub(super) could_be_file: bool,
     /// Whether a heading such as `C2 servers` attributes the value to the attacker without naming a type.
@@ -80,7 +80,7 @@ pub(super) struct Entry {
     pub(super) has_unknown_role: bool,
 }
 
-impl Entry {
+impl TypedListValue {
     pub(super) const fn new(type_name: &'static str, value: String) -> Self {
         Self {
             type_name,
@@ -95,7 +95,7 @@ impl Entry {
     }
 
     /// Infers a word's type from its syntax. `hint` chooses among the possible types.
-    pub(super) fn of(word: &str, hint: Hint) -> Option<Self> {
+    pub(super) fn of(word: &str, hint: TypeHint) -> Option<Self> {
         let word = unwrapped(word);
         if word.len() < 3 || word.len() > VALUE_BYTES_MAX {
             return None;
@@ -118,21 +118,21 @@ impl Entry {
     }
 
     /// Reads text whose type only `hint` can supply, such as a mutex, a path or a malware name.
-    pub(super) fn of_text(text: &str, hint: Hint) -> Option<Self> {
+    pub(super) fn of_text(text: &str, hint: TypeHint) -> Option<Self> {
         let text = text.trim().trim_matches('`').trim();
         let (type_name, value) = match hint {
             _ if text.is_empty() || text.len() > VALUE_BYTES_MAX => return None,
-            Hint::File if text.contains(['.', '/', '\\']) || !text.contains(' ') => ("filename", text.to_owned()),
-            Hint::Name => ("text", text.to_owned()),
-            Hint::Url if text.starts_with('/') => ("uri", text.to_owned()),
-            Hint::Type(name) if takes_text(name) => (name, plain_value(name, text)?),
-            Hint::Host if !text.contains(' ') => ("hostname", DomainName::read(&refanged(text))?.to_string()),
+            TypeHint::File if text.contains(['.', '/', '\\']) || !text.contains(' ') => ("filename", text.to_owned()),
+            TypeHint::Name => ("text", text.to_owned()),
+            TypeHint::Url if text.starts_with('/') => ("uri", text.to_owned()),
+            TypeHint::Type(name) if takes_text(name) => (name, plain_value(name, text)?),
+            TypeHint::Host if !text.contains(' ') => ("hostname", DomainName::read(&refanged(text))?.to_string()),
             _ => return None,
         };
         Some(Self::new(type_name, value))
     }
 
-    fn of_name(written: &str, name: &DomainName, hint: Hint, is_defanged: bool) -> Option<Self> {
+    fn of_name(written: &str, name: &DomainName, hint: TypeHint, is_defanged: bool) -> Option<Self> {
         let labels: Vec<&str> = name.as_str().split('.').collect();
         let first = *labels.first()?;
         let ending = *labels.last()?;
@@ -142,34 +142,39 @@ impl Entry {
         let is_registered = labels.len() == 2
             || labels.len() == suffix_labels + 1 && suffix.is_some_and(|it| it.typ() == Some(psl::Type::Icann));
         let host = || Self::new(if is_registered { "domain" } else { "hostname" }, name.to_string());
-        let other = |type_name, doubt: Option<Doubt>| Self { doubt, ..Self::new(type_name, written.to_owned()) };
+        let other =
+            |type_name, doubt: Option<TypeAmbiguity>| Self { doubt, ..Self::new(type_name, written.to_owned()) };
         let could_be_file = is_in(RARE_ENDINGS, ending) && suffix_labels == 1 && first != "www" && !is_defanged;
         let is_package = labels.len() > 2 && ["com", "org", "net"].contains(&first);
         Some(match () {
             () if is_in(FILE_ENDINGS, ending) => other("filename", None),
-            () if is_public && (is_defanged && hint != Hint::File || matches!(hint, Hint::Host | Hint::Url)) => host(),
-            () if hint == Hint::File && (!is_public || could_be_file || is_in(AMBIGUOUS_ENDINGS, ending)) => {
+            () if is_public
+                && (is_defanged && hint != TypeHint::File || matches!(hint, TypeHint::Host | TypeHint::Url)) =>
+            {
+                host()
+            }
+            () if hint == TypeHint::File && (!is_public || could_be_file || is_in(AMBIGUOUS_ENDINGS, ending)) => {
                 other("filename", None)
             }
-            () if hint == Hint::Type("mobile-application-id") => other("mobile-application-id", None),
+            () if hint == TypeHint::Type("mobile-application-id") => other("mobile-application-id", None),
             () if is_package && !is_defanged => Self {
                 could_be_file: true,
-                ..other("mobile-application-id", is_public.then_some(Doubt::PackageOrDomain))
+                ..other("mobile-application-id", is_public.then_some(TypeAmbiguity::PackageOrDomain))
             },
             () if is_in(MALWARE_CLASSES, first) && written.starts_with(char::is_uppercase) => other("text", None),
             () if !is_public => return None,
             () if is_in(AMBIGUOUS_ENDINGS, ending) && suffix_labels == 1 && first != "www" && !is_defanged => {
-                other("filename", Some(Doubt::FileOrDomain))
+                other("filename", Some(TypeAmbiguity::FileOrDomain))
             }
             () => Self { could_be_file, ..host() },
         })
     }
 
-    fn of_other(text: &str, hint: Hint, is_defanged: bool) -> Option<Self> {
+    fn of_other(text: &str, hint: TypeHint, is_defanged: bool) -> Option<Self> {
         // AsciiDoc writes a link as `https://host/path[title]`.
         let titled = text.split_once('[').filter(|(url, _)| !is_defanged && url.contains("://") && url.contains('.'));
         let is_title = |title: &str| title.find(']').is_none_or(|end| end + 1 == title.len());
-        let titled = titled.filter(|(url, title)| hint != Hint::Url && !url.contains('?') && is_title(title));
+        let titled = titled.filter(|(url, title)| hint != TypeHint::Url && !url.contains('?') && is_title(title));
         let found = indicator(titled.map_or(text, |(url, _)| url))?;
         let type_name = match (found.type_name, hint) {
             // Host and file names are classified only by `of_name`.
@@ -179,15 +184,15 @@ impl Entry {
             // Windows writes `https://+/path` for where a server listens.
             ("url", _) if text.contains("://+") || text.contains("://*") => return None,
             ("url", _) if !text.contains("://") && !begins_with_host(text, is_defanged) => return None,
-            ("url", _) if !is_defanged && (hint == Hint::Reference || titled.is_some()) => "link",
-            ("ip-dst", Hint::Type("ip-src")) => "ip-src",
-            ("ip-dst|port", Hint::Type("ip-src" | "ip-src|port")) => "ip-src|port",
-            ("email-src", Hint::Type(name)) if name.contains("email") => name,
-            ("md5", Hint::Certificate) => "x509-fingerprint-md5",
-            ("sha1", Hint::Certificate) => "x509-fingerprint-sha1",
-            ("sha256", Hint::Certificate) => "x509-fingerprint-sha256",
-            ("md5", Hint::Type(name)) if name.ends_with("-md5") || name == "imphash" => name,
-            ("sha256", Hint::Type("authentihash")) => "authentihash",
+            ("url", _) if !is_defanged && (hint == TypeHint::Reference || titled.is_some()) => "link",
+            ("ip-dst", TypeHint::Type("ip-src")) => "ip-src",
+            ("ip-dst|port", TypeHint::Type("ip-src" | "ip-src|port")) => "ip-src|port",
+            ("email-src", TypeHint::Type(name)) if name.contains("email") => name,
+            ("md5", TypeHint::Certificate) => "x509-fingerprint-md5",
+            ("sha1", TypeHint::Certificate) => "x509-fingerprint-sha1",
+            ("sha256", TypeHint::Certificate) => "x509-fingerprint-sha256",
+            ("md5", TypeHint::Type(name)) if name.ends_with("-md5") || name == "imphash" => name,
+            ("sha256", TypeHint::Type("authentihash")) => "authentihash",
             (name, _) => name,
         };
         Some(Self::new(type_name, found.value))
@@ -254,17 +259,18 @@ pub(super) fn takes_text(type_name: &str) -> bool {
 /// `evil.example/a` is a URL, and `Trojan.Agent/Gen` is not.
 fn begins_with_host(text: &str, is_defanged: bool) -> bool {
     let host = text.split(['/', '?']).next().unwrap_or_default();
-    let hint = if is_defanged { Hint::Host } else { Hint::Any };
-    DomainName::read(host).is_none_or(|name| Entry::of_name(host, &name, hint, false).is_some_and(|it| it.is_host()))
+    let hint = if is_defanged { TypeHint::Host } else { TypeHint::Any };
+    DomainName::read(host)
+        .is_none_or(|name| TypedListValue::of_name(host, &name, hint, false).is_some_and(|it| it.is_host()))
 }
 
 /// Recognises single-token values: JARM fingerprints, wallet addresses and browser extension ids.
-fn token_type(word: &str, hint: Hint) -> Option<&'static str> {
+fn token_type(word: &str, hint: TypeHint) -> Option<&'static str> {
     let all = |is: fn(u8) -> bool| word.bytes().all(is);
     let is_base58 = || all(|c| c.is_ascii_alphanumeric() && !b"0OIl".contains(&c));
     let is_hex = all(|c| c.is_ascii_hexdigit());
     Some(match (word.len(), word.as_bytes()) {
-        (62, _) if is_hex && hint == Hint::Type("jarm-fingerprint") => "jarm-fingerprint",
+        (62, _) if is_hex && hint == TypeHint::Type("jarm-fingerprint") => "jarm-fingerprint",
         _ if is_hex => return None,
         (33..=34, [b'1' | b'3', ..]) if is_base58() => "btc",
         (42 | 62, [b'b', b'c', b'1', ..]) if all(|c| c.is_ascii_lowercase() || c.is_ascii_digit()) => "btc",

@@ -6,15 +6,15 @@ use std::mem::take;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::entry::{Doubt, Entry};
-use super::labels::{Labels, Tag};
+use super::entry::{TypeAmbiguity, TypedListValue};
+use super::labels::{ListLabels, Tag};
 use super::layout::LineOutcome;
-use super::links::{Survey, could_be_contact};
-use super::neighbours::{self, Defanging, TextKind};
-use super::report::{Line, Note, Report};
+use super::links::{LinkStatistics, could_be_contact};
+use super::neighbours::{self, DefangStatistics, TextKind};
+use super::report::{LineLocation, LineNoteKind, ListReport};
 use crate::intake::IntakeError;
 use crate::misp::UNKNOWN_ROLE_TAG;
-use crate::signs::{self, Signs};
+use crate::signs::{self, RestrictionSigns};
 
 /// Maximum indicators per list. Each uses up to eight of an object's limited number of JSON values.
 const ENTRIES_MAX: usize = 500_000;
@@ -25,13 +25,13 @@ const CONTACTS_MAX: usize = 3;
 const BENIGN: &str = "marked as harmless in the source";
 
 #[derive(Default)]
-pub(super) struct Row {
-    pub(super) entries: Vec<Entry>,
+pub(super) struct ParsedRow {
+    pub(super) entries: Vec<TypedListValue>,
     pub(super) comment: String,
     /// The signs of restriction in the comment.
-    pub(super) comment_signs: Signs,
+    pub(super) comment_signs: RestrictionSigns,
     /// The signs of restriction in the row's unshared text.
-    pub(super) signs: Signs,
+    pub(super) signs: RestrictionSigns,
     pub(super) distribution: Option<u8>,
     pub(super) to_ids: Option<bool>,
     pub(super) is_benign: bool,
@@ -44,15 +44,15 @@ pub(super) struct Row {
     pub(super) unread: Vec<String>,
 }
 
-impl Row {
+impl ParsedRow {
     pub(super) fn mark_as_victims(&mut self) {
-        self.entries = take(&mut self.entries).into_iter().map(Entry::of_victim).collect();
+        self.entries = take(&mut self.entries).into_iter().map(TypedListValue::of_victim).collect();
     }
 }
 
 /// The scope of a label that appears between values. It always covers the values below it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reach {
+pub(super) enum LabelScope {
     /// Only the values below: the label is in a section title.
     Section,
     /// Also the values above, unless the list starts with a label, which shows that its labels precede their values.
@@ -63,11 +63,11 @@ pub(super) enum Reach {
     List,
 }
 
-struct Attribute {
-    entry: Entry,
+struct PendingAttribute {
+    entry: TypedListValue,
     to_ids: Option<bool>,
     comment: String,
-    labels: Labels,
+    labels: ListLabels,
     seen: [Option<Timestamp>; 2],
     valid_until: Option<Timestamp>,
     /// The index of its line in the report.
@@ -75,8 +75,8 @@ struct Attribute {
 }
 
 #[derive(Default)]
-pub(super) struct Event {
-    pub(super) report: Report,
+pub(super) struct ListEventBuilder {
+    pub(super) report: ListReport,
     /// The kind of text that surrounds the values of the current sheet.
     pub(super) kind: TextKind,
     /// The attributes of each earlier text or sheet.
@@ -90,45 +90,45 @@ pub(super) struct Event {
     is_above_sheet: bool,
     repeated: usize,
     text_bytes: usize,
-    whole: Labels,
+    whole: ListLabels,
     /// Whether a TLP label precedes the first value.
     begins_with_label: bool,
     /// The strictest of the labels between the values so far.
-    section: Labels,
+    section: ListLabels,
     /// The labels since the last value. If none follows, they are a footer.
-    pending: Labels,
+    pending: ListLabels,
     /// Restrictions followed only by contact data so far, which may be a footer, and the number of those contacts.
-    footer: (Labels, usize),
+    footer: (ListLabels, usize),
     /// The values since the last blank line, and the restrictions below them.
-    paragraph: (Vec<usize>, Labels),
-    attributes: Vec<Attribute>,
+    paragraph: (Vec<usize>, ListLabels),
+    attributes: Vec<PendingAttribute>,
     positions: HashMap<(&'static str, String), usize>,
     /// The restrictions of values in hidden rows.
-    hidden: HashMap<(&'static str, String), Labels>,
+    hidden: HashMap<(&'static str, String), ListLabels>,
 }
 
 /// The state saved while a nested file is read.
 pub(super) struct OuterFile {
-    whole: Labels,
+    whole: ListLabels,
     has_values: bool,
     attributes: usize,
 }
 
-impl Event {
+impl ListEventBuilder {
     pub(super) fn is_empty(&self) -> bool {
         !self.has_values
     }
 
     /// Whether any value is clearly an indicator, unlike a link or name, which ordinary prose can also have on its own line.
     pub(super) fn has_evident_value(&self) -> bool {
-        let is_evident = |entry: &Entry| {
+        let is_evident = |entry: &TypedListValue| {
             entry.is_evident() || entry.type_name.starts_with("ip-") || entry.is_announced && entry.type_name != "link"
         };
         self.attributes.iter().any(|attribute| is_evident(&attribute.entry))
     }
 
     /// Applies labels to the whole list, such as those of a page footer.
-    pub(super) fn label_all(&mut self, labels: Labels) {
+    pub(super) fn label_all(&mut self, labels: ListLabels) {
         self.whole.add(labels);
     }
 
@@ -151,7 +151,7 @@ impl Event {
     }
 
     /// Applies the labels of a line without values.
-    pub(super) fn heading(&mut self, labels: Labels, reach: Reach) {
+    pub(super) fn heading(&mut self, labels: ListLabels, reach: LabelScope) {
         if self.is_empty() {
             self.begins_with_label |= labels.label().is_some();
             return self.whole.add(labels);
@@ -160,13 +160,13 @@ impl Event {
             return;
         }
         self.pending.add(labels);
-        let reach = if self.is_above_sheet && reach != Reach::List { Reach::Section } else { reach };
+        let reach = if self.is_above_sheet && reach != LabelScope::List { LabelScope::Section } else { reach };
         let restrictions = labels.restrictions();
         self.footer.0.add(restrictions);
         self.footer.1 = 0;
-        if reach == Reach::List || reach != Reach::Section && !self.begins_with_label {
+        if reach == LabelScope::List || reach != LabelScope::Section && !self.begins_with_label {
             self.whole.add(restrictions);
-        } else if reach == Reach::Paragraph {
+        } else if reach == LabelScope::Paragraph {
             self.paragraph.1.add(restrictions);
         }
     }
@@ -187,7 +187,7 @@ impl Event {
         }
     }
 
-    pub(super) fn add(&mut self, line: Line, row: Row) -> Result<(), IntakeError> {
+    pub(super) fn add(&mut self, line: LineLocation, row: ParsedRow) -> Result<(), IntakeError> {
         (self.has_values, self.is_above_sheet) = (true, false);
         self.section.add(take(&mut self.pending));
         self.footer.1 += row.entries.len();
@@ -200,45 +200,51 @@ impl Event {
         row.unread.iter().for_each(|text| self.report.unread_cell(line, text));
         if let Some(entry) = row.entries.iter().find(|entry| entry.has_unknown_role) {
             let what = "does not say whether its host is an attacker or a victim, so it waits for review";
-            self.report.note(Note::UnknownRole, line, what, &entry.value);
+            self.report.note(LineNoteKind::UnknownRole, line, what, &entry.value);
         }
         if let Some(entry) = row.entries.first().filter(|_| labels.holds(self.whole) && !self.section.holds(self.whole))
         {
-            self.report.note(Note::Restriction, line, "may have a restriction, so it waits for review", &entry.value);
+            self.report.note(
+                LineNoteKind::Restriction,
+                line,
+                "may have a restriction, so it waits for review",
+                &entry.value,
+            );
         }
-        self.insert(Row { to_ids, ..row }, labels, reported)
+        self.insert(ParsedRow { to_ids, ..row }, labels, reported)
     }
 
     /// Adds victims named in prose, so that the detectors also find them in comments.
-    pub(super) fn add_victims(&mut self, entries: Vec<Entry>) -> Result<(), IntakeError> {
-        self.insert(Row { entries, ..Row::default() }, self.section, usize::MAX)
+    pub(super) fn add_victims(&mut self, entries: Vec<TypedListValue>) -> Result<(), IntakeError> {
+        self.insert(ParsedRow { entries, ..ParsedRow::default() }, self.section, usize::MAX)
     }
 
     /// Handles a hidden row. Its values are not shared, but its labels apply if a visible row repeats them.
-    pub(super) fn add_hidden(&mut self, row: Row) -> Result<(), IntakeError> {
+    pub(super) fn add_hidden(&mut self, row: ParsedRow) -> Result<(), IntakeError> {
         let mut labels = self.labels_of(&row);
         labels.add(row.comment_signs);
-        let (victims, others): (Vec<Entry>, Vec<Entry>) = row.entries.into_iter().partition(Entry::is_victim);
+        let (victims, others): (Vec<TypedListValue>, Vec<TypedListValue>) =
+            row.entries.into_iter().partition(TypedListValue::is_victim);
         for entry in others.into_iter().filter(|_| !labels.restrictions().is_empty()) {
             self.hidden.entry((entry.type_name, entry.value)).or_default().add(labels.restrictions());
         }
         self.add_victims(victims)
     }
 
-    fn labels_of(&mut self, row: &Row) -> Labels {
+    fn labels_of(&mut self, row: &ParsedRow) -> ListLabels {
         let mut labels = self.section;
         labels.add(row.signs);
         // The hub scans every comment again for ambiguous signs, so keep only those that it would miss.
         let suspected = row.comment_signs.suspected.filter(|tlp| signs::in_text(&row.comment).suspected < Some(*tlp));
-        labels.add(Signs { suspected, ..row.comment_signs });
+        labels.add(RestrictionSigns { suspected, ..row.comment_signs });
         labels.distribution = row.distribution;
         for signs in [row.signs, row.comment_signs].into_iter().filter(|signs| signs.is_about_document) {
-            self.whole.add(Labels::from(signs).restrictions());
+            self.whole.add(ListLabels::from(signs).restrictions());
         }
         labels
     }
 
-    fn insert(&mut self, row: Row, labels: Labels, reported: usize) -> Result<(), IntakeError> {
+    fn insert(&mut self, row: ParsedRow, labels: ListLabels, reported: usize) -> Result<(), IntakeError> {
         let to_ids = row.to_ids;
         let comment = if row.is_benign && row.comment.is_empty() { BENIGN } else { &row.comment };
         let valid_until = row.valid_until;
@@ -271,7 +277,7 @@ impl Event {
                 return Err(IntakeError::new(cause, "publish it in parts"));
             }
             let comment = comment.to_owned();
-            self.attributes.push(Attribute { entry, to_ids, comment, labels, seen, valid_until, reported });
+            self.attributes.push(PendingAttribute { entry, to_ids, comment, labels, seen, valid_until, reported });
         }
         Ok(())
     }
@@ -293,7 +299,7 @@ impl Event {
             let Some(attribute) = self.attributes.get_mut(at) else { continue };
             attribute.labels.add(labels);
             if are_files && attribute.entry.could_be_file {
-                attribute.entry.doubt = Some(Doubt::FileOrDomain);
+                attribute.entry.doubt = Some(TypeAmbiguity::FileOrDomain);
             }
         }
         self.record_start = self.attributes.len();
@@ -309,21 +315,22 @@ impl Event {
         self.sheets.push((sheet, take(&mut self.kind)));
         self.whole.add(take(&mut self.pending));
         self.whole.add(take(&mut self.footer).0);
-        (self.section, self.is_above_sheet) = (Labels::default(), true);
+        (self.section, self.is_above_sheet) = (ListLabels::default(), true);
     }
 
     /// Serialises the event, without UUID or timestamp: the hub derives both from its content.
-    pub(super) fn finish(mut self, title: &str) -> (Vec<u8>, Report) {
+    pub(super) fn finish(mut self, title: &str) -> (Vec<u8>, ListReport) {
         for (key, labels) in &self.hidden {
             let attribute = self.positions.get(key).and_then(|at| self.attributes.get_mut(*at));
             attribute.into_iter().for_each(|attribute| attribute.labels.add(*labels));
         }
         self.settle_doubts();
-        let is_undated = |it: &&Attribute| it.seen[1].is_none() && it.to_ids.unwrap_or(it.entry.is_for_detection());
+        let is_undated =
+            |it: &&PendingAttribute| it.seen[1].is_none() && it.to_ids.unwrap_or(it.entry.is_for_detection());
         self.report.undated = self.attributes.iter().filter(is_undated).count();
         // If every value has a label, the list gets the least restrictive one.
         let widest = self.attributes.iter().map(|attribute| attribute.labels.label()).min().flatten();
-        self.whole.add(Signs { label: widest, tlp: widest, ..Signs::default() });
+        self.whole.add(RestrictionSigns { label: widest, tlp: widest, ..RestrictionSigns::default() });
         let whole = self.whole;
         let notes = &mut self.report.notes;
         let stated = whole.describe().filter(|_| whole.is_strict());
@@ -332,7 +339,7 @@ impl Event {
         notes.extend(repeated);
         let role_tag = || Tag { name: UNKNOWN_ROLE_TAG.to_owned() };
         let written = self.attributes.into_iter().map(
-            |Attribute { entry, to_ids, comment, labels, seen, valid_until, .. }| Written {
+            |PendingAttribute { entry, to_ids, comment, labels, seen, valid_until, .. }| ListAttributeJson {
                 to_ids: !entry.is_victim() && to_ids.unwrap_or(entry.is_for_detection()),
                 type_name: entry.type_name,
                 value: entry.value,
@@ -344,41 +351,42 @@ impl Event {
                 tags: labels.tags(Some(whole)).into_iter().chain(entry.has_unknown_role.then(role_tag)).collect(),
             },
         );
-        let event = Fields { info: title, published: true, tags: whole.tags(None), attributes: written.collect() };
+        let event =
+            ListEventJson { info: title, published: true, tags: whole.tags(None), attributes: written.collect() };
         (serde_json::to_vec(&HashMap::from([("Event", event)])).unwrap_or_default(), self.report)
     }
 
     /// Separates links and contacts from indicators, and reports every ambiguous value.
     fn settle_doubts(&mut self) {
-        let survey = Survey::of(self.attributes.iter().map(|attribute| &attribute.entry));
-        for (position, Attribute { entry, .. }) in self.attributes.iter_mut().enumerate() {
+        let survey = LinkStatistics::of(self.attributes.iter().map(|attribute| &attribute.entry));
+        for (position, PendingAttribute { entry, .. }) in self.attributes.iter_mut().enumerate() {
             entry.doubt = entry.doubt.or_else(|| survey.doubt(position, entry));
         }
         for (sheet, kind) in take(&mut self.sheets) {
             let attributes = self.attributes.get_mut(sheet).unwrap_or_default();
-            let defanging = Defanging::of(attributes.iter().map(|attribute| &attribute.entry));
+            let defanging = DefangStatistics::of(attributes.iter().map(|attribute| &attribute.entry));
             for attribute in
                 attributes.iter_mut().filter(|it| it.to_ids.is_none() && defanging.excludes(&it.entry, kind))
             {
-                attribute.entry.doubt = Some(Doubt::NotDefanged);
+                attribute.entry.doubt = Some(TypeAmbiguity::NotDefanged);
             }
         }
-        for Attribute { entry, reported, .. } in &mut self.attributes {
+        for PendingAttribute { entry, reported, .. } in &mut self.attributes {
             let Some(doubt) = entry.doubt else { continue };
             match doubt {
-                Doubt::LinkOrIndicator => entry.type_name = "link",
-                Doubt::FileOrDomain => entry.type_name = "filename",
+                TypeAmbiguity::LinkOrIndicator => entry.type_name = "link",
+                TypeAmbiguity::FileOrDomain => entry.type_name = "filename",
                 _ => {}
             }
             let line = self.report.correct(*reported, LineOutcome::Ambiguous);
             let what = format!("{}; to have it detected, {}", doubt.explain(), doubt.remedy());
-            self.report.note(Note::Ambiguous, line, &what, &entry.value);
+            self.report.note(LineNoteKind::Ambiguous, line, &what, &entry.value);
         }
     }
 }
 
-fn outcome(entries: &[Entry], to_ids: Option<bool>) -> LineOutcome {
-    let of = |entry: &Entry| match to_ids.unwrap_or(entry.is_for_detection()) {
+fn outcome(entries: &[TypedListValue], to_ids: Option<bool>) -> LineOutcome {
+    let of = |entry: &TypedListValue| match to_ids.unwrap_or(entry.is_for_detection()) {
         _ if entry.is_victim() => LineOutcome::Victim,
         true => LineOutcome::Indicator,
         false => LineOutcome::Context,
@@ -387,17 +395,17 @@ fn outcome(entries: &[Entry], to_ids: Option<bool>) -> LineOutcome {
 }
 
 #[derive(Serialize)]
-struct Fields<'t> {
+struct ListEventJson<'t> {
     info: &'t str,
     published: bool,
     #[serde(rename = "Tag", skip_serializing_if = "Vec::is_empty")]
     tags: Vec<Tag>,
     #[serde(rename = "Attribute")]
-    attributes: Vec<Written>,
+    attributes: Vec<ListAttributeJson>,
 }
 
 #[derive(Serialize)]
-struct Written {
+struct ListAttributeJson {
     #[serde(rename = "type")]
     type_name: &'static str,
     value: String,

@@ -4,7 +4,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::category;
 use super::hint::{self, has_any, is_in, words};
-use crate::signs::{self, FieldKind, Signs};
+use crate::signs::{self, FieldKind, RestrictionSigns};
 
 /// Headers that are about handling in a list, although fields of other formats with these names are not.
 const HEADERS: &str = "accesslevel audience caveat caveats embargo embargountil empfängerkreis intendedaudience needtoknow \
@@ -37,12 +37,12 @@ pub(super) fn may_classify_threats(header: &[String]) -> bool {
 pub(super) fn is_threat(cell: &str) -> bool {
     let words = words(cell);
     let is_verdict = || has_any(&words, VERDICTS) || hint::is_hostile(&words) || hint::is_benign(&words);
-    let is_category = || category::read(cell).is_some_and(|it| it != crate::classification::Source::Unknown);
+    let is_category = || category::read(cell).is_some_and(|it| it != crate::classification::ReportedHostRole::Unknown);
     words.len() <= 3 && words != ["c2"] && !super::prose::may_restrict(cell) && (is_category() || is_verdict())
 }
 
 /// The signs in a cell below a header about handling.
-pub(super) fn read(header: &str, cell: &str) -> Signs {
+pub(super) fn read(header: &str, cell: &str) -> RestrictionSigns {
     let kind = signs::field_kind(header);
     let found = signs::in_field(if kind.is_some() { header } else { "handling" }, cell).and(signs::in_cell(cell));
     let is_understood = match kind {
@@ -55,7 +55,7 @@ pub(super) fn read(header: &str, cell: &str) -> Signs {
         Some(FieldKind::Tlp) => cell.contains(|c: char| c.is_ascii_alphabetic()),
         _ => limits_nothing(&words(header), cell),
     };
-    if is_understood { found } else { Signs { suspected: Some(Tlp::Red), ..found } }
+    if is_understood { found } else { RestrictionSigns { suspected: Some(Tlp::Red), ..found } }
 }
 
 fn limits_nothing(header: &[String], cell: &str) -> bool {
@@ -67,11 +67,12 @@ fn limits_nothing(header: &[String], cell: &str) -> bool {
 }
 
 /// The signs in a line such as `Sharing: members only`; `None` if it is about something else.
-pub(super) fn in_line(key: &str, value: &str) -> Option<Signs> {
+pub(super) fn in_line(key: &str, value: &str) -> Option<RestrictionSigns> {
     let words = words(key);
     // Reports say under `Distribution:` how malware spreads, and quote `visibility:` from style sheets.
     let is_field = words.len() == 1
         && !has_any(&words, "distribution visibility")
         && signs::field_kind(key) == Some(FieldKind::Handling);
-    (is_field || is_header(&words)).then(|| Signs { suspected: read(key, value).suspected, ..Signs::default() })
+    (is_field || is_header(&words))
+        .then(|| RestrictionSigns { suspected: read(key, value).suspected, ..RestrictionSigns::default() })
 }

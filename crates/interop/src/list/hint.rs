@@ -11,7 +11,7 @@ const VERDICT_WORDS_MAX: usize = 12;
 
 /// The expected type of a value, inferred from its context.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Hint {
+pub(super) enum TypeHint {
     /// An indicator of any type.
     #[default]
     Any,
@@ -31,34 +31,37 @@ pub(super) enum Hint {
 }
 
 /// The keywords for each hint. The first matching entry wins.
-const TYPES: [(Hint, &str); 23] = [
-    (Hint::Type("ja3-fingerprint-md5"), "ja3 ja3s ja3hash"),
-    (Hint::Type("jarm-fingerprint"), "jarm"),
-    (Hint::Type("hassh-md5"), "hassh"),
-    (Hint::Type("imphash"), "imphash imphashes"),
-    (Hint::Type("authentihash"), "authentihash"),
-    (Hint::Type("tlsh"), "tlsh"),
-    (Hint::Type("mutex"), "mutex mutexes mutant"),
-    (Hint::Type("regkey"), "registry regkey"),
-    (Hint::Type("user-agent"), "useragent"),
-    (Hint::Type("pdb"), "pdb pdbs"),
-    (Hint::Type("vulnerability"), "cve cves"),
-    (Hint::Type("AS"), "asn"),
-    (Hint::Type("mobile-application-id"), "playstore packagename"),
-    (Hint::Certificate, "certificate certificates x509 thumbprint thumbprints ssl tls zertifikat certificat"),
-    (Hint::Digest, "hash hashes filehash md5 sha1 sha224 sha256 sha384 sha512 ssdeep checksum hashwert sha"),
-    (Hint::Url, "url urls uri uris"),
-    (Hint::Mailbox, "email emails emailaddress sender senders emailsrc absender"),
+const TYPES: [(TypeHint, &str); 23] = [
+    (TypeHint::Type("ja3-fingerprint-md5"), "ja3 ja3s ja3hash"),
+    (TypeHint::Type("jarm-fingerprint"), "jarm"),
+    (TypeHint::Type("hassh-md5"), "hassh"),
+    (TypeHint::Type("imphash"), "imphash imphashes"),
+    (TypeHint::Type("authentihash"), "authentihash"),
+    (TypeHint::Type("tlsh"), "tlsh"),
+    (TypeHint::Type("mutex"), "mutex mutexes mutant"),
+    (TypeHint::Type("regkey"), "registry regkey"),
+    (TypeHint::Type("user-agent"), "useragent"),
+    (TypeHint::Type("pdb"), "pdb pdbs"),
+    (TypeHint::Type("vulnerability"), "cve cves"),
+    (TypeHint::Type("AS"), "asn"),
+    (TypeHint::Type("mobile-application-id"), "playstore packagename"),
+    (TypeHint::Certificate, "certificate certificates x509 thumbprint thumbprints ssl tls zertifikat certificat"),
+    (TypeHint::Digest, "hash hashes filehash md5 sha1 sha224 sha256 sha384 sha512 ssdeep checksum hashwert sha"),
+    (TypeHint::Url, "url urls uri uris"),
+    (TypeHint::Mailbox, "email emails emailaddress sender senders emailsrc absender"),
     (
-        Hint::Host,
+        TypeHint::Host,
         "domain domains domainname hostname hostnames host hosts fqdn fqdns subdomain subdomains website websites site \
          sites nameserver nameservers domäne domaine dominio domein domena",
     ),
-    (Hint::Address, "ip ips ipv4 ipv6 ipaddress ipadresse cidr subnet subnets netblock srcip ipsrc dstip ipdst"),
-    (Hint::File, "file files filename filenames filepath path paths dateiname datei fichier"),
-    (Hint::Reference, "reference references referenz referenzen quellen références sources tweet tweets"),
-    (Hint::Name, "detection detections family tool tools command commands commandline signature actor"),
-    (Hint::Any, "value values indicatorvalue iocvalue data observable observables artifact artefact wert valeur valor"),
+    (TypeHint::Address, "ip ips ipv4 ipv6 ipaddress ipadresse cidr subnet subnets netblock srcip ipsrc dstip ipdst"),
+    (TypeHint::File, "file files filename filenames filepath path paths dateiname datei fichier"),
+    (TypeHint::Reference, "reference references referenz referenzen quellen références sources tweet tweets"),
+    (TypeHint::Name, "detection detections family tool tools command commands commandline signature actor"),
+    (
+        TypeHint::Any,
+        "value values indicatorvalue iocvalue data observable observables artifact artefact wert valeur valor",
+    ),
 ];
 /// Words that ascribe a value to the attacker, whatever else the text says.
 const HOSTILE: &str = "indicator indicators ioc iocs indikator indikatoren indicateur indicateurs indicador indicatore \
@@ -185,7 +188,7 @@ pub(super) fn is_benign(words: &[String]) -> bool {
     })
 }
 
-impl Hint {
+impl TypeHint {
     /// The type that a text mentions among any other words.
     pub(super) fn topic(words: &[String]) -> Option<Self> {
         let has = |list: &str| has_any(words, list);

@@ -5,14 +5,14 @@ use serde::Serialize;
 
 use super::cell::short;
 use crate::extract::{CodePage, LegacyText};
-use crate::signs::{self, Signs};
+use crate::signs::{self, RestrictionSigns};
 
 /// A deliberately invalid TLP tag, which holds its element until a reviewer assigns a label.
 pub(super) const HELD: &str = "tlp:unreadable";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Labels {
-    signs: Signs,
+pub(super) struct ListLabels {
+    signs: RestrictionSigns,
     /// The narrowest MISP distribution, if it is below 3.
     pub(super) distribution: Option<u8>,
 }
@@ -22,14 +22,14 @@ pub(super) struct Tag {
     pub(super) name: String,
 }
 
-impl From<Signs> for Labels {
-    fn from(signs: Signs) -> Self {
+impl From<RestrictionSigns> for ListLabels {
+    fn from(signs: RestrictionSigns) -> Self {
         // Victims are tracked per value, and the caller decides a sign's scope.
-        Self { signs: Signs { victim: false, is_about_document: false, ..signs }, distribution: None }
+        Self { signs: RestrictionSigns { victim: false, is_about_document: false, ..signs }, distribution: None }
     }
 }
 
-impl Labels {
+impl ListLabels {
     pub(super) fn is_empty(self) -> bool {
         self == Self::default()
     }
@@ -49,12 +49,13 @@ impl Labels {
     pub(super) fn restrictions(self) -> Self {
         let tlp = self.signs.tlp.filter(|tlp| *tlp > Tlp::Clear);
         let pap = self.signs.pap.filter(|pap| matches!(pap, Pap::Amber | Pap::Red));
-        Self { signs: Signs { label: None, tlp, pap, ..self.signs }, ..self }
+        Self { signs: RestrictionSigns { label: None, tlp, pap, ..self.signs }, ..self }
     }
 
     /// Only the labels, which allow sharing and use.
     pub(super) fn permissions(self) -> Self {
-        Signs { label: self.label(), tlp: self.label(), pap: self.signs.pap, ..Signs::default() }.into()
+        RestrictionSigns { label: self.label(), tlp: self.label(), pap: self.signs.pap, ..RestrictionSigns::default() }
+            .into()
     }
 
     /// Whether the stated or suspected level is TLP:AMBER or stricter.
@@ -112,21 +113,21 @@ pub(crate) fn sign_in_other_code_page(legacy: &LegacyText<'_>, chosen: CodePage)
 }
 
 /// The signs in a text about a list, where a restriction counts anywhere in a sentence.
-pub(super) fn in_prose(text: &str) -> Signs {
-    signs::by_line_of_list(text).into_values().fold(Signs::default(), Signs::and)
+pub(super) fn in_prose(text: &str) -> RestrictionSigns {
+    signs::by_line_of_list(text).into_values().fold(RestrictionSigns::default(), RestrictionSigns::and)
 }
 
 /// Keeps only the restrictions, and drops any label.
-pub(super) fn restricting(signs: Signs) -> Signs {
-    Signs { is_about_document: signs.is_about_document, ..Labels::from(signs).restrictions().signs }
+pub(super) fn restricting(signs: RestrictionSigns) -> RestrictionSigns {
+    RestrictionSigns { is_about_document: signs.is_about_document, ..ListLabels::from(signs).restrictions().signs }
 }
 
 /// The signs in a remark or a cell, where a colour also restricts as one of its parts: `C2, red`, `C2 RED`.
-pub(super) fn in_remark(text: &str) -> Signs {
+pub(super) fn in_remark(text: &str) -> RestrictionSigns {
     let last = text.rsplit(' ').next().filter(|word| !word.contains(char::is_lowercase));
     let parts = text.split([',', ';', '|', '\t', '\n']).flat_map(|part| part.split(" - ")).chain(last);
     // Whether a colour after `TLP` is a label depends on the whole text.
     let is_bare = |part: &&str| signs::colour(part).is_some() && !part.to_ascii_lowercase().contains("tlp");
     let colours = parts.map(str::trim).filter(|part| part.len() < text.len()).filter(is_bare);
-    colours.map(|part| restricting(signs::in_cell(part))).fold(signs::in_list_cell(text), Signs::and)
+    colours.map(|part| restricting(signs::in_cell(part))).fold(signs::in_list_cell(text), RestrictionSigns::and)
 }

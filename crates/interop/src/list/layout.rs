@@ -2,13 +2,13 @@
 
 use serde::Serialize;
 
-/// Maximum line ranges shown in one row of [`Layout::line_rows`].
+/// Maximum line ranges shown in one row of [`ListLayout::line_rows`].
 const RUNS_SHOWN_MAX: usize = 40;
 
 /// How a list was read. Of its content, it has only the names of columns and sheets, and the text that was not understood.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
-pub struct Layout {
+pub struct ListLayout {
     /// The columns of its tables. One that several tables have is listed once.
     pub columns: Vec<ColumnUse>,
     /// Its lines or rows in order, apart from blank ones.
@@ -103,7 +103,7 @@ impl LineOutcome {
     }
 }
 
-impl Layout {
+impl ListLayout {
     /// Display rows: each column and how it was interpreted.
     pub fn column_rows(&self) -> Vec<(String, String)> {
         let row = |column: &ColumnUse| {

@@ -2,10 +2,10 @@
 
 use std::borrow::Cow;
 
-use super::cell::{self, Values};
-use super::entry::{Doubt, Entry, is_sink};
-use super::event::Row;
-use super::hint::{self, Hint, words};
+use super::cell::{self, LeadingValues};
+use super::entry::{TypeAmbiguity, TypedListValue, is_sink};
+use super::event::ParsedRow;
+use super::hint::{self, TypeHint, words};
 use super::labels::in_remark;
 use super::prose::{self, key_and_value};
 use super::{category, date};
@@ -42,7 +42,7 @@ pub(super) fn respaced(text: &str) -> Cow<'_, str> {
 }
 
 /// Extracts the values of a line, unless it is prose. `hint` comes from the heading.
-pub(super) fn read(line: &str, hint: Hint) -> Option<Row> {
+pub(super) fn read(line: &str, hint: TypeHint) -> Option<ParsedRow> {
     let line = respaced(without_bullet(line));
     if let Some(row) = ad_block(&line) {
         return Some(row);
@@ -51,11 +51,11 @@ pub(super) fn read(line: &str, hint: Hint) -> Option<Row> {
         return None;
     }
     let (text, remark) = without_remark(&line);
-    let mut row = Row::default();
+    let mut row = ParsedRow::default();
     let values = hosts(text).or_else(|| unprefixed(text, hint)).or_else(|| prefixed(text, hint, &mut row));
     // What follows a link is the rest of a sentence.
     let is_anchored = values.as_ref().is_some_and(|values| values.entries.iter().any(|it| it.type_name != "link"));
-    let Values { entries, rest } = values.unwrap_or(Values { entries: Vec::new(), rest: text });
+    let LeadingValues { entries, rest } = values.unwrap_or(LeadingValues { entries: Vec::new(), rest: text });
     row.entries = entries;
     // The other end of `a -> b` may be a victim.
     let is_anchored = is_anchored && !rest.starts_with("->") && !rest.starts_with('→');
@@ -63,7 +63,7 @@ pub(super) fn read(line: &str, hint: Hint) -> Option<Row> {
     let mut remarks = Vec::new();
     for part in rest.trim_start_matches(['-', '–', '—', ':', ' ']).split(" - ") {
         match cell::leading(part, hint) {
-            Values { entries, rest: "" } if entries.first().is_some_and(Entry::is_evident) => {
+            LeadingValues { entries, rest: "" } if entries.first().is_some_and(TypedListValue::is_evident) => {
                 row.entries.extend(entries)
             }
             _ => remarks.push(part),
@@ -77,7 +77,7 @@ pub(super) fn read(line: &str, hint: Hint) -> Option<Row> {
         let signs = in_remark(remark);
         describe(&mut row, remark);
         row.date = row.date.or_else(|| date::leading(remark));
-        if row.entries.iter().any(Entry::is_address) && category::is_of_victims(without_brackets(remark)) {
+        if row.entries.iter().any(TypedListValue::is_address) && category::is_of_victims(without_brackets(remark)) {
             row.mark_as_victims();
         }
         if is_anchored {
@@ -93,7 +93,7 @@ pub(super) fn read(line: &str, hint: Hint) -> Option<Row> {
 }
 
 /// Applies what a remark says about the values of its row: that they are harmless, a victim's, or of a certain type.
-pub(super) fn describe(row: &mut Row, remark: &str) {
+pub(super) fn describe(row: &mut ParsedRow, remark: &str) {
     let words = words(remark);
     // Ignore file names such as `clean.bat`.
     let is_name = |word: &str| word.trim_end_matches('.').contains('.');
@@ -105,11 +105,11 @@ pub(super) fn describe(row: &mut Row, remark: &str) {
     if !remark.contains(':') && signs::names_victim(remark) {
         row.mark_as_victims();
     }
-    if row.entries.iter().any(Entry::is_digest)
-        && let Some(hint @ (Hint::Certificate | Hint::Type(_))) = Hint::named(&words)
+    if row.entries.iter().any(TypedListValue::is_digest)
+        && let Some(hint @ (TypeHint::Certificate | TypeHint::Type(_))) = TypeHint::named(&words)
     {
         for entry in row.entries.iter_mut().filter(|entry| entry.is_digest()) {
-            entry.type_name = Entry::of(&entry.value, hint).map_or(entry.type_name, |typed| typed.type_name);
+            entry.type_name = TypedListValue::of(&entry.value, hint).map_or(entry.type_name, |typed| typed.type_name);
         }
     }
 }
@@ -125,7 +125,7 @@ pub(super) fn is_ad_block_rule(line: &str) -> bool {
 }
 
 /// `||evil.example^$third-party`. An exception, `@@||good.example^`, is harmless. `$badfilter` cancels a rule.
-fn ad_block(line: &str) -> Option<Row> {
+fn ad_block(line: &str) -> Option<ParsedRow> {
     let rule = line.strip_prefix("@@");
     let pattern = rule.unwrap_or(line).strip_prefix("||").or_else(|| line.strip_prefix("address=/"))?;
     let end = pattern.find(if line.starts_with('a') { &['/'][..] } else { &['^', '$', ' '][..] });
@@ -134,14 +134,14 @@ fn ad_block(line: &str) -> Option<Row> {
     let conditions = || conditions.split(['^', '$', ',', '|']).filter(|option| !option.is_empty());
     let to_ids = conditions().any(|option| option == "badfilter").then_some(false);
     let is_conditional = conditions().any(|option| !UNCONDITIONAL_OPTIONS.contains(&option));
-    let doubt = (is_conditional && to_ids.is_none() && rule.is_none()).then_some(Doubt::ConditionalRule);
-    let entry = Entry { is_announced: true, doubt, ..Entry::of(target, Hint::Host)? };
-    Some(Row {
+    let doubt = (is_conditional && to_ids.is_none() && rule.is_none()).then_some(TypeAmbiguity::ConditionalRule);
+    let entry = TypedListValue { is_announced: true, doubt, ..TypedListValue::of(target, TypeHint::Host)? };
+    Some(ParsedRow {
         entries: vec![entry],
         to_ids,
         is_benign: rule.is_some(),
         signs: signs::in_cell(options),
-        ..Row::default()
+        ..ParsedRow::default()
     })
 }
 
@@ -150,12 +150,12 @@ pub(super) fn is_of_hosts_file(line: &str) -> bool {
     hosts(line).is_some()
 }
 
-fn hosts(text: &str) -> Option<Values<'_>> {
+fn hosts(text: &str) -> Option<LeadingValues<'_>> {
     let (address, names) = text.split_once(char::is_whitespace)?;
-    address.parse().is_ok_and(is_sink).then(|| cell::leading(names, Hint::Host))
+    address.parse().is_ok_and(is_sink).then(|| cell::leading(names, TypeHint::Host))
 }
 
-fn unprefixed(text: &str, hint: Hint) -> Option<Values<'_>> {
+fn unprefixed(text: &str, hint: TypeHint) -> Option<LeadingValues<'_>> {
     let mut values = cell::leading(text, hint);
     let first = values.entries.first()?;
     let is_sentence = values.rest.split_whitespace().nth(REMARK_WORDS_MAX).is_some();
@@ -164,39 +164,39 @@ fn unprefixed(text: &str, hint: Hint) -> Option<Values<'_>> {
     }
     for entry in &mut values.entries {
         entry.is_announced = match entry.type_name {
-            "url" => hint == Hint::Url,
-            "email-src" => hint == Hint::Mailbox,
-            _ => hint != Hint::Any && hint != Hint::Reference,
+            "url" => hint == TypeHint::Url,
+            "email-src" => hint == TypeHint::Mailbox,
+            _ => hint != TypeHint::Any && hint != TypeHint::Reference,
         };
     }
     Some(values)
 }
 
 /// `MD5: …` and `C2 203.0.113.7`. After a prefix that names no type, only hashes and defanged values count.
-fn prefixed<'t>(text: &'t str, outer: Hint, row: &mut Row) -> Option<Values<'t>> {
+fn prefixed<'t>(text: &'t str, outer: TypeHint, row: &mut ParsedRow) -> Option<LeadingValues<'t>> {
     let bare =
         text.match_indices(char::is_whitespace).take(BARE_PREFIX_WORDS_MAX).map(|(at, _)| (text.split_at(at), false));
     key_and_value(text).map(|split| (split, true)).into_iter().chain(bare).find_map(|((prefix, rest), has_colon)| {
         let words = words(prefix);
         let is_victim = signs::names_victim(prefix);
         let is_source = has_colon && words.iter().all(|word| hint::is_in("source blog report link see ref", word));
-        let named = if is_source { Some(Hint::Reference) } else { Hint::named(&words) };
+        let named = if is_source { Some(TypeHint::Reference) } else { TypeHint::named(&words) };
         // A heading such as `JA3` is more specific than the prefix `MD5:`.
-        let hint = match named.or_else(|| Hint::topic(&words)) {
-            None | Some(Hint::Any) => outer,
-            Some(Hint::Digest) if matches!(outer, Hint::Certificate | Hint::Type(_)) => outer,
+        let hint = match named.or_else(|| TypeHint::topic(&words)) {
+            None | Some(TypeHint::Any) => outer,
+            Some(TypeHint::Digest) if matches!(outer, TypeHint::Certificate | TypeHint::Type(_)) => outer,
             Some(hint) => hint,
         };
         let mut values = match named {
             _ if hint::is_third_party(&words) && !is_victim => return None,
-            Some(named) if has_colon && named == hint && hint != Hint::Name => cell::stated(rest, hint),
+            Some(named) if has_colon && named == hint && hint != TypeHint::Name => cell::stated(rest, hint),
             _ => cell::leading(rest, hint),
         };
         let first = values.entries.first()?;
         let is_taken = match named {
             _ if is_victim => true,
-            Some(Hint::Reference) => first.type_name == "link" || first.is_evident(),
-            Some(Hint::Name) | None => has_colon && first.is_evident(),
+            Some(TypeHint::Reference) => first.type_name == "link" || first.is_evident(),
+            Some(TypeHint::Name) | None => has_colon && first.is_evident(),
             Some(_) => true,
         };
         if !is_taken {
@@ -204,7 +204,7 @@ fn prefixed<'t>(text: &'t str, outer: Hint, row: &mut Row) -> Option<Values<'t>>
         }
         values.entries.iter_mut().for_each(|entry| entry.is_announced = true);
         if is_victim {
-            values.entries = values.entries.into_iter().map(Entry::of_victim).collect();
+            values.entries = values.entries.into_iter().map(TypedListValue::of_victim).collect();
         }
         row.signs = signs::in_list_cell(prefix);
         row.unread.extend(prose::is_unread_remark(prefix).then(|| prefix.to_owned()));

@@ -1,6 +1,6 @@
 //! Distinguishes report links and contact addresses from indicators when the list does not label them.
 
-use super::entry::{Doubt, Entry};
+use super::entry::{TypeAmbiguity, TypedListValue};
 use super::hint::{has_any, is_in, words};
 
 /// With more plain URLs or mailboxes than this, they are taken to be indicators and not links or contacts.
@@ -14,7 +14,7 @@ const PAYLOAD_WORDS: &str = "apk aspx bat bin dat dll elf exe hta js msi php ps1
 const CONTACTS: &str = "abuse cert cirt contact csirt cti incident incidents intel ncsc research soc threatintel";
 
 /// Whether a value can be part of a signature block.
-pub(super) fn could_be_contact(entry: &Entry) -> bool {
+pub(super) fn could_be_contact(entry: &TypedListValue) -> bool {
     let is_site = entry.is_host() && (entry.value.starts_with("www.") || has_any(&words(&entry.value), CONTACTS));
     !entry.is_defanged && (is_site || matches!(entry.type_name, "url" | "link" | "email-src"))
 }
@@ -25,14 +25,14 @@ pub(super) fn is_abuse_contact(mailbox: &str) -> bool {
 }
 
 /// The host and the text after the scheme, for a URL that is not defanged.
-fn plain_url(entry: &Entry) -> Option<(&str, &str)> {
+fn plain_url(entry: &TypedListValue) -> Option<(&str, &str)> {
     let rest = entry.value.strip_prefix("https://").or_else(|| entry.value.strip_prefix("http://"))?;
     let host = rest.split('/').next().filter(|host| host.ends_with(|c: char| c.is_ascii_alphabetic()))?;
     (entry.type_name == "url" && !entry.is_defanged).then_some((host, rest))
 }
 
 /// Statistics over a list's values, used to classify unlabelled URLs and mailboxes.
-pub(super) struct Survey {
+pub(super) struct LinkStatistics {
     /// Whether the list has so few plain URLs, or defangs so many values, that a plain URL stands out.
     are_urls_rare: bool,
     are_mailboxes_rare: bool,
@@ -42,9 +42,9 @@ pub(super) struct Survey {
     hosts: std::collections::HashSet<String>,
 }
 
-impl Survey {
-    pub(super) fn of<'e>(entries: impl Iterator<Item = &'e Entry> + Clone) -> Self {
-        let count = |is: fn(&Entry) -> bool| entries.clone().filter(|entry| is(entry)).count();
+impl LinkStatistics {
+    pub(super) fn of<'e>(entries: impl Iterator<Item = &'e TypedListValue> + Clone) -> Self {
+        let count = |is: fn(&TypedListValue) -> bool| entries.clone().filter(|entry| is(entry)).count();
         let urls = count(|entry| !entry.is_announced && plain_url(entry).is_some());
         let mailboxes = count(|entry| entry.type_name == "email-src");
         let first_indicator =
@@ -62,13 +62,13 @@ impl Survey {
     }
 
     /// Why the value at this position is more likely context.
-    pub(super) fn doubt(&self, position: usize, entry: &Entry) -> Option<Doubt> {
+    pub(super) fn doubt(&self, position: usize, entry: &TypedListValue) -> Option<TypeAmbiguity> {
         let is_open = !entry.is_announced && !entry.is_defanged;
         if entry.type_name == "email-src" {
             let is_contact = is_open
                 && (is_abuse_contact(&entry.value)
                     || self.are_mailboxes_rare && has_any(&words(&entry.value), CONTACTS));
-            return is_contact.then_some(Doubt::ContactOrIndicator);
+            return is_contact.then_some(TypeAmbiguity::ContactOrIndicator);
         }
         let (host, url) = plain_url(entry)?;
         let site = host.rmatch_indices('.').nth(1).and_then(|(at, _)| host.get(at + 1..)).unwrap_or(host);
@@ -77,6 +77,7 @@ impl Survey {
             let is_payload = words.last().is_some_and(|last| is_in(PAYLOAD_WORDS, last)) || self.hosts.contains(host);
             !is_payload && (position < self.first_indicator || self.defangs_urls || has_any(&words, REPORT_WORDS))
         };
-        (is_in(RESEARCH_SITES, site) || is_open && self.are_urls_rare && is_link()).then_some(Doubt::LinkOrIndicator)
+        (is_in(RESEARCH_SITES, site) || is_open && self.are_urls_rare && is_link())
+            .then_some(TypeAmbiguity::LinkOrIndicator)
     }
 }

@@ -35,23 +35,23 @@ use cresset_protocol::object::marking::Tlp;
 
 pub use amend::{ListDate, date_list, hold_list};
 pub use column::ColumnChoice;
-pub(crate) use decode::{Kind, has_records, is_container};
+pub(crate) use decode::{ListFileKind, has_records, is_container};
 pub(crate) use labels::sign_in_other_code_page;
-pub use layout::{ColumnUse, Layout, LineOutcome, LineRun, UnreadLine};
-pub use rows::{Row, Rows, read_rows};
+pub use layout::{ColumnUse, LineOutcome, LineRun, ListLayout, UnreadLine};
+pub use rows::{Row, TableRows, read_rows};
 
 use crate::extract::CodePage;
 use crate::intake::IntakeError;
-use crate::signs::Signs;
+use crate::signs::RestrictionSigns;
 use decode::Decoder;
-use reader::Reader;
+use reader::ListReader;
 
 /// Largest list, and all text of a spreadsheet.
 const LIST_BYTES_MAX: usize = 64 << 20;
 const DECODER_NOTES_MAX: usize = 20;
 
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Options<'a> {
+pub(crate) struct ListReadOptions<'a> {
     pub(crate) title: &'a str,
     /// The file name, which is scanned for labels even if it is not the title.
     pub(crate) file_name: &'a str,
@@ -60,8 +60,8 @@ pub(crate) struct Options<'a> {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct List {
-    pub(crate) kind: Kind,
+pub(crate) struct ImportedList {
+    pub(crate) kind: ListFileKind,
     pub(crate) event: Vec<u8>,
     /// The number of lines with a value.
     pub(crate) understood: usize,
@@ -71,7 +71,7 @@ pub(crate) struct List {
     pub(crate) has_evident_value: bool,
     /// Notes for the publisher on what was left out.
     pub(crate) notes: Vec<String>,
-    pub(crate) layout: Layout,
+    pub(crate) layout: ListLayout,
     pub(crate) text: String,
 }
 
@@ -79,17 +79,17 @@ pub(crate) struct List {
 ///
 /// # Errors
 /// Fails for an oversized, damaged or encrypted file, a stray quotation mark, an unclear encoding or an invalid column choice.
-pub(crate) fn read(file: &[u8], options: Options<'_>) -> Result<List, IntakeError> {
+pub(crate) fn read(file: &[u8], options: ListReadOptions<'_>) -> Result<ImportedList, IntakeError> {
     if file.len() > LIST_BYTES_MAX {
         return Err(IntakeError::new(format!("it has more than {} MiB", LIST_BYTES_MAX >> 20), "publish it in parts"));
     }
-    let mut reader = Reader::new(options.columns);
+    let mut reader = ListReader::new(options.columns);
     let mut decoder = Decoder::new(options.encoding);
     let document = decoder.file(file, None)?;
     let text = parts::read(&document, options.file_name, &mut reader)?;
     report_decoding(&mut decoder, document.kind, &mut reader)?;
     reader.check_choices()?;
-    let Reader { event, other_lines, candidates, .. } = reader;
+    let ListReader { event, other_lines, candidates, .. } = reader;
     if event.is_empty() && !candidates.is_empty() {
         let cause =
             format!("it is a table, and none of its columns is known to hold indicators: {}", candidates.join(", "));
@@ -105,13 +105,13 @@ pub(crate) fn read(file: &[u8], options: Options<'_>) -> Result<List, IntakeErro
     }
     let understood = report.count(|outcome| outcome <= LineOutcome::Victim);
     let (layout, notes) = report.finish();
-    Ok(List { kind: document.kind, event, understood, other_lines, has_evident_value, notes, layout, text })
+    Ok(ImportedList { kind: document.kind, event, understood, other_lines, has_evident_value, notes, layout, text })
 }
 
 /// Holds the list for review if a part was undecodable, or fails if no value was found either.
-fn report_decoding(decoder: &mut Decoder, kind: Kind, reader: &mut Reader<'_>) -> Result<(), IntakeError> {
+fn report_decoding(decoder: &mut Decoder, kind: ListFileKind, reader: &mut ListReader<'_>) -> Result<(), IntakeError> {
     let event = &mut reader.event;
-    if event.is_empty() && kind == Kind::Records {
+    if event.is_empty() && kind == ListFileKind::Records {
         let cause = "it has no plain indicators: patterns, observations, and negated or combined terms are not read";
         return Err(IntakeError::new(cause, "`--format file` shares it unchanged as a signed file"));
     }
@@ -120,7 +120,7 @@ fn report_decoding(decoder: &mut Decoder, kind: Kind, reader: &mut Reader<'_>) -
             let hint = "decrypt, unpack or convert that part and publish it; `--format file` shares any file unchanged";
             return Err(IntakeError::new(format!("no indicators were found, and {reason}"), hint));
         }
-        event.label_all(Signs { suspected: Some(Tlp::Red), ..Signs::default() }.into());
+        event.label_all(RestrictionSigns { suspected: Some(Tlp::Red), ..RestrictionSigns::default() }.into());
     }
     decoder.holds.dedup();
     decoder.notes.dedup();

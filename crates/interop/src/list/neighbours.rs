@@ -1,6 +1,6 @@
 //! Uses neighbouring values to spot doubtful ones: a plain name in defanged text, or a domain among file names.
 
-use super::entry::Entry;
+use super::entry::TypedListValue;
 use super::links::could_be_contact;
 
 /// Plain values that a mail can mention in passing.
@@ -17,20 +17,20 @@ pub(super) enum TextKind {
 }
 
 #[derive(Clone, Copy, Default)]
-struct Counts {
+struct DefangCounts {
     defanged: usize,
     plain: usize,
 }
 
 /// Counts defanged and plain values. Many authors defang names but not addresses.
 #[derive(Default)]
-pub(super) struct Defanging {
-    names: Counts,
-    addresses: Counts,
+pub(super) struct DefangStatistics {
+    names: DefangCounts,
+    addresses: DefangCounts,
 }
 
-impl Defanging {
-    pub(super) fn of<'e>(entries: impl Iterator<Item = &'e Entry>) -> Self {
+impl DefangStatistics {
+    pub(super) fn of<'e>(entries: impl Iterator<Item = &'e TypedListValue>) -> Self {
         let mut all = Self::default();
         for entry in entries.filter(|entry| entry.is_network()) {
             let counts = if entry.is_address() { &mut all.addresses } else { &mut all.names };
@@ -41,7 +41,7 @@ impl Defanging {
     }
 
     /// Whether the author would have defanged this value if it were an indicator.
-    pub(super) fn excludes(&self, entry: &Entry, kind: TextKind) -> bool {
+    pub(super) fn excludes(&self, entry: &TypedListValue, kind: TextKind) -> bool {
         let alike = if entry.is_address() { self.addresses } else { self.names };
         let is_exception = alike.plain <= alike.defanged;
         let defanged = self.names.defanged + self.addresses.defanged;
@@ -55,14 +55,14 @@ impl Defanging {
 }
 
 /// Hardly anybody defangs networks and IPv6 addresses.
-fn is_plain(entry: &Entry) -> bool {
+fn is_plain(entry: &TypedListValue) -> bool {
     let is_exempt = entry.has_hostile_heading || entry.is_address() && entry.value.contains([':', '/']);
     entry.is_network() && entry.doubt.is_none() && !entry.is_defanged && !entry.is_announced && !is_exempt
 }
 
 /// Whether a paragraph lists files, so that `dropper.pl` is one too.
-pub(super) fn are_files<'e>(entries: impl Iterator<Item = &'e Entry> + Clone) -> bool {
-    let count = |is: fn(&Entry) -> bool| entries.clone().filter(|entry| is(entry)).count();
+pub(super) fn are_files<'e>(entries: impl Iterator<Item = &'e TypedListValue> + Clone) -> bool {
+    let count = |is: fn(&TypedListValue) -> bool| entries.clone().filter(|entry| is(entry)).count();
     let files = count(|entry| entry.type_name == "filename");
     let hosts = count(|entry| entry.is_network() && !entry.could_be_file);
     files >= 2 && files > 2 * hosts && 2 * files >= count(|entry| entry.could_be_file)

@@ -3,22 +3,26 @@
 use std::collections::HashSet;
 
 use super::cell::short;
-use super::decode::{Document, Kind};
+use super::decode::{DecodedFile, ListFileKind};
 use super::hint::{names_others_machines, words};
-use super::labels::{Labels, in_prose};
+use super::labels::{ListLabels, in_prose};
 use super::neighbours::TextKind;
-use super::reader::Reader;
-use crate::extract::{Piece, Place};
+use super::reader::ListReader;
+use crate::extract::{TextFragment, TextLocation};
 use crate::intake::IntakeError;
 use crate::labelling::printable;
-use crate::signs::{self, Signs};
+use crate::signs::{self, RestrictionSigns};
 
 /// A sheet name that makes the line reader treat all values as victims.
 const VICTIMS: &str = "victims";
 
 /// Reads a document and its nested files, and returns all their text.
-pub(super) fn read(document: &Document, file_name: &str, reader: &mut Reader<'_>) -> Result<String, IntakeError> {
-    let mut walk = Walk { reader, text: String::new(), has_named_restriction: false };
+pub(super) fn read(
+    document: &DecodedFile,
+    file_name: &str,
+    reader: &mut ListReader<'_>,
+) -> Result<String, IntakeError> {
+    let mut walk = DecodedFileWalker { reader, text: String::new(), has_named_restriction: false };
     walk.document(document, file_name, false)?;
     Ok(walk.text)
 }
@@ -28,43 +32,45 @@ fn names_victims(title: &str) -> bool {
 }
 
 /// Whether a subject, a page header, a text box or the title of a package says that the document lists victims.
-fn has_title_of_victims(document: &Document) -> bool {
-    let is_title = |piece: &&Piece| matches!(&piece.place, Place::Property(name) if name == "Title");
-    let is_heading = |piece: &Piece| {
-        matches!(piece.place, Place::Margin | Place::Comment) && piece.text.lines().any(signs::names_victim)
+fn has_title_of_victims(document: &DecodedFile) -> bool {
+    let is_title = |piece: &&TextFragment| matches!(&piece.place, TextLocation::Property(name) if name == "Title");
+    let is_heading = |piece: &TextFragment| {
+        matches!(piece.place, TextLocation::Margin | TextLocation::Comment)
+            && piece.text.lines().any(signs::names_victim)
     };
     names_victims(&document.subject)
         || document.metadata.iter().find(is_title).is_some_and(|title| names_victims(&title.text))
-        || document.kind != Kind::Mail && document.metadata.iter().any(is_heading)
+        || document.kind != ListFileKind::Mail && document.metadata.iter().any(is_heading)
 }
 
 /// Whether a mail announces victims, or forwards a message about them. Any of its attachments may be that list.
-fn introduces_victims(mail: &Document) -> bool {
+fn introduces_victims(mail: &DecodedFile) -> bool {
     let mut lines = mail.sheets.iter().flat_map(|sheet| sheet.text.lines());
-    mail.kind == Kind::Mail
+    mail.kind == ListFileKind::Mail
         && (lines.any(|line| line.trim_end().ends_with(':') && names_victims(line))
             || mail.children.iter().any(|message| names_victims(&message.subject)))
 }
 
-struct Walk<'r, 'c> {
-    reader: &'r mut Reader<'c>,
+struct DecodedFileWalker<'r, 'c> {
+    reader: &'r mut ListReader<'c>,
     text: String,
     has_named_restriction: bool,
 }
 
-impl Walk<'_, '_> {
+impl DecodedFileWalker<'_, '_> {
     /// `is_of_victims` says that a mail or an archive around it is about victims.
-    fn document(&mut self, document: &Document, path: &str, is_of_victims: bool) -> Result<(), IntakeError> {
+    fn document(&mut self, document: &DecodedFile, path: &str, is_of_victims: bool) -> Result<(), IntakeError> {
         let path = path.rsplit_once('.').map_or(path, |(stem, _)| stem);
         let name = path.rsplit('/').next().unwrap_or(path);
-        let is_plain_file = document.name.is_empty() && document.children.is_empty() && document.kind == Kind::Text;
+        let is_plain_file =
+            document.name.is_empty() && document.children.is_empty() && document.kind == ListFileKind::Text;
         let is_of_victims = is_of_victims
             || !is_plain_file && path.split('/').any(signs::names_victim)
             || path.replace('_', " ").split('/').any(|name| names_others_machines(&words(name)))
             || has_title_of_victims(document);
         if !is_plain_file {
             for component in path.replace('_', " ").split('/') {
-                self.reader.event.label_all(Labels::from(signs::in_cell(component)).restrictions());
+                self.reader.event.label_all(ListLabels::from(signs::in_cell(component)).restrictions());
             }
         }
         self.metadata(document);
@@ -74,19 +80,20 @@ impl Walk<'_, '_> {
                 self.reader.event.report.begin_sheet(&place.join(": "));
             }
             let mut title = name;
-            if document.kind == Kind::Workbook {
+            if document.kind == ListFileKind::Workbook {
                 title = &sheet.name;
             }
             if is_of_victims {
-                self.reader.event.label_all(Labels::from(signs::in_cell(&title.replace('_', " "))).restrictions());
+                self.reader.event.label_all(ListLabels::from(signs::in_cell(&title.replace('_', " "))).restrictions());
                 title = VICTIMS;
             }
             // A PDF draws its page headers and footers anywhere among the lines, and a mail may speak of its attachments anywhere.
-            let is_cover = document.kind == Kind::Mail && !(document.children.is_empty() && document.name.is_empty());
-            if document.kind == Kind::Pdf || is_cover {
-                self.reader.event.label_all(Labels::from(signs::in_text(&sheet.text)).restrictions());
+            let is_cover =
+                document.kind == ListFileKind::Mail && !(document.children.is_empty() && document.name.is_empty());
+            if document.kind == ListFileKind::Pdf || is_cover {
+                self.reader.event.label_all(ListLabels::from(signs::in_text(&sheet.text)).restrictions());
             }
-            if document.kind == Kind::Mail {
+            if document.kind == ListFileKind::Mail {
                 self.reader.event.kind = TextKind::Mail;
             }
             self.reader.read(title, &sheet.text, &|row| sheet.is_hidden || sheet.hidden_rows.contains(row))?;
@@ -104,41 +111,43 @@ impl Walk<'_, '_> {
         Ok(())
     }
 
-    fn metadata(&mut self, document: &Document) {
+    fn metadata(&mut self, document: &DecodedFile) {
         let sheet_names: HashSet<&str> = document.sheets.iter().map(|sheet| sheet.name.as_str()).collect();
         let (margin, property, other) = match document.kind {
-            Kind::Mail => ("the subject", "a header of the mail", "hidden text of the mail"),
-            Kind::Records => ("a marking", "a marking or description", "a comment"),
+            ListFileKind::Mail => ("the subject", "a header of the mail", "hidden text of the mail"),
+            ListFileKind::Records => ("a marking", "a marking or description", "a comment"),
             _ => ("a page header or footer", "a document property", "a comment or text box"),
         };
-        for Piece { place, text } in &document.metadata {
+        for TextFragment { place, text } in &document.metadata {
             // What a mail, a PDF or XML hides is mostly markup, or a copy of its text.
-            let has_comments = matches!(document.kind, Kind::Text | Kind::Workbook);
+            let has_comments = matches!(document.kind, ListFileKind::Text | ListFileKind::Workbook);
             match place {
-                Place::Margin => self.reader.event.report.text_outside_lines(margin, text),
-                Place::Body | Place::Comment if has_comments => {
+                TextLocation::Margin => self.reader.event.report.text_outside_lines(margin, text),
+                TextLocation::Body | TextLocation::Comment if has_comments => {
                     self.reader.event.report.text_outside_lines(other, text)
                 }
                 _ => {}
             }
-            let is_prose = !matches!(place, Place::Property(_)) || document.kind == Kind::Records;
+            let is_prose = !matches!(place, TextLocation::Property(_)) || document.kind == ListFileKind::Records;
             let (mut labels, place) = match place {
                 // A sheet's name is read with that sheet.
-                Place::Property(name) if name == "sheet" && sheet_names.contains(text.as_str()) => continue,
+                TextLocation::Property(name) if name == "sheet" && sheet_names.contains(text.as_str()) => continue,
                 // Microsoft Purview's sensitivity label.
-                Place::Property(name) if name.starts_with("MSIP_Label_") && name.ends_with("_Name") => {
-                    (Labels::from(signs::in_field("classification", text)).restrictions(), "its sensitivity label")
+                TextLocation::Property(name) if name.starts_with("MSIP_Label_") && name.ends_with("_Name") => {
+                    (ListLabels::from(signs::in_field("classification", text)).restrictions(), "its sensitivity label")
                 }
-                Place::Margin => {
+                TextLocation::Margin => {
                     let lines = text.split(['\n', '\t']).map(signs::in_cell);
-                    (Labels::from(lines.fold(signs::in_text(text), Signs::and)), margin)
+                    (ListLabels::from(lines.fold(signs::in_text(text), RestrictionSigns::and)), margin)
                 }
-                Place::Property(name) => (Labels::from(signs::in_field(name, text)).restrictions(), property),
+                TextLocation::Property(name) => {
+                    (ListLabels::from(signs::in_field(name, text)).restrictions(), property)
+                }
                 // Nothing says which value a comment is about.
-                _ => (Labels::from(signs::in_cell(text)).restrictions(), other),
+                _ => (ListLabels::from(signs::in_cell(text)).restrictions(), other),
             };
             if is_prose {
-                labels.add(Labels::from(in_prose(text)).restrictions());
+                labels.add(ListLabels::from(in_prose(text)).restrictions());
             }
             if labels.is_strict() && !std::mem::replace(&mut self.has_named_restriction, true) {
                 self.reader

@@ -2,8 +2,8 @@
 //!
 //! No word list knows every way to restrict a list. A line therefore passes only if it is recognised as harmless.
 
-use super::entry::Entry;
-use super::hint::{self, Hint, has_any, is_in, words};
+use super::entry::TypedListValue;
+use super::hint::{self, TypeHint, has_any, is_in, words};
 use crate::signs;
 
 /// Longer lines are prose.
@@ -98,7 +98,8 @@ pub(super) fn is_understood(line: &str, name: &str) -> bool {
     {
         return true;
     }
-    let tokens: Vec<&str> = line.split_whitespace().filter(|token| Entry::of(token, Hint::Any).is_none()).collect();
+    let tokens: Vec<&str> =
+        line.split_whitespace().filter(|token| TypedListValue::of(token, TypeHint::Any).is_none()).collect();
     let text = tokens.join(" ");
     let is_property = |key: &str| words(key).last().is_some_and(|last| is_in(PROPERTIES, last));
     let (key, rest) = key_and_value(&text).filter(|(key, _)| is_property(key)).unwrap_or(("", &text));

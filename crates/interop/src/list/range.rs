@@ -4,8 +4,8 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::{IpNet, IpSubnets, Ipv4Net, Ipv4Subnets, Ipv6Subnets};
 
-use super::entry::{Entry, is_sink};
-use super::hint::Hint;
+use super::entry::{TypedListValue, is_sink};
+use super::hint::TypeHint;
 use crate::observable::{refanged, unwrapped};
 
 /// Longest address, defanged.
@@ -13,7 +13,7 @@ const ADDRESS_BYTES_MAX: usize = 64;
 const DASHES: [char; 3] = ['-', '–', '—'];
 
 /// Parses a range at the start of `words`, and returns it with the number of words consumed.
-pub(super) fn read(words: &[&str], hint: Hint) -> Option<(Vec<Entry>, usize)> {
+pub(super) fn read(words: &[&str], hint: TypeHint) -> Option<(Vec<TypedListValue>, usize)> {
     let first = words.first().filter(|word| word.len() <= 2 * ADDRESS_BYTES_MAX && word.contains(['.', ':']))?;
     let (networks, taken) = if let Some((from, to)) = first.split_once(DASHES) {
         let from = address(from)?;
@@ -35,7 +35,7 @@ pub(super) fn read(words: &[&str], hint: Hint) -> Option<(Vec<Entry>, usize)> {
 }
 
 /// The range in two cells.
-pub(super) fn of_cells(from: &str, to: &str, hint: Hint) -> Option<Vec<Entry>> {
+pub(super) fn of_cells(from: &str, to: &str, hint: TypeHint) -> Option<Vec<TypedListValue>> {
     let from = address(from)?;
     let to = address(to)?;
     Some(entries(masked(from, to).or_else(|| between(from, to))?, hint))
@@ -46,8 +46,8 @@ pub(super) fn is_network(from: &str, to: &str) -> bool {
     address(from).zip(address(to)).and_then(|(from, to)| pair(from, to)).is_some()
 }
 
-fn entries(networks: Vec<IpNet>, hint: Hint) -> Vec<Entry> {
-    networks.iter().filter_map(|network| Entry::of(&network.to_string(), hint)).collect()
+fn entries(networks: Vec<IpNet>, hint: TypeHint) -> Vec<TypedListValue> {
+    networks.iter().filter_map(|network| TypedListValue::of(&network.to_string(), hint)).collect()
 }
 
 fn address(word: &str) -> Option<IpAddr> {

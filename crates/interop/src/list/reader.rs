@@ -2,23 +2,23 @@
 
 use std::collections::BTreeSet;
 
-use super::column::{ColumnChoice, Meaning};
-use super::entry::{Doubt, Entry};
-use super::event::{Event, Reach, Row};
-use super::hint::{self, Hint, words};
-use super::labels::{Labels, restricting};
+use super::column::{ColumnChoice, ColumnMeaning};
+use super::entry::{TypeAmbiguity, TypedListValue};
+use super::event::{LabelScope, ListEventBuilder, ParsedRow};
+use super::hint::{self, TypeHint, words};
+use super::labels::{ListLabels, restricting};
 use super::layout::LineOutcome;
 use super::line::{self, ROLE_WORDS_MAX, is_comment, without_bullet};
 use super::neighbours::TextKind;
 use super::prose::{self, key_and_value};
 use super::record::{Separator, is_decoration};
-use super::report::Note;
-use super::section::{self, Section};
+use super::report::LineNoteKind;
+use super::section::{self, SectionContext};
 use super::table::{self, Header, Table, TableRow};
 use super::{cell, date, handling};
 use crate::intake::IntakeError;
 use crate::labelling::printable;
-use crate::signs::{self, Signs};
+use crate::signs::{self, RestrictionSigns};
 
 /// Maximum lines in a list, or rows in all sheets, including blank ones.
 pub(super) const LINES_MAX: usize = 2_000_000;
@@ -27,8 +27,8 @@ const TABLES_MAX: usize = 10_000;
 /// A line with more words is a sentence.
 const PHRASE_WORDS_MAX: usize = 6;
 
-pub(super) struct Reader<'c> {
-    pub(super) event: Event,
+pub(super) struct ListReader<'c> {
+    pub(super) event: ListEventBuilder,
     /// Lines that are neither values, nor headings, nor comments.
     pub(super) other_lines: usize,
     choices: &'c [ColumnChoice],
@@ -36,17 +36,17 @@ pub(super) struct Reader<'c> {
     lines_left: usize,
     searches_left: usize,
     name: String,
-    section: Section,
+    section: SectionContext,
     table: Option<Table>,
     /// Whether a heading has ended the table, so that only lines with all of its cells continue it.
     is_interrupted: bool,
-    previous: Previous,
+    previous: PreviousLine,
     /// Columns to suggest in the error if a table has no recognised indicator column.
     pub(super) candidates: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Previous {
+enum PreviousLine {
     Blank,
     Text,
     Row,
@@ -58,28 +58,28 @@ enum Previous {
 
 /// The line that is read, and those below it.
 #[derive(Clone, Copy)]
-struct Cursor<'t> {
+struct LineCursor<'t> {
     number: usize,
     line: &'t str,
     lines: &'t [&'t str],
     /// The signs that the line has in the context of the whole text.
-    signs: Signs,
+    signs: RestrictionSigns,
 }
 
-impl<'c> Reader<'c> {
+impl<'c> ListReader<'c> {
     pub(super) fn new(choices: &'c [ColumnChoice]) -> Self {
         Self {
-            event: Event::default(),
+            event: ListEventBuilder::default(),
             other_lines: 0,
             choices,
             unused_choices: (0..choices.len()).collect(),
             lines_left: LINES_MAX,
             searches_left: TABLES_MAX,
             name: String::new(),
-            section: Section::default(),
+            section: SectionContext::default(),
             table: None,
             is_interrupted: false,
-            previous: Previous::Blank,
+            previous: PreviousLine::Blank,
             candidates: Vec::new(),
         }
     }
@@ -95,13 +95,13 @@ impl<'c> Reader<'c> {
         self.lines_left = self.lines_left.checked_sub(lines.len()).ok_or_else(too_many_lines)?;
         let signs = signs::by_line_of_list(text);
         name.clone_into(&mut self.name);
-        (self.section, self.previous) = (Section::default(), Previous::Blank);
-        self.event.heading(restricting(signs::in_cell(&name.replace('_', " "))).into(), Reach::Section);
+        (self.section, self.previous) = (SectionContext::default(), PreviousLine::Blank);
+        self.event.heading(restricting(signs::in_cell(&name.replace('_', " "))).into(), LabelScope::Section);
         self.section.name(name);
         let mut at = 0;
         while let Some(rest @ [line, ..]) = lines.get(at..) {
             let signs = signs.get(&at).copied().unwrap_or_default();
-            let cursor = Cursor { number: at + 1, line: line.trim(), lines: rest, signs };
+            let cursor = LineCursor { number: at + 1, line: line.trim(), lines: rest, signs };
             at += self.line(cursor, is_hidden(at + 1))?;
         }
         self.end_table();
@@ -121,10 +121,10 @@ impl<'c> Reader<'c> {
     }
 
     /// Reads a line or multi-line row, and returns the number of lines consumed.
-    fn line(&mut self, cursor: Cursor<'_>, is_hidden: bool) -> Result<usize, IntakeError> {
+    fn line(&mut self, cursor: LineCursor<'_>, is_hidden: bool) -> Result<usize, IntakeError> {
         if cursor.line.chars().all(|c| c.is_whitespace() || ",;\"".contains(c)) {
             self.event.end_paragraph();
-            self.previous = Previous::Blank;
+            self.previous = PreviousLine::Blank;
             return Ok(1);
         }
         if is_decoration(cursor.line) || cursor.line.starts_with("sep=") && cursor.number == 1 {
@@ -135,7 +135,7 @@ impl<'c> Reader<'c> {
             if cursor.line.starts_with("|=") {
                 self.end_table();
             }
-            self.record(cursor, LineOutcome::Text, Labels::default());
+            self.record(cursor, LineOutcome::Text, ListLabels::default());
             return Ok(1);
         }
         if is_hidden {
@@ -167,20 +167,20 @@ impl<'c> Reader<'c> {
         self.event.kind = TextKind::Mail;
     }
 
-    fn add(&mut self, cursor: Cursor<'_>, mut row: Row) -> Result<(), IntakeError> {
+    fn add(&mut self, cursor: LineCursor<'_>, mut row: ParsedRow) -> Result<(), IntakeError> {
         if self.section.is_signature {
             for entry in row.entries.iter_mut().filter(|entry| entry.is_for_detection()) {
-                entry.doubt = Some(Doubt::InSignature);
+                entry.doubt = Some(TypeAmbiguity::InSignature);
             }
         }
         self.section.content();
         self.event.add(self.event.report.at(cursor.number), row)
     }
 
-    fn hint(&mut self) -> Hint {
+    fn hint(&mut self) -> TypeHint {
         let choice = self.choices.iter().enumerate().rfind(|(_, choice)| self.table.is_none() && choice.is_for(1, ""));
         match choice.map(|(at, choice)| (at, choice.meaning)) {
-            Some((at, Meaning::Values(hint))) => {
+            Some((at, ColumnMeaning::Values(hint))) => {
                 self.unused_choices.remove(&at);
                 hint
             }
@@ -188,18 +188,19 @@ impl<'c> Reader<'c> {
         }
     }
 
-    fn is_row(&self, cursor: Cursor<'_>) -> bool {
+    fn is_row(&self, cursor: LineCursor<'_>) -> bool {
         let (Some(table), Some(line)) = (&self.table, cursor.lines.first()) else { return false };
         if !table.separator.divides(line) {
             // A line without separators is still a row if it continues a CSV table with a header, and starts with a value or quote.
-            let begins_with_value = || !cell::leading(cursor.line, Hint::Any).entries.is_empty();
+            let begins_with_value = || !cell::leading(cursor.line, TypeHint::Any).entries.is_empty();
             let is_csv = matches!(table.separator, Separator::Character(_));
             return is_csv
                 && table.has_header()
                 && !self.is_interrupted
                 && (line.starts_with('"') || begins_with_value());
         }
-        let is_strict = self.is_interrupted || table.separator == Separator::Spaces && !table.has(Meaning::Victim);
+        let is_strict =
+            self.is_interrupted || table.separator == Separator::Spaces && !table.has(ColumnMeaning::Victim);
         let fits = || {
             let cells = table.separator.split(line);
             // Read as a plain line, a row would have its unknown columns in the comment.
@@ -209,22 +210,22 @@ impl<'c> Reader<'c> {
         !is_strict || fits()
     }
 
-    fn row(&mut self, cursor: Cursor<'_>) -> Result<usize, IntakeError> {
+    fn row(&mut self, cursor: LineCursor<'_>) -> Result<usize, IntakeError> {
         let Some(table) = &mut self.table else { return Ok(1) };
         let record = table.separator.record(cursor.lines, cursor.number, table.columns.len())?;
         let TableRow { mut row, unread } = table.row(&record.cells, &self.section);
         let repeats_header = record.cells.iter().zip(&table.columns).all(|(cell, column)| *cell == column.header);
         let has_only_names =
             row.entries.iter().all(|entry| entry.type_name == "filename" || entry.type_name == "target-org");
-        let signs = if has_only_names { table.heading_signs(&record.cells) } else { Signs::default() };
-        let is_fresh = self.previous != Previous::Row;
+        let signs = if has_only_names { table.heading_signs(&record.cells) } else { RestrictionSigns::default() };
+        let is_fresh = self.previous != PreviousLine::Row;
         if has_only_names && self.begin_table(cursor, is_fresh || repeats_header)? {
             return Ok(1);
         }
         let line = self.event.report.at(cursor.number);
         let filled: Vec<&String> = record.cells.iter().filter(|cell| !cell.is_empty()).collect();
         // Do not mistake a heading or footer for an entry in a column of names.
-        let is_text = || !Labels::from(signs).is_empty() || filled.iter().any(|cell| prose::is_sentence(cell));
+        let is_text = || !ListLabels::from(signs).is_empty() || filled.iter().any(|cell| prose::is_sentence(cell));
         let is_heading = has_only_names && filled.len() == 1 && is_text();
         if row.entries.is_empty() || is_heading {
             match filled.as_slice() {
@@ -234,19 +235,19 @@ impl<'c> Reader<'c> {
                     } else {
                         signs
                     };
-                    self.text(Cursor { line: title, signs, ..cursor })?;
+                    self.text(LineCursor { line: title, signs, ..cursor })?;
                     self.is_interrupted = false;
                 }
-                _ if unread.is_none() && record.cells.first().is_some_and(|it| Hint::of_type(it).is_some()) => {
-                    self.heading(cursor, signs, Reach::Open, self.outcome_of_text(cursor.line, signs));
+                _ if unread.is_none() && record.cells.first().is_some_and(|it| TypeHint::of_type(it).is_some()) => {
+                    self.heading(cursor, signs, LabelScope::Open, self.outcome_of_text(cursor.line, signs));
                 }
                 [title, ..] if signs::names_victim(title) => {
                     self.section.title(title);
-                    self.heading(cursor, signs, Reach::Section, self.outcome_of_text(cursor.line, signs));
+                    self.heading(cursor, signs, LabelScope::Section, self.outcome_of_text(cursor.line, signs));
                 }
                 _ => {
                     self.other_lines += 1;
-                    self.heading(cursor, signs, Reach::Open, LineOutcome::NotUnderstood);
+                    self.heading(cursor, signs, LabelScope::Open, LineOutcome::NotUnderstood);
                 }
             }
             // The further lines of a quoted cell.
@@ -256,7 +257,12 @@ impl<'c> Reader<'c> {
             return Ok(record.lines);
         }
         if let Some(cell) = unread {
-            self.event.report.note(Note::Partial, line, "has a cell that is not understood and not shared", &cell);
+            self.event.report.note(
+                LineNoteKind::Partial,
+                line,
+                "has a cell that is not understood and not shared",
+                &cell,
+            );
             if cell.contains(' ') {
                 self.event.report.unread_line(line, &cell);
             }
@@ -269,12 +275,12 @@ impl<'c> Reader<'c> {
             row.entries.iter_mut().for_each(|entry| entry.is_announced = false);
         }
         self.add(cursor, row)?;
-        self.previous = Previous::Row;
+        self.previous = PreviousLine::Row;
         Ok(record.lines)
     }
 
     /// Starts a table if the line is a header. Unless `is_fresh`, it must be a better header than the current table's.
-    fn begin_table(&mut self, cursor: Cursor<'_>, is_fresh: bool) -> Result<bool, IntakeError> {
+    fn begin_table(&mut self, cursor: LineCursor<'_>, is_fresh: bool) -> Result<bool, IntakeError> {
         let Some(header) = Header::of(cursor.lines) else { return Ok(false) };
         if let Some(table) = self.table.as_ref().filter(|_| !self.is_interrupted) {
             let has_rows = table.filled.contains(&true);
@@ -289,15 +295,15 @@ impl<'c> Reader<'c> {
         self.section.is_signature &= header.known < 2;
         let line = self.event.report.at(cursor.number);
         header.unread().for_each(|cell| self.event.report.unread_cell(line, cell));
-        self.heading(cursor, header.signs(), Reach::Section, LineOutcome::Header);
-        self.previous = Previous::Row;
+        self.heading(cursor, header.signs(), LabelScope::Section, LineOutcome::Header);
+        self.previous = PreviousLine::Row;
         Ok(true)
     }
 
     /// Tries to start a table without a header at the first line of a block.
-    fn begin_table_without_header(&mut self, cursor: Cursor<'_>) -> Result<bool, IntakeError> {
+    fn begin_table_without_header(&mut self, cursor: LineCursor<'_>) -> Result<bool, IntakeError> {
         let is_first =
-            matches!(self.previous, Previous::Blank | Previous::Text) || Separator::Bars.divides(cursor.line);
+            matches!(self.previous, PreviousLine::Blank | PreviousLine::Text) || Separator::Bars.divides(cursor.line);
         if !is_first || !cursor.line.contains([',', ';', '|', '\t', '│']) || self.searches_left == 0 {
             return Ok(false);
         }
@@ -334,7 +340,7 @@ impl<'c> Reader<'c> {
         }
     }
 
-    fn values(&mut self, cursor: Cursor<'_>, mut row: Row) -> Result<(), IntakeError> {
+    fn values(&mut self, cursor: LineCursor<'_>, mut row: ParsedRow) -> Result<(), IntakeError> {
         let key = key_and_value(without_bullet(cursor.line)).filter(|_| !cell::is_values(cursor.line));
         if self.section.is_of_victims() && !key.is_some_and(|(key, _)| hint::is_hostile(&words(key))) {
             row.mark_as_victims();
@@ -344,12 +350,12 @@ impl<'c> Reader<'c> {
             entry.has_hostile_heading = self.section.is_of_attackers;
         }
         self.add(cursor, row)?;
-        self.previous = if key.is_some() { Previous::Field } else { Previous::Value };
+        self.previous = if key.is_some() { PreviousLine::Field } else { PreviousLine::Value };
         Ok(())
     }
 
     /// A heading, a comment, prose, or a value that is not understood.
-    fn text(&mut self, cursor: Cursor<'_>) -> Result<(), IntakeError> {
+    fn text(&mut self, cursor: LineCursor<'_>) -> Result<(), IntakeError> {
         // Spreadsheets fill a title row with separators.
         let line = cursor.line.trim_matches([',', ';', '"', '\t', ' ']);
         let word_count = line.split_whitespace().take(PHRASE_WORDS_MAX + 1).count();
@@ -366,7 +372,7 @@ impl<'c> Reader<'c> {
         let stated = field.and_then(|(key, value)| handling::in_line(key, value));
         signs = signs.and(stated.unwrap_or_default());
         let has_value = line.split_whitespace().take(100).any(|word| {
-            Entry::of(word, Hint::Any)
+            TypedListValue::of(word, TypeHint::Any)
                 .is_some_and(|it| it.is_for_detection() && it.type_name != "url" || it.is_defanged)
         });
         let is_mistyped = word_count == 1 && line.contains(|c: char| c.is_ascii_digit()) && line.len() > 8;
@@ -377,7 +383,7 @@ impl<'c> Reader<'c> {
             self.section.prose(line);
         }
         self.other_lines += usize::from(!is_marked && !is_known && signs.is_empty());
-        let follows_value = matches!(self.previous, Previous::Value | Previous::Field);
+        let follows_value = matches!(self.previous, PreviousLine::Value | PreviousLine::Field);
         let time = date::leading(line);
         let is_lost_value = has_value || is_mistyped && time.is_none() || !line.contains(char::is_alphanumeric);
         let outcome = match () {
@@ -404,8 +410,10 @@ impl<'c> Reader<'c> {
         }
         self.heading(cursor, signs, self.reach(cursor, line, signs), outcome);
         self.is_interrupted |= is_title
-            && (self.previous == Previous::Blank || is_marked && !is_comment(cursor.line) || section::depth(line) > 1);
-        self.previous = if follows_value && field.is_some() { Previous::Field } else { Previous::Text };
+            && (self.previous == PreviousLine::Blank
+                || is_marked && !is_comment(cursor.line)
+                || section::depth(line) > 1);
+        self.previous = if follows_value && field.is_some() { PreviousLine::Field } else { PreviousLine::Text };
         match field {
             Some((key, name)) if signs.victim && signs::names_victim(key) => {
                 self.section.victim();
@@ -419,30 +427,32 @@ impl<'c> Reader<'c> {
         }
     }
 
-    fn outcome_of_text(&self, line: &str, signs: Signs) -> LineOutcome {
+    fn outcome_of_text(&self, line: &str, signs: RestrictionSigns) -> LineOutcome {
         // A line that is only a restriction stamp has already been applied.
         let is_stamp = signs.suspected.is_some() && signs::is_only_signs(line);
         if is_stamp || prose::is_understood(line, &self.name) { LineOutcome::Text } else { LineOutcome::NotUnderstood }
     }
 
-    fn reach(&self, cursor: Cursor<'_>, line: &str, signs: Signs) -> Reach {
+    fn reach(&self, cursor: LineCursor<'_>, line: &str, signs: RestrictionSigns) -> LabelScope {
         let word_count = line.split_whitespace().take(PHRASE_WORDS_MAX + 1).count();
         let is_section = line.trim_end_matches('*').ends_with(':') || section::depth(line) > 1 && word_count > 2;
-        let is_attached = !matches!(self.previous, Previous::Blank | Previous::Text);
+        let is_attached = !matches!(self.previous, PreviousLine::Blank | PreviousLine::Text);
         let is_last = cursor.lines.get(1).is_none_or(|next| next.trim().is_empty());
         let is_indented = cursor.lines.first().is_some_and(|raw| without_bullet(raw.trim_start()).len() < raw.len());
         match () {
-            () if signs.is_about_document => Reach::List,
-            () if is_section => Reach::Section,
+            () if signs.is_about_document => LabelScope::List,
+            () if is_section => LabelScope::Section,
             // A restriction in a sentence could refer to any part of the list.
-            () if signs.label.is_none() && word_count > PHRASE_WORDS_MAX => Reach::List,
-            () if is_attached && (is_last || is_indented || self.previous == Previous::Field) => Reach::Paragraph,
-            () => Reach::Open,
+            () if signs.label.is_none() && word_count > PHRASE_WORDS_MAX => LabelScope::List,
+            () if is_attached && (is_last || is_indented || self.previous == PreviousLine::Field) => {
+                LabelScope::Paragraph
+            }
+            () => LabelScope::Open,
         }
     }
 
     /// A hidden row is not shared. What it says restricts its own values where they are repeated, or else the list.
-    fn hidden(&mut self, cursor: Cursor<'_>) -> Result<(), IntakeError> {
+    fn hidden(&mut self, cursor: LineCursor<'_>) -> Result<(), IntakeError> {
         if self.table.is_none() && self.begin_table(cursor, true)? {
             return Ok(());
         }
@@ -457,34 +467,34 @@ impl<'c> Reader<'c> {
                 self.event.add_hidden(row)
             }
             None => {
-                let signs = cells.iter().map(|cell| signs::in_cell(cell)).fold(cursor.signs, Signs::and);
+                let signs = cells.iter().map(|cell| signs::in_cell(cell)).fold(cursor.signs, RestrictionSigns::and);
                 self.section.title(cursor.line);
                 if self.outcome_of_text(cursor.line, signs) == LineOutcome::NotUnderstood {
                     self.event.report.unread_cell(self.event.report.at(cursor.number), cursor.line);
                 }
-                self.heading(cursor, restricting(signs), Reach::List, LineOutcome::Hidden);
+                self.heading(cursor, restricting(signs), LabelScope::List, LineOutcome::Hidden);
                 Ok(())
             }
         }
     }
 
-    fn heading(&mut self, cursor: Cursor<'_>, signs: Signs, reach: Reach, outcome: LineOutcome) {
-        let labels = Labels::from(signs);
-        self.event.heading(labels, if signs.is_about_document { Reach::List } else { reach });
-        if labels.holds(Labels::default()) {
+    fn heading(&mut self, cursor: LineCursor<'_>, signs: RestrictionSigns, reach: LabelScope, outcome: LineOutcome) {
+        let labels = ListLabels::from(signs);
+        self.event.heading(labels, if signs.is_about_document { LabelScope::List } else { reach });
+        if labels.holds(ListLabels::default()) {
             let line = self.event.report.at(cursor.number);
             let what = "may be a restriction, so the values wait for review";
-            self.event.report.note(Note::Restriction, line, what, cursor.line);
+            self.event.report.note(LineNoteKind::Restriction, line, what, cursor.line);
         }
         self.record(cursor, outcome, labels);
     }
 
-    fn record(&mut self, cursor: Cursor<'_>, outcome: LineOutcome, labels: Labels) {
+    fn record(&mut self, cursor: LineCursor<'_>, outcome: LineOutcome, labels: ListLabels) {
         let report = &mut self.event.report;
         let line = report.at(cursor.number);
         report.line(line, outcome, labels);
         if outcome == LineOutcome::NotUnderstood {
-            report.note(Note::NotUnderstood, line, "is not understood and not shared", cursor.line);
+            report.note(LineNoteKind::NotUnderstood, line, "is not understood and not shared", cursor.line);
             // A mistyped address or hash restricts nothing.
             if cursor.line.contains(|c: char| c.is_alphabetic() && !c.is_ascii_hexdigit() || c == '\u{fffd}')
                 || cursor.line.contains("??")

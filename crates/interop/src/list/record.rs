@@ -81,7 +81,7 @@ impl Separator {
         };
         match self {
             Self::Character(separator) => match quoted(lines, separator) {
-                Err(Fault::Unclosed) => Err(stray("is never closed")),
+                Err(QuotingError::Unclosed) => Err(stray("is never closed")),
                 Ok(record) if !swallows_rows(lines.get(..record.lines).unwrap_or_default(), separator, width) => {
                     Ok(record)
                 }
@@ -93,14 +93,14 @@ impl Separator {
     }
 }
 
-enum Fault {
+enum QuotingError {
     Unclosed,
     /// A cell of several lines is closed in the middle of another one.
     ClosedInsideCell,
 }
 
 /// RFC 4180, with spaces around cells, and quotation marks inside a cell of one line.
-fn quoted(lines: &[&str], separator: char) -> Result<Record, Fault> {
+fn quoted(lines: &[&str], separator: char) -> Result<Record, QuotingError> {
     let is_padding = |c: char| c.is_whitespace() && c != separator;
     let mut record = Record { cells: Vec::new(), lines: 1 };
     let mut rest = *lines.first().unwrap_or(&"");
@@ -112,7 +112,7 @@ fn quoted(lines: &[&str], separator: char) -> Result<Record, Fault> {
             rest = loop {
                 let Some((text, after)) = inside.split_once('"') else {
                     cell.extend([inside, "\n"]);
-                    inside = lines.get(record.lines).ok_or(Fault::Unclosed)?;
+                    inside = lines.get(record.lines).ok_or(QuotingError::Unclosed)?;
                     record.lines += 1;
                     continue;
                 };
@@ -124,7 +124,7 @@ fn quoted(lines: &[&str], separator: char) -> Result<Record, Fault> {
         }
         let (text, after) = rest.split_once(separator).filter(|_| !is_last).map_or((rest, None), |(a, b)| (a, Some(b)));
         if record.lines > first_line && !text.trim().is_empty() {
-            return Err(Fault::ClosedInsideCell);
+            return Err(QuotingError::ClosedInsideCell);
         }
         cell.push_str(text);
         record.cells.push(cell.trim().to_owned());

@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 
 use super::cell::{NAME_CHARS_MAX, short};
-use super::labels::Labels;
-use super::layout::{ColumnUse, Layout, LineOutcome, LineRun, UnreadLine};
+use super::labels::ListLabels;
+use super::layout::{ColumnUse, LineOutcome, LineRun, ListLayout, UnreadLine};
 use super::prose;
 
 /// Maximum notes of one kind that quote a line. Further lines are listed by number, or only in the layout.
@@ -15,14 +15,14 @@ const UNREAD_CHARS_MAX: usize = 4_000;
 const COLUMNS_MAX: usize = 2_000;
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Line {
+pub(super) struct LineLocation {
     sheet: Option<usize>,
     pub(super) number: usize,
 }
 
 /// The kinds of notes about single lines, in the order in which they are given.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Note {
+pub(super) enum LineNoteKind {
     Restriction,
     NotUnderstood,
     Ambiguous,
@@ -32,11 +32,11 @@ pub(super) enum Note {
 }
 
 #[derive(Default)]
-pub(super) struct Report {
+pub(super) struct ListReport {
     sheets: Vec<String>,
     columns: Vec<ColumnUse>,
     known_columns: HashSet<ColumnUse>,
-    lines: Vec<(Line, LineOutcome, Labels)>,
+    lines: Vec<(LineLocation, LineOutcome, ListLabels)>,
     quoted: [Vec<String>; 6],
     unread: Vec<UnreadLine>,
     known_unread: HashSet<String>,
@@ -61,14 +61,14 @@ fn legible(text: &str, chars_max: usize) -> String {
     shown
 }
 
-impl Report {
+impl ListReport {
     pub(super) fn begin_sheet(&mut self, name: &str) {
         self.sheets.push(short(name));
     }
 
     /// The line with this number in the current sheet.
-    pub(super) fn at(&self, number: usize) -> Line {
-        Line { sheet: self.sheets.len().checked_sub(1), number }
+    pub(super) fn at(&self, number: usize) -> LineLocation {
+        LineLocation { sheet: self.sheets.len().checked_sub(1), number }
     }
 
     pub(super) fn column(&mut self, column: ColumnUse) {
@@ -78,19 +78,19 @@ impl Report {
     }
 
     /// Records an outcome, and returns its index for [`Self::correct`].
-    pub(super) fn line(&mut self, line: Line, outcome: LineOutcome, labels: Labels) -> usize {
+    pub(super) fn line(&mut self, line: LineLocation, outcome: LineOutcome, labels: ListLabels) -> usize {
         self.lines.push((line, outcome, labels));
         self.lines.len() - 1
     }
 
-    pub(super) fn correct(&mut self, position: usize, outcome: LineOutcome) -> Line {
-        self.lines.get_mut(position).map_or_else(Line::default, |(line, recorded, _)| {
+    pub(super) fn correct(&mut self, position: usize, outcome: LineOutcome) -> LineLocation {
+        self.lines.get_mut(position).map_or_else(LineLocation::default, |(line, recorded, _)| {
             *recorded = outcome;
             *line
         })
     }
 
-    fn place(&self, line: Line) -> String {
+    fn place(&self, line: LineLocation) -> String {
         match line.sheet.and_then(|sheet| self.sheets.get(sheet)) {
             Some(sheet) => format!("line {} of `{sheet}`", line.number),
             None => format!("line {}", line.number),
@@ -98,14 +98,14 @@ impl Report {
     }
 
     /// Records a line that a person has to read.
-    pub(super) fn unread_line(&mut self, line: Line, text: &str) {
+    pub(super) fn unread_line(&mut self, line: LineLocation, text: &str) {
         self.add_unread(self.place(line), text);
     }
 
     /// Records a part of a line that a person has to read, and warns about it.
-    pub(super) fn unread_cell(&mut self, line: Line, text: &str) {
+    pub(super) fn unread_cell(&mut self, line: LineLocation, text: &str) {
         if self.add_unread(self.place(line), text) {
-            self.note(Note::UnreadCell, line, "has text that is not understood and not shared", text);
+            self.note(LineNoteKind::UnreadCell, line, "has text that is not understood and not shared", text);
         }
     }
 
@@ -113,7 +113,7 @@ impl Report {
     pub(super) fn text_outside_lines(&mut self, place: &str, text: &str) {
         for line in text.split(['\n', '\t']).filter(|line| !prose::is_understood(line, "")) {
             if self.add_unread(place.to_owned(), line) {
-                self.quote(Note::UnreadCell, place, "is not understood and not shared", line);
+                self.quote(LineNoteKind::UnreadCell, place, "is not understood and not shared", line);
             }
         }
     }
@@ -132,11 +132,11 @@ impl Report {
         true
     }
 
-    pub(super) fn note(&mut self, kind: Note, line: Line, what: &str, quote: &str) {
+    pub(super) fn note(&mut self, kind: LineNoteKind, line: LineLocation, what: &str, quote: &str) {
         self.quote(kind, &self.place(line), what, quote);
     }
 
-    fn quote(&mut self, kind: Note, place: &str, what: &str, quote: &str) {
+    fn quote(&mut self, kind: LineNoteKind, place: &str, what: &str, quote: &str) {
         if let Some(notes) = self.quoted.get_mut(kind as usize).filter(|notes| notes.len() < QUOTED_MAX) {
             notes.push(format!("{place} {what}: `{}`", legible(quote, QUOTED_CHARS_MAX)));
         }
@@ -146,7 +146,7 @@ impl Report {
         self.lines.iter().filter(|(_, outcome, _)| is_counted(*outcome)).count()
     }
 
-    pub(super) fn finish(mut self) -> (Layout, Vec<String>) {
+    pub(super) fn finish(mut self) -> (ListLayout, Vec<String>) {
         let is_unknown = |column: &&ColumnUse| column.decided_by == "unknown";
         let name = |column: &ColumnUse| match column.name.as_str() {
             "" => format!("number {}", column.number),
@@ -162,13 +162,17 @@ impl Report {
         notes.extend((!further.is_empty()).then(|| format!("also not understood and not shared: lines {further}")));
         let lines = self.runs(&self.lines, |_, _| true);
         let Self { columns, unread, unread_omitted, undated, .. } = self;
-        (Layout { columns, lines, unread, unread_omitted, undated }, notes)
+        (ListLayout { columns, lines, unread, unread_omitted, undated }, notes)
     }
 
-    fn runs(&self, lines: &[(Line, LineOutcome, Labels)], follows: fn(usize, usize) -> bool) -> Vec<LineRun> {
+    fn runs(
+        &self,
+        lines: &[(LineLocation, LineOutcome, ListLabels)],
+        follows: fn(usize, usize) -> bool,
+    ) -> Vec<LineRun> {
         let runs =
             lines.chunk_by(|a, b| (a.0.sheet, a.1, a.2) == (b.0.sheet, b.1, b.2) && follows(a.0.number, b.0.number));
-        let run = |run: &[(Line, LineOutcome, Labels)]| {
+        let run = |run: &[(LineLocation, LineOutcome, ListLabels)]| {
             let (first, outcome, labels) = run.first()?;
             let (last, ..) = run.last()?;
             let sheet = first.sheet.and_then(|sheet| self.sheets.get(sheet)).cloned();

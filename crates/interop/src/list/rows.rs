@@ -14,7 +14,7 @@ const LINES_MAX: usize = 2_000_000;
 
 /// A table, or the lines of a file without a header.
 #[derive(Debug)]
-pub struct Rows {
+pub struct TableRows {
     /// The headings. Without them, each row has its whole line as one cell.
     pub header: Option<Row>,
     /// The data rows, without empty lines, `# ` comments and Markdown fences. No row is wider than the header.
@@ -34,7 +34,7 @@ pub struct Row {
 ///
 /// # Errors
 /// A file beyond the limits or in another encoding, a stray quotation mark, and a row that is wider than the header.
-pub fn read_rows(file: Vec<u8>, bytes_max: usize, is_heading: impl Fn(&str) -> bool) -> Result<Rows, IntakeError> {
+pub fn read_rows(file: Vec<u8>, bytes_max: usize, is_heading: impl Fn(&str) -> bool) -> Result<TableRows, IntakeError> {
     let text = text_of(file, bytes_max)?;
     let lines: Vec<&str> = text.split('\n').take(LINES_MAX + 1).collect();
     if lines.len() > LINES_MAX {
@@ -44,7 +44,7 @@ pub fn read_rows(file: Vec<u8>, bytes_max: usize, is_heading: impl Fn(&str) -> b
     let filled = (1..).zip(lines.iter().copied()).filter(|(_, line)| !is_blank(line));
     let Some((separator, header)) = find_header(filled.clone(), is_heading) else {
         let rows = filled.map(|(line, text)| Row { line, cells: vec![text.trim().to_owned()] });
-        return Ok(Rows { header: None, rows: rows.collect() });
+        return Ok(TableRows { header: None, rows: rows.collect() });
     };
     let mut rows = Vec::new();
     let mut done = header.line;
@@ -67,7 +67,7 @@ pub fn read_rows(file: Vec<u8>, bytes_max: usize, is_heading: impl Fn(&str) -> b
             rows.push(Row { line, cells });
         }
     }
-    Ok(Rows { header: Some(header), rows })
+    Ok(TableRows { header: Some(header), rows })
 }
 
 fn text_of(file: Vec<u8>, bytes_max: usize) -> Result<String, IntakeError> {

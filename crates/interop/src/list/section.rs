@@ -1,7 +1,7 @@
 //! What the headings above a line say about its values: their type, that they are harmless, or that they are victims.
 
 use super::category;
-use super::hint::{self, Hint, has_any, words};
+use super::hint::{self, TypeHint, has_any, words};
 use super::line::{ROLE_WORDS_MAX, is_comment, without_bullet};
 use super::prose::key_and_value;
 use crate::signs;
@@ -12,10 +12,10 @@ const TITLE_WORDS_MAX: usize = 8;
 const REPORT_WORDS: &str = "analysis article available blog blogpost details paper post report whitepaper";
 
 #[derive(Default)]
-pub(super) struct Section {
-    hint: Hint,
+pub(super) struct SectionContext {
+    hint: TypeHint,
     pub(super) is_benign: bool,
-    victims: Option<Victims>,
+    victims: Option<VictimHeading>,
     /// Whether the heading calls the values the attacker's.
     pub(super) is_of_attackers: bool,
     /// Whether the line follows a mail's closing phrase or `-- `.
@@ -29,7 +29,7 @@ pub(super) struct Section {
 }
 
 /// A heading that names victims.
-struct Victims {
+struct VictimHeading {
     /// Its depth in Markdown or AsciiDoc.
     depth: usize,
     /// Whether it has subheadings, such as `IP addresses:`, which then do not end it. Unknown until the next line.
@@ -50,9 +50,9 @@ pub(super) fn is_title(line: &str) -> bool {
         || is_short && (is_comment(line) || without_bullet(line).len() == line.len() && !is_statement)
 }
 
-impl Section {
-    pub(super) const fn hint(&self) -> Hint {
-        if self.expects_link { Hint::Reference } else { self.hint }
+impl SectionContext {
+    pub(super) const fn hint(&self) -> TypeHint {
+        if self.expects_link { TypeHint::Reference } else { self.hint }
     }
 
     pub(super) const fn is_of_victims(&self) -> bool {
@@ -63,20 +63,22 @@ impl Section {
     pub(super) fn title(&mut self, line: &str) -> bool {
         let words = words(line);
         let depth = depth(line);
-        let topic = Hint::topic(&words);
+        let topic = TypeHint::topic(&words);
         // `MD5` below `JA3` or `Benign files` only adds to that heading.
-        let is_subheading = !self.has_content || Hint::named(&words) == Some(Hint::Digest) && words.len() == 1;
+        let is_subheading = !self.has_content || TypeHint::named(&words) == Some(TypeHint::Digest) && words.len() == 1;
         let keeps_hint = match topic {
-            None | Some(Hint::Any) => !self.has_content && self.hint != Hint::Reference,
-            Some(Hint::Digest) => !self.has_content && matches!(self.hint, Hint::Certificate | Hint::Type(_)),
+            None | Some(TypeHint::Any) => !self.has_content && self.hint != TypeHint::Reference,
+            Some(TypeHint::Digest) => {
+                !self.has_content && matches!(self.hint, TypeHint::Certificate | TypeHint::Type(_))
+            }
             Some(_) => false,
         };
         if !keeps_hint {
             self.hint = topic.unwrap_or_default();
         }
         let is_hostile = hint::is_hostile(&words);
-        self.is_of_attackers =
-            category::names_attackers(&words) || self.is_of_attackers && is_subheading && Hint::named(&words).is_some();
+        self.is_of_attackers = category::names_attackers(&words)
+            || self.is_of_attackers && is_subheading && TypeHint::named(&words).is_some();
         // A signature can say "Malware analyst" and "Website:".
         let is_list_heading =
             is_hostile || topic.is_some() && words.last().is_some_and(|last| last.ends_with('s') && last != "address");
@@ -95,7 +97,7 @@ impl Section {
             || category::heads_victims(&words)
             || !continues && hint::names_others_machines(&words);
         if names_victims {
-            self.victims = Some(Victims { depth, has_subheadings: None });
+            self.victims = Some(VictimHeading { depth, has_subheadings: None });
         }
         self.expects_link = topic.is_none() && line.ends_with(':') && has_any(&words, REPORT_WORDS);
         self.has_content = false;
@@ -104,14 +106,14 @@ impl Section {
 
     /// Processes a line such as `Victim: Example Ltd`, which that victim's hosts may follow.
     pub(super) fn victim(&mut self) {
-        self.victims.get_or_insert(Victims { depth: 0, has_subheadings: Some(false) });
+        self.victims.get_or_insert(VictimHeading { depth: 0, has_subheadings: Some(false) });
     }
 
     pub(super) fn prose(&mut self, line: &str) {
         self.content();
         let words = words(line);
         self.expects_link = has_any(&words, REPORT_WORDS) && !line.ends_with('.') && !hint::is_hostile(&words);
-        self.announces_urls = Hint::topic(&words) == Some(Hint::Url) && line.ends_with(char::is_alphabetic);
+        self.announces_urls = TypeHint::topic(&words) == Some(TypeHint::Url) && line.ends_with(char::is_alphabetic);
     }
 
     /// Processes a file or sheet name, whose last word counts as a heading: `wave_targets`, `c2-certificates`.
@@ -122,8 +124,8 @@ impl Section {
             self.title(name);
         } else if signs::names_victim(last) && last.ends_with('s') && !hint::is_hostile(&words) && words.len() <= 3 {
             self.title(last);
-        } else if Hint::named(std::slice::from_ref(last)) == Some(Hint::Certificate) {
-            self.hint = Hint::topic(&words).filter(|hint| *hint == Hint::Certificate).unwrap_or_default();
+        } else if TypeHint::named(std::slice::from_ref(last)) == Some(TypeHint::Certificate) {
+            self.hint = TypeHint::topic(&words).filter(|hint| *hint == TypeHint::Certificate).unwrap_or_default();
         }
     }
 

@@ -3,19 +3,19 @@
 use cresset_protocol::object::marking::Tlp;
 
 use super::cell::{self, is_blank};
-use super::column::{Column, ColumnChoice, Meaning, columns, is_abuse_report};
-use super::entry::Entry;
-use super::event::Row;
-use super::hint::{self, Hint, is_in, words};
+use super::column::{Column, ColumnChoice, ColumnMeaning, columns, is_abuse_report};
+use super::entry::TypedListValue;
+use super::event::ParsedRow;
+use super::hint::{self, TypeHint, is_in, words};
 use super::labels::{in_remark, restricting};
 use super::line::{self, ROLE_WORDS_MAX, is_comment};
 use super::record::{COLUMNS_MAX, SEPARATORS, Separator, is_decoration};
-use super::section::Section;
+use super::section::SectionContext;
 use super::{date, handling, prose, range, row_category};
-use crate::classification::Source;
+use crate::classification::ReportedHostRole;
 use crate::intake::IntakeError;
 use crate::intelmq::is_dotted_field;
-use crate::signs::{self, Signs};
+use crate::signs::{self, RestrictionSigns};
 
 /// How many rows are sampled to infer the columns.
 const SAMPLED_ROWS: usize = 20;
@@ -53,7 +53,7 @@ pub(super) struct Table {
 
 /// A row of a table, and a cell of it that was left out.
 pub(super) struct TableRow {
-    pub(super) row: Row,
+    pub(super) row: ParsedRow,
     pub(super) unread: Option<String>,
 }
 
@@ -66,8 +66,8 @@ fn rows<'l>(lines: &'l [&str], separator: Separator) -> impl Iterator<Item = Vec
 }
 
 /// The unclear signs in a cell that may be part of a sentence.
-fn in_sentence(cell: &str) -> Signs {
-    Signs { suspected: signs::in_list_cell(cell).suspected, ..Signs::default() }
+fn in_sentence(cell: &str) -> RestrictionSigns {
+    RestrictionSigns { suspected: signs::in_list_cell(cell).suspected, ..RestrictionSigns::default() }
 }
 
 fn is_sentence(text: &str) -> bool {
@@ -90,9 +90,9 @@ impl Header {
         let cells = separator.split(text);
         let filled = || cells.iter().filter(|cell| !cell.is_empty());
         let is_name = |cell: &String| {
-            let is_dotted_name = || Hint::named(&words(cell)).is_some() && !cell.contains(['/', '[']);
+            let is_dotted_name = || TypeHint::named(&words(cell)).is_some() && !cell.contains(['/', '[']);
             cell.len() <= HEADER_BYTES_MAX
-                && (cell::leading(cell, Hint::Any).entries.is_empty()
+                && (cell::leading(cell, TypeHint::Any).entries.is_empty()
                     || is_dotted_field(cell) && text.contains("source.")
                     || is_dotted_name() && !hint::is_hostile(&words(cell)))
         };
@@ -100,8 +100,8 @@ impl Header {
         if filled().count() < 2 - usize::from(has_bars) || !filled().all(is_name) {
             return None;
         }
-        let meanings: Vec<Meaning> = filled().filter_map(|cell| Meaning::of(cell)).collect();
-        let names_victims = meanings.contains(&Meaning::Victim);
+        let meanings: Vec<ColumnMeaning> = filled().filter_map(|cell| ColumnMeaning::of(cell)).collect();
+        let names_victims = meanings.contains(&ColumnMeaning::Victim);
         let next = rows(below, separator).next()?;
         let fits = next.len() == cells.len();
         // A sentence such as "During the infection, victims are asked for their password." is not a header.
@@ -118,7 +118,7 @@ impl Header {
             has_bars
                 || fits
                 || is_mostly_known && !is_commented && is_divided()
-                || is_sure && meanings.contains(&Meaning::Comment)
+                || is_sure && meanings.contains(&ColumnMeaning::Comment)
         } else {
             let is_short = filled().all(|cell| words(cell).len() <= UNKNOWN_HEADER_WORDS_MAX);
             let has_values = || next.iter().any(|cell| cell::is_values(cell));
@@ -137,13 +137,15 @@ impl Header {
     }
 
     /// Signs of restriction for the whole table, as in `Notes (TLP:AMBER)`. The names of label columns are ignored.
-    pub(super) fn signs(&self) -> Signs {
-        let is_field = |cell: &&String| matches!(Meaning::of(cell), Some(Meaning::Label | Meaning::Distribution));
+    pub(super) fn signs(&self) -> RestrictionSigns {
+        let is_field = |cell: &&String| {
+            matches!(ColumnMeaning::of(cell), Some(ColumnMeaning::Label | ColumnMeaning::Distribution))
+        };
         self.cells
             .iter()
             .filter(|cell| !is_field(cell))
             .map(|cell| signs::in_text(cell).and(in_sentence(cell)))
-            .fold(Signs::default(), Signs::and)
+            .fold(RestrictionSigns::default(), RestrictionSigns::and)
     }
 }
 
@@ -187,7 +189,7 @@ impl Table {
         Ok(None)
     }
 
-    pub(super) fn has(&self, meaning: Meaning) -> bool {
+    pub(super) fn has(&self, meaning: ColumnMeaning) -> bool {
         self.columns.iter().any(|column| column.meaning == meaning)
     }
 
@@ -196,11 +198,11 @@ impl Table {
     }
 
     /// Reads a row below the headings of a section.
-    pub(super) fn row(&mut self, cells: &[String], section: &Section) -> TableRow {
+    pub(super) fn row(&mut self, cells: &[String], section: &SectionContext) -> TableRow {
         let has_category = self.columns.iter().any(|column| column.is_category);
         let source = row_category::of_row(&self.columns, cells, self.is_abuse_report)
-            .filter(|source| *source != Source::Unknown || has_category || !section.is_of_attackers);
-        let mut row = Row::default();
+            .filter(|source| *source != ReportedHostRole::Unknown || has_category || !section.is_of_attackers);
+        let mut row = ParsedRow::default();
         let mut unread = None;
         let mut victims = Vec::new();
         let width = self.columns.iter().rposition(|column| !column.header.is_empty()).map_or(COLUMNS_MAX, |at| at + 1);
@@ -214,50 +216,51 @@ impl Table {
                 .enumerate()
                 .filter(|(at, cell)| !is_blank(cell) || is_label(*at) && cell.eq_ignore_ascii_case("none"))
         };
-        let meaning = |at: usize| self.columns.get(at).map_or(Meaning::Ignore, |column| column.meaning);
-        let stated = filled().find(|(at, _)| meaning(*at) == Meaning::Type).map_or("", |(_, cell)| cell);
-        let stated = Stated::of(stated);
+        let meaning = |at: usize| self.columns.get(at).map_or(ColumnMeaning::Ignore, |column| column.meaning);
+        let stated = filled().find(|(at, _)| meaning(*at) == ColumnMeaning::Type).map_or("", |(_, cell)| cell);
+        let stated = StatedRowType::of(stated);
         let mut remarks = Vec::new();
         for (at, cell) in filled() {
             let column = self.columns.get(at);
             let mut signs = match column {
-                Some(column) if column.is_category && cell.eq_ignore_ascii_case("c2") => Signs::default(),
+                Some(column) if column.is_category && cell.eq_ignore_ascii_case("c2") => RestrictionSigns::default(),
                 Some(column) if column.is_label_field && !(is_group_id(&column.header) && is_blank(cell)) => {
                     handling::read(&column.header, cell)
                 }
-                _ if meaning(at).has_values() || meaning(at) == Meaning::Comment => Signs::default(),
+                _ if meaning(at).has_values() || meaning(at) == ColumnMeaning::Comment => RestrictionSigns::default(),
                 _ => in_remark(cell),
             };
             if column.is_some_and(|column| column.is_quotation) {
                 signs.suspected = signs.suspected.filter(|tlp| *tlp == Tlp::Red);
-            } else if meaning(at) == Meaning::Ignore && signs.is_empty() && prose::is_unread_remark(cell) {
+            } else if meaning(at) == ColumnMeaning::Ignore && signs.is_empty() && prose::is_unread_remark(cell) {
                 row.unread.push(cell.clone());
             }
             if column.is_some_and(|column| {
                 column.is_label_field && column.header.to_lowercase().contains("distrib") || is_group_id(&column.header)
-            }) || meaning(at) == Meaning::Distribution
+            }) || meaning(at) == ColumnMeaning::Distribution
             {
                 let level = distribution(cell, column.is_some_and(|column| is_group_id(&column.header)));
                 row.distribution = row.distribution.into_iter().chain(level).min();
                 let is_unlimited = UNLIMITED_DISTRIBUTIONS.contains(&cell.to_lowercase().as_str());
                 let is_level = level.is_some() && signs.tlp.is_none() || is_unlimited || cell.parse::<f64>().is_ok();
-                signs = if is_level { Signs::default() } else { signs };
+                signs = if is_level { RestrictionSigns::default() } else { signs };
             }
             // `Amber (Austria only)` has more than the label says.
             if is_label(at) && signs.tlp >= Some(Tlp::Amber) && prose::is_unread_remark(cell) {
                 row.unread.push(cell.clone());
             }
             match meaning(at) {
-                Meaning::Values(hint) => {
-                    let end = cells.get(at + 1).filter(|end| meaning(at + 1) == Meaning::RangeEnd && !is_blank(end));
+                ColumnMeaning::Values(hint) => {
+                    let end =
+                        cells.get(at + 1).filter(|end| meaning(at + 1) == ColumnMeaning::RangeEnd && !is_blank(end));
                     let (mut entries, rest) = values(cell, end, hint, stated, section.hint());
-                    if entries.is_empty() && stated.exact != Some(Hint::Reference) {
+                    if entries.is_empty() && stated.exact != Some(TypeHint::Reference) {
                         unread = Some(cell.clone());
                     }
                     signs = signs.and(match entries.first() {
                         // A file can be called `Confidential report.docx`.
                         Some(_) if rest.is_empty() && cell.contains(' ') => {
-                            Signs { suspected: None, ..signs::in_cell(cell) }
+                            RestrictionSigns { suspected: None, ..signs::in_cell(cell) }
                         }
                         _ => in_remark(&rest),
                     });
@@ -267,45 +270,48 @@ impl Table {
                         entries = entries.into_iter().map(apply).collect();
                     }
                     if section.is_of_victims() && !column.is_some_and(|column| column.is_hostile) {
-                        entries = entries.into_iter().map(Entry::of_victim).collect();
+                        entries = entries.into_iter().map(TypedListValue::of_victim).collect();
                     }
                     row.entries.extend(entries);
                     remarks.push(rest);
                 }
-                Meaning::Comment if is_shifted => signs = signs.and(in_remark(cell)),
-                Meaning::Comment => {
+                ColumnMeaning::Comment if is_shifted => signs = signs.and(in_remark(cell)),
+                ColumnMeaning::Comment => {
                     row.comment_signs = row.comment_signs.and(in_remark(cell));
                     row.comment.extend([if row.comment.is_empty() { "" } else { "; " }, cell.as_str()]);
                     remarks.push(cell.clone());
                 }
-                Meaning::Label if column.is_some_and(|column| column.decided_by == "option") => {
+                ColumnMeaning::Label if column.is_some_and(|column| column.decided_by == "option") => {
                     signs = signs.and(signs::in_field("TLP", cell));
                 }
-                Meaning::Detection => row.to_ids = flag(cell).or(row.to_ids),
-                Meaning::Benign => row.is_benign |= flag(cell) == Some(true),
-                Meaning::Victim if flag(cell) == Some(true) && !cell.starts_with('1') => {
+                ColumnMeaning::Detection => row.to_ids = flag(cell).or(row.to_ids),
+                ColumnMeaning::Benign => row.is_benign |= flag(cell) == Some(true),
+                ColumnMeaning::Victim if flag(cell) == Some(true) && !cell.starts_with('1') => {
                     remarks.push("victim".to_owned())
                 }
                 // An infected host talks to a sinkhole, or to a server that another row may list.
-                Meaning::Victim
-                    if source == Some(Source::Victim)
+                ColumnMeaning::Victim
+                    if source == Some(ReportedHostRole::Victim)
                         && !row.entries.is_empty()
                         && column.is_some_and(Column::is_destination) => {}
-                Meaning::Victim => victims.extend(victim(cell)),
-                Meaning::Date | Meaning::FirstSeen | Meaning::LastSeen | Meaning::ValidUntil => {
+                ColumnMeaning::Victim => victims.extend(victim(cell)),
+                ColumnMeaning::Date
+                | ColumnMeaning::FirstSeen
+                | ColumnMeaning::LastSeen
+                | ColumnMeaning::ValidUntil => {
                     match date::read(cell) {
                         // The time of day, beside a column with the day.
                         None if cell.chars().all(|c| c.is_ascii_digit() || c == ':') && cell.contains(':') => {}
                         None if cell.contains(|c: char| c.is_ascii_digit()) => row.unread.push(cell.clone()),
-                        time if meaning(at) == Meaning::Date => row.date = row.date.max(time),
-                        time if meaning(at) == Meaning::FirstSeen => row.first_seen = time,
-                        time if meaning(at) == Meaning::ValidUntil => {
+                        time if meaning(at) == ColumnMeaning::Date => row.date = row.date.max(time),
+                        time if meaning(at) == ColumnMeaning::FirstSeen => row.first_seen = time,
+                        time if meaning(at) == ColumnMeaning::ValidUntil => {
                             row.valid_until = time.map(|time| date::end(cell, time))
                         }
                         time => row.last_seen = row.last_seen.into_iter().chain(time).min(),
                     }
                 }
-                Meaning::Category | Meaning::Type | Meaning::Ignore | Meaning::Label
+                ColumnMeaning::Category | ColumnMeaning::Type | ColumnMeaning::Ignore | ColumnMeaning::Label
                     if cell.split_whitespace().nth(ROLE_WORDS_MAX).is_none() =>
                 {
                     // MISP's category for victims.
@@ -324,10 +330,10 @@ impl Table {
         }
         let is_word = |remark: &&String| remark.contains(char::is_alphabetic) && !remark.contains(['/', '\\', '@']);
         remarks.iter().filter(is_word).for_each(|remark| line::describe(&mut row, remark));
-        if stated.is_third_party || is_shifted && self.has(Meaning::Victim) {
+        if stated.is_third_party || is_shifted && self.has(ColumnMeaning::Victim) {
             row.mark_as_victims();
         }
-        if source == Some(Source::Informational) {
+        if source == Some(ReportedHostRole::Informational) {
             row.to_ids.get_or_insert(false);
         }
         row.entries.extend(victims);
@@ -338,7 +344,7 @@ impl Table {
     }
 
     /// The signs that a row without values imposes on other rows. The label of a mistyped indicator applies only to that row.
-    pub(super) fn heading_signs(&self, cells: &[String]) -> Signs {
+    pub(super) fn heading_signs(&self, cells: &[String]) -> RestrictionSigns {
         let filled: Vec<(usize, &String)> = cells.iter().enumerate().filter(|(_, cell)| !cell.is_empty()).collect();
         let is_words = !cells.iter().any(|cell| cell.contains(|c: char| c == '.' || c.is_ascii_digit()));
         let is_label = |at: usize| self.columns.get(at).is_some_and(|column| column.is_label_field);
@@ -356,7 +362,7 @@ impl Table {
                 let counted = filled.iter().filter(|(at, _)| is_words || !is_label(*at));
                 let all = counted
                     .map(|(_, cell)| signs::in_text(cell).and(in_sentence(cell)))
-                    .fold(Signs::default(), Signs::and);
+                    .fold(RestrictionSigns::default(), RestrictionSigns::and);
                 restricting(all)
             }
         }
@@ -365,28 +371,36 @@ impl Table {
 
 /// What the type column says about a row.
 #[derive(Clone, Copy, Default)]
-struct Stated {
-    exact: Option<Hint>,
+struct StatedRowType {
+    exact: Option<TypeHint>,
     /// The type that it mentions among other words.
-    topic: Option<Hint>,
+    topic: Option<TypeHint>,
     is_third_party: bool,
 }
 
-impl Stated {
+impl StatedRowType {
     fn of(cell: &str) -> Self {
         if cell.is_empty() {
             return Self::default();
         }
-        let exact = Hint::of_type(cell);
+        let exact = TypeHint::of_type(cell);
         let words = words(cell);
-        Self { exact, topic: exact.or_else(|| Hint::topic(&words)), is_third_party: hint::is_third_party(&words) }
+        Self { exact, topic: exact.or_else(|| TypeHint::topic(&words)), is_third_party: hint::is_third_party(&words) }
     }
 }
 
 /// The values of a cell, and the text after them.
-fn values(cell: &str, end: Option<&String>, column: Hint, stated: Stated, outer: Hint) -> (Vec<Entry>, String) {
+fn values(
+    cell: &str,
+    end: Option<&String>,
+    column: TypeHint,
+    stated: StatedRowType,
+    outer: TypeHint,
+) -> (Vec<TypedListValue>, String) {
     let hint = match (column, stated.exact) {
-        (Hint::Any | Hint::Digest | Hint::Address, Some(stated)) if column == Hint::Any || stated != Hint::File => {
+        (TypeHint::Any | TypeHint::Digest | TypeHint::Address, Some(stated))
+            if column == TypeHint::Any || stated != TypeHint::File =>
+        {
             stated
         }
         _ => column,
@@ -396,30 +410,30 @@ fn values(cell: &str, end: Option<&String>, column: Hint, stated: Stated, outer:
     }
     let text = line::respaced(cell);
     let values = match (hint, stated.topic.unwrap_or(outer)) {
-        (Hint::Digest, exact @ (Hint::Certificate | Hint::Type(_))) => cell::leading(&text, exact),
+        (TypeHint::Digest, exact @ (TypeHint::Certificate | TypeHint::Type(_))) => cell::leading(&text, exact),
         // A URL in the indicator column is an indicator, whatever the heading says.
-        (Hint::Any, Hint::Reference) => cell::leading(&text, Hint::Any),
-        (Hint::Any, topic) => cell::leading(&text, topic),
+        (TypeHint::Any, TypeHint::Reference) => cell::leading(&text, TypeHint::Any),
+        (TypeHint::Any, topic) => cell::leading(&text, topic),
         (hint, _) => cell::stated(&text, hint),
     };
     // A column of certificates can also name their subjects.
-    let entries = values.entries.into_iter().filter(|entry| hint != Hint::Certificate || entry.is_digest());
-    let announced = entries.map(|entry| Entry { is_announced: true, ..entry });
+    let entries = values.entries.into_iter().filter(|entry| hint != TypeHint::Certificate || entry.is_digest());
+    let announced = entries.map(|entry| TypedListValue { is_announced: true, ..entry });
     (announced.collect(), values.rest.to_owned())
 }
 
 /// Reads a victim cell. Victims are added to the event, so that the detectors also find them in comments.
-pub(super) fn victim(cell: &str) -> Vec<Entry> {
-    let mut entries = cell::leading(cell, Hint::Any).entries;
+pub(super) fn victim(cell: &str) -> Vec<TypedListValue> {
+    let mut entries = cell::leading(cell, TypeHint::Any).entries;
     entries.retain(|entry| !entry.is_digest());
     if entries.is_empty()
         && VICTIM_BYTES.contains(&cell.len())
         && cell.contains(char::is_alphabetic)
         && flag(cell).is_none()
     {
-        entries.push(Entry::new("text", cell.to_owned()));
+        entries.push(TypedListValue::new("text", cell.to_owned()));
     }
-    entries.into_iter().map(Entry::of_victim).collect()
+    entries.into_iter().map(TypedListValue::of_victim).collect()
 }
 
 fn flag(cell: &str) -> Option<bool> {

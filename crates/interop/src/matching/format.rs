@@ -10,10 +10,10 @@ use cresset_protocol::object::schema::{FieldRoles, Schema, ValueType};
 use cresset_protocol::object::view::VerifiedView;
 use data_encoding::HEXLOWER;
 
-use super::message::{Body, Cause, Element, MatchMessage, TAGS_MAX, TAGS_MIN};
-use crate::format::{Category, Format, Loss, ParseError, Parsed, RebuildError, check_media_type};
-use crate::intake::{Context, IntakeError, Normalised};
-use crate::json::{self, Part};
+use super::message::{EncodedGroupElement, MatchBody, MatchMessage, MatchRejectionReason, TAGS_MAX, TAGS_MIN};
+use crate::format::{Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, check_media_type};
+use crate::intake::{IntakeContext, IntakeError, NormalisedDocument};
+use crate::json::{self, UnitSpec};
 
 /// Media type of the messages of private matching.
 pub const MATCH_MEDIA_TYPE: &str = "application/vnd.cresset.match+json";
@@ -56,21 +56,21 @@ impl Format for MatchFormat {
         MATCH_MEDIA_TYPE
     }
 
-    fn category(&self) -> Category {
-        Category::Internal
+    fn category(&self) -> FormatCategory {
+        FormatCategory::Internal
     }
 
     /// Always fails: publishing from a file would bypass quotas and the roster's roles.
-    fn normalise(&self, _: Vec<u8>, _: &Context<'_>) -> Result<Normalised, IntakeError> {
+    fn normalise(&self, _: Vec<u8>, _: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
         Err(IntakeError::new("messages of private matching are not published from files", "use `cresset match ask`"))
     }
 
-    fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError> {
+    fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
         if native.len() > DOCUMENT_BYTES_MAX {
             return Err(ParseError::Overfull);
         }
         let invalid = |reason| ParseError::NotThisFormat { format: NAME, reason };
-        let container = Part::new(UnitKind::Container, NAME, Marking::new(Tlp::AmberStrict));
+        let container = UnitSpec::new(UnitKind::Container, NAME, Marking::new(Tlp::AmberStrict));
         let units = json::cut(&json::parse(native)?, container, |_, _| Ok(None))?;
         let unit = units.into_iter().next().ok_or(invalid("it is empty"))?;
         let message = read(&unit).map_err(invalid)?;
@@ -86,7 +86,7 @@ impl Format for MatchFormat {
             marking,
             native_digest: NATIVE.digest(&[native]),
         };
-        Ok(vec![Parsed { object, warnings: Vec::new() }])
+        Ok(vec![ParsedObject { object, warnings: Vec::new() }])
     }
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
@@ -121,32 +121,32 @@ impl Schema for MatchSchema {
 
 /// A unit's JSON tokens by key. Reading a field removes it, so any that remain are unknown.
 #[derive(Default)]
-struct Fields<'u> {
+struct MatchFields<'u> {
     scalars: BTreeMap<&'u str, &'u str>,
     lists: BTreeMap<&'u str, Vec<&'u str>>,
 }
 
 fn read(unit: &Unit) -> Result<MatchMessage, &'static str> {
-    let mut fields = Fields::of(unit)?;
+    let mut fields = MatchFields::of(unit)?;
     let id = fields.uuid("id").ok_or("`id` is not a UUID")?;
     let at = fields.number("at").ok_or("`at` is not a time in seconds")?;
     let no_query = "`query` is not a UUID";
     let no_elements = "`elements` are not 64 hexadecimal digits each";
     let body = match fields.text("kind") {
-        Some("offer") => Body::Offer {
+        Some("offer") => MatchBody::Offer {
             per_day: fields.number("per_day").ok_or("`per_day` is not a number")?,
             needs_approval: fields.flag("needs_approval").ok_or("`needs_approval` is not true or false")?,
             tags: fields.tags().ok_or("`tags` are not 16,384 hexadecimal digits each")?,
         },
-        Some("query") => Body::Query { elements: fields.elements().ok_or(no_elements)? },
-        Some("answer") => Body::Answer {
+        Some("query") => MatchBody::Query { elements: fields.elements().ok_or(no_elements)? },
+        Some("answer") => MatchBody::Answer {
             query: fields.uuid("query").ok_or(no_query)?,
             offer: fields.uuid("offer").ok_or("`offer` is not a UUID")?,
             elements: fields.elements().ok_or(no_elements)?,
         },
-        Some("refusal") => Body::Refusal {
+        Some("refusal") => MatchBody::Refusal {
             query: fields.uuid("query").ok_or(no_query)?,
-            cause: Cause::from_name(fields.text("cause").ok_or("`cause` is not a string")?),
+            cause: MatchRejectionReason::from_name(fields.text("cause").ok_or("`cause` is not a string")?),
         },
         _ => return Err("`kind` is not offer, query, answer or refusal"),
     };
@@ -158,7 +158,7 @@ fn read(unit: &Unit) -> Result<MatchMessage, &'static str> {
     message.fault().map_or(Ok(message), Err)
 }
 
-impl<'u> Fields<'u> {
+impl<'u> MatchFields<'u> {
     fn of(unit: &'u Unit) -> Result<Self, &'static str> {
         if unit.kind != UnitKind::Container || unit.attributes.len() > FIELDS_MAX {
             return Err("it has too many fields, or no container");
@@ -197,7 +197,7 @@ impl<'u> Fields<'u> {
         self.scalars.remove(key)?.parse().ok()
     }
 
-    fn elements(&mut self) -> Option<Vec<Element>> {
+    fn elements(&mut self) -> Option<Vec<EncodedGroupElement>> {
         self.lists.remove("elements")?.into_iter().map(bytes).collect()
     }
 

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
-use cresset_protocol::object::marking::{Handling, Marking, MarkingError, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, Marking, MarkingError, Tlp};
 use data_encoding::HEXLOWER;
 
 /// The marking purpose that allows a hub to include its own values in its offer.
@@ -20,7 +20,7 @@ pub const TAGS_MAX: usize = 1 << 20;
 const SHARED_BYTES: usize = 8;
 
 /// An encoded ristretto255 element. It must be validated before use.
-pub type Element = [u8; 32];
+pub type EncodedGroupElement = [u8; 32];
 
 /// A private matching message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,12 +31,12 @@ pub struct MatchMessage {
     /// When it was written, by its sender's clock.
     pub at: UnixSeconds,
     /// The content.
-    pub body: Body,
+    pub body: MatchBody,
 }
 
 /// The four kinds of message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Body {
+pub enum MatchBody {
     /// The tags of a hub's values, computed with a key that only that hub knows.
     Offer {
         /// The default daily quota of elements for each querying hub.
@@ -49,7 +49,7 @@ pub enum Body {
     /// Blinded values.
     Query {
         /// The blinded elements. Their number is one of [`QUERY_SIZES`].
-        elements: Vec<Element>,
+        elements: Vec<EncodedGroupElement>,
     },
     /// A query's elements, evaluated with an offer's key.
     Answer {
@@ -58,21 +58,21 @@ pub enum Body {
         /// The offer.
         offer: ObjectUuid,
         /// The evaluated elements, in query order.
-        elements: Vec<Element>,
+        elements: Vec<EncodedGroupElement>,
     },
     /// Why a query gets no answer.
     Refusal {
         /// The query.
         query: ObjectUuid,
         /// The reason for refusing.
-        cause: Cause,
+        cause: MatchRejectionReason,
     },
 }
 
 /// Why a hub refuses a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Cause {
+pub enum MatchRejectionReason {
     /// The asker has used up its quota for the day.
     Quota,
     /// An operator declined the query.
@@ -85,7 +85,7 @@ pub enum Cause {
     Other,
 }
 
-impl Cause {
+impl MatchRejectionReason {
     /// Its name in a message.
     pub const fn name(self) -> &'static str {
         match self {
@@ -104,7 +104,7 @@ impl Cause {
     }
 }
 
-impl Body {
+impl MatchBody {
     /// `offer`, `query`, `answer` or `refusal`.
     pub const fn kind(&self) -> &'static str {
         match self {
@@ -128,7 +128,7 @@ pub fn answer_ids(query: &ObjectUuid) -> RangeInclusive<ObjectUuid> {
 
 impl MatchMessage {
     /// Creates a message. It is validated only when its document is parsed.
-    pub const fn new(id: ObjectUuid, at: UnixSeconds, body: Body) -> Self {
+    pub const fn new(id: ObjectUuid, at: UnixSeconds, body: MatchBody) -> Self {
         Self { id, at, body }
     }
 
@@ -136,18 +136,18 @@ impl MatchMessage {
     pub fn to_json(&self) -> Vec<u8> {
         let mut text = format!(r#"{{"id":"{}","kind":"{}","at":{}"#, self.id.hyphenated(), self.body.kind(), self.at.0);
         match &self.body {
-            Body::Offer { per_day, needs_approval, tags } => {
+            MatchBody::Offer { per_day, needs_approval, tags } => {
                 text += &format!(r#","per_day":{per_day},"needs_approval":{needs_approval}"#);
                 text.reserve_exact(tags.len() * 2 * size_of::<u64>() + tags.len() / 64 + 64);
                 let packed = |tags: &[u64]| Vec::from_iter(tags.iter().flat_map(|tag| tag.to_be_bytes()));
                 push_list(&mut text, "tags", tags.chunks(TAGS_MIN).map(packed));
             }
-            Body::Query { elements } => push_list(&mut text, "elements", elements),
-            Body::Answer { query, offer, elements } => {
+            MatchBody::Query { elements } => push_list(&mut text, "elements", elements),
+            MatchBody::Answer { query, offer, elements } => {
                 text += &format!(r#","query":"{}","offer":"{}""#, query.hyphenated(), offer.hyphenated());
                 push_list(&mut text, "elements", elements);
             }
-            Body::Refusal { query, cause } => {
+            MatchBody::Refusal { query, cause } => {
                 text += &format!(r#","query":"{}","cause":"{}""#, query.hyphenated(), cause.name());
             }
         }
@@ -157,27 +157,31 @@ impl MatchMessage {
 
     /// The only valid marking for this message.
     pub(super) fn marking(&self) -> Result<Marking, MarkingError> {
-        Marking::stated(Handling {
+        Marking::stated(HandlingRules {
             purposes: [format!("match-{}", self.body.kind())].into(),
             destroy_by: Some(UnixSeconds(self.at.0.saturating_add(LIFETIME_S))),
-            ..Handling::new(Tlp::AmberStrict)
+            ..HandlingRules::new(Tlp::AmberStrict)
         })
     }
 
     /// The first validation error, if any.
     pub(super) fn fault(&self) -> Option<&'static str> {
         match &self.body {
-            Body::Offer { tags, .. }
+            MatchBody::Offer { tags, .. }
                 if !tags.len().is_power_of_two() || !(TAGS_MIN..=TAGS_MAX).contains(&tags.len()) =>
             {
                 Some("the number of `tags` is not a power of two from 1,024 to 1,048,576")
             }
             // Searching unsorted tags would miss matches.
-            Body::Offer { tags, .. } if !tags.is_sorted() => Some("`tags` are not sorted"),
-            Body::Query { elements } | Body::Answer { elements, .. } if !QUERY_SIZES.contains(&elements.len()) => {
+            MatchBody::Offer { tags, .. } if !tags.is_sorted() => Some("`tags` are not sorted"),
+            MatchBody::Query { elements } | MatchBody::Answer { elements, .. }
+                if !QUERY_SIZES.contains(&elements.len()) =>
+            {
                 Some("the number of `elements` is not 16, 128 or 1,024")
             }
-            Body::Answer { query, .. } | Body::Refusal { query, .. } if !answer_ids(query).contains(&self.id) => {
+            MatchBody::Answer { query, .. } | MatchBody::Refusal { query, .. }
+                if !answer_ids(query).contains(&self.id) =>
+            {
                 Some("`id` does not begin like `query`")
             }
             _ => None,

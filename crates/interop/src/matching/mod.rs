@@ -10,5 +10,8 @@ mod tests;
 
 pub use format::{MATCH_MEDIA_TYPE, MatchFormat};
 pub use message::{
-    Body, Cause, Element, LIFETIME_S, MATCHABLE_PURPOSE, MatchMessage, QUERY_SIZES, TAGS_MAX, TAGS_MIN, answer_ids,
+    EncodedGroupElement, LIFETIME_S, MATCHABLE_PURPOSE, MatchBody, MatchMessage, MatchRejectionReason, QUERY_SIZES,
+    TAGS_MAX, TAGS_MIN, answer_ids,
 };
+
+pub use self::{EncodedGroupElement as Element, MatchBody as Body, MatchRejectionReason as Cause}; // former names

@@ -6,20 +6,20 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::suite::Suite;
 
 use super::*;
-use crate::{Category, Format, Formats};
+use crate::{Format, FormatCategory, Formats};
 
 const ID: ObjectUuid = ObjectUuid([7; 16]);
 
-fn message(body: Body) -> MatchMessage {
+fn message(body: MatchBody) -> MatchMessage {
     MatchMessage::new(ID, UnixSeconds(1_790_000_000), body)
 }
 
 fn offer(tags: Vec<u64>) -> MatchMessage {
-    message(Body::Offer { per_day: 2_048, needs_approval: false, tags })
+    message(MatchBody::Offer { per_day: 2_048, needs_approval: false, tags })
 }
 
 fn query(size: usize) -> MatchMessage {
-    message(Body::Query { elements: vec![[0xab; 32]; size] })
+    message(MatchBody::Query { elements: vec![[0xab; 32]; size] })
 }
 
 fn view(object: CtiObject) -> VerifiedView {
@@ -28,7 +28,8 @@ fn view(object: CtiObject) -> VerifiedView {
 
 #[test]
 fn a_share_shows_kind_and_size_class_and_the_view_gives_the_message_back() {
-    let answer = |size| message(Body::Answer { query: ID, offer: ObjectUuid([8; 16]), elements: vec![[1; 32]; size] });
+    let answer =
+        |size| message(MatchBody::Answer { query: ID, offer: ObjectUuid([8; 16]), elements: vec![[1; 32]; size] });
     let cases = [
         (offer((0..1_024).collect()), "match-offer", 16),
         (offer((0..1 << 15).collect()), "match-offer", 128),
@@ -38,7 +39,7 @@ fn a_share_shows_kind_and_size_class_and_the_view_gives_the_message_back() {
         (answer(16), "match-answer", 64),
         (answer(128), "match-answer", 512),
         (answer(1_024), "match-answer", 4_096),
-        (message(Body::Refusal { query: ID, cause: Cause::Quota }), "match-refusal", 16),
+        (message(MatchBody::Refusal { query: ID, cause: MatchRejectionReason::Quota }), "match-refusal", 16),
     ];
     for (message, purpose, padded_count) in cases {
         let view = view(MatchFormat.parse(&message.to_json()).unwrap());
@@ -54,7 +55,7 @@ fn a_share_shows_kind_and_size_class_and_the_view_gives_the_message_back() {
 #[test]
 fn an_invalid_document_is_refused_with_its_cause() {
     let text = |message: MatchMessage| String::from_utf8(message.to_json()).unwrap();
-    let foreign = message(Body::Refusal { query: ObjectUuid([8; 16]), cause: Cause::Declined });
+    let foreign = message(MatchBody::Refusal { query: ObjectUuid([8; 16]), cause: MatchRejectionReason::Declined });
     for (document, cause) in [
         (text(query(17)), "16, 128 or 1,024"),
         (text(query(2_000)), "too many fields"),
@@ -85,6 +86,6 @@ fn a_message_whose_share_would_mislead_an_auditor_is_refused() {
 #[test]
 fn no_option_names_the_format() {
     let formats = Formats::default();
-    assert_eq!(formats.category(MATCH_MEDIA_TYPE), Category::Internal);
+    assert_eq!(formats.category(MATCH_MEDIA_TYPE), FormatCategory::Internal);
     assert!(formats.named("match").is_none() && formats.names().all(|name| name != "match"));
 }

@@ -9,35 +9,35 @@ use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Tlp};
 
 use super::WRAPPER;
 use super::labels::{TAG_KEYS, uuid_at};
-use super::schema::Model;
-use crate::correction::{CorrectError, Corrected, Correction};
+use super::schema::MispModel;
+use crate::correction::{CorrectedDocument, Correction, CorrectionError};
 use crate::json::{self, Kind, Value, quoted};
-use crate::labelling::{Reading, Stated, printable, without_case_and_spaces};
+use crate::labelling::{LabelCollector, StatedHandling, printable, without_case_and_spaces};
 
 /// Applies a correction to a document that contains one event.
 ///
 /// # Errors
 /// The correction cannot be applied here and must be made at the source.
-pub fn correct(native: &[u8], correction: &Correction) -> Result<Corrected, CorrectError> {
+pub fn correct(native: &[u8], correction: &Correction) -> Result<CorrectedDocument, CorrectionError> {
     let document = json::parse(native)?;
     let event = document.get(WRAPPER).unwrap_or(&document);
-    let mut edits = Edits { native, edits: Vec::new() };
+    let mut edits = TokenEdits { native, edits: Vec::new() };
     let at_the_source = match correction {
         Correction::Label(tlp) => edits.label(event, *tlp)?,
         Correction::Role { elements, role } => edits.roles(event, elements, *role)?,
     };
     edits.next_version(event)?;
-    Ok(Corrected { native: edits.apply(), at_the_source })
+    Ok(CorrectedDocument { native: edits.apply(), at_the_source })
 }
 
-struct Edits<'a> {
+struct TokenEdits<'a> {
     native: &'a [u8],
     /// Start offset, end offset and replacement text.
     edits: Vec<(usize, usize, String)>,
 }
 
-impl Edits<'_> {
-    fn label(&mut self, event: &Value<'_>, tlp: Tlp) -> Result<String, CorrectError> {
+impl TokenEdits<'_> {
+    fn label(&mut self, event: &Value<'_>, tlp: Tlp) -> Result<String, CorrectionError> {
         let label = tlp.label().to_lowercase();
         let mut unclear = Vec::new();
         each_element(event, &mut |element| {
@@ -46,7 +46,7 @@ impl Edits<'_> {
         let names: BTreeSet<String> =
             unclear.iter().filter_map(|name| name.text()).map(|name| printable(&name)).collect();
         match names.first() {
-            None if tag_names(event).any(|name| stated(name).tlp.is_some()) => Err(CorrectError::Labelled),
+            None if tag_names(event).any(|name| stated(name).tlp.is_some()) => Err(CorrectionError::Labelled),
             None => {
                 self.add_tag(event, &label)?;
                 Ok(format!("add the tag `{label}` to the event"))
@@ -55,7 +55,7 @@ impl Edits<'_> {
                 unclear.iter().for_each(|token| self.replace(token, quoted(&label)));
                 Ok(format!("replace the label `{name}` by `{label}`"))
             }
-            Some(_) => Err(CorrectError::SeveralLabels(names.into_iter().collect::<Vec<_>>().join("`, `"))),
+            Some(_) => Err(CorrectionError::SeveralLabels(names.into_iter().collect::<Vec<_>>().join("`, `"))),
         }
     }
 
@@ -64,13 +64,13 @@ impl Edits<'_> {
         event: &Value<'_>,
         elements: &BTreeSet<ObjectUuid>,
         role: IdentifierRole,
-    ) -> Result<String, CorrectError> {
-        let tag = role.tag().ok_or(CorrectError::NoRole)?;
+    ) -> Result<String, CorrectionError> {
+        let tag = role.tag().ok_or(CorrectionError::NoRole)?;
         // Match only list members, because a reference holds a copy of its target with the same UUID.
-        let mut found = vec![(Model::Event, event)];
+        let mut found = vec![(MispModel::Event, event)];
         each_element(event, &mut |element| {
             for (key, field) in element.fields() {
-                if let (Kind::Array(members), Some(model)) = (&field.kind, Model::of_list(key)) {
+                if let (Kind::Array(members), Some(model)) = (&field.kind, MispModel::of_list(key)) {
                     found.extend(members.iter().map(|member| (model, member)));
                 }
             }
@@ -78,12 +78,13 @@ impl Edits<'_> {
         found.retain(|(_, element)| uuid_at(element, "uuid").is_some_and(|uuid| elements.contains(&uuid)));
         // A proposal shares its attribute's UUID. Reject other duplicates, which would be tagged without review.
         let mut distinct = BTreeSet::new();
-        let is_distinct =
-            found.iter().all(|(model, element)| distinct.insert((*model == Model::Proposal, uuid_at(element, "uuid"))));
+        let is_distinct = found
+            .iter()
+            .all(|(model, element)| distinct.insert((*model == MispModel::Proposal, uuid_at(element, "uuid"))));
         if !is_distinct || distinct.iter().map(|(_, uuid)| uuid).collect::<BTreeSet<_>>().len() != elements.len() {
-            return Err(CorrectError::NoElement);
+            return Err(CorrectionError::NoElement);
         }
-        let attributes = found.iter().filter(|(model, _)| *model == Model::Attribute).count();
+        let attributes = found.iter().filter(|(model, _)| *model == MispModel::Attribute).count();
         let found: Vec<_> = found.into_iter().map(|(_, element)| element).collect();
         for element in &found {
             self.add_tag(element, tag)?;
@@ -103,7 +104,7 @@ impl Edits<'_> {
         Ok(format!("add the tag `{tag}` to {}", whereto.join(" and ")))
     }
 
-    fn add_tag(&mut self, element: &Value<'_>, name: &str) -> Result<(), CorrectError> {
+    fn add_tag(&mut self, element: &Value<'_>, name: &str) -> Result<(), CorrectionError> {
         let tag = format!("{{\"name\":{}}}", quoted(name));
         match (element.get("Tag"), &element.kind) {
             (Some(Value { kind: Kind::Array(tags), raw }), _) => {
@@ -113,15 +114,15 @@ impl Edits<'_> {
             (None, Kind::Object(members)) if !members.is_empty() => {
                 self.insert_into(element.raw, format!("\"Tag\":[{tag}],"));
             }
-            _ => return Err(CorrectError::NoTags),
+            _ => return Err(CorrectionError::NoTags),
         }
         Ok(())
     }
 
-    fn next_version(&mut self, element: &Value<'_>) -> Result<(), CorrectError> {
-        let timestamp = element.get("timestamp").ok_or(CorrectError::NoVersion)?;
+    fn next_version(&mut self, element: &Value<'_>) -> Result<(), CorrectionError> {
+        let timestamp = element.get("timestamp").ok_or(CorrectionError::NoVersion)?;
         let now: Option<u64> = timestamp.text_or_number().and_then(|text| text.parse().ok());
-        let next = now.and_then(|now| now.checked_add(1)).ok_or(CorrectError::NoVersion)?.to_string();
+        let next = now.and_then(|now| now.checked_add(1)).ok_or(CorrectionError::NoVersion)?.to_string();
         self.replace(timestamp, if timestamp.raw.starts_with('"') { quoted(&next) } else { next });
         Ok(())
     }
@@ -168,9 +169,9 @@ fn is_unclear(name: &Value<'_>) -> bool {
     }
 }
 
-fn stated(name: &Value<'_>) -> Stated {
+fn stated(name: &Value<'_>) -> StatedHandling {
     let mut warnings = Vec::new();
-    let mut reading = Reading::new("tag", &mut warnings);
+    let mut reading = LabelCollector::new("tag", &mut warnings);
     if let Some(name) = name.text() {
         reading.tag(&name);
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cresset_protocol::ids::GroupId;
 use cresset_protocol::object::marking::Tlp;
 
-use crate::labelling::Stated;
+use crate::labelling::StatedHandling;
 
 /// Who may see an element in MISP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ impl Distribution {
     }
 
     /// The restrictions that this level implies for an element shared beyond its server.
-    pub(super) fn stated(self) -> Stated {
+    pub(super) fn stated(self) -> StatedHandling {
         let groups = match self {
             Self::Organisation => Some(BTreeSet::new()),
             Self::SharingGroup(group) => Some([group].into()),
@@ -64,6 +64,6 @@ impl Distribution {
             Self::ConnectedCommunities => Some(Tlp::Green),
             _ => None,
         };
-        Stated { groups, floor, ..Stated::default() }
+        StatedHandling { groups, floor, ..StatedHandling::default() }
     }
 }

@@ -5,36 +5,36 @@ use cresset_protocol::object::marking::IdentifierRole;
 
 use crate::format::{ParseError, Warning};
 use crate::json::{Kind, Value};
-use crate::labelling::{Stated, without_case_and_spaces};
-use crate::misp::foreign::{EventIdentity, Foreign};
+use crate::labelling::{StatedHandling, without_case_and_spaces};
+use crate::misp::foreign::{EventIdentity, ForeignElementReason};
 use crate::misp::labels::{self, is_true, tag_names};
 use crate::misp::roles::{UNKNOWN_ROLE_TAG, is_flagged_account, role_of, with_stated};
-use crate::misp::schema::Model;
-use crate::misp::victims::Attacked;
+use crate::misp::schema::MispModel;
+use crate::misp::victims::AttackTargets;
 
 /// The context that the members of a list inherit.
-pub(super) struct Around<'o> {
+pub(super) struct ListContext<'o> {
     pub(super) element: &'o Value<'o>,
     /// The combined labels of that element and its ancestors.
-    pub(super) labels: &'o Stated,
+    pub(super) labels: &'o StatedHandling,
     /// The victims that the event names.
-    pub(super) attacked: &'o Attacked,
+    pub(super) attacked: &'o AttackTargets,
     /// The event's identity, if the list belongs directly to the event.
     pub(super) event: Option<&'o EventIdentity>,
 }
 
-impl Around<'_> {
+impl ListContext<'_> {
     /// The reason, if any, why the event's marking does not apply to a member.
-    pub(super) fn foreign(&self, member: &Value<'_>, model: Model) -> Option<Foreign> {
+    pub(super) fn foreign(&self, member: &Value<'_>, model: MispModel) -> Option<ForeignElementReason> {
         self.event?.check(member, model)
     }
 }
 
-pub(super) const fn unit_kind(model: Model) -> UnitKind {
+pub(super) const fn unit_kind(model: MispModel) -> UnitKind {
     match model {
-        Model::Attribute => UnitKind::Attribute,
-        Model::Object => UnitKind::Object,
-        Model::Tag => UnitKind::Tag,
+        MispModel::Attribute => UnitKind::Attribute,
+        MispModel::Object => UnitKind::Object,
+        MispModel::Tag => UnitKind::Tag,
         _ => UnitKind::Other,
     }
 }
@@ -42,38 +42,38 @@ pub(super) const fn unit_kind(model: Model) -> UnitKind {
 /// The labels of a list member, combined with those that it inherits.
 pub(super) fn labels_of(
     member: &Value<'_>,
-    model: Model,
+    model: MispModel,
     place: &str,
-    around: &Around<'_>,
+    around: &ListContext<'_>,
     warnings: &mut Vec<Warning>,
-) -> Result<Stated, ParseError> {
+) -> Result<StatedHandling, ParseError> {
     let mut labels = match (model, &member.kind) {
-        (Model::Tag, _) => around.labels.clone(),
+        (MispModel::Tag, _) => around.labels.clone(),
         (_, Kind::Object(_)) => labels::of(member, place, around.labels, warnings)?,
         _ => {
             warnings.push(Warning::NoElement { place: place.to_owned() });
-            around.labels.and(&Stated::held())
+            around.labels.and(&StatedHandling::held())
         }
     };
     labels.role = labels.role.max(match model {
-        Model::Object => around.attacked.role_of_object(member),
-        Model::Attribute | Model::Proposal => Some(attribute_role(member, around)),
+        MispModel::Object => around.attacked.role_of_object(member),
+        MispModel::Attribute | MispModel::Proposal => Some(attribute_role(member, around)),
         _ => None,
     });
-    if model == Model::Galaxy {
-        labels =
-            shared_by_clusters(&Around { element: member, labels: &labels, event: None, ..*around })?.unwrap_or(labels);
+    if model == MispModel::Galaxy {
+        labels = shared_by_clusters(&ListContext { element: member, labels: &labels, event: None, ..*around })?
+            .unwrap_or(labels);
     }
     let stays = is_never_synchronised(member, model) || around.foreign(member, model).is_some();
     Ok(if stays { labels.own_organisation_only() } else { labels })
 }
 
 /// The labels that all clusters of a galaxy have. MISP shows a galaxy only to those who see one of its clusters.
-fn shared_by_clusters(galaxy: &Around<'_>) -> Result<Option<Stated>, ParseError> {
-    let mut shared: Option<Stated> = None;
+fn shared_by_clusters(galaxy: &ListContext<'_>) -> Result<Option<StatedHandling>, ParseError> {
+    let mut shared: Option<StatedHandling> = None;
     for cluster in galaxy.element.get("GalaxyCluster").into_iter().flat_map(Value::members) {
         // The clusters raise their own warnings.
-        let labels = labels_of(&cluster, Model::Cluster, "", galaxy, &mut Vec::new())?;
+        let labels = labels_of(&cluster, MispModel::Cluster, "", galaxy, &mut Vec::new())?;
         match &shared {
             Some(first) if first.marking()? != labels.marking()? => return Ok(None),
             _ => shared = Some(labels),
@@ -82,7 +82,7 @@ fn shared_by_clusters(galaxy: &Around<'_>) -> Result<Option<Stated>, ParseError>
     Ok(shared)
 }
 
-fn attribute_role(attribute: &Value<'_>, around: &Around<'_>) -> IdentifierRole {
+fn attribute_role(attribute: &Value<'_>, around: &ListContext<'_>) -> IdentifierRole {
     let text = |field: &str| attribute.get(field).and_then(Value::text).unwrap_or_default();
     let category = text("category");
     let type_name = text("type");
@@ -98,18 +98,20 @@ fn attribute_role(attribute: &Value<'_>, around: &Around<'_>) -> IdentifierRole 
 }
 
 /// Whether MISP itself keeps an element from other servers, whatever its distribution.
-fn is_never_synchronised(element: &Value<'_>, model: Model) -> bool {
+fn is_never_synchronised(element: &Value<'_>, model: MispModel) -> bool {
     let is_local = |element: &Value<'_>| is_true(element.get("local")) || is_true(element.get("local_only"));
     match model {
-        Model::Local => true,
+        MispModel::Local => true,
         // The older form has the tag inside its link to the element, with flags on both.
-        Model::Tag => [Some(element), element.get("Tag")]
+        MispModel::Tag => [Some(element), element.get("Tag")]
             .into_iter()
             .flatten()
             .any(|tag| is_local(tag) || is_false(tag.get("exportable"))),
         // Clusters that ship with MISP are never published, and are public all the same.
-        Model::Cluster => is_local(element) || is_false(element.get("default")) && is_false(element.get("published")),
-        Model::Galaxy => is_local(element),
+        MispModel::Cluster => {
+            is_local(element) || is_false(element.get("default")) && is_false(element.get("published"))
+        }
+        MispModel::Galaxy => is_local(element),
         _ => false,
     }
 }

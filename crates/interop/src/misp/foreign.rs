@@ -8,11 +8,11 @@ use cresset_protocol::ids::ObjectUuid;
 use crate::json::Value;
 use crate::labelling::Label;
 use crate::misp::labels::{is_nothing, tag_name, uuid_at};
-use crate::misp::schema::Model;
+use crate::misp::schema::MispModel;
 
 /// Why the enclosing event's marking does not apply to an element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Foreign {
+pub(super) enum ForeignElementReason {
     /// It belongs, or may belong, to another event.
     OtherEvent,
     /// It belongs to an object or attribute, but is listed outside it.
@@ -41,15 +41,15 @@ impl EventIdentity {
     }
 
     /// Checks a member of one of the event's own lists.
-    pub(super) fn check(&self, element: &Value<'_>, model: Model) -> Option<Foreign> {
+    pub(super) fn check(&self, element: &Value<'_>, model: MispModel) -> Option<ForeignElementReason> {
         let is_of_other_event = match model {
             // Galaxies and tags do not name their source event. Labels are kept, because they apply to the whole view.
-            Model::Galaxy => self.is_extended_view,
-            Model::Tag => {
+            MispModel::Galaxy => self.is_extended_view,
+            MispModel::Tag => {
                 self.is_extended_view && tag_name(element).is_none_or(|name| Label::of_tag(&name) == Label::Other)
             }
-            Model::Proposal => self.has_other_id(element),
-            Model::Attribute | Model::Object | Model::Report => {
+            MispModel::Proposal => self.has_other_id(element),
+            MispModel::Attribute | MispModel::Object | MispModel::Report => {
                 let nested = element.get("Event").and_then(|event| uuid_at(event, "uuid"));
                 let named = nested.or_else(|| uuid_at(element, "event_uuid"));
                 self.has_other_id(element) || named.is_some_and(|uuid| Some(uuid) != self.uuid)
@@ -57,11 +57,13 @@ impl EventIdentity {
             _ => false,
         };
         let is_detached = match model {
-            Model::Attribute => number_at(element, "object_id").is_some(),
-            Model::Proposal => number_at(element, "old_id").is_some() && uuid_at(element, "old_uuid").is_none(),
+            MispModel::Attribute => number_at(element, "object_id").is_some(),
+            MispModel::Proposal => number_at(element, "old_id").is_some() && uuid_at(element, "old_uuid").is_none(),
             _ => false,
         };
-        is_of_other_event.then_some(Foreign::OtherEvent).or(is_detached.then_some(Foreign::Detached))
+        is_of_other_event
+            .then_some(ForeignElementReason::OtherEvent)
+            .or(is_detached.then_some(ForeignElementReason::Detached))
     }
 
     fn has_other_id(&self, element: &Value<'_>) -> bool {

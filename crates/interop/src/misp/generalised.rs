@@ -12,7 +12,7 @@ use crate::format::{Loss, RebuildError};
 use crate::json::DocumentBuilder;
 
 /// The withheld values of a unit, each with the most precise generalised form that the view discloses.
-pub(super) struct Generalised<'u> {
+pub(super) struct GeneralisedValues<'u> {
     by_path: BTreeMap<&'u [PathStep], CoarserForm>,
     /// Elements whose `value` is generalised.
     elements: BTreeSet<&'u [PathStep]>,
@@ -20,7 +20,7 @@ pub(super) struct Generalised<'u> {
     marked: BTreeSet<&'u [PathStep]>,
 }
 
-impl<'u> Generalised<'u> {
+impl<'u> GeneralisedValues<'u> {
     pub(super) fn of(unit: &'u Unit) -> Self {
         let mut by_path = BTreeMap::new();
         let mut value: &[PathStep] = &[];
@@ -47,7 +47,7 @@ impl<'u> Generalised<'u> {
             match attribute.coarser_of() {
                 // The UUID and version were already taken from the share.
                 None if unit.kind == UnitKind::Container && document.contains(&attribute.path) => continue,
-                None => match self.said_of(&attribute.path, &attribute.value) {
+                None => match self.adjusted_token(&attribute.path, &attribute.value) {
                     Some(token) => document.insert(&attribute.path, token)?,
                     None => continue,
                 },

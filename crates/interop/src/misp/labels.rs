@@ -7,17 +7,17 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 
 use crate::format::{ParseError, Warning};
 use crate::json::{Kind, Value};
-use crate::labelling::{Part, Reading, Stated, Written, losses, narrowest_tlp};
+use crate::labelling::{LabelCollector, MarkingPart, StatedHandling, WrittenLabels, losses, narrowest_tlp};
 use crate::misp::distribution::Distribution;
 
 /// Reads an element's labels and combines them with the inherited labels `outer`.
 pub(super) fn of(
     element: &Value<'_>,
     place: &str,
-    outer: &Stated,
+    outer: &StatedHandling,
     warnings: &mut Vec<Warning>,
-) -> Result<Stated, ParseError> {
-    let mut reading = Reading::new(place, warnings);
+) -> Result<StatedHandling, ParseError> {
+    let mut reading = LabelCollector::new(place, warnings);
     for tag in TAG_KEYS.into_iter().filter_map(|key| element.get(key)).flat_map(tags_of) {
         match tag.as_deref().and_then(tag_name) {
             Some(name) if name.len() > LABEL_BYTES_MAX => return Err(ParseError::LabelTooLong(name.len())),
@@ -41,14 +41,14 @@ pub(super) fn of(
 }
 
 /// Reads restrictions from labels next to the `Event` wrapper.
-pub(super) fn beside_event(document: &Value<'_>, warnings: &mut Vec<Warning>) -> Stated {
-    let mut reading = Reading::new("document", warnings);
+pub(super) fn beside_event(document: &Value<'_>, warnings: &mut Vec<Warning>) -> StatedHandling {
+    let mut reading = LabelCollector::new("document", warnings);
     read_stray_labels(document, &|_| true, &mut reading);
     reading.finish()
 }
 
 /// Reads labels under non-standard keys that scripts write, such as `"tags": ["tlp:red"]`. They can only restrict.
-fn read_stray_labels(element: &Value<'_>, is_stray: &dyn Fn(&str) -> bool, reading: &mut Reading<'_>) {
+fn read_stray_labels(element: &Value<'_>, is_stray: &dyn Fn(&str) -> bool, reading: &mut LabelCollector<'_>) {
     const KEYS: [&str; 7] = ["tag", "tags", "eventtag", "attributetag", "labels", "marking", "tlp"];
     for (key, field) in element.fields() {
         if !KEYS.iter().any(|known| key.eq_ignore_ascii_case(known)) || !is_stray(key) || is_nothing(field) {
@@ -65,9 +65,9 @@ fn read_stray_labels(element: &Value<'_>, is_stray: &dyn Fn(&str) -> bool, readi
 pub(super) fn inside(
     field: &Value<'_>,
     place: &str,
-    outer: &Stated,
+    outer: &StatedHandling,
     warnings: &mut Vec<Warning>,
-) -> Result<Option<Stated>, ParseError> {
+) -> Result<Option<StatedHandling>, ParseError> {
     let has_own = TAG_KEYS.iter().any(|key| field.get(key).is_some_and(|tags| !is_nothing(tags)));
     let mut all = if has_own { Some(of(field, place, outer, warnings)?) } else { None };
     let mut add = |member: &Value<'_>| {
@@ -105,7 +105,7 @@ pub(super) fn uuid_at(element: &Value<'_>, field: &str) -> Option<ObjectUuid> {
 const LABEL_BYTES_MAX: usize = 4096;
 
 /// Reads the restrictions from distribution and sharing group. Numeric group IDs are server-local and ignored.
-fn distribution(element: &Value<'_>, place: &str, warnings: &mut Vec<Warning>) -> Stated {
+fn distribution(element: &Value<'_>, place: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
     let group = sharing_group(element);
     let level = element.get("distribution");
     let distribution = match level.and_then(Value::text_or_number).as_deref() {
@@ -178,7 +178,7 @@ pub struct MispLabels {
 
 /// What the receiving MISP does to the distribution that it is given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Receiver {
+pub enum MispReceiver {
     /// The server pulls, and lowers the distribution by one hop.
     Pulls,
     /// The server receives a push or an edit, and stores the distribution unchanged.
@@ -186,7 +186,7 @@ pub enum Receiver {
 }
 
 /// Converts a marking to MISP labels. The tags and the distribution each enforce the marking independently.
-pub fn write_labels(marking: &Marking, receiver: Receiver) -> Written<MispLabels> {
+pub fn write_labels(marking: &Marking, receiver: MispReceiver) -> WrittenLabels<MispLabels> {
     let tlp = narrowest_tlp(marking, &SAYABLE);
     let mut tags = vec![tlp.label().to_lowercase()];
     tags.extend(tags_beside_tlp(marking));
@@ -196,16 +196,17 @@ pub fn write_labels(marking: &Marking, receiver: Receiver) -> Written<MispLabels
         _ if marking.identifier_role > Some(IdentifierRole::Attacker) => Distribution::Organisation,
         (Tlp::Clear | Tlp::Green | Tlp::Amber, Some(group), _) => Distribution::SharingGroup(*group),
         (Tlp::Clear, None, _) => Distribution::All,
-        (Tlp::Green, None, Receiver::Pulls) => Distribution::ConnectedCommunities,
-        (Tlp::Green, None, Receiver::Stores) => Distribution::Community,
+        (Tlp::Green, None, MispReceiver::Pulls) => Distribution::ConnectedCommunities,
+        (Tlp::Green, None, MispReceiver::Stores) => Distribution::Community,
         // MISP cannot express need-to-know or named recipients, so further sharing is left to the organisation.
         _ => Distribution::Organisation,
     };
-    Written { labels: MispLabels { tags, distribution }, losses: losses(marking, &SAYABLE) }
+    WrittenLabels { labels: MispLabels { tags, distribution }, losses: losses(marking, &SAYABLE) }
 }
 
 /// The parts of a marking, other than TLP, that MISP can express.
-pub const SAYABLE: [Part; 4] = [Part::Pap, Part::Group, Part::Exercise, Part::Attribution];
+pub const SAYABLE: [MarkingPart; 4] =
+    [MarkingPart::Pap, MarkingPart::Group, MarkingPart::Exercise, MarkingPart::Attribution];
 
 /// Tags for the parts of a marking other than TLP. Other formats use the same tags.
 pub(crate) fn tags_beside_tlp(marking: &Marking) -> Vec<String> {
@@ -219,7 +220,7 @@ pub(crate) fn tags_beside_tlp(marking: &Marking) -> Vec<String> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use cresset_protocol::object::marking::{Handling, HeldReason, Pap};
+    use cresset_protocol::object::marking::{HandlingRules, HeldReason, Pap};
 
     use super::*;
     use crate::json::parse;
@@ -228,7 +229,7 @@ mod tests {
         let tags: Vec<_> = tags.iter().map(|name| serde_json::json!({ "name": name })).collect();
         let text = serde_json::json!({ "Tag": tags }).to_string();
         let mut warnings = Vec::new();
-        let stated = of(&parse(text.as_bytes()).unwrap(), "event", &Stated::default(), &mut warnings);
+        let stated = of(&parse(text.as_bytes()).unwrap(), "event", &StatedHandling::default(), &mut warnings);
         (stated.unwrap().marking().unwrap(), warnings)
     }
 
@@ -365,7 +366,8 @@ mod tests {
     fn tags_that_are_not_shaped_as_tags_hold_their_element() {
         let check = |json: &str, held: bool| {
             let mut warnings = Vec::new();
-            let stated = of(&parse(json.as_bytes()).unwrap(), "event", &Stated::default(), &mut warnings).unwrap();
+            let stated =
+                of(&parse(json.as_bytes()).unwrap(), "event", &StatedHandling::default(), &mut warnings).unwrap();
             assert_eq!((stated.held.is_some(), warnings.len()), (held, usize::from(held)), "{json}");
         };
         for usual in [r#"{"Tag":null}"#, r#"{"Tag":[]}"#, r#"{"EventTag":[{"Tag":{"name":"tlp:green"}}]}"#] {
@@ -388,7 +390,8 @@ mod tests {
     fn distribution_limits_and_never_widens() {
         let check = |json: &str, expected: Option<Vec<GroupId>>, warned: usize| {
             let mut warnings = Vec::new();
-            let stated = of(&parse(json.as_bytes()).unwrap(), "event", &Stated::default(), &mut warnings).unwrap();
+            let stated =
+                of(&parse(json.as_bytes()).unwrap(), "event", &StatedHandling::default(), &mut warnings).unwrap();
             let expected = expected.map(BTreeSet::from_iter);
             assert_eq!((stated.marking().unwrap().groups.clone(), warnings.len()), (expected, warned), "{json}");
         };
@@ -413,7 +416,8 @@ mod tests {
         let check = |level: u8, tag: &str, tlp, warned: usize| {
             let text = format!(r#"{{"distribution":"{level}","Tag":[{{"name":"{tag}"}}]}}"#);
             let mut warnings = Vec::new();
-            let stated = of(&parse(text.as_bytes()).unwrap(), "event", &Stated::default(), &mut warnings).unwrap();
+            let stated =
+                of(&parse(text.as_bytes()).unwrap(), "event", &StatedHandling::default(), &mut warnings).unwrap();
             assert_eq!((stated.marking().unwrap().tlp, warnings.len()), (tlp, warned), "{text}");
         };
         check(1, "tlp:clear", Tlp::AmberStrict, 1);
@@ -428,7 +432,7 @@ mod tests {
     fn a_sharing_group_limits_also_where_the_level_does_not_use_it() {
         let text = r#"{"distribution":"3","SharingGroup":{"uuid":"11111111-1111-1111-1111-111111111111"}}"#;
         let mut warnings = Vec::new();
-        let stated = of(&parse(text.as_bytes()).unwrap(), "event", &Stated::default(), &mut warnings).unwrap();
+        let stated = of(&parse(text.as_bytes()).unwrap(), "event", &StatedHandling::default(), &mut warnings).unwrap();
         assert_eq!(stated.marking().unwrap().groups, Some([GroupId([0x11; 16])].into()));
         assert_eq!(warnings, [Warning::UnusedSharingGroup { place: "event".into() }]);
     }
@@ -437,38 +441,39 @@ mod tests {
     fn the_written_level_is_the_narrowest_that_says_the_truth_after_the_hop() {
         let check = |marking: &Marking, receiver, expected| {
             assert_eq!(write_labels(marking, receiver).labels.distribution, expected, "{marking:?}");
-            let pulled = write_labels(marking, Receiver::Pulls).labels.distribution.after_hop();
-            assert_eq!(pulled, write_labels(marking, Receiver::Stores).labels.distribution, "{marking:?}");
+            let pulled = write_labels(marking, MispReceiver::Pulls).labels.distribution.after_hop();
+            assert_eq!(pulled, write_labels(marking, MispReceiver::Stores).labels.distribution, "{marking:?}");
         };
-        for receiver in [Receiver::Pulls, Receiver::Stores] {
+        for receiver in [MispReceiver::Pulls, MispReceiver::Stores] {
             check(&Marking::new(Tlp::Clear), receiver, Distribution::All);
             for tlp in [Tlp::Amber, Tlp::AmberStrict, Tlp::Red] {
                 check(&Marking::new(tlp), receiver, Distribution::Organisation);
             }
         }
-        check(&Marking::new(Tlp::Green), Receiver::Pulls, Distribution::ConnectedCommunities);
-        check(&Marking::new(Tlp::Green), Receiver::Stores, Distribution::Community);
+        check(&Marking::new(Tlp::Green), MispReceiver::Pulls, Distribution::ConnectedCommunities);
+        check(&Marking::new(Tlp::Green), MispReceiver::Stores, Distribution::Community);
         let groups = |numbers: &[u8]| Some(numbers.iter().map(|number| GroupId([*number; 16])).collect());
-        let limited = |tlp, groups| Marking::stated(Handling { groups, ..Handling::new(tlp) }).unwrap();
-        check(&limited(Tlp::Amber, groups(&[1])), Receiver::Stores, Distribution::SharingGroup(GroupId([1; 16])));
-        check(&limited(Tlp::Amber, groups(&[1, 2])), Receiver::Stores, Distribution::Organisation);
-        check(&limited(Tlp::AmberStrict, groups(&[1])), Receiver::Stores, Distribution::Organisation);
+        let limited = |tlp, groups| Marking::stated(HandlingRules { groups, ..HandlingRules::new(tlp) }).unwrap();
+        check(&limited(Tlp::Amber, groups(&[1])), MispReceiver::Stores, Distribution::SharingGroup(GroupId([1; 16])));
+        check(&limited(Tlp::Amber, groups(&[1, 2])), MispReceiver::Stores, Distribution::Organisation);
+        check(&limited(Tlp::AmberStrict, groups(&[1])), MispReceiver::Stores, Distribution::Organisation);
     }
 
     #[test]
     fn personal_data_is_for_the_own_organisation_whatever_its_colour() {
         for role in [IdentifierRole::Unknown, IdentifierRole::Bystander, IdentifierRole::Victim] {
-            let marking = Marking::stated(Handling { identifier_role: Some(role), ..Handling::new(Tlp::Clear) });
-            let written = write_labels(&marking.unwrap(), Receiver::Pulls);
+            let marking =
+                Marking::stated(HandlingRules { identifier_role: Some(role), ..HandlingRules::new(Tlp::Clear) });
+            let written = write_labels(&marking.unwrap(), MispReceiver::Pulls);
             assert_eq!(written.labels.distribution, Distribution::Organisation, "{role:?}");
         }
     }
 
     #[test]
     fn tags_are_written_as_the_taxonomies_write_them() {
-        let marking = Handling { strip_attribution: true, exercise: true, ..Handling::new(Tlp::AmberStrict) };
+        let marking = HandlingRules { strip_attribution: true, exercise: true, ..HandlingRules::new(Tlp::AmberStrict) };
         let marking = Marking::stated(marking).unwrap();
-        let written = write_labels(&marking, Receiver::Stores);
+        let written = write_labels(&marking, MispReceiver::Stores);
         assert_eq!(written.labels.tags, ["tlp:amber+strict", "PAP:AMBER", "tlp:ex:chr", "exercise:cresset"]);
         assert_eq!(written.losses, []);
     }

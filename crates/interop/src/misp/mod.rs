@@ -32,22 +32,24 @@ use cresset_protocol::object::schema::{MispSchema, Schema};
 use cresset_protocol::object::units::{UnitRef, Units};
 use cresset_protocol::object::view::VerifiedView;
 
-use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, TransferScope, Warning, check_media_type};
-use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, Summary};
+use crate::format::{Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope, Warning, check_media_type};
+use crate::intake::{Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument};
 use crate::json::{self, DocumentBuilder, Kind, Value};
 use crate::labelling::{MarkedDocument, MarkedElement};
-use crate::misp::generalised::Generalised;
-use crate::misp::portions::Plan;
+use crate::misp::generalised::GeneralisedValues;
+use crate::misp::portions::PortionPlan;
 
-pub use crate::correction::{CorrectError, Corrected, Correction};
+pub use crate::correction::{CorrectedDocument, Correction, CorrectionError};
 pub use crate::labelling::states_pap_amber;
 pub use correct::correct;
 pub use distribution::Distribution;
 pub use group_ids::resolve_groups;
 pub(crate) use labels::tags_beside_tlp;
-pub use labels::{MispLabels, Receiver, SAYABLE, write_labels};
+pub use labels::{MispLabels, MispReceiver, SAYABLE, write_labels};
 pub(crate) use roles::UNKNOWN_ROLE_TAG;
 pub(crate) use types::{default_category, known_type};
+
+pub use self::{CorrectedDocument as Corrected, CorrectionError as CorrectError, MispReceiver as Receiver}; // former names
 
 /// Media type of MISP events.
 pub const MISP_MEDIA_TYPE: &str = "application/vnd.misp.event+json";
@@ -65,7 +67,7 @@ impl Format for MispFormat {
         TransferScope::Anywhere
     }
 
-    fn recognises(&self, sample: &Sample<'_>) -> bool {
+    fn recognises(&self, sample: &FileSample<'_>) -> bool {
         // STIX objects have a `type`, and custom properties of any name.
         let is_bare_event = !sample.has("type") && EVENT_FIELDS.iter().any(|field| sample.has(field));
         sample.has(WRAPPER) || sample.has("response") || is_bare_event
@@ -75,7 +77,7 @@ impl Format for MispFormat {
         true
     }
 
-    fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError> {
+    fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
         if native.trim_ascii_start().starts_with(b"<") {
             return Err(not_misp("it is XML"));
         }
@@ -93,7 +95,7 @@ impl Format for MispFormat {
     }
 
     fn losses(&self, view: &VerifiedView) -> Vec<Loss> {
-        view.units().iter().flat_map(|unit| Generalised::of(&unit).losses(&unit).collect::<Vec<_>>()).collect()
+        view.units().iter().flat_map(|unit| GeneralisedValues::of(&unit).losses(&unit).collect::<Vec<_>>()).collect()
     }
 
     fn schema(&self) -> &dyn Schema {
@@ -102,16 +104,16 @@ impl Format for MispFormat {
 
     fn check(&self, view: &VerifiedView) -> Result<(), RebuildError> {
         check_format(view)?;
-        let plan = Plan::of(view)?;
+        let plan = PortionPlan::of(view)?;
         (0..plan.len()).try_for_each(|portion| plan.document(view, portion).map(drop))
     }
 
-    fn normalise(&self, mut text: Vec<u8>, hub: &Context<'_>) -> Result<Normalised, IntakeError> {
+    fn normalise(&self, mut text: Vec<u8>, hub: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
         resolve_groups(&mut text, hub.groups);
         intake::normalise(text, Some(hub.secret))
     }
 
-    fn summarise(&self, document: &[u8]) -> Result<Vec<Summary>, IntakeError> {
+    fn summarise(&self, document: &[u8]) -> Result<Vec<IntakeSummary>, IntakeError> {
         intake::summarise(document)
     }
 
@@ -119,7 +121,7 @@ impl Format for MispFormat {
         intake::amend(document, amendments)
     }
 
-    fn correct(&self, native: &[u8], correction: &Correction) -> Result<Corrected, CorrectError> {
+    fn correct(&self, native: &[u8], correction: &Correction) -> Result<CorrectedDocument, CorrectionError> {
         correct(native, correction)
     }
 
@@ -160,7 +162,7 @@ pub(crate) fn read_labels(document: &Value<'_>) -> Result<Vec<MarkedDocument>, P
     Ok(parse_document(document)?.into_iter().map(marked).collect())
 }
 
-fn parse_document(document: &Value<'_>) -> Result<Vec<Parsed>, ParseError> {
+fn parse_document(document: &Value<'_>) -> Result<Vec<ParsedObject>, ParseError> {
     let mut events = Vec::new();
     each_event(document, &mut |event| {
         events.push(parse_event(event)?);
@@ -169,7 +171,7 @@ fn parse_document(document: &Value<'_>) -> Result<Vec<Parsed>, ParseError> {
     Ok(events)
 }
 
-fn marked(Parsed { object, warnings }: Parsed) -> MarkedDocument {
+fn marked(ParsedObject { object, warnings }: ParsedObject) -> MarkedDocument {
     let inside = object.units.into_iter().filter(|unit| !matches!(unit.kind, UnitKind::Container | UnitKind::Tag));
     let elements = inside.map(|unit| MarkedElement { name: element_name(&unit), marking: unit.marking });
     MarkedDocument {
@@ -239,11 +241,11 @@ fn not_misp(reason: &'static str) -> ParseError {
     ParseError::NotThisFormat { format: "MISP", reason }
 }
 
-fn parse_event(document: &Value<'_>) -> Result<Parsed, ParseError> {
+fn parse_event(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
     let event = document.get(WRAPPER).unwrap_or(document);
     let uuid = labels::uuid_at(event, "uuid").ok_or(ParseError::NoUuid("event"))?;
     let identity = foreign::EventIdentity::of(event, server::number_of(&uuid).to_string());
-    let mut walk = units::Walk::default();
+    let mut walk = units::EventSplitter::default();
     let marking = walk.document(document, event, uuid, identity)?;
     let (units, mut warnings) = walk.finish();
     let version = event.get("timestamp").and_then(Value::text_or_number).and_then(|text| text.parse().ok());
@@ -260,7 +262,7 @@ fn parse_event(document: &Value<'_>) -> Result<Parsed, ParseError> {
         units,
         native_digest: digest_of(document),
     };
-    Ok(Parsed { object, warnings })
+    Ok(ParsedObject { object, warnings })
 }
 
 fn digest_of(event: &Value<'_>) -> [u8; 32] {
@@ -308,7 +310,7 @@ fn document_of<'u>(
     let mut shows_event = false;
     for unit in units {
         shows_event |= unit.kind == UnitKind::Container;
-        Generalised::of(&unit).insert(&unit, &mut document)?;
+        GeneralisedValues::of(&unit).insert(&unit, &mut document)?;
     }
     let title = path("info");
     if !view.is_full() && shows_event && !document.contains(&title) {

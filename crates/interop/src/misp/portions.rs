@@ -31,7 +31,7 @@ const ELEMENT_BYTES: usize = 2 << 10;
 
 /// Assigns the units of a view to portions.
 #[derive(Clone, Debug)]
-pub(super) struct Plan {
+pub(super) struct PortionPlan {
     is_wrapped: bool,
     /// The event-level units.
     own: Units,
@@ -41,14 +41,14 @@ pub(super) struct Plan {
     pub(super) has_strange_number: bool,
 }
 
-struct Element {
+struct ElementSize {
     list: usize,
     /// Attributes and objects in it, itself included.
     members: usize,
     bytes: usize,
 }
 
-impl Plan {
+impl PortionPlan {
     /// Plans portions of the usual size.
     ///
     /// # Errors
@@ -62,13 +62,13 @@ impl Plan {
         let mut own = Units::default();
         let mut own_bytes = 0;
         let mut has_strange_number = false;
-        let mut elements = Vec::<Element>::new();
+        let mut elements = Vec::<ElementSize>::new();
         let mut placed = Vec::new();
         // Keyed by hash. A collision only puts two elements of one list into the same portion.
         let mut known = HashMap::<u64, u32>::new();
         let digests = RandomState::new();
         for (number, unit) in (0..).zip(view.units().iter()) {
-            has_strange_number |= unit.attributes.iter().any(|attribute| is_strange_number(&attribute.value));
+            has_strange_number |= unit.attributes.iter().any(|attribute| is_out_of_range_number(&attribute.value));
             let bytes = unit.attributes.iter().map(|attribute| VALUE_BYTES + attribute.value.len()).sum::<usize>();
             let Some((list, step)) = place_of(&unit, is_wrapped)? else {
                 own_bytes += bytes;
@@ -78,7 +78,7 @@ impl Plan {
             let next = elements.len() as u32;
             let element = *known.entry(digests.hash_one(step) << LIST_BITS | list as u64).or_insert(next);
             if element == next {
-                elements.push(Element { list, members: 0, bytes: 0 });
+                elements.push(ElementSize { list, members: 0, bytes: 0 });
             }
             if let Some(element) = elements.get_mut(element as usize) {
                 let is_member = element.members == 0 || matches!(unit.kind, UnitKind::Attribute | UnitKind::Object);
@@ -117,7 +117,7 @@ impl Plan {
 }
 
 /// The portion of each element. Lists follow each other, and elements of one stay in their order.
-fn portions_of(elements: &[Element], room: usize) -> Vec<u32> {
+fn portions_of(elements: &[ElementSize], room: usize) -> Vec<u32> {
     let mut portions = vec![0; elements.len()];
     let mut portion = 0;
     let mut held = 0;
@@ -160,7 +160,7 @@ fn place(attribute: &Attribute, is_wrapped: bool) -> Option<(usize, &PathStep)> 
 const PLAIN_DIGITS: usize = 300;
 
 /// Whether a token is a number outside the range of `f64`.
-fn is_strange_number(token: &str) -> bool {
+fn is_out_of_range_number(token: &str) -> bool {
     token.starts_with(|first: char| first == '-' || first.is_ascii_digit())
         && (token.len() > PLAIN_DIGITS || token.contains(['e', 'E']))
         && serde_json::from_str::<f64>(token).is_err()

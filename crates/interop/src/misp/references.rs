@@ -7,16 +7,16 @@ use cresset_protocol::ids::ObjectUuid;
 
 use crate::format::ParseError;
 use crate::json::{Kind, Value};
-use crate::labelling::Stated;
-use crate::misp::element_labels::{Around, labels_of};
+use crate::labelling::StatedHandling;
+use crate::misp::element_labels::{ListContext, labels_of};
 pub(super) use crate::misp::labels::uuid_at;
-use crate::misp::schema::Model;
+use crate::misp::schema::MispModel;
 
 /// The labels of an event's referenced elements, by UUID.
 #[derive(Default)]
-pub(super) struct Referenced {
+pub(super) struct ReferencedLabels {
     named: BTreeSet<ObjectUuid>,
-    labels: BTreeMap<ObjectUuid, Stated>,
+    labels: BTreeMap<ObjectUuid, StatedHandling>,
 }
 
 /// Fields that name another element: of references, relationships, sightings, proposals and notes.
@@ -25,8 +25,8 @@ const NAMES: [&str; 5] = ["referenced_uuid", "related_object_uuid", "attribute_u
 const COPIED: [&str; 2] = ["referenced_uuid", "related_object_uuid"];
 pub(super) const COPIES: [&str; 3] = ["Attribute", "Object", "related_object"];
 
-impl Referenced {
-    pub(super) fn in_event(event: &Around<'_>) -> Result<Self, ParseError> {
+impl ReferencedLabels {
+    pub(super) fn in_event(event: &ListContext<'_>) -> Result<Self, ParseError> {
         let mut referenced = Self::default();
         add_named(event.element, &mut referenced.named);
         if !referenced.named.is_empty() {
@@ -35,14 +35,19 @@ impl Referenced {
         Ok(referenced)
     }
 
-    fn add_members(&mut self, around: &Around<'_>) -> Result<(), ParseError> {
+    fn add_members(&mut self, around: &ListContext<'_>) -> Result<(), ParseError> {
         for (key, field) in around.element.fields() {
-            let Some(model) = Model::of_list(key) else { continue };
+            let Some(model) = MispModel::of_list(key) else { continue };
             for member in field.members() {
                 let member = &*member;
                 // Discard warnings, because the main traversal reports them.
                 let labels = labels_of(member, model, "", around, &mut Vec::new())?;
-                self.add_members(&Around { element: member, labels: &labels, attacked: around.attacked, event: None })?;
+                self.add_members(&ListContext {
+                    element: member,
+                    labels: &labels,
+                    attacked: around.attacked,
+                    event: None,
+                })?;
                 if let Some(uuid) = uuid_at(member, "uuid").filter(|uuid| self.named.contains(uuid)) {
                     let known = self.labels.entry(uuid).or_default();
                     *known = known.and(&labels);
@@ -53,7 +58,7 @@ impl Referenced {
     }
 
     /// Adds the labels of an element's targets. A copy from another event has unknown labels, so it is not shared.
-    pub(super) fn with_theirs(&self, labels: Stated, element: &Value<'_>) -> Stated {
+    pub(super) fn with_target_labels(&self, labels: StatedHandling, element: &Value<'_>) -> StatedHandling {
         let theirs = |name: &&str| self.labels.get(&uuid_at(element, name)?);
         let all = NAMES.iter().filter_map(theirs).fold(labels, |all, theirs| all.and(theirs));
         let holds_copy =

@@ -4,7 +4,7 @@
 
 /// The type of a JSON object in an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Model {
+pub(super) enum MispModel {
     Event,
     Attribute,
     Object,
@@ -31,20 +31,20 @@ pub(super) enum Model {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Field {
+pub(super) enum MispFieldKind {
     /// A string, number, boolean or null.
     Scalar,
     /// Any JSON value: the format leaves its structure open.
     Open,
     /// An object, or a list of objects, that is part of the element.
-    Record(Model),
+    Record(MispModel),
     /// A copy of another element, which may state its own distribution.
-    Copy(Model),
+    Copy(MispModel),
     /// Data that a server adds for its own users.
     Local,
 }
 
-impl Model {
+impl MispModel {
     pub(super) fn of_list(key: &str) -> Option<Self> {
         Some(match key {
             "Attribute" => Self::Attribute,
@@ -84,26 +84,28 @@ impl Model {
     }
 
     /// What a key holds in this model; `None` for lists of elements and for unknown keys.
-    pub(super) fn field(self, key: &str) -> Option<Field> {
+    pub(super) fn field(self, key: &str) -> Option<MispFieldKind> {
         if self.scalars().contains(&key) || COMMON.contains(&key) {
-            return Some(Field::Scalar);
+            return Some(MispFieldKind::Scalar);
         }
         Some(match (self, key) {
-            (Self::Local, _) if Self::of_list(key).is_none() => Field::Open,
-            (Self::Cluster, "meta" | "authors") | (Self::Galaxy, "kill_chain_order") => Field::Open,
-            (_, "Org" | "Orgc" | "Organisation") => Field::Record(Self::Organisation),
-            (Self::Event, "ThreatLevel") => Field::Record(Self::ThreatLevel),
-            (Self::Tag, "Tag") => Field::Record(Self::Tag),
-            (Self::Cluster, "GalaxyElement") => Field::Record(Self::ClusterElement),
-            (Self::Cluster, "Galaxy") => Field::Record(Self::Galaxy),
-            (Self::SharingGroup, "SharingGroupOrg" | "SharingGroupServer") => Field::Record(Self::GroupMember),
-            (Self::GroupMember, "Server") => Field::Record(Self::Server),
-            (Self::AnalystData, "related_object") => Field::Record(Self::RelatedObject),
-            (Self::RelatedObject, "Event") => Field::Copy(Self::Event),
-            (Self::Reference, "Attribute" | "Object") | (Self::RelatedObject, _) => Field::Copy(Self::of_list(key)?),
-            (Self::ClusterRelation, "GalaxyCluster") | (Self::Proposal, "email") => Field::Local,
-            (Self::Organisation, _) if ORGANISATION_DETAILS.contains(&key) => Field::Local,
-            _ if is_for_own_people(key) || ANNOTATIONS.contains(&key) => Field::Local,
+            (Self::Local, _) if Self::of_list(key).is_none() => MispFieldKind::Open,
+            (Self::Cluster, "meta" | "authors") | (Self::Galaxy, "kill_chain_order") => MispFieldKind::Open,
+            (_, "Org" | "Orgc" | "Organisation") => MispFieldKind::Record(Self::Organisation),
+            (Self::Event, "ThreatLevel") => MispFieldKind::Record(Self::ThreatLevel),
+            (Self::Tag, "Tag") => MispFieldKind::Record(Self::Tag),
+            (Self::Cluster, "GalaxyElement") => MispFieldKind::Record(Self::ClusterElement),
+            (Self::Cluster, "Galaxy") => MispFieldKind::Record(Self::Galaxy),
+            (Self::SharingGroup, "SharingGroupOrg" | "SharingGroupServer") => MispFieldKind::Record(Self::GroupMember),
+            (Self::GroupMember, "Server") => MispFieldKind::Record(Self::Server),
+            (Self::AnalystData, "related_object") => MispFieldKind::Record(Self::RelatedObject),
+            (Self::RelatedObject, "Event") => MispFieldKind::Copy(Self::Event),
+            (Self::Reference, "Attribute" | "Object") | (Self::RelatedObject, _) => {
+                MispFieldKind::Copy(Self::of_list(key)?)
+            }
+            (Self::ClusterRelation, "GalaxyCluster") | (Self::Proposal, "email") => MispFieldKind::Local,
+            (Self::Organisation, _) if ORGANISATION_DETAILS.contains(&key) => MispFieldKind::Local,
+            _ if is_server_local_field(key) || ANNOTATIONS.contains(&key) => MispFieldKind::Local,
             _ => return None,
         })
     }
@@ -214,7 +216,7 @@ pub(super) const CREATOR_EMAIL: &str = "event_creator_email";
 
 /// Fields that MISP shows to its own users and to no other server: the creator's address, correlations with their titles, hits in
 /// feeds and servers, and who saw a value where ([`crate::sightings`] travel separately).
-pub(super) fn is_for_own_people(key: &str) -> bool {
+pub(super) fn is_server_local_field(key: &str) -> bool {
     matches!(
         key,
         CREATOR_EMAIL | "RelatedEvent" | "RelatedAttribute" | "Feed" | "Server" | "extensionEvents" | "Sighting"

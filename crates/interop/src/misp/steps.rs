@@ -8,9 +8,9 @@ use crate::misp::labels::{tag_name, uuid_at};
 
 /// Assigns path steps to the members of an array, so that withheld members leave no visible gaps.
 #[derive(Default)]
-pub(super) struct Steps(json::Steps);
+pub(super) struct MispStepAllocator(json::PathStepAllocator);
 
-impl Steps {
+impl MispStepAllocator {
     /// Uses the member's UUID or tag name if it is unique, otherwise the next ordinal for its marking.
     pub(super) fn next(&mut self, member: &Value<'_>, marking: &Marking, outer: Option<&Marking>) -> PathStep {
         let uuid = uuid_at(member, "uuid");

@@ -3,44 +3,44 @@
 //! A unit starts at a known key directly inside another unit's element. The members of an array are therefore either all separate
 //! units, in order, or all part of one unit.
 //!
-//! A field stays in its element's unit only if [`Model::field`] knows it. Any other gets a unit limited to the owning organisation.
+//! A field stays in its element's unit only if [`MispModel::field`] knows it. Any other gets a unit limited to the owning organisation.
 
 use std::collections::BTreeSet;
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::limits::{OBJECT_PATHS_BYTES_MAX, UNIT_ATTRIBUTES_MAX};
-use cresset_protocol::object::cti::{Attribute, Path, PathStep, Unit, UnitKind, path_octets};
+use cresset_protocol::object::cti::{Attribute, Path, PathStep, Unit, UnitKind, path_bytes};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::Units;
 
 use crate::format::{ParseError, Warning};
 use crate::json::{Kind, Value};
-use crate::labelling::{Stated, printable};
-use crate::misp::element_labels::{Around, labels_of, unit_kind};
-use crate::misp::foreign::{EventIdentity, Foreign};
+use crate::labelling::{StatedHandling, printable};
+use crate::misp::element_labels::{ListContext, labels_of, unit_kind};
+use crate::misp::foreign::{EventIdentity, ForeignElementReason};
 use crate::misp::labels::{self, is_nothing, sharing_group};
 use crate::misp::not_misp;
-use crate::misp::references::Referenced;
-use crate::misp::schema::{CREATOR_EMAIL, Field, Model};
-use crate::misp::steps::Steps;
-use crate::misp::victims::Attacked;
+use crate::misp::references::ReferencedLabels;
+use crate::misp::schema::{CREATOR_EMAIL, MispFieldKind, MispModel};
+use crate::misp::steps::MispStepAllocator;
+use crate::misp::victims::AttackTargets;
 
 pub(super) use crate::misp::labels::is_true;
 
 #[derive(Default)]
-pub(super) struct Walk {
+pub(super) struct EventSplitter {
     path: Path,
     /// The container, followed by the units of the current top-level element, which may still receive fields.
     open: Vec<Unit>,
     done: Units,
     warnings: Vec<Warning>,
-    referenced: Referenced,
-    attacked: Attacked,
+    referenced: ReferencedLabels,
+    attacked: AttackTargets,
     identity: EventIdentity,
     /// Unknown fields that were reported, by place and key.
     unknown: BTreeSet<(&'static str, String)>,
     /// Reasons for foreign elements that were reported.
-    foreign: BTreeSet<Foreign>,
+    foreign: BTreeSet<ForeignElementReason>,
     /// The number of list members that are not valid elements.
     misfits: usize,
     /// Total size of all paths in bytes. `paths_done` excludes the current top-level element.
@@ -61,17 +61,17 @@ const CONTAINER: usize = 0;
 
 /// The element being processed, with the unit that receives its fields and its effective labels.
 #[derive(Clone, Copy)]
-struct Element<'e> {
+struct CurrentElement<'e> {
     value: &'e Value<'e>,
-    model: Model,
+    model: MispModel,
     /// It is part of another element, such as an organisation or the copy in a reference.
     is_part: bool,
     unit: usize,
-    labels: &'e Stated,
+    labels: &'e StatedHandling,
     marking: &'e Marking,
 }
 
-impl Walk {
+impl EventSplitter {
     pub(super) fn finish(self) -> (Units, Vec<Warning>) {
         let mut open = self.open.into_iter();
         let mut done = self.done;
@@ -93,15 +93,23 @@ impl Walk {
         identity: EventIdentity,
     ) -> Result<Marking, ParseError> {
         let is_wrapped = !std::ptr::eq(document, event);
-        let beside = if is_wrapped { labels::beside_event(document, &mut self.warnings) } else { Stated::default() };
+        let beside =
+            if is_wrapped { labels::beside_event(document, &mut self.warnings) } else { StatedHandling::default() };
         let labels = labels::of(event, "event", &beside, &mut self.warnings)?;
-        (self.attacked, self.identity) = (Attacked::in_event(event), identity);
-        let around = Around { element: event, labels: &labels, attacked: &self.attacked, event: Some(&self.identity) };
-        self.referenced = Referenced::in_event(&around)?;
+        (self.attacked, self.identity) = (AttackTargets::in_event(event), identity);
+        let around =
+            ListContext { element: event, labels: &labels, attacked: &self.attacked, event: Some(&self.identity) };
+        self.referenced = ReferencedLabels::in_event(&around)?;
         let marking = labels.marking()?;
         let unit = self.open(UnitKind::Container, "event".to_owned(), Some(uuid), &marking);
-        let element =
-            Element { value: event, model: Model::Event, is_part: false, unit, labels: &labels, marking: &marking };
+        let element = CurrentElement {
+            value: event,
+            model: MispModel::Event,
+            is_part: false,
+            unit,
+            labels: &labels,
+            marking: &marking,
+        };
         match &document.kind {
             Kind::Object(members) if is_wrapped => {
                 for (key, value) in members {
@@ -120,7 +128,7 @@ impl Walk {
     }
 
     /// Assigns each field to the element's unit or to a new unit, depending on its key.
-    fn fields(&mut self, element: &Element<'_>) -> Result<(), ParseError> {
+    fn fields(&mut self, element: &CurrentElement<'_>) -> Result<(), ParseError> {
         let members = match &element.value.kind {
             Kind::Object(members) if !members.is_empty() => members,
             _ => return self.keep(element.value, element.unit),
@@ -133,46 +141,53 @@ impl Walk {
         Ok(())
     }
 
-    fn field(&mut self, member: &Value<'_>, key: &str, outer: &Element<'_>) -> Result<(), ParseError> {
+    fn field(&mut self, member: &Value<'_>, key: &str, outer: &CurrentElement<'_>) -> Result<(), ParseError> {
         let field = outer.model.field(key);
-        let list = Model::of_list(key);
+        let list = MispModel::of_list(key);
         let is_group = key == "SharingGroup";
         // MISP fills `authors` with the login of the user, which is as private as the creator's address.
-        if key == CREATOR_EMAIL || outer.model == Model::AnalystData && key == "authors" && member.raw.contains('@') {
+        if key == CREATOR_EMAIL || outer.model == MispModel::AnalystData && key == "authors" && member.raw.contains('@')
+        {
             return self.local(member, key, outer);
         }
         if is_nothing(member) && (field.is_some() || list.is_some() || is_group) {
             return self.keep(member, outer.unit);
         }
         match (&member.kind, field, list) {
-            (Kind::Scalar, Some(Field::Scalar | Field::Record(_)), None) => self.keep(member, outer.unit),
-            (_, Some(Field::Open), _) => self.open_field(member, key, outer),
-            (Kind::Array(_) | Kind::Long(_), _, Some(model)) if !outer.is_part || model == Model::Tag => {
+            (Kind::Scalar, Some(MispFieldKind::Scalar | MispFieldKind::Record(_)), None) => {
+                self.keep(member, outer.unit)
+            }
+            (_, Some(MispFieldKind::Open), _) => self.open_field(member, key, outer),
+            (Kind::Array(_) | Kind::Long(_), _, Some(model)) if !outer.is_part || model == MispModel::Tag => {
                 self.list(member, key, model, outer)
             }
-            (Kind::Object(_), Some(part @ (Field::Record(model) | Field::Copy(model))), _) => {
-                self.part(member, key, model, part == Field::Copy(model), outer)
+            (Kind::Object(_), Some(part @ (MispFieldKind::Record(model) | MispFieldKind::Copy(model))), _) => {
+                self.part(member, key, model, part == MispFieldKind::Copy(model), outer)
             }
-            (Kind::Array(_) | Kind::Long(_), Some(Field::Record(model)), None) => self.parts(member, key, model, outer),
+            (Kind::Array(_) | Kind::Long(_), Some(MispFieldKind::Record(model)), None) => {
+                self.parts(member, key, model, outer)
+            }
             (Kind::Object(_), ..) if is_group => self.group(member, outer),
-            (_, Some(Field::Local), _) => self.local(member, key, outer),
+            (_, Some(MispFieldKind::Local), _) => self.local(member, key, outer),
             // The lists in a copy have the markings of another event.
             (_, _, Some(_)) if outer.is_part => self.local(member, key, outer),
-            (_, _, Some(model)) if model != Model::Tag && has_lists(outer.model) => self.misshapen(member, key, outer),
+            (_, _, Some(model)) if model != MispModel::Tag && has_lists(outer.model) => {
+                self.misshapen(member, key, outer)
+            }
             _ => self.unknown(member, key, outer.model.name(), outer),
         }
     }
 
     /// Holds a malformed element list for review, because any labels in it cannot be located.
-    fn misshapen(&mut self, member: &Value<'_>, key: &str, outer: &Element<'_>) -> Result<(), ParseError> {
+    fn misshapen(&mut self, member: &Value<'_>, key: &str, outer: &CurrentElement<'_>) -> Result<(), ParseError> {
         self.warnings.push(Warning::NoElement { place: key.to_lowercase() });
-        let marking = outer.labels.and(&Stated::held()).marking()?;
+        let marking = outer.labels.and(&StatedHandling::held()).marking()?;
         let unit = self.open(UnitKind::Other, key.to_owned(), None, &marking);
         self.keep(member, unit)
     }
 
     /// Handles a free-form field, which gets its own unit only if it contains labels.
-    fn open_field(&mut self, member: &Value<'_>, key: &str, outer: &Element<'_>) -> Result<(), ParseError> {
+    fn open_field(&mut self, member: &Value<'_>, key: &str, outer: &CurrentElement<'_>) -> Result<(), ParseError> {
         let unit = match labels::inside(member, "field", outer.labels, &mut self.warnings)? {
             Some(labels) => self.open(UnitKind::Other, short_name(key, "field"), None, &labels.marking()?),
             None => outer.unit,
@@ -185,11 +200,11 @@ impl Walk {
         &mut self,
         member: &Value<'_>,
         key: &str,
-        model: Model,
+        model: MispModel,
         is_copy: bool,
-        outer: &Element<'_>,
+        outer: &CurrentElement<'_>,
     ) -> Result<(), ParseError> {
-        let part = Element { value: member, model, is_part: true, ..*outer };
+        let part = CurrentElement { value: member, model, is_part: true, ..*outer };
         // Discard warnings, because the original element has already reported them.
         let own = is_copy.then(|| labels::of(member, "copy", outer.labels, &mut Vec::new())).transpose()?;
         let inside = labels::inside(member, "field", own.as_ref().unwrap_or(outer.labels), &mut self.warnings)?;
@@ -199,11 +214,17 @@ impl Walk {
             return self.fields(&part);
         }
         let unit = self.open(UnitKind::Other, short_name(key, "field"), None, &marking);
-        self.fields(&Element { unit, labels: &labels, marking: &marking, ..part })
+        self.fields(&CurrentElement { unit, labels: &labels, marking: &marking, ..part })
     }
 
-    fn parts(&mut self, list: &Value<'_>, key: &str, model: Model, outer: &Element<'_>) -> Result<(), ParseError> {
-        let mut steps = Steps::default();
+    fn parts(
+        &mut self,
+        list: &Value<'_>,
+        key: &str,
+        model: MispModel,
+        outer: &CurrentElement<'_>,
+    ) -> Result<(), ParseError> {
+        let mut steps = MispStepAllocator::default();
         for member in list.members() {
             self.path.push(steps.next(&member, outer.marking, None));
             match member.kind {
@@ -215,8 +236,14 @@ impl Walk {
         Ok(())
     }
 
-    fn list(&mut self, list: &Value<'_>, key: &str, model: Model, outer: &Element<'_>) -> Result<(), ParseError> {
-        let mut steps = Steps::default();
+    fn list(
+        &mut self,
+        list: &Value<'_>,
+        key: &str,
+        model: MispModel,
+        outer: &CurrentElement<'_>,
+    ) -> Result<(), ParseError> {
+        let mut steps = MispStepAllocator::default();
         let kind = unit_kind(model);
         let place = if kind == UnitKind::Other { key.to_lowercase() } else { model.name().to_owned() };
         for member in list.members() {
@@ -226,15 +253,16 @@ impl Walk {
                 return Err(not_misp("its lists contain too many values that are not elements"));
             }
             let event = (outer.unit == CONTAINER).then_some(&self.identity);
-            let around = Around { element: outer.value, labels: outer.labels, attacked: &self.attacked, event };
+            let around = ListContext { element: outer.value, labels: outer.labels, attacked: &self.attacked, event };
             let labels = labels_of(member, model, &place, &around, &mut self.warnings)?;
             if let Some(foreign) = around.foreign(member, model).filter(|foreign| self.foreign.insert(*foreign)) {
                 self.warnings.push(match foreign {
-                    Foreign::OtherEvent => Warning::OfOtherEvent,
-                    Foreign::Detached => Warning::Detached,
+                    ForeignElementReason::OtherEvent => Warning::OfOtherEvent,
+                    ForeignElementReason::Detached => Warning::Detached,
                 });
             }
-            let labels = if kind == UnitKind::Other { self.referenced.with_theirs(labels, member) } else { labels };
+            let labels =
+                if kind == UnitKind::Other { self.referenced.with_target_labels(labels, member) } else { labels };
             // Reuse the parent's marking if equal, because later passes compare shared markings by pointer.
             let marking =
                 Some(labels.marking()?).filter(|own| own != outer.marking).unwrap_or_else(|| outer.marking.clone());
@@ -242,7 +270,8 @@ impl Walk {
             let uuid = labels::uuid_at(member, "uuid");
             let unit = self.open(kind, type_name(member, key, kind), uuid, &marking);
             self.path.push(step);
-            let element = Element { value: member, model, is_part: false, unit, labels: &labels, marking: &marking };
+            let element =
+                CurrentElement { value: member, model, is_part: false, unit, labels: &labels, marking: &marking };
             self.fields(&element)?;
             self.path.pop();
             if outer.unit == CONTAINER {
@@ -254,16 +283,16 @@ impl Walk {
     }
 
     /// Limits a sharing group's description to its members. If the group has no UUID, the description is not shared.
-    fn group(&mut self, member: &Value<'_>, outer: &Element<'_>) -> Result<(), ParseError> {
+    fn group(&mut self, member: &Value<'_>, outer: &CurrentElement<'_>) -> Result<(), ParseError> {
         let labels = outer.labels.clone().limited_to(sharing_group(outer.value).into_iter().collect());
         let marking = labels.marking()?;
         let unit = self.open(UnitKind::Other, "sharing-group".to_owned(), None, &marking);
-        let model = Model::SharingGroup;
-        self.fields(&Element { value: member, model, is_part: true, unit, labels: &labels, marking: &marking })
+        let model = MispModel::SharingGroup;
+        self.fields(&CurrentElement { value: member, model, is_part: true, unit, labels: &labels, marking: &marking })
     }
 
     /// Puts a field into a unit limited to the owning organisation.
-    fn local(&mut self, member: &Value<'_>, key: &str, outer: &Element<'_>) -> Result<(), ParseError> {
+    fn local(&mut self, member: &Value<'_>, key: &str, outer: &CurrentElement<'_>) -> Result<(), ParseError> {
         let marking = outer.labels.clone().own_organisation_only().marking()?;
         let unit = self.open(UnitKind::Other, short_name(key, "field"), None, &marking);
         self.keep(member, unit)
@@ -275,7 +304,7 @@ impl Walk {
         member: &Value<'_>,
         key: &str,
         place: &'static str,
-        outer: &Element<'_>,
+        outer: &CurrentElement<'_>,
     ) -> Result<(), ParseError> {
         let named = self.unknown.len();
         if named <= UNKNOWN_FIELDS_NAMED_MAX && !is_nothing(member) && self.unknown.insert((place, printable(key))) {
@@ -286,7 +315,7 @@ impl Walk {
             });
         }
         let inside = labels::inside(member, "field", outer.labels, &mut self.warnings)?;
-        self.local(member, key, &Element { labels: inside.as_ref().unwrap_or(outer.labels), ..*outer })
+        self.local(member, key, &CurrentElement { labels: inside.as_ref().unwrap_or(outer.labels), ..*outer })
     }
 
     fn open(&mut self, kind: UnitKind, type_name: String, uuid: Option<ObjectUuid>, marking: &Marking) -> usize {
@@ -297,7 +326,7 @@ impl Walk {
     fn keep(&mut self, value: &Value<'_>, unit: usize) -> Result<(), ParseError> {
         match &value.kind {
             Kind::Array(_) | Kind::Long(_) if !is_nothing(value) => {
-                let mut steps = Steps::default();
+                let mut steps = MispStepAllocator::default();
                 let marking = Marking::unlabelled();
                 for member in value.members() {
                     self.path.push(steps.next(&member, &marking, None));
@@ -323,7 +352,7 @@ impl Walk {
         let Some(attributes) = self.open.get_mut(unit).map(|unit| &mut unit.attributes) else { return Ok(()) };
         attributes.push(Attribute { path: self.path.clone(), value: token.to_owned() });
         // A long key occurs once in the text, but is copied for each value below it.
-        self.paths += path_octets(&self.path);
+        self.paths += path_bytes(&self.path);
         let is_overfull = attributes.len() > UNIT_ATTRIBUTES_MAX
             || self.open.len() > ELEMENT_UNITS_MAX
             || self.paths - self.paths_done > ELEMENT_PATHS_BYTES_MAX
@@ -332,8 +361,8 @@ impl Walk {
     }
 }
 
-const fn has_lists(model: Model) -> bool {
-    matches!(model, Model::Event | Model::Attribute | Model::Object)
+const fn has_lists(model: MispModel) -> bool {
+    matches!(model, MispModel::Event | MispModel::Attribute | MispModel::Object)
 }
 
 /// The unit's MISP type name. It is never a value, and its length is bounded.

@@ -12,13 +12,13 @@ use crate::misp::roles::could_be_personal;
 
 /// The elements that object references mark as attack targets.
 #[derive(Default)]
-pub(super) struct Attacked(BTreeSet<ObjectUuid>);
+pub(super) struct AttackTargets(BTreeSet<ObjectUuid>);
 
 /// Relationship types whose target is attacked. `ATTACKED_BY` lists the inverse types.
 const ATTACKS: [&str; 5] = ["targets", "affects", "impacts", "compromised", "attacking-other-group"];
 const ATTACKED_BY: [&str; 4] = ["targeted-by", "is-targeted-by", "affected-by", "impacted-by"];
 
-impl Attacked {
+impl AttackTargets {
     pub(super) fn in_event(event: &Value<'_>) -> Self {
         let mut attacked = Self::default();
         for object in members(event, "Object") {
@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn an_object_says_whose_its_identifiers_are() {
         let check = |json: &str, expected| {
-            assert_eq!(Attacked::default().role_of_object(&parse(json.as_bytes()).unwrap()), expected, "{json}");
+            assert_eq!(AttackTargets::default().role_of_object(&parse(json.as_bytes()).unwrap()), expected, "{json}");
         };
         check(r#"{"name":"victim"}"#, Some(IdentifierRole::Victim));
         check(r#"{"name":"target-system"}"#, Some(IdentifierRole::Victim));
@@ -145,7 +145,7 @@ mod tests {
             let attribute = format!(r#"{{"type":"text","object_relation":"{relation}"}}"#);
             let around = parse(object.as_bytes()).unwrap();
             let inside = parse(attribute.as_bytes()).unwrap();
-            assert_eq!(Attacked::default().role_of_attribute(&around, &inside), expected, "{object} {attribute}");
+            assert_eq!(AttackTargets::default().role_of_attribute(&around, &inside), expected, "{object} {attribute}");
         };
         check("ddos", "ip-dst", IdentifierRole::Victim);
         check("ddos", "ip-src", IdentifierRole::Attacker);
@@ -166,7 +166,7 @@ mod tests {
         };
         let attacked = |relationship: &str| {
             let event = reference(relationship);
-            let attacked = Attacked::in_event(&parse(event.as_bytes()).unwrap());
+            let attacked = AttackTargets::in_event(&parse(event.as_bytes()).unwrap());
             let has = |digit: &str| {
                 let host = serde_json::json!({ "uuid": uuid(digit), "type": "domain" }).to_string();
                 attacked.role_of_attribute(&parse(b"{}").unwrap(), &parse(host.as_bytes()).unwrap())

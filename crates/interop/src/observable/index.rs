@@ -46,7 +46,7 @@ impl IndexKey {
 const DOMAIN_WIDTHS: [usize; 3] = [3, 2, 2];
 
 /// How an address family is indexed.
-struct Family {
+struct AddressFamilyLayout {
     addresses: IndexKind,
     networks: IndexKind,
     /// Prefix lengths of the first two levels.
@@ -55,14 +55,14 @@ struct Family {
     widths: [usize; 3],
 }
 
-const IPV4: Family = Family {
+const IPV4: AddressFamilyLayout = AddressFamilyLayout {
     addresses: IndexKind::Ipv4Address,
     networks: IndexKind::Ipv4Network,
     outer: 16,
     inner: 24,
     widths: [3, 2, 2],
 };
-const IPV6: Family = Family {
+const IPV6: AddressFamilyLayout = AddressFamilyLayout {
     addresses: IndexKind::Ipv6Address,
     networks: IndexKind::Ipv6Network,
     outer: 32,
@@ -74,7 +74,7 @@ const IPV6: Family = Family {
 const OUTER_SPLIT_BITS: u8 = 8;
 const INNER_SPLIT_BITS: u8 = 4;
 
-impl Family {
+impl AddressFamilyLayout {
     fn of(network: &IpNet) -> &'static Self {
         if network.addr().is_ipv4() { &IPV4 } else { &IPV6 }
     }
@@ -111,12 +111,12 @@ impl Observable {
         match self {
             Self::Address(address) => {
                 let host = IpNet::from(*address);
-                let family = Family::of(&host);
+                let family = AddressFamilyLayout::of(&host);
                 let levels = [family.outer, family.inner, host.prefix_len()].map(|length| prefix(&host, length));
                 IndexKey::new(family.addresses, levels, &family.widths)
             }
             Self::Network(network) => {
-                let family = Family::of(network);
+                let family = AddressFamilyLayout::of(network);
                 let anchor = family.anchors().into_iter().find(|anchor| *anchor <= network.prefix_len());
                 family.anchor_key(network, anchor.unwrap_or(0))
             }
@@ -133,14 +133,14 @@ impl Observable {
 
 /// Keys of the networks that may contain a network or an address.
 pub(super) fn around(network: &IpNet) -> Vec<IndexKey> {
-    let family = Family::of(network);
+    let family = AddressFamilyLayout::of(network);
     let anchors = family.anchors().into_iter().filter(|anchor| *anchor <= network.prefix_len());
     anchors.map(|anchor| family.anchor_key(network, anchor)).collect()
 }
 
 /// Key prefixes of the addresses and networks in a network, except those covered by [`around`].
 pub(super) fn inside(network: &IpNet) -> Vec<IndexKey> {
-    let family = Family::of(network);
+    let family = AddressFamilyLayout::of(network);
     let length = network.prefix_len();
     let levels: &[u8] = match length {
         _ if length + INNER_SPLIT_BITS >= family.inner => &[family.outer, family.inner],
@@ -164,9 +164,9 @@ pub(super) fn below(domain: &DomainName) -> IndexKey {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::observable::Sought;
+    use crate::observable::SearchValue;
 
-    fn is_candidate(sought: &Sought, stored: &Observable) -> bool {
+    fn is_candidate(sought: &SearchValue, stored: &Observable) -> bool {
         let key = stored.index_key();
         assert_eq!(key.levels.iter().map(|(_, width)| width).sum::<usize>(), INDEX_KEY_BYTES);
         sought.index_keys().iter().any(|start| start.kind == key.kind && key.levels.starts_with(&start.levels))
@@ -187,7 +187,7 @@ mod tests {
         let stored: Vec<_> =
             texts.iter().flat_map(|text| [Observable::read(text), Observable::file_name(text)]).collect();
         for text in texts.iter().cloned().chain(names.map(|name| format!("*.{name}"))) {
-            let sought = Sought::read(&text);
+            let sought = SearchValue::read(&text);
             let keys = sought.index_keys();
             for stored in stored.iter().filter(|stored| sought.accepts(stored)) {
                 let key = stored.index_key();
@@ -207,7 +207,7 @@ mod tests {
             ("*.evil.example", "a.b.evil.example", "a.good.example"),
             ("http://evil.example/a", "http://evil.example/A", "http://evil.example/b"),
         ] {
-            let found = [near, far].map(|stored| is_candidate(&Sought::read(text), &Observable::read(stored)));
+            let found = [near, far].map(|stored| is_candidate(&SearchValue::read(text), &Observable::read(stored)));
             assert_eq!(found, [true, false], "{text}");
         }
     }

@@ -45,12 +45,14 @@ pub use plain::plain_value;
 pub(crate) use plain::refanged;
 pub use refang::join_defanged;
 pub(crate) use refang::{is_invisible, join_value, unwrapped};
-pub use sought::{KeyRange, Sought};
+pub use sought::{KeyRange, SearchValue};
 pub use text::{in_text, mentioned_in};
 pub use tokens::{Token, TokenKind, is_file_extension, tokens};
 pub use unit::{of_typed_value, of_unit, of_unit_in, of_value, readings, spellings, values, values_in};
 pub(crate) use unit::{split_composite, stated};
 pub use web::WebAddress;
+
+pub use self::SearchValue as Sought; // former name
 
 /// Longer input is always treated as plain text.
 const RECOGNISED_BYTES_MAX: usize = 8 << 10;

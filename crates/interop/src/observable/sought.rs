@@ -9,14 +9,14 @@ use super::{DomainName, Observable, RECOGNISED_BYTES_MAX, identifier, refang};
 
 /// A search value with all its possible interpretations.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sought {
-    first: Aim,
+pub struct SearchValue {
+    first: SearchTarget,
     /// Further interpretations: `evil.exe` is a host name and a file name; `64500` is a text and an autonomous system.
     others: Vec<Observable>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Aim {
+enum SearchTarget {
     /// This observable and, for an address, the networks that contain it.
     Exactly(Observable),
     /// Addresses and networks that overlap this network.
@@ -33,31 +33,31 @@ pub enum KeyRange {
     Prefix(String),
 }
 
-impl Sought {
+impl SearchValue {
     /// Parses a value as a user types or pastes it. `*.evil.example` matches all subdomains.
     pub fn read(text: &str) -> Self {
         if let Some(domain) = names_below(&refang::visible(text)) {
-            return Self { first: Aim::Below(domain), others: Vec::new() };
+            return Self { first: SearchTarget::Below(domain), others: Vec::new() };
         }
         let value = Observable::read_value(text);
         let mut others = Vec::from_iter(as_written(text, &value));
         if let Observable::Network(network) = value {
-            return Self { first: Aim::Network(network), others };
+            return Self { first: SearchTarget::Network(network), others };
         }
         others.extend(identifier::as_number(text.trim()).map(Observable::AutonomousSystem));
         others.push(Observable::file_name(text));
         // A trailing comma or full stop can be part of a URL, but usually belongs to the surrounding sentence.
         let bare = Some(refang::unwrapped(text.trim())).filter(|bare| *bare != text.trim()).map(Observable::read);
         others.extend(bare.filter(|bare| *bare != value && !matches!(bare, Observable::Text(_))));
-        Self { first: Aim::Exactly(value), others }
+        Self { first: SearchTarget::Exactly(value), others }
     }
 
     /// A human-readable name for the value's main interpretation.
     pub fn kind(&self) -> &'static str {
         match &self.first {
-            Aim::Exactly(observable) => observable.kind(),
-            Aim::Network(_) => "network",
-            Aim::Below(_) => "names below a domain",
+            SearchTarget::Exactly(observable) => observable.kind(),
+            SearchTarget::Network(_) => "network",
+            SearchTarget::Below(_) => "names below a domain",
         }
     }
 
@@ -65,13 +65,13 @@ impl Sought {
     pub fn keys(&self) -> Vec<KeyRange> {
         let others = self.others.iter().map(|other| KeyRange::Exactly(other.key()));
         let first: Vec<KeyRange> = match &self.first {
-            Aim::Exactly(observable) => {
+            SearchTarget::Exactly(observable) => {
                 let around =
                     if let Observable::Address(address) = observable { around(&(*address).into()) } else { Vec::new() };
                 std::iter::once(KeyRange::Exactly(observable.key())).chain(around).collect()
             }
-            Aim::Network(network) => inside(network).map(KeyRange::Prefix).chain(around(network)).collect(),
-            Aim::Below(domain) => vec![KeyRange::Prefix(format!("{DOMAIN}{}.", domain.reversed()))],
+            SearchTarget::Network(network) => inside(network).map(KeyRange::Prefix).chain(around(network)).collect(),
+            SearchTarget::Below(domain) => vec![KeyRange::Prefix(format!("{DOMAIN}{}.", domain.reversed()))],
         };
         first.into_iter().chain(others).collect()
     }
@@ -79,12 +79,12 @@ impl Sought {
     /// The keys to search in a hashed index. Check each result with [`Self::accepts`].
     pub fn index_keys(&self) -> Vec<IndexKey> {
         let mut keys = match &self.first {
-            Aim::Exactly(observable @ Observable::Address(address)) => {
+            SearchTarget::Exactly(observable @ Observable::Address(address)) => {
                 [vec![observable.index_key()], index::around(&(*address).into())].concat()
             }
-            Aim::Exactly(observable) => vec![observable.index_key()],
-            Aim::Network(network) => [index::inside(network), index::around(network)].concat(),
-            Aim::Below(domain) => vec![index::below(domain)],
+            SearchTarget::Exactly(observable) => vec![observable.index_key()],
+            SearchTarget::Network(network) => [index::inside(network), index::around(network)].concat(),
+            SearchTarget::Below(domain) => vec![index::below(domain)],
         };
         keys.extend(self.others.iter().map(Observable::index_key));
         keys
@@ -93,13 +93,15 @@ impl Sought {
     /// Whether an observable matches this search value.
     pub fn accepts(&self, observable: &Observable) -> bool {
         let is_first = match (&self.first, observable) {
-            (Aim::Exactly(Observable::Address(address)), Observable::Network(network)) => network.contains(address),
-            (Aim::Exactly(sought), observable) => sought == observable,
-            (Aim::Network(sought), Observable::Address(address)) => sought.contains(address),
-            (Aim::Network(sought), Observable::Network(network)) => {
+            (SearchTarget::Exactly(Observable::Address(address)), Observable::Network(network)) => {
+                network.contains(address)
+            }
+            (SearchTarget::Exactly(sought), observable) => sought == observable,
+            (SearchTarget::Network(sought), Observable::Address(address)) => sought.contains(address),
+            (SearchTarget::Network(sought), Observable::Network(network)) => {
                 sought.contains(network) || network.contains(sought)
             }
-            (Aim::Below(domain), Observable::Domain(name)) => name.is_below(domain),
+            (SearchTarget::Below(domain), Observable::Domain(name)) => name.is_below(domain),
             _ => false,
         };
         is_first || self.others.contains(observable)

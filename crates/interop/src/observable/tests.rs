@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
-use super::{KeyRange, Observable, Sought, in_text, of_value, plain_value, tokens};
+use super::{KeyRange, Observable, SearchValue, in_text, of_value, plain_value, tokens};
 
 /// Asserts that the first text is the canonical form of all the others.
 fn same(kind: &str, texts: &[&str]) {
@@ -91,7 +91,7 @@ fn a_spelling_is_read_alike_for_searches_exports_prose_and_erasure() {
             assert_eq!(in_text(&sentence).next(), Some(Observable::read(plain)), "{spelling}");
             assert!(tokens(&sentence).map(|token| token.text).collect::<String>().contains(plain), "{spelling}");
             let earlier_key = Observable::Text((*spelling).to_owned()).index_key();
-            assert!(Sought::read(spelling).index_keys().contains(&earlier_key), "{spelling}");
+            assert!(SearchValue::read(spelling).index_keys().contains(&earlier_key), "{spelling}");
         }
     }
     assert!(finds("https://a.bad.example/a,", "url", "https://a.bad.example/a"));
@@ -150,7 +150,7 @@ fn types_say_what_a_value_is() {
 
 /// Whether a search for `sought` finds `value`, both by index key and by direct matching.
 fn finds(sought: &str, type_name: &str, value: &str) -> bool {
-    let search = Sought::read(sought);
+    let search = SearchValue::read(sought);
     let held = of_value(type_name, value);
     let accepted = held.iter().any(|observable| search.accepts(observable));
     let in_index = held.iter().map(Observable::key).any(|key| {
@@ -253,7 +253,7 @@ proptest! {
     fn the_form_of_a_value_is_read_as_the_same(text in pieces()) {
         let read = Observable::read(&text);
         prop_assert_eq!(&Observable::read(&read.to_string()), &read);
-        prop_assert!(Sought::read(&text).keys().len() <= 130);
+        prop_assert!(SearchValue::read(&text).keys().len() <= 130);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! Rules were validated at intake, so this avoids a full parse: it reads only metadata, and skips anything unexpected.
 
-use super::{Passage, Place, TopicKind};
+use super::{Passage, PassageKind, TopicKind};
 
 pub(super) fn passages(type_name: &str, source: &str) -> Vec<Passage<'static>> {
     let found = match type_name {
@@ -10,18 +10,18 @@ pub(super) fn passages(type_name: &str, source: &str) -> Vec<Passage<'static>> {
         "yara" => of_yara(source),
         _ => Vec::new(),
     };
-    let passage = |(place, text): (Place, &str)| {
+    let passage = |(place, text): (PassageKind, &str)| {
         let text = text.trim().trim_matches(['"', '\'']);
         (!text.is_empty()).then(|| Passage { place, text: text.to_owned().into() })
     };
     found.into_iter().filter_map(passage).collect()
 }
 
-fn of_sigma(source: &str) -> Vec<(Place, &str)> {
+fn of_sigma(source: &str) -> Vec<(PassageKind, &str)> {
     let description = yaml_value(source, "description").trim_start().trim_start_matches(['|', '>', '-', '+']);
     let lines = yaml_value(source, "tags").lines().filter_map(|line| line.split('#').next());
     let tags = lines.flat_map(|line| line.split(['[', ']', ','])).map(|tag| tag.trim().trim_start_matches('-'));
-    std::iter::once((Place::Description, description)).chain(tags.map(|tag| (Place::Tag, tag))).collect()
+    std::iter::once((PassageKind::Description, description)).chain(tags.map(|tag| (PassageKind::Tag, tag))).collect()
 }
 
 /// All that follows a key of the outermost mapping, up to the next one.
@@ -40,15 +40,15 @@ fn yaml_value<'s>(source: &'s str, key: &str) -> &'s str {
     start.and_then(|start| source.get(start..end)).unwrap_or_default()
 }
 
-fn of_yara(source: &str) -> Vec<(Place, &str)> {
+fn of_yara(source: &str) -> Vec<(PassageKind, &str)> {
     let is_header = |line: &&str| ["rule ", "private ", "global "].iter().any(|start| line.starts_with(start));
     let header = source.lines().map(str::trim_start).find(is_header).and_then(|line| line.split('{').next());
     let tags = header.and_then(|header| header.split_once(':')).map(|(_, tags)| tags).unwrap_or_default();
-    let mut found: Vec<_> = tags.split_whitespace().map(|tag| (Place::Tag, tag)).collect();
+    let mut found: Vec<_> = tags.split_whitespace().map(|tag| (PassageKind::Tag, tag)).collect();
     let mut rest = source.split_once("meta:").map(|(_, rest)| rest).unwrap_or_default();
     while let Some((key, value, after)) = yara_field(rest) {
         match place_of_yara_field(&key.to_ascii_lowercase()) {
-            Some(Place::Description) => found.push((Place::Description, value)),
+            Some(PassageKind::Description) => found.push((PassageKind::Description, value)),
             Some(place) => found.extend(value.split(',').map(|name| (place, name))),
             None => {}
         }
@@ -78,17 +78,17 @@ fn yara_field(text: &str) -> Option<(&str, &str, &str)> {
 }
 
 /// YARA prescribes no keys. These are the ones that public rule sets use.
-fn place_of_yara_field(key: &str) -> Option<Place> {
+fn place_of_yara_field(key: &str) -> Option<PassageKind> {
     Some(match key {
-        "description" | "desc" | "comment" => Place::Description,
-        "actor" | "threat_actor" | "adversary" => Place::Topic(TopicKind::Actor),
+        "description" | "desc" | "comment" => PassageKind::Description,
+        "actor" | "threat_actor" | "adversary" => PassageKind::Topic(TopicKind::Actor),
         "malware" | "malware_family" | "malware_name" | "family" | "malpedia_family" | "tool" => {
-            Place::Topic(TopicKind::Malware)
+            PassageKind::Topic(TopicKind::Malware)
         }
-        "campaign" => Place::Topic(TopicKind::Campaign),
-        "threat_name" | "cve" | "technique" | "attack" => Place::Name,
-        "tags" => Place::Tag,
-        _ if key.starts_with("mitre") => Place::Name,
+        "campaign" => PassageKind::Topic(TopicKind::Campaign),
+        "threat_name" | "cve" | "technique" | "attack" => PassageKind::Name,
+        "tags" => PassageKind::Tag,
+        _ if key.starts_with("mitre") => PassageKind::Name,
         _ => return None,
     })
 }

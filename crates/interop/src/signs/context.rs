@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::vocabulary::{Cue, is};
+use super::vocabulary::{ContextWord, is};
 use super::words::{has_identifier, is_letter, slice, words};
 
 /// Bytes that are read on each side.
@@ -12,20 +12,20 @@ const LINKS_MAX: usize = 5;
 
 /// What a statement is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Subject {
+pub(super) enum StatementSubject {
     Part,
     Document,
 }
 
 /// A term in its line.
 #[derive(Clone, Copy)]
-pub(super) struct Context<'t> {
+pub(super) struct TermContext<'t> {
     pub(super) before: &'t str,
     pub(super) term: &'t str,
     pub(super) after: &'t str,
 }
 
-impl<'t> Context<'t> {
+impl<'t> TermContext<'t> {
     pub(super) fn of(text: &'t str, term: Range<usize>) -> Self {
         let before = slice(text, text.ceil_char_boundary(term.start.saturating_sub(REACH))..term.start);
         let after = slice(text, term.end..text.floor_char_boundary(term.end + REACH));
@@ -90,24 +90,26 @@ impl<'t> Context<'t> {
     }
 
     /// What the term refers to, judging by preceding words such as "this document is marked" or "keep it".
-    pub(super) fn subject(self) -> Option<Subject> {
+    pub(super) fn subject(self) -> Option<StatementSubject> {
         let mut words = words(self.sentence_before()).rev().peekable();
-        let is_link = |word: &&str| is(word, Cue::Link) || is(word, Cue::Filler);
+        let is_link = |word: &&str| is(word, ContextWord::Link) || is(word, ContextWord::Filler);
         let links = std::iter::from_fn(|| words.next_if(is_link)).take(LINKS_MAX).count();
         let noun = words.next()?;
         // A heading such as "Document classification:".
         let is_heading = words.peek().is_none() && links > 0;
-        let is_pointed_at = is(noun, Cue::This) || words.take(2).any(|word| is(word, Cue::This));
-        if is(noun, Cue::Document) && (is_pointed_at || is_heading) {
-            Some(Subject::Document)
+        let is_pointed_at = is(noun, ContextWord::This) || words.take(2).any(|word| is(word, ContextWord::This));
+        if is(noun, ContextWord::Document) && (is_pointed_at || is_heading) {
+            Some(StatementSubject::Document)
         } else {
-            (is(noun, Cue::This) || is(noun, Cue::Part) && is_pointed_at).then_some(Subject::Part)
+            (is(noun, ContextWord::This) || is(noun, ContextWord::Part) && is_pointed_at)
+                .then_some(StatementSubject::Part)
         }
     }
 
     /// Whether "this document" or the like follows, as in "do not share this report".
     pub(super) fn is_followed_by_document(self) -> bool {
         let mut words = words(self.sentence_after());
-        words.next().is_some_and(|word| is(word, Cue::This)) && words.next().is_some_and(|word| is(word, Cue::Document))
+        words.next().is_some_and(|word| is(word, ContextWord::This))
+            && words.next().is_some_and(|word| is(word, ContextWord::Document))
     }
 }

@@ -8,12 +8,12 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind};
 use data_encoding::BASE64_MIME;
 
-use super::Signs;
+use super::RestrictionSigns;
 use super::names::{FieldKind, field_kind, of_flag, of_value};
 use super::text::{in_text, is_only_signs};
-use super::vocabulary::{Cue, is};
+use super::vocabulary::{ContextWord, is};
 use super::words::fold;
-use crate::extract::Attachments;
+use crate::extract::AttachmentExtractor;
 use crate::fields;
 use crate::format::Format;
 use crate::json::is_derived;
@@ -29,8 +29,8 @@ const PAIR_BYTES_MAX: usize = 64;
 /// The length of the shortest label in Base64.
 const FILE_BYTES_MIN: usize = 8;
 
-pub(super) struct Finding {
-    pub(super) signs: Signs,
+pub(super) struct SignFinding {
+    pub(super) signs: RestrictionSigns,
     /// Whether the field is only a label, and so needs no review.
     pub(super) is_label: bool,
     /// The path of the element to which the signs apply; empty for the whole object.
@@ -42,10 +42,10 @@ pub(super) struct Finding {
 
 /// The classification of a field's key.
 #[derive(Clone, Copy, Default)]
-struct Key {
+struct KeyClassification {
     kind: Option<FieldKind>,
     /// Signs in the key itself, as in `x_tlp_red`.
-    signs: Signs,
+    signs: RestrictionSigns,
     /// Whether the parent key determines the meaning, as in `tlp.label`.
     is_filler: bool,
     /// Whether a boolean value can restrict sharing, as for `shareable`.
@@ -54,17 +54,17 @@ struct Key {
 
 thread_local! {
     /// Key classifications cached per thread, since all events of a feed have the same keys.
-    static KEYS: Cell<HashMap<String, Key>> = Cell::default();
+    static KEYS: Cell<HashMap<String, KeyClassification>> = Cell::default();
 }
 
-pub(super) struct Reader<'f> {
+pub(super) struct SignReader<'f> {
     format: &'f dyn Format,
     schema: &'f dyn Schema,
-    keys: HashMap<String, Key>,
-    attachments: Attachments,
+    keys: HashMap<String, KeyClassification>,
+    attachments: AttachmentExtractor,
 }
 
-impl Drop for Reader<'_> {
+impl Drop for SignReader<'_> {
     fn drop(&mut self) {
         if self.keys.len() <= REUSED_KEYS_MAX && self.keys.keys().all(|key| key.len() <= REUSED_KEY_BYTES_MAX) {
             KEYS.set(std::mem::take(&mut self.keys));
@@ -72,13 +72,13 @@ impl Drop for Reader<'_> {
     }
 }
 
-impl<'f> Reader<'f> {
+impl<'f> SignReader<'f> {
     pub(super) fn new(format: &'f dyn Format) -> Self {
-        Self { format, schema: format.schema(), keys: KEYS.take(), attachments: Attachments::default() }
+        Self { format, schema: format.schema(), keys: KEYS.take(), attachments: AttachmentExtractor::default() }
     }
 
     /// The findings in a unit, and the positions of its fields whose keys name a victim.
-    pub(super) fn read(&mut self, unit: &Unit) -> (Vec<Finding>, Vec<usize>) {
+    pub(super) fn read(&mut self, unit: &Unit) -> (Vec<SignFinding>, Vec<usize>) {
         let mut findings = Vec::new();
         let mut victims = Vec::new();
         let element = element_of(unit);
@@ -92,7 +92,7 @@ impl<'f> Reader<'f> {
             if key.is_flag {
                 by_key = by_key.and(of_flag(name, value));
             }
-            if !key.signs.is_empty() && !matches!(value, "null" | "0" | "") && !is(value, Cue::No) {
+            if !key.signs.is_empty() && !matches!(value, "null" | "0" | "") && !is(value, ContextWord::No) {
                 by_key = by_key.and(key.signs);
             }
             let by_sibling = named_by_sibling(unit, name, value);
@@ -111,8 +111,11 @@ impl<'f> Reader<'f> {
                 victims.push(at);
             }
             // Leave top-level label fields to the format's parser: such a field may be only a default for the elements.
-            let by_key =
-                if roles.has(FieldRoles::STRUCTURE) && field.path.len() == 1 { Signs::default() } else { by_key };
+            let by_key = if roles.has(FieldRoles::STRUCTURE) && field.path.len() == 1 {
+                RestrictionSigns::default()
+            } else {
+                by_key
+            };
             let by_text = self.of_content(unit, roles, value, by_text.and(by_sibling));
             let signs = by_key.and(by_text);
             if signs.is_empty() {
@@ -131,28 +134,33 @@ impl<'f> Reader<'f> {
                 _ => element,
             };
             let is_label = !is_for_parent && (is_bare || by_text.tlp.is_none());
-            findings.push(Finding { signs, is_label, element: governed.to_vec(), field: at, key: name.to_owned() });
+            findings.push(SignFinding { signs, is_label, element: governed.to_vec(), field: at, key: name.to_owned() });
         }
         (findings, victims)
     }
 
     /// Returns the last key of `path`, the combined classification of all its keys, and whether any names a victim.
-    fn key_of<'p>(&mut self, path: &'p [PathStep]) -> (&'p str, Key, bool) {
+    fn key_of<'p>(&mut self, path: &'p [PathStep]) -> (&'p str, KeyClassification, bool) {
         let mut name = "";
-        let mut last = Key::default();
+        let mut last = KeyClassification::default();
         let mut is_under_victim = false;
         for step in path {
             let PathStep::Key(text) = step else { continue };
             let key = self.keys.get(text.as_str()).copied().unwrap_or_else(|| {
-                let signs = Signs { label: None, ..in_text(text) };
+                let signs = RestrictionSigns { label: None, ..in_text(text) };
                 let is_flag = !of_flag(text, "true").and(of_flag(text, "false")).is_empty();
-                let key = Key { kind: field_kind(text), signs, is_filler: is(text, Cue::Filler), is_flag };
+                let key = KeyClassification {
+                    kind: field_kind(text),
+                    signs,
+                    is_filler: is(text, ContextWord::Filler),
+                    is_flag,
+                };
                 self.keys.extend((self.keys.len() < KEYS_MAX).then(|| (text.to_string(), key)));
                 key
             });
             is_under_victim |= key.kind == Some(FieldKind::Victim);
             let kind = key.kind.or(last.kind.filter(|_| key.is_filler));
-            (name, last) = (text.as_str(), Key { kind, signs: key.signs.and(last.signs), ..key });
+            (name, last) = (text.as_str(), KeyClassification { kind, signs: key.signs.and(last.signs), ..key });
         }
         (name, last, is_under_victim)
     }
@@ -167,16 +175,22 @@ impl<'f> Reader<'f> {
     }
 
     /// The signs in a field's content that its unit's marking does not already cover.
-    fn of_content(&mut self, unit: &Unit, roles: FieldRoles, value: &str, mut signs: Signs) -> Signs {
+    fn of_content(
+        &mut self,
+        unit: &Unit,
+        roles: FieldRoles,
+        value: &str,
+        mut signs: RestrictionSigns,
+    ) -> RestrictionSigns {
         if roles.has(FieldRoles::ATTACHMENT)
             && let Ok(file) = BASE64_MIME.decode(value.as_bytes())
         {
-            signs = self.attachments.text(&file).map_or(Signs::suspecting(Tlp::Red), |text| in_text(&text));
+            signs = self.attachments.text(&file).map_or(RestrictionSigns::suspecting(Tlp::Red), |text| in_text(&text));
         }
         // Attackers, too, call their files and mails confidential.
         let is_file = || self.schema.value_type(unit).is_some_and(|it| it.kind == ValueKind::FileName);
         if roles.has(FieldRoles::VALUE) && (unit.type_name.ends_with("subject") || is_file()) {
-            signs = Signs { suspected: None, victim: false, ..signs };
+            signs = RestrictionSigns { suspected: None, victim: false, ..signs };
         }
         // In a report or an attachment with its own label, "this document" is that report. A custom field or a held
         // unit may be marked strictly only as a precaution.
@@ -189,11 +203,11 @@ impl<'f> Reader<'f> {
 }
 
 /// Removes the signs that `marking` already covers.
-fn beyond(signs: Signs, marking: &Marking) -> Signs {
+fn beyond(signs: RestrictionSigns, marking: &Marking) -> RestrictionSigns {
     let known = Some(if marking.tlp_is_default { Tlp::Clear } else { marking.tlp });
     let tlp = signs.tlp.filter(|_| signs.tlp > known);
     let suspected = signs.suspected.filter(|_| signs.suspected > known);
-    Signs {
+    RestrictionSigns {
         label: None,
         tlp,
         suspected,
@@ -205,17 +219,19 @@ fn beyond(signs: Signs, marking: &Marking) -> Signs {
 }
 
 /// The signs in a value that is named by a sibling field: `{ "name": "TLP", "value": "RED" }`.
-fn named_by_sibling(unit: &Unit, key: &str, value: &str) -> Signs {
+fn named_by_sibling(unit: &Unit, key: &str, value: &str) -> RestrictionSigns {
     if !matches!(key, "value" | "text" | "content") || value.len() > PAIR_BYTES_MAX {
-        return Signs::default();
+        return RestrictionSigns::default();
     }
     let value = fold(value);
     if of_value(FieldKind::Handling, &value).is_empty() {
-        return Signs::default();
+        return RestrictionSigns::default();
     }
     let siblings = unit.attributes.iter().filter(|field| field.value.len() <= PAIR_BYTES_MAX).take(PAIR_BYTES_MAX);
     let kinds = siblings.filter_map(fields::text).filter_map(|name| field_kind(&name));
-    kinds.filter(|kind| *kind != FieldKind::Victim).fold(Signs::default(), |all, kind| all.and(of_value(kind, &value)))
+    kinds
+        .filter(|kind| *kind != FieldKind::Victim)
+        .fold(RestrictionSigns::default(), |all, kind| all.and(of_value(kind, &value)))
 }
 
 /// The path of the innermost member of a list that holds all of a unit.

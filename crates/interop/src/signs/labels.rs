@@ -5,9 +5,9 @@ use std::ops::Range;
 
 use cresset_protocol::object::marking::Tlp;
 
-use super::Signs;
-use super::context::{Context, Subject};
-use super::vocabulary::{Cue, Term, colour_at, is, term};
+use super::RestrictionSigns;
+use super::context::{StatementSubject, TermContext};
+use super::vocabulary::{ContextWord, SignTerm, colour_at, is, term};
 use super::words::{has_identifier, is_letter, next_word, slice, words};
 
 /// Maximum filler words between a scheme's name and its colour.
@@ -18,8 +18,8 @@ const DEFINITION_REACH: usize = 300;
 /// The number of distinct colours from which a text counts as an enumeration or legend.
 pub(super) const LEGEND_COLOURS_MIN: usize = 3;
 
-pub(super) struct Found {
-    pub(super) signs: Signs,
+pub(super) struct LabelMatch {
+    pub(super) signs: RestrictionSigns,
     pub(super) end: usize,
     /// Its colour, if a definition follows: it may be an entry of a legend.
     pub(super) defined: Option<Tlp>,
@@ -28,33 +28,33 @@ pub(super) struct Found {
 }
 
 /// Reads the label that begins with the name of its scheme.
-pub(super) fn read(text: &str, scheme: Range<usize>, is_pap: bool, is_in_list: bool) -> Option<Found> {
+pub(super) fn read(text: &str, scheme: Range<usize>, is_pap: bool, is_in_list: bool) -> Option<LabelMatch> {
     let Some((colour, end)) = colour_after(text, scheme.end) else {
-        let context = Context::of(text, scheme.clone());
-        let unreadable = || is_unreadable(context, is_in_list).then(|| Signs::suspecting(Tlp::Red));
+        let context = TermContext::of(text, scheme.clone());
+        let unreadable = || is_unreadable(context, is_in_list).then(|| RestrictionSigns::suspecting(Tlp::Red));
         let signs = if is_pap { None } else { without_colour(context).or_else(unreadable) };
-        return signs.map(|signs| Found { signs, end: scheme.end, defined: None, is_marking: true });
+        return signs.map(|signs| LabelMatch { signs, end: scheme.end, defined: None, is_marking: true });
     };
-    let context = Context::of(text, scheme.start..end);
+    let context = TermContext::of(text, scheme.start..end);
     let subject = context.subject();
     let is_alone = context.begins_clause() && context.ends_clause();
     // A title or row that ends with a label, unlike a sentence.
     let ends_line = !context.after.contains(|c| is_letter(c) || ".?".contains(c));
     let is_marking = is_alone || subject.is_some();
     let signs = match colour {
-        _ if context.is_in_url() || is_denied(context) || is_enumerated(context, colour) => Signs::default(),
-        _ if !is_marking && !ends_line && is_discussed(context) => Signs::default(),
-        _ if context.next_word().is_some_and(|word| is(word, Cue::Name)) => Signs::default(),
+        _ if context.is_in_url() || is_denied(context) || is_enumerated(context, colour) => RestrictionSigns::default(),
+        _ if !is_marking && !ends_line && is_discussed(context) => RestrictionSigns::default(),
+        _ if context.next_word().is_some_and(|word| is(word, ContextWord::Name)) => RestrictionSigns::default(),
         // PAP:GREEN and PAP:CLEAR relax the default, so they count only as a standalone label.
-        _ if is_pap && (is_alone || colour >= Tlp::Amber) => Signs::of_pap(colour),
-        _ if is_pap => Signs::default(),
-        _ if is_alone => Signs::labelled(colour),
-        _ if is_marking || ends_line || context.begins_clause() => Signs::stating(colour),
-        _ => Signs::suspecting(colour),
+        _ if is_pap && (is_alone || colour >= Tlp::Amber) => RestrictionSigns::of_pap(colour),
+        _ if is_pap => RestrictionSigns::default(),
+        _ if is_alone => RestrictionSigns::labelled(colour),
+        _ if is_marking || ends_line || context.begins_clause() => RestrictionSigns::stating(colour),
+        _ => RestrictionSigns::suspecting(colour),
     };
-    let is_about_document = subject == Some(Subject::Document) && colour > Tlp::Clear && !signs.is_empty();
+    let is_about_document = subject == Some(StatementSubject::Document) && colour > Tlp::Clear && !signs.is_empty();
     let defined = (subject.is_none() && is_defined(text, context, colour, end)).then_some(colour);
-    Some(Found { signs: Signs { is_about_document, ..signs }, end, defined, is_marking })
+    Some(LabelMatch { signs: RestrictionSigns { is_about_document, ..signs }, end, defined, is_marking })
 }
 
 /// The colour that follows the name of a scheme, and where it ends.
@@ -70,7 +70,7 @@ fn colour_after(text: &str, mut at: usize) -> Option<(Tlp, usize)> {
         let skips_symbols = gap.split_once('\n').is_some_and(|(rest, _)| rest.contains(['?', '*']) && rest != ":**");
         match colour_at(near, &word) {
             Some((Tlp::Clear | Tlp::Green, _)) if skips_symbols => return None,
-            None if is(slice(near, word.clone()), Cue::Filler) => at = word.end,
+            None if is(slice(near, word.clone()), ContextWord::Filler) => at = word.end,
             colour => return colour,
         }
     }
@@ -78,32 +78,32 @@ fn colour_after(text: &str, mut at: usize) -> Option<(Tlp, usize)> {
 }
 
 /// `tlp:ex:chr`, `RED (TLP)`, or an unreadable label such as `TLP:PURPLE` and `tlp = 3`.
-fn without_colour(context: Context<'_>) -> Option<Signs> {
+fn without_colour(context: TermContext<'_>) -> Option<RestrictionSigns> {
     if context.after.get(..":ex:chr".len()).is_some_and(|rest| rest.eq_ignore_ascii_case(":ex:chr")) {
-        return Some(Signs { chatham_house: true, ..Signs::default() });
+        return Some(RestrictionSigns { chatham_house: true, ..RestrictionSigns::default() });
     }
     if context.before.ends_with('(')
         && context.after.starts_with(')')
-        && let Some(Term::Colour(colour)) = words(context.before).next_back().and_then(term)
+        && let Some(SignTerm::Colour(colour)) = words(context.before).next_back().and_then(term)
     {
-        return Some(Signs::stating(colour));
+        return Some(RestrictionSigns::stating(colour));
     }
     let value = context.after.trim_start_matches([' ', '"', '\'']).strip_prefix([':', '='])?;
     let word = next_word(value, 0).filter(|word| slice(value, 0..word.start).chars().all(|c| " \"'".contains(c)))?;
-    let value = Context::of(value, word);
+    let value = TermContext::of(value, word);
     // YARA has no line breaks to rely on: `tlp = 3 strings:`.
     let is_whole = value.ends_clause() && !value.is_glued() || value.term.bytes().all(|byte| byte.is_ascii_digit());
-    let is_label = is_whole && !value.after.starts_with(':') && !is(value.term, Cue::Nothing);
-    (is_label && !context.is_in_url()).then(|| Signs::suspecting(Tlp::Red))
+    let is_label = is_whole && !value.after.starts_with(':') && !is(value.term, ContextWord::Nothing);
+    (is_label && !context.is_in_url()).then(|| RestrictionSigns::suspecting(Tlp::Red))
 }
 
 /// Whether `TLP:` is followed by garbled text or, in a list, by any word that is not a colour.
-fn is_unreadable(context: Context<'_>, is_in_list: bool) -> bool {
+fn is_unreadable(context: TermContext<'_>, is_in_list: bool) -> bool {
     let Some(value) = context.after.trim_start_matches([' ', '*']).strip_prefix(':') else { return false };
     let Some(first) = value.split([' ', '\t', ',', ';', '"', '|']).find(|token| !token.is_empty()) else {
         return false;
     };
-    let is_blank = first == "-" || value.contains(is_letter) && words(value).all(|word| is(word, Cue::Nothing));
+    let is_blank = first == "-" || value.contains(is_letter) && words(value).all(|word| is(word, ContextWord::Nothing));
     let is_explained = first.contains("://") || first.eq_ignore_ascii_case("traffic");
     // Folding turns symbols and other scripts into asterisks.
     let is_garbled = context.term == "TLP" && (!first.is_ascii() || first.contains(['?', '*']));
@@ -111,25 +111,27 @@ fn is_unreadable(context: Context<'_>, is_in_list: bool) -> bool {
 }
 
 /// Whether the label is negated: "This is not TLP:RED", "no longer TLP:AMBER".
-fn is_denied(context: Context<'_>) -> bool {
-    words(context.clause_before()).next_back().is_some_and(|word| is(word, Cue::Denial))
+fn is_denied(context: TermContext<'_>) -> bool {
+    words(context.clause_before()).next_back().is_some_and(|word| is(word, ContextWord::Denial))
 }
 
 /// Whether the label is part of an enumeration: "TLP:RED, TLP:AMBER and TLP:GREEN".
-fn is_enumerated(context: Context<'_>, colour: Tlp) -> bool {
-    let belongs =
-        |word: &&str| is(word, Cue::Conjunction) || matches!(term(word), Some(Term::Tlp | Term::Pap | Term::Colour(_)));
+fn is_enumerated(context: TermContext<'_>, colour: Tlp) -> bool {
+    let belongs = |word: &&str| {
+        is(word, ContextWord::Conjunction)
+            || matches!(term(word), Some(SignTerm::Tlp | SignTerm::Pap | SignTerm::Colour(_)))
+    };
     let before = words(context.sentence_before()).rev().take_while(belongs);
     let others =
         before.chain(words(context.sentence_after()).take_while(belongs)).filter_map(|word| match term(word) {
-            Some(Term::Colour(colour)) => Some(colour),
+            Some(SignTerm::Colour(colour)) => Some(colour),
             _ => None,
         });
     others.chain([colour]).collect::<BTreeSet<_>>().len() >= LEGEND_COLOURS_MIN
 }
 
 /// Whether a sentence says what a label means or when it applies, and neither points at this text nor names anybody.
-fn is_discussed(context: Context<'_>) -> bool {
+fn is_discussed(context: TermContext<'_>) -> bool {
     let before = context.sentence_before();
     let after = context.sentence_after();
     let points_here =
@@ -137,21 +139,22 @@ fn is_discussed(context: Context<'_>) -> bool {
     let mut following = words(after);
     let is_general = match (following.next(), following.next()) {
         _ if points_here => return false,
-        (Some(verb), _) if is(verb, Cue::Means) => return true,
-        (Some(noun), Some(verb)) => is(noun, Cue::Document) && is(verb, Cue::Modal),
+        (Some(verb), _) if is(verb, ContextWord::Means) => return true,
+        (Some(noun), Some(verb)) => is(noun, ContextWord::Document) && is(verb, ContextWord::Modal),
         _ => false,
     };
-    (is_general || words(before).any(|word| is(word, Cue::Discussion)))
+    (is_general || words(before).any(|word| is(word, ContextWord::Discussion)))
         && !has_identifier(before)
         && !has_identifier(after)
 }
 
 /// Whether a definition follows. A label that has indicators beside or below it heads a section instead.
-fn is_defined(text: &str, context: Context<'_>, colour: Tlp, end: usize) -> bool {
+fn is_defined(text: &str, context: TermContext<'_>, colour: Tlp, end: usize) -> bool {
     if !context.begins_clause() || has_identifier(context.before) {
         return false;
     }
     let following = slice(text, end..text.floor_char_boundary(end + DEFINITION_REACH));
     let definition = following.split("TLP").next().unwrap_or_default();
-    words(definition).any(|word| is(word, Cue::Definition)) && (colour < Tlp::Amber || !has_identifier(definition))
+    words(definition).any(|word| is(word, ContextWord::Definition))
+        && (colour < Tlp::Amber || !has_identifier(definition))
 }

@@ -23,16 +23,18 @@ use cresset_protocol::object::marking::{Pap, Tlp};
 
 pub use names::{FieldKind, colour, field_kind, names_victim};
 pub(crate) use pass::FIELD;
-pub use pass::{Fingerprint, Verdict, fingerprint, restrict};
+pub use pass::{Fingerprint, SignVerdict, fingerprint, restrict};
 pub(crate) use quotation::names_quotation;
 pub use text::{by_line, in_cell, in_field, in_text};
 pub(crate) use text::{by_line_of_list, in_list_cell, is_only_signs, without_signs};
 
 use crate::labelling::Label;
 
+pub use self::{RestrictionSigns as Signs, SignVerdict as Verdict}; // former names
+
 /// The signs of restriction found in a text or field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Signs {
+pub struct RestrictionSigns {
     /// A TLP label that stands alone or fills a TLP field. It may label an element that has no label.
     pub label: Option<Tlp>,
     /// The strictest clearly stated TLP level. It can only tighten a marking.
@@ -50,7 +52,7 @@ pub struct Signs {
     pub is_about_document: bool,
 }
 
-impl Signs {
+impl RestrictionSigns {
     /// Whether there is no sign.
     pub fn is_empty(self) -> bool {
         self == Self::default()

@@ -2,9 +2,9 @@
 
 use cresset_protocol::object::marking::Tlp;
 
-use super::Signs;
-use super::context::Context;
-use super::vocabulary::{Cue, Term, colour_at, is, term, term_at};
+use super::RestrictionSigns;
+use super::context::TermContext;
+use super::vocabulary::{ContextWord, SignTerm, colour_at, is, term, term_at};
 use super::words::{fold, is_letter, next_word, slice, words};
 
 /// Longer texts are not names.
@@ -33,10 +33,10 @@ pub fn field_kind(name: &str) -> Option<FieldKind> {
         let found = term_at(&spaced, &word);
         at = found.map_or(word.end, |(_, end)| end);
         kind = match found {
-            Some((Term::Tlp, _)) => Some(FieldKind::Tlp),
-            Some((Term::Pap, _)) => Some(FieldKind::Pap),
-            Some((Term::Handling, _)) => kind.or(Some(FieldKind::Handling)),
-            _ => kind.filter(|_| is(slice(&spaced, word), Cue::Filler)),
+            Some((SignTerm::Tlp, _)) => Some(FieldKind::Tlp),
+            Some((SignTerm::Pap, _)) => Some(FieldKind::Pap),
+            Some((SignTerm::Handling, _)) => kind.or(Some(FieldKind::Handling)),
+            _ => kind.filter(|_| is(slice(&spaced, word), ContextWord::Filler)),
         };
     }
     kind.or_else(|| names_victim(name).then_some(FieldKind::Victim))
@@ -46,8 +46,8 @@ pub fn field_kind(name: &str) -> Option<FieldKind> {
 pub fn names_victim(name: &str) -> bool {
     let name = name.split(['(', ':']).find(|part| part.contains(char::is_alphabetic)).unwrap_or_default().trim();
     let Some(spaced) = spaced(name) else { return false };
-    let is_victim = |word: &str| term(word) == Some(Term::Victim);
-    let is_subject = |word: &str| is(word, Cue::Subject) || word.bytes().all(|byte| byte.is_ascii_digit());
+    let is_victim = |word: &str| term(word) == Some(SignTerm::Victim);
+    let is_subject = |word: &str| is(word, ContextWord::Subject) || word.bytes().all(|byte| byte.is_ascii_digit());
     let mut others = words(&spaced).filter(|word| !is_subject(word)).peekable();
     match others.peek().copied() {
         None => false,
@@ -60,7 +60,7 @@ pub fn names_victim(name: &str) -> bool {
         {
             true
         }
-        _ => others.all(|word| is(word, Cue::Target)),
+        _ => others.all(|word| is(word, ContextWord::Target)),
     }
 }
 
@@ -75,53 +75,55 @@ pub fn colour(value: &str) -> Option<Tlp> {
 fn leading_colour(value: &str) -> Option<(Tlp, usize)> {
     let mut word = next_word(value, 0)?;
     match term_at(value, &word)? {
-        (Term::Tlp | Term::Pap, end) => word = next_word(value, end)?,
-        (Term::Joined, _) => word.start += "tlp".len(),
+        (SignTerm::Tlp | SignTerm::Pap, end) => word = next_word(value, end)?,
+        (SignTerm::Joined, _) => word.start += "tlp".len(),
         _ => {}
     }
     colour_at(value, &word)
 }
 
 /// The signs in a folded value, given the kind of its field.
-pub(super) fn of_value(kind: FieldKind, value: &str) -> Signs {
-    let is_empty = words(value).all(|word| is(word, Cue::Nothing));
+pub(super) fn of_value(kind: FieldKind, value: &str) -> RestrictionSigns {
+    let is_empty = words(value).all(|word| is(word, ContextWord::Nothing));
     // "Amber (members only)" is a colour, and "Red Hat" is not.
     let is_whole =
-        |end: &usize| Context::of(value, 0..*end).next_word().is_none_or(|word| word.eq_ignore_ascii_case("only"));
+        |end: &usize| TermContext::of(value, 0..*end).next_word().is_none_or(|word| word.eq_ignore_ascii_case("only"));
     match (kind, leading_colour(value).filter(|(_, end)| is_whole(end)).map(|(colour, _)| colour)) {
-        (FieldKind::Victim, _) => Signs { victim: !is_empty, ..Signs::default() },
-        (FieldKind::Tlp, Some(colour)) => Signs::labelled(colour),
-        (FieldKind::Pap, Some(colour)) => Signs::of_pap(colour),
-        (FieldKind::Handling, Some(colour)) => Signs::stating(colour),
-        (FieldKind::Tlp | FieldKind::Pap, None) if is_empty => Signs::default(),
-        (FieldKind::Tlp, None) => Signs::suspecting(Tlp::Red),
-        (FieldKind::Pap, None) => Signs::of_pap(Tlp::Red),
+        (FieldKind::Victim, _) => RestrictionSigns { victim: !is_empty, ..RestrictionSigns::default() },
+        (FieldKind::Tlp, Some(colour)) => RestrictionSigns::labelled(colour),
+        (FieldKind::Pap, Some(colour)) => RestrictionSigns::of_pap(colour),
+        (FieldKind::Handling, Some(colour)) => RestrictionSigns::stating(colour),
+        (FieldKind::Tlp | FieldKind::Pap, None) if is_empty => RestrictionSigns::default(),
+        (FieldKind::Tlp, None) => RestrictionSigns::suspecting(Tlp::Red),
+        (FieldKind::Pap, None) => RestrictionSigns::of_pap(Tlp::Red),
         (FieldKind::Handling, None) => {
             let first = next_word(value, 0).and_then(|word| term_at(value, &word));
             match first {
-                Some((Term::Request(tlp) | Term::Stamp(tlp), _)) => Signs::suspecting(tlp),
-                Some((Term::WeakStamp(tlp), end)) if is_whole(&end) => Signs::suspecting(tlp),
-                _ => Signs::default(),
+                Some((SignTerm::Request(tlp) | SignTerm::Stamp(tlp), _)) => RestrictionSigns::suspecting(tlp),
+                Some((SignTerm::WeakStamp(tlp), end)) if is_whole(&end) => RestrictionSigns::suspecting(tlp),
+                _ => RestrictionSigns::default(),
             }
         }
     }
 }
 
 /// The signs in a boolean field: `confidential = true`, `x_do_not_share: yes`, `shareable: false`.
-pub(super) fn of_flag(name: &str, value: &str) -> Signs {
+pub(super) fn of_flag(name: &str, value: &str) -> RestrictionSigns {
     let value = value.trim_matches(|c| !is_letter(c));
-    let is_set = is(value, Cue::Yes);
-    let is_cleared = is(value, Cue::No);
-    let Some(spaced) = (is_set || is_cleared).then(|| spaced(name)).flatten() else { return Signs::default() };
+    let is_set = is(value, ContextWord::Yes);
+    let is_cleared = is(value, ContextWord::No);
+    let Some(spaced) = (is_set || is_cleared).then(|| spaced(name)).flatten() else {
+        return RestrictionSigns::default();
+    };
     let starts = std::iter::successors(next_word(&spaced, 0), |word| next_word(&spaced, word.end));
     let mut last =
         starts.filter_map(|word| Some((term_at(&spaced, &word)?, word))).filter(|((_, end), _)| *end == spaced.len());
     match last.next() {
-        Some(((Term::Request(tlp) | Term::Stamp(tlp), _), _)) if is_set => Signs::suspecting(tlp),
-        Some(((Term::Handling, _), word)) if is_cleared && is_permission(slice(&spaced, word.clone())) => {
-            Signs::suspecting(Tlp::Amber)
+        Some(((SignTerm::Request(tlp) | SignTerm::Stamp(tlp), _), _)) if is_set => RestrictionSigns::suspecting(tlp),
+        Some(((SignTerm::Handling, _), word)) if is_cleared && is_permission(slice(&spaced, word.clone())) => {
+            RestrictionSigns::suspecting(Tlp::Amber)
         }
-        _ => Signs::default(),
+        _ => RestrictionSigns::default(),
     }
 }
 

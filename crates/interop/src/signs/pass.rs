@@ -4,14 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cresset_protocol::object::cti::{Attribute, ObjectKind, PathStep, Unit, UnitKind};
-use cresset_protocol::object::marking::{Handling, HeldReason, IdentifierRole, Marking, MarkingError, Pap, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, HeldReason, IdentifierRole, Marking, MarkingError, Pap, Tlp};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
 use sha2::{Digest, Sha256};
 
-use super::Signs;
-use super::findings::{Finding, Reader};
-use crate::format::{Format, ParseError, Parsed, Warning};
+use super::RestrictionSigns;
+use super::findings::{SignFinding, SignReader};
+use crate::format::{Format, ParseError, ParsedObject, Warning};
 use crate::json::keys;
 use crate::labelling::printable;
 pub use crate::warning::Fingerprint;
@@ -23,7 +23,7 @@ pub(crate) const FIELD: &str = "field";
 
 /// A reviewer's decision about the signs of restriction in a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum SignVerdict {
     /// The signs mean this label. Any clearly stated level and any named victim still apply.
     Label(Tlp),
     /// The signs do not restrict anything.
@@ -70,12 +70,12 @@ fn unidentified(element: &[PathStep]) -> Option<&[PathStep]> {
 /// A marking beyond its limits.
 pub fn restrict(
     format: &dyn Format,
-    parsed: &mut Parsed,
-    verdicts: &BTreeMap<Fingerprint, Verdict>,
+    parsed: &mut ParsedObject,
+    verdicts: &BTreeMap<Fingerprint, SignVerdict>,
 ) -> Result<(), ParseError> {
     let schema = format.schema();
-    let mut reader = Reader::new(format);
-    let mut pass = Pass::new(verdicts);
+    let mut reader = SignReader::new(format);
+    let mut pass = RestrictionPass::new(verdicts);
     // A notification is about victims, and has its own limits.
     let names_victims = parsed.object.kind == ObjectKind::VictimNotification;
     for (number, unit) in parsed.object.units.iter().enumerate() {
@@ -90,8 +90,8 @@ pub fn restrict(
             pass.governing.entry(std::mem::take(&mut finding.element)).or_default().findings.push((finding, id, place));
         }
         let mut apart =
-            BTreeMap::from_iter(victims.into_iter().filter(|_| !is_known_victim).map(|at| (at, Apart::Victim)));
-        apart.extend(format.unknown_fields(&unit).into_iter().map(|at| (at, Apart::Unknown)));
+            BTreeMap::from_iter(victims.into_iter().filter(|_| !is_known_victim).map(|at| (at, SplitReason::Victim)));
+        apart.extend(format.unknown_fields(&unit).into_iter().map(|at| (at, SplitReason::Unknown)));
         pass.apart.extend((!apart.is_empty()).then_some((number, apart)));
     }
     if pass.governing.is_empty() && pass.apart.is_empty() {
@@ -109,32 +109,32 @@ pub fn restrict(
 
 /// Why a field is split off into a separate unit.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Apart {
+enum SplitReason {
     Victim,
     Unknown,
 }
 
 /// The signs that govern one element.
 #[derive(Default)]
-struct Governing {
+struct ElementSigns {
     /// Each finding with its fingerprint and a description of its location.
-    findings: Vec<(Finding, Fingerprint, String)>,
+    findings: Vec<(SignFinding, Fingerprint, String)>,
     /// The combined restriction, computed at the element's first unit.
     limit: Option<Marking>,
 }
 
-struct Pass<'v> {
-    verdicts: &'v BTreeMap<Fingerprint, Verdict>,
-    governing: HashMap<Vec<PathStep>, Governing>,
+struct RestrictionPass<'v> {
+    verdicts: &'v BTreeMap<Fingerprint, SignVerdict>,
+    governing: HashMap<Vec<PathStep>, ElementSigns>,
     /// The fields to split off, by unit index and field index.
-    apart: HashMap<usize, BTreeMap<usize, Apart>>,
+    apart: HashMap<usize, BTreeMap<usize, SplitReason>>,
     open: BTreeSet<Fingerprint>,
     answered: BTreeSet<Fingerprint>,
     warnings: Vec<Warning>,
 }
 
-impl<'v> Pass<'v> {
-    fn new(verdicts: &'v BTreeMap<Fingerprint, Verdict>) -> Self {
+impl<'v> RestrictionPass<'v> {
+    fn new(verdicts: &'v BTreeMap<Fingerprint, SignVerdict>) -> Self {
         let (governing, apart, open, answered) = Default::default();
         Self { verdicts, governing, apart, open, answered, warnings: Vec::new() }
     }
@@ -199,29 +199,29 @@ impl<'v> Pass<'v> {
     }
 
     /// What one finding does to an element; `None` if it changes nothing.
-    fn decide(&mut self, finding: &Finding, id: Fingerprint, stated: &Marking) -> Option<Handling> {
+    fn decide(&mut self, finding: &SignFinding, id: Fingerprint, stated: &Marking) -> Option<HandlingRules> {
         let signs = finding.signs;
         // Text that contradicts a label may be a quotation. Where nobody gave a label, there is no contradiction.
         let contradicts = signs.tlp > Some(stated.tlp) && !finding.is_label && !stated.tlp_is_default;
         let asks = contradicts || signs.holds(Some(stated.tlp)) || signs.victim;
-        let mut limit = Handling {
+        let mut limit = HandlingRules {
             pap: signs.pap.unwrap_or(Pap::Clear),
             strip_attribution: signs.chatham_house,
-            ..Handling::new(signs.tlp.unwrap_or(Tlp::Clear))
+            ..HandlingRules::new(signs.tlp.unwrap_or(Tlp::Clear))
         };
         match self.verdicts.get(&id) {
             _ if !asks => {}
             Some(verdict) => {
                 self.answered.insert(id);
                 match verdict {
-                    Verdict::Label(tlp) => {
+                    SignVerdict::Label(tlp) => {
                         limit.tlp = limit.tlp.max(*tlp);
                         // Assigning a label does not dismiss a named victim.
                         limit.identifier_role = signs.victim.then_some(IdentifierRole::Victim);
                     }
                     // The reviewer was not asked about a clearly stated level, so it still applies.
-                    Verdict::FalseAlarm if !contradicts => {}
-                    Verdict::FalseAlarm => limit.tlp = Tlp::Clear,
+                    SignVerdict::FalseAlarm if !contradicts => {}
+                    SignVerdict::FalseAlarm => limit.tlp = Tlp::Clear,
                 }
             }
             None => {
@@ -247,13 +247,13 @@ impl<'v> Pass<'v> {
             };
             let custom = keys(&field).find(|key| key.starts_with("x_"));
             let name = printable(custom.or(keys(&field).next_back()).unwrap_or_default());
-            let is_victim = *reason == Apart::Victim;
+            let is_victim = *reason == SplitReason::Victim;
             self.warn(Warning::FieldStaysHome { field: name, is_victim });
             if is_victim { victims.push(field) } else { unknown.push(field) }
         }
-        let widest = || Handling { pap: Pap::Clear, ..Handling::new(Tlp::Clear) };
-        let of_victim = Handling { identifier_role: Some(IdentifierRole::Victim), ..widest() };
-        let groups = [(victims, of_victim), (unknown, Handling { groups: Some(BTreeSet::new()), ..widest() })];
+        let widest = || HandlingRules { pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) };
+        let of_victim = HandlingRules { identifier_role: Some(IdentifierRole::Victim), ..widest() };
+        let groups = [(victims, of_victim), (unknown, HandlingRules { groups: Some(BTreeSet::new()), ..widest() })];
         let own_unit = |(attributes, limit)| {
             let marking = unit.marking.merge(&Marking::stated(limit)?);
             Ok(Unit { kind: UnitKind::Other, type_name: FIELD.to_owned(), uuid: None, marking, attributes })
@@ -269,7 +269,7 @@ impl<'v> Pass<'v> {
 }
 
 /// Describes the signs without quoting the text, which may be restricted.
-fn describe(signs: Signs) -> String {
+fn describe(signs: RestrictionSigns) -> String {
     match (signs.tlp, signs.pap) {
         _ if signs.holds(None) => "has words that may restrict sharing".to_owned(),
         (Some(tlp), _) if signs.victim && tlp > Tlp::Clear => format!("says {tlp} and seems to name a victim"),

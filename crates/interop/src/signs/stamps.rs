@@ -2,17 +2,22 @@
 
 use cresset_protocol::object::marking::Tlp;
 
-use super::Signs;
-use super::context::{Context, Subject};
+use super::RestrictionSigns;
+use super::context::{StatementSubject, TermContext};
 use super::names::names_victim;
-use super::vocabulary::{Cue, Term, is};
+use super::vocabulary::{ContextWord, SignTerm, is};
 use super::words::{has_identifier, is_in_capitals, is_letter, words};
 
 /// Words after a request that may say whom it is about.
 const AUDIENCE_WORDS_MAX: usize = 5;
 
 /// Reads a request ("do not share") or stamp ("confidential"). `is_whole` means that the text has nothing else.
-pub(super) fn read(term: Term, context: Context<'_>, is_whole: bool, is_in_list: bool) -> Option<Signs> {
+pub(super) fn read(
+    term: SignTerm,
+    context: TermContext<'_>,
+    is_whole: bool,
+    is_in_list: bool,
+) -> Option<RestrictionSigns> {
     let is_phrase = words(context.term).nth(1).is_some();
     let is_quoted = context.before.ends_with(['"', '\'']) && context.after.starts_with(['"', '\'']);
     if context.is_in_url() || is_searched_for(context) || !is_phrase && (is_quoted || context.is_glued()) {
@@ -20,27 +25,30 @@ pub(super) fn read(term: Term, context: Context<'_>, is_whole: bool, is_in_list:
     }
     let subject = context.subject();
     let ends = context.ends_clause();
-    let begins = words(context.clause_before()).all(|word| is(word, Cue::Lead));
-    let continues = context.next_word().is_some_and(|word| is(word, Cue::Continuation) || is(word, Cue::This));
+    let begins = words(context.clause_before()).all(|word| is(word, ContextWord::Lead));
+    let continues =
+        context.next_word().is_some_and(|word| is(word, ContextWord::Continuation) || is(word, ContextWord::This));
     let is_statement = subject.is_some() && (ends || continues);
     let is_capitalised = |word: &str| !word.starts_with(|first: char| first.is_ascii_lowercase());
     let (tlp, counts) = match term {
-        Term::Request(tlp) => (tlp, ends || begins && continues || is_in_capitals(context.term) && continues),
-        Term::Stamp(tlp) if is_phrase => (tlp, begins && (ends || continues) || is_in_capitals(context.term) && ends),
+        SignTerm::Request(tlp) => (tlp, ends || begins && continues || is_in_capitals(context.term) && continues),
+        SignTerm::Stamp(tlp) if is_phrase => {
+            (tlp, begins && (ends || continues) || is_in_capitals(context.term) && ends)
+        }
         // "Confidential", "Example Corp Confidential", "strictly confidential", "Confidential report".
-        Term::Stamp(tlp) => {
+        SignTerm::Stamp(tlp) => {
             let is_heading = is_capitalised(context.term) && words(context.clause_before()).all(is_capitalised);
             let is_stressed =
                 begins && !context.begins_clause() && context.sentence_before() == context.clause_before();
             let mut rest = words(context.sentence_after());
             let is_title =
-                is_heading && rest.next().is_some_and(|word| is(word, Cue::Document)) && rest.next().is_none();
+                is_heading && rest.next().is_some_and(|word| is(word, ContextWord::Document)) && rest.next().is_none();
             (tlp, is_title || ends && (is_whole || is_heading || is_stressed || is_in_capitals(context.term)))
         }
-        Term::WeakStamp(tlp) => {
+        SignTerm::WeakStamp(tlp) => {
             let is_alone = context.before.chars().chain(context.after.chars()).all(|c| " \t#*/=!".contains(c));
             let is_tag = context.before.ends_with('[') && context.after.starts_with(']');
-            let is_said = subject == Some(Subject::Document) && ends;
+            let is_said = subject == Some(StatementSubject::Document) && ends;
             if !(is_said || is_in_capitals(context.term) && (is_alone || is_tag)) {
                 return None;
             }
@@ -48,41 +56,43 @@ pub(super) fn read(term: Term, context: Context<'_>, is_whole: bool, is_in_list:
         }
         _ => return None,
     };
-    let is_about_public = words(context.sentence_after()).take(AUDIENCE_WORDS_MAX).any(|word| is(word, Cue::Public));
+    let is_about_public =
+        words(context.sentence_after()).take(AUDIENCE_WORDS_MAX).any(|word| is(word, ContextWord::Public));
     let is_in_sentence = is_in_list && !counts && !is_statement && restricts_in_sentence(term, context, is_phrase);
     let tlp =
         if is_about_public && (continues || is_in_sentence && !ends && tlp < Tlp::Red) { Tlp::Green } else { tlp };
-    let is_about_document = subject == Some(Subject::Document) || context.is_followed_by_document();
-    (counts || is_statement || is_in_sentence).then(|| Signs { is_about_document, ..Signs::suspecting(tlp) })
+    let is_about_document = subject == Some(StatementSubject::Document) || context.is_followed_by_document();
+    (counts || is_statement || is_in_sentence)
+        .then(|| RestrictionSigns { is_about_document, ..RestrictionSigns::suspecting(tlp) })
 }
 
 /// Whether a term in a sentence is a restriction, unlike in "steals confidential data" or "the families do not share code".
-fn restricts_in_sentence(term: Term, context: Context<'_>, is_phrase: bool) -> bool {
+fn restricts_in_sentence(term: SignTerm, context: TermContext<'_>, is_phrase: bool) -> bool {
     let previous = words(context.clause_before()).next_back();
     // "TLP:RED means named recipients only" explains a label.
-    if words(context.clause_before()).rev().take(2).any(|word| is(word, Cue::Means))
+    if words(context.clause_before()).rev().take(2).any(|word| is(word, ContextWord::Means))
         && context.sentence_before().contains("TLP")
     {
         return false;
     }
     let object = match term {
-        Term::Request(_) => context.next_word(),
+        SignTerm::Request(_) => context.next_word(),
         _ => previous,
     };
-    let is_predicate = previous.is_some_and(|word| is(word, Cue::Link) && word != "a" && word != "and")
+    let is_predicate = previous.is_some_and(|word| is(word, ContextWord::Link) && word != "a" && word != "and")
         || context.ends_clause() && !context.after.starts_with(',');
-    let is_specific = is_phrase || term != Term::Stamp(Tlp::Amber);
-    (is_specific || is_predicate) && !context.is_glued() && !object.is_some_and(|word| is(word, Cue::Unrelated))
+    let is_specific = is_phrase || term != SignTerm::Stamp(Tlp::Amber);
+    (is_specific || is_predicate) && !context.is_glued() && !object.is_some_and(|word| is(word, ContextWord::Unrelated))
 }
 
 /// Whether it is in a string that a YARA rule searches for, such as a line of a ransom note.
-fn is_searched_for(context: Context<'_>) -> bool {
+fn is_searched_for(context: TermContext<'_>) -> bool {
     let Some((_, string)) = context.before.rsplit_once('$') else { return false };
     let value = string.trim_start_matches(|c| is_letter(c) || c == '_').trim_start().strip_prefix('=');
     value.and_then(|value| value.trim_start().strip_prefix('"')).is_some_and(|inside| !inside.contains('"'))
 }
 
-pub(super) fn is_bracketed(context: Context<'_>) -> bool {
+pub(super) fn is_bracketed(context: TermContext<'_>) -> bool {
     [('(', ')'), ('[', ']')]
         .iter()
         .any(|(open, close)| context.before.ends_with(*open) && context.after.starts_with(*close))
@@ -94,7 +104,7 @@ pub(super) fn restricts_alone(colour: Tlp, written: &str) -> bool {
 }
 
 /// Whether the word for a victim introduces one: "Victim: Example Ltd", "the victim is host.example". `below` is the next line.
-pub(super) fn introduces_victim(context: Context<'_>, below: &str) -> bool {
+pub(super) fn introduces_victim(context: TermContext<'_>, below: &str) -> bool {
     if context.is_in_url() || is_searched_for(context) {
         return false;
     }
@@ -109,9 +119,9 @@ pub(super) fn introduces_victim(context: Context<'_>, below: &str) -> bool {
     let is_one =
         ["victim", "opfer", "betroffener", "victime"].iter().any(|word| word.eq_ignore_ascii_case(context.term));
     let is_name = is_one
-        && !words(value).all(|word| is(word, Cue::Generic))
+        && !words(value).all(|word| is(word, ContextWord::Generic))
         && words(value).next().is_some_and(|word| word.starts_with(|c: char| c.is_ascii_uppercase()));
-    let is_heading = words(name.split('(').next().unwrap_or_default()).all(|word| is(word, Cue::Subject));
+    let is_heading = words(name.split('(').next().unwrap_or_default()).all(|word| is(word, ContextWord::Subject));
     is_heading
         && names_victim(&[context.clause_before(), context.term].concat())
         && (is_name || value.split_whitespace().take(2).any(has_identifier))

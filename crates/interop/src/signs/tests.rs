@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn check(texts: &[&str], holds: impl Fn(Signs) -> bool) {
+fn check(texts: &[&str], holds: impl Fn(RestrictionSigns) -> bool) {
     let wrong: Vec<_> = texts.iter().map(|text| (text, in_text(text))).filter(|(_, signs)| !holds(*signs)).collect();
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
@@ -52,7 +52,9 @@ fn a_label_is_read_in_every_usual_spelling() {
     check(&red, |signs| signs.tlp == Some(Tlp::Red));
     check(&["TLP:AMBER+STRICT", "tlp:amber-strict", "TLP AMBER + STRICT"], |signs| signs.tlp == Some(Tlp::AmberStrict));
     check(&["PAP:RED", "use it under PAP:RED only"], |signs| (signs.pap, signs.tlp) == (Some(Pap::Red), None));
-    check(&["source tlp:ex:chr"], |signs| signs == Signs { chatham_house: true, ..Signs::default() });
+    check(&["source tlp:ex:chr"], |signs| {
+        signs == RestrictionSigns { chatham_house: true, ..RestrictionSigns::default() }
+    });
 }
 
 #[test]
@@ -164,7 +166,7 @@ fn a_legend_hides_no_marking() {
     let marked = [&*format!("TLP:RED\n\n{LEGEND}"), &format!("{LEGEND}This report is TLP:RED."), &footer, sections];
     check(&marked, |signs| signs.tlp == Some(Tlp::Red));
     let lines = by_line(&format!("ä\n{LEGEND}a.example\nb.example TLP:AMBER\n"));
-    assert_eq!(Vec::from_iter(lines), [(6, Signs::stating(Tlp::Amber))]);
+    assert_eq!(Vec::from_iter(lines), [(6, RestrictionSigns::stating(Tlp::Amber))]);
 }
 
 #[test]
@@ -194,9 +196,9 @@ fn victims_are_known_by_names_and_headings() {
 #[test]
 fn a_field_is_read_by_its_name() {
     for (name, value) in [("TLP-Stufe", "ROT"), ("extra.TLP", "RED"), ("tlpLevel", "tlp:red"), ("x_tlp.label", "Red")] {
-        assert_eq!(in_field(name, value), Signs::labelled(Tlp::Red), "{name}");
+        assert_eq!(in_field(name, value), RestrictionSigns::labelled(Tlp::Red), "{name}");
     }
-    assert_eq!(in_field("Sharing", "Red - named recipients"), Signs::stating(Tlp::Red));
+    assert_eq!(in_field("Sharing", "Red - named recipients"), RestrictionSigns::stating(Tlp::Red));
     assert_eq!(in_field("pap", "amber").pap, Some(Pap::Amber));
     for (name, value) in [("tlp", "3"), ("Einstufung", "intern"), ("x_do_not_share", "true"), ("shareable", "false")] {
         assert!(in_field(name, value).holds(Some(Tlp::Green)), "{name}");
@@ -211,7 +213,7 @@ fn a_field_is_read_by_its_name() {
 #[test]
 fn a_colour_alone_restricts_a_cell() {
     for cell in ["ROT", " red ", "a.example (red)", "a.example [RED]"] {
-        assert_eq!(in_cell(cell), Signs::stating(Tlp::Red), "{cell}");
+        assert_eq!(in_cell(cell), RestrictionSigns::stating(Tlp::Red), "{cell}");
     }
     assert!(["Orange", "green", "red team"].iter().all(|cell| in_cell(cell).is_empty()));
     assert_eq!(
@@ -226,7 +228,7 @@ proptest! {
         parts in prop::collection::vec("TLP|tlpred|PAP|:|RED|amber|strict| |\n|\\\\n|Victim|sharing|=|do not share|\\PC{0,3}", 0..40),
     ) {
         let text = parts.concat();
-        prop_assert_eq!(by_line(&text).into_values().fold(Signs::default(), Signs::and), in_text(&text));
+        prop_assert_eq!(by_line(&text).into_values().fold(RestrictionSigns::default(), RestrictionSigns::and), in_text(&text));
         let _ = (in_cell(&text), in_field(&text, &text));
     }
 }

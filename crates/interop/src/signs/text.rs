@@ -5,12 +5,12 @@ use std::ops::Range;
 
 use cresset_protocol::object::marking::Tlp;
 
-use super::context::Context;
+use super::context::TermContext;
 use super::labels::{self, LEGEND_COLOURS_MIN};
 use super::names::{FieldKind, colour, field_kind, of_flag, of_value};
-use super::vocabulary::{Cue, Term, colour_at, is, term_at};
+use super::vocabulary::{ContextWord, SignTerm, colour_at, is, term_at};
 use super::words::{fold, has_identifier, is_in_capitals, is_letter, next_word, slice};
-use super::{Signs, quotation, stamps};
+use super::{RestrictionSigns, quotation, stamps};
 
 /// Bytes after a label that its entry in a legend may take.
 const ENTRY_BYTES_MAX: usize = 700;
@@ -20,7 +20,7 @@ const LEGEND_SIGNS_MAX: usize = 4096;
 const BELOW_BYTES_MAX: usize = 120;
 
 #[derive(Clone, Copy, Default)]
-struct Setting {
+struct SignScanOptions {
     /// In a cell, a bracketed colour is enough to restrict.
     is_cell: bool,
     /// The prose of a list is about its values, unlike that of an advisory: "This API is for internal use only".
@@ -28,25 +28,25 @@ struct Setting {
 }
 
 /// The signs in a text of any length.
-pub fn in_text(text: &str) -> Signs {
-    let mut all = Signs::default();
-    scan(&fold(text), Setting::default(), &mut |_, signs| all = all.and(signs));
+pub fn in_text(text: &str) -> RestrictionSigns {
+    let mut all = RestrictionSigns::default();
+    scan(&fold(text), SignScanOptions::default(), &mut |_, signs| all = all.and(signs));
     all
 }
 
 /// The signs of each line that has any, by its number from 0. Unlike [`in_text`] on each line, it sees a legend of several lines.
-pub fn by_line(text: &str) -> BTreeMap<usize, Signs> {
-    lines_with_signs(text, Setting::default())
+pub fn by_line(text: &str) -> BTreeMap<usize, RestrictionSigns> {
+    lines_with_signs(text, SignScanOptions::default())
 }
 
 /// As [`by_line`], and a restriction counts anywhere in a sentence.
-pub(crate) fn by_line_of_list(text: &str) -> BTreeMap<usize, Signs> {
-    lines_with_signs(text, Setting { is_cell: false, is_in_list: true })
+pub(crate) fn by_line_of_list(text: &str) -> BTreeMap<usize, RestrictionSigns> {
+    lines_with_signs(text, SignScanOptions { is_cell: false, is_in_list: true })
 }
 
-fn lines_with_signs(text: &str, setting: Setting) -> BTreeMap<usize, Signs> {
+fn lines_with_signs(text: &str, setting: SignScanOptions) -> BTreeMap<usize, RestrictionSigns> {
     let text = fold(text);
-    let mut lines = BTreeMap::<usize, Signs>::new();
+    let mut lines = BTreeMap::<usize, RestrictionSigns>::new();
     let mut position = 0;
     let mut line = 0;
     scan(&text, setting, &mut |at, signs| {
@@ -61,24 +61,24 @@ fn lines_with_signs(text: &str, setting: Setting) -> BTreeMap<usize, Signs> {
 }
 
 /// The signs in a cell of a table or a line of a list, where a colour restricts by itself: `ROT`, `host.example (red)`.
-pub fn in_cell(text: &str) -> Signs {
+pub fn in_cell(text: &str) -> RestrictionSigns {
     cell_signs(text, false)
 }
 
 /// As [`in_cell`], and a restriction counts anywhere in a sentence.
-pub(crate) fn in_list_cell(text: &str) -> Signs {
+pub(crate) fn in_list_cell(text: &str) -> RestrictionSigns {
     cell_signs(text, true)
 }
 
-fn cell_signs(text: &str, is_in_list: bool) -> Signs {
+fn cell_signs(text: &str, is_in_list: bool) -> RestrictionSigns {
     let alone = colour(text).filter(|colour| stamps::restricts_alone(*colour, text.trim()));
-    let mut all = alone.map(Signs::stating).unwrap_or_default();
-    scan(&fold(text), Setting { is_cell: true, is_in_list }, &mut |_, signs| all = all.and(signs));
+    let mut all = alone.map(RestrictionSigns::stating).unwrap_or_default();
+    scan(&fold(text), SignScanOptions { is_cell: true, is_in_list }, &mut |_, signs| all = all.and(signs));
     all
 }
 
 /// The signs in a field, by its name and its value.
-pub fn in_field(name: &str, value: &str) -> Signs {
+pub fn in_field(name: &str, value: &str) -> RestrictionSigns {
     let by_name = field_kind(name).map(|kind| of_value(kind, &fold(value))).unwrap_or_default();
     by_name.and(of_flag(name, value)).and(in_text(value))
 }
@@ -88,8 +88,11 @@ pub(crate) fn is_only_signs(text: &str) -> bool {
     let text = fold(text);
     let mut at = 0;
     while let Some(word) = next_word(&text, at) {
-        let is_glue =
-            || [Cue::Filler, Cue::Lead, Cue::Conjunction].iter().any(|cue| is(slice(&text, word.clone()), *cue));
+        let is_glue = || {
+            [ContextWord::Filler, ContextWord::Lead, ContextWord::Conjunction]
+                .iter()
+                .any(|cue| is(slice(&text, word.clone()), *cue))
+        };
         at = match term_at(&text, &word) {
             Some((_, end)) => end,
             None if is_glue() => word.end,
@@ -106,10 +109,12 @@ pub(crate) fn without_signs(text: &str) -> String {
     let mut at = 0;
     while let Some(word) = next_word(&text, at) {
         // Words such as "internal" are signs only by themselves.
-        let term = term_at(&text, &word).filter(|(term, _)| !matches!(term, Term::WeakStamp(_) | Term::Victim));
+        let term = term_at(&text, &word).filter(|(term, _)| !matches!(term, SignTerm::WeakStamp(_) | SignTerm::Victim));
         at = term.map_or(word.end, |(_, end)| end);
         let word = slice(&text, word);
-        let is_glue = [Cue::Filler, Cue::Conjunction, Cue::This, Cue::Document].iter().any(|cue| is(word, *cue));
+        let is_glue = [ContextWord::Filler, ContextWord::Conjunction, ContextWord::This, ContextWord::Document]
+            .iter()
+            .any(|cue| is(word, *cue));
         others.extend((term.is_none() && !is_glue).then_some(word));
     }
     others.join(" ")
@@ -119,14 +124,14 @@ pub(crate) fn without_signs(text: &str) -> String {
 #[derive(Default)]
 struct Legend {
     /// Each sign with its offset and, if it starts a legend entry, the colour defined.
-    signs: Vec<(usize, Signs, Option<Tlp>)>,
+    signs: Vec<(usize, RestrictionSigns, Option<Tlp>)>,
     /// Where the last entry ends at the latest.
     until: usize,
 }
 
 impl Legend {
     /// Reports what is not part of a legend. A colour that is defined more often than the others is also a marking.
-    fn finish(self, report: &mut dyn FnMut(usize, Signs)) {
+    fn finish(self, report: &mut dyn FnMut(usize, RestrictionSigns)) {
         let mut counts = BTreeMap::<Tlp, usize>::new();
         self.signs.iter().filter_map(|(.., defined)| *defined).for_each(|tlp| *counts.entry(tlp).or_default() += 1);
         let mut sorted: Vec<usize> = counts.values().copied().collect();
@@ -143,15 +148,15 @@ impl Legend {
 }
 
 /// Reports each sign in a folded text with its position.
-fn scan(text: &str, setting: Setting, report: &mut dyn FnMut(usize, Signs)) {
+fn scan(text: &str, setting: SignScanOptions, report: &mut dyn FnMut(usize, RestrictionSigns)) {
     let mut legend = Legend::default();
     let mut at = 0;
     while let Some(word) = next_word(text, at) {
         at = word.end;
         let Some((term, end)) = term_at(text, &word) else { continue };
         let (signs, defined, is_marking) = match term {
-            Term::Tlp | Term::Pap | Term::Joined => {
-                let scheme = word.start..if term == Term::Joined { word.start + "tlp".len() } else { end };
+            SignTerm::Tlp | SignTerm::Pap | SignTerm::Joined => {
+                let scheme = word.start..if term == SignTerm::Joined { word.start + "tlp".len() } else { end };
                 let is_pap = slice(text, word.clone()).starts_with(['p', 'P']);
                 let Some(found) = labels::read(text, scheme, is_pap, setting.is_in_list) else { continue };
                 at = at.max(found.end);
@@ -164,7 +169,7 @@ fn scan(text: &str, setting: Setting, report: &mut dyn FnMut(usize, Signs)) {
             }
         };
         let is_in_entry = defined.is_some()
-            || word.start < legend.until && !is_marking && !Context::of(text, word.start..at).stands_out();
+            || word.start < legend.until && !is_marking && !TermContext::of(text, word.start..at).stands_out();
         match signs {
             _ if signs.is_empty() => {}
             _ if is_in_entry && legend.signs.len() < LEGEND_SIGNS_MAX => {
@@ -181,46 +186,52 @@ fn scan(text: &str, setting: Setting, report: &mut dyn FnMut(usize, Signs)) {
     }
 }
 
-fn without_label(text: &str, term: Term, range: Range<usize>, setting: Setting) -> Option<Signs> {
+fn without_label(
+    text: &str,
+    term: SignTerm,
+    range: Range<usize>,
+    setting: SignScanOptions,
+) -> Option<RestrictionSigns> {
     match term {
-        Term::Colour(_) => {
+        SignTerm::Colour(_) => {
             let (colour, end) = colour_at(text, &range)?;
-            let context = Context::of(text, range.start..end);
+            let context = TermContext::of(text, range.start..end);
             // "Fake invoice (red)" may only describe the invoice.
             let may_describe =
                 !is_in_capitals(context.term) && context.before.contains(is_letter) && !has_identifier(context.before);
             match stamps::is_bracketed(context) && stamps::restricts_alone(colour, context.term) {
-                true if setting.is_cell && may_describe => Some(Signs::suspecting(colour)),
-                true if setting.is_cell => Some(Signs::stating(colour)),
-                true if is_in_capitals(context.term) => Some(Signs::suspecting(colour)),
+                true if setting.is_cell && may_describe => Some(RestrictionSigns::suspecting(colour)),
+                true if setting.is_cell => Some(RestrictionSigns::stating(colour)),
+                true if is_in_capitals(context.term) => Some(RestrictionSigns::suspecting(colour)),
                 _ => None,
             }
         }
-        Term::Handling => assigned(Context::of(text, range)).map(|value| of_value(FieldKind::Handling, value)),
-        Term::Victim => {
+        SignTerm::Handling => assigned(TermContext::of(text, range)).map(|value| of_value(FieldKind::Handling, value)),
+        SignTerm::Victim => {
             let following = slice(text, range.end..text.floor_char_boundary(range.end + BELOW_BYTES_MAX));
             let below = following.lines().skip(1).find(|line| line.contains(is_letter)).unwrap_or_default();
-            stamps::introduces_victim(Context::of(text, range), below)
-                .then(|| Signs { victim: true, ..Signs::default() })
+            stamps::introduces_victim(TermContext::of(text, range), below)
+                .then(|| RestrictionSigns { victim: true, ..RestrictionSigns::default() })
         }
         _ => {
-            let context = Context::of(text, range.clone());
+            let context = TermContext::of(text, range.clone());
             let is_field = context.before.len() + range.len() + context.after.len() == text.len();
             // A classification mark needs review even in a lure, which may be a stolen document.
             stamps::read(term, context, text.len() <= range.len() + 2, setting.is_in_list)
-                .filter(|_| term == Term::Stamp(Tlp::Red) || !quotation::is_quoted_lure(context, is_field))
+                .filter(|_| term == SignTerm::Stamp(Tlp::Red) || !quotation::is_quoted_lure(context, is_field))
         }
     }
     .filter(|signs| !signs.is_empty())
 }
 
 /// The value in `sharing = "RED"` or `Classification level: Internal`.
-fn assigned(name: Context<'_>) -> Option<&str> {
+fn assigned(name: TermContext<'_>) -> Option<&str> {
     let (rest_of_name, value) = name.after.split_once([':', '='])?;
-    let is_name = rest_of_name.split([' ', '_', '-', '"', '\'']).all(|word| word.is_empty() || is(word, Cue::Filler));
+    let is_name =
+        rest_of_name.split([' ', '_', '-', '"', '\'']).all(|word| word.is_empty() || is(word, ContextWord::Filler));
     // Leave a following TLP or PAP label to the label reader, which recognises legends and negations.
     let is_label = next_word(value, 0)
         .and_then(|word| term_at(value, &word))
-        .is_some_and(|(it, _)| matches!(it, Term::Tlp | Term::Pap));
+        .is_some_and(|(it, _)| matches!(it, SignTerm::Tlp | SignTerm::Pap));
     (is_name && !is_label && !name.is_in_url()).then_some(value)
 }

@@ -11,7 +11,7 @@ use super::words::{fold, next_word, slice, words};
 
 /// A word or phrase that can begin a sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Term {
+pub(super) enum SignTerm {
     Tlp,
     Pap,
     /// `TLP` or `PAP` and a colour in one word.
@@ -29,25 +29,25 @@ pub(super) enum Term {
 }
 
 #[rustfmt::skip] // A table.
-const TERMS: [(Term, &str); 16] = [
-    (Term::Tlp, "tlp, tlp2, tlpv2, tlp20, t1p, tlplevel, tlplabel, tlpmarking, tlpstufe, traffic light protocol, \
+const TERMS: [(SignTerm, &str); 16] = [
+    (SignTerm::Tlp, "tlp, tlp2, tlpv2, tlp20, t1p, tlplevel, tlplabel, tlpmarking, tlpstufe, traffic light protocol, \
         trafficlightprotocol, ampelprotokoll"),
-    (Term::Pap, "pap, permissible actions protocol"),
-    (Term::Joined, "tlpred, tlpamber, tlpamberstrict, tlpgreen, tlpclear, tlpwhite, papred, papamber"),
-    (Term::Colour(Tlp::Red), "red, червен, червено, червена, červená, červený, červené, rød, rødt, rot, κόκκινο, rojo, roja, \
+    (SignTerm::Pap, "pap, permissible actions protocol"),
+    (SignTerm::Joined, "tlpred, tlpamber, tlpamberstrict, tlpgreen, tlpclear, tlpwhite, papred, papamber"),
+    (SignTerm::Colour(Tlp::Red), "red, червен, червено, червена, červená, červený, červené, rød, rødt, rot, κόκκινο, rojo, roja, \
         punane, punainen, rouge, dearg, crveno, crvena, crveni, piros, vörös, rosso, rossa, raudona, raudonas, sarkans, \
         sarkana, aħmar, rood, czerwony, czerwona, czerwone, vermelho, vermelha, roșu, roșie, rdeča, rdeče, rdeč, röd, rött"),
-    (Term::Colour(Tlp::AmberStrict), "amberstrict"),
-    (Term::Colour(Tlp::Amber), "amber, yellow, orange, жълт, жълто, оранжево, кехлибарено, žlutá, oranžová, jantarová, gul, \
+    (SignTerm::Colour(Tlp::AmberStrict), "amberstrict"),
+    (SignTerm::Colour(Tlp::Amber), "amber, yellow, orange, жълт, жълто, оранжево, кехлибарено, žlutá, oranžová, jantarová, gul, \
         gult, gelb, bernstein, κίτρινο, πορτοκαλί, ámbar, amarillo, naranja, kollane, oranž, keltainen, oranssi, ambre, jaune, \
         ómra, buí, žuto, žuta, narančasto, sárga, borostyán, narancs, ambra, giallo, arancione, geltona, gintarinė, oranžinė, \
         dzeltens, oranžs, isfar, oranġjo, geel, oranje, żółty, bursztynowy, pomarańczowy, amarelo, laranja, galben, \
         portocaliu, chihlimbar, žltá, rumena, rumeno, oranžna"),
-    (Term::Colour(Tlp::Green), "green, зелен, зелено, zelená, zelený, grøn, grün, gruen, πράσινο, verde, roheline, vihreä, \
+    (SignTerm::Colour(Tlp::Green), "green, зелен, зелено, zelená, zelený, grøn, grün, gruen, πράσινο, verde, roheline, vihreä, \
         vert, glas, zeleno, zöld, žalia, zaļš, aħdar, groen, zielony"),
-    (Term::Colour(Tlp::Clear), "clear, white, бял, бяло, bílá, hvid, weiß, λευκό, blanco, valge, valkoinen, blanc, bán, \
+    (SignTerm::Colour(Tlp::Clear), "clear, white, бял, бяло, bílá, hvid, weiß, λευκό, blanco, valge, valkoinen, blanc, bán, \
         bijelo, fehér, bianco, balta, balts, abjad, wit, biały, branco, alb, biela, bela, vit"),
-    (Term::Request(Tlp::Amber), "do not share, don't share, dont share, do not forward, don't forward, do not distribute, \
+    (SignTerm::Request(Tlp::Amber), "do not share, don't share, dont share, do not forward, don't forward, do not distribute, \
         don't distribute, do not redistribute, do not disclose, do not disseminate, do not circulate, do not pass on, \
         do not release, never share, no sharing, no forwarding, no further distribution, no further sharing, \
         no further dissemination, keep confidential, keep this confidential, keep internal, keep this internal, \
@@ -68,11 +68,11 @@ const TERMS: [(Term, &str); 16] = [
         nie przekazywać, não partilhar, não compartilhar, não compartilhe, não divulgar, não distribuir, nu distribuiți, \
         nu partajați, a nu se distribui, a nu se divulga, nezdieľať, nezdieľajte, ne delite, ne deliti, ne posredujte, \
         ne razširjajte, dela inte, får inte delas, får ej delas, får inte spridas, får ej spridas, sprid inte"),
-    (Term::Request(Tlp::Green), "do not publish, nicht veröffentlichen, ne pas publier, no publicar, non pubblicare, \
+    (SignTerm::Request(Tlp::Green), "do not publish, nicht veröffentlichen, ne pas publier, no publicar, non pubblicare, \
         niet publiceren, nie publikować, não publicar"),
-    (Term::Stamp(Tlp::Green), "not for publication, not for public release, not for public distribution, \
+    (SignTerm::Stamp(Tlp::Green), "not for publication, not for public release, not for public distribution, \
         not for public disclosure, nicht öffentlich, nicht zur Veröffentlichung"),
-    (Term::Stamp(Tlp::Amber), "confidential, in confidence, contains confidential information, internal only, \
+    (SignTerm::Stamp(Tlp::Amber), "confidential, in confidence, contains confidential information, internal only, \
         internal use only, for internal use, for internal use only, internal distribution only, for official use only, \
         official use only, fouo, official sensitive, eyes only, for your eyes only, named recipients only, not for sharing, \
         recipients only, own organisation only, own organization only, national use only, \
@@ -93,7 +93,7 @@ const TERMS: [(Term, &str); 16] = [
         tylko do użytku wewnętrznego, apenas para uso interno, doar pentru uz intern, uz intern, dôverné, \
         len na interné použitie, zaupno, samo za interno uporabo, konfidentiellt, konfidentiell, endast för internt bruk"),
     // National equivalents of the EU's classification levels.
-    (Term::Stamp(Tlp::Red), "top secret, noforn, eu restricted, restreint ue, eu confidential, nato restricted, \
+    (SignTerm::Stamp(Tlp::Red), "top secret, noforn, eu restricted, restreint ue, eu confidential, nato restricted, \
         за служебно ползване, строго секретно, vyhrazené, přísně tajné, til tjenestebrug, yderst hemmeligt, vs nfd, \
         Verschlusssache, nur für den Dienstgebrauch, streng geheim, περιορισμένης χρήσης, άκρως απόρρητο, \
         difusión limitada, asutusesiseseks kasutamiseks, täiesti salajane, käyttö rajoitettu, salassa pidettävä, \
@@ -101,10 +101,10 @@ const TERMS: [(Term, &str); 16] = [
         riboto naudojimo, visiškai slaptai, dienesta vajadzībām, departementaal vertrouwelijk, dep vertrouwelijk, \
         staatsgeheim, stg geheim, stg confidentieel, beperkte verspreiding, zastrzeżone, ściśle tajne, muito secreto, \
         secret de serviciu, strict secret, vyhradené, prísne tajné, strogo tajno, begränsat hemlig"),
-    (Term::WeakStamp(Tlp::Amber), "internal, restricted, secret, classified, sensitive, private, intern, interne, interno, \
+    (SignTerm::WeakStamp(Tlp::Amber), "internal, restricted, secret, classified, sensitive, private, intern, interne, interno, \
         секретно, tajné, hemmeligt, geheim, eingeschränkt, απόρρητο, secreto, reservado, piiratud, salajane, salainen, \
         restreint, srianta, ograničeno, tajno, titkos, segreto, slaptai, slepeni, ristrett, sigriet, hemlig"),
-    (Term::Handling, "sharing, share, shareable, sharable, distribution, dissemination, classification, marking, markings, \
+    (SignTerm::Handling, "sharing, share, shareable, sharable, distribution, dissemination, classification, marking, markings, \
         handling, sensitivity, confidentiality, restriction, restrictions, releasability, disclosure, visibility, \
         споделяне, разпространение, класификация, поверителност, sdílení, distribuce, klasifikace, důvěrnost, deling, \
         klassifikation, fortrolighed, Weitergabe, Freigabe, Verteilung, Einstufung, Klassifizierung, Vertraulichkeit, \
@@ -116,7 +116,7 @@ const TERMS: [(Term, &str); 16] = [
         vertrouwelijkheid, udostępnianie, dystrybucja, klasyfikacja, klauzula, poufność, partilha, distribuição, \
         classificação, partajare, distribuire, clasificare, zdieľanie, klasifikácia, deljenje, zaupnost, delning, \
         spridning, klassificering, sekretess"),
-    (Term::Victim, "victim, victims, жертва, жертви, пострадал, пострадали, oběť, oběti, poškozený, offer, ofre, Opfer, \
+    (SignTerm::Victim, "victim, victims, жертва, жертви, пострадал, пострадали, oběť, oběti, poškozený, offer, ofre, Opfer, \
         Opferliste, Betroffene, Betroffener, Betroffenen, betroffenes, Geschädigte, Geschädigter, θύμα, θύματα, víctima, \
         víctimas, afectado, afectados, ohver, ohvrid, ohvri, kannatanu, uhri, uhrit, uhrin, victime, victimes, íospartach, \
         íospartaigh, žrtva, žrtve, áldozat, áldozatok, sértett, vittima, vittime, auka, aukos, nukentėjusysis, upuris, \
@@ -126,7 +126,7 @@ const TERMS: [(Term, &str); 16] = [
 
 /// Classes of context words that affect how a nearby term is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cue {
+pub(super) enum ContextWord {
     /// Occurs between `TLP` and its colour, or ends a field name: "level".
     Filler,
     /// Refers to the current text: "this", "following".
@@ -180,64 +180,64 @@ pub(super) enum Cue {
 }
 
 #[rustfmt::skip] // A table.
-const CUES: [(Cue, &str); 29] = [
-    (Cue::Filler, "1 2 0 v1 v2 is level label labels marking markings classification class colour color code value status \
+const CUES: [(ContextWord, &str); 29] = [
+    (ContextWord::Filler, "1 2 0 v1 v2 is level label labels marking markings classification class colour color code value status \
         tag name rating protocol policy b strong span td th ниво úroveň stupeň niveau Stufe Einstufung Farbe Kennzeichnung \
         επίπεδο nivel tase taso couleur leibhéal razina oznaka szint livello lygis līmenis livell poziom raven stopnja nivå"),
-    (Cue::This, "this these it following below above present entire whole all everything този тази tento tato dette denne \
+    (ContextWord::This, "this these it following below above present entire whole all everything този тази tento tato dette denne \
         dies dieses dieser diese folgende alles αυτό παρόν este esta presente käesolev see tämä ce cet cette ces ceci seo \
         ovaj ovo ez jelen questo questa šis dan dit deze ten niniejszy acest această ta detta denna"),
-    (Cue::Document, "document documents report advisory list file event events bundle feed batch message alert bulletin \
+    (ContextWord::Document, "document documents report advisory list file event events bundle feed batch message alert bulletin \
         email mail information data content contents indicators rules everything документ доклад dokument zpráva rapport \
         Bericht Liste Datei Meldung Inhalt Informationen έγγραφο documento informe lista aruanne asiakirja dokumentti \
         raportti fichier avis doiciméad cáipéis izvješće dokumentum jelentés rapporto dokumentas ataskaita dokuments \
         ziņojums lijst bestand raport relatório správa poročilo"),
-    (Cue::Part, "note section paragraph part rule indicator attribute object value entry row line comment address domain ip \
+    (ContextWord::Part, "note section paragraph part rule indicator attribute object value entry row line comment address domain ip \
         host hash sample finding details Abschnitt Regel Hinweis règle"),
-    (Cue::Link, "is are be remains remain stays marked labelled labeled classified rated considered treated handled shared \
+    (ContextWord::Link, "is are be remains remain stays marked labelled labeled classified rated considered treated handled shared \
         provided released distributed as under at strictly highly here and its contains has been must should may shall to \
         е je er ist sind als unterliegt gilt streng darf είναι es está clasificado como on est sont classé marqué strictement \
         tá az a è classificato yra ir huwa jest ma é este är"),
-    (Cue::Denial, "not no non never longer than about like without nicht kein keine pas"),
-    (Cue::Discussion, "explain explains explained explaining define defines defined definition definitions meaning how \
+    (ContextWord::Denial, "not no non never longer than about like without nicht kein keine pas"),
+    (ContextWord::Discussion, "explain explains explained explaining define defines defined definition definitions meaning how \
         whether if when whenever such example formerly previously originally downgraded declassified reclassified \
         introduces introduced replaces renamed supports erklärt erläutert wenn falls explique lorsque explica spiega"),
-    (Cue::Means, "means stands denotes indicates signifies replaces bedeutet signifie significa betekent oznacza znamená \
+    (ContextWord::Means, "means stands denotes indicates signifies replaces bedeutet signifie significa betekent oznacza znamená \
         betyder tarkoittaa"),
-    (Cue::Modal, "must may should can cannot shall"),
-    (Cue::Definition, "disclosure recipients recipient share shared sharing distributed distribution restricted limited \
+    (ContextWord::Modal, "must may should can cannot shall"),
+    (ContextWord::Definition, "disclosure recipients recipient share shared sharing distributed distribution restricted limited \
         participants eyes community organization organisation public means Empfänger Weitergabe unbegrenzt destinataires \
         diffusion divulgation communauté destinatarios destinatari ontvangers odbiorców"),
-    (Cue::Conjunction, "and or strict und oder et ou y o e en of"),
-    (Cue::Lead, "please strictly highly company and is for must should may bitte streng merci de prière à strictement por \
+    (ContextWord::Conjunction, "and or strict und oder et ou y o e en of"),
+    (ContextWord::Lead, "please strictly highly company and is for must should may bitte streng merci de prière à strictement por \
         favor de estrictamente strettamente ad per strikt ściśle prosím proszę"),
-    (Cue::Continuation, "outside beyond anywhere abroad onward further externally publicly with without or and to außerhalb ohne an hors sans en \
+    (ContextWord::Continuation, "outside beyond anywhere abroad onward further externally publicly with without or and to außerhalb ohne an hors sans en \
         fuera sin fuori senza buiten zonder poza bez dalej fora sem mimo utanför"),
-    (Cue::Public, "public publicly community internet press online öffentlich publiquement"),
-    (Cue::Target, "target targets targeted affected impacted attacked Ziel Ziele cible cibles objetivo objetivos bersaglio \
+    (ContextWord::Public, "public publicly community internet press online öffentlich publiquement"),
+    (ContextWord::Target, "target targets targeted affected impacted attacked Ziel Ziele cible cibles objetivo objetivos bersaglio \
         doelwit alvo"),
-    (Cue::Subject, "ip ips ipv4 ipv6 address addresses addr host hosts hostname hostnames domain domains fqdn network \
+    (ContextWord::Subject, "ip ips ipv4 ipv6 address addresses addr host hosts hostname hostnames domain domains fqdn network \
         networks asn server servers machine machines device devices asset assets org orgs organisation organisations \
         organization organizations company companies entity entities institution customer customers client clients \
         constituent constituents user users username account accounts email emails mailbox person name names list known \
         confirmed identified potential of the our extra x Adresse Adressen Kunde Kunden Unternehmen Systeme Liste der des \
         de la las los delle van"),
-    (Cue::Name, "team teams teaming teamer hat canary cross flag flags"),
-    (Cue::Yes, "true yes y 1 ja oui si"),
-    (Cue::No, "false no never none forbidden prohibited nein non nee nie"),
-    (Cue::Nothing, "n a na none null nil false unknown"),
-    (Cue::Lure, "lure lures decoy bait Köder leurre señuelo esca przynęta"),
-    (Cue::Fake, "fake phishing smishing spoofed scam ransom malspam gefälschte gefälschtes faux fausse falso falsa fałszywa"),
-    (Cue::Medium, "page portal site website login window popup html sms mail email attachment note Seite"),
-    (Cue::Wording, "title titled text body banner watermark theme Titel titre texte título tytuł"),
-    (Cue::MailSubject, "subject subjects Betreff objet sujet asunto oggetto assunto onderwerp temat předmět predmet ämne emne \
+    (ContextWord::Name, "team teams teaming teamer hat canary cross flag flags"),
+    (ContextWord::Yes, "true yes y 1 ja oui si"),
+    (ContextWord::No, "false no never none forbidden prohibited nein non nee nie"),
+    (ContextWord::Nothing, "n a na none null nil false unknown"),
+    (ContextWord::Lure, "lure lures decoy bait Köder leurre señuelo esca przynęta"),
+    (ContextWord::Fake, "fake phishing smishing spoofed scam ransom malspam gefälschte gefälschtes faux fausse falso falsa fałszywa"),
+    (ContextWord::Medium, "page portal site website login window popup html sms mail email attachment note Seite"),
+    (ContextWord::Wording, "title titled text body banner watermark theme Titel titre texte título tytuł"),
+    (ContextWord::MailSubject, "subject subjects Betreff objet sujet asunto oggetto assunto onderwerp temat předmět predmet ämne emne \
         aihe tárgy subiect θέμα тема Seitentitel"),
-    (Cue::Says, "says saying reads shows displays claims sagt zeigt affiche"),
-    (Cue::Your, "your Ihr Ihre Ihren dein votre uw twój"),
-    (Cue::Generic, "windows linux macos mac android ios iphone chrome outlook office mobile home online banking corporate \
+    (ContextWord::Says, "says saying reads shows displays claims sagt zeigt affiche"),
+    (ContextWord::Your, "your Ihr Ihre Ihren dein votre uw twój"),
+    (ContextWord::Generic, "windows linux macos mac android ios iphone chrome outlook office mobile home online banking corporate \
         user users customers consumers employees gamers developers systems servers devices routers government financial \
         energy healthcare sector banks hospitals companies various multiple unknown and Nutzer Benutzer utilisateurs"),
-    (Cue::Unrelated, "code infrastructure similarities password passwords credentials prawa práva"),
+    (ContextWord::Unrelated, "code infrastructure similarities password passwords credentials prawa práva"),
 ];
 
 const WORD_BYTES_MAX: usize = 40;
@@ -246,10 +246,10 @@ const GAP_BYTES_MAX: usize = 3;
 
 struct Dictionary {
     /// Maps a phrase's first word to its remaining words, longest phrase first.
-    terms: HashMap<Vec<u8>, Vec<(Vec<String>, Term)>>,
+    terms: HashMap<Vec<u8>, Vec<(Vec<String>, SignTerm)>>,
     /// A filter on the [`shape`] of first words, which lets most words skip the hash map lookup.
     shapes: Vec<bool>,
-    cues: HashMap<Vec<u8>, Vec<Cue>>,
+    cues: HashMap<Vec<u8>, Vec<ContextWord>>,
 }
 
 static DICTIONARY: LazyLock<Dictionary> = LazyLock::new(|| {
@@ -284,7 +284,7 @@ fn look_up<'m, T>(map: &'m HashMap<Vec<u8>, T>, word: &[u8]) -> Option<&'m T> {
 }
 
 /// The longest term that begins with this word of a folded text, and where it ends.
-pub(super) fn term_at(text: &str, word: &std::ops::Range<usize>) -> Option<(Term, usize)> {
+pub(super) fn term_at(text: &str, word: &std::ops::Range<usize>) -> Option<(SignTerm, usize)> {
     let dictionary = &*DICTIONARY;
     let first = text.as_bytes().get(word.clone())?;
     if dictionary.shapes.get(shape(first)) != Some(&true) {
@@ -302,18 +302,18 @@ pub(super) fn term_at(text: &str, word: &std::ops::Range<usize>) -> Option<(Term
     })
 }
 
-pub(super) fn term(word: &str) -> Option<Term> {
+pub(super) fn term(word: &str) -> Option<SignTerm> {
     term_at(word, &(0..word.len())).map(|(term, _)| term)
 }
 
 /// Whether a folded word belongs to the class `cue`.
-pub(super) fn is(word: &str, cue: Cue) -> bool {
+pub(super) fn is(word: &str, cue: ContextWord) -> bool {
     look_up(&DICTIONARY.cues, word.as_bytes()).is_some_and(|cues| cues.contains(&cue))
 }
 
 /// The colour that begins at a word, and where it ends.
 pub(super) fn colour_at(text: &str, word: &std::ops::Range<usize>) -> Option<(Tlp, usize)> {
-    let (Term::Colour(colour), end) = term_at(text, word)? else { return None };
+    let (SignTerm::Colour(colour), end) = term_at(text, word)? else { return None };
     let near = slice(text, 0..text.floor_char_boundary(end + GAP_BYTES_MAX + "strictly".len()));
     match next_word(near, end).filter(|next| slice(text, next.clone()).eq_ignore_ascii_case("strict")) {
         Some(strict) if colour == Tlp::Amber => Some((Tlp::AmberStrict, strict.end)),

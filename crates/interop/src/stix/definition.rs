@@ -9,7 +9,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::well_known::{TLP_DEFINITIONS, TlpVersion, colour_of};
-use crate::labelling::{Part, Written, colour_loss, four_colours, losses, narrowest_tlp};
+use crate::labelling::{MarkingPart, WrittenLabels, colour_loss, four_colours, losses, narrowest_tlp};
 use crate::misp::tags_beside_tlp;
 
 pub(super) const TLP_2_EXTENSION: &str = "extension-definition--60a3c5c5-0d10-413e-aab3-9e08dde9e88d";
@@ -24,10 +24,11 @@ pub struct StixLabels {
 }
 
 /// The parts of a marking, other than TLP, that STIX can express.
-pub const SAYABLE: [Part; 4] = [Part::Pap, Part::Exercise, Part::Terms, Part::Attribution];
+pub const SAYABLE: [MarkingPart; 4] =
+    [MarkingPart::Pap, MarkingPart::Exercise, MarkingPart::Terms, MarkingPart::Attribution];
 
 /// Writes a marking as marking definitions.
-pub fn write_labels(marking: &Marking, version: TlpVersion) -> Written<StixLabels> {
+pub fn write_labels(marking: &Marking, version: TlpVersion) -> WrittenLabels<StixLabels> {
     let tlp = narrowest_tlp(marking, &SAYABLE);
     let mut losses = losses(marking, &SAYABLE);
     let mut definitions = vec![match version {
@@ -39,7 +40,7 @@ pub fn write_labels(marking: &Marking, version: TlpVersion) -> Written<StixLabel
     }];
     definitions.extend(tags_beside_tlp(marking).iter().chain(&marking.licences).map(|text| statement(text)));
     let ids = definitions.iter().filter_map(|definition| definition.get("id")?.as_str().map(str::to_owned)).collect();
-    Written { labels: StixLabels { object_marking_refs: ids, definitions }, losses }
+    WrittenLabels { labels: StixLabels { object_marking_refs: ids, definitions }, losses }
 }
 
 /// Merges marking references, keeping only the strictest TLP level.

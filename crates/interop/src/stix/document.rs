@@ -1,7 +1,7 @@
 //! A STIX document as it is submitted, and as the hub keeps it until it is parsed.
 //!
 //! A STIX bundle has no version and an envelope has no id. The hub adds both in a wrapper, leaving the objects unchanged:
-//! `{"x_cresset": {"uuid": "...", "version": 1}, "stix": ...}`. See [`Header`].
+//! `{"x_cresset": {"uuid": "...", "version": 1}, "stix": ...}`. See [`DocumentHeader`].
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,14 +23,14 @@ const ANSWERS: &str = "answers";
 
 /// The top-level structure of a document. Its name is the container unit's type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Shape {
+pub(super) enum DocumentShape {
     /// A bundle, or a TAXII envelope, which is converted to a bundle.
     Bundle,
     List,
     Object,
 }
 
-impl Shape {
+impl DocumentShape {
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Bundle => "bundle",
@@ -40,22 +40,22 @@ impl Shape {
     }
 }
 
-pub(super) struct Document<'v, 'a> {
+pub(super) struct StixDocument<'v, 'a> {
     /// The submitted document, without the hub's header.
     pub(super) content: &'v Value<'a>,
-    pub(super) shape: Shape,
+    pub(super) shape: DocumentShape,
     header: Option<&'v Value<'a>>,
 }
 
-impl<'v, 'a> Document<'v, 'a> {
+impl<'v, 'a> StixDocument<'v, 'a> {
     pub(super) fn of(value: &'v Value<'a>) -> Result<Self, ParseError> {
         let (header, content) = value.get(HEADER).zip(value.get(CONTENT)).unzip();
         let content = content.unwrap_or(value);
         let shape = match text(content, "type").as_deref() {
-            Some("bundle") | None if content.get(OBJECTS).is_some_and(Value::is_array) => Shape::Bundle,
+            Some("bundle") | None if content.get(OBJECTS).is_some_and(Value::is_array) => DocumentShape::Bundle,
             Some("bundle") => return Err(not_stix("the bundle has no list of `objects`")),
-            Some(_) => Shape::Object,
-            None if content.is_array() => Shape::List,
+            Some(_) => DocumentShape::Object,
+            None if content.is_array() => DocumentShape::List,
             None => return Err(not_stix("it is neither a bundle, nor an envelope, nor an object with a `type`")),
         };
         let document = Self { content, shape, header };
@@ -66,21 +66,21 @@ impl<'v, 'a> Document<'v, 'a> {
     /// The array of its objects, unless it is one object.
     pub(super) fn list(&self) -> Option<&'v Value<'a>> {
         match self.shape {
-            Shape::Bundle => self.content.get(OBJECTS),
-            Shape::List => Some(self.content),
-            Shape::Object => None,
+            DocumentShape::Bundle => self.content.get(OBJECTS),
+            DocumentShape::List => Some(self.content),
+            DocumentShape::Object => None,
         }
     }
 
     /// Its objects. Those of a large document are parsed again on each call.
     pub(super) fn objects(&self) -> impl Iterator<Item = Cow<'v, Value<'a>>> + use<'v, 'a> {
-        let alone = (self.shape == Shape::Object).then_some(Cow::Borrowed(self.content));
+        let alone = (self.shape == DocumentShape::Object).then_some(Cow::Borrowed(self.content));
         alone.into_iter().chain(self.list().into_iter().flat_map(Value::members))
     }
 
     /// The bundle itself; `None` for an envelope, whose other members belong to the transport.
     pub(super) fn bundle(&self) -> Option<&'v Value<'a>> {
-        (self.shape == Shape::Bundle && self.content.get("type").is_some()).then_some(self.content)
+        (self.shape == DocumentShape::Bundle && self.content.get("type").is_some()).then_some(self.content)
     }
 
     /// The document's own UUID, or one derived from its object ids. The secret prevents using it to confirm a guessed hidden id.
@@ -102,13 +102,13 @@ impl<'v, 'a> Document<'v, 'a> {
         stated.or_else(|| (self.bundle().is_none() && self.ids().len() == 1).then(|| self.modified())?)
     }
 
-    pub(super) fn header(&self, secret: &[u8; 32]) -> Header {
+    pub(super) fn header(&self, secret: &[u8; 32]) -> DocumentHeader {
         let other = properties(self.header).filter(|(key, _)| !matches!(*key, "uuid" | "version" | LABELLED | ANSWERS));
-        Header {
+        DocumentHeader {
             labelled: self.labelled().map(Cow::into_owned).collect(),
             answers: self.answers(),
             other: other.map(|(key, value)| (key.to_owned(), value.raw.to_owned())).collect(),
-            ..Header::new(self.uuid(secret), self.version())
+            ..DocumentHeader::new(self.uuid(secret), self.version())
         }
     }
 
@@ -116,12 +116,12 @@ impl<'v, 'a> Document<'v, 'a> {
         self.header?.get(key)
     }
 
-    /// See [`Header::labelled`].
+    /// See [`DocumentHeader::labelled`].
     pub(super) fn labelled(&self) -> impl Iterator<Item = Cow<'a, str>> + use<'a> {
         self.header.map(|header| strings(header, LABELLED)).unwrap_or_default().into_iter()
     }
 
-    /// See [`Header::answers`].
+    /// See [`DocumentHeader::answers`].
     pub(super) fn answers(&self) -> BTreeMap<String, Tlp> {
         let answer = |pair: Cow<'_, Value<'_>>| {
             let mut texts = pair.members().filter_map(|member| member.text());
@@ -154,11 +154,11 @@ impl<'v, 'a> Document<'v, 'a> {
             objects.extend([if objects.is_empty() || text.is_empty() { "" } else { "," }, text]);
         }
         match self.shape {
-            Shape::Object => objects,
-            Shape::List => format!("[{objects}]"),
-            Shape::Bundle => {
+            DocumentShape::Object => objects,
+            DocumentShape::List => format!("[{objects}]"),
+            DocumentShape::Bundle => {
                 objects.extend(added.into_iter().flat_map(|object| [",", object]));
-                let mut bundle = Edited::of(self.content);
+                let mut bundle = ObjectEditor::of(self.content);
                 bundle.set(OBJECTS, format!("[{objects}]"));
                 bundle.finish()
             }
@@ -166,7 +166,7 @@ impl<'v, 'a> Document<'v, 'a> {
     }
 }
 
-/// Parses a document's header. If [`Header::write`] wrote it, the content after it is not parsed, and may be invalid.
+/// Parses a document's header. If [`DocumentHeader::write`] wrote it, the content after it is not parsed, and may be invalid.
 pub(super) fn header_of(document: &[u8]) -> Option<Value<'_>> {
     let written = || {
         let rest = document.strip_prefix(format!("{{\"{HEADER}\":").as_bytes())?;
@@ -175,11 +175,11 @@ pub(super) fn header_of(document: &[u8]) -> Option<Value<'_>> {
         let (header, content) = rest.split_at_checked(values.byte_offset())?;
         json::parse_large(header).ok().filter(|_| content.starts_with(format!(",\"{CONTENT}\":").as_bytes()))
     };
-    written().or_else(|| Document::of(&json::parse_large(document).ok()?).ok()?.header.cloned())
+    written().or_else(|| StixDocument::of(&json::parse_large(document).ok()?).ok()?.header.cloned())
 }
 
 /// The metadata that the hub stores with a submitted document.
-pub(super) struct Header {
+pub(super) struct DocumentHeader {
     pub(super) uuid: ObjectUuid,
     pub(super) version: Option<u64>,
     /// The ids of the objects whose TLP is the publisher's label, and not their producer's.
@@ -190,14 +190,14 @@ pub(super) struct Header {
     pub(super) other: Vec<(String, String)>,
 }
 
-impl Header {
+impl DocumentHeader {
     pub(super) fn new(uuid: ObjectUuid, version: Option<u64>) -> Self {
         Self { uuid, version, labelled: BTreeSet::new(), answers: BTreeMap::new(), other: Vec::new() }
     }
 
     /// Appends a document with this header to a sequence of them.
     pub(super) fn write(&self, out: &mut Vec<u8>, content: &str) {
-        let mut header = Edited(vec![("uuid", quoted(&self.uuid.hyphenated()).into())]);
+        let mut header = ObjectEditor(vec![("uuid", quoted(&self.uuid.hyphenated()).into())]);
         self.version.iter().for_each(|version| header.set("version", version.to_string()));
         if !self.labelled.is_empty() {
             header.set(LABELLED, serde_json::json!(self.labelled).to_string());
@@ -217,9 +217,9 @@ pub(super) fn not_stix(reason: &'static str) -> ParseError {
 }
 
 /// A JSON object whose members can be replaced. All others keep their exact text.
-pub(super) struct Edited<'v>(Vec<(&'v str, Cow<'v, str>)>);
+pub(super) struct ObjectEditor<'v>(Vec<(&'v str, Cow<'v, str>)>);
 
-impl<'v> Edited<'v> {
+impl<'v> ObjectEditor<'v> {
     pub(super) fn of(object: &'v Value<'_>) -> Self {
         Self(object.fields().map(|(key, value)| (key, Cow::Borrowed(value.raw))).collect())
     }

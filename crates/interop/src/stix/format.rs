@@ -5,21 +5,21 @@ use std::collections::BTreeMap;
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::ObjectVersion;
 use cresset_protocol::object::cti::{CtiObject, ObjectKind, Unit, UnitKind};
-use cresset_protocol::object::marking::{Handling, Marking, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
-use super::document::{Document, OBJECTS};
+use super::document::{OBJECTS, StixDocument};
 use super::lattice::{restriction, strictest, widest, with};
 use super::schema::StixSchema;
-use super::shown::{self, Defaults};
-use super::stored::{Outside, Stored};
-use super::survey::Survey;
+use super::shown::{self, DefaultTlpMode};
+use super::stored::{OutsideObjects, StoredDependencies};
+use super::survey::MarkingAnalysis;
 use super::{custom, intake, references, skipped, units};
-use crate::correction::{CorrectError, Corrected, Correction};
-use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, TransferScope, Warning, check_media_type};
-use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, Summary};
+use crate::correction::{CorrectedDocument, Correction, CorrectionError};
+use crate::format::{Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope, Warning, check_media_type};
+use crate::intake::{Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument};
 use crate::json::{self, Value};
 
 /// Media type of STIX documents of both versions.
@@ -38,7 +38,7 @@ impl Format for StixFormat {
         TransferScope::Anywhere
     }
 
-    fn recognises(&self, sample: &Sample<'_>) -> bool {
+    fn recognises(&self, sample: &FileSample<'_>) -> bool {
         let has_id = sample.text_of("id").is_some_and(|id| id.contains("--"));
         match sample.text_of("type") {
             Some(type_name) => type_name == "bundle" || has_id,
@@ -59,8 +59,8 @@ impl Format for StixFormat {
         true
     }
 
-    fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError> {
-        self.parse_with(native, &Stored::default())
+    fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
+        self.parse_with(native, &StoredDependencies::default())
     }
 
     fn restrict_dependents(&self, object: &mut CtiObject) -> Result<(), ParseError> {
@@ -75,7 +75,7 @@ impl Format for StixFormat {
         if view.is_full() {
             return Vec::new();
         }
-        let invalid = shown::each_object(view, Defaults::Implied, |_, _| {}).unwrap_or_default();
+        let invalid = shown::each_object(view, DefaultTlpMode::Implied, |_, _| {}).unwrap_or_default();
         [invalid, json::generalised_losses(view.units())].concat()
     }
 
@@ -83,11 +83,11 @@ impl Format for StixFormat {
         &StixSchema
     }
 
-    fn normalise(&self, text: Vec<u8>, hub: &Context<'_>) -> Result<Normalised, IntakeError> {
+    fn normalise(&self, text: Vec<u8>, hub: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
         intake::normalise(&text, hub.secret)
     }
 
-    fn summarise(&self, document: &[u8]) -> Result<Vec<Summary>, IntakeError> {
+    fn summarise(&self, document: &[u8]) -> Result<Vec<IntakeSummary>, IntakeError> {
         intake::summarise(document)
     }
 
@@ -95,7 +95,7 @@ impl Format for StixFormat {
         intake::amend(&document, amendments)
     }
 
-    fn correct(&self, native: &[u8], correction: &Correction) -> Result<Corrected, CorrectError> {
+    fn correct(&self, native: &[u8], correction: &Correction) -> Result<CorrectedDocument, CorrectionError> {
         intake::correct(native, correction)
     }
 
@@ -110,7 +110,7 @@ impl StixFormat {
     ///
     /// # Errors
     /// As [`Format::parse_all`].
-    pub fn parse_with(&self, native: &[u8], stored: &Stored) -> Result<Vec<Parsed>, ParseError> {
+    pub fn parse_with(&self, native: &[u8], stored: &StoredDependencies) -> Result<Vec<ParsedObject>, ParseError> {
         json::parse_sequence(native)?.map(|document| parse(&document?, stored)).collect()
     }
 
@@ -119,22 +119,28 @@ impl StixFormat {
     ///
     /// # Errors
     /// As [`Format::parse_all`].
-    pub fn restrict_with(&self, native: &[u8], stored: &Stored, parsed: &mut [Parsed]) -> Result<(), ParseError> {
-        for (value, Parsed { object, warnings }) in json::parse_sequence(native)?.zip(parsed) {
+    pub fn restrict_with(
+        &self,
+        native: &[u8],
+        stored: &StoredDependencies,
+        parsed: &mut [ParsedObject],
+    ) -> Result<(), ParseError> {
+        for (value, ParsedObject { object, warnings }) in json::parse_sequence(native)?.zip(parsed) {
             let value = value?;
-            let document = Document::of(&value)?;
-            let outside = Outside::of(&document, stored)?;
+            let document = StixDocument::of(&value)?;
+            let outside = OutsideObjects::of(&document, stored)?;
             if outside.objects.is_empty() && object.units.markings().all(|marking| restriction(marking).is_none()) {
                 references::restrict(&mut object.units)?;
                 continue;
             }
             let main_units = object.units.iter().filter(|unit| references::own_id(unit).is_some());
-            let survey = Survey::of(&document, &outside, &Vec::from_iter(main_units.map(|unit| unit.marking.clone())))?;
+            let survey =
+                MarkingAnalysis::of(&document, &outside, &Vec::from_iter(main_units.map(|unit| unit.marking.clone())))?;
             let mut objects = survey.own().iter();
             object.units.change(|unit| {
                 let facts = references::own_id(unit).and_then(|_| objects.next());
                 if let Some(facts) = facts.filter(|facts| facts.floor >= Some(Tlp::Amber)) {
-                    unit.marking = with(&unit.marking, Handling::new(facts.marking.tlp));
+                    unit.marking = with(&unit.marking, HandlingRules::new(facts.marking.tlp));
                 }
             });
             let is_new = |it: &&Warning| matches!(it, Warning::NamedByRestricted { .. }) && !warnings.contains(it);
@@ -146,11 +152,11 @@ impl StixFormat {
     }
 }
 
-fn parse(value: &Value<'_>, stored: &Stored) -> Result<Parsed, ParseError> {
-    let document = Document::of(value)?;
-    let outside = Outside::of(&document, stored)?;
+fn parse(value: &Value<'_>, stored: &StoredDependencies) -> Result<ParsedObject, ParseError> {
+    let document = StixDocument::of(value)?;
+    let outside = OutsideObjects::of(&document, stored)?;
     let uuid = document.uuid(intake::NO_SECRET);
-    let survey = Survey::of(&document, &outside, &[])?;
+    let survey = MarkingAnalysis::of(&document, &outside, &[])?;
     let (mut units, source) = units::cut(&document, uuid, &survey)?;
     restrict_through(&mut units, outside, &survey)?;
     let marking =
@@ -165,11 +171,15 @@ fn parse(value: &Value<'_>, stored: &Stored) -> Result<Parsed, ParseError> {
         units,
         native_digest: NATIVE.digest(&[value.raw.as_bytes()]),
     };
-    Ok(Parsed { object, warnings: [skipped::warnings(&document), survey.warnings].concat() })
+    Ok(ParsedObject { object, warnings: [skipped::warnings(&document), survey.warnings].concat() })
 }
 
 /// Passes restrictions along the references of a document's units, and of the objects outside it.
-fn restrict_through(units: &mut Units, outside: Outside<'_>, survey: &Survey<'_>) -> Result<(), ParseError> {
+fn restrict_through(
+    units: &mut Units,
+    outside: OutsideObjects<'_>,
+    survey: &MarkingAnalysis<'_>,
+) -> Result<(), ParseError> {
     if outside.objects.is_empty() {
         return references::restrict(units);
     }

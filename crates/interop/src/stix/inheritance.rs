@@ -9,9 +9,9 @@ use std::rc::Rc;
 
 use cresset_protocol::object::marking::Tlp;
 
-use super::links::{Link, Relation};
+use super::links::{ReferenceKind, StixReference};
 use crate::format::ParseError;
-use crate::labelling::Stated;
+use crate::labelling::StatedHandling;
 
 /// Maximum average number of propagations per reference. Real documents have few distinct markings.
 const PASSES_MAX: usize = 64;
@@ -22,9 +22,9 @@ const THREAT_TYPES: [&str; 9] = [
     "attack-pattern", "campaign", "course-of-action", "indicator", "intrusion-set", "malware", "threat-actor", "tool", "vulnerability",
 ];
 
-pub(super) struct Node<'n> {
+pub(super) struct InheritanceNode<'n> {
     pub(super) type_name: &'n str,
-    pub(super) stated: Rc<Stated>,
+    pub(super) stated: Rc<StatedHandling>,
     pub(super) has_own_label: bool,
     pub(super) is_personal: bool,
     pub(super) is_foreign: bool,
@@ -33,9 +33,9 @@ pub(super) struct Node<'n> {
 }
 
 #[derive(Clone, Default)]
-pub(super) struct Outcome {
+pub(super) struct InheritanceResult {
     /// The markings of its containers.
-    pub(super) inherited: Option<Rc<Stated>>,
+    pub(super) inherited: Option<Rc<StatedHandling>>,
     /// The restriction of the objects that name it.
     pub(super) floor: Option<Tlp>,
     /// The overall restriction, including those of the objects that it depends on.
@@ -45,7 +45,7 @@ pub(super) struct Outcome {
 /// All current versions of an id, or a replaced one.
 #[derive(Clone, Default)]
 struct Vertex {
-    stated: Rc<Stated>,
+    stated: Rc<StatedHandling>,
     /// Some version has no label of its own.
     is_open: bool,
     is_threat: bool,
@@ -61,7 +61,7 @@ struct Vertex {
 struct Edge {
     from: usize,
     to: usize,
-    relation: Relation,
+    relation: ReferenceKind,
     restriction: Option<Tlp>,
     /// Whether this edge, while unrestricted, shows that its target may be shared more widely.
     vouches: bool,
@@ -69,14 +69,14 @@ struct Edge {
     is_foreign: bool,
 }
 
-pub(super) struct Graph {
+pub(super) struct InheritanceGraph {
     vertices: Vec<Vertex>,
     edges: Vec<Edge>,
     /// The edges of replaced versions, each with the vertex of their id.
     replaced: Vec<(usize, Edge)>,
 }
 
-impl Graph {
+impl InheritanceGraph {
     pub(super) fn new(count: usize) -> Self {
         Self { vertices: vec![Vertex::default(); count], edges: Vec::new(), replaced: Vec::new() }
     }
@@ -86,12 +86,12 @@ impl Graph {
         &mut self,
         at: usize,
         of_id: usize,
-        node: Node<'_>,
-        links: impl Iterator<Item = (usize, &'l Link<'a>)>,
+        node: InheritanceNode<'_>,
+        links: impl Iterator<Item = (usize, &'l StixReference<'a>)>,
     ) {
         let Some(vertex) = self.vertices.get_mut(at) else { return };
         vertex.restriction = vertex.restriction.max(restriction(&node.stated));
-        let is_first = *vertex.stated == Stated::default() || vertex.stated == node.stated;
+        let is_first = *vertex.stated == StatedHandling::default() || vertex.stated == node.stated;
         vertex.stated = if is_first { node.stated } else { Rc::new(vertex.stated.and(&node.stated)) };
         vertex.is_open |= !node.has_own_label;
         vertex.is_threat = THREAT_TYPES.contains(&node.type_name);
@@ -100,8 +100,8 @@ impl Graph {
         vertex.imposed = vertex.imposed.max(node.imposed);
         for (to, link) in links.filter(|(to, _)| *to != of_id) {
             // A report lists everything in its bundle, and an unlabelled relationship says nothing about who may know its ends.
-            let vouches =
-                link.relation == Relation::Creator || (node.has_own_label && link.relation != Relation::Member);
+            let vouches = link.relation == ReferenceKind::Creator
+                || (node.has_own_label && link.relation != ReferenceKind::Member);
             let relation = link.relation;
             let restriction = link.restriction;
             let edge = Edge { from: at, to, relation, restriction, vouches, is_foreign: node.is_foreign };
@@ -115,9 +115,9 @@ impl Graph {
     }
 
     /// The outcome for each vertex. `intern` returns a shared copy, or refuses too many distinct markings.
-    pub(super) fn solve(mut self, intern: Intern<'_>) -> Result<Vec<Outcome>, ParseError> {
+    pub(super) fn solve(mut self, intern: Intern<'_>) -> Result<Vec<InheritanceResult>, ParseError> {
         self.connect();
-        let mut spread = Spread::run(&self);
+        let mut spread = RestrictionPropagation::run(&self);
         // Treat an imposed restriction that references do not explain as the object's own, and propagate it.
         let mut is_changed = false;
         for (vertex, state) in self.vertices.iter_mut().zip(&spread) {
@@ -126,10 +126,13 @@ impl Graph {
             }
         }
         if is_changed {
-            spread = Spread::run(&self);
+            spread = RestrictionPropagation::run(&self);
         }
-        let outcome =
-            |(state, inherited): (State, _)| Outcome { inherited, floor: state.floor, restriction: state.any };
+        let outcome = |(state, inherited): (VertexState, _)| InheritanceResult {
+            inherited,
+            floor: state.floor,
+            restriction: state.any,
+        };
         Ok(spread.into_iter().zip(self.inherited(intern)?).map(outcome).collect())
     }
 
@@ -154,19 +157,19 @@ impl Graph {
     }
 
     /// Passes the markings of containers to their members, and to the members of those.
-    fn inherited(&self, intern: Intern<'_>) -> Result<Vec<Option<Rc<Stated>>>, ParseError> {
-        let mut all: Vec<Rc<Stated>> = self.vertices.iter().map(|vertex| vertex.stated.clone()).collect();
+    fn inherited(&self, intern: Intern<'_>) -> Result<Vec<Option<Rc<StatedHandling>>>, ParseError> {
+        let mut all: Vec<Rc<StatedHandling>> = self.vertices.iter().map(|vertex| vertex.stated.clone()).collect();
         let mut queue = VecDeque::from_iter(0..all.len());
         let mut is_queued = vec![true; all.len()];
         let mut passes = 0;
         while let Some(from) = queue.pop_front() {
             let Some((source, flag)) = all.get(from).cloned().zip(is_queued.get_mut(from)) else { continue };
             *flag = false;
-            for (_, edge) in self.outgoing(from).filter(|(_, edge)| edge.relation == Relation::Member) {
+            for (_, edge) in self.outgoing(from).filter(|(_, edge)| edge.relation == ReferenceKind::Member) {
                 passes += 1;
                 let Some((target, flag)) = all.get_mut(edge.to).zip(is_queued.get_mut(edge.to)) else { continue };
                 // Members do not inherit the container's identifier role.
-                let both = Stated { role: target.role, ..target.and(&source) };
+                let both = StatedHandling { role: target.role, ..target.and(&source) };
                 if both != **target {
                     *target = intern(&both)?;
                     queue.extend((!std::mem::replace(flag, true)).then_some(edge.to));
@@ -177,21 +180,25 @@ impl Graph {
             }
         }
         let authors = self.authors(&all);
-        let outcome = |((vertex, stated), author): ((&Vertex, Rc<Stated>), Option<Rc<Stated>>)| match author
-            .filter(|_| stated.tlp.is_none())
-        {
-            Some(report) => Some(Rc::new(Stated { role: stated.role, ..stated.and(&report) })),
-            None => (stated != vertex.stated).then_some(stated),
-        };
+        let outcome =
+            |((vertex, stated), author): ((&Vertex, Rc<StatedHandling>), Option<Rc<StatedHandling>>)| match author
+                .filter(|_| stated.tlp.is_none())
+            {
+                Some(report) => Some(Rc::new(StatedHandling { role: stated.role, ..stated.and(&report) })),
+                None => (stated != vertex.stated).then_some(stated),
+            };
         Ok(self.vertices.iter().zip(all).zip(authors).map(outcome).collect())
     }
 
     /// Gives each authoring organisation the marking of its least restricted labelled report, so that they are shared together.
-    fn authors(&self, stated: &[Rc<Stated>]) -> Vec<Option<Rc<Stated>>> {
-        let mut authors: Vec<Option<Rc<Stated>>> = vec![None; stated.len()];
-        let rank =
-            |stated: &Rc<Stated>| (stated.held, stated.groups.is_some(), stated.tlp.max(stated.floor), stated.clone());
-        for edge in self.edges.iter().filter(|edge| edge.relation == Relation::Creator && edge.restriction.is_none()) {
+    fn authors(&self, stated: &[Rc<StatedHandling>]) -> Vec<Option<Rc<StatedHandling>>> {
+        let mut authors: Vec<Option<Rc<StatedHandling>>> = vec![None; stated.len()];
+        let rank = |stated: &Rc<StatedHandling>| {
+            (stated.held, stated.groups.is_some(), stated.tlp.max(stated.floor), stated.clone())
+        };
+        for edge in
+            self.edges.iter().filter(|edge| edge.relation == ReferenceKind::Creator && edge.restriction.is_none())
+        {
             let ends = self.vertices.get(edge.from).zip(self.vertices.get(edge.to));
             let is_author = ends.is_some_and(|(report, creator)| report.is_report && !creator.is_personal);
             let report = stated.get(edge.from).filter(|report| is_author && report.tlp.is_some());
@@ -206,16 +213,16 @@ impl Graph {
 }
 
 /// The TLP restriction implied by an object's own labels, if it is AMBER or stricter.
-fn restriction(stated: &Stated) -> Option<Tlp> {
+fn restriction(stated: &StatedHandling) -> Option<Tlp> {
     let implied = [stated.held.map(|_| Tlp::Red), stated.groups.as_ref().map(|_| Tlp::AmberStrict)];
     implied.into_iter().chain([stated.tlp, stated.floor]).flatten().max().filter(|tlp| *tlp >= Tlp::Amber)
 }
 
-type Intern<'i> = &'i mut dyn FnMut(&Stated) -> Result<Rc<Stated>, ParseError>;
+type Intern<'i> = &'i mut dyn FnMut(&StatedHandling) -> Result<Rc<StatedHandling>, ParseError>;
 
 /// The restriction of a vertex so far, and counts of its unrestricted incoming edges.
 #[derive(Clone, Default)]
-struct State {
+struct VertexState {
     /// Whether it is restricted by its own text or by the objects that name it.
     is_direct: bool,
     /// The TLP imposed by the objects that refer to it.
@@ -229,22 +236,22 @@ struct State {
 }
 
 /// Propagates restrictions one TLP level at a time, strictest first, so that a vertex's first level is final.
-struct Spread<'g> {
-    graph: &'g Graph,
+struct RestrictionPropagation<'g> {
+    graph: &'g InheritanceGraph,
     tlp: Tlp,
-    states: Vec<State>,
+    states: Vec<VertexState>,
     is_closed: Vec<bool>,
     /// Vertices that are found to be restricted, and whether directly.
     found: Vec<(usize, bool)>,
 }
 
-impl<'g> Spread<'g> {
-    fn run(graph: &'g Graph) -> Vec<State> {
-        let mut states = vec![State::default(); graph.vertices.len()];
+impl<'g> RestrictionPropagation<'g> {
+    fn run(graph: &'g InheritanceGraph) -> Vec<VertexState> {
+        let mut states = vec![VertexState::default(); graph.vertices.len()];
         for edge in &graph.edges {
             if let Some(target) = states.get_mut(edge.to) {
                 target.vouchers += usize::from(edge.vouches);
-                target.namers += usize::from(edge.relation != Relation::Member && !edge.is_foreign);
+                target.namers += usize::from(edge.relation != ReferenceKind::Member && !edge.is_foreign);
             }
         }
         let mut spread =
@@ -280,13 +287,13 @@ impl<'g> Spread<'g> {
     /// Marks an edge as restricted: directly, or only because its source depends on a restricted object.
     fn close(&mut self, number: usize, edge: &Edge, is_direct: bool) {
         let Some((target, vertex)) = self.states.get_mut(edge.to).zip(self.graph.vertices.get(edge.to)) else { return };
-        let is_member = edge.relation == Relation::Member;
+        let is_member = edge.relation == ReferenceKind::Member;
         if self.is_closed.get_mut(number).is_some_and(|flag| !std::mem::replace(flag, true)) {
             target.vouchers -= usize::from(edge.vouches);
             target.namers -= usize::from(!is_member && !edge.is_foreign);
         }
         // A restricted sighting protects who saw the indicator, not the indicator itself.
-        target.is_named_by_restricted |= is_direct && !(vertex.is_threat && edge.relation == Relation::Sighted);
+        target.is_named_by_restricted |= is_direct && !(vertex.is_threat && edge.relation == ReferenceKind::Sighted);
         let is_restricted = (is_member && is_direct)
             || (target.is_named_by_restricted && target.vouchers == 0)
             || (!vertex.is_threat && !is_member && target.namers == 0);

@@ -7,26 +7,26 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 
 use super::definition::{definition_of, id_of_colour};
-use super::document::{Document, Edited, Header, strings};
-use super::skipped::{self, Lines};
-use super::stored::Outside;
-use super::survey::{Facts, Survey};
+use super::document::{DocumentHeader, ObjectEditor, StixDocument, strings};
+use super::skipped::{self, LineCounter};
+use super::stored::OutsideObjects;
+use super::survey::{MarkingAnalysis, ObjectAnalysis};
 use super::validate::{is_observable, text};
-use crate::correction::{CorrectError, Corrected, Correction};
+use crate::correction::{CorrectedDocument, Correction, CorrectionError};
 use crate::format::ParseError;
-use crate::intake::{Amendment, IntakeError, Normalised, StatedLabel, Summary};
+use crate::intake::{Amendment, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel};
 use crate::json::{self, Value, quoted};
 
 const HINT: &str = "correct it at the source, and export a STIX 2.0 or 2.1 bundle again";
 /// For documents that are normalised already, and so have their UUID.
 pub(super) const NO_SECRET: &[u8; 32] = &[0; 32];
 
-pub(super) fn normalise(file: &[u8], secret: &[u8; 32]) -> Result<Normalised, IntakeError> {
-    let mut normalised = Normalised { document: Vec::with_capacity(file.len() + 128), lacks_timestamp: false };
-    let mut lines = Lines::of(file);
+pub(super) fn normalise(file: &[u8], secret: &[u8; 32]) -> Result<NormalisedDocument, IntakeError> {
+    let mut normalised = NormalisedDocument { document: Vec::with_capacity(file.len() + 128), lacks_timestamp: false };
+    let mut lines = LineCounter::of(file);
     each_document(file, |document| {
         // A submitted header is untrusted, so keep only the parts that restrict.
-        let mut header = Header { answers: BTreeMap::new(), ..document.header(secret) };
+        let mut header = DocumentHeader { answers: BTreeMap::new(), ..document.header(secret) };
         header.other.retain(|(key, _)| key == skipped::MEMBER);
         normalised.lacks_timestamp |= header.version.is_none();
         let valid = skipped::set_aside(document, &mut header, &mut lines)
@@ -48,17 +48,17 @@ pub fn normalise_validated<E>(
     version: impl FnOnce([u8; 32]) -> Result<u64, E>,
 ) -> Result<Vec<u8>, E> {
     let mut document = Vec::with_capacity(bundle.len() + 128);
-    Header::new(uuid, Some(version(NATIVE.digest(&[bundle.as_bytes(), b""]))?)).write(&mut document, bundle);
+    DocumentHeader::new(uuid, Some(version(NATIVE.digest(&[bundle.as_bytes(), b""]))?)).write(&mut document, bundle);
     Ok(document)
 }
 
-pub(super) fn summarise(file: &[u8]) -> Result<Vec<Summary>, IntakeError> {
+pub(super) fn summarise(file: &[u8]) -> Result<Vec<IntakeSummary>, IntakeError> {
     let mut summaries = Vec::new();
     each_document(file, |document| {
         let survey = survey(document, &document.header(NO_SECRET)).map_err(refusal)?;
         let widest = &survey.widest;
         let set_aside = document.header_member(skipped::MEMBER).map_or("", |list| list.raw);
-        summaries.push(Summary {
+        summaries.push(IntakeSummary {
             uuid: Some(document.uuid(NO_SECRET)),
             timestamp: document.version(),
             digest: Some(NATIVE.digest(&[document.content.raw.as_bytes(), set_aside.as_bytes()])),
@@ -93,29 +93,30 @@ pub(super) fn amend(file: &[u8], amendments: &[Amendment]) -> Result<Vec<u8>, In
     Ok(amended)
 }
 
-pub(super) fn correct(native: &[u8], correction: &Correction) -> Result<Corrected, CorrectError> {
+pub(super) fn correct(native: &[u8], correction: &Correction) -> Result<CorrectedDocument, CorrectionError> {
     let value = json::parse_large(native)?;
-    let document = Document::of(&value).map_err(|_| CorrectError::Unsupported)?;
+    let document = StixDocument::of(&value).map_err(|_| CorrectionError::Unsupported)?;
     let mut header = document.header(NO_SECRET);
-    header.version = Some(header.version.and_then(|version| version.checked_add(1)).ok_or(CorrectError::NoVersion)?);
-    let asked = Survey::of(&document, &Outside::of_header(&document), &[]).map_err(|_| CorrectError::Unsupported)?;
+    header.version = Some(header.version.and_then(|version| version.checked_add(1)).ok_or(CorrectionError::NoVersion)?);
+    let asked = MarkingAnalysis::of(&document, &OutsideObjects::of_header(&document), &[])
+        .map_err(|_| CorrectionError::Unsupported)?;
     let (content, at_the_source) = match correction {
         Correction::Label(label) => {
             header.answers.extend(asked.unreadable.iter().map(|id| (id.clone(), *label)));
-            let survey = survey(&document, &header).map_err(|_| CorrectError::Unsupported)?;
+            let survey = survey(&document, &header).map_err(|_| CorrectionError::Unsupported)?;
             let content = labelled(&document, &survey, *label, &mut header);
             let advice = match (&content, asked.unreadable.is_empty()) {
-                (None, true) => return Err(CorrectError::Labelled),
+                (None, true) => return Err(CorrectionError::Labelled),
                 (Some(_), true) => format!("mark the objects that have no TLP as {}", label.label()),
                 (_, false) => format!("use the standard definition of {} in place of the unknown ones", label.label()),
             };
             (content.unwrap_or_else(|| document.content.raw.to_owned()), advice)
         }
         Correction::Role { elements, role } => {
-            let tag = role.tag().ok_or(CorrectError::NoRole)?;
+            let tag = role.tag().ok_or(CorrectionError::NoRole)?;
             let is_asked = |at: usize| asked.own().get(at).is_some_and(|facts| elements.contains(&facts.uuid));
             if !(0..asked.own().len()).any(is_asked) {
-                return Err(CorrectError::NoElement);
+                return Err(CorrectionError::NoElement);
             }
             let edit = |at, object: &Value<'_>| is_asked(at).then(|| appended(object, "labels", tag));
             (document.rewritten(edit, None), format!("add `{tag}` to the `labels` of these objects"))
@@ -123,17 +124,26 @@ pub(super) fn correct(native: &[u8], correction: &Correction) -> Result<Correcte
     };
     let mut native = Vec::new();
     header.write(&mut native, &content);
-    Ok(Corrected { native, at_the_source })
+    Ok(CorrectedDocument { native, at_the_source })
 }
 
 /// Analyses which objects need a label. Ignores missing definitions, which are either stored or hold their users later.
-fn survey<'a>(document: &Document<'_, 'a>, header: &Header) -> Result<Survey<'a>, ParseError> {
-    let outside = Outside { answers: header.answers.clone(), ignores_missing: true, ..Outside::of_header(document) };
-    Survey::of(document, &outside, &[])
+fn survey<'a>(document: &StixDocument<'_, 'a>, header: &DocumentHeader) -> Result<MarkingAnalysis<'a>, ParseError> {
+    let outside = OutsideObjects {
+        answers: header.answers.clone(),
+        ignores_missing: true,
+        ..OutsideObjects::of_header(document)
+    };
+    MarkingAnalysis::of(document, &outside, &[])
 }
 
 /// Labels every eligible object and lists it in `header`. Returns the new content, or `None` if nothing changed.
-fn labelled(document: &Document<'_, '_>, survey: &Survey<'_>, label: Tlp, header: &mut Header) -> Option<String> {
+fn labelled(
+    document: &StixDocument<'_, '_>,
+    survey: &MarkingAnalysis<'_>,
+    label: Tlp,
+    header: &mut DocumentHeader,
+) -> Option<String> {
     let is_2_1 = |object: &Value<'_>| {
         text(object, "spec_version").as_deref() == Some("2.1")
             || text(object, "type").is_some_and(|it| is_observable(&it))
@@ -155,7 +165,7 @@ fn labelled(document: &Document<'_, '_>, survey: &Survey<'_>, label: Tlp, header
 }
 
 /// The least restrictive label that an object may get; `None` if it is already labelled or is a definition.
-fn floor(facts: &Facts<'_>) -> Option<Tlp> {
+fn floor(facts: &ObjectAnalysis<'_>) -> Option<Tlp> {
     (!facts.is_labelled && !facts.is_definition()).then(|| facts.floor.unwrap_or(Tlp::Clear))
 }
 
@@ -164,20 +174,20 @@ fn appended(object: &Value<'_>, key: &str, added: &str) -> String {
     let known = strings(object, key);
     let others = known.iter().map(|known| &**known).filter(|known| *known != added);
     let all: Vec<String> = others.chain([added]).map(quoted).collect();
-    let mut edited = Edited::of(object);
+    let mut edited = ObjectEditor::of(object);
     edited.set(key, format!("[{}]", all.join(",")));
     edited.finish()
 }
 
 fn each_document(
     file: &[u8],
-    mut visit: impl FnMut(&Document<'_, '_>) -> Result<(), IntakeError>,
+    mut visit: impl FnMut(&StixDocument<'_, '_>) -> Result<(), IntakeError>,
 ) -> Result<(), IntakeError> {
     let invalid = |error| IntakeError::of_json(file, error);
     for value in json::parse_sequence(file).map_err(invalid)? {
         let value = value.map_err(invalid)?;
         let offset = json::offset_in(file, value.raw);
-        visit(&Document::of(&value).map_err(|error| refusal(error).at(file, offset))?)?;
+        visit(&StixDocument::of(&value).map_err(|error| refusal(error).at(file, offset))?)?;
     }
     Ok(())
 }

@@ -3,31 +3,32 @@
 use std::collections::BTreeSet;
 
 use cresset_protocol::ids::UnixSeconds;
-use cresset_protocol::object::marking::{Handling, Marking, Pap, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 
 /// The strictest combination of two markings. A source's default label, applied later, cannot relax an explicit TLP:AMBER.
 pub(super) fn strictest(one: &Marking, other: &Marking) -> Marking {
     let both = one.merge(other);
     let is_amber = |marking: &Marking| marking.tlp == Tlp::Amber && !marking.tlp_is_default;
     if both.tlp_is_default && (is_amber(one) || is_amber(other)) {
-        return with(&both, Handling::new(Tlp::AmberStrict));
+        return with(&both, HandlingRules::new(Tlp::AmberStrict));
     }
     both
 }
 
 /// Adds `limits` to a marking, ignoring their PAP.
-pub(super) fn with(marking: &Marking, limits: Handling) -> Marking {
-    Marking::stated(Handling { pap: Pap::Clear, ..limits }).map_or_else(|_| marking.clone(), |it| marking.merge(&it))
+pub(super) fn with(marking: &Marking, limits: HandlingRules) -> Marking {
+    Marking::stated(HandlingRules { pap: Pap::Clear, ..limits })
+        .map_or_else(|_| marking.clone(), |it| marking.merge(&it))
 }
 
 /// For comparisons that ignore the destroy-by time, which a retention period makes different in every document.
 pub(super) fn with_fixed_deadline(marking: &Marking) -> Marking {
-    with(marking, Handling { destroy_by: Some(UnixSeconds(0)), ..Handling::new(Tlp::Clear) })
+    with(marking, HandlingRules { destroy_by: Some(UnixSeconds(0)), ..HandlingRules::new(Tlp::Clear) })
 }
 
 /// The neutral marking, which restricts nothing when merged.
 pub(super) fn unrestricted() -> Marking {
-    Marking::stated(Handling { pap: Pap::Clear, ..Handling::new(Tlp::Clear) })
+    Marking::stated(HandlingRules { pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) })
         .unwrap_or_else(|_| Marking::new(Tlp::Clear))
 }
 
@@ -43,7 +44,7 @@ pub(super) fn widest(one: &Marking, other: &Marking) -> Marking {
         return one.clone();
     }
     let (tlp, is_stated) = (one.tlp, !one.tlp_is_default).min((other.tlp, !other.tlp_is_default));
-    let common = Handling {
+    let common = HandlingRules {
         pap: one.pap.min(other.pap),
         releasable_to: union(&one.releasable_to, &other.releasable_to),
         not_releasable_to: &one.not_releasable_to & &other.not_releasable_to,
@@ -59,7 +60,7 @@ pub(super) fn widest(one: &Marking, other: &Marking) -> Marking {
         destroy_by: one.destroy_by.zip(other.destroy_by).map(|(one, other)| one.max(other)),
         held: one.held.min(other.held),
         tlp_is_default: !is_stated,
-        ..Handling::new(tlp)
+        ..HandlingRules::new(tlp)
     };
     Marking::stated(common).unwrap_or_else(|_| one.merge(other))
 }

@@ -12,7 +12,7 @@ use crate::json::{Step, Value};
 
 /// The role of a reference's target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Relation {
+pub(super) enum ReferenceKind {
     /// The target is part of a report, grouping, case, observation or observable.
     Member,
     /// The target created or modified the object.
@@ -22,9 +22,9 @@ pub(super) enum Relation {
     Named,
 }
 
-pub(super) struct Link<'a> {
+pub(super) struct StixReference<'a> {
     pub(super) target: Cow<'a, str>,
-    pub(super) relation: Relation,
+    pub(super) relation: ReferenceKind,
     /// Whether the referring object must be at least as strict as the target.
     pub(super) is_required: bool,
     /// The restriction from granular markings on the reference.
@@ -32,37 +32,41 @@ pub(super) struct Link<'a> {
 }
 
 /// An object's references, except those to definitions. `parts` are its granular markings.
-pub(super) fn of<'a>(object: &Value<'a>, type_name: &str, parts: &BTreeMap<Selector, Marking>) -> Vec<Link<'a>> {
+pub(super) fn of<'a>(
+    object: &Value<'a>,
+    type_name: &str,
+    parts: &BTreeMap<Selector, Marking>,
+) -> Vec<StixReference<'a>> {
     let mut links = Vec::new();
     for (key, value) in object.fields().filter(|(key, _)| *key != "id") {
         let is_reference = key.ends_with("_ref") || key.ends_with("_refs");
         let relation = match key {
-            "sighting_of_ref" => Relation::Sighted,
-            "object_refs" if !matches!(type_name, "note" | "opinion") => Relation::Member,
-            _ if is_reference && is_observable(type_name) => Relation::Member,
-            _ => Relation::Named,
+            "sighting_of_ref" => ReferenceKind::Sighted,
+            "object_refs" if !matches!(type_name, "note" | "opinion") => ReferenceKind::Member,
+            _ if is_reference && is_observable(type_name) => ReferenceKind::Member,
+            _ => ReferenceKind::Named,
         };
         let is_required = !is_optional_reference(type_name, key);
-        let mut walk = Walk { parts, path: Selector::new(), is_required, links: &mut links };
+        let mut walk = ReferenceCollector { parts, path: Selector::new(), is_required, links: &mut links };
         walk.step(Step::Key(key), value, relation_at(key, relation), None);
     }
     links
 }
 
-fn relation_at(key: &str, around: Relation) -> Relation {
-    if key.ends_with("created_by_ref") || key.ends_with("modified_by_ref") { Relation::Creator } else { around }
+fn relation_at(key: &str, around: ReferenceKind) -> ReferenceKind {
+    if key.ends_with("created_by_ref") || key.ends_with("modified_by_ref") { ReferenceKind::Creator } else { around }
 }
 
-struct Walk<'w, 'a> {
+struct ReferenceCollector<'w, 'a> {
     parts: &'w BTreeMap<Selector, Marking>,
     /// Stays empty in an object without granular markings.
     path: Selector,
     is_required: bool,
-    links: &'w mut Vec<Link<'a>>,
+    links: &'w mut Vec<StixReference<'a>>,
 }
 
-impl<'a> Walk<'_, 'a> {
-    fn step(&mut self, step: Step<'_>, value: &Value<'a>, relation: Relation, around: Option<Tlp>) {
+impl<'a> ReferenceCollector<'_, 'a> {
+    fn step(&mut self, step: Step<'_>, value: &Value<'a>, relation: ReferenceKind, around: Option<Tlp>) {
         self.path.extend((!self.parts.is_empty()).then(|| step.into()));
         let own = self.parts.get(&self.path).and_then(restriction);
         let restriction = around.max(own);
@@ -70,7 +74,7 @@ impl<'a> Walk<'_, 'a> {
         if let Some(target) = (value.raw.len() <= ID_BYTES_MAX).then(|| value.text()).flatten().filter(is_id) {
             // A restricted property can be left out.
             let is_required = self.is_required && restriction.is_none();
-            self.links.push(Link { target, relation, is_required, restriction });
+            self.links.push(StixReference { target, relation, is_required, restriction });
         }
         for (key, member) in value.fields() {
             self.step(Step::Key(key), member, relation_at(key, relation), restriction);

@@ -11,8 +11,8 @@ use super::{acs, well_known};
 use crate::format::Warning;
 use crate::iep;
 use crate::json::Value;
-use crate::labelling::{Label, Reading, Stated, printable};
-use crate::signs::{self, Signs};
+use crate::labelling::{Label, LabelCollector, StatedHandling, printable};
+use crate::signs::{self, RestrictionSigns};
 
 const IEP_2_EXTENSION: &str = "extension-definition--762e2e97-ee51-43e5-a9ea-165fbb862c4a";
 const PAP_EXTENSION: &str = "extension-definition--f8d78575-edfd-406e-8e84-6162a8450f5b";
@@ -24,8 +24,8 @@ const OPENCTI_PLACEHOLDER: &str = "custom";
 
 /// The parsed marking definitions of a set of objects, by id.
 #[derive(Default)]
-pub(super) struct Definitions {
-    known: BTreeMap<String, Stated>,
+pub(super) struct MarkingDefinitions {
+    known: BTreeMap<String, StatedHandling>,
     /// The TLP that reviewers assigned to missing or unreadable definitions.
     answers: BTreeMap<String, Tlp>,
     ignores_missing: bool,
@@ -33,7 +33,7 @@ pub(super) struct Definitions {
     unreadable: BTreeSet<String>,
 }
 
-impl Definitions {
+impl MarkingDefinitions {
     pub(super) fn new(answers: BTreeMap<String, Tlp>, ignores_missing: bool) -> Self {
         Self { answers, ignores_missing, ..Self::default() }
     }
@@ -54,13 +54,14 @@ impl Definitions {
     }
 
     /// Resolves a marking reference. A missing definition could mean anything, so it holds the object for review.
-    pub(super) fn resolve(&mut self, id: &str, warnings: &mut Vec<Warning>) -> Stated {
+    pub(super) fn resolve(&mut self, id: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
         let stated = self.known.get(id).cloned().unwrap_or_else(|| {
-            let answered = || self.answers.get(id).map(|tlp| Stated { tlp: Some(*tlp), ..Stated::default() });
-            let ignored = || self.ignores_missing.then(Stated::default);
+            let answered =
+                || self.answers.get(id).map(|tlp| StatedHandling { tlp: Some(*tlp), ..StatedHandling::default() });
+            let ignored = || self.ignores_missing.then(StatedHandling::default);
             let stated = well_known::meaning(id).or_else(answered).or_else(ignored).unwrap_or_else(|| {
                 warnings.push(Warning::MissingDefinition { id: printable(id) });
-                Stated::held()
+                StatedHandling::held()
             });
             self.known.insert(id.to_owned(), stated.clone());
             stated
@@ -78,17 +79,19 @@ impl Definitions {
 }
 
 /// Whether a review can resolve the hold. Classified content can never be released.
-fn is_unreadable(stated: &Stated) -> bool {
+fn is_unreadable(stated: &StatedHandling) -> bool {
     stated.held.is_some_and(|reason| reason != HeldReason::Classified) && stated.classifications.is_empty()
 }
 
 /// Combines a definition's content with the meaning of its well-known id, so that TLP:RED cannot be redefined as white.
-fn read(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>) -> Stated {
+fn read(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
     let place = format!("marking definition {}", printable(id));
-    let mut reading = Reading::new(&place, warnings);
+    let mut reading = LabelCollector::new(&place, warnings);
     let meaning = well_known::meaning(id);
     // Skip the built-in terms of use, because the definition has the exact wording.
-    meaning.iter().for_each(|stated| reading.add(&Stated { tlp: stated.tlp, pap: stated.pap, ..Stated::default() }));
+    meaning.iter().for_each(|stated| {
+        reading.add(&StatedHandling { tlp: stated.tlp, pap: stated.pap, ..StatedHandling::default() })
+    });
     let name = text(definition, "name").unwrap_or_default();
     let named = Label::of_text(&name);
     if matches!(named, Label::Tlp(_) | Label::Pap(_) | Label::Held(_) | Label::Classified(_)) {
@@ -109,14 +112,14 @@ fn read(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>) -> Stated
         false => extensions.iter().all(|is_understood| *is_understood),
     };
     if !is_understood {
-        reading.add(&Stated::held());
+        reading.add(&StatedHandling::held());
         reading.warn(Warning::UnknownDefinition { id: printable(id) });
     }
     reading.finish()
 }
 
 /// Reads `definition` according to its type, and returns whether it was understood. OpenCTI's streams have only the name.
-fn read_content(definition: &Value<'_>, kind: &str, name: &str, reading: &mut Reading<'_>) -> bool {
+fn read_content(definition: &Value<'_>, kind: &str, name: &str, reading: &mut LabelCollector<'_>) -> bool {
     let content = match definition.get("definition") {
         Some(content) => {
             let member = content.fields().find(|(key, _)| key.eq_ignore_ascii_case(kind));
@@ -135,7 +138,7 @@ fn read_content(definition: &Value<'_>, kind: &str, name: &str, reading: &mut Re
 }
 
 /// Reads a statement as a label, or as terms of use that may contain signs of restriction.
-fn read_statement(text: &str, reading: &mut Reading<'_>) {
+fn read_statement(text: &str, reading: &mut LabelCollector<'_>) {
     /// Even a mistyped label has fewer words than this.
     const SENTENCE_WORDS_MIN: usize = 4;
     let signs = signs::in_text(text);
@@ -148,7 +151,7 @@ fn read_statement(text: &str, reading: &mut Reading<'_>) {
     if !is_prose {
         return reading.text(text);
     }
-    let mut terms = Stated { floor: signs.suspected.filter(|_| !asks(signs)), ..Stated::default() };
+    let mut terms = StatedHandling { floor: signs.suspected.filter(|_| !asks(signs)), ..StatedHandling::default() };
     terms.add_term(text);
     reading.add(&terms);
     let held = asks(signs).then_some(Label::Held(HeldReason::UnknownLabel));
@@ -156,12 +159,12 @@ fn read_statement(text: &str, reading: &mut Reading<'_>) {
 }
 
 /// Whether an unclear sign needs review. Assumes TLP:GREEN, because the marked objects' labels are not known here.
-fn asks(signs: Signs) -> bool {
+fn asks(signs: RestrictionSigns) -> bool {
     signs.holds(Some(Tlp::Green))
 }
 
 /// Reads a marking extension, and returns whether it was understood.
-fn read_extension(key: &str, extension: &Value<'_>, reading: &mut Reading<'_>) -> bool {
+fn read_extension(key: &str, extension: &Value<'_>, reading: &mut LabelCollector<'_>) -> bool {
     match key {
         TLP_2_EXTENSION => text(extension, "tlp_2_0").map(|it| reading.label(Label::of_colour(&it), &it)).is_some(),
         PAP_EXTENSION => text(extension, "pap").map(|colour| read_pap(&colour, reading)).is_some(),
@@ -174,7 +177,7 @@ fn read_extension(key: &str, extension: &Value<'_>, reading: &mut Reading<'_>) -
     }
 }
 
-fn read_pap(colour: &str, reading: &mut Reading<'_>) {
+fn read_pap(colour: &str, reading: &mut LabelCollector<'_>) {
     reading.label(Label::of_tag(&format!("PAP:{}", without_scheme(colour, "pap:"))), colour);
 }
 

@@ -38,22 +38,27 @@ pub(crate) use crate::stix::definition::definition_of;
 pub use crate::stix::definition::{SAYABLE, StixLabels, write_labels};
 use crate::stix::document::not_stix;
 pub use crate::stix::event::{
-    BUNDLE_BEGINNING, BundleWriter, Converted, EventConverter, Shared, convert_attributes, convert_event,
-    convert_objects,
+    BUNDLE_BEGINNING, BundleWriter, ConvertedResults, EventConverter, SharedStixObjects, convert_attributes,
+    convert_event, convert_objects,
 };
 #[cfg(test)]
 pub(crate) use crate::stix::format::tests as fixtures;
 pub use crate::stix::format::{STIX_MEDIA_TYPE, StixFormat};
 pub use crate::stix::intake::normalise_validated;
-use crate::stix::meanings::Definitions;
+use crate::stix::meanings::MarkingDefinitions;
 use crate::stix::object_markings::ObjectMarkings;
 pub use crate::stix::pattern::PatternLimit;
-pub(crate) use crate::stix::shown::{Defaults, each_object};
-pub use crate::stix::stored::{Stored, StoredObject, answers_in};
+pub(crate) use crate::stix::shown::{DefaultTlpMode, each_object};
+pub use crate::stix::stored::{StoredDependencies, StoredObject, answers_in};
 pub(crate) use crate::stix::validate::is_observable;
-pub use crate::stix::validate::{Invalid, validate};
+pub use crate::stix::validate::{InvalidStixObject, validate};
 pub(crate) use crate::stix::well_known::colour_of;
 pub use crate::stix::well_known::{TlpVersion, is_well_known};
+
+pub use self::{
+    ConvertedResults as Converted, InvalidStixObject as Invalid, SharedStixObjects as Shared,
+    StoredDependencies as Stored,
+}; // former names
 
 /// Reads the labels of a bundle, a TAXII envelope, a list of objects or one object.
 ///
@@ -72,7 +77,7 @@ pub(crate) fn is_stix(document: &Value<'_>) -> bool {
 pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, ParseError> {
     let objects = objects_of(document)?;
     let mut warnings = Vec::new();
-    let mut definitions = Definitions::default();
+    let mut definitions = MarkingDefinitions::default();
     objects.iter().for_each(|object| definitions.add(object, &mut warnings));
     let alone = matches!(objects, [object] if std::ptr::eq(object, document));
     let mut marked = MarkedDocument {

@@ -5,29 +5,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::object::marking::{Marking, MarkingError, Pap};
 
 use super::document::OBJECTS;
-use super::meanings::Definitions;
+use super::meanings::MarkingDefinitions;
 use super::selector::{self, Selector, Step};
 use super::validate::text;
 use crate::format::Warning;
 use crate::json::{Kind, Value};
-use crate::labelling::{Reading, Stated, printable};
+use crate::labelling::{LabelCollector, StatedHandling, printable};
 
 /// The markings of one object and of its properties.
 pub(super) struct ObjectMarkings {
-    pub(super) whole: Stated,
-    pub(super) parts: BTreeMap<Selector, Stated>,
+    pub(super) whole: StatedHandling,
+    pub(super) parts: BTreeMap<Selector, StatedHandling>,
 }
 
 impl ObjectMarkings {
     pub(super) fn of(
         object: &Value<'_>,
         name: &str,
-        definitions: &mut Definitions,
+        definitions: &mut MarkingDefinitions,
         warnings: &mut Vec<Warning>,
     ) -> Self {
         let named = named_markings(object, definitions, warnings);
         let granular = granular_markings(object, definitions, warnings);
-        let mut parts: BTreeMap<Selector, Stated> = BTreeMap::new();
+        let mut parts: BTreeMap<Selector, StatedHandling> = BTreeMap::new();
         for (stated, text) in granular.iter().flatten() {
             let selector = selector::parse(text).filter(|selector| selector::points_into(object, selector));
             if selector.is_none() {
@@ -38,7 +38,7 @@ impl ObjectMarkings {
             let part = parts.entry(selector.unwrap_or_default()).or_default();
             *part = part.and(stated);
         }
-        let mut nested = Nested { definitions, warnings, name, found: BTreeMap::new() };
+        let mut nested = NestedMarkingReader { definitions, warnings, name, found: BTreeMap::new() };
         nested.read(object);
         let mut nested = nested.found;
         let whole = nested.remove(&Selector::new()).unwrap_or_default();
@@ -46,7 +46,7 @@ impl ObjectMarkings {
             let part = parts.entry(selector).or_default();
             *part = part.and(&stated);
         }
-        let mut reading = Reading::new(name, warnings);
+        let mut reading = LabelCollector::new(name, warnings);
         named.iter().flatten().for_each(|stated| reading.add(stated));
         match object.get("labels").map(texts) {
             Some(Some(labels)) => labels.iter().for_each(|label| reading.tag(label)),
@@ -72,9 +72,9 @@ impl ObjectMarkings {
 /// Resolves `object_marking_refs`; `None` if it is not a list of ids.
 fn named_markings(
     object: &Value<'_>,
-    definitions: &mut Definitions,
+    definitions: &mut MarkingDefinitions,
     warnings: &mut Vec<Warning>,
-) -> Option<Vec<Stated>> {
+) -> Option<Vec<StatedHandling>> {
     let Some(refs) = object.get("object_marking_refs") else { return Some(Vec::new()) };
     let ids: BTreeSet<String> = texts(refs)?.into_iter().collect();
     Some(ids.iter().map(|id| definitions.resolve(id, warnings)).collect())
@@ -83,9 +83,9 @@ fn named_markings(
 /// Resolves `granular_markings` per selector; `None` if it is malformed or has too many selectors.
 fn granular_markings(
     object: &Value<'_>,
-    definitions: &mut Definitions,
+    definitions: &mut MarkingDefinitions,
     warnings: &mut Vec<Warning>,
-) -> Option<Vec<(Stated, String)>> {
+) -> Option<Vec<(StatedHandling, String)>> {
     let mut selected = Vec::new();
     let Some(list) = object.get("granular_markings") else { return Some(selected) };
     list.is_array().then_some(())?;
@@ -97,7 +97,7 @@ fn granular_markings(
         let stated = match marking.get("marking_ref") {
             Some(id) => definitions.resolve(&id.text()?, warnings),
             // A granular marking of language alone.
-            None => marking.get("lang").map(|_| Stated::default())?,
+            None => marking.get("lang").map(|_| StatedHandling::default())?,
         };
         selected.extend(selectors.into_iter().map(|selector| (stated.clone(), selector)));
     }
@@ -115,15 +115,15 @@ fn texts(list: &Value<'_>) -> Option<Vec<String>> {
 const ACCESS_LISTS: [&str; 3] = ["granted_refs", "authorized_members", "restricted_members"];
 
 /// Reads markings in non-standard places: STIX 2.0 observables, extensions and custom properties. They can only restrict.
-struct Nested<'n> {
-    definitions: &'n mut Definitions,
+struct NestedMarkingReader<'n> {
+    definitions: &'n mut MarkingDefinitions,
     warnings: &'n mut Vec<Warning>,
     name: &'n str,
     /// Keyed by scope: the whole object, or one of its attached files.
-    found: BTreeMap<Selector, Stated>,
+    found: BTreeMap<Selector, StatedHandling>,
 }
 
-impl Nested<'_> {
+impl NestedMarkingReader<'_> {
     fn read(&mut self, object: &Value<'_>) {
         let is_bundle = text(object, "type").as_deref() == Some("bundle");
         for (key, value) in object.fields() {
@@ -137,7 +137,7 @@ impl Nested<'_> {
     fn property<'v>(&mut self, key: &'v str, value: &'v Value<'_>, path: &mut Vec<&'v str>, scope: &[Step]) {
         if ACCESS_LISTS.iter().any(|list| key.ends_with(list)) && is_filled(value) {
             self.warnings.push(Warning::LimitedAtSource { field: printable(key), place: self.name.to_owned() });
-            self.add(scope, &Stated::default().own_organisation_only());
+            self.add(scope, &StatedHandling::default().own_organisation_only());
         } else if key.as_bytes().windows(7).any(|word| word.eq_ignore_ascii_case(b"marking")) {
             self.markings(value, scope);
         } else if value.kind != Kind::Scalar {
@@ -165,7 +165,7 @@ impl Nested<'_> {
         value.members().for_each(|member| self.markings(&member, scope));
     }
 
-    fn add(&mut self, scope: &[Step], stated: &Stated) {
+    fn add(&mut self, scope: &[Step], stated: &StatedHandling) {
         let known = self.found.entry(scope.to_vec()).or_default();
         *known = known.and(stated);
     }
@@ -176,7 +176,7 @@ fn is_filled(list: &Value<'_>) -> bool {
 }
 
 /// Keeps only the restricting effect of labels, so that an unlabelled object stays unlabelled.
-pub(super) fn restricting(stated: &Stated) -> Stated {
+pub(super) fn restricting(stated: &StatedHandling) -> StatedHandling {
     let pap = stated.pap.filter(|pap| *pap >= Pap::Amber);
-    Stated { tlp: None, floor: stated.floor.max(stated.tlp), pap, ..stated.clone() }
+    StatedHandling { tlp: None, floor: stated.floor.max(stated.tlp), pap, ..stated.clone() }
 }

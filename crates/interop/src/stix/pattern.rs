@@ -23,7 +23,7 @@ pub enum PatternLimit {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fault {
+pub(super) enum PatternParseError {
     /// The 1-based position of the first unexpected character.
     Syntax(usize),
     TooLarge(PatternLimit),
@@ -53,15 +53,15 @@ pub(super) struct Pattern {
 }
 
 impl Pattern {
-    pub(super) fn parse(text: &str) -> Result<Self, Fault> {
+    pub(super) fn parse(text: &str) -> Result<Self, PatternParseError> {
         if text.len() > BYTES_MAX {
-            return Err(Fault::TooLarge(PatternLimit::Bytes));
+            return Err(PatternParseError::TooLarge(PatternLimit::Bytes));
         }
         let mut parser = Parser { rest: text, pattern: Self::default(), values: 0, exceeded: None };
         match (parser.expression(false, 0), parser.exceeded) {
-            (_, Some(limit)) => Err(Fault::TooLarge(limit)),
+            (_, Some(limit)) => Err(PatternParseError::TooLarge(limit)),
             (Some(_), None) if parser.rest.trim_start().is_empty() => Ok(parser.pattern),
-            _ => Err(Fault::Syntax(text.chars().count() - parser.rest.trim_start().chars().count() + 1)),
+            _ => Err(PatternParseError::Syntax(text.chars().count() - parser.rest.trim_start().chars().count() + 1)),
         }
     }
 }
@@ -271,7 +271,7 @@ mod tests {
         for (text, position) in
             [("", 1), ("a:b = 1", 1), ("[a:b 1]", 6), ("[a:b = 'é", 10), (r"[a:b = 'c:\d']", 11), ("[a:b = 1] x", 11)]
         {
-            assert_eq!(Pattern::parse(text), Err(Fault::Syntax(position)), "{text}");
+            assert_eq!(Pattern::parse(text), Err(PatternParseError::Syntax(position)), "{text}");
         }
     }
 
@@ -286,7 +286,7 @@ mod tests {
             ("(".repeat(100_000), PatternLimit::Depth),
             (format!("[{}", "(".repeat(100_000)), PatternLimit::Depth),
         ] {
-            assert_eq!(Pattern::parse(&text), Err(Fault::TooLarge(limit)));
+            assert_eq!(Pattern::parse(&text), Err(PatternParseError::TooLarge(limit)));
         }
     }
 }

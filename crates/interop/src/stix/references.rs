@@ -22,7 +22,7 @@ use crate::json::{is_derived, keys};
 const PASSES_MAX: usize = 64;
 
 /// The last three letters of an id's type, and its UUID. In free text, the start of the type cannot be determined.
-pub(super) type Id = ([u8; 3], ObjectUuid);
+pub(super) type IdSuffix = ([u8; 3], ObjectUuid);
 
 /// Restricts each unit by the objects that it names, each part of an object by that object, and each translation by what it translates.
 ///
@@ -36,7 +36,7 @@ pub(super) fn restrict(units: &mut Units) -> Result<(), ParseError> {
     // The graph has one node per unit, followed by one node per id.
     let mut markings = Vec::with_capacity(units.len());
     let mut edges = Vec::new();
-    let mut versions = HashMap::<Id, Vec<_>>::new();
+    let mut versions = HashMap::<IdSuffix, Vec<_>>::new();
     let mut translations = Translations::default();
     let mut object = None;
     for (number, unit) in units.iter().enumerate() {
@@ -80,9 +80,9 @@ pub(super) fn restrict(units: &mut Units) -> Result<(), ParseError> {
 #[derive(Default)]
 struct Translations {
     /// The units of translations, by the object and the property that they translate.
-    of: HashMap<(Id, String), Vec<usize>>,
+    of: HashMap<(IdSuffix, String), Vec<usize>>,
     /// Units that hold a single property separately from its object.
-    parts: Vec<((Id, String), usize)>,
+    parts: Vec<((IdSuffix, String), usize)>,
 }
 
 impl Translations {
@@ -93,7 +93,7 @@ impl Translations {
         }
     }
 
-    fn add_part(&mut self, object: Id, unit: &Unit, number: usize) {
+    fn add_part(&mut self, object: IdSuffix, unit: &Unit, number: usize) {
         let field = unit.attributes.first().filter(|field| !is_derived(field) && unit.type_name != REFERENCE);
         self.parts.extend(field.and_then(|field| keys(field).nth(1)).map(|key| ((object, key.to_owned()), number)));
     }
@@ -138,11 +138,11 @@ fn spread(markings: &mut [Marking], edges: &[(usize, usize)]) -> Result<bool, Pa
 }
 
 /// The id of the object whose main unit this is.
-pub(super) fn own_id(unit: &Unit) -> Option<Id> {
+pub(super) fn own_id(unit: &Unit) -> Option<IdSuffix> {
     id_in(unit, "id")
 }
 
-fn id_in(unit: &Unit, key: &str) -> Option<Id> {
+fn id_in(unit: &Unit, key: &str) -> Option<IdSuffix> {
     let mut id = None;
     in_text(&property(unit, key)?, &mut |found| id = Some(found));
     id
@@ -155,14 +155,14 @@ fn property<'u>(unit: &'u Unit, name: &str) -> Option<Cow<'u, str>> {
 }
 
 /// The ids in a field, and in its keys: extensions are named by the ids of their definitions.
-pub(super) fn each_id(field: &Attribute, found: &mut dyn FnMut(Id)) {
+pub(super) fn each_id(field: &Attribute, found: &mut dyn FnMut(IdSuffix)) {
     keys(field).filter(|key| key.len() > UUID_CHARS).for_each(|key| in_text(key, found));
     if let Some(text) = (field.value.len() > UUID_CHARS).then(|| text(field)).flatten() {
         in_text(&text, found);
     }
 }
 
-fn in_text(text: &str, found: &mut dyn FnMut(Id)) {
+fn in_text(text: &str, found: &mut dyn FnMut(IdSuffix)) {
     for (at, separator) in text.match_indices("--") {
         let end_of_type = text.as_bytes().get(..at).and_then(<[u8]>::last_chunk::<3>);
         let uuid = text.get(at + separator.len()..).and_then(|rest| rest.get(..UUID_CHARS));

@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cresset_protocol::object::cti::{PathStep, UnitKind};
-use cresset_protocol::object::marking::{Handling, Marking, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
 use cresset_protocol::object::view::VerifiedView;
 
 use super::definition::id_of_colour;
-use super::document::{Edited, OBJECTS, Shape, strings};
+use super::document::{DocumentShape, OBJECTS, ObjectEditor, strings};
 use super::lattice::with;
 use super::selector::{self, Step};
 use super::units::{CREATOR, REFERENCE};
-use super::validate::{Invalid, is_essential, is_observable, text, validate};
+use super::validate::{InvalidStixObject, is_essential, is_observable, text, validate};
 use super::well_known::colour_of;
 use crate::format::{Loss, RebuildError};
 use crate::json::{self, DocumentBuilder, Value, is_derived, keys, quoted};
@@ -22,7 +22,7 @@ const WITHHELD: &str = "(withheld)";
 
 /// Whether the default TLP is written into objects that state none.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Defaults {
+pub(crate) enum DefaultTlpMode {
     /// For the hub's own staff, who get the document as it was published.
     Implied,
     /// For other systems, which do not know the hub's default.
@@ -32,7 +32,7 @@ pub(crate) enum Defaults {
 /// Visits each valid object with the strictest marking of its disclosed parts. Returns losses for the invalid ones.
 pub(crate) fn each_object(
     view: &VerifiedView,
-    defaults: Defaults,
+    defaults: DefaultTlpMode,
     mut visit: impl FnMut(&Value<'_>, Marking),
 ) -> Result<Vec<Loss>, RebuildError> {
     let own = own_markings(view);
@@ -45,7 +45,7 @@ pub(crate) fn each_object(
         let object = repaired.map_err(RebuildError::Value)?.unwrap_or(object);
         match (validate(&object), text(&object, "type")) {
             // Earlier releases accepted patterns of any size, so pass them through unparsed.
-            (Ok(()) | Err(Invalid::PatternTooLarge(_)), _) => visit(&object, member.marking),
+            (Ok(()) | Err(InvalidStixObject::PatternTooLarge(_)), _) => visit(&object, member.marking),
             (Err(_), Some(type_name)) => *invalid.entry(crate::labelling::printable(&type_name)).or_default() += 1,
             // A creator who must not be named leaves no trace.
             (Err(_), None) => {}
@@ -70,17 +70,17 @@ pub(super) fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
             Ok(())
         })?;
     } else {
-        each_object(view, Defaults::Implied, |object, _| push(object.raw))?;
+        each_object(view, DefaultTlpMode::Implied, |object, _| push(object.raw))?;
     }
     let container = view.units().of_kind(UnitKind::Container).next();
-    let has_shape = |shape: Shape| container.as_ref().is_some_and(|unit| unit.type_name == shape.name());
+    let has_shape = |shape: DocumentShape| container.as_ref().is_some_and(|unit| unit.type_name == shape.name());
     Ok(match count {
-        1 if has_shape(Shape::Object) => objects,
-        1.. if has_shape(Shape::List) => format!("[{objects}]"),
+        1 if has_shape(DocumentShape::Object) => objects,
+        1.. if has_shape(DocumentShape::List) => format!("[{objects}]"),
         _ => {
             let header = header(view)?;
             let header = json::parse(&header).map_err(RebuildError::Value)?;
-            let mut bundle = Edited::of(&header);
+            let mut bundle = ObjectEditor::of(&header);
             // STIX has no empty lists.
             if count > 0 {
                 bundle.set(OBJECTS, format!("[{objects}]"));
@@ -114,7 +114,8 @@ fn own_markings(view: &VerifiedView) -> HashMap<PathStep, Marking> {
     for unit in view.units().iter().filter(|unit| unit.type_name != REFERENCE) {
         if let Some(step) = unit.attributes.first().filter(|field| !is_derived(field)).and_then(|it| it.path.get(1)) {
             let known = markings.entry(step.clone()).or_insert_with(|| unit.marking.clone());
-            let at_home = || with(known, Handling { groups: Some(BTreeSet::new()), ..Handling::new(Tlp::Clear) });
+            let at_home =
+                || with(known, HandlingRules { groups: Some(BTreeSet::new()), ..HandlingRules::new(Tlp::Clear) });
             if unit.type_name != FIELD || !at_home().at_least_as_strict_as(&unit.marking) {
                 *known = known.merge(&unit.marking);
             }
@@ -124,7 +125,7 @@ fn own_markings(view: &VerifiedView) -> HashMap<PathStep, Marking> {
 }
 
 /// Adds placeholders, fixes selectors and tightens the label as needed. `None` if the object is unchanged.
-fn repair(object: &Value<'_>, marking: &Marking, is_full: bool, defaults: Defaults) -> Option<String> {
+fn repair(object: &Value<'_>, marking: &Marking, is_full: bool, defaults: DefaultTlpMode) -> Option<String> {
     let type_name = text(object, "type")?;
     let mut changes = Vec::new();
     let mut granular = granular_definitions(object);
@@ -143,7 +144,8 @@ fn repair(object: &Value<'_>, marking: &Marking, is_full: bool, defaults: Defaul
             changes.push(("granular_markings", (!entries.is_empty()).then(|| format!("[{}]", entries.join(",")))));
         }
     }
-    let needs_label = type_name != "marking-definition" && (defaults == Defaults::Written || !marking.tlp_is_default);
+    let needs_label =
+        type_name != "marking-definition" && (defaults == DefaultTlpMode::Written || !marking.tlp_is_default);
     if needs_label {
         changes
             .extend(relabelled(object, &type_name, marking, &granular).map(|ids| ("object_marking_refs", Some(ids))));
@@ -151,7 +153,7 @@ fn repair(object: &Value<'_>, marking: &Marking, is_full: bool, defaults: Defaul
     if changes.is_empty() {
         return None;
     }
-    let mut edited = Edited::of(object);
+    let mut edited = ObjectEditor::of(object);
     for (key, value) in changes {
         match value {
             Some(value) => edited.set(key, value),
@@ -175,7 +177,7 @@ fn reselected(object: &Value<'_>, entry: &Value<'_>) -> Option<(Option<String>, 
         (!steps.is_empty() && selector::points_into(object, &steps)).then(|| quoted(&selector::text(&steps)))
     });
     let kept = Vec::from_iter(BTreeSet::from_iter(kept));
-    let mut edited = Edited::of(entry);
+    let mut edited = ObjectEditor::of(entry);
     edited.set("selectors", format!("[{}]", kept.join(",")));
     (!kept.is_empty()).then(|| (text(entry, "marking_ref").map(Into::into), edited.finish()))
 }

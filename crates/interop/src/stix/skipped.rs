@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use jiff::Timestamp;
 
-use super::document::{Document, Edited, Header};
+use super::document::{DocumentHeader, ObjectEditor, StixDocument};
 use super::lattice::restriction;
-use super::stored::{Outside, OutsideObject};
-use super::survey::{Facts, Survey};
-use super::validate::{Invalid, TIMES, count_values, text, time, validate};
+use super::stored::{OutsideObject, OutsideObjects};
+use super::survey::{MarkingAnalysis, ObjectAnalysis};
+use super::validate::{InvalidStixObject, TIMES, count_values, text, time, validate};
 use super::values::{TOO_MANY_VALUES, VALUES_MAX};
 use crate::format::Warning;
 use crate::json::{self, Kind, Value, quoted};
 use crate::labelling::printable;
-use crate::signs::{self, Signs};
+use crate::signs::{self, RestrictionSigns};
 
 /// The header key that lists skipped objects, each with its `cause` and `object`.
 pub(super) const MEMBER: &str = "skipped";
@@ -24,13 +24,13 @@ const LISTED_MAX: usize = 20;
 const SKIPPED_MAX: usize = 10_000;
 
 /// Computes line numbers for values visited in file order.
-pub(super) struct Lines<'f> {
+pub(super) struct LineCounter<'f> {
     file: &'f [u8],
     offset: usize,
     line: usize,
 }
 
-impl<'f> Lines<'f> {
+impl<'f> LineCounter<'f> {
     pub(super) fn of(file: &'f [u8]) -> Self {
         Self { file, offset: 0, line: 1 }
     }
@@ -44,16 +44,16 @@ impl<'f> Lines<'f> {
 }
 
 /// The offset of an object that causes its file to be rejected, and the reason.
-type Refusal = (usize, String);
+type InvalidObjectAt = (usize, String);
 
 /// Moves the invalid objects of a document into its header, and returns the rest; `None` if all are valid. An object whose only fault is
 /// how its times are written is repaired.
 pub(super) fn set_aside(
-    document: &Document<'_, '_>,
-    header: &mut Header,
-    lines: &mut Lines<'_>,
-) -> Result<Option<String>, Refusal> {
-    let mut faults = Vec::<Refusal>::new();
+    document: &StixDocument<'_, '_>,
+    header: &mut DocumentHeader,
+    lines: &mut LineCounter<'_>,
+) -> Result<Option<String>, InvalidObjectAt> {
+    let mut faults = Vec::<InvalidObjectAt>::new();
     let mut edits = BTreeMap::new();
     let mut entries = Vec::new();
     let mut has_content = false;
@@ -62,7 +62,7 @@ pub(super) fn set_aside(
         let checked = count_values(&object).or_else(|invalid| {
             let repaired = with_utc_times(&object).ok_or(invalid)?;
             edits.insert(at, repaired);
-            Ok::<_, Invalid>(0)
+            Ok::<_, InvalidStixObject>(0)
         });
         // Check the limit early, because parsing would detect it only after far more work.
         values += checked.as_ref().copied().unwrap_or_default();
@@ -106,7 +106,7 @@ pub(super) fn set_aside(
 
 /// An object with its times in STIX's form, if that makes it valid. Scripts write `+00:00` or a space, which is unambiguous.
 fn with_utc_times(object: &Value<'_>) -> Option<String> {
-    let mut edited = Edited::of(object);
+    let mut edited = ObjectEditor::of(object);
     for key in TIMES.into_iter().chain(["created", "modified"]).filter(|key| time(object, key).is_none()) {
         if let Some(instant) = text(object, key).and_then(|text| text.parse::<Timestamp>().ok()) {
             let digits = if instant.subsec_nanosecond() % 1_000_000 == 0 { 3 } else { 9 };
@@ -119,16 +119,16 @@ fn with_utc_times(object: &Value<'_>) -> Option<String> {
 
 /// The first skipped object that is a marking definition, a victim, or stricter than a valid object. Skipping it would stop the
 /// detectors from finding its values elsewhere. The outer `None` means that the document is unreadable.
-fn first_restricting(header: &Header, valid: &str) -> Option<Option<usize>> {
+fn first_restricting(header: &DocumentHeader, valid: &str) -> Option<Option<usize>> {
     let mut native = Vec::new();
     header.write(&mut native, valid);
     let value = json::parse_large(&native).ok()?;
-    let document = Document::of(&value).ok()?;
-    let outside = Outside::of_header(&document);
-    let survey = Survey::of(&document, &outside, &[]).ok()?;
+    let document = StixDocument::of(&value).ok()?;
+    let outside = OutsideObjects::of_header(&document);
+    let survey = MarkingAnalysis::of(&document, &outside, &[]).ok()?;
     let content = survey.own().iter().filter(|facts| !facts.is_definition());
     let widest = content.map(|facts| restriction(&facts.marking)).min()?;
-    let could_restrict = |(facts, object): (&Facts<'_>, &OutsideObject<'_>)| {
+    let could_restrict = |(facts, object): (&ObjectAnalysis<'_>, &OutsideObject<'_>)| {
         let signs = signs_in("", &object.value);
         facts.type_name() == "marking-definition"
             || facts.marking.identifier_role > Some(IdentifierRole::Unknown)
@@ -139,18 +139,18 @@ fn first_restricting(header: &Header, valid: &str) -> Option<Option<usize>> {
 }
 
 /// The signs of restriction in all strings of a value. The regular scan does not see skipped objects.
-fn signs_in(key: &str, value: &Value<'_>) -> Signs {
+fn signs_in(key: &str, value: &Value<'_>) -> RestrictionSigns {
     let own = value.text().map(|text| signs::in_field(key, &text)).unwrap_or_default();
     let members = value.members().map(|member| signs_in(key, &member));
-    value.fields().map(|(key, value)| signs_in(key, value)).chain(members).fold(own, Signs::and)
+    value.fields().map(|(key, value)| signs_in(key, value)).chain(members).fold(own, RestrictionSigns::and)
 }
 
-pub(super) fn objects<'v, 'a>(document: &Document<'v, 'a>) -> impl Iterator<Item = Value<'a>> + use<'v, 'a> {
+pub(super) fn objects<'v, 'a>(document: &StixDocument<'v, 'a>) -> impl Iterator<Item = Value<'a>> + use<'v, 'a> {
     document.header_member(MEMBER).into_iter().flat_map(Value::members).filter_map(|entry| entry.get("object").cloned())
 }
 
 /// Warnings that tell the publisher which objects were skipped.
-pub(super) fn warnings(document: &Document<'_, '_>) -> Vec<Warning> {
+pub(super) fn warnings(document: &StixDocument<'_, '_>) -> Vec<Warning> {
     let mut entries = document.header_member(MEMBER).into_iter().flat_map(Value::members);
     let causes = entries.by_ref().take(LISTED_MAX).filter_map(|entry| text(&entry, "cause"));
     // Sanitise the text, because the header may have been submitted with the document.
@@ -162,8 +162,8 @@ pub(super) fn warnings(document: &Document<'_, '_>) -> Vec<Warning> {
 
 const CAUSE_CHARS_MAX: usize = 400;
 
-impl<'a> Outside<'a> {
-    pub(super) fn of_header(document: &Document<'_, 'a>) -> Self {
+impl<'a> OutsideObjects<'a> {
+    pub(super) fn of_header(document: &StixDocument<'_, 'a>) -> Self {
         let object = |value| OutsideObject {
             value,
             floor: None,

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use cresset_protocol::object::marking::{Marking, Tlp};
 
-use super::document::Document;
+use super::document::StixDocument;
 use crate::format::ParseError;
 use crate::json::{self, Value};
 
 /// The stored data that affects a document's markings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Stored {
+pub struct StoredDependencies {
     /// Stored objects, which restrict and define markings as if they were in the document.
     pub objects: Vec<StoredObject>,
     /// The TLP that reviewers gave to marking definitions that are missing or cannot be read, by id.
@@ -33,11 +33,11 @@ pub struct StoredObject {
 /// The review decisions on marking definitions that are recorded in normalised documents.
 pub fn answers_in(native: &[u8]) -> BTreeMap<String, Tlp> {
     let values = json::parse_sequence(native).into_iter().flatten().flatten();
-    values.filter_map(|value| Some(Document::of(&value).ok()?.answers())).flatten().collect()
+    values.filter_map(|value| Some(StixDocument::of(&value).ok()?.answers())).flatten().collect()
 }
 
 /// Stored objects, and those that the intake took out of the document because they are invalid.
-pub(super) struct Outside<'a> {
+pub(super) struct OutsideObjects<'a> {
     pub(super) objects: Vec<OutsideObject<'a>>,
     pub(super) answers: BTreeMap<String, Tlp>,
     /// Whether to ignore missing marking definitions, for callers that cannot see the stored ones.
@@ -53,8 +53,8 @@ pub(super) struct OutsideObject<'a> {
     pub(super) is_skipped: bool,
 }
 
-impl<'a> Outside<'a> {
-    pub(super) fn of(document: &Document<'_, 'a>, stored: &'a Stored) -> Result<Self, ParseError> {
+impl<'a> OutsideObjects<'a> {
+    pub(super) fn of(document: &StixDocument<'_, 'a>, stored: &'a StoredDependencies) -> Result<Self, ParseError> {
         let mut outside = Self::of_header(document);
         for StoredObject { json, floor, has_publisher_label, is_foreign } in &stored.objects {
             let value = json::parse_large(json.as_bytes())?;

@@ -6,25 +6,25 @@ use std::rc::Rc;
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::limits::OBJECT_MARKINGS_MAX;
-use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Pap, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Pap, Tlp};
 use jiff::Timestamp;
 
 use super::anonymous::{Placeholder, placeholder};
-use super::document::{Document, not_stix, strings};
-use super::inheritance::{self, Node};
+use super::document::{StixDocument, not_stix, strings};
+use super::inheritance::{self, InheritanceNode};
 use super::lattice::{restriction, strictest, unrestricted, widest, with};
-use super::links::{self, Link, Relation};
-use super::meanings::Definitions;
+use super::links::{self, ReferenceKind, StixReference};
+use super::meanings::MarkingDefinitions;
 use super::object_markings::{ObjectMarkings, restricting};
 use super::selector::{Selector, Step};
-use super::stored::Outside;
+use super::stored::OutsideObjects;
 use super::validate::{is_essential, is_observable, split_id, text, time};
 use super::values::properties;
-use super::versions::Versions;
+use super::versions::VersionGroups;
 use super::well_known::{colour_of, is_well_known};
 use crate::format::{ParseError, Warning};
 use crate::json::Value;
-use crate::labelling::{Stated, printable, without_case_and_spaces};
+use crate::labelling::{StatedHandling, printable, without_case_and_spaces};
 use crate::signs;
 
 /// Maximum number of warnings per document, since every object can raise the same one.
@@ -35,7 +35,7 @@ const MARKED_PROPERTIES_MAX: usize = 1 << 18;
 const MARKINGS_MAX: usize = 2 * OBJECT_MARKINGS_MAX;
 
 /// The labels, references and computed marking of one object.
-pub(super) struct Facts<'a> {
+pub(super) struct ObjectAnalysis<'a> {
     pub(super) id: Cow<'a, str>,
     type_name: Cow<'a, str>,
     pub(super) uuid: ObjectUuid,
@@ -52,12 +52,12 @@ pub(super) struct Facts<'a> {
     /// Whether it has another owner, and so can only restrict.
     is_foreign: bool,
     modified: Option<Timestamp>,
-    stated: Rc<Stated>,
+    stated: Rc<StatedHandling>,
     /// A minimum marking imposed from outside the object.
     imposed: Option<Marking>,
     /// The restriction that it has, or will have through the objects that it depends on.
     restriction: Option<Tlp>,
-    links: Vec<Link<'a>>,
+    links: Vec<StixReference<'a>>,
     creator: Option<Cow<'a, str>>,
     /// Whether it may describe a person, and no label states the identifier role.
     is_personal: bool,
@@ -67,8 +67,8 @@ pub(super) struct Facts<'a> {
 }
 
 /// The analysed objects of a document in order, followed by the outside objects that affect it.
-pub(super) struct Survey<'a> {
-    pub(super) objects: Vec<Facts<'a>>,
+pub(super) struct MarkingAnalysis<'a> {
+    pub(super) objects: Vec<ObjectAnalysis<'a>>,
     /// The number of objects that belong to the document.
     own: usize,
     /// The positions of the versions of each id, ascending.
@@ -84,7 +84,7 @@ pub(super) struct Survey<'a> {
     pub(super) warnings: Vec<Warning>,
 }
 
-impl Facts<'_> {
+impl ObjectAnalysis<'_> {
     pub(super) fn type_name(&self) -> &str {
         &self.type_name
     }
@@ -107,7 +107,7 @@ impl Facts<'_> {
 
 /// Facts collected from the references between objects.
 #[derive(Default)]
-struct Mentions<'a> {
+struct ObjectMentions<'a> {
     /// Each use of a definition: its id, the using object's position, and the limits of the properties that it marks.
     used: Vec<(Cow<'a, str>, usize, Option<Marking>)>,
     targets: HashSet<Cow<'a, str>>,
@@ -116,21 +116,21 @@ struct Mentions<'a> {
     campaigns: HashSet<Cow<'a, str>>,
 }
 
-struct Reader<'a> {
-    definitions: Definitions,
-    markings: Markings,
-    mentions: Mentions<'a>,
-    objects: Vec<Facts<'a>>,
+struct ObjectAnalyser<'a> {
+    definitions: MarkingDefinitions,
+    markings: StatedMarkingCache,
+    mentions: ObjectMentions<'a>,
+    objects: Vec<ObjectAnalysis<'a>>,
     marked_properties: usize,
     warnings: Vec<Warning>,
 }
 
 /// Interns markings, because most objects have one of only a few.
 #[derive(Default)]
-struct Markings(BTreeMap<Rc<Stated>, Marking>);
+struct StatedMarkingCache(BTreeMap<Rc<StatedHandling>, Marking>);
 
-impl Markings {
-    fn of(&mut self, stated: &Stated) -> Result<(Rc<Stated>, Marking), ParseError> {
+impl StatedMarkingCache {
+    fn of(&mut self, stated: &StatedHandling) -> Result<(Rc<StatedHandling>, Marking), ParseError> {
         if let Some((known, marking)) = self.0.get_key_value(stated) {
             return Ok((known.clone(), marking.clone()));
         }
@@ -143,14 +143,14 @@ impl Markings {
     }
 }
 
-impl<'a> Survey<'a> {
+impl<'a> MarkingAnalysis<'a> {
     /// `imposed` holds the markings that the document's objects received after parsing, in document order.
     pub(super) fn of(
-        document: &Document<'_, 'a>,
-        outside: &Outside<'a>,
+        document: &StixDocument<'_, 'a>,
+        outside: &OutsideObjects<'a>,
         imposed: &[Marking],
     ) -> Result<Self, ParseError> {
-        let mut definitions = Definitions::new(outside.answers.clone(), outside.ignores_missing);
+        let mut definitions = MarkingDefinitions::new(outside.answers.clone(), outside.ignores_missing);
         let mut warnings = Vec::new();
         for object in document.objects().chain(outside.objects.iter().map(|it| Cow::Borrowed(&it.value))) {
             definitions.add(&object, &mut warnings);
@@ -160,9 +160,9 @@ impl<'a> Survey<'a> {
         let around =
             document.bundle().map(|bundle| ObjectMarkings::of(bundle, "bundle", &mut definitions, &mut warnings));
         let around = around.iter().flat_map(|it| it.parts.values().chain([&it.whole]));
-        let around = around.fold(Stated::default(), |all, stated| stated.and(&all));
+        let around = around.fold(StatedHandling::default(), |all, stated| stated.and(&all));
         let (markings, mentions, objects) = Default::default();
-        let mut reader = Reader { definitions, markings, mentions, objects, marked_properties: 0, warnings };
+        let mut reader = ObjectAnalyser { definitions, markings, mentions, objects, marked_properties: 0, warnings };
         let labelled = HashSet::<Cow<'a, str>>::from_iter(document.labelled());
         let mut imposed = imposed.iter();
         for object in document.objects() {
@@ -173,7 +173,7 @@ impl<'a> Survey<'a> {
         let own = reader.objects.len();
         let unreadable = reader.definitions.take_unreadable();
         let mut warnings = std::mem::take(&mut reader.warnings);
-        let nothing = Stated::default();
+        let nothing = StatedHandling::default();
         for object in &outside.objects {
             let around = if object.is_skipped { &around } else { &nothing };
             reader.add(&object.value, around, object.has_publisher_label, object.is_foreign, object.floor)?;
@@ -199,18 +199,18 @@ impl<'a> Survey<'a> {
         Ok(survey)
     }
 
-    pub(super) fn own(&self) -> &[Facts<'a>] {
+    pub(super) fn own(&self) -> &[ObjectAnalysis<'a>] {
         self.objects.get(..self.own).unwrap_or_default()
     }
 
-    pub(super) fn outside(&self) -> &[Facts<'a>] {
+    pub(super) fn outside(&self) -> &[ObjectAnalysis<'a>] {
         self.objects.get(self.own..).unwrap_or_default()
     }
 
     /// Whether a recipient of `from` might not receive `id`. Always true within the document, as detectors have yet to run.
-    pub(super) fn may_be_hidden(&self, id: &str, from: &Facts<'_>) -> bool {
+    pub(super) fn may_be_hidden(&self, id: &str, from: &ObjectAnalysis<'_>) -> bool {
         let Some(versions) = self.by_id.get(id) else { return false };
-        let is_stricter = |target: &Facts<'_>| {
+        let is_stricter = |target: &ObjectAnalysis<'_>| {
             !from.marking.at_least_as_strict_as(&target.marking) || target.restriction > restriction(&from.marking)
         };
         let mut targets = versions.iter().take(VERSIONS_COMPARED).filter_map(|at| self.objects.get(*at));
@@ -222,14 +222,14 @@ impl<'a> Survey<'a> {
     /// The document's unlabelled members and creators. They inherit within it, whatever their stored versions state.
     fn heirs(&self) -> HashSet<&str> {
         let links = self.own().iter().flat_map(|facts| &facts.links);
-        let links = links.filter(|link| matches!(link.relation, Relation::Member | Relation::Creator));
+        let links = links.filter(|link| matches!(link.relation, ReferenceKind::Member | ReferenceKind::Creator));
         let named: HashSet<&str> = links.map(|link| &*link.target).collect();
         let open = self.own().iter().filter(|facts| !facts.has_own_label);
         open.map(|facts| &*facts.id).filter(|id| named.contains(id)).collect()
     }
 
     /// The stored versions of `heirs` that state a label are kept apart from the others.
-    fn versions(&self, heirs: &HashSet<&str>) -> Versions {
+    fn versions(&self, heirs: &HashSet<&str>) -> VersionGroups {
         let version = |at: &usize| {
             self.objects.get(*at).map(|facts| (*at, facts.modified, facts.has_own_label && !facts.is_foreign))
         };
@@ -239,15 +239,15 @@ impl<'a> Survey<'a> {
                 versions.partition(|(at, _, has_label)| *has_label && *at >= self.own && heirs.contains(&**id));
             [apart, others]
         });
-        Versions::of(self.objects.len(), groups)
+        VersionGroups::of(self.objects.len(), groups)
     }
 
     /// Applies inherited markings to objects without their own label.
-    fn inherit(&mut self, versions: &Versions, markings: &mut Markings) -> Result<(), ParseError> {
+    fn inherit(&mut self, versions: &VersionGroups, markings: &mut StatedMarkingCache) -> Result<(), ParseError> {
         let node = |id: &str| self.by_id.get(id)?.first().map(|at| versions.of_id(*at));
-        let mut graph = inheritance::Graph::new(self.objects.len());
+        let mut graph = inheritance::InheritanceGraph::new(self.objects.len());
         for (at, facts) in self.objects.iter().enumerate().filter(|(_, facts)| !facts.is_definition()) {
-            let description = Node {
+            let description = InheritanceNode {
                 type_name: facts.type_name(),
                 stated: match facts.is_foreign {
                     true => markings.of(&restricting(&facts.stated))?.0,
@@ -268,8 +268,10 @@ impl<'a> Survey<'a> {
             if facts.has_own_label || facts.is_definition() {
                 continue;
             }
-            let mut stated =
-                outcome.inherited.as_ref().map_or_else(|| Stated::clone(&facts.stated), |it| facts.stated.and(it));
+            let mut stated = outcome
+                .inherited
+                .as_ref()
+                .map_or_else(|| StatedHandling::clone(&facts.stated), |it| facts.stated.and(it));
             if outcome.floor > stated.tlp.max(stated.floor) && at < self.own && self.warnings.len() < WARNINGS_MAX {
                 let place = printable(&facts.id);
                 self.warnings.extend(outcome.floor.map(|floor| Warning::NamedByRestricted { place, floor }));
@@ -295,7 +297,7 @@ impl<'a> Survey<'a> {
     }
 
     /// A skipped object cannot get the publisher's label, so its missing label must not restrict objects that refer to it.
-    fn release_skipped(&mut self, outside: &Outside<'_>) {
+    fn release_skipped(&mut self, outside: &OutsideObjects<'_>) {
         for (facts, object) in self.objects.iter_mut().skip(self.own).zip(&outside.objects) {
             if object.is_skipped && facts.marking.tlp_is_default && restriction(&facts.marking).is_none() {
                 facts.marking = unrestricted();
@@ -314,7 +316,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Gives each unlabelled definition the least restrictive marking of the objects that use it.
-    fn mark_definitions(&mut self, mentions: &Mentions<'_>) {
+    fn mark_definitions(&mut self, mentions: &ObjectMentions<'_>) {
         let content = self.own().iter().filter(|facts| !facts.follows_users());
         let markings: BTreeSet<Marking> = content.map(|facts| facts.marking.clone()).collect();
         let all = |combine: fn(&Marking, &Marking) -> Marking| {
@@ -334,7 +336,7 @@ impl<'a> Survey<'a> {
         }
     }
 
-    fn assign_roles(&mut self, mentions: &Mentions<'_>) {
+    fn assign_roles(&mut self, mentions: &ObjectMentions<'_>) {
         let creators: HashSet<_> = self.objects.iter().filter_map(|facts| facts.creator.clone()).collect();
         for facts in &mut self.objects {
             let is_explained = mentions.senders.contains(&facts.id) || creators.contains(&facts.id);
@@ -355,11 +357,11 @@ impl<'a> Survey<'a> {
 /// Maximum number of stored versions compared for each reference.
 const VERSIONS_COMPARED: usize = 8;
 
-impl<'a> Reader<'a> {
+impl<'a> ObjectAnalyser<'a> {
     fn add(
         &mut self,
         object: &Value<'a>,
-        around: &Stated,
+        around: &StatedHandling,
         has_publisher_label: bool,
         is_foreign: bool,
         imposed: Option<&Marking>,
@@ -376,7 +378,8 @@ impl<'a> Reader<'a> {
         let mut parts = BTreeMap::new();
         for (selector, part) in stated.parts {
             if is_removable(&type_name, &selector) {
-                let limits = Stated { tlp: part.tlp.or(Some(Tlp::Clear)), pap: part.pap.or(Some(Pap::Clear)), ..part };
+                let limits =
+                    StatedHandling { tlp: part.tlp.or(Some(Tlp::Clear)), pap: part.pap.or(Some(Pap::Clear)), ..part };
                 parts.insert(selector, self.markings.of(&limits)?.1);
             } else {
                 whole = whole.and(&if selector.is_empty() { part } else { restricting(&part) });
@@ -391,7 +394,7 @@ impl<'a> Reader<'a> {
         let (stated, marking) = self.markings.of(&whole)?;
         let class = text(object, "identity_class").unwrap_or_default();
         let is_personal = matches!(&*type_name, "email-addr" | "user-account") || class == "individual";
-        let facts = Facts {
+        let facts = ObjectAnalysis {
             uuid: split_id(&id).map_or(ObjectUuid([0; 16]), |(_, uuid)| uuid),
             marking,
             is_labelled,
@@ -430,8 +433,8 @@ fn is_removable(type_name: &str, selector: &[Step]) -> bool {
     }
 }
 
-impl<'a> Mentions<'a> {
-    fn add(&mut self, object: &Value<'a>, facts: &Facts<'a>, at: usize) {
+impl<'a> ObjectMentions<'a> {
+    fn add(&mut self, object: &Value<'a>, facts: &ObjectAnalysis<'a>, at: usize) {
         let relation = text(object, "relationship_type").filter(|_| facts.type_name() == "relationship");
         if relation.is_some_and(|it| VICTIM_RELATIONS.contains(&&*it)) {
             self.targets.extend(text(object, "target_ref"));
@@ -469,7 +472,7 @@ pub(super) fn selected_limits(parts: &BTreeMap<Selector, Marking>, entry: &Value
 }
 
 pub(super) fn with_role(marking: &Marking, role: IdentifierRole) -> Marking {
-    with(marking, Handling { identifier_role: Some(role), ..Handling::new(Tlp::Clear) })
+    with(marking, HandlingRules { identifier_role: Some(role), ..HandlingRules::new(Tlp::Clear) })
 }
 
 pub(super) fn stated_role(object: &Value<'_>) -> Option<IdentifierRole> {

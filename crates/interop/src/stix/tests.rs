@@ -1,6 +1,6 @@
 //! Labels of STIX on small documents of our own.
 
-use cresset_protocol::object::marking::{Handling, HeldReason, Marking, Pap, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, HeldReason, Marking, Pap, Tlp};
 use serde_json::json;
 
 use super::*;
@@ -24,7 +24,7 @@ fn read(document: &serde_json::Value) -> MarkedDocument {
     read_labels(document.to_string().as_bytes()).unwrap()
 }
 
-fn stated(handling: Handling) -> Marking {
+fn stated(handling: HandlingRules) -> Marking {
     Marking::stated(handling).unwrap()
 }
 
@@ -100,12 +100,12 @@ fn definitions_of_every_kind_are_read() {
     check(json!({ "definition_type": "tlp", "definition": { "tlp": "green" } }), Marking::new(Tlp::Green));
     check(extension(tlp_2, json!({ "tlp_2_0": "amber+strict" })), Marking::new(Tlp::AmberStrict));
     let passive = json!({ "iep_version": 2.0, "tlp": "white", "permitted_actions": "none" });
-    check(extension(iep, passive), stated(Handling { pap: Pap::Red, ..Handling::new(Tlp::Clear) }));
+    check(extension(iep, passive), stated(HandlingRules { pap: Pap::Red, ..HandlingRules::new(Tlp::Clear) }));
     let statement = |text: &str| json!({ "definition_type": "statement", "definition": { "statement": text } });
-    check(statement("PAP:GREEN"), stated(Handling { pap: Pap::Green, ..Handling::unlabelled() }));
+    check(statement("PAP:GREEN"), stated(HandlingRules { pap: Pap::Green, ..HandlingRules::unlabelled() }));
     check(statement("TLP:AMBER+STRICT"), Marking::new(Tlp::AmberStrict));
     let licences = ["Copyright 2026, Example".to_owned()].into();
-    check(statement("Copyright 2026, Example"), stated(Handling { licences, ..Handling::unlabelled() }));
+    check(statement("Copyright 2026, Example"), stated(HandlingRules { licences, ..HandlingRules::unlabelled() }));
 }
 
 #[test]
@@ -116,7 +116,10 @@ fn signs_in_a_statement_count_and_a_disclaimer_is_terms_of_use() {
     }
     assert_eq!(read("Copyright Example. This document is TLP:RED.").tlp, Tlp::Red);
     for terms in ["This document is marked TLP:CLEAR. Disclosure is not limited.", "do not notify affected parties"] {
-        assert_eq!(read(terms), stated(Handling { licences: [terms.to_owned()].into(), ..Handling::unlabelled() }));
+        assert_eq!(
+            read(terms),
+            stated(HandlingRules { licences: [terms.to_owned()].into(), ..HandlingRules::unlabelled() })
+        );
     }
 }
 
@@ -139,7 +142,7 @@ fn labels_of_opencti_are_read() {
     ));
     assert_eq!((by_id.marking, by_id.warnings.len()), (Some(Marking::new(Tlp::AmberStrict)), 0));
     let pap = under(json!({ "name": "PAP:GREEN", "definition_type": "pap", "definition": { "pap": "pap:green" } }));
-    assert_eq!(pap, (stated(Handling { pap: Pap::Green, ..Handling::unlabelled() }), vec![]));
+    assert_eq!(pap, (stated(HandlingRules { pap: Pap::Green, ..HandlingRules::unlabelled() }), vec![]));
 }
 
 #[test]
@@ -149,12 +152,12 @@ fn well_known_ids_need_no_definition() {
         assert_eq!(marked.warnings, [], "{uuid}");
         marked.marking.unwrap()
     };
-    let with_pap = |pap| stated(Handling { pap, ..Handling::new(Tlp::Green) });
+    let with_pap = |pap| stated(HandlingRules { pap, ..HandlingRules::new(Tlp::Green) });
     assert_eq!(under_id("740d36e5-7714-4c30-961a-3ae632ceee0e"), with_pap(Pap::Red));
     assert_eq!(under_id("89484dde-e3d2-547f-a6c6-d14824429eb1"), with_pap(Pap::Green));
     let licences = ["Copyright The MITRE Corporation".to_owned()].into();
     let attack = under_id("fa42a846-8d90-4e51-bc29-71d5b4802168");
-    assert_eq!(attack, stated(Handling { licences, ..Handling::new(Tlp::Green) }));
+    assert_eq!(attack, stated(HandlingRules { licences, ..HandlingRules::new(Tlp::Green) }));
 }
 
 #[test]
@@ -163,7 +166,7 @@ fn definitions_in_the_streams_of_opencti_and_of_oasis_pap_are_read() {
         let extensions = json!({ "extension-definition--ea279b3e-5c71-4632-ac08-831c66a786ba": { "order": 2 } });
         under(json!({ "definition_type": kind, "name": name, "extensions": extensions }))
     };
-    let with_pap = |pap| (stated(Handling { pap, ..Handling::unlabelled() }), vec![]);
+    let with_pap = |pap| (stated(HandlingRules { pap, ..HandlingRules::unlabelled() }), vec![]);
     assert_eq!(streamed("TLP", "TLP:GREEN"), (Marking::new(Tlp::Green), vec![]));
     assert_eq!(streamed("TLP", "TLP:AMBER+STRICT"), (Marking::new(Tlp::AmberStrict), vec![]));
     assert_eq!(streamed("PAP", "PAP:RED"), with_pap(Pap::Red));
@@ -250,12 +253,12 @@ fn a_tag_among_the_labels_of_an_object_counts() {
 #[test]
 fn a_written_marking_is_read_back_with_the_definitions_that_travel_with_it() {
     let marking = |tlp| {
-        stated(Handling {
+        stated(HandlingRules {
             pap: Pap::Red,
             strip_attribution: true,
             exercise: true,
             licences: ["Copyright 2026, Example".to_owned(), "No resale".to_owned()].into(),
-            ..Handling::new(tlp)
+            ..HandlingRules::new(tlp)
         })
     };
     for (version, tlp) in [(TlpVersion::Two, Tlp::AmberStrict), (TlpVersion::One, Tlp::Red)] {

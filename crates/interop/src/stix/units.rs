@@ -8,16 +8,16 @@ use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_protocol::object::marking::{IdentifierRole, Marking};
 use cresset_protocol::object::units::Units;
 
-use super::document::{Document, OBJECTS};
+use super::document::{OBJECTS, StixDocument};
 use super::lattice::{strictest, unrestricted};
 use super::links::is_optional_reference;
 use super::selector;
-use super::survey::{Facts, Survey, selected_limits, stated_role, with_role};
+use super::survey::{MarkingAnalysis, ObjectAnalysis, selected_limits, stated_role, with_role};
 use super::validate::{split_id, text, time};
-use super::values::{self, Found, TOO_MANY_VALUES, VALUES_MAX, properties};
+use super::values::{self, StixValue, TOO_MANY_VALUES, VALUES_MAX, properties};
 use crate::format::ParseError;
 use crate::indicator::derived_uuid;
-use crate::json::{self, Derived, Kind, Part, Step, Value, quoted};
+use crate::json::{self, DerivedUnit, Kind, Step, UnitSpec, Value, quoted};
 
 /// The member of the container that names the creator. It is not in the document.
 pub(super) const CREATOR: &str = "x_cresset_creator";
@@ -35,11 +35,11 @@ const TITLED: [&[&str]; 3] =
 
 /// The units of a document, and the UUID of the identity that created all of it.
 pub(super) fn cut(
-    document: &Document<'_, '_>,
+    document: &StixDocument<'_, '_>,
     uuid: ObjectUuid,
-    survey: &Survey<'_>,
+    survey: &MarkingAnalysis<'_>,
 ) -> Result<(Units, Option<String>), ParseError> {
-    let outline = Outline::of(document, survey);
+    let outline = DocumentMetadata::of(document, survey);
     let header = format!(r#"{{"type":"bundle","id":"bundle--{}"}}"#, uuid.hyphenated());
     let header = json::parse(header.as_bytes())?;
     let creator = outline.creator.as_ref().map(|creator| json::parse(creator.json.as_bytes())).transpose()?;
@@ -52,10 +52,10 @@ pub(super) fn cut(
     members.extend(creator.map(|creator| (CREATOR.into(), creator)));
     members.push((OBJECTS.into(), objects));
 
-    let rule = Rule { uuid, survey, objects: survey.own(), outline: Some(&outline) };
+    let rule = StixSplitRule { uuid, survey, objects: survey.own(), outline: Some(&outline) };
     let mut values = 0;
     let mut counted = None;
-    let container = Part::new(UnitKind::Container, document.shape.name(), survey.widest.clone()).with_uuid(uuid);
+    let container = UnitSpec::new(UnitKind::Container, document.shape.name(), survey.widest.clone()).with_uuid(uuid);
     let root = Value { raw: "", kind: Kind::Object(members) };
     let units = json::cut(&root, container, |place, value| {
         let part = rule.part(place, value);
@@ -76,17 +76,17 @@ pub(super) fn cut(
 /// The units of the outside objects in `survey`, without a container or derived values.
 pub(super) fn cut_outside(
     objects: Vec<Value<'_>>,
-    survey: &Survey<'_>,
+    survey: &MarkingAnalysis<'_>,
 ) -> Result<impl Iterator<Item = Unit> + use<>, ParseError> {
-    let rule = Rule { uuid: ObjectUuid([0; 16]), survey, objects: survey.outside(), outline: None };
+    let rule = StixSplitRule { uuid: ObjectUuid([0; 16]), survey, objects: survey.outside(), outline: None };
     let root =
         Value { raw: "", kind: Kind::Object(vec![(OBJECTS.into(), Value { raw: "", kind: Kind::Array(objects) })]) };
-    let container = Part::new(UnitKind::Container, PROPERTY, unrestricted());
+    let container = UnitSpec::new(UnitKind::Container, PROPERTY, unrestricted());
     Ok(json::cut(&root, container, |place, value| Ok(rule.part(place, value)))?.into_iter().skip(1))
 }
 
 /// Document-level metadata derived from the objects.
-struct Outline {
+struct DocumentMetadata {
     /// The position of the object whose name is the title.
     title: Option<usize>,
     creator: Option<Creator>,
@@ -101,8 +101,8 @@ struct Creator {
     marking: Option<Marking>,
 }
 
-impl Outline {
-    fn of(document: &Document<'_, '_>, survey: &Survey<'_>) -> Self {
+impl DocumentMetadata {
+    fn of(document: &StixDocument<'_, '_>, survey: &MarkingAnalysis<'_>) -> Self {
         let only_creator = survey.creators.first_key_value().filter(|_| survey.creators.len() == 1);
         let mut titles = None;
         let mut name = None;
@@ -138,17 +138,17 @@ impl Outline {
     }
 }
 
-struct Rule<'r, 'a> {
+struct StixSplitRule<'r, 'a> {
     uuid: ObjectUuid,
-    survey: &'r Survey<'a>,
-    objects: &'r [Facts<'a>],
+    survey: &'r MarkingAnalysis<'a>,
+    objects: &'r [ObjectAnalysis<'a>],
     /// `None` for objects outside the document.
-    outline: Option<&'r Outline>,
+    outline: Option<&'r DocumentMetadata>,
 }
 
-impl Rule<'_, '_> {
-    fn part(&self, place: &[Step<'_>], value: &Value<'_>) -> Option<Part> {
-        let other = |marking: &Marking| Part::new(UnitKind::Other, PROPERTY, marking.clone());
+impl StixSplitRule<'_, '_> {
+    fn part(&self, place: &[Step<'_>], value: &Value<'_>) -> Option<UnitSpec> {
+        let other = |marking: &Marking| UnitSpec::new(UnitKind::Other, PROPERTY, marking.clone());
         match place {
             [Step::Key(OBJECTS), Step::Index(at)] => Some(self.object(*at, self.objects.get(*at)?, value)),
             [Step::Key(OBJECTS), Step::Index(at), inside @ ..] => self.property(*at, inside, value),
@@ -160,10 +160,10 @@ impl Rule<'_, '_> {
         }
     }
 
-    fn object(&self, at: usize, facts: &Facts<'_>, object: &Value<'_>) -> Part {
+    fn object(&self, at: usize, facts: &ObjectAnalysis<'_>, object: &Value<'_>) -> UnitSpec {
         let is_creator = facts.type_name() == "identity" && self.survey.creators.contains_key(&facts.id);
         let kind = if is_creator || facts.is_definition() { UnitKind::Other } else { UnitKind::Object };
-        let mut part = Part::new(kind, facts.type_name(), facts.marking.clone()).with_uuid(facts.uuid);
+        let mut part = UnitSpec::new(kind, facts.type_name(), facts.marking.clone()).with_uuid(facts.uuid);
         let Some(outline) = self.outline else { return part };
         if outline.newest.get(&*facts.id).is_none_or(|newest| *newest == at) {
             part.derived = self.values(facts, object);
@@ -171,12 +171,18 @@ impl Rule<'_, '_> {
         if let Some(name) = object.get("name").filter(|_| outline.title == Some(at)) {
             let marking = facts.covering(&key("name"));
             let fields = vec![("title", name.raw.to_owned())];
-            part.derived.push(Derived { kind: UnitKind::Other, type_name: TITLE.into(), uuid: None, marking, fields });
+            part.derived.push(DerivedUnit {
+                kind: UnitKind::Other,
+                type_name: TITLE.into(),
+                uuid: None,
+                marking,
+                fields,
+            });
         }
         part
     }
 
-    fn values(&self, facts: &Facts<'_>, object: &Value<'_>) -> Vec<Derived> {
+    fn values(&self, facts: &ObjectAnalysis<'_>, object: &Value<'_>) -> Vec<DerivedUnit> {
         let values = values::of_object(object, facts.type_name());
         let copy = |&(from, to): &(&str, &'static str)| {
             let value = object.get(from).filter(|it| it.kind == Kind::Scalar && it.raw.len() <= COPIED_BYTES_MAX)?;
@@ -190,7 +196,7 @@ impl Rule<'_, '_> {
         let copies = Vec::from_iter(copied.iter().filter_map(copy));
         let is_answered = stated_role(object).is_some();
         let mut markings = HashMap::new();
-        let derive = |(number, found): (usize, Found)| {
+        let derive = |(number, found): (usize, StixValue)| {
             let of_property = markings.entry(found.property).or_insert_with_key(|it| facts.covering(&key(it)));
             let mut marking = Marking::clone(of_property);
             let mut fields = vec![("value", quoted(&found.value)), ("to_ids", found.to_detect.to_string())];
@@ -205,24 +211,24 @@ impl Rule<'_, '_> {
             }
             // Include the document's UUID, so that two MISP events never share an attribute UUID.
             let uuid = Some(derived_uuid(&self.uuid, &format!("{} {number}", facts.id)));
-            Derived { kind: UnitKind::Attribute, type_name: found.type_name.to_owned(), uuid, marking, fields }
+            DerivedUnit { kind: UnitKind::Attribute, type_name: found.type_name.to_owned(), uuid, marking, fields }
         };
         values.into_iter().enumerate().map(derive).collect()
     }
 
     /// Creates units for labels, granular markings, the properties that they select, and optional references.
-    fn property(&self, at: usize, inside: &[Step<'_>], value: &Value<'_>) -> Option<Part> {
+    fn property(&self, at: usize, inside: &[Step<'_>], value: &Value<'_>) -> Option<UnitSpec> {
         let facts = self.objects.get(at)?;
         let granular = (!facts.parts.is_empty()).then(|| facts.parts.get(&selector_of(inside))).flatten();
         let marking = || granular.map_or(facts.marking.clone(), |part| strictest(&facts.marking, part));
         let other = |marking| {
             let is_creator = self.survey.creators.contains_key(&facts.id);
-            Part::new(UnitKind::Other, if is_creator { CREATOR_PROPERTY } else { PROPERTY }, marking)
+            UnitSpec::new(UnitKind::Other, if is_creator { CREATOR_PROPERTY } else { PROPERTY }, marking)
         };
         match inside {
             [Step::Key("labels"), Step::Index(_)] if !self.survey.creators.contains_key(&facts.id) => {
                 let is_of_report = self.outline.is_some_and(|it| it.title == Some(at)) && facts.type_name() == "report";
-                Some(Part::new(UnitKind::Tag, if is_of_report { OBJECT_LABEL } else { LABEL }, marking()))
+                Some(UnitSpec::new(UnitKind::Tag, if is_of_report { OBJECT_LABEL } else { LABEL }, marking()))
             }
             [Step::Key("granular_markings"), Step::Index(_)] => {
                 Some(other(strictest(&facts.marking, &selected_limits(&facts.parts, value))))
@@ -231,7 +237,7 @@ impl Rule<'_, '_> {
                 let id = value.text().filter(|id| self.survey.may_be_hidden(id, facts));
                 match id.as_deref().and_then(split_id) {
                     Some((_, target)) if granular.is_none() => {
-                        Some(Part::new(UnitKind::Other, REFERENCE, marking()).with_uuid(target))
+                        Some(UnitSpec::new(UnitKind::Other, REFERENCE, marking()).with_uuid(target))
                     }
                     _ => granular.map(|_| other(marking())),
                 }

@@ -6,7 +6,7 @@ use cresset_protocol::ids::ObjectUuid;
 use jiff::Timestamp;
 use thiserror::Error;
 
-use super::pattern::{Fault, Pattern, PatternLimit};
+use super::pattern::{Pattern, PatternLimit, PatternParseError};
 use crate::json::{Kind, Value};
 use crate::labelling::printable;
 
@@ -82,7 +82,7 @@ pub(super) const TIMES: [&str; 5] = ["valid_from", "valid_until", "published", "
 /// Why a value is not a valid STIX object.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub enum Invalid {
+pub enum InvalidStixObject {
     /// The value is not a JSON object.
     #[error("not a JSON object")]
     NotAnObject,
@@ -124,33 +124,33 @@ pub enum Invalid {
 ///
 /// # Errors
 /// The first problem found.
-pub fn validate(object: &Value<'_>) -> Result<(), Invalid> {
+pub fn validate(object: &Value<'_>) -> Result<(), InvalidStixObject> {
     count_values(object).map(drop)
 }
 
 /// [`validate`], with the number of values in the object's pattern.
-pub(super) fn count_values(object: &Value<'_>) -> Result<usize, Invalid> {
+pub(super) fn count_values(object: &Value<'_>) -> Result<usize, InvalidStixObject> {
     if !matches!(object.kind, Kind::Object(_)) {
-        return Err(Invalid::NotAnObject);
+        return Err(InvalidStixObject::NotAnObject);
     }
-    let type_name = text(object, "type").ok_or(Invalid::Missing("type"))?;
+    let type_name = text(object, "type").ok_or(InvalidStixObject::Missing("type"))?;
     if !is_type_name(&type_name) {
-        return Err(Invalid::Type);
+        return Err(InvalidStixObject::Type);
     }
-    let id = text(object, "id").ok_or(Invalid::Missing("id"))?;
-    split_id(&id).filter(|(of, _)| *of == type_name).ok_or_else(|| Invalid::Id(printable(&type_name)))?;
+    let id = text(object, "id").ok_or(InvalidStixObject::Missing("id"))?;
+    split_id(&id).filter(|(of, _)| *of == type_name).ok_or_else(|| InvalidStixObject::Id(printable(&type_name)))?;
     let is_2_1 = match object.get("spec_version").map(|version| version.raw) {
         None | Some("\"2.0\"") => false,
         Some("\"2.1\"") => true,
-        Some(_) => return Err(Invalid::Version),
+        Some(_) => return Err(InvalidStixObject::Version),
     };
     let has = |key: &str| object.get(key).is_some_and(|value| !matches!(value.raw, "null" | "[]"));
     let since = SINCE_2_1.into_iter().filter(|(of, _)| is_2_1 && *of == type_name).map(|(_, key)| key);
     for key in required(&type_name).chain(since) {
         let reference = || text(object, key).is_some_and(|id| split_id(&id).is_some());
         match has(key) {
-            false => return Err(Invalid::Missing(key)),
-            true if key.ends_with("_ref") && !reference() => return Err(Invalid::Reference(key)),
+            false => return Err(InvalidStixObject::Missing(key)),
+            true if key.ends_with("_ref") && !reference() => return Err(InvalidStixObject::Reference(key)),
             true => {}
         }
     }
@@ -159,20 +159,20 @@ pub(super) fn count_values(object: &Value<'_>) -> Result<usize, Invalid> {
     if let Some(keys) = look_up(&ALTERNATIVES, &type_name).filter(|keys| !keys.iter().any(|key| has(key)))
         && !is_named_definition
     {
-        return Err(Invalid::MissingAll(keys));
+        return Err(InvalidStixObject::MissingAll(keys));
     }
     check_times(object)?;
     match stix_pattern(object).filter(|_| type_name == "indicator") {
         Some(pattern) => Pattern::parse(&pattern).map(|it| it.comparisons.len()).map_err(|fault| match fault {
-            Fault::Syntax(position) => Invalid::Pattern(position),
-            Fault::TooLarge(limit) => Invalid::PatternTooLarge(limit),
+            PatternParseError::Syntax(position) => InvalidStixObject::Pattern(position),
+            PatternParseError::TooLarge(limit) => InvalidStixObject::PatternTooLarge(limit),
         }),
         None => Ok(0),
     }
 }
 
-fn check_times(object: &Value<'_>) -> Result<(), Invalid> {
-    let checked = |key| object.get(key).map(|_| time(object, key).ok_or(Invalid::Timestamp(key))).transpose();
+fn check_times(object: &Value<'_>) -> Result<(), InvalidStixObject> {
+    let checked = |key| object.get(key).map(|_| time(object, key).ok_or(InvalidStixObject::Timestamp(key))).transpose();
     // Custom types may use these names for something else.
     if text(object, "type").is_some_and(|type_name| is_domain_object(&type_name)) {
         for key in TIMES {
@@ -180,7 +180,7 @@ fn check_times(object: &Value<'_>) -> Result<(), Invalid> {
         }
     }
     match checked("created")?.zip(checked("modified")?) {
-        Some((created, modified)) if modified < created => Err(Invalid::ModifiedBeforeCreated),
+        Some((created, modified)) if modified < created => Err(InvalidStixObject::ModifiedBeforeCreated),
         _ => Ok(()),
     }
 }

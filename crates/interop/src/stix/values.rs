@@ -20,7 +20,7 @@ pub(super) const TOO_MANY_VALUES: ParseError =
     ParseError::TooMany { what: "values in patterns and observables", max: VALUES_MAX };
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Found {
+pub(super) struct StixValue {
     pub(super) type_name: &'static str,
     pub(super) value: String,
     /// Whether a match on this value alone should raise an alert.
@@ -29,7 +29,7 @@ pub(super) struct Found {
     pub(super) property: String,
 }
 
-pub(super) fn of_object(object: &Value<'_>, type_name: &str) -> Vec<Found> {
+pub(super) fn of_object(object: &Value<'_>, type_name: &str) -> Vec<StixValue> {
     let mut found = match type_name {
         "indicator" => of_indicator(object),
         "vulnerability" => {
@@ -39,7 +39,7 @@ pub(super) fn of_object(object: &Value<'_>, type_name: &str) -> Vec<Found> {
         // STIX 2.0 embeds observables in `observed-data`.
         "observed-data" => {
             let inside = properties(object.get("objects")).flat_map(|(_, observable)| of_observable(observable));
-            inside.map(|found| Found { property: "objects".to_owned(), ..found }).collect()
+            inside.map(|found| StixValue { property: "objects".to_owned(), ..found }).collect()
         }
         _ if is_observable(type_name) || CUSTOM_OBSERVABLES.contains(&without_vendor(type_name)) => {
             of_observable(object)
@@ -51,10 +51,10 @@ pub(super) fn of_object(object: &Value<'_>, type_name: &str) -> Vec<Found> {
     found
 }
 
-fn of_indicator(indicator: &Value<'_>) -> Vec<Found> {
+fn of_indicator(indicator: &Value<'_>) -> Vec<StixValue> {
     let mut types = ["indicator_types", "labels"].into_iter().filter_map(|key| indicator.get(key));
     let is_benign = types.any(|types| types.members().any(|name| name.raw == "\"benign\""));
-    let found = |type_name, value, to_detect: bool| Found {
+    let found = |type_name, value, to_detect: bool| StixValue {
         to_detect: to_detect && !is_benign,
         ..observed(type_name, value, "pattern")
     };
@@ -99,7 +99,7 @@ fn service(pattern: &Pattern) -> Option<(&'static str, String)> {
     is_plain.then(|| (type_name, format!("{}|{}", host.value, port.value)))
 }
 
-fn of_observable(observable: &Value<'_>) -> Vec<Found> {
+fn of_observable(observable: &Value<'_>) -> Vec<StixValue> {
     let type_name = text(observable, "type").unwrap_or_default();
     let type_name = without_vendor(&type_name);
     let own = observable.fields().map(|(key, value)| (key, key.to_owned(), value));
@@ -113,8 +113,8 @@ fn of_observable(observable: &Value<'_>) -> Vec<Found> {
     own.chain(hashes).filter_map(found).collect()
 }
 
-fn observed(type_name: &'static str, value: String, property: &str) -> Found {
-    Found { type_name, value, to_detect: false, property: property.to_owned() }
+fn observed(type_name: &'static str, value: String, property: &str) -> StixValue {
+    StixValue { type_name, value, to_detect: false, property: property.to_owned() }
 }
 
 pub(super) fn properties<'v, 'a>(object: Option<&'v Value<'a>>) -> impl Iterator<Item = (&'v str, &'v Value<'a>)> {

@@ -11,7 +11,7 @@ use super::lattice::strictest;
 type Version = (usize, Option<Timestamp>, bool);
 
 /// Which objects of a list are versions of each other.
-pub(super) struct Versions {
+pub(super) struct VersionGroups {
     /// For each object, the position that represents the current versions of its id.
     of_id: Vec<usize>,
     is_replaced: Vec<bool>,
@@ -19,7 +19,7 @@ pub(super) struct Versions {
     histories: Vec<Vec<Vec<usize>>>,
 }
 
-impl Versions {
+impl VersionGroups {
     /// `ids` has the versions of each id among `count` objects.
     pub(super) fn of(count: usize, ids: impl Iterator<Item = Vec<Version>>) -> Self {
         let mut versions = Self { of_id: (0..count).collect(), is_replaced: vec![false; count], histories: Vec::new() };

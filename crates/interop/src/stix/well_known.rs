@@ -2,7 +2,7 @@
 
 use cresset_protocol::object::marking::{Pap, Tlp};
 
-use crate::labelling::Stated;
+use crate::labelling::StatedHandling;
 
 const PREFIX: &str = "marking-definition--";
 
@@ -64,14 +64,15 @@ pub fn is_well_known(id: &str) -> bool {
     meaning(id).is_some()
 }
 
-pub(super) fn meaning(id: &str) -> Option<Stated> {
+pub(super) fn meaning(id: &str) -> Option<StatedHandling> {
     if let Some(tlp) = colour_of(id) {
-        return Some(Stated { tlp: Some(tlp), ..Stated::default() });
+        return Some(StatedHandling { tlp: Some(tlp), ..StatedHandling::default() });
     }
     if let Some(pap) = look_up(&PAP_DEFINITIONS, id) {
-        return Some(Stated { pap: Some(pap), ..Stated::default() });
+        return Some(StatedHandling { pap: Some(pap), ..StatedHandling::default() });
     }
-    look_up(&STATEMENTS, id).map(|terms| Stated { terms: [terms.to_owned()].into(), ..Stated::default() })
+    look_up(&STATEMENTS, id)
+        .map(|terms| StatedHandling { terms: [terms.to_owned()].into(), ..StatedHandling::default() })
 }
 
 pub(crate) fn colour_of(id: &str) -> Option<Tlp> {

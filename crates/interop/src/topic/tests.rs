@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::Formats;
-use crate::intake::Context;
-use crate::words::{Phrase, Words};
+use crate::intake::IntakeContext;
+use crate::words::{NormalisedWords, Phrase};
 
 const UUID: &str = "0b1c2d3e-0000-4000-8000-000000000001";
 
@@ -14,7 +14,7 @@ const UUID: &str = "0b1c2d3e-0000-4000-8000-000000000001";
 fn objects(format: &str, file: &[u8]) -> Vec<CtiObject> {
     let formats = Formats::default();
     let format = formats.named(format).unwrap();
-    let context = Context { secret: &[7; 32], groups: &[] };
+    let context = IntakeContext { secret: &[7; 32], groups: &[] };
     let native = format.wrap(file.to_vec(), "file").and_then(|(text, _)| format.normalise(text, &context));
     let parsed = native.ok().and_then(|native| format.parse_all(&native.document).ok());
     parsed.into_iter().flatten().map(|parsed| parsed.object).collect()
@@ -40,7 +40,9 @@ fn place_of(objects: &[CtiObject], phrase: &str) -> Option<&'static str> {
     let object = &objects[0];
     object.units.iter().find_map(|unit| {
         let all = passages(formats.schema(&object.media_type), &unit);
-        all.iter().find(|passage| Words::of(&passage.text).contain(&phrase)).map(|passage| passage.place.name())
+        all.iter()
+            .find(|passage| NormalisedWords::of(&passage.text).contain(&phrase))
+            .map(|passage| passage.place.name())
     })
 }
 

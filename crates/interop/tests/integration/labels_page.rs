@@ -2,9 +2,9 @@
 //!
 //! `CRESSET_WRITE_DOCS=1` regenerates them.
 
-use cresset_interop::labels::{Part, read_labels};
+use cresset_interop::labels::{MarkingPart, read_labels};
 use cresset_interop::{csaf, iep, intelmq, misp, stix};
-use cresset_protocol::object::marking::{Handling, Marking, Pap, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 use serde_json::{Value, json};
 
 #[test]
@@ -159,8 +159,8 @@ fn written_table() -> String {
     let row = |tlp: Tlp| {
         let marking = Marking::new(tlp);
         let to_misp = |receiver| misp::write_labels(&marking, receiver).labels;
-        let pulled = to_misp(misp::Receiver::Pulls);
-        let stored = to_misp(misp::Receiver::Stores);
+        let pulled = to_misp(misp::MispReceiver::Pulls);
+        let stored = to_misp(misp::MispReceiver::Stores);
         let definition =
             |version| stix::write_labels(&marking, version).labels.definitions[0]["name"].as_str().unwrap().to_owned();
         [
@@ -191,8 +191,8 @@ fn written_table() -> String {
 
 fn actions_table() -> String {
     let row = |pap: Pap| {
-        let marking = Marking::stated(Handling { pap, ..Handling::new(Tlp::Clear) }).unwrap();
-        let tag = misp::write_labels(&marking, misp::Receiver::Stores).labels.tags.swap_remove(1);
+        let marking = Marking::stated(HandlingRules { pap, ..HandlingRules::new(Tlp::Clear) }).unwrap();
+        let tag = misp::write_labels(&marking, misp::MispReceiver::Stores).labels.tags.swap_remove(1);
         let actions = iep::write_labels(&marking).labels.permitted_actions;
         let back = reading(&json!({ "iep_version": "2.0", "permitted_actions": actions })).pap;
         [pap.label().to_owned(), code(&tag), code(actions), back.label().to_owned()]
@@ -202,7 +202,7 @@ fn actions_table() -> String {
 }
 
 fn lost_table() -> String {
-    let languages: [&[Part]; 6] = [
+    let languages: [&[MarkingPart]; 6] = [
         &misp::SAYABLE,
         &stix::SAYABLE,
         csaf::CsafVersion::V2_1.sayable(),
@@ -210,13 +210,13 @@ fn lost_table() -> String {
         &intelmq::SAYABLE,
         &iep::SAYABLE,
     ];
-    let row = |part: Part| {
+    let row = |part: MarkingPart| {
         let said = languages.map(|sayable| if sayable.contains(&part) { "written" } else { "lost" }.to_owned());
         let [misp, stix, csaf_2_1, csaf_2_0, intelmq, iep] = said;
         [part.words().to_owned(), misp, stix, csaf_2_1, csaf_2_0, intelmq, iep]
     };
     table(
         ["part of a marking", "MISP", "STIX", "CSAF 2.1", "CSAF 2.0", "IntelMQ", "IEP 2.0"],
-        Part::ALL.into_iter().map(row),
+        MarkingPart::ALL.into_iter().map(row),
     )
 }

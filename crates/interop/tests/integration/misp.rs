@@ -1,7 +1,7 @@
 //! MISP events end to end: parse, commit, disclose, verify, rebuild.
 
 use cresset_interop::misp::{MispFormat, source_of};
-use cresset_interop::{Format, ParseError, Parsed, Warning};
+use cresset_interop::{Format, ParseError, ParsedObject, Warning};
 use cresset_protocol::ids::GroupId;
 use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::cti::{CtiObject, Unit, UnitKind};
@@ -27,7 +27,7 @@ fn rebuilt(object: &CtiObject, keep: &dyn Fn(&Unit) -> bool) -> Value {
     serde_json::from_slice(&MispFormat.rebuild(&receive(object, keep)).unwrap()).unwrap()
 }
 
-fn parse(json: Value) -> Parsed {
+fn parse(json: Value) -> ParsedObject {
     MispFormat.parse_one(json.to_string().as_bytes()).unwrap()
 }
 

@@ -3,7 +3,7 @@
 use cresset_interop::labels::read_labels;
 use cresset_interop::{csaf, iep, intelmq, misp, stix};
 use cresset_protocol::ids::{Country, GroupId, ObjectUuid};
-use cresset_protocol::object::marking::{Handling, HeldReason, Marking, Pap, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, HeldReason, Marking, Pap, Tlp};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -14,14 +14,14 @@ fn marking() -> impl Strategy<Value = Marking> {
     let flags = (any::<bool>(), any::<bool>(), proptest::option::of(Just(HeldReason::UnknownLabel)));
     (0..Tlp::ALL.len(), 0..Pap::ALL.len(), groups, country, flags).prop_map(
         |(tlp, pap, groups, country, (strip_attribution, exercise, held))| {
-            let handling = Handling {
+            let handling = HandlingRules {
                 pap: Pap::ALL[pap],
                 groups,
                 not_releasable_to: country.into_iter().collect(),
                 strip_attribution,
                 exercise,
                 held,
-                ..Handling::new(Tlp::ALL[tlp])
+                ..HandlingRules::new(Tlp::ALL[tlp])
             };
             Marking::stated(handling).unwrap()
         },
@@ -38,7 +38,7 @@ fn uuid(group: Option<GroupId>) -> Option<String> {
     group.map(|group| ObjectUuid(group.0).hyphenated())
 }
 
-fn in_misp(marking: &Marking, receiver: misp::Receiver) -> Value {
+fn in_misp(marking: &Marking, receiver: misp::MispReceiver) -> Value {
     let labels = misp::write_labels(marking, receiver).labels;
     let group = match labels.distribution {
         misp::Distribution::SharingGroup(group) => json!({ "uuid": uuid(Some(group)) }),
@@ -80,8 +80,8 @@ proptest! {
     #[test]
     fn no_language_widens_a_marking(marking in marking()) {
         let with_pap = [
-            in_misp(&marking, misp::Receiver::Pulls),
-            in_misp(&marking, misp::Receiver::Stores),
+            in_misp(&marking, misp::MispReceiver::Pulls),
+            in_misp(&marking, misp::MispReceiver::Stores),
             in_stix(&marking, stix::TlpVersion::One),
             in_stix(&marking, stix::TlpVersion::Two),
             in_csaf(&marking, csaf::CsafVersion::V2_0),

@@ -2,22 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use cresset_interop::intake::{Amendment, Context};
-use cresset_interop::signs::{self, Verdict};
+use cresset_interop::intake::{Amendment, IntakeContext};
+use cresset_interop::signs::{self, SignVerdict};
 use cresset_interop::stix::StixFormat;
-use cresset_interop::{About, Format, Formats, Parsed, Warning};
+use cresset_interop::{FileImportOptions, Format, Formats, ParsedObject, Warning};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 use cresset_test_support::{data, files_under};
 use serde_json::{Value, json};
 
 /// The objects of a file that is published with `--label clear`; `None` if it is refused.
-fn read(file: &[u8], verdicts: &BTreeMap<signs::Fingerprint, Verdict>) -> Option<Vec<Parsed>> {
+fn read(file: &[u8], verdicts: &BTreeMap<signs::Fingerprint, SignVerdict>) -> Option<Vec<ParsedObject>> {
     let formats = Formats::default();
-    let imported = formats.import(file.to_vec(), About::default(), 1 << 30).ok()?;
+    let imported = formats.import(file.to_vec(), FileImportOptions::default(), 1 << 30).ok()?;
     let format = imported.format;
-    let document = format.normalise(imported.document, &Context { secret: &[7; 32], groups: &[] }).ok()?.document;
+    let document = format.normalise(imported.document, &IntakeContext { secret: &[7; 32], groups: &[] }).ok()?.document;
     let summaries = format.summarise(&document).ok()?;
-    let label = |it: &cresset_interop::intake::Summary| Some(Tlp::Clear).filter(|label| it.takes_label(*label));
+    let label = |it: &cresset_interop::intake::IntakeSummary| Some(Tlp::Clear).filter(|label| it.takes_label(*label));
     let amendments = summaries.iter().map(|it| Amendment {
         label: label(it),
         timestamp: it.timestamp.or(Some(1)),
@@ -28,12 +28,12 @@ fn read(file: &[u8], verdicts: &BTreeMap<signs::Fingerprint, Verdict>) -> Option
     Some(objects)
 }
 
-fn one(document: &Value) -> Parsed {
+fn one(document: &Value) -> ParsedObject {
     read(document.to_string().as_bytes(), &BTreeMap::new()).unwrap().remove(0)
 }
 
 /// The least restrictive marking among the units that contain `text`.
-fn marking_of(parsed: &Parsed, text: &str) -> Marking {
+fn marking_of(parsed: &ParsedObject, text: &str) -> Marking {
     let units =
         parsed.object.units.iter().filter(|unit| unit.attributes.iter().any(|field| field.value.contains(text)));
     units.map(|unit| unit.marking.clone()).min_by_key(|marking| marking.tlp).unwrap()
@@ -139,7 +139,7 @@ fn victims_and_unknown_fields_stay_without_their_element() {
 fn an_answer_holds_until_the_text_changes() {
     let with = |comment: &str| event(json!({ "type": "domain", "value": "canary.example", "comment": comment }));
     let Some(Warning::OpenSigns(open)) = one(&with("do not share")).warnings.pop() else { panic!("no question") };
-    let verdicts = BTreeMap::from([(open[0], Verdict::FalseAlarm)]);
+    let verdicts = BTreeMap::from([(open[0], SignVerdict::FalseAlarm)]);
     let tlp = |mut document: Value| {
         document["Event"]["timestamp"] = json!("1790000500");
         marking_of(&read(document.to_string().as_bytes(), &verdicts).unwrap()[0], "canary.example").tlp
@@ -148,7 +148,7 @@ fn an_answer_holds_until_the_text_changes() {
 }
 
 /// Parses `document` with `verdict` applied to the one open sign of `asked`.
-fn answered(asked: &Value, verdict: Verdict, document: &Value) -> Parsed {
+fn answered(asked: &Value, verdict: SignVerdict, document: &Value) -> ParsedObject {
     let Some(Warning::OpenSigns(open)) = one(asked).warnings.pop() else { panic!("no question") };
     read(document.to_string().as_bytes(), &BTreeMap::from([(open[0], verdict)])).unwrap().remove(0)
 }
@@ -159,7 +159,8 @@ fn an_answer_does_not_cover_the_same_tag_on_another_attribute() {
         let uuid = format!("0b1c2d3e-0000-4000-8000-00000000001{number}");
         event(json!({ "uuid": uuid, "type": "domain", "value": "canary.example", "Tag": [{ "name": "do not share" }] }))
     };
-    let tlp = |number| marking_of(&answered(&tagged(1), Verdict::FalseAlarm, &tagged(number)), "canary.example").tlp;
+    let tlp =
+        |number| marking_of(&answered(&tagged(1), SignVerdict::FalseAlarm, &tagged(number)), "canary.example").tlp;
     assert_eq!([tlp(1), tlp(2)], [Tlp::Green, Tlp::Red]);
 }
 
@@ -172,7 +173,7 @@ fn an_answer_does_not_cover_the_same_text_in_another_element_without_a_uuid() {
         advisory
     };
     let asked = plain("CVE-2026-990001");
-    let is_held = |cve| marking_of(&answered(&asked, Verdict::FalseAlarm, &plain(cve)), "Plant 7").held.is_some();
+    let is_held = |cve| marking_of(&answered(&asked, SignVerdict::FalseAlarm, &plain(cve)), "Plant 7").held.is_some();
     assert_eq!(["CVE-2026-990001", "CVE-2026-990002"].map(is_held), [false, true]);
 }
 
@@ -180,13 +181,13 @@ fn an_answer_does_not_cover_the_same_text_in_another_element_without_a_uuid() {
 fn a_false_alarm_leaves_a_colour_that_was_not_in_question() {
     // Without any label, the colour contradicts nothing, and only the victim is asked about.
     let document = bundle(json!({ "x_opencti_description": "TLP:RED\nVictim: Example Clinic" })).to_string();
-    let read = |verdicts: &BTreeMap<signs::Fingerprint, Verdict>| {
+    let read = |verdicts: &BTreeMap<signs::Fingerprint, SignVerdict>| {
         let mut parsed = StixFormat.parse_one(document.as_bytes()).unwrap();
         signs::restrict(&StixFormat, &mut parsed, verdicts).unwrap();
         parsed
     };
     let Some(Warning::OpenSigns(open)) = read(&BTreeMap::new()).warnings.pop() else { panic!("no question") };
-    let marking = marking_of(&read(&BTreeMap::from([(open[0], Verdict::FalseAlarm)])), "canary.example");
+    let marking = marking_of(&read(&BTreeMap::from([(open[0], SignVerdict::FalseAlarm)])), "canary.example");
     assert_eq!((marking.tlp, marking.held, marking.identifier_role), (Tlp::Red, None, None));
 }
 
@@ -230,7 +231,7 @@ fn only_a_false_alarm_says_that_a_text_names_no_victim() {
     let is_victim = |verdict| {
         marking_of(&answered(&document, verdict, &document), "Example Clinic").identifier_role == Some(Victim)
     };
-    assert_eq!([Verdict::Label(Tlp::Green), Verdict::FalseAlarm].map(is_victim), [true, false]);
+    assert_eq!([SignVerdict::Label(Tlp::Green), SignVerdict::FalseAlarm].map(is_victim), [true, false]);
 }
 
 mod slow {

@@ -11,24 +11,24 @@ use futures::io::BufWriter;
 use futures::{AsyncRead, AsyncWrite};
 
 /// A buffered stream that flushes only when nothing was written since the last attempt. No timer is involved: the task is woken at once.
-pub(super) struct Coalescing<S> {
+pub(super) struct CoalescingStream<S> {
     stream: BufWriter<S>,
     is_written: bool,
 }
 
-impl<S: AsyncWrite> Coalescing<S> {
+impl<S: AsyncWrite> CoalescingStream<S> {
     pub(super) fn new(stream: S, buffer_bytes: usize) -> Self {
         Self { stream: BufWriter::with_capacity(buffer_bytes, stream), is_written: false }
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Coalescing<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for CoalescingStream<S> {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_read(context, buffer)
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Coalescing<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for CoalescingStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let poll = Pin::new(&mut self.stream).poll_write(context, bytes);
         // A write that waits for the peer must not make the task spin.
@@ -57,7 +57,7 @@ mod tests {
 
     #[tokio::test]
     async fn frames_wait_for_each_other_and_the_last_one_is_sent() {
-        let mut stream = Coalescing::new(Vec::new(), 16);
+        let mut stream = CoalescingStream::new(Vec::new(), 16);
         for frame in [b"one", b"two"] {
             stream.write_all(frame).await.unwrap();
             assert!(stream.flush().now_or_never().is_none());

@@ -21,23 +21,23 @@ const SUBNET_BITS: u32 = 64;
 pub(crate) struct HandshakeSlots {
     inbound: Arc<Semaphore>,
     outbound: Arc<Semaphore>,
-    sources: Sources,
+    sources: HandshakesPerSource,
 }
 
 /// Inbound connections that have not finished their handshake, by source.
 #[derive(Clone, Default)]
-struct Sources(Arc<Mutex<BTreeMap<IpAddr, usize>>>);
+struct HandshakesPerSource(Arc<Mutex<BTreeMap<IpAddr, usize>>>);
 
 /// One inbound connection counted against its source until dropped.
-pub(crate) struct Counted {
-    sources: Sources,
+pub(crate) struct HandshakeCountGuard {
+    sources: HandshakesPerSource,
     source: Option<IpAddr>,
 }
 
 impl HandshakeSlots {
     pub(crate) fn new() -> Self {
         let places = || Arc::new(Semaphore::new(HANDSHAKES_CONCURRENT_MAX));
-        Self { inbound: places(), outbound: places(), sources: Sources::default() }
+        Self { inbound: places(), outbound: places(), sources: HandshakesPerSource::default() }
     }
 
     /// Waits for a free slot in its direction.
@@ -50,7 +50,7 @@ impl HandshakeSlots {
     }
 
     /// Counts an inbound connection. Loopback is exempt, or a local proxy would make all hubs one source.
-    pub(crate) fn count(&self, from: &Multiaddr) -> Result<Counted, HandshakeError> {
+    pub(crate) fn count(&self, from: &Multiaddr) -> Result<HandshakeCountGuard, HandshakeError> {
         let source = ip(from).filter(|ip| !ip.is_loopback()).map(subnet);
         if let Some(source) = source {
             let mut counts = self.sources.0.lock();
@@ -60,11 +60,11 @@ impl HandshakeSlots {
             }
             *count += 1;
         }
-        Ok(Counted { sources: self.sources.clone(), source })
+        Ok(HandshakeCountGuard { sources: self.sources.clone(), source })
     }
 }
 
-impl Drop for Counted {
+impl Drop for HandshakeCountGuard {
     fn drop(&mut self) {
         let Some(source) = self.source else { return };
         let mut counts = self.sources.0.lock();
@@ -96,7 +96,10 @@ fn subnet(ip: IpAddr) -> IpAddr {
 mod tests {
     use super::*;
 
-    fn fill(places: &HandshakeSlots, from: impl Fn(usize) -> String) -> Result<Vec<Counted>, HandshakeError> {
+    fn fill(
+        places: &HandshakeSlots,
+        from: impl Fn(usize) -> String,
+    ) -> Result<Vec<HandshakeCountGuard>, HandshakeError> {
         (0..=HANDSHAKES_PER_SOURCE_MAX).map(|n| places.count(&from(n).parse().unwrap())).collect()
     }
 

@@ -19,21 +19,21 @@ use rustls::pki_types::ServerName;
 use rustls::server::Acceptor;
 
 use super::Identity;
-use super::hello::{Authenticated, EXPORTER_BYTES, EXPORTER_LABEL, Hello, HelloAgreed, HelloError, Role};
+use super::hello::{AuthenticatedPeer, EXPORTER_BYTES, EXPORTER_LABEL, Hello, HelloAgreed, HelloError, Role};
 use super::membership::MembershipReader;
 use super::tls::{ALPN, Clock, ShownCertificate, TlsConfigs, TlsError};
 use super::verifier::CertificateRefused;
 
 /// State shared by all handshakes.
 pub(crate) struct Handshaker {
-    presence: RwLock<Arc<Presence>>,
+    presence: RwLock<Arc<LocalCredentials>>,
     membership: MembershipReader,
     clock: Clock,
     verifier: Arc<dyn SignatureVerifier + Send + Sync>,
 }
 
 /// The identity that this hub presents. A handshake keeps the one that it began with.
-pub(crate) struct Presence {
+pub(crate) struct LocalCredentials {
     pub(crate) configs: TlsConfigs,
     pub(crate) own_key: SpkiDigest,
     hub: HubId,
@@ -41,7 +41,7 @@ pub(crate) struct Presence {
     authentication_keys: Vec<(MlDsa65PublicKey, KeyName)>,
 }
 
-impl Presence {
+impl LocalCredentials {
     fn new(identity: &Identity, membership: MembershipReader, clock: Clock) -> Result<Self, TlsError> {
         let public = |name: &KeyName| match identity.keys.ml_dsa_65(name) {
             Ok(key) => Ok((key, name.clone())),
@@ -70,23 +70,23 @@ impl Handshaker {
         clock: Clock,
         verifier: Arc<dyn SignatureVerifier + Send + Sync>,
     ) -> Result<Self, TlsError> {
-        let presence = Presence::new(identity, membership.clone(), clock.clone())?;
+        let presence = LocalCredentials::new(identity, membership.clone(), clock.clone())?;
         Ok(Self { presence: RwLock::new(Arc::new(presence)), membership, clock, verifier })
     }
 
     /// Presents another certificate or other keys from the next handshake on.
     pub(crate) fn present(&self, identity: &Identity) -> Result<(), TlsError> {
-        let presence = Presence::new(identity, self.membership.clone(), self.clock.clone())?;
+        let presence = LocalCredentials::new(identity, self.membership.clone(), self.clock.clone())?;
         *self.presence.write() = Arc::new(presence);
         Ok(())
     }
 
-    pub(crate) fn presence(&self) -> Arc<Presence> {
+    pub(crate) fn presence(&self) -> Arc<LocalCredentials> {
         self.presence.read().clone()
     }
 
     /// Runs TLS and the hello as the dialer. The caller must apply a timeout, as for `client_hello` and `answer`.
-    pub(crate) async fn dial<S>(&self, stream: S) -> Result<(Authenticated, TlsStream<S>), HandshakeError>
+    pub(crate) async fn dial<S>(&self, stream: S) -> Result<(AuthenticatedPeer, TlsStream<S>), HandshakeError>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send,
     {
@@ -109,7 +109,7 @@ impl Handshaker {
     pub(crate) async fn answer<S>(
         &self,
         client: StartHandshake<S>,
-    ) -> Result<(Authenticated, TlsStream<S>), HandshakeError>
+    ) -> Result<(AuthenticatedPeer, TlsStream<S>), HandshakeError>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send,
     {
@@ -122,8 +122,8 @@ impl Handshaker {
         &self,
         mut tls: TlsStream<S>,
         role: Role,
-        presence: &Presence,
-    ) -> Result<(Authenticated, TlsStream<S>), HandshakeError>
+        presence: &LocalCredentials,
+    ) -> Result<(AuthenticatedPeer, TlsStream<S>), HandshakeError>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send,
     {
@@ -152,8 +152,8 @@ impl Handshaker {
         role: Role,
         hello: Hello,
         body: &[u8],
-        presence: &Presence,
-    ) -> Result<Authenticated, HandshakeError>
+        presence: &LocalCredentials,
+    ) -> Result<AuthenticatedPeer, HandshakeError>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send,
     {
@@ -178,7 +178,7 @@ impl Handshaker {
     }
 }
 
-impl Presence {
+impl LocalCredentials {
     async fn sign(&self, name: KeyName, message: Vec<u8>) -> Result<MlDsa65Signature, HandshakeError> {
         let keys = self.keys.clone();
         let signed = tokio::task::spawn_blocking(move || keys.sign_ml_dsa_65(&name, &message)).await;

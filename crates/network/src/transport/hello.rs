@@ -89,7 +89,7 @@ pub struct Hello {
 pub struct HelloAgreed {
     session: Session,
     peer_body_digest: [u8; 32],
-    peer: Authenticated,
+    peer: AuthenticatedPeer,
     own_authentication_key: Option<MlDsa65PublicKey>,
 }
 
@@ -106,7 +106,7 @@ struct Session {
 
 /// The peer as authenticated by a completed hello.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Authenticated {
+pub struct AuthenticatedPeer {
     /// The hub at the other end.
     pub hub: HubId,
     /// Its TLS key in this session.
@@ -202,7 +202,7 @@ impl Hello {
         let limited = roster != RosterRelation::Same || member.status != HubStatus::Active || is_revoked || is_too_old;
         let key_of = |hub: &HubId| membership.authentication_key(hub, body.roster_version).cloned();
         let own_authentication_key = key_of(&self.session.own_hub);
-        let peer = Authenticated {
+        let peer = AuthenticatedPeer {
             hub: body.hub,
             key: self.session.peer_key,
             certificate: self.session.peer_certificate.clone(),
@@ -240,7 +240,7 @@ impl HelloAgreed {
     ///
     /// # Errors
     /// [`HelloError::Refused`] if the peer rejects us, [`HelloError::Signature`] if its proof is invalid.
-    pub fn on_proof(self, frame: &[u8], verifier: &dyn SignatureVerifier) -> Result<Authenticated, HelloError> {
+    pub fn on_proof(self, frame: &[u8], verifier: &dyn SignatureVerifier) -> Result<AuthenticatedPeer, HelloError> {
         let proof: HelloProof = codec::decode(frame, HELLO_FRAME_BYTES_MAX)?;
         let signature = match (proof.signature, proof.refusal) {
             (Some(signature), None) => signature,
@@ -259,7 +259,7 @@ impl HelloAgreed {
     }
 }
 
-impl Authenticated {
+impl AuthenticatedPeer {
     /// Whether the session is still valid under a possibly newer `membership`. If not, the hubs must reconnect. A new roster
     /// version alone does not end a session, because the peer will catch up.
     pub fn stands(&self, membership: &Membership) -> bool {

@@ -46,7 +46,7 @@ impl Pair {
         (body, proof)
     }
 
-    fn listen(&self, body: &[u8], proof: &[u8]) -> Result<Authenticated, HelloError> {
+    fn listen(&self, body: &[u8], proof: &[u8]) -> Result<AuthenticatedPeer, HelloError> {
         let (listener, _) = self.start(1, 0, Role::Listener);
         listener.on_body(body, NOW)?.on_proof(proof, &Verifier)
     }

@@ -25,7 +25,7 @@ impl SupportedKxGroup for SecP384r1MlKem1024 {
         let ecdh = SECP384R1.start()?;
         let kem = MLKEM1024.start()?;
         let share = [ecdh.pub_key(), kem.pub_key()].concat();
-        Ok(Box::new(Active { ecdh, kem, share }))
+        Ok(Box::new(ActiveHybridKeyExchange { ecdh, kem, share }))
     }
 
     fn start_and_complete(&self, peer_share: &[u8]) -> Result<CompletedKeyExchange, Error> {
@@ -52,13 +52,13 @@ impl SupportedKxGroup for SecP384r1MlKem1024 {
     }
 }
 
-struct Active {
+struct ActiveHybridKeyExchange {
     ecdh: Box<dyn ActiveKeyExchange>,
     kem: Box<dyn ActiveKeyExchange>,
     share: Vec<u8>,
 }
 
-impl ActiveKeyExchange for Active {
+impl ActiveKeyExchange for ActiveHybridKeyExchange {
     fn complete(self: Box<Self>, peer_share: &[u8]) -> Result<SharedSecret, Error> {
         let (point, ciphertext) = split(peer_share)?;
         let ecdh = self.ecdh.complete(point)?;

@@ -16,7 +16,7 @@ use x509_cert::der::asn1::ObjectIdentifier;
 use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
 use super::profile::oid::{CLIENT_AUTH, EC_PUBLIC_KEY, SECP384R1, SERVER_AUTH};
-use super::profile::{Profile, ProfileError, Roots};
+use super::profile::{CertificateProfile, ProfileError, Roots};
 use super::revocation::{RevocationList, Serial};
 
 const SECP256R1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.3.1.7");
@@ -138,7 +138,8 @@ fn judge(case: &Case) -> Result<(), String> {
     };
     let both = [SERVER_AUTH, CLIENT_AUTH];
     let one = [purpose];
-    let mut profile = Profile { algorithms: ALL_VERIFICATION_ALGS, is_key, is_name: &is_name, purposes: &both };
+    let mut profile =
+        CertificateProfile { algorithms: ALL_VERIFICATION_ALGS, is_key, is_name: &is_name, purposes: &both };
     if profile.check_leaf(&leaf, now) == Err(ProfileError::ExtendedKeyUsage) {
         profile.purposes = &one;
     }

@@ -38,7 +38,7 @@ use libp2p::{tcp, yamux};
 pub use handshake::HandshakeError;
 pub(crate) use handshake::Handshaker;
 pub use hello::{
-    Authenticated, EXPORTER_BYTES, EXPORTER_LABEL, Hello, HelloAgreed, HelloBody, HelloError, HelloProof, Role,
+    AuthenticatedPeer, EXPORTER_BYTES, EXPORTER_LABEL, Hello, HelloAgreed, HelloBody, HelloError, HelloProof, Role,
     RosterRelation,
 };
 pub(crate) use idle::IDLE_TIMEOUT;
@@ -46,10 +46,12 @@ pub use membership::{Member, Membership, MembershipError, MembershipReader, SUPP
 pub use profile::ProfileError;
 pub use revocation::{ListError, RevocationList};
 pub use revocation::{Revocations, Serial};
-pub(crate) use sessions::{Route, Sessions};
+pub(crate) use sessions::{CompletedHellos, ConnectionRoute};
 pub use tls::{ALPN, Clock, ShownCertificate, TlsError, TlsIdentity, spki_digest};
 pub use verifier::CertificateRefused;
 pub use verifier::{ALL as SIGNATURES, judge_certificate};
+
+pub use self::AuthenticatedPeer as Authenticated; // former name
 
 /// Without a timeout, the kernel retries a filtered port for two minutes, with pauses of up to a minute.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -69,10 +71,10 @@ pub struct Identity {
     pub authentication_keys: Vec<KeyName>,
 }
 
-pub(crate) struct Built {
+pub(crate) struct BuiltTransport {
     pub(crate) transport: Boxed<(PeerId, StreamMuxerBox)>,
     pub(crate) peer: PeerId,
-    pub(crate) sessions: Sessions,
+    pub(crate) sessions: CompletedHellos,
     pub(crate) handshaker: Arc<Handshaker>,
 }
 
@@ -81,24 +83,24 @@ pub(crate) fn build(
     membership: MembershipReader,
     clock: Clock,
     verifier: Arc<dyn SignatureVerifier + Send + Sync>,
-) -> Result<Built, TlsError> {
+) -> Result<BuiltTransport, TlsError> {
     let handshaker = Arc::new(Handshaker::new(identity, membership, clock, verifier)?);
     let greeter = handshaker.clone();
     let own_key = handshaker.presence().own_key;
-    let sessions = Sessions::default();
+    let sessions = CompletedHellos::default();
     let places = connection_limit::HandshakeSlots::new();
     let table = sessions.clone();
     let tcp = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true));
     let transport = TransportTimeout::with_outgoing_timeout(tcp, CONNECT_TIMEOUT)
         .and_then(move |stream, endpoint| upgrade(greeter.clone(), places.clone(), table.clone(), stream, endpoint))
         .boxed();
-    Ok(Built { transport, peer: peer_id(&own_key), sessions, handshaker })
+    Ok(BuiltTransport { transport, peer: peer_id(&own_key), sessions, handshaker })
 }
 
 async fn upgrade<S>(
     handshaker: Arc<Handshaker>,
     places: connection_limit::HandshakeSlots,
-    sessions: Sessions,
+    sessions: CompletedHellos,
     stream: S,
     endpoint: ConnectedPoint,
 ) -> Result<(PeerId, StreamMuxerBox), HandshakeError>
@@ -113,7 +115,7 @@ where
         let cause = std::error::Error::source(error).map(ToString::to_string);
         tracing::debug!(?role, %error, cause, "connection refused");
     })?;
-    let tls = coalesce::Coalescing::new(tls, BUFFER_BYTES);
+    let tls = coalesce::CoalescingStream::new(tls, BUFFER_BYTES);
     let mut config = yamux::Config::default();
     config.set_max_num_streams(STREAMS_PER_CONNECTION_MAX);
     let muxer = match role {
@@ -121,7 +123,7 @@ where
         Role::Listener => config.upgrade_inbound(tls, "").await?,
     };
     let peer = peer_id(&session.key);
-    sessions.insert(Route::from(&endpoint), session);
+    sessions.insert(ConnectionRoute::from(&endpoint), session);
     Ok((peer, StreamMuxerBox::new(muxer)))
 }
 
@@ -131,7 +133,7 @@ async fn authenticate<S>(
     places: &connection_limit::HandshakeSlots,
     stream: S,
     endpoint: &ConnectedPoint,
-) -> Result<(Authenticated, TlsStream<S>), HandshakeError>
+) -> Result<(AuthenticatedPeer, TlsStream<S>), HandshakeError>
 where
     S: futures::AsyncRead + futures::AsyncWrite + Unpin + Send,
 {

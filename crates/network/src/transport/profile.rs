@@ -19,8 +19,8 @@ use self::oid::{CLIENT_AUTH, EC_PUBLIC_KEY, SECP384R1, SERVER_AUTH};
 const UNDERSTOOD: [ObjectIdentifier; 5] =
     [BasicConstraints::OID, ExtendedKeyUsage::OID, KeyUsage::OID, NameConstraints::OID, SubjectAltName::OID];
 
-/// Requirements on keys, names and purposes. Hubs use [`Profile::of_hub`]; the conformance test uses other values.
-pub(crate) struct Profile<'a> {
+/// Requirements on keys, names and purposes. Hubs use [`CertificateProfile::of_hub`]; the conformance test uses other values.
+pub(crate) struct CertificateProfile<'a> {
     /// Allowed certificate signature algorithms.
     pub(crate) algorithms: &'a [&'a dyn SignatureVerificationAlgorithm],
     /// Validates the public key of each certificate in the path.
@@ -31,7 +31,7 @@ pub(crate) struct Profile<'a> {
     pub(crate) purposes: &'a [ObjectIdentifier],
 }
 
-impl<'a> Profile<'a> {
+impl<'a> CertificateProfile<'a> {
     /// The hub profile: P-384 keys, for both server and client authentication.
     pub(crate) fn of_hub(
         algorithms: &'a [&'a dyn SignatureVerificationAlgorithm],
@@ -159,7 +159,8 @@ fn check_issuer(issuer: &Certificate, below: &Certificate) -> Result<(), Profile
         && usage.is_some_and(|(_, usage)| usage.key_cert_sign())
         && !tbs.subject().is_empty();
     // Certificate policies are not evaluated, so policy constraints are rejected.
-    if !may_sign || !matches!(tbs.get_extension::<PolicyConstraints>(), Ok(None)) || !constrains_well(issuer) {
+    if !may_sign || !matches!(tbs.get_extension::<PolicyConstraints>(), Ok(None)) || !has_valid_name_constraints(issuer)
+    {
         return Err(ProfileError::Issuer);
     }
     let key = subject_key(issuer)?.ok_or(ProfileError::KeyIdentifier)?;
@@ -170,7 +171,7 @@ fn check_issuer(issuer: &Certificate, below: &Certificate) -> Result<(), Profile
 }
 
 /// RFC 5280 section 4.2.1.10: name constraints must not be empty, and DNS names must not start with a dot.
-fn constrains_well(issuer: &Certificate) -> bool {
+fn has_valid_name_constraints(issuer: &Certificate) -> bool {
     let is_domain = |name: &GeneralName| !matches!(name, GeneralName::DnsName(name) if name.as_str().starts_with('.'));
     match issuer.tbs_certificate().get_extension::<NameConstraints>() {
         Ok(Some((_, constraints))) => {

@@ -7,19 +7,19 @@ use libp2p::Multiaddr;
 use libp2p::core::ConnectedPoint;
 use parking_lot::Mutex;
 
-use super::hello::Authenticated;
+use super::hello::AuthenticatedPeer;
 
 /// Identifies a connection to both the transport and the swarm. The peer id is not enough: two connections of one peer may have
 /// proven different authentication keys, only one of them current.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Route {
+pub(crate) enum ConnectionRoute {
     /// We dialled this address.
     Dialled(Multiaddr),
     /// An inbound connection.
     Accepted { local: Multiaddr, remote: Multiaddr },
 }
 
-impl From<&ConnectedPoint> for Route {
+impl From<&ConnectedPoint> for ConnectionRoute {
     fn from(endpoint: &ConnectedPoint) -> Self {
         match endpoint {
             ConnectedPoint::Dialer { address, .. } => Self::Dialled(address.clone()),
@@ -33,18 +33,18 @@ impl From<&ConnectedPoint> for Route {
 /// Finished hellos that the swarm has not taken over yet. An entry left by a losing parallel dial is replaced by the
 /// next dial.
 #[derive(Clone, Default)]
-pub(crate) struct Sessions(Arc<Mutex<BTreeMap<Route, Authenticated>>>);
+pub(crate) struct CompletedHellos(Arc<Mutex<BTreeMap<ConnectionRoute, AuthenticatedPeer>>>);
 
-impl Sessions {
-    pub(crate) fn insert(&self, route: Route, session: Authenticated) {
+impl CompletedHellos {
+    pub(crate) fn insert(&self, route: ConnectionRoute, session: AuthenticatedPeer) {
         self.lock().insert(route, session);
     }
 
-    pub(crate) fn take(&self, route: &Route) -> Option<Authenticated> {
+    pub(crate) fn take(&self, route: &ConnectionRoute) -> Option<AuthenticatedPeer> {
         self.lock().remove(route)
     }
 
-    fn lock(&self) -> parking_lot::MutexGuard<'_, BTreeMap<Route, Authenticated>> {
+    fn lock(&self) -> parking_lot::MutexGuard<'_, BTreeMap<ConnectionRoute, AuthenticatedPeer>> {
         self.0.lock()
     }
 }

@@ -22,7 +22,7 @@ use super::verifier::PeerVerifier;
 use super::*;
 
 type Wire = Compat<DuplexStream>;
-type Outcome = Result<(Authenticated, TlsStream<Wire>), HandshakeError>;
+type Outcome = Result<(AuthenticatedPeer, TlsStream<Wire>), HandshakeError>;
 
 fn wire() -> (Wire, Wire) {
     let (a, b) = duplex(64 << 10);
@@ -35,7 +35,7 @@ async fn meet(dialer: &Handshaker, listener: &Handshaker) -> (Outcome, Outcome) 
 }
 
 impl Handshaker {
-    async fn run<S>(&self, stream: S, role: Role) -> Result<(Authenticated, TlsStream<S>), HandshakeError>
+    async fn run<S>(&self, stream: S, role: Role) -> Result<(AuthenticatedPeer, TlsStream<S>), HandshakeError>
     where
         S: futures::AsyncRead + futures::AsyncWrite + Unpin + Send,
     {
@@ -247,7 +247,7 @@ async fn hubs_meet_while_an_authentication_key_changes() {
         let newest = new();
         assert!(b.roster == RosterRelation::PeerAhead || b.stands(&newest));
         // A full session becomes invalid when its key is replaced.
-        assert!(!Authenticated { limited: false, authentication_key: former.clone(), ..b }.stands(&newest));
+        assert!(!AuthenticatedPeer { limited: false, authentication_key: former.clone(), ..b }.stands(&newest));
     }
 }
 

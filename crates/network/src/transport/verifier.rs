@@ -16,7 +16,7 @@ use webpki::{EndEntityCert, KeyUsage};
 use x509_cert::ext::pkix::SubjectAltName;
 
 use super::membership::{MembershipReader, sha256};
-use super::profile::{Profile, ProfileError, is_domain};
+use super::profile::{CertificateProfile, ProfileError, is_domain};
 use super::revocation::Serial;
 
 /// Checks the chain to the consortium's root, the certificate profile, and that the roster admits the key's hub.
@@ -69,7 +69,7 @@ impl PeerVerifier {
             return Err(refuse(CertificateRefused::NotAdmitted));
         }
         let is_name = |names: &SubjectAltName| is_domain(names, &member.domain);
-        let profile = Profile::of_hub(ALL, &is_name);
+        let profile = CertificateProfile::of_hub(ALL, &is_name);
         let against = |rule| refuse(CertificateRefused::Profile(rule));
         profile.check_leaf(leaf, now).map_err(against)?;
         profile.check_path(&certificate, intermediates, &membership.roots(), now, usage).map_err(against)?;

@@ -19,7 +19,7 @@ use tokio::net::UnixStream;
 use tokio::runtime::Builder;
 use tokio::time::timeout;
 
-use crate::error::{ErrorAnswer, ErrorCode};
+use crate::error::{ApiErrorBody, ErrorCode};
 
 /// Maximum response size. A response can contain a whole object.
 const ANSWER_BYTES_MAX: usize = 1 << 30;
@@ -28,36 +28,41 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Talks to one daemon, one connection per call. Every call blocks.
 #[derive(Clone, Debug)]
-pub struct Client {
+pub struct ControlClient {
     socket: PathBuf,
 }
 
 /// A query string under construction.
 #[derive(Clone, Debug, Default)]
-pub struct Query(String);
+pub struct QueryStringBuilder(String);
 
-impl Client {
+impl ControlClient {
     pub fn new(socket: &Path) -> Self {
         Self { socket: socket.to_owned() }
     }
 
     /// `GET` without parameters.
     pub fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
-        self.get_with(path, Query::default())
+        self.get_with(path, QueryStringBuilder::default())
     }
 
     /// `GET`.
-    pub fn get_with<T: DeserializeOwned>(&self, path: &str, query: Query) -> Result<T, ClientError> {
+    pub fn get_with<T: DeserializeOwned>(&self, path: &str, query: QueryStringBuilder) -> Result<T, ClientError> {
         decode(&self.call(Method::GET, format!("{path}{}", query.0), Bytes::new())?)
     }
 
     /// `POST` with a JSON body.
     pub fn post<T: DeserializeOwned>(&self, path: &str, request: &impl Serialize) -> Result<T, ClientError> {
-        self.upload(path, Query::default(), serde_json::to_vec(request).map_err(ClientError::Json)?)
+        self.upload(path, QueryStringBuilder::default(), serde_json::to_vec(request).map_err(ClientError::Json)?)
     }
 
     /// `POST` with any body.
-    pub fn upload<T: DeserializeOwned>(&self, path: &str, query: Query, body: Vec<u8>) -> Result<T, ClientError> {
+    pub fn upload<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        query: QueryStringBuilder,
+        body: Vec<u8>,
+    ) -> Result<T, ClientError> {
         decode(&self.call(Method::POST, format!("{path}{}", query.0), Bytes::from(body))?)
     }
 
@@ -78,7 +83,7 @@ impl Client {
     pub fn send<T: DeserializeOwned>(
         &self,
         path: &str,
-        query: Query,
+        query: QueryStringBuilder,
         body: impl Read + Send + Unpin + 'static,
     ) -> Result<T, ClientError> {
         let request = Request::post(format!("{path}{}", query.0)).header(HOST, "cresset").body(ReaderBody(body));
@@ -154,7 +159,7 @@ fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, ClientError> {
     serde_json::from_slice(body).map_err(ClientError::Answer)
 }
 
-impl Query {
+impl QueryStringBuilder {
     /// Adds a parameter if there is a value.
     pub fn with(mut self, name: &str, value: Option<impl ToString>) -> Self {
         if let Some(value) = value {
@@ -209,7 +214,7 @@ pub enum ClientError {
     Runtime(#[source] io::Error),
     /// The daemon returned an error.
     #[error("{}", .0.error)]
-    Refused(ErrorAnswer),
+    Refused(ApiErrorBody),
 }
 
 impl ClientError {
@@ -250,7 +255,8 @@ mod tests {
 
     #[test]
     fn parameters_survive_the_query_string() {
-        let query = Query::default().with("q", Some("a b&c=ü/?")).with("limit", None::<u64>).with("from", Some(7));
+        let query =
+            QueryStringBuilder::default().with("q", Some("a b&c=ü/?")).with("limit", None::<u64>).with("from", Some(7));
         assert_eq!(query.0, "?q=a%20b%26c%3D%C3%BC%2F%3F&from=7");
     }
 }

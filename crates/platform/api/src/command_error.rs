@@ -168,13 +168,13 @@ pub enum CaseFileError {
         path: PathBuf,
         /// What is wrong.
         #[source]
-        fault: Box<CaseFault>,
+        fault: Box<CaseSyntaxError>,
     },
 }
 
 /// Why a file of policy test cases is invalid.
 #[derive(Debug, Error)]
-pub enum CaseFault {
+pub enum CaseSyntaxError {
     /// The file is not valid TOML.
     #[error(transparent)]
     Toml(#[from] toml::de::Error),
@@ -205,4 +205,4 @@ pub enum CaseFault {
 pub const CASE_FILE_BYTES_MAX: usize = 1 << 20;
 
 /// The result of a command.
-pub type Outcome = Result<ExitCode, CommandError>;
+pub type CommandResult = Result<ExitCode, CommandError>;

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// An error response: what failed, and what to do.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ErrorAnswer {
+pub struct ApiErrorBody {
     /// The machine-readable error code.
     pub code: ErrorCode,
     /// The human-readable message.

@@ -13,7 +13,7 @@ use cresset_hub::error::{ErrorKind, ServiceError};
 use serde::de::DeserializeOwned;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::error::{ErrorAnswer, ErrorCode};
+use crate::error::{ApiErrorBody, ErrorCode};
 
 /// Maximum number of concurrent uploads. Each is held in memory, and may be as large as the object limit.
 const UPLOADS_CONCURRENT_MAX: usize = 4;
@@ -21,15 +21,15 @@ const UPLOADS_CONCURRENT_MAX: usize = 4;
 /// Largest body of a request that carries no document.
 pub const REQUEST_BYTES_MAX: usize = 64 << 10;
 
-pub type Answer<T> = Result<Json<T>, Refusal>;
+pub type ApiResult<T> = Result<Json<T>, ApiError>;
 
 /// Extracts the query string, and rejects an invalid one in the API's error format.
 pub struct Params<T>(pub T);
 
 impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Params<T> {
-    type Rejection = Refusal;
+    type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
         let query = Query::<T>::try_from_uri(&parts.uri).map_err(|error| ServiceError::usage(error.body_text()))?;
         Ok(Self(query.0))
     }
@@ -37,15 +37,15 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Params<T> {
 
 /// Limits how many documents are in memory at once.
 #[derive(Clone)]
-pub struct Uploads(Arc<Semaphore>);
+pub struct UploadLimiter(Arc<Semaphore>);
 
-impl Default for Uploads {
+impl Default for UploadLimiter {
     fn default() -> Self {
         Self(Arc::new(Semaphore::new(UPLOADS_CONCURRENT_MAX)))
     }
 }
 
-impl Uploads {
+impl UploadLimiter {
     /// A permit to read one document, or a busy error.
     pub fn permit(&self) -> Result<SemaphorePermit<'_>, ServiceError> {
         self.0.try_acquire().map_err(|_| ServiceError::busy())
@@ -53,13 +53,13 @@ impl Uploads {
 }
 
 /// Reads and parses a JSON body.
-pub async fn read_json<T: DeserializeOwned>(body: Body, bytes_max: usize) -> Result<T, Refusal> {
+pub async fn read_json<T: DeserializeOwned>(body: Body, bytes_max: usize) -> Result<T, ApiError> {
     let body = read(body, bytes_max).await?;
     Ok(serde_json::from_slice(&body).map_err(ServiceError::usage)?)
 }
 
 /// Reads a body of at most `bytes_max` bytes.
-pub async fn read(body: Body, bytes_max: usize) -> Result<Vec<u8>, Refusal> {
+pub async fn read(body: Body, bytes_max: usize) -> Result<Vec<u8>, ApiError> {
     let too_large =
         || refuse(ErrorCode::TooLarge, 413, format!("the body is longer than {bytes_max} bytes or incomplete"));
     axum::body::to_bytes(body, bytes_max).await.map(Vec::from).map_err(|_| too_large())
@@ -80,18 +80,18 @@ pub async fn blocking<T: Send + 'static>(
 
 /// An error response with its HTTP status.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct ApiError {
     code: ErrorCode,
     status: u16,
     message: String,
     hint: Option<String>,
 }
 
-pub fn refuse(code: ErrorCode, status: u16, message: impl Into<String>) -> Refusal {
-    Refusal { code, status, message: message.into(), hint: None }
+pub fn refuse(code: ErrorCode, status: u16, message: impl Into<String>) -> ApiError {
+    ApiError { code, status, message: message.into(), hint: None }
 }
 
-impl<E: Into<ServiceError>> From<E> for Refusal {
+impl<E: Into<ServiceError>> From<E> for ApiError {
     fn from(error: E) -> Self {
         let error: ServiceError = error.into();
         let (code, status) = match error.kind {
@@ -106,14 +106,14 @@ impl<E: Into<ServiceError>> From<E> for Refusal {
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         if status.is_server_error() {
             // Log it for the operator, because the caller may be a script.
             tracing::error!(code = self.code.name(), error = self.message, "a request failed");
         }
-        let answer = ErrorAnswer { code: self.code, error: self.message, hint: self.hint };
+        let answer = ApiErrorBody { code: self.code, error: self.message, hint: self.hint };
         (status, Json(answer)).into_response()
     }
 }
@@ -131,10 +131,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_refusal_carries_code_and_hint() {
-        let response = Refusal::from(ServiceError::busy()).into_response();
+        let response = ApiError::from(ServiceError::busy()).into_response();
         assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
         let body = axum::body::to_bytes(response.into_body(), 1 << 16).await.unwrap();
-        let answer: ErrorAnswer = serde_json::from_slice(&body).unwrap();
+        let answer: ApiErrorBody = serde_json::from_slice(&body).unwrap();
         assert_eq!((answer.code, answer.hint.is_some()), (ErrorCode::Busy, true));
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
-use cresset_hub::inputs::{INPUT_LIST_BYTES_MAX, Inputs};
+use cresset_hub::inputs::{DerivationInputs, INPUT_LIST_BYTES_MAX};
 
 use crate::command_error::CommandError;
 use crate::files;
@@ -12,8 +12,8 @@ const LIST_SUFFIX: &str = ".inputs";
 const HINT: &str = "write each input as UUID or UUID@VERSION, one per line";
 
 /// Parses the values of `--derived-from`; `None` if there are none.
-pub fn of_arguments(values: &[String]) -> Result<Option<Inputs>, CommandError> {
-    let read = |value: &String| match (value.parse::<Inputs>(), Path::new(value)) {
+pub fn of_arguments(values: &[String]) -> Result<Option<DerivationInputs>, CommandError> {
+    let read = |value: &String| match (value.parse::<DerivationInputs>(), Path::new(value)) {
         (Ok(inputs), _) => Ok(inputs),
         (Err(_), path) if value == "-" || path.exists() => read_list(path),
         (Err(_), path) => Err(CommandError::input(
@@ -26,7 +26,7 @@ pub fn of_arguments(values: &[String]) -> Result<Option<Inputs>, CommandError> {
 }
 
 /// Reads the inputs from a file's sidecar file, if it has one.
-pub fn beside(file: &Path) -> Result<Option<Inputs>, CommandError> {
+pub fn beside(file: &Path) -> Result<Option<DerivationInputs>, CommandError> {
     let list = list_of(file);
     // An unreadable list is an error, and must not be treated as absent.
     list.symlink_metadata().is_ok().then(|| read_list(&list)).transpose()
@@ -39,7 +39,7 @@ pub fn leave_out_lists(files: &mut Vec<PathBuf>) {
 }
 
 /// The union of several input lists; `None` if there are no lists.
-pub fn union(lists: impl IntoIterator<Item = Inputs>) -> Option<Inputs> {
+pub fn union(lists: impl IntoIterator<Item = DerivationInputs>) -> Option<DerivationInputs> {
     lists.into_iter().reduce(|mut all, list| {
         all.0.extend(list.0);
         all
@@ -53,9 +53,9 @@ pub fn list_of(file: &Path) -> PathBuf {
     name.into()
 }
 
-fn read_list(path: &Path) -> Result<Inputs, CommandError> {
+fn read_list(path: &Path) -> Result<DerivationInputs, CommandError> {
     let text = files::read_list(path, INPUT_LIST_BYTES_MAX)?;
-    text.parse::<Inputs>().map_err(|error| CommandError::input(path, error.to_string(), HINT))
+    text.parse::<DerivationInputs>().map_err(|error| CommandError::input(path, error.to_string(), HINT))
 }
 
 #[cfg(test)]
@@ -70,7 +70,7 @@ mod tests {
         let all = of_arguments(&[uuid(1), list.path().display().to_string()]).unwrap().unwrap();
         assert_eq!(all.to_string(), format!("{},{}@7,{}", uuid(1), uuid(2), uuid(3)));
         assert_eq!(of_arguments(&[]).unwrap(), None);
-        assert_eq!(of_arguments(&["none".to_owned()]).unwrap(), Some(Inputs::default()));
+        assert_eq!(of_arguments(&["none".to_owned()]).unwrap(), Some(DerivationInputs::default()));
         let error = of_arguments(&["7d0c1b52".to_owned()]).unwrap_err().to_string();
         assert_eq!(error, "`7d0c1b52`: it is neither a UUID nor a file");
     }

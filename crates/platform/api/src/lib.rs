@@ -22,7 +22,7 @@ pub mod plans;
 pub mod reading;
 mod users;
 
-pub use self::command_error::{CommandError, Outcome};
+pub use self::command_error::{CommandError, CommandResult};
 pub use self::exit_code::ExitCode;
 pub use self::output::Output;
 pub use self::output::table::Table;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
-use cresset_hub::membership::{Block, Snapshot};
-use cresset_hub::startup::Services;
-use cresset_hub::state::orders::{Order, Restrictions};
-use cresset_hub::subject::Needle;
+use cresset_hub::membership::{HubBlockReason, MembershipSnapshot};
+use cresset_hub::startup::HubServices;
+use cresset_hub::state::orders::{OperatorDecision, OperatorRestrictions};
+use cresset_hub::subject::SubjectValueMatcher;
 use cresset_hub::text::time;
 use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::REASON_BYTES_MAX;
@@ -20,18 +20,18 @@ use crate::caller::Caller;
 
 /// The response to an operator's request to override the start-up check (the gate).
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct GateAnswer {
+pub struct GateResponse {
     /// Whether the gate is open now.
     pub open: bool,
     /// The operators' approvals so far.
-    pub words: Vec<GateWord>,
+    pub words: Vec<OperatorAttribution>,
     /// The deadline for the second approval, in POSIX seconds; absent once the gate is open.
     pub until: Option<u64>,
 }
 
 /// Who took or approved an action, when and why.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct GateWord {
+pub struct OperatorAttribution {
     /// Unix user id at the control socket.
     pub uid: u32,
     /// The reason that the operator gave.
@@ -43,7 +43,7 @@ pub struct GateWord {
 /// `POST /v1/brake`: an emergency stop or block. It applies at once, and until it is lifted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "order", rename_all = "kebab-case", deny_unknown_fields)]
-pub enum BrakeOrder {
+pub enum EmergencyStopRequest {
     /// Disconnect a hub and send it nothing.
     Block {
         /// Country, domain or hexadecimal id.
@@ -72,11 +72,11 @@ pub enum BrakeOrder {
 
 /// The current blocks and emergency stop.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct BrakeAnswer {
+pub struct EmergencyStopResponse {
     /// Blocked hubs.
     pub blocked: Vec<BlockedHub>,
     /// Who stopped releases, if somebody did.
-    pub stopped: Option<GateWord>,
+    pub stopped: Option<OperatorAttribution>,
 }
 
 /// A hub that this hub's operators have blocked.
@@ -87,52 +87,52 @@ pub struct BlockedHub {
     /// DNS name.
     pub domain: String,
     /// Who blocked it.
-    pub by: GateWord,
+    pub by: OperatorAttribution,
 }
 
 /// `GET /v1/orders`: the recorded operator actions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct OrdersAnswer {
+pub struct OperatorActionList {
     /// Oldest first.
-    pub orders: Vec<OrderRecord>,
+    pub orders: Vec<OperatorActionRecord>,
 }
 
 /// A recorded operator action.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct OrderRecord {
+pub struct OperatorActionRecord {
     /// A description, such as `block EE ee.hub.example`.
     pub order: String,
     /// By whom, when and why.
-    pub by: GateWord,
+    pub by: OperatorAttribution,
 }
 
 /// Records operators' actions. Every control route can extract it as an `Extension`.
 #[derive(Clone)]
-pub struct Orders {
+pub struct OperatorActionLog {
     store: Arc<Store>,
     log: Arc<LocalLog>,
 }
 
 const ORDERS_MAX: usize = 10_000;
 
-impl Orders {
+impl OperatorActionLog {
     /// Creates the service for a running hub.
-    pub fn new(hub: &Services) -> Self {
+    pub fn new(hub: &HubServices) -> Self {
         Self { store: hub.store.clone(), log: hub.log.clone() }
     }
 
     /// Blocks or unblocks a hub, or stops or resumes releases.
-    pub fn brake(&self, caller: Caller, order: BrakeOrder) -> Result<BrakeAnswer, ServiceError> {
+    pub fn brake(&self, caller: Caller, order: EmergencyStopRequest) -> Result<EmergencyStopResponse, ServiceError> {
         let uid = caller.person()?;
         let at = self.log.now();
         let (words, reason) = match order {
-            BrakeOrder::Block { hub, reason } => {
+            EmergencyStopRequest::Block { hub, reason } => {
                 let hub = self.other_hub(&hub)?;
-                let order = Order { uid, at, reason: reason_of(reason)? };
+                let order = OperatorDecision { uid, at, reason: reason_of(reason)? };
                 self.change_brake(|brake| brake.block(hub.id, order.clone()))?;
                 (format!("block {}", name(&hub)), order.reason)
             }
-            BrakeOrder::Unblock { hub, reason } => {
+            EmergencyStopRequest::Unblock { hub, reason } => {
                 let hub = self.other_hub(&hub)?;
                 let reason = reason_of(reason)?;
                 if !self.change_brake(|brake| brake.unblock(&hub.id))? {
@@ -141,12 +141,12 @@ impl Orders {
                 }
                 (format!("unblock {}", name(&hub)), reason)
             }
-            BrakeOrder::Stop { reason } => {
-                let order = Order { uid, at, reason: reason_of(reason)? };
+            EmergencyStopRequest::Stop { reason } => {
+                let order = OperatorDecision { uid, at, reason: reason_of(reason)? };
                 self.change_brake(|brake| brake.releases = Some(order.clone()))?;
                 ("stop releases".to_owned(), order.reason)
             }
-            BrakeOrder::Start { reason } => {
+            EmergencyStopRequest::Start { reason } => {
                 let reason = reason_of(reason)?;
                 if self.change_brake(|brake| brake.releases.take())?.is_none() {
                     return Err(ServiceError::usage("releases are not stopped"));
@@ -154,30 +154,30 @@ impl Orders {
                 ("start releases".to_owned(), reason)
             }
         };
-        self.record(OrderRecord { order: words, by: GateWord { uid, reason, at: at.0 } });
+        self.record(OperatorActionRecord { order: words, by: OperatorAttribution { uid, reason, at: at.0 } });
         Ok(self.stopped())
     }
 
-    fn change_brake<T>(&self, change: impl FnOnce(&mut Restrictions) -> T) -> Result<T, ServiceError> {
+    fn change_brake<T>(&self, change: impl FnOnce(&mut OperatorRestrictions) -> T) -> Result<T, ServiceError> {
         let changed = self.log.membership.order(self.log.now(), change);
         changed.map_err(ServiceError::internal)
     }
 
     /// Lists the most recent operator actions, oldest first.
-    pub fn orders(&self) -> Result<OrdersAnswer, ServiceError> {
+    pub fn orders(&self) -> Result<OperatorActionList, ServiceError> {
         let mut orders = VecDeque::new();
         self.for_each(|order| {
             orders.push_back(order);
             // Keep the newest, so that filling the log cannot hide a later action.
             orders.drain(..orders.len().saturating_sub(ORDERS_MAX));
         })?;
-        Ok(OrdersAnswer { orders: orders.into() })
+        Ok(OperatorActionList { orders: orders.into() })
     }
 
     /// Lists the recorded actions that contain a data subject's value, without repeating the value.
-    pub fn with_value(&self, needle: &Needle) -> Result<Vec<String>, ServiceError> {
+    pub fn with_value(&self, needle: &SubjectValueMatcher) -> Result<Vec<String>, ServiceError> {
         let mut found = Vec::new();
-        self.for_each(|OrderRecord { order, by }| {
+        self.for_each(|OperatorActionRecord { order, by }| {
             if needle.is_in(&order) || needle.is_in(&by.reason) {
                 found.push(format!(
                     "the action of user {} at {} in `cresset orders`: auditors rely on that record",
@@ -189,7 +189,7 @@ impl Orders {
         Ok(found)
     }
 
-    fn for_each(&self, mut visit: impl FnMut(OrderRecord)) -> Result<(), ServiceError> {
+    fn for_each(&self, mut visit: impl FnMut(OperatorActionRecord)) -> Result<(), ServiceError> {
         let mut next = 0;
         loop {
             let entries = self.store.policies.accesses(next, ORDERS_MAX)?;
@@ -200,14 +200,14 @@ impl Orders {
     }
 
     /// Records an operator action with the current time.
-    pub fn note(&self, uid: u32, order: String, reason: String) -> OrderRecord {
-        let record = OrderRecord { order, by: GateWord { uid, reason, at: self.log.now().0 } };
+    pub fn note(&self, uid: u32, order: String, reason: String) -> OperatorActionRecord {
+        let record = OperatorActionRecord { order, by: OperatorAttribution { uid, reason, at: self.log.now().0 } };
         self.record(record.clone());
         record
     }
 
     /// Writes an action to the access log. A failure is only logged, so that a full disk cannot prevent an emergency action.
-    pub fn record(&self, record: OrderRecord) {
+    pub fn record(&self, record: OperatorActionRecord) {
         tracing::warn!(order = record.order, uid = record.by.uid, reason = record.by.reason, "an operator's order");
         let entry = serde_json::to_vec(&record).unwrap_or_default();
         if let Err(error) = self.store.policies.put_access(&entry) {
@@ -215,16 +215,16 @@ impl Orders {
         }
     }
 
-    fn stopped(&self) -> BrakeAnswer {
+    fn stopped(&self) -> EmergencyStopResponse {
         let snapshot = self.log.membership.snapshot();
         let blocked = snapshot.barred.iter().filter_map(|(hub, bar)| match bar {
-            Block::Blocked(order) => {
+            HubBlockReason::Blocked(order) => {
                 let hub = snapshot.roster.hub(hub)?;
                 Some(BlockedHub { country: hub.country.to_string(), domain: hub.domain.clone(), by: word(order) })
             }
             _ => None,
         });
-        BrakeAnswer { blocked: blocked.collect(), stopped: snapshot.stopped.as_ref().map(word) }
+        EmergencyStopResponse { blocked: blocked.collect(), stopped: snapshot.stopped.as_ref().map(word) }
     }
 
     fn other_hub(&self, text: &str) -> Result<HubEntry, ServiceError> {
@@ -239,15 +239,15 @@ impl Orders {
 }
 
 /// Parses an access log entry, if it is an operator action.
-fn order(entry: &[u8]) -> Option<OrderRecord> {
-    serde_json::from_slice::<OrderRecord>(entry).ok().or_else(|| {
-        let gate: GateAnswer = serde_json::from_slice(entry).ok()?;
-        Some(OrderRecord { order: "open the gate".to_owned(), by: gate.words.last()?.clone() })
+fn order(entry: &[u8]) -> Option<OperatorActionRecord> {
+    serde_json::from_slice::<OperatorActionRecord>(entry).ok().or_else(|| {
+        let gate: GateResponse = serde_json::from_slice(entry).ok()?;
+        Some(OperatorActionRecord { order: "open the gate".to_owned(), by: gate.words.last()?.clone() })
     })
 }
 
 /// Warnings about blocks, suspensions and stopped releases.
-pub fn warnings(snapshot: &Snapshot, me: &HubId) -> Vec<String> {
+pub fn warnings(snapshot: &MembershipSnapshot, me: &HubId) -> Vec<String> {
     let mut warnings = Vec::new();
     if snapshot.roster.hub(me).is_some_and(|own| own.status != HubStatus::Active) {
         warnings.push("the roster does not list this hub as active: other hubs send it nothing".to_owned());
@@ -256,7 +256,9 @@ pub fn warnings(snapshot: &Snapshot, me: &HubId) -> Vec<String> {
         let Some(hub) = snapshot.roster.hub(id).filter(|hub| hub.status == HubStatus::Active) else { continue };
         warnings.push(match bar {
             _ if id == me => format!("this hub is {bar}"),
-            Block::Blocked(_) => format!("{} is {bar}; `cresset peer unblock {}` ends it", name(hub), hub.country),
+            HubBlockReason::Blocked(_) => {
+                format!("{} is {bar}; `cresset peer unblock {}` ends it", name(hub), hub.country)
+            }
             _ => format!("{} is {bar}", name(hub)),
         });
     }
@@ -270,8 +272,8 @@ fn name(hub: &HubEntry) -> String {
     format!("{} {}", hub.country, hub.domain)
 }
 
-pub fn word(order: &Order) -> GateWord {
-    GateWord { uid: order.uid, reason: order.reason.clone(), at: order.at.0 }
+pub fn word(order: &OperatorDecision) -> OperatorAttribution {
+    OperatorAttribution { uid: order.uid, reason: order.reason.clone(), at: order.at.0 }
 }
 
 pub fn reason_of(text: String) -> Result<String, ServiceError> {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::two_person::SignInMethod;
-use cresset_hub::policy::Policy;
+use cresset_hub::policy::PolicyService;
 use cresset_hub::publish::approvals::{PlanApproval, approvers, read_approval, until};
-use cresset_hub::publish::intake::{self, Options};
-use cresset_hub::publish::report::drawn_answer;
+use cresset_hub::publish::intake::{self, IntakeOptions};
+use cresset_hub::publish::report::saved_plan_response;
 use cresset_hub::publish::response::PublishedObject;
 use cresset_hub::publish::{self, ApprovedPlan, PublishError, Publisher};
-use cresset_hub::startup::Services;
+use cresset_hub::startup::HubServices;
 use cresset_policy::plan::approval::Approver;
 use cresset_policy::plan::file::PlanFile;
 use cresset_protocol::codec;
@@ -20,12 +20,12 @@ use cresset_provenance::Store;
 use serde::{Deserialize, Serialize};
 
 use crate::caller::Caller;
-use crate::orders::{GateWord, OrderRecord, Orders, reason_of};
+use crate::orders::{OperatorActionLog, OperatorActionRecord, OperatorAttribution, reason_of};
 
 /// A plan's status and what it would release: the response of `POST /v1/plans` and `/v1/plans/approve`. Their body is a plan file
 /// followed by its document, which is optional unless approving.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct PlanAnswer {
+pub struct PlanResponse {
     /// Hexadecimal digest of the file.
     pub digest: String,
     /// POSIX seconds at which it was made.
@@ -37,7 +37,7 @@ pub struct PlanAnswer {
     /// What each hub would get.
     pub objects: Vec<PublishedObject>,
     /// Who has approved it.
-    pub approved_by: Vec<GateWord>,
+    pub approved_by: Vec<OperatorAttribution>,
     /// Whether the document was supplied and would currently be released exactly as planned.
     #[serde(default)]
     pub fits: bool,
@@ -59,31 +59,31 @@ pub struct PlanQuery {
 
 /// Shows and approves plans. Every control route can extract it as an `Extension`.
 #[derive(Clone)]
-pub struct Plans {
+pub struct PlanApprovalService {
     store: Arc<Store>,
     log: Arc<LocalLog>,
-    policy: Arc<Policy>,
+    policy: Arc<PolicyService>,
     publisher: Arc<Publisher>,
-    orders: Orders,
+    orders: OperatorActionLog,
 }
 
 /// Maximum of units times hubs for a plan that is shown without its document.
 const DRAWN_MAX: u64 = 1 << 20;
 
-impl Plans {
+impl PlanApprovalService {
     /// Creates the service for a running hub.
-    pub fn new(hub: &Services) -> Self {
+    pub fn new(hub: &HubServices) -> Self {
         Self {
             store: hub.store.clone(),
             log: hub.log.clone(),
             policy: hub.policy.clone(),
             publisher: hub.publisher.clone(),
-            orders: Orders::new(hub),
+            orders: OperatorActionLog::new(hub),
         }
     }
 
     /// Reports a plan's status and what it would release, checking it against the document if that is supplied.
-    pub fn plan(&self, query: &PlanQuery, body: &[u8]) -> Result<PlanAnswer, ServiceError> {
+    pub fn plan(&self, query: &PlanQuery, body: &[u8]) -> Result<PlanResponse, ServiceError> {
         let (file, native) = parts_of(query, body)?;
         let plan = self.publisher.read_plan(file)?;
         let approvals = self.publisher.approvals(&plan.digest())?;
@@ -98,14 +98,14 @@ impl Plans {
         }
         let answer = self.plan_answer(&approved.file, &approvals);
         Ok(match fault {
-            None => PlanAnswer { fits: true, ..answer },
+            None => PlanResponse { fits: true, ..answer },
             // Omit the hint, because the next step depends on the caller's role.
-            Some(fault) => PlanAnswer { outdated: Some(fault.problem().message), ..answer },
+            Some(fault) => PlanResponse { outdated: Some(fault.problem().message), ..answer },
         })
     }
 
     /// Records a Unix user's approval.
-    pub fn approve_plan(&self, caller: Caller, query: PlanQuery, body: &[u8]) -> Result<PlanAnswer, ServiceError> {
+    pub fn approve_plan(&self, caller: Caller, query: PlanQuery, body: &[u8]) -> Result<PlanResponse, ServiceError> {
         self.approve_as(caller.person()?, SignInMethod::UnixUser, query, body)
     }
 
@@ -116,7 +116,7 @@ impl Plans {
         method: SignInMethod,
         query: PlanQuery,
         body: &[u8],
-    ) -> Result<PlanAnswer, ServiceError> {
+    ) -> Result<PlanResponse, ServiceError> {
         self.policy.second_person.check(method)?;
         let (file, native) = parts_of(&query, body)?;
         let native = native.ok_or_else(|| ServiceError::usage("a plan is approved together with its document"))?;
@@ -130,7 +130,7 @@ impl Plans {
         reason: String,
         file: &[u8],
         manifest: &[u8],
-    ) -> Result<PlanAnswer, ServiceError> {
+    ) -> Result<PlanResponse, ServiceError> {
         self.policy.second_person.check(SignInMethod::UnixUser)?;
         self.approve_if(caller.person()?, reason, file, |plan| {
             publish::plan_again(&self.publisher, manifest, plan).map(drop)
@@ -143,7 +143,7 @@ impl Plans {
         reason: String,
         file: &[u8],
         fits: impl FnOnce(&ApprovedPlan) -> Result<(), PublishError>,
-    ) -> Result<PlanAnswer, ServiceError> {
+    ) -> Result<PlanResponse, ServiceError> {
         let reason = if reason.trim().is_empty() { String::new() } else { reason_of(reason)? };
         let plan = self.publisher.read_plan(file)?;
         let digest = plan.digest();
@@ -160,16 +160,17 @@ impl Plans {
         if let Some(approval) = approvals.iter().find(|approval| is_new && approval.by.user == user) {
             let is_over = |row: &[u8]| read_approval(row).is_none_or(|approval| approval.until <= at);
             self.store.policies.put_approval(&digest, user, &codec::encode(approval), is_over)?;
-            let by = GateWord { uid: user, reason, at: at.0 };
-            self.orders.record(OrderRecord { order: format!("approve plan {digest}"), by });
+            let by = OperatorAttribution { uid: user, reason, at: at.0 };
+            self.orders.record(OperatorActionRecord { order: format!("approve plan {digest}"), by });
         }
-        Ok(PlanAnswer { fits: true, ..self.plan_answer(&approved.file, &approvals) })
+        Ok(PlanResponse { fits: true, ..self.plan_answer(&approved.file, &approvals) })
     }
 
     /// Checks that a file would be released exactly as planned.
     fn check_fit(&self, file: &[u8], plan: &ApprovedPlan) -> Result<(), PublishError> {
         let format = self.publisher.format(plan.file.media_type.as_deref());
-        let (native, _) = intake::take_in(&self.publisher, format, file.to_vec(), Options::of_plan(&plan.file), None)?;
+        let (native, _) =
+            intake::take_in(&self.publisher, format, file.to_vec(), IntakeOptions::of_plan(&plan.file), None)?;
         publish::plan_again(&self.publisher, &native, plan).map(drop)
     }
 
@@ -185,11 +186,15 @@ impl Plans {
             .then(|| format!("it was made under roster version {then}, and {now} is in force"))
     }
 
-    fn plan_answer(&self, plan: &PlanFile, approvals: &[PlanApproval]) -> PlanAnswer {
-        let word = |said: &PlanApproval| GateWord { uid: said.by.user, reason: said.reason.clone(), at: said.by.at.0 };
+    fn plan_answer(&self, plan: &PlanFile, approvals: &[PlanApproval]) -> PlanResponse {
+        let word = |said: &PlanApproval| OperatorAttribution {
+            uid: said.by.user,
+            reason: said.reason.clone(),
+            at: said.by.at.0,
+        };
         let inputs = plan.derived_from.as_ref().map(Vec::len).filter(|count| *count > 0);
-        let drawn = plan.objects.iter().map(|object| drawn_answer(&self.publisher, object));
-        PlanAnswer {
+        let drawn = plan.objects.iter().map(|object| saved_plan_response(&self.publisher, object));
+        PlanResponse {
             digest: plan.digest().to_string(),
             made: plan.made.0,
             until: until(plan).0,

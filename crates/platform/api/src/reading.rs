@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{AccountId, Output, Principal, Reader};
+use cresset_hub::access::{AccountId, OutputTarget, Principal, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_policy::{Client, ClientKind};
 use cresset_protocol::ids::ObjectUuid;
@@ -14,7 +14,7 @@ use crate::http::blocking;
 /// A request of the HTTPS API, made by an operator.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct AsAccount<T> {
+pub struct AccountScopedRequest<T> {
     /// Name or id of the account to read as; by default a person of the hub's own organisation.
     pub account: Option<String>,
     /// The wrapped request.
@@ -27,7 +27,7 @@ pub struct AsAccount<T> {
 pub async fn read_as_account<T: Send + 'static>(
     context: &GatewayContext,
     account: Option<&str>,
-    output: Output,
+    output: OutputTarget,
     work: impl FnOnce(&GatewayContext, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
 ) -> Result<T, ServiceError> {
     let principal = principal_of(context, account)?;

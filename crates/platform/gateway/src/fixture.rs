@@ -14,8 +14,8 @@ use cresset_hub::access::DefaultPap;
 use cresset_hub::config::HubConfig;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::publish::response::PublishAnswer;
-use cresset_hub::startup::Services;
+use cresset_hub::publish::response::PublishResponse;
+use cresset_hub::startup::HubServices;
 use cresset_hub::startup::fixture::{TestHub, replicate};
 use cresset_interop::Formats;
 use cresset_interop::assets::read_file;
@@ -34,7 +34,7 @@ const OPERATOR: u32 = 1_001;
 
 /// A permission of a test account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Right {
+pub enum TestPermission {
     /// Reads TLP:RED, if it is a person.
     Cleared,
     /// Reads TLP:AMBER.
@@ -53,7 +53,7 @@ pub enum Right {
 
 /// A complete response.
 #[derive(Debug)]
-pub struct Reply {
+pub struct TestResponse {
     /// Its status.
     pub status: StatusCode,
     /// Its headers.
@@ -62,7 +62,7 @@ pub struct Reply {
     pub body: Bytes,
 }
 
-impl Reply {
+impl TestResponse {
     /// The body as text.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
@@ -85,7 +85,7 @@ pub struct TestGateway {
     pub context: GatewayContext,
     router: Router,
     gateways: Vec<Arc<dyn HubFeature>>,
-    peers: Mutex<Vec<Services>>,
+    peers: Mutex<Vec<HubServices>>,
     /// The hub's services and its clock.
     pub hub: TestHub,
     directory: PathBuf,
@@ -154,12 +154,12 @@ impl TestGateway {
     }
 
     /// Adds an account of `CERT Example`; returns its key.
-    pub fn account(&self, kind: AccountKind, rights: &[Right]) -> String {
+    pub fn account(&self, kind: AccountKind, rights: &[TestPermission]) -> String {
         self.account_of("CERT Example", kind, rights)
     }
 
     /// Adds an account of an organisation; returns its key.
-    pub fn account_of(&self, organisation: &str, kind: AccountKind, rights: &[Right]) -> String {
+    pub fn account_of(&self, organisation: &str, kind: AccountKind, rights: &[TestPermission]) -> String {
         let request = AccountRequest::Add {
             name: "a client".into(),
             kind,
@@ -169,17 +169,17 @@ impl TestGateway {
                 sector: None,
                 public_body: false,
             },
-            cleared: rights.contains(&Right::Cleared),
-            need_to_know: rights.contains(&Right::NeedToKnow),
+            cleared: rights.contains(&TestPermission::Cleared),
+            need_to_know: rights.contains(&TestPermission::NeedToKnow),
             groups: Vec::new(),
             certificate: None,
-            publishes: rights.contains(&Right::Publishes),
-            contributes: rights.contains(&Right::Contributes),
+            publishes: rights.contains(&TestPermission::Publishes),
+            contributes: rights.contains(&TestPermission::Contributes),
             administers: false,
-            alerts: rights.contains(&Right::Alerts),
-            assistant: rights.contains(&Right::Assistant),
+            alerts: rights.contains(&TestPermission::Alerts),
+            assistant: rights.contains(&TestPermission::Assistant),
             subject: None,
-            read_only: rights.contains(&Right::ReadOnly),
+            read_only: rights.contains(&TestPermission::ReadOnly),
             days: 365,
         };
         let admin = AccountAdmin::new(self.context.accounts.clone(), self.context.hub.clone());
@@ -200,7 +200,7 @@ impl TestGateway {
     }
 
     /// Publishes as the operator, at once and addressed to LU.
-    pub async fn publish(&self, media_type: &str, document: impl Into<Vec<u8>>) -> PublishAnswer {
+    pub async fn publish(&self, media_type: &str, document: impl Into<Vec<u8>>) -> PublishResponse {
         let media_type = Some(media_type.to_owned());
         let to = Some("LU".to_owned());
         let query = PublishQuery { media_type, to, hold_s: Some(0), ..PublishQuery::default() };
@@ -212,7 +212,7 @@ impl TestGateway {
         &self,
         document: impl Into<Vec<u8>>,
         query: PublishQuery,
-    ) -> Result<PublishAnswer, ServiceError> {
+    ) -> Result<PublishResponse, ServiceError> {
         self.context.publisher.publish(Some(OPERATOR), document.into(), query).await
     }
 
@@ -226,21 +226,21 @@ impl TestGateway {
     }
 
     /// Sends a `GET` with an API key. An empty key sends no credential.
-    pub async fn get(&self, key: &str, target: &str) -> Reply {
+    pub async fn get(&self, key: &str, target: &str) -> TestResponse {
         self.send(with_key(Request::get(target), key).body(Body::empty()).unwrap()).await
     }
 
     /// `POST` with a key.
-    pub async fn post(&self, key: &str, target: &str, content_type: &str, body: impl Into<Body>) -> Reply {
+    pub async fn post(&self, key: &str, target: &str, content_type: &str, body: impl Into<Body>) -> TestResponse {
         let request = with_key(Request::post(target), key).header(header::CONTENT_TYPE, content_type);
         self.send(request.body(body.into()).unwrap()).await
     }
 
     /// Sends an arbitrary request through the router.
-    pub async fn send(&self, request: Request<Body>) -> Reply {
+    pub async fn send(&self, request: Request<Body>) -> TestResponse {
         let (parts, body) = self.router.clone().oneshot(request).await.unwrap().into_parts();
         let body = axum::body::to_bytes(body, usize::MAX).await.unwrap();
-        Reply { status: parts.status, headers: parts.headers, body }
+        TestResponse { status: parts.status, headers: parts.headers, body }
     }
 }
 

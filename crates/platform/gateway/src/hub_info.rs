@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cresset_hub::log::LocalLog;
-use cresset_hub::membership::{Membership, Snapshot};
+use cresset_hub::membership::{Membership, MembershipSnapshot};
 use cresset_network::transport::Clock;
 use cresset_protocol::ids::{HubId, UnixSeconds};
 
@@ -42,7 +42,7 @@ impl HubInfo {
     }
 
     /// The roster and the sharing groups.
-    pub fn membership(&self) -> Arc<Snapshot> {
+    pub fn membership(&self) -> Arc<MembershipSnapshot> {
         self.membership.snapshot()
     }
 

@@ -46,4 +46,4 @@ pub use reading::read_as;
 pub use router::{describe, router};
 pub use routes::{ACCOUNT_CHANGES_BURST, RESULT_COUNT};
 pub use services::GatewayContext;
-pub use targets::{Direction, TargetStatus, problem_text};
+pub use targets::{ConnectorDirection, TargetStatus, problem_text};

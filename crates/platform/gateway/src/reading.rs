@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cresset_hub::access::{Access, AccountId, Output, Principal, Reader};
+use cresset_hub::access::{AccessService, AccountId, OutputTarget, Principal, Reader};
 use cresset_policy::{Client, ClientKind};
 use cresset_protocol::ids::ObjectUuid;
 
@@ -12,9 +12,9 @@ use crate::error::HttpError;
 /// Reads on a blocking thread, as this caller and for this output. Scans stop when the request is dropped.
 /// A public route has `None` as its caller: policy then decides what anybody may see.
 pub async fn read_as<T: Send + 'static>(
-    access: &Arc<Access>,
+    access: &Arc<AccessService>,
     caller: impl Into<Option<Caller>>,
-    output: Output,
+    output: OutputTarget,
     work: impl FnOnce(&Reader<'_>) -> Result<T, HttpError> + Send + 'static,
 ) -> Result<T, HttpError> {
     let caller: Option<Caller> = caller.into();

@@ -20,7 +20,7 @@ use crate::body::{drain_body, is_upload};
 use crate::error::{ErrorFormats, HttpError, render_errors};
 use crate::feature::HubFeature;
 use crate::oidc::TokenVerifier;
-use crate::routes::BuiltIn;
+use crate::routes::BuiltInRouteState;
 use crate::services::GatewayContext;
 use crate::{openapi, routes};
 
@@ -49,7 +49,7 @@ pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways:
         .fold(Router::new(), Router::merge)
         .layer(from_fn_with_state(Arc::new(AnonymousLimits::new()), limit_anonymous))
         .layer(from_fn_with_state(errors.clone(), render_errors));
-    let state = Arc::new(BuiltIn::new(context, gateways.to_vec(), description));
+    let state = Arc::new(BuiltInRouteState::new(context, gateways.to_vec(), description));
     let authenticated = protected
         .into_iter()
         .fold(Router::from(routes::authenticated()).with_state(state), Router::merge)

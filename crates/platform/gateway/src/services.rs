@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use cresset_hub::access::{Access, DefaultPap};
+use cresset_hub::access::{AccessService, DefaultPap};
 use cresset_hub::publish::Publisher;
-use cresset_hub::sightings::Sightings;
-use cresset_hub::subject::Subjects;
+use cresset_hub::sightings::SightingService;
+use cresset_hub::subject::DataSubjectService;
 use cresset_hub::withdrawal::Withdrawals;
 
 use crate::accounts::Accounts;
 use crate::hub_info::HubInfo;
-use crate::storage::Storage;
+use crate::storage::GatewayStorage;
 use crate::submissions::SubmissionQueue;
 
 /// The parts of the hub that gateways may use. A gateway keeps only those that it needs.
@@ -19,33 +19,33 @@ pub struct GatewayContext {
     /// Identity, clock and roster.
     pub hub: HubInfo,
     /// Reads objects.
-    pub access: Arc<Access>,
+    pub access: Arc<AccessService>,
     /// Publishes objects.
     pub publisher: Arc<Publisher>,
     /// Withdraws objects of this hub.
     pub withdrawals: Arc<Withdrawals>,
     /// Answers requests of data subjects; for the operator only.
-    pub subjects: Arc<Subjects>,
+    pub subjects: Arc<DataSubjectService>,
     /// Reads and reports sightings.
-    pub sightings: Arc<Sightings>,
+    pub sightings: Arc<SightingService>,
     /// The accounts that may call the API.
     pub accounts: Arc<Accounts>,
     /// Where documents wait for an operator.
     pub submissions: Arc<SubmissionQueue>,
     /// Handles for a gateway's private state.
-    pub storage: Storage,
+    pub storage: GatewayStorage,
 }
 
 impl GatewayContext {
     /// Creates the context from a running hub's services.
-    pub fn new(hub: &cresset_hub::startup::Services, accounts: Arc<Accounts>, default_pap: DefaultPap) -> Self {
+    pub fn new(hub: &cresset_hub::startup::HubServices, accounts: Arc<Accounts>, default_pap: DefaultPap) -> Self {
         let sources = hub.publisher.detectors.sources.clone();
         let known = Arc::downgrade(&accounts);
         let none = Arc::<[String]>::default();
         hub.publisher.benign.follow_constituents(move || {
             known.upgrade().map_or_else(|| none.clone(), |accounts| accounts.snapshot().own_names())
         });
-        let access = Access::new(hub.log.clone(), hub.policy.clone(), hub.catalog.clone(), sources, default_pap);
+        let access = AccessService::new(hub.log.clone(), hub.policy.clone(), hub.catalog.clone(), sources, default_pap);
         Self {
             hub: HubInfo::new(&hub.log),
             access: Arc::new(access),
@@ -55,7 +55,7 @@ impl GatewayContext {
             sightings: hub.sightings.clone(),
             accounts,
             submissions: Arc::new(SubmissionQueue::new(hub)),
-            storage: Storage::of(hub),
+            storage: GatewayStorage::of(hub),
         }
     }
 }

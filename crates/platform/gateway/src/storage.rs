@@ -3,19 +3,19 @@
 use std::sync::Arc;
 
 use cresset_hub::datasets::Dataset;
-use cresset_hub::startup::Services;
+use cresset_hub::startup::HubServices;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_provenance::queues::{NewEntry, Queue, QueueNumber};
+use cresset_provenance::queues::{NewQueueEntry, Queue, QueueNumber};
 use cresset_provenance::{Prefetch, Store, StoreError};
 use zeroize::Zeroizing;
 
 /// Creates storage handles, each limited to one declared [`Dataset`].
 #[derive(Clone)]
-pub struct Storage(Arc<Store>);
+pub struct GatewayStorage(Arc<Store>);
 
-/// Small values by name, under one prefix. They are not encrypted: keep content of objects in [`KeyValues::encrypted`].
+/// Small values by name, under one prefix. They are not encrypted: keep content of objects in [`KeyValueStore::encrypted`].
 #[derive(Clone)]
-pub struct KeyValues {
+pub struct KeyValueStore {
     store: Arc<Store>,
     prefix: String,
 }
@@ -34,14 +34,14 @@ const NAMED: u8 = 0;
 /// Gives UUIDs unique 32-bit numbers.
 pub struct IdRegistry(Arc<Store>);
 
-impl Storage {
+impl GatewayStorage {
     /// Uses the given database.
     pub fn new(store: Arc<Store>) -> Self {
         Self(store)
     }
 
     /// Uses the database of a running hub.
-    pub fn of(hub: &Services) -> Self {
+    pub fn of(hub: &HubServices) -> Self {
         Self(hub.store.clone())
     }
 
@@ -51,10 +51,10 @@ impl Storage {
     }
 
     /// The key-value store of a dataset. Panics if the dataset declares no prefix, which would expose other datasets' rows.
-    pub fn key_values(&self, dataset: Dataset) -> KeyValues {
+    pub fn key_values(&self, dataset: Dataset) -> KeyValueStore {
         let prefix = dataset.declaration().key;
         assert!(prefix.ends_with('/'), "{dataset:?} declares no prefix");
-        KeyValues { store: self.0.clone(), prefix: prefix.into() }
+        KeyValueStore { store: self.0.clone(), prefix: prefix.into() }
     }
 
     /// The queue of what accounts draft and submit: [`Dataset::MispContributions`].
@@ -79,7 +79,7 @@ impl Storage {
     }
 }
 
-impl KeyValues {
+impl KeyValueStore {
     /// The values whose names begin with `prefix`.
     pub fn below(&self, prefix: &str) -> Self {
         Self { store: self.store.clone(), prefix: format!("{}{prefix}", self.prefix) }
@@ -136,7 +136,7 @@ impl DocumentQueue {
 
     /// Appends entries with their documents in one synced write: all or none.
     pub fn push_all(&self, new: impl IntoIterator<Item = (Vec<u8>, Vec<u8>)>) -> Result<Vec<QueueNumber>, StoreError> {
-        let new = new.into_iter().map(|(entry, document)| NewEntry {
+        let new = new.into_iter().map(|(entry, document)| NewQueueEntry {
             entry: self.stored(&entry),
             document: Zeroizing::new(document).into(),
         });

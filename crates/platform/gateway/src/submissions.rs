@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use std::ops::Not;
 use std::sync::Arc;
 
-use cresset_hub::access::{AccountId, Follower, Removal};
+use cresset_hub::access::{AccountId, Follower, RemovedVersion};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::publish::response::{PublishAnswer, PublishedObject};
-use cresset_hub::publish::{Claim, Publisher};
-use cresset_hub::startup::Services;
-use cresset_hub::subject::{GatewayData, Item, Needle, Visit, rest_of};
+use cresset_hub::publish::response::{PublishResponse, PublishedObject};
+use cresset_hub::publish::{OwnershipClaim, Publisher};
+use cresset_hub::startup::HubServices;
+use cresset_hub::subject::{GatewayData, SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher, rest_of};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::StoreError;
@@ -22,7 +22,7 @@ use minicbor::{Decode, Encode};
 
 use crate::accounts::Account;
 use crate::hub_info::HubInfo;
-use crate::storage::{DocumentQueue, Storage};
+use crate::storage::{DocumentQueue, GatewayStorage};
 
 const PER_ORGANISATION_MAX: usize = 1_000;
 const BYTES_PER_ORGANISATION_MAX: u64 = 128 << 20;
@@ -78,30 +78,30 @@ pub struct Submission {
 }
 
 impl Submission {
-    fn claim(&self) -> Claim<'_> {
+    fn claim(&self) -> OwnershipClaim<'_> {
         let Self { organisation, object, ref media_type, version, .. } = *self;
-        Claim { organisation, object, media_type, version: Some(version) }
+        OwnershipClaim { organisation, object, media_type, version: Some(version) }
     }
 }
 
-type Index = BTreeMap<QueueNumber, Submission>;
+type SubmissionIndex = BTreeMap<QueueNumber, Submission>;
 
 /// The submissions of a hub. It indexes them in memory, so a process must use only one. All calls but `publish` block.
 pub struct SubmissionQueue {
     hub: HubInfo,
     publisher: Arc<Publisher>,
     stored: DocumentQueue,
-    storage: Storage,
+    storage: GatewayStorage,
     /// Loaded on first use.
-    index: parking_lot::Mutex<Option<Index>>,
+    index: parking_lot::Mutex<Option<SubmissionIndex>>,
     /// Operators decide one at a time, so that nothing is both refused and published.
     deciding: tokio::sync::Mutex<()>,
 }
 
 impl SubmissionQueue {
     /// The queue of a running hub.
-    pub fn new(hub: &Services) -> Self {
-        let storage = Storage::of(hub);
+    pub fn new(hub: &HubServices) -> Self {
+        let storage = GatewayStorage::of(hub);
         Self {
             hub: HubInfo::new(&hub.log),
             publisher: hub.publisher.clone(),
@@ -179,7 +179,7 @@ impl SubmissionQueue {
 
     /// Destroys the submissions that are copies of an erased version. Runs until it is dropped.
     pub async fn discard_erased(self: Arc<Self>, follower: Follower) {
-        let discard = |removals: &[Removal]| {
+        let discard = |removals: &[RemovedVersion]| {
             let is_copy = |one: &Submission| {
                 removals.iter().any(|gone| gone.is_erased && gone.uuid == one.object && gone.version >= one.version)
             };
@@ -197,7 +197,7 @@ impl SubmissionQueue {
         operator: Option<u32>,
         number: QueueNumber,
         query: PublishQuery,
-    ) -> Result<(PublishAnswer, Option<ObjectUuid>), ServiceError> {
+    ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
         self.publish_after(operator, number, query, Vec::new()).await
     }
 
@@ -207,7 +207,7 @@ impl SubmissionQueue {
         operator: Option<u32>,
         number: QueueNumber,
         plan: Vec<u8>,
-    ) -> Result<(PublishAnswer, Option<ObjectUuid>), ServiceError> {
+    ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
         let query = PublishQuery { plan_bytes: Some(plan.len() as u64), ..PublishQuery::default() };
         self.publish_after(operator, number, query, plan).await
     }
@@ -219,7 +219,7 @@ impl SubmissionQueue {
         number: QueueNumber,
         query: PublishQuery,
         plan: Vec<u8>,
-    ) -> Result<(PublishAnswer, Option<ObjectUuid>), ServiceError> {
+    ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
         let _deciding = self.deciding.lock().await;
         let submission = self.require(number)?;
         let document = tokio::task::block_in_place(|| self.document(number))?;
@@ -267,7 +267,10 @@ impl SubmissionQueue {
         })
     }
 
-    fn with_index<T>(&self, work: impl FnOnce(&mut Index) -> Result<T, ServiceError>) -> Result<T, ServiceError> {
+    fn with_index<T>(
+        &self,
+        work: impl FnOnce(&mut SubmissionIndex) -> Result<T, ServiceError>,
+    ) -> Result<T, ServiceError> {
         match &mut *self.index.lock() {
             Some(index) => work(index),
             unloaded => work(unloaded.insert(self.load()?)),
@@ -275,7 +278,7 @@ impl SubmissionQueue {
     }
 
     /// Loads the index. Logs and skips damaged entries.
-    fn load(&self) -> Result<Index, StoreError> {
+    fn load(&self) -> Result<SubmissionIndex, StoreError> {
         let decode = |(number, bytes): (QueueNumber, Vec<u8>)| {
             let log = |error: &_| tracing::error!(number = number.0, %error, "a submission cannot be read");
             Some((number, codec::decode(&bytes, ENTRY_BYTES_MAX).inspect_err(log).ok()?))
@@ -289,7 +292,7 @@ impl GatewayData for SubmissionQueue {
         &[Dataset::Submissions]
     }
 
-    fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+    fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
         for (number, one) in self.waiting()? {
             let document = self.stored.document(number)?.filter(|document| needle.is_in_document(document));
             let is_in_title = needle.is_in(&one.title);
@@ -298,7 +301,7 @@ impl GatewayData for SubmissionQueue {
             }
             let document = document.filter(|_| !is_in_title);
             let rest = document.and_then(|document| rest_of(&self.publisher, Some(&one.media_type), &document, needle));
-            if !visit(Item::new("contribution", number.0, Some(&one.object)).keeping_rest(rest.is_some()))? {
+            if !visit(SubjectDataItem::new("contribution", number.0, Some(&one.object)).keeping_rest(rest.is_some()))? {
                 continue;
             }
             if let Some(rest) = rest {

@@ -12,7 +12,7 @@ pub struct TargetStatus {
     pub name: String,
     /// The direction of the data flow.
     #[serde(default)]
-    pub direction: Direction,
+    pub direction: ConnectorDirection,
     /// Number of items waiting to be delivered or fetched.
     pub backlog: u64,
     /// When it last accepted something or was found up to date, in POSIX seconds.
@@ -27,7 +27,7 @@ pub struct TargetStatus {
 /// Which way a connector's data goes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Direction {
+pub enum ConnectorDirection {
     /// From this hub to the outside system.
     #[default]
     Push,

@@ -6,14 +6,14 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, header};
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::fixture::{Reply, Right, TestGateway};
+use cresset_gateway::fixture::{TestGateway, TestPermission, TestResponse};
 use cresset_gateway::{GatewayContext, HubFeature};
 use cresset_hub::access::AccountId;
 use cresset_hub::log::two_person::SignInMethod;
 use tower::ServiceExt;
 use url::form_urlencoded::Serializer;
 
-use crate::frame::{Layout, Purpose, Site, router};
+use crate::frame::{ConsoleSite, Layout, SecretPurpose, router};
 
 /// A browser with or without a session.
 pub struct Browser {
@@ -25,7 +25,7 @@ pub struct Browser {
 }
 
 /// Adds an account.
-pub fn account(hub: &TestGateway, kind: AccountKind, rights: &[Right]) -> AccountId {
+pub fn account(hub: &TestGateway, kind: AccountKind, rights: &[TestPermission]) -> AccountId {
     let before = hub.context.accounts.snapshot();
     hub.account(kind, rights);
     hub.context.accounts.snapshot().all().map(|account| account.id).find(|id| before.get(id).is_none()).unwrap()
@@ -39,34 +39,34 @@ impl Browser {
 
     /// Signed in with an account.
     pub fn signed_in(router: Router, context: &GatewayContext, account: &AccountId) -> Self {
-        let site = Site::new(context, None, Layout::default());
-        let session = site.sessions.issue(Purpose::Session, account, SignInMethod::Link).unwrap();
+        let site = ConsoleSite::new(context, None, Layout::default());
+        let session = site.sessions.issue(SecretPurpose::Session, account, SignInMethod::Link).unwrap();
         let (_, cookie) = site.set_cookie("session", &session.reveal());
         Self { router, cookie: cookie.split(';').next().unwrap().to_owned(), token: session.derive("form") }
     }
 
     /// Signed in as a new person, to a console that has only the pages of one feature.
-    pub fn for_feature(hub: &TestGateway, feature: Arc<dyn HubFeature>, rights: &[Right]) -> Self {
-        let site = Arc::new(Site::new(&hub.context, None, Layout::new(&[], std::slice::from_ref(&feature))));
+    pub fn for_feature(hub: &TestGateway, feature: Arc<dyn HubFeature>, rights: &[TestPermission]) -> Self {
+        let site = Arc::new(ConsoleSite::new(&hub.context, None, Layout::new(&[], std::slice::from_ref(&feature))));
         let person = account(hub, AccountKind::Person, rights);
         Self::signed_in(router(&site, feature.pages(), Router::new()), &hub.context, &person)
     }
 
     /// Opens a page.
-    pub async fn get(&self, target: &str) -> Reply {
+    pub async fn get(&self, target: &str) -> TestResponse {
         self.send(Request::get(target).body(Body::empty()).unwrap()).await
     }
 
     /// Submits a form with the session's token.
-    pub async fn post(&self, target: &str, fields: &[(&str, &str)]) -> Reply {
+    pub async fn post(&self, target: &str, fields: &[(&str, &str)]) -> TestResponse {
         let body = Serializer::new(String::new()).extend_pairs(fields).append_pair("token", &self.token).finish();
         self.send(Request::post(target).header(header::ORIGIN, "https://hub.example").body(body.into()).unwrap()).await
     }
 
     /// Sends any request, and reads the response.
-    pub async fn send(&self, request: Request<Body>) -> Reply {
+    pub async fn send(&self, request: Request<Body>) -> TestResponse {
         let (parts, body) = self.open(request).await.into_parts();
-        Reply {
+        TestResponse {
             status: parts.status,
             headers: parts.headers,
             body: axum::body::to_bytes(body, usize::MAX).await.unwrap(),

@@ -19,8 +19,8 @@ pub mod fixture;
 mod frame;
 pub mod text;
 
-pub use components::{Bars, Columns, Map, Pager, Shade, Sparkline, Tone};
+pub use components::{BarChartTable, ColumnChart, CountryShade, EuropeMap, Pager, Sparkline, StatusTone};
 pub use frame::{
-    CSV, Fields, Form, Layout, Page, PageError, PageResult, Pivot, Pivots, Purpose, Role, Secret, Sessions, Site,
-    Upload, Viewer, file_response, object_id, render, render_with, router,
+    CSV, ConsoleSite, Form, FormFields, Layout, Page, PageError, PageResult, Pivot, PivotLinkCodec, Role,
+    SecretPurpose, SessionSecret, Sessions, Upload, Viewer, file_response, object_id, render, render_with, router,
 };

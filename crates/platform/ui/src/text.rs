@@ -10,43 +10,43 @@ use cresset_protocol::ids::UnixSeconds;
 const ICONS: &str = include_str!("../assets/icons.txt");
 
 /// An unsigned integer or a reference to one, because templates may pass either.
-pub trait Whole {
+pub trait TemplateInteger {
     /// Its value.
     fn whole(&self) -> u64;
 }
 
-impl Whole for u64 {
+impl TemplateInteger for u64 {
     fn whole(&self) -> u64 {
         *self
     }
 }
 
-impl Whole for u32 {
+impl TemplateInteger for u32 {
     fn whole(&self) -> u64 {
         u64::from(*self)
     }
 }
 
-impl Whole for usize {
+impl TemplateInteger for usize {
     fn whole(&self) -> u64 {
         *self as u64
     }
 }
 
-impl Whole for UnixSeconds {
+impl TemplateInteger for UnixSeconds {
     fn whole(&self) -> u64 {
         self.0
     }
 }
 
-impl<T: Whole> Whole for &T {
+impl<T: TemplateInteger> TemplateInteger for &T {
     fn whole(&self) -> u64 {
         T::whole(self)
     }
 }
 
 /// Formats a number with thousands separators: `12,345`.
-pub fn number(value: impl Whole) -> String {
+pub fn number(value: impl TemplateInteger) -> String {
     let digits = value.whole().to_string();
     let mut grouped = String::new();
     for (index, digit) in digits.chars().enumerate() {
@@ -59,12 +59,12 @@ pub fn number(value: impl Whole) -> String {
 }
 
 /// `1 hub`, `3 hubs`.
-pub fn counted(value: impl Whole, noun: &str) -> String {
+pub fn counted(value: impl TemplateInteger, noun: &str) -> String {
     format!("{} {noun}{}", number(value.whole()), if value.whole() == 1 { "" } else { "s" })
 }
 
 /// `+12%`, `−3%`; a dash if there was nothing before.
-pub fn change(now: impl Whole, before: impl Whole) -> String {
+pub fn change(now: impl TemplateInteger, before: impl TemplateInteger) -> String {
     match (now.whole(), before.whole()) {
         (_, 0) => "–".to_owned(),
         (now, before) if now == before => "0%".to_owned(),
@@ -76,7 +76,7 @@ pub fn change(now: impl Whole, before: impl Whole) -> String {
 }
 
 /// POSIX seconds in a `strftime` format, in UTC.
-pub fn formatted(seconds: impl Whole, format: &str) -> String {
+pub fn formatted(seconds: impl TemplateInteger, format: &str) -> String {
     let time = i64::try_from(seconds.whole()).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
     time.map_or_else(|| "never".to_owned(), |time| time.strftime(format).to_string())
 }
@@ -144,23 +144,23 @@ pub fn date(day: u64) -> String {
 }
 
 /// `2026-03-01 14:05 UTC`.
-pub fn utc(seconds: impl Whole) -> String {
+pub fn utc(seconds: impl TemplateInteger) -> String {
     formatted(seconds, "%Y-%m-%d %H:%M UTC")
 }
 
 /// RFC 3339.
-pub fn iso(seconds: impl Whole) -> String {
+pub fn iso(seconds: impl TemplateInteger) -> String {
     cresset_hub::text::time(seconds.whole())
 }
 
 /// `2 h 5 min`.
-pub fn duration(seconds: impl Whole) -> String {
+pub fn duration(seconds: impl TemplateInteger) -> String {
     let text = span(seconds.whole());
     text.trim_end_matches(" 0 min").trim_end_matches(" 0 h").to_owned()
 }
 
 /// `5 min ago`, `in 3 h`.
-pub fn relative(seconds: impl Whole, now: impl Whole) -> String {
+pub fn relative(seconds: impl TemplateInteger, now: impl TemplateInteger) -> String {
     let then = seconds.whole();
     let now = now.whole();
     let distance = match then.abs_diff(now) {

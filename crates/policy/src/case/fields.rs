@@ -8,30 +8,30 @@ use serde_json::{Map, Value};
 
 use super::CaseError;
 use crate::input::CONTRIBUTION_TIER_MAX;
-use crate::input::words::Word;
+use crate::input::words::PolicyEnum;
 use crate::obligation::Obligation;
 
-pub(super) struct Fields<'a> {
+pub(super) struct CaseTableReader<'a> {
     /// The key prefix for error messages, such as `resource.`.
     prefix: &'static str,
     values: Option<&'a Map<String, Value>>,
     known: Vec<&'static str>,
 }
 
-impl<'a> Fields<'a> {
+impl<'a> CaseTableReader<'a> {
     pub(super) fn of(prefix: &'static str, values: &'a Map<String, Value>) -> Self {
         Self { prefix, values: Some(values), known: Vec::new() }
     }
 
     /// Returns a nested table, treating a missing one as empty.
-    pub(super) fn table(&mut self, key: &'static str) -> Result<Fields<'a>, CaseError> {
+    pub(super) fn table(&mut self, key: &'static str) -> Result<CaseTableReader<'a>, CaseError> {
         let prefix = match key {
             "resource" => "resource.",
             "principal" => "principal.",
             _ => "context.",
         };
         let values = self.read(key, "a table", Value::as_object)?;
-        Ok(Fields { prefix, values, known: Vec::new() })
+        Ok(CaseTableReader { prefix, values, known: Vec::new() })
     }
 
     /// Fails if the table has a key that was never read.
@@ -97,11 +97,11 @@ impl<'a> Fields<'a> {
         self.read(key, &known, |value| set(value, Obligation::from_name))
     }
 
-    pub(super) fn word<T: Word>(&mut self, key: &'static str) -> Result<Option<T>, CaseError> {
+    pub(super) fn word<T: PolicyEnum>(&mut self, key: &'static str) -> Result<Option<T>, CaseError> {
         self.read(key, &T::WORDS.join(", "), |value| T::of_word(value.as_str()?))
     }
 
-    pub(super) fn words<T: Word + Ord>(&mut self, key: &'static str) -> Result<BTreeSet<T>, CaseError> {
+    pub(super) fn words<T: PolicyEnum + Ord>(&mut self, key: &'static str) -> Result<BTreeSet<T>, CaseError> {
         Ok(self.read(key, &T::WORDS.join(", "), |value| set(value, T::of_word))?.unwrap_or_default())
     }
 

@@ -3,8 +3,8 @@ use serde_json::json;
 use super::*;
 use crate::engine::Engine;
 
-fn read(case: &Value) -> Result<Case, CaseError> {
-    Case::read(case.as_object().unwrap())
+fn read(case: &Value) -> Result<PolicyTestCase, CaseError> {
+    PolicyTestCase::read(case.as_object().unwrap())
 }
 
 #[test]
@@ -25,10 +25,10 @@ fn a_case_is_met_by_the_answer_that_it_expects_and_no_other() {
 
 #[test]
 fn every_question_can_be_asked() {
-    for question in Question::ALL {
+    for question in PolicyAction::ALL {
         let principal = match question {
-            Question::Release | Question::Admit | Question::Withdraw => json!({ "country": "EE" }),
-            Question::Relay => json!({ "scope": "eea" }),
+            PolicyAction::Release | PolicyAction::Admit | PolicyAction::Withdraw => json!({ "country": "EE" }),
+            PolicyAction::Relay => json!({ "scope": "eea" }),
             _ => json!({ "kind": "constituent", "sector": "health" }),
         };
         let case = json!({

@@ -5,35 +5,35 @@
 use cedar_policy::pst::{BinaryOp, Expr};
 use cedar_policy::{ActionConstraint, EntityUid, Policy, PrincipalConstraint};
 
-use super::{Fault, Severity, Written};
-use crate::condition::{Term, attribute, terms};
+use super::{ParsedPolicy, Severity, UnlocatedFinding};
+use crate::condition::{ConditionTerm, attribute, terms};
 use crate::engine::is_among;
 
 /// Above this number of rules, the pairwise comparison is skipped.
 const COMPARED_MAX: usize = 1_000;
 
-struct Apart<'a> {
+struct AnalysedRule<'a> {
     policy: &'a Policy,
     /// `None` if Cedar cannot produce a syntax tree; the rule is then not analysed.
-    terms: Option<Vec<Term>>,
+    terms: Option<Vec<ConditionTerm>>,
 }
 
-impl<'a> Apart<'a> {
+impl<'a> AnalysedRule<'a> {
     fn of(policy: &'a Policy) -> Self {
         Self { policy, terms: terms(policy) }
     }
 }
 
 /// Returns a warning for each rule in `written` that has no effect.
-pub(super) fn faults(written: &[Written<'_>], baseline: &[Policy]) -> Vec<Fault> {
-    let rules: Vec<Apart<'_>> = written.iter().map(|one| Apart::of(&one.policy)).collect();
-    let baseline: Vec<Apart<'_>> = baseline.iter().map(Apart::of).collect();
+pub(super) fn faults(written: &[ParsedPolicy<'_>], baseline: &[Policy]) -> Vec<UnlocatedFinding> {
+    let rules: Vec<AnalysedRule<'_>> = written.iter().map(|one| AnalysedRule::of(&one.policy)).collect();
+    let baseline: Vec<AnalysedRule<'_>> = baseline.iter().map(AnalysedRule::of).collect();
     let compared = if rules.len() + baseline.len() > COMPARED_MAX { &[] } else { rules.as_slice() };
     let mut faults = Vec::new();
     for (number, (one, rule)) in written.iter().zip(&rules).enumerate() {
         let mut warn = |message: String, hint: &str| {
             let range = one.statement.head();
-            faults.push(Fault { severity: Severity::Warning, message, hint: hint.to_owned(), range });
+            faults.push(UnlocatedFinding { severity: Severity::Warning, message, hint: hint.to_owned(), range });
         };
         if rule.terms.as_deref().is_some_and(contradicts_itself) {
             warn(
@@ -65,8 +65,8 @@ pub(super) fn faults(written: &[Written<'_>], baseline: &[Policy]) -> Vec<Fault>
 }
 
 /// Whether the same part must be true and false, or one attribute equal to two values.
-fn contradicts_itself(terms: &[Term]) -> bool {
-    let clash = |a: &Term, b: &Term| {
+fn contradicts_itself(terms: &[ConditionTerm]) -> bool {
+    let clash = |a: &ConditionTerm, b: &ConditionTerm| {
         let opposite = a.expr == b.expr && a.holds != b.holds;
         let two_values =
             a.holds && b.holds && matches!((value(a), value(b)), (Some(a), Some(b)) if a.0 == b.0 && a.1 != b.1);
@@ -75,7 +75,7 @@ fn contradicts_itself(terms: &[Term]) -> bool {
     terms.iter().enumerate().any(|(number, a)| terms.iter().skip(number + 1).any(|b| clash(a, b)))
 }
 
-fn value(term: &Term) -> Option<(String, &Expr)> {
+fn value(term: &ConditionTerm) -> Option<(String, &Expr)> {
     match &*term.expr {
         Expr::BinaryOp { op: BinaryOp::Eq, left, right } if matches!(**right, Expr::Literal(_)) => {
             Some((attribute(left)?, &**right))
@@ -85,7 +85,7 @@ fn value(term: &Term) -> Option<(String, &Expr)> {
 }
 
 /// Whether `wide` applies whenever `narrow` does, ranks no later, and has the same effect.
-fn covers(wide: &Apart<'_>, narrow: &Apart<'_>) -> bool {
+fn covers(wide: &AnalysedRule<'_>, narrow: &AnalysedRule<'_>) -> bool {
     let one = wide.policy;
     let other = narrow.policy;
     let principals = one.principal_constraint();

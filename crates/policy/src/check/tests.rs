@@ -7,11 +7,11 @@ fn rule(id: &str, condition: &str) -> String {
     )
 }
 
-fn checked(text: &str) -> Checked {
+fn checked(text: &str) -> PolicyCheckReport {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("a.cedar");
     std::fs::write(&path, text).unwrap();
-    check(&Source::read(&path).unwrap(), Layer::National, &[PolicyBundle::baseline()]).unwrap()
+    check(&PolicySourceText::read(&path).unwrap(), Layer::National, &[PolicyBundle::baseline()]).unwrap()
 }
 
 /// `line:column message` of each finding.
@@ -88,7 +88,7 @@ fn a_rule_that_says_something_else_is_not_needless() {
     let checked = |text: &str, layer| {
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join("rules.cedar"), text).unwrap();
-        let source = Source::read(directory.path()).unwrap();
+        let source = PolicySourceText::read(directory.path()).unwrap();
         check(&source, layer, &[PolicyBundle::baseline()]).unwrap().findings
     };
     assert_eq!(checked(labels, Layer::Consortium), []);

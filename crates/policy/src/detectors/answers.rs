@@ -10,9 +10,9 @@ use cresset_protocol::object::units::Units;
 use super::field::{common_steps, labels};
 
 /// The role that each tagged element states, by element path.
-pub(super) struct Answers(BTreeMap<Vec<PathStep>, IdentifierRole>);
+pub(super) struct RoleTags(BTreeMap<Vec<PathStep>, IdentifierRole>);
 
-impl Answers {
+impl RoleTags {
     pub(super) fn of(schema: &dyn Schema, units: &Units) -> Self {
         let mut answers: BTreeMap<Vec<PathStep>, IdentifierRole> = BTreeMap::new();
         for unit in units.of_kind(UnitKind::Tag) {

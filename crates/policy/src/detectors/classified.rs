@@ -6,7 +6,7 @@ use aho_corasick::AhoCorasick;
 
 /// The authority that defines a classification mark. Errors name the authority, never the marked text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Authority {
+pub enum ClassificationAuthority {
     /// Germany (VSA).
     Germany,
     /// France (IGI 1300).
@@ -17,7 +17,7 @@ pub enum Authority {
     Nato,
 }
 
-impl Authority {
+impl ClassificationAuthority {
     /// The authority of a labelling scheme, as named in markings.
     pub(super) fn of_scheme(scheme: &str) -> Self {
         match scheme {
@@ -29,7 +29,7 @@ impl Authority {
     }
 }
 
-impl std::fmt::Display for Authority {
+impl std::fmt::Display for ClassificationAuthority {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Germany => "German",
@@ -41,7 +41,7 @@ impl std::fmt::Display for Authority {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Written {
+enum RequiredCase {
     /// Matches in any case, because the phrase occurs only as a mark.
     Anyhow,
     /// Each word must be capitalised, because the phrase also occurs in lower-case prose ("classé secret défense").
@@ -50,7 +50,7 @@ enum Written {
     InCapitals,
 }
 
-impl Written {
+impl RequiredCase {
     fn counts(self, mark: &str) -> bool {
         match self {
             Self::Anyhow => true,
@@ -63,9 +63,9 @@ impl Written {
 }
 
 /// Marks, with a space for whatever separates their words.
-const MARKS: [(&str, Written, Authority); 26] = {
-    use Authority::{EuropeanUnion, France, Germany, Nato};
-    use Written::{Anyhow, Capitalised, InCapitals};
+const MARKS: [(&str, RequiredCase, ClassificationAuthority); 26] = {
+    use ClassificationAuthority::{EuropeanUnion, France, Germany, Nato};
+    use RequiredCase::{Anyhow, Capitalised, InCapitals};
     [
         ("VS NFD", Anyhow, Germany),
         ("VSNFD", Anyhow, Germany),
@@ -115,8 +115,8 @@ pub(super) fn may_have_mark(token: &str) -> bool {
 }
 
 /// Finds a mark in a text. EU and NATO take precedence, because their marks contain national ones (`TRÈS SECRET UE`).
-pub(super) fn mark_in(text: &str) -> Option<Authority> {
-    let words = spelled_out(text);
+pub(super) fn mark_in(text: &str) -> Option<ClassificationAuthority> {
+    let words = normalise_words(text);
     let marks = SEARCH.find_overlapping_iter(&words).filter_map(|found| {
         let (_, written, authority) = MARKS.get(found.pattern().as_usize())?;
         written.counts(words.get(found.range())?).then_some(*authority)
@@ -126,13 +126,13 @@ pub(super) fn mark_in(text: &str) -> Option<Authority> {
 
 /// Marks that also occur in prose and file names. They match only in isolation (alone on a line, in brackets, before a colon),
 /// where a multi-word mark needs only an initial capital.
-const ALONE: [(&str, Authority); 6] = [
-    ("GEHEIM", Authority::Germany),
-    ("STRENG GEHEIM", Authority::Germany),
-    ("NUR FUR DEN DIENSTGEBRAUCH", Authority::Germany),
-    ("DIFFUSION RESTREINTE", Authority::France),
-    ("CONFIDENTIEL DEFENSE", Authority::France),
-    ("SECRET DEFENSE", Authority::France),
+const ALONE: [(&str, ClassificationAuthority); 6] = [
+    ("GEHEIM", ClassificationAuthority::Germany),
+    ("STRENG GEHEIM", ClassificationAuthority::Germany),
+    ("NUR FUR DEN DIENSTGEBRAUCH", ClassificationAuthority::Germany),
+    ("DIFFUSION RESTREINTE", ClassificationAuthority::France),
+    ("CONFIDENTIEL DEFENSE", ClassificationAuthority::France),
+    ("SECRET DEFENSE", ClassificationAuthority::France),
 ];
 
 /// Maximum length of a text that is compared with `ALONE`.
@@ -144,19 +144,19 @@ fn ends_a_remark(c: char) -> bool {
     c.is_control() || SIGNS.contains(&c)
 }
 
-fn mark_alone(part: &str) -> Option<Authority> {
+fn mark_alone(part: &str) -> Option<ClassificationAuthority> {
     let part = part.trim();
     if part.len() > ALONE_BYTES_MAX || !part.starts_with(char::is_uppercase) {
         return None;
     }
-    let words = spelled_out(part);
+    let words = normalise_words(part);
     let (mark, authority) = ALONE.into_iter().find(|(mark, _)| mark.eq_ignore_ascii_case(words.trim()))?;
     // A single word could be a password or nickname, so it must be all upper case.
     (mark.contains(' ') || words.trim() == mark).then_some(authority)
 }
 
 /// Normalises text: collapses separators to one space, and removes accents and invisible characters.
-fn spelled_out(text: &str) -> String {
+fn normalise_words(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push(' ');
     for c in text.chars() {
@@ -201,28 +201,28 @@ mod tests {
     #[test]
     fn marks_are_found_as_people_write_them() {
         let check = |text, authority| assert_eq!(mark_in(text), Some(authority), "{text}");
-        check("Lagebild (VS-NfD), Stand 12:00", Authority::Germany);
-        check("VS – NUR FÜR DEN DIENSTGEBRAUCH", Authority::Germany);
-        check("VS-Nur für den Dienstgebrauch", Authority::Germany);
-        check("RESTREINT UE/EU RESTRICTED", Authority::EuropeanUnion);
-        check("R\u{200b}ESTREINT  UE", Authority::EuropeanUnion);
-        check("CONFIDENTIEL DÉFENSE", Authority::France);
-        check("Document Secret Défense", Authority::France);
-        check("TRÈS SECRET", Authority::France);
-        check("TRÈS SECRET UE/EU TOP SECRET", Authority::EuropeanUnion);
-        check("DIFFUSION RESTREINTE : note du 3 mai", Authority::France);
-        check("Note du 3 mai\nDiffusion restreinte\n", Authority::France);
-        check("SECRET - SPE\u{301}CIAL FRANCE", Authority::France);
-        check("VS-Vertraulich", Authority::Germany);
-        check("VS-GEHEIM", Authority::Germany);
-        check("Streng Geheim: Lage", Authority::Germany);
-        check("[GEHEIM] Lage am Montag", Authority::Germany);
-        check("GEHEIM - Lage am Montag", Authority::Germany);
-        check("GEHEIM – amtlich geheimgehalten", Authority::Germany);
-        check("Nur für den Dienstgebrauch", Authority::Germany);
-        check("de-vs:einstufung=\"GEHEIM\"", Authority::Germany);
-        check("[NATO RESTRICTED] Report", Authority::Nato);
-        check("NATO-SECRET", Authority::Nato);
+        check("Lagebild (VS-NfD), Stand 12:00", ClassificationAuthority::Germany);
+        check("VS – NUR FÜR DEN DIENSTGEBRAUCH", ClassificationAuthority::Germany);
+        check("VS-Nur für den Dienstgebrauch", ClassificationAuthority::Germany);
+        check("RESTREINT UE/EU RESTRICTED", ClassificationAuthority::EuropeanUnion);
+        check("R\u{200b}ESTREINT  UE", ClassificationAuthority::EuropeanUnion);
+        check("CONFIDENTIEL DÉFENSE", ClassificationAuthority::France);
+        check("Document Secret Défense", ClassificationAuthority::France);
+        check("TRÈS SECRET", ClassificationAuthority::France);
+        check("TRÈS SECRET UE/EU TOP SECRET", ClassificationAuthority::EuropeanUnion);
+        check("DIFFUSION RESTREINTE : note du 3 mai", ClassificationAuthority::France);
+        check("Note du 3 mai\nDiffusion restreinte\n", ClassificationAuthority::France);
+        check("SECRET - SPE\u{301}CIAL FRANCE", ClassificationAuthority::France);
+        check("VS-Vertraulich", ClassificationAuthority::Germany);
+        check("VS-GEHEIM", ClassificationAuthority::Germany);
+        check("Streng Geheim: Lage", ClassificationAuthority::Germany);
+        check("[GEHEIM] Lage am Montag", ClassificationAuthority::Germany);
+        check("GEHEIM - Lage am Montag", ClassificationAuthority::Germany);
+        check("GEHEIM – amtlich geheimgehalten", ClassificationAuthority::Germany);
+        check("Nur für den Dienstgebrauch", ClassificationAuthority::Germany);
+        check("de-vs:einstufung=\"GEHEIM\"", ClassificationAuthority::Germany);
+        check("[NATO RESTRICTED] Report", ClassificationAuthority::Nato);
+        check("NATO-SECRET", ClassificationAuthority::Nato);
     }
 
     #[test]

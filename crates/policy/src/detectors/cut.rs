@@ -6,38 +6,38 @@ use std::ops::Range;
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::schema::FieldRoles;
 
-use super::answers::{Answers, settled};
+use super::answers::{RoleTags, settled};
 use super::field::{common_steps, fields, identifier};
-use super::look::Look;
-use super::repeats::Restricted;
+use super::look::RoleDetector;
+use super::repeats::RestrictedValues;
 use super::restriction::Restriction;
 
 /// Longest key that becomes the type of a unit.
 const FIELD_BYTES_MAX: usize = 64;
 
-pub(super) struct Marked {
+pub(super) struct MarkedUnit {
     pub(super) unit: Unit,
     /// The original position of the unit whose value this one repeats, and the restriction inherited from it.
     pub(super) repeats: Option<(u32, Restriction)>,
 }
 
 #[derive(Default)]
-struct Finding {
+struct FieldFinding {
     restriction: Restriction,
     repeats: Option<(u32, Restriction)>,
 }
 
 /// Marks and splits an object's units, which must be passed in document order.
-pub(super) struct Cutter<'a> {
-    look: Look<'a>,
-    restricted: &'a Restricted,
-    answers: &'a Answers,
+pub(super) struct UnitSplitter<'a> {
+    look: RoleDetector<'a>,
+    restricted: &'a RestrictedValues,
+    answers: &'a RoleTags,
     /// The restricted elements enclosing the previous unit, outermost first. Nested units inherit their restrictions.
     around: Vec<(Vec<PathStep>, Restriction)>,
 }
 
-impl<'a> Cutter<'a> {
-    pub(super) const fn new(look: Look<'a>, restricted: &'a Restricted, answers: &'a Answers) -> Self {
+impl<'a> UnitSplitter<'a> {
+    pub(super) const fn new(look: RoleDetector<'a>, restricted: &'a RestrictedValues, answers: &'a RoleTags) -> Self {
         Self { look, restricted, answers, around: Vec::new() }
     }
 
@@ -48,7 +48,7 @@ impl<'a> Cutter<'a> {
     }
 
     /// Marks the next unit. Yields it, followed by a new unit for each field that was split off.
-    pub(super) fn cut(&mut self, mut unit: Unit) -> impl Iterator<Item = Marked> + use<> {
+    pub(super) fn cut(&mut self, mut unit: Unit) -> impl Iterator<Item = MarkedUnit> + use<> {
         if let Some(first) = unit.attributes.first() {
             // An element's units are contiguous, so the first unit outside it ends the element.
             while self.around.pop_if(|(element, _)| !first.path.starts_with(element)).is_some() {}
@@ -68,21 +68,21 @@ impl<'a> Cutter<'a> {
         }
         apart.retain(|(_, finding)| finding.restriction.tightens(&unit.marking));
         let moved = take_fields(&mut unit, depth, apart);
-        std::iter::once(Marked { unit, repeats: own.repeats }).chain(moved)
+        std::iter::once(MarkedUnit { unit, repeats: own.repeats }).chain(moved)
     }
 
     /// Returns the restriction on the whole unit, and the restricted fields that can be split off.
-    fn examine(&self, unit: &Unit, depth: usize) -> (Finding, Vec<(Range<usize>, Finding)>) {
+    fn examine(&self, unit: &Unit, depth: usize) -> (FieldFinding, Vec<(Range<usize>, FieldFinding)>) {
         let schema = self.look.schema;
         let subject = identifier(schema, unit);
         let answer = self.answers.on(unit);
         let fields = fields(unit);
-        let mut own = Finding::default();
+        let mut own = FieldFinding::default();
         let mut apart = Vec::new();
         for field in &fields {
             let attributes = unit.attributes.get(field.clone()).unwrap_or_default();
             let seen = attributes.iter().map(|attribute| self.look.at(unit, attribute, subject)).max();
-            let mut finding = Finding::default();
+            let mut finding = FieldFinding::default();
             if let Some(source) = self.restricted.repeated_in(schema, unit, attributes) {
                 let role = settled(source.restriction.role, answer);
                 finding.restriction = Restriction { limits: source.restriction.limits.clone(), role };
@@ -115,14 +115,14 @@ fn key_at(attribute: &Attribute, depth: usize) -> Option<&str> {
 }
 
 /// Moves fields, in ascending order, into units of their own.
-fn take_fields(unit: &mut Unit, depth: usize, fields: Vec<(Range<usize>, Finding)>) -> Vec<Marked> {
+fn take_fields(unit: &mut Unit, depth: usize, fields: Vec<(Range<usize>, FieldFinding)>) -> Vec<MarkedUnit> {
     if fields.is_empty() {
         return Vec::new();
     }
     let mut attributes = take(&mut unit.attributes).into_iter();
     let mut taken = 0;
     let mut moved = Vec::with_capacity(fields.len());
-    for (field, Finding { restriction, repeats }) in fields {
+    for (field, FieldFinding { restriction, repeats }) in fields {
         unit.attributes.extend(attributes.by_ref().take(field.start - taken));
         let of_field: Vec<Attribute> = attributes.by_ref().take(field.len()).collect();
         taken = field.end;
@@ -134,7 +134,7 @@ fn take_fields(unit: &mut Unit, depth: usize, fields: Vec<(Range<usize>, Finding
             marking: restriction.applied_to(&unit.marking),
             attributes: of_field,
         };
-        moved.push(Marked { unit, repeats });
+        moved.push(MarkedUnit { unit, repeats });
     }
     unit.attributes.extend(attributes);
     moved

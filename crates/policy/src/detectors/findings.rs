@@ -8,17 +8,17 @@ use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind};
 
 use super::Victims;
 use super::field::text;
-use super::text::{Found, any_identifier, readings};
-use crate::input::{Findings, MarkingClass, PersonalData};
+use super::text::{IdentifierMatch, any_identifier, readings};
+use crate::input::{DetectorFindings, MarkingClass, PersonalData};
 
 /// Returns the classes of personal data in a unit, with the countries and sectors of the object's victims.
 ///
 /// An attacker's identifiers do not count as personal data, so units that differ only in them share a marking class.
-pub fn findings_in(schema: &dyn Schema, unit: &Unit, role: IdentifierRole, victims: &Victims) -> Findings {
-    let mut found = Findings {
+pub fn findings_in(schema: &dyn Schema, unit: &Unit, role: IdentifierRole, victims: &Victims) -> DetectorFindings {
+    let mut found = DetectorFindings {
         victim_countries: victims.countries.clone(),
         victim_sectors: victims.sectors.clone(),
-        ..Findings::default()
+        ..DetectorFindings::default()
     };
     if role == IdentifierRole::Attacker {
         return found;
@@ -43,10 +43,10 @@ pub fn findings_in(schema: &dyn Schema, unit: &Unit, role: IdentifierRole, victi
 fn add_classes(text: &str, classes: &mut BTreeSet<PersonalData>) {
     any_identifier(text, &mut |found| {
         classes.insert(match found {
-            Found::Mailbox(_) => PersonalData::EmailAddress,
-            Found::Phone(_) => PersonalData::Telephone,
-            Found::BankAccount(_) | Found::PaymentCard(_) => PersonalData::Payment,
-            Found::Address(..) => PersonalData::IpAddress,
+            IdentifierMatch::Mailbox(_) => PersonalData::EmailAddress,
+            IdentifierMatch::Phone(_) => PersonalData::Telephone,
+            IdentifierMatch::BankAccount(_) | IdentifierMatch::PaymentCard(_) => PersonalData::Payment,
+            IdentifierMatch::Address(..) => PersonalData::IpAddress,
         });
         false
     });

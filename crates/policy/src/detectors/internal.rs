@@ -11,27 +11,27 @@ use super::names::{dns_form, host_names};
 
 /// The networks and domains that the operator configured as internal.
 #[derive(Clone, Debug, Default)]
-pub struct Internal {
+pub struct InternalAssets {
     networks: Vec<IpNet>,
     /// In lower-case ASCII (IDNA) form, without leading or trailing dots.
     domains: BTreeSet<String>,
 }
 
-impl Internal {
+impl InternalAssets {
     /// Parses networks (`193.0.2.0/24`) and domains (`ministry.example`, subdomains included).
     ///
     /// # Errors
     /// The first invalid network or domain.
-    pub fn new(networks: &[String], domains: &[String]) -> Result<Self, InternalError> {
+    pub fn new(networks: &[String], domains: &[String]) -> Result<Self, InternalAssetError> {
         let network = |text: &String| {
             let single = || IpAddr::from_str(text).map(IpNet::from).ok();
-            text.parse().ok().or_else(single).ok_or_else(|| InternalError::Network(text.clone()))
+            text.parse().ok().or_else(single).ok_or_else(|| InternalAssetError::Network(text.clone()))
         };
         let domain = |text: &String| {
             let name = dns_form(text.trim_matches('.'));
             let is_name =
                 name.contains('.') && name.bytes().all(|c| c.is_ascii_alphanumeric() || matches!(c, b'-' | b'.'));
-            is_name.then_some(name).ok_or_else(|| InternalError::Domain(text.clone()))
+            is_name.then_some(name).ok_or_else(|| InternalAssetError::Domain(text.clone()))
         };
         Ok(Self {
             networks: networks.iter().map(network).collect::<Result<_, _>>()?,
@@ -72,7 +72,7 @@ pub(super) fn is_range_bound(address: IpAddr) -> bool {
 
 /// An invalid internal network or domain in the configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum InternalError {
+pub enum InternalAssetError {
     /// An invalid network.
     #[error("`{0}` is not a network; hint: write it like `192.0.2.0/24` or `2001:db8::/32`")]
     Network(String),
@@ -85,9 +85,9 @@ pub enum InternalError {
 mod tests {
     use super::*;
 
-    fn own(networks: &[&str], domains: &[&str]) -> Result<Internal, InternalError> {
+    fn own(networks: &[&str], domains: &[&str]) -> Result<InternalAssets, InternalAssetError> {
         let owned = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>();
-        Internal::new(&owned(networks), &owned(domains))
+        InternalAssets::new(&owned(networks), &owned(domains))
     }
 
     #[test]
@@ -140,8 +140,11 @@ mod tests {
 
     #[test]
     fn what_is_neither_is_refused_with_a_hint() {
-        assert_eq!(own(&["193.0.2.0/33"], &[]).unwrap_err(), InternalError::Network("193.0.2.0/33".into()));
-        assert_eq!(own(&[], &["min istry.example"]).unwrap_err(), InternalError::Domain("min istry.example".into()));
+        assert_eq!(own(&["193.0.2.0/33"], &[]).unwrap_err(), InternalAssetError::Network("193.0.2.0/33".into()));
+        assert_eq!(
+            own(&[], &["min istry.example"]).unwrap_err(),
+            InternalAssetError::Domain("min istry.example".into())
+        );
         assert!(own(&[], &["local"]).is_err());
     }
 }

@@ -23,7 +23,7 @@ fn in_word(word: &str) -> Vec<Ipv6Addr> {
         let last = (group + GROUPS).min(ends.len() - 1);
         let address = (group + GROUPS_MIN - 1..=last).rev().find_map(|last| {
             let address: Ipv6Addr = word.get(start..*ends.get(last)?)?.parse().ok()?;
-            is_somebodys(&address).then_some((address, last))
+            is_assignable(&address).then_some((address, last))
         });
         group = address.map_or(group, |(_, last)| last) + 1;
         found.extend(address.map(|(address, _)| address));
@@ -32,7 +32,7 @@ fn in_word(word: &str) -> Vec<Ipv6Addr> {
 }
 
 /// Accepts global unicast, unique local and link-local. Anything else is likely a label (`add:fd00::1`), time or fingerprint.
-fn is_somebodys(address: &Ipv6Addr) -> bool {
+fn is_assignable(address: &Ipv6Addr) -> bool {
     matches!(address.segments(), [0x2000..=0x3fff | 0xfc00..=0xfdff | 0xfe80..=0xfebf, ..])
 }
 

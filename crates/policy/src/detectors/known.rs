@@ -16,20 +16,20 @@ const IDENTIFIER_BYTES_MAX: usize = 253;
 type Roles = BTreeMap<String, IdentifierRole>;
 
 /// The role of each value that an attribute lists. Most objects mention no identifier, so the values are collected on first use.
-pub(super) struct Known<'a> {
+pub(super) struct KnownRoles<'a> {
     source: Option<(&'a dyn Schema, &'a Units)>,
     roles: OnceCell<Roles>,
 }
 
-impl<'a> Known<'a> {
+impl<'a> KnownRoles<'a> {
     pub(super) fn of(schema: &'a dyn Schema, units: &'a Units) -> Self {
         Self { source: Some((schema, units)), roles: OnceCell::new() }
     }
 
     /// Collects the roles now, so that the units may be changed.
-    pub(super) fn detached(self) -> Known<'static> {
+    pub(super) fn detached(self) -> KnownRoles<'static> {
         self.roles();
-        Known { source: None, roles: self.roles }
+        KnownRoles { source: None, roles: self.roles }
     }
 
     fn roles(&self) -> &Roles {

@@ -7,17 +7,17 @@ use cresset_protocol::object::schema::{FieldRoles, Schema};
 use super::field::text;
 use super::findings::class_of_type;
 use super::impersonal::{is_authors_mailbox, is_desk_phone, is_impersonal_mailbox, is_published};
-use super::internal::{Internal, is_private, is_range_bound};
-use super::known::Known;
-use super::text::{Found, any_identifier, readings};
+use super::internal::{InternalAssets, is_private, is_range_bound};
+use super::known::KnownRoles;
+use super::text::{IdentifierMatch, any_identifier, readings};
 
-pub(super) struct Look<'a> {
+pub(super) struct RoleDetector<'a> {
     pub(super) schema: &'a dyn Schema,
-    pub(super) internal: &'a Internal,
-    pub(super) known: &'a Known<'a>,
+    pub(super) internal: &'a InternalAssets,
+    pub(super) known: &'a KnownRoles<'a>,
 }
 
-impl Look<'_> {
+impl RoleDetector<'_> {
     /// The most protected role among the identifiers in an attribute. `subject` is the unit's main value.
     pub(super) fn at(&self, unit: &Unit, attribute: &Attribute, subject: Option<&Attribute>) -> IdentifierRole {
         let Some(text) = text(attribute).filter(|text| text.len() >= TEXT_BYTES_MIN && !is_only_words(text)) else {
@@ -64,24 +64,26 @@ impl Look<'_> {
         let mut role = IdentifierRole::Attacker;
         any_identifier(text, &mut |found| {
             role = role.max(match found {
-                Found::Address(address, follows_version)
+                IdentifierMatch::Address(address, follows_version)
                     if is_private(address) && (is_version || follows_version || is_range_bound(address)) =>
                 {
                     IdentifierRole::Attacker
                 }
-                Found::Address(address, _) if self.internal.holds(address) => IdentifierRole::Victim,
-                Found::Address(address, _) if is_private(address) => guess,
-                Found::Address(..) => IdentifierRole::Attacker,
+                IdentifierMatch::Address(address, _) if self.internal.holds(address) => IdentifierRole::Victim,
+                IdentifierMatch::Address(address, _) if is_private(address) => guess,
+                IdentifierMatch::Address(..) => IdentifierRole::Attacker,
                 _ if judged_by_type => IdentifierRole::Attacker,
-                Found::Mailbox(mailbox) if is_impersonal_mailbox(mailbox) => IdentifierRole::Attacker,
-                Found::Mailbox(mailbox) if has_credits() && is_authors_mailbox(before(mailbox)) => {
+                IdentifierMatch::Mailbox(mailbox) if is_impersonal_mailbox(mailbox) => IdentifierRole::Attacker,
+                IdentifierMatch::Mailbox(mailbox) if has_credits() && is_authors_mailbox(before(mailbox)) => {
                     self.known.role_of(mailbox).unwrap_or(IdentifierRole::Attacker)
                 }
-                Found::Phone(phone) if is_desk_phone(phone, before(phone)) => {
+                IdentifierMatch::Phone(phone) if is_desk_phone(phone, before(phone)) => {
                     self.known.role_of(phone).unwrap_or(IdentifierRole::Attacker)
                 }
-                Found::Mailbox(text) | Found::Phone(text) => self.known.role_of(text).unwrap_or(guess),
-                Found::BankAccount(text) | Found::PaymentCard(text) => {
+                IdentifierMatch::Mailbox(text) | IdentifierMatch::Phone(text) => {
+                    self.known.role_of(text).unwrap_or(guess)
+                }
+                IdentifierMatch::BankAccount(text) | IdentifierMatch::PaymentCard(text) => {
                     self.known.role_of(text).unwrap_or(IdentifierRole::Unknown)
                 }
             });

@@ -41,20 +41,25 @@ use thiserror::Error;
 
 pub use crate::misp_defaults::{findings, stated_kind};
 pub use answers::answering_element;
-pub use classified::Authority;
+pub use classified::ClassificationAuthority;
 pub use findings::findings_in;
 pub use information::{NationalSources, stated_kind_in};
-pub use internal::{Internal, InternalError};
+pub use internal::{InternalAssetError, InternalAssets};
 pub use networks::{NetworkTable, NetworkTableError};
 pub use pseudonym::PseudonymKey;
 pub use victims::Victims;
 
-use answers::Answers;
-use cut::{Cutter, Marked};
+use answers::RoleTags;
+use cut::{MarkedUnit, UnitSplitter};
 use field::name;
-use known::Known;
-use look::Look;
-use repeats::{Restricted, VALUES_MAX};
+use known::KnownRoles;
+use look::RoleDetector;
+use repeats::{RestrictedValues, VALUES_MAX};
+
+pub use self::{
+    ClassificationAuthority as Authority, InternalAssetError as InternalError, InternalAssets as Internal,
+    RepeatedValue as Repeat, RepeatedValueReport as Repeats,
+}; // former names
 
 /// The detector version recorded with each release. Findings can be reproduced only by someone who has the values.
 pub const DETECTORS_VERSION: &str = "cresset-detectors/3";
@@ -63,7 +68,7 @@ pub const DETECTORS_VERSION: &str = "cresset-detectors/3";
 #[derive(Clone, Debug, Default)]
 pub struct Detectors {
     /// Internal networks and domains, which identify victims.
-    pub internal: Internal,
+    pub internal: InternalAssets,
     /// Maps IP addresses to an AS number and country, for generalisation.
     pub networks: NetworkTable,
     /// The hub's pseudonym key. Without it, no pseudonyms are created.
@@ -78,33 +83,39 @@ impl Detectors {
     ///
     /// # Errors
     /// The object contains a classification mark, or too many restricted values.
-    pub fn examine_in(&self, schema: &dyn Schema, object: &mut CtiObject) -> Result<Repeats, DetectorError> {
+    pub fn examine_in(
+        &self,
+        schema: &dyn Schema,
+        object: &mut CtiObject,
+    ) -> Result<RepeatedValueReport, DetectorError> {
         refuse_classified(&object.units)?;
         object.kind = information::kind_of(schema, object, &self.sources);
-        let known = Known::of(schema, &object.units);
-        let restricted = Restricted::of(schema, object, &known).map_err(|_| DetectorError::TooManyIdentifiers)?;
-        let answers = Answers::of(schema, &object.units);
-        let reader = Cutter::new(Look { schema, internal: &self.internal, known: &known }, &restricted, &answers);
+        let known = KnownRoles::of(schema, &object.units);
+        let restricted = RestrictedValues::of(schema, object, &known).map_err(|_| DetectorError::TooManyIdentifiers)?;
+        let answers = RoleTags::of(schema, &object.units);
+        let reader =
+            UnitSplitter::new(RoleDetector { schema, internal: &self.internal, known: &known }, &restricted, &answers);
         let is_unchanged = |unit: &Unit| !needs_coarser_forms(unit) && reader.leaves_unchanged(unit);
         let unchanged = object.units.iter().take_while(|unit| is_unchanged(unit)).count();
         if unchanged == object.units.len() {
-            return Ok(Repeats::default());
+            return Ok(RepeatedValueReport::default());
         }
         let known = known.detached();
-        let mut cutter = Cutter::new(Look { schema, internal: &self.internal, known: &known }, &restricted, &answers);
-        let mut report = Repeats::default();
+        let mut cutter =
+            UnitSplitter::new(RoleDetector { schema, internal: &self.internal, known: &known }, &restricted, &answers);
+        let mut report = RepeatedValueReport::default();
         let mut positions = Vec::from_iter(0..unchanged as u32);
         let mut units = take(&mut object.units).into_iter();
         object.units.extend(units.by_ref().take(unchanged));
         for unit in units {
             positions.push(object.units.len() as u32);
-            for Marked { mut unit, repeats } in cutter.cut(unit) {
+            for MarkedUnit { mut unit, repeats } in cutter.cut(unit) {
                 match repeats {
                     Some((source, restriction)) if report.listed.len() < REPEATS_LISTED_MAX => {
                         let position = object.units.len() as u32;
                         let type_name = unit.type_name.clone();
                         let restriction = restriction.describe();
-                        report.listed.push(Repeat { unit: position, type_name, source, restriction });
+                        report.listed.push(RepeatedValue { unit: position, type_name, source, restriction });
                     }
                     repeats => report.further += usize::from(repeats.is_some()),
                 }
@@ -129,16 +140,16 @@ const REPEATS_LISTED_MAX: usize = 20;
 
 /// The units of an object that repeat a restricted value. Holds no values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Repeats {
+pub struct RepeatedValueReport {
     /// The first ones, in document order.
-    pub listed: Vec<Repeat>,
+    pub listed: Vec<RepeatedValue>,
     /// How many more there are.
     pub further: usize,
 }
 
 /// A unit that inherited another unit's restrictions because it repeats that unit's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Repeat {
+pub struct RepeatedValue {
     /// Its position in the examined object.
     pub unit: u32,
     /// Its type.
@@ -158,7 +169,7 @@ pub fn refuse_classified(units: &Units) -> Result<(), DetectorError> {
         // A label may use a code that the text search would miss: `nato:classification="NS"`.
         if let Some(scheme) = unit.marking.classifications.first() {
             let place = format!("a label of a unit of type `{}`", unit.type_name);
-            return Err(DetectorError::classified(Authority::of_scheme(scheme), &place));
+            return Err(DetectorError::classified(ClassificationAuthority::of_scheme(scheme), &place));
         }
         for attribute in unit.attributes.iter().filter(|attribute| classified::may_have_mark(&attribute.value)) {
             if let Some(authority) = field::text(attribute).and_then(|text| classified::mark_in(&text)) {
@@ -181,7 +192,7 @@ pub enum DetectorError {
     #[error("{authority} classification mark in {place}: this network is not approved for classified information")]
     Classified {
         /// The authority that defines the mark.
-        authority: Authority,
+        authority: ClassificationAuthority,
         /// Field and type, never a value.
         place: String,
     },
@@ -191,7 +202,7 @@ pub enum DetectorError {
 }
 
 impl DetectorError {
-    fn classified(authority: Authority, place: &str) -> Self {
+    fn classified(authority: ClassificationAuthority, place: &str) -> Self {
         Self::Classified { authority, place: place.chars().filter(|c| !c.is_control()).take(PLACE_CHARS_MAX).collect() }
     }
 }

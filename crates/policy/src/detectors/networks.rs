@@ -8,7 +8,7 @@ use thiserror::Error;
 
 /// Who holds a network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Holder {
+pub struct NetworkHolder {
     /// Number of the autonomous system.
     pub autonomous_system: u32,
     /// Country of use.
@@ -19,7 +19,7 @@ pub struct Holder {
 #[derive(Clone, Debug, Default)]
 pub struct NetworkTable {
     /// Sorted by address, with each network before its subnets.
-    networks: Vec<(IpNet, Holder)>,
+    networks: Vec<(IpNet, NetworkHolder)>,
     /// For each network, the index of the smallest network that contains it.
     around: Vec<Option<usize>>,
 }
@@ -33,7 +33,7 @@ impl NetworkTable {
         let lines =
             (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
         let parsed = lines.map(|(number, line)| read(line).ok_or(NetworkTableError { line: number }));
-        let mut networks: Vec<(IpNet, Holder)> = parsed.collect::<Result<_, _>>()?;
+        let mut networks: Vec<(IpNet, NetworkHolder)> = parsed.collect::<Result<_, _>>()?;
         networks.sort_by_key(|(network, _)| (network.network(), network.prefix_len()));
         networks.dedup_by_key(|(network, _)| *network);
         let around = containers(&networks);
@@ -51,7 +51,7 @@ impl NetworkTable {
     }
 
     /// The holder of the smallest network that contains an address.
-    pub fn holder(&self, address: IpAddr) -> Option<Holder> {
+    pub fn holder(&self, address: IpAddr) -> Option<NetworkHolder> {
         let mut at = self.networks.partition_point(|(network, _)| network.network() <= address).checked_sub(1);
         while let Some((network, holder)) = at.and_then(|at| self.networks.get(at)) {
             if network.contains(&address) {
@@ -64,7 +64,7 @@ impl NetworkTable {
 }
 
 /// Finds each network's parent. Networks are nested or disjoint, so the enclosing ones form a stack.
-fn containers(networks: &[(IpNet, Holder)]) -> Vec<Option<usize>> {
+fn containers(networks: &[(IpNet, NetworkHolder)]) -> Vec<Option<usize>> {
     let mut open: Vec<usize> = Vec::new();
     let mut around = Vec::with_capacity(networks.len());
     for (at, (network, _)) in networks.iter().enumerate() {
@@ -77,13 +77,13 @@ fn containers(networks: &[(IpNet, Holder)]) -> Vec<Option<usize>> {
     around
 }
 
-fn read(line: &str) -> Option<(IpNet, Holder)> {
+fn read(line: &str) -> Option<(IpNet, NetworkHolder)> {
     let mut parts = line.split(',').map(str::trim);
     let network = parts.next()?;
     let number = parts.next()?;
     let country = parts.next()?;
     let number = number.strip_prefix("AS").unwrap_or(number);
-    let holder = Holder { autonomous_system: number.parse().ok()?, country: Country::parse(country).ok()? };
+    let holder = NetworkHolder { autonomous_system: number.parse().ok()?, country: Country::parse(country).ok()? };
     parts.next().is_none().then_some((network.parse::<IpNet>().ok()?.trunc(), holder))
 }
 

@@ -32,7 +32,7 @@ impl Phrase {
             let mapped = address.to_ipv4_mapped().and_then(|v4| Self::of(&v4.to_string()));
             return Some(mapped.unwrap_or(Self::of_ipv6(address)));
         }
-        let mut all: Vec<Word> = words(text.chars()).take(WORDS_MAX + 1).collect();
+        let mut all: Vec<HashedWord> = words(text.chars()).take(WORDS_MAX + 1).collect();
         let is_cut = all.len() > WORDS_MAX;
         all.truncate(WORDS_MAX);
         Some(Self {
@@ -54,19 +54,19 @@ impl Phrase {
 
 /// Finds the places in a text where a known phrase may end.
 #[derive(Default)]
-pub(super) struct Endings {
+pub(super) struct PhraseIndex {
     /// By last word: bit `n` is set if a phrase of `n + 1` words ends with it.
     lengths: HashMap<u64, u32>,
 }
 
-impl Endings {
+impl PhraseIndex {
     pub(super) fn add(&mut self, phrase: &Phrase) {
         *self.lengths.entry(phrase.last_word).or_default() |= 1 << (phrase.words - 1);
     }
 
     /// Calls `candidate` with the key of every run of words, of at least `chars_min` letters and digits, that may be a known phrase.
     pub(super) fn scan(&self, text: impl Iterator<Item = char>, chars_min: usize, candidate: &mut dyn FnMut(u64)) {
-        let mut recent: VecDeque<Word> = VecDeque::new();
+        let mut recent: VecDeque<HashedWord> = VecDeque::new();
         for word in words(text) {
             recent.truncate(WORDS_MAX - 1);
             recent.push_front(word);
@@ -88,13 +88,13 @@ impl Endings {
 }
 
 #[derive(Clone, Copy)]
-struct Word {
+struct HashedWord {
     hash: u64,
     chars: usize,
     has_letters: bool,
 }
 
-impl Word {
+impl HashedWord {
     const EMPTY: Self = Self { hash: FNV_OFFSET, chars: 0, has_letters: false };
 
     const fn with(self, c: char) -> Self {
@@ -114,10 +114,11 @@ const fn mix(key: u64, word: u64) -> u64 {
 }
 
 /// Separators that are spelled out: `jane (at) agency dot example`.
-const SPELLED_OUT: [u64; 2] = [Word::EMPTY.with('a').with('t').hash, Word::EMPTY.with('d').with('o').with('t').hash];
+const SPELLED_OUT: [u64; 2] =
+    [HashedWord::EMPTY.with('a').with('t').hash, HashedWord::EMPTY.with('d').with('o').with('t').hash];
 
 /// The words of a text, in lower case and without accents.
-fn words(text: impl Iterator<Item = char>) -> impl Iterator<Item = Word> {
+fn words(text: impl Iterator<Item = char>) -> impl Iterator<Item = HashedWord> {
     let mut text = text.filter(|c| !is_invisible(*c)).peekable();
     std::iter::from_fn(move || {
         loop {
@@ -128,9 +129,9 @@ fn words(text: impl Iterator<Item = char>) -> impl Iterator<Item = Word> {
             let first = text.next()?;
             if is_ideograph(first) {
                 // These scripts have no spaces between words. Count each character as a word of two letters.
-                return Some(Word { chars: 2, ..Word::EMPTY.with(first) });
+                return Some(HashedWord { chars: 2, ..HashedWord::EMPTY.with(first) });
             }
-            let mut word = with_folded(Word::EMPTY, first);
+            let mut word = with_folded(HashedWord::EMPTY, first);
             while let Some(c) = text.next_if(|c| c.is_alphanumeric() && !is_ideograph(*c)) {
                 word = with_folded(word, c);
             }
@@ -144,7 +145,7 @@ fn words(text: impl Iterator<Item = char>) -> impl Iterator<Item = Word> {
     })
 }
 
-fn with_folded(word: Word, c: char) -> Word {
+fn with_folded(word: HashedWord, c: char) -> HashedWord {
     if c.is_ascii() {
         return word.with(c.to_ascii_lowercase());
     }
@@ -183,7 +184,7 @@ mod tests {
 
     fn is_found(value: &str, text: &str) -> bool {
         let phrase = Phrase::of(value).unwrap();
-        let mut endings = Endings::default();
+        let mut endings = PhraseIndex::default();
         let mut found = false;
         endings.add(&phrase);
         endings.scan(text.chars(), 0, &mut |key| found |= key == phrase.key);

@@ -10,11 +10,11 @@ use data_encoding::BASE64_MIME;
 
 use super::field::{identifier, scalar_text};
 use super::ipv6;
-use super::known::Known;
-use super::phrases::{Endings, Phrase};
+use super::known::KnownRoles;
+use super::phrases::{Phrase, PhraseIndex};
 use super::restriction::Restriction;
 use super::text::readings;
-use super::values::{Holding, each_creator_name, each_value};
+use super::values::{ValueOccurrence, each_creator_name, each_value};
 use crate::obligation::Obligation;
 
 /// Maximum number of restricted values searched for in one object. Each restricted attribute yields about two.
@@ -27,13 +27,13 @@ pub(super) struct TooManyValues;
 
 /// The restriction on a value, and the unit that it comes from.
 #[derive(Clone, Debug)]
-pub(super) struct Source {
+pub(super) struct RestrictionSource {
     pub(super) restriction: Rc<Restriction>,
     /// The unit's position before any unit is split.
     pub(super) unit: u32,
 }
 
-impl Source {
+impl RestrictionSource {
     /// Merges `other` into this one. `unit` becomes the last unit that tightened the restriction.
     fn add(&mut self, other: &Self) {
         if self.restriction != other.restriction {
@@ -49,22 +49,22 @@ impl Source {
 
 /// The restricted values of an object.
 #[derive(Default)]
-pub(super) struct Restricted {
-    endings: Endings,
-    subjects: HashMap<u64, Source>,
-    mentions: HashMap<u64, Source>,
+pub(super) struct RestrictedValues {
+    endings: PhraseIndex,
+    subjects: HashMap<u64, RestrictionSource>,
+    mentions: HashMap<u64, RestrictionSource>,
     /// The creator's names, if attribution must be stripped.
-    creator: HashMap<u64, Source>,
+    creator: HashMap<u64, RestrictionSource>,
 }
 
-impl Restricted {
+impl RestrictedValues {
     /// Collects the values of all units that are more restricted than the object itself.
-    pub(super) fn of(schema: &dyn Schema, object: &CtiObject, known: &Known<'_>) -> Result<Self, TooManyValues> {
+    pub(super) fn of(schema: &dyn Schema, object: &CtiObject, known: &KnownRoles<'_>) -> Result<Self, TooManyValues> {
         let mut restricted = Self::default();
         if let Some(container) = object.units.first()
             && object.units.markings().any(|marking| marking.strip_attribution)
         {
-            let source = Source { restriction: Rc::new(Restriction::own_organisation()), unit: 0 };
+            let source = RestrictionSource { restriction: Rc::new(Restriction::own_organisation()), unit: 0 };
             each_creator_name(schema, &container, &mut |_, _, phrase| {
                 restricted.endings.add(&phrase);
                 restricted.creator.insert(phrase.key, source.clone());
@@ -80,14 +80,14 @@ impl Restricted {
         }
         for (number, unit) in (0..).zip(object.units.iter()) {
             if let Some(restriction) = restrictions.get(&unit.marking).filter(|restriction| !restriction.is_none()) {
-                let source = Source { restriction: restriction.clone(), unit: number };
+                let source = RestrictionSource { restriction: restriction.clone(), unit: number };
                 restricted.add_unit(schema, &unit, &source, known)?;
             }
         }
         if !restricted.mentions.is_empty() {
             for (number, unit) in (0..).zip(object.units.iter()) {
                 if let Some(restriction) = restrictions.get(&unit.marking) {
-                    let listing = Source { restriction: restriction.clone(), unit: number };
+                    let listing = RestrictionSource { restriction: restriction.clone(), unit: number };
                     restricted.relabel_mentions(schema, &unit, &listing);
                 }
             }
@@ -99,8 +99,8 @@ impl Restricted {
         &mut self,
         schema: &dyn Schema,
         unit: &Unit,
-        source: &Source,
-        known: &Known<'_>,
+        source: &RestrictionSource,
+        known: &KnownRoles<'_>,
     ) -> Result<(), TooManyValues> {
         let mut is_full = false;
         each_value(schema, unit, source.restriction.limits.is_some(), &mut |holding, value, phrase| {
@@ -111,7 +111,7 @@ impl Restricted {
                 && known.role_of(value) == Some(IdentifierRole::Attacker);
             if !is_full && !is_answered {
                 self.endings.add(&phrase);
-                let sources = if holding == Holding::Subject { &mut self.subjects } else { &mut self.mentions };
+                let sources = if holding == ValueOccurrence::Subject { &mut self.subjects } else { &mut self.mentions };
                 sources.entry(phrase.key).and_modify(|known| known.add(source)).or_insert_with(|| source.clone());
             }
         });
@@ -119,7 +119,7 @@ impl Restricted {
     }
 
     /// A TLP:AMBER report may well discuss a TLP:GREEN indicator: a mentioned value takes the label of an attribute that lists it.
-    fn relabel_mentions(&mut self, schema: &dyn Schema, unit: &Unit, listing: &Source) {
+    fn relabel_mentions(&mut self, schema: &dyn Schema, unit: &Unit, listing: &RestrictionSource) {
         let Some(value) = identifier(schema, unit).filter(|value| is_listed(schema, unit, value)).and_then(scalar_text)
         else {
             return;
@@ -143,11 +143,16 @@ impl Restricted {
     }
 
     /// Finds restricted values in a field that would tighten its unit's marking.
-    pub(super) fn repeated_in(&self, schema: &dyn Schema, unit: &Unit, field: &[Attribute]) -> Option<Source> {
+    pub(super) fn repeated_in(
+        &self,
+        schema: &dyn Schema,
+        unit: &Unit,
+        field: &[Attribute],
+    ) -> Option<RestrictionSource> {
         if self.subjects.is_empty() && self.mentions.is_empty() && self.creator.is_empty() {
             return None;
         }
-        let mut found: Option<Source> = None;
+        let mut found: Option<RestrictionSource> = None;
         for attribute in field {
             // Skip attribution fields, which `tlp:ex:chr` removes anyway.
             let creator = (!self.creator.is_empty() && !Obligation::StripAttribution.drops_in(schema, unit, attribute))
@@ -198,7 +203,7 @@ impl Restricted {
 }
 
 /// Calls `candidate` with the key of each possible phrase in any decoded form of the text.
-fn each_candidate(endings: &Endings, text: &str, chars_min: usize, candidate: &mut dyn FnMut(u64)) {
+fn each_candidate(endings: &PhraseIndex, text: &str, chars_min: usize, candidate: &mut dyn FnMut(u64)) {
     for reading in readings(text) {
         endings.scan(reading.chars(), chars_min, candidate);
         if reading.contains(':') {

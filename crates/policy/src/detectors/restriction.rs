@@ -1,6 +1,6 @@
 //! The restrictions that a unit inherits when it repeats another unit's value.
 
-use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Pap, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Pap, Tlp};
 
 /// Distribution limits and an identifier role. They are separate because a review resolves only the role.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -12,7 +12,7 @@ pub(super) struct Restriction {
 impl Restriction {
     /// What a unit's marking adds to that of its container; `None` if nothing.
     pub(super) fn beyond(marking: &Marking, container: &Marking) -> Option<Self> {
-        let limits = Handling {
+        let limits = HandlingRules {
             pap: if marking.pap > container.pap { marking.pap } else { Pap::Clear },
             releasable_to: marking.releasable_to.clone(),
             not_releasable_to: marking.not_releasable_to.clone(),
@@ -27,7 +27,7 @@ impl Restriction {
             licences: marking.licences.clone(),
             tlp_is_default: marking.tlp_is_default,
             held: marking.held,
-            ..Handling::new(marking.tlp)
+            ..HandlingRules::new(marking.tlp)
         };
         let limits = Marking::stated(limits).unwrap_or_else(|_| marking.clone());
         let restriction = Self {
@@ -38,7 +38,7 @@ impl Restriction {
     }
 
     pub(super) fn own_organisation() -> Self {
-        let limits = only(Handling { groups: Some([].into()), ..Handling::new(Tlp::Clear) });
+        let limits = only(HandlingRules { groups: Some([].into()), ..HandlingRules::new(Tlp::Clear) });
         Self { limits: Some(limits), ..Self::default() }
     }
 
@@ -60,7 +60,7 @@ impl Restriction {
         if self.role <= limited.identifier_role.unwrap_or_default() {
             return limited;
         }
-        limited.merge(&only(Handling { identifier_role: Some(self.role), ..Handling::new(Tlp::Clear) }))
+        limited.merge(&only(HandlingRules { identifier_role: Some(self.role), ..HandlingRules::new(Tlp::Clear) }))
     }
 
     pub(super) fn tightens(&self, marking: &Marking) -> bool {
@@ -96,12 +96,13 @@ fn both(one: &Marking, other: &Marking) -> Marking {
     let is_unaddressed = |marking: &Marking| marking.tlp == Tlp::Amber && marking.groups.is_none();
     let has_group = merged.groups.as_ref().is_some_and(|groups| !groups.is_empty());
     if has_group && (is_unaddressed(one) || is_unaddressed(other)) {
-        return merged.merge(&only(Handling::new(Tlp::AmberStrict)));
+        return merged.merge(&only(HandlingRules::new(Tlp::AmberStrict)));
     }
     merged
 }
 
 /// A marking with PAP:CLEAR, so that merging it does not change the PAP.
-fn only(handling: Handling) -> Marking {
-    Marking::stated(Handling { pap: Pap::Clear, ..handling }).expect("it has no list or text that could be too long")
+fn only(handling: HandlingRules) -> Marking {
+    Marking::stated(HandlingRules { pap: Pap::Clear, ..handling })
+        .expect("it has no list or text that could be too long")
 }

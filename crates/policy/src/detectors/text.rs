@@ -12,7 +12,7 @@ use super::mailbox::mailboxes;
 
 /// An identifier found in text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Found<'t> {
+pub(super) enum IdentifierMatch<'t> {
     /// `mailbox@domain`.
     Mailbox(&'t str),
     /// An international number, with its `+`.
@@ -26,20 +26,20 @@ pub(super) enum Found<'t> {
 }
 
 /// Calls `found` for each identifier until it returns `true`.
-pub(super) fn any_identifier(text: &str, found: &mut dyn FnMut(Found<'_>) -> bool) -> bool {
+pub(super) fn any_identifier(text: &str, found: &mut dyn FnMut(IdentifierMatch<'_>) -> bool) -> bool {
     // Most texts are UUIDs, times and hashes: counting digits rules out nearly all searches.
     let digits = text.bytes().filter(u8::is_ascii_digit).count();
     let has = |sign: char| text.contains(sign);
-    (has('@') && mailboxes(text).any(|mailbox| found(Found::Mailbox(mailbox))))
+    (has('@') && mailboxes(text).any(|mailbox| found(IdentifierMatch::Mailbox(mailbox))))
         || ((has('.') || has(':')) && addresses(text).any(&mut *found))
         || (digits >= PHONE_DIGITS_MIN
             && has('+')
-            && matches(&PHONE, text).filter(|phone| is_phone(phone)).any(|phone| found(Found::Phone(phone))))
+            && matches(&PHONE, text).filter(|phone| is_phone(phone)).any(|phone| found(IdentifierMatch::Phone(phone))))
         || (digits >= IBAN_DIGITS_MIN
             && text.bytes().any(|c| c.is_ascii_uppercase())
-            && matches(&IBAN, text).filter_map(iban_in).any(|account| found(Found::BankAccount(account))))
+            && matches(&IBAN, text).filter_map(iban_in).any(|account| found(IdentifierMatch::BankAccount(account))))
         || (digits >= CARD_DIGITS_MIN
-            && matches(&CARD, text).filter(|card| is_card(card)).any(|card| found(Found::PaymentCard(card))))
+            && matches(&CARD, text).filter(|card| is_card(card)).any(|card| found(IdentifierMatch::PaymentCard(card))))
 }
 
 /// The length of the shortest E.164 numbers in use.
@@ -50,12 +50,12 @@ const CARD_DIGITS_MIN: usize = 14;
 
 /// Yields the text with defanging undone (`jane[@]ministry[.]example`), and then percent-decoded if that differs.
 pub(super) fn readings(text: &str) -> impl Iterator<Item = Cow<'_, str>> {
-    let plain = without_disguise(text);
+    let plain = undo_defanging(text);
     let decoded = percent_decoded(&plain);
     [Some(plain), decoded.map(Cow::Owned)].into_iter().flatten()
 }
 
-fn without_disguise(text: &str) -> Cow<'_, str> {
+fn undo_defanging(text: &str) -> Cow<'_, str> {
     let mut plain = if text.is_ascii() { Cow::Borrowed(text) } else { text.chars().filter_map(narrow).collect() };
     if !plain.contains(['[', '(', '{', '&']) {
         return plain;
@@ -115,7 +115,7 @@ fn decoded_once(text: &str) -> Option<String> {
     let mut rest = text.as_bytes();
     while let Some((first, after)) = rest.split_first() {
         let escape = after.split_first_chunk::<2>().filter(|_| *first == b'%');
-        let decoded = escape.and_then(|(digits, after)| Some((octet(*digits)?, after)));
+        let decoded = escape.and_then(|(digits, after)| Some((hex_byte(*digits)?, after)));
         let (byte, left) = decoded.unwrap_or((*first, after));
         bytes.push(byte);
         rest = left;
@@ -123,7 +123,7 @@ fn decoded_once(text: &str) -> Option<String> {
     (bytes.len() < text.len()).then(|| String::from_utf8_lossy(&bytes).into_owned())
 }
 
-fn octet(digits: [u8; 2]) -> Option<u8> {
+fn hex_byte(digits: [u8; 2]) -> Option<u8> {
     let [high, low] = digits.map(|digit| char::from(digit).to_digit(16).and_then(|digit| u8::try_from(digit).ok()));
     Some(high? << 4 | low?)
 }
@@ -151,7 +151,7 @@ fn matches<'t>(pattern: &'static Regex, text: &'t str) -> impl Iterator<Item = &
     pattern.find_iter(text).filter(stands_alone).map(|found| found.as_str())
 }
 
-fn addresses(text: &str) -> impl Iterator<Item = Found<'_>> {
+fn addresses(text: &str) -> impl Iterator<Item = IdentifierMatch<'_>> {
     let v4 = IPV4.find_iter(text).filter(move |found| {
         let joins = |c: Option<char>| c.is_some_and(|c| c.is_alphanumeric() || c == '.');
         let after = text.get(found.end()..).unwrap_or_default();
@@ -161,9 +161,9 @@ fn addresses(text: &str) -> impl Iterator<Item = Found<'_>> {
     });
     let v4 = v4.filter_map(move |found| {
         let is_version = announces_version(text.get(..found.start())?) || ends_version(text.get(found.end()..)?);
-        Some(Found::Address(found.as_str().parse().ok()?, is_version))
+        Some(IdentifierMatch::Address(found.as_str().parse().ok()?, is_version))
     });
-    v4.chain(ipv6::addresses(text).map(|address| Found::Address(address.into(), false)))
+    v4.chain(ipv6::addresses(text).map(|address| IdentifierMatch::Address(address.into(), false)))
 }
 
 /// Whether a text ends with `version`, `FileVersion="`, `build ` or the name of a product as in `Agent/`.

@@ -9,10 +9,10 @@ use data_encoding::BASE64;
 use super::field::{scalar_text, text};
 use super::names::{host_names, is_file_name, spellings};
 use super::phrases::Phrase;
-use super::text::{Found, any_identifier, readings};
+use super::text::{IdentifierMatch, any_identifier, readings};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Holding {
+pub(super) enum ValueOccurrence {
     /// The unit's main value, to which its label applies.
     Subject,
     /// A value that is only mentioned. The label of an indicator with the same value takes precedence.
@@ -24,15 +24,15 @@ pub(super) fn each_value(
     schema: &dyn Schema,
     unit: &Unit,
     is_labelled: bool,
-    found: &mut dyn FnMut(Holding, &str, Phrase),
+    found: &mut dyn FnMut(ValueOccurrence, &str, Phrase),
 ) {
     let holding = match schema.unit_role(unit) {
         UnitRole::Derived => return,
         // A deleted indicator counts as a mention, because its value may have been added again with a new label.
-        UnitRole::Indicator if !schema.is_deleted(unit) => Holding::Subject,
-        _ => Holding::Mention,
+        UnitRole::Indicator if !schema.is_deleted(unit) => ValueOccurrence::Subject,
+        _ => ValueOccurrence::Mention,
     };
-    let mut values = Values { found, chars_min: CHARS_MIN };
+    let mut values = ValueCollector { found, chars_min: CHARS_MIN };
     if let Some(value) = schema.value(unit).and_then(scalar_text) {
         let value_type = schema.value_type(unit).unwrap_or(ValueType::of(ValueKind::Other));
         values.of_indicator(&value, value_type, holding, is_labelled);
@@ -49,27 +49,31 @@ pub(super) fn each_value(
         }
     }
     if let Some(name) = name.and_then(scalar_text) {
-        values.add(Holding::Mention, &name);
+        values.add(ValueOccurrence::Mention, &name);
     }
 }
 
 /// Calls `found` for the names of the organisation that created an object.
-pub(super) fn each_creator_name(schema: &dyn Schema, container: &Unit, found: &mut dyn FnMut(Holding, &str, Phrase)) {
-    let mut values = Values { found, chars_min: NAME_CHARS_MIN };
+pub(super) fn each_creator_name(
+    schema: &dyn Schema,
+    container: &Unit,
+    found: &mut dyn FnMut(ValueOccurrence, &str, Phrase),
+) {
+    let mut values = ValueCollector { found, chars_min: NAME_CHARS_MIN };
     for field in &container.attributes {
         if schema.roles(container, field).has(FieldRoles::CREATOR_NAME | FieldRoles::CREATOR_ID) {
-            values.add(Holding::Mention, &text(field).unwrap_or_default());
+            values.add(ValueOccurrence::Mention, &text(field).unwrap_or_default());
         }
     }
 }
 
-struct Values<'f> {
-    found: &'f mut dyn FnMut(Holding, &str, Phrase),
+struct ValueCollector<'f> {
+    found: &'f mut dyn FnMut(ValueOccurrence, &str, Phrase),
     chars_min: usize,
 }
 
-impl Values<'_> {
-    fn of_indicator(&mut self, value: &str, value_type: ValueType, holding: Holding, is_labelled: bool) {
+impl ValueCollector<'_> {
+    fn of_indicator(&mut self, value: &str, value_type: ValueType, holding: ValueOccurrence, is_labelled: bool) {
         let kind = value_type.single().unwrap_or(ValueKind::Other);
         match kind {
             ValueKind::Generic => return,
@@ -85,7 +89,7 @@ impl Values<'_> {
                 self.chars_min = if is_name { NAME_CHARS_MIN } else { CHARS_MIN };
                 self.add(holding, without_scheme(part));
                 if is_name && let Some(name) = without_legal_form(part) {
-                    self.add(Holding::Mention, name);
+                    self.add(ValueOccurrence::Mention, name);
                 }
                 self.chars_min = CHARS_MIN;
                 self.of_parts(part, holding, kind, is_labelled);
@@ -94,7 +98,7 @@ impl Values<'_> {
     }
 
     /// Adds parts and encodings that would reveal the value, such as a URL's host.
-    fn of_parts(&mut self, value: &str, holding: Holding, kind: ValueKind, is_labelled: bool) {
+    fn of_parts(&mut self, value: &str, holding: ValueOccurrence, kind: ValueKind, is_labelled: bool) {
         if value.contains(char::is_whitespace) {
             return self.of_prose(value, false);
         }
@@ -102,7 +106,7 @@ impl Values<'_> {
             // Phishing links carry their recipient in Base64.
             self.add(holding, &BASE64.encode(value.as_bytes()));
             if kind == ValueKind::TargetMailbox && !is_mail_provider(domain) {
-                self.add(Holding::Mention, domain);
+                self.add(ValueOccurrence::Mention, domain);
             }
         } else if value.contains(['/', ':', '|']) {
             // A restricted link to a report does not make the hosting site sensitive.
@@ -111,9 +115,9 @@ impl Values<'_> {
             }
         } else if let Some((first, rest)) = value.split_once('.') {
             if first.eq_ignore_ascii_case("www") {
-                self.add(Holding::Mention, rest);
+                self.add(ValueOccurrence::Mention, rest);
             } else if !is_labelled && kind == ValueKind::HostName && is_machine_name(first) {
-                self.add(Holding::Mention, first);
+                self.add(ValueOccurrence::Mention, first);
             }
         }
     }
@@ -121,13 +125,13 @@ impl Values<'_> {
     /// The indicators in free text, and a short body as a whole.
     fn of_prose(&mut self, prose: &str, is_body: bool) {
         if is_body && let Some(phrase) = Phrase::of(prose).filter(|all| !all.is_cut && all.chars >= TOKEN_CHARS_MIN) {
-            (self.found)(Holding::Mention, prose, phrase);
+            (self.found)(ValueOccurrence::Mention, prose, phrase);
         }
         for reading in readings(prose) {
             let words = reading.split(|c: char| c.is_whitespace() || "\"'`<>(),;".contains(c));
             for word in words.map(|word| word.trim_matches(|c: char| !c.is_alphanumeric())) {
                 if word.contains("://") {
-                    self.add(Holding::Mention, without_scheme(word));
+                    self.add(ValueOccurrence::Mention, without_scheme(word));
                 } else if word.len() >= CHARS_MIN {
                     self.of_word(word);
                 }
@@ -140,23 +144,26 @@ impl Values<'_> {
         let mut is_mailbox = false;
         any_identifier(word, &mut |found| {
             match found {
-                Found::Address(address, _) => self.add(Holding::Mention, &address.to_string()),
-                Found::Mailbox(text) | Found::Phone(text) | Found::BankAccount(text) | Found::PaymentCard(text) => {
+                IdentifierMatch::Address(address, _) => self.add(ValueOccurrence::Mention, &address.to_string()),
+                IdentifierMatch::Mailbox(text)
+                | IdentifierMatch::Phone(text)
+                | IdentifierMatch::BankAccount(text)
+                | IdentifierMatch::PaymentCard(text) => {
                     is_mailbox = true;
-                    self.add(Holding::Mention, text);
+                    self.add(ValueOccurrence::Mention, text);
                 }
             }
             false
         });
         for host in host_names(word).filter(|host| !is_mailbox && is_host(host)) {
-            self.add(Holding::Mention, &host);
+            self.add(ValueOccurrence::Mention, &host);
         }
         if is_token(word) {
-            self.add(Holding::Mention, word);
+            self.add(ValueOccurrence::Mention, word);
         }
     }
 
-    fn add(&mut self, holding: Holding, value: &str) {
+    fn add(&mut self, holding: ValueOccurrence, value: &str) {
         for spelling in spellings(&value.to_lowercase()) {
             if let Some(phrase) = Phrase::of(&spelling).filter(|phrase| self.is_distinctive(&spelling, phrase)) {
                 (self.found)(holding, &spelling, phrase);

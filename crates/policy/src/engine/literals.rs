@@ -10,18 +10,18 @@ use serde_json::Value;
 
 use super::unlabelled::normal_source;
 use crate::cedar::{CLASS, CONTENT};
-use crate::input::words::Word;
-use crate::input::{Anchoring, CarrierScope, ClientKind, Destination, Lane, PersonalData, Sector};
+use crate::input::words::PolicyEnum;
+use crate::input::{Anchoring, CarrierScope, ClientKind, ExportDestination, Lane, PersonalData, Sector};
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Impossible {
+pub(super) struct ImpossibleComparison {
     pub(super) attribute: String,
     pub(super) word: String,
     pub(super) known: String,
 }
 
 /// The first impossible comparison of a policy in Cedar's JSON form.
-pub(super) fn impossible(policy: &Value) -> Option<Impossible> {
+pub(super) fn impossible(policy: &Value) -> Option<ImpossibleComparison> {
     match policy {
         Value::Object(map) => entity(policy).or_else(|| {
             map.iter().find_map(|(operator, operand)| {
@@ -35,37 +35,37 @@ pub(super) fn impossible(policy: &Value) -> Option<Impossible> {
 }
 
 /// Finds an entity id that no input can have. Cedar checks action ids itself.
-fn entity(uid: &Value) -> Option<Impossible> {
+fn entity(uid: &Value) -> Option<ImpossibleComparison> {
     let kind = uid.get("type")?.as_str()?;
     let id = uid.get("id")?.as_str()?;
     let ids = match kind {
-        "Hub" => Values::Hubs,
-        "Carrier" => Values::Words(CarrierScope::WORDS),
-        "Client" => Values::Words(ClientKind::WORDS),
-        "CtiObject" => Values::Words(&[CLASS]),
-        "Unlabelled" => Values::Words(&[CONTENT]),
-        "Source" => Values::Sources,
+        "Hub" => ValidValues::Hubs,
+        "Carrier" => ValidValues::Words(CarrierScope::WORDS),
+        "Client" => ValidValues::Words(ClientKind::WORDS),
+        "CtiObject" => ValidValues::Words(&[CLASS]),
+        "Unlabelled" => ValidValues::Words(&[CONTENT]),
+        "Source" => ValidValues::Sources,
         _ => return None,
     };
     let is_one = ids.hold(id);
-    (!is_one).then(|| Impossible { attribute: kind.to_owned(), word: id.to_owned(), known: ids.to_string() })
+    (!is_one).then(|| ImpossibleComparison { attribute: kind.to_owned(), word: id.to_owned(), known: ids.to_string() })
 }
 
 const COMPARISONS: [&str; 5] = ["==", "!=", "contains", "containsAll", "containsAny"];
 
-fn comparison(sides: &Value) -> Option<Impossible> {
+fn comparison(sides: &Value) -> Option<ImpossibleComparison> {
     let left = sides.get("left")?;
     let right = sides.get("right")?;
     compared(left, right).or_else(|| compared(right, left))
 }
 
-fn compared(attribute: &Value, literal: &Value) -> Option<Impossible> {
+fn compared(attribute: &Value, literal: &Value) -> Option<ImpossibleComparison> {
     let access = attribute.get(".")?;
     let of = access.get("left")?.get("Var")?.as_str()?;
     let name = access.get("attr")?.as_str()?;
-    let values = Values::of(of, name)?;
+    let values = ValidValues::of(of, name)?;
     let word = literals(literal).find(|word| !values.hold(word))?;
-    Some(Impossible { attribute: format!("{of}.{name}"), word: word.to_owned(), known: values.to_string() })
+    Some(ImpossibleComparison { attribute: format!("{of}.{name}"), word: word.to_owned(), known: values.to_string() })
 }
 
 /// The texts of a literal: itself, or the members of a set.
@@ -76,7 +76,7 @@ fn literals(json: &Value) -> impl Iterator<Item = &str> {
 }
 
 /// The valid values of a schema attribute.
-enum Values {
+enum ValidValues {
     Words(&'static [&'static str]),
     /// One of these, or the empty text for none.
     WordsOrNone(&'static [&'static str]),
@@ -86,7 +86,7 @@ enum Values {
     Sources,
 }
 
-impl Values {
+impl ValidValues {
     fn of(variable: &str, attribute: &str) -> Option<Self> {
         Some(match (variable, attribute) {
             ("principal", "status") => Self::Words(HubStatus::WORDS),
@@ -102,7 +102,7 @@ impl Values {
             ("resource", "personalData") => Self::Words(PersonalData::WORDS),
             ("resource", "held") => Self::WordsOrNone(HeldReason::WORDS),
             ("context", "lane") => Self::Words(Lane::WORDS),
-            ("context", "surface") => Self::Words(Destination::WORDS),
+            ("context", "surface") => Self::Words(ExportDestination::WORDS),
             ("principal", "country" | "jurisdiction")
             | ("resource", "originCountry" | "releasableTo" | "notReleasableTo" | "victimCountries")
             | ("context", "ownCountry") => Self::Countries,
@@ -123,7 +123,7 @@ impl Values {
     }
 }
 
-impl std::fmt::Display for Values {
+impl std::fmt::Display for ValidValues {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Words(words) | Self::WordsOrNone(words) => write!(f, "one of {}", words.join(", ")),

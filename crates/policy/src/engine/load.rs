@@ -10,24 +10,24 @@ use cedar_policy::{
 use cresset_protocol::object::marking::Tlp;
 use serde_json::Value;
 
-use super::literals::{self, Impossible};
+use super::literals::{self, ImpossibleComparison};
 use super::unlabelled::LABEL;
-use super::{AnnotationFault, Engine, EngineError, Rulebook, bounds};
+use super::{ActionPolicies, Engine, EngineError, RuleAnnotationError, bounds};
 use crate::bundle::{Layer, PolicyBundle};
-use crate::cedar::Vocabulary;
+use crate::cedar::EntityBuilder;
 use crate::decision::Rule;
-use crate::input::Question;
+use crate::input::PolicyAction;
 use crate::obligation::Obligation;
 
 /// Action that carries obligations.
 pub(super) const OBLIGE: &str = "oblige";
-const RELAY: &str = Question::Relay.action();
-const WITHDRAW: &str = Question::Withdraw.action();
+const RELAY: &str = PolicyAction::Relay.action();
+const WITHDRAW: &str = PolicyAction::Withdraw.action();
 /// Rules without `@rank` are reported after ranked ones.
 const RANK_DEFAULT: u32 = 1_000;
 
 pub(super) fn engine(bundles: &[PolicyBundle]) -> Result<Engine, EngineError> {
-    let mut loading = Loading::begin(check_layers(bundles)?)?;
+    let mut loading = EngineBuilder::begin(check_layers(bundles)?)?;
     bundles.iter().try_for_each(|bundle| loading.add(bundle))?;
     Ok(Engine { bundles: bundles.iter().map(PolicyBundle::digest).collect(), ..loading.engine })
 }
@@ -44,22 +44,22 @@ fn check_layers(bundles: &[PolicyBundle]) -> Result<&PolicyBundle, EngineError> 
 }
 
 fn actions() -> impl Iterator<Item = &'static str> {
-    Question::ALL.into_iter().map(Question::action).chain([OBLIGE, LABEL])
+    PolicyAction::ALL.into_iter().map(PolicyAction::action).chain([OBLIGE, LABEL])
 }
 
 /// Builds an engine one bundle at a time.
-pub(crate) struct Loading {
+pub(crate) struct EngineBuilder {
     /// Incomplete; must not decide until all bundles are added.
     engine: Engine,
     validator: Validator,
 }
 
-impl Loading {
+impl EngineBuilder {
     /// Starts with the baseline's schema and no policies.
     pub(crate) fn begin(baseline: &PolicyBundle) -> Result<Self, EngineError> {
         let (schema, _warnings) = Schema::from_cedarschema_str(&baseline.schema).map_err(|e| text(baseline, e))?;
-        let vocabulary = Vocabulary::new()?;
-        let empty = |action| (action, Rulebook { action: vocabulary.action(action), policies: PolicySet::new() });
+        let vocabulary = EntityBuilder::new()?;
+        let empty = |action| (action, ActionPolicies { action: vocabulary.action(action), policies: PolicySet::new() });
         let engine = Engine {
             rulebooks: actions().map(empty).collect(),
             rules: Rule::built_in().into_iter().map(|rule| (rule.id.clone(), Arc::new(rule))).collect(),
@@ -110,7 +110,7 @@ impl Loading {
             policy: policy.annotation("id").map_or_else(|| policy.id().to_string(), str::to_owned),
             fault,
         };
-        let id = policy.annotation("id").filter(|id| is_rule_id(id)).ok_or_else(|| fault(AnnotationFault::Id))?;
+        let id = policy.annotation("id").filter(|id| is_rule_id(id)).ok_or_else(|| fault(RuleAnnotationError::Id))?;
         // Prefix an id that a lower layer uses, so that a new consortium rule cannot stop a national policy from loading.
         let is_below = self.engine.rules.get(id).is_some_and(|other| other.layer != bundle.layer);
         let id = if is_below { id_above(bundle.layer, id) } else { id.to_owned() };
@@ -119,17 +119,17 @@ impl Loading {
         let rank = policy.annotation("rank").map_or(Ok(RANK_DEFAULT), str::parse);
         let rule = Rule {
             id: id.to_owned(),
-            words: words.ok_or_else(|| fault(AnnotationFault::Words))?.to_owned(),
+            words: words.ok_or_else(|| fault(RuleAnnotationError::Words))?.to_owned(),
             clause: policy.annotation("clause").map(str::to_owned),
             review: policy.annotation("review") == Some("true"),
-            rank: rank.map_err(|_| fault(AnnotationFault::Rank))?,
+            rank: rank.map_err(|_| fault(RuleAnnotationError::Rank))?,
             layer: bundle.layer,
         };
         self.check_tightens(bundle, policy, id)?;
         if let Some(obligation) = self.obligation(policy).map_err(fault)? {
             // Generalising releases victim data, which only the national layer may decide.
             if obligation.forms().is_some() && bundle.layer != Layer::National {
-                return Err(fault(AnnotationFault::ObligationNational));
+                return Err(fault(RuleAnnotationError::ObligationNational));
             }
             self.engine.generalises |= obligation.forms().is_some();
             self.engine.obligations.insert(id.to_owned(), obligation);
@@ -138,10 +138,10 @@ impl Loading {
             self.engine.defaults.insert(id.to_owned(), tlp);
         }
         if self.engine.rules.insert(id.to_owned(), Arc::new(rule)).is_some() {
-            return Err(fault(AnnotationFault::IdTwice));
+            return Err(fault(RuleAnnotationError::IdTwice));
         }
         let json = policy.to_json().map_err(|e| text(bundle, e))?;
-        if let Some(Impossible { attribute, word, known }) = literals::impossible(&json) {
+        if let Some(ImpossibleComparison { attribute, word, known }) = literals::impossible(&json) {
             let bundle = bundle.name.clone();
             let policy = id.to_owned();
             return Err(EngineError::Word { bundle, policy, attribute, word, known });
@@ -155,25 +155,25 @@ impl Loading {
         Ok(())
     }
 
-    fn obligation(&self, policy: &Policy) -> Result<Option<Obligation>, AnnotationFault> {
+    fn obligation(&self, policy: &Policy) -> Result<Option<Obligation>, RuleAnnotationError> {
         let obliges = policy.effect() == Effect::Permit && self.is_only_about(policy, OBLIGE);
         match (policy.annotation("obligation"), obliges) {
-            (Some(name), true) => Obligation::from_name(name).map(Some).ok_or(AnnotationFault::ObligationUnknown),
+            (Some(name), true) => Obligation::from_name(name).map(Some).ok_or(RuleAnnotationError::ObligationUnknown),
             (None, false) => Ok(None),
-            _ => Err(AnnotationFault::ObligationMisplaced),
+            _ => Err(RuleAnnotationError::ObligationMisplaced),
         }
     }
 
-    fn default_tlp(&self, policy: &Policy) -> Result<Option<Tlp>, AnnotationFault> {
+    fn default_tlp(&self, policy: &Policy) -> Result<Option<Tlp>, RuleAnnotationError> {
         let labels = policy.effect() == Effect::Permit && self.is_only_about(policy, LABEL);
         match (policy.annotation("tlp"), labels) {
             (Some("GREEN"), true) => Ok(Some(Tlp::Green)),
             (Some("AMBER"), true) => Ok(Some(Tlp::Amber)),
             (Some("AMBER+STRICT"), true) => Ok(Some(Tlp::AmberStrict)),
             (Some("RED"), true) => Ok(Some(Tlp::Red)),
-            (Some(_), true) => Err(AnnotationFault::TlpUnknown),
+            (Some(_), true) => Err(RuleAnnotationError::TlpUnknown),
             (None, false) => Ok(None),
-            _ => Err(AnnotationFault::TlpMisplaced),
+            _ => Err(RuleAnnotationError::TlpMisplaced),
         }
     }
 

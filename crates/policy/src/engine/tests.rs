@@ -1,11 +1,11 @@
 use cresset_protocol::ids::{Country, GroupId, HubId, UnixSeconds};
 use cresset_protocol::membership::roster::{HubStatus, PqCustody};
 use cresset_protocol::object::cti::ObjectKind;
-use cresset_protocol::object::marking::{Handling, HeldReason, IdentifierRole, Pap, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, HeldReason, IdentifierRole, Pap, Tlp};
 
 use super::*;
 use crate::bundle::Layer;
-use crate::input::{Client, ClientKind, Findings, HubPrincipal, Lane, ObjectFacts, Principal, Surface};
+use crate::input::{Client, ClientKind, DetectorFindings, ExportSurface, HubPrincipal, Lane, ObjectFacts, Principal};
 
 mod bundles;
 mod cases;
@@ -37,12 +37,12 @@ fn named() -> HubPrincipal {
     HubPrincipal { named: true, ..hub() }
 }
 
-fn stated(handling: Handling) -> Marking {
+fn stated(handling: HandlingRules) -> Marking {
     Marking::stated(handling).unwrap()
 }
 
-fn situation() -> Situation {
-    Situation::new(NOW, country("AT"))
+fn situation() -> DecisionContext {
+    DecisionContext::new(NOW, country("AT"))
 }
 
 fn national(policies: &str) -> Result<Engine, EngineError> {
@@ -53,7 +53,7 @@ fn overlay(layer: Layer, policies: &str) -> Result<Engine, EngineError> {
     Engine::with_bundles(&[PolicyBundle::baseline(), PolicyBundle::overlay("test", 1, layer, policies)])
 }
 
-fn release(engine: &Engine, marking: &Marking, hub: HubPrincipal, situation: Situation) -> Arc<Decision> {
+fn release(engine: &Engine, marking: &Marking, hub: HubPrincipal, situation: DecisionContext) -> Arc<Decision> {
     engine.decide(&DecisionInput::release(MarkingClass::from(marking), hub, situation))
 }
 
@@ -79,9 +79,9 @@ fn a_question_about_the_wrong_principal_is_refused() {
 #[test]
 fn the_cache_never_outlives_what_time_changes() {
     let engine = Engine::baseline().unwrap();
-    let embargo = stated(Handling { not_before: Some(NOW), ..Handling::new(Tlp::Green) });
+    let embargo = stated(HandlingRules { not_before: Some(NOW), ..HandlingRules::new(Tlp::Green) });
     let at = |engine: &Engine, now: u64| {
-        release(engine, &embargo, hub(), Situation { now: UnixSeconds(now), ..situation() }).is_permit()
+        release(engine, &embargo, hub(), DecisionContext { now: UnixSeconds(now), ..situation() }).is_permit()
     };
     assert!(!at(&engine, NOW.0 - 1) && at(&engine, NOW.0) && !at(&engine, NOW.0 - 2));
     assert_eq!(engine.cache.read().unwrap().len(), 2, "the clock itself is not in the key");
@@ -137,7 +137,8 @@ fn an_input_has_one_encoding() {
         let bytes = case.to_bytes();
         assert_eq!(codec::decode::<DecisionInput>(&bytes, 1 << 16).as_ref(), Ok(&case), "seed {seed}");
     }
-    let of = |role| MarkingClass::from(&stated(Handling { identifier_role: role, ..Handling::new(Tlp::Green) }));
+    let of =
+        |role| MarkingClass::from(&stated(HandlingRules { identifier_role: role, ..HandlingRules::new(Tlp::Green) }));
     assert_eq!(of(None), of(Some(IdentifierRole::Attacker)));
 }
 

@@ -4,20 +4,20 @@ use std::collections::BTreeSet;
 use cresset_protocol::ids::{Country, GroupId, HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::membership::roster::{HubStatus, PqCustody};
 use cresset_protocol::object::cti::{CtiObject, ObjectKind, Unit, UnitKind};
-use cresset_protocol::object::marking::{Handling, HeldReason, IdentifierRole, Marking, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, HeldReason, IdentifierRole, Marking, Tlp};
 
 use super::*;
 use crate::input::Lane;
-use crate::plan::{Addressing, Origin, Recipient, plan_release};
-use crate::why_not::{Change, Tries, why_not};
+use crate::plan::{Addressing, Recipient, ReleaseOrigin, plan_release};
+use crate::why_not::{SuggestedChange, SuggestionBudget, why_not};
 
 const GROUP: GroupId = GroupId([7; 16]);
 const NOW: UnixSeconds = UnixSeconds(1_790_000_000);
 const LATER: UnixSeconds = UnixSeconds(NOW.0 + 3_600);
 
 /// A TLP:GREEN marking with further restrictions.
-fn green(more: impl FnOnce(&mut Handling)) -> Marking {
-    let mut handling = Handling::new(Tlp::Green);
+fn green(more: impl FnOnce(&mut HandlingRules)) -> Marking {
+    let mut handling = HandlingRules::new(Tlp::Green);
     more(&mut handling);
     Marking::stated(handling).unwrap()
 }
@@ -56,7 +56,8 @@ fn table(engine: &Engine, object: &CtiObject, addressing: &Addressing) -> Releas
         pq: PqCustody::Token,
         refused_by: BTreeSet::new(),
     };
-    let origin = Origin { hub: HubId([1; 16]), country: Country::parse("AT").unwrap(), now: NOW, lane: Lane::Normal };
+    let origin =
+        ReleaseOrigin { hub: HubId([1; 16]), country: Country::parse("AT").unwrap(), now: NOW, lane: Lane::Normal };
     plan_release(engine, object, &[recipient], addressing, &origin).unwrap().audit
 }
 
@@ -68,7 +69,7 @@ fn each_unit_is_explained_by_its_rule_and_the_inputs_that_decided() {
     let table = table(&engine, &event(&markings), &Addressing::default());
     let mut text = String::new();
     for one in explain(&engine, &table, 0) {
-        let Reason { rule, inputs } = &one.reasons[0];
+        let RuleExplanation { rule, inputs } = &one.reasons[0];
         text += &format!("{:?} {:?} {}", one.units, one.outcome, rule.id);
         inputs.iter().for_each(|(name, value)| text += &format!(" {name}={value}"));
         text += "\n";
@@ -99,40 +100,43 @@ fn a_unit_of_a_held_container_says_so() {
 fn what_would_have_to_be_different_is_enough_and_no_more_than_needed() {
     let engine = Engine::baseline().unwrap();
     let groups = BTreeSet::from([GROUP]);
-    let check = |marking: Marking, expected: &[Change]| {
+    let check = |marking: Marking, expected: &[SuggestedChange]| {
         let table = table(&engine, &event(&[green(|_| ()), marking.clone()]), &Addressing::default());
-        let found = why_not(&engine, &table, 0, &groups, &mut Tries::default());
+        let found = why_not(&engine, &table, 0, &groups, &mut SuggestionBudget::default());
         assert_eq!(found.len(), 1, "{marking:?}");
         assert_eq!(found[0].ways.first().map(Vec::as_slice), Some(expected), "{marking:?}: {:?}", found[0].ways);
     };
-    check(Marking::new(Tlp::Amber), &[Change::NameHub]);
-    check(Marking::new(Tlp::Red), &[Change::NameHub]);
-    check(green(|one| one.not_before = Some(LATER)), &[Change::Wait(LATER)]);
-    check(green(|one| one.exercise = true), &[Change::WholeExercise]);
-    check(green(|one| one.identifier_role = Some(IdentifierRole::Unknown)), &[Change::AttackersIdentifier]);
-    check(Marking::held(HeldReason::LookAlikeLabel), &[Change::NameHub, Change::CorrectLabel]);
+    check(Marking::new(Tlp::Amber), &[SuggestedChange::NameHub]);
+    check(Marking::new(Tlp::Red), &[SuggestedChange::NameHub]);
+    check(green(|one| one.not_before = Some(LATER)), &[SuggestedChange::Wait(LATER)]);
+    check(green(|one| one.exercise = true), &[SuggestedChange::WholeExercise]);
+    check(green(|one| one.identifier_role = Some(IdentifierRole::Unknown)), &[SuggestedChange::AttackersIdentifier]);
+    check(Marking::held(HeldReason::LookAlikeLabel), &[SuggestedChange::NameHub, SuggestedChange::CorrectLabel]);
     let estonia = Country::parse("EE").unwrap();
     let not_to_estonia = green(|one| one.not_releasable_to = BTreeSet::from([estonia]));
-    check(not_to_estonia.merge(&Marking::new(Tlp::Red)), &[Change::NameHub, Change::AllowCountry(estonia)]);
-    check(green(|one| one.groups = Some(BTreeSet::new())), &[Change::LiftGroups]);
+    check(
+        not_to_estonia.merge(&Marking::new(Tlp::Red)),
+        &[SuggestedChange::NameHub, SuggestedChange::AllowCountry(estonia)],
+    );
+    check(green(|one| one.groups = Some(BTreeSet::new())), &[SuggestedChange::LiftGroups]);
 
     let classified = green(|one| one.classifications = BTreeSet::from(["x".to_owned()]));
     let table = table(&engine, &event(&[green(|_| ()), classified]), &Addressing::default());
-    assert!(why_not(&engine, &table, 0, &groups, &mut Tries::default())[0].ways.is_empty(), "nothing helps");
+    assert!(why_not(&engine, &table, 0, &groups, &mut SuggestionBudget::default())[0].ways.is_empty(), "nothing helps");
 }
 
 #[test]
 fn of_several_labels_the_strictest_that_is_enough_is_named() {
     let engine = Engine::baseline().unwrap();
     let table = table(&engine, &event(&[Marking::new(Tlp::Green), Marking::new(Tlp::Red)]), &Addressing::default());
-    let ways = &why_not(&engine, &table, 0, &BTreeSet::from([GROUP]), &mut Tries::default())[0].ways;
-    assert!(ways.contains(&vec![Change::Relabel(Reverse(Tlp::Green))]), "{ways:?}");
+    let ways = &why_not(&engine, &table, 0, &BTreeSet::from([GROUP]), &mut SuggestionBudget::default())[0].ways;
+    assert!(ways.contains(&vec![SuggestedChange::Relabel(Reverse(Tlp::Green))]), "{ways:?}");
     let alone = BTreeSet::new();
     assert!(
-        !why_not(&engine, &table, 0, &alone, &mut Tries::default())[0]
+        !why_not(&engine, &table, 0, &alone, &mut SuggestionBudget::default())[0]
             .ways
             .iter()
             .flatten()
-            .any(|one| matches!(one, Change::AddressGroup(_)))
+            .any(|one| matches!(one, SuggestedChange::AddressGroup(_)))
     );
 }

@@ -74,7 +74,7 @@ pub struct MarkingClass {
     pub releasable_to_hubs: Option<BTreeSet<HubId>>,
     /// What detectors found in its values.
     #[cbor(n(18), skip_if = "Findings::is_empty")]
-    pub findings: Findings,
+    pub findings: DetectorFindings,
 }
 
 impl From<&Marking> for MarkingClass {
@@ -98,7 +98,7 @@ impl From<&Marking> for MarkingClass {
             tlp_is_default: marking.tlp_is_default,
             held: marking.held,
             releasable_to_hubs: marking.releasable_to_hubs.clone(),
-            findings: Findings::default(),
+            findings: DetectorFindings::default(),
         }
     }
 }
@@ -131,7 +131,7 @@ fn is_attacker(role: &IdentifierRole) -> bool {
 /// What detectors found in the values of a unit: classes, never values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
-pub struct Findings {
+pub struct DetectorFindings {
     /// Personal data.
     #[cbor(n(0), skip_if = "BTreeSet::is_empty")]
     pub personal_data: BTreeSet<PersonalData>,
@@ -146,7 +146,7 @@ pub struct Findings {
     pub coarser: BTreeSet<CoarserForm>,
 }
 
-impl Findings {
+impl DetectorFindings {
     /// Whether nothing was found.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cresset_protocol::envelope::Relay;
+use cresset_protocol::envelope::RelayScope;
 use cresset_protocol::ids::{Country, GroupId, HubId};
 use cresset_protocol::membership::roster::{HubStatus, PqCustody};
 use minicbor::{Decode, Encode};
@@ -107,7 +107,7 @@ impl CarrierScope {
     }
 }
 
-impl From<CarrierScope> for Relay {
+impl From<CarrierScope> for RelayScope {
     fn from(scope: CarrierScope) -> Self {
         match scope {
             CarrierScope::Nobody => Self::Nobody,

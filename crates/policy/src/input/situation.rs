@@ -9,7 +9,7 @@ use minicbor::{Decode, Encode};
 /// The circumstances of a decision, the same for every unit of an object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
-pub struct Situation {
+pub struct DecisionContext {
     /// The time of the decision, as logged.
     #[n(0)]
     pub now: UnixSeconds,
@@ -42,13 +42,13 @@ pub struct Situation {
     pub object: ObjectFacts,
     /// The export channel (export only).
     #[n(10)]
-    pub surface: Option<Surface>,
+    pub surface: Option<ExportSurface>,
     /// The hub that decides (admit only).
     #[n(11)]
     pub own_hub: Option<HubId>,
 }
 
-impl Situation {
+impl DecisionContext {
     /// The default situation: no addressing, the normal lane, and an ordinary object of this hub.
     pub fn new(now: UnixSeconds, own_country: Country) -> Self {
         Self {
@@ -67,23 +67,23 @@ impl Situation {
         }
     }
 
-    pub(crate) fn destination(&self) -> Option<Destination> {
-        self.surface.map(Destination::Surface).or(self.direct.then_some(Destination::Assistant))
+    pub(crate) fn destination(&self) -> Option<ExportDestination> {
+        self.surface.map(ExportDestination::Surface).or(self.direct.then_some(ExportDestination::Assistant))
     }
 
     /// Sets the destination of an export.
-    pub(crate) fn towards(self, destination: Destination) -> Self {
+    pub(crate) fn towards(self, destination: ExportDestination) -> Self {
         match destination {
-            Destination::Surface(surface) => Self { surface: Some(surface), ..self },
-            Destination::Assistant => Self { surface: None, direct: true, ..self },
+            ExportDestination::Surface(surface) => Self { surface: Some(surface), ..self },
+            ExportDestination::Assistant => Self { surface: None, direct: true, ..self },
         }
     }
 }
 
-/// The values of `context.surface`. [`Surface`] cannot take another variant, because programs match on it exhaustively.
+/// The values of `context.surface`. [`ExportSurface`] cannot take another variant, because programs match on it exhaustively.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Destination {
-    Surface(Surface),
+pub(crate) enum ExportDestination {
+    Surface(ExportSurface),
     /// An assistant, which passes what it reads to a language model.
     Assistant,
 }
@@ -165,7 +165,7 @@ pub enum Anchoring {
 /// A channel through which content is exported to automated systems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
-pub enum Surface {
+pub enum ExportSurface {
     /// Block lists: firewalls, resolvers, mail filters.
     #[n(0)]
     BlockList,
@@ -195,7 +195,7 @@ pub enum Surface {
     Intelmq,
 }
 
-impl Surface {
+impl ExportSurface {
     /// Every surface.
     pub const ALL: [Self; 9] = [
         Self::BlockList,

@@ -5,10 +5,10 @@ use cresset_protocol::object::coarser::CoarserForm;
 use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Pap, Tlp};
 
-use crate::input::{Anchoring, CarrierScope, ClientKind, Destination, Lane, PersonalData, Sector, Surface};
+use crate::input::{Anchoring, CarrierScope, ClientKind, ExportDestination, ExportSurface, Lane, PersonalData, Sector};
 
 /// An enumeration that policies compare with text.
-pub(crate) trait Word: Copy + 'static {
+pub(crate) trait PolicyEnum: Copy + 'static {
     /// Every word, in the order of the enumeration.
     const WORDS: &'static [&'static str];
 
@@ -19,7 +19,7 @@ pub(crate) trait Word: Copy + 'static {
 
 macro_rules! words {
     ($($kind:ident { $($variant:ident $word:literal)* })*) => {$(
-        impl Word for $kind {
+        impl PolicyEnum for $kind {
             const WORDS: &'static [&'static str] = &[$($word),*];
 
             fn word(self) -> &'static str {
@@ -40,10 +40,10 @@ macro_rules! words {
 
 const ASSISTANT: &str = "assistant";
 
-impl Word for Destination {
+impl PolicyEnum for ExportDestination {
     const WORDS: &'static [&'static str] = &{
-        let mut words = [ASSISTANT; Surface::WORDS.len() + 1];
-        words.split_at_mut(Surface::WORDS.len()).0.copy_from_slice(Surface::WORDS);
+        let mut words = [ASSISTANT; ExportSurface::WORDS.len() + 1];
+        words.split_at_mut(ExportSurface::WORDS.len()).0.copy_from_slice(ExportSurface::WORDS);
         words
     };
 
@@ -55,7 +55,7 @@ impl Word for Destination {
     }
 
     fn of_word(word: &str) -> Option<Self> {
-        Surface::of_word(word).map(Self::Surface).or((word == ASSISTANT).then_some(Self::Assistant))
+        ExportSurface::of_word(word).map(Self::Surface).or((word == ASSISTANT).then_some(Self::Assistant))
     }
 }
 
@@ -75,7 +75,7 @@ words! {
     Lane { Normal "normal" Urgent "urgent" }
     ObjectKind { Intelligence "intelligence" Telemetry "telemetry" VictimNotification "victim-notification" }
     Anchoring { Pending "pending" Signed "signed" Any "any" Majority "majority" Full "full" }
-    Surface {
+    ExportSurface {
         BlockList "block-list" IdsRules "ids-rules" Enrichment "enrichment" Csv "csv" Feed "feed"
         Misp "misp" Taxii "taxii" Csaf "csaf" Intelmq "intelmq"
     }

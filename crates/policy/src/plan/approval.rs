@@ -13,10 +13,10 @@ use thiserror::Error;
 
 use crate::decision::Rule;
 use crate::engine::Engine;
-use crate::input::Situation;
+use crate::input::DecisionContext;
 use crate::obligation::Obligation;
-use crate::release::{Answer, ReleaseAudit};
 pub use crate::release::{Approval, Approver};
+use crate::release::{RecordedDecision, ReleaseAudit};
 
 impl ReleaseAudit {
     /// The time-independent digest of these decisions, bound to a roster and a document.
@@ -26,7 +26,7 @@ impl ReleaseAudit {
 
     /// A copy of the table without the time and the approval.
     pub(crate) fn timeless(&self) -> Self {
-        let situation = Situation { now: UnixSeconds(0), ..self.situation.clone() };
+        let situation = DecisionContext { now: UnixSeconds(0), ..self.situation.clone() };
         Self { situation, approval: None, ..self.clone() }
     }
 
@@ -42,7 +42,7 @@ impl ReleaseAudit {
         named.into_iter().filter(wants).filter_map(|id| engine.rule(id).cloned()).collect()
     }
 
-    fn released_with_second_person(&self) -> impl Iterator<Item = &Answer> {
+    fn released_with_second_person(&self) -> impl Iterator<Item = &RecordedDecision> {
         let released = move |at| self.released_classes(at).into_iter().filter_map(move |class| self.answer(class, at));
         let answers = (0..self.recipients.len()).flat_map(released);
         answers.filter(|answer| answer.obligations.contains(&Obligation::SecondPerson))

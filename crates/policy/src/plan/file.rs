@@ -20,6 +20,8 @@ use crate::input::HubPrincipal;
 use crate::overrides::Overrides;
 use crate::release::{ReleaseAudit, ReleaseError, UnitRun};
 
+pub use self::StalePlanError as Changed; // former name
+
 /// Maximum size of an encoded plan file.
 pub const PLAN_FILE_BYTES_MAX: usize = 16 << 20;
 /// The version of the file format.
@@ -162,21 +164,21 @@ impl PlannedObject {
     ///
     /// # Errors
     /// The most significant difference.
-    pub fn compare(&self, now: &ReleasePlan, native: &[u8; 32]) -> Result<(), Changed> {
+    pub fn compare(&self, now: &ReleasePlan, native: &[u8; 32]) -> Result<(), StalePlanError> {
         let (names, names_of_units) = names(now);
         let then = &self.table;
         let table = now.audit.timeless();
         if content(native, &self.blinding, &names, &names_of_units) != self.content {
-            return Err(Changed::Document);
+            return Err(StalePlanError::Document);
         }
         if (&then.bundles, then.schema, &then.engine) != (&table.bundles, table.schema, &table.engine) {
-            return Err(Changed::Policy);
+            return Err(StalePlanError::Policy);
         }
         let hubs = different(&then.recipients, &table.recipients);
         if !hubs.is_empty() {
-            return Err(Changed::Hubs(hubs));
+            return Err(StalePlanError::Hubs(hubs));
         }
-        if *then == table { Ok(()) } else { Err(Changed::Decisions) }
+        if *then == table { Ok(()) } else { Err(StalePlanError::Decisions) }
     }
 
     /// Builds the approval to store in the release record.
@@ -223,7 +225,7 @@ fn different(then: &[HubPrincipal], now: &[HubPrincipal]) -> BTreeSet<Country> {
 /// Why a saved plan is no longer valid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub enum Changed {
+pub enum StalePlanError {
     /// Another document, or another version of it.
     #[error("the document is not the one that the plan was made for")]
     Document,

@@ -12,8 +12,8 @@ use super::{Addressing, PlanError, PlannedUnit, Recipient};
 use crate::decision::Decision;
 use crate::detectors::{DETECTORS_VERSION, Victims};
 use crate::engine::{ENGINE_VERSION, Engine};
-use crate::input::{DecisionInput, HubPrincipal, MarkingClass, Situation};
-use crate::release::{Answer, ReleaseAudit, ReleaseError, UnitRun};
+use crate::input::{DecisionContext, DecisionInput, HubPrincipal, MarkingClass};
+use crate::release::{RecordedDecision, ReleaseAudit, ReleaseError, UnitRun};
 
 pub(super) fn decide(
     schema: &dyn Schema,
@@ -22,7 +22,7 @@ pub(super) fn decide(
     units: &[PlannedUnit],
     recipients: &BTreeMap<HubId, &Recipient>,
     addressing: &Addressing,
-    situation: Situation,
+    situation: DecisionContext,
 ) -> Result<ReleaseAudit, PlanError> {
     let victims = Victims::of_in(schema, &object.units);
     // Deduplicate: even a million units have only a few marking classes.
@@ -45,7 +45,7 @@ pub(super) fn decide(
             *of_class = number;
         }
     }
-    let situation = Situation { exercise, ..situation };
+    let situation = DecisionContext { exercise, ..situation };
     let principals = principals(recipients, addressing, &classes);
     check_size(&classes, &principals)?;
     let ask = |class: &MarkingClass, hub: &HubPrincipal| {
@@ -54,7 +54,8 @@ pub(super) fn decide(
     let decisions: Vec<Arc<Decision>> =
         classes.values().flat_map(|class| principals.iter().map(|hub| ask(class, hub))).collect();
     let relay = classes.values().map(|class| engine.relay(class, &situation)).collect();
-    let (answers, indices) = number_distinct(decisions.iter().map(|decision| Answer::from(decision.as_ref())));
+    let (answers, indices) =
+        number_distinct(decisions.iter().map(|decision| RecordedDecision::from(decision.as_ref())));
     let audit = ReleaseAudit {
         engine: ENGINE_VERSION.to_owned(),
         schema: engine.schema_digest(),
@@ -130,7 +131,7 @@ pub(super) fn runs(classes: impl Iterator<Item = u32>) -> Vec<UnitRun> {
     runs
 }
 
-impl From<&Decision> for Answer {
+impl From<&Decision> for RecordedDecision {
     fn from(decision: &Decision) -> Self {
         let rules = decision.rules.iter().map(|rule| rule.id.clone()).collect();
         Self { outcome: decision.outcome, rules, obligations: decision.obligations.clone() }

@@ -1,10 +1,10 @@
 use cresset_protocol::object::cti::{ObjectKind, PathStep, Unit};
-use cresset_protocol::object::marking::{Handling, HeldReason, IdentifierRole};
+use cresset_protocol::object::marking::{HandlingRules, HeldReason, IdentifierRole};
 
 use super::*;
 use crate::bundle::{Layer, PolicyBundle};
 use crate::render;
-use crate::replay::{BundleSet, Replayed, replay};
+use crate::replay::{BundleSet, ReplayResult, replay};
 
 pub(super) const GROUP: GroupId = GroupId([7; 16]);
 pub(super) const AT: HubId = HubId([1; 16]);
@@ -12,8 +12,13 @@ pub(super) const EE: HubId = HubId([2; 16]);
 pub(super) const LU: HubId = HubId([3; 16]);
 pub(super) const FI: HubId = HubId([4; 16]);
 
-pub(super) fn origin() -> Origin {
-    Origin { hub: AT, country: Country::parse("AT").unwrap(), now: UnixSeconds(1_790_000_000), lane: Lane::Normal }
+pub(super) fn origin() -> ReleaseOrigin {
+    ReleaseOrigin {
+        hub: AT,
+        country: Country::parse("AT").unwrap(),
+        now: UnixSeconds(1_790_000_000),
+        lane: Lane::Normal,
+    }
 }
 
 pub(super) fn recipient(hub: HubId, country: &str, groups: &[GroupId]) -> Recipient {
@@ -43,7 +48,7 @@ pub(super) fn unit(kind: UnitKind, type_name: &str, marking: Marking) -> Unit {
     Unit { kind, type_name: type_name.to_owned(), uuid: None, marking, attributes: Vec::new() }
 }
 
-pub(super) fn stated(handling: Handling) -> Marking {
+pub(super) fn stated(handling: HandlingRules) -> Marking {
     Marking::stated(handling).unwrap()
 }
 
@@ -62,7 +67,10 @@ pub(super) fn event() -> CtiObject {
             attribute(Marking::new(Tlp::Amber)),
             attribute(Marking::new(Tlp::Red)),
             attribute(Marking::unlabelled()),
-            attribute(stated(Handling { identifier_role: Some(IdentifierRole::Victim), ..Handling::new(Tlp::Green) })),
+            attribute(stated(HandlingRules {
+                identifier_role: Some(IdentifierRole::Victim),
+                ..HandlingRules::new(Tlp::Green)
+            })),
             attribute(Marking::held(HeldReason::LookAlikeLabel)),
         ],
     )
@@ -124,9 +132,9 @@ fn red_makes_a_view_direct_and_each_hub_gets_one_view() {
     assert_eq!(
         carriage,
         [
-            (vec![EE], Carriage::Audience, CarrierScope::Eea, Tlp::AmberStrict),
-            (vec![LU], Carriage::Direct, CarrierScope::Nobody, Tlp::Red),
-            (vec![FI], Carriage::Audience, CarrierScope::Eea, Tlp::Green),
+            (vec![EE], DeliveryMode::Audience, CarrierScope::Eea, Tlp::AmberStrict),
+            (vec![LU], DeliveryMode::Direct, CarrierScope::Nobody, Tlp::Red),
+            (vec![FI], DeliveryMode::Audience, CarrierScope::Eea, Tlp::Green),
         ]
     );
     for (at, view) in plan.views.iter().enumerate() {
@@ -176,7 +184,7 @@ fn only_keeps_green_from_everybody_else() {
 
 #[test]
 fn an_exercise_is_shared_as_one() {
-    let exercise = stated(Handling { exercise: true, ..Handling::new(Tlp::Green) });
+    let exercise = stated(HandlingRules { exercise: true, ..HandlingRules::new(Tlp::Green) });
     let whole = object(exercise.clone(), vec![attribute(exercise.clone())]);
     assert_eq!(hub(&plan(&whole, &Addressing::default()), FI).released[..], [0, 1]);
     let mixed = object(Marking::new(Tlp::Green), vec![attribute(exercise)]);
@@ -189,7 +197,7 @@ fn container() -> Unit {
 
 #[test]
 fn attribution_goes_where_the_marking_says_so() {
-    let quiet = stated(Handling { strip_attribution: true, ..Handling::new(Tlp::Green) });
+    let quiet = stated(HandlingRules { strip_attribution: true, ..HandlingRules::new(Tlp::Green) });
     let plan = plan(&object(quiet, vec![]), &Addressing::default());
     let key = |key: &str| PathStep::Key(key.into());
     let source = Attribute { path: vec![key("Event"), key("Orgc"), key("name")], value: "\"x\"".into() };
@@ -201,7 +209,7 @@ fn attribution_goes_where_the_marking_says_so() {
 
 #[test]
 fn one_unit_that_is_not_attributed_hides_the_source_of_the_whole_view() {
-    let quiet = stated(Handling { strip_attribution: true, ..Handling::new(Tlp::Amber) });
+    let quiet = stated(HandlingRules { strip_attribution: true, ..HandlingRules::new(Tlp::Amber) });
     let event = object(Marking::new(Tlp::Green), vec![attribute(quiet)]);
     let plan = plan(&event, &Addressing { to: BTreeSet::from([LU]), ..Addressing::default() });
     let source = Attribute { path: vec![PathStep::Key("Orgc".into())], value: "\"x\"".into() };
@@ -233,7 +241,7 @@ fn what_cannot_be_planned_is_refused() {
     // Ten thousand sorts of unit make a table beyond the limit; it must not be cut short in silence.
     let many = (0..30_000).map(|n| {
         let text = format!("{n:0>200}");
-        attribute(stated(Handling { purposes: BTreeSet::from([text]), ..Handling::new(Tlp::Green) }))
+        attribute(stated(HandlingRules { purposes: BTreeSet::from([text]), ..HandlingRules::new(Tlp::Green) }))
     });
     let huge = object(Marking::new(Tlp::Green), many.collect());
     assert!(matches!(ask(&huge, LU), Err(PlanError::TooLarge(_))));
@@ -271,7 +279,7 @@ fn an_auditor_confirms_an_honest_record() {
     let read = ReleaseAudit::from_bytes(&audit.to_bytes().unwrap()).unwrap();
     assert_eq!(read, audit);
     let expected = audit.classes.len() * (audit.recipients.len() + 1);
-    assert_eq!(replay(&read, &BundleSet::with_baseline()), Replayed::Confirmed { decisions: expected });
+    assert_eq!(replay(&read, &BundleSet::with_baseline()), ReplayResult::Confirmed { decisions: expected });
 }
 
 #[test]
@@ -283,9 +291,9 @@ fn an_auditor_finds_every_false_record() {
         assert_ne!(audit, honest, "{what}");
         replay(&audit, &BundleSet::with_baseline())
     };
-    let differs = |verdict| matches!(verdict, Replayed::Differs { .. });
-    let malformed = |verdict| matches!(verdict, Replayed::Malformed { .. });
-    let skipped = |verdict| matches!(verdict, Replayed::NotReplayed { .. });
+    let differs = |verdict| matches!(verdict, ReplayResult::Differs { .. });
+    let malformed = |verdict| matches!(verdict, ReplayResult::Malformed { .. });
+    let skipped = |verdict| matches!(verdict, ReplayResult::NotReplayed { .. });
     assert!(differs(check("outcome", &|a| a.answers[0].outcome = flip(a.answers[0].outcome))));
     assert!(differs(check("rule", &|a| a.answers[0].rules[0] = "tlp-clear".into())));
     assert!(differs(check("obligation", &|a| {
@@ -327,9 +335,9 @@ fn a_record_names_the_bundles_it_needs() {
     let plan = plan_release(&engine, &event(), &recipients(), &Addressing::default(), &origin()).unwrap();
     assert_eq!(hub(&plan, FI).view, None);
     let mut at_hand = BundleSet::with_baseline();
-    assert!(matches!(replay(&plan.audit, &at_hand), Replayed::NotReplayed { .. }));
+    assert!(matches!(replay(&plan.audit, &at_hand), ReplayResult::NotReplayed { .. }));
     at_hand.insert(PolicyBundle::from_bytes(&national.to_bytes()).unwrap());
-    assert!(matches!(replay(&plan.audit, &at_hand), Replayed::Confirmed { .. }));
+    assert!(matches!(replay(&plan.audit, &at_hand), ReplayResult::Confirmed { .. }));
 }
 
 #[test]

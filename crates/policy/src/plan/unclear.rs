@@ -11,7 +11,7 @@ const RED: &str = "red-not-named";
 
 /// Units that a rule holds for review.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unclear {
+pub struct UnitsAwaitingReview {
     /// The rule.
     pub rule: Arc<Rule>,
     /// Indices of the units, ascending.
@@ -21,14 +21,14 @@ pub struct Unclear {
 impl ReleasePlan {
     /// The units that a review could release, listed under each rule that holds them. Excludes units that some hub already gets,
     /// and units that other rules deny to every hub.
-    pub fn unclear(&self) -> Vec<Unclear> {
+    pub fn unclear(&self) -> Vec<UnitsAwaitingReview> {
         let mut is_settled = vec![false; self.units.len()];
         let mut settle =
             |unit: u32| is_settled.get_mut(unit as usize).is_some_and(|done| !std::mem::replace(done, true));
         for unit in self.hubs.iter().flat_map(|hub| hub.released.iter()) {
             settle(*unit);
         }
-        let mut unclear: BTreeMap<(u32, &str), Unclear> = BTreeMap::new();
+        let mut unclear: BTreeMap<(u32, &str), UnitsAwaitingReview> = BTreeMap::new();
         for held in self.hubs.iter().flat_map(|hub| hub.held.iter()) {
             // A label that cannot be read counts as TLP:RED only until somebody has answered.
             let is_unread = self.units.get(held.unit as usize).is_some_and(|unit| unit.marking.held.is_some());
@@ -38,10 +38,13 @@ impl ReleasePlan {
             }
             for rule in rules {
                 let entry = unclear.entry((rule.rank, &rule.id));
-                entry.or_insert_with(|| Unclear { rule: rule.clone(), units: Vec::new() }).units.push(held.unit);
+                entry
+                    .or_insert_with(|| UnitsAwaitingReview { rule: rule.clone(), units: Vec::new() })
+                    .units
+                    .push(held.unit);
             }
         }
-        let mut unclear: Vec<Unclear> = unclear.into_values().collect();
+        let mut unclear: Vec<UnitsAwaitingReview> = unclear.into_values().collect();
         unclear.iter_mut().for_each(|one| one.units.sort_unstable());
         unclear
     }

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use cresset_policy::{
-    Client, ClientKind, DecisionInput, Findings, HubPrincipal, Lane, MarkingClass, ObjectFacts, Obligation, Situation,
-    Surface,
+    Client, ClientKind, DecisionContext, DecisionInput, DetectorFindings, ExportSurface, HubPrincipal, Lane,
+    MarkingClass, ObjectFacts, Obligation,
 };
 use cresset_protocol::ids::{Country, GroupId, HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::membership::roster::{HubStatus, PqCustody};
 use cresset_protocol::object::cti::{CtiObject, ObjectKind, Unit, UnitKind};
-use cresset_protocol::object::marking::{Handling, HeldReason, IdentifierRole, Marking, Pap, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, HeldReason, IdentifierRole, Marking, Pap, Tlp};
 use serde_json::{Value, json};
 
 use super::rules::RuleBook;
@@ -68,10 +68,10 @@ pub(crate) fn case(seed: u64, books: &[RuleBook]) -> Case<'_> {
         },
     });
     let [container_class, unit_class] = classes(&container, &unit, agreed);
-    let situation = Situation {
+    let situation = DecisionContext {
         lane: if urgent { Lane::Urgent } else { Lane::Normal },
         object: ObjectFacts { kind, ..ObjectFacts::default() },
-        ..Situation::new(UnixSeconds(now), code(country))
+        ..DecisionContext::new(UnixSeconds(now), code(country))
     };
     let ask: Box<dyn Fn(MarkingClass) -> DecisionInput> = match question {
         "release" => {
@@ -92,19 +92,19 @@ pub(crate) fn case(seed: u64, books: &[RuleBook]) -> Case<'_> {
     Case { json, book, container: ask(container_class), unit: ask(unit_class) }
 }
 
-const SURFACES: [(Surface, &str); 9] = [
-    (Surface::BlockList, "block-list"),
-    (Surface::IdsRules, "ids-rules"),
-    (Surface::Enrichment, "enrichment"),
-    (Surface::Csv, "csv"),
-    (Surface::Feed, "feed"),
-    (Surface::Misp, "misp"),
-    (Surface::Taxii, "taxii"),
-    (Surface::Csaf, "csaf"),
-    (Surface::Intelmq, "intelmq"),
+const SURFACES: [(ExportSurface, &str); 9] = [
+    (ExportSurface::BlockList, "block-list"),
+    (ExportSurface::IdsRules, "ids-rules"),
+    (ExportSurface::Enrichment, "enrichment"),
+    (ExportSurface::Csv, "csv"),
+    (ExportSurface::Feed, "feed"),
+    (ExportSurface::Misp, "misp"),
+    (ExportSurface::Taxii, "taxii"),
+    (ExportSurface::Csaf, "csaf"),
+    (ExportSurface::Intelmq, "intelmq"),
 ];
 
-fn recipient(dice: &mut Dice, situation: Situation, json: &mut Value) -> (HubPrincipal, Situation) {
+fn recipient(dice: &mut Dice, situation: DecisionContext, json: &mut Value) -> (HubPrincipal, DecisionContext) {
     let id = dice.below(3) as u8;
     let country = dice.of(&COUNTRIES);
     let tier = dice.below(4);
@@ -137,7 +137,7 @@ fn recipient(dice: &mut Dice, situation: Situation, json: &mut Value) -> (HubPri
         pq: PqCustody::Token,
         refused_by: BTreeSet::new(),
     };
-    (hub, Situation { only, addressed_groups: group_ids(&addressed), ..situation })
+    (hub, DecisionContext { only, addressed_groups: group_ids(&addressed), ..situation })
 }
 
 fn client(dice: &mut Dice, json: &mut Value) -> Client {
@@ -232,16 +232,16 @@ impl Statement {
         let labels: BTreeSet<&str> =
             self.tlp.iter().chain(outer.iter().flat_map(|outer| &outer.tlp)).copied().collect();
         let base = if labels.contains("look-alike") {
-            Handling::held(HeldReason::LookAlikeLabel)
+            HandlingRules::held(HeldReason::LookAlikeLabel)
         } else if labels.contains("unknown") {
-            Handling::held(HeldReason::UnknownLabel)
+            HandlingRules::held(HeldReason::UnknownLabel)
         } else {
             let stated = Tlp::ALL.into_iter().filter(|tlp| labels.contains(colour(*tlp))).max();
-            stated.map_or_else(Handling::unlabelled, Handling::new)
+            stated.map_or_else(HandlingRules::unlabelled, HandlingRules::new)
         };
         let codes = |list: &BTreeSet<&str>| list.iter().map(|text| code(text)).collect();
         let hubs = |list: &BTreeSet<u8>| list.iter().map(|id| HubId([*id; 16])).collect();
-        let handling = Handling {
+        let handling = HandlingRules {
             pap: self.pap.max(outer.and_then(|outer| outer.pap)).unwrap_or(Pap::Amber),
             releasable_to: self.releasable_to.as_ref().map(codes),
             not_releasable_to: codes(&self.not_releasable_to),
@@ -285,7 +285,7 @@ fn classes(container: &Statement, unit: &Statement, agreed: Option<Tlp>) -> [Mar
     // A victim anywhere in the object is one of the whole object.
     let victim_countries = &victims(container) | &victims(unit);
     let class = |unit: &Unit| MarkingClass {
-        findings: Findings { victim_countries: victim_countries.clone(), ..Findings::default() },
+        findings: DetectorFindings { victim_countries: victim_countries.clone(), ..DetectorFindings::default() },
         ..MarkingClass::from(&unit.marking.merge(&object.marking))
     };
     [0, 1].map(|number| class(&object.units.get(number).unwrap()))

@@ -1,13 +1,13 @@
 //! Detectors on whole objects: which fields are split off, and which roles they get.
 
 use cresset_policy::detectors::{
-    Authority, DetectorError, Detectors, Internal, NationalSources, NetworkTable, Victims, findings,
+    ClassificationAuthority, DetectorError, Detectors, InternalAssets, NationalSources, NetworkTable, Victims, findings,
 };
 use cresset_policy::input::PersonalData;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::coarser::CoarserForm;
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
-use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Tlp};
 use proptest::prelude::*;
 
 const ATTACKER: IdentifierRole = IdentifierRole::Attacker;
@@ -40,7 +40,8 @@ fn indicator(number: u8, role: IdentifierRole, type_name: &str, value: &str, com
         kind: UnitKind::Attribute,
         type_name: type_name.into(),
         uuid: Some(ObjectUuid([number; 16])),
-        marking: Marking::stated(Handling { identifier_role: Some(role), ..Handling::new(Tlp::Green) }).unwrap(),
+        marking: Marking::stated(HandlingRules { identifier_role: Some(role), ..HandlingRules::new(Tlp::Green) })
+            .unwrap(),
         attributes: fields.map(|(field, value)| Attribute { path: at(field), value: text(value) }).to_vec(),
     }
 }
@@ -60,7 +61,8 @@ fn object(units: Vec<Unit>) -> CtiObject {
 
 fn detectors() -> Detectors {
     Detectors {
-        internal: Internal::new(&["193.0.2.0/24".into(), "fd00::/64".into()], &["ministry.example".into()]).unwrap(),
+        internal: InternalAssets::new(&["193.0.2.0/24".into(), "fd00::/64".into()], &["ministry.example".into()])
+            .unwrap(),
         networks: NetworkTable::parse("192.0.2.0/24,AS64500,AT").unwrap(),
         ..Detectors::default()
     }
@@ -143,7 +145,7 @@ fn published_text_and_role_addresses_are_not_personal_data() {
         assert_eq!(role(&green, harmless), [ATTACKER; 2], "{harmless}");
     }
     let licences = ["Copyright 2026, The MITRE Corporation.".to_owned()].into();
-    let catalogue = Marking::stated(Handling { licences, ..Handling::new(Tlp::Green) }).unwrap();
+    let catalogue = Marking::stated(HandlingRules { licences, ..HandlingRules::new(Tlp::Green) }).unwrap();
     for guessed in ["Found by joe@firm.example", "The converter at 10.0.0.1", "Call +43 1 234 56 78"] {
         assert_eq!(role(&green, guessed), [unknown; 2], "{guessed}");
         assert_eq!(role(&clear, guessed), [ATTACKER, unknown], "{guessed}");
@@ -298,17 +300,17 @@ fn whoever_is_no_attacker_gets_coarser_forms() {
 fn a_classification_mark_refuses_the_object_and_is_not_repeated() {
     let mut object = object(vec![event("x y z"), indicator(1, ATTACKER, "text", "VS-NfD: Lage am Montag", "")]);
     let error = detectors().examine(&mut object).unwrap_err();
-    assert!(matches!(error, DetectorError::Classified { authority: Authority::Germany, .. }));
+    assert!(matches!(error, DetectorError::Classified { authority: ClassificationAuthority::Germany, .. }));
     assert!(!error.to_string().contains("Lage") && error.to_string().contains("`value`"), "{error}");
 }
 
 #[test]
 fn a_label_of_classified_content_refuses_the_object_whatever_its_code() {
-    let handling = Handling { classifications: ["nato".to_owned()].into(), ..Handling::new(Tlp::Green) };
+    let handling = HandlingRules { classifications: ["nato".to_owned()].into(), ..HandlingRules::new(Tlp::Green) };
     let labelled =
         Unit { marking: Marking::stated(handling).unwrap(), ..indicator(1, ATTACKER, "ip-src", "192.0.2.1", "") };
     let error = detectors().examine(&mut object(vec![event("x"), labelled])).unwrap_err();
-    assert!(matches!(error, DetectorError::Classified { authority: Authority::Nato, .. }));
+    assert!(matches!(error, DetectorError::Classified { authority: ClassificationAuthority::Nato, .. }));
 }
 
 #[test]

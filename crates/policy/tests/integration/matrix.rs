@@ -7,11 +7,11 @@ use std::fmt::Write as _;
 
 use cresset_policy::input::CarrierScope;
 use cresset_policy::{
-    Client, ClientKind, DecisionInput, Engine, HubPrincipal, MarkingClass, Question, Situation, Surface,
+    Client, ClientKind, DecisionContext, DecisionInput, Engine, ExportSurface, HubPrincipal, MarkingClass, PolicyAction,
 };
 use cresset_protocol::ids::{Country, GroupId, HubId, UnixSeconds};
 use cresset_protocol::membership::roster::{HubStatus, PqCustody};
-use cresset_protocol::object::marking::{Handling, HeldReason, Marking, Pap, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, HeldReason, Marking, Pap, Tlp};
 
 const PAGE: &str = "docs/reference/tlp-matrix.md";
 const GROUP: GroupId = GroupId([7; 16]);
@@ -21,7 +21,7 @@ enum Place {
     Hub(&'static str, Addressed),
     Client(Client),
     Relay,
-    Surface(Surface, Client, Pap),
+    Surface(ExportSurface, Client, Pap),
 }
 
 /// How a hub is addressed by `--group`, `--to` and `--only`.
@@ -70,19 +70,19 @@ fn places() -> Vec<(&'static str, Place)> {
         ("named person", Place::Client(person)),
         ("constituent", Place::Client(constituent())),
         ("relay", Place::Relay),
-        ("MISP", surface(Surface::Misp)),
-        ("TAXII", surface(Surface::Taxii)),
-        ("CSAF", surface(Surface::Csaf)),
-        ("IntelMQ", surface(Surface::Intelmq)),
-        ("block list", Place::Surface(Surface::BlockList, Client::ORGANISATION, Pap::Amber)),
-        ("block list, PAP:GREEN", Place::Surface(Surface::BlockList, Client::ORGANISATION, Pap::Green)),
+        ("MISP", surface(ExportSurface::Misp)),
+        ("TAXII", surface(ExportSurface::Taxii)),
+        ("CSAF", surface(ExportSurface::Csaf)),
+        ("IntelMQ", surface(ExportSurface::Intelmq)),
+        ("block list", Place::Surface(ExportSurface::BlockList, Client::ORGANISATION, Pap::Amber)),
+        ("block list, PAP:GREEN", Place::Surface(ExportSurface::BlockList, Client::ORGANISATION, Pap::Green)),
     ]
 }
 
-fn situation() -> Situation {
-    Situation {
+fn situation() -> DecisionContext {
+    DecisionContext {
         addressed_groups: BTreeSet::from([GROUP]),
-        ..Situation::new(UnixSeconds(1_790_000_000), Country::parse("AT").unwrap())
+        ..DecisionContext::new(UnixSeconds(1_790_000_000), Country::parse("AT").unwrap())
     }
 }
 
@@ -102,7 +102,11 @@ fn cell(engine: &Engine, marking: &Marking, place: &Place) -> Cell {
                 pq: PqCustody::Token,
                 refused_by: BTreeSet::new(),
             };
-            DecisionInput::release(class, hub, Situation { only: *addressed == Addressed::NotAndOnly, ..situation() })
+            DecisionInput::release(
+                class,
+                hub,
+                DecisionContext { only: *addressed == Addressed::NotAndOnly, ..situation() },
+            )
         }
         Place::Client(client) => DecisionInput::serve(class, client.clone(), situation()),
         Place::Relay => DecisionInput::relay(class, CarrierScope::Eea, situation()),
@@ -194,10 +198,10 @@ fn every_cell_is_as_tlp_says() {
             assert_ne!(cell.rule, "default-deny", "{label} to {name}");
         }
     }
-    let stated = Handling { groups: Some(BTreeSet::new()), ..Handling::new(Tlp::Clear) };
+    let stated = HandlingRules { groups: Some(BTreeSet::new()), ..HandlingRules::new(Tlp::Clear) };
     let own_only = Marking::stated(stated).unwrap();
     let gets: Vec<_> = places().iter().filter(|(_, place)| cell(&engine, &own_only, place).goes).map(|p| p.0).collect();
     let own = ["own organisation", "named person", "relay", "block list, PAP:GREEN"];
     assert_eq!(gets, own, "MISP distribution 0: nobody outside, whatever the colour");
-    assert_eq!(Question::ALL.len(), 8, "a new question wants its row here");
+    assert_eq!(PolicyAction::ALL.len(), 8, "a new question wants its row here");
 }

@@ -5,7 +5,7 @@ use cresset_policy::detectors::{Detectors, NetworkTable, PseudonymKey, Victims, 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
-use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Tlp};
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
 use cresset_protocol::object::schema::{FieldRoles, Schema, ValueType};
 use cresset_protocol::object::view::verify;
@@ -21,7 +21,7 @@ fn attribute(path: Vec<PathStep>, text: &str) -> Attribute {
 }
 
 fn role(role: IdentifierRole) -> Marking {
-    Marking::stated(Handling { identifier_role: Some(role), ..Handling::new(Tlp::Green) }).unwrap()
+    Marking::stated(HandlingRules { identifier_role: Some(role), ..HandlingRules::new(Tlp::Green) }).unwrap()
 }
 
 fn unit(number: u8, of: IdentifierRole, type_name: &str, value: &str) -> Unit {

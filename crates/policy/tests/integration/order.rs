@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use cresset_policy::{DecisionInput, Engine, HubPrincipal, MarkingClass, Situation};
+use cresset_policy::{DecisionContext, DecisionInput, Engine, HubPrincipal, MarkingClass};
 use cresset_protocol::ids::{Country, HubId, UnixSeconds};
 use cresset_protocol::membership::roster::{HubStatus, PqCustody};
 use cresset_protocol::object::cti::ObjectKind;
-use cresset_protocol::object::marking::{Handling, Marking, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
 
 const DAY: UnixSeconds = UnixSeconds(1_790_000_000);
 
@@ -24,18 +24,18 @@ fn questions() -> Vec<DecisionInput> {
         pq: PqCustody::Token,
         refused_by: BTreeSet::new(),
     };
-    let ask = |handling: Handling, now: u64, kind: ObjectKind| {
-        let mut situation = Situation::new(UnixSeconds(now), country("AT"));
+    let ask = |handling: HandlingRules, now: u64, kind: ObjectKind| {
+        let mut situation = DecisionContext::new(UnixSeconds(now), country("AT"));
         situation.object.kind = kind;
         DecisionInput::release(MarkingClass::from(&Marking::stated(handling).unwrap()), hub.clone(), situation)
     };
-    let green = || Handling::new(Tlp::Green);
-    let embargo = || Handling { not_before: Some(DAY), ..green() };
-    let expiring = || Handling { destroy_by: Some(DAY), ..green() };
+    let green = || HandlingRules::new(Tlp::Green);
+    let embargo = || HandlingRules { not_before: Some(DAY), ..green() };
+    let expiring = || HandlingRules { destroy_by: Some(DAY), ..green() };
     vec![
         ask(green(), DAY.0, ObjectKind::Intelligence),
         ask(green(), DAY.0, ObjectKind::Telemetry),
-        ask(Handling::new(Tlp::Red), DAY.0, ObjectKind::Intelligence),
+        ask(HandlingRules::new(Tlp::Red), DAY.0, ObjectKind::Intelligence),
         ask(embargo(), DAY.0 - 1, ObjectKind::Intelligence),
         ask(embargo(), DAY.0, ObjectKind::Intelligence),
         ask(expiring(), DAY.0 - 1, ObjectKind::Intelligence),

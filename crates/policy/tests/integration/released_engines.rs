@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 use cresset_policy::detectors::DETECTORS_VERSION;
 use cresset_policy::engine::ENGINE_VERSION;
-use cresset_policy::release::{Answer, ReleaseAudit, UnitRun};
-use cresset_policy::replay::{BundleSet, Replayed, engine_versions, replay};
+use cresset_policy::release::{RecordedDecision, ReleaseAudit, UnitRun};
+use cresset_policy::replay::{BundleSet, ReplayResult, engine_versions, replay};
 use cresset_policy::{DecisionInput, Engine, HubPrincipal, Layer, MarkingClass, PolicyBundle, Principal};
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use minicbor::bytes::ByteVec;
@@ -54,7 +54,7 @@ fn released_decisions_replay_as_logged() {
             let audit = ReleaseAudit::from_bytes(table).unwrap();
             assert_eq!(audit.engine, engine);
             match replay(&audit, &bundles) {
-                Replayed::Confirmed { decisions } => decided += decisions,
+                ReplayResult::Confirmed { decisions } => decided += decisions,
                 other => panic!("{engine}: {other:?}"),
             }
             rules.extend(audit.answers.into_iter().flat_map(|answer| answer.rules));
@@ -98,8 +98,11 @@ fn table(engine: &Engine, inputs: &[DecisionInput]) -> ReleaseAudit {
     let mut answers = Vec::new();
     let mut decisions = Vec::new();
     for (class, hub) in classes.iter().flat_map(|class| recipients.iter().map(move |hub| (class, hub))) {
-        let answer =
-            Answer::from(&engine.evaluate(&DecisionInput::release(class.clone(), hub.clone(), situation.clone())));
+        let answer = RecordedDecision::from(&engine.evaluate(&DecisionInput::release(
+            class.clone(),
+            hub.clone(),
+            situation.clone(),
+        )));
         if !answers.contains(&answer) {
             answers.push(answer.clone());
         }

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use cresset_policy::bundle::{Layer, PolicyBundle};
 use cresset_policy::detectors::{Detectors, NetworkTable};
-use cresset_policy::plan::{Addressing, Origin, Recipient, ReleasePlan, plan_release};
-use cresset_policy::replay::{BundleSet, Replayed, replay};
+use cresset_policy::plan::{Addressing, Recipient, ReleaseOrigin, ReleasePlan, plan_release};
+use cresset_policy::replay::{BundleSet, ReplayResult, replay};
 use cresset_policy::{Engine, Lane};
 use cresset_protocol::ids::{Country, HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::membership::roster::{HubStatus, PqCustody};
 use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
-use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Tlp};
 
 const AT: HubId = HubId([1; 16]);
 const LU: HubId = HubId([2; 16]);
@@ -25,7 +25,8 @@ fn unit(number: u8, kind: UnitKind, of: IdentifierRole, type_name: &str, value: 
         path: vec![key("Event"), key("Attribute"), PathStep::Uuid([number; 16]), key(name)],
         value: serde_json::Value::from(text).to_string(),
     };
-    let marking = Marking::stated(Handling { identifier_role: Some(of), ..Handling::new(Tlp::Green) }).unwrap();
+    let marking =
+        Marking::stated(HandlingRules { identifier_role: Some(of), ..HandlingRules::new(Tlp::Green) }).unwrap();
     let attributes = vec![field("type", type_name), field("value", value)];
     Unit { kind, type_name: type_name.to_owned(), uuid: None, marking, attributes }
 }
@@ -72,7 +73,7 @@ fn plan(object: &CtiObject, bundles: &[PolicyBundle], to: &[HubId]) -> ReleasePl
         pq: PqCustody::Token,
         refused_by: BTreeSet::new(),
     };
-    let origin = Origin { hub: AT, country: country("AT"), now: UnixSeconds(1_790_000_000), lane: Lane::Normal };
+    let origin = ReleaseOrigin { hub: AT, country: country("AT"), now: UnixSeconds(1_790_000_000), lane: Lane::Normal };
     let addressing = Addressing { to: to.iter().copied().collect(), ..Addressing::default() };
     plan_release(&Engine::with_bundles(bundles).unwrap(), object, &[recipient], &addressing, &origin).unwrap()
 }
@@ -109,7 +110,7 @@ fn a_national_rule_lets_them_leave_in_a_coarser_form() {
     for bundle in bundles {
         known.insert(bundle);
     }
-    assert!(matches!(replay(&plan.audit, &known), Replayed::Confirmed { .. }));
+    assert!(matches!(replay(&plan.audit, &known), ReplayResult::Confirmed { .. }));
 }
 
 /// Obligations that have no form in common leave nothing to hand out.

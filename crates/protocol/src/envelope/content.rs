@@ -15,7 +15,7 @@ use crate::limits::{OBJECT_BYTES_MAX, SHARE_BYTES_MAX};
 const LENGTH_BYTES: usize = 8;
 
 /// The part of an envelope's plaintext that precedes the payload.
-pub struct PlaintextFront {
+pub struct PlaintextPrefix {
     /// Length of the content.
     pub length: [u8; LENGTH_BYTES],
     /// The encoded content up to the start of the payload bytes.
@@ -24,7 +24,7 @@ pub struct PlaintextFront {
     pub padded_bytes: u64,
 }
 
-impl PlaintextFront {
+impl PlaintextPrefix {
     /// Encodes the framing for `opening` and a payload of `payload_bytes` bytes.
     ///
     /// # Errors
@@ -138,7 +138,7 @@ mod tests {
     }
 
     fn plaintext(opening: &Opening, payload: &[u8]) -> Vec<u8> {
-        let front = PlaintextFront::new(opening, payload.len() as u64).unwrap();
+        let front = PlaintextPrefix::new(opening, payload.len() as u64).unwrap();
         let mut plaintext = [front.length.as_slice(), &front.content, payload].concat();
         plaintext.resize(front.padded_bytes as usize, 0);
         plaintext
@@ -203,12 +203,12 @@ mod tests {
     #[test]
     fn too_much_is_refused() {
         let refused = |opening: &Opening, payload_bytes| {
-            assert!(matches!(PlaintextFront::new(opening, payload_bytes), Err(ContentError::TooLarge(_))));
+            assert!(matches!(PlaintextPrefix::new(opening, payload_bytes), Err(ContentError::TooLarge(_))));
         };
         refused(&opening(&vec![0; SHARE_BYTES_MAX + 1]), 0);
         refused(&opening(b""), OBJECT_BYTES_MAX);
         refused(&opening(b""), u64::MAX);
-        assert!(PlaintextFront::new(&opening(b""), OBJECT_BYTES_MAX - 100).is_ok());
+        assert!(PlaintextPrefix::new(&opening(b""), OBJECT_BYTES_MAX - 100).is_ok());
         // An oversized share is also rejected when parsing.
         let share = vec![0; SHARE_BYTES_MAX + 1];
         let content = [

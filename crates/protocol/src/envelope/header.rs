@@ -15,7 +15,7 @@ use crate::suite::Suite;
 /// A complete header. Its digest is X of the leaf.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EnvelopeHeader {
-    terms: HeaderTerms,
+    terms: HeaderParams,
     commitment: KeyCommitment,
     segment_root: SegmentRoot,
     extensions: Extensions,
@@ -23,7 +23,7 @@ pub struct EnvelopeHeader {
 
 /// The header fields that are known before encryption, called the *prefix*.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HeaderTerms {
+pub struct HeaderParams {
     /// Consortium; implied by the log on the wire.
     pub consortium: ConsortiumId,
     /// The log that contains the leaf; implied on the wire.
@@ -31,7 +31,7 @@ pub struct HeaderTerms {
     /// Suite code. Stored as a number, so that envelopes of unknown suites can still be replicated.
     pub suite: u16,
     /// Who may pass the envelope on.
-    pub relay: Relay,
+    pub relay: RelayScope,
     /// The recipients, and how they obtain the key.
     pub addressing: Addressing,
     /// Salt of the key derivation.
@@ -55,18 +55,18 @@ pub enum Addressing {
         /// Serial of the grant in its log.
         serial: GrantSerial,
         /// Describes the stanzas (per-recipient encrypted keys) at the start of the body.
-        stanzas: StanzaTerms,
+        stanzas: StanzaParams,
     },
     /// Encrypted under a one-time key, which is delivered in stanzas.
     Direct {
         /// Describes the stanzas (per-recipient encrypted keys) at the start of the body.
-        stanzas: StanzaTerms,
+        stanzas: StanzaParams,
     },
 }
 
 /// The number of an envelope's stanzas, and the roster and key period used to create them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StanzaTerms {
+pub struct StanzaParams {
     /// Roster version.
     pub roster_version: RosterVersion,
     /// Roster digest.
@@ -92,7 +92,7 @@ pub enum EnvelopeKind {
 /// Who may pass an envelope on: set by the origin's policy, obeyed by every holder that inlines, fetches or serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 #[repr(u8)]
-pub enum Relay {
+pub enum RelayScope {
     /// Nobody but the origin.
     Nobody = 0,
     /// Hubs whose jurisdiction in the roster is in the EU or EEA.
@@ -102,7 +102,7 @@ pub enum Relay {
     Members = 2,
 }
 
-impl Relay {
+impl RelayScope {
     /// Parses the wire code.
     pub const fn from_code(code: u8) -> Option<Self> {
         match code {
@@ -133,7 +133,7 @@ impl Addressing {
     }
 
     /// The stanza parameters, if this kind of envelope has stanzas.
-    pub const fn stanzas(&self) -> Option<&StanzaTerms> {
+    pub const fn stanzas(&self) -> Option<&StanzaParams> {
         match self {
             Self::Grant { stanzas, .. } | Self::Direct { stanzas } => Some(stanzas),
             Self::Audience { .. } => None,
@@ -141,11 +141,11 @@ impl Addressing {
     }
 }
 
-impl HeaderTerms {
+impl HeaderParams {
     /// The prefix: the header's map without key commitment and segment root. AAD of every segment and part of the key
     /// derivation.
     pub fn prefix(&self) -> Vec<u8> {
-        wire::encode_map(&self.to_map(Form::Prefix), &Extensions::default())
+        wire::encode_map(&self.to_map(HeaderForm::Prefix), &Extensions::default())
     }
 
     /// Completes the header with the values that result from encryption.
@@ -173,12 +173,12 @@ impl HeaderTerms {
         }
     }
 
-    fn to_map(&self, form: Form<'_>) -> HeaderMap {
+    fn to_map(&self, form: HeaderForm<'_>) -> HeaderMap {
         let stanzas = self.addressing.stanzas();
         let (implied, sealed) = match form {
-            Form::Full(header) => (true, Some(header)),
-            Form::Wire(header) => (false, Some(header)),
-            Form::Prefix => (true, None),
+            HeaderForm::Full(header) => (true, Some(header)),
+            HeaderForm::Wire(header) => (false, Some(header)),
+            HeaderForm::Prefix => (true, None),
         };
         HeaderMap {
             consortium: implied.then_some(self.consortium),
@@ -206,7 +206,7 @@ impl HeaderTerms {
 
 impl EnvelopeHeader {
     /// The fields that are known before encryption.
-    pub fn terms(&self) -> &HeaderTerms {
+    pub fn terms(&self) -> &HeaderParams {
         &self.terms
     }
 
@@ -233,19 +233,19 @@ impl EnvelopeHeader {
         &self.segment_root
     }
 
-    /// The prefix, extensions included. See [`HeaderTerms::prefix`].
+    /// The prefix, extensions included. See [`HeaderParams::prefix`].
     pub fn prefix(&self) -> Vec<u8> {
-        wire::encode_map(&self.terms.to_map(Form::Prefix), &self.extensions)
+        wire::encode_map(&self.terms.to_map(HeaderForm::Prefix), &self.extensions)
     }
 
     /// The full form, which is digested.
     pub fn to_bytes(&self) -> Vec<u8> {
-        wire::encode_map(&self.terms.to_map(Form::Full(self)), &self.extensions)
+        wire::encode_map(&self.terms.to_map(HeaderForm::Full(self)), &self.extensions)
     }
 
     /// The wire form. It omits the consortium and log id, which the enclosing log implies.
     pub fn to_wire(&self) -> Vec<u8> {
-        wire::encode_map(&self.terms.to_map(Form::Wire(self)), &self.extensions)
+        wire::encode_map(&self.terms.to_map(HeaderForm::Wire(self)), &self.extensions)
     }
 
     /// Parses the wire form of a header that arrived with a leaf of `log`.
@@ -295,7 +295,7 @@ impl EnvelopeHeader {
         self.check_digested(digester).map(drop)
     }
 
-    /// Checks a body that was streamed through the digester of [`HeaderTerms::layout`], for example with [`std::io::copy`].
+    /// Checks a body that was streamed through the digester of [`HeaderParams::layout`], for example with [`std::io::copy`].
     ///
     /// # Errors
     /// A [`LayoutError`]: the body is not the one that the header names.
@@ -316,11 +316,11 @@ impl EnvelopeHeader {
         if map.segment_bytes != SEGMENT_BYTES {
             return Err(HeaderError::SegmentBytes(map.segment_bytes));
         }
-        let terms = HeaderTerms {
+        let terms = HeaderParams {
             consortium,
             log,
             suite: map.suite,
-            relay: Relay::from_code(map.relay).ok_or(HeaderError::Relay(map.relay))?,
+            relay: RelayScope::from_code(map.relay).ok_or(HeaderError::Relay(map.relay))?,
             addressing: addressing(map)?,
             salt: map.salt,
             padded_bytes: map.padded_bytes,
@@ -338,7 +338,7 @@ pub fn header_digest_of_wire(wire: &[u8], consortium: &ConsortiumId, log: &LogId
     wire::full_from_wire(wire, consortium, log).map(|full| HeaderDigest(domain::ENVELOPE.digest(&[&full])))
 }
 
-enum Form<'a> {
+enum HeaderForm<'a> {
     Full(&'a EnvelopeHeader),
     Wire(&'a EnvelopeHeader),
     Prefix,
@@ -348,7 +348,7 @@ enum Form<'a> {
 fn addressing(map: &HeaderMap) -> Result<Addressing, HeaderError> {
     let stanzas = match (map.roster_version, map.roster_digest, map.period, map.stanzas) {
         (Some(roster_version), Some(roster_digest), Some(period), Some(count)) => {
-            Some(StanzaTerms { roster_version, roster_digest, period, count })
+            Some(StanzaParams { roster_version, roster_digest, period, count })
         }
         (None, None, None, None) => None,
         _ => return Err(HeaderError::Keys),

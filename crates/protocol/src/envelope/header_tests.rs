@@ -5,8 +5,8 @@ use crate::leaves::leaf::{LeafFlags, LeafKind};
 const CONSORTIUM: ConsortiumId = ConsortiumId([1; 32]);
 const LOG: LogId = LogId([2; 32]);
 
-fn stanza_terms() -> StanzaTerms {
-    StanzaTerms {
+fn stanza_terms() -> StanzaParams {
+    StanzaParams {
         roster_version: RosterVersion(7),
         roster_digest: RosterDigest([8; 32]),
         period: KeyPeriod(9),
@@ -15,11 +15,11 @@ fn stanza_terms() -> StanzaTerms {
 }
 
 fn header(addressing: Addressing) -> EnvelopeHeader {
-    HeaderTerms {
+    HeaderParams {
         consortium: CONSORTIUM,
         log: LOG,
         suite: Suite::Hybrid2026.code(),
-        relay: Relay::Europe,
+        relay: RelayScope::Europe,
         addressing,
         salt: [4; 32],
         padded_bytes: 1024,
@@ -118,7 +118,7 @@ fn extensions_are_kept_and_covered() {
 #[test]
 fn an_unknown_suite_parses_but_does_not_open() {
     let [header, ..] = all_kinds();
-    let terms = HeaderTerms { suite: 77, ..header.terms().clone() };
+    let terms = HeaderParams { suite: 77, ..header.terms().clone() };
     let foreign = terms.complete(KeyCommitment([5; 32]), SegmentRoot([6; 32])).unwrap();
     let parsed = EnvelopeHeader::from_wire(&foreign.to_wire(), &CONSORTIUM, &LOG).unwrap();
     assert_eq!(parsed.suite(), Err(HeaderError::UnknownSuite(77)));

@@ -10,9 +10,11 @@ mod segments;
 mod stanza;
 mod wire;
 
-pub use content::{ContentError, PlaintextFront, parse_front, plaintext_bytes};
+pub use content::{ContentError, PlaintextPrefix, parse_front, plaintext_bytes};
 pub use grant::KeyGrantShare;
-pub use header::{Addressing, EnvelopeHeader, EnvelopeKind, HeaderTerms, Relay, StanzaTerms, header_digest_of_wire};
+pub use header::{
+    Addressing, EnvelopeHeader, EnvelopeKind, HeaderParams, RelayScope, StanzaParams, header_digest_of_wire,
+};
 pub use padding::padme;
 pub use segments::{
     BodyDigester, BodyLayout, LayoutError, SEGMENT_TAG_BYTES, STANZA_BYTES, STANZA_KEY_BYTES, SegmentDigests,
@@ -20,3 +22,7 @@ pub use segments::{
 };
 pub use stanza::{Stanza, audience_context, direct_context, encryption_key_id, grant_context, stanza_position};
 pub use wire::HeaderError;
+
+pub use self::{
+    HeaderParams as HeaderTerms, PlaintextPrefix as PlaintextFront, RelayScope as Relay, StanzaParams as StanzaTerms,
+}; // former names

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::header::{HeaderTerms, StanzaTerms};
+use super::header::{HeaderParams, StanzaParams};
 use super::segments::STANZA_BYTES;
 use crate::domain;
 use crate::hash::sha256;
@@ -46,7 +46,7 @@ pub fn encryption_key_id(key: &EncryptionPublicKey) -> EncryptionKeyId {
 }
 
 /// HPKE info of a grant's stanza: label || suite || consortium || log || roster digest || serial || recipient.
-pub fn grant_context(terms: &HeaderTerms, stanzas: &StanzaTerms, serial: GrantSerial, recipient: &HubId) -> Vec<u8> {
+pub fn grant_context(terms: &HeaderParams, stanzas: &StanzaParams, serial: GrantSerial, recipient: &HubId) -> Vec<u8> {
     domain::GRANT.message(&[
         &terms.suite.to_be_bytes(),
         terms.consortium.as_bytes(),
@@ -60,7 +60,7 @@ pub fn grant_context(terms: &HeaderTerms, stanzas: &StanzaTerms, serial: GrantSe
 /// HPKE info of a direct envelope's stanza: label || suite || consortium || log || roster digest || recipient key id.
 ///
 /// The recipient is named by key, not by hub: recovery and auditor keys belong to no active hub.
-pub fn direct_context(terms: &HeaderTerms, stanzas: &StanzaTerms, recipient: &EncryptionPublicKey) -> Vec<u8> {
+pub fn direct_context(terms: &HeaderParams, stanzas: &StanzaParams, recipient: &EncryptionPublicKey) -> Vec<u8> {
     domain::DIRECT.message(&[
         &terms.suite.to_be_bytes(),
         terms.consortium.as_bytes(),

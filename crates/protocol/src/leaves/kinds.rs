@@ -85,7 +85,7 @@ pub enum OpeningCarrier {
 
 /// Who may destroy opening or payload, and when.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Erasable {
+pub enum ErasureRule {
     /// Never: the log cannot be replayed without it.
     Never,
     /// The origin at any time; every holder after a WITHDRAW, at the end of retention, or for a named legal cause.
@@ -106,25 +106,25 @@ pub struct KindRule {
     /// Carrier of the opening.
     pub opening: OpeningCarrier,
     /// Who may erase it.
-    pub erasable: Erasable,
+    pub erasable: ErasureRule,
 }
 
 const fn public(kind: RecordKind, leaf: LeafKind, binding: BindingMeaning) -> KindRule {
-    KindRule { kind, leaf, binding, opening: OpeningCarrier::Entry, erasable: Erasable::Never }
+    KindRule { kind, leaf, binding, opening: OpeningCarrier::Entry, erasable: ErasureRule::Never }
 }
 
-const fn private(kind: RecordKind, binding: BindingMeaning, erasable: Erasable) -> KindRule {
+const fn private(kind: RecordKind, binding: BindingMeaning, erasable: ErasureRule) -> KindRule {
     KindRule { kind, leaf: LeafKind::Private, binding, opening: OpeningCarrier::Backup, erasable }
 }
 
-const fn enveloped(kind: RecordKind, leaf: LeafKind, erasable: Erasable) -> KindRule {
+const fn enveloped(kind: RecordKind, leaf: LeafKind, erasable: ErasureRule) -> KindRule {
     KindRule { kind, leaf, binding: BindingMeaning::HeaderDigest, opening: OpeningCarrier::Envelope, erasable }
 }
 
 /// The table, in ascending code. PUBLISH and WITHDRAW have a second line for views that go to named hubs only.
 pub const KIND_RULES: &[KindRule] = &{
     use BindingMeaning as X;
-    use Erasable::{AfterRetention, Never, OnCause};
+    use ErasureRule::{AfterRetention, Never, OnCause};
     use RecordKind as R;
     [
         public(R::Genesis, LeafKind::Genesis, X::LogId),

@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn the_plaintext_has_a_power_of_two_of_octets() {
+    fn the_plaintext_has_a_power_of_two_of_bytes() {
         let check = |count: u64, plaintext: usize| {
             let made = backup(3..3 + count);
             let payload = made.to_payload(50).unwrap();

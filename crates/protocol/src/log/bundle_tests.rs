@@ -103,6 +103,6 @@ fn a_manifest_altered_anywhere_is_refused() {
     for at in 0..bytes.len() {
         let mut altered = bytes.clone();
         altered[at] ^= 1;
-        assert!(BundleManifest::decode(&altered).is_err(), "octet {at}");
+        assert!(BundleManifest::decode(&altered).is_err(), "byte {at}");
     }
 }

@@ -58,7 +58,7 @@ impl Entry {
             (None, true) => return Err(EntryError::OpeningMissing),
             (Some(_), false) => return Err(EntryError::OpeningSurplus),
         };
-        Ok(CheckedEntry(Arc::new(Checked { leaf_hash: self.leaf.hash(), entry: self, header, share })))
+        Ok(CheckedEntry(Arc::new(CheckedEntryInner { leaf_hash: self.leaf.hash(), entry: self, header, share })))
     }
 }
 
@@ -80,10 +80,10 @@ fn check_header(
 
 /// An entry whose header and opening have been verified against its leaf. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CheckedEntry(Arc<Checked>);
+pub struct CheckedEntry(Arc<CheckedEntryInner>);
 
 #[derive(Debug, PartialEq, Eq)]
-struct Checked {
+struct CheckedEntryInner {
     entry: Entry,
     leaf_hash: NodeHash,
     header: Option<EnvelopeHeader>,

@@ -29,25 +29,25 @@ pub struct LogHead {
 /// The newest head of every other log, as a hub's HEADS leaves have named them so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeadsTable {
-    heads: BTreeMap<LogId, Row>,
+    heads: BTreeMap<LogId, HeadsTableRow>,
     /// The round-robin cursor of [`HeadsTable::name_moved`], set if the last call reached its limit.
     named_until: Option<LogId>,
 }
 
 #[derive(Clone, Debug)]
-struct Row {
+struct HeadsTableRow {
     head: LogHead,
     /// The cached leaf hash. Computed lazily, because most heads are replaced before they are hashed.
     leaf: OnceLock<NodeHash>,
 }
 
-impl PartialEq for Row {
+impl PartialEq for HeadsTableRow {
     fn eq(&self, other: &Self) -> bool {
         self.head == other.head
     }
 }
 
-impl Eq for Row {}
+impl Eq for HeadsTableRow {}
 
 impl HeadsTable {
     /// Creates an empty table.
@@ -59,7 +59,7 @@ impl HeadsTable {
     pub fn advance(&mut self, head: LogHead) -> bool {
         match self.heads.entry(head.log) {
             Entry::Occupied(held) if held.get().head.size >= head.size => return false,
-            entry => entry.insert_entry(Row { head, leaf: OnceLock::new() }),
+            entry => entry.insert_entry(HeadsTableRow { head, leaf: OnceLock::new() }),
         };
         true
     }
@@ -105,7 +105,7 @@ impl HeadsTable {
         digest(self.rows_between(after, through))
     }
 
-    fn rows_between(&self, after: Option<LogId>, through: LogId) -> impl Iterator<Item = &Row> {
+    fn rows_between(&self, after: Option<LogId>, through: LogId) -> impl Iterator<Item = &HeadsTableRow> {
         let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Included(through));
         // `BTreeMap::range` panics on a reversed range.
         let rows = after.is_none_or(|after| after < through).then(|| self.heads.range(range));
@@ -123,7 +123,7 @@ impl FromIterator<LogHead> for HeadsTable {
     }
 }
 
-fn digest<'a>(rows: impl Iterator<Item = &'a Row>) -> NodeHash {
+fn digest<'a>(rows: impl Iterator<Item = &'a HeadsTableRow>) -> NodeHash {
     let mut frontier = Frontier::new();
     rows.for_each(|row| frontier.append(*row.leaf.get_or_init(|| head_leaf(&row.head))));
     frontier.root()

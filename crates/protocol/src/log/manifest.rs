@@ -9,6 +9,8 @@ use crate::limits::LOG_MANIFEST_BYTES_MAX;
 use crate::log::checkpoint::Origin;
 use crate::signing::LogKeys;
 
+pub use self::PreviousGeneration as Prologue; // former name
+
 /// The immutable description of a log. It lists no recovery officers, because the consortium's quorum authorises recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
@@ -27,7 +29,7 @@ pub struct LogManifest {
     pub keys: LogKeys,
     /// The generation before, if there was one.
     #[n(4)]
-    pub prologue: Option<Prologue>,
+    pub prologue: Option<PreviousGeneration>,
     /// When it was made.
     #[n(5)]
     pub created: UnixSeconds,
@@ -36,7 +38,7 @@ pub struct LogManifest {
 /// The final state of a log's previous generation.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Prologue {
+pub struct PreviousGeneration {
     /// The generation before.
     #[n(0)]
     pub log: LogId,
@@ -108,7 +110,7 @@ mod tests {
     use crate::signing::{MlDsa65PublicKey, P384PublicKey};
 
     fn manifest(origin: &str, prologue: Option<&str>) -> LogManifest {
-        let prologue = prologue.map(|origin| Prologue {
+        let prologue = prologue.map(|origin| PreviousGeneration {
             log: LogId([4; 32]),
             origin: Origin::parse(origin).unwrap(),
             size: TreeSize(9),

@@ -19,6 +19,8 @@ use crate::log::manifest::{EndReason, log_id_of};
 use crate::signing::LogKeys;
 use crate::suite::Suite;
 
+pub use self::DestructionStatus as Destruction; // former name
+
 /// GENESIS: the log's manifest. Leaves 0 and 1 differ in `copy` only.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
@@ -139,13 +141,13 @@ pub struct CloseShare {
     pub successor: Option<LogId>,
     /// Set if the hub leaves the consortium: whether it destroyed other hubs' data. Earlier slots list the individual objects.
     #[n(4)]
-    pub destruction: Option<Destruction>,
+    pub destruction: Option<DestructionStatus>,
 }
 
 /// A leaving hub's declaration that it destroyed the payloads, envelopes and keys of other hubs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
-pub enum Destruction {
+pub enum DestructionStatus {
     /// Everything was destroyed.
     #[n(0)]
     Complete,

@@ -20,6 +20,8 @@ use crate::log::public::{EraseCause, ErasedExtent};
 use crate::log::record::{Blinding, Opening, OpeningError};
 use crate::suite::Suite;
 
+pub use self::{ReceiptOutcome as Outcome, SlotStatement as Statement}; // former names
+
 /// A leaf of another log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
@@ -38,7 +40,7 @@ pub struct LeafRef {
 /// What the hub did with an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
-pub enum Outcome {
+pub enum ReceiptOutcome {
     /// Opened, checked, admitted, stored.
     #[n(0)]
     Admitted,
@@ -56,7 +58,7 @@ pub enum Outcome {
 /// A hub's statement to an object's owner about how it handled the object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(flat)]
-pub enum Statement {
+pub enum SlotStatement {
     /// An object was received.
     #[n(0)]
     Receive {
@@ -65,7 +67,7 @@ pub enum Statement {
         target: LeafRef,
         /// Whether the object was admitted, held or rejected.
         #[n(1)]
-        outcome: Outcome,
+        outcome: ReceiptOutcome,
         /// The time of receipt.
         #[n(2)]
         at: UnixSeconds,
@@ -104,7 +106,7 @@ pub enum Statement {
     },
 }
 
-impl Statement {
+impl SlotStatement {
     /// The leaf that it is about.
     pub const fn target(&self) -> &LeafRef {
         match self {
@@ -143,7 +145,7 @@ pub struct SlotAudit {
     pub seed: Blinding,
     /// The statements, in the order in which they were given to [`Slot::build`].
     #[n(1)]
-    pub statements: Vec<Statement>,
+    pub statements: Vec<SlotStatement>,
 }
 
 impl SlotAudit {
@@ -174,14 +176,14 @@ impl SlotAudit {
 pub struct Slot {
     start: UnixSeconds,
     tree: MemoryTree,
-    placed: Vec<Placed>,
+    placed: Vec<SaltedStatement>,
 }
 
 #[derive(Clone, Debug)]
-struct Placed {
+struct SaltedStatement {
     index: LeafIndex,
     salt: [u8; 32],
-    statement: Statement,
+    statement: SlotStatement,
 }
 
 impl Slot {
@@ -189,13 +191,13 @@ impl Slot {
     ///
     /// # Errors
     /// [`SlotError::Count`] over the limit.
-    pub fn build(start: UnixSeconds, seed: &Blinding, statements: Vec<Statement>) -> Result<Self, SlotError> {
+    pub fn build(start: UnixSeconds, seed: &Blinding, statements: Vec<SlotStatement>) -> Result<Self, SlotError> {
         if statements.len() > SLOT_STATEMENTS_MAX {
             return Err(SlotError::Count(statements.len()));
         }
         let padded = statements.len().next_power_of_two();
         let mut statements = statements.into_iter();
-        let mut leaves: Vec<(NodeHash, [u8; 32], Option<Statement>)> = (0..padded as u64)
+        let mut leaves: Vec<(NodeHash, [u8; 32], Option<SlotStatement>)> = (0..padded as u64)
             .map(|number| {
                 let salt = derive_salt(seed, number);
                 match statements.next() {
@@ -209,7 +211,9 @@ impl Slot {
         let placed = (0..)
             .map(LeafIndex)
             .zip(leaves)
-            .filter_map(|(index, (_, salt, statement))| statement.map(|statement| Placed { index, salt, statement }))
+            .filter_map(|(index, (_, salt, statement))| {
+                statement.map(|statement| SaltedStatement { index, salt, statement })
+            })
             .collect();
         Ok(Self { start, tree, placed })
     }
@@ -226,7 +230,7 @@ impl Slot {
     /// # Errors
     /// [`SlotError::Prove`], which cannot occur for a slot from [`Slot::build`].
     pub fn statements_about(&self, log: &LogId) -> Result<Option<Vec<ProvenStatement>>, SlotError> {
-        let prove = |placed: &Placed| {
+        let prove = |placed: &SaltedStatement| {
             let path = prove_inclusion(&self.tree, placed.index, self.tree.size())?;
             Ok(ProvenStatement { index: placed.index, salt: placed.salt, statement: placed.statement.clone(), path })
         };
@@ -248,7 +252,7 @@ pub struct ProvenStatement {
     pub salt: [u8; 32],
     /// The statement.
     #[n(2)]
-    pub statement: Statement,
+    pub statement: SlotStatement,
     /// Inclusion proof in the slot's tree.
     #[n(3)]
     pub path: Vec<NodeHash>,
@@ -290,7 +294,7 @@ impl SlotReceipt {
     ///
     /// # Errors
     /// A [`SlotError`] for the first failed check. All statements must then be discarded.
-    pub fn verify(&self, consortium: &ConsortiumId, leaf: &Leaf) -> Result<Vec<&Statement>, SlotError> {
+    pub fn verify(&self, consortium: &ConsortiumId, leaf: &Leaf) -> Result<Vec<&SlotStatement>, SlotError> {
         self.opening.check(consortium, &self.log, leaf)?;
         let share: SlotShare = codec::decode(&self.opening.share, SHARE_BYTES_MAX)?;
         share.check()?;
@@ -303,7 +307,7 @@ impl ProvenStatement {
     ///
     /// # Errors
     /// [`SlotError::Merkle`].
-    pub fn verify(&self, share: &SlotShare) -> Result<&Statement, SlotError> {
+    pub fn verify(&self, share: &SlotShare) -> Result<&SlotStatement, SlotError> {
         if self.path.len() > PROOF_HASHES_MAX {
             return Err(MerkleError::ProofLength.into());
         }

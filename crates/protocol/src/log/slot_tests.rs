@@ -10,21 +10,21 @@ fn target(log: u8, index: u64) -> LeafRef {
     LeafRef { log: LogId([log; 32]), index: LeafIndex(index), leaf: NodeHash([7; 32]) }
 }
 
-fn statements() -> Vec<Statement> {
+fn statements() -> Vec<SlotStatement> {
     let at = UnixSeconds(1_790_000_100);
     let reason = Some("tlp".to_owned());
     vec![
-        Statement::Receive { target: target(5, 1), outcome: Outcome::Admitted, at, reason: None },
-        Statement::Receive { target: target(6, 9), outcome: Outcome::RefusedByPolicy, at, reason },
-        Statement::Ack { target: target(5, 2), at },
-        Statement::Erase {
+        SlotStatement::Receive { target: target(5, 1), outcome: ReceiptOutcome::Admitted, at, reason: None },
+        SlotStatement::Receive { target: target(6, 9), outcome: ReceiptOutcome::RefusedByPolicy, at, reason },
+        SlotStatement::Ack { target: target(5, 2), at },
+        SlotStatement::Erase {
             target: target(5, 1),
             extent: ErasedExtent::Payload,
             cause: EraseCause::Withdrawn,
             at,
             kept_on: None,
         },
-        Statement::Ack { target: target(6, 3), at },
+        SlotStatement::Ack { target: target(6, 3), at },
     ]
 }
 
@@ -54,8 +54,8 @@ fn each_owner_gets_its_own_statements_and_can_prove_them() {
     for owner in [5, 6] {
         let (leaf, receipt) = receipt(owner);
         let decoded = SlotReceipt::decode(&receipt.to_bytes()).unwrap();
-        let mut proven: Vec<Statement> = decoded.verify(&CONSORTIUM, &leaf).unwrap().into_iter().cloned().collect();
-        let mut own: Vec<Statement> = statements();
+        let mut proven: Vec<SlotStatement> = decoded.verify(&CONSORTIUM, &leaf).unwrap().into_iter().cloned().collect();
+        let mut own: Vec<SlotStatement> = statements();
         own.retain(|statement| statement.target().log == LogId([owner; 32]));
         proven.sort();
         own.sort();

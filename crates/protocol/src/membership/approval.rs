@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 
-use super::enrolment::{CheckedRequest, Evidence};
+use super::enrolment::{CheckedEnrolment, VettingEvidence};
 use super::roster::HubEntry;
 use super::snapshot::VerifiedRoster;
 use super::syntax::{is_name, is_reason};
@@ -15,10 +15,12 @@ use crate::ids::{ConsortiumId, UnixSeconds};
 use crate::limits::{CLOCK_SKEW_SECONDS_MAX, EVIDENCE_MAX, STATEMENT_BYTES_MAX};
 use crate::signing::{OfficerSignatures, SignatureVerifier};
 
+pub use self::ApprovalVerdict as Verdict; // former name
+
 /// What the officer decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
-pub enum Verdict {
+pub enum ApprovalVerdict {
     /// The hub may join.
     #[n(0)]
     Approve,
@@ -39,7 +41,7 @@ pub struct ApprovalBody {
     pub request: [u8; 32],
     /// Decision.
     #[n(2)]
-    pub verdict: Verdict,
+    pub verdict: ApprovalVerdict,
     /// The reason. Required for a rejection.
     #[n(3)]
     pub reason: Option<String>,
@@ -54,7 +56,7 @@ pub struct ApprovalBody {
     pub vet_again: Option<UnixSeconds>,
     /// What the officer has seen beyond the request's own evidence.
     #[n(7)]
-    pub evidence: Vec<Evidence>,
+    pub evidence: Vec<VettingEvidence>,
 }
 
 /// An officer's signed decision.
@@ -72,7 +74,7 @@ pub struct Approval {
 /// A request that a quorum of the officers approved and that fits the roster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApprovedRequest {
-    request: CheckedRequest,
+    request: CheckedEnrolment,
     approved_by: Vec<String>,
     vet_again: UnixSeconds,
 }
@@ -120,11 +122,11 @@ impl Approval {
         if body.issued.0 > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) {
             return Err(ApprovalError::FromTheFuture);
         }
-        let reason_fits = body.reason.as_deref().map_or(body.verdict == Verdict::Approve, is_reason);
+        let reason_fits = body.reason.as_deref().map_or(body.verdict == ApprovalVerdict::Approve, is_reason);
         if !reason_fits {
             return Err(ApprovalError::Reason);
         }
-        if body.vet_again.map_or(body.verdict == Verdict::Approve, |due| due <= body.issued) {
+        if body.vet_again.map_or(body.verdict == ApprovalVerdict::Approve, |due| due <= body.issued) {
             return Err(ApprovalError::VettingDate);
         }
         if body.evidence.len() > EVIDENCE_MAX || body.evidence.iter().any(|seen| !is_name(&seen.kind)) {
@@ -139,7 +141,7 @@ impl Approval {
     }
 }
 
-impl CheckedRequest {
+impl CheckedEnrolment {
     /// Checks that a quorum of officers approved. A rejection cannot be outvoted: it blocks the request until it is withdrawn.
     ///
     /// # Errors
@@ -154,12 +156,13 @@ impl CheckedRequest {
         self.check_age(now).map_err(ApprovalError::Request)?;
         self.check_against(roster).map_err(ApprovalError::Request)?;
         let created = self.body().created;
-        let Agreement { approved_by, vet_again } = agreement(self.digest(), created, approvals, roster, now, verifier)?;
+        let QuorumApproval { approved_by, vet_again } =
+            agreement(self.digest(), created, approvals, roster, now, verifier)?;
         Ok(ApprovedRequest { request: self, approved_by, vet_again })
     }
 }
 
-pub(super) struct Agreement {
+pub(super) struct QuorumApproval {
     /// Roles, ascending.
     pub(super) approved_by: Vec<String>,
     /// The earliest re-vetting date requested by any of the officers.
@@ -174,7 +177,7 @@ pub(super) fn agreement(
     roster: &VerifiedRoster,
     now: UnixSeconds,
     verifier: &dyn SignatureVerifier,
-) -> Result<Agreement, ApprovalError> {
+) -> Result<QuorumApproval, ApprovalError> {
     let mut roles = BTreeSet::new();
     let mut vet_again = UnixSeconds(u64::MAX);
     for approval in approvals {
@@ -182,7 +185,7 @@ pub(super) fn agreement(
         if body.request != *request || body.issued.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) < created.0 {
             return Err(ApprovalError::OtherRequest(body.role));
         }
-        if body.verdict == Verdict::Reject {
+        if body.verdict == ApprovalVerdict::Reject {
             return Err(ApprovalError::Rejected { role: body.role, reason: body.reason.unwrap_or_default() });
         }
         vet_again = body.vet_again.map_or(vet_again, |due| due.min(vet_again));
@@ -192,12 +195,12 @@ pub(super) fn agreement(
     if roles.len() < needed {
         return Err(ApprovalError::Quorum { count: roles.len(), needed });
     }
-    Ok(Agreement { approved_by: roles.into_iter().collect(), vet_again })
+    Ok(QuorumApproval { approved_by: roles.into_iter().collect(), vet_again })
 }
 
 impl ApprovedRequest {
     /// The request.
-    pub fn request(&self) -> &CheckedRequest {
+    pub fn request(&self) -> &CheckedEnrolment {
         &self.request
     }
 

@@ -8,11 +8,11 @@ use thiserror::Error;
 
 use super::approval::{Approval, ApprovalError, agreement};
 use super::chain::RosterChain;
-use super::enrolment::Evidence;
+use super::enrolment::VettingEvidence;
 use super::proof::check_age;
 use super::roster::RosterBody;
 pub use super::roster::{Associate, AssociateRole};
-use super::rules::{RosterFault, check_new_encryption_key};
+use super::rules::{RosterBodyError, check_new_encryption_key};
 use super::snapshot::VerifiedRoster;
 use super::syntax::{is_name, is_role};
 use crate::codec::{self, CodecError};
@@ -21,9 +21,11 @@ use crate::ids::{ConsortiumId, Country, UnixSeconds};
 use crate::limits::{EVIDENCE_MAX, STATEMENT_BYTES_MAX};
 use crate::signing::{EncryptionPublicKey, SignatureVerifier};
 
+pub use self::AssociateDataKind as Matter; // former name
+
 /// A category of data that hubs may encrypt to associates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Matter {
+pub enum AssociateDataKind {
     /// Openings of private records: the backups that each hub's slot leaves bind.
     Openings,
     /// Names and contacts of the hubs.
@@ -45,10 +47,11 @@ impl AssociateRole {
     }
 
     /// Whether this role may read the given category of data. Denies by default.
-    pub const fn may_read(self, matter: Matter) -> bool {
+    pub const fn may_read(self, matter: AssociateDataKind) -> bool {
         matches!(
             (self, matter),
-            (Self::Auditor, Matter::Openings) | (Self::Coordinator | Self::EuBody, Matter::Contacts)
+            (Self::Auditor, AssociateDataKind::Openings)
+                | (Self::Coordinator | Self::EuBody, AssociateDataKind::Contacts)
         )
     }
 
@@ -88,7 +91,7 @@ pub struct AssociateRequest {
     pub created: UnixSeconds,
     /// Digests of the vetting documents, including the mandate.
     #[n(6)]
-    pub evidence: Vec<Evidence>,
+    pub evidence: Vec<VettingEvidence>,
 }
 
 /// The kind of evidence that every associate must supply: the document that authorises its participation.
@@ -129,7 +132,7 @@ impl CheckedAssociate {
         if !is_role(&request.name) {
             return Err(AssociateError::Name(request.name));
         }
-        let is_named = |evidence: &Evidence| is_name(&evidence.kind);
+        let is_named = |evidence: &VettingEvidence| is_name(&evidence.kind);
         let has_mandate = request.evidence.iter().any(|evidence| evidence.kind == MANDATE);
         if !has_mandate || request.evidence.len() > EVIDENCE_MAX || !request.evidence.iter().all(is_named) {
             return Err(AssociateError::Evidence);
@@ -176,7 +179,7 @@ impl CheckedAssociate {
     /// Counts the officers' decisions, as for a hub.
     ///
     /// # Errors
-    /// As [`super::enrolment::CheckedRequest::approve`].
+    /// As [`super::enrolment::CheckedEnrolment::approve`].
     pub fn approve(
         self,
         approvals: &[Approval],
@@ -239,7 +242,7 @@ pub enum AssociateError {
     Taken(String),
     /// The key is already in use.
     #[error(transparent)]
-    Entry(#[from] RosterFault),
+    Entry(#[from] RosterBodyError),
     /// The officers have not agreed.
     #[error(transparent)]
     Approval(#[from] ApprovalError),

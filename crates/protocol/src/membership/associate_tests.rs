@@ -1,4 +1,4 @@
-use super::super::approval::{ApprovalBody, Verdict};
+use super::super::approval::{ApprovalBody, ApprovalVerdict};
 use super::super::fixtures::*;
 use super::super::roster::HubStatus;
 use super::super::verify::{RosterError, verify_next};
@@ -16,7 +16,7 @@ fn associate(name: &str, role: AssociateRole) -> Associate {
 
 fn request(roster: &VerifiedRoster) -> AssociateRequest {
     let Associate { name, role, jurisdiction, encryption, .. } = associate("court", AssociateRole::Auditor);
-    let evidence = vec![Evidence { kind: MANDATE.to_owned(), digest: [1; 32] }];
+    let evidence = vec![VettingEvidence { kind: MANDATE.to_owned(), digest: [1; 32] }];
     AssociateRequest { consortium: roster.consortium(), name, role, jurisdiction, encryption, created: NOW, evidence }
 }
 
@@ -24,7 +24,7 @@ fn approval(request: &CheckedAssociate, consortium: ConsortiumId, role: &str) ->
     let body = ApprovalBody {
         consortium,
         request: *request.digest(),
-        verdict: Verdict::Approve,
+        verdict: ApprovalVerdict::Approve,
         reason: None,
         issued: NOW,
         role: role.to_owned(),
@@ -68,7 +68,7 @@ fn a_quorum_admits_an_associate_and_gives_it_another_key() {
     assert_eq!(body.associates.len(), 1);
     // Single use: the key is in the roster now.
     let again = changed(&|request| request.encryption = key("court")).check_against(&next);
-    assert_eq!(again, Err(AssociateError::Entry(RosterFault::Reused("encryption key"))));
+    assert_eq!(again, Err(AssociateError::Entry(RosterBodyError::Reused("encryption key"))));
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn every_wrong_request_is_refused() {
 
 #[test]
 fn a_roster_with_a_wrong_associate_is_refused() {
-    let check = |change: &dyn Fn(&mut Vec<Associate>), expected: RosterFault| {
+    let check = |change: &dyn Fn(&mut Vec<Associate>), expected: RosterBodyError| {
         let refused = roster_with(|body| {
             body.associates =
                 vec![associate("agency", AssociateRole::EuBody), associate("court", AssociateRole::Auditor)];
@@ -104,22 +104,22 @@ fn a_roster_with_a_wrong_associate_is_refused() {
         });
         assert_eq!(refused.unwrap_err(), RosterError::Fault(expected));
     };
-    check(&|associates| associates.reverse(), RosterFault::Order("associates"));
-    check(&|associates| associates[1].name = "agency".to_owned(), RosterFault::Order("associates"));
+    check(&|associates| associates.reverse(), RosterBodyError::Order("associates"));
+    check(&|associates| associates[1].name = "agency".to_owned(), RosterBodyError::Order("associates"));
     let bad = "The Court".to_owned();
     check(
         &|associates| associates[0].name = bad.clone(),
-        RosterFault::Syntax { what: "associate", value: bad.clone() },
+        RosterBodyError::Syntax { what: "associate", value: bad.clone() },
     );
-    let seated = RosterFault::Reused("name of an officer or associate");
+    let seated = RosterBodyError::Reused("name of an officer or associate");
     check(&|associates| associates[1].name = OFFICERS[0].to_owned(), seated);
-    check(&|associates| associates[0].encryption = key("court"), RosterFault::Reused("encryption key"));
+    check(&|associates| associates[0].encryption = key("court"), RosterBodyError::Reused("encryption key"));
     let stolen = hub(1, "AT").recovery_key;
-    check(&|associates| associates[0].encryption = stolen.clone(), RosterFault::Reused("encryption key"));
+    check(&|associates| associates[0].encryption = stolen.clone(), RosterBodyError::Reused("encryption key"));
     let many = |associates: &mut Vec<Associate>| {
         *associates = (10..43).map(|n| associate(&format!("a{n}"), AssociateRole::Partner)).collect();
     };
-    check(&many, RosterFault::TooMany { what: "associates", count: 33, max: 32 });
+    check(&many, RosterBodyError::TooMany { what: "associates", count: 33, max: 32 });
 }
 
 /// Associates from additional countries do not change any count of hubs.
@@ -143,8 +143,8 @@ fn associates_never_count_as_hubs() {
 #[test]
 fn what_no_role_names_is_denied() {
     let readers = |matter| AssociateRole::ALL.into_iter().filter(|role| role.may_read(matter)).collect::<Vec<_>>();
-    assert_eq!(readers(Matter::Openings), [AssociateRole::Auditor]);
-    assert_eq!(readers(Matter::Contacts), [AssociateRole::Coordinator, AssociateRole::EuBody]);
+    assert_eq!(readers(AssociateDataKind::Openings), [AssociateRole::Auditor]);
+    assert_eq!(readers(AssociateDataKind::Contacts), [AssociateRole::Coordinator, AssociateRole::EuBody]);
 }
 
 /// Of two conflicting rosters, one removes the auditor and one adds a partner. Neither has access until the conflict is resolved.

@@ -8,13 +8,15 @@ use thiserror::Error;
 use super::digest::roster_digest;
 use super::proven_leaf::PROVEN_LEAF_BYTES_MAX;
 use super::roster::{RosterBody, SignedRoster};
-use super::snapshot::{Validity, VerifiedRoster};
-use super::twins::{Siblings, TwinEvidence};
-use super::verify::{Place, RosterError, verify_founding, verify_in};
+use super::snapshot::{RosterValidity, VerifiedRoster};
+use super::twins::{RosterConflictEvidence, SameVersionRosters};
+use super::verify::{RosterChainPosition, RosterError, verify_founding, verify_in};
 use crate::codec::{self, CodecError};
 use crate::ids::{ConsortiumId, HubId, RosterDigest, RosterVersion, UnixSeconds};
 use crate::limits::{ROSTER_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX, ROSTER_CHAIN_MAX};
 use crate::signing::SignatureVerifier;
+
+pub use self::RosterAcceptance as Accepted; // former name
 
 /// Upper bound on the encoded size of an officer's signature or a root endorsement.
 const SIGNATURE_BYTES: usize = 8 << 10;
@@ -24,12 +26,12 @@ const SIGNATURE_BYTES: usize = 8 << 10;
 pub struct RosterChain {
     founding: Arc<VerifiedRoster>,
     /// The rosters of each version from 1 on.
-    later: Vec<Siblings>,
+    later: Vec<SameVersionRosters>,
 }
 
 /// The result of adding a roster to the chain.
 #[derive(Clone, Debug)]
-pub enum Accepted {
+pub enum RosterAcceptance {
     /// The roster is now the newest version.
     Newer(Arc<VerifiedRoster>),
     /// The roster was already in the chain.
@@ -38,7 +40,7 @@ pub enum Accepted {
     Rescued(Arc<VerifiedRoster>),
     /// The roster conflicts with another of the same version: raise an alarm and forward the evidence. If that is the newest
     /// version, the previous one applies, minus any rights that either roster removes. An older conflict changes nothing.
-    Twin(TwinEvidence),
+    Twin(RosterConflictEvidence),
 }
 
 /// All or part of a chain as a file or message, sorted by version. Conflicting rosters appear in order of acceptance.
@@ -92,7 +94,7 @@ impl RosterChain {
         signed: &SignedRoster,
         now: UnixSeconds,
         verifier: &dyn SignatureVerifier,
-    ) -> Result<Accepted, RosterError> {
+    ) -> Result<RosterAcceptance, RosterError> {
         if let Some(held) = self.by_digest(&roster_digest(&signed.body)).cloned() {
             return self.accept_proof(&held, signed, now, verifier);
         }
@@ -101,13 +103,13 @@ impl RosterChain {
             return Err(RosterError::ChainFull);
         }
         if roster.version() <= self.current().version() {
-            return Ok(Accepted::Twin(self.accept_twin(roster)));
+            return Ok(RosterAcceptance::Twin(self.accept_twin(roster)));
         }
-        self.later.push(Siblings::only(Arc::clone(&roster)));
+        self.later.push(SameVersionRosters::only(Arc::clone(&roster)));
         if roster.body().predecessors.len() == 1 {
             self.settle();
         }
-        Ok(Accepted::Newer(roster))
+        Ok(RosterAcceptance::Newer(roster))
     }
 
     /// Verifies a roster against its predecessors, without adding it.
@@ -130,14 +132,14 @@ impl RosterChain {
     /// [`RosterError::UnresolvedTwin`] if it follows only one of two conflicting rosters, which would let an attacker carry on.
     /// [`RosterError::Predecessor`] if it claims to resolve a conflict whose rosters are not both known, because an invented
     /// conflict would bypass the newest officers' signatures.
-    pub(super) fn place(&self, body: &RosterBody) -> Result<Place<'_>, RosterError> {
+    pub(super) fn place(&self, body: &RosterBody) -> Result<RosterChainPosition<'_>, RosterError> {
         if let [a, b] = body.predecessors.as_slice() {
             let twins = self.later.iter().find(|siblings| a < b && siblings.hold(a) && siblings.hold(b));
             let twins = twins.ok_or(RosterError::Predecessor)?;
             let is_rescue = |roster: &Arc<VerifiedRoster>| roster.signed().rescue.is_some();
             let before = self.before(twins.first()).ok_or(RosterError::Predecessor)?;
             let version = twins.first().version();
-            return Ok(Place::after_twins(before, version, [*a, *b], twins.iter().any(is_rescue)));
+            return Ok(RosterChainPosition::after_twins(before, version, [*a, *b], twins.iter().any(is_rescue)));
         }
         let parent = body.predecessors.first().and_then(|digest| self.by_digest(digest));
         let has_twins = |parent: &Arc<VerifiedRoster>| {
@@ -146,7 +148,7 @@ impl RosterChain {
         match parent {
             Some(parent) if has_twins(parent) => Err(RosterError::UnresolvedTwin(parent.version())),
             // If the predecessor is unknown, checking against the newest version gives the clearest error.
-            parent => Ok(Place::after(parent.unwrap_or(self.newest_accepted()))),
+            parent => Ok(RosterChainPosition::after(parent.unwrap_or(self.newest_accepted()))),
         }
     }
 
@@ -163,7 +165,7 @@ impl RosterChain {
 
     /// Whether the newest version has an unresolved conflict, and therefore is not in force.
     pub fn is_disputed(&self) -> bool {
-        self.later.last().is_some_and(Siblings::are_twins)
+        self.later.last().is_some_and(SameVersionRosters::are_twins)
     }
 
     /// The newest version, provided that it is undisputed. Use this before granting any right.
@@ -246,7 +248,7 @@ impl RosterChain {
     /// [`ChainError::Expired`] or [`ChainError::NoMajority`].
     pub fn check_first_contact(&self, named_by: &[(HubId, RosterDigest)], now: UnixSeconds) -> Result<(), ChainError> {
         let current = self.current();
-        if current.validity(now) != Validity::Current {
+        if current.validity(now) != RosterValidity::Current {
             return Err(ChainError::Expired(current.version()));
         }
         let active = current.active_hubs().count();
@@ -271,7 +273,7 @@ impl RosterChain {
     }
 
     fn newest_accepted(&self) -> &Arc<VerifiedRoster> {
-        self.later.last().map_or(&self.founding, Siblings::first)
+        self.later.last().map_or(&self.founding, SameVersionRosters::first)
     }
 
     /// Replaces a known roster's quorum signatures with a rescue proof. Otherwise thieves of the officers' keys could sign the
@@ -283,15 +285,15 @@ impl RosterChain {
         signed: &SignedRoster,
         now: UnixSeconds,
         verifier: &dyn SignatureVerifier,
-    ) -> Result<Accepted, RosterError> {
+    ) -> Result<RosterAcceptance, RosterError> {
         let is_stronger = signed.rescue.is_some() && held.signed().rescue.is_none();
         let Some(level) = self.unsettled_level(held.version()).filter(|_| is_stronger) else {
-            return Ok(Accepted::Known);
+            return Ok(RosterAcceptance::Known);
         };
         let rescued = Arc::new(self.verify_in_place(signed, now, verifier)?);
         self.make_way_for_rescue(level);
         self.later.get_mut(level).into_iter().for_each(|siblings| siblings.replace(&rescued));
-        Ok(Accepted::Rescued(rescued))
+        Ok(RosterAcceptance::Rescued(rescued))
     }
 
     /// Whether adding `signed` keeps the chain within the file limits. Stolen keys can sign any number of conflicting rosters.
@@ -321,7 +323,8 @@ impl RosterChain {
 
     /// After a regular successor is accepted, drops the earlier conflicting rosters that no roster lists as a predecessor.
     fn settle(&mut self) {
-        let named_by = |siblings: &Siblings| siblings.iter().flat_map(|one| one.body().predecessors.clone()).collect();
+        let named_by =
+            |siblings: &SameVersionRosters| siblings.iter().flat_map(|one| one.body().predecessors.clone()).collect();
         let mut named: Vec<RosterDigest> = self.later.last().map_or_else(Vec::new, named_by);
         for siblings in self.later.iter_mut().rev().skip(1) {
             siblings.keep(&named);
@@ -334,9 +337,9 @@ impl RosterChain {
 
     /// Returns evidence of the conflict. Stores the roster only if its version is not yet final, so that a key that leaks years
     /// later cannot change the chain.
-    fn accept_twin(&mut self, twin: Arc<VerifiedRoster>) -> TwinEvidence {
+    fn accept_twin(&mut self, twin: Arc<VerifiedRoster>) -> RosterConflictEvidence {
         let held = self.version(twin.version()).unwrap_or(&self.founding);
-        let evidence = TwinEvidence::new(held.signed().clone(), twin.signed().clone());
+        let evidence = RosterConflictEvidence::new(held.signed().clone(), twin.signed().clone());
         let Some(level) = self.unsettled_level(twin.version()) else { return evidence };
         if twin.signed().rescue.is_some() {
             self.make_way_for_rescue(level);
@@ -407,7 +410,7 @@ pub enum ChainError {
     },
 }
 
-impl TwinEvidence {
+impl RosterConflictEvidence {
     /// Verifies that the rosters differ, have the same version, and are both valid in `chain`.
     ///
     /// # Errors

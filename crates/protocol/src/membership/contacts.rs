@@ -17,6 +17,8 @@ use crate::limits::{CONTACT_LIST_MAX, CONTACTS_BYTES_MAX, CONTACTS_PER_HUB_MAX, 
 use crate::log::kinds::{KindTag, RecordKind};
 use crate::suite::Suite;
 
+pub use self::SealedContactDirectory as DirectoryCopy; // former name
+
 /// Contact details of a person or team.
 #[derive(Clone, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
@@ -80,7 +82,7 @@ pub struct ContactDirectory {
 /// A contact directory, encrypted to an associate.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct DirectoryCopy {
+pub struct SealedContactDirectory {
     /// The consortium.
     #[n(0)]
     pub consortium: ConsortiumId,
@@ -158,7 +160,7 @@ impl ContactDirectory {
     }
 }
 
-impl DirectoryCopy {
+impl SealedContactDirectory {
     /// Canonical bytes.
     pub fn to_bytes(&self) -> Vec<u8> {
         codec::encode(self)

@@ -1,10 +1,10 @@
 //! Proof to the officers that a hub has left the consortium (`protocol-spec/05-membership.md` section 18).
 
-use super::proven_leaf::LeafFault;
+use super::proven_leaf::ProvenLeafError;
 use super::roster::{HubEntry, HubStatus, ProvenLeaf};
 use super::snapshot::VerifiedRoster;
 use crate::ids::{HubId, UnixSeconds};
-use crate::log::public::{Destruction, PublicShare};
+use crate::log::public::{DestructionStatus, PublicShare};
 use crate::signing::SignatureVerifier;
 
 /// The CLOSE leaf with which a hub ended its log.
@@ -16,30 +16,30 @@ pub struct CheckedDeparture {
     /// Who has left.
     pub hub: HubId,
     /// The hub's declaration on whether it destroyed other hubs' data.
-    pub destruction: Destruction,
+    pub destruction: DestructionStatus,
 }
 
 impl ProvenLeaf {
     /// Verifies that this is the final CLOSE leaf with which a current member left the consortium.
     ///
     /// # Errors
-    /// [`LeafFault`] with what is wrong.
+    /// [`ProvenLeafError`] with what is wrong.
     pub fn departs(
         &self,
         roster: &VerifiedRoster,
         verifier: &dyn SignatureVerifier,
-    ) -> Result<CheckedDeparture, LeafFault> {
-        let (hub, log) = roster.log(&self.log).ok_or(LeafFault::NotAnActiveLog)?;
+    ) -> Result<CheckedDeparture, ProvenLeafError> {
+        let (hub, log) = roster.log(&self.log).ok_or(ProvenLeafError::NotAnActiveLog)?;
         if !hub.status.in_standing() || hub.current_log() != Some(log) {
-            return Err(LeafFault::NotAnActiveLog);
+            return Err(ProvenLeafError::NotAnActiveLog);
         }
         let opened = self.open(&roster.consortium(), log, |time| log.keys_at(time), verifier)?;
         match opened.share {
             PublicShare::Close(close) if opened.is_last => {
-                let destruction = close.destruction.ok_or(LeafFault::NoDeparture)?;
+                let destruction = close.destruction.ok_or(ProvenLeafError::NoDeparture)?;
                 Ok(CheckedDeparture { hub: hub.id, destruction })
             }
-            _ => Err(LeafFault::NoDeparture),
+            _ => Err(ProvenLeafError::NoDeparture),
         }
     }
 }

@@ -25,7 +25,7 @@ impl RosterChain {
         body.predecessors = newest.iter().take(2).map(|roster| roster.digest()).collect();
         body.predecessors.sort_unstable();
         if newest.len() > 1 {
-            doubt_losses(&mut body, &newest);
+            suspend_disputed_hubs(&mut body, &newest);
             body.associates = self.associates();
         }
         body
@@ -48,7 +48,7 @@ impl RosterChain {
 }
 
 /// Suspends hubs that a conflicting roster deactivated, because the removal may be either genuine or malicious.
-fn doubt_losses(body: &mut RosterBody, twins: &[Arc<VerifiedRoster>]) {
+fn suspend_disputed_hubs(body: &mut RosterBody, twins: &[Arc<VerifiedRoster>]) {
     for hub in body.hubs.iter_mut().filter(|hub| hub.status == HubStatus::Active) {
         if !twins.iter().all(|twin| twin.is_active(&hub.id)) {
             hub.status = HubStatus::Suspended;

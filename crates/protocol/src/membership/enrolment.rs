@@ -4,9 +4,9 @@ use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use super::digest::p384_spki_digest;
-use super::proof::{self, WrongAge, check_possession};
+use super::proof::{self, RequestAgeError, check_possession};
 use super::roster::{EncryptionKeyEntry, Endpoint, HubEntry, HubStatus, LogEntry, PqCustody};
-use super::rules::{RosterFault, check_new_keys, check_newcomer};
+use super::rules::{RosterBodyError, check_new_keys, check_newcomer};
 use super::snapshot::VerifiedRoster;
 use super::syntax::{is_domain, is_name};
 use crate::codec::{self, Canonical, CodecError};
@@ -21,6 +21,8 @@ use crate::signing::{
     EncryptionPublicKey, LogSignatures, MlDsa65PublicKey, MlDsa65Signature, P384PublicKey, P384Signature,
     SignatureVerifier,
 };
+
+pub use self::{CheckedEnrolment as CheckedRequest, PossessionProofs as Possession, VettingEvidence as Evidence}; // former names
 
 /// Evidence that every request needs: the act by which the Member State designated the hub.
 pub const DESIGNATION: &str = "designation-act";
@@ -73,13 +75,13 @@ pub struct EnrolmentBody {
     pub pq: PqCustody,
     /// Digests of the vetting documents.
     #[n(14)]
-    pub evidence: Vec<Evidence>,
+    pub evidence: Vec<VettingEvidence>,
 }
 
 /// A document that was checked outside the protocol, by digest.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(map)]
-pub struct Evidence {
+pub struct VettingEvidence {
     /// What it is, for example `designation-act`.
     #[n(0)]
     pub kind: String,
@@ -91,7 +93,7 @@ pub struct Evidence {
 /// Proofs of possession: a signature over the request digest by each signing key.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Possession {
+pub struct PossessionProofs {
     /// TLS key.
     #[n(0)]
     pub tls: P384Signature,
@@ -112,12 +114,12 @@ pub struct EnrolmentRequest {
     pub body: Vec<u8>,
     /// Proofs of possession.
     #[n(1)]
-    pub possession: Possession,
+    pub possession: PossessionProofs,
 }
 
-/// An enrolment request with valid format, proofs and age. [`CheckedRequest::check_against`] checks it against a roster.
+/// An enrolment request with valid format, proofs and age. [`CheckedEnrolment::check_against`] checks it against a roster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CheckedRequest {
+pub struct CheckedEnrolment {
     body: EnrolmentBody,
     manifest: Canonical<LogManifest>,
     digest: [u8; 32],
@@ -130,7 +132,7 @@ impl EnrolmentBody {
     }
 
     /// Builds the request from this body and its proofs of possession.
-    pub fn with_possession(&self, possession: Possession) -> EnrolmentRequest {
+    pub fn with_possession(&self, possession: PossessionProofs) -> EnrolmentRequest {
         EnrolmentRequest { body: codec::encode(self), possession }
     }
 }
@@ -165,7 +167,7 @@ impl EnrolmentRequest {
         consortium: &ConsortiumId,
         now: UnixSeconds,
         verifier: &dyn SignatureVerifier,
-    ) -> Result<CheckedRequest, EnrolmentError> {
+    ) -> Result<CheckedEnrolment, EnrolmentError> {
         let body: EnrolmentBody = codec::decode(&self.body, ENROLMENT_BYTES_MAX)?;
         if body.consortium != *consortium {
             return Err(EnrolmentError::Consortium { expected: *consortium, found: body.consortium });
@@ -176,18 +178,18 @@ impl EnrolmentRequest {
         check_newcomer(&hub_entry(&body, &manifest))?;
         let digest = request_digest(&self.body);
         let message = possession_bytes(&digest);
-        let Possession { tls, authentication, log } = &self.possession;
+        let PossessionProofs { tls, authentication, log } = &self.possession;
         let proofs = [
             ("tls", verifier.verify_p384(&body.tls_key, &message, tls)),
             ("authentication", verifier.verify_ml_dsa_65(&body.authentication_key, &message, authentication)),
             ("log", manifest.value().keys.verify(verifier, &message, log)),
         ];
         check_possession(&proofs).map_err(EnrolmentError::Possession)?;
-        Ok(CheckedRequest { body, manifest, digest })
+        Ok(CheckedEnrolment { body, manifest, digest })
     }
 }
 
-impl CheckedRequest {
+impl CheckedEnrolment {
     /// The request.
     pub fn body(&self) -> &EnrolmentBody {
         &self.body
@@ -288,8 +290,8 @@ fn request_digest(body: &[u8]) -> [u8; 32] {
 
 fn check_age(created: UnixSeconds, now: UnixSeconds) -> Result<(), EnrolmentError> {
     proof::check_age(created, now).map_err(|wrong| match wrong {
-        WrongAge::Expired => EnrolmentError::Expired,
-        WrongAge::FromTheFuture => EnrolmentError::FromTheFuture,
+        RequestAgeError::Expired => EnrolmentError::Expired,
+        RequestAgeError::FromTheFuture => EnrolmentError::FromTheFuture,
     })
 }
 
@@ -367,7 +369,7 @@ pub enum EnrolmentError {
     Possession(&'static str),
     /// The entry that it asks for would break a rule of the roster.
     #[error(transparent)]
-    Entry(#[from] RosterFault),
+    Entry(#[from] RosterBodyError),
     /// An id, name or key in the request is already in the roster.
     #[error("the request's {0} is in the roster already")]
     Taken(&'static str),

@@ -4,7 +4,9 @@ use sha2::{Digest, Sha256};
 
 use super::VerifiedRoster;
 use super::digest::{consortium_id, p384_spki_digest, roster_digest, roster_signing_bytes};
-use super::enrolment::{DESIGNATION, EnrolmentBody, EnrolmentRequest, Evidence, Possession, possession_bytes};
+use super::enrolment::{
+    DESIGNATION, EnrolmentBody, EnrolmentRequest, PossessionProofs, VettingEvidence, possession_bytes,
+};
 use super::renewal::{NextLogKeys, RenewalBody, RenewalPossession, RenewalRequest};
 use super::roster::*;
 use super::succession::SuccessionRequest;
@@ -14,7 +16,7 @@ use crate::ids::*;
 use crate::log::checkpoint::{Checkpoint, Origin, SignedCheckpoint};
 use crate::log::key_period::LogKeyPeriod;
 use crate::log::leaf::{Leaf, LeafFlags};
-use crate::log::manifest::{EndReason, LogManifest, Prologue};
+use crate::log::manifest::{EndReason, LogManifest, PreviousGeneration};
 use crate::log::merkle::{MemoryTree, prove_inclusion, root_of};
 use crate::log::proof_file::ProofFile;
 use crate::log::public::PublicShare;
@@ -167,7 +169,7 @@ pub(super) fn enrolment_body(consortium: ConsortiumId) -> EnrolmentBody {
         encryption_keys: entry.encryption_keys.clone(),
         recovery_key: entry.recovery_key,
         pq: entry.pq,
-        evidence: vec![Evidence { kind: DESIGNATION.to_owned(), digest: [3; 32] }],
+        evidence: vec![VettingEvidence { kind: DESIGNATION.to_owned(), digest: [3; 32] }],
     }
 }
 
@@ -188,10 +190,10 @@ pub(super) fn with_manifest(body: &mut EnrolmentBody, change: impl FnOnce(&mut L
     body.log_manifest = codec::encode(&manifest);
 }
 
-pub(super) fn possession(body: &EnrolmentBody) -> Possession {
+pub(super) fn possession(body: &EnrolmentBody) -> PossessionProofs {
     let message = possession_bytes(&body.digest());
     let log = LogManifest::decode(&body.log_manifest).unwrap().into_value().keys;
-    Possession {
+    PossessionProofs {
         tls: stretch(body.tls_key.as_bytes(), &message).into(),
         authentication: stretch(body.authentication_key.as_bytes(), &message).into(),
         log: LogSignatures {
@@ -215,7 +217,7 @@ pub(super) fn next_manifest(consortium: ConsortiumId, hub: &HubEntry) -> LogMani
         hub: hub.id,
         origin: origin.next_generation().unwrap(),
         keys: LogKeys { p384: key("next"), ml_dsa_65: stretch(b"next65", hub.domain.as_bytes()).into() },
-        prologue: Some(Prologue {
+        prologue: Some(PreviousGeneration {
             log: last.id,
             origin,
             size: TreeSize(9),

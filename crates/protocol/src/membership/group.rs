@@ -6,7 +6,7 @@
 
 use thiserror::Error;
 
-use super::roster::{CustodyDemand, GroupDocument, GroupEntry, HubEntry, PqCustody, RosterBody};
+use super::roster::{CustodyRequirement, GroupDocument, GroupEntry, HubEntry, PqCustody, RosterBody};
 use super::syntax::is_name;
 use crate::codec::{self, CodecError};
 use crate::diagnostic::ensure;
@@ -15,6 +15,8 @@ use crate::ids::{ConsortiumId, GroupId, HubId, UnixSeconds};
 use crate::limits::{GROUP_DOCUMENT_BYTES_MAX, GROUP_MEMBERS_MAX};
 use crate::signing::EncryptionPublicKey;
 use crate::suite::Suite;
+
+pub use self::GroupDocumentError as GroupFault; // former name
 
 /// HPKE encapsulation 1665, encrypted key 32, tag 16.
 pub const STANZA_BYTES: usize = 1_713;
@@ -54,21 +56,21 @@ pub struct StanzaPlan {
 /// The stanzas of a document under a roster body, in their order.
 ///
 /// # Errors
-/// [`GroupFault::NoKey`] if a hub has no active encryption key at `at`; [`GroupFault::UnknownMember`] if a member is not in the
-/// consortium; [`GroupFault::RefusedMember`] if a member does not meet the key custody requirement.
+/// [`GroupDocumentError::NoKey`] if a hub has no active encryption key at `at`; [`GroupDocumentError::UnknownMember`] if a member is not in the
+/// consortium; [`GroupDocumentError::RefusedMember`] if a member does not meet the key custody requirement.
 pub fn plan_stanzas(
     body: &RosterBody,
     document: &GroupDocument,
     at: UnixSeconds,
-) -> Result<Vec<StanzaPlan>, GroupFault> {
+) -> Result<Vec<StanzaPlan>, GroupDocumentError> {
     let in_standing = || body.hubs.iter().filter(|hub| hub.status.in_standing());
     if let Some(stranger) = document.members.iter().find(|id| !in_standing().any(|hub| hub.id == **id)) {
-        return Err(GroupFault::UnknownMember(*stranger));
+        return Err(GroupDocumentError::UnknownMember(*stranger));
     }
     document.check_members(body)?;
     let mut plan = Vec::new();
     for hub in in_standing() {
-        let key = hub.encryption_key_at(at).ok_or(GroupFault::NoKey(hub.id))?;
+        let key = hub.encryption_key_at(at).ok_or(GroupDocumentError::NoKey(hub.id))?;
         let entitled = document.members.contains(&hub.id);
         plan.push(StanzaPlan { recipient: StanzaRecipient::Hub(hub.id), key: key.key.clone(), entitled });
     }
@@ -110,7 +112,7 @@ pub fn document_aad(consortium: &ConsortiumId, group: &GroupId, version: u64) ->
 impl GroupDocument {
     /// Whether the hub fails the group's requirement to keep post-quantum keys on a token. If so, it is excluded even if listed.
     pub fn refuses(&self, hub: &HubEntry) -> bool {
-        self.demand == Some(CustodyDemand::OnToken) && hub.pq == PqCustody::Software
+        self.demand == Some(CustodyRequirement::OnToken) && hub.pq == PqCustody::Software
     }
 
     /// Whether a hub is in the group.
@@ -121,10 +123,10 @@ impl GroupDocument {
     /// Checks that all listed members meet the key custody requirement.
     ///
     /// # Errors
-    /// [`GroupFault::RefusedMember`] with the first one.
-    pub fn check_members(&self, body: &RosterBody) -> Result<(), GroupFault> {
+    /// [`GroupDocumentError::RefusedMember`] with the first one.
+    pub fn check_members(&self, body: &RosterBody) -> Result<(), GroupDocumentError> {
         let refused = body.hubs.iter().find(|hub| self.members.contains(&hub.id) && self.refuses(hub));
-        refused.map_or(Ok(()), |hub| Err(GroupFault::RefusedMember(hub.domain.clone())))
+        refused.map_or(Ok(()), |hub| Err(GroupDocumentError::RefusedMember(hub.domain.clone())))
     }
 
     /// Commitment in the roster: digest of the canonical document, whose salt hides it.
@@ -135,14 +137,14 @@ impl GroupDocument {
     /// The padded plaintext.
     ///
     /// # Errors
-    /// [`GroupFault::Content`] for a bad name or too many members.
-    pub fn to_padded(&self) -> Result<Vec<u8>, GroupFault> {
-        ensure(is_name(&self.name) && self.members.len() <= GROUP_MEMBERS_MAX, GroupFault::Content)?;
+    /// [`GroupDocumentError::Content`] for a bad name or too many members.
+    pub fn to_padded(&self) -> Result<Vec<u8>, GroupDocumentError> {
+        ensure(is_name(&self.name) && self.members.len() <= GROUP_MEMBERS_MAX, GroupDocumentError::Content)?;
         let bytes = codec::encode(self);
-        let len = u32::try_from(bytes.len()).map_err(|_| GroupFault::Content)?;
+        let len = u32::try_from(bytes.len()).map_err(|_| GroupDocumentError::Content)?;
         let mut padded = len.to_be_bytes().to_vec();
         padded.extend_from_slice(&bytes);
-        ensure(padded.len() <= PLAINTEXT_BYTES, GroupFault::Content)?;
+        ensure(padded.len() <= PLAINTEXT_BYTES, GroupDocumentError::Content)?;
         padded.resize(PLAINTEXT_BYTES, 0);
         Ok(padded)
     }
@@ -151,19 +153,19 @@ impl GroupDocument {
     ///
     /// # Errors
     /// Invalid padding or encoding, or a mismatch with the entry's commitment, id or version.
-    pub fn from_padded(padded: &[u8], entry: &GroupEntry) -> Result<Self, GroupFault> {
-        let (len, rest) = padded.split_first_chunk::<LENGTH_BYTES>().ok_or(GroupFault::Padding)?;
-        let len = usize::try_from(u32::from_be_bytes(*len)).map_err(|_| GroupFault::Padding)?;
-        let (bytes, zeros) = rest.split_at_checked(len).ok_or(GroupFault::Padding)?;
+    pub fn from_padded(padded: &[u8], entry: &GroupEntry) -> Result<Self, GroupDocumentError> {
+        let (len, rest) = padded.split_first_chunk::<LENGTH_BYTES>().ok_or(GroupDocumentError::Padding)?;
+        let len = usize::try_from(u32::from_be_bytes(*len)).map_err(|_| GroupDocumentError::Padding)?;
+        let (bytes, zeros) = rest.split_at_checked(len).ok_or(GroupDocumentError::Padding)?;
         if padded.len() != PLAINTEXT_BYTES || zeros.iter().any(|byte| *byte != 0) {
-            return Err(GroupFault::Padding);
+            return Err(GroupDocumentError::Padding);
         }
         let document: Self = codec::decode(bytes, PLAINTEXT_BYTES)?;
         if document.commitment() != entry.commitment || document.id != entry.id || document.version != entry.version {
-            return Err(GroupFault::Commitment);
+            return Err(GroupDocumentError::Commitment);
         }
         if !is_name(&document.name) || document.members.len() > GROUP_MEMBERS_MAX {
-            return Err(GroupFault::Content);
+            return Err(GroupDocumentError::Content);
         }
         Ok(document)
     }
@@ -184,14 +186,14 @@ impl<'a> SealedDocument<'a> {
     /// Splits an encrypted document into its parts.
     ///
     /// # Errors
-    /// [`GroupFault::Layout`] unless every length fits.
-    pub fn parse(bytes: &'a [u8]) -> Result<Self, GroupFault> {
-        ensure(bytes.len() <= GROUP_DOCUMENT_BYTES_MAX, GroupFault::Layout)?;
-        let (sealed_at, rest) = bytes.split_first_chunk::<8>().ok_or(GroupFault::Layout)?;
-        let (count, rest) = rest.split_first_chunk::<2>().ok_or(GroupFault::Layout)?;
+    /// [`GroupDocumentError::Layout`] unless every length fits.
+    pub fn parse(bytes: &'a [u8]) -> Result<Self, GroupDocumentError> {
+        ensure(bytes.len() <= GROUP_DOCUMENT_BYTES_MAX, GroupDocumentError::Layout)?;
+        let (sealed_at, rest) = bytes.split_first_chunk::<8>().ok_or(GroupDocumentError::Layout)?;
+        let (count, rest) = rest.split_first_chunk::<2>().ok_or(GroupDocumentError::Layout)?;
         let stanzas = usize::from(u16::from_be_bytes(*count));
-        let (stanzas, ciphertext) = rest.split_at_checked(stanzas * STANZA_BYTES).ok_or(GroupFault::Layout)?;
-        ensure(ciphertext.len() == PLAINTEXT_BYTES + TAG_BYTES, GroupFault::Layout)?;
+        let (stanzas, ciphertext) = rest.split_at_checked(stanzas * STANZA_BYTES).ok_or(GroupDocumentError::Layout)?;
+        ensure(ciphertext.len() == PLAINTEXT_BYTES + TAG_BYTES, GroupDocumentError::Layout)?;
         let sealed_at = UnixSeconds(u64::from_be_bytes(*sealed_at));
         Ok(Self { sealed_at, stanzas: stanzas.chunks_exact(STANZA_BYTES).collect(), ciphertext })
     }
@@ -199,9 +201,9 @@ impl<'a> SealedDocument<'a> {
     /// Serialises the document.
     ///
     /// # Errors
-    /// [`GroupFault::Layout`] if a part has the wrong length.
-    pub fn to_bytes(&self) -> Result<Vec<u8>, GroupFault> {
-        let count = u16::try_from(self.stanzas.len()).map_err(|_| GroupFault::Layout)?;
+    /// [`GroupDocumentError::Layout`] if a part has the wrong length.
+    pub fn to_bytes(&self) -> Result<Vec<u8>, GroupDocumentError> {
+        let count = u16::try_from(self.stanzas.len()).map_err(|_| GroupDocumentError::Layout)?;
         let mut out = self.sealed_at.0.to_be_bytes().to_vec();
         out.extend_from_slice(&count.to_be_bytes());
         self.stanzas.iter().for_each(|stanza| out.extend_from_slice(stanza));
@@ -214,7 +216,7 @@ impl<'a> SealedDocument<'a> {
 /// Why a group document is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub enum GroupFault {
+pub enum GroupDocumentError {
     /// Lengths of the encrypted form do not fit.
     #[error("encrypted group document has the wrong layout")]
     Layout,

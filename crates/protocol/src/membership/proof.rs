@@ -4,19 +4,19 @@ use crate::ids::UnixSeconds;
 use crate::limits::{CLOCK_SKEW_SECONDS_MAX, ENROLMENT_SECONDS_MAX};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum WrongAge {
+pub(super) enum RequestAgeError {
     /// Older than 14 days.
     Expired,
     /// Dated in the future.
     FromTheFuture,
 }
 
-pub(super) fn check_age(created: UnixSeconds, now: UnixSeconds) -> Result<(), WrongAge> {
+pub(super) fn check_age(created: UnixSeconds, now: UnixSeconds) -> Result<(), RequestAgeError> {
     if created.0 > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) {
-        return Err(WrongAge::FromTheFuture);
+        return Err(RequestAgeError::FromTheFuture);
     }
     if now.0.saturating_sub(created.0) >= ENROLMENT_SECONDS_MAX {
-        return Err(WrongAge::Expired);
+        return Err(RequestAgeError::Expired);
     }
     Ok(())
 }

@@ -11,6 +11,8 @@ use crate::log::public::{PublicShare, ShareError};
 use crate::log::record::OpeningError;
 use crate::signing::{LogKeys, SignatureVerifier};
 
+pub use self::ProvenLeafError as LeafFault; // former name
+
 /// Largest encoding: a proof file, and an opening of a few short fields.
 pub const PROVEN_LEAF_BYTES_MAX: usize = PROOF_FILE_BYTES_MAX + 1_024;
 
@@ -29,11 +31,11 @@ impl ProvenLeaf {
         log: &LogEntry,
         keys: impl FnOnce(UnixSeconds) -> Option<&'k LogKeys>,
         verifier: &dyn SignatureVerifier,
-    ) -> Result<OpenedLeaf, LeafFault> {
+    ) -> Result<OpenedLeaf, ProvenLeafError> {
         let proof = ProofFile::parse(&self.proof)?;
         proof.verify()?;
         let (_, signed_at) = SignedCheckpoint::claims(&proof.note)?;
-        let keys = keys(signed_at).ok_or(LeafFault::Outdated)?;
+        let keys = keys(signed_at).ok_or(ProvenLeafError::Outdated)?;
         let signed = SignedCheckpoint::open(&proof.note, &Origin::parse(&log.origin)?, keys, verifier)?;
         self.opening.check(consortium, &self.log, &proof.leaf)?;
         let share = PublicShare::decode(&proof.leaf, &self.log, &self.opening.share)?;
@@ -44,7 +46,7 @@ impl ProvenLeaf {
 /// Why a [`ProvenLeaf`] is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub enum LeafFault {
+pub enum ProvenLeafError {
     /// The log is not the current log of an eligible hub.
     #[error("no active hub writes this log")]
     NotAnActiveLog,

@@ -6,8 +6,8 @@
 use thiserror::Error;
 
 use super::digest::p384_key_of_pinned;
-use super::proven_leaf::LeafFault;
-pub use super::roster::{Consent, Endorsement, Rescue};
+use super::proven_leaf::ProvenLeafError;
+pub use super::roster::{Consent, RescueProof, RootEndorsement};
 use super::roster::{HubStatus, ProvenLeaf};
 use super::snapshot::VerifiedRoster;
 use crate::domain;
@@ -15,6 +15,8 @@ use crate::hash::sha256;
 use crate::ids::{ConsortiumId, LogId, RosterDigest, RosterVersion, UnixSeconds};
 use crate::log::public::{PublicShare, RosterShare};
 use crate::signing::SignatureVerifier;
+
+pub use self::{RescueProof as Rescue, RootEndorsement as Endorsement}; // former names
 
 /// Minimum number of active hubs for a rescue. Otherwise the keys of the first one or two hubs could later fork the chain.
 pub const RESCUE_HUBS_MIN: usize = 3;
@@ -24,7 +26,7 @@ pub fn rescue_signing_bytes(consortium: &ConsortiumId, version: RosterVersion, d
     domain::RESCUE.message(&[consortium.as_bytes(), &version.0.to_be_bytes(), digest.as_bytes()])
 }
 
-impl Rescue {
+impl RescueProof {
     /// Checks the agreement of root key and hubs to the version with this digest, as the successor of `before`.
     pub(super) fn verify(
         &self,
@@ -52,7 +54,7 @@ impl Rescue {
     }
 }
 
-impl Endorsement {
+impl RootEndorsement {
     /// Checks certificate and signature.
     ///
     /// # Errors
@@ -92,10 +94,10 @@ impl ProvenLeaf {
         before: &VerifiedRoster,
         digest: &RosterDigest,
         verifier: &dyn SignatureVerifier,
-    ) -> Result<(), LeafFault> {
-        let (hub, log) = before.log(&self.log).ok_or(LeafFault::NotAnActiveLog)?;
+    ) -> Result<(), ProvenLeafError> {
+        let (hub, log) = before.log(&self.log).ok_or(ProvenLeafError::NotAnActiveLog)?;
         if hub.status != HubStatus::Active || hub.current_log() != Some(log) {
-            return Err(LeafFault::NotAnActiveLog);
+            return Err(ProvenLeafError::NotAnActiveLog);
         }
         // Accept only the newest keys, because retired keys could sign a backdated checkpoint.
         let newest = |time: UnixSeconds| {
@@ -108,7 +110,7 @@ impl ProvenLeaf {
             {
                 Ok(())
             }
-            _ => Err(LeafFault::OtherVersion),
+            _ => Err(ProvenLeafError::OtherVersion),
         }
     }
 }
@@ -135,7 +137,7 @@ pub enum RescueError {
         /// The log.
         log: LogId,
         /// The cause.
-        fault: LeafFault,
+        fault: ProvenLeafError,
     },
     /// The version before has fewer than [`RESCUE_HUBS_MIN`] active hubs.
     #[error("a rescue needs at least {RESCUE_HUBS_MIN} active hubs, but the roster has {0}")]

@@ -2,7 +2,7 @@
 
 use sha2::{Digest, Sha256};
 
-use super::super::chain::{Accepted, RosterChain, RosterFile};
+use super::super::chain::{RosterAcceptance, RosterChain, RosterFile};
 use super::super::digest::{p384_spki, roster_digest};
 use super::super::fixtures::*;
 use super::super::roster::{RosterBody, SignedRoster};
@@ -43,9 +43,9 @@ fn digest(body: &RosterBody) -> RosterDigest {
     roster_digest(&codec::encode(body))
 }
 
-fn endorsement(before: &VerifiedRoster, body: &RosterBody) -> Endorsement {
+fn endorsement(before: &VerifiedRoster, body: &RosterBody) -> RootEndorsement {
     let message = rescue_signing_bytes(&before.consortium(), body.version, &digest(body));
-    Endorsement { root_certificate: certificate(), signature: stretch(root_key().as_bytes(), &message).into() }
+    RootEndorsement { root_certificate: certificate(), signature: stretch(root_key().as_bytes(), &message).into() }
 }
 
 /// The consent of the roster's `hub`-th hub, modified by `change`.
@@ -64,7 +64,7 @@ fn consent(before: &VerifiedRoster, body: &RosterBody, hub: usize, change: impl 
 /// The roster, signed by its new officers, endorsed by the root key, and with the consent of the first two hubs.
 fn rescued(before: &VerifiedRoster, body: &RosterBody) -> SignedRoster {
     let consents = [0, 1].map(|hub| consent(before, body, hub, |_| {})).to_vec();
-    SignedRoster { rescue: Some(Rescue { endorsement: endorsement(before, body), consents }), ..sign(body, &NEW) }
+    SignedRoster { rescue: Some(RescueProof { endorsement: endorsement(before, body), consents }), ..sign(body, &NEW) }
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn hubs_and_root_key_together_seat_new_officers() {
     let file = RosterFile::from_bytes(&RosterFile { rosters }.to_bytes()).unwrap();
     let mut chain = RosterChain::verify_file(&founding.consortium(), &file, NOW, &FakeVerifier).unwrap();
     let onwards = next_body(&chain.current(), |body| body.policy = Some(PolicyDigest([1; 32])));
-    assert!(matches!(chain.accept(&sign(&onwards, &NEW[..2]), NOW, &FakeVerifier), Ok(Accepted::Newer(_))));
+    assert!(matches!(chain.accept(&sign(&onwards, &NEW[..2]), NOW, &FakeVerifier), Ok(RosterAcceptance::Newer(_))));
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn nothing_less_seats_them() {
     check(&|signed| drop(signed.signatures.pop()), RosterError::Quorum { count: 2, needed: 3 });
     let other = next_body(&before, |body| body.policy = Some(PolicyDigest([1; 32])));
 
-    let rescue = |change: &dyn Fn(&mut Rescue), expected: RescueError| {
+    let rescue = |change: &dyn Fn(&mut RescueProof), expected: RescueError| {
         check(&|signed| change(signed.rescue.as_mut().unwrap()), expected.into());
     };
     let few = |agreeing| RescueError::NoMajority { agreeing, active: 3 };
@@ -103,23 +103,23 @@ fn nothing_less_seats_them() {
     rescue(&|rescue| rescue.endorsement.root_certificate[0] ^= 1, RescueError::RootCertificate);
 
     let log = before.hubs()[1].logs[0].id;
-    let consents = |second: &dyn Fn(&mut Consent), fault: LeafFault| {
+    let consents = |second: &dyn Fn(&mut Consent), fault: ProvenLeafError| {
         rescue(&|rescue| second(&mut rescue.consents[1]), RescueError::Consent { log, fault });
     };
     let share = |change: fn(&mut RosterShare)| {
-        consents(&|second| *second = consent(&before, &body, 1, change), LeafFault::OtherVersion);
+        consents(&|second| *second = consent(&before, &body, 1, change), ProvenLeafError::OtherVersion);
     };
     share(|share| share.successor = None);
     share(|share| share.successor = Some(RosterDigest([1; 32])));
     share(|share| share.version.0 += 1);
     share(|share| share.digest = RosterDigest([1; 32]));
-    consents(&|second| second.opening.inner_mac = [0; 32], LeafFault::Opening(OpeningError::Commitment));
+    consents(&|second| second.opening.inner_mac = [0; 32], ProvenLeafError::Opening(OpeningError::Commitment));
     // The proof of another hub's log.
     let foreign = consent(&before, &body, 0, |_| {});
     let named = Origin::parse(&before.hubs()[0].logs[0].origin).unwrap();
-    consents(&|second| second.proof = foreign.proof.clone(), LeafFault::Note(NoteError::OtherLog(named)));
+    consents(&|second| second.proof = foreign.proof.clone(), ProvenLeafError::Note(NoteError::OtherLog(named)));
     let cut = |second: &mut Consent| second.proof.truncate(99);
-    consents(&cut, LeafFault::Proof(ProofFile::parse(&foreign.proof[..99]).unwrap_err()));
+    consents(&cut, ProvenLeafError::Proof(ProofFile::parse(&foreign.proof[..99]).unwrap_err()));
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn only_active_hubs_have_a_say() {
     let suspended = next_body(&before, |body| body.hubs[1].status = HubStatus::Suspended);
     let before = verify_next(&before, &sign(&suspended, &OFFICERS[..2]), NOW, &FakeVerifier).unwrap();
     let refused = verify_next(&before, &rescued(&before, &new_officers(&before)), NOW, &FakeVerifier).unwrap_err();
-    let fault = LeafFault::NotAnActiveLog;
+    let fault = ProvenLeafError::NotAnActiveLog;
     assert_eq!(refused, RescueError::Consent { log: before.hubs()[1].logs[0].id, fault }.into());
 
     // Two are left, and both agree.
@@ -151,7 +151,7 @@ fn neither_retired_keys_nor_an_earlier_time_agree() {
     for body in [retired, next_body(&old, |body| body.issued = later)] {
         let before = verify_next(&old, &sign(&body, &OFFICERS[..2]), NOW, &FakeVerifier).unwrap();
         let refused = verify_next(&before, &rescued(&before, &new_officers(&before)), NOW, &FakeVerifier).unwrap_err();
-        let fault = LeafFault::Outdated;
+        let fault = ProvenLeafError::Outdated;
         assert_eq!(refused, RescueError::Consent { log: before.hubs()[0].logs[0].id, fault }.into());
     }
 }
@@ -166,10 +166,10 @@ fn a_stolen_quorum_does_not_set_a_rescue_aside() {
     let mut accept = |signed: &SignedRoster| chain.accept(signed, NOW, &FakeVerifier);
     let rescue = new_officers(&before);
     let theirs = next_body(&before, |body| body.policy = Some(PolicyDigest([1; 32])));
-    assert!(matches!(accept(&sign(&rescue, &OFFICERS[..2])), Ok(Accepted::Newer(_))));
-    assert!(matches!(accept(&sign(&theirs, &OFFICERS[..2])), Ok(Accepted::Twin(_))));
-    assert!(matches!(accept(&rescued(&before, &rescue)), Ok(Accepted::Rescued(_))));
-    assert!(matches!(accept(&sign(&rescue, &OFFICERS[..2])), Ok(Accepted::Known)));
+    assert!(matches!(accept(&sign(&rescue, &OFFICERS[..2])), Ok(RosterAcceptance::Newer(_))));
+    assert!(matches!(accept(&sign(&theirs, &OFFICERS[..2])), Ok(RosterAcceptance::Twin(_))));
+    assert!(matches!(accept(&rescued(&before, &rescue)), Ok(RosterAcceptance::Rescued(_))));
+    assert!(matches!(accept(&sign(&rescue, &OFFICERS[..2])), Ok(RosterAcceptance::Known)));
 
     let resolution = next_body(&before, |body| {
         body.version.0 += 1;
@@ -178,7 +178,7 @@ fn a_stolen_quorum_does_not_set_a_rescue_aside() {
         body.officers = NEW.map(officer).to_vec();
     });
     assert_eq!(accept(&sign(&resolution, &OFFICERS[..2])).unwrap_err(), RosterError::RescueNeeded);
-    assert!(matches!(accept(&rescued(&before, &resolution)), Ok(Accepted::Newer(_))));
+    assert!(matches!(accept(&rescued(&before, &resolution)), Ok(RosterAcceptance::Newer(_))));
     let reread = RosterChain::verify_file(&founding.consortium(), &chain.to_file(), NOW, &FakeVerifier).unwrap();
     assert_eq!(reread.current().digest(), digest(&resolution));
 }

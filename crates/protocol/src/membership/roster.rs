@@ -14,6 +14,8 @@ use crate::log::record::Opening;
 use crate::signing::{EncryptionPublicKey, MlDsa65PublicKey, OfficerKeys, OfficerSignatures, P384Signature};
 use crate::suite::Suite;
 
+pub use self::{CustodyRequirement as CustodyDemand, RescueProof as Rescue, RootEndorsement as Endorsement}; // former names
+
 /// Body of one roster version: what officers sign.
 ///
 /// Version 0 founds the consortium and names no hub, log, group or policy; its digest is the consortium id.
@@ -269,13 +271,13 @@ pub struct GroupDocument {
     pub salt: [u8; 32],
     /// Where members must store their post-quantum signing keys, if restricted.
     #[n(6)]
-    pub demand: Option<CustodyDemand>,
+    pub demand: Option<CustodyRequirement>,
 }
 
 /// A sharing group's requirement for storing post-quantum signing keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
-pub enum CustodyDemand {
+pub enum CustodyRequirement {
     /// The keys must be on a token, so hubs with `pq: software` are excluded.
     #[n(0)]
     OnToken,
@@ -305,7 +307,7 @@ pub struct SignedRoster {
     pub signatures: Vec<RosterSignature>,
     /// Replaces the previous officers' signatures if their quorum is lost.
     #[n(2)]
-    pub rescue: Option<Rescue>,
+    pub rescue: Option<RescueProof>,
 }
 
 impl SignedRoster {
@@ -358,10 +360,10 @@ pub enum AssociateRole {
 /// The proof that authorises a roster when the officers' quorum is lost.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Rescue {
+pub struct RescueProof {
     /// The root key's agreement.
     #[n(0)]
-    pub endorsement: Endorsement,
+    pub endorsement: RootEndorsement,
     /// The hubs' agreement, in ascending log id.
     #[n(1)]
     pub consents: Vec<Consent>,
@@ -370,7 +372,7 @@ pub struct Rescue {
 /// The root key's signature, with the certificate that names the key: the roster pins its digest.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Endorsement {
+pub struct RootEndorsement {
     /// Root certificate, DER.
     #[cbor(n(0), with = "minicbor::bytes")]
     pub root_certificate: Vec<u8>,

@@ -16,11 +16,13 @@ use crate::limits::{
 use crate::log::checkpoint::Origin;
 use crate::signing::{EncryptionPublicKey, MlDsa65PublicKey, P384PublicKey};
 
+pub use self::RosterBodyError as RosterFault; // former name
+
 /// Validates a roster body: format, order, limits, uniqueness, quorum and founding rules.
 ///
 /// # Errors
 /// The first rule that is broken.
-pub fn check_body(body: &RosterBody) -> Result<(), RosterFault> {
+pub fn check_body(body: &RosterBody) -> Result<(), RosterBodyError> {
     check_frame(body)?;
     check_officers(body)?;
     ascending(body.hubs.iter().map(|hub| hub.id), "hubs")?;
@@ -37,7 +39,7 @@ pub fn check_body(body: &RosterBody) -> Result<(), RosterFault> {
 ///
 /// # Errors
 /// The first rule that is broken.
-pub fn check_newcomer(hub: &HubEntry) -> Result<(), RosterFault> {
+pub fn check_newcomer(hub: &HubEntry) -> Result<(), RosterBodyError> {
     check_hub(hub)?;
     SeenKeys::default().hub(hub)
 }
@@ -45,8 +47,8 @@ pub fn check_newcomer(hub: &HubEntry) -> Result<(), RosterFault> {
 /// Checks that the roster does not already use any key of a joining hub, for any purpose.
 ///
 /// # Errors
-/// [`RosterFault::Reused`].
-pub fn check_new_keys(body: &RosterBody, hub: &HubEntry) -> Result<(), RosterFault> {
+/// [`RosterBodyError::Reused`].
+pub fn check_new_keys(body: &RosterBody, hub: &HubEntry) -> Result<(), RosterBodyError> {
     let mut seen = SeenKeys::default();
     seen.body(body)?;
     seen.hub(hub)
@@ -55,8 +57,8 @@ pub fn check_new_keys(body: &RosterBody, hub: &HubEntry) -> Result<(), RosterFau
 /// Checks that the roster does not already use an encryption key.
 ///
 /// # Errors
-/// [`RosterFault::Reused`].
-pub fn check_new_encryption_key(body: &RosterBody, key: &EncryptionPublicKey) -> Result<(), RosterFault> {
+/// [`RosterBodyError::Reused`].
+pub fn check_new_encryption_key(body: &RosterBody, key: &EncryptionPublicKey) -> Result<(), RosterBodyError> {
     let mut seen = SeenKeys::default();
     seen.body(body)?;
     seen.encryption(key)
@@ -84,45 +86,45 @@ impl HubStatus {
     }
 }
 
-fn check_frame(body: &RosterBody) -> Result<(), RosterFault> {
+fn check_frame(body: &RosterBody) -> Result<(), RosterBodyError> {
     well_formed("name", &body.name, is_name)?;
-    let life = body.expires.0.checked_sub(body.issued.0).filter(|life| *life > 0).ok_or(RosterFault::Lifetime)?;
+    let life = body.expires.0.checked_sub(body.issued.0).filter(|life| *life > 0).ok_or(RosterBodyError::Lifetime)?;
     if life > ROSTER_LIFETIME_SECONDS_MAX {
-        return Err(RosterFault::Lifetime);
+        return Err(RosterBodyError::Lifetime);
     }
     if body.suites.is_empty() {
-        return Err(RosterFault::Missing("suites"));
+        return Err(RosterBodyError::Missing("suites"));
     }
     ascending(body.suites.iter(), "suites")?;
     ascending(body.predecessors.iter(), "predecessors")?;
     if body.versions.min == 0 || body.versions.min > body.versions.max {
-        return Err(RosterFault::ProtocolVersions);
+        return Err(RosterBodyError::ProtocolVersions);
     }
     let founding = body.version.0 == 0;
     let alone = body.hubs.is_empty() && body.associates.is_empty();
     let bare = alone && body.groups.is_empty() && body.policy.is_none() && body.exceptions.is_empty();
     match (founding, &body.consortium, body.predecessors.len()) {
         (true, None, 0) if bare => Ok(()),
-        (true, ..) => Err(RosterFault::Founding),
+        (true, ..) => Err(RosterBodyError::Founding),
         (false, Some(_), 1 | 2) => Ok(()),
-        (false, ..) => Err(RosterFault::Lineage),
+        (false, ..) => Err(RosterBodyError::Lineage),
     }
 }
 
-fn check_officers(body: &RosterBody) -> Result<(), RosterFault> {
+fn check_officers(body: &RosterBody) -> Result<(), RosterBodyError> {
     let officers = body.officers.len();
     limit(officers, OFFICERS_MAX, "officers")?;
     ascending(body.officers.iter().map(|officer| &officer.role), "officers")?;
     body.officers.iter().try_for_each(|officer| well_formed("role", &officer.role, is_role))?;
     let quorum = body.quorum as usize;
     if quorum * 2 <= officers || quorum > officers {
-        return Err(RosterFault::Quorum { quorum: body.quorum, officers });
+        return Err(RosterBodyError::Quorum { quorum: body.quorum, officers });
     }
     let distinct: BTreeSet<_> = body.officers.iter().map(|officer| &officer.keys.ml_dsa_87).collect();
-    if distinct.len() == officers { Ok(()) } else { Err(RosterFault::Reused("officer key")) }
+    if distinct.len() == officers { Ok(()) } else { Err(RosterBodyError::Reused("officer key")) }
 }
 
-fn check_hub(hub: &HubEntry) -> Result<(), RosterFault> {
+fn check_hub(hub: &HubEntry) -> Result<(), RosterBodyError> {
     well_formed("domain", &hub.domain, is_domain)?;
     limit(hub.roles.len(), ROLES_PER_HUB_MAX, "roles")?;
     hub.roles.iter().try_for_each(|role| well_formed("role", role, is_role))?;
@@ -130,7 +132,7 @@ fn check_hub(hub: &HubEntry) -> Result<(), RosterFault> {
     for endpoint in &hub.endpoints {
         well_formed("network", &endpoint.network, is_role)?;
         if !is_host(&endpoint.host) || endpoint.port == 0 {
-            return Err(RosterFault::Syntax {
+            return Err(RosterBodyError::Syntax {
                 what: "endpoint",
                 value: format!("{}:{}", endpoint.host, endpoint.port),
             });
@@ -144,26 +146,26 @@ fn check_hub(hub: &HubEntry) -> Result<(), RosterFault> {
     check_logs(hub)
 }
 
-fn check_logs(hub: &HubEntry) -> Result<(), RosterFault> {
+fn check_logs(hub: &HubEntry) -> Result<(), RosterBodyError> {
     at_least_one(hub.logs.len(), "logs")?;
     let mut origins = Vec::new();
     for log in &hub.logs {
         let origin = Origin::parse(&log.origin);
-        origins.push(origin.map_err(|_| RosterFault::Syntax { what: "origin", value: log.origin.clone() })?);
+        origins.push(origin.map_err(|_| RosterBodyError::Syntax { what: "origin", value: log.origin.clone() })?);
         check_periods(log)?;
     }
     ascending(origins.iter().map(Origin::generation), "logs")?;
     match origins.last() {
         Some(origin) if origin.domain() == hub.domain => Ok(()),
-        _ => Err(RosterFault::OriginOutsideDomain { domain: hub.domain.clone() }),
+        _ => Err(RosterBodyError::OriginOutsideDomain { domain: hub.domain.clone() }),
     }
 }
 
-fn check_periods(log: &LogEntry) -> Result<(), RosterFault> {
+fn check_periods(log: &LogEntry) -> Result<(), RosterBodyError> {
     at_least_one(log.keys.len(), "log keys")?;
     let have_length = log.keys.iter().all(|period| period.until.is_none_or(|until| period.from < until));
     let ascend = log.keys.is_sorted_by(|earlier, later| earlier.until.is_some_and(|until| until <= later.from));
-    if have_length && ascend { Ok(()) } else { Err(RosterFault::LogPeriods { origin: log.origin.clone() }) }
+    if have_length && ascend { Ok(()) } else { Err(RosterBodyError::LogPeriods { origin: log.origin.clone() }) }
 }
 
 #[derive(Default)]
@@ -176,7 +178,7 @@ struct SeenKeys<'a> {
 }
 
 impl<'a> SeenKeys<'a> {
-    fn body(&mut self, body: &'a RosterBody) -> Result<(), RosterFault> {
+    fn body(&mut self, body: &'a RosterBody) -> Result<(), RosterBodyError> {
         for officer in &body.officers {
             self.p384(&officer.keys.p384)?;
             self.encryption(&officer.encryption)?;
@@ -185,7 +187,7 @@ impl<'a> SeenKeys<'a> {
         body.hubs.iter().try_for_each(|hub| self.hub(hub))
     }
 
-    fn hub(&mut self, hub: &'a HubEntry) -> Result<(), RosterFault> {
+    fn hub(&mut self, hub: &'a HubEntry) -> Result<(), RosterBodyError> {
         hub.tls_keys.iter().try_for_each(|key| self.spki(*key, "tls key"))?;
         self.ml_dsa_65(&hub.authentication_key)?;
         self.encryption(&hub.recovery_key)?;
@@ -193,23 +195,23 @@ impl<'a> SeenKeys<'a> {
         hub.logs.iter().try_for_each(|log| self.log(log))
     }
 
-    fn spki(&mut self, digest: SpkiDigest, what: &'static str) -> Result<(), RosterFault> {
+    fn spki(&mut self, digest: SpkiDigest, what: &'static str) -> Result<(), RosterBodyError> {
         new_or(self.spki.insert(digest), what)
     }
 
-    fn p384(&mut self, key: &P384PublicKey) -> Result<(), RosterFault> {
+    fn p384(&mut self, key: &P384PublicKey) -> Result<(), RosterBodyError> {
         self.spki(p384_spki_digest(key), "p-384 key")
     }
 
-    fn ml_dsa_65(&mut self, key: &'a MlDsa65PublicKey) -> Result<(), RosterFault> {
+    fn ml_dsa_65(&mut self, key: &'a MlDsa65PublicKey) -> Result<(), RosterBodyError> {
         new_or(self.ml_dsa_65.insert(key), "ml-dsa-65 key")
     }
 
-    fn encryption(&mut self, key: &'a EncryptionPublicKey) -> Result<(), RosterFault> {
+    fn encryption(&mut self, key: &'a EncryptionPublicKey) -> Result<(), RosterBodyError> {
         new_or(self.encryption.insert(key), "encryption key")
     }
 
-    fn log(&mut self, log: &'a LogEntry) -> Result<(), RosterFault> {
+    fn log(&mut self, log: &'a LogEntry) -> Result<(), RosterBodyError> {
         new_or(self.log_ids.insert(log.id), "log id")?;
         new_or(self.origins.insert(&log.origin), "log origin")?;
         for period in &log.keys {
@@ -220,11 +222,11 @@ impl<'a> SeenKeys<'a> {
     }
 }
 
-fn new_or(inserted: bool, what: &'static str) -> Result<(), RosterFault> {
-    if inserted { Ok(()) } else { Err(RosterFault::Reused(what)) }
+fn new_or(inserted: bool, what: &'static str) -> Result<(), RosterBodyError> {
+    if inserted { Ok(()) } else { Err(RosterBodyError::Reused(what)) }
 }
 
-fn check_domains(body: &RosterBody) -> Result<(), RosterFault> {
+fn check_domains(body: &RosterBody) -> Result<(), RosterBodyError> {
     let mut domains = BTreeSet::new();
     for hub in body.hubs.iter().filter(|hub| hub.status.in_standing()) {
         new_or(domains.insert(&hub.domain), "domain")?;
@@ -232,67 +234,67 @@ fn check_domains(body: &RosterBody) -> Result<(), RosterFault> {
     Ok(())
 }
 
-fn check_countries(body: &RosterBody) -> Result<(), RosterFault> {
+fn check_countries(body: &RosterBody) -> Result<(), RosterBodyError> {
     limit(body.exceptions.len(), EXCEPTIONS_MAX, "exceptions")?;
     let mut excepted = BTreeSet::new();
     for text in &body.exceptions {
         let country = exception_country(text);
-        excepted.insert(country.ok_or_else(|| RosterFault::Syntax { what: "exception", value: text.clone() })?);
+        excepted.insert(country.ok_or_else(|| RosterBodyError::Syntax { what: "exception", value: text.clone() })?);
     }
     let mut active: BTreeMap<Country, HubId> = BTreeMap::new();
     for hub in body.hubs.iter().filter(|hub| hub.status == HubStatus::Active) {
         if active.insert(hub.country, hub.id).is_some() && !excepted.contains(&hub.country) {
-            return Err(RosterFault::CountryTwice(hub.country));
+            return Err(RosterBodyError::CountryTwice(hub.country));
         }
     }
     limit(body.hubs.len(), HUBS_MAX, "hubs")
 }
 
-fn check_associates(body: &RosterBody) -> Result<(), RosterFault> {
+fn check_associates(body: &RosterBody) -> Result<(), RosterBodyError> {
     limit(body.associates.len(), ASSOCIATES_MAX, "associates")?;
     ascending(body.associates.iter().map(|associate| &associate.name), "associates")?;
     for Associate { name, .. } in &body.associates {
         well_formed("associate", name, is_role)?;
         if body.officers.iter().any(|officer| officer.role == *name) {
-            return Err(RosterFault::Reused("name of an officer or associate"));
+            return Err(RosterBodyError::Reused("name of an officer or associate"));
         }
     }
     Ok(())
 }
 
-fn check_groups(body: &RosterBody) -> Result<(), RosterFault> {
+fn check_groups(body: &RosterBody) -> Result<(), RosterBodyError> {
     limit(body.groups.len(), GROUPS_MAX, "groups")?;
     ascending(body.groups.iter().map(|group| group.id), "groups")?;
     let expected = document_len(stanza_count(body));
     for group in &body.groups {
         if group.version == 0 || group.document.len() != expected {
-            return Err(RosterFault::GroupDocument { group: group.id, len: group.document.len(), expected });
+            return Err(RosterBodyError::GroupDocument { group: group.id, len: group.document.len(), expected });
         }
     }
     Ok(())
 }
 
-fn at_least_one(count: usize, what: &'static str) -> Result<(), RosterFault> {
+fn at_least_one(count: usize, what: &'static str) -> Result<(), RosterBodyError> {
     limit(count, KEYS_PER_HUB_MAX, what)?;
-    if count == 0 { Err(RosterFault::Missing(what)) } else { Ok(()) }
+    if count == 0 { Err(RosterBodyError::Missing(what)) } else { Ok(()) }
 }
 
-fn limit(count: usize, max: usize, what: &'static str) -> Result<(), RosterFault> {
-    if count > max { Err(RosterFault::TooMany { what, count, max }) } else { Ok(()) }
+fn limit(count: usize, max: usize, what: &'static str) -> Result<(), RosterBodyError> {
+    if count > max { Err(RosterBodyError::TooMany { what, count, max }) } else { Ok(()) }
 }
 
-fn well_formed(what: &'static str, value: &str, is_valid: fn(&str) -> bool) -> Result<(), RosterFault> {
-    if is_valid(value) { Ok(()) } else { Err(RosterFault::Syntax { what, value: value.to_owned() }) }
+fn well_formed(what: &'static str, value: &str, is_valid: fn(&str) -> bool) -> Result<(), RosterBodyError> {
+    if is_valid(value) { Ok(()) } else { Err(RosterBodyError::Syntax { what, value: value.to_owned() }) }
 }
 
-fn ascending<T: Ord>(items: impl Iterator<Item = T>, what: &'static str) -> Result<(), RosterFault> {
-    if items.is_sorted_by(|a, b| a < b) { Ok(()) } else { Err(RosterFault::Order(what)) }
+fn ascending<T: Ord>(items: impl Iterator<Item = T>, what: &'static str) -> Result<(), RosterBodyError> {
+    if items.is_sorted_by(|a, b| a < b) { Ok(()) } else { Err(RosterBodyError::Order(what)) }
 }
 
 /// Why a roster body is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub enum RosterFault {
+pub enum RosterBodyError {
     /// A text is not of its required form.
     #[error("invalid {what} `{value}`")]
     Syntax {

@@ -12,6 +12,8 @@ use crate::limits::ROSTER_GRACE_SECONDS;
 use crate::log::key_period::LogKeyPeriod;
 use crate::signing::LogKeys;
 
+pub use self::RosterValidity as Validity; // former name
+
 /// A Cross-Border Cyber Hub needs at least this many countries.
 const COUNTRIES_MIN: usize = 3;
 
@@ -29,7 +31,7 @@ pub struct VerifiedRoster {
 
 /// The expiry status of a roster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Validity {
+pub enum RosterValidity {
     /// In force.
     Current,
     /// Expired less than 14 days ago: membership is honoured, with loud warnings.
@@ -97,11 +99,11 @@ impl VerifiedRoster {
     }
 
     /// The expiry status at `now`.
-    pub fn validity(&self, now: UnixSeconds) -> Validity {
+    pub fn validity(&self, now: UnixSeconds) -> RosterValidity {
         match now.0.checked_sub(self.body.expires.0) {
-            None => Validity::Current,
-            Some(late) if late < ROSTER_GRACE_SECONDS => Validity::Grace,
-            Some(_) => Validity::Expired,
+            None => RosterValidity::Current,
+            Some(late) if late < ROSTER_GRACE_SECONDS => RosterValidity::Grace,
+            Some(_) => RosterValidity::Expired,
         }
     }
 

@@ -7,6 +7,8 @@ use thiserror::Error;
 
 use crate::ids::ConsortiumId;
 
+pub use self::SpokenIdError as SpokenError; // former name
+
 const GROUPS: usize = 16;
 const GROUP_DIGITS: usize = 6;
 
@@ -33,23 +35,23 @@ pub fn spoken_groups(id: &ConsortiumId) -> Vec<String> {
 /// Parses a consortium id from hexadecimal (either case) or digit groups, ignoring whitespace and hyphens.
 ///
 /// # Errors
-/// [`SpokenError`] names the group that is wrong.
-pub fn read_consortium_id(text: &str) -> Result<ConsortiumId, SpokenError> {
+/// [`SpokenIdError`] names the group that is wrong.
+pub fn read_consortium_id(text: &str) -> Result<ConsortiumId, SpokenIdError> {
     let compact: String = text.chars().filter(|c| !c.is_whitespace() && *c != '-').collect();
     if let Ok(id) = ConsortiumId::from_hex(&compact.to_ascii_lowercase()) {
         return Ok(id);
     }
     if compact.is_empty() || !compact.bytes().all(|digit| digit.is_ascii_digit()) {
-        return Err(SpokenError::NotAnId);
+        return Err(SpokenIdError::NotAnId);
     }
     let mut id = Vec::with_capacity(2 * GROUPS);
     for (place, digits) in (1..).zip(compact.as_bytes().chunks(GROUP_DIGITS)) {
         let text = std::str::from_utf8(digits).unwrap_or_default();
         let value = text.get(..GROUP_DIGITS - 1).and_then(|value| value.parse::<u16>().ok());
-        let value = value.filter(|value| group(place, *value) == text).ok_or(SpokenError::Group(place))?;
+        let value = value.filter(|value| group(place, *value) == text).ok_or(SpokenIdError::Group(place))?;
         id.extend(value.to_be_bytes());
     }
-    ConsortiumId::try_from(id.as_slice()).map_err(|_| SpokenError::Length(id.len() / 2))
+    ConsortiumId::try_from(id.as_slice()).map_err(|_| SpokenIdError::Length(id.len() / 2))
 }
 
 /// Five digits of a value and the check digit over its place, as two digits, and the value.
@@ -63,7 +65,7 @@ fn group(place: usize, value: u16) -> String {
 
 /// Why a consortium id cannot be parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub enum SpokenError {
+pub enum SpokenIdError {
     /// Neither hexadecimal nor digits.
     #[error("neither 64 hexadecimal digits nor 16 groups of 6 digits")]
     NotAnId,
@@ -110,15 +112,15 @@ mod tests {
                     }
                     digits[at] = other;
                     heard[place] = String::from_utf8(digits).unwrap();
-                    assert_eq!(read_consortium_id(&heard.join(" ")), Err(SpokenError::Group(place + 1)));
+                    assert_eq!(read_consortium_id(&heard.join(" ")), Err(SpokenIdError::Group(place + 1)));
                 }
             }
         }
         let mut swapped = groups.clone();
         swapped.swap(2, 3);
-        assert_eq!(read_consortium_id(&swapped.join(" ")), Err(SpokenError::Group(3)));
-        assert_eq!(read_consortium_id(&groups[..15].join(" ")), Err(SpokenError::Length(15)));
-        assert_eq!(read_consortium_id("five three"), Err(SpokenError::NotAnId));
-        assert_eq!(read_consortium_id(""), Err(SpokenError::NotAnId));
+        assert_eq!(read_consortium_id(&swapped.join(" ")), Err(SpokenIdError::Group(3)));
+        assert_eq!(read_consortium_id(&groups[..15].join(" ")), Err(SpokenIdError::Length(15)));
+        assert_eq!(read_consortium_id("five three"), Err(SpokenIdError::NotAnId));
+        assert_eq!(read_consortium_id(""), Err(SpokenIdError::NotAnId));
     }
 }

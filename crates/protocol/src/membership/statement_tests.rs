@@ -10,7 +10,7 @@ use super::fixtures::*;
 use super::group::*;
 use super::rescue::rescue_signing_bytes;
 use super::roster::*;
-use super::rules::RosterFault;
+use super::rules::RosterBodyError;
 use super::snapshot::RosterWarning;
 use super::suspension::*;
 use super::verify::verify_next;
@@ -222,19 +222,19 @@ fn possession_of_every_signing_key_is_needed() {
     changed.country = Country::parse("SE").unwrap();
     let good = possession(&body);
     let other = possession(&changed);
-    let check = |possession: Possession, key: &'static str| {
+    let check = |possession: PossessionProofs, key: &'static str| {
         let refused = body.with_possession(possession).check(&consortium, NOW, &FakeVerifier);
         assert_eq!(refused.unwrap_err(), EnrolmentError::Possession(key));
     };
-    check(Possession { tls: other.tls, ..good.clone() }, "tls");
-    check(Possession { authentication: other.authentication, ..good.clone() }, "authentication");
-    let log = |p384: &Possession, ml_dsa: &Possession| crate::signing::LogSignatures {
+    check(PossessionProofs { tls: other.tls, ..good.clone() }, "tls");
+    check(PossessionProofs { authentication: other.authentication, ..good.clone() }, "authentication");
+    let log = |p384: &PossessionProofs, ml_dsa: &PossessionProofs| crate::signing::LogSignatures {
         p384: p384.log.p384.clone(),
         ml_dsa_65: ml_dsa.log.ml_dsa_65.clone(),
     };
     let other = possession(&changed);
-    check(Possession { log: log(&other, &good), ..good.clone() }, "log");
-    check(Possession { log: log(&good, &other), ..good.clone() }, "log");
+    check(PossessionProofs { log: log(&other, &good), ..good.clone() }, "log");
+    check(PossessionProofs { log: log(&good, &other), ..good.clone() }, "log");
 }
 
 #[test]
@@ -265,30 +265,30 @@ fn a_request_must_be_new_to_the_roster() {
 /// A request whose entry would make the roster invalid is rejected immediately.
 #[test]
 fn the_entry_that_a_request_asks_for_keeps_the_rules() {
-    let refused = |change: &dyn Fn(&mut EnrolmentBody), fault: RosterFault| check_request(change, fault.into());
-    let syntax = |what, value: &str| RosterFault::Syntax { what, value: value.to_owned() };
+    let refused = |change: &dyn Fn(&mut EnrolmentBody), fault: RosterBodyError| check_request(change, fault.into());
+    let syntax = |what, value: &str| RosterBodyError::Syntax { what, value: value.to_owned() };
     refused(&|body| body.endpoints[0].port = 0, syntax("endpoint", "fi.hub.example:0"));
     let same_period = |body: &mut EnrolmentBody| body.encryption_keys[1].period = body.encryption_keys[0].period;
-    refused(&same_period, RosterFault::Order("encryption keys"));
-    refused(&|body| body.recovery_key = body.encryption_keys[0].key.clone(), RosterFault::Reused("encryption key"));
+    refused(&same_period, RosterBodyError::Order("encryption keys"));
+    refused(&|body| body.recovery_key = body.encryption_keys[0].key.clone(), RosterBodyError::Reused("encryption key"));
     let log_key = |body: &mut EnrolmentBody| {
         let key = body.tls_key.clone();
         with_manifest(body, |log| log.keys.p384 = key);
     };
-    refused(&log_key, RosterFault::Reused("p-384 key"));
+    refused(&log_key, RosterBodyError::Reused("p-384 key"));
     // A hub cannot reuse an officer's key.
     let roster = chain().current();
     let mut body = enrolment_body(roster.consortium());
     body.tls_key = officer(OFFICERS[0]).keys.p384;
     let checked = enrolment(&body).check(&roster.consortium(), NOW, &FakeVerifier).unwrap();
-    assert_eq!(checked.check_against(&roster), Err(RosterFault::Reused("tls key").into()));
+    assert_eq!(checked.check_against(&roster), Err(RosterBodyError::Reused("tls key").into()));
 }
 
-fn approval(request: &CheckedRequest, role: &str, change: impl FnOnce(&mut ApprovalBody)) -> Approval {
+fn approval(request: &CheckedEnrolment, role: &str, change: impl FnOnce(&mut ApprovalBody)) -> Approval {
     let mut body = ApprovalBody {
         consortium: request.body().consortium,
         request: *request.digest(),
-        verdict: Verdict::Approve,
+        verdict: ApprovalVerdict::Approve,
         reason: None,
         issued: NOW,
         role: role.to_owned(),
@@ -339,14 +339,14 @@ fn every_wrong_approval_is_refused() {
         ApprovalError::OtherRequest(OFFICERS[1].to_owned()),
     );
     check(approval(&request, OFFICERS[1], |body| body.issued.0 += 301), ApprovalError::FromTheFuture);
-    check(approval(&request, OFFICERS[1], |body| body.verdict = Verdict::Reject), ApprovalError::Reason);
+    check(approval(&request, OFFICERS[1], |body| body.verdict = ApprovalVerdict::Reject), ApprovalError::Reason);
     check(approval(&request, OFFICERS[1], |body| body.vet_again = None), ApprovalError::VettingDate);
     check(approval(&request, OFFICERS[1], |body| body.vet_again = Some(NOW)), ApprovalError::VettingDate);
-    let nameless = Evidence { kind: String::new(), digest: [0; 32] };
+    let nameless = VettingEvidence { kind: String::new(), digest: [0; 32] };
     check(approval(&request, OFFICERS[1], |body| body.evidence.push(nameless)), ApprovalError::Evidence);
     check(approval(&request, "officer-9", |_| {}), ApprovalError::UnknownOfficer("officer-9".to_owned()));
     let reject = approval(&request, OFFICERS[1], |body| {
-        body.verdict = Verdict::Reject;
+        body.verdict = ApprovalVerdict::Reject;
         body.vet_again = None;
         body.reason = Some("no designation act".to_owned());
     });
@@ -379,13 +379,13 @@ fn group_documents_are_padded_and_match_their_entry() {
     assert_eq!(everyone.to_padded().unwrap().len(), PLAINTEXT_BYTES);
     let mut tail = padded.clone();
     *tail.last_mut().unwrap() = 1;
-    assert_eq!(GroupDocument::from_padded(&tail, &entry), Err(GroupFault::Padding));
+    assert_eq!(GroupDocument::from_padded(&tail, &entry), Err(GroupDocumentError::Padding));
     let renumbered = GroupEntry { version: 2, ..entry.clone() };
-    assert_eq!(GroupDocument::from_padded(&padded, &renumbered), Err(GroupFault::Commitment));
+    assert_eq!(GroupDocument::from_padded(&padded, &renumbered), Err(GroupDocumentError::Commitment));
     let other = GroupDocument { salt: [6; 32], ..document.clone() };
-    assert_eq!(GroupDocument::from_padded(&other.to_padded().unwrap(), &entry), Err(GroupFault::Commitment));
+    assert_eq!(GroupDocument::from_padded(&other.to_padded().unwrap(), &entry), Err(GroupDocumentError::Commitment));
     let nameless = GroupDocument { name: String::new(), ..document };
-    assert_eq!(nameless.to_padded(), Err(GroupFault::Content));
+    assert_eq!(nameless.to_padded(), Err(GroupDocumentError::Content));
 }
 
 #[test]
@@ -404,11 +404,15 @@ fn stanzas_go_to_every_hub_in_standing_and_every_officer() {
     let entitled: Vec<_> = plan.iter().map(|stanza| stanza.entitled).collect();
     assert_eq!(entitled, [false, true, false, true, true, true]);
     let stranger = plan_stanzas(roster.body(), &document(9), NOW);
-    assert_eq!(stranger, Err(GroupFault::UnknownMember(HubId([9; 16]))));
+    assert_eq!(stranger, Err(GroupDocumentError::UnknownMember(HubId([9; 16]))));
     let early = plan_stanzas(roster.body(), &document(2), UnixSeconds(0));
-    assert_eq!(early, Err(GroupFault::NoKey(HubId([1; 16]))));
+    assert_eq!(early, Err(GroupDocumentError::NoKey(HubId([1; 16]))));
     let bytes = vec![0; document_len(6)];
-    assert_eq!(SealedDocument::parse(&bytes), Err(GroupFault::Layout), "stanza count 0 does not fit the length");
+    assert_eq!(
+        SealedDocument::parse(&bytes),
+        Err(GroupDocumentError::Layout),
+        "stanza count 0 does not fit the length"
+    );
     assert!(codec::encode(&document(2)).len() < PLAINTEXT_BYTES);
 }
 

@@ -13,7 +13,7 @@ use crate::codec::{self, Canonical, CodecError};
 use crate::ids::{ConsortiumId, HubId, LogId, UnixSeconds};
 use crate::limits::STATEMENT_BYTES_MAX;
 use crate::log::key_period::LogKeyPeriod;
-use crate::log::manifest::{LogManifest, Prologue, log_id_of};
+use crate::log::manifest::{LogManifest, PreviousGeneration, log_id_of};
 use crate::signing::{LogSignatures, MlDsa65Signature, SignatureVerifier};
 
 /// The request file.
@@ -35,7 +35,7 @@ pub struct SuccessionRequest {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckedSuccession {
     manifest: Canonical<LogManifest>,
-    before: Prologue,
+    before: PreviousGeneration,
 }
 
 impl SuccessionRequest {
@@ -103,7 +103,7 @@ impl CheckedSuccession {
     }
 
     /// Where the generation before ends.
-    pub fn before(&self) -> &Prologue {
+    pub fn before(&self) -> &PreviousGeneration {
         &self.before
     }
 

@@ -9,6 +9,8 @@ use super::roster::SignedRoster;
 use super::snapshot::VerifiedRoster;
 use crate::ids::RosterDigest;
 
+pub use self::RosterConflictEvidence as TwinEvidence; // former name
+
 /// Maximum number of rosters stored per version: the first two, which were acted on, and the most recent others. A resolution is
 /// always sent right after its two predecessors, so both are present however many rosters an attacker signs.
 const HELD_MAX: usize = 6;
@@ -17,7 +19,7 @@ const ACTED_UPON: usize = 2;
 /// Proof that officers signed two different rosters with the same version. Anyone with the preceding chain can verify it.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct TwinEvidence {
+pub struct RosterConflictEvidence {
     /// The roster with the lower digest.
     #[n(0)]
     pub first: SignedRoster,
@@ -26,7 +28,7 @@ pub struct TwinEvidence {
     pub second: SignedRoster,
 }
 
-impl TwinEvidence {
+impl RosterConflictEvidence {
     pub(super) fn new(a: SignedRoster, b: SignedRoster) -> Self {
         if roster_digest(&a.body) < roster_digest(&b.body) {
             Self { first: a, second: b }
@@ -38,12 +40,12 @@ impl TwinEvidence {
 
 /// The rosters of one version in order of acceptance. There are several only in a conflict.
 #[derive(Clone, Debug)]
-pub(super) struct Siblings {
+pub(super) struct SameVersionRosters {
     first: Arc<VerifiedRoster>,
     others: Vec<Arc<VerifiedRoster>>,
 }
 
-impl Siblings {
+impl SameVersionRosters {
     pub(super) fn only(first: Arc<VerifiedRoster>) -> Self {
         Self { first, others: Vec::new() }
     }

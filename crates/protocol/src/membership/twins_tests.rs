@@ -1,6 +1,6 @@
 //! Tests for conflicting rosters, caused by stolen keys or mistakes, and their resolution.
 
-use super::super::chain::{Accepted, RosterChain, RosterFile};
+use super::super::chain::{RosterAcceptance, RosterChain, RosterFile};
 use super::super::fixtures::*;
 use super::super::roster::*;
 use super::super::verify::{RosterError, verify_next};
@@ -19,7 +19,7 @@ fn chain() -> RosterChain {
     RosterChain::verify_file(&founding.consortium(), &file, NOW, &FakeVerifier).unwrap()
 }
 
-fn accept(chain: &mut RosterChain, signed: &SignedRoster) -> Result<Accepted, RosterError> {
+fn accept(chain: &mut RosterChain, signed: &SignedRoster) -> Result<RosterAcceptance, RosterError> {
     let accepted = chain.accept(signed, NOW, &FakeVerifier);
     // The chain must survive a round trip through its on-disk format.
     let file = RosterFile::from_bytes(&chain.to_file().to_bytes()).unwrap();
@@ -72,13 +72,13 @@ fn twins_are_evidence_and_give_nobody_anything() {
     let before = chain.current();
     let a = successor(&chain, policy(1));
     let b = successor(&chain, remove);
-    assert!(matches!(accept(&mut chain, &a), Ok(Accepted::Newer(_))));
+    assert!(matches!(accept(&mut chain, &a), Ok(RosterAcceptance::Newer(_))));
     assert!(chain.settled().is_ok());
-    let Ok(Accepted::Twin(evidence)) = accept(&mut chain, &b) else { panic!("no twin") };
+    let Ok(RosterAcceptance::Twin(evidence)) = accept(&mut chain, &b) else { panic!("no twin") };
     evidence.verify(&chain, NOW, &FakeVerifier).unwrap();
     assert_eq!((chain.effective().digest(), chain.taken_out_by_twins()), (before.digest(), vec![REMOVED]));
     assert_eq!(chain.settled().unwrap_err(), RosterError::UnresolvedTwin(RosterVersion(2)));
-    assert!(matches!(accept(&mut chain, &a), Ok(Accepted::Known)));
+    assert!(matches!(accept(&mut chain, &a), Ok(RosterAcceptance::Known)));
 
     // Following only one of the conflicting rosters would let an attacker carry on.
     let onwards = sign(&next_body(&chain.current(), |_| {}), &OFFICERS[..2]);
@@ -87,7 +87,7 @@ fn twins_are_evidence_and_give_nobody_anything() {
     let mut same = evidence.clone();
     same.second = same.first.clone();
     assert_eq!(same.verify(&chain, NOW, &FakeVerifier), Err(RosterError::Predecessor));
-    let generations = TwinEvidence { first: before.signed().clone(), second: evidence.second };
+    let generations = RosterConflictEvidence { first: before.signed().clone(), second: evidence.second };
     assert_eq!(generations.verify(&chain, NOW, &FakeVerifier), Err(RosterError::Predecessor));
 }
 
@@ -110,7 +110,7 @@ fn a_resolution_is_refused_while_its_twins_are_not_both_held() {
     assert_eq!(accept(&mut chain, &made_up).unwrap_err(), RosterError::Predecessor);
     let twice = resolution(&before, [&a, &a], |_| {});
     assert_eq!(accept(&mut chain, &twice).unwrap_err(), RosterError::Predecessor);
-    assert!(matches!(accept(&mut chain, &resolution(&before, [&a, &b], |_| {})), Ok(Accepted::Newer(_))));
+    assert!(matches!(accept(&mut chain, &resolution(&before, [&a, &b], |_| {})), Ok(RosterAcceptance::Newer(_))));
     assert!(chain.settled().is_ok());
 }
 
@@ -193,7 +193,7 @@ fn rival_resolutions_are_twins_and_are_resolved_by_the_next_version() {
             let mut chain = chain();
             accept_all(&mut chain, &[&a, &b, &c, first]);
             assert!(chain.settled().is_ok());
-            assert!(matches!(accept(&mut chain, second), Ok(Accepted::Twin(_))));
+            assert!(matches!(accept(&mut chain, second), Ok(RosterAcceptance::Twin(_))));
             assert_eq!((chain.effective().digest(), chain.taken_out_by_twins()), (before.digest(), vec![REMOVED]));
             accept(&mut chain, &next).unwrap();
             assert_eq!(chain.settled().unwrap().digest(), digest(&next));
@@ -232,7 +232,7 @@ fn a_late_twin_of_an_older_version_is_evidence_and_changes_nothing() {
     let next = successor(&chain, |_| {});
     accept(&mut chain, &next).unwrap();
     let before = chain.to_file();
-    let Ok(Accepted::Twin(evidence)) = accept(&mut chain, &late) else { panic!("no evidence") };
+    let Ok(RosterAcceptance::Twin(evidence)) = accept(&mut chain, &late) else { panic!("no evidence") };
     evidence.verify(&chain, NOW, &FakeVerifier).unwrap();
     assert_eq!((chain.to_file(), chain.settled().unwrap().version()), (before, RosterVersion(3)));
     // Without a quorum it proves nothing.

@@ -7,7 +7,7 @@ use thiserror::Error;
 use super::digest::{consortium_id, roster_digest, roster_signing_bytes};
 use super::rescue::RescueError;
 use super::roster::{HubStatus, LogEntry, Officer, RosterBody, SignedRoster};
-use super::rules::{RosterFault, check_body};
+use super::rules::{RosterBodyError, check_body};
 use super::snapshot::VerifiedRoster;
 use crate::codec::{self, CodecError};
 use crate::diagnostic::ensure;
@@ -48,7 +48,7 @@ pub fn verify_next(
     now: UnixSeconds,
     verifier: &dyn SignatureVerifier,
 ) -> Result<VerifiedRoster, RosterError> {
-    verify_in(&Place::after(prev), codec::decode(&signed.body, ROSTER_BYTES_MAX)?, signed, now, verifier)
+    verify_in(&RosterChainPosition::after(prev), codec::decode(&signed.body, ROSTER_BYTES_MAX)?, signed, now, verifier)
 }
 
 /// Checks a body that nobody has signed yet as a successor of `prev`: what officers' tools do before they sign.
@@ -57,13 +57,13 @@ pub fn verify_next(
 /// The first rule that is broken.
 pub fn check_unsigned(prev: &VerifiedRoster, body: &[u8], now: UnixSeconds) -> Result<RosterBody, RosterError> {
     let body: RosterBody = codec::decode(body, ROSTER_BYTES_MAX)?;
-    Place::after(prev).check(&body, now)?;
+    RosterChainPosition::after(prev).check(&body, now)?;
     Ok(body)
 }
 
 /// The position that a roster must occupy in the chain.
 #[derive(Clone, Debug)]
-pub(super) struct Place<'a> {
+pub(super) struct RosterChainPosition<'a> {
     /// The roster previously in force, whose officers must sign.
     before: &'a VerifiedRoster,
     /// The expected predecessor digests, sorted: that of `before`, or those of two conflicting rosters.
@@ -73,7 +73,7 @@ pub(super) struct Place<'a> {
     needs_rescue: bool,
 }
 
-impl<'a> Place<'a> {
+impl<'a> RosterChainPosition<'a> {
     pub(super) fn after(prev: &'a VerifiedRoster) -> Self {
         let version = RosterVersion(prev.version().0.saturating_add(1));
         Self { before: prev, predecessors: vec![prev.digest()], version, needs_rescue: false }
@@ -128,7 +128,7 @@ pub fn passed_changeover(old: &RosterBody, new: &RosterBody, now: UnixSeconds) -
 
 /// Verifies a roster and its signatures for the given position in the chain.
 pub(super) fn verify_in(
-    place: &Place<'_>,
+    place: &RosterChainPosition<'_>,
     body: RosterBody,
     signed: &SignedRoster,
     now: UnixSeconds,
@@ -245,7 +245,7 @@ pub enum RosterError {
     Codec(#[from] CodecError),
     /// The roster body is invalid.
     #[error(transparent)]
-    Fault(#[from] RosterFault),
+    Fault(#[from] RosterBodyError),
     /// The rescue proof is invalid.
     #[error(transparent)]
     Rescue(#[from] RescueError),

@@ -1,8 +1,8 @@
 use super::super::chain::{ChainError, RosterChain, RosterFile};
 use super::super::fixtures::*;
 use super::super::roster::*;
-use super::super::rules::RosterFault;
-use super::super::snapshot::Validity;
+use super::super::rules::RosterBodyError;
+use super::super::snapshot::RosterValidity;
 use super::*;
 use crate::ids::*;
 use crate::limits::OFFICERS_MAX;
@@ -46,9 +46,9 @@ fn a_consortium_is_founded_and_admits_hubs() {
 fn validity_has_a_grace_of_14_days() {
     let roster = with_three_hubs();
     let expires = roster.body().expires.0;
-    assert_eq!(roster.validity(UnixSeconds(expires - 1)), Validity::Current);
-    assert_eq!(roster.validity(UnixSeconds(expires)), Validity::Grace);
-    assert_eq!(roster.validity(UnixSeconds(expires + 14 * 86_400)), Validity::Expired);
+    assert_eq!(roster.validity(UnixSeconds(expires - 1)), RosterValidity::Current);
+    assert_eq!(roster.validity(UnixSeconds(expires)), RosterValidity::Grace);
+    assert_eq!(roster.validity(UnixSeconds(expires + 14 * 86_400)), RosterValidity::Expired);
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn founding_needs_the_expected_id_and_every_officer() {
         let mut body = founding_body();
         change(&mut body);
         let signed = sign(&body, &OFFICERS);
-        assert_eq!(found(&consortium_id(&signed.body), &signed), RosterFault::Founding.into());
+        assert_eq!(found(&consortium_id(&signed.body), &signed), RosterBodyError::Founding.into());
     }
 }
 
@@ -133,7 +133,7 @@ fn versions_go_up_by_one_from_the_named_predecessor() {
     let foreign = ConsortiumId([1; 32]);
     let expected = RosterError::Consortium { expected: prev.consortium(), found: foreign };
     refuse_change(&prev, |body| body.consortium = Some(foreign), expected);
-    refuse_change(&prev, |body| body.consortium = None, RosterFault::Lineage);
+    refuse_change(&prev, |body| body.consortium = None, RosterBodyError::Lineage);
     refuse_change(&prev, |body| body.nonce = [0; 32], RosterError::Changed("nonce"));
 }
 
@@ -143,39 +143,43 @@ fn times_of_issue_are_judged() {
     let later = UnixSeconds(NOW.0 + 301);
     refuse_change(&prev, |body| body.issued = later, RosterError::FromTheFuture { issued: later, now: NOW });
     refuse_change(&prev, |body| body.issued = UnixSeconds(NOW.0 - 1), RosterError::Changed("time of issue, backwards"));
-    refuse_change(&prev, |body| body.expires = body.issued, RosterFault::Lifetime);
-    refuse_change(&prev, |body| body.expires = UnixSeconds(NOW.0 + 86_400 * 401), RosterFault::Lifetime);
+    refuse_change(&prev, |body| body.expires = body.issued, RosterBodyError::Lifetime);
+    refuse_change(&prev, |body| body.expires = UnixSeconds(NOW.0 + 86_400 * 401), RosterBodyError::Lifetime);
 }
 
 #[test]
 fn every_rule_of_the_body_is_kept() {
     let prev = with_three_hubs();
-    let quorum = |quorum| RosterFault::Quorum { quorum, officers: 3 };
+    let quorum = |quorum| RosterBodyError::Quorum { quorum, officers: 3 };
     refuse_change(&prev, |body| body.quorum = 1, quorum(1));
     refuse_change(&prev, |body| body.quorum = 4, quorum(4));
-    refuse_change(&prev, |body| body.officers.reverse(), RosterFault::Order("officers"));
-    refuse_change(&prev, |body| body.officers[1].keys = officer(OFFICERS[0]).keys, RosterFault::Reused("officer key"));
+    refuse_change(&prev, |body| body.officers.reverse(), RosterBodyError::Order("officers"));
+    refuse_change(
+        &prev,
+        |body| body.officers[1].keys = officer(OFFICERS[0]).keys,
+        RosterBodyError::Reused("officer key"),
+    );
     refuse_change(
         &prev,
         |body| body.officers[1].encryption = officer(OFFICERS[0]).encryption,
-        RosterFault::Reused("encryption key"),
+        RosterBodyError::Reused("encryption key"),
     );
-    refuse_change(&prev, |body| body.hubs.reverse(), RosterFault::Order("hubs"));
-    refuse_change(&prev, |body| body.suites.clear(), RosterFault::Missing("suites"));
-    refuse_change(&prev, |body| body.versions.min = 0, RosterFault::ProtocolVersions);
+    refuse_change(&prev, |body| body.hubs.reverse(), RosterBodyError::Order("hubs"));
+    refuse_change(&prev, |body| body.suites.clear(), RosterBodyError::Missing("suites"));
+    refuse_change(&prev, |body| body.versions.min = 0, RosterBodyError::ProtocolVersions);
     let same_domain = |body: &mut RosterBody| {
         let mut hub = hub(4, "AT");
         hub.logs[0].origin = "at.hub.example/prov/2".to_owned();
         body.hubs.push(hub);
     };
-    refuse_change(&prev, same_domain, RosterFault::Reused("domain"));
+    refuse_change(&prev, same_domain, RosterBodyError::Reused("domain"));
     let second = |body: &mut RosterBody| {
         let mut hub = hub(4, "AT");
         hub.domain = "second.hub.example".to_owned();
         hub.logs[0].origin = "second.hub.example/prov/1".to_owned();
         body.hubs.push(hub);
     };
-    refuse_change(&prev, second, RosterFault::CountryTwice(Country::parse("AT").unwrap()));
+    refuse_change(&prev, second, RosterBodyError::CountryTwice(Country::parse("AT").unwrap()));
     let excepted = next_body(&prev, |body| {
         second(body);
         body.exceptions = vec!["AT: two hubs under federal law".to_owned()];
@@ -193,7 +197,7 @@ fn no_key_serves_twice() {
                 body.hubs.push(hub(4, "FI"));
                 change(&mut body.hubs);
             },
-            RosterFault::Reused(what),
+            RosterBodyError::Reused(what),
         );
     };
     check(|hubs| hubs[3].tls_keys = hubs[0].tls_keys.clone(), "tls key");
@@ -213,30 +217,34 @@ fn no_key_serves_twice() {
 #[test]
 fn hub_entries_are_well_formed() {
     let prev = with_three_hubs();
-    let check = |change: fn(&mut HubEntry), expected: RosterFault| {
+    let check = |change: fn(&mut HubEntry), expected: RosterBodyError| {
         refuse_change(&prev, |body| change(&mut body.hubs[0]), expected)
     };
-    let syntax = |what, value: &str| RosterFault::Syntax { what, value: value.to_owned() };
+    let syntax = |what, value: &str| RosterBodyError::Syntax { what, value: value.to_owned() };
     check(|hub| hub.domain = "AT.hub".to_owned(), syntax("domain", "AT.hub"));
     check(|hub| hub.endpoints[0].port = 0, syntax("endpoint", "at.hub.example:0"));
     check(|hub| hub.endpoints[0].network = "Internet".to_owned(), syntax("network", "Internet"));
-    check(|hub| hub.tls_keys.clear(), RosterFault::Missing("tls keys"));
-    check(|hub| hub.encryption_keys.clear(), RosterFault::Missing("encryption keys"));
-    check(|hub| hub.encryption_keys.reverse(), RosterFault::Order("encryption keys"));
-    check(|hub| hub.logs.clear(), RosterFault::Missing("logs"));
+    check(|hub| hub.tls_keys.clear(), RosterBodyError::Missing("tls keys"));
+    check(|hub| hub.encryption_keys.clear(), RosterBodyError::Missing("encryption keys"));
+    check(|hub| hub.encryption_keys.reverse(), RosterBodyError::Order("encryption keys"));
+    check(|hub| hub.logs.clear(), RosterBodyError::Missing("logs"));
     check(|hub| hub.logs[0].origin = "at.hub.example/prov/01".to_owned(), syntax("origin", "at.hub.example/prov/01"));
     check(
         |hub| hub.logs[0].origin = "ee.hub.example/prov/7".to_owned(),
-        RosterFault::OriginOutsideDomain { domain: "at.hub.example".to_owned() },
+        RosterBodyError::OriginOutsideDomain { domain: "at.hub.example".to_owned() },
     );
-    let periods = RosterFault::LogPeriods { origin: "at.hub.example/prov/1".to_owned() };
+    let periods = RosterBodyError::LogPeriods { origin: "at.hub.example/prov/1".to_owned() };
     check(|hub| hub.logs[0].keys[0].until = Some(hub.logs[0].keys[0].from), periods);
     refuse_change(
         &prev,
         |body| {
             body.groups = vec![GroupEntry { id: GroupId([1; 16]), version: 1, commitment: [0; 32], document: vec![0] }]
         },
-        RosterFault::GroupDocument { group: GroupId([1; 16]), len: 1, expected: super::super::group::document_len(6) },
+        RosterBodyError::GroupDocument {
+            group: GroupId([1; 16]),
+            len: 1,
+            expected: super::super::group::document_len(6),
+        },
     );
 }
 
@@ -288,7 +296,7 @@ fn log_keys_rotate_by_ending_one_period() {
     refuse_change(
         &next,
         |body| body.hubs[0].logs[0].keys[0].until = None,
-        RosterFault::LogPeriods { origin: "at.hub.example/prov/1".to_owned() },
+        RosterBodyError::LogPeriods { origin: "at.hub.example/prov/1".to_owned() },
     );
     refuse_change(
         &next,

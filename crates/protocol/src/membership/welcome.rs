@@ -11,6 +11,8 @@ use crate::ids::{ConsortiumId, EncryptionKeyId, HubId};
 use crate::limits::{CERTIFICATE_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX};
 use crate::suite::Suite;
 
+pub use self::WelcomeBundle as Welcome; // former name
+
 /// Certificates from the hub's own up to the root.
 const CERTIFICATES_MAX: usize = 4;
 /// HPKE encapsulation and tag, and the CBOR around them.
@@ -40,7 +42,7 @@ pub struct CertificateDer(
 /// The bundle file.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Welcome {
+pub struct WelcomeBundle {
     /// The consortium.
     #[n(0)]
     pub consortium: ConsortiumId,
@@ -55,7 +57,7 @@ pub struct Welcome {
     pub sealed: Vec<u8>,
 }
 
-impl Welcome {
+impl WelcomeBundle {
     /// Canonical bytes.
     pub fn to_bytes(&self) -> Vec<u8> {
         codec::encode(self)

@@ -8,7 +8,7 @@ use std::{panic, thread};
 
 use crate::ids::{NodeHash, ObjectRoot};
 use crate::object::cti::CtiObject;
-use crate::object::layout::{Layout, ObjectError, SYSTEM_LEAVES};
+use crate::object::layout::{ObjectError, SYSTEM_LEAVES, TreeLayout};
 use crate::object::publish_share::{PublishShare, PublishedObject};
 use crate::object::subtrees::{Node, Subtrees};
 pub use crate::object::tree_leaf::AttributeSeed;
@@ -21,7 +21,7 @@ const TWO_THREADS_LEAVES_MIN: u64 = 1 << 13;
 
 /// A writer that counts bytes and buffers them up to `KEPT_BYTES_MAX`.
 #[derive(Default)]
-pub(super) struct Measured {
+pub(super) struct EncodedViewBuffer {
     pub(super) len: u64,
     pub(super) kept: Option<Vec<u8>>,
 }
@@ -32,12 +32,12 @@ pub struct AttributeTree<'a> {
     pub(super) native_digest: [u8; 32],
     pub(super) seed: AttributeSeed,
     pub(super) salts: Salts,
-    pub(super) layout: Layout,
+    pub(super) layout: TreeLayout,
     /// The hashes of the padding and system subtrees. Cached, because they are large and the same in every view.
     frame: Vec<Node>,
     root: ObjectRoot,
     /// The encoded full view, which the owner's copy and every unrestricted audience share.
-    pub(super) full: OnceLock<Arc<Measured>>,
+    pub(super) full: OnceLock<Arc<EncodedViewBuffer>>,
 }
 
 impl<'a> AttributeTree<'a> {
@@ -54,7 +54,7 @@ impl<'a> AttributeTree<'a> {
     /// # Errors
     /// As [`AttributeTree::build`].
     pub fn from_units(units: &'a Units, native_digest: [u8; 32], seed: AttributeSeed) -> Result<Self, ObjectError> {
-        let layout = Layout::of(units)?;
+        let layout = TreeLayout::of(units)?;
         let salts = Salts::new(&seed);
         let hash_frame = || frame(&layout, &salts, &native_digest);
         let (nodes, frame) = thread::scope(|scope| {
@@ -95,7 +95,7 @@ impl<'a> AttributeTree<'a> {
 }
 
 /// Hashes the unit and attribute leaves selected by `is_wanted`, which is called in document order.
-fn unit_nodes(units: &Units, layout: &Layout, salts: &Salts, is_wanted: &mut dyn FnMut() -> bool) -> Vec<Node> {
+fn unit_nodes(units: &Units, layout: &TreeLayout, salts: &Salts, is_wanted: &mut dyn FnMut() -> bool) -> Vec<Node> {
     let mut hasher = LeafHasher::default();
     // Units of different regions are interleaved, but each region's units arrive in leaf order.
     let mut regions: Vec<(Subtrees, u64)> =
@@ -130,7 +130,7 @@ fn join(mut nodes: Vec<Node>, frame: &[Node]) -> Subtrees {
 }
 
 /// Hashes the system leaves and all padding.
-fn frame(layout: &Layout, salts: &Salts, native_digest: &[u8; 32]) -> Vec<Node> {
+fn frame(layout: &TreeLayout, salts: &Salts, native_digest: &[u8; 32]) -> Vec<Node> {
     let mut hasher = LeafHasher::default();
     let mut nodes = Subtrees::default();
     let mut put =

@@ -17,17 +17,17 @@ use crate::limits::{
 };
 use crate::object::coarser::{self, ValueNeeded};
 use crate::object::marking::{Marking, MarkingError};
-use crate::object::marking_numbers::MarkingNumbers;
-use crate::object::unit::{Attribute, Unit, path_octets};
+use crate::object::marking_numbers::MarkingInterner;
+use crate::object::unit::{Attribute, Unit, path_bytes};
 use crate::object::units::Units;
 
 /// Leaves of the system region.
 pub(crate) const SYSTEM_LEAVES: u64 = 2;
 
 /// The layout of one object: a function of its units alone.
-pub(crate) struct Layout {
+pub(crate) struct TreeLayout {
     /// One for each distinct marking, in order of first appearance.
-    pub(crate) regions: Vec<Region>,
+    pub(crate) regions: Vec<MarkingRegion>,
     /// For each unit, its index in `regions`.
     pub(crate) of_units: Vec<u32>,
     /// Document order as runs of (region, units in a row); regions count from 0 in tree order.
@@ -37,7 +37,7 @@ pub(crate) struct Layout {
 }
 
 /// The subtree of all units with one marking.
-pub(crate) struct Region {
+pub(crate) struct MarkingRegion {
     pub(crate) marking: Marking,
     pub(crate) encoded: Vec<u8>,
     /// The index of the region's first leaf.
@@ -48,7 +48,7 @@ pub(crate) struct Region {
     rank: u32,
 }
 
-impl Region {
+impl MarkingRegion {
     fn empty(marking: &Marking) -> Result<Self, ObjectError> {
         marking.check_limits()?;
         Ok(Self { marking: marking.clone(), encoded: encode(marking), start: 0, used: 0, rank: 0 })
@@ -60,7 +60,7 @@ impl Region {
     }
 }
 
-impl Layout {
+impl TreeLayout {
     /// Computes the layout.
     ///
     /// # Errors
@@ -70,16 +70,16 @@ impl Layout {
         if leaves > ATTRIBUTES_MAX {
             return Err(ObjectError::TooManyAttributes { leaves });
         }
-        let mut known = MarkingNumbers::default();
+        let mut known = MarkingInterner::default();
         let mut regions = Vec::new();
         let mut of_units = Vec::with_capacity(units.len());
-        let mut paths = PathsOctets::default();
+        let mut paths = PathSizeBudget::default();
         for unit in units.iter() {
             check(&unit)?;
             let region = match known.get(&unit.marking) {
                 Some(region) => region,
                 None => {
-                    regions.push(Region::empty(&unit.marking)?);
+                    regions.push(MarkingRegion::empty(&unit.marking)?);
                     if regions.len() > OBJECT_MARKINGS_MAX {
                         return Err(ObjectError::TooManyMarkings);
                     }
@@ -87,7 +87,7 @@ impl Layout {
                 }
             };
             if let Some(region) = regions.get_mut(region as usize) {
-                let octets = unit.attributes.iter().map(|attribute| path_octets(&attribute.path)).sum();
+                let octets = unit.attributes.iter().map(|attribute| path_bytes(&attribute.path)).sum();
                 paths.add(unit.attributes.len(), octets, region.encoded.len())?;
                 region.used += 1 + unit.attributes.len() as u64;
             }
@@ -101,7 +101,7 @@ impl Layout {
     }
 
     /// The regions in tree order, each with its index in `regions`.
-    pub(crate) fn in_tree_order(&self) -> Vec<(u32, &Region)> {
+    pub(crate) fn in_tree_order(&self) -> Vec<(u32, &MarkingRegion)> {
         let mut regions: Vec<_> = (0..).zip(&self.regions).collect();
         regions.sort_unstable_by_key(|(_, region)| region.rank);
         regions
@@ -111,15 +111,15 @@ impl Layout {
 /// The running total of expanded path and marking sizes. A view encodes shared prefixes and markings only once, so without a limit
 /// a tiny payload could exhaust a reader's memory or CPU.
 #[derive(Default)]
-pub(crate) struct PathsOctets(u64);
+pub(crate) struct PathSizeBudget(u64);
 
-impl PathsOctets {
+impl PathSizeBudget {
     /// Adds a unit's sizes and enforces the limits.
-    pub(crate) fn add(&mut self, attributes: usize, octets: u64, marking_octets: usize) -> Result<(), ObjectError> {
+    pub(crate) fn add(&mut self, attributes: usize, octets: u64, marking_bytes: usize) -> Result<(), ObjectError> {
         if attributes > UNIT_ATTRIBUTES_MAX || octets > UNIT_PATHS_BYTES_MAX {
             return Err(ObjectError::UnitTooLarge { attributes, octets });
         }
-        self.0 += octets + (1 + attributes as u64) * marking_octets as u64;
+        self.0 += octets + (1 + attributes as u64) * marking_bytes as u64;
         if self.0 > OBJECT_PATHS_BYTES_MAX { Err(ObjectError::PathsTooLong) } else { Ok(()) }
     }
 }
@@ -173,8 +173,8 @@ fn path_digests(unit: &Unit) -> impl Iterator<Item = u64> {
 }
 
 /// Assigns each region its position, and returns the tree's leaf count.
-fn place(regions: &mut [Region]) -> u64 {
-    let mut by_size: Vec<&mut Region> = regions.iter_mut().collect();
+fn place(regions: &mut [MarkingRegion]) -> u64 {
+    let mut by_size: Vec<&mut MarkingRegion> = regions.iter_mut().collect();
     // Stable: regions of one size stay in order of first appearance.
     by_size.sort_by_key(|region| region.used.next_power_of_two());
     let mut end = SYSTEM_LEAVES;

@@ -1,6 +1,6 @@
 //! Markings: all handling data of a unit, and their lattice (FIRST TLP 2.0, PAP, releasability).
 //!
-//! [`Handling`] is the editable set of rules that an owner declares; [`Marking`] is its immutable form. A marking can only be
+//! [`HandlingRules`] is the editable set of rules that an owner declares; [`Marking`] is its immutable form. A marking can only be
 //! created, decoded or merged, and a merge is at least as strict as both inputs. Nobody can widen another hub's marking, because
 //! the attribute tree in the owner's log commits to it.
 
@@ -18,12 +18,14 @@ mod labels;
 
 pub use labels::{HeldReason, IdentifierRole, Pap, Tlp};
 
+pub use self::HandlingRules as Handling; // former name
+
 /// All handling data of one unit, as its owner states it.
 ///
 /// Deliberately not `Clone`, so that a [`Marking`] cannot be copied and then weakened.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
-pub struct Handling {
+pub struct HandlingRules {
     /// Who may see the unit.
     #[n(0)]
     pub tlp: Tlp,
@@ -83,8 +85,8 @@ pub struct Handling {
     pub releasable_to_hubs: Option<BTreeSet<HubId>>,
 }
 
-impl Handling {
-    /// Only a TLP and the default PAP (AMBER). Extend it as in `Handling { exercise: true, ..Handling::new(Tlp::Green) }`.
+impl HandlingRules {
+    /// Only a TLP and the default PAP (AMBER). Extend it as in `HandlingRules { exercise: true, ..HandlingRules::new(Tlp::Green) }`.
     pub fn new(tlp: Tlp) -> Self {
         Self {
             tlp,
@@ -147,7 +149,7 @@ impl Handling {
     }
 }
 
-/// The immutable handling rules of a unit. Dereferences to [`Handling`], encodes canonically, and is cheap to clone.
+/// The immutable handling rules of a unit. Dereferences to [`HandlingRules`], encodes canonically, and is cheap to clone.
 ///
 /// A field cannot be changed:
 ///
@@ -160,12 +162,12 @@ impl Handling {
 /// Nor can a weaker marking be built from the remaining fields:
 ///
 /// ```compile_fail,E0507
-/// use cresset_protocol::object::marking::{Handling, Marking, Tlp};
+/// use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
 /// let marking = Marking::new(Tlp::Red);
-/// let weaker = Handling { tlp: Tlp::Clear, ..*marking };
+/// let weaker = HandlingRules { tlp: Tlp::Clear, ..*marking };
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Marking(Arc<Handling>);
+pub struct Marking(Arc<HandlingRules>);
 
 impl Marking {
     /// The pointer address, which identifies the marking for as long as a clone of it is alive.
@@ -177,24 +179,24 @@ impl Marking {
     ///
     /// # Errors
     /// A list or text beyond its limit.
-    pub fn stated(handling: Handling) -> Result<Self, MarkingError> {
+    pub fn stated(handling: HandlingRules) -> Result<Self, MarkingError> {
         let marking = Self(Arc::new(handling));
         marking.check_limits().map(|()| marking)
     }
 
     /// Nothing but a TLP and the default PAP (AMBER).
     pub fn new(tlp: Tlp) -> Self {
-        Self(Arc::new(Handling::new(tlp)))
+        Self(Arc::new(HandlingRules::new(tlp)))
     }
 
     /// AMBER+STRICT by default: nobody stated a TLP.
     pub fn unlabelled() -> Self {
-        Self(Arc::new(Handling::unlabelled()))
+        Self(Arc::new(HandlingRules::unlabelled()))
     }
 
     /// RED and held for review: the label could not be trusted.
     pub fn held(reason: HeldReason) -> Self {
-        Self(Arc::new(Handling::held(reason)))
+        Self(Arc::new(HandlingRules::held(reason)))
     }
 
     /// Combines two markings, taking the stricter value of each field.
@@ -249,15 +251,15 @@ impl Marking {
     }
 
     /// Wraps `handling`, reusing this marking's allocation if they are equal.
-    fn shared(&self, handling: Handling) -> Self {
+    fn shared(&self, handling: HandlingRules) -> Self {
         if handling == **self { self.clone() } else { Self(Arc::new(handling)) }
     }
 }
 
 impl Deref for Marking {
-    type Target = Handling;
+    type Target = HandlingRules;
 
-    fn deref(&self) -> &Handling {
+    fn deref(&self) -> &HandlingRules {
         &self.0
     }
 }
@@ -271,7 +273,7 @@ impl<C> Encode<C> for Marking {
 impl<'b, C> Decode<'b, C> for Marking {
     fn decode(d: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
         let at = d.position();
-        let handling = Handling::decode(d, context)?;
+        let handling = HandlingRules::decode(d, context)?;
         Self::stated(handling).map_err(|_| decode::Error::message("marking beyond its limits").at(at))
     }
 }

@@ -7,13 +7,13 @@ use crate::object::marking::Marking;
 
 /// Interns markings. Looks up by pointer first, because millions of units share a few markings that can be costly to compare.
 #[derive(Clone, Default)]
-pub(super) struct MarkingNumbers {
+pub(super) struct MarkingInterner {
     by_content: BTreeMap<Marking, u32>,
     /// Cache by pointer address. Each entry keeps its marking alive, so that the address cannot be reused.
     met: HashMap<usize, (Marking, u32)>,
 }
 
-impl MarkingNumbers {
+impl MarkingInterner {
     pub(super) fn get(&mut self, marking: &Marking) -> Option<u32> {
         if let Some((_, number)) = self.met.get(&marking.address()) {
             return Some(*number);
@@ -46,7 +46,7 @@ mod tests {
 
     #[test]
     fn equal_markings_have_one_number_wherever_they_stand() {
-        let mut numbers = MarkingNumbers::default();
+        let mut numbers = MarkingInterner::default();
         let green = Marking::new(Tlp::Green);
         assert_eq!(numbers.get(&green), None);
         assert_eq!((numbers.add(&green), numbers.add(&Marking::new(Tlp::Red))), (0, 1));

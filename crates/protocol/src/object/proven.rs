@@ -11,11 +11,13 @@ use crate::object::publish_share::PublishShare;
 use crate::object::view::read::{in_memory, read_again};
 use crate::object::view::{ReadError, VerifiedView, View, ViewError, read};
 
+pub use self::VerifiedViewCache as Proven; // former name
+
 /// The number of cached digests, a few megabytes in total.
 const VIEWS_MAX: usize = 1 << 16;
 /// Views with at least this many units are cached in decoded form, because they are read several times after arrival.
 const KEPT_UNITS_MIN: usize = 10_000;
-/// Lifetime of a decoded view in calls of [`Proven::tick`]. This bounds how long erased content stays in memory.
+/// Lifetime of a decoded view in calls of [`VerifiedViewCache::tick`]. This bounds how long erased content stays in memory.
 const KEPT_TICKS: u8 = 15;
 
 /// Digest of a share and a payload that was verified against it. It confirms a guess of the content: store it only encrypted.
@@ -23,23 +25,23 @@ pub type ViewDigest = [u8; 32];
 
 /// Remembers which views were verified, by digest.
 #[derive(Default)]
-pub struct Proven(Mutex<Digests>);
+pub struct VerifiedViewCache(Mutex<ViewCacheState>);
 
 #[derive(Default)]
-struct Digests {
+struct ViewCacheState {
     known: BTreeSet<[u8; 32]>,
     by_age: VecDeque<[u8; 32]>,
-    kept: Option<Kept>,
+    kept: Option<DecodedViewEntry>,
 }
 
 /// The large view that was read last.
-struct Kept {
+struct DecodedViewEntry {
     digest: [u8; 32],
     view: VerifiedView,
     ticks: u8,
 }
 
-impl Proven {
+impl VerifiedViewCache {
     /// Reads a payload, and verifies it against the share of its PUBLISH unless these very bytes were verified before.
     ///
     /// # Errors
@@ -48,7 +50,7 @@ impl Proven {
         in_memory(self.read(|| Ok(payload), share))
     }
 
-    /// Streaming form of [`Proven::verify`]. Each call of `open` must return a reader at the start of the payload.
+    /// Streaming form of [`VerifiedViewCache::verify`]. Each call of `open` must return a reader at the start of the payload.
     ///
     /// # Errors
     /// As [`read`].
@@ -60,8 +62,8 @@ impl Proven {
         self.read_recorded(open, share, || None)
     }
 
-    /// [`Proven::read`] with persisted digests. On a cache miss, `recorded` must return the digest from
-    /// [`Proven::read_new_digested`] or [`Proven::note_digested`], loaded from authenticated storage.
+    /// [`VerifiedViewCache::read`] with persisted digests. On a cache miss, `recorded` must return the digest from
+    /// [`VerifiedViewCache::read_new_digested`] or [`VerifiedViewCache::note_digested`], loaded from authenticated storage.
     ///
     /// # Errors
     /// As [`read`].
@@ -73,7 +75,7 @@ impl Proven {
     ) -> Result<VerifiedView, ReadError> {
         let source = || open().map_err(ReadError::Source);
         if self.lock().kept.as_ref().is_some_and(|kept| kept.view.share() == share) {
-            let mut payload = Hashed::new(source()?, share);
+            let mut payload = PayloadHasher::new(source()?, share);
             io::copy(&mut payload, &mut io::sink()).map_err(ReadError::Source)?;
             let digest = payload.digest();
             if let Some(kept) = self.lock().kept.as_ref().filter(|kept| kept.digest == digest) {
@@ -81,7 +83,7 @@ impl Proven {
             }
         }
         // The digest covers the very bytes that were decoded, so a source that changes between passes gains nothing.
-        let mut payload = Hashed::new(source()?, share);
+        let mut payload = PayloadHasher::new(source()?, share);
         match read_again(&mut payload, share) {
             Ok(view) => {
                 let digest = payload.digest();
@@ -114,7 +116,7 @@ impl Proven {
         self.read_new_digested(payload, share).map(|(view, _)| view)
     }
 
-    /// [`Proven::read_new`], with the digest of what was verified.
+    /// [`VerifiedViewCache::read_new`], with the digest of what was verified.
     ///
     /// # Errors
     /// As [`read`].
@@ -123,7 +125,7 @@ impl Proven {
         payload: impl Read,
         share: &PublishShare,
     ) -> Result<(VerifiedView, ViewDigest), ReadError> {
-        let mut payload = Hashed::new(payload, share);
+        let mut payload = PayloadHasher::new(payload, share);
         let view = read(&mut payload, share)?;
         let digest = payload.digest();
         self.remember_view(digest, &view);
@@ -135,9 +137,9 @@ impl Proven {
         self.note_digested(own, share);
     }
 
-    /// [`Proven::note`], with the view's digest. `None` if the share does not commit to its tree.
+    /// [`VerifiedViewCache::note`], with the view's digest. `None` if the share does not commit to its tree.
     pub fn note_digested(&self, own: &View<'_>, share: &PublishShare) -> Option<ViewDigest> {
-        let mut hashed = Hashed::new(io::sink(), share);
+        let mut hashed = PayloadHasher::new(io::sink(), share);
         if !own.is_published_by(share) || own.write_to(&mut hashed).is_err() {
             return None;
         }
@@ -160,7 +162,7 @@ impl Proven {
     fn remember_view(&self, digest: [u8; 32], view: &VerifiedView) {
         self.remember(digest);
         if view.units().len() >= KEPT_UNITS_MIN {
-            let kept = Kept { digest, view: view.clone(), ticks: 0 };
+            let kept = DecodedViewEntry { digest, view: view.clone(), ticks: 0 };
             self.lock().kept = Some(kept);
         }
     }
@@ -177,18 +179,18 @@ impl Proven {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Digests> {
+    fn lock(&self) -> MutexGuard<'_, ViewCacheState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Hashes a share and the payload that is streamed through this wrapper.
-struct Hashed<T> {
+struct PayloadHasher<T> {
     inner: T,
     hash: Hasher,
 }
 
-impl<T> Hashed<T> {
+impl<T> PayloadHasher<T> {
     fn new(inner: T, share: &PublishShare) -> Self {
         let share = share.to_bytes();
         Self { inner, hash: Hasher::new(&[&(share.len() as u64).to_be_bytes(), &share]) }
@@ -199,7 +201,7 @@ impl<T> Hashed<T> {
     }
 }
 
-impl<R: Read> Read for Hashed<R> {
+impl<R: Read> Read for PayloadHasher<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let read = self.inner.read(out)?;
         self.hash.update(out.get(..read).unwrap_or_default());
@@ -207,7 +209,7 @@ impl<R: Read> Read for Hashed<R> {
     }
 }
 
-impl<W: Write> Write for Hashed<W> {
+impl<W: Write> Write for PayloadHasher<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.hash.update(bytes);
         Ok(bytes.len())
@@ -252,7 +254,7 @@ mod tests {
         PublishShare::new(Suite::Hybrid2026, published, Marking::new(tlp))
     }
 
-    fn known(proven: &Proven) -> usize {
+    fn known(proven: &VerifiedViewCache) -> usize {
         proven.lock().known.len()
     }
 
@@ -260,7 +262,7 @@ mod tests {
     fn what_was_verified_is_recognised_and_the_same() {
         let units = units();
         let tree = AttributeTree::from_units(&units, [9; 32], AttributeSeed::new([3; 32])).unwrap();
-        let proven = Proven::default();
+        let proven = VerifiedViewCache::default();
         let share = share(&tree, Tlp::Red);
         for payload in [tree.full_view(), tree.view(&|number, _| number == 0).unwrap()] {
             let bytes = payload.to_bytes();
@@ -275,7 +277,7 @@ mod tests {
     fn other_bytes_and_other_shares_are_verified_anew() {
         let units = units();
         let tree = AttributeTree::from_units(&units, [9; 32], AttributeSeed::new([3; 32])).unwrap();
-        let proven = Proven::default();
+        let proven = VerifiedViewCache::default();
         let strict = share(&tree, Tlp::Red);
         proven.note(&tree.full_view(), &strict);
         let bytes = tree.full_view().to_bytes();
@@ -297,12 +299,12 @@ mod tests {
         let strict = share(&tree, Tlp::Red);
         let weak = share(&tree, Tlp::Green);
         let bytes = tree.full_view().to_bytes();
-        let (view, digest) = Proven::default().read_new_digested(&bytes[..], &strict).unwrap();
-        assert_eq!(Proven::default().note_digested(&tree.full_view(), &strict), Some(digest));
-        assert_eq!(Proven::default().note_digested(&tree.full_view(), &weak), None);
+        let (view, digest) = VerifiedViewCache::default().read_new_digested(&bytes[..], &strict).unwrap();
+        assert_eq!(VerifiedViewCache::default().note_digested(&tree.full_view(), &strict), Some(digest));
+        assert_eq!(VerifiedViewCache::default().note_digested(&tree.full_view(), &weak), None);
 
         let after_restart = |bytes: &[u8], share: &PublishShare| {
-            in_memory(Proven::default().read_recorded(|| Ok(bytes), share, || Some(digest)))
+            in_memory(VerifiedViewCache::default().read_recorded(|| Ok(bytes), share, || Some(digest)))
         };
         assert_eq!(after_restart(&bytes, &strict), Ok(view));
         assert_eq!(after_restart(&bytes, &weak), Err(ViewError::ShareMarkingTooWeak));
@@ -317,7 +319,7 @@ mod tests {
         let empty = Unit { attributes: Vec::new(), ..units.first().unwrap().into_owned() };
         units.extend(vec![empty; KEPT_UNITS_MIN]);
         let tree = AttributeTree::from_units(&units, [9; 32], AttributeSeed::new([3; 32])).unwrap();
-        let proven = Proven::default();
+        let proven = VerifiedViewCache::default();
         let share = share(&tree, Tlp::Red);
         proven.note(&tree.full_view(), &share);
         for view in [tree.full_view(), tree.view(&|_, unit| unit.marking.tlp != Tlp::Red).unwrap()] {
@@ -332,7 +334,7 @@ mod tests {
     fn a_known_payload_is_read_once_and_a_changing_one_is_verified() {
         let units = units();
         let tree = AttributeTree::from_units(&units, [9; 32], AttributeSeed::new([3; 32])).unwrap();
-        let proven = Proven::default();
+        let proven = VerifiedViewCache::default();
         let share = share(&tree, Tlp::Red);
         let bytes = tree.full_view().to_bytes();
         let mut forged = bytes.clone();
@@ -348,7 +350,7 @@ mod tests {
 
     #[test]
     fn the_oldest_are_forgotten() {
-        let proven = Proven::default();
+        let proven = VerifiedViewCache::default();
         for n in 0..=VIEWS_MAX {
             let mut digest = [0; 32];
             digest[..8].copy_from_slice(&n.to_be_bytes());

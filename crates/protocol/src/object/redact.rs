@@ -5,7 +5,7 @@ use crate::object::attribute_tree::AttributeTree;
 use crate::object::publish_share::PublishShare;
 use crate::object::subtrees::{Node, Subtrees};
 use crate::object::unit::{Attribute, Unit};
-use crate::object::view::read::{Claimed, Openings, fold, in_memory};
+use crate::object::view::read::{DisclosedLeafHasher, UnverifiedView, fold, in_memory};
 use crate::object::view::wire::{RedactedPart, ViewPayload, ViewUnit};
 use crate::object::view::{ViewError, verify};
 
@@ -40,12 +40,12 @@ fn remove(
     share: &PublishShare,
     keep: &dyn Fn(&Unit, Option<&Attribute>) -> bool,
 ) -> Result<Vec<u8>, ViewError> {
-    let mut openings = Openings::new(share.padded_count);
+    let mut openings = DisclosedLeafHasher::new(share.padded_count);
     let mut disclosed = Subtrees::default();
     let mut gone = Vec::new();
     let mut kept = Vec::new();
     let mut markings = Vec::new();
-    let claimed = Claimed::read(payload, |sent, table| {
+    let claimed = UnverifiedView::read(payload, |sent, table| {
         let marking = table.get(sent.marking as usize).ok_or(ViewError::MarkingTable)?;
         let unit = sent.clone().into_unit(marking.clone());
         let is_wanted = keep(&unit, None);

@@ -8,7 +8,7 @@ use crate::limits::{MARKING_LIST_MAX, MARKING_TEXT_BYTES_MAX, PARENTS_MAX, UNIT_
 use crate::object::attribute_tree::{AttributeSeed, AttributeTree};
 use crate::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
 use crate::object::layout::ObjectError;
-use crate::object::marking::{Handling, Marking, Pap, Tlp};
+use crate::object::marking::{HandlingRules, Marking, Pap, Tlp};
 use crate::object::publish_share::{ParentRef, PublishShare, PublishShareError, PublishedObject};
 use crate::object::redact::{redact, redact_attributes};
 use crate::object::tree_leaf::{LeafContent, LeafHasher, Salts};
@@ -199,7 +199,7 @@ fn an_altered_value_is_refused() {
 fn a_weaker_marking_is_refused() {
     let weaken = |payload: &mut ViewPayload| {
         let green = payload.markings.iter_mut().find(|marking| marking.tlp == Tlp::Green).unwrap();
-        *green = Marking::stated(Handling { pap: Pap::Clear, ..Handling::new(Tlp::Green) }).unwrap();
+        *green = Marking::stated(HandlingRules { pap: Pap::Clear, ..HandlingRules::new(Tlp::Green) }).unwrap();
     };
     refused(weaken, ViewError::Root);
 }
@@ -458,8 +458,10 @@ fn arbitrary_units() -> impl Strategy<Value = Vec<Unit>> {
     proptest::collection::vec(one, 1..20).prop_map(|shapes| {
         let build = |(number, (tlp, attributes, grouped)): (u8, (usize, u32, bool))| {
             let unit = unit(number, Tlp::ALL[tlp], attributes);
-            let handling =
-                Handling { groups: grouped.then(|| [GroupId([5; 16])].into()), ..Handling::new(Tlp::ALL[tlp]) };
+            let handling = HandlingRules {
+                groups: grouped.then(|| [GroupId([5; 16])].into()),
+                ..HandlingRules::new(Tlp::ALL[tlp])
+            };
             Unit { marking: Marking::stated(handling).unwrap(), ..unit }
         };
         (0..).zip(shapes).map(build).collect()
@@ -515,7 +517,8 @@ fn a_short_view_makes_no_long_work() {
     let many_steps = refusal(&|payload| payload.units[0].prefix.resize(1_000, PathStep::Ordinal(0)));
     assert!(matches!(many_steps, ViewError::Codec(_)), "{many_steps}");
     let texts = || (0..MARKING_LIST_MAX).map(|n| format!("{n:0MARKING_TEXT_BYTES_MAX$}")).collect();
-    let long = Handling { purposes: texts(), licences: texts(), languages: texts(), ..Handling::new(Tlp::Green) };
+    let long =
+        HandlingRules { purposes: texts(), licences: texts(), languages: texts(), ..HandlingRules::new(Tlp::Green) };
     let long = Marking::stated(long).unwrap();
     assert_eq!(refusal(&|payload| payload.markings[0] = long.clone()), ViewError::Object(ObjectError::PathsTooLong));
 }

@@ -3,7 +3,7 @@
 use minicbor::{Encode, Encoder};
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
-use crate::codec::Appended;
+use crate::codec::VecWriter;
 use crate::domain::{ATTRIBUTE, ATTRIBUTE_SALT};
 use crate::hash::{HmacKey, sha256};
 use crate::ids::{NodeHash, ObjectUuid};
@@ -100,33 +100,33 @@ impl LeafHasher {
     }
 }
 
-type Written = Result<(), minicbor::encode::Error<std::convert::Infallible>>;
+type LeafEncodeResult = Result<(), minicbor::encode::Error<std::convert::Infallible>>;
 
-fn encode_leaf(out: &mut Vec<u8>, salt: &Salt, index: u64, content: &LeafContent<'_>) -> Written {
-    Encoder::new(Appended(out)).array(5)?.bytes(salt)?.u64(index)?;
+fn encode_leaf(out: &mut Vec<u8>, salt: &Salt, index: u64, content: &LeafContent<'_>) -> LeafEncodeResult {
+    Encoder::new(VecWriter(out)).array(5)?.bytes(salt)?.u64(index)?;
     match content {
-        LeafContent::Native(digest) => Encoder::new(Appended(out)).u8(PLACE_NATIVE)?.null()?.bytes(&digest[..])?.ok(),
+        LeafContent::Native(digest) => Encoder::new(VecWriter(out)).u8(PLACE_NATIVE)?.null()?.bytes(&digest[..])?.ok(),
         LeafContent::Order(runs) => {
-            let mut e = Encoder::new(Appended(out));
+            let mut e = Encoder::new(VecWriter(out));
             e.u8(PLACE_ORDER)?.null()?;
             runs.encode(&mut e, &mut ())
         }
         LeafContent::Unit { marking, kind, type_name, uuid, attributes } => {
-            Encoder::new(Appended(out)).u8(PLACE_UNIT)?;
+            Encoder::new(VecWriter(out)).u8(PLACE_UNIT)?;
             out.extend_from_slice(marking);
-            let mut e = Encoder::new(Appended(out));
+            let mut e = Encoder::new(VecWriter(out));
             e.array(4)?.encode(kind)?.str(type_name)?.encode(uuid)?.u32(*attributes)?.ok()
         }
         LeafContent::Attribute { marking, prefix, tail, value } => {
-            let mut e = Encoder::new(Appended(out));
+            let mut e = Encoder::new(VecWriter(out));
             e.array((prefix.len() + tail.len()) as u64)?;
             for step in prefix.iter().chain(tail.iter()) {
                 e.encode(step)?;
             }
             out.extend_from_slice(marking);
-            Encoder::new(Appended(out)).str(value)?.ok()
+            Encoder::new(VecWriter(out)).str(value)?.ok()
         }
-        LeafContent::Padding => Encoder::new(Appended(out)).u8(PLACE_PADDING)?.null()?.null()?.ok(),
+        LeafContent::Padding => Encoder::new(VecWriter(out)).u8(PLACE_PADDING)?.null()?.null()?.ok(),
     }
 }
 

@@ -92,11 +92,11 @@ pub type Path = Vec<PathStep>;
 
 /// The size of a path for limit checks: 32 bytes per step plus its name, roughly its memory use (`protocol-spec/04-object.md`,
 /// 4.2).
-pub fn path_octets(steps: &[PathStep]) -> u64 {
-    const STEP_OCTETS: u64 = 32;
+pub fn path_bytes(steps: &[PathStep]) -> u64 {
+    const STEP_BYTES: u64 = 32;
     let of_step = |step: &PathStep| match step {
-        PathStep::Key(name) | PathStep::Tag(name) => STEP_OCTETS + name.len() as u64,
-        PathStep::Uuid(_) | PathStep::Ordinal(_) | PathStep::Coarser(_) => STEP_OCTETS,
+        PathStep::Key(name) | PathStep::Tag(name) => STEP_BYTES + name.len() as u64,
+        PathStep::Uuid(_) | PathStep::Ordinal(_) | PathStep::Coarser(_) => STEP_BYTES,
     };
     steps.iter().map(of_step).sum()
 }

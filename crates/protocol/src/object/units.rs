@@ -9,32 +9,32 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use crate::object::marking::Marking;
-use crate::object::marking_numbers::MarkingNumbers;
-use crate::object::unit::{Attribute, Unit, UnitKind, path_octets};
-use page::Page;
+use crate::object::marking_numbers::MarkingInterner;
+use crate::object::unit::{Attribute, Unit, UnitKind, path_bytes};
+use page::PackedUnitPage;
 
 /// Memory budget for decoded units, in bytes. Most objects fit entirely.
-const READY_OCTETS: u64 = 4 << 20;
+const READY_BYTES: u64 = 4 << 20;
 
 /// Units in document order.
 #[derive(Clone, Default)]
 pub struct Units {
     ready: Vec<Unit>,
-    ready_octets: u64,
-    pages: Vec<Arc<Page>>,
+    ready_bytes: u64,
+    pages: Vec<Arc<PackedUnitPage>>,
     /// Distinct markings of the units in pages, and their places in this list.
     markings: Vec<Marking>,
-    numbers: MarkingNumbers,
+    numbers: MarkingInterner,
     len: usize,
     values: usize,
 }
 
 /// A borrowed item of [`Units`]. Drop it before fetching the next, so that its allocation is reused, which is several times faster.
 #[derive(Clone, Debug)]
-pub struct UnitRef<'a>(Source<'a>);
+pub struct UnitRef<'a>(UnitStorage<'a>);
 
 #[derive(Clone, Debug)]
-enum Source<'a> {
+enum UnitStorage<'a> {
     Ready(&'a Unit),
     Unpacked(Arc<Unit>),
 }
@@ -46,7 +46,7 @@ impl UnitRef<'_> {
     }
 
     fn unpacked(unit: Arc<Unit>) -> Self {
-        Self(Source::Unpacked(unit))
+        Self(UnitStorage::Unpacked(unit))
     }
 }
 
@@ -55,8 +55,8 @@ impl Deref for UnitRef<'_> {
 
     fn deref(&self) -> &Unit {
         match &self.0 {
-            Source::Ready(unit) => unit,
-            Source::Unpacked(unit) => unit,
+            UnitStorage::Ready(unit) => unit,
+            UnitStorage::Unpacked(unit) => unit,
         }
     }
 }
@@ -85,7 +85,7 @@ impl Units {
 
     /// Approximate memory use in bytes.
     pub fn octets(&self) -> u64 {
-        self.ready_octets + self.pages.iter().map(|page| page.octets()).sum::<u64>()
+        self.ready_bytes + self.pages.iter().map(|page| page.octets()).sum::<u64>()
     }
 
     /// The first unit, which in a complete object is the container.
@@ -128,7 +128,7 @@ impl Units {
             let passed = number.checked_sub(next)?;
             next = number + 1;
             match self.ready.get(number) {
-                Some(unit) => Some(UnitRef(Source::Ready(unit))),
+                Some(unit) => Some(UnitRef(UnitStorage::Ready(unit))),
                 None => open.as_mut()?.nth(passed).map(UnitRef::unpacked),
             }
         })
@@ -146,8 +146,8 @@ impl Units {
     /// Adds a unit at the end.
     pub fn push(&mut self, unit: Unit) {
         (self.len, self.values) = (self.len + 1, self.values + unit.attributes.len());
-        if self.ready_octets < READY_OCTETS {
-            self.ready_octets += octets_of(&unit);
+        if self.ready_bytes < READY_BYTES {
+            self.ready_bytes += unit_bytes(&unit);
             return self.ready.push(unit);
         }
         let marking = self.numbers.get(&unit.marking).unwrap_or_else(|| {
@@ -163,7 +163,7 @@ impl Units {
     #[must_use]
     pub fn behind(mut self, first: Unit) -> Self {
         (self.len, self.values) = (self.len + 1, self.values + first.attributes.len());
-        self.ready_octets += octets_of(&first);
+        self.ready_bytes += unit_bytes(&first);
         self.ready.insert(0, first);
         self
     }
@@ -178,17 +178,17 @@ impl Units {
 
     fn ready_and<'u>(
         &'u self,
-        pages: impl Iterator<Item = &'u Arc<Page>> + Clone,
+        pages: impl Iterator<Item = &'u Arc<PackedUnitPage>> + Clone,
     ) -> impl Iterator<Item = UnitRef<'u>> + Clone {
         let unpacked = pages.flat_map(|page| page.unpack(&self.markings)).map(UnitRef::unpacked);
-        self.ready.iter().map(|unit| UnitRef(Source::Ready(unit))).chain(unpacked)
+        self.ready.iter().map(|unit| UnitRef(UnitStorage::Ready(unit))).chain(unpacked)
     }
 }
 
 /// Approximate memory use of a unit in bytes.
-fn octets_of(unit: &Unit) -> u64 {
+fn unit_bytes(unit: &Unit) -> u64 {
     let of_attribute =
-        |attribute: &Attribute| (size_of::<Attribute>() + attribute.value.len()) as u64 + path_octets(&attribute.path);
+        |attribute: &Attribute| (size_of::<Attribute>() + attribute.value.len()) as u64 + path_bytes(&attribute.path);
     (size_of::<Unit>() + unit.type_name.len()) as u64 + unit.attributes.iter().map(of_attribute).sum::<u64>()
 }
 
@@ -265,7 +265,7 @@ mod tests {
         let all: Vec<Unit> = (0..9_000).map(|number| unit(number, 1 + number % 30)).collect();
         let units: Units = all.iter().cloned().collect();
         assert_eq!((units.len(), units.values()), (all.len(), all.iter().map(|unit| unit.attributes.len()).sum()));
-        assert!(units.pages.len() > 3 && units.octets() < 2 * READY_OCTETS);
+        assert!(units.pages.len() > 3 && units.octets() < 2 * READY_BYTES);
         assert!(units.iter().map(UnitRef::into_owned).eq(all.iter().cloned()));
         for number in [0, 1, 4_000, 8_999] {
             assert_eq!(units.get(number).as_deref(), all.get(number));
@@ -298,7 +298,7 @@ mod tests {
             let attribute = |(steps, value): (Vec<u32>, u32)| Attribute { path: steps.into_iter().map(PathStep::Ordinal).collect(), value: "é".repeat(value as usize) };
             let of_shape = |(number, shape): (u32, Vec<_>)| Unit { attributes: shape.into_iter().map(attribute).collect(), ..unit(number, 0) };
             let all: Vec<Unit> = (0..).zip(shapes).map(of_shape).collect();
-            let mut units = Units { ready_octets: READY_OCTETS, ..Units::default() };
+            let mut units = Units { ready_bytes: READY_BYTES, ..Units::default() };
             units.extend(all.clone());
             let kept: Vec<UnitRef<'_>> = units.iter().collect();
             assert!(kept.iter().map(Deref::deref).eq(&all));

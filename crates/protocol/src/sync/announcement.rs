@@ -16,7 +16,7 @@ use crate::log::checkpoint::SignedCheckpoint;
 use crate::log::entry::{CheckedEntry, Entry, EntryError};
 use crate::log::merkle::Frontier;
 use crate::signing::SignatureVerifier;
-use crate::sync::directory::{Directory, NoteRefused};
+use crate::sync::directory::{LogDirectory, NoteVerifyError};
 
 /// A gossip message with a signed checkpoint and the entries added since the previous one.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -100,7 +100,7 @@ impl Announcement {
     /// Use [`AnnouncementError::is_invalid_for_anybody`] to distinguish invalid messages from a roster mismatch.
     pub fn verify(
         bytes: &[u8],
-        directory: &Directory,
+        directory: &LogDirectory,
         verifier: &dyn SignatureVerifier,
     ) -> Result<VerifiedAnnouncement, AnnouncementError> {
         let this: Self = codec::decode(bytes, FRAME_BYTES_MAX)?;
@@ -182,7 +182,7 @@ pub enum AnnouncementError {
     UnknownLog(LogId),
     /// The signed checkpoint is invalid.
     #[error(transparent)]
-    Note(#[from] NoteRefused),
+    Note(#[from] NoteVerifyError),
     /// No entries, too many, or too many hashes.
     #[error("entry or frontier count out of bounds")]
     Count,
@@ -203,6 +203,6 @@ pub enum AnnouncementError {
 impl AnnouncementError {
     /// Whether the message is invalid under any roster, so that the sender is at fault. Otherwise the two rosters may just differ.
     pub fn is_invalid_for_anybody(&self) -> bool {
-        !matches!(self, Self::UnknownLog(_) | Self::Note(NoteRefused::UnknownKeys))
+        !matches!(self, Self::UnknownLog(_) | Self::Note(NoteVerifyError::UnknownKeys))
     }
 }

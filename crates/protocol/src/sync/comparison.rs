@@ -8,6 +8,8 @@ use minicbor::{Decode, Encode};
 use crate::ids::{LogId, NodeHash, TreeSize};
 use crate::log::heads::{HeadsTable, LogHead};
 
+pub use self::{ComparisonFollowUp as FollowUp, HeadRangeDigest as Stretch, HeadsComparison as Comparison}; // former names
+
 /// Maximum number of heads in one response. A larger range is split.
 pub const HEADS_PER_ANSWER_MAX: usize = 64;
 /// Maximum number of sub-ranges in one response.
@@ -20,7 +22,7 @@ pub const NOTES_PER_REQUEST_MAX: usize = 16;
 /// A range of log ids, with a digest of a hub's heads in that range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(map)]
-pub struct Stretch {
+pub struct HeadRangeDigest {
     /// The exclusive lower bound, if any.
     #[n(0)]
     pub after: Option<LogId>,
@@ -34,7 +36,7 @@ pub struct Stretch {
 
 /// The response to a query about a range of log heads.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
-pub enum Comparison {
+pub enum HeadsComparison {
     /// The digests match.
     #[n(0)]
     Same,
@@ -43,7 +45,7 @@ pub enum Comparison {
     Heads(#[n(0)] Vec<LogHead>),
     /// There are too many heads: the sub-ranges in ascending order, each with the responder's digest.
     #[n(2)]
-    Parts(#[n(0)] Vec<Stretch>),
+    Parts(#[n(0)] Vec<HeadRangeDigest>),
 }
 
 /// A request for one signed checkpoint of a log.
@@ -60,14 +62,14 @@ pub struct WantedNote {
 
 /// The result of processing a comparison response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FollowUp {
+pub struct ComparisonFollowUp {
     /// The responder's heads that differ from the local ones.
     pub news: Vec<LogHead>,
     /// The sub-ranges to query next.
-    pub questions: Vec<Stretch>,
+    pub questions: Vec<HeadRangeDigest>,
 }
 
-impl Stretch {
+impl HeadRangeDigest {
     /// The initial query, which covers all log ids.
     pub fn whole(table: &HeadsTable) -> Self {
         Self::of(table, None, LogId([0xff; LogId::LEN]))
@@ -78,15 +80,15 @@ impl Stretch {
     }
 }
 
-impl Comparison {
+impl HeadsComparison {
     /// Builds the response to a query from the local heads.
-    pub fn answer(table: &HeadsTable, asked: &Stretch) -> Self {
+    pub fn answer(table: &HeadsTable, asked: &HeadRangeDigest) -> Self {
         let same = table.root_between(asked.after, asked.through) == asked.digest;
         if same { Self::Same } else { Self::tell(table, asked) }
     }
 
     /// Builds the response for a range that is known to differ.
-    pub fn tell(table: &HeadsTable, asked: &Stretch) -> Self {
+    pub fn tell(table: &HeadsTable, asked: &HeadRangeDigest) -> Self {
         let heads: Vec<LogHead> = table.between(asked.after, asked.through).collect();
         if heads.len() <= HEADS_PER_ANSWER_MAX {
             return Self::Heads(heads);
@@ -97,14 +99,14 @@ impl Comparison {
         while let Some(last) = chunks.next().and_then(|chunk| chunk.last()) {
             // Extend the last part to the end of the range, where the requester may have logs that this hub lacks.
             let through = if chunks.peek().is_some() { last.log } else { asked.through };
-            parts.push(Stretch::of(table, after, through));
+            parts.push(HeadRangeDigest::of(table, after, through));
             after = Some(through);
         }
         Self::Parts(parts)
     }
 
     /// Whether this is a valid response to `asked`: sorted, within the range, and without gaps.
-    pub fn answers(&self, asked: &Stretch) -> bool {
+    pub fn answers(&self, asked: &HeadRangeDigest) -> bool {
         match self {
             Self::Same => true,
             Self::Heads(heads) => {
@@ -113,7 +115,7 @@ impl Comparison {
             }
             Self::Parts(parts) => {
                 let mut after = asked.after;
-                let joins = |part: &Stretch| {
+                let joins = |part: &HeadRangeDigest| {
                     let joins = part.after == after && after.is_none_or(|after| after < part.through);
                     after = Some(part.through);
                     joins
@@ -124,19 +126,19 @@ impl Comparison {
     }
 
     /// Compares the response with the local heads.
-    pub fn follow_up(self, table: &HeadsTable) -> FollowUp {
+    pub fn follow_up(self, table: &HeadsTable) -> ComparisonFollowUp {
         match self {
-            Self::Same => FollowUp::default(),
+            Self::Same => ComparisonFollowUp::default(),
             Self::Heads(mut heads) => {
                 heads.truncate(HEADS_PER_ANSWER_MAX);
                 heads.retain(|head| table.get(&head.log) != Some(*head));
-                FollowUp { news: heads, questions: Vec::new() }
+                ComparisonFollowUp { news: heads, questions: Vec::new() }
             }
             Self::Parts(parts) => {
                 let parts = parts.iter().take(STRETCHES_PER_ANSWER);
-                let own = parts.map(|part| (part, Stretch::of(table, part.after, part.through)));
+                let own = parts.map(|part| (part, HeadRangeDigest::of(table, part.after, part.through)));
                 let differing = own.filter(|(part, own)| own != *part);
-                FollowUp { news: Vec::new(), questions: differing.map(|(_, own)| own).collect() }
+                ComparisonFollowUp { news: Vec::new(), questions: differing.map(|(_, own)| own).collect() }
             }
         }
     }
@@ -161,28 +163,28 @@ mod tests {
     /// Runs a full comparison. Returns the differing heads, the number of queries, and the bytes exchanged.
     fn compare(asker: &HeadsTable, asked: &HeadsTable) -> (Vec<LogHead>, usize, usize) {
         let mut news = Vec::new();
-        let mut octets = 0;
+        let mut bytes = 0;
         let mut count = 0;
-        let mut questions = vec![Stretch::whole(asker)];
+        let mut questions = vec![HeadRangeDigest::whole(asker)];
         while let Some(question) = questions.pop() {
-            let answer = Comparison::answer(asked, &question);
+            let answer = HeadsComparison::answer(asked, &question);
             assert!(answer.answers(&question));
-            octets += codec::encode(&question).len() + codec::encode(&answer).len();
+            bytes += codec::encode(&question).len() + codec::encode(&answer).len();
             count += 1;
             let follow_up = answer.follow_up(asker);
             news.extend(follow_up.news);
             questions.extend(follow_up.questions);
         }
         news.sort();
-        (news, count, octets)
+        (news, count, bytes)
     }
 
     #[test]
     fn equal_state_costs_one_digest_whatever_its_size() {
         for logs in [0, 1, 64, 1_000, 8_192] {
-            let (news, questions, octets) = compare(&table(logs, 7), &table(logs, 7));
+            let (news, questions, bytes) = compare(&table(logs, 7), &table(logs, 7));
             assert_eq!((news.len(), questions), (0, 1), "{logs}");
-            assert!(octets < 80, "{logs}: {octets}");
+            assert!(bytes < 80, "{logs}: {bytes}");
         }
     }
 
@@ -191,9 +193,9 @@ mod tests {
         let asker = table(8_192, 7);
         let mut asked = table(8_192, 7);
         asked.advance(head(4_711, 8));
-        let (news, questions, octets) = compare(&asker, &asked);
+        let (news, questions, bytes) = compare(&asker, &asked);
         assert_eq!(news, [head(4_711, 8)]);
-        assert!(questions <= 4 && octets < 8_000, "{questions} questions, {octets} octets");
+        assert!(questions <= 4 && bytes < 8_000, "{questions} questions, {bytes} bytes");
     }
 
     #[test]
@@ -221,26 +223,26 @@ mod tests {
     fn an_answer_to_another_question_is_none() {
         let small = table(3, 1);
         let large = table(1_000, 1);
-        let whole = Stretch::whole(&HeadsTable::new());
-        let Comparison::Heads(heads) = Comparison::answer(&small, &whole) else { panic!() };
-        let Comparison::Parts(parts) = Comparison::answer(&large, &whole) else { panic!() };
-        let narrow = Stretch { after: Some(heads[0].log), ..whole };
-        assert!(!Comparison::Heads(heads.clone()).answers(&narrow));
-        assert!(Comparison::Heads(heads[1..].to_vec()).answers(&narrow));
-        assert!(!Comparison::Heads(heads.iter().rev().copied().collect()).answers(&whole));
-        assert!(!Comparison::Heads(vec![heads[0]; 2]).answers(&whole));
-        assert!(!Comparison::Parts(parts.clone()).answers(&narrow));
-        assert!(!Comparison::Parts(parts[1..].to_vec()).answers(&whole));
-        assert!(!Comparison::Parts(parts[..3].to_vec()).answers(&whole));
-        assert!(!Comparison::Parts(Vec::new()).answers(&whole));
+        let whole = HeadRangeDigest::whole(&HeadsTable::new());
+        let HeadsComparison::Heads(heads) = HeadsComparison::answer(&small, &whole) else { panic!() };
+        let HeadsComparison::Parts(parts) = HeadsComparison::answer(&large, &whole) else { panic!() };
+        let narrow = HeadRangeDigest { after: Some(heads[0].log), ..whole };
+        assert!(!HeadsComparison::Heads(heads.clone()).answers(&narrow));
+        assert!(HeadsComparison::Heads(heads[1..].to_vec()).answers(&narrow));
+        assert!(!HeadsComparison::Heads(heads.iter().rev().copied().collect()).answers(&whole));
+        assert!(!HeadsComparison::Heads(vec![heads[0]; 2]).answers(&whole));
+        assert!(!HeadsComparison::Parts(parts.clone()).answers(&narrow));
+        assert!(!HeadsComparison::Parts(parts[1..].to_vec()).answers(&whole));
+        assert!(!HeadsComparison::Parts(parts[..3].to_vec()).answers(&whole));
+        assert!(!HeadsComparison::Parts(Vec::new()).answers(&whole));
     }
 
     #[test]
     fn answers_beyond_their_limits_are_cut() {
         let heads = (0..1_000).map(|n| head(n, 1)).collect();
-        assert_eq!(Comparison::Heads(heads).follow_up(&HeadsTable::new()).news.len(), HEADS_PER_ANSWER_MAX);
-        let part = Stretch { after: None, through: LogId([1; 32]), digest: NodeHash([1; 32]) };
-        let follow_up = Comparison::Parts(vec![part; 1_000]).follow_up(&HeadsTable::new());
+        assert_eq!(HeadsComparison::Heads(heads).follow_up(&HeadsTable::new()).news.len(), HEADS_PER_ANSWER_MAX);
+        let part = HeadRangeDigest { after: None, through: LogId([1; 32]), digest: NodeHash([1; 32]) };
+        let follow_up = HeadsComparison::Parts(vec![part; 1_000]).follow_up(&HeadsTable::new());
         assert_eq!(follow_up.questions.len(), STRETCHES_PER_ANSWER);
     }
 }

@@ -11,9 +11,11 @@ use crate::log::key_period::LogKeyPeriod;
 use crate::membership::roster::{HubStatus, RosterBody};
 use crate::signing::{LogKeys, SignatureVerifier};
 
+pub use self::{LogDirectory as Directory, NoteVerifyError as NoteRefused}; // former names
+
 /// The logs of a consortium under one roster version.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Directory {
+pub struct LogDirectory {
     consortium: ConsortiumId,
     logs: BTreeMap<LogId, KnownLog>,
 }
@@ -30,7 +32,7 @@ pub struct KnownLog {
     keys: Vec<LogKeyPeriod>,
 }
 
-impl Directory {
+impl LogDirectory {
     /// Reads the logs out of a verified roster. Removed hubs' logs stay known, so that they stay verifiable.
     pub fn from_roster(consortium: ConsortiumId, roster: &RosterBody) -> Self {
         let mut logs = BTreeMap::new();
@@ -75,9 +77,9 @@ impl KnownLog {
     /// Parses a note of this log under the key period that its time stamp falls into. Verifies no signature.
     ///
     /// # Errors
-    /// [`NoteRefused`] says whether the note is malformed or signed by keys that the roster does not name.
-    pub fn parse_note(&self, note: &str) -> Result<UnverifiedNote, NoteRefused> {
-        let origin = Origin::parse(&self.origin).map_err(|_| NoteRefused::UnknownKeys)?;
+    /// [`NoteVerifyError`] says whether the note is malformed or signed by keys that the roster does not name.
+    pub fn parse_note(&self, note: &str) -> Result<UnverifiedNote, NoteVerifyError> {
+        let origin = Origin::parse(&self.origin).map_err(|_| NoteVerifyError::UnknownKeys)?;
         let mut malformed = None;
         for period in self.keys.iter().rev() {
             match SignedCheckpoint::parse(note, &origin, &period.keys) {
@@ -90,19 +92,19 @@ impl KnownLog {
                 Err(error) => malformed = Some(error),
             }
         }
-        Err(malformed.map_or(NoteRefused::UnknownKeys, NoteRefused::Malformed))
+        Err(malformed.map_or(NoteVerifyError::UnknownKeys, NoteVerifyError::Malformed))
     }
 
     /// Verifies both signatures of a parsed note.
     ///
     /// # Errors
-    /// [`NoteRefused::Signature`] if either signature is invalid.
+    /// [`NoteVerifyError::Signature`] if either signature is invalid.
     pub fn verify_note(
         &self,
         note: UnverifiedNote,
         verifier: &dyn SignatureVerifier,
-    ) -> Result<SignedCheckpoint, NoteRefused> {
-        note.signed.verify(&note.keys, verifier).map_err(|_| NoteRefused::Signature)?;
+    ) -> Result<SignedCheckpoint, NoteVerifyError> {
+        note.signed.verify(&note.keys, verifier).map_err(|_| NoteVerifyError::Signature)?;
         Ok(note.signed)
     }
 
@@ -144,7 +146,7 @@ pub struct UnverifiedNote {
 /// Why a note is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub enum NoteRefused {
+pub enum NoteVerifyError {
     /// Not a checkpoint note of this log.
     #[error(transparent)]
     Malformed(NoteError),

@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::ids::{HeaderDigest, HubId, LeafIndex, LogId};
 use crate::limits::{ENVELOPE_RANGE_BYTES_MAX, ENVELOPE_RANGES_PER_REQUEST_MAX};
 
+pub use self::EnvelopeSource as Source; // former name
+
 /// Requests for envelopes under way at once with one peer.
 pub const REQUESTS_PER_PEER_MAX: usize = 4;
 /// Envelopes waiting in memory; the durable list is the store's inbox, which refills the queue.
@@ -45,7 +47,7 @@ pub enum QueueInput {
         /// The envelope.
         envelope: WantedEnvelope,
         /// Who may have it.
-        source: Source,
+        source: EnvelopeSource,
     },
     /// The envelope has been stored or is no longer needed.
     Stored(LeafPosition),
@@ -59,7 +61,7 @@ pub enum QueueInput {
 
 /// The hubs from which an envelope may be fetched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Source {
+pub struct EnvelopeSource {
     /// The hub that published the envelope.
     pub origin: HubId,
     /// Whether other hubs may relay the envelope.
@@ -81,27 +83,27 @@ pub struct EnvelopeRequest {
 /// Each envelope is queued for, or requested from, one peer. If all peers fail, it is dropped until the inbox queues it again.
 #[derive(Clone, Debug, Default)]
 pub struct EnvelopeQueue {
-    wanted: BTreeMap<LeafPosition, Wanted>,
+    wanted: BTreeMap<LeafPosition, QueuedEnvelope>,
     per_origin: BTreeMap<HubId, usize>,
-    peers: BTreeMap<HubId, Peer>,
+    peers: BTreeMap<HubId, PeerFetchQueue>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Peer {
+struct PeerFetchQueue {
     requests: usize,
     line: BTreeSet<LeafPosition>,
 }
 
 #[derive(Clone, Debug)]
-struct Wanted {
+struct QueuedEnvelope {
     envelope: WantedEnvelope,
-    source: Source,
-    place: Place,
+    source: EnvelopeSource,
+    place: EnvelopeFetchState,
     tried: BTreeSet<HubId>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum EnvelopeFetchState {
     InLine(HubId),
     Asked(HubId),
 }
@@ -146,21 +148,24 @@ impl EnvelopeQueue {
         self.wanted.contains_key(leaf)
     }
 
-    fn want(&mut self, envelope: WantedEnvelope, source: Source) {
+    fn want(&mut self, envelope: WantedEnvelope, source: EnvelopeSource) {
         let of_origin = self.per_origin.get(&source.origin).copied().unwrap_or(0);
         let full = self.wanted.len() >= QUEUED_MAX || of_origin >= QUEUED_PER_ORIGIN_MAX;
         let tried = BTreeSet::new();
         let next = source.next(&self.peers, &tried);
         if let (Some(hub), false, false) = (next, full, self.wanted.contains_key(&envelope.leaf)) {
             *self.per_origin.entry(source.origin).or_default() += 1;
-            self.wanted.insert(envelope.leaf, Wanted { envelope, source, place: Place::InLine(hub), tried });
+            self.wanted.insert(
+                envelope.leaf,
+                QueuedEnvelope { envelope, source, place: EnvelopeFetchState::InLine(hub), tried },
+            );
             self.peers.entry(hub).or_default().line.insert(envelope.leaf);
         }
     }
 
     fn forget(&mut self, leaf: &LeafPosition) {
         let Some(wanted) = self.wanted.remove(leaf) else { return };
-        if let Place::InLine(hub) = wanted.place
+        if let EnvelopeFetchState::InLine(hub) = wanted.place
             && let Some(peer) = self.peers.get_mut(&hub)
         {
             peer.line.remove(leaf);
@@ -175,8 +180,10 @@ impl EnvelopeQueue {
             peer.requests = peer.requests.saturating_sub(1);
         }
         for envelope in &request.envelopes {
-            let asked =
-                self.wanted.get(&envelope.leaf).is_some_and(|wanted| wanted.place == Place::Asked(request.peer));
+            let asked = self
+                .wanted
+                .get(&envelope.leaf)
+                .is_some_and(|wanted| wanted.place == EnvelopeFetchState::Asked(request.peer));
             if asked {
                 self.failed(envelope.leaf, request.peer);
             }
@@ -185,7 +192,7 @@ impl EnvelopeQueue {
 
     fn peer_down(&mut self, hub: HubId) {
         self.peers.remove(&hub);
-        let with_it = |wanted: &Wanted| matches!(wanted.place, Place::Asked(at) | Place::InLine(at) if at == hub);
+        let with_it = |wanted: &QueuedEnvelope| matches!(wanted.place, EnvelopeFetchState::Asked(at) | EnvelopeFetchState::InLine(at) if at == hub);
         let leaves: Vec<_> = self.wanted.iter().filter(|(_, wanted)| with_it(wanted)).map(|(leaf, _)| *leaf).collect();
         leaves.into_iter().for_each(|leaf| self.failed(leaf, hub));
     }
@@ -196,7 +203,7 @@ impl EnvelopeQueue {
         wanted.tried.insert(hub);
         match wanted.source.next(&self.peers, &wanted.tried) {
             Some(next) => {
-                wanted.place = Place::InLine(next);
+                wanted.place = EnvelopeFetchState::InLine(next);
                 self.peers.entry(next).or_default().line.insert(leaf);
             }
             None => self.forget(&leaf),
@@ -206,12 +213,12 @@ impl EnvelopeQueue {
     /// Builds at most one new request for each peer that has capacity.
     fn requests(&mut self) -> Vec<EnvelopeRequest> {
         let mut out = Vec::new();
-        let with_room = |peer: &Peer| peer.requests < REQUESTS_PER_PEER_MAX && !peer.line.is_empty();
+        let with_room = |peer: &PeerFetchQueue| peer.requests < REQUESTS_PER_PEER_MAX && !peer.line.is_empty();
         for (hub, peer) in self.peers.iter_mut().filter(|(_, peer)| with_room(peer)) {
-            let mut draft = Draft::default();
+            let mut draft = EnvelopeBatch::default();
             for leaf in &peer.line {
                 let Some(wanted) = self.wanted.get_mut(leaf).filter(|wanted| draft.add(wanted.envelope)) else { break };
-                wanted.place = Place::Asked(*hub);
+                wanted.place = EnvelopeFetchState::Asked(*hub);
             }
             for envelope in &draft.envelopes {
                 peer.line.remove(&envelope.leaf);
@@ -224,12 +231,12 @@ impl EnvelopeQueue {
 }
 
 #[derive(Default)]
-struct Draft {
+struct EnvelopeBatch {
     envelopes: Vec<WantedEnvelope>,
     bytes: u64,
 }
 
-impl Draft {
+impl EnvelopeBatch {
     /// Adds the envelope if it fits. The first always fits, so an oversized envelope gets its own request.
     fn add(&mut self, envelope: WantedEnvelope) -> bool {
         let bytes = self.bytes.saturating_add(envelope.bytes);
@@ -243,9 +250,9 @@ impl Draft {
     }
 }
 
-impl Source {
+impl EnvelopeSource {
     /// Picks the next peer: first the origin, which may have the only copy, then the least busy untried peer.
-    fn next(&self, peers: &BTreeMap<HubId, Peer>, tried: &BTreeSet<HubId>) -> Option<HubId> {
+    fn next(&self, peers: &BTreeMap<HubId, PeerFetchQueue>, tried: &BTreeSet<HubId>) -> Option<HubId> {
         if peers.contains_key(&self.origin) && !tried.contains(&self.origin) {
             return Some(self.origin);
         }

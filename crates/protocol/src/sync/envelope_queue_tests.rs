@@ -8,8 +8,8 @@ fn envelope(n: u64, bytes: u64) -> WantedEnvelope {
     WantedEnvelope { leaf, digest: HeaderDigest([n as u8; 32]), bytes }
 }
 
-fn from(origin: HubId) -> Source {
-    Source { origin, others: true }
+fn from(origin: HubId) -> EnvelopeSource {
+    EnvelopeSource { origin, others: true }
 }
 
 fn wanted(n: u64, origin: HubId) -> QueueInput {
@@ -98,7 +98,7 @@ fn what_everybody_failed_to_give_takes_nobodys_place() {
 #[test]
 fn an_envelope_that_nobody_may_relay_is_asked_of_its_origin_only() {
     let mut queue = queue(&[A, B]);
-    let source = Source { origin: A, others: false };
+    let source = EnvelopeSource { origin: A, others: false };
     let request = queue.step(QueueInput::Wanted { envelope: envelope(1, 1), source }).remove(0);
     assert_eq!((request.peer, queue.step(QueueInput::Answered(request.clone()))), (A, vec![]));
     queue.step(QueueInput::PeerDown(A));

@@ -5,6 +5,8 @@
 use crate::ids::UnixSeconds;
 use crate::sync::steady::SteadyClock;
 
+pub use self::DueLeaf as Due; // former name
+
 /// A change in another log is named by a HEADS leaf within this time, in seconds.
 pub const HEADS_DUE_S: u64 = 60;
 /// A HEADS leaf is written at least this often, in seconds.
@@ -14,7 +16,7 @@ pub const SLOT_S: u64 = 600;
 
 /// A periodic leaf that must be written now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Due {
+pub enum DueLeaf {
     /// A HEADS leaf over all other logs.
     Heads,
     /// The slot leaf of the slot that began at the given time, also when empty.
@@ -47,7 +49,7 @@ impl Heartbeat {
     }
 
     /// Returns the due leaves and marks them as written. Setting the clock back neither repeats a slot nor delays HEADS.
-    pub fn tick(&mut self, now: UnixSeconds) -> Vec<Due> {
+    pub fn tick(&mut self, now: UnixSeconds) -> Vec<DueLeaf> {
         let mut due = Vec::new();
         let steady = self.clock.read(now);
         let changed = self.change_since.is_some_and(|since| steady.0.saturating_sub(since.0) >= HEADS_DUE_S);
@@ -55,14 +57,14 @@ impl Heartbeat {
         if changed || silent {
             self.last_heads = Some(steady);
             self.change_since = None;
-            due.push(Due::Heads);
+            due.push(DueLeaf::Heads);
         }
         let finished = (now.0 / SLOT_S).checked_sub(1);
         match (self.last_slot, finished) {
             (None, Some(slot)) => self.last_slot = Some(slot),
             (Some(last), Some(slot)) if slot > last => {
                 self.last_slot = Some(slot);
-                due.push(Due::Slot { start: UnixSeconds(slot * SLOT_S) });
+                due.push(DueLeaf::Slot { start: UnixSeconds(slot * SLOT_S) });
             }
             _ => {}
         }
@@ -80,7 +82,7 @@ mod tests {
         let mut count = [0u32; 2];
         for now in 600_000..600_000 + 86_400 {
             for due in heartbeat.tick(UnixSeconds(now)) {
-                count[usize::from(matches!(due, Due::Slot { .. }))] += 1;
+                count[usize::from(matches!(due, DueLeaf::Slot { .. }))] += 1;
             }
         }
         assert_eq!(count, [144, 143]);
@@ -91,16 +93,19 @@ mod tests {
         let mut heartbeat = Heartbeat::resume(Some(UnixSeconds(600_000)), Some(UnixSeconds(599_400)));
         heartbeat.noteworthy_change(UnixSeconds(600_010));
         assert_eq!(heartbeat.tick(UnixSeconds(600_069)), []);
-        assert_eq!(heartbeat.tick(UnixSeconds(600_070)), [Due::Heads]);
+        assert_eq!(heartbeat.tick(UnixSeconds(600_070)), [DueLeaf::Heads]);
         assert_eq!(heartbeat.tick(UnixSeconds(600_200)), []);
     }
 
     #[test]
     fn a_clock_that_jumps_back_repeats_no_slot() {
         let mut heartbeat = Heartbeat::resume(Some(UnixSeconds(600_000)), Some(UnixSeconds(599_400)));
-        assert_eq!(heartbeat.tick(UnixSeconds(600_600)), [Due::Heads, Due::Slot { start: UnixSeconds(600_000) }]);
+        assert_eq!(
+            heartbeat.tick(UnixSeconds(600_600)),
+            [DueLeaf::Heads, DueLeaf::Slot { start: UnixSeconds(600_000) }]
+        );
         assert_eq!(heartbeat.tick(UnixSeconds(600_001)), []);
         assert_eq!(heartbeat.tick(UnixSeconds(600_600)), []);
-        assert_eq!(heartbeat.tick(UnixSeconds(600_601)), [Due::Heads]);
+        assert_eq!(heartbeat.tick(UnixSeconds(600_601)), [DueLeaf::Heads]);
     }
 }

@@ -1,6 +1,6 @@
 //! Replication between hubs, I/O-free: what gossip announces, what is fetched, what is due.
 //!
-//! [`engine::Engine`] maintains the mirrors, [`comparison`] finds differing heads, [`envelope_queue::EnvelopeQueue`] schedules
+//! [`engine::SyncEngine`] maintains the mirrors, [`comparison`] finds differing heads, [`envelope_queue::EnvelopeQueue`] schedules
 //! downloads, and [`heartbeat::Heartbeat`] schedules periodic leaves. Both the node and the simulator drive them.
 
 pub mod announcement;

@@ -2,7 +2,9 @@
 
 use crate::consortium::{CONSORTIUM, KeyedHash, OwnLog, Seeded, bare, directory, header, log, policy, publish, urgent};
 use cresset_protocol::codec;
-use cresset_protocol::envelope::{Addressing, EnvelopeHeader, HeaderTerms, Relay, StanzaTerms, header_digest_of_wire};
+use cresset_protocol::envelope::{
+    Addressing, EnvelopeHeader, HeaderParams, RelayScope, StanzaParams, header_digest_of_wire,
+};
 use cresset_protocol::ids::{
     AudienceId, Binding, GrantSerial, KeyCommitment, KeyPeriod, LeafIndex, NodeHash, RosterDigest, RosterVersion,
     SegmentRoot, UnixSeconds,
@@ -44,7 +46,7 @@ fn mutate(bytes: &mut Vec<u8>, random: &mut Seeded) {
 }
 
 #[test]
-fn no_mutated_octets_pass_as_an_announcement() {
+fn no_mutated_bytes_pass_as_an_announcement() {
     let good = sample().to_bytes();
     assert!(is_accepted(&good));
     let mut random = Seeded(0x616e_6e6f_756e_6365);
@@ -73,19 +75,19 @@ fn no_mutated_octets_pass_as_an_announcement() {
 /// Changes a field of the decoded announcement, so that its encoding stays well-formed.
 fn alter(a: &mut Announcement, random: &mut Seeded) {
     let entry = random.below(a.entries.len());
-    let octet = random.below(32);
+    let byte = random.below(32);
     let bit = 1u8 << random.below(8);
     match random.below(16) {
-        0 => a.log.0[octet] ^= bit,
+        0 => a.log.0[byte] ^= bit,
         1 => a.first = LeafIndex(a.first.0 ^ (1 << random.below(40))),
-        2 => a.frontier[random.below(2)].0[octet] ^= bit,
+        2 => a.frontier[random.below(2)].0[byte] ^= bit,
         3 => a.frontier.push(NodeHash([bit; 32])),
         4 => drop(a.frontier.pop()),
         5 => drop(a.entries.remove(entry)),
         6 => a.entries.insert(entry, bare(random.next())),
         7 => a.entries.swap(entry, (entry + 1 + random.below(3)) % 5),
-        8 => a.entries[entry].leaf.commitment.0[octet] ^= bit,
-        9 => a.entries[entry].leaf.binding.0[octet] ^= bit,
+        8 => a.entries[entry].leaf.commitment.0[byte] ^= bit,
+        9 => a.entries[entry].leaf.binding.0[byte] ^= bit,
         10 => a.entries[entry].leaf.time = UnixSeconds(random.next()),
         11 => match &mut a.entries[entry].header {
             Some(header) => {
@@ -135,7 +137,7 @@ fn no_altered_announcement_is_accepted() {
 }
 
 fn headers() -> [EnvelopeHeader; 3] {
-    let stanzas = StanzaTerms {
+    let stanzas = StanzaParams {
         roster_version: RosterVersion(7),
         roster_digest: RosterDigest([8; 32]),
         period: KeyPeriod(9),
@@ -148,11 +150,11 @@ fn headers() -> [EnvelopeHeader; 3] {
         Addressing::Direct { stanzas },
     ]
     .map(|addressing| {
-        let terms = HeaderTerms {
+        let terms = HeaderParams {
             consortium: CONSORTIUM,
             log: log(1),
             suite: 1,
-            relay: Relay::Europe,
+            relay: RelayScope::Europe,
             addressing,
             salt: [4; 32],
             padded_bytes: 1_024,

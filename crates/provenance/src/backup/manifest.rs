@@ -10,7 +10,7 @@ use minicbor::{Decode, Encode};
 use super::POOL;
 use crate::error::Result;
 use crate::files::{CHECKSUMMED_BYTES_MAX, DIGEST_BYTES, read_checksummed, write_checksummed};
-use crate::store::Identity;
+use crate::store::StoreIdentity;
 
 const FILE: &str = "manifest.cbor";
 
@@ -26,7 +26,7 @@ pub struct BackupManifest {
     pub schema: u32,
     /// The hub that was backed up.
     #[n(2)]
-    pub identity: Identity,
+    pub identity: StoreIdentity,
     /// The signed head of this hub's log when the backup began.
     #[n(3)]
     pub head: Option<Head>,
@@ -53,13 +53,13 @@ pub struct BackedUpFile {
     pub digest: [u8; DIGEST_BYTES],
     /// Where the file is stored.
     #[n(3)]
-    pub place: Place,
+    pub place: BackupFileLocation,
 }
 
 /// Where a file of a backup is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
-pub enum Place {
+pub enum BackupFileLocation {
     /// With the files that all backups share, under its digest.
     #[n(0)]
     Pool,
@@ -71,8 +71,8 @@ pub enum Place {
 impl BackedUpFile {
     pub(super) fn path(&self, directory: &Path, folder: &Path) -> PathBuf {
         match self.place {
-            Place::Pool => directory.join(POOL).join(data_encoding::HEXLOWER.encode(&self.digest)),
-            Place::Folder => folder.join(&self.name),
+            BackupFileLocation::Pool => directory.join(POOL).join(data_encoding::HEXLOWER.encode(&self.digest)),
+            BackupFileLocation::Folder => folder.join(&self.name),
         }
     }
 }

@@ -29,8 +29,12 @@ use crate::schema::SCHEMA_VERSION;
 use crate::store::Store;
 
 pub use data_keys::other_key_copies;
-pub use manifest::{BackedUpFile, BackupManifest, Place};
-pub use restore::{RestoreError, Restored, Staged, latest, restore};
+pub use manifest::{BackedUpFile, BackupFileLocation, BackupManifest};
+pub use restore::{RestoreError, RestoreOutcome, StagedRestore, latest, restore};
+
+pub use self::{
+    BackupFileLocation as Place, BackupOutcome as Backup, RestoreOutcome as Restored, StagedRestore as Staged,
+}; // former names
 
 /// Directory of the files that all backups share.
 const POOL: &str = "files";
@@ -45,7 +49,7 @@ static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 /// The result of a backup.
 #[derive(Clone, Debug)]
-pub struct Backup {
+pub struct BackupOutcome {
     /// The manifest that was written.
     pub manifest: BackupManifest,
     /// Bytes that earlier backups did not have.
@@ -65,11 +69,11 @@ impl Store {
         name: &str,
         beside: &[(&str, &Path)],
         created: UnixSeconds,
-    ) -> Result<Backup> {
+    ) -> Result<BackupOutcome> {
         let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
         let identity = self.identity()?.ok_or(StoreError::Inconsistent { what: "identity" })?;
         let head = self.logs.head(&identity.log)?.map(|head| head.head);
-        let mut writer = Writer { directory, folder: directory.join(name), files: Vec::new(), new_bytes: 0 };
+        let mut writer = BackupWriter { directory, folder: directory.join(name), files: Vec::new(), new_bytes: 0 };
         create_private(&directory.join(POOL))?;
         create_private(&writer.folder)?;
         self.remove_snapshot()?;
@@ -86,7 +90,7 @@ impl Store {
         let manifest = BackupManifest { layout, schema: SCHEMA_VERSION, identity, head, created, files: writer.files };
         manifest.write(&writer.folder)?;
         sync_folder(directory)?;
-        Ok(Backup { manifest, new_bytes: writer.new_bytes })
+        Ok(BackupOutcome { manifest, new_bytes: writer.new_bytes })
     }
 
     /// Snapshots the database and data keys together. A draft replaced between two separate snapshots would be lost.
@@ -102,7 +106,7 @@ impl Store {
     }
 
     /// Adds the rows and files of a PostgreSQL snapshot, and writes its data keys to the snapshot directory.
-    fn export(&self, databases: &Databases, writer: &mut Writer<'_>) -> Result<()> {
+    fn export(&self, databases: &Databases, writer: &mut BackupWriter<'_>) -> Result<()> {
         let snapshot = match self.keys.data_keys.get() {
             Some(keys) => keys.frozen(|_| Snapshot::begin(databases))?,
             None => Snapshot::begin(databases)?,
@@ -139,14 +143,14 @@ impl Store {
     }
 }
 
-struct Writer<'a> {
+struct BackupWriter<'a> {
     directory: &'a Path,
     folder: PathBuf,
     files: Vec<BackedUpFile>,
     new_bytes: u64,
 }
 
-impl Writer<'_> {
+impl BackupWriter<'_> {
     fn add_snapshot(&mut self, snapshot: &Path) -> Result<()> {
         self.add_folder(snapshot, "db")?;
         let has = |start: &str| self.files.iter().any(|file| file.name.starts_with(start));
@@ -160,7 +164,7 @@ impl Writer<'_> {
     fn add_rows(&mut self, name: String, content: &[u8]) -> Result<()> {
         let hash = aws_lc_rs::digest::digest(&SHA256, content);
         let hash = hash.as_ref().try_into().map_err(|_| StoreError::Inconsistent { what: "digest" })?;
-        let file = BackedUpFile { name, bytes: content.len() as u64, digest: hash, place: Place::Pool };
+        let file = BackedUpFile { name, bytes: content.len() as u64, digest: hash, place: BackupFileLocation::Pool };
         let target = file.path(self.directory, &self.folder);
         if !digest(&target).is_ok_and(|there| there == file.digest) {
             let new = target.with_extension("new");
@@ -201,7 +205,7 @@ impl Writer<'_> {
     /// Adds an immutable file to the pool, unless it is already there.
     fn share(&mut self, path: &Path, name: String) -> Result<BackedUpFile> {
         let bytes = fs::metadata(path).map_err(StoreError::io(path))?.len();
-        let file = BackedUpFile { name, bytes, digest: digest(path)?, place: Place::Pool };
+        let file = BackedUpFile { name, bytes, digest: digest(path)?, place: BackupFileLocation::Pool };
         let target = file.path(self.directory, &self.folder);
         // A file that an earlier backup left damaged is replaced.
         if digest(&target).is_ok_and(|there| there == file.digest) {
@@ -226,6 +230,6 @@ impl Writer<'_> {
         copy_synced(path, &target)?;
         let bytes = fs::metadata(&target).map_err(StoreError::io(&target))?.len();
         self.new_bytes += bytes;
-        Ok(BackedUpFile { name, bytes, digest: digest(&target)?, place: Place::Folder })
+        Ok(BackedUpFile { name, bytes, digest: digest(&target)?, place: BackupFileLocation::Folder })
     }
 }

@@ -73,7 +73,7 @@ pub fn latest(directory: &Path) -> Result<(String, BackupManifest), RestoreError
     newest.ok_or_else(|| RestoreError::Absent { directory: directory.to_owned() })
 }
 
-/// Restores a backup of this consortium below `data_dir`: [`Staged::new`], then [`Staged::commit`]. Returns the manifest.
+/// Restores a backup of this consortium below `data_dir`: [`StagedRestore::new`], then [`StagedRestore::commit`]. Returns the manifest.
 ///
 /// # Errors
 /// A [`RestoreError`]. The database is then not installed.
@@ -83,12 +83,12 @@ pub fn restore(
     data_dir: &Path,
     consortium: &ConsortiumId,
 ) -> Result<BackupManifest, RestoreError> {
-    Ok(Staged::new(directory, name, data_dir, consortium)?.commit()?.manifest)
+    Ok(StagedRestore::new(directory, name, data_dir, consortium)?.commit()?.manifest)
 }
 
 /// A verified copy of a backup that is not installed yet. Dropping it deletes the copy.
 #[derive(Debug)]
-pub struct Staged {
+pub struct StagedRestore {
     manifest: BackupManifest,
     data_dir: PathBuf,
     staging: PathBuf,
@@ -98,7 +98,7 @@ pub struct Staged {
 /// The result of a restore.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Restored {
+pub struct RestoreOutcome {
     /// Manifest of the backup.
     pub manifest: BackupManifest,
     /// Directories and files of the data directory that differ from the backup and stayed as they were.
@@ -111,7 +111,7 @@ pub struct Restored {
     pub faulty_key_files: Vec<PathBuf>,
 }
 
-impl Staged {
+impl StagedRestore {
     /// Copies a backup, the newest unless one is named, into the data directory and verifies every file.
     ///
     /// # Errors
@@ -179,8 +179,8 @@ impl Staged {
     ///
     /// # Errors
     /// I/O errors; the database comes last, so that the restore can be repeated.
-    pub fn commit(self) -> Result<Restored, RestoreError> {
-        let mut restored = Restored {
+    pub fn commit(self) -> Result<RestoreOutcome, RestoreError> {
+        let mut restored = RestoreOutcome {
             manifest: self.manifest.clone(),
             kept: Vec::new(),
             data_keys: false,
@@ -204,7 +204,7 @@ impl Staged {
     }
 
     /// Prefers keys that survived on disk, because they reflect erasures since the backup.
-    fn place_data_keys(&self, restored: &mut Restored) -> Result<(), StoreError> {
+    fn place_data_keys(&self, restored: &mut RestoreOutcome) -> Result<(), StoreError> {
         let staged = self.folder("erase");
         let live = self.data_dir.join("erase");
         if !self.manifest.has_data_keys() {
@@ -256,7 +256,7 @@ impl Staged {
     }
 }
 
-impl Drop for Staged {
+impl Drop for StagedRestore {
     fn drop(&mut self) {
         if let Err(error) = remove(&self.staging) {
             tracing::warn!(%error, "cannot remove the temporary files of the restore");

@@ -13,7 +13,7 @@ const VERSIONS_AT_ONCE: usize = 8;
 
 /// The state of an object, decided by its newest version. Versions that are held for review or were dropped do not count.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Current {
+pub enum CurrentVersion {
     /// The version to serve.
     Live(ObjectRecord),
     /// The newest version was withdrawn or erased. No older version takes its place.
@@ -22,7 +22,7 @@ pub enum Current {
     Absent,
 }
 
-impl Current {
+impl CurrentVersion {
     fn among(records: impl Iterator<Item = ObjectRecord>) -> Self {
         match records.filter(counts).max_by_key(rank) {
             Some(record) if record.standing == ObjectStatus::Withdrawn => Self::Withdrawn(record),
@@ -42,27 +42,27 @@ impl Current {
 
 impl Catalog {
     /// The current version of an object. Like all records from the catalog, it has no title: see [`Catalog::details`].
-    pub fn current(&self, uuid: &ObjectUuid) -> Result<Current> {
+    pub fn current(&self, uuid: &ObjectUuid) -> Result<CurrentVersion> {
         let mut newest: Option<ObjectRecord> = None;
         for row in self.db.scan_back(Cf::Object, uuid.as_bytes(), None) {
             let record: ObjectRecord = decode_row(Cf::Object, &row?.1)?;
             if newest.as_ref().is_some_and(|newest| record.object.version < newest.object.version) {
                 break;
             }
-            let record = self.as_it_counts(record)?;
+            let record = self.with_fork_status(record)?;
             if counts(&record) && newest.as_ref().is_none_or(|newest| rank(newest) < rank(&record)) {
                 newest = Some(record);
             }
         }
-        Ok(Current::among(newest.into_iter()))
+        Ok(CurrentVersion::among(newest.into_iter()))
     }
 
     /// [`Catalog::current`] for each of several objects; in two round trips to PostgreSQL, unless they have many versions.
-    pub fn currents(&self, uuids: &[ObjectUuid]) -> Result<Vec<Current>> {
+    pub fn currents(&self, uuids: &[ObjectUuid]) -> Result<Vec<CurrentVersion>> {
         let rows = self.db.scan_each(Cf::Object, &Vec::from_iter(uuids.iter().map(|uuid| uuid.0)), VERSIONS_AT_ONCE)?;
         let mut records = self.decode_records(rows.iter().flatten())?.into_iter();
         let current = |(uuid, rows): (&ObjectUuid, &Vec<Row>)| {
-            let among_these = Current::among(records.by_ref().take(rows.len()));
+            let among_these = CurrentVersion::among(records.by_ref().take(rows.len()));
             if rows.len() < VERSIONS_AT_ONCE { Ok(among_these) } else { self.current(uuid) }
         };
         uuids.iter().zip(&rows).map(current).collect()
@@ -74,24 +74,25 @@ impl Catalog {
         from: &ObjectUuid,
         to: &ObjectUuid,
         limit: usize,
-    ) -> Result<Vec<(ObjectUuid, Current)>> {
+    ) -> Result<Vec<(ObjectUuid, CurrentVersion)>> {
         let rows = self.db.ranges(Cf::Object, &[(from.0.to_vec(), range_end(&to.0))], limit)?;
         let mut records = self.decode_records(rows.iter().flatten())?.into_iter().peekable();
         let is_cut = records.len() == limit;
         let mut found = Vec::new();
         while let Some(uuid) = records.peek().map(|record| record.object.uuid) {
-            let among_these = Current::among(std::iter::from_fn(|| records.next_if(|it| it.object.uuid == uuid)));
+            let among_these =
+                CurrentVersion::among(std::iter::from_fn(|| records.next_if(|it| it.object.uuid == uuid)));
             found.push((uuid, if is_cut && records.len() == 0 { self.current(&uuid)? } else { among_these }));
         }
         Ok(found)
     }
 
     fn decode_records<'r>(&self, rows: impl Iterator<Item = &'r Row>) -> Result<Vec<ObjectRecord>> {
-        self.as_they_count(rows.map(|(_, value)| decode_row(Cf::Object, value)).collect::<Result<_>>()?)
+        self.with_fork_statuses(rows.map(|(_, value)| decode_row(Cf::Object, value)).collect::<Result<_>>()?)
     }
 
-    /// [`Catalog::as_it_counts`] for many records.
-    pub(super) fn as_they_count(&self, mut records: Vec<ObjectRecord>) -> Result<Vec<ObjectRecord>> {
+    /// [`Catalog::with_fork_status`] for many records.
+    pub(super) fn with_fork_statuses(&self, mut records: Vec<ObjectRecord>) -> Result<Vec<ObjectRecord>> {
         let is_admitted = |record: &ObjectRecord| record.standing == ObjectStatus::Admitted;
         let frozen =
             self.logs.frozen_among(records.iter().filter(|it| is_admitted(it)).map(|it| it.object.log).collect())?;
@@ -116,7 +117,7 @@ impl Catalog {
     /// Every record of an object, by version and log. Cheaper than [`Objects::object_versions`](crate::objects::Objects::object_versions), which decrypts the titles.
     pub fn object_records(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>> {
         let rows = self.db.scan(Cf::Object, uuid.as_bytes(), None);
-        rows.map(|row| self.as_it_counts(decode_row(Cf::Object, &row?.1)?)).collect()
+        rows.map(|row| self.with_fork_status(decode_row(Cf::Object, &row?.1)?)).collect()
     }
 
     /// Returns `limit` records of any status starting at `from`, plus the remaining records of the last object.
@@ -139,7 +140,7 @@ impl Catalog {
     }
 
     /// Reports an admitted record as held if its leaf is past a fork. The stored record is not rewritten.
-    pub(crate) fn as_it_counts(&self, mut record: ObjectRecord) -> Result<ObjectRecord> {
+    pub(crate) fn with_fork_status(&self, mut record: ObjectRecord) -> Result<ObjectRecord> {
         if record.standing == ObjectStatus::Admitted
             && self.logs.is_behind_fork(&record.object.log, record.object.index)?
         {

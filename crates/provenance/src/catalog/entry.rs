@@ -6,11 +6,11 @@ use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
 use super::postings::posting;
-use super::runs::{self, RunId, Runs};
+use super::runs::{self, PostingRuns, RunId};
 use super::term::{OVERFLOW, Term, UNINDEXED};
 use crate::catalog::Catalog;
 use crate::db::{Batch, Db, decode_row};
-use crate::erasure::{Context, DataKey};
+use crate::erasure::{DataKey, EncryptionContext};
 use crate::error::{Result, StoreError};
 use crate::record::{ObjectRecord, ObjectRef};
 use crate::schema::{Cf, Key};
@@ -105,7 +105,7 @@ impl CatalogEntry {
 /// The title and summary of a version, stored encrypted under its data key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Details {
+pub struct VersionDetails {
     /// Title for lists.
     #[n(0)]
     pub title: String,
@@ -116,7 +116,7 @@ pub struct Details {
     summary: Option<ByteVec>,
 }
 
-impl Details {
+impl VersionDetails {
     /// The summary of the [`CatalogEntry`]; `None` while the version is unindexed.
     pub fn summary(&self) -> Option<&[u8]> {
         self.summary.as_ref().map(|summary| summary.as_slice())
@@ -136,7 +136,7 @@ pub(crate) struct StoredEntry {
     /// Ascending, big-endian. Followed by a run id if the entry is part of any run.
     #[cbor(n(0), with = "minicbor::bytes")]
     terms: Vec<u8>,
-    /// Encrypted [`Details`]; empty if there are none.
+    /// Encrypted [`VersionDetails`]; empty if there are none.
     #[cbor(n(1), with = "minicbor::bytes")]
     details: Vec<u8>,
     /// The terms that may share an index row. Only set until the entry is stored.
@@ -190,7 +190,7 @@ impl StoredEntry {
 pub(crate) fn put_all(batch: &mut Batch<'_>, entries: &[(&Key, &StoredEntry)]) {
     let mut singles = Vec::new();
     for entries in entries.chunks(runs::OBJECTS_MAX) {
-        let runs = Runs::new(entries.iter().map(|(key, entry)| (*key, decode_terms(entry.common()))));
+        let runs = PostingRuns::new(entries.iter().map(|(key, entry)| (*key, decode_terms(entry.common()))));
         runs.put(batch);
         for (key, entry) in entries {
             let is_in_run = |term: u64| runs.has(term) && has_term(entry.common(), Term { first: term, last: term });
@@ -255,11 +255,11 @@ fn remove_terms(terms: &mut Vec<u64>, row: &[u8]) {
 
 impl Catalog {
     /// The title and summary of a version. `None` if it was erased or its data key is lost.
-    pub fn details(&self, record: &ObjectRecord) -> Result<Option<Details>> {
+    pub fn details(&self, record: &ObjectRecord) -> Result<Option<VersionDetails>> {
         let Some(id) = record.data_key else { return Ok(None) };
         let Some(sealed) = self.db.get(Cf::Summary, details_key(&self.logs.object_key(&record.object)?))? else {
             // Not migrated yet, or lost.
-            return Ok(Some(Details::take(&mut record.clone())));
+            return Ok(Some(VersionDetails::take(&mut record.clone())));
         };
         let context = details_context(&record.object);
         match self.keys.data_keys().and_then(|keys| keys.open_attached(&keys.stored(id)?, &context, &sealed)) {
@@ -270,7 +270,7 @@ impl Catalog {
     }
 
     /// The details and data key of each version, in two reads. On `None`, call [`Catalog::details`] to learn the cause.
-    pub(crate) fn unlock_each(&self, records: &[&ObjectRecord]) -> Result<Vec<Option<(Details, DataKey)>>> {
+    pub(crate) fn unlock_each(&self, records: &[&ObjectRecord]) -> Result<Vec<Option<(VersionDetails, DataKey)>>> {
         let data_keys = self.keys.data_keys()?;
         let rows = records.iter().map(|record| Ok(details_key(&self.logs.object_key(&record.object)?)));
         let rows = self.db.get_many(Cf::Summary, &rows.collect::<Result<Vec<_>>>()?)?;
@@ -288,7 +288,7 @@ impl Catalog {
     ///
     /// # Errors
     /// As [`Catalog::details`].
-    pub fn details_of(&self, object: &ObjectRef) -> Result<Option<Details>> {
+    pub fn details_of(&self, object: &ObjectRef) -> Result<Option<VersionDetails>> {
         let record = self.db.get_row(Cf::Object, self.logs.object_key(object)?)?;
         record.map_or(Ok(None), |record| self.details(&record))
     }
@@ -306,9 +306,9 @@ impl Catalog {
             return Ok(());
         }
         let details =
-            self.seal_details(&record, &Details { title, observables: Vec::new(), summary: Some(summary) })?;
+            self.seal_details(&record, &VersionDetails { title, observables: Vec::new(), summary: Some(summary) })?;
         let mut batch = self.db.batch();
-        if Details::take(&mut record) != Details::default() {
+        if VersionDetails::take(&mut record) != VersionDetails::default() {
             batch.put_row(Cf::Object, &key, &record);
         }
         delete_postings(&mut batch, &key, &entry.terms)?;
@@ -358,7 +358,7 @@ impl Catalog {
         entry: Option<CatalogEntry>,
     ) -> Result<StoredEntry> {
         let (entry, summary) = entry.map(|entry| entry.into_parts(&record.object)).unzip();
-        let plain = Zeroizing::new(codec::encode(&Details { summary, ..Details::take(record) }));
+        let plain = Zeroizing::new(codec::encode(&VersionDetails { summary, ..VersionDetails::take(record) }));
         let details = self.keys.data_keys()?.seal_attached(key, &details_context(&record.object), &plain)?;
         Ok(match entry {
             Some(entry) => StoredEntry { details, ..entry },
@@ -367,7 +367,7 @@ impl Catalog {
     }
 
     /// Encrypts details under the data key of a stored record.
-    pub(crate) fn seal_details(&self, record: &ObjectRecord, details: &Details) -> Result<Vec<u8>> {
+    pub(crate) fn seal_details(&self, record: &ObjectRecord, details: &VersionDetails) -> Result<Vec<u8>> {
         let keys = self.keys.data_keys()?;
         let key = keys.stored(record.data_key.ok_or(StoreError::Erased)?)?;
         keys.seal_attached(&key, &details_context(&record.object), &Zeroizing::new(codec::encode(details)))
@@ -431,8 +431,13 @@ fn has_term(row: &[u8], term: Term) -> bool {
 }
 
 /// Omits the leaf index, which is not yet known when this hub's own object is encrypted.
-fn details_context(object: &ObjectRef) -> Context {
-    Context::new(&[b"details", object.uuid.as_bytes(), &object.version.0.to_be_bytes(), object.log.as_bytes()])
+fn details_context(object: &ObjectRef) -> EncryptionContext {
+    EncryptionContext::new(&[
+        b"details",
+        object.uuid.as_bytes(),
+        &object.version.0.to_be_bytes(),
+        object.log.as_bytes(),
+    ])
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use cresset_protocol::ids::UnixSeconds;
 use data_encoding::HEXLOWER;
 
 use crate::catalog::Catalog;
-use crate::db::{Batch, Db, Position, Row, decode_row};
+use crate::db::{Batch, ChangePosition, Db, Row, decode_row};
 use crate::error::{Result, StoreError};
 use crate::record::{ObjectRecord, ObjectStatus};
 use crate::schema::{Cf, Key, last_number};
@@ -76,12 +76,12 @@ pub struct Page<T> {
 }
 
 /// An entry as it is stored, with its number.
-struct Entry {
+struct StoredChange {
     number: u64,
     bytes: [u8; ENTRY_BYTES],
 }
 
-impl Entry {
+impl StoredChange {
     /// Decodes the entries of a row, in order.
     fn all_of(row: Result<Row>) -> Vec<Result<Self>> {
         let entries = row.and_then(|(key, value)| {
@@ -117,7 +117,7 @@ pub(crate) fn append(batch: &mut Batch<'_>, changes: &[(ChangeKind, &Key, UnixSe
         let mut last = batch.last_change.map_or_else(|| head(batch.db()), Ok)?;
         let mut row = Key::default();
         for (kind, key, stored) in run {
-            last = Position { number: last.number + 1, time: last.time.max(stored.0) };
+            last = ChangePosition { number: last.number + 1, time: last.time.max(stored.0) };
             row = row.then_byte(*kind as u8).then_number(last.time).then(key.as_ref());
         }
         batch.put(Cf::Change, Key::number(last.number), row);
@@ -126,13 +126,14 @@ pub(crate) fn append(batch: &mut Batch<'_>, changes: &[(ChangeKind, &Key, UnixSe
     Ok(())
 }
 
-fn head(db: &Db) -> Result<Position> {
-    let last = db.scan_back(Cf::Change, &[], None).next().and_then(|row| Entry::all_of(row).pop()).transpose()?;
-    Ok(last.map(|entry| Position { number: entry.number, time: entry.time() }).unwrap_or_default())
+fn head(db: &Db) -> Result<ChangePosition> {
+    let last =
+        db.scan_back(Cf::Change, &[], None).next().and_then(|row| StoredChange::all_of(row).pop()).transpose()?;
+    Ok(last.map(|entry| ChangePosition { number: entry.number, time: entry.time() }).unwrap_or_default())
 }
 
-fn entries_from(db: &Db, number: u64) -> impl Iterator<Item = Result<Entry>> {
-    let entries = db.scan(Cf::Change, &[], Some(Key::number(number).as_ref())).flat_map(Entry::all_of);
+fn entries_from(db: &Db, number: u64) -> impl Iterator<Item = Result<StoredChange>> {
+    let entries = db.scan(Cf::Change, &[], Some(Key::number(number).as_ref())).flat_map(StoredChange::all_of);
     entries.skip_while(move |entry| entry.as_ref().is_ok_and(|entry| entry.number < number))
 }
 
@@ -157,14 +158,14 @@ impl Catalog {
     pub fn changes_before(&self, before: Cursor, limit: usize) -> Result<Page<Change>> {
         let row = self.db.scan(Cf::Change, &[], Some(Key::number(before.0).as_ref())).next().transpose()?;
         let rows = self.db.scan_back(Cf::Change, &[], row.as_ref().map(|(key, _)| &**key));
-        let entries = rows.flat_map(|row| Entry::all_of(row).into_iter().rev());
+        let entries = rows.flat_map(|row| StoredChange::all_of(row).into_iter().rev());
         let entries = entries.skip_while(|entry| entry.as_ref().is_ok_and(|entry| entry.number > before.0));
         self.page(entries, before, limit, |number| Cursor(number.saturating_sub(1)))
     }
 
     fn page(
         &self,
-        entries: impl Iterator<Item = Result<Entry>>,
+        entries: impl Iterator<Item = Result<StoredChange>>,
         mut next: Cursor,
         limit: usize,
         continue_at: fn(u64) -> Cursor,
@@ -183,10 +184,10 @@ impl Catalog {
     }
 
     /// Leaves out a version that moved to another leaf, which has a later entry.
-    fn with_records(&self, entries: &[Entry]) -> Result<Vec<Change>> {
-        let rows = self.db.get_many(Cf::Object, &Vec::from_iter(entries.iter().map(Entry::object_key)))?;
+    fn with_records(&self, entries: &[StoredChange]) -> Result<Vec<Change>> {
+        let rows = self.db.get_many(Cf::Object, &Vec::from_iter(entries.iter().map(StoredChange::object_key)))?;
         let records = rows.iter().flatten().map(|row| decode_row(Cf::Object, row));
-        let records = self.as_they_count(records.collect::<Result<_>>()?)?;
+        let records = self.with_fork_statuses(records.collect::<Result<_>>()?)?;
         let present = entries.iter().zip(&rows).filter_map(|(entry, row)| row.as_ref().map(|_| entry));
         present
             .zip(records)

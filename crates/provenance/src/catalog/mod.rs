@@ -23,12 +23,17 @@ mod term;
 pub(crate) mod tests;
 mod timeline;
 
-pub use current::Current;
-pub use entry::{CatalogEntry, Details};
+pub use current::CurrentVersion;
+pub use entry::{CatalogEntry, VersionDetails};
 pub use feed::{Change, ChangeKind, Cursor, Page};
-pub use scan::{Query, Scan};
+pub use scan::{CatalogQuery, CatalogScan};
 pub use term::{TERM_HASH_BYTES, Term, TermHasher};
-pub use timeline::{Direction, Position, TimeScan};
+pub use timeline::{ScanDirection, TimePosition, TimeScan};
+
+pub use self::{
+    CatalogQuery as Query, CatalogScan as Scan, CurrentVersion as Current, ScanDirection as Direction,
+    TimePosition as Position, VersionDetails as Details,
+}; // former names
 
 /// Current versions, summaries, the index and the change feed.
 pub struct Catalog {

@@ -39,13 +39,13 @@ struct Postings {
 }
 
 /// The uuids of one term that are not consumed yet, ascending.
-struct List {
+struct PostingList {
     buffer: VecDeque<ObjectUuid>,
     /// Set while the index may have more uuids for the term.
     term: Option<Term>,
 }
 
-impl List {
+impl PostingList {
     fn seek(&mut self, catalog: &Catalog, target: &ObjectUuid) -> Result<Option<ObjectUuid>> {
         self.buffer.drain(..self.buffer.partition_point(|uuid| uuid < target));
         if let Some(term) = self.term.filter(|_| self.buffer.is_empty()) {
@@ -61,7 +61,7 @@ impl List {
 ///
 /// A group is *open* while it has unread unordered postings. The scan then tests each object, and reads more postings after each
 /// mismatch. A rare term is thus soon read completely, while a common term fills a page without reading its postings.
-pub(super) struct Group {
+pub(super) struct PostingGroup {
     cf: Cf,
     /// Empty for a range of times, which the scan checks by itself.
     pub(super) terms: Vec<Term>,
@@ -69,12 +69,12 @@ pub(super) struct Group {
     unread: Vec<KeyRange>,
     /// Rows read in excess of the budget, which grows with each rejected object.
     debt: usize,
-    lists: Vec<List>,
+    lists: Vec<PostingList>,
     /// A lower bound on the first uuid of each non-empty list.
     heads: BinaryHeap<Reverse<(ObjectUuid, usize)>>,
 }
 
-impl Group {
+impl PostingGroup {
     pub(super) fn of_terms(catalog: &Catalog, terms: &[Term]) -> Result<Self> {
         let terms = with_markers(terms);
         let mut group = Self::new(Cf::Index);
@@ -90,7 +90,7 @@ impl Group {
                 }
                 let singles = posting(term.first, AFTER_RUNS.as_bytes()).to_vec();
                 group.unread.extend((from < singles).then_some((from, singles)));
-                group.add(List { buffer: VecDeque::new(), term: Some(*term) });
+                group.add(PostingList { buffer: VecDeque::new(), term: Some(*term) });
             }
         }
         group.terms = terms;
@@ -157,12 +157,12 @@ impl Group {
         if !self.is_open() && !self.collected.is_empty() {
             let mut uuids = std::mem::take(&mut self.collected);
             uuids.sort_unstable();
-            self.add(List { buffer: uuids.into(), term: None });
+            self.add(PostingList { buffer: uuids.into(), term: None });
         }
         Ok(())
     }
 
-    fn add(&mut self, list: List) {
+    fn add(&mut self, list: PostingList) {
         self.heads.push(Reverse((FIRST_UUID, self.lists.len())));
         self.lists.push(list);
     }

@@ -4,7 +4,7 @@ use super::entry::StoredEntry;
 use super::feed::{self, ChangeKind};
 use crate::db::{Batch, Db, decode_row};
 use crate::error::Result;
-use crate::progress::Progress;
+use crate::progress::ProgressLogger;
 use crate::record::{ObjectRecord, time_key};
 use crate::schema::{Cf, Key};
 
@@ -22,7 +22,7 @@ pub(crate) fn lacks_entry(db: &Db, key: &Key) -> Result<bool> {
 pub(crate) fn indexes(db: &Db) -> Result<()> {
     // The old rows stay: a surplus posting only costs time, while an interrupted repair must not lose any.
     let mut batch = db.batch();
-    let mut progress = Progress::new("registering objects in the catalog");
+    let mut progress = ProgressLogger::new("registering objects in the catalog");
     for row in db.scan(Cf::Object, &[], None) {
         let (key, value) = row?;
         // `fsck` reports a record that cannot be read.
@@ -56,7 +56,7 @@ pub(crate) fn clear_feed(batch: &mut Batch<'_>) {
 pub(crate) fn resume_feed(db: &Db) -> Result<()> {
     let Some(done) = db.get(Cf::Meta, FEED_PROGRESS)? else { return Ok(()) };
     let mut batch = db.batch();
-    let mut progress = Progress::new("writing the change feed");
+    let mut progress = ProgressLogger::new("writing the change feed");
     for row in db.scan(Cf::ObjectByTime, &[], Some(&[done.as_slice(), &[0]].concat())) {
         let (by_time, _) = row?;
         let key = Key::bytes(object_key(&by_time));

@@ -23,12 +23,12 @@ const POSTINGS_MIN: usize = 4;
 pub(super) type RunId = [u8; 12];
 
 /// The runs of up to [`OBJECTS_MAX`] objects.
-pub(super) struct Runs {
+pub(super) struct PostingRuns {
     pub(super) id: RunId,
     uuids: BTreeMap<u64, Vec<u8>>,
 }
 
-impl Runs {
+impl PostingRuns {
     /// Builds runs from each object's key and common terms. The id is a digest of the keys, so a repeated batch writes the same
     /// rows.
     pub(super) fn new<'k>(objects: impl Iterator<Item = (&'k Key, impl Iterator<Item = u64>)>) -> Self {

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use cresset_protocol::ids::{HubId, ObjectUuid};
 
-use super::current::Current;
-use super::postings::{FIRST_UUID, Group};
+use super::current::CurrentVersion;
+use super::postings::{FIRST_UUID, PostingGroup};
 use super::term::Term;
 use crate::catalog::Catalog;
 use crate::error::Result;
@@ -23,7 +23,7 @@ const ANY_TIME: RangeInclusive<u64> = 0..=u64::MAX;
 
 /// Which objects a scan yields. The default is all of them.
 #[derive(Clone, Debug)]
-pub struct Query<T = Term> {
+pub struct CatalogQuery<T = Term> {
     /// Media type.
     pub format: Option<String>,
     /// Publishing hubs; empty for any.
@@ -41,7 +41,7 @@ pub struct Query<T = Term> {
     pub terms: Vec<Vec<T>>,
 }
 
-impl<T> Default for Query<T> {
+impl<T> Default for CatalogQuery<T> {
     fn default() -> Self {
         Self {
             format: None,
@@ -55,10 +55,10 @@ impl<T> Default for Query<T> {
     }
 }
 
-impl<T> Query<T> {
+impl<T> CatalogQuery<T> {
     /// The same query with other terms.
-    pub fn with_terms<U>(&self, terms: Vec<Vec<U>>) -> Query<U> {
-        Query {
+    pub fn with_terms<U>(&self, terms: Vec<Vec<U>>) -> CatalogQuery<U> {
+        CatalogQuery {
             format: self.format.clone(),
             origins: self.origins.clone(),
             stored: self.stored.clone(),
@@ -70,11 +70,11 @@ impl<T> Query<T> {
     }
 }
 
-/// The current, live version of each object that a [`Query`] selects, in uuid order.
-pub struct Scan<'a> {
+/// The current, live version of each object that a [`CatalogQuery`] selects, in uuid order.
+pub struct CatalogScan<'a> {
     catalog: &'a Catalog,
-    query: Query,
-    groups: Vec<Group>,
+    query: CatalogQuery,
+    groups: Vec<PostingGroup>,
     /// Where the next batch begins; `None` at the end.
     next: Option<ObjectUuid>,
     batch: usize,
@@ -84,22 +84,22 @@ pub struct Scan<'a> {
 
 impl Catalog {
     /// Runs a query. The cost of a page depends on the page and on the rarest condition, not on the size of the store.
-    pub fn scan(&self, query: Query) -> Result<Scan<'_>> {
+    pub fn scan(&self, query: CatalogQuery) -> Result<CatalogScan<'_>> {
         // Check times first, so that an empty poll ends before it reads more postings of a common term.
         let mut groups = Vec::new();
         if query.stored != ANY_TIME {
-            groups.push(Group::of_times(self, Cf::ObjectByTime, *query.stored.start(), *query.stored.end())?);
+            groups.push(PostingGroup::of_times(self, Cf::ObjectByTime, *query.stored.start(), *query.stored.end())?);
         }
         let since = query.modified_since.max(*query.versions.start());
         if since > 0 {
             let term = Term::modified_since(since);
-            groups.push(Group::of_times(self, Cf::Index, term.first, term.last)?);
+            groups.push(PostingGroup::of_times(self, Cf::Index, term.first, term.last)?);
         }
         for terms in &query.terms {
-            groups.push(Group::of_terms(self, terms)?);
+            groups.push(PostingGroup::of_terms(self, terms)?);
         }
         let next = query.terms.iter().all(|terms| !terms.is_empty()).then_some(*query.uuids.start());
-        Ok(Scan {
+        Ok(CatalogScan {
             catalog: self,
             query,
             groups,
@@ -111,7 +111,7 @@ impl Catalog {
     }
 
     /// Whether a version meets the conditions of a query other than its terms.
-    pub(super) fn accepts(&self, query: &Query, record: &ObjectRecord) -> Result<bool> {
+    pub(super) fn accepts(&self, query: &CatalogQuery, record: &ObjectRecord) -> Result<bool> {
         Ok(query.format.as_ref().is_none_or(|format| *format == record.format)
             && (query.origins.is_empty() || query.origins.contains(&record.origin))
             && query.uuids.contains(&record.object.uuid)
@@ -121,7 +121,7 @@ impl Catalog {
     }
 }
 
-impl Scan<'_> {
+impl CatalogScan<'_> {
     fn find(&mut self) -> Result<Option<ObjectRecord>> {
         while let Some(record) = self.ready.pop_front() {
             if self.read_at.elapsed() < FRESH {
@@ -146,7 +146,7 @@ impl Scan<'_> {
         let count = candidates.len();
         let mut records = Vec::new();
         self.catalog.count_catalog_rows(count);
-        for record in candidates.into_iter().filter_map(Current::live) {
+        for record in candidates.into_iter().filter_map(CurrentVersion::live) {
             records.extend(self.catalog.accepts(&self.query, &record)?.then_some(record));
         }
         let open = self.groups.iter().filter(|group| group.is_open() && !group.terms.is_empty());
@@ -160,8 +160,8 @@ impl Scan<'_> {
     }
 
     /// A batch of the objects that every complete group has, and where the next one begins.
-    fn candidates(&mut self, from: ObjectUuid) -> Result<(Vec<Current>, Option<ObjectUuid>)> {
-        if self.groups.iter().all(Group::is_open) {
+    fn candidates(&mut self, from: ObjectUuid) -> Result<(Vec<CurrentVersion>, Option<ObjectUuid>)> {
+        if self.groups.iter().all(PostingGroup::is_open) {
             let found = self.catalog.currents_within(&from, self.query.uuids.end(), self.batch)?;
             let next = found.last().and_then(|(last, _)| self.after(last));
             return Ok((found.into_iter().map(|(_, current)| current).collect(), next));
@@ -200,7 +200,7 @@ impl Scan<'_> {
     }
 }
 
-impl Iterator for Scan<'_> {
+impl Iterator for CatalogScan<'_> {
     type Item = Result<ObjectRecord>;
 
     fn next(&mut self) -> Option<Self::Item> {

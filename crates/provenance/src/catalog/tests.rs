@@ -11,13 +11,13 @@ use cresset_token::{FileKeyStore, KeyName, KeyStore};
 use zeroize::Zeroizing;
 
 use super::*;
-use crate::foreign::Fate;
-use crate::fsck::{Fsck, Part};
+use crate::foreign::ObjectDisposition;
+use crate::fsck::{FsckOptions, StorePart};
 use crate::objects::NewObject;
-use crate::queues::Ruling;
+use crate::queues::HeldObjectDecision;
 use crate::record::{ObjectRecord, ObjectRef, ObjectStatus, QueueNumber};
 use crate::schema::Cf;
-use crate::{NewPayload, Reception, Store, StoreOptions};
+use crate::{NewPayload, ProcessedLeaf, Store, StoreOptions};
 
 pub(crate) const LOG: LogId = LogId([2; 32]);
 
@@ -79,11 +79,11 @@ pub(crate) fn entry(store: &Store, values: &[&str]) -> CatalogEntry {
     entry
 }
 
-pub(crate) fn reception(record: ObjectRecord, entry: Option<CatalogEntry>) -> Reception {
+pub(crate) fn reception(record: ObjectRecord, entry: Option<CatalogEntry>) -> ProcessedLeaf {
     let payload = NewPayload::from(Zeroizing::new(b"canary-payload".to_vec()));
     let payload = entry.into_iter().fold(payload, NewPayload::with_entry);
-    let nothing = Reception::nothing(LOG, record.object.index);
-    Reception { object: Some(NewObject { record, payload, observables: Vec::new() }), ..nothing }
+    let nothing = ProcessedLeaf::nothing(LOG, record.object.index);
+    ProcessedLeaf { object: Some(NewObject { record, payload, observables: Vec::new() }), ..nothing }
 }
 
 fn put(store: &Store, record: ObjectRecord, values: &[&str]) -> ObjectRef {
@@ -92,13 +92,13 @@ fn put(store: &Store, record: ObjectRecord, values: &[&str]) -> ObjectRef {
     object
 }
 
-fn numbers(store: &Store, query: Query) -> Vec<u64> {
+fn numbers(store: &Store, query: CatalogQuery) -> Vec<u64> {
     store.catalog.scan(query).unwrap().map(|record| u128::from_be_bytes(record.unwrap().object.uuid.0) as u64).collect()
 }
 
-fn query(store: &Store, groups: &[&[&str]]) -> Query {
+fn query(store: &Store, groups: &[&[&str]]) -> CatalogQuery {
     let terms = groups.iter().map(|group| group.iter().map(|value| term(store, value)).collect()).collect();
-    Query { terms, ..Query::default() }
+    CatalogQuery { terms, ..CatalogQuery::default() }
 }
 
 pub(crate) fn find(store: &Store, groups: &[&[&str]]) -> Vec<u64> {
@@ -139,14 +139,16 @@ fn the_newest_version_decides_and_its_withdrawal_hides_the_object() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let live = || store.catalog.current(&uuid(1)).unwrap().live().map(|record| record.object);
-    assert_eq!(store.catalog.current(&uuid(1)).unwrap(), Current::Absent);
+    assert_eq!(store.catalog.current(&uuid(1)).unwrap(), CurrentVersion::Absent);
     let [first, second] = [1, 2].map(|version| put(&store, record(1, version), &["a"]));
     let held = put(&store, ObjectRecord { standing: ObjectStatus::Held, ..record(1, 3) }, &["a"]);
     assert_eq!(live(), Some(second));
-    store.queues.rule_on(QueueNumber(0), &held, Ruling::Admit, b"").unwrap();
+    store.queues.rule_on(QueueNumber(0), &held, HeldObjectDecision::Admit, b"").unwrap();
     assert_eq!(live(), Some(held));
     store.objects.set_status(&held, ObjectStatus::Withdrawn).unwrap();
-    assert!(matches!(store.catalog.current(&uuid(1)).unwrap(), Current::Withdrawn(record) if record.object == held));
+    assert!(
+        matches!(store.catalog.current(&uuid(1)).unwrap(), CurrentVersion::Withdrawn(record) if record.object == held)
+    );
     assert!(find(&store, &[&["a"]]).is_empty() && find(&store, &[]).is_empty());
     store.objects.erase_object(&held).unwrap();
     store.objects.erase_object(&held).unwrap();
@@ -187,25 +189,28 @@ fn scans_agree_with_a_filter_and_read_no_more_than_their_page() {
     );
     assert_eq!(find(&store, &[&["v5", "v900", "none"]]), [5, 900]);
     assert!(find(&store, &[&["v5"], &[]]).is_empty());
-    let wide = Query { stored: 300..=899, modified_since: 500, ..query(&store, &[&["two1"]]) };
+    let wide = CatalogQuery { stored: 300..=899, modified_since: 500, ..query(&store, &[&["two1"]]) };
     assert_eq!(numbers(&store, wide), expected(|n| n % 2 == 1 && (500..900).contains(n)));
-    assert_eq!(numbers(&store, Query { uuids: uuid(7)..=uuid(9), versions: 0..=8, ..Query::default() }), [7, 8]);
+    assert_eq!(
+        numbers(&store, CatalogQuery { uuids: uuid(7)..=uuid(9), versions: 0..=8, ..CatalogQuery::default() }),
+        [7, 8]
+    );
     let groups = [vec![term(&store, "v3"), term(&store, "v4")], vec![term(&store, "none")], vec![term(&store, "v3")]];
     assert_eq!(
         store.catalog.candidates(&groups).unwrap(),
         [[uuid(3), uuid(4)].into(), [].into(), [uuid(3)].into()].map(Some)
     );
 
-    let rows = |query: Query, limit: usize| {
+    let rows = |query: CatalogQuery, limit: usize| {
         let before = store.catalog.catalog_rows_read();
         store.catalog.scan(query).unwrap().take(limit).for_each(drop);
         store.catalog.catalog_rows_read() - before
     };
     assert!(rows(query(&store, &[&["v5"]]), 9) < 10);
     assert!(rows(query(&store, &[&["two0"]]), 10) < 200);
-    assert!(rows(Query { stored: 1_000..=u64::MAX, ..Query::default() }, 9) < 10);
-    assert!(rows(Query { modified_since: 1_000, ..Query::default() }, 9) < 10);
-    assert!(rows(Query { modified_since: 1, ..Query::default() }, 10) < 300);
+    assert!(rows(CatalogQuery { stored: 1_000..=u64::MAX, ..CatalogQuery::default() }, 9) < 10);
+    assert!(rows(CatalogQuery { modified_since: 1_000, ..CatalogQuery::default() }, 9) < 10);
+    assert!(rows(CatalogQuery { modified_since: 1, ..CatalogQuery::default() }, 10) < 300);
 }
 
 #[test]
@@ -263,12 +268,12 @@ fn a_batch_of_lookups_agrees_with_single_ones() {
     let uuids: Vec<_> = (0..=10).map(uuid).collect();
     let single: Vec<_> = uuids.iter().map(|uuid| store.catalog.current(uuid).unwrap()).collect();
     assert_eq!(store.catalog.currents(&uuids).unwrap(), single);
-    let mut live: Vec<_> = single.into_iter().filter_map(Current::live).collect();
-    assert_eq!(Vec::from_iter(store.catalog.scan(Query::default()).unwrap().map(Result::unwrap)), live);
+    let mut live: Vec<_> = single.into_iter().filter_map(CurrentVersion::live).collect();
+    assert_eq!(Vec::from_iter(store.catalog.scan(CatalogQuery::default()).unwrap().map(Result::unwrap)), live);
 
     store.objects.erase_object(&live[0].object).unwrap();
     live[1].data_key = None;
-    let admit = |number: usize, details: &Details| (number != 2).then(|| details.title.clone());
+    let admit = |number: usize, details: &VersionDetails| (number != 2).then(|| details.title.clone());
     let opened = store.objects.open_many(&Vec::from_iter(&live[..5]), admit).unwrap();
     assert_eq!(Vec::from_iter(opened.iter().map(|(title, _)| title)), ["canary-title-5", "canary-title-6"]);
     assert!(opened.iter().all(|(_, payload)| **payload == b"canary-payload"));
@@ -287,9 +292,11 @@ fn a_nested_term_is_found_by_each_level_above_it() {
         entry.add(nested(&levels));
         store.receive(vec![reception(record(n, 1), Some(entry))]).unwrap();
     }
-    let below = |levels: &[&str]| numbers(&store, Query { terms: vec![vec![nested(levels)]], ..Query::default() });
+    let below = |levels: &[&str]| {
+        numbers(&store, CatalogQuery { terms: vec![vec![nested(levels)]], ..CatalogQuery::default() })
+    };
     assert_eq!([below(&[]), below(&["a"]), below(&["a", "a.b"])], [vec![1, 2, 3], vec![1, 3], vec![3]]);
-    assert_eq!(numbers(&store, Query { modified_since: 200, ..Query::default() }), [2, 3]);
+    assert_eq!(numbers(&store, CatalogQuery { modified_since: 200, ..CatalogQuery::default() }), [2, 3]);
 }
 
 #[test]
@@ -365,11 +372,14 @@ fn dropping_a_case_and_leaving_destroy_every_entry() {
     let held = ObjectRecord { standing: ObjectStatus::Held, ..record(1, 1) };
     let object = held.object;
     let review = Some(b"canary-case".to_vec());
-    store.receive(vec![Reception { review, ..reception(held, Some(entry(&store, &["canary-held"]))) }]).unwrap();
-    store.queues.rule_on(QueueNumber(0), &object, Ruling::Drop, b"").unwrap();
+    store.receive(vec![ProcessedLeaf { review, ..reception(held, Some(entry(&store, &["canary-held"]))) }]).unwrap();
+    store.queues.rule_on(QueueNumber(0), &object, HeldObjectDecision::Drop, b"").unwrap();
     assert_eq!(store.catalog.candidates(&[vec![term(&store, "canary-held")]]).unwrap(), [Some([].into())]);
     assert_eq!(leaks(&store, dir.path()), [""; 0]);
-    assert_eq!(store.destroy_foreign_objects(&HubId([1; 16]), |_, _| Fate::Destroyed(Vec::new())).unwrap(), 2);
+    assert_eq!(
+        store.destroy_foreign_objects(&HubId([1; 16]), |_, _| ObjectDisposition::Destroyed(Vec::new())).unwrap(),
+        2
+    );
     for cf in [Cf::Index, Cf::Summary] {
         assert!(store.db.scan(cf, &[], None).next().is_none() && (store.is_postgres() || store.db.bytes(cf) == 0));
     }
@@ -439,9 +449,9 @@ fn an_object_whose_entry_was_lost_matches_everything_after_a_repair() {
     [Cf::Summary, Cf::Index].into_iter().for_each(|cf| batch.delete_from(cf, &[], &[]));
     batch.commit().unwrap();
     drop(store);
-    let plan = Fsck { consortium: ConsortiumId([1; 32]), own: LOG, is_signed: &|_, _| true, progress: &|_| {} };
+    let plan = FsckOptions { consortium: ConsortiumId([1; 32]), own: LOG, is_signed: &|_, _| true, progress: &|_| {} };
     let (store, repair) = Store::repair(&dir.path().join("db"), &StoreOptions::default(), &plan).unwrap();
-    assert_eq!((repair.found.findings[0].part, repair.left.findings), (Part::Indexes, vec![]));
+    assert_eq!((repair.found.findings[0].part, repair.left.findings), (StorePart::Indexes, vec![]));
     attach_keys(&store, dir.path());
     assert_eq!((find(&store, &[&["a"]]), find(&store, &[&["b"]])), (vec![1], vec![1]));
     store.catalog.set_catalog_entry(&object, "from the content".into(), entry(&store, &["a"])).unwrap();

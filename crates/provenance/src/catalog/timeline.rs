@@ -6,9 +6,9 @@
 
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
-use super::current::Current;
-use super::postings::Group;
-use super::scan::Query;
+use super::current::CurrentVersion;
+use super::postings::PostingGroup;
+use super::scan::CatalogQuery;
 use crate::catalog::Catalog;
 use crate::db::Rows;
 use crate::error::{Result, StoreError};
@@ -27,50 +27,50 @@ const LAST_VERSION: [u8; 21] = [u8::MAX; 21];
 
 /// The order of a [`TimeScan`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Direction {
-    /// By descending [`Position`].
+pub enum ScanDirection {
+    /// By descending [`TimePosition`].
     #[default]
     NewestFirst,
-    /// By ascending [`Position`].
+    /// By ascending [`TimePosition`].
     OldestFirst,
 }
 
 /// An object's position in time order. It reveals nothing about other objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Position {
+pub struct TimePosition {
     /// When its current version was stored here.
     pub stored: UnixSeconds,
     /// Breaks ties within a second.
     pub uuid: ObjectUuid,
 }
 
-/// The current, live version of each object that a [`Query`] selects, in the order of their [`Position`]s.
+/// The current, live version of each object that a [`CatalogQuery`] selects, in the order of their [`TimePosition`]s.
 pub struct TimeScan<'a> {
     catalog: &'a Catalog,
-    query: Query,
-    direction: Direction,
+    query: CatalogQuery,
+    direction: ScanDirection,
     /// Groups of terms with unread postings.
-    open: Vec<Group>,
+    open: Vec<PostingGroup>,
     /// The objects that all other groups have, ascending. `None` while there is no such group.
     candidates: Option<Vec<ObjectUuid>>,
-    plan: Plan<'a>,
+    plan: ScanPlan<'a>,
     /// The last position visited.
-    last: Option<Position>,
+    last: Option<TimePosition>,
     walked: usize,
 }
 
-enum Plan<'a> {
+enum ScanPlan<'a> {
     Walk(Box<Rows<'a>>),
-    Sorted(std::vec::IntoIter<Position>),
+    Sorted(std::vec::IntoIter<TimePosition>),
 }
 
-impl Direction {
-    fn follows(self, position: Position, last: Option<Position>) -> bool {
+impl ScanDirection {
+    fn follows(self, position: TimePosition, last: Option<TimePosition>) -> bool {
         last.is_none_or(|last| if self == Self::NewestFirst { position < last } else { position > last })
     }
 }
 
-impl Position {
+impl TimePosition {
     fn of(record: &ObjectRecord) -> Self {
         Self { stored: record.stored, uuid: record.object.uuid }
     }
@@ -87,21 +87,26 @@ impl Position {
 
 impl Catalog {
     /// Runs a query ordered by storage time, from the start or after a position.
-    pub fn scan_by_time(&self, query: Query, direction: Direction, after: Option<Position>) -> Result<TimeScan<'_>> {
-        let open = query.terms.iter().map(|terms| Group::unordered(self, terms)).collect::<Result<Vec<_>>>()?;
+    pub fn scan_by_time(
+        &self,
+        query: CatalogQuery,
+        direction: ScanDirection,
+        after: Option<TimePosition>,
+    ) -> Result<TimeScan<'_>> {
+        let open = query.terms.iter().map(|terms| PostingGroup::unordered(self, terms)).collect::<Result<Vec<_>>>()?;
         let candidates = query.terms.iter().any(Vec::is_empty).then(Vec::new);
-        let at = |time: &u64, byte: u8| Position { stored: UnixSeconds(*time), uuid: ObjectUuid([byte; 16]) };
+        let at = |time: &u64, byte: u8| TimePosition { stored: UnixSeconds(*time), uuid: ObjectUuid([byte; 16]) };
         let rows = match direction {
-            Direction::NewestFirst => {
-                let from = after.into_iter().fold(at(query.stored.end(), u8::MAX), Position::min);
+            ScanDirection::NewestFirst => {
+                let from = after.into_iter().fold(at(query.stored.end(), u8::MAX), TimePosition::min);
                 self.db.scan_back(Cf::ObjectByTime, &[], Some(from.key().then(&LAST_VERSION).as_ref()))
             }
-            Direction::OldestFirst => {
-                let from = after.into_iter().fold(at(query.stored.start(), 0), Position::max);
+            ScanDirection::OldestFirst => {
+                let from = after.into_iter().fold(at(query.stored.start(), 0), TimePosition::max);
                 self.db.scan(Cf::ObjectByTime, &[], Some(from.key().as_ref()))
             }
         };
-        let plan = Plan::Walk(Box::new(rows));
+        let plan = ScanPlan::Walk(Box::new(rows));
         Ok(TimeScan { catalog: self, query, direction, open, candidates, plan, last: after, walked: 0 })
     }
 }
@@ -115,7 +120,7 @@ impl TimeScan<'_> {
         let mut records = Vec::new();
         for (position, current) in positions.iter().zip(self.currents(positions.iter().map(|it| it.uuid))?) {
             // The time index also has older versions.
-            if let Some(record) = current.live().filter(|record| Position::of(record) == *position)
+            if let Some(record) = current.live().filter(|record| TimePosition::of(record) == *position)
                 && catalog.accepts(&self.query, &record)?
             {
                 records.push(record);
@@ -137,31 +142,31 @@ impl TimeScan<'_> {
             }
             self.candidates = Some(uuids);
         }
-        let (Plan::Walk(_), Some(candidates)) = (&self.plan, &self.candidates) else { return Ok(()) };
+        let (ScanPlan::Walk(_), Some(candidates)) = (&self.plan, &self.candidates) else { return Ok(()) };
         if candidates.len() > FEW + self.walked / KEYS_PER_RECORD {
             return Ok(());
         }
         let mut positions = Vec::new();
         for uuids in candidates.chunks(RECORDS_AT_ONCE) {
-            let live = self.currents(uuids.iter().copied())?.into_iter().filter_map(Current::live);
-            positions.extend(live.map(|record| Position::of(&record)));
+            let live = self.currents(uuids.iter().copied())?.into_iter().filter_map(CurrentVersion::live);
+            positions.extend(live.map(|record| TimePosition::of(&record)));
         }
         positions.retain(|it| self.query.stored.contains(&it.stored.0) && self.direction.follows(*it, self.last));
         positions.sort_unstable();
-        if self.direction == Direction::NewestFirst {
+        if self.direction == ScanDirection::NewestFirst {
             positions.reverse();
         }
-        self.plan = Plan::Sorted(positions.into_iter());
+        self.plan = ScanPlan::Sorted(positions.into_iter());
         Ok(())
     }
 
     /// The next positions of candidates; `None` at the end.
-    fn next_positions(&mut self, limit: usize) -> Result<Option<Vec<Position>>> {
+    fn next_positions(&mut self, limit: usize) -> Result<Option<Vec<TimePosition>>> {
         let is_candidate =
-            |it: &Position| self.candidates.as_ref().is_none_or(|uuids| uuids.binary_search(&it.uuid).is_ok());
+            |it: &TimePosition| self.candidates.as_ref().is_none_or(|uuids| uuids.binary_search(&it.uuid).is_ok());
         let rows = match &mut self.plan {
-            Plan::Walk(rows) => rows,
-            Plan::Sorted(sorted) => {
+            ScanPlan::Walk(rows) => rows,
+            ScanPlan::Sorted(sorted) => {
                 let positions = Vec::from_iter(sorted.by_ref().filter(is_candidate).take(limit));
                 return Ok((!positions.is_empty()).then_some(positions));
             }
@@ -171,7 +176,9 @@ impl TimeScan<'_> {
         let mut has_ended = false;
         while positions.len() < limit && keys < KEYS_AT_ONCE {
             let position = match rows.next().transpose()? {
-                Some((key, _)) => Some(Position::of_key(&key).ok_or(StoreError::Inconsistent { what: "time index" })?),
+                Some((key, _)) => {
+                    Some(TimePosition::of_key(&key).ok_or(StoreError::Inconsistent { what: "time index" })?)
+                }
                 None => None,
             };
             let Some(position) = position.filter(|it| self.query.stored.contains(&it.stored.0)) else {
@@ -188,12 +195,12 @@ impl TimeScan<'_> {
         self.catalog.count_catalog_rows(keys);
         self.walked += keys;
         if has_ended {
-            self.plan = Plan::Sorted(Vec::new().into_iter());
+            self.plan = ScanPlan::Sorted(Vec::new().into_iter());
         }
         Ok(Some(positions))
     }
 
-    fn currents(&self, uuids: impl Iterator<Item = ObjectUuid>) -> Result<Vec<Current>> {
+    fn currents(&self, uuids: impl Iterator<Item = ObjectUuid>) -> Result<Vec<CurrentVersion>> {
         let uuids = Vec::from_iter(uuids);
         self.catalog.count_catalog_rows(uuids.len());
         self.catalog.currents(&uuids)
@@ -224,18 +231,24 @@ mod tests {
         words.into_iter().filter_map(|(word, has)| has.then_some(word)).collect()
     }
 
-    fn query(store: &Store, words: &[&str]) -> Query {
+    fn query(store: &Store, words: &[&str]) -> CatalogQuery {
         let group = |word: &&str| vec![store.catalog.term_hasher().unwrap().term(0, word.as_bytes())];
-        Query { terms: words.iter().map(group).collect(), ..Query::default() }
+        CatalogQuery { terms: words.iter().map(group).collect(), ..CatalogQuery::default() }
     }
 
-    fn scan(store: &Store, query: Query, direction: Direction, after: Option<Position>, limit: usize) -> Vec<Position> {
+    fn scan(
+        store: &Store,
+        query: CatalogQuery,
+        direction: ScanDirection,
+        after: Option<TimePosition>,
+        limit: usize,
+    ) -> Vec<TimePosition> {
         let mut scan = store.catalog.scan_by_time(query, direction, after).unwrap();
         let mut found = Vec::new();
         while found.len() < limit
             && let Some(batch) = scan.next_batch(20).unwrap()
         {
-            found.extend(batch.iter().map(Position::of));
+            found.extend(batch.iter().map(TimePosition::of));
         }
         found
     }
@@ -256,12 +269,12 @@ mod tests {
             [&[], &["half"], &["common-tenth"], &["rare", "common-all"], &["early"], &["early", "half"], &["absent"]];
         for (sought, times) in cases.into_iter().flat_map(|sought| [(sought, 0..=u64::MAX), (sought, 50..=900)]) {
             let has_all = |n: &u64| sought.iter().all(|word| words(*n).contains(word)) && times.contains(&time(*n));
-            let position = |n: u64| Position { stored: UnixSeconds(time(n)), uuid: uuid(n) };
+            let position = |n: u64| TimePosition { stored: UnixSeconds(time(n)), uuid: uuid(n) };
             let mut expected = Vec::from_iter((0..OBJECTS).filter(has_all).map(position));
             expected.sort_unstable();
-            for direction in [Direction::OldestFirst, Direction::NewestFirst] {
+            for direction in [ScanDirection::OldestFirst, ScanDirection::NewestFirst] {
                 let all = |after| {
-                    let query = Query { stored: times.clone(), ..query(&store, sought) };
+                    let query = CatalogQuery { stored: times.clone(), ..query(&store, sought) };
                     scan(&store, query, direction, after, usize::MAX)
                 };
                 assert_eq!(all(None), expected, "{sought:?} {direction:?}");
@@ -274,7 +287,7 @@ mod tests {
 
         for sought in ["common-all", "half", "common-tenth", "rare", "absent"] {
             let before = store.catalog.catalog_rows_read();
-            scan(&store, query(&store, &[sought]), Direction::NewestFirst, None, 10);
+            scan(&store, query(&store, &[sought]), ScanDirection::NewestFirst, None, 10);
             assert!(store.catalog.catalog_rows_read() - before < OBJECTS / 3, "{sought}");
         }
     }

@@ -43,8 +43,12 @@ impl Cursors {
         self.db.get(Cf::Cursor, key(number))?.map(owner).transpose()
     }
 
-    fn find_numbers(&self, uuids: &[ObjectUuid], candidate: &impl Fn(&ObjectUuid, u32) -> u32) -> Result<Claims> {
-        let mut claims = Claims::default();
+    fn find_numbers(
+        &self,
+        uuids: &[ObjectUuid],
+        candidate: &impl Fn(&ObjectUuid, u32) -> u32,
+    ) -> Result<NumericIdClaims> {
+        let mut claims = NumericIdClaims::default();
         // Nearly every uuid gets its first candidate.
         let first: Vec<Key> = uuids.iter().map(|uuid| key(candidate(uuid, 0))).collect();
         for (uuid, mut first) in uuids.iter().zip(self.db.get_many(Cf::Cursor, &first)?) {
@@ -67,7 +71,7 @@ impl Cursors {
 }
 
 #[derive(Default)]
-struct Claims {
+struct NumericIdClaims {
     /// Ids that are not stored yet.
     new: HashMap<u32, ObjectUuid>,
     displaced: Vec<(ObjectUuid, u32)>,

@@ -6,22 +6,22 @@ use std::sync::Arc;
 use cresset_protocol::codec;
 use rocksdb::WriteBatch;
 
-use super::embedded::Rocks;
-use super::{Backend, Commit, Db};
-use crate::db::{Loose, Pieces, PiecesId};
+use super::embedded::RocksBackend;
+use super::{Backend, CommitMode, Db};
+use crate::db::{PiecesGuard, PiecesId, PiecesRef};
 use crate::error::Result;
-use crate::postgres::{Durability, Tables, Writes};
+use crate::postgres::{Durability, PostgresBatch, Tables};
 use crate::schema::{Cf, range_end};
 
 pub(crate) struct Batch<'a> {
     db: &'a Db,
-    writes: Pending<'a>,
+    writes: BackendBatch<'a>,
     rows: usize,
     /// Pieces that a row of this batch refers to.
-    named: Vec<Arc<Loose>>,
+    named: Vec<Arc<PiecesGuard>>,
     deletes_pieces: bool,
     /// The last change feed entry that this batch adds.
-    pub(crate) last_change: Option<Position>,
+    pub(crate) last_change: Option<ChangePosition>,
     /// Keys of deleted catalog entries, tracked because a batch cannot read its own writes.
     pub(crate) deleted_entries: BTreeSet<Vec<u8>>,
     /// The new contents of the posting runs that this batch shortens.
@@ -32,14 +32,14 @@ pub(crate) struct Batch<'a> {
 
 /// Number and time of a row of the change feed. The time is the latest `stored` up to that row, so that it never decreases.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Position {
+pub(crate) struct ChangePosition {
     pub(crate) number: u64,
     pub(crate) time: u64,
 }
 
-enum Pending<'a> {
-    Embedded(&'a Rocks, WriteBatch),
-    Postgres(&'a Tables, Writes),
+enum BackendBatch<'a> {
+    Embedded(&'a RocksBackend, WriteBatch),
+    Postgres(&'a Tables, PostgresBatch),
 }
 
 impl Db {
@@ -47,8 +47,8 @@ impl Db {
         Batch {
             db: self,
             writes: match &self.backend {
-                Backend::Embedded(rocks) => Pending::Embedded(rocks, WriteBatch::default()),
-                Backend::Postgres(databases) => Pending::Postgres(&databases.main, Writes::default()),
+                Backend::Embedded(rocks) => BackendBatch::Embedded(rocks, WriteBatch::default()),
+                Backend::Postgres(databases) => BackendBatch::Postgres(&databases.main, PostgresBatch::default()),
             },
             rows: 0,
             named: Vec::new(),
@@ -78,16 +78,16 @@ impl Db {
 impl<'a> Batch<'a> {
     pub(crate) fn bytes(&self) -> usize {
         match &self.writes {
-            Pending::Embedded(_, writes) => writes.size_in_bytes(),
-            Pending::Postgres(_, writes) => writes.bytes(),
+            BackendBatch::Embedded(_, writes) => writes.size_in_bytes(),
+            BackendBatch::Postgres(_, writes) => writes.bytes(),
         }
     }
 
     pub(crate) fn put(&mut self, cf: Cf, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
         self.rows += 1;
         match &mut self.writes {
-            Pending::Embedded(rocks, writes) => writes.put_cf(rocks.family(cf), key, value),
-            Pending::Postgres(_, writes) => writes.set(cf.name(), key.as_ref(), Some(value.as_ref())),
+            BackendBatch::Embedded(rocks, writes) => writes.put_cf(rocks.family(cf), key, value),
+            BackendBatch::Postgres(_, writes) => writes.set(cf.name(), key.as_ref(), Some(value.as_ref())),
         }
     }
 
@@ -98,8 +98,8 @@ impl<'a> Batch<'a> {
     pub(crate) fn delete(&mut self, cf: Cf, key: impl AsRef<[u8]>) {
         self.rows += 1;
         match &mut self.writes {
-            Pending::Embedded(rocks, writes) => writes.delete_cf(rocks.family(cf), key),
-            Pending::Postgres(_, writes) => writes.set(cf.name(), key.as_ref(), None),
+            BackendBatch::Embedded(rocks, writes) => writes.delete_cf(rocks.family(cf), key),
+            BackendBatch::Postgres(_, writes) => writes.set(cf.name(), key.as_ref(), None),
         }
     }
 
@@ -109,7 +109,7 @@ impl<'a> Batch<'a> {
     }
 
     /// Records that a row of this batch refers to `pieces`, so that dropping their handle no longer deletes them.
-    pub(crate) fn names(&mut self, pieces: &Pieces) {
+    pub(crate) fn names(&mut self, pieces: &PiecesRef) {
         self.named.extend(pieces.loose.clone());
     }
 
@@ -123,39 +123,40 @@ impl<'a> Batch<'a> {
         let end = range_end(prefix);
         self.rows += 1;
         match &mut self.writes {
-            Pending::Embedded(rocks, writes) => writes.delete_range_cf(rocks.family(cf), from, &end),
-            Pending::Postgres(_, writes) => writes.delete_range(cf.name(), from, &end),
+            BackendBatch::Embedded(rocks, writes) => writes.delete_range_cf(rocks.family(cf), from, &end),
+            BackendBatch::Postgres(_, writes) => writes.delete_range(cf.name(), from, &end),
         }
     }
 
     /// Writes everything and waits until it is on disk.
     pub(crate) fn commit(self) -> Result<()> {
-        self.write(Commit::Synced)
+        self.write(CommitMode::Synced)
     }
 
     /// Commits atomically without syncing, for data that can be recreated. Needs only half the disk reserve, so it can free space.
     pub(crate) fn commit_unsynced(self) -> Result<()> {
-        self.write(Commit::Unsynced)
+        self.write(CommitMode::Unsynced)
     }
 
     /// Bypasses RocksDB's write-ahead log, to avoid writing large values twice. A crash before the next flush loses the batch.
     pub(crate) fn commit_unlogged(self) -> Result<()> {
-        self.write(Commit::Unlogged)
+        self.write(CommitMode::Unlogged)
     }
 
-    fn write(self, commit: Commit) -> Result<()> {
+    fn write(self, commit: CommitMode) -> Result<()> {
         let rows = self.rows;
         let bytes = self.bytes();
         let Self { db, writes, named, deletes_pieces, last_change, .. } = self;
-        let name_pieces = || named.iter().for_each(|pieces| pieces.is_being_named());
+        let name_pieces = || named.iter().for_each(|pieces| pieces.keep_on_drop());
         let written = match writes {
-            Pending::Embedded(rocks, writes) => rocks.ensure_room(commit).and_then(|()| {
+            BackendBatch::Embedded(rocks, writes) => rocks.ensure_room(commit).and_then(|()| {
                 name_pieces();
                 rocks.write(writes, commit)
             }),
-            Pending::Postgres(tables, writes) => {
+            BackendBatch::Postgres(tables, writes) => {
                 name_pieces();
-                let durability = if commit == Commit::Synced { Durability::Replicated } else { Durability::Deferred };
+                let durability =
+                    if commit == CommitMode::Synced { Durability::Replicated } else { Durability::Deferred };
                 tables.commit(writes, durability).map_err(Into::into)
             }
         };

@@ -13,7 +13,7 @@ use crate::schema::Cf;
 
 /// A range of keys that could not be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Hole {
+pub(crate) struct UnreadableRange {
     pub(crate) family: Cf,
     /// Last key before the range; `None` at the start of the column family.
     pub(crate) after: Option<Vec<u8>>,
@@ -23,7 +23,7 @@ pub(crate) struct Hole {
     pub(crate) detail: String,
 }
 
-impl Hole {
+impl UnreadableRange {
     /// A whole family, any row of which may be gone.
     pub(crate) const fn anywhere_in(family: Cf) -> Self {
         Self { family, after: None, before: None, detail: String::new() }
@@ -32,9 +32,9 @@ impl Hole {
 
 /// The result of repairing damaged files.
 #[derive(Debug, Default)]
-pub(crate) struct Mended {
+pub(crate) struct FileRepairOutcome {
     pub(crate) corrected: Vec<CorrectedByte>,
-    pub(crate) holes: Vec<Hole>,
+    pub(crate) holes: Vec<UnreadableRange>,
     /// The database only opened after skipping damaged records, so unknown rows may be missing.
     pub(crate) skipped: bool,
     /// Where the damaged database is, if a copy took its place.
@@ -48,12 +48,12 @@ const COPY_BYTES: usize = 4 << 20;
 /// Makes a database readable again, and reports what was lost. The caller holds the store lock.
 ///
 /// A sound database is read once and not changed.
-pub(crate) fn mend(path: &Path, options: &StoreOptions) -> Result<Mended> {
-    let mut mended = Mended::default();
+pub(crate) fn repair_db_files(path: &Path, options: &StoreOptions) -> Result<FileRepairOutcome> {
+    let mut mended = FileRepairOutcome::default();
     let mut manifest_rebuilt = false;
     for _ in 0..ROUNDS_MAX {
         let mut corrected = rot::heal_frame(path)?;
-        match Readable::open(path, options) {
+        match DamagedDb::open(path, options) {
             Ok(db) => mended.holes = db.holes()?,
             Err(fault @ (StoreError::Locked { .. } | StoreError::DiskFull { .. })) => return Err(fault),
             Err(_) if !corrected.is_empty() => {}
@@ -94,7 +94,7 @@ fn replace_by_copy(path: &Path, options: &StoreOptions) -> Result<PathBuf> {
     if copy.exists() {
         std::fs::remove_dir_all(&copy).map_err(StoreError::io(&copy))?;
     }
-    Readable::open(path, options)?.copy_to(&Db::open(&copy, options)?)?;
+    DamagedDb::open(path, options)?.copy_to(&Db::open(&copy, options)?)?;
     let io = |error: rustix::io::Errno| StoreError::io(path)(error.into());
     // Swap atomically: a node that starts without a database would assume that it is a new hub.
     renameat_with(CWD, &copy, CWD, path, RenameFlags::EXCHANGE).map_err(io)?;
@@ -104,11 +104,11 @@ fn replace_by_copy(path: &Path, options: &StoreOptions) -> Result<PathBuf> {
 }
 
 /// A possibly damaged database, opened read-only.
-struct Readable {
+struct DamagedDb {
     inner: DB,
 }
 
-impl Readable {
+impl DamagedDb {
     fn open(path: &Path, options: &StoreOptions) -> Result<Self> {
         let db_options = options::tolerant(options);
         let fault = |e| classify(&e, path);
@@ -119,7 +119,7 @@ impl Readable {
         Ok(Self { inner })
     }
 
-    fn holes(&self) -> Result<Vec<Hole>> {
+    fn holes(&self) -> Result<Vec<UnreadableRange>> {
         let mut holes = Vec::new();
         for cf in Cf::ALL {
             holes.extend(self.read(*cf, |_, _| Ok(()))?);
@@ -146,7 +146,7 @@ impl Readable {
     }
 
     /// Calls `row` for each readable row of a column family, and returns the unreadable ranges.
-    fn read(&self, cf: Cf, mut row: impl FnMut(&[u8], &[u8]) -> Result<()>) -> Result<Vec<Hole>> {
+    fn read(&self, cf: Cf, mut row: impl FnMut(&[u8], &[u8]) -> Result<()>) -> Result<Vec<UnreadableRange>> {
         let Some(family) = self.inner.cf_handle(cf.name()) else { return Ok(Vec::new()) };
         let mut read = ReadOptions::default();
         read.fill_cache(false);
@@ -163,10 +163,10 @@ impl Readable {
             }
             let Err(error) = rows.status() else { return Ok(holes) };
             let detail = error.into_string();
-            leave_damage(&mut rows, last.as_deref());
+            seek_past_damage(&mut rows, last.as_deref());
             let before = rows.key().map(<[u8]>::to_vec);
             let ended = before.is_none();
-            holes.push(Hole { family: cf, after: last.clone(), before, detail });
+            holes.push(UnreadableRange { family: cf, after: last.clone(), before, detail });
             if ended {
                 return Ok(holes);
             }
@@ -177,14 +177,14 @@ impl Readable {
 /// Seeks to the first readable row after the damage that follows `last`, or to the end.
 ///
 /// Treats keys as numbers, and finds the end of the damage by exponential and then binary search.
-fn leave_damage(rows: &mut DBRawIterator<'_>, last: Option<&[u8]>) {
-    let mut is_readable = |position: &Position| {
+fn seek_past_damage(rows: &mut DBRawIterator<'_>, last: Option<&[u8]>) {
+    let mut is_readable = |position: &KeyPosition| {
         rows.seek(position.0);
         rows.valid() || rows.status().is_ok()
     };
-    let mut damaged = Position::at(last.unwrap_or_default());
-    let way_out = (0..Position::BITS).find(|bit| damaged.plus(*bit).is_none_or(|position| is_readable(&position)));
-    for bit in (0..way_out.unwrap_or(Position::BITS)).rev() {
+    let mut damaged = KeyPosition::at(last.unwrap_or_default());
+    let way_out = (0..KeyPosition::BITS).find(|bit| damaged.plus(*bit).is_none_or(|position| is_readable(&position)));
+    for bit in (0..way_out.unwrap_or(KeyPosition::BITS)).rev() {
         if let Some(position) = damaged.plus(bit).filter(|position| !is_readable(position)) {
             damaged = position;
         }
@@ -197,9 +197,9 @@ fn leave_damage(rows: &mut DBRawIterator<'_>, last: Option<&[u8]>) {
 
 /// A position in the key space, given by a key's first bytes.
 #[derive(Clone, Copy)]
-struct Position([u8; Position::BYTES]);
+struct KeyPosition([u8; KeyPosition::BYTES]);
 
-impl Position {
+impl KeyPosition {
     const BYTES: usize = 64;
     const BITS: usize = 8 * Self::BYTES;
 
@@ -230,10 +230,10 @@ mod tests {
 
     #[test]
     fn positions_add_like_numbers() {
-        let position = Position::at(&[0, 0xff]);
-        assert_eq!(position.plus(Position::BITS - 16).unwrap().0[..3], [1, 0, 0]);
+        let position = KeyPosition::at(&[0, 0xff]);
+        assert_eq!(position.plus(KeyPosition::BITS - 16).unwrap().0[..3], [1, 0, 0]);
         assert_eq!(position.plus(0).unwrap().0[63], 1);
-        assert!(Position([u8::MAX; 64]).plus(0).is_none());
-        assert!(Position::at(&[0x80]).plus(Position::BITS - 1).is_none());
+        assert!(KeyPosition([u8::MAX; 64]).plus(0).is_none());
+        assert!(KeyPosition::at(&[0x80]).plus(KeyPosition::BITS - 1).is_none());
     }
 }

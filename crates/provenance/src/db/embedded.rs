@@ -8,7 +8,7 @@ use rocksdb::{
 };
 use rustix::fs::statvfs;
 
-use super::{Commit, options};
+use super::{CommitMode, options};
 use crate::db::StoreOptions;
 use crate::error::{Result, StoreError};
 use crate::schema::{Cf, prefix_end};
@@ -16,14 +16,14 @@ use crate::schema::{Cf, prefix_end};
 /// No key of a family with a prefix filter is longer.
 const FILTERED_KEY_BYTES_MAX: usize = 64;
 
-pub(super) struct Rocks {
+pub(super) struct RocksBackend {
     inner: DB,
     path: PathBuf,
     /// Writes are rejected if less disk space is free.
     reserve_bytes: u64,
 }
 
-impl Rocks {
+impl RocksBackend {
     pub(super) fn open(path: &Path, options: &StoreOptions) -> Result<Self> {
         let db_options = options::strict(options);
         // Families of a newer schema must not make opening fail before the schema version can be read.
@@ -78,18 +78,18 @@ impl Rocks {
     }
 
     /// Rejects writes before the disk is full, because they would hang once RocksDB cannot flush its memtables.
-    pub(super) fn ensure_room(&self, commit: Commit) -> Result<()> {
-        let needed = if commit == Commit::Unsynced { self.reserve_bytes / 2 } else { self.reserve_bytes };
+    pub(super) fn ensure_room(&self, commit: CommitMode) -> Result<()> {
+        let needed = if commit == CommitMode::Unsynced { self.reserve_bytes / 2 } else { self.reserve_bytes };
         match statvfs(&self.path).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize)) {
             Ok(free) if free < needed => Err(StoreError::DiskFull { path: self.path.clone() }),
             _ => Ok(()),
         }
     }
 
-    pub(super) fn write(&self, writes: WriteBatch, commit: Commit) -> Result<()> {
+    pub(super) fn write(&self, writes: WriteBatch, commit: CommitMode) -> Result<()> {
         let mut options = WriteOptions::default();
-        options.set_sync(commit == Commit::Synced);
-        options.disable_wal(commit == Commit::Unlogged);
+        options.set_sync(commit == CommitMode::Synced);
+        options.disable_wal(commit == CommitMode::Unlogged);
         self.inner.write_opt(writes, &options).map_err(|e| classify(&e, &self.path))
     }
 

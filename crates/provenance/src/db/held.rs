@@ -6,18 +6,18 @@ use minicbor::data::Type;
 use minicbor::decode::{Decode, Decoder, Error as DecodeError};
 use minicbor::encode::{Encode, Encoder, Error as EncodeError, Write};
 
-use crate::db::{Batch, Db, Pieces};
+use crate::db::{Batch, Db, PiecesRef};
 use crate::error::{Result, StoreError};
 use crate::schema::{Cf, Key};
 
 /// The bytes of an envelope or payload, either inline or as a reference to stored pieces.
 #[derive(Clone, Debug)]
-pub(crate) enum Held {
+pub(crate) enum StoredBytes {
     Whole(Vec<u8>),
-    Pieces(Pieces),
+    Pieces(PiecesRef),
 }
 
-impl Held {
+impl StoredBytes {
     /// Length in bytes, excluding the encryption overhead of pieces.
     pub(crate) const fn len(&self) -> u64 {
         match self {
@@ -28,7 +28,7 @@ impl Held {
 }
 
 /// In the durable queue: a byte string is the value itself, a map names its pieces.
-impl<C> Encode<C> for Held {
+impl<C> Encode<C> for StoredBytes {
     fn encode<W: Write>(&self, e: &mut Encoder<W>, ctx: &mut C) -> Result<(), EncodeError<W::Error>> {
         match self {
             Self::Whole(bytes) => e.bytes(bytes)?.ok(),
@@ -37,21 +37,21 @@ impl<C> Encode<C> for Held {
     }
 }
 
-impl<'b, C> Decode<'b, C> for Held {
+impl<'b, C> Decode<'b, C> for StoredBytes {
     fn decode(d: &mut Decoder<'b>, ctx: &mut C) -> Result<Self, DecodeError> {
         match d.datatype()? {
             Type::Bytes => Ok(Self::Whole(d.bytes()?.to_vec())),
-            _ => Pieces::decode(d, ctx).map(Self::Pieces),
+            _ => PiecesRef::decode(d, ctx).map(Self::Pieces),
         }
     }
 }
 
 impl Db {
     /// Reads the value, or the reference to its pieces, at a key of `envelope` or `payload`.
-    pub(crate) fn held(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<Held>> {
+    pub(crate) fn held(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<StoredBytes>> {
         match self.get(cf, &key)? {
-            Some(bytes) => Ok(Some(Held::Whole(bytes))),
-            None => Ok(self.named_pieces(cf, key)?.map(Held::Pieces)),
+            Some(bytes) => Ok(Some(StoredBytes::Whole(bytes))),
+            None => Ok(self.named_pieces(cf, key)?.map(StoredBytes::Pieces)),
         }
     }
 
@@ -59,14 +59,14 @@ impl Db {
         Ok(self.contains(cf, &key)? || self.contains(Cf::Large, large_key(cf, key)?)?)
     }
 
-    pub(crate) fn named_pieces(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<Pieces>> {
+    pub(crate) fn named_pieces(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<PiecesRef>> {
         self.get_row(Cf::Large, large_key(cf, key)?)
     }
 }
 
 impl Batch<'_> {
     /// Looks up in one round trip what [`Batch::hold`] would look up for each of these keys.
-    pub(crate) fn prepare_to_hold(&mut self, cf: Cf, keys: impl Iterator<Item = impl AsRef<[u8]>>) -> Result<()> {
+    pub(crate) fn prefetch_piece_refs(&mut self, cf: Cf, keys: impl Iterator<Item = impl AsRef<[u8]>>) -> Result<()> {
         if self.db().databases().is_some() {
             let keys = keys.map(|key| large_key(cf, key)).collect::<Result<Vec<_>>>()?;
             let absent = self.db().get_many(Cf::Large, &keys)?.into_iter().zip(keys).filter(|(row, _)| row.is_none());
@@ -76,25 +76,25 @@ impl Batch<'_> {
     }
 
     /// Stores a value at a key of `envelope` or `payload`, replacing any previous one.
-    pub(crate) fn hold(&mut self, cf: Cf, key: impl AsRef<[u8]>, held: &Held) -> Result<()> {
+    pub(crate) fn hold(&mut self, cf: Cf, key: impl AsRef<[u8]>, held: &StoredBytes) -> Result<()> {
         let large = large_key(cf, &key)?;
-        let former: Option<Pieces> =
+        let former: Option<PiecesRef> =
             if self.without_pieces.contains(large.as_ref()) { None } else { self.db().get_row(Cf::Large, large)? };
         match held {
-            Held::Whole(bytes) => {
+            StoredBytes::Whole(bytes) => {
                 self.put(cf, &key, bytes);
                 if former.is_some() {
                     self.delete(Cf::Large, large_key(cf, &key)?);
                 }
             }
-            Held::Pieces(pieces) => {
+            StoredBytes::Pieces(pieces) => {
                 self.delete(cf, &key);
                 self.put_row(Cf::Large, large_key(cf, &key)?, pieces);
                 self.names(pieces);
             }
         }
         // A retried flush stores the same pieces again.
-        let is_same = |former: &Pieces| matches!(held, Held::Pieces(pieces) if pieces.id == former.id);
+        let is_same = |former: &PiecesRef| matches!(held, StoredBytes::Pieces(pieces) if pieces.id == former.id);
         if let Some(former) = former.filter(|former| !is_same(former)) {
             self.delete_pieces(&former.id);
         }
@@ -112,7 +112,7 @@ impl Batch<'_> {
     }
 
     /// Removes and returns a value but keeps its pieces, so that the same batch can store it under another key.
-    pub(crate) fn move_out(&mut self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<Held>> {
+    pub(crate) fn take_stored_bytes(&mut self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<StoredBytes>> {
         let held = self.db().held(cf, &key)?;
         self.delete(Cf::Large, large_key(cf, &key)?);
         self.delete(cf, key);

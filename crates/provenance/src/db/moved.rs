@@ -11,7 +11,7 @@ pub(crate) const MOVE_KEY: &[u8] = b"migration";
 
 /// A store's role in a migration, with the migration's random id.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Move {
+pub(crate) enum MigrationMarker {
     /// An unfinished copy.
     Arriving([u8; 16]),
     /// The source of a verified copy.
@@ -19,20 +19,20 @@ pub(crate) enum Move {
 }
 
 impl Db {
-    pub(crate) fn move_state(&self) -> Result<Option<Move>> {
+    pub(crate) fn move_state(&self) -> Result<Option<MigrationMarker>> {
         let Some(row) = self.get(Cf::Meta, MOVE_KEY)? else { return Ok(None) };
         match row.split_last_chunk() {
-            Some(([0], id)) => Ok(Some(Move::Arriving(*id))),
-            Some(([1], id)) => Ok(Some(Move::Left(*id))),
+            Some(([0], id)) => Ok(Some(MigrationMarker::Arriving(*id))),
+            Some(([1], id)) => Ok(Some(MigrationMarker::Left(*id))),
             _ => Err(StoreError::Inconsistent { what: "migration" }),
         }
     }
 
-    pub(crate) fn set_move_state(&self, state: Option<Move>) -> Result<()> {
+    pub(crate) fn set_move_state(&self, state: Option<MigrationMarker>) -> Result<()> {
         let mut batch = self.batch();
         match state {
-            Some(Move::Arriving(id)) => batch.put(Cf::Meta, MOVE_KEY, [[0].as_slice(), &id].concat()),
-            Some(Move::Left(id)) => batch.put(Cf::Meta, MOVE_KEY, [[1].as_slice(), &id].concat()),
+            Some(MigrationMarker::Arriving(id)) => batch.put(Cf::Meta, MOVE_KEY, [[0].as_slice(), &id].concat()),
+            Some(MigrationMarker::Left(id)) => batch.put(Cf::Meta, MOVE_KEY, [[1].as_slice(), &id].concat()),
             None => batch.delete(Cf::Meta, MOVE_KEY),
         }
         batch.commit()
@@ -41,8 +41,8 @@ impl Db {
     pub(crate) fn refuse_if_moved(&self) -> Result<()> {
         let (message, hint) = match self.move_state()? {
             None => return Ok(()),
-            Some(Move::Arriving(_)) => ("the store is an unfinished copy", "run `cresset migrate` again"),
-            Some(Move::Left(_)) => (
+            Some(MigrationMarker::Arriving(_)) => ("the store is an unfinished copy", "run `cresset migrate` again"),
+            Some(MigrationMarker::Left(_)) => (
                 "the store was migrated to another back end, and this copy would fork the log",
                 "set [storage] to that back end",
             ),

@@ -46,7 +46,7 @@ impl AsRef<[u8]> for PiecesId {
 /// A reference to a value that is stored in pieces.
 #[derive(Clone, Debug, Encode, Decode)]
 #[cbor(map)]
-pub(crate) struct Pieces {
+pub(crate) struct PiecesRef {
     #[n(0)]
     pub(crate) id: PiecesId,
     /// Length of the value in bytes, excluding encryption overhead.
@@ -54,10 +54,10 @@ pub(crate) struct Pieces {
     pub(crate) len: u64,
     /// Deletes the pieces on drop, unless a row refers to them by then.
     #[cbor(skip)]
-    pub(crate) loose: Option<Arc<Loose>>,
+    pub(crate) loose: Option<Arc<PiecesGuard>>,
 }
 
-impl Pieces {
+impl PiecesRef {
     pub(crate) const fn count(&self) -> u64 {
         self.len.div_ceil(PIECE_BYTES as u64)
     }
@@ -75,20 +75,20 @@ impl Pieces {
 }
 
 /// A guard that deletes pieces on drop if no row refers to them.
-pub(crate) struct Loose {
+pub(crate) struct PiecesGuard {
     db: Arc<Db>,
     id: PiecesId,
     is_deleted_on_drop: AtomicBool,
 }
 
-impl Loose {
+impl PiecesGuard {
     /// Disarms the guard before a referring row is written. A failed write may still reach disk, so the next start must clean up.
-    pub(crate) fn is_being_named(&self) {
+    pub(crate) fn keep_on_drop(&self) {
         self.is_deleted_on_drop.store(false, Ordering::Relaxed);
     }
 }
 
-impl Drop for Loose {
+impl Drop for PiecesGuard {
     fn drop(&mut self) {
         if !self.is_deleted_on_drop.load(Ordering::Relaxed) {
             return;
@@ -101,7 +101,7 @@ impl Drop for Loose {
     }
 }
 
-impl std::fmt::Debug for Loose {
+impl std::fmt::Debug for PiecesGuard {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Loose").field(&self.id).finish()
     }
@@ -109,7 +109,7 @@ impl std::fmt::Debug for Loose {
 
 /// Writes a value piece by piece. Dropping an unfinished writer deletes the pieces.
 pub(crate) struct PieceWriter {
-    loose: Arc<Loose>,
+    loose: Arc<PiecesGuard>,
     count: u32,
     len: u64,
     /// Pieces since the last flush, with their numbers.
@@ -118,7 +118,8 @@ pub(crate) struct PieceWriter {
 
 impl PieceWriter {
     pub(crate) fn new(db: &Arc<Db>) -> Result<Self> {
-        let loose = Loose { db: Arc::clone(db), id: PiecesId::random()?, is_deleted_on_drop: AtomicBool::new(false) };
+        let loose =
+            PiecesGuard { db: Arc::clone(db), id: PiecesId::random()?, is_deleted_on_drop: AtomicBool::new(false) };
         Ok(Self { loose: Arc::new(loose), count: 0, len: 0, waiting: Vec::new() })
     }
 
@@ -135,7 +136,7 @@ impl PieceWriter {
             self.flush()?;
         }
         if self.count == 0 {
-            let Loose { db, id, is_deleted_on_drop } = &*self.loose;
+            let PiecesGuard { db, id, is_deleted_on_drop } = &*self.loose;
             let mut batch = db.batch();
             is_deleted_on_drop.store(true, Ordering::Relaxed);
             // This empty row lets start-up list the ids without reading any piece.
@@ -149,13 +150,13 @@ impl PieceWriter {
     }
 
     /// Waits until every piece is on disk.
-    pub(crate) fn finish(mut self) -> Result<Pieces> {
+    pub(crate) fn finish(mut self) -> Result<PiecesRef> {
         self.flush()?;
-        Ok(Pieces { id: self.loose.id, len: self.len, loose: Some(self.loose) })
+        Ok(PiecesRef { id: self.loose.id, len: self.len, loose: Some(self.loose) })
     }
 
     fn flush(&mut self) -> Result<()> {
-        let Loose { db, id, .. } = &*self.loose;
+        let PiecesGuard { db, id, .. } = &*self.loose;
         db.write_apart(Cf::Piece, self.waiting.iter().map(|(number, stored)| (id.piece(*number), stored.as_slice())))?;
         self.waiting.clear();
         Ok(())

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use super::Db;
-use crate::postgres::Set;
+use crate::postgres::PrefetchedRows;
 use crate::schema::Cf;
 
 /// Keeps prefetched rows in memory until it is dropped.
 #[must_use]
 #[derive(Clone, Default)]
-pub struct Prefetch(pub(crate) Vec<Arc<Set>>);
+pub struct Prefetch(pub(crate) Vec<Arc<PrefetchedRows>>);
 
 impl Prefetch {
     /// Combines two sets of prefetched rows.

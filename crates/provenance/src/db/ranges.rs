@@ -6,7 +6,7 @@ use rocksdb::DBIterator;
 
 use super::{Backend, Db, Row};
 use crate::error::Result;
-use crate::postgres::Pages;
+use crate::postgres::PagedRows;
 use crate::schema::{Cf, range_end};
 
 /// Start key (inclusive) and end key (exclusive).
@@ -14,7 +14,7 @@ pub(crate) type KeyRange = (Vec<u8>, Vec<u8>);
 
 pub(crate) enum Rows<'a> {
     Embedded(&'a Db, DBIterator<'a>),
-    Postgres(Pages<'a>),
+    Postgres(PagedRows<'a>),
 }
 
 impl Iterator for Rows<'_> {
@@ -69,7 +69,9 @@ impl Db {
         self.counters.read(1);
         match &self.backend {
             Backend::Embedded(rocks) => Rows::Embedded(self, rocks.scan(cf, prefix, from)),
-            Backend::Postgres(databases) => Rows::Postgres(Pages::forward(&databases.main, cf.name(), prefix, from)),
+            Backend::Postgres(databases) => {
+                Rows::Postgres(PagedRows::forward(&databases.main, cf.name(), prefix, from))
+            }
         }
     }
 
@@ -78,7 +80,9 @@ impl Db {
         self.counters.read(1);
         match &self.backend {
             Backend::Embedded(rocks) => Rows::Embedded(self, rocks.scan_back(cf, prefix, from)),
-            Backend::Postgres(databases) => Rows::Postgres(Pages::backward(&databases.main, cf.name(), prefix, from)),
+            Backend::Postgres(databases) => {
+                Rows::Postgres(PagedRows::backward(&databases.main, cf.name(), prefix, from))
+            }
         }
     }
 

@@ -7,7 +7,7 @@ use crate::error::{Result, StoreError};
 
 /// A storage problem that affects the database.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum DiskTrouble {
+pub enum StorageProblem {
     /// The file system is full. Reads work, and writes fail until space is freed.
     Full,
     /// A file is damaged. Reading the damaged part fails; everything else is still served.
@@ -23,22 +23,22 @@ pub enum DiskTrouble {
 }
 
 #[derive(Default)]
-pub(super) struct Troubles {
+pub(super) struct StorageProblemTracker {
     /// Avoids taking the lock while there is no problem.
     any: AtomicBool,
-    state: Mutex<State>,
+    state: Mutex<StorageProblemState>,
 }
 
 #[derive(Default)]
-struct State {
-    writing: Option<DiskTrouble>,
+struct StorageProblemState {
+    writing: Option<StorageProblem>,
     /// Kept until the database is reopened, because damage needs a repair.
-    damage: Option<DiskTrouble>,
+    damage: Option<StorageProblem>,
 }
 
-impl Troubles {
+impl StorageProblemTracker {
     /// Reports write failures first, because an operator can fix a full disk at once.
-    pub(super) fn current(&self) -> Option<DiskTrouble> {
+    pub(super) fn current(&self) -> Option<StorageProblem> {
         if !self.any.load(Ordering::Relaxed) {
             return None;
         }
@@ -48,7 +48,7 @@ impl Troubles {
 
     pub(super) fn read_failed(&self, fault: &StoreError) {
         if let StoreError::Damaged { detail } = fault {
-            let damage = DiskTrouble::Damaged { detail: detail.clone() };
+            let damage = StorageProblem::Damaged { detail: detail.clone() };
             self.change(|state| {
                 state.damage.get_or_insert(damage);
             });
@@ -59,14 +59,14 @@ impl Troubles {
         let trouble = match written {
             Ok(()) if !self.any.load(Ordering::Relaxed) => return,
             Ok(()) => None,
-            Err(StoreError::DiskFull { .. }) => Some(DiskTrouble::Full),
-            Err(StoreError::Damaged { detail }) => Some(DiskTrouble::Damaged { detail: detail.clone() }),
-            Err(fault) => Some(DiskTrouble::Refused { detail: fault.to_string() }),
+            Err(StoreError::DiskFull { .. }) => Some(StorageProblem::Full),
+            Err(StoreError::Damaged { detail }) => Some(StorageProblem::Damaged { detail: detail.clone() }),
+            Err(fault) => Some(StorageProblem::Refused { detail: fault.to_string() }),
         };
         self.change(|state| state.writing = trouble);
     }
 
-    fn change(&self, change: impl FnOnce(&mut State)) {
+    fn change(&self, change: impl FnOnce(&mut StorageProblemState)) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         change(&mut state);
         self.any.store(state.writing.is_some() || state.damage.is_some(), Ordering::Relaxed);

@@ -9,12 +9,12 @@ use cresset_protocol::ids::{HeaderDigest, LeafIndex, UnixSeconds};
 use cresset_protocol::object::publish_share::PublishShare;
 use minicbor::{Decode, Encode};
 
-use super::{EnvelopeHolding, Envelopes, StatusRow};
-use crate::db::{Batch, Held, Row, decode_row};
+use super::{EnvelopeRetention, Envelopes, StatusRow};
+use crate::db::{Batch, Row, StoredBytes, decode_row};
 use crate::error::{Result, StoreError};
 use crate::objects::{EnvelopeKey, payload_context};
-use crate::record::{IDENTITY_KEY, Identity, ObjectRecord, ObjectRef};
-use crate::schema::{Cf, Key, LocalLog, last_number};
+use crate::record::{IDENTITY_KEY, ObjectRecord, ObjectRef, StoreIdentity};
+use crate::schema::{Cf, Key, LocalLogNumber, last_number};
 
 /// First byte of the keys of [`Cf::EnvelopeExpiry`] that list the derived envelopes of one batch. Other keys start with a time.
 const RUN: u8 = 0xff;
@@ -22,7 +22,7 @@ const RUN: u8 = 0xff;
 /// The leaf whose stored object an envelope is re-encrypted from.
 #[derive(Debug, Encode, Decode)]
 #[cbor(array)]
-pub(crate) struct Source {
+pub(crate) struct EnvelopeSourceLeaf {
     #[n(0)]
     pub(crate) log: u32,
     #[n(1)]
@@ -32,30 +32,30 @@ pub(crate) struct Source {
 }
 
 /// Another hub's envelope, ready to be stored.
-pub(crate) struct Relayed {
+pub(crate) struct RelayedEnvelope {
     pub(crate) digest: HeaderDigest,
     pub(crate) expires: UnixSeconds,
-    pub(crate) bytes: Held,
+    pub(crate) bytes: StoredBytes,
     /// If set, this is stored instead of the bytes.
-    pub(crate) source: Option<Source>,
+    pub(crate) source: Option<EnvelopeSourceLeaf>,
 }
 
 impl Envelopes {
     /// Puts the envelopes that are new or were lost. The caller holds the commit lock.
-    pub(crate) fn put_relayed(&self, batch: &mut Batch<'_>, envelopes: Vec<Relayed>) -> Result<()> {
+    pub(crate) fn put_relayed(&self, batch: &mut Batch<'_>, envelopes: Vec<RelayedEnvelope>) -> Result<()> {
         let digests: Vec<HeaderDigest> = envelopes.iter().map(|envelope| envelope.digest).collect();
         let with_bytes = envelopes.iter().filter(|envelope| envelope.source.is_none());
-        batch.prepare_to_hold(Cf::Envelope, with_bytes.map(|envelope| envelope.digest))?;
+        batch.prefetch_piece_refs(Cf::Envelope, with_bytes.map(|envelope| envelope.digest))?;
         let mut run = Vec::new();
         let mut run_expires = 0;
         for (envelope, row) in envelopes.into_iter().zip(self.db.get_many(Cf::EnvelopeMeta, &digests)?) {
-            let Relayed { digest, expires, bytes, source } = envelope;
+            let RelayedEnvelope { digest, expires, bytes, source } = envelope;
             let row = row.map(|row| decode_row::<StatusRow>(Cf::EnvelopeMeta, &row)).transpose()?;
             let is_kept = match row.map(|row| row.holding) {
                 None => false,
                 // An earlier source is the object that this batch replaces.
-                Some(EnvelopeHolding::Foreign) if source.is_some() => self.db.holds(Cf::Envelope, digest)?,
-                Some(EnvelopeHolding::Foreign) => self.holds_envelope(&digest)?,
+                Some(EnvelopeRetention::Foreign) if source.is_some() => self.db.holds(Cf::Envelope, digest)?,
+                Some(EnvelopeRetention::Foreign) => self.holds_envelope(&digest)?,
                 Some(_) => true,
             };
             if is_kept {
@@ -69,7 +69,8 @@ impl Envelopes {
                 let key = Key::number(expires.0).then(digest.as_bytes());
                 batch.put(Cf::EnvelopeExpiry, key, bytes.len().to_be_bytes());
             }
-            let row = StatusRow { holding: EnvelopeHolding::Foreign, len: bytes.len(), expires: Some(expires), source };
+            let row =
+                StatusRow { holding: EnvelopeRetention::Foreign, len: bytes.len(), expires: Some(expires), source };
             batch.put_row(Cf::EnvelopeMeta, digest, &row);
         }
         if let Some(first) = run.get(..HeaderDigest::LEN) {
@@ -89,9 +90,9 @@ impl Envelopes {
         }
     }
 
-    fn derive_from(&self, digest: &HeaderDigest, source: &Source) -> Result<Option<Vec<u8>>> {
-        let identity = self.db.get_row::<Identity>(Cf::Meta, IDENTITY_KEY)?;
-        let Some((identity, log)) = identity.zip(self.logs.id_of(LocalLog(source.log))) else { return Ok(None) };
+    fn derive_from(&self, digest: &HeaderDigest, source: &EnvelopeSourceLeaf) -> Result<Option<Vec<u8>>> {
+        let identity = self.db.get_row::<StoreIdentity>(Cf::Meta, IDENTITY_KEY)?;
+        let Some((identity, log)) = identity.zip(self.logs.id_of(LocalLogNumber(source.log))) else { return Ok(None) };
         let wire = self.logs.entry(&log, source.index)?.header.unwrap_or_default();
         let header = EnvelopeHeader::from_wire(&wire, &identity.consortium, &log).ok();
         let header = header.filter(|header| header.digest() == *digest);

@@ -4,7 +4,7 @@ use aws_lc_rs::hmac;
 use cresset_protocol::domain::AT_REST;
 use zeroize::Zeroizing;
 
-use super::{Context, DataKey, DataKeyId, DataKeys, damaged, segments, slot_context};
+use super::{DataKey, DataKeyId, DataKeys, EncryptionContext, damaged, segments, slot_context};
 use crate::error::Result;
 use crate::schema::{SLOTS_PER_SEGMENT, last_number};
 
@@ -60,12 +60,17 @@ impl DataKeys {
     }
 
     /// Encrypts a secret that is erased together with a payload. The nonce is random, because the secret can be replaced.
-    pub(crate) fn seal_attached(&self, key: &DataKey, context: &Context, secret: &[u8]) -> Result<Vec<u8>> {
+    pub(crate) fn seal_attached(&self, key: &DataKey, context: &EncryptionContext, secret: &[u8]) -> Result<Vec<u8>> {
         self.seal_with_nonce(&self.cipher_of(key)?, &context.whole(), secret)
     }
 
     /// Undoes [`DataKeys::seal_attached`].
-    pub(crate) fn open_attached(&self, key: &DataKey, context: &Context, sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
+    pub(crate) fn open_attached(
+        &self,
+        key: &DataKey,
+        context: &EncryptionContext,
+        sealed: &[u8],
+    ) -> Result<Zeroizing<Vec<u8>>> {
         self.open_sealed(&self.cipher_of(key)?, &context.whole(), sealed)
     }
 }

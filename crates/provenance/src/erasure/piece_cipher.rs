@@ -8,8 +8,8 @@ use cresset_protocol::envelope::segment_nonce;
 use zeroize::Zeroizing;
 
 use super::compression::{compress, decompress};
-use super::context::{Encoding, Layout};
-use super::{Context, DataKey, DataKeyId, DataKeys, TAG_BYTES, damaged, open, seal};
+use super::context::{CiphertextLayout, PlaintextEncoding};
+use super::{DataKey, DataKeyId, DataKeys, EncryptionContext, TAG_BYTES, damaged, open, seal};
 use crate::error::Result;
 
 /// A key encrypts one secret, so the nonce of a whole one may be constant.
@@ -20,18 +20,18 @@ const ENVELOPE_KEY_NONCE: [u8; NONCE_LEN] = [0xff; NONCE_LEN];
 /// Encrypts or decrypts one secret, with a key that is used for no other.
 pub(crate) struct PieceCipher {
     key: LessSafeKey,
-    context: Context,
+    context: EncryptionContext,
     keys: PathBuf,
 }
 
 impl PieceCipher {
     pub(crate) fn seal(&self, number: u32, is_last: bool, plain: &[u8]) -> Result<Vec<u8>> {
-        self.seal_as(Layout::Pieces, segment_nonce(number, is_last), plain)
+        self.seal_as(CiphertextLayout::Pieces, segment_nonce(number, is_last), plain)
     }
 
     /// Encrypts a secret that has no pieces. Consumes the cipher, because the nonce is that of a first piece.
     pub(crate) fn seal_whole(self, plain: &[u8]) -> Result<Vec<u8>> {
-        self.seal_as(Layout::Whole, WHOLE_NONCE, plain)
+        self.seal_as(CiphertextLayout::Whole, WHOLE_NONCE, plain)
     }
 
     /// Opens a piece of `len` bytes.
@@ -39,15 +39,15 @@ impl PieceCipher {
     /// # Errors
     /// [`crate::StoreError::DataKeys`] unless it is this piece of this secret.
     pub(crate) fn open(&self, number: u32, is_last: bool, len: usize, sealed: Vec<u8>) -> Result<Zeroizing<Vec<u8>>> {
-        let encoding = if sealed.len() < len + TAG_BYTES { Encoding::Lz4 } else { Encoding::Plain };
-        let plain = self.open_as(Layout::Pieces, encoding, segment_nonce(number, is_last), sealed);
+        let encoding = if sealed.len() < len + TAG_BYTES { PlaintextEncoding::Lz4 } else { PlaintextEncoding::Plain };
+        let plain = self.open_as(CiphertextLayout::Pieces, encoding, segment_nonce(number, is_last), sealed);
         plain.ok_or_else(|| damaged(&self.keys))
     }
 
     /// Reverses [`PieceCipher::seal_whole`]. The encoding is not stored, so both are tried; only one authenticates.
     pub(crate) fn open_whole(&self, sealed: Vec<u8>) -> Result<Zeroizing<Vec<u8>>> {
-        let open = |encoding, sealed| self.open_as(Layout::Whole, encoding, WHOLE_NONCE, sealed);
-        let plain = open(Encoding::Lz4, sealed.clone()).or_else(|| open(Encoding::Plain, sealed));
+        let open = |encoding, sealed| self.open_as(CiphertextLayout::Whole, encoding, WHOLE_NONCE, sealed);
+        let plain = open(PlaintextEncoding::Lz4, sealed.clone()).or_else(|| open(PlaintextEncoding::Plain, sealed));
         plain.ok_or_else(|| damaged(&self.keys))
     }
 
@@ -63,34 +63,34 @@ impl PieceCipher {
         Ok(ObjectKey::from_revealed_bytes(key))
     }
 
-    fn seal_as(&self, layout: Layout, nonce: [u8; NONCE_LEN], plain: &[u8]) -> Result<Vec<u8>> {
+    fn seal_as(&self, layout: CiphertextLayout, nonce: [u8; NONCE_LEN], plain: &[u8]) -> Result<Vec<u8>> {
         let seal = |encoding, bytes| seal(&self.key, nonce, &self.context.associated_data(layout, encoding), bytes);
         let compressed = compress(plain);
         let sealed = match &compressed {
-            Some(compressed) => seal(Encoding::Lz4, compressed.as_slice()),
-            None => seal(Encoding::Plain, plain),
+            Some(compressed) => seal(PlaintextEncoding::Lz4, compressed.as_slice()),
+            None => seal(PlaintextEncoding::Plain, plain),
         };
         sealed.ok_or_else(|| damaged(&self.keys))
     }
 
     fn open_as(
         &self,
-        layout: Layout,
-        encoding: Encoding,
+        layout: CiphertextLayout,
+        encoding: PlaintextEncoding,
         nonce: [u8; NONCE_LEN],
         sealed: Vec<u8>,
     ) -> Option<Zeroizing<Vec<u8>>> {
         let opened = open(&self.key, nonce, &self.context.associated_data(layout, encoding), sealed)?;
         match encoding {
-            Encoding::Plain => Some(opened),
-            Encoding::Lz4 => decompress(&opened),
+            PlaintextEncoding::Plain => Some(opened),
+            PlaintextEncoding::Lz4 => decompress(&opened),
         }
     }
 }
 
 impl DataKeys {
     /// A cipher for writing, under a key that is not persisted yet.
-    pub(crate) fn piece_cipher(&self, key: &DataKey, context: &Context) -> Result<PieceCipher> {
+    pub(crate) fn piece_cipher(&self, key: &DataKey, context: &EncryptionContext) -> Result<PieceCipher> {
         Ok(PieceCipher { key: self.cipher_of(key)?, context: context.clone(), keys: self.dir.clone() })
     }
 
@@ -98,7 +98,7 @@ impl DataKeys {
     ///
     /// # Errors
     /// As [`DataKeys::decrypt`].
-    pub(crate) fn stored_piece_cipher(&self, id: DataKeyId, context: &Context) -> Result<PieceCipher> {
+    pub(crate) fn stored_piece_cipher(&self, id: DataKeyId, context: &EncryptionContext) -> Result<PieceCipher> {
         Ok(PieceCipher { key: self.cipher(id)?, context: context.clone(), keys: self.dir.clone() })
     }
 }

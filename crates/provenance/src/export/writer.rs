@@ -12,7 +12,7 @@ use crate::error::{Result, StoreError};
 
 /// Where a bundle goes.
 #[derive(Clone, Copy, Debug)]
-pub enum Destination<'p> {
+pub enum BundleDestination<'p> {
     /// A directory that is empty or absent.
     Directory(&'p Path),
     /// A new, uncompressed tar file, which a verifier can read without unpacking it.
@@ -45,7 +45,7 @@ impl UnfinishedBundle {
     /// Writes the manifest, and renames an archive to its final name.
     pub fn finish(mut self) -> Result<BundleManifest> {
         self.writer.add_unlisted(MANIFEST_PATH, &self.encoded)?;
-        if let Sink::Archive(archive) = &mut self.writer.sink {
+        if let BundleSink::Archive(archive) = &mut self.writer.sink {
             archive.finish().map_err(StoreError::io(&archive.path))?;
         }
         Ok(self.manifest)
@@ -53,25 +53,27 @@ impl UnfinishedBundle {
 }
 
 pub(super) struct BundleWriter {
-    sink: Sink,
+    sink: BundleSink,
     files: Vec<BundledFile>,
 }
 
-enum Sink {
+enum BundleSink {
     Directory(PathBuf),
     Archive(Archive),
 }
 
 impl BundleWriter {
-    pub(super) fn create(destination: Destination<'_>, created: UnixSeconds) -> Result<Self> {
+    pub(super) fn create(destination: BundleDestination<'_>, created: UnixSeconds) -> Result<Self> {
         let sink = match destination {
-            Destination::Archive(path) => Sink::Archive(Archive::create(path, created).map_err(StoreError::io(path))?),
-            Destination::Directory(dir) => {
+            BundleDestination::Archive(path) => {
+                BundleSink::Archive(Archive::create(path, created).map_err(StoreError::io(path))?)
+            }
+            BundleDestination::Directory(dir) => {
                 std::fs::create_dir_all(dir).map_err(StoreError::io(dir))?;
                 if std::fs::read_dir(dir).map_err(StoreError::io(dir))?.next().is_some() {
                     return Err(StoreError::Foreign { what: "file; export to an empty directory" });
                 }
-                Sink::Directory(dir.to_owned())
+                BundleSink::Directory(dir.to_owned())
             }
         };
         Ok(Self { sink, files: Vec::new() })
@@ -92,8 +94,8 @@ impl BundleWriter {
             return Err(StoreError::Inconsistent { what: "bundle path" });
         }
         match &mut self.sink {
-            Sink::Archive(archive) => archive.append(path, content).map_err(StoreError::io(&archive.path)),
-            Sink::Directory(dir) => {
+            BundleSink::Archive(archive) => archive.append(path, content).map_err(StoreError::io(&archive.path)),
+            BundleSink::Directory(dir) => {
                 let full = dir.join(path);
                 let parent = full.parent().unwrap_or(dir);
                 std::fs::create_dir_all(parent).map_err(StoreError::io(parent))?;

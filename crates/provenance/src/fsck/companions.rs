@@ -7,42 +7,42 @@ use cresset_protocol::envelope::EnvelopeHeader;
 use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId, NodeHash};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 
-use super::report::{Fault, Finding, FsckReport, Part, Remedy};
-use super::{Fsck, Progress};
+use super::report::{DamageKind, FsckReport, RepairAction, StoreFinding, StorePart};
+use super::{FsckOptions, FsckProgress};
 use crate::catalog::rebuild;
 use crate::db::decode_row;
-use crate::envelopes::{EnvelopeHolding, StatusRow};
+use crate::envelopes::{EnvelopeRetention, StatusRow};
 use crate::error::{Result, StoreError};
-use crate::large::BulkReader;
+use crate::large::CiphertextReader;
 use crate::logs::leaf_index::{by_hash, by_header, log_of_header_key};
 use crate::objects::PayloadReader;
-use crate::record::{Item, ObjectRecord};
-use crate::schema::{Cf, Key, LocalLog, last_number};
+use crate::record::{EncryptedItem, ObjectRecord};
+use crate::schema::{Cf, Key, LocalLogNumber, last_number};
 use crate::store::Store;
 
 /// The index rows and log sizes implied by the leaves.
 #[derive(Default)]
-pub(super) struct Expected {
-    pub(super) indexes: IndexRows,
-    pub(super) extents: BTreeMap<LocalLog, u64>,
+pub(super) struct ExpectedIndexes {
+    pub(super) indexes: IndexChecksum,
+    pub(super) extents: BTreeMap<LocalLogNumber, u64>,
 }
 
 /// An order-independent checksum of a set of index rows.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct IndexRows {
+pub(super) struct IndexChecksum {
     count: u64,
     sum: u64,
 }
 
-impl IndexRows {
-    pub(super) fn add(&mut self, log: LocalLog, index: LeafIndex, leaf: &Leaf, has_header: bool) {
+impl IndexChecksum {
+    pub(super) fn add(&mut self, log: LocalLogNumber, index: LeafIndex, leaf: &Leaf, has_header: bool) {
         self.add_hash(log, index, &leaf.hash());
         if has_header {
             self.row(Cf::LeafByHeader, by_header(leaf.binding.as_bytes(), log, index).as_ref());
         }
     }
 
-    pub(super) fn add_hash(&mut self, log: LocalLog, index: LeafIndex, hash: &NodeHash) {
+    pub(super) fn add_hash(&mut self, log: LocalLogNumber, index: LeafIndex, hash: &NodeHash) {
         self.row(Cf::LeafByHash, by_hash(log, hash.as_bytes(), index).as_ref());
     }
 
@@ -55,7 +55,12 @@ impl IndexRows {
     }
 }
 
-pub(super) fn check(store: &Store, plan: &Fsck<'_>, expected: &Expected, report: &mut FsckReport) -> Result<()> {
+pub(super) fn check(
+    store: &Store,
+    plan: &FsckOptions<'_>,
+    expected: &ExpectedIndexes,
+    report: &mut FsckReport,
+) -> Result<()> {
     if indexes(store, expected).is_none_or(|found| found != expected.indexes) {
         report.add(wrong_index());
     }
@@ -63,18 +68,24 @@ pub(super) fn check(store: &Store, plan: &Fsck<'_>, expected: &Expected, report:
     objects(store, plan, report);
     // Rows that cannot be read at all are reported below.
     if store.check_documents().is_ok() && store.unreadable().documents > 0 {
-        report.add(Finding::lost(Cf::Document.name()));
+        report.add(StoreFinding::lost(Cf::Document.name()));
     }
     for cf in Cf::ALL.iter().filter(|cf| !LOOKED_AT.contains(cf)) {
         if let Some(Err(fault)) = store.db.scan(*cf, &[], None).find(Result::is_err) {
-            report.add(Finding::rows(cf.name(), &fault));
+            report.add(StoreFinding::rows(cf.name(), &fault));
         }
     }
     Ok(())
 }
 
-fn wrong_index() -> Finding {
-    Finding { log: None, part: Part::Indexes, range: None, fault: Fault::Wrong, remedy: Remedy::Compute }
+fn wrong_index() -> StoreFinding {
+    StoreFinding {
+        log: None,
+        part: StorePart::Indexes,
+        range: None,
+        fault: DamageKind::Wrong,
+        remedy: RepairAction::Compute,
+    }
 }
 
 /// Column families that have a dedicated check.
@@ -95,13 +106,13 @@ const LOOKED_AT: [Cf; 13] = [
 ];
 
 /// The checksum of the stored index rows, excluding leaves appended during the check. `None` if a row is unreadable.
-fn indexes(store: &Store, expected: &Expected) -> Option<IndexRows> {
-    let mut found = IndexRows::default();
+fn indexes(store: &Store, expected: &ExpectedIndexes) -> Option<IndexChecksum> {
+    let mut found = IndexChecksum::default();
     for cf in [Cf::LeafByHash, Cf::LeafByHeader] {
         for row in store.db.scan(cf, &[], None) {
             let (key, _) = row.ok()?;
             let log = if cf == Cf::LeafByHash { key.first_chunk::<4>().copied() } else { log_of_header_key(&key) };
-            let log = LocalLog(u32::from_be_bytes(log?));
+            let log = LocalLogNumber(u32::from_be_bytes(log?));
             if expected.extents.get(&log).is_none_or(|extent| last_number(&key) < Some(*extent)) {
                 found.row(cf, &key);
             }
@@ -110,7 +121,7 @@ fn indexes(store: &Store, expected: &Expected) -> Option<IndexRows> {
     Some(found)
 }
 
-fn envelopes(store: &Store, plan: &Fsck<'_>, report: &mut FsckReport) {
+fn envelopes(store: &Store, plan: &FsckOptions<'_>, report: &mut FsckReport) {
     for row in store.db.scan(Cf::EnvelopeMeta, &[], None) {
         let held = row.and_then(|(key, value)| {
             let digest = HeaderDigest::try_from(&*key).map_err(|_| StoreError::Inconsistent { what: "envelope" })?;
@@ -118,13 +129,13 @@ fn envelopes(store: &Store, plan: &Fsck<'_>, report: &mut FsckReport) {
         });
         let (digest, standing) = match held {
             Ok(held) => held,
-            Err(fault) => return report.add(Finding::rows(Cf::EnvelopeMeta.name(), &fault)),
+            Err(fault) => return report.add(StoreFinding::rows(Cf::EnvelopeMeta.name(), &fault)),
         };
-        if standing.holding == EnvelopeHolding::Erased {
+        if standing.holding == EnvelopeRetention::Erased {
             continue;
         }
         report.envelopes += 1;
-        (plan.progress)(Progress { part: "envelopes", done: report.envelopes, total: None });
+        (plan.progress)(FsckProgress { part: "envelopes", done: report.envelopes, total: None });
         // Checked with its object. If that was erased, the envelope is not missing: receiving it again would bring the object back.
         if standing.source.is_some() {
             continue;
@@ -132,19 +143,24 @@ fn envelopes(store: &Store, plan: &Fsck<'_>, report: &mut FsckReport) {
         let body = store.envelopes.envelope_reader(&digest);
         let fault = match body.and_then(|body| body.map(|body| is_body_of(store, plan, &digest, body)).transpose()) {
             Ok(Some(true)) => continue,
-            Ok(Some(false)) => Fault::Wrong,
-            Ok(None) => Fault::Missing,
-            Err(fault) => Fault::of(&fault),
+            Ok(Some(false)) => DamageKind::Wrong,
+            Ok(None) => DamageKind::Missing,
+            Err(fault) => DamageKind::of(&fault),
         };
         let leaf = store.logs.locate_header(&digest).ok().flatten();
-        let remedy = if leaf.is_some() { Remedy::Receive } else { Remedy::Backup };
+        let remedy = if leaf.is_some() { RepairAction::Receive } else { RepairAction::Backup };
         let range = leaf.map(|(_, index)| index.0..index.0 + 1);
-        report.add(Finding { log: leaf.map(|(log, _)| log), part: Part::Envelopes, range, fault, remedy });
+        report.add(StoreFinding { log: leaf.map(|(log, _)| log), part: StorePart::Envelopes, range, fault, remedy });
     }
 }
 
 /// A directly delivered envelope has no header in the log, so only RocksDB's checksum covers it.
-fn is_body_of(store: &Store, plan: &Fsck<'_>, digest: &HeaderDigest, mut body: BulkReader<'_>) -> Result<bool> {
+fn is_body_of(
+    store: &Store,
+    plan: &FsckOptions<'_>,
+    digest: &HeaderDigest,
+    mut body: CiphertextReader<'_>,
+) -> Result<bool> {
     let header = header_of(store, plan, digest);
     let mut digester = header.as_ref().map(|header| header.terms().layout().digester());
     body.each(|bytes| digester.iter_mut().for_each(|digester| digester.update(bytes)))?;
@@ -152,7 +168,7 @@ fn is_body_of(store: &Store, plan: &Fsck<'_>, digest: &HeaderDigest, mut body: B
 }
 
 /// Also `None` for a header of an unknown future version, which is still replicated.
-fn header_of(store: &Store, plan: &Fsck<'_>, digest: &HeaderDigest) -> Option<EnvelopeHeader> {
+fn header_of(store: &Store, plan: &FsckOptions<'_>, digest: &HeaderDigest) -> Option<EnvelopeHeader> {
     let (log, index) = store.logs.locate_header(digest).ok()??;
     EnvelopeHeader::from_wire(&store.logs.entry(&log, index).ok()?.header?, &plan.consortium, &log).ok()
 }
@@ -166,16 +182,16 @@ fn lacks_entry(store: &Store, key: &[u8]) -> bool {
     rebuild::lacks_entry(&store.db, &Key::bytes(key)).unwrap_or(false) && is_live()
 }
 
-fn objects(store: &Store, plan: &Fsck<'_>, report: &mut FsckReport) {
+fn objects(store: &Store, plan: &FsckOptions<'_>, report: &mut FsckReport) {
     let mut is_catalog_sound = true;
     for row in store.db.scan(Cf::Object, &[], None) {
         let record = row.and_then(|(key, value)| Ok((key, decode_row::<ObjectRecord>(Cf::Object, &value)?)));
         let (key, record) = match record {
             Ok(record) => record,
-            Err(fault) => return report.add(Finding::rows(Cf::Object.name(), &fault)),
+            Err(fault) => return report.add(StoreFinding::rows(Cf::Object.name(), &fault)),
         };
         report.objects += 1;
-        (plan.progress)(Progress { part: "objects", done: report.objects, total: None });
+        (plan.progress)(FsckProgress { part: "objects", done: report.objects, total: None });
         let object = record.object;
         let Some(id) = record.data_key else { continue };
         if is_catalog_sound && lacks_entry(store, &key) {
@@ -189,28 +205,28 @@ fn objects(store: &Store, plan: &Fsck<'_>, report: &mut FsckReport) {
             let is_held = store.keys.check_locked_key(id).and_then(|()| store.db.holds(Cf::Payload, &key));
             is_held.and_then(|is_held| is_held.then_some(()).ok_or(StoreError::PayloadLost))
         };
-        store.keys.note_read(Item::Object(object), &checked);
+        store.keys.note_read(EncryptedItem::Object(object), &checked);
         let fault = match checked {
             // Erased after the backup that this database came from: a repair must not bring it back.
             Ok(()) | Err(StoreError::Erased) => continue,
-            Err(StoreError::PayloadLost) => Fault::Missing,
-            Err(fault) => Fault::of(&fault),
+            Err(StoreError::PayloadLost) => DamageKind::Missing,
+            Err(fault) => DamageKind::of(&fault),
         };
-        let remedy = opened_again(store, plan, &object.log, object.index);
+        let remedy = lost_object_remedy(store, plan, &object.log, object.index);
         let range = Some(object.index.0..object.index.0 + 1);
-        report.add(Finding { log: Some(object.log), part: Part::Objects, range, fault, remedy });
+        report.add(StoreFinding { log: Some(object.log), part: StorePart::Objects, range, fault, remedy });
     }
 }
 
 /// The remedy for a lost object. An announced view can be decrypted again from its envelope, but a directly delivered one cannot.
 /// This hub's own objects are recovered from the views that other hubs received.
-fn opened_again(store: &Store, plan: &Fsck<'_>, log: &LogId, index: LeafIndex) -> Remedy {
+fn lost_object_remedy(store: &Store, plan: &FsckOptions<'_>, log: &LogId, index: LeafIndex) -> RepairAction {
     let is_possible = match store.logs.entry(log, index) {
         _ if *log == plan.own => was_shared(store, log, index),
         Ok(entry) => entry.header.is_some(),
         Err(fault) => matches!(fault, StoreError::Gap { .. }),
     };
-    if is_possible { Remedy::Receive } else { Remedy::Backup }
+    if is_possible { RepairAction::Receive } else { RepairAction::Backup }
 }
 
 /// Whether a view was announced for this hub's object at `index`. That leaf is either its RELEASE, followed by key grants and

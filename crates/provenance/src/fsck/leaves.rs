@@ -9,15 +9,15 @@ use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::merkle::Frontier;
 use cresset_protocol::log::record::Opening;
 
-use super::companions::Expected;
-use super::report::{Fault, Finding, FsckReport, Part, Remedy};
-use super::{Fsck, Progress};
+use super::companions::ExpectedIndexes;
+use super::report::{DamageKind, FsckReport, RepairAction, StoreFinding, StorePart};
+use super::{FsckOptions, FsckProgress};
 use crate::db::decode_row;
 use crate::error::{Result, StoreError};
 use crate::logs::bundles::{BUNDLE_LEAVES, StoredRow};
-use crate::logs::tree::{Edges, hashes_in_tree, stored_tile};
+use crate::logs::tree::{EdgeTiles, hashes_in_tree, stored_tile};
 use crate::logs::{LogRecord, StoredHead};
-use crate::schema::{Cf, Key, LocalLog, last_number};
+use crate::schema::{Cf, Key, LocalLogNumber, last_number};
 use crate::store::Store;
 
 /// Attempts to read a consistent state of this hub's log. The reads are not atomic, so they can race with the writer.
@@ -25,14 +25,14 @@ const STATE_READS: u8 = 8;
 
 pub(super) fn check(
     store: &Store,
-    plan: &Fsck<'_>,
+    plan: &FsckOptions<'_>,
     record: &LogRecord,
     report: &mut FsckReport,
-    beside: &mut Expected,
+    beside: &mut ExpectedIndexes,
 ) -> Result<()> {
-    let number = LocalLog(record.number);
+    let number = LocalLogNumber(record.number);
     let is_own = record.id == plan.own;
-    let mut check = Check {
+    let mut check = LogChecker {
         store,
         plan,
         record,
@@ -40,7 +40,7 @@ pub(super) fn check(
         is_own,
         heads: BTreeMap::new(),
         frontier: Frontier::new(),
-        edges: Edges::default(),
+        edges: EdgeTiles::default(),
         agreed: TreeSize(0),
         report,
         beside,
@@ -49,46 +49,46 @@ pub(super) fn check(
     // The writer updates both atomically. Leaves appended later are not checked.
     let (extent, edges) = {
         let _commit = store.db.lock_commit();
-        (extent(store, number), Edges::load(&store.db, number))
+        (extent(store, number), EdgeTiles::load(&store.db, number))
     };
     check.beside.extents.insert(number, extent);
     for first in (0..extent).step_by(usize::try_from(BUNDLE_LEAVES).unwrap_or(usize::MAX)) {
         if !check.bundle(first..extent.min(first + BUNDLE_LEAVES)) {
             return Ok(());
         }
-        (plan.progress)(Progress { part: &record.origin, done: check.frontier.size().0, total: Some(extent) });
+        (plan.progress)(FsckProgress { part: &record.origin, done: check.frontier.size().0, total: Some(extent) });
     }
     check.end(edges);
     Ok(())
 }
 
 /// The apparent size of a log: the largest one implied by its bundles, tail or edges.
-pub(super) fn extent(store: &Store, number: LocalLog) -> u64 {
+pub(super) fn extent(store: &Store, number: LocalLogNumber) -> u64 {
     let last = |cf| store.db.last_key(cf, Key::log(number).as_ref()).ok().flatten().and_then(|key| last_number(&key));
     let bundles = last(Cf::Bundle).map_or(0, |bundle| (bundle + 1) * BUNDLE_LEAVES);
     let tail = last(Cf::Tail).map_or(0, |index| index + 1);
-    let edges = Edges::load(&store.db, number).map_or(0, |edges| edges.size().0);
+    let edges = EdgeTiles::load(&store.db, number).map_or(0, |edges| edges.size().0);
     bundles.max(tail).max(edges)
 }
 
-struct Check<'a> {
+struct LogChecker<'a> {
     store: &'a Store,
-    plan: &'a Fsck<'a>,
+    plan: &'a FsckOptions<'a>,
     record: &'a LogRecord,
-    number: LocalLog,
+    number: LocalLogNumber,
     is_own: bool,
     heads: BTreeMap<u64, StoredHead>,
     frontier: Frontier,
-    edges: Edges,
+    edges: EdgeTiles,
     /// The largest signed size that matches the leaves, and to which the log can be truncated.
     agreed: TreeSize,
     report: &'a mut FsckReport,
-    beside: &'a mut Expected,
+    beside: &'a mut ExpectedIndexes,
 }
 
-impl Check<'_> {
-    fn find(&mut self, part: Part, range: Option<Range<u64>>, fault: Fault, remedy: Remedy) {
-        self.report.add(Finding { log: Some(self.record.id), part, range, fault, remedy });
+impl LogChecker<'_> {
+    fn find(&mut self, part: StorePart, range: Option<Range<u64>>, fault: DamageKind, remedy: RepairAction) {
+        self.report.add(StoreFinding { log: Some(self.record.id), part, range, fault, remedy });
     }
 
     fn read_heads(&mut self) {
@@ -96,13 +96,13 @@ impl Check<'_> {
         for row in self.store.db.scan(Cf::Checkpoint, Key::log(self.number).as_ref(), None) {
             let head = row.and_then(|(_, value)| decode_row::<StoredHead>(Cf::Checkpoint, &value));
             match head {
-                Ok(head) if says_what_it_is(&head) => drop(self.heads.insert(head.head.size.0, head)),
-                Ok(_) => faults.push(Fault::Wrong),
-                Err(fault) => faults.push(Fault::of(&fault)),
+                Ok(head) if note_matches_head(&head) => drop(self.heads.insert(head.head.size.0, head)),
+                Ok(_) => faults.push(DamageKind::Wrong),
+                Err(fault) => faults.push(DamageKind::of(&fault)),
             }
         }
         for fault in faults {
-            self.find(Part::Heads, None, fault, Remedy::Compute);
+            self.find(StorePart::Heads, None, fault, RepairAction::Compute);
         }
     }
 
@@ -116,7 +116,7 @@ impl Check<'_> {
                 hashes
             }
             Err(fault) => {
-                let fault = Fault::of(&fault);
+                let fault = DamageKind::of(&fault);
                 let is_full = range.end - range.start == BUNDLE_LEAVES;
                 // Peers only have the leaves that this hub has signed.
                 let newest = self.store.logs.head(&self.record.id).ok().flatten().map_or(0, |head| head.head.size.0);
@@ -127,13 +127,13 @@ impl Check<'_> {
                         for (index, hash) in (range.start..).zip(&hashes) {
                             self.beside.indexes.add_hash(self.number, LeafIndex(index), hash);
                         }
-                        self.find(Part::Leaves, Some(range.clone()), fault, Remedy::Fetch);
+                        self.find(StorePart::Leaves, Some(range.clone()), fault, RepairAction::Fetch);
                         is_readable = false;
                         hashes
                     }
                     None => {
                         let remedy = self.cut_back(range.start);
-                        self.find(Part::Leaves, Some(range), fault, remedy);
+                        self.find(StorePart::Leaves, Some(range), fault, remedy);
                         return false;
                     }
                 }
@@ -147,8 +147,8 @@ impl Check<'_> {
         let openings = match self.openings(range) {
             Ok(openings) => openings,
             Err(fault) => {
-                let remedy = if self.is_own { Remedy::Backup } else { Remedy::Receive };
-                return self.find(Part::Openings, Some(range.clone()), Fault::of(&fault), remedy);
+                let remedy = if self.is_own { RepairAction::Backup } else { RepairAction::Receive };
+                return self.find(StorePart::Openings, Some(range.clone()), DamageKind::of(&fault), remedy);
             }
         };
         for (index, row) in (range.start..).zip(rows) {
@@ -160,16 +160,19 @@ impl Check<'_> {
             if let Some(opening) = opening.filter(|_| !is_public)
                 && opening.check(&self.plan.consortium, &self.record.id, &leaf).is_err()
             {
-                let remedy = if row.header.is_none() { Remedy::Backup } else { Remedy::Receive };
-                self.find(Part::Openings, Some(index..index + 1), Fault::Wrong, remedy);
+                let remedy = if row.header.is_none() { RepairAction::Backup } else { RepairAction::Receive };
+                self.find(StorePart::Openings, Some(index..index + 1), DamageKind::Wrong, remedy);
             }
             self.beside.indexes.add(self.number, LeafIndex(index), &leaf, row.header.is_some());
             let entry = Entry { leaf, header: row.header, opening: opening.filter(|_| is_public).cloned() };
             let missing = is_public && entry.opening.is_none();
             if entry.check(&self.plan.consortium, &self.record.id).is_err() {
-                let (part, fault) =
-                    if missing { (Part::Openings, Fault::Missing) } else { (Part::Leaves, Fault::Wrong) };
-                self.find(part, Some(index..index + 1), fault, Remedy::Fetch);
+                let (part, fault) = if missing {
+                    (StorePart::Openings, DamageKind::Missing)
+                } else {
+                    (StorePart::Leaves, DamageKind::Wrong)
+                };
+                self.find(part, Some(index..index + 1), fault, RepairAction::Fetch);
             }
         }
         // Only this hub's current and former logs have audit parts.
@@ -201,13 +204,13 @@ impl Check<'_> {
                     if fits {
                         continue;
                     }
-                    (index.0..index.0 + 1, Fault::Wrong)
+                    (index.0..index.0 + 1, DamageKind::Wrong)
                 }
                 Ok(_) => return,
-                Err(fault) => (from.0..range.end, Fault::of(&fault)),
+                Err(fault) => (from.0..range.end, DamageKind::of(&fault)),
             };
             let ended = fault.0.end == range.end;
-            self.find(Part::AuditParts, Some(fault.0), fault.1, Remedy::Backup);
+            self.find(StorePart::AuditParts, Some(fault.0), fault.1, RepairAction::Backup);
             if ended {
                 return;
             }
@@ -234,26 +237,26 @@ impl Check<'_> {
                 }
             } else if (self.plan.is_signed)(&self.record.id, head) {
                 let remedy = self.cut_back(self.agreed.0);
-                self.find(Part::Leaves, Some(self.agreed.0..size.0), Fault::Wrong, remedy);
+                self.find(StorePart::Leaves, Some(self.agreed.0..size.0), DamageKind::Wrong, remedy);
                 return false;
             } else {
-                self.find(Part::Heads, Some(size.0..size.0), Fault::Wrong, Remedy::Compute);
+                self.find(StorePart::Heads, Some(size.0..size.0), DamageKind::Wrong, RepairAction::Compute);
             }
         }
         if wrong_tiles {
-            self.find(Part::Tiles, None, Fault::Wrong, Remedy::Compute);
+            self.find(StorePart::Tiles, None, DamageKind::Wrong, RepairAction::Compute);
         }
         true
     }
 
     /// A mirror can be truncated anywhere, but this hub's log only at a signed size. It is then treated as restored from a backup.
-    fn cut_back(&self, at: u64) -> Remedy {
-        Remedy::CutBack(if self.is_own { self.agreed } else { TreeSize(at) })
+    fn cut_back(&self, at: u64) -> RepairAction {
+        RepairAction::CutBack(if self.is_own { self.agreed } else { TreeSize(at) })
     }
 
-    fn end(&mut self, edges: Result<Edges>) {
+    fn end(&mut self, edges: Result<EdgeTiles>) {
         if !edges.is_ok_and(|edges| edges == self.edges) {
-            self.find(Part::Tiles, None, Fault::Wrong, Remedy::Compute);
+            self.find(StorePart::Tiles, None, DamageKind::Wrong, RepairAction::Compute);
         }
         let newest = self.store.logs.head(&self.record.id);
         let largest = self.heads.last_key_value().map(|(_, head)| head.clone());
@@ -262,26 +265,31 @@ impl Check<'_> {
         match &newest {
             // A larger head may have been stored during the check.
             Ok(head) if newest_size(head) > newest_size(&largest) || *head == largest => {}
-            Ok(_) => self.find(Part::Heads, None, Fault::Wrong, Remedy::Compute),
-            Err(fault) => self.find(Part::Heads, None, Fault::of(fault), Remedy::Compute),
+            Ok(_) => self.find(StorePart::Heads, None, DamageKind::Wrong, RepairAction::Compute),
+            Err(fault) => self.find(StorePart::Heads, None, DamageKind::of(fault), RepairAction::Compute),
         }
         if let Some(head) = &largest
             && !(self.plan.is_signed)(&self.record.id, head)
         {
-            self.find(Part::Heads, Some(head.head.size.0..head.head.size.0), Fault::Wrong, Remedy::Compute);
+            self.find(
+                StorePart::Heads,
+                Some(head.head.size.0..head.head.size.0),
+                DamageKind::Wrong,
+                RepairAction::Compute,
+            );
         }
         let signed = largest.map_or(TreeSize(0), |head| head.head.size);
         if self.is_own && signed > size {
             let remedy = self.cut_back(size.0);
-            self.find(Part::Leaves, Some(size.0..signed.0), Fault::Missing, remedy);
+            self.find(StorePart::Leaves, Some(size.0..signed.0), DamageKind::Missing, remedy);
         } else if self.is_own && (0..STATE_READS).all(|_| self.store.own_state(&self.record.id).is_err()) {
-            self.find(Part::Heads, None, Fault::Wrong, Remedy::Compute);
+            self.find(StorePart::Heads, None, DamageKind::Wrong, RepairAction::Compute);
         }
     }
 }
 
 /// Whether the signed note matches the row's size, root and timestamp. Does not verify signatures.
-pub(super) fn says_what_it_is(head: &StoredHead) -> bool {
+pub(super) fn note_matches_head(head: &StoredHead) -> bool {
     let claims = SignedCheckpoint::claims(&head.note);
     claims.is_ok_and(|(checkpoint, time)| {
         (checkpoint.size, checkpoint.root, time) == (head.head.size, head.head.root, head.timestamp)

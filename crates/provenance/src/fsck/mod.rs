@@ -15,11 +15,16 @@ use crate::error::Result;
 use crate::logs::StoredHead;
 use crate::store::Store;
 
-pub use repair::Repair;
-pub use report::{Fault, Finding, FsckReport, Part, Remedy};
+pub use repair::RepairOutcome;
+pub use report::{DamageKind, FsckReport, RepairAction, StoreFinding, StorePart};
+
+pub use self::{
+    DamageKind as Fault, FsckOptions as Fsck, FsckProgress as Progress, RepairAction as Remedy,
+    RepairOutcome as Repair, StoreFinding as Finding, StorePart as Part,
+}; // former names
 
 /// Parameters of a store check.
-pub struct Fsck<'a> {
+pub struct FsckOptions<'a> {
     /// The consortium.
     pub consortium: ConsortiumId,
     /// The log that this hub writes.
@@ -27,12 +32,12 @@ pub struct Fsck<'a> {
     /// Whether a note is signed by the keys that the roster gives its log.
     pub is_signed: &'a (dyn Fn(&LogId, &StoredHead) -> bool + Sync),
     /// Called with progress updates.
-    pub progress: &'a (dyn Fn(Progress<'_>) + Sync),
+    pub progress: &'a (dyn Fn(FsckProgress<'_>) + Sync),
 }
 
 /// The progress of a store check.
 #[derive(Clone, Copy, Debug)]
-pub struct Progress<'a> {
+pub struct FsckProgress<'a> {
     /// The part being checked: a log's origin, `envelopes`, `objects` or `indexes`.
     pub part: &'a str,
     /// Leaves, envelopes or objects seen.
@@ -48,13 +53,13 @@ impl Store {
     ///
     /// # Errors
     /// Fails only if the check cannot run at all.
-    pub fn fsck(&self, plan: &Fsck<'_>) -> Result<FsckReport> {
+    pub fn fsck(&self, plan: &FsckOptions<'_>) -> Result<FsckReport> {
         let mut report = FsckReport::default();
-        let mut beside = companions::Expected::default();
+        let mut beside = companions::ExpectedIndexes::default();
         let records = match self.logs.logs() {
             Ok(records) => records,
             Err(fault) => {
-                report.add(Finding::rows("log", &fault));
+                report.add(StoreFinding::rows("log", &fault));
                 return Ok(report);
             }
         };

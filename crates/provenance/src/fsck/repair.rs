@@ -9,21 +9,21 @@ use std::path::{Path, PathBuf};
 use cresset_protocol::ids::LeafIndex;
 use cresset_protocol::log::leaf::LeafKind;
 
-use super::report::{Finding, FsckReport, Part, Remedy};
-use super::{Fsck, leaves};
+use super::report::{FsckReport, RepairAction, StoreFinding, StorePart};
+use super::{FsckOptions, leaves};
 use crate::catalog::rebuild;
-use crate::db::{self, Hole, Mended, StoreLock, StoreOptions};
+use crate::db::{self, FileRepairOutcome, StoreLock, StoreOptions, UnreadableRange};
 use crate::error::Result;
 use crate::logs::bundles::BUNDLE_LEAVES;
-use crate::logs::inbox::{self, Awaits, InboxEntry};
+use crate::logs::inbox::{self, InboxEntry, InboxWaitReason};
 use crate::rot::CorrectedByte;
-use crate::schema::{Cf, Key, LocalLog, last_number};
+use crate::schema::{Cf, Key, LocalLogNumber, last_number};
 use crate::store::Store;
 use crate::unreadable::KeyAccess;
 
 /// The result of a repair.
 #[derive(Clone, Debug)]
-pub struct Repair {
+pub struct RepairOutcome {
     /// Bytes that were corrected from checksums, without data loss.
     pub corrected: Vec<CorrectedByte>,
     /// The column family of each unreadable range that was dropped.
@@ -39,7 +39,7 @@ pub struct Repair {
 /// One repair can reveal more damage. For example, finding an envelope's leaf needs intact indexes.
 const ROUNDS_MAX: usize = 4;
 
-impl Repair {
+impl RepairOutcome {
     /// Whether there was damage beyond the corrected bytes. Rows can vanish undetected, so the node then compares its whole log
     /// with the stored envelopes, openings and objects.
     pub fn lost_something(&self) -> bool {
@@ -52,7 +52,7 @@ impl Store {
     ///
     /// # Errors
     /// [`crate::StoreError::Locked`] while a node runs, [`crate::StoreError::Damaged`] if nothing is readable, or an I/O error.
-    pub fn repair(path: &Path, options: &StoreOptions, plan: &Fsck<'_>) -> Result<(Self, Repair)> {
+    pub fn repair(path: &Path, options: &StoreOptions, plan: &FsckOptions<'_>) -> Result<(Self, RepairOutcome)> {
         Self::repair_with(path, options, plan, None)
     }
 
@@ -63,17 +63,17 @@ impl Store {
     pub fn repair_with(
         path: &Path,
         options: &StoreOptions,
-        plan: &Fsck<'_>,
+        plan: &FsckOptions<'_>,
         keys: Option<KeyAccess>,
-    ) -> Result<(Self, Repair)> {
+    ) -> Result<(Self, RepairOutcome)> {
         // Held from before the first byte is changed until the repaired store is closed.
         let lock = StoreLock::take(path)?;
-        let Mended { corrected, mut holes, skipped, set_aside } = db::mend(path, options)?;
+        let FileRepairOutcome { corrected, mut holes, skipped, set_aside } = db::repair_db_files(path, options)?;
         let dropped = holes.iter().map(|hole| hole.family.name()).collect();
-        let mut lost: Vec<Finding> = holes
+        let mut lost: Vec<StoreFinding> = holes
             .iter()
             .filter(|hole| !hole.family.is_computed())
-            .map(|hole| Finding::lost(hole.family.name()))
+            .map(|hole| StoreFinding::lost(hole.family.name()))
             .collect();
         let mut store = Self::open_locked(path, options, lock)?;
         if let Some(keys) = keys {
@@ -84,14 +84,14 @@ impl Store {
         }
         store.adopt_lost_logs(&plan.consortium)?;
         if store.drop_torn()? {
-            lost.push(Finding::lost(Cf::Intake.name()));
+            lost.push(StoreFinding::lost(Cf::Intake.name()));
         }
         let found = store.fsck(plan)?;
         if skipped {
-            lost.push(Finding::lost("newest writes"));
+            lost.push(StoreFinding::lost("newest writes"));
             // A leaf can survive without its opening if a later write copied it into a bundle.
-            holes.push(Hole::anywhere_in(Cf::Opening));
-            holes.push(Hole::anywhere_in(Cf::Change));
+            holes.push(UnreadableRange::anywhere_in(Cf::Opening));
+            holes.push(UnreadableRange::anywhere_in(Cf::Change));
         }
         lost.extend(store.apply(plan, &found.findings, &holes)?);
         let mut left = store.fsck(plan)?;
@@ -105,44 +105,49 @@ impl Store {
             before = std::mem::replace(&mut left, store.fsck(plan)?).findings;
         }
         left.findings.append(&mut lost);
-        Ok((store, Repair { corrected, dropped, set_aside, found, left }))
+        Ok((store, RepairOutcome { corrected, dropped, set_aside, found, left }))
     }
 
     /// Applies the remedies, and returns findings for data that is permanently lost.
-    fn apply(&self, plan: &Fsck<'_>, findings: &[Finding], holes: &[Hole]) -> Result<Vec<Finding>> {
+    fn apply(
+        &self,
+        plan: &FsckOptions<'_>,
+        findings: &[StoreFinding],
+        holes: &[UnreadableRange],
+    ) -> Result<Vec<StoreFinding>> {
         let mut changed = BTreeSet::new();
         let mut lost = Vec::new();
         let mut again = self.lost_receipts(plan, holes)?;
         // Truncate first, because truncated leaves need no other remedy.
-        let cuts_first = |finding: &&Finding| !matches!(finding.remedy, Remedy::CutBack(_));
-        let mut ordered: Vec<&Finding> = findings.iter().collect();
+        let cuts_first = |finding: &&StoreFinding| !matches!(finding.remedy, RepairAction::CutBack(_));
+        let mut ordered: Vec<&StoreFinding> = findings.iter().collect();
         ordered.sort_by_key(cuts_first);
         for finding in ordered {
             let Some(log) = finding.log.map(|log| self.logs.number(&log)).transpose()? else { continue };
             let mut range = finding.range.clone().unwrap_or_default();
-            range.end = range.end.min(self.leaves_there(log)?);
+            range.end = range.end.min(self.stored_leaf_count(log)?);
             match finding.remedy {
-                Remedy::Compute => {}
-                Remedy::Fetch => self.open_gaps(log, &range, finding.part)?,
-                Remedy::CutBack(size) => {
+                RepairAction::Compute => {}
+                RepairAction::Fetch => self.open_gaps(log, &range, finding.part)?,
+                RepairAction::CutBack(size) => {
                     if finding.log == Some(plan.own) {
                         let range = self.close_own(log, plan)?;
-                        lost.extend((!range.is_empty()).then(|| Finding::unsigned(plan.own, range)));
+                        lost.extend((!range.is_empty()).then(|| StoreFinding::unsigned(plan.own, range)));
                     }
                     self.cut_back(log, size)?;
                 }
-                // The node recovers its own envelopes (see `Repair::lost_something`), and decrypts those that lack an opening.
-                Remedy::Receive if finding.log == Some(plan.own) => {
-                    if finding.part == Part::Openings {
+                // The node recovers its own envelopes (see `RepairOutcome::lost_something`), and decrypts those that lack an opening.
+                RepairAction::Receive if finding.log == Some(plan.own) => {
+                    if finding.part == StorePart::Openings {
                         self.forget_openings(log, range)?;
                     }
                     continue;
                 }
-                Remedy::Receive => {
+                RepairAction::Receive => {
                     again.extend(range.map(|index| (log, LeafIndex(index))));
                     continue;
                 }
-                Remedy::Backup => continue,
+                RepairAction::Backup => continue,
             }
             changed.insert(log);
         }
@@ -167,22 +172,27 @@ impl Store {
         Ok(lost)
     }
 
-    fn forget_openings(&self, log: LocalLog, leaves: Range<u64>) -> Result<()> {
+    fn forget_openings(&self, log: LocalLogNumber, leaves: Range<u64>) -> Result<()> {
         self.db.write(|batch| leaves.for_each(|index| batch.delete(Cf::Opening, Key::leaf(log, LeafIndex(index)))))
     }
 
     /// Leaves of other hubs whose openings, objects, keys or inbox entries were in a dropped range.
-    fn lost_receipts(&self, plan: &Fsck<'_>, holes: &[Hole]) -> Result<BTreeSet<(LocalLog, LeafIndex)>> {
+    fn lost_receipts(
+        &self,
+        plan: &FsckOptions<'_>,
+        holes: &[UnreadableRange],
+    ) -> Result<BTreeSet<(LocalLogNumber, LeafIndex)>> {
         let mut again = BTreeSet::new();
         let keys_lost = holes.iter().any(|hole| hole.family == Cf::AudienceKey);
         let objects =
             if holes.iter().any(|hole| hole.family == Cf::Object) { Some(self.leaves_of_objects()?) } else { None };
-        let by_leaf: Vec<&Hole> = holes.iter().filter(|hole| matches!(hole.family, Cf::Opening | Cf::Inbox)).collect();
+        let by_leaf: Vec<&UnreadableRange> =
+            holes.iter().filter(|hole| matches!(hole.family, Cf::Opening | Cf::Inbox)).collect();
         if !keys_lost && objects.is_none() && by_leaf.is_empty() {
             return Ok(again);
         }
         for record in self.logs.logs()?.into_iter().filter(|record| record.id != plan.own) {
-            let log = LocalLog(record.number);
+            let log = LocalLogNumber(record.number);
             let extent = leaves::extent(self, log);
             for first in (0..extent).step_by(usize::try_from(BUNDLE_LEAVES).unwrap_or(usize::MAX)) {
                 let Ok(rows) = self.logs.stored_rows(log, first..extent.min(first + BUNDLE_LEAVES)) else { continue };
@@ -190,7 +200,7 @@ impl Store {
                     let key = Key::leaf(log, LeafIndex(index));
                     let grant_lost = keys_lost && row.leaf.kind == LeafKind::KeyGrant;
                     let bitmap = inbox::bitmap_key(log, LeafIndex(index));
-                    let is_in = |hole: &&Hole| {
+                    let is_in = |hole: &&UnreadableRange| {
                         hole.covers(key.as_ref()) || hole.family == Cf::Inbox && hole.covers(bitmap.as_ref())
                     };
                     let receipt_lost = by_leaf.iter().any(is_in) && !self.db.contains(Cf::Opening, &key)?;
@@ -207,16 +217,16 @@ impl Store {
         Ok(again)
     }
 
-    fn leaves_of_objects(&self) -> Result<BTreeSet<(LocalLog, LeafIndex)>> {
+    fn leaves_of_objects(&self) -> Result<BTreeSet<(LocalLogNumber, LeafIndex)>> {
         let rows = self.db.scan(Cf::Object, &[], None);
         rows.filter_map(|row| row.map(|(key, _)| leaf_of_object(&key)).transpose()).collect()
     }
 
     /// Puts leaves back into the inbox, so that their envelopes are processed again.
-    fn receive_again(&self, leaves: &BTreeSet<(LocalLog, LeafIndex)>) -> Result<()> {
+    fn receive_again(&self, leaves: &BTreeSet<(LocalLogNumber, LeafIndex)>) -> Result<()> {
         let mut batch = self.db.batch();
         for (log, index) in leaves {
-            batch.put_row(Cf::Inbox, Key::leaf(*log, *index), &InboxEntry::new(Awaits::Envelope));
+            batch.put_row(Cf::Inbox, Key::leaf(*log, *index), &InboxEntry::new(InboxWaitReason::Envelope));
         }
         batch.commit()
     }
@@ -225,12 +235,12 @@ impl Store {
 /// Log and index at the end of an object's key.
 const LEAF_KEY_BYTES: usize = 4 + 8;
 
-fn leaf_of_object(key: &[u8]) -> Option<(LocalLog, LeafIndex)> {
+fn leaf_of_object(key: &[u8]) -> Option<(LocalLogNumber, LeafIndex)> {
     let log = key.len().checked_sub(LEAF_KEY_BYTES).and_then(|at| key.get(at..)?.first_chunk::<4>())?;
-    Some((LocalLog(u32::from_be_bytes(*log)), LeafIndex(last_number(key)?)))
+    Some((LocalLogNumber(u32::from_be_bytes(*log)), LeafIndex(last_number(key)?)))
 }
 
-impl Hole {
+impl UnreadableRange {
     fn covers(&self, key: &[u8]) -> bool {
         self.after.as_deref().is_none_or(|after| after < key)
             && self.before.as_deref().is_none_or(|before| key < before)
@@ -261,10 +271,13 @@ mod tests {
         };
         let entry = Entry { leaf, header: Some(vec![6; 150]), opening: None };
         store.logs.commit_mirror(&mirror, LeafIndex(0), &[entry], None, &[]).unwrap();
-        let plan = Fsck { consortium: ConsortiumId([1; 32]), own, is_signed: &|_, _| true, progress: &|_| {} };
+        let plan = FsckOptions { consortium: ConsortiumId([1; 32]), own, is_signed: &|_, _| true, progress: &|_| {} };
         store.apply(&plan, &[], &[]).unwrap();
         assert_eq!(store.queues.inbox_entry(&mirror, LeafIndex(0)).unwrap(), None);
-        store.apply(&plan, &[], &[Hole::anywhere_in(Cf::Opening)]).unwrap();
-        assert_eq!(store.queues.inbox_entry(&mirror, LeafIndex(0)).unwrap(), Some(InboxEntry::new(Awaits::Envelope)));
+        store.apply(&plan, &[], &[UnreadableRange::anywhere_in(Cf::Opening)]).unwrap();
+        assert_eq!(
+            store.queues.inbox_entry(&mirror, LeafIndex(0)).unwrap(),
+            Some(InboxEntry::new(InboxWaitReason::Envelope))
+        );
     }
 }

@@ -11,7 +11,7 @@ use crate::error::StoreError;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FsckReport {
     /// What is wrong, by log and range.
-    pub findings: Vec<Finding>,
+    pub findings: Vec<StoreFinding>,
     /// Leaves hashed.
     pub leaves: u64,
     /// Heads compared with the tree.
@@ -26,22 +26,22 @@ pub struct FsckReport {
 
 /// One problem found in the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
+pub struct StoreFinding {
     /// The affected log, if any.
     pub log: Option<LogId>,
     /// The affected part of the store.
-    pub part: Part,
+    pub part: StorePart,
     /// The affected leaves.
     pub range: Option<Range<u64>>,
     /// The kind of damage.
-    pub fault: Fault,
+    pub fault: DamageKind,
     /// How the data can be recovered.
-    pub remedy: Remedy,
+    pub remedy: RepairAction,
 }
 
 /// Parts of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Part {
+pub enum StorePart {
     /// Leaves and headers.
     Leaves,
     /// Openings.
@@ -64,7 +64,7 @@ pub enum Part {
 
 /// The kind of damage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Fault {
+pub enum DamageKind {
     /// The data cannot be read back as it was written.
     Unreadable,
     /// The data is missing.
@@ -75,7 +75,7 @@ pub enum Fault {
 
 /// How damaged data can be recovered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Remedy {
+pub enum RepairAction {
     /// Recompute it from other stored data.
     Compute,
     /// Fetch it from peers and verify it against the stored tree.
@@ -90,7 +90,7 @@ pub enum Remedy {
 
 impl FsckReport {
     /// Adds a finding, or widens the last one if this one continues it.
-    pub(super) fn add(&mut self, finding: Finding) {
+    pub(super) fn add(&mut self, finding: StoreFinding) {
         if let Some(last) = self.findings.last_mut()
             && (last.log, last.part, last.fault, last.remedy)
                 == (finding.log, finding.part, finding.fault, finding.remedy)
@@ -104,23 +104,35 @@ impl FsckReport {
     }
 }
 
-impl Finding {
+impl StoreFinding {
     /// Rows that were dropped and that nothing here can replace.
     pub(super) const fn lost(family: &'static str) -> Self {
-        Self { log: None, part: Part::Rows(family), range: None, fault: Fault::Unreadable, remedy: Remedy::Backup }
+        Self {
+            log: None,
+            part: StorePart::Rows(family),
+            range: None,
+            fault: DamageKind::Unreadable,
+            remedy: RepairAction::Backup,
+        }
     }
 
     /// Leaves of this hub's log that were acknowledged, never signed, and cannot be read: no hub has them.
     pub(super) const fn unsigned(own: LogId, range: Range<u64>) -> Self {
-        Self { log: Some(own), part: Part::Leaves, range: Some(range), fault: Fault::Missing, remedy: Remedy::Backup }
+        Self {
+            log: Some(own),
+            part: StorePart::Leaves,
+            range: Some(range),
+            fault: DamageKind::Missing,
+            remedy: RepairAction::Backup,
+        }
     }
 
     pub(super) fn rows(family: &'static str, fault: &StoreError) -> Self {
-        Self { fault: Fault::of(fault), ..Self::lost(family) }
+        Self { fault: DamageKind::of(fault), ..Self::lost(family) }
     }
 }
 
-impl Fault {
+impl DamageKind {
     pub(super) const fn of(fault: &StoreError) -> Self {
         match fault {
             StoreError::Gap { .. } => Self::Missing,
@@ -130,7 +142,7 @@ impl Fault {
     }
 }
 
-impl fmt::Display for Part {
+impl fmt::Display for StorePart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Leaves => "leaves",
@@ -146,7 +158,7 @@ impl fmt::Display for Part {
     }
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for DamageKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Unreadable => "unreadable",
@@ -156,7 +168,7 @@ impl fmt::Display for Fault {
     }
 }
 
-impl fmt::Display for Remedy {
+impl fmt::Display for RepairAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Compute => f.write_str("computed from the leaves"),

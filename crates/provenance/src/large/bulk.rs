@@ -3,15 +3,15 @@
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use super::cut::Cutter;
-use crate::db::{Db, Held, PieceWriter};
+use super::cut::PieceSplitter;
+use crate::db::{Db, PieceWriter, StoredBytes};
 use crate::error::Result;
 
 /// Uncommitted envelope bytes, in memory if small and on disk otherwise. Dropping them before the commit deletes them.
 #[derive(Debug)]
-pub struct Bulk(pub(crate) Held);
+pub struct SpooledBytes(pub(crate) StoredBytes);
 
-impl Bulk {
+impl SpooledBytes {
     /// Length in bytes.
     pub const fn len(&self) -> u64 {
         self.0.len()
@@ -23,9 +23,9 @@ impl Bulk {
     }
 }
 
-impl From<Vec<u8>> for Bulk {
+impl From<Vec<u8>> for SpooledBytes {
     fn from(bytes: Vec<u8>) -> Self {
-        Self(Held::Whole(bytes))
+        Self(StoredBytes::Whole(bytes))
     }
 }
 
@@ -33,27 +33,27 @@ impl From<Vec<u8>> for Bulk {
 ///
 /// Convert [`io::Write`] errors with [`StoreError::of_stream`](crate::StoreError::of_stream). A failed write can be retried.
 pub struct SpoolWriter {
-    cutter: Cutter,
+    cutter: PieceSplitter,
     pieces: PieceWriter,
 }
 
 impl SpoolWriter {
     pub(crate) fn new(db: &Arc<Db>) -> Result<Self> {
-        Ok(Self { cutter: Cutter::default(), pieces: PieceWriter::new(db)? })
+        Ok(Self { cutter: PieceSplitter::default(), pieces: PieceWriter::new(db)? })
     }
 
     /// Waits until everything is on disk, if it was too long for memory.
     ///
     /// # Errors
     /// A disk error. The pieces are then deleted.
-    pub fn finish(self) -> Result<Bulk> {
+    pub fn finish(self) -> Result<SpooledBytes> {
         let Self { cutter, mut pieces } = self;
         let mut rest = cutter.rest(|piece| pieces.put(piece.len(), piece))?;
         if pieces.count() == 0 {
             return Ok(std::mem::take(&mut *rest).into());
         }
         pieces.put(rest.len(), &rest)?;
-        Ok(Bulk(Held::Pieces(pieces.finish()?)))
+        Ok(SpooledBytes(StoredBytes::Pieces(pieces.finish()?)))
     }
 
     pub(crate) fn take(&mut self, bytes: &[u8]) -> Result<usize> {

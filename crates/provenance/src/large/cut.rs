@@ -8,12 +8,12 @@ use crate::error::Result;
 
 /// Buffers bytes, which may be secret, until they form a piece.
 #[derive(Default)]
-pub(crate) struct Cutter {
+pub(crate) struct PieceSplitter {
     buffer: Zeroizing<Vec<u8>>,
     is_cut: bool,
 }
 
-impl Cutter {
+impl PieceSplitter {
     /// Consumes a prefix of `bytes`, calling `piece` for each non-final piece. On error nothing is consumed, so the call can be
     /// retried.
     pub(crate) fn write(&mut self, bytes: &[u8], mut piece: impl FnMut(&[u8]) -> Result<()>) -> Result<usize> {
@@ -66,7 +66,7 @@ mod tests {
 
     /// Writes `len` bytes in portions; gives the lengths of the pieces and of the rest.
     fn cut(len: usize, portion: usize) -> (Vec<usize>, usize) {
-        let mut cutter = Cutter::default();
+        let mut cutter = PieceSplitter::default();
         let mut pieces = Vec::new();
         let mut written = Vec::new();
         let bytes: Vec<u8> = (0..len).map(|at| (at % 251) as u8).collect();
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn a_piece_that_was_refused_is_offered_again() {
-        let mut cutter = Cutter::default();
+        let mut cutter = PieceSplitter::default();
         assert_eq!(cutter.write(&[1; MEMORY_BYTES_MAX], |_| Ok(())).unwrap(), MEMORY_BYTES_MAX);
         let mut pieces = 0;
         let mut room = 0;

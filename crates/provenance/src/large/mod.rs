@@ -13,9 +13,11 @@ mod reader;
 mod tests;
 
 pub use crate::objects::{NewPayload, PayloadReader, PayloadWriter};
-pub use bulk::{Bulk, SpoolWriter};
-pub(crate) use cut::Cutter;
-pub use reader::BulkReader;
+pub use bulk::{SpoolWriter, SpooledBytes};
+pub(crate) use cut::PieceSplitter;
+pub use reader::CiphertextReader;
+
+pub use self::{CiphertextReader as BulkReader, SpooledBytes as Bulk}; // former names
 
 /// Values up to this size are kept in memory and written as one row.
 pub const MEMORY_BYTES_MAX: usize = 1 << 20;

@@ -4,35 +4,35 @@ use std::borrow::Cow;
 use std::io::{self, BufRead, Read, Seek, SeekFrom};
 use std::sync::Arc;
 
-use crate::db::{Db, PIECE_BYTES, Pieces};
+use crate::db::{Db, PIECE_BYTES, PiecesRef};
 use crate::error::{Result, StoreError};
 
 /// A seekable reader for an envelope. It holds one piece in memory, or the whole envelope if that is a single row.
 ///
 /// An [`io::Read`] error means that the bytes are damaged or were deleted. Convert it with [`StoreError::of_stream`].
-pub struct BulkReader<'a> {
-    source: Source<'a>,
+pub struct CiphertextReader<'a> {
+    source: CiphertextSource<'a>,
     len: u64,
     position: u64,
 }
 
-enum Source<'a> {
+enum CiphertextSource<'a> {
     Whole(Cow<'a, [u8]>),
     Pieces {
         db: Arc<Db>,
-        pieces: Pieces,
+        pieces: PiecesRef,
         /// The most recently read piece, with its number.
         piece: Option<(u32, Vec<u8>)>,
     },
 }
 
-impl<'a> BulkReader<'a> {
+impl<'a> CiphertextReader<'a> {
     pub(crate) fn whole(bytes: Cow<'a, [u8]>) -> Self {
-        Self { len: bytes.len() as u64, source: Source::Whole(bytes), position: 0 }
+        Self { len: bytes.len() as u64, source: CiphertextSource::Whole(bytes), position: 0 }
     }
 
-    pub(crate) const fn in_pieces(db: Arc<Db>, pieces: Pieces) -> Self {
-        Self { len: pieces.len, source: Source::Pieces { db, pieces, piece: None }, position: 0 }
+    pub(crate) const fn in_pieces(db: Arc<Db>, pieces: PiecesRef) -> Self {
+        Self { len: pieces.len, source: CiphertextSource::Pieces { db, pieces, piece: None }, position: 0 }
     }
 
     /// Total length in bytes.
@@ -79,8 +79,8 @@ impl<'a> BulkReader<'a> {
             return Ok(&[]);
         }
         let (bytes, at) = match &mut self.source {
-            Source::Whole(bytes) => (&**bytes, self.position),
-            Source::Pieces { db, pieces, piece } => {
+            CiphertextSource::Whole(bytes) => (&**bytes, self.position),
+            CiphertextSource::Pieces { db, pieces, piece } => {
                 let gone = || StoreError::Inconsistent { what: "piece of an envelope" };
                 let number = u32::try_from(self.position / PIECE_BYTES as u64).map_err(|_| gone())?;
                 if piece.as_ref().is_none_or(|(read, _)| *read != number) {
@@ -95,7 +95,7 @@ impl<'a> BulkReader<'a> {
     }
 }
 
-impl BufRead for BulkReader<'_> {
+impl BufRead for CiphertextReader<'_> {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         self.here().map_err(io::Error::other)
     }
@@ -105,7 +105,7 @@ impl BufRead for BulkReader<'_> {
     }
 }
 
-impl Read for BulkReader<'_> {
+impl Read for CiphertextReader<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let read = self.fill_buf()?.read(out)?;
         self.consume(read);
@@ -113,7 +113,7 @@ impl Read for BulkReader<'_> {
     }
 }
 
-impl Seek for BulkReader<'_> {
+impl Seek for CiphertextReader<'_> {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         let position = match to {
             SeekFrom::Start(position) => Some(position),

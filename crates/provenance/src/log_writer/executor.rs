@@ -13,18 +13,18 @@ use cresset_protocol::log::key_period::LogKeyPeriod;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::merkle::Frontier;
 use cresset_protocol::log::writer::{
-    Answer, BootId, Durability, FenceValue, Flush, Head, Input, Lane, Moment, Output, Resume, Step, Ticket, Writer,
-    WriterConfig,
+    AppendOutcome, AppendTicket, BootId, Durability, FenceValue, Flush, Head, Lane, LogWriterInput, LogWriterOutput,
+    Writer, WriterConfig, WriterResumeState, WriterStep, WriterTime,
 };
 use cresset_protocol::signing::LogKeys;
 
-use super::message::Message;
-use super::signer::{Outcome, Signers};
-use super::{AppendAnswer, FlushSigned, LogWriterConfig, Reply, SigningPeriod, WriterEvent, WriterStatus};
+use super::message::WriterMessage;
+use super::signer::{Signers, SigningOutcome};
+use super::{AppendCallback, AppendResponse, FlushSigned, LogWriterConfig, SigningPeriod, WriterEvent, WriterStatus};
 use crate::error::{Result, StoreError};
 use crate::fence::Fence;
 use crate::logs::StoredHead;
-use crate::own_log::{Intake, PreparedLeaf, PublishKey};
+use crate::own_log::{DurableAppend, PreparedLeaf, PublishKey};
 use crate::store::Store;
 
 pub(crate) struct Executor {
@@ -42,12 +42,12 @@ pub(crate) struct Executor {
     /// Time stamp of the newest stored note.
     newest: Option<UnixSeconds>,
     writer: Writer,
-    todo: VecDeque<Output>,
+    todo: VecDeque<LogWriterOutput>,
     next_ticket: u64,
-    appends: BTreeMap<Ticket, Held>,
-    keyed: BTreeMap<PublishKey, Ticket>,
+    appends: BTreeMap<AppendTicket, InFlightAppend>,
+    keyed: BTreeMap<PublishKey, AppendTicket>,
     /// The newest HEADS leaf.
-    heads: Option<Ticket>,
+    heads: Option<AppendTicket>,
     signing: Option<(Checkpoint, UnixSeconds)>,
     sign_us: u64,
     flushed: Option<Vec<Entry>>,
@@ -55,12 +55,12 @@ pub(crate) struct Executor {
 }
 
 /// An append in progress.
-struct Held {
+struct InFlightAppend {
     leaves: Vec<PreparedLeaf>,
     lane: Lane,
-    replies: Vec<Reply>,
+    replies: Vec<AppendCallback>,
     /// The response that callers received before the append was signed.
-    told: Option<AppendAnswer>,
+    told: Option<AppendResponse>,
     intake: Option<u64>,
 }
 
@@ -78,7 +78,7 @@ impl Executor {
     ) -> Result<Self> {
         let newest = store.logs.head(&config.log)?.map(|head| head.timestamp);
         let state = store.own_state(&config.log)?;
-        let resume = Resume {
+        let resume = WriterResumeState {
             frontier: state.frontier,
             signed: state.signed.as_ref().map(|signed| signed.head),
             signed_at: state.signed.map(|signed| signed.timestamp),
@@ -96,7 +96,7 @@ impl Executor {
             pace: config.pace,
             verifier: Arc::new(cresset_crypto::Verifier),
         };
-        let now = Moment { wall: (config.clock)(), millis: 0 };
+        let now = WriterTime { wall: (config.clock)(), millis: 0 };
         let (writer, first) = Writer::start(writer_config, resume, now);
         let mut executor = Self {
             store,
@@ -128,50 +128,50 @@ impl Executor {
         Ok(executor)
     }
 
-    pub(crate) fn run(mut self, inbox: &Receiver<Message>) {
+    pub(crate) fn run(mut self, inbox: &Receiver<WriterMessage>) {
         loop {
             self.drain();
             self.publish_status();
             match inbox.recv_timeout(self.nap()) {
-                Ok(Message::Stop) | Err(RecvTimeoutError::Disconnected) => return,
-                Ok(Message::Pause) => return self.queue_everything(),
+                Ok(WriterMessage::Stop) | Err(RecvTimeoutError::Disconnected) => return,
+                Ok(WriterMessage::Pause) => return self.queue_everything(),
                 Ok(message) => self.handle(message),
-                Err(RecvTimeoutError::Timeout) => self.step(Input::Tick),
+                Err(RecvTimeoutError::Timeout) => self.step(LogWriterInput::Tick),
             }
         }
     }
 
-    fn handle(&mut self, message: Message) {
+    fn handle(&mut self, message: WriterMessage) {
         match message {
-            Message::Append { appends, lane } => {
+            WriterMessage::Append { appends, lane } => {
                 appends.into_iter().for_each(|(leaves, reply)| self.append(leaves, lane, reply));
             }
-            Message::FlushSoon => {
+            WriterMessage::FlushSoon => {
                 let now = self.now();
                 self.todo.extend(self.writer.flush_soon(now));
             }
-            Message::PeerHead { hub, view } => self.step(Input::PeerHead { hub, view }),
-            Message::PeersAsked => self.step(Input::PeersAsked),
-            Message::RosterChanged { keys, active_hubs } => {
+            WriterMessage::PeerHead { hub, view } => self.step(LogWriterInput::PeerHead { hub, view }),
+            WriterMessage::PeersAsked => self.step(LogWriterInput::PeersAsked),
+            WriterMessage::RosterChanged { keys, active_hubs } => {
                 self.writer.roster_changed(periods(&keys), active_hubs);
                 self.keys = keys;
             }
-            Message::Override => self.step(Input::Override),
-            Message::Convicted => self.step(Input::Convicted),
-            Message::Half(half) => {
+            WriterMessage::Override => self.step(LogWriterInput::Override),
+            WriterMessage::Convicted => self.step(LogWriterInput::Convicted),
+            WriterMessage::Half(half) => {
                 if let Some(outcome) = self.signers.take(half) {
                     self.signed(outcome);
                 }
             }
-            Message::Pause | Message::Stop => {}
+            WriterMessage::Pause | WriterMessage::Stop => {}
         }
         // A busy channel must not starve deadlines.
         if self.writer.next_wakeup().is_some_and(|at| at <= self.millis()) {
-            self.step(Input::Tick);
+            self.step(LogWriterInput::Tick);
         }
     }
 
-    fn append(&mut self, leaves: Vec<PreparedLeaf>, lane: Lane, reply: Reply) {
+    fn append(&mut self, leaves: Vec<PreparedLeaf>, lane: Lane, reply: AppendCallback) {
         let keys: Vec<PublishKey> = leaves.iter().filter_map(|leaf| leaf.publish_key).collect();
         if let Some(held) = self.same_append(&keys) {
             // Each caller gets one response, so a duplicate gets the same one as the original.
@@ -182,13 +182,17 @@ impl Executor {
         }
         match self.store.accepted_before(&keys) {
             Ok(None) => {}
-            Ok(Some(first)) => return reply(AppendAnswer::Repeated { first }),
-            Err(fault) => return reply(AppendAnswer::Refused(Arc::new(fault))),
+            Ok(Some(first)) => return reply(AppendResponse::Repeated { first }),
+            Err(fault) => return reply(AppendResponse::Refused(Arc::new(fault))),
         }
         let ticket = self.ticket();
         self.keyed.extend(keys.into_iter().map(|key| (key, ticket)));
         let is_heads = leaves.iter().any(|leaf| leaf.entry.leaf.kind == LeafKind::Heads);
-        self.hold(ticket, Held { leaves, lane, replies: vec![reply], told: None, intake: None }, Durability::Volatile);
+        self.hold(
+            ticket,
+            InFlightAppend { leaves, lane, replies: vec![reply], told: None, intake: None },
+            Durability::Volatile,
+        );
         if is_heads {
             self.heads = Some(ticket);
             // Update the status before the caller gets its response and reads it.
@@ -197,28 +201,28 @@ impl Executor {
     }
 
     /// Finds an append in progress that publishes exactly the same views.
-    fn same_append(&mut self, keys: &[PublishKey]) -> Option<&mut Held> {
+    fn same_append(&mut self, keys: &[PublishKey]) -> Option<&mut InFlightAppend> {
         let ticket = self.keyed.get(keys.first()?)?;
         let held = self.appends.get_mut(ticket)?;
         let theirs = held.leaves.iter().filter_map(|leaf| leaf.publish_key.as_ref());
         theirs.eq(keys.iter()).then_some(held)
     }
 
-    fn take_intake(&mut self, number: u64, intake: Intake) {
+    fn take_intake(&mut self, number: u64, intake: DurableAppend) {
         let ticket = self.ticket();
         let lane = intake.lane();
-        let held = Held {
+        let held = InFlightAppend {
             leaves: intake.leaves,
             lane,
             replies: Vec::new(),
-            told: Some(AppendAnswer::Queued),
+            told: Some(AppendResponse::Queued),
             intake: Some(number),
         };
         self.hold(ticket, held, Durability::Queued);
     }
 
-    fn hold(&mut self, ticket: Ticket, held: Held, durability: Durability) {
-        let input = Input::Append {
+    fn hold(&mut self, ticket: AppendTicket, held: InFlightAppend, durability: Durability) {
+        let input = LogWriterInput::Append {
             ticket,
             lane: held.lane,
             leaves: held.leaves.iter().map(|leaf| leaf.entry.leaf.hash()).collect(),
@@ -229,36 +233,36 @@ impl Executor {
         self.step(input);
     }
 
-    fn ticket(&mut self) -> Ticket {
+    fn ticket(&mut self) -> AppendTicket {
         self.next_ticket += 1;
-        Ticket(self.next_ticket)
+        AppendTicket(self.next_ticket)
     }
 
-    fn step(&mut self, input: Input) {
+    fn step(&mut self, input: LogWriterInput) {
         let now = self.now();
         self.todo.extend(self.writer.step(now, input));
     }
 
-    fn now(&self) -> Moment {
-        Moment { wall: (self.clock)(), millis: self.millis() }
+    fn now(&self) -> WriterTime {
+        WriterTime { wall: (self.clock)(), millis: self.millis() }
     }
 
     fn drain(&mut self) {
         while let Some(output) = self.todo.pop_front() {
             match output {
-                Output::Queue(ticket) => self.queue(ticket),
-                Output::Persist(flush) => self.persist(flush),
-                Output::Fence { old, new } => self.move_fence(old, new),
-                Output::Sign { checkpoint, timestamp } => self.sign(checkpoint, timestamp),
-                Output::PersistNote(note) => self.persist_note(&note),
-                Output::Answer { ticket, answer } => self.answer(ticket, answer),
-                Output::Announce { checkpoint, first, before } => self.announce(checkpoint, first, before),
-                Output::AskPeers => (self.events)(WriterEvent::AskPeers),
-                Output::GateOpened(opening) => (self.events)(WriterEvent::GateOpened(opening)),
-                Output::Restored { hub, head } => (self.events)(WriterEvent::Restored { hub, head }),
-                Output::Diverged { hub, head } => (self.events)(WriterEvent::Diverged { hub, head }),
-                Output::Unaccounted { head } => (self.events)(WriterEvent::Unaccounted { head }),
-                Output::Halted => {
+                LogWriterOutput::Queue(ticket) => self.queue(ticket),
+                LogWriterOutput::Persist(flush) => self.persist(flush),
+                LogWriterOutput::Fence { old, new } => self.move_fence(old, new),
+                LogWriterOutput::Sign { checkpoint, timestamp } => self.sign(checkpoint, timestamp),
+                LogWriterOutput::PersistNote(note) => self.persist_note(&note),
+                LogWriterOutput::Answer { ticket, answer } => self.answer(ticket, answer),
+                LogWriterOutput::Announce { checkpoint, first, before } => self.announce(checkpoint, first, before),
+                LogWriterOutput::AskPeers => (self.events)(WriterEvent::AskPeers),
+                LogWriterOutput::GateOpened(opening) => (self.events)(WriterEvent::GateOpened(opening)),
+                LogWriterOutput::Restored { hub, head } => (self.events)(WriterEvent::Restored { hub, head }),
+                LogWriterOutput::Diverged { hub, head } => (self.events)(WriterEvent::Diverged { hub, head }),
+                LogWriterOutput::Unaccounted { head } => (self.events)(WriterEvent::Unaccounted { head }),
+                LogWriterOutput::Halted => {
                     self.halted = true;
                     (self.events)(WriterEvent::Halted);
                 }
@@ -266,15 +270,15 @@ impl Executor {
         }
     }
 
-    fn queue(&mut self, ticket: Ticket) {
+    fn queue(&mut self, ticket: AppendTicket) {
         let Some(held) = self.appends.get_mut(&ticket) else { return };
-        let intake = Intake { urgent: held.lane == Lane::Urgent, leaves: held.leaves.clone() };
+        let intake = DurableAppend { urgent: held.lane == Lane::Urgent, leaves: held.leaves.clone() };
         match self.store.queue_intake(&intake) {
             Ok(number) => {
                 held.intake = Some(number);
-                self.step(Input::Queued(ticket));
+                self.step(LogWriterInput::Queued(ticket));
             }
-            Err(fault) => self.storage_trouble(fault, Step::Queue(ticket)),
+            Err(fault) => self.storage_trouble(fault, WriterStep::Queue(ticket)),
         }
     }
 
@@ -288,30 +292,30 @@ impl Executor {
                 for ticket in &flush.tickets {
                     self.release_leaves(*ticket);
                 }
-                self.step(Input::Persisted(flush.head));
+                self.step(LogWriterInput::Persisted(flush.head));
             }
-            Err(fault) => self.storage_trouble(fault, Step::Persist),
+            Err(fault) => self.storage_trouble(fault, WriterStep::Persist),
         }
     }
 
     /// Moves waiting appends to the durable queue before a pause. Persisted but unsigned leaves are requeued later by the store.
     fn queue_everything(&mut self) {
         for held in self.appends.values_mut().filter(|held| !held.replies.is_empty()) {
-            let intake = Intake { urgent: held.lane == Lane::Urgent, leaves: std::mem::take(&mut held.leaves) };
+            let intake = DurableAppend { urgent: held.lane == Lane::Urgent, leaves: std::mem::take(&mut held.leaves) };
             let queued = match held.intake {
                 None if !intake.leaves.is_empty() => self.store.queue_intake(&intake).map(drop),
                 _ => Ok(()),
             };
             let answer = match queued {
-                Ok(()) => AppendAnswer::Queued,
-                Err(fault) => AppendAnswer::Refused(Arc::new(fault)),
+                Ok(()) => AppendResponse::Queued,
+                Err(fault) => AppendResponse::Refused(Arc::new(fault)),
             };
             std::mem::take(&mut held.replies).into_iter().for_each(|reply| reply(answer.clone()));
         }
     }
 
     /// Frees the memory of persisted leaves. The ticket is kept while a caller awaits a response.
-    fn release_leaves(&mut self, ticket: Ticket) {
+    fn release_leaves(&mut self, ticket: AppendTicket) {
         let Some(held) = self.appends.get_mut(&ticket) else { return };
         for key in held.leaves.drain(..).filter_map(|leaf| leaf.publish_key) {
             self.keyed.remove(&key);
@@ -323,9 +327,9 @@ impl Executor {
 
     fn move_fence(&mut self, old: Option<FenceValue>, new: FenceValue) {
         match self.fence.compare_and_swap(old.as_ref(), &new) {
-            Ok(()) => self.step(Input::Fenced(new.head)),
-            Err(fault @ StoreError::FenceConflict { .. }) => self.storage_trouble(fault, Step::FenceConflict),
-            Err(fault) => self.storage_trouble(fault, Step::Fence),
+            Ok(()) => self.step(LogWriterInput::Fenced(new.head)),
+            Err(fault @ StoreError::FenceConflict { .. }) => self.storage_trouble(fault, WriterStep::FenceConflict),
+            Err(fault) => self.storage_trouble(fault, WriterStep::Fence),
         }
     }
 
@@ -333,13 +337,13 @@ impl Executor {
         let timestamp = timestamp.max(self.keys_since());
         let Some(signing) = self.keys.iter().find(|signing| signing.period.covers(timestamp)) else {
             (self.events)(WriterEvent::NoKeys { at: timestamp });
-            return self.step(Input::Failed(Step::Sign));
+            return self.step(LogWriterInput::Failed(WriterStep::Sign));
         };
         let message = checkpoint.bytes_to_sign(timestamp);
         self.signing = Some((checkpoint, timestamp));
         self.signed_with = Some(signing.period.keys.clone());
         if !self.signers.sign(&signing.names, message.as_bytes()) {
-            self.step(Input::Failed(Step::Sign));
+            self.step(LogWriterInput::Failed(WriterStep::Sign));
         }
     }
 
@@ -350,41 +354,41 @@ impl Executor {
         used.map_or(UnixSeconds(0), |signing| signing.period.from)
     }
 
-    fn signed(&mut self, (result, took): Outcome) {
+    fn signed(&mut self, (result, took): SigningOutcome) {
         let Some((checkpoint, timestamp)) = self.signing.take() else { return };
         match result {
             Ok(signatures) => {
                 self.sign_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-                self.step(Input::Signed(SignedCheckpoint { checkpoint, timestamp, signatures }));
+                self.step(LogWriterInput::Signed(SignedCheckpoint { checkpoint, timestamp, signatures }));
             }
             Err(error) => {
                 (self.events)(WriterEvent::TokenTrouble(error));
-                self.step(Input::Failed(Step::Sign));
+                self.step(LogWriterInput::Failed(WriterStep::Sign));
             }
         }
     }
 
     fn persist_note(&mut self, note: &SignedCheckpoint) {
         let head = Head { size: note.checkpoint.size, root: note.checkpoint.root };
-        let Some(keys) = &self.signed_with else { return self.step(Input::Failed(Step::PersistNote)) };
+        let Some(keys) = &self.signed_with else { return self.step(LogWriterInput::Failed(WriterStep::PersistNote)) };
         let stored = StoredHead { head, timestamp: note.timestamp, note: note.to_note(keys) };
         match self.store.persist_note(&self.log, &stored) {
             Ok(()) => {
                 self.newest = Some(note.timestamp);
-                self.step(Input::NotePersisted(head));
+                self.step(LogWriterInput::NotePersisted(head));
             }
-            Err(fault) => self.storage_trouble(fault, Step::PersistNote),
+            Err(fault) => self.storage_trouble(fault, WriterStep::PersistNote),
         }
     }
 
-    fn answer(&mut self, ticket: Ticket, answer: Answer) {
+    fn answer(&mut self, ticket: AppendTicket, answer: AppendOutcome) {
         let Some(held) = self.appends.get_mut(&ticket) else { return };
         let answer_in_words = public_answer(answer);
         for reply in std::mem::take(&mut held.replies) {
             reply(answer_in_words.clone());
         }
         held.told = Some(answer_in_words);
-        let refused = matches!(answer, Answer::Busy | Answer::TooLarge);
+        let refused = matches!(answer, AppendOutcome::Busy | AppendOutcome::TooLarge);
         if refused {
             for key in held.leaves.iter().filter_map(|leaf| leaf.publish_key) {
                 self.keyed.remove(&key);
@@ -409,9 +413,9 @@ impl Executor {
         (self.events)(WriterEvent::FlushSigned(FlushSigned { checkpoint, note, first, before, entries, sign_us }));
     }
 
-    fn storage_trouble(&mut self, fault: StoreError, step: Step) {
+    fn storage_trouble(&mut self, fault: StoreError, step: WriterStep) {
         (self.events)(WriterEvent::StorageTrouble(fault));
-        self.step(Input::Failed(step));
+        self.step(LogWriterInput::Failed(step));
     }
 
     fn nap(&self) -> Duration {
@@ -440,14 +444,14 @@ fn periods(keys: &[SigningPeriod]) -> Vec<LogKeyPeriod> {
     keys.iter().map(|signing| signing.period.clone()).collect()
 }
 
-fn public_answer(answer: Answer) -> AppendAnswer {
+fn public_answer(answer: AppendOutcome) -> AppendResponse {
     match answer {
-        Answer::Signed { first, size } => AppendAnswer::Signed { first, size },
-        Answer::Pending { first } => AppendAnswer::Pending { first },
-        Answer::Queued => AppendAnswer::Queued,
-        Answer::Busy => AppendAnswer::Busy,
-        Answer::TooLarge => AppendAnswer::TooLarge,
-        Answer::Unavailable => AppendAnswer::Unavailable,
+        AppendOutcome::Signed { first, size } => AppendResponse::Signed { first, size },
+        AppendOutcome::Pending { first } => AppendResponse::Pending { first },
+        AppendOutcome::Queued => AppendResponse::Queued,
+        AppendOutcome::Busy => AppendResponse::Busy,
+        AppendOutcome::TooLarge => AppendResponse::TooLarge,
+        AppendOutcome::Unavailable => AppendResponse::Unavailable,
     }
 }
 

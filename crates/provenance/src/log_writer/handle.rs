@@ -8,17 +8,18 @@ use std::thread::JoinHandle;
 use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::WRITER_OUTSTANDING_MAX;
 use cresset_protocol::log::leaf::LeafKind;
-use cresset_protocol::log::writer::PeerView;
+use cresset_protocol::log::writer::PeerHeadReport;
 use cresset_token::keystore::KeyStore;
 
 use super::executor::Executor;
-use super::message::Message;
+use super::message::WriterMessage;
 use super::signer::Signers;
 use super::{
-    Append, AppendAnswer, Events, Lane, LogWriterConfig, NewLeaf, Reply, SigningPeriod, WriterEvent, WriterStatus,
+    AppendCallback, AppendRequest, AppendResponse, Lane, LogWriterConfig, NewLeaf, SigningPeriod, WriterEvent,
+    WriterEventHandler, WriterStatus,
 };
 use crate::error::{Result, StoreError};
-use crate::own_log::{Intake, PreparedLeaf, PublishKey};
+use crate::own_log::{DurableAppend, PreparedLeaf, PublishKey};
 use crate::store::Store;
 
 /// The writer of this hub's log. Dropping it stops the thread after its current commands; pending leaves stay durable.
@@ -29,7 +30,7 @@ pub struct LogWriter {
     events: Arc<dyn Fn(WriterEvent) + Send + Sync>,
     status: Arc<Mutex<WriterStatus>>,
     /// `None` while it is paused.
-    running: RwLock<Option<Running>>,
+    running: RwLock<Option<WriterThread>>,
     /// Leaves queued since the pause.
     queued: AtomicUsize,
     convicted: AtomicBool,
@@ -37,8 +38,8 @@ pub struct LogWriter {
     closed: Arc<AtomicBool>,
 }
 
-struct Running {
-    messages: SyncSender<Message>,
+struct WriterThread {
+    messages: SyncSender<WriterMessage>,
     thread: JoinHandle<()>,
 }
 
@@ -50,14 +51,24 @@ impl LogWriter {
     ///
     /// # Errors
     /// [`StoreError::Locked`] if another writer holds the fence; [`StoreError::Inconsistent`] if head and tiles disagree.
-    pub fn start(store: Arc<Store>, keys: Arc<dyn KeyStore>, config: LogWriterConfig, events: Events) -> Result<Self> {
+    pub fn start(
+        store: Arc<Store>,
+        keys: Arc<dyn KeyStore>,
+        config: LogWriterConfig,
+        events: WriterEventHandler,
+    ) -> Result<Self> {
         let writer = Self::paused(store, keys, config, events);
         writer.resume()?;
         Ok(writer)
     }
 
     /// A writer that only queues until [`LogWriter::resume`].
-    pub fn paused(store: Arc<Store>, keys: Arc<dyn KeyStore>, config: LogWriterConfig, events: Events) -> Self {
+    pub fn paused(
+        store: Arc<Store>,
+        keys: Arc<dyn KeyStore>,
+        config: LogWriterConfig,
+        events: WriterEventHandler,
+    ) -> Self {
         // Read errors are ignored here, because starting the thread reports them.
         let closed = store.logs.is_closed(&config.log).unwrap_or(false) || store.close_is_queued().unwrap_or(false);
         Self {
@@ -77,7 +88,7 @@ impl LogWriter {
     pub fn pause(&self) {
         let running = self.running.write().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(running) = running {
-            running.end(Message::Pause);
+            running.end(WriterMessage::Pause);
         }
         self.status.lock().unwrap_or_else(PoisonError::into_inner).gate_open = false;
     }
@@ -95,7 +106,7 @@ impl LogWriter {
         }
         drop(running);
         if self.convicted.load(Ordering::Relaxed) {
-            self.send(Message::Convicted);
+            self.send(WriterMessage::Convicted);
         }
         Ok(())
     }
@@ -103,19 +114,19 @@ impl LogWriter {
     /// Appends leaves, which stay together and in order. Encrypts the objects in the caller's thread, then returns. `reply` is
     /// called exactly once, in the writer's thread, unless the writer stops first. After a CLOSE leaf, only a retry of it is
     /// accepted.
-    pub fn append(&self, leaves: Vec<NewLeaf>, lane: Lane, reply: Reply) {
-        self.append_all(vec![Append { leaves, reply }], lane);
+    pub fn append(&self, leaves: Vec<NewLeaf>, lane: Lane, reply: AppendCallback) {
+        self.append_all(vec![AppendRequest { leaves, reply }], lane);
     }
 
     /// Submits several appends in order, each with its own response. Their data keys are written with one sync.
-    pub fn append_all(&self, appends: Vec<Append>, lane: Lane) {
+    pub fn append_all(&self, appends: Vec<AppendRequest>, lane: Lane) {
         let (leaves, mut replies): (Vec<_>, Vec<_>) =
             appends.into_iter().map(|append| (append.leaves, append.reply)).unzip();
         let prepared = match self.prepare(leaves) {
             Ok(prepared) => prepared,
             Err(fault) => {
                 let fault = Arc::new(fault);
-                return replies.into_iter().for_each(|reply| reply(AppendAnswer::Refused(Arc::clone(&fault))));
+                return replies.into_iter().for_each(|reply| reply(AppendResponse::Refused(Arc::clone(&fault))));
             }
         };
         // The writer thread looks up these keys one by one, so keep them prefetched until the last append completes.
@@ -132,7 +143,7 @@ impl LogWriter {
             let running = self.running.write().unwrap_or_else(PoisonError::into_inner);
             let replies = match self.closed.swap(true, Ordering::Relaxed) {
                 true => replies,
-                false => replies.into_iter().map(|reply| self.or_open_again(reply)).collect(),
+                false => replies.into_iter().map(|reply| self.reopen_if_rejected(reply)).collect(),
             };
             return self.hand_over(running.as_ref(), prepared, replies, lane);
         }
@@ -141,22 +152,28 @@ impl LogWriter {
     }
 
     /// Wraps `reply` to reopen the log if the CLOSE leaf is rejected, so that other leaves can still be appended.
-    fn or_open_again(&self, reply: Reply) -> Reply {
+    fn reopen_if_rejected(&self, reply: AppendCallback) -> AppendCallback {
         let closed = Arc::clone(&self.closed);
         Box::new(move |answer| {
-            if matches!(answer, AppendAnswer::Busy | AppendAnswer::TooLarge | AppendAnswer::Refused(_)) {
+            if matches!(answer, AppendResponse::Busy | AppendResponse::TooLarge | AppendResponse::Refused(_)) {
                 closed.store(false, Ordering::Relaxed);
             }
             reply(answer);
         })
     }
 
-    fn hand_over(&self, running: Option<&Running>, appends: Vec<Vec<PreparedLeaf>>, replies: Vec<Reply>, lane: Lane) {
+    fn hand_over(
+        &self,
+        running: Option<&WriterThread>,
+        appends: Vec<Vec<PreparedLeaf>>,
+        replies: Vec<AppendCallback>,
+        lane: Lane,
+    ) {
         let mut taken = Vec::with_capacity(appends.len());
         for (leaves, reply) in appends.into_iter().zip(replies) {
             // CLOSE itself may be repeated: the first try may have found the writer busy.
             if self.closed.load(Ordering::Relaxed) && !closes(&leaves) {
-                reply(AppendAnswer::Refused(Arc::new(StoreError::Closed)));
+                reply(AppendResponse::Refused(Arc::new(StoreError::Closed)));
             } else if running.is_none() {
                 reply(self.queue(leaves, lane));
             } else {
@@ -164,34 +181,36 @@ impl LogWriter {
             }
         }
         let Some(running) = running else { return };
-        let (refused, answer) = match running.messages.try_send(Message::Append { appends: taken, lane }) {
-            Err(TrySendError::Full(Message::Append { appends, .. })) => (appends, AppendAnswer::Busy),
-            Err(TrySendError::Disconnected(Message::Append { appends, .. })) => (appends, AppendAnswer::Unavailable),
+        let (refused, answer) = match running.messages.try_send(WriterMessage::Append { appends: taken, lane }) {
+            Err(TrySendError::Full(WriterMessage::Append { appends, .. })) => (appends, AppendResponse::Busy),
+            Err(TrySendError::Disconnected(WriterMessage::Append { appends, .. })) => {
+                (appends, AppendResponse::Unavailable)
+            }
             _ => return,
         };
         refused.into_iter().for_each(|(_, reply)| reply(answer.clone()));
     }
 
     /// Like [`LogWriter::append`], but blocks until the response arrives.
-    pub fn append_and_wait(&self, leaves: Vec<NewLeaf>, lane: Lane) -> AppendAnswer {
+    pub fn append_and_wait(&self, leaves: Vec<NewLeaf>, lane: Lane) -> AppendResponse {
         let (sender, receiver) = sync_channel(1);
         self.append(leaves, lane, Box::new(move |answer| drop(sender.send(answer))));
-        receiver.recv().unwrap_or(AppendAnswer::Unavailable)
+        receiver.recv().unwrap_or(AppendResponse::Unavailable)
     }
 
     /// Signs the leaves appended so far without waiting for the normal lane's interval.
     pub fn flush_soon(&self) {
-        self.send(Message::FlushSoon);
+        self.send(WriterMessage::FlushSoon);
     }
 
     /// Reports a peer's view of this log.
-    pub fn peer_head(&self, hub: HubId, view: PeerView) {
-        self.send(Message::PeerHead { hub, view });
+    pub fn peer_head(&self, hub: HubId, view: PeerHeadReport) {
+        self.send(WriterMessage::PeerHead { hub, view });
     }
 
     /// Reports that every connected peer was asked for its head, and has responded or timed out.
     pub fn peers_asked(&self) {
-        self.send(Message::PeersAsked);
+        self.send(WriterMessage::PeersAsked);
     }
 
     /// Reports the key periods and the number of active hubs of a new roster.
@@ -200,18 +219,18 @@ impl LogWriter {
             let mut config = self.config.lock().unwrap_or_else(PoisonError::into_inner);
             (config.keys, config.active_hubs) = (keys.clone(), active_hubs);
         }
-        self.send(Message::RosterChanged { keys, active_hubs });
+        self.send(WriterMessage::RosterChanged { keys, active_hubs });
     }
 
     /// Overrides the start-up check. The caller has logged the approval of two local operators.
     pub fn override_gate(&self) {
-        self.send(Message::Override);
+        self.send(WriterMessage::Override);
     }
 
     /// Stops signing permanently, even across a pause, because a fork of this log was proven.
     pub fn convicted(&self) {
         self.convicted.store(true, Ordering::Relaxed);
-        self.send(Message::Convicted);
+        self.send(WriterMessage::Convicted);
     }
 
     /// Current state.
@@ -220,7 +239,7 @@ impl LogWriter {
     }
 
     /// Drops the message if the writer is paused or stopped.
-    fn send(&self, message: Message) {
+    fn send(&self, message: WriterMessage) {
         let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
         let messages = running.as_ref().map(|running| running.messages.clone());
         // Not under the lock: a full channel may take long to empty.
@@ -228,7 +247,7 @@ impl LogWriter {
         let _ = messages.map(|messages| messages.send(message));
     }
 
-    fn start_thread(&self) -> Result<Running> {
+    fn start_thread(&self) -> Result<WriterThread> {
         let config = self.config.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let fence = self.store.open_fence(&config.fence_dir, &config.origin)?;
         let (messages, inbox) = sync_channel(MESSAGES_MAX);
@@ -241,24 +260,25 @@ impl LogWriter {
             .name("log-writer".into())
             .spawn(move || executor.run(&inbox))
             .map_err(StoreError::io("log-writer"))?;
-        Ok(Running { messages, thread })
+        Ok(WriterThread { messages, thread })
     }
 
     /// Queues an append durably while the writer is paused, as the thread does during the start-up check.
-    fn queue(&self, leaves: Vec<PreparedLeaf>, lane: Lane) -> AppendAnswer {
+    fn queue(&self, leaves: Vec<PreparedLeaf>, lane: Lane) -> AppendResponse {
         let keys: Vec<PublishKey> = leaves.iter().filter_map(|leaf| leaf.publish_key).collect();
         let count = leaves.len();
         if self.queued.fetch_add(count, Ordering::Relaxed) + count > WRITER_OUTSTANDING_MAX {
             self.queued.fetch_sub(count, Ordering::Relaxed);
-            return AppendAnswer::Busy;
+            return AppendResponse::Busy;
         }
         let queued = self.store.accepted_before(&keys).and_then(|accepted| match accepted {
-            Some(first) => Ok(AppendAnswer::Repeated { first }),
-            None => {
-                self.store.queue_intake(&Intake { urgent: lane == Lane::Urgent, leaves }).map(|_| AppendAnswer::Queued)
-            }
+            Some(first) => Ok(AppendResponse::Repeated { first }),
+            None => self
+                .store
+                .queue_intake(&DurableAppend { urgent: lane == Lane::Urgent, leaves })
+                .map(|_| AppendResponse::Queued),
         });
-        queued.unwrap_or_else(|fault| AppendAnswer::Refused(Arc::new(fault)))
+        queued.unwrap_or_else(|fault| AppendResponse::Refused(Arc::new(fault)))
     }
 
     fn prepare(&self, appends: Vec<Vec<NewLeaf>>) -> Result<Vec<Vec<PreparedLeaf>>> {
@@ -300,8 +320,8 @@ fn closes(leaves: &[PreparedLeaf]) -> bool {
     leaves.iter().any(|leaf| leaf.entry.leaf.kind == LeafKind::Close)
 }
 
-impl Running {
-    fn end(self, message: Message) {
+impl WriterThread {
+    fn end(self, message: WriterMessage) {
         let _ = self.messages.send(message);
         // A panic in the thread was reported there; there is nothing left to stop.
         let _ = self.thread.join();
@@ -312,7 +332,7 @@ impl Drop for LogWriter {
     fn drop(&mut self) {
         let running = self.running.get_mut().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(running) = running {
-            running.end(Message::Stop);
+            running.end(WriterMessage::Stop);
         }
     }
 }

@@ -3,28 +3,28 @@
 use std::time::Duration;
 
 use cresset_protocol::ids::HubId;
-use cresset_protocol::log::writer::PeerView;
+use cresset_protocol::log::writer::PeerHeadReport;
 use cresset_protocol::signing::{MlDsa65Signature, P384Signature};
 use cresset_token::error::KeyStoreError;
 
-use super::{Lane, Reply, SigningPeriod};
+use super::{AppendCallback, Lane, SigningPeriod};
 use crate::own_log::PreparedLeaf;
 
-pub(crate) enum Message {
-    Append { appends: Vec<(Vec<PreparedLeaf>, Reply)>, lane: Lane },
+pub(crate) enum WriterMessage {
+    Append { appends: Vec<(Vec<PreparedLeaf>, AppendCallback)>, lane: Lane },
     FlushSoon,
-    PeerHead { hub: HubId, view: PeerView },
+    PeerHead { hub: HubId, view: PeerHeadReport },
     PeersAsked,
     RosterChanged { keys: Vec<SigningPeriod>, active_hubs: usize },
     Override,
     Convicted,
-    Half(Half),
+    Half(SignatureHalf),
     Pause,
     Stop,
 }
 
 /// One of the two signatures of a signing job.
-pub(crate) struct Half {
+pub(crate) struct SignatureHalf {
     pub(super) job: u64,
     pub(super) result: HalfResult,
     pub(super) took: Duration,

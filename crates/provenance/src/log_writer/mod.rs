@@ -16,12 +16,12 @@ use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::key_period::LogKeyPeriod;
 use cresset_protocol::log::merkle::Frontier;
 use cresset_protocol::log::record::{AuditPart, Opening};
-use cresset_protocol::log::writer::{GateOpening, Head, Pace};
+use cresset_protocol::log::writer::{GateOpenReason, Head, WriterTiming};
 use cresset_token::error::KeyStoreError;
 use cresset_token::keystore::KeyName;
 
 use crate::error::StoreError;
-use crate::large::Bulk;
+use crate::large::SpooledBytes;
 use crate::objects::NewObject;
 use crate::own_log::PublishKey;
 use crate::queues::Delivery;
@@ -29,6 +29,10 @@ use crate::record::QueueNumber;
 
 pub use cresset_protocol::log::writer::Lane;
 pub use handle::LogWriter;
+
+pub use self::{
+    AppendCallback as Reply, AppendRequest as Append, AppendResponse as AppendAnswer, WriterEventHandler as Events,
+}; // former names
 
 /// A leaf to append, with everything that must be durable together with it.
 #[derive(Debug)]
@@ -40,7 +44,7 @@ pub struct NewLeaf {
     /// The audit part, which is only stored locally.
     pub audit: Option<AuditPart>,
     /// The envelope whose header digest is the leaf's binding.
-    pub envelope: Option<Bulk>,
+    pub envelope: Option<SpooledBytes>,
     /// This hub's copy of the object. The writer fills in its leaf index.
     pub object: Option<NewObject>,
     /// Direct deliveries, queued with the leaf.
@@ -69,7 +73,7 @@ impl NewLeaf {
 
 /// The outcome of an append.
 #[derive(Clone, Debug)]
-pub enum AppendAnswer {
+pub enum AppendResponse {
     /// The leaves are covered by a signed, stored checkpoint. Proofs come from [`Logs::tree`](crate::logs::Logs::tree).
     Signed {
         /// Index of the first leaf.
@@ -107,7 +111,7 @@ pub enum WriterEvent {
     /// Ask every reachable peer for its newest head of this log and report it with [`LogWriter::peer_head`].
     AskPeers,
     /// The start-up check is over, and signing is allowed.
-    GateOpened(GateOpening),
+    GateOpened(GateOpenReason),
     /// A peer has more of this log than this hub: pause the writer, fetch the missing leaves, and resume.
     Restored {
         /// The peer.
@@ -170,7 +174,7 @@ pub struct LogWriterConfig {
     /// Active hubs of the roster, this one included.
     pub active_hubs: usize,
     /// Signing intervals and rate limits.
-    pub pace: Pace,
+    pub pace: WriterTiming,
     /// Directory of the fence.
     pub fence_dir: PathBuf,
     /// Wall clock.
@@ -211,15 +215,15 @@ pub struct WriterStatus {
 }
 
 /// Receives the outcome of one append.
-pub type Reply = Box<dyn FnOnce(AppendAnswer) + Send>;
+pub type AppendCallback = Box<dyn FnOnce(AppendResponse) + Send>;
 
 /// One caller's leaves, with a callback for the outcome.
-pub struct Append {
+pub struct AppendRequest {
     /// The leaves, which stay together and in order.
     pub leaves: Vec<NewLeaf>,
     /// Called exactly once, in the writer's thread, unless the writer stops first.
-    pub reply: Reply,
+    pub reply: AppendCallback,
 }
 
 /// A callback for writer events. It runs in the writer's thread and must not block for long.
-pub type Events = Box<dyn Fn(WriterEvent) + Send + Sync>;
+pub type WriterEventHandler = Box<dyn Fn(WriterEvent) + Send + Sync>;

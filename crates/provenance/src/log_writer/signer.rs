@@ -9,35 +9,35 @@ use cresset_token::error::KeyStoreError;
 use cresset_token::keystore::{KeyName, KeyStore};
 
 use super::LogKeyNames;
-use super::message::{Half, HalfResult, Message};
+use super::message::{HalfResult, SignatureHalf, WriterMessage};
 
 /// The two signing threads and their current job.
 pub(crate) struct Signers {
-    p384: SyncSender<Job>,
-    ml_dsa_65: SyncSender<Job>,
+    p384: SyncSender<SigningJob>,
+    ml_dsa_65: SyncSender<SigningJob>,
     job: u64,
-    parts: Option<Parts>,
+    parts: Option<PartialSignatures>,
 }
 
-struct Job {
+struct SigningJob {
     number: u64,
     key: KeyName,
     message: Arc<[u8]>,
 }
 
 #[derive(Default)]
-struct Parts {
+struct PartialSignatures {
     p384: Option<Result<P384Signature, KeyStoreError>>,
     ml_dsa_65: Option<Result<MlDsa65Signature, KeyStoreError>>,
     took: Duration,
 }
 
-pub(crate) type Outcome = (Result<LogSignatures, KeyStoreError>, Duration);
+pub(crate) type SigningOutcome = (Result<LogSignatures, KeyStoreError>, Duration);
 
 impl Signers {
-    pub(crate) fn start(keys: Arc<dyn KeyStore>, results: &SyncSender<Message>) -> Self {
-        let (p384, p384_jobs) = sync_channel::<Job>(1);
-        let (ml_dsa_65, ml_dsa_65_jobs) = sync_channel::<Job>(1);
+    pub(crate) fn start(keys: Arc<dyn KeyStore>, results: &SyncSender<WriterMessage>) -> Self {
+        let (p384, p384_jobs) = sync_channel::<SigningJob>(1);
+        let (ml_dsa_65, ml_dsa_65_jobs) = sync_channel::<SigningJob>(1);
         let store = Arc::clone(&keys);
         spawn("sign-p384", p384_jobs, results.clone(), move |job| {
             HalfResult::P384(store.sign_p384(&job.key, &job.message))
@@ -51,10 +51,10 @@ impl Signers {
     /// Starts a job; false if a thread still hangs in an earlier one, or is gone.
     pub(crate) fn sign(&mut self, names: &LogKeyNames, message: &[u8]) -> bool {
         self.job += 1;
-        self.parts = Some(Parts::default());
+        self.parts = Some(PartialSignatures::default());
         let number = self.job;
         let message = Arc::<[u8]>::from(message);
-        let job = |key: &KeyName| Job { number, key: key.clone(), message: Arc::clone(&message) };
+        let job = |key: &KeyName| SigningJob { number, key: key.clone(), message: Arc::clone(&message) };
         let accepted =
             self.p384.try_send(job(&names.p384)).is_ok() && self.ml_dsa_65.try_send(job(&names.ml_dsa_65)).is_ok();
         if !accepted {
@@ -64,7 +64,7 @@ impl Signers {
     }
 
     /// Records one signature, and returns the outcome once both have arrived. Ignores abandoned jobs.
-    pub(crate) fn take(&mut self, half: Half) -> Option<Outcome> {
+    pub(crate) fn take(&mut self, half: SignatureHalf) -> Option<SigningOutcome> {
         let parts = self.parts.as_mut().filter(|_| half.job == self.job)?;
         parts.took = parts.took.max(half.took);
         match half.result {
@@ -74,7 +74,9 @@ impl Signers {
         if parts.p384.is_none() || parts.ml_dsa_65.is_none() {
             return None;
         }
-        let Parts { p384: Some(p384), ml_dsa_65: Some(ml_dsa_65), took } = self.parts.take()? else { return None };
+        let PartialSignatures { p384: Some(p384), ml_dsa_65: Some(ml_dsa_65), took } = self.parts.take()? else {
+            return None;
+        };
         let both = p384.and_then(|p384| Ok(LogSignatures { p384, ml_dsa_65: ml_dsa_65? }));
         Some((both, took))
     }
@@ -83,16 +85,16 @@ impl Signers {
 /// The thread ends when either channel closes. It is not joined, because a token call may hang.
 fn spawn(
     name: &str,
-    jobs: std::sync::mpsc::Receiver<Job>,
-    results: SyncSender<Message>,
-    sign: impl Fn(&Job) -> HalfResult + Send + 'static,
+    jobs: std::sync::mpsc::Receiver<SigningJob>,
+    results: SyncSender<WriterMessage>,
+    sign: impl Fn(&SigningJob) -> HalfResult + Send + 'static,
 ) {
     let run = move || {
         for job in jobs {
             let start = Instant::now();
             let result = sign(&job);
-            let half = Half { job: job.number, result, took: start.elapsed() };
-            if results.send(Message::Half(half)).is_err() {
+            let half = SignatureHalf { job: job.number, result, took: start.elapsed() };
+            if results.send(WriterMessage::Half(half)).is_err() {
                 return;
             }
         }

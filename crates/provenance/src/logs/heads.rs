@@ -3,7 +3,7 @@
 use cresset_protocol::ids::{LogId, TreeSize};
 use cresset_protocol::log::heads::{HeadsTable, LogHead};
 use cresset_protocol::log::merkle::NodeSource;
-use cresset_protocol::sync::engine::History;
+use cresset_protocol::sync::engine::StoredLogTrees;
 
 use crate::error::Result;
 use crate::logs::Logs;
@@ -26,7 +26,7 @@ impl Logs {
     }
 }
 
-impl History for Logs {
+impl StoredLogTrees for Logs {
     fn tree(&self, log: &LogId) -> Option<Box<dyn NodeSource + '_>> {
         let tree = Logs::tree(self, log).ok()?;
         Some(Box::new(tree))

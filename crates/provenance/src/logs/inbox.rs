@@ -11,19 +11,19 @@ use minicbor::{Decode, Encode};
 use super::bundles::BUNDLE_LEAVES;
 use crate::db::{Batch, Db, Row, decode_row};
 use crate::error::{Result, StoreError};
-use crate::schema::{Cf, Key, LocalLog, last_number};
+use crate::schema::{Cf, Key, LocalLogNumber, last_number};
 
 /// The key byte after the log number that marks a bitmap. In a leaf's key that byte is 0, the top byte of its index.
 const BITMAPS: u8 = 0xff;
 /// The entry that a set bit represents.
-const NEW: InboxEntry = InboxEntry::new(Awaits::Envelope);
+const NEW: InboxEntry = InboxEntry::new(InboxWaitReason::Envelope);
 
 type Bitmap = [u8; BUNDLE_LEAVES as usize / 8];
 
 /// What a mirrored leaf still needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
-pub enum Awaits {
+pub enum InboxWaitReason {
     /// The envelope's bytes.
     #[n(0)]
     Envelope,
@@ -41,7 +41,7 @@ pub enum Awaits {
 pub struct InboxEntry {
     /// What the leaf is waiting for.
     #[n(0)]
-    pub awaits: Awaits,
+    pub awaits: InboxWaitReason,
     /// Attempts so far.
     #[n(1)]
     pub attempts: u32,
@@ -52,18 +52,18 @@ pub struct InboxEntry {
 
 impl InboxEntry {
     /// The entry for a newly received leaf.
-    pub const fn new(awaits: Awaits) -> Self {
+    pub const fn new(awaits: InboxWaitReason) -> Self {
         Self { awaits, attempts: 0, next_try: UnixSeconds(0) }
     }
 }
 
 /// Adds leaves that have just been mirrored. The caller holds the commit lock.
-pub(crate) fn add(batch: &mut Batch<'_>, log: LocalLog, indexes: &[LeafIndex]) -> Result<()> {
+pub(crate) fn add(batch: &mut Batch<'_>, log: LocalLogNumber, indexes: &[LeafIndex]) -> Result<()> {
     set_bits(batch, indexes.iter().map(|index| (log, *index)), true)
 }
 
 /// Removes leaves from the inbox. Call at most once per batch, with the commit lock held.
-pub(crate) fn remove(batch: &mut Batch<'_>, leaves: &[(LocalLog, LeafIndex)]) -> Result<()> {
+pub(crate) fn remove(batch: &mut Batch<'_>, leaves: &[(LocalLogNumber, LeafIndex)]) -> Result<()> {
     let keys: Vec<Key> = leaves.iter().map(|(log, index)| Key::leaf(*log, *index)).collect();
     // Only delete rows that exist, because tombstones slow down every inbox scan.
     for (key, row) in keys.iter().zip(batch.db().get_many(Cf::Inbox, &keys)?) {
@@ -74,7 +74,7 @@ pub(crate) fn remove(batch: &mut Batch<'_>, leaves: &[(LocalLog, LeafIndex)]) ->
     set_bits(batch, leaves.iter().copied(), false)
 }
 
-pub(crate) fn get(db: &Db, log: LocalLog, index: LeafIndex) -> Result<Option<InboxEntry>> {
+pub(crate) fn get(db: &Db, log: LocalLogNumber, index: LeafIndex) -> Result<Option<InboxEntry>> {
     match db.get_row(Cf::Inbox, Key::leaf(log, index))? {
         None => Ok(is_set(&read_bitmap(db, &bitmap_key(log, index))?, index).then_some(NEW)),
         entry => Ok(entry),
@@ -82,7 +82,7 @@ pub(crate) fn get(db: &Db, log: LocalLog, index: LeafIndex) -> Result<Option<Inb
 }
 
 /// The leaves of a log, ascending.
-pub(crate) fn scan(db: &Db, log: LocalLog) -> impl Iterator<Item = Result<(LeafIndex, InboxEntry)>> {
+pub(crate) fn scan(db: &Db, log: LocalLogNumber) -> impl Iterator<Item = Result<(LeafIndex, InboxEntry)>> {
     let rows = db.scan(Cf::Inbox, Key::log(log).then_byte(0).as_ref(), None);
     let mut rows = rows.map(|row| row.and_then(parse_row)).peekable();
     let bitmaps = db.scan(Cf::Inbox, Key::log(log).then_byte(BITMAPS).as_ref(), None);
@@ -103,12 +103,16 @@ pub(crate) fn scan(db: &Db, log: LocalLog) -> impl Iterator<Item = Result<(LeafI
 }
 
 /// Key of the bitmap that has a leaf's bit.
-pub(crate) fn bitmap_key(log: LocalLog, index: LeafIndex) -> Key {
+pub(crate) fn bitmap_key(log: LocalLogNumber, index: LeafIndex) -> Key {
     Key::log(log).then_byte(BITMAPS).then_number(index.0 / BUNDLE_LEAVES)
 }
 
-fn set_bits(batch: &mut Batch<'_>, leaves: impl Iterator<Item = (LocalLog, LeafIndex)>, value: bool) -> Result<()> {
-    let mut masks = BTreeMap::<(LocalLog, u64), Bitmap>::new();
+fn set_bits(
+    batch: &mut Batch<'_>,
+    leaves: impl Iterator<Item = (LocalLogNumber, LeafIndex)>,
+    value: bool,
+) -> Result<()> {
+    let mut masks = BTreeMap::<(LocalLogNumber, u64), Bitmap>::new();
     for (log, index) in leaves {
         let (byte, bit) = position(index);
         let mask = masks.entry((log, index.0 - index.0 % BUNDLE_LEAVES)).or_default();
@@ -159,7 +163,7 @@ const fn inconsistent() -> StoreError {
 mod tests {
     use super::*;
     use crate::catalog::tests::{LOG, open};
-    use crate::reception::Reception;
+    use crate::reception::ProcessedLeaf;
 
     #[test]
     fn rows_override_bits_and_removal_clears_both() {
@@ -167,13 +171,13 @@ mod tests {
         let store = open(dir.path());
         for indexes in [[1, 255, 256], [257, 600, 601]] {
             let mut batch = store.db.batch();
-            add(&mut batch, LocalLog(0), &indexes.map(LeafIndex)).unwrap();
+            add(&mut batch, LocalLogNumber(0), &indexes.map(LeafIndex)).unwrap();
             batch.commit().unwrap();
         }
         let stored_rows = || store.db.scan(Cf::Inbox, &[], None).count();
         assert_eq!(stored_rows(), 3);
         // Leaf 7 has only a row, like all leaves of schema 6.
-        let later = InboxEntry { awaits: Awaits::Key, attempts: 1, next_try: UnixSeconds(9) };
+        let later = InboxEntry { awaits: InboxWaitReason::Key, attempts: 1, next_try: UnixSeconds(9) };
         store.queues.put_inbox(&[(LOG, LeafIndex(7), later), (LOG, LeafIndex(256), later)]).unwrap();
         let due = |now| {
             let due = store.queues.due_inbox(UnixSeconds(now), 99).unwrap();
@@ -183,8 +187,8 @@ mod tests {
         let entry = |index| store.queues.inbox_entry(&LOG, LeafIndex(index)).unwrap();
         assert_eq!([255, 256, 258].map(entry), [Some(NEW), Some(later), None]);
 
-        let done = |index| Reception::nothing(LOG, LeafIndex(index));
-        let waits = |index| Reception { awaits: Some(later), ..done(index) };
+        let done = |index| ProcessedLeaf::nothing(LOG, LeafIndex(index));
+        let waits = |index| ProcessedLeaf { awaits: Some(later), ..done(index) };
         // The last reception of a leaf counts.
         store.receive(vec![done(7), done(256), waits(1), done(1), done(600), waits(600), done(601)]).unwrap();
         assert_eq!((due(0), due(9)), (vec![255, 257], vec![255, 257, 600]));

@@ -11,10 +11,12 @@ use crate::error::{Result, StoreError};
 use crate::logs::Logs;
 use crate::schema::{Cf, Key, last_number};
 
+pub use self::HeadObservation as Observation; // former name
+
 /// Head of a log as a hub last reported or confirmed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Observation {
+pub struct HeadObservation {
     /// The head.
     #[n(0)]
     pub head: Head,
@@ -28,18 +30,18 @@ pub struct Observation {
 
 impl Logs {
     /// Records a hub's reported head of a log. Not synced, because the hub will report it again.
-    pub fn put_observation(&self, hub: &HubId, log: &LogId, observation: &Observation) -> Result<()> {
+    pub fn put_observation(&self, hub: &HubId, log: &LogId, observation: &HeadObservation) -> Result<()> {
         let key = Key::hub(hub).then(&self.number(log)?.0.to_be_bytes());
         self.db.write_unsynced(|batch| batch.put_row(Cf::Observation, key, observation))
     }
 
     /// A hub's last reported head of a log.
-    pub fn observation(&self, hub: &HubId, log: &LogId) -> Result<Option<Observation>> {
+    pub fn observation(&self, hub: &HubId, log: &LogId) -> Result<Option<HeadObservation>> {
         self.db.get_row(Cf::Observation, Key::hub(hub).then(&self.number(log)?.0.to_be_bytes()))
     }
 
     /// All observations of a log.
-    pub fn observations(&self, log: &LogId) -> Result<Vec<(HubId, Observation)>> {
+    pub fn observations(&self, log: &LogId) -> Result<Vec<(HubId, HeadObservation)>> {
         let number = self.number(log)?.0.to_be_bytes();
         let mut out = Vec::new();
         for row in self.db.scan(Cf::Observation, &[], None) {

@@ -16,19 +16,19 @@ use cresset_protocol::log::tile::{self, TILE_HEIGHT, TILE_LEVEL_MAX};
 
 use crate::db::{Batch, Db};
 use crate::error::{Result, StoreError};
-use crate::schema::{Cf, Key, LocalLog};
+use crate::schema::{Cf, Key, LocalLogNumber};
 
 const TILE_WIDTH: usize = tile::TILE_WIDTH as usize;
 
 /// The right edge of a log's tiles: enough to append and to know the frontier.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Edges {
+pub(crate) struct EdgeTiles {
     levels: Vec<Vec<NodeHash>>,
     size: u64,
 }
 
-impl Edges {
-    pub(crate) fn load(db: &Db, log: LocalLog) -> Result<Self> {
+impl EdgeTiles {
+    pub(crate) fn load(db: &Db, log: LocalLogNumber) -> Result<Self> {
         let mut edges = Self::default();
         let keys: Vec<Key> = (0..=TILE_LEVEL_MAX).map(|level| Key::log(log).then_byte(level)).collect();
         // Read all levels at once: on a replica, a commit could happen between two reads.
@@ -47,14 +47,19 @@ impl Edges {
     }
 
     /// Appends leaf hashes and writes full tiles and edges into `batch`.
-    pub(crate) fn append(&mut self, batch: &mut Batch<'_>, log: LocalLog, leaves: impl Iterator<Item = NodeHash>) {
+    pub(crate) fn append(
+        &mut self,
+        batch: &mut Batch<'_>,
+        log: LocalLogNumber,
+        leaves: impl Iterator<Item = NodeHash>,
+    ) {
         for leaf in leaves {
             self.push(leaf, &mut |level, number, hashes| put_tile(batch, log, level, number, hashes));
         }
         self.put(batch, log);
     }
 
-    pub(crate) fn put(&self, batch: &mut Batch<'_>, log: LocalLog) {
+    pub(crate) fn put(&self, batch: &mut Batch<'_>, log: LocalLogNumber) {
         for (level, hashes) in (0u8..).zip(&self.levels) {
             batch.put(Cf::Edge, Key::log(log).then_byte(level), concat(hashes));
         }
@@ -76,7 +81,7 @@ impl Edges {
     }
 
     /// Truncates tiles and edges to `size` leaves.
-    pub(crate) fn cut(&self, db: &Db, batch: &mut Batch<'_>, log: LocalLog, size: TreeSize) -> Result<Self> {
+    pub(crate) fn cut(&self, db: &Db, batch: &mut Batch<'_>, log: LocalLogNumber, size: TreeSize) -> Result<Self> {
         let mut out = Self { levels: Vec::with_capacity(self.levels.len()), size: size.0 };
         for (level, edge) in (0u8..).zip(&self.levels) {
             let below = u32::from(level) * u32::from(TILE_HEIGHT);
@@ -129,14 +134,14 @@ impl Edges {
 /// A snapshot of one log's Merkle tree. Full tiles are loaded on demand and cached.
 pub struct LogTree<'a> {
     db: &'a Db,
-    log: LocalLog,
-    edges: Edges,
+    log: LocalLogNumber,
+    edges: EdgeTiles,
     tiles: RefCell<BTreeMap<(u8, u64), Rc<ExpandedTile>>>,
     fault: RefCell<Option<StoreError>>,
 }
 
 impl<'a> LogTree<'a> {
-    pub(crate) fn new(db: &'a Db, log: LocalLog, edges: Edges) -> Self {
+    pub(crate) fn new(db: &'a Db, log: LocalLogNumber, edges: EdgeTiles) -> Self {
         Self { db, log, edges, tiles: RefCell::default(), fault: RefCell::default() }
     }
 
@@ -247,16 +252,16 @@ fn perfect_root(hashes: &[NodeHash]) -> NodeHash {
     row.first().or(hashes.first()).copied().unwrap_or(NodeHash([0; 32]))
 }
 
-pub(crate) fn put_tile(batch: &mut Batch<'_>, log: LocalLog, level: u8, number: u64, hashes: &[NodeHash]) {
+pub(crate) fn put_tile(batch: &mut Batch<'_>, log: LocalLogNumber, level: u8, number: u64, hashes: &[NodeHash]) {
     batch.put(Cf::Tile, tile_key(log, level, number), concat(hashes));
 }
 
-pub(crate) fn stored_tile(db: &Db, log: LocalLog, level: u8, number: u64) -> Result<Option<Vec<NodeHash>>> {
+pub(crate) fn stored_tile(db: &Db, log: LocalLogNumber, level: u8, number: u64) -> Result<Option<Vec<NodeHash>>> {
     let bytes = db.get(Cf::Tile, tile_key(log, level, number))?;
     Ok(bytes.as_deref().and_then(parse_hashes).filter(|hashes| hashes.len() == TILE_WIDTH))
 }
 
-fn tile_key(log: LocalLog, level: u8, number: u64) -> Key {
+fn tile_key(log: LocalLogNumber, level: u8, number: u64) -> Key {
     Key::log(log).then_byte(level).then_number(number)
 }
 
@@ -270,11 +275,11 @@ fn concat(hashes: &[NodeHash]) -> Vec<u8> {
 }
 
 /// Hashes of a damaged bundle as the tree still has them.
-pub(crate) fn hashes_in_tree(db: &Db, number: LocalLog, range: &Range<u64>) -> Option<Vec<NodeHash>> {
+pub(crate) fn hashes_in_tree(db: &Db, number: LocalLogNumber, range: &Range<u64>) -> Option<Vec<NodeHash>> {
     let hashes = if range.end - range.start == BUNDLE_LEAVES {
         stored_tile(db, number, 0, range.start / BUNDLE_LEAVES).ok()??
     } else {
-        Edges::load(db, number).ok()?.level(0).to_vec()
+        EdgeTiles::load(db, number).ok()?.level(0).to_vec()
     };
     (hashes.len() as u64 == range.end - range.start).then_some(hashes)
 }

@@ -3,7 +3,7 @@
 use crate::db::Batch;
 use crate::error::{Result, StoreError};
 use crate::objects::{Objects, delete_record};
-use crate::record::{Item, ObjectRecord, ObjectRef};
+use crate::record::{EncryptedItem, ObjectRecord, ObjectRef};
 use crate::schema::Cf;
 
 impl Objects {
@@ -25,7 +25,7 @@ impl Objects {
             let is_meant = record.object.log == object.log && record.object.version == object.version;
             if is_meant && (record.object.index == object.index || self.has_lost_payload(&record)?) {
                 delete_record(batch, &self.logs.object_key(&record.object)?, &record)?;
-                self.keys.note_read(Item::Object(record.object), &Ok(()));
+                self.keys.note_read(EncryptedItem::Object(record.object), &Ok(()));
             }
         }
         Ok(())
@@ -44,9 +44,9 @@ mod tests {
     use zeroize::Zeroizing;
 
     use super::*;
-    use crate::fsck::{Fsck, Part, Remedy};
+    use crate::fsck::{FsckOptions, RepairAction, StorePart};
     use crate::objects::{NewObject, ObjectStatus};
-    use crate::reception::Reception;
+    use crate::reception::ProcessedLeaf;
     use crate::store::Store;
 
     const OWN: LogId = LogId([2; 32]);
@@ -68,7 +68,7 @@ mod tests {
         }
     }
 
-    fn own_object(index: u64) -> Reception {
+    fn own_object(index: u64) -> ProcessedLeaf {
         let object =
             ObjectRef { uuid: ObjectUuid([5; 16]), version: ObjectVersion(1), log: OWN, index: LeafIndex(index) };
         let record = ObjectRecord {
@@ -88,11 +88,11 @@ mod tests {
         };
         let object =
             NewObject { record, payload: Zeroizing::new(vec![8; 100]).into(), observables: vec!["192.0.2.1".into()] };
-        Reception { object: Some(object), ..Reception::nothing(OWN, LeafIndex(index)) }
+        ProcessedLeaf { object: Some(object), ..ProcessedLeaf::nothing(OWN, LeafIndex(index)) }
     }
 
     /// The remedy that `fsck` reports for this hub's object with a lost payload, if `behind` follows its RELEASE leaf.
-    fn remedy(behind: &[LeafKind]) -> (tempfile::TempDir, Store, Remedy) {
+    fn remedy(behind: &[LeafKind]) -> (tempfile::TempDir, Store, RepairAction) {
         let dir = tempfile::tempdir().unwrap();
         let store = crate::test_backend::open(&dir.path().join("db"));
         let keys = FileKeyStore::open(dir.path().join("keys")).unwrap();
@@ -106,18 +106,19 @@ mod tests {
         let mut batch = store.db.batch();
         batch.delete_from(Cf::Payload, &[], &[]);
         batch.commit().unwrap();
-        let plan = Fsck { consortium: ConsortiumId([1; 32]), own: OWN, is_signed: &|_, _| true, progress: &|_| {} };
+        let plan =
+            FsckOptions { consortium: ConsortiumId([1; 32]), own: OWN, is_signed: &|_, _| true, progress: &|_| {} };
         let findings = store.fsck(&plan).unwrap().findings;
-        let remedy = findings.iter().find(|finding| finding.part == Part::Objects).unwrap().remedy;
+        let remedy = findings.iter().find(|finding| finding.part == StorePart::Objects).unwrap().remedy;
         (dir, store, remedy)
     }
 
     #[test]
     fn an_own_object_comes_back_if_others_got_a_view_of_it() {
-        assert_eq!(remedy(&[LeafKind::KeyGrant, LeafKind::Publish]).2, Remedy::Receive);
-        assert_eq!(remedy(&[LeafKind::Publish, LeafKind::Heads]).2, Remedy::Receive);
-        assert_eq!(remedy(&[LeafKind::Private, LeafKind::Publish]).2, Remedy::Backup);
-        assert_eq!(remedy(&[]).2, Remedy::Backup);
+        assert_eq!(remedy(&[LeafKind::KeyGrant, LeafKind::Publish]).2, RepairAction::Receive);
+        assert_eq!(remedy(&[LeafKind::Publish, LeafKind::Heads]).2, RepairAction::Receive);
+        assert_eq!(remedy(&[LeafKind::Private, LeafKind::Publish]).2, RepairAction::Backup);
+        assert_eq!(remedy(&[]).2, RepairAction::Backup);
     }
 
     #[test]

@@ -7,15 +7,15 @@ use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
 use crate::catalog::CatalogEntry;
-use crate::db::{Held, PieceWriter};
-use crate::erasure::{Context, DataKey, PieceCipher};
+use crate::db::{PieceWriter, StoredBytes};
+use crate::erasure::{DataKey, EncryptionContext, PieceCipher};
 use crate::error::{Result, StoreError};
-use crate::large::Cutter;
+use crate::large::PieceSplitter;
 use crate::objects::{Objects, payload_context};
 use crate::record::ObjectRef;
 
 /// An object's payload or a queued document, not yet committed. If dropped, it is deleted and its key never reaches disk.
-pub struct NewPayload(Content, Option<CatalogEntry>, Option<EnvelopeKey>);
+pub struct NewPayload(PayloadContent, Option<CatalogEntry>, Option<EnvelopeKey>);
 
 /// The data needed to recreate an envelope from the last bytes of a stored payload.
 #[derive(Debug, Encode, Decode)]
@@ -29,9 +29,9 @@ pub(crate) struct EnvelopeKey {
     pub(crate) sealed: Vec<u8>,
 }
 
-enum Content {
+enum PayloadContent {
     Plain(Zeroizing<Vec<u8>>),
-    Encrypted { key: DataKey, context: Context, len: u64, held: Held },
+    Encrypted { key: DataKey, context: EncryptionContext, len: u64, held: StoredBytes },
 }
 
 impl NewPayload {
@@ -52,8 +52,8 @@ impl NewPayload {
     /// Plaintext length in bytes.
     pub fn len(&self) -> u64 {
         match &self.0 {
-            Content::Plain(bytes) => bytes.len() as u64,
-            Content::Encrypted { len, .. } => *len,
+            PayloadContent::Plain(bytes) => bytes.len() as u64,
+            PayloadContent::Encrypted { len, .. } => *len,
         }
     }
 
@@ -65,7 +65,7 @@ impl NewPayload {
 
 impl From<Zeroizing<Vec<u8>>> for NewPayload {
     fn from(bytes: Zeroizing<Vec<u8>>) -> Self {
-        Self(Content::Plain(bytes), None, None)
+        Self(PayloadContent::Plain(bytes), None, None)
     }
 }
 
@@ -79,11 +79,11 @@ impl std::fmt::Debug for NewPayload {
 ///
 /// Convert [`io::Write`] errors with [`StoreError::of_stream`]. A failed write can be retried.
 pub struct PayloadWriter {
-    cutter: Cutter,
+    cutter: PieceSplitter,
     pieces: PieceWriter,
     key: DataKey,
     cipher: PieceCipher,
-    context: Context,
+    context: EncryptionContext,
 }
 
 impl PayloadWriter {
@@ -96,13 +96,13 @@ impl PayloadWriter {
         let rest = cutter.rest(|piece| pieces.put(piece.len(), &cipher.seal(pieces.count(), false, piece)?))?;
         // Encrypted here and not with the batch: writers run in parallel, and batches one at a time.
         let (len, held) = if pieces.count() == 0 {
-            (rest.len() as u64, Held::Whole(cipher.seal_whole(&rest)?))
+            (rest.len() as u64, StoredBytes::Whole(cipher.seal_whole(&rest)?))
         } else {
             pieces.put(rest.len(), &cipher.seal(pieces.count(), true, &rest)?)?;
             let pieces = pieces.finish()?;
-            (pieces.len, Held::Pieces(pieces))
+            (pieces.len, StoredBytes::Pieces(pieces))
         };
-        Ok(NewPayload(Content::Encrypted { key, context, len, held }, None, None))
+        Ok(NewPayload(PayloadContent::Encrypted { key, context, len, held }, None, None))
     }
 
     /// Like [`PayloadWriter::finish`], where the last `payload_bytes` are the plaintext of an envelope with this key. The envelope
@@ -113,7 +113,7 @@ impl PayloadWriter {
     pub fn finish_with_envelope_key(self, key: &ObjectKey, payload_bytes: u64) -> Result<NewPayload> {
         let sealed = self.cipher.seal_envelope_key(key)?;
         let mut payload = self.finish()?;
-        if matches!(payload.0, Content::Encrypted { held: Held::Whole(_), .. }) {
+        if matches!(payload.0, PayloadContent::Encrypted { held: StoredBytes::Whole(_), .. }) {
             payload.2 = u32::try_from(payload_bytes).ok().map(|payload_bytes| EnvelopeKey { payload_bytes, sealed });
         }
         Ok(payload)
@@ -145,16 +145,22 @@ impl Objects {
         self.writer_for(payload_context(object))
     }
 
-    pub(crate) fn writer_for(&self, context: Context) -> Result<PayloadWriter> {
+    pub(crate) fn writer_for(&self, context: EncryptionContext) -> Result<PayloadWriter> {
         let key = self.keys.data_keys()?.fresh()?;
         let cipher = self.keys.data_keys()?.piece_cipher(&key, &context)?;
-        Ok(PayloadWriter { cutter: Cutter::default(), pieces: PieceWriter::new(&self.db)?, key, cipher, context })
+        Ok(PayloadWriter {
+            cutter: PieceSplitter::default(),
+            pieces: PieceWriter::new(&self.db)?,
+            key,
+            cipher,
+            context,
+        })
     }
 
     /// Encrypts a payload if necessary. The caller must persist the returned key before the ciphertext.
-    pub(crate) fn encrypted(&self, context: &Context, payload: NewPayload) -> Result<(DataKey, Held)> {
+    pub(crate) fn encrypted(&self, context: &EncryptionContext, payload: NewPayload) -> Result<(DataKey, StoredBytes)> {
         match payload.0 {
-            Content::Plain(bytes) => {
+            PayloadContent::Plain(bytes) => {
                 let mut writer = self.writer_for(context.clone())?;
                 let mut rest = bytes.as_slice();
                 while !rest.is_empty() {
@@ -163,8 +169,10 @@ impl Objects {
                 }
                 self.encrypted(context, writer.finish()?)
             }
-            Content::Encrypted { key, context: of, held, .. } if of == *context => Ok((key, held)),
-            Content::Encrypted { .. } => Err(StoreError::Inconsistent { what: "payload encrypted for another object" }),
+            PayloadContent::Encrypted { key, context: of, held, .. } if of == *context => Ok((key, held)),
+            PayloadContent::Encrypted { .. } => {
+                Err(StoreError::Inconsistent { what: "payload encrypted for another object" })
+            }
         }
     }
 }

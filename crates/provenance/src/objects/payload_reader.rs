@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use zeroize::Zeroizing;
 
-use crate::catalog::Details;
-use crate::db::{Db, Held, Pieces};
-use crate::erasure::{Context, DataKeyId, PieceCipher};
+use crate::catalog::VersionDetails;
+use crate::db::{Db, PiecesRef, StoredBytes};
+use crate::erasure::{DataKeyId, EncryptionContext, PieceCipher};
 use crate::error::{Result, StoreError};
 use crate::objects::{Objects, payload_context};
-use crate::record::{Item, ObjectRecord, ObjectRef};
+use crate::record::{EncryptedItem, ObjectRecord, ObjectRef};
 use crate::schema::Cf;
 
 /// Streams the plaintext of a payload or document. Holds one piece in memory, or the whole value if that is a single row.
@@ -22,12 +22,12 @@ pub struct PayloadReader {
     /// The current piece.
     plain: Zeroizing<Vec<u8>>,
     read: usize,
-    following: Option<Following>,
+    following: Option<RemainingPieces>,
 }
 
-struct Following {
+struct RemainingPieces {
     db: Arc<Db>,
-    pieces: Pieces,
+    pieces: PiecesRef,
     cipher: PieceCipher,
     next: u32,
 }
@@ -43,9 +43,9 @@ impl PayloadReader {
         self.len == 0
     }
 
-    fn in_pieces(db: Arc<Db>, pieces: Pieces, cipher: PieceCipher) -> Result<Self> {
+    fn in_pieces(db: Arc<Db>, pieces: PiecesRef, cipher: PieceCipher) -> Result<Self> {
         let len = pieces.len;
-        let following = Some(Following { db, pieces, cipher, next: 0 });
+        let following = Some(RemainingPieces { db, pieces, cipher, next: 0 });
         let mut reader = Self { len, plain: Zeroizing::default(), read: 0, following };
         // Decrypt the first piece now, to detect a wrong key early.
         reader.here()?;
@@ -93,7 +93,7 @@ impl PayloadReader {
     }
 }
 
-impl Following {
+impl RemainingPieces {
     fn next(&mut self) -> Result<Option<Zeroizing<Vec<u8>>>> {
         let number = self.next;
         let count = self.pieces.count();
@@ -136,7 +136,7 @@ impl Objects {
     /// As [`Objects::payload`].
     pub fn read_payload(&self, object: &ObjectRef) -> Result<Option<PayloadReader>> {
         let reader = self.open_payload(object);
-        self.keys.note_read(Item::Object(*object), &reader);
+        self.keys.note_read(EncryptedItem::Object(*object), &reader);
         reader
     }
 
@@ -145,7 +145,7 @@ impl Objects {
     pub fn open_many<T>(
         &self,
         records: &[&ObjectRecord],
-        mut admit: impl FnMut(usize, &Details) -> Option<T>,
+        mut admit: impl FnMut(usize, &VersionDetails) -> Option<T>,
     ) -> Result<Vec<(T, Zeroizing<Vec<u8>>)>> {
         let mut admitted = Vec::new();
         let mut keys = Vec::new();
@@ -160,7 +160,7 @@ impl Objects {
         let rows = self.db.get_many(Cf::Payload, &keys)?;
         let opened = admitted.into_iter().zip(rows).filter_map(|((token, object, cipher), row)| {
             let plain = cipher.open_whole(row?).ok()?;
-            self.keys.note_read(Item::Object(object), &Ok(()));
+            self.keys.note_read(EncryptedItem::Object(object), &Ok(()));
             Some((token, plain))
         });
         Ok(opened.collect())
@@ -176,7 +176,7 @@ impl Objects {
 
     /// Whether the data key `id` decrypts `held`. After a loss of `erase/`, an old row may refer to a missing key or to another
     /// payload's key, which must not cause an error or be destroyed.
-    pub(crate) fn is_own_key(&self, id: DataKeyId, context: &Context, held: Held) -> Result<bool> {
+    pub(crate) fn is_own_key(&self, id: DataKeyId, context: &EncryptionContext, held: StoredBytes) -> Result<bool> {
         match self.open_held(id, context, held) {
             Ok(_) => Ok(true),
             Err(error) if error.is_of_one_payload() => Ok(false),
@@ -184,14 +184,19 @@ impl Objects {
         }
     }
 
-    pub(crate) fn open_held(&self, id: DataKeyId, context: &Context, held: Held) -> Result<PayloadReader> {
+    pub(crate) fn open_held(
+        &self,
+        id: DataKeyId,
+        context: &EncryptionContext,
+        held: StoredBytes,
+    ) -> Result<PayloadReader> {
         let cipher = self.keys.data_keys()?.stored_piece_cipher(id, context)?;
         match held {
-            Held::Whole(ciphertext) => {
+            StoredBytes::Whole(ciphertext) => {
                 let plain = cipher.open_whole(ciphertext)?;
                 Ok(PayloadReader { len: plain.len() as u64, plain, read: 0, following: None })
             }
-            Held::Pieces(pieces) => PayloadReader::in_pieces(Arc::clone(&self.db), pieces, cipher),
+            StoredBytes::Pieces(pieces) => PayloadReader::in_pieces(Arc::clone(&self.db), pieces, cipher),
         }
     }
 }

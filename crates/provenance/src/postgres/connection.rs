@@ -36,7 +36,7 @@ pub(super) struct Session {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Fault {
+pub(super) struct PgSessionError {
     /// Set if the server itself reported it.
     pub(super) code: Option<SqlState>,
     /// The transaction was rolled back, and the session goes on.
@@ -53,7 +53,7 @@ impl Connection {
         tls: MakeRustlsConnect,
         server: usize,
         permit: Arc<()>,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, PgSessionError> {
         let (jobs, inbox) = channel::<Job>();
         let (report, connected) = channel();
         std::thread::Builder::new().name("postgres".into()).spawn(move || {
@@ -80,8 +80,8 @@ impl Connection {
     pub(super) fn run<T: Send + 'static>(
         &self,
         timeout: Duration,
-        job: impl FnOnce(&mut Session) -> Result<T, Fault> + Send + 'static,
-    ) -> Result<T, Fault> {
+        job: impl FnOnce(&mut Session) -> Result<T, PgSessionError> + Send + 'static,
+    ) -> Result<T, PgSessionError> {
         let (report, done) = channel();
         drop(self.jobs.send(Box::new(move |session| drop(report.send(job(session))))));
         done.recv_timeout(timeout)?
@@ -89,18 +89,21 @@ impl Connection {
 }
 
 /// A pooler can be told to ignore the session's options. The search path would then be wrong, and the writer's lock shared.
-fn connect_directly(config: &Config, tls: MakeRustlsConnect) -> Result<Client, Fault> {
+fn connect_directly(config: &Config, tls: MakeRustlsConnect) -> Result<Client, PgSessionError> {
     let mut client = config.connect(tls)?;
     let messages = client.simple_query("SELECT 1 WHERE current_setting('plan_cache_mode') = 'force_generic_plan'")?;
     if messages.iter().any(|message| matches!(message, SimpleQueryMessage::Row(_))) {
         return Ok(client);
     }
-    Err(Fault { remedy: Some(diagnosis::POOLER), ..Fault::new("the session's options did not reach the server") })
+    Err(PgSessionError {
+        remedy: Some(diagnosis::POOLER),
+        ..PgSessionError::new("the session's options did not reach the server")
+    })
 }
 
 impl Session {
     /// Prepares the statement at its first use.
-    pub(super) fn query(&mut self, sql: &str, parameters: &[&(dyn ToSql + Sync)]) -> Result<Vec<Row>, Fault> {
+    pub(super) fn query(&mut self, sql: &str, parameters: &[&(dyn ToSql + Sync)]) -> Result<Vec<Row>, PgSessionError> {
         let statement = match self.statements.get(sql) {
             Some(statement) => statement.clone(),
             None => {
@@ -112,15 +115,15 @@ impl Session {
         Ok(self.client.query(&statement, parameters)?)
     }
 
-    pub(super) fn query_one(&mut self, sql: &str, parameters: &[&(dyn ToSql + Sync)]) -> Result<Row, Fault> {
-        self.query(sql, parameters)?.pop().ok_or_else(|| Fault::new("a row that must exist is missing"))
+    pub(super) fn query_one(&mut self, sql: &str, parameters: &[&(dyn ToSql + Sync)]) -> Result<Row, PgSessionError> {
+        self.query(sql, parameters)?.pop().ok_or_else(|| PgSessionError::new("a row that must exist is missing"))
     }
 
     /// Runs one statement as a transaction. Fails on a warning, the only sign that the wait for the standby was cancelled.
-    pub(super) fn commit(&mut self, sql: &str, parameters: &[&(dyn ToSql + Sync)]) -> Result<Row, Fault> {
+    pub(super) fn commit(&mut self, sql: &str, parameters: &[&(dyn ToSql + Sync)]) -> Result<Row, PgSessionError> {
         self.take_warning();
         let row = self.query_one(sql, parameters)?;
-        self.take_warning().map_or(Ok(row), |warning| Err(Fault::new(warning)))
+        self.take_warning().map_or(Ok(row), |warning| Err(PgSessionError::new(warning)))
     }
 
     fn take_warning(&self) -> Option<String> {
@@ -128,7 +131,7 @@ impl Session {
     }
 }
 
-impl Fault {
+impl PgSessionError {
     pub(super) fn new(detail: impl Into<String>) -> Self {
         Self { code: None, is_rolled_back: false, detail: detail.into(), remedy: None }
     }
@@ -144,7 +147,7 @@ impl Fault {
     }
 }
 
-impl From<postgres::Error> for Fault {
+impl From<postgres::Error> for PgSessionError {
     fn from(error: postgres::Error) -> Self {
         // Without the server's DETAIL, which can quote rows.
         let detail = match (error.as_db_error(), error.source()) {
@@ -157,7 +160,7 @@ impl From<postgres::Error> for Fault {
     }
 }
 
-impl From<RecvTimeoutError> for Fault {
+impl From<RecvTimeoutError> for PgSessionError {
     fn from(error: RecvTimeoutError) -> Self {
         Self::new(match error {
             RecvTimeoutError::Timeout => "the server did not answer in time",
@@ -166,14 +169,14 @@ impl From<RecvTimeoutError> for Fault {
     }
 }
 
-impl From<std::io::Error> for Fault {
+impl From<std::io::Error> for PgSessionError {
     fn from(error: std::io::Error) -> Self {
         Self::new(format!("cannot start a thread: {error}"))
     }
 }
 
-impl From<Fault> for PostgresError {
-    fn from(fault: Fault) -> Self {
+impl From<PgSessionError> for PostgresError {
+    fn from(fault: PgSessionError) -> Self {
         match fault.remedy {
             Some(remedy) => Self::Misconfigured { detail: fault.detail, remedy },
             None if fault.is_transient() => Self::Unavailable { detail: fault.detail },

@@ -1,9 +1,9 @@
 //! Small named files that all processes of a hub share.
 
 use super::layout::FILES;
-use super::pages::Pages;
+use super::pages::PagedRows;
 use super::tables::Tables;
-use super::writes::{Durability, Writes};
+use super::writes::{Durability, PostgresBatch};
 use crate::error::PostgresError;
 
 /// Longest name of a file.
@@ -15,9 +15,9 @@ pub const FILE_BYTES_MAX: usize = 64 << 20;
 ///
 /// Calls fail with [`PostgresError::Unavailable`] if no server responds, and [`PostgresError::Lost`] once the lease is lost.
 #[derive(Clone)]
-pub struct Files(pub(super) Tables);
+pub struct PostgresFiles(pub(super) Tables);
 
-impl Files {
+impl PostgresFiles {
     /// The content of a file.
     pub fn get(&self, name: &str) -> Result<Option<Vec<u8>>, PostgresError> {
         self.0.get(FILES, name.as_bytes())
@@ -25,14 +25,14 @@ impl Files {
 
     /// Every file whose name starts with `prefix`, with its content, sorted by name.
     pub fn list(&self, prefix: &str) -> Result<Vec<(String, Vec<u8>)>, PostgresError> {
-        let rows = Pages::forward(&self.0, FILES, prefix.as_bytes(), None);
+        let rows = PagedRows::forward(&self.0, FILES, prefix.as_bytes(), None);
         rows.map(|row| row.map(|(name, content)| (String::from_utf8_lossy(&name).into_owned(), content))).collect()
     }
 
     /// Creates or replaces a file, durably.
     ///
     /// # Errors
-    /// As [`Files::update`].
+    /// As [`PostgresFiles::update`].
     pub fn put(&self, name: &str, content: &[u8]) -> Result<(), PostgresError> {
         self.update(&[(name, Some(content))])
     }
@@ -40,7 +40,7 @@ impl Files {
     /// Deletes a file if it exists, durably.
     ///
     /// # Errors
-    /// As [`Files::update`].
+    /// As [`PostgresFiles::update`].
     pub fn delete(&self, name: &str) -> Result<(), PostgresError> {
         self.update(&[(name, None)])
     }
@@ -50,7 +50,7 @@ impl Files {
     /// # Errors
     /// [`PostgresError::FileTooLarge`], [`PostgresError::ReadOnly`], or a database error.
     pub fn update(&self, changes: &[(&str, Option<&[u8]>)]) -> Result<(), PostgresError> {
-        let mut writes = Writes::default();
+        let mut writes = PostgresBatch::default();
         for (name, content) in changes {
             if name.len() > FILE_NAME_BYTES_MAX || content.is_some_and(|content| content.len() > FILE_BYTES_MAX) {
                 return Err(PostgresError::FileTooLarge { name: (*name).to_owned() });

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use cresset_protocol::codec;
 
-use super::connection::{CONNECT_TIMEOUT, Connection, Fault};
+use super::connection::{CONNECT_TIMEOUT, Connection, PgSessionError};
 use super::layout::{COUNTERS, LAYOUT, STATE};
 use super::pool::Pool;
-use super::progress::{Changes, Counters};
-use super::servers::{Purpose, Servers};
+use super::progress::{CommitCounters, ReplicaChanges};
+use super::servers::{ConnectionPurpose, Servers};
 use crate::error::PostgresError;
 
 const POLL_PERIOD: Duration = Duration::from_millis(100);
@@ -37,13 +37,13 @@ pub enum ReadFrom {
     Standby,
 }
 
-type Listener = Box<dyn Fn(&Changes) + Send + Sync>;
+type Listener = Box<dyn Fn(&ReplicaChanges) + Send + Sync>;
 
 pub(crate) struct Follower {
     pub(super) pool: Pool,
     pub(super) refused_writes: AtomicU64,
     preference: ReadFrom,
-    state: Mutex<State>,
+    state: Mutex<ReplicationState>,
     /// Signalled after each poll.
     polled: Condvar,
     /// Signalled to poll at once.
@@ -54,33 +54,38 @@ pub(crate) struct Follower {
 #[derive(Default)]
 struct Listeners {
     all: Vec<Listener>,
-    told: Counters,
+    told: CommitCounters,
 }
 
-struct State {
+struct ReplicationState {
     /// The last poll of each server.
-    polls: Vec<Option<Result<Poll, Fault>>>,
+    polls: Vec<Option<Result<ServerPoll, PgSessionError>>>,
     /// Positions of the primary, each with the last time at which it was the newest.
     history: VecDeque<((u64, u64), Instant)>,
     /// The counters of the server that is being read.
-    current: Counters,
+    current: CommitCounters,
     /// The latest call of `catch_up`.
     wanted: Instant,
 }
 
-struct Poll {
+struct ServerPoll {
     started: Instant,
     role: ReadFrom,
     /// Whether the server had replayed every commit that it had received.
     has_replayed: bool,
     layout: i32,
-    counters: Counters,
+    counters: CommitCounters,
 }
 
 impl Follower {
     pub(super) fn start(servers: &Arc<Servers>, preference: ReadFrom) -> Result<Arc<Self>, PostgresError> {
         let polls = (0..servers.count()).map(|_| None).collect();
-        let state = State { polls, history: VecDeque::new(), current: Counters::default(), wanted: Instant::now() };
+        let state = ReplicationState {
+            polls,
+            history: VecDeque::new(),
+            current: CommitCounters::default(),
+            wanted: Instant::now(),
+        };
         let follower = Arc::new(Self {
             pool: Pool::new(servers, 0, None),
             refused_writes: AtomicU64::new(0),
@@ -94,9 +99,10 @@ impl Follower {
             let follower = Arc::downgrade(&follower);
             let servers = Arc::clone(servers);
             let thread = std::thread::Builder::new().name("postgres-follow".into());
-            thread.spawn(move || watch(&follower, &servers, server)).map_err(Fault::from)?;
+            thread.spawn(move || watch(&follower, &servers, server)).map_err(PgSessionError::from)?;
         }
-        let is_starting = |state: &mut State| state.history.is_empty() && state.polls.iter().any(Option::is_none);
+        let is_starting =
+            |state: &mut ReplicationState| state.history.is_empty() && state.polls.iter().any(Option::is_none);
         let state = follower.polled.wait_while(follower.state(), is_starting).unwrap_or_else(PoisonError::into_inner);
         match state.polls.iter().flatten().flatten().map(|poll| poll.layout).max() {
             Some(found) if found > LAYOUT => return Err(PostgresError::NewerLayout { found }),
@@ -127,7 +133,7 @@ impl Follower {
         let mut state = self.state();
         state.wanted = state.wanted.max(since);
         self.wanted.notify_all();
-        let is_behind = |state: &mut State| state.complete_at(&state.current).is_none_or(|at| at < since);
+        let is_behind = |state: &mut ReplicationState| state.complete_at(&state.current).is_none_or(|at| at < since);
         let waited = self.polled.wait_timeout_while(state, timeout.saturating_sub(since.elapsed()), is_behind);
         let is_current = !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out();
         // The caller expects its caches to be current, too.
@@ -139,7 +145,7 @@ impl Follower {
         self.listeners.lock().unwrap_or_else(PoisonError::into_inner).all.push(listener);
     }
 
-    fn record(&self, server: usize, poll: Result<Poll, Fault>) {
+    fn record(&self, server: usize, poll: Result<ServerPoll, PgSessionError>) {
         let mut state = self.state();
         if let Some(poll) = poll.as_ref().ok().filter(|poll| poll.role == ReadFrom::Primary) {
             state.record_primary(poll);
@@ -176,22 +182,23 @@ impl Follower {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, ReplicationState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
-    fn answering(&self) -> impl Iterator<Item = (usize, &Poll)> {
+impl ReplicationState {
+    fn answering(&self) -> impl Iterator<Item = (usize, &ServerPoll)> {
         let polls = self.polls.iter().enumerate();
         let polls = polls.filter_map(|(server, poll)| Some((server, poll.as_ref()?.as_ref().ok()?)));
         polls.filter(|(_, poll)| poll.started.elapsed() <= TOLERANCE)
     }
 
-    fn record_primary(&mut self, poll: &Poll) {
+    fn record_primary(&mut self, poll: &ServerPoll) {
         let position = poll.counters.position();
         // Ignore a former primary, whose position is stale.
-        let is_later_primary = |other: &Poll| other.role == ReadFrom::Primary && other.counters.epoch > position.0;
+        let is_later_primary =
+            |other: &ServerPoll| other.role == ReadFrom::Primary && other.counters.epoch > position.0;
         if self.answering().any(|(_, other)| is_later_primary(other)) {
             return;
         }
@@ -201,7 +208,7 @@ impl State {
     /// Keeps reads going in a failover. Every acknowledged commit is on some standby, so if all servers but one answer as standbys, the
     /// furthest has them all, whether the missing server is dead or only out of reach.
     fn record_standbys(&mut self) {
-        let polls: Vec<&Poll> = self.answering().map(|(_, poll)| poll).collect();
+        let polls: Vec<&ServerPoll> = self.answering().map(|(_, poll)| poll).collect();
         let is_complete = polls.len() + 1 >= self.polls.len()
             && self.polls.len() > 1
             && polls.iter().all(|poll| poll.role == ReadFrom::Standby && poll.has_replayed);
@@ -219,11 +226,11 @@ impl State {
     }
 
     /// The last time at which `counters` included all of the primary's commits.
-    fn complete_at(&self, counters: &Counters) -> Option<Instant> {
+    fn complete_at(&self, counters: &CommitCounters) -> Option<Instant> {
         self.history.iter().rev().find(|(position, _)| *position <= counters.position()).map(|(_, at)| *at)
     }
 
-    fn lag_of(&self, counters: &Counters) -> Duration {
+    fn lag_of(&self, counters: &CommitCounters) -> Duration {
         self.complete_at(counters).map_or(Duration::MAX, |at| at.elapsed())
     }
 }
@@ -233,7 +240,7 @@ fn watch(follower: &Weak<Follower>, servers: &Servers, server: usize) {
     let mut kept = None;
     let mut was_primary = false;
     loop {
-        let connection = kept.take().map_or_else(|| servers.connect(server, Purpose::Read), Ok);
+        let connection = kept.take().map_or_else(|| servers.connect(server, ConnectionPurpose::Read), Ok);
         let started = Instant::now();
         let polled = connection.and_then(|connection| {
             let polled = poll(&connection, started, was_primary)?;
@@ -244,12 +251,12 @@ fn watch(follower: &Weak<Follower>, servers: &Servers, server: usize) {
         let Some(follower) = follower.upgrade() else { return };
         follower.record(server, polled);
         let period = if kept.is_some() { POLL_PERIOD } else { RECONNECT_PERIOD };
-        let is_idle = |state: &mut State| kept.is_none() || state.wanted <= started;
+        let is_idle = |state: &mut ReplicationState| kept.is_none() || state.wanted <= started;
         drop(follower.wanted.wait_timeout_while(follower.state(), period, is_idle));
     }
 }
 
-fn poll(connection: &Connection, started: Instant, was_primary: bool) -> Result<Poll, Fault> {
+fn poll(connection: &Connection, started: Instant, was_primary: bool) -> Result<ServerPoll, PgSessionError> {
     let sql = format!(
         "SELECT pg_is_in_recovery(), layout, epoch, (SELECT value FROM rows_{STATE} WHERE key = $1) FROM writer"
     );
@@ -261,10 +268,10 @@ fn poll(connection: &Connection, started: Instant, was_primary: bool) -> Result<
             Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?, row.try_get(3)?, has_replayed))
         })?;
     let epoch = epoch.unsigned_abs();
-    let counters = row.and_then(|row| codec::decode::<Counters>(&row, COUNTERS_BYTES_MAX).ok());
+    let counters = row.and_then(|row| codec::decode::<CommitCounters>(&row, COUNTERS_BYTES_MAX).ok());
     // Until a new writer's first commit, the row is its predecessor's.
-    let counters = counters.filter(|counters| counters.epoch == epoch).unwrap_or_else(|| Counters::new(epoch));
-    Ok(Poll {
+    let counters = counters.filter(|counters| counters.epoch == epoch).unwrap_or_else(|| CommitCounters::new(epoch));
+    Ok(ServerPoll {
         started,
         role: if is_standby { ReadFrom::Standby } else { ReadFrom::Primary },
         has_replayed,

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use postgres::types::ToSql;
 
 use super::layout::{KEY_SLOTS, STATE};
-use super::pages::Pages;
-use super::prefetched::Set;
+use super::pages::PagedRows;
+use super::prefetched::PrefetchedRows;
 use super::tables::{Databases, Tables};
-use super::writes::{Durability, Writes};
+use super::writes::{Durability, PostgresBatch};
 use super::{Row, scrub_queue};
 use crate::error::PostgresError;
 use crate::schema::{SLOTS_PER_SEGMENT, last_number, range_end};
@@ -45,13 +45,13 @@ impl KeySlots {
     }
 
     pub(crate) fn set_restored(&self, are_restored: bool) -> Result<(), PostgresError> {
-        let mut writes = Writes::default();
+        let mut writes = PostgresBatch::default();
         writes.set(STATE, RESTORED, are_restored.then_some(&[][..]));
         self.0.main.commit(writes, Durability::Replicated)
     }
 
     pub(crate) fn set_kek(&self, wrapped: &[u8]) -> Result<(), PostgresError> {
-        let mut writes = Writes::default();
+        let mut writes = PostgresBatch::default();
         writes.set(KEK.0, KEK.1, Some(wrapped));
         scrub_queue::request(&mut writes, KEK.0);
         self.keys().commit(writes, Durability::Replicated)?;
@@ -77,7 +77,7 @@ impl KeySlots {
     }
 
     /// Prefetches slots for [`Self::get`].
-    pub(crate) fn prefetch(&self, ids: impl Iterator<Item = u64>) -> Vec<Arc<Set>> {
+    pub(crate) fn prefetch(&self, ids: impl Iterator<Item = u64>) -> Vec<Arc<PrefetchedRows>> {
         let mut by_table: BTreeMap<_, Vec<_>> = BTreeMap::new();
         ids.for_each(|id| by_table.entry(family(id)).or_default().push(id.to_be_bytes().to_vec()));
         by_table.into_iter().filter_map(|(table, keys)| self.keys().prefetch(table, keys.into_iter())).collect()
@@ -86,21 +86,21 @@ impl KeySlots {
     /// The id after the highest one in use.
     pub(crate) fn next_id(&self) -> Result<u64, PostgresError> {
         KEY_SLOTS.iter().try_fold(0, |next: u64, family| {
-            let last = Pages::backward(self.keys(), family, &[], None).next().transpose()?;
+            let last = PagedRows::backward(self.keys(), family, &[], None).next().transpose()?;
             Ok(next.max(last.and_then(|(key, _)| last_number(&key)).map_or(0, |id| id.saturating_add(1))))
         })
     }
 
     /// Writes slots, durably.
     pub(crate) fn put<'a>(&self, slots: impl Iterator<Item = (u64, &'a [u8])>) -> Result<(), PostgresError> {
-        let mut writes = Writes::default();
+        let mut writes = PostgresBatch::default();
         slots.for_each(|(id, slot)| writes.set(family(id), &id.to_be_bytes(), Some(slot)));
         self.commit(writes)
     }
 
     /// Durably overwrites slots with `erased`, and schedules the removal of their old content from the server's files.
     pub(crate) fn erase(&self, ids: impl Iterator<Item = u64>, erased: &[u8]) -> Result<(), PostgresError> {
-        let mut writes = Writes::default();
+        let mut writes = PostgresBatch::default();
         for id in ids {
             if writes.family(family(id)).is_none() {
                 scrub_queue::request(&mut writes, family(id));
@@ -114,14 +114,14 @@ impl KeySlots {
     pub(crate) fn segment(&self, segment: u64) -> Result<Vec<Row>, PostgresError> {
         let first = segment * SLOTS_PER_SEGMENT;
         let end = (segment + 1) * SLOTS_PER_SEGMENT;
-        let rows = Pages::forward(self.keys(), family(first), &[], Some(&first.to_be_bytes()));
+        let rows = PagedRows::forward(self.keys(), family(first), &[], Some(&first.to_be_bytes()));
         rows.take_while(|row| !row.as_ref().is_ok_and(|(key, _)| last_number(key) >= Some(end))).collect()
     }
 
     /// Deletes all slots and the key-encryption key.
     pub(crate) fn clear(&self) -> Result<(), PostgresError> {
-        let mut keys = Writes::default();
-        let mut main = Writes::default();
+        let mut keys = PostgresBatch::default();
+        let mut main = PostgresBatch::default();
         for family in KEY_SLOTS {
             keys.delete_range(family, &[], &range_end(&[]));
             scrub_queue::request(&mut keys, family);
@@ -131,7 +131,7 @@ impl KeySlots {
         self.0.main.commit(main, Durability::Replicated)
     }
 
-    fn commit(&self, writes: Writes) -> Result<(), PostgresError> {
+    fn commit(&self, writes: PostgresBatch) -> Result<(), PostgresError> {
         if writes.bytes() == 0 { Ok(()) } else { self.keys().commit(writes, Durability::Replicated) }
     }
 

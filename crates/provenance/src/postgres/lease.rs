@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::files::Files;
+use super::files::PostgresFiles;
 use super::scrub;
 use super::servers::Servers;
 use super::tables::{Databases, Tables};
-use super::writer::{Loss, Writer};
+use super::writer::{LeaseLoss, Writer};
 use crate::error::PostgresError;
 
 /// The right to write: an advisory lock and an epoch. A thread keeps it alive; the server ends it after 20 s of silence.
@@ -19,12 +19,12 @@ pub struct Lease {
     pub(crate) databases: Databases,
     writers: Vec<Arc<Writer>>,
     epoch: u64,
-    loss: Arc<Loss>,
+    loss: Arc<LeaseLoss>,
 }
 
 impl Lease {
     pub(super) fn try_acquire(main: &Arc<Servers>, keys: Option<&Arc<Servers>>) -> Result<Option<Self>, PostgresError> {
-        let loss = Arc::new(Loss::default());
+        let loss = Arc::new(LeaseLoss::default());
         let Some(main) = acquire_writer(main, &loss)? else { return Ok(None) };
         let keys = keys.map_or_else(|| Ok(Some(Arc::clone(&main))), |keys| acquire_writer(keys, &loss))?;
         let Some(keys) = keys else { return Ok(None) };
@@ -71,13 +71,13 @@ impl Lease {
     }
 
     /// The hub's files, for reading and writing.
-    pub fn files(&self) -> Files {
-        Files(self.databases.main.clone())
+    pub fn files(&self) -> PostgresFiles {
+        PostgresFiles(self.databases.main.clone())
     }
 }
 
 /// Becomes the writer of one database, and starts to scrub it in the background.
-fn acquire_writer(servers: &Arc<Servers>, loss: &Arc<Loss>) -> Result<Option<Arc<Writer>>, PostgresError> {
+fn acquire_writer(servers: &Arc<Servers>, loss: &Arc<LeaseLoss>) -> Result<Option<Arc<Writer>>, PostgresError> {
     let Some(writer) = Writer::try_acquire(servers, loss)? else { return Ok(None) };
     scrub::start(&writer)?;
     Ok(Some(writer))

@@ -1,7 +1,7 @@
 //! The store in PostgreSQL, for a hub that survives the loss of a server.
 //!
 //! [`Postgres::try_acquire`] makes a process the writer and returns its [`Lease`]. [`Postgres::follow`] gives any number of other
-//! processes a read-only [`Replica`]. Both open a [`Store`](crate::Store) and give access to [`Files`]. [`migrate`] moves a store
+//! processes a read-only [`Replica`]. Both open a [`Store`](crate::Store) and give access to [`PostgresFiles`]. [`migrate`] moves a store
 //! between the back ends. All calls block, and may be made from any thread, including those of an async runtime.
 //!
 //! Invariants: every write transaction checks the writer's epoch; a commit succeeds only once a synchronous standby has it; after a
@@ -37,20 +37,22 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub use crate::error::PostgresError;
 pub use crate::transfer as migrate;
 pub use check::DatabaseStatus;
-pub use files::{FILE_BYTES_MAX, FILE_NAME_BYTES_MAX, Files};
+pub use files::{FILE_BYTES_MAX, FILE_NAME_BYTES_MAX, PostgresFiles};
 pub use follower::ReadFrom;
 pub(crate) use key_slots::KeySlots;
 pub(crate) use layout::FENCES;
 pub use lease::Lease;
-pub(crate) use pages::Pages;
-pub(crate) use prefetched::Set;
-pub use progress::Changes;
+pub(crate) use pages::PagedRows;
+pub(crate) use prefetched::PrefetchedRows;
+pub use progress::ReplicaChanges;
 pub use replica::Replica;
 use servers::Servers;
 pub use settings::{DatabaseSettings, Settings};
 pub(crate) use snapshot::Snapshot;
 pub(crate) use tables::{Databases, Tables};
-pub(crate) use writes::{Durability, Writes};
+pub(crate) use writes::{Durability, PostgresBatch};
+
+pub use self::{PostgresFiles as Files, ReplicaChanges as Changes}; // former names
 
 pub(crate) type Row = (Vec<u8>, Vec<u8>);
 

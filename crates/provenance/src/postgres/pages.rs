@@ -19,7 +19,7 @@ const GROWTH: usize = 4;
 const BYTES_PER_ROW: usize = 8 << 10;
 
 /// The rows of a key range.
-pub(crate) struct Pages<'a> {
+pub(crate) struct PagedRows<'a> {
     tables: &'a Tables,
     /// Reads every page from this connection's transaction instead.
     transaction: Option<&'a Connection>,
@@ -31,7 +31,7 @@ pub(crate) struct Pages<'a> {
     rows: VecDeque<Row>,
 }
 
-impl<'a> Pages<'a> {
+impl<'a> PagedRows<'a> {
     /// Rows with a prefix, from `from` on.
     pub(crate) fn forward(tables: &'a Tables, family: &str, prefix: &[u8], from: Option<&[u8]>) -> Self {
         if let Some(rows) = from.map_or_else(|| tables.prefetched(family, prefix), |_| None) {
@@ -95,7 +95,7 @@ impl<'a> Pages<'a> {
     }
 }
 
-impl Iterator for Pages<'_> {
+impl Iterator for PagedRows<'_> {
     type Item = Result<Row, PostgresError>;
 
     fn next(&mut self) -> Option<Self::Item> {

@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
-use super::connection::{CONNECT_TIMEOUT, Connection, Fault, READ_TIMEOUT, Session};
-use super::servers::{Purpose, Servers};
+use super::connection::{CONNECT_TIMEOUT, Connection, PgSessionError, READ_TIMEOUT, Session};
+use super::servers::{ConnectionPurpose, Servers};
 
 /// Several processes fit into PostgreSQL's default of 100 connections.
 const CONNECTIONS_MAX: usize = 8;
@@ -49,8 +49,8 @@ impl Pool {
 
     pub(super) fn run<T: Send + 'static>(
         &self,
-        job: impl FnOnce(&mut Session) -> Result<T, Fault> + Send + 'static,
-    ) -> Result<T, Fault> {
+        job: impl FnOnce(&mut Session) -> Result<T, PgSessionError> + Send + 'static,
+    ) -> Result<T, PgSessionError> {
         let is_full = |state: &mut State| {
             let server = self.server();
             state.busy.iter().filter(|busy| **busy == server).count() >= CONNECTIONS_MAX
@@ -60,13 +60,13 @@ impl Pool {
             .wait_timeout_while(self.state(), READ_TIMEOUT, is_full)
             .unwrap_or_else(PoisonError::into_inner);
         if waited.timed_out() {
-            return Err(Fault::new("all connections are busy"));
+            return Err(PgSessionError::new("all connections are busy"));
         }
         let server = self.server();
         state.busy.push(server);
         let idle = state.idle.pop().filter(|connection| connection.server == server);
         drop(state);
-        let connection = idle.map_or_else(|| self.connect(server, Purpose::Read), Ok);
+        let connection = idle.map_or_else(|| self.connect(server, ConnectionPurpose::Read), Ok);
         let outcome = connection.and_then(|connection| Ok((connection.run(READ_TIMEOUT, job)?, connection)));
         let mut state = self.state();
         if let Some(at) = state.busy.iter().position(|busy| *busy == server) {
@@ -87,7 +87,7 @@ impl Pool {
     }
 
     /// A connection outside the pool.
-    pub(super) fn connect(&self, server: usize, purpose: Purpose) -> Result<Connection, Fault> {
+    pub(super) fn connect(&self, server: usize, purpose: ConnectionPurpose) -> Result<Connection, PgSessionError> {
         let connection = self.servers.connect(server, purpose)?;
         let epoch = self.epoch;
         connection.run(CONNECT_TIMEOUT, move |session| {
@@ -95,7 +95,7 @@ impl Pool {
             let sql = "SELECT FROM writer WHERE epoch = $1 AND NOT pg_is_in_recovery()";
             match epoch {
                 Some(epoch) if session.query(sql, &[&epoch])?.is_empty() => {
-                    Err(Fault::new("the server is no longer this writer's primary"))
+                    Err(PgSessionError::new("the server is no longer this writer's primary"))
                 }
                 _ => Ok(()),
             }

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 
-use super::connection::{Fault, Session};
-use super::writes::{Touched, Writes};
+use super::connection::{PgSessionError, Session};
+use super::writes::{PostgresBatch, TouchedKeys};
 use super::{Row, lock};
 use crate::schema::range_end;
 
@@ -18,28 +18,28 @@ const VALUE_BYTES_MAX: usize = 4 << 10;
 
 /// Tracks a writer's live sets of prefetched rows.
 #[derive(Default)]
-pub(super) struct Prefetched(Mutex<State>);
+pub(super) struct PrefetchRegistry(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    sets: Vec<Weak<Set>>,
-    committing: Touched,
+    sets: Vec<Weak<PrefetchedRows>>,
+    committing: TouchedKeys,
 }
 
 /// The prefetched rows for some key prefixes of one column family.
-pub(crate) struct Set {
+pub(crate) struct PrefetchedRows {
     family: &'static str,
     /// `None` until the server has answered.
     rows: Mutex<BTreeMap<Vec<u8>, Option<Vec<Row>>>>,
 }
 
-impl Prefetched {
-    /// Registers prefixes for [`Set::query`].
-    pub(super) fn register(&self, family: &'static str, prefixes: Vec<Vec<u8>>) -> Arc<Set> {
+impl PrefetchRegistry {
+    /// Registers prefixes for [`PrefetchedRows::query`].
+    pub(super) fn register(&self, family: &'static str, prefixes: Vec<Vec<u8>>) -> Arc<PrefetchedRows> {
         let mut rows: BTreeMap<_, _> = prefixes.into_iter().map(|prefix| (prefix, None)).collect();
         let mut state = lock(&self.0);
         rows.retain(|prefix, _| !state.committing.has(family, prefix));
-        let set = Arc::new(Set { family, rows: rows.into() });
+        let set = Arc::new(PrefetchedRows { family, rows: rows.into() });
         state.sets.retain(|set| set.strong_count() > 0);
         state.sets.push(Arc::downgrade(&set));
         set
@@ -53,7 +53,7 @@ impl Prefetched {
     }
 
     /// Runs a commit, invalidating the prefixes that it touches. Commits must not overlap.
-    pub(super) fn around_commit<T>(&self, writes: Writes, commit: impl FnOnce(Writes) -> T) -> T {
+    pub(super) fn around_commit<T>(&self, writes: PostgresBatch, commit: impl FnOnce(PostgresBatch) -> T) -> T {
         let touched = writes.touched();
         let mut state = lock(&self.0);
         for set in state.sets.iter().filter_map(Weak::upgrade).filter(|set| touched.has(set.family, &[])) {
@@ -62,14 +62,14 @@ impl Prefetched {
         state.committing = touched;
         drop(state);
         let outcome = commit(writes);
-        lock(&self.0).committing = Touched::default();
+        lock(&self.0).committing = TouchedKeys::default();
         outcome
     }
 }
 
-impl Set {
+impl PrefetchedRows {
     /// Reads the prefixes that are still registered.
-    pub(super) fn query(&self, session: &mut Session) -> Result<(), Fault> {
+    pub(super) fn query(&self, session: &mut Session) -> Result<(), PgSessionError> {
         let starts: Vec<Vec<u8>> = lock(&self.rows).keys().cloned().collect();
         let ends: Vec<Vec<u8>> = starts.iter().map(|prefix| range_end(prefix)).collect();
         let sql = format!(

@@ -4,7 +4,7 @@ use cresset_protocol::ids::ObjectUuid;
 use minicbor::{Decode, Encode};
 
 use super::layout::FILES;
-use super::writes::Writes;
+use super::writes::PostgresBatch;
 use crate::schema::{Cf, sighted_event};
 
 /// Events with changed sightings that the row names. A reader that missed more assumes that all have changed.
@@ -13,10 +13,10 @@ const SIGHTED_MAX: usize = 32;
 /// What the writer's latest commits changed. After a change of writer, everything counts as changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Changes {
+pub struct ReplicaChanges {
     /// The change feed has grown.
     pub objects: bool,
-    /// [`Files`](super::Files) were written or deleted.
+    /// [`PostgresFiles`](super::PostgresFiles) were written or deleted.
     pub files: bool,
     /// Drafts or submitted documents were added, changed or removed.
     pub drafts: bool,
@@ -27,7 +27,7 @@ pub struct Changes {
 /// Counts the commits of one epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub(super) struct Counters {
+pub(super) struct CommitCounters {
     #[n(0)]
     pub(super) epoch: u64,
     #[n(1)]
@@ -45,7 +45,7 @@ pub(super) struct Counters {
     drafts: u64,
 }
 
-impl Counters {
+impl CommitCounters {
     pub(super) fn new(epoch: u64) -> Self {
         Self { epoch, ..Self::default() }
     }
@@ -55,7 +55,7 @@ impl Counters {
         (self.epoch, self.commits)
     }
 
-    pub(super) fn count(&mut self, writes: &Writes) {
+    pub(super) fn count(&mut self, writes: &PostgresBatch) {
         self.commits += 1;
         self.objects += u64::from(writes.family(Cf::Change.name()).is_some());
         self.files += u64::from(writes.family(FILES).is_some());
@@ -72,13 +72,13 @@ impl Counters {
         }
     }
 
-    pub(super) fn since(&self, earlier: &Self) -> Changes {
+    pub(super) fn since(&self, earlier: &Self) -> ReplicaChanges {
         if self.epoch != earlier.epoch || self.commits < earlier.commits {
-            return Changes { objects: true, files: true, drafts: true, sighted: None };
+            return ReplicaChanges { objects: true, files: true, drafts: true, sighted: None };
         }
         let count = self.sightings.checked_sub(earlier.sightings).and_then(|count| usize::try_from(count).ok());
         let sighted = count.and_then(|count| self.sighted.get(self.sighted.len().checked_sub(count)?..));
-        Changes {
+        ReplicaChanges {
             objects: self.objects != earlier.objects,
             files: self.files != earlier.files,
             drafts: self.drafts != earlier.drafts,

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use super::files::Files;
+use super::files::PostgresFiles;
 use super::follower::{Follower, ReadFrom};
-use super::progress::Changes;
+use super::progress::ReplicaChanges;
 use super::servers::Servers;
 use super::tables::{Databases, Tables};
 use crate::error::PostgresError;
@@ -63,13 +63,13 @@ impl Replica {
     }
 
     /// Calls `listener` on a polling thread after the writer has committed anything. It must not block.
-    pub fn on_change(&self, listener: impl Fn(&Changes) + Send + Sync + 'static) {
+    pub fn on_change(&self, listener: impl Fn(&ReplicaChanges) + Send + Sync + 'static) {
         self.main.subscribe(Box::new(listener));
     }
 
     /// The hub's files, for reading.
-    pub fn files(&self) -> Files {
-        Files(self.databases().main)
+    pub fn files(&self) -> PostgresFiles {
+        PostgresFiles(self.databases().main)
     }
 
     pub(crate) fn databases(&self) -> Databases {

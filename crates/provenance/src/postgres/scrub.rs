@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use postgres::error::SqlState;
 
-use super::connection::{Fault, Session};
+use super::connection::{PgSessionError, Session};
 use super::layout::{FILES, KEY_SLOTS, STATE};
 use super::lock;
-use super::pages::Pages;
+use super::pages::PagedRows;
 use super::scrub_queue::DUE;
-use super::servers::Purpose;
+use super::servers::ConnectionPurpose;
 use super::tables::Tables;
 use super::writer::Writer;
-use super::writes::{Durability, Writes};
+use super::writes::{Durability, PostgresBatch};
 use crate::error::PostgresError;
 use crate::schema::Cf;
 
@@ -24,10 +24,10 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 const TABLE_BYTES_MAX: i64 = 64 << 20;
 
 /// A row that asks for a rewrite: its key and the family.
-type Request = (Vec<u8>, Vec<u8>);
+type ScrubRequest = (Vec<u8>, Vec<u8>);
 
 /// Scrubs in the background until the lease ends.
-pub(super) fn start(writer: &Arc<Writer>) -> Result<(), Fault> {
+pub(super) fn start(writer: &Arc<Writer>) -> Result<(), PgSessionError> {
     let loss = Arc::clone(&writer.loss);
     let writer = Arc::downgrade(writer);
     std::thread::Builder::new().name("postgres-scrub".into()).spawn(move || {
@@ -47,18 +47,18 @@ pub(super) fn start(writer: &Arc<Writer>) -> Result<(), Fault> {
     Ok(())
 }
 
-pub(super) fn requests(writer: &Arc<Writer>) -> Result<Vec<Request>, PostgresError> {
-    Pages::forward(&Tables::Writer(Arc::clone(writer)), STATE, DUE, None).collect()
+pub(super) fn requests(writer: &Arc<Writer>) -> Result<Vec<ScrubRequest>, PostgresError> {
+    PagedRows::forward(&Tables::Writer(Arc::clone(writer)), STATE, DUE, None).collect()
 }
 
 /// Rewrites the tables of these requests, and deletes the requests whose rows are gone. The writer remembers a failure, for its status.
-pub(super) fn rewrite(writer: &Writer, requests: &[Request]) -> Result<(), PostgresError> {
+pub(super) fn rewrite(writer: &Writer, requests: &[ScrubRequest]) -> Result<(), PostgresError> {
     let outcome = try_rewrite(writer, requests);
     *lock(&writer.scrub_failure) = outcome.clone().err();
     outcome
 }
 
-fn try_rewrite(writer: &Writer, requests: &[Request]) -> Result<(), PostgresError> {
+fn try_rewrite(writer: &Writer, requests: &[ScrubRequest]) -> Result<(), PostgresError> {
     if requests.is_empty() {
         return Ok(());
     }
@@ -69,7 +69,7 @@ fn try_rewrite(writer: &Writer, requests: &[Request]) -> Result<(), PostgresErro
             by_family.entry(family).or_default().push(key.clone());
         }
     }
-    let kept = writer.pool.connect(writer.pool.server(), Purpose::Write)?.run(TIMEOUT, move |session| {
+    let kept = writer.pool.connect(writer.pool.server(), ConnectionPurpose::Write)?.run(TIMEOUT, move |session| {
         // Waiting for a lock, behind a dump for example, would block everybody else.
         session.client.batch_execute("SET lock_timeout = '2s'")?;
         let mut kept = BTreeSet::new();
@@ -84,7 +84,7 @@ fn try_rewrite(writer: &Writer, requests: &[Request]) -> Result<(), PostgresErro
         }
         Ok(kept)
     })?;
-    let mut done = Writes::default();
+    let mut done = PostgresBatch::default();
     for (key, _) in requests.iter().filter(|(_, family)| !kept.iter().any(|kept| kept.as_bytes() == family)) {
         done.set(STATE, key, None);
     }
@@ -96,12 +96,12 @@ fn try_rewrite(writer: &Writer, requests: &[Request]) -> Result<(), PostgresErro
 ///
 /// `VACUUM FULL` copies deleted rows that some transaction might still see, and records its horizon as `relfrozenxid`. A request is
 /// committed with its erasure or after it, so the rows are gone if every request is older than that horizon.
-fn rewrite_table(session: &mut Session, family: &str, requests: &[Vec<u8>]) -> Result<bool, Fault> {
+fn rewrite_table(session: &mut Session, family: &str, requests: &[Vec<u8>]) -> Result<bool, PgSessionError> {
     let size: i64 = session.query_one(&format!("SELECT pg_table_size('rows_{family}')"), &[])?.try_get(0)?;
     if !KEY_SLOTS.contains(&family) && size > TABLE_BYTES_MAX {
         return Ok(true);
     }
-    match session.client.batch_execute(&format!("VACUUM FULL rows_{family}")).map_err(Fault::from) {
+    match session.client.batch_execute(&format!("VACUUM FULL rows_{family}")).map_err(PgSessionError::from) {
         Err(fault) if fault.code == Some(SqlState::LOCK_NOT_AVAILABLE) => return Ok(false),
         rewritten => rewritten?,
     }

@@ -13,7 +13,7 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio_postgres_rustls::MakeRustlsConnect;
 use zeroize::Zeroizing;
 
-use super::connection::{CONNECT_TIMEOUT, Connection, Fault};
+use super::connection::{CONNECT_TIMEOUT, Connection, PgSessionError};
 use super::settings::{Address, DatabaseSettings, invalid};
 use crate::error::PostgresError;
 use crate::pinning::PinningVerifier;
@@ -30,7 +30,7 @@ const SESSION_OPTIONS: &str = "-c enable_seqscan=off -c enable_bitmapscan=off -c
 
 /// What a connection is for; `pg_stat_activity` shows it.
 #[derive(Clone, Copy)]
-pub(super) enum Purpose {
+pub(super) enum ConnectionPurpose {
     Read,
     Write,
     Lock,
@@ -78,19 +78,20 @@ impl Servers {
         self.servers.get(server).map_or("", |server| &server.name)
     }
 
-    pub(super) fn application_name(&self, purpose: Purpose) -> String {
+    pub(super) fn application_name(&self, purpose: ConnectionPurpose) -> String {
         let purpose = match purpose {
-            Purpose::Read => "read",
-            Purpose::Write => "write",
-            Purpose::Lock => "lock",
+            ConnectionPurpose::Read => "read",
+            ConnectionPurpose::Write => "write",
+            ConnectionPurpose::Lock => "lock",
         };
         format!("cresset {purpose} {}", self.schema)
     }
 
-    pub(super) fn connect(&self, server: usize, purpose: Purpose) -> Result<Connection, Fault> {
-        let Server { address, threads, .. } = self.servers.get(server).ok_or_else(|| Fault::new("unknown server"))?;
+    pub(super) fn connect(&self, server: usize, purpose: ConnectionPurpose) -> Result<Connection, PgSessionError> {
+        let Server { address, threads, .. } =
+            self.servers.get(server).ok_or_else(|| PgSessionError::new("unknown server"))?;
         if Arc::strong_count(threads) > THREADS_MAX {
-            return Err(Fault::new("earlier connections are still waiting for an answer"));
+            return Err(PgSessionError::new("earlier connections are still waiting for an answer"));
         }
         let mut config = Config::new();
         config
@@ -107,7 +108,7 @@ impl Servers {
             .keepalives_interval(SILENCE_MAX / 4);
         // Read each time, so that a new password needs no restart.
         if let Some(file) = &self.password_file {
-            config.password(password(file).map_err(|error| Fault::new(error.to_string()))?.as_bytes());
+            config.password(password(file).map_err(|error| PgSessionError::new(error.to_string()))?.as_bytes());
         }
         Connection::open(config, self.tls.clone(), server, Arc::clone(threads))
     }
@@ -119,7 +120,7 @@ impl Servers {
             let servers = Arc::clone(self);
             let report = report.clone();
             let ask = move || drop(report.send((server, servers.connect_if_primary(server))));
-            std::thread::Builder::new().name("postgres-find".into()).spawn(ask).map_err(Fault::from)?;
+            std::thread::Builder::new().name("postgres-find".into()).spawn(ask).map_err(PgSessionError::from)?;
         }
         drop(report);
         let mut faults = Vec::new();
@@ -132,15 +133,15 @@ impl Servers {
         Err(self.explain(faults))
     }
 
-    fn connect_if_primary(&self, server: usize) -> Result<Connection, Fault> {
-        let connection = self.connect(server, Purpose::Lock)?;
+    fn connect_if_primary(&self, server: usize) -> Result<Connection, PgSessionError> {
+        let connection = self.connect(server, ConnectionPurpose::Lock)?;
         let is_standby = connection
             .run(CONNECT_TIMEOUT, |session| Ok(session.query_one("SELECT pg_is_in_recovery()", &[])?.try_get(0)?))?;
-        if is_standby { Err(Fault::new("it is a standby")) } else { Ok(connection) }
+        if is_standby { Err(PgSessionError::new("it is a standby")) } else { Ok(connection) }
     }
 
     /// Combines the errors of all servers into one.
-    pub(super) fn explain(&self, mut faults: Vec<(usize, Fault)>) -> PostgresError {
+    pub(super) fn explain(&self, mut faults: Vec<(usize, PgSessionError)>) -> PostgresError {
         faults.sort_by_key(|(server, _)| *server);
         let each = faults.iter().map(|(server, fault)| format!("{}: {}", self.host(*server), fault.detail));
         let detail = each.collect::<Vec<_>>().join("; ");

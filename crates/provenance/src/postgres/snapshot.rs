@@ -3,8 +3,8 @@
 use super::Row;
 use super::connection::{CONNECT_TIMEOUT, Connection};
 use super::layout::{FILES, KEY_SLOTS};
-use super::pages::Pages;
-use super::servers::Purpose;
+use super::pages::PagedRows;
+use super::servers::ConnectionPurpose;
 use super::tables::{Databases, Tables};
 use crate::error::{PostgresError, Result};
 use crate::schema::Cf;
@@ -27,17 +27,17 @@ impl<'a> Snapshot<'a> {
     }
 
     pub(crate) fn rows(&self, cf: Cf) -> impl Iterator<Item = Result<Row, PostgresError>> {
-        Pages::in_transaction(&self.databases.main, &self.main, cf.name())
+        PagedRows::in_transaction(&self.databases.main, &self.main, cf.name())
     }
 
     /// The hub's files, each with its directory and name.
     pub(crate) fn files(&self) -> impl Iterator<Item = Result<Row, PostgresError>> {
-        Pages::in_transaction(&self.databases.main, &self.main, FILES)
+        PagedRows::in_transaction(&self.databases.main, &self.main, FILES)
     }
 
     /// The rows of each table of data keys.
     pub(crate) fn key_slots(&self) -> impl Iterator<Item = impl Iterator<Item = Result<Row, PostgresError>>> {
-        KEY_SLOTS.into_iter().map(|family| Pages::in_transaction(&self.databases.keys, &self.keys, family))
+        KEY_SLOTS.into_iter().map(|family| PagedRows::in_transaction(&self.databases.keys, &self.keys, family))
     }
 
     /// Ends the transactions. Fails if this process has lost its lease, because it may then have read a commit that no standby has.
@@ -51,7 +51,7 @@ impl<'a> Snapshot<'a> {
 
 fn begin(tables: &Tables) -> Result<Connection, PostgresError> {
     tables.ensure_held()?;
-    let connection = tables.pool().connect(tables.pool().server(), Purpose::Read)?;
+    let connection = tables.pool().connect(tables.pool().server(), ConnectionPurpose::Read)?;
     connection.run(CONNECT_TIMEOUT, |session| Ok(session.client.batch_execute(BEGIN)?))?;
     Ok(connection)
 }

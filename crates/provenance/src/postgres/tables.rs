@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use super::connection::{CONNECT_TIMEOUT, Fault, Session};
+use super::connection::{CONNECT_TIMEOUT, PgSessionError, Session};
 use super::follower::Follower;
 use super::pool::Pool;
-use super::prefetched::Set;
+use super::prefetched::PrefetchedRows;
 use super::writer::Writer;
-use super::writes::{Durability, Writes};
+use super::writes::{Durability, PostgresBatch};
 use super::{Row, scrub_queue};
 use crate::error::PostgresError;
 
@@ -90,7 +90,11 @@ impl Tables {
 
     /// Reads all rows with these prefixes, and serves them from memory for as long as the set is held. Only a writer learns of every
     /// commit, so others prefetch nothing.
-    pub(crate) fn prefetch(&self, family: &'static str, prefixes: impl Iterator<Item = Vec<u8>>) -> Option<Arc<Set>> {
+    pub(crate) fn prefetch(
+        &self,
+        family: &'static str,
+        prefixes: impl Iterator<Item = Vec<u8>>,
+    ) -> Option<Arc<PrefetchedRows>> {
         let Self::Writer(writer) = self else { return None };
         let prefixes = prefixes.take(PREFETCHED_MAX).collect::<Vec<_>>();
         if prefixes.len() < PREFETCHED_MIN || writer.lost().is_some() {
@@ -119,7 +123,7 @@ impl Tables {
         self.read(move |session| Ok(session.query_one(&sql, &[])?.try_get::<_, i64>(0)?.unsigned_abs()))
     }
 
-    pub(crate) fn commit(&self, writes: Writes, durability: Durability) -> Result<(), PostgresError> {
+    pub(crate) fn commit(&self, writes: PostgresBatch, durability: Durability) -> Result<(), PostgresError> {
         match self {
             Self::Writer(writer) => writer.commit(writes, durability),
             Self::Reader(follower) => {
@@ -131,14 +135,14 @@ impl Tables {
 
     /// Writes one row, durably.
     pub(crate) fn put(&self, family: &'static str, key: &[u8], value: &[u8]) -> Result<(), PostgresError> {
-        let mut writes = Writes::default();
+        let mut writes = PostgresBatch::default();
         writes.set(family, key, Some(value));
         self.commit(writes, Durability::Replicated)
     }
 
     /// Schedules the removal of a column family's deleted rows from the server's files.
     pub(crate) fn scrub(&self, family: &str) -> Result<(), PostgresError> {
-        let mut writes = Writes::default();
+        let mut writes = PostgresBatch::default();
         scrub_queue::request(&mut writes, family);
         self.commit(writes, Durability::Deferred)
     }
@@ -176,7 +180,7 @@ impl Tables {
     /// Runs a read, retrying connection failures for long enough that a replica can switch servers.
     pub(super) fn read<T: Send + 'static>(
         &self,
-        job: impl Fn(&mut Session) -> Result<T, Fault> + Send + Sync + 'static,
+        job: impl Fn(&mut Session) -> Result<T, PgSessionError> + Send + Sync + 'static,
     ) -> Result<T, PostgresError> {
         let job = Arc::new(job);
         let mut first_failure = None;
@@ -188,7 +192,9 @@ impl Tables {
                 Err(fault) => fault,
             };
             if !fault.is_transient() || first_failure.get_or_insert_with(Instant::now).elapsed() >= CONNECT_TIMEOUT {
-                return Err(Fault { detail: format!("{}: {}", self.pool().host(), fault.detail), ..fault }.into());
+                return Err(
+                    PgSessionError { detail: format!("{}: {}", self.pool().host(), fault.detail), ..fault }.into()
+                );
             }
             std::thread::sleep(RETRY_PERIOD);
         }

@@ -11,14 +11,14 @@ use aws_lc_rs::digest::{SHA256, digest};
 use cresset_protocol::codec;
 
 use super::check::check;
-use super::connection::{CONNECT_TIMEOUT, Connection, Fault, READ_TIMEOUT, Session, WRITE_TIMEOUT};
+use super::connection::{CONNECT_TIMEOUT, Connection, PgSessionError, READ_TIMEOUT, Session, WRITE_TIMEOUT};
 use super::layout::{self, COUNTERS, LAYOUT, STATE};
 use super::lock;
 use super::pool::Pool;
-use super::prefetched::Prefetched;
-use super::progress::Counters;
-use super::servers::{Purpose, SILENCE_MAX, Servers};
-use super::writes::{Durability, Writes};
+use super::prefetched::PrefetchRegistry;
+use super::progress::CommitCounters;
+use super::servers::{ConnectionPurpose, SILENCE_MAX, Servers};
+use super::writes::{Durability, PostgresBatch};
 use crate::error::PostgresError;
 
 const RENEWAL_PERIOD: Duration = Duration::from_secs(1);
@@ -29,28 +29,28 @@ const BYTES_PER_SECOND_MIN: usize = 256 << 10;
 
 /// Why a lease has ended. Its writers share it.
 #[derive(Default)]
-pub(super) struct Loss {
+pub(super) struct LeaseLoss {
     reason: Mutex<Option<String>>,
     happened: Condvar,
 }
 
 pub(crate) struct Writer {
     pub(super) pool: Pool,
-    pub(super) prefetched: Prefetched,
+    pub(super) prefetched: PrefetchRegistry,
     epoch: i64,
     /// The value of `synchronous_commit` for replicated commits.
     synchronous_commit: &'static str,
     /// One commit at a time: none can follow one whose outcome is unknown.
-    commits: Mutex<(Connection, Counters)>,
+    commits: Mutex<(Connection, CommitCounters)>,
     /// When the lock was last known to be held.
     renewed: Arc<Mutex<Instant>>,
     renewal: Mutex<Option<JoinHandle<()>>>,
-    pub(super) loss: Arc<Loss>,
+    pub(super) loss: Arc<LeaseLoss>,
     /// Why the last attempt left erased rows in the server's files.
     pub(super) scrub_failure: Mutex<Option<PostgresError>>,
 }
 
-impl Loss {
+impl LeaseLoss {
     pub(super) fn wait(&self, timeout: Duration) -> Option<String> {
         let waited = self.happened.wait_timeout_while(lock(&self.reason), timeout, |reason| reason.is_none());
         waited.unwrap_or_else(PoisonError::into_inner).0.clone()
@@ -65,21 +65,27 @@ impl Loss {
 }
 
 impl Writer {
-    pub(super) fn try_acquire(servers: &Arc<Servers>, loss: &Arc<Loss>) -> Result<Option<Arc<Self>>, PostgresError> {
+    pub(super) fn try_acquire(
+        servers: &Arc<Servers>,
+        loss: &Arc<LeaseLoss>,
+    ) -> Result<Option<Arc<Self>>, PostgresError> {
         let session = servers.primary()?;
         let status = check(servers, &session)?;
         let synchronous_commit = if status.synchronous_commit == "remote_apply" { "remote_apply" } else { "on" };
         let Some(epoch) = take_over(servers, &session, synchronous_commit)? else { return Ok(None) };
         let renewed = Arc::new(Mutex::new(Instant::now()));
         let pool = Pool::new(servers, session.server, Some(epoch));
-        let commits = Mutex::new((pool.connect(session.server, Purpose::Write)?, Counters::new(epoch.unsigned_abs())));
+        let commits = Mutex::new((
+            pool.connect(session.server, ConnectionPurpose::Write)?,
+            CommitCounters::new(epoch.unsigned_abs()),
+        ));
         let (loss, shared) = (Arc::clone(loss), (Arc::clone(loss), Arc::clone(&renewed)));
         let renewal = std::thread::Builder::new()
             .name("postgres-lease".into())
             .spawn(move || renew(&session, epoch, &shared.0, &shared.1))
-            .map_err(Fault::from)?;
+            .map_err(PgSessionError::from)?;
         let renewal = Mutex::new(Some(renewal));
-        let prefetched = Prefetched::default();
+        let prefetched = PrefetchRegistry::default();
         let scrub_failure = Mutex::default();
         let writer = Arc::new(Self {
             pool,
@@ -117,7 +123,7 @@ impl Writer {
         self.ensure_held()
     }
 
-    pub(super) fn commit(&self, mut writes: Writes, durability: Durability) -> Result<(), PostgresError> {
+    pub(super) fn commit(&self, mut writes: PostgresBatch, durability: Durability) -> Result<(), PostgresError> {
         let mut commits = lock(&self.commits);
         self.ensure_held()?;
         let (connection, counters) = &mut *commits;
@@ -159,10 +165,10 @@ impl Drop for Writer {
 
 /// Takes the lock and returns the new epoch. Once that is replicated, so is everything that earlier writers left.
 fn take_over(servers: &Servers, lock: &Connection, level: &'static str) -> Result<Option<i64>, PostgresError> {
-    let key = digest(&SHA256, servers.application_name(Purpose::Lock).as_bytes());
+    let key = digest(&SHA256, servers.application_name(ConnectionPurpose::Lock).as_bytes());
     let key = i64::from_be_bytes(key.as_ref().first_chunk().copied().unwrap_or_default());
     let schema = servers.schema.clone();
-    let former = servers.application_name(Purpose::Write);
+    let former = servers.application_name(ConnectionPurpose::Write);
     let layout = lock.run(WRITE_TIMEOUT, move |session| {
         let silence = SILENCE_MAX.as_millis();
         session
@@ -190,16 +196,16 @@ fn take_over(servers: &Servers, lock: &Connection, level: &'static str) -> Resul
 }
 
 /// Called after a commit, because a reload that drops the synchronous standby releases waiting commits without a warning.
-fn ensure_still_safe(session: &mut Session, single_server: bool) -> Result<(), Fault> {
+fn ensure_still_safe(session: &mut Session, single_server: bool) -> Result<(), PgSessionError> {
     let sql =
         "SELECT current_setting('fsync') = 'on' AND ($1 OR trim(current_setting('synchronous_standby_names')) <> '')";
     // Discard the SQLSTATE, because this error does not mean that the commit was rolled back.
-    let row = session.query_one(sql, &[&single_server]).map_err(|fault| Fault::new(fault.detail))?;
-    if row.try_get(0)? { Ok(()) } else { Err(Fault::new("fsync or synchronous replication was turned off")) }
+    let row = session.query_one(sql, &[&single_server]).map_err(|fault| PgSessionError::new(fault.detail))?;
+    if row.try_get(0)? { Ok(()) } else { Err(PgSessionError::new("fsync or synchronous replication was turned off")) }
 }
 
 /// Keeps the lock's session busy until the lease ends.
-fn renew(session: &Connection, epoch: i64, loss: &Loss, renewed: &Mutex<Instant>) {
+fn renew(session: &Connection, epoch: i64, loss: &LeaseLoss, renewed: &Mutex<Instant>) {
     while loss.wait(RENEWAL_PERIOD).is_none() {
         let asked = Instant::now();
         let current = session.run(READ_TIMEOUT, |session| {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::connection::{Fault, Session};
+use super::connection::{PgSessionError, Session};
 
 /// When a commit returns.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -14,13 +14,13 @@ pub(crate) enum Durability {
 }
 
 #[derive(Default)]
-pub(crate) struct Writes {
-    families: BTreeMap<&'static str, Family>,
+pub(crate) struct PostgresBatch {
+    families: BTreeMap<&'static str, FamilyWrites>,
     bytes: usize,
 }
 
 #[derive(Default)]
-pub(super) struct Family {
+pub(super) struct FamilyWrites {
     pub(super) ranges: Vec<(Vec<u8>, Vec<u8>)>,
     /// `None` deletes.
     pub(super) rows: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
@@ -28,11 +28,11 @@ pub(super) struct Family {
 
 /// The keys that a batch changes, by family, in order. `None` for a family in which it deletes a range.
 #[derive(Default)]
-pub(super) struct Touched(BTreeMap<&'static str, Option<Vec<Vec<u8>>>>);
+pub(super) struct TouchedKeys(BTreeMap<&'static str, Option<Vec<Vec<u8>>>>);
 
 /// The arguments of `apply`.
 #[derive(Default)]
-struct Steps {
+struct BatchSteps {
     steps: Vec<&'static str>,
     families: Vec<&'static str>,
     ends: Vec<i32>,
@@ -40,7 +40,7 @@ struct Steps {
     values: Vec<Vec<u8>>,
 }
 
-impl Writes {
+impl PostgresBatch {
     pub(crate) const fn bytes(&self) -> usize {
         self.bytes
     }
@@ -59,32 +59,37 @@ impl Writes {
         family.ranges.push((from.to_vec(), end.to_vec()));
     }
 
-    pub(super) fn family(&self, family: &str) -> Option<&Family> {
+    pub(super) fn family(&self, family: &str) -> Option<&FamilyWrites> {
         self.families.get(family)
     }
 
-    pub(super) fn touched(&self) -> Touched {
-        let keys = |family: &Family| family.ranges.is_empty().then(|| family.rows.keys().cloned().collect());
-        Touched(self.families.iter().map(|(name, family)| (*name, keys(family))).collect())
+    pub(super) fn touched(&self) -> TouchedKeys {
+        let keys = |family: &FamilyWrites| family.ranges.is_empty().then(|| family.rows.keys().cloned().collect());
+        TouchedKeys(self.families.iter().map(|(name, family)| (*name, keys(family))).collect())
     }
 
     /// One transaction, in one round trip.
-    pub(super) fn apply(self, session: &mut Session, epoch: i64, synchronous_commit: &str) -> Result<(), Fault> {
-        let mut all = Steps::default();
-        for (name, Family { ranges, rows }) in self.families {
+    pub(super) fn apply(
+        self,
+        session: &mut Session,
+        epoch: i64,
+        synchronous_commit: &str,
+    ) -> Result<(), PgSessionError> {
+        let mut all = BatchSteps::default();
+        for (name, FamilyWrites { ranges, rows }) in self.families {
             ranges.into_iter().for_each(|range| all.add("range", name, vec![range]));
             let (put, deleted): (Vec<_>, Vec<_>) = rows.into_iter().partition(|(_, value)| value.is_some());
             for (step, rows) in [("delete", deleted), ("put", put)] {
                 all.add(step, name, rows.into_iter().map(|(key, value)| (key, value.unwrap_or_default())).collect());
             }
         }
-        let Steps { steps, families, ends, keys, values } = all;
+        let BatchSteps { steps, families, ends, keys, values } = all;
         let sql = "SELECT apply($1, $2, $3, $4, $5, $6, $7)";
         session.commit(sql, &[&epoch, &synchronous_commit, &steps, &families, &ends, &keys, &values]).map(drop)
     }
 }
 
-impl Touched {
+impl TouchedKeys {
     /// Whether a row with this prefix may change.
     pub(super) fn has(&self, family: &str, prefix: &[u8]) -> bool {
         let has_prefix = |keys: &Vec<Vec<u8>>| {
@@ -94,7 +99,7 @@ impl Touched {
     }
 }
 
-impl Steps {
+impl BatchSteps {
     fn add(&mut self, step: &'static str, family: &'static str, rows: Vec<(Vec<u8>, Vec<u8>)>) {
         if rows.is_empty() {
             return;

@@ -5,15 +5,17 @@
 use cresset_protocol::ids::{LeafIndex, LogId};
 
 use crate::error::Result;
-use crate::logs::inbox::{self, Awaits, InboxEntry};
+use crate::logs::inbox::{self, InboxEntry, InboxWaitReason};
 use crate::queues::Queues;
 use crate::schema::{Cf, Key};
+
+pub use self::DeferredRetry as Retry; // former name
 
 const PREFIX: &[u8] = b"deferred/";
 
 /// How a deferred envelope is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Retry {
+pub enum DeferredRetry {
     /// Its leaf is put back into the inbox.
     Inbox,
     /// Its sender keeps it, and delivers it again.
@@ -22,12 +24,12 @@ pub enum Retry {
 
 impl Queues {
     /// Takes a leaf out of the inbox and marks it as deferred. Not synced: losing this only means one more try.
-    pub fn defer(&self, log: &LogId, index: LeafIndex, retry: Retry) -> Result<()> {
+    pub fn defer(&self, log: &LogId, index: LeafIndex, retry: DeferredRetry) -> Result<()> {
         let number = self.logs.number(log)?;
         let leaf = Key::leaf(number, index);
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        batch.put(Cf::Cursor, Key::bytes(PREFIX).then(leaf.as_ref()), [u8::from(retry == Retry::Inbox)]);
+        batch.put(Cf::Cursor, Key::bytes(PREFIX).then(leaf.as_ref()), [u8::from(retry == DeferredRetry::Inbox)]);
         inbox::remove(&mut batch, &[(number, index)])?;
         batch.commit_unsynced()
     }
@@ -37,14 +39,14 @@ impl Queues {
         self.db.scan(Cf::Cursor, PREFIX, None).take(limit).map(|row| row.map(|_| 1u64)).sum()
     }
 
-    /// Resumes up to `limit` deferred leaves and returns the count. Those with [`Retry::Inbox`] go back into the inbox.
+    /// Resumes up to `limit` deferred leaves and returns the count. Those with [`DeferredRetry::Inbox`] go back into the inbox.
     pub fn resume_deferred(&self, limit: usize) -> Result<usize> {
         let mut batch = self.db.batch();
         let mut count = 0;
         for row in self.db.scan(Cf::Cursor, PREFIX, None).take(limit) {
             let (key, is_for_inbox) = row?;
             if let Some(leaf) = key.strip_prefix(PREFIX).filter(|_| *is_for_inbox == [1]) {
-                batch.put_row(Cf::Inbox, leaf, &InboxEntry::new(Awaits::Envelope));
+                batch.put_row(Cf::Inbox, leaf, &InboxEntry::new(InboxWaitReason::Envelope));
             }
             batch.delete(Cf::Cursor, &key);
             count += 1;
@@ -60,7 +62,7 @@ impl Queues {
         let leaf = Key::leaf(self.logs.number(log)?, index);
         let mut batch = self.db.batch();
         batch.delete(Cf::Opening, &leaf);
-        batch.put_row(Cf::Inbox, &leaf, &InboxEntry::new(Awaits::Envelope));
+        batch.put_row(Cf::Inbox, &leaf, &InboxEntry::new(InboxWaitReason::Envelope));
         batch.commit_unsynced()
     }
 }

@@ -4,17 +4,17 @@ use std::io::Write;
 
 use zeroize::Zeroizing;
 
-use crate::db::{Batch, Counter, Held, Row};
-use crate::erasure::{Context, DataKeyId};
+use crate::db::{Batch, Counter, Row, StoredBytes};
+use crate::erasure::{DataKeyId, EncryptionContext};
 use crate::error::{Result, StoreError};
 use crate::objects::{NewPayload, PayloadReader, PayloadWriter, put_status};
 use crate::queues::{Queues, statements};
-use crate::record::{Item, ObjectRecord, ObjectRef, ObjectStatus, Queue, QueueNumber};
+use crate::record::{EncryptedItem, ObjectRecord, ObjectRef, ObjectStatus, Queue, QueueNumber};
 use crate::schema::{Cf, Key, last_number};
 
 /// A reviewer's decision about another hub's object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ruling {
+pub enum HeldObjectDecision {
     /// Serve the object from now on.
     Admit,
     /// Destroy the object.
@@ -23,7 +23,7 @@ pub enum Ruling {
 
 /// A new queue entry with its document.
 #[derive(Debug)]
-pub struct NewEntry {
+pub struct NewQueueEntry {
     /// The summary shown in lists, encoded by the caller.
     pub entry: Vec<u8>,
     /// The document, made from plaintext or by [`Queues::document_writer`] for this queue.
@@ -51,8 +51,8 @@ impl Queue {
         Key::bytes(&[self as u8]).then_number(number.0)
     }
 
-    pub(crate) fn context(self) -> Context {
-        Context::new(&[b"document", &[self as u8]])
+    pub(crate) fn context(self) -> EncryptionContext {
+        EncryptionContext::new(&[b"document", &[self as u8]])
     }
 }
 
@@ -61,10 +61,10 @@ impl Queues {
     ///
     /// # Errors
     /// [`StoreError::DataKeys`] if no data keys are attached.
-    pub fn enqueue(&self, queue: Queue, new: Vec<NewEntry>) -> Result<Vec<QueueNumber>> {
+    pub fn enqueue(&self, queue: Queue, new: Vec<NewQueueEntry>) -> Result<Vec<QueueNumber>> {
         let mut keys = Vec::with_capacity(new.len());
         let mut encrypted = Vec::with_capacity(new.len());
-        for NewEntry { entry, document } in new {
+        for NewQueueEntry { entry, document } in new {
             let (key, document) = self.objects.encrypted(&queue.context(), document)?;
             keys.push(key);
             encrypted.push((entry, document));
@@ -143,7 +143,7 @@ impl Queues {
     pub fn read_document(&self, queue: Queue, number: QueueNumber) -> Result<Option<PayloadReader>> {
         let document = self.stored_document(&queue.document_key(number))?;
         let reader = document.map(|(key, held)| self.objects.open_held(key, &queue.context(), held)).transpose();
-        self.keys.note_read(Item::Document(queue, number), &reader);
+        self.keys.note_read(EncryptedItem::Document(queue, number), &reader);
         reader
     }
 
@@ -184,13 +184,13 @@ impl Queues {
         Ok(self.objects.is_own_key(key, &queue.context(), held)?.then_some(key))
     }
 
-    fn stored_document(&self, at: &Key) -> Result<Option<(DataKeyId, Held)>> {
+    fn stored_document(&self, at: &Key) -> Result<Option<(DataKeyId, StoredBytes)>> {
         let Some(mut row) = self.db.get(Cf::Document, at)? else { return Ok(None) };
         let key = row.first_chunk().copied().map(u64::from_be_bytes);
         let key = DataKeyId(key.ok_or(StoreError::Inconsistent { what: "document" })?);
         let held = match self.db.named_pieces(Cf::Document, at)? {
-            Some(pieces) => Held::Pieces(pieces),
-            None => Held::Whole(row.split_off(DATA_KEY_BYTES)),
+            Some(pieces) => StoredBytes::Pieces(pieces),
+            None => StoredBytes::Whole(row.split_off(DATA_KEY_BYTES)),
         };
         Ok(Some((key, held)))
     }
@@ -199,13 +199,19 @@ impl Queues {
     ///
     /// # Errors
     /// [`StoreError::UnknownLog`], I/O errors; the call can be repeated.
-    pub fn rule_on(&self, number: QueueNumber, object: &ObjectRef, ruling: Ruling, statement: &[u8]) -> Result<()> {
-        if ruling == Ruling::Drop {
+    pub fn rule_on(
+        &self,
+        number: QueueNumber,
+        object: &ObjectRef,
+        ruling: HeldObjectDecision,
+        statement: &[u8],
+    ) -> Result<()> {
+        if ruling == HeldObjectDecision::Drop {
             self.objects.destroy_object(object, ObjectStatus::Dropped)?;
         }
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        if ruling == Ruling::Admit {
+        if ruling == HeldObjectDecision::Admit {
             self.admit(&mut batch, object)?;
         }
         statements::add(&mut batch, vec![statement.to_vec()])?;
@@ -243,11 +249,11 @@ impl Queues {
 const DATA_KEY_BYTES: usize = 8;
 
 /// Writes the data key id, followed by the ciphertext unless that is stored in pieces.
-fn put_document(batch: &mut Batch<'_>, at: &Key, key: DataKeyId, document: &Held) -> Result<()> {
+fn put_document(batch: &mut Batch<'_>, at: &Key, key: DataKeyId, document: &StoredBytes) -> Result<()> {
     let mut row = key.0.to_be_bytes().to_vec();
     match document {
-        Held::Whole(ciphertext) => row.extend_from_slice(ciphertext),
-        Held::Pieces(_) => batch.hold(Cf::Document, at, document)?,
+        StoredBytes::Whole(ciphertext) => row.extend_from_slice(ciphertext),
+        StoredBytes::Pieces(_) => batch.hold(Cf::Document, at, document)?,
     }
     batch.put(Cf::Document, at, row);
     Ok(())

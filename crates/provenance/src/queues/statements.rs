@@ -12,7 +12,7 @@ use crate::schema::{Cf, Key};
 
 const STATEMENTS_PER_ROW: usize = 1_024;
 
-type Run = Vec<(u64, ByteVec)>;
+type StatementRun = Vec<(u64, ByteVec)>;
 
 /// Queues statements. Call it once for a batch, with the commit lock.
 pub(crate) fn add(batch: &mut Batch<'_>, statements: Vec<Vec<u8>>) -> Result<()> {
@@ -20,7 +20,7 @@ pub(crate) fn add(batch: &mut Batch<'_>, statements: Vec<Vec<u8>>) -> Result<()>
         return Ok(());
     }
     let first = next_numbers(batch, "statement", statements.len() as u64)?;
-    let numbered: Run = (first..).zip(statements.into_iter().map(ByteVec::from)).collect();
+    let numbered: StatementRun = (first..).zip(statements.into_iter().map(ByteVec::from)).collect();
     numbered.chunks(STATEMENTS_PER_ROW).for_each(|run| put(batch, run));
     Ok(())
 }
@@ -62,7 +62,7 @@ fn put(batch: &mut Batch<'_>, run: &[(u64, ByteVec)]) {
     }
 }
 
-fn parse(key: &[u8], value: &[u8]) -> Result<Run> {
+fn parse(key: &[u8], value: &[u8]) -> Result<StatementRun> {
     match key.split_first_chunk::<8>() {
         Some((number, [])) => Ok(vec![(u64::from_be_bytes(*number), value.to_vec().into())]),
         Some(_) => decode_row(Cf::Statement, value),
@@ -74,7 +74,7 @@ fn parse(key: &[u8], value: &[u8]) -> Result<Run> {
 mod tests {
     use super::*;
     use crate::catalog::tests::open;
-    use crate::withdrawal::Update;
+    use crate::withdrawal::WithdrawalBatch;
 
     #[test]
     fn statements_leave_their_rows_one_by_one() {
@@ -87,7 +87,7 @@ mod tests {
         let before = store.counts().rows_written;
         for numbers in [1..1_500u64, 1_500..1_503] {
             let statements = numbers.map(|number| number.to_be_bytes().to_vec()).collect();
-            store.update(Update { statements, ..Update::default() }).unwrap();
+            store.update(WithdrawalBatch { statements, ..WithdrawalBatch::default() }).unwrap();
         }
         // Three runs, and the counter twice.
         assert_eq!(store.counts().rows_written - before, 5);

@@ -3,39 +3,39 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use super::Embedded;
+use super::EmbeddedStorePaths;
 use crate::db::{Db, MOVE_KEY, StoreLock, StoreOptions};
 use crate::erasure::{KEK, RESTORED, segments};
 use crate::error::{Result, StoreError};
 use crate::files::{create_private, read_if_present, sync_folder, write_whole};
 use crate::open::open_embedded;
-use crate::postgres::{Databases, Durability, FENCES, KeySlots, Lease, Pages, Writes};
-use crate::record::{IDENTITY_KEY, Identity};
+use crate::postgres::{Databases, Durability, FENCES, KeySlots, Lease, PagedRows, PostgresBatch};
+use crate::record::{IDENTITY_KEY, StoreIdentity};
 use crate::schema::{Cf, SLOTS_PER_SEGMENT, last_number, range_end};
 
 type Row = (Vec<u8>, Vec<u8>);
 type Rows<'a> = Box<dyn Iterator<Item = Result<Row>> + 'a>;
 
 #[derive(Clone, Copy)]
-pub(super) enum Part {
+pub(super) enum MigrationPart {
     Family(Cf),
     Kek,
     Slots,
     Fences,
 }
 
-pub(super) struct Side<'a> {
+pub(super) struct MigrationSide<'a> {
     pub(super) db: Db,
-    rest: Rest<'a>,
+    rest: KeyAndFenceStorage<'a>,
 }
 
 /// Where data keys and fences are.
-enum Rest<'a> {
-    Directories(Embedded<'a>),
+enum KeyAndFenceStorage<'a> {
+    Directories(EmbeddedStorePaths<'a>),
     Tables(&'a Databases, KeySlots),
 }
 
-impl Part {
+impl MigrationPart {
     pub(super) fn all() -> impl Iterator<Item = Self> {
         Cf::ALL.iter().copied().map(Self::Family).chain([Self::Kek, Self::Slots, Self::Fences])
     }
@@ -49,27 +49,30 @@ impl Part {
     }
 }
 
-impl<'a> Side<'a> {
-    pub(super) fn embedded(directories: &Embedded<'a>) -> Result<Self> {
+impl<'a> MigrationSide<'a> {
+    pub(super) fn embedded(directories: &EmbeddedStorePaths<'a>) -> Result<Self> {
         let path = directories.database;
         std::fs::create_dir_all(path).map_err(StoreError::io(path))?;
         let db = open_embedded(path, &StoreOptions::default(), StoreLock::take(path)?)?;
-        Ok(Self { db, rest: Rest::Directories(*directories) })
+        Ok(Self { db, rest: KeyAndFenceStorage::Directories(*directories) })
     }
 
     pub(super) fn postgres(lease: &'a Lease, path: &Path) -> Self {
         let databases = &lease.databases;
-        Self { db: Db::postgres(databases.clone(), path), rest: Rest::Tables(databases, KeySlots::new(databases)) }
+        Self {
+            db: Db::postgres(databases.clone(), path),
+            rest: KeyAndFenceStorage::Tables(databases, KeySlots::new(databases)),
+        }
     }
 
     /// Whether the store has no data apart from internal metadata.
     pub(super) fn is_empty(&self) -> Result<bool> {
-        self.has_none_of(Part::all())
+        self.has_none_of(MigrationPart::all())
     }
 
     /// Whether the store has no identity, and no data in `parts` apart from internal metadata.
-    pub(super) fn has_none_of(&self, parts: impl Iterator<Item = Part>) -> Result<bool> {
-        for part in parts.filter(|part| !matches!(part, Part::Family(Cf::Meta))) {
+    pub(super) fn has_none_of(&self, parts: impl Iterator<Item = MigrationPart>) -> Result<bool> {
+        for part in parts.filter(|part| !matches!(part, MigrationPart::Family(Cf::Meta))) {
             if self.rows(part)?.next().transpose()?.is_some() {
                 return Ok(false);
             }
@@ -82,14 +85,14 @@ impl<'a> Side<'a> {
         Ok(both.is_some_and(|(own, other)| (own.consortium, own.hub) != (other.consortium, other.hub)))
     }
 
-    fn identity(&self) -> Result<Option<Identity>> {
+    fn identity(&self) -> Result<Option<StoreIdentity>> {
         self.db.get_row(Cf::Meta, IDENTITY_KEY)
     }
 
     /// Fails if the store's data keys are not in the configured database.
     pub(super) fn check_keys(&self) -> Result<()> {
         match &self.rest {
-            Rest::Tables(_, slots) if slots.kek()?.is_none() => Ok(slots.ensure_never_used()?),
+            KeyAndFenceStorage::Tables(_, slots) if slots.kek()?.is_none() => Ok(slots.ensure_never_used()?),
             _ => Ok(()),
         }
     }
@@ -97,59 +100,67 @@ impl<'a> Side<'a> {
     /// Whether the data keys came from a backup, and the hub has not run since.
     pub(super) fn is_restored(&self) -> Result<bool> {
         match &self.rest {
-            Rest::Directories(at) => Ok(at.data_keys.join(RESTORED).exists()),
-            Rest::Tables(_, slots) => Ok(slots.are_restored()?),
+            KeyAndFenceStorage::Directories(at) => Ok(at.data_keys.join(RESTORED).exists()),
+            KeyAndFenceStorage::Tables(_, slots) => Ok(slots.are_restored()?),
         }
     }
 
     pub(super) fn mark_restored(&self) -> Result<()> {
         match &self.rest {
-            Rest::Directories(at) => write(at.data_keys, RESTORED, b""),
-            Rest::Tables(_, slots) => Ok(slots.set_restored(true)?),
+            KeyAndFenceStorage::Directories(at) => write(at.data_keys, RESTORED, b""),
+            KeyAndFenceStorage::Tables(_, slots) => Ok(slots.set_restored(true)?),
         }
     }
 
-    pub(super) fn rows(&self, part: Part) -> Result<Rows<'_>> {
+    pub(super) fn rows(&self, part: MigrationPart) -> Result<Rows<'_>> {
         let kek = |wrapped: Option<Vec<u8>>| Box::new(wrapped.into_iter().map(|wrapped| Ok((Vec::new(), wrapped))));
         Ok(match (part, &self.rest) {
-            (Part::Family(cf), _) => {
+            (MigrationPart::Family(cf), _) => {
                 let rows = self.db.scan(cf, &[], None).map(|row| row.map(|(key, value)| (key.into(), value.into())));
                 let is_marker = move |(key, _): &Row| cf == Cf::Meta && key == MOVE_KEY;
                 Box::new(rows.filter(move |row| !row.as_ref().is_ok_and(is_marker)))
             }
-            (Part::Kek, Rest::Directories(at)) => kek(read_if_present(&at.data_keys.join(KEK))?),
-            (Part::Kek, Rest::Tables(_, slots)) => kek(slots.kek()?),
-            (Part::Slots, Rest::Directories(at)) => {
+            (MigrationPart::Kek, KeyAndFenceStorage::Directories(at)) => kek(read_if_present(&at.data_keys.join(KEK))?),
+            (MigrationPart::Kek, KeyAndFenceStorage::Tables(_, slots)) => kek(slots.kek()?),
+            (MigrationPart::Slots, KeyAndFenceStorage::Directories(at)) => {
                 let files = segments::list(at.data_keys)?.into_iter();
                 flatten(files.map(|(segment, path)| segments::used_slots(segment, &path)))
             }
-            (Part::Slots, Rest::Tables(_, slots)) => {
+            (MigrationPart::Slots, KeyAndFenceStorage::Tables(_, slots)) => {
                 let segments = 0..slots.next_id()?.div_ceil(SLOTS_PER_SEGMENT);
                 flatten(segments.map(|segment| Ok(slots.segment(segment)?)))
             }
-            (Part::Fences, Rest::Directories(at)) => Box::new(fence_files(at.fences)?.into_iter().map(Ok)),
-            (Part::Fences, Rest::Tables(databases, _)) => {
-                Box::new(Pages::forward(&databases.main, FENCES, &[], None).map(|row| Ok(row?)))
+            (MigrationPart::Fences, KeyAndFenceStorage::Directories(at)) => {
+                Box::new(fence_files(at.fences)?.into_iter().map(Ok))
+            }
+            (MigrationPart::Fences, KeyAndFenceStorage::Tables(databases, _)) => {
+                Box::new(PagedRows::forward(&databases.main, FENCES, &[], None).map(|row| Ok(row?)))
             }
         })
     }
 
-    pub(super) fn write(&self, part: Part, rows: &[Row]) -> Result<()> {
+    pub(super) fn write(&self, part: MigrationPart, rows: &[Row]) -> Result<()> {
         let slots = || rows.iter().filter_map(|(id, slot)| Some((last_number(id)?, slot.as_slice())));
         match (part, &self.rest) {
-            (Part::Family(cf), _) => self.db.load(cf, rows),
-            (Part::Kek, Rest::Directories(at)) => rows.iter().try_for_each(|(_, kek)| write(at.data_keys, KEK, kek)),
-            (Part::Kek, Rest::Tables(_, to)) => Ok(rows.iter().try_for_each(|(_, kek)| to.set_kek(kek))?),
-            (Part::Slots, Rest::Directories(at)) => {
+            (MigrationPart::Family(cf), _) => self.db.load(cf, rows),
+            (MigrationPart::Kek, KeyAndFenceStorage::Directories(at)) => {
+                rows.iter().try_for_each(|(_, kek)| write(at.data_keys, KEK, kek))
+            }
+            (MigrationPart::Kek, KeyAndFenceStorage::Tables(_, to)) => {
+                Ok(rows.iter().try_for_each(|(_, kek)| to.set_kek(kek))?)
+            }
+            (MigrationPart::Slots, KeyAndFenceStorage::Directories(at)) => {
                 create_private(at.data_keys)?;
                 segments::write_slots(at.data_keys, &slots().collect::<Vec<_>>())
             }
-            (Part::Slots, Rest::Tables(_, to)) => Ok(to.put(slots())?),
-            (Part::Fences, Rest::Directories(at)) => rows.iter().try_for_each(|(name, content)| {
-                let name = str::from_utf8(name).ok().filter(|name| is_fence(name));
-                write(at.fences, name.ok_or(StoreError::Inconsistent { what: "fence" })?, content)
-            }),
-            (Part::Fences, Rest::Tables(databases, _)) => {
+            (MigrationPart::Slots, KeyAndFenceStorage::Tables(_, to)) => Ok(to.put(slots())?),
+            (MigrationPart::Fences, KeyAndFenceStorage::Directories(at)) => {
+                rows.iter().try_for_each(|(name, content)| {
+                    let name = str::from_utf8(name).ok().filter(|name| is_fence(name));
+                    write(at.fences, name.ok_or(StoreError::Inconsistent { what: "fence" })?, content)
+                })
+            }
+            (MigrationPart::Fences, KeyAndFenceStorage::Tables(databases, _)) => {
                 Ok(rows.iter().try_for_each(|(name, content)| databases.main.put(FENCES, name, content))?)
             }
         }
@@ -166,9 +177,9 @@ impl<'a> Side<'a> {
         Cf::ALL.iter().for_each(|cf| self.db.compact(*cf, &[]));
         self.delete_data_keys()?;
         match &self.rest {
-            Rest::Directories(at) => delete_fences(at.fences),
-            Rest::Tables(databases, _) => {
-                let mut writes = Writes::default();
+            KeyAndFenceStorage::Directories(at) => delete_fences(at.fences),
+            KeyAndFenceStorage::Tables(databases, _) => {
+                let mut writes = PostgresBatch::default();
                 writes.delete_range(FENCES, &[], &range_end(&[]));
                 Ok(databases.main.commit(writes, Durability::Replicated)?)
             }
@@ -177,15 +188,15 @@ impl<'a> Side<'a> {
 
     pub(super) fn delete_data_keys(&self) -> Result<()> {
         match &self.rest {
-            Rest::Directories(at) if !at.data_keys.exists() => Ok(()),
-            Rest::Directories(at) => {
+            KeyAndFenceStorage::Directories(at) if !at.data_keys.exists() => Ok(()),
+            KeyAndFenceStorage::Directories(at) => {
                 let files = segments::list(at.data_keys)?
                     .into_values()
                     .chain([KEK, RESTORED].map(|name| at.data_keys.join(name)));
                 files.into_iter().try_for_each(|path| remove(&path))?;
                 sync_folder(at.data_keys)
             }
-            Rest::Tables(_, slots) => Ok(slots.clear().and_then(|()| slots.set_restored(false))?),
+            KeyAndFenceStorage::Tables(_, slots) => Ok(slots.clear().and_then(|()| slots.set_restored(false))?),
         }
     }
 }

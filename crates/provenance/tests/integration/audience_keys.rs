@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cresset_protocol::envelope::{Addressing, HeaderTerms, Relay, StanzaTerms};
+use cresset_protocol::envelope::{Addressing, HeaderParams, RelayScope, StanzaParams};
 use cresset_protocol::ids::{
     AudienceId, GrantSerial, KeyCommitment, KeyPeriod, LeafIndex, LogId, RosterDigest, RosterVersion, SegmentRoot,
     UnixSeconds,
@@ -22,7 +22,7 @@ const ENVELOPE: LeafIndex = LeafIndex(300);
 const DUE: u64 = AUDIENCE_LIFE_S + AUDIENCE_GRACE_S;
 
 fn entry(index: u64) -> Entry {
-    let stanzas = StanzaTerms {
+    let stanzas = StanzaParams {
         roster_version: RosterVersion(1),
         roster_digest: RosterDigest([1; 32]),
         period: KeyPeriod(0),
@@ -33,11 +33,11 @@ fn entry(index: u64) -> Entry {
         ENVELOPE => Addressing::Audience { audience: AUDIENCE },
         _ => return private(index),
     };
-    let terms = HeaderTerms {
+    let terms = HeaderParams {
         consortium: CONSORTIUM,
         log: MIRROR,
         suite: Suite::Hybrid2026.code(),
-        relay: Relay::Members,
+        relay: RelayScope::Members,
         addressing,
         salt: [0; 32],
         padded_bytes: 512,

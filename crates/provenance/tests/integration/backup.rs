@@ -4,9 +4,9 @@
 use std::path::{Path, PathBuf};
 
 use cresset_protocol::ids::{ConsortiumId, LeafIndex, TreeSize, UnixSeconds};
-use cresset_provenance::backup::{Place, RestoreError, latest, restore};
+use cresset_provenance::backup::{BackupFileLocation, RestoreError, latest, restore};
 use cresset_provenance::log_writer::Lane;
-use cresset_provenance::{AppendAnswer, NewLeaf, Store, StoreError, StoreOptions};
+use cresset_provenance::{AppendResponse, NewLeaf, Store, StoreError, StoreOptions};
 
 use crate::support::{CONSORTIUM, LOG, private, store, writer};
 
@@ -15,7 +15,7 @@ const MANY: u64 = 16_000;
 
 fn append(writer: &cresset_provenance::LogWriter, range: std::ops::Range<u64>) {
     let answer = writer.append_and_wait(range.map(|n| NewLeaf::bare(private(n))).collect(), Lane::Urgent);
-    assert!(matches!(answer, AppendAnswer::Signed { .. }), "{answer:?}");
+    assert!(matches!(answer, AppendResponse::Signed { .. }), "{answer:?}");
 }
 
 /// A hub's directory with two backups in `backups`, the second after more leaves.
@@ -76,7 +76,7 @@ fn what_must_not_be_restored_is_refused_by_name() {
     assert!(std::fs::read_dir(target.path()).unwrap().next().is_none());
 
     let (_, manifest) = latest(&backups).unwrap();
-    let table = manifest.files.iter().find(|file| file.place == Place::Pool).unwrap();
+    let table = manifest.files.iter().find(|file| file.place == BackupFileLocation::Pool).unwrap();
     let path = backups.join("files").join(data_encoding::HEXLOWER.encode(&table.digest));
     let mut content = std::fs::read(&path).unwrap();
     content[100] ^= 1;

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cresset_protocol::ids::{LeafIndex, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds};
-use cresset_provenance::backup::{Restored, Staged, other_key_copies};
-use cresset_provenance::fsck::{Fault, Fsck, Part};
+use cresset_provenance::backup::{RestoreOutcome, StagedRestore, other_key_copies};
+use cresset_provenance::fsck::{DamageKind, FsckOptions, StorePart};
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
-use cresset_provenance::queues::{NewEntry, Queue};
-use cresset_provenance::unreadable::{KeyAccess, Unreadable};
-use cresset_provenance::{Reception, Store, StoreError, StoreOptions};
+use cresset_provenance::queues::{NewQueueEntry, Queue};
+use cresset_provenance::unreadable::{KeyAccess, UnreadableCounts};
+use cresset_provenance::{ProcessedLeaf, Store, StoreError, StoreOptions};
 use zeroize::Zeroizing;
 
 use crate::support::{CONSORTIUM, HUB, LOG, store};
@@ -26,7 +26,7 @@ impl Disk {
         let store = disk.open();
         add(&store, 1);
         add(&store, 2);
-        let draft = NewEntry { entry: vec![1], document: Zeroizing::new(b"draft".to_vec()).into() };
+        let draft = NewQueueEntry { entry: vec![1], document: Zeroizing::new(b"draft".to_vec()).into() };
         store.queues.enqueue(Queue::Contribution, vec![draft]).unwrap();
         fs::create_dir(disk.path("national")).unwrap();
         fs::write(disk.path("national/accounts.cbor"), "accounts").unwrap();
@@ -51,8 +51,8 @@ impl Disk {
         folders.iter().for_each(|folder| fs::remove_dir_all(self.path(folder)).unwrap());
     }
 
-    fn restore(&self, name: &str) -> (Restored, Arc<Store>) {
-        let staged = Staged::new(&self.path("backups"), Some(name), self.0.path(), &CONSORTIUM).unwrap();
+    fn restore(&self, name: &str) -> (RestoreOutcome, Arc<Store>) {
+        let staged = StagedRestore::new(&self.path("backups"), Some(name), self.0.path(), &CONSORTIUM).unwrap();
         (staged.commit().unwrap(), self.open())
     }
 }
@@ -78,7 +78,9 @@ fn add(store: &Store, n: u8) {
         retain_until: None,
     };
     let new = NewObject { record, payload: Zeroizing::new(vec![n; 9]).into(), observables: Vec::new() };
-    store.receive(vec![Reception { object: Some(new), ..Reception::nothing(LOG, LeafIndex(n.into())) }]).unwrap();
+    store
+        .receive(vec![ProcessedLeaf { object: Some(new), ..ProcessedLeaf::nothing(LOG, LeafIndex(n.into())) }])
+        .unwrap();
 }
 
 fn reads(store: &Store, n: u8) -> bool {
@@ -86,7 +88,7 @@ fn reads(store: &Store, n: u8) -> bool {
 }
 
 fn unreadable(store: &Store) -> (u64, u64) {
-    let Unreadable { objects, documents } = store.find_unreadable(|| true).unwrap();
+    let UnreadableCounts { objects, documents } = store.find_unreadable(|| true).unwrap();
     (objects, documents)
 }
 
@@ -188,7 +190,7 @@ fn lost_keys_are_counted_also_where_their_slots_were_used_again() {
     assert!(reads(&store, 3));
     // Receiving a new copy makes the object readable again.
     add(&store, 2);
-    assert_eq!(store.recheck_unreadable().unwrap(), Unreadable { objects: 0, documents: 1 });
+    assert_eq!(store.recheck_unreadable().unwrap(), UnreadableCounts { objects: 0, documents: 1 });
     store.discard_unreadable().unwrap();
     assert_eq!((unreadable(&store), store.queues.count(Queue::Contribution, 9).unwrap()), ((0, 0), 0));
 }
@@ -212,9 +214,11 @@ fn fsck_finds_missing_keys_without_the_token() {
     fs::remove_file(disk.path("erase/00000000")).unwrap();
     let store = Store::open(&disk.path("db"), &StoreOptions::default()).unwrap();
     store.attach_key_access(KeyAccess::Locked(disk.path("erase")));
-    let plan = Fsck { consortium: CONSORTIUM, own: LOG, is_signed: &|_, _| true, progress: &|_| {} };
+    let plan = FsckOptions { consortium: CONSORTIUM, own: LOG, is_signed: &|_, _| true, progress: &|_| {} };
     let findings = store.fsck(&plan).unwrap().findings;
-    assert!(findings.iter().any(|finding| (finding.part, finding.fault) == (Part::Objects, Fault::Unreadable)));
-    assert_eq!(store.discard_unreadable().unwrap(), Unreadable { objects: 2, documents: 1 });
+    assert!(
+        findings.iter().any(|finding| (finding.part, finding.fault) == (StorePart::Objects, DamageKind::Unreadable))
+    );
+    assert_eq!(store.discard_unreadable().unwrap(), UnreadableCounts { objects: 2, documents: 1 });
     assert_eq!(store.fsck(&plan).unwrap().findings, []);
 }

@@ -7,10 +7,10 @@ use cresset_protocol::ids::{LeafIndex, LogId, TreeSize};
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::record::{AuditPart, Blinding};
-use cresset_provenance::fsck::{Finding, Fsck, FsckReport, Part, Remedy, Repair};
+use cresset_provenance::fsck::{FsckOptions, FsckReport, RepairAction, RepairOutcome, StoreFinding, StorePart};
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::logs::StoredHead;
-use cresset_provenance::{AppendAnswer, NewLeaf, Store, StoreError, StoreOptions};
+use cresset_provenance::{AppendResponse, NewLeaf, Store, StoreError, StoreOptions};
 
 use crate::support::{CONSORTIUM, LOG, bound, committed, keys, origin, private, public, store, writer};
 
@@ -51,7 +51,7 @@ impl Pair {
                 let (writer, _events) = writer(&at, &own, 1);
                 for first in range.step_by(CALL as usize) {
                     let answer = writer.append_and_wait((first..first + CALL).map(leaf).collect(), Lane::Urgent);
-                    assert!(matches!(answer, AppendAnswer::Signed { .. }), "{answer:?}");
+                    assert!(matches!(answer, AppendResponse::Signed { .. }), "{answer:?}");
                 }
             }
             catch_up(&Store::create(&mirror_at, &StoreOptions::default()).unwrap(), &own);
@@ -83,12 +83,12 @@ impl Pair {
 
     fn look(&self, store: &Store, own: LogId) -> FsckReport {
         let is_signed = |log: &LogId, head: &StoredHead| self.is_signed(log, head);
-        store.fsck(&Fsck { consortium: CONSORTIUM, own, is_signed: &is_signed, progress: &|_| {} }).unwrap()
+        store.fsck(&FsckOptions { consortium: CONSORTIUM, own, is_signed: &is_signed, progress: &|_| {} }).unwrap()
     }
 
-    fn repair(&self, db: &Path, own: LogId) -> (Store, Repair) {
+    fn repair(&self, db: &Path, own: LogId) -> (Store, RepairOutcome) {
         let is_signed = |log: &LogId, head: &StoredHead| self.is_signed(log, head);
-        let plan = Fsck { consortium: CONSORTIUM, own, is_signed: &is_signed, progress: &|_| {} };
+        let plan = FsckOptions { consortium: CONSORTIUM, own, is_signed: &is_signed, progress: &|_| {} };
         Store::repair(db, &StoreOptions::default(), &plan).unwrap()
     }
 
@@ -106,7 +106,7 @@ impl Pair {
     }
 
     /// Corrupts copies of both databases, repairs each from the other hub, and expects full recovery.
-    fn survives(&self, seed: u64, ruin: impl Fn(&Path, &mut Random)) -> Repair {
+    fn survives(&self, seed: u64, ruin: impl Fn(&Path, &mut Random)) -> RepairOutcome {
         let mut last = None;
         for (hub, helper, own) in [("own", "mirror", LOG), ("mirror", "own", ELSEWHERE)] {
             let dir = tempfile::tempdir().unwrap();
@@ -129,8 +129,9 @@ impl Pair {
             assert_eq!(store.logs.frontier(&LOG).unwrap(), peer.logs.frontier(&LOG).unwrap(), "{context}");
             let left = self.look(&store, own);
             // The mirror of these tests holds no envelopes to give back, and no writer signs a pending head here.
-            let is_left = |finding: &&Finding| {
-                finding.remedy != Remedy::Backup && !matches!(finding.part, Part::Envelopes | Part::Heads)
+            let is_left = |finding: &&StoreFinding| {
+                finding.remedy != RepairAction::Backup
+                    && !matches!(finding.part, StorePart::Envelopes | StorePart::Heads)
             };
             let from_peers = left.findings.iter().filter(is_left).count();
             assert_eq!(from_peers, 0, "{context}\n{left:?}");
@@ -218,7 +219,7 @@ fn a_gap_takes_only_the_leaves_that_were_there() {
     content[middle..middle + 64].fill(0x55);
     std::fs::write(&file, content).unwrap();
     let (store, repair) = pair.repair(&db, ELSEWHERE);
-    assert!(repair.found.findings.iter().any(|finding| finding.part == Part::Leaves), "{repair:?}");
+    assert!(repair.found.findings.iter().any(|finding| finding.part == StorePart::Leaves), "{repair:?}");
     let gaps = store.logs.gaps().unwrap();
     let (log, range) = gaps.first().unwrap_or_else(|| panic!("no gap: {repair:?}"));
     let asked = store.logs.entry(log, LeafIndex(range.start));

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use cresset_protocol::ids::{HeaderDigest, LeafIndex, TreeSize, UnixSeconds};
 use cresset_provenance::reception::ForeignEnvelope;
-use cresset_provenance::{DiskTrouble, Reception, Store, StoreError, StoreOptions};
+use cresset_provenance::{ProcessedLeaf, StorageProblem, Store, StoreError, StoreOptions};
 
 use crate::support::{LOG, origin, private};
 
@@ -81,11 +81,11 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
         digest[..4].copy_from_slice(&n.to_be_bytes());
         let bytes = vec![n as u8; 256 << 10].into();
         let envelope = ForeignEnvelope { digest: HeaderDigest(digest), bytes, expires: UnixSeconds(9) };
-        store.receive(vec![Reception { envelope: Some(envelope), ..Reception::nothing(LOG, LeafIndex(0)) }])
+        store.receive(vec![ProcessedLeaf { envelope: Some(envelope), ..ProcessedLeaf::nothing(LOG, LeafIndex(0)) }])
     };
     let refused = (0..1_000).find_map(|n| fill(n).err()).expect("the disk has an end");
     assert!(matches!(refused, StoreError::DiskFull { .. }), "{refused:?}");
-    assert_eq!(store.trouble(), Some(DiskTrouble::Full));
+    assert_eq!(store.trouble(), Some(StorageProblem::Full));
     assert!(commit(100).is_err());
     assert_eq!(store.logs.entry(&LOG, LeafIndex(42)).unwrap(), private(42));
 

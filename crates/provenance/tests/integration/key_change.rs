@@ -9,7 +9,7 @@ use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::key_period::LogKeyPeriod;
 use cresset_protocol::signing::LogKeys;
 use cresset_provenance::log_writer::{Lane, LogKeyNames, LogWriterConfig, SigningPeriod};
-use cresset_provenance::{AppendAnswer, LogWriter, NewLeaf, Store, WriterEvent};
+use cresset_provenance::{AppendResponse, LogWriter, NewLeaf, Store, WriterEvent};
 use cresset_token::{FileKeyStore, KeyStore};
 
 const CHANGEOVER: u64 = 1_800_000_100;
@@ -29,7 +29,7 @@ fn generate(keys: &FileKeyStore, period: usize) -> LogKeys {
     }
 }
 
-fn append(writer: &LogWriter, n: u64) -> AppendAnswer {
+fn append(writer: &LogWriter, n: u64) -> AppendResponse {
     writer.append_and_wait(vec![NewLeaf::bare(crate::support::private(n))], Lane::Urgent)
 }
 
@@ -62,26 +62,26 @@ fn each_time_has_its_keys_and_the_old_ones_are_not_missed() {
         clock: Arc::new(move || UnixSeconds(clock.load(Ordering::Relaxed))),
     };
     let (writer, events) = crate::support::start(&store, Arc::clone(&keys), config);
-    assert!(matches!(append(&writer, 0), AppendAnswer::Signed { .. }));
+    assert!(matches!(append(&writer, 0), AppendResponse::Signed { .. }));
 
     // The roster announces the change: until then nothing is different.
     writer.roster_changed(vec![period(0, 0, Some(CHANGEOVER)), period(1, CHANGEOVER, None)], 1);
-    assert!(matches!(append(&writer, 1), AppendAnswer::Signed { .. }));
+    assert!(matches!(append(&writer, 1), AppendResponse::Signed { .. }));
     assert!(is_signed_with(&store, &pairs[0]) && !is_signed_with(&store, &pairs[1]));
 
     now.store(CHANGEOVER, Ordering::Relaxed);
-    assert!(matches!(append(&writer, 2), AppendAnswer::Signed { .. }));
+    assert!(matches!(append(&writer, 2), AppendResponse::Signed { .. }));
     assert!(is_signed_with(&store, &pairs[1]) && !is_signed_with(&store, &pairs[0]));
 
     // A clock that goes back does not bring the old keys back.
     now.store(CHANGEOVER - 50, Ordering::Relaxed);
-    assert!(matches!(append(&writer, 3), AppendAnswer::Signed { .. }));
+    assert!(matches!(append(&writer, 3), AppendResponse::Signed { .. }));
     assert!(is_signed_with(&store, &pairs[1]));
 
     let old = names(0);
     keys.destroy(&old.p384).unwrap();
     keys.destroy(&old.ml_dsa_65).unwrap();
-    assert!(matches!(append(&writer, 4), AppendAnswer::Signed { size, .. } if size.0 == 5));
+    assert!(matches!(append(&writer, 4), AppendResponse::Signed { size, .. } if size.0 == 5));
 
     now.store(CHANGEOVER, Ordering::Relaxed);
     // Without keys for the current time, nothing is signed and an event reports it.
@@ -92,5 +92,5 @@ fn each_time_has_its_keys_and_the_old_ones_are_not_missed() {
     assert_eq!(store.logs.head(&crate::support::LOG).unwrap().unwrap().head.size.0, 5);
     // Signing resumes once the roster is corrected.
     writer.roster_changed(vec![period(1, CHANGEOVER, None)], 1);
-    assert!(matches!(append(&writer, 6), AppendAnswer::Signed { size, .. } if size.0 == 7));
+    assert!(matches!(append(&writer, 6), AppendResponse::Signed { size, .. } if size.0 == 7));
 }

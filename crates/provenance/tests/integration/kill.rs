@@ -10,7 +10,7 @@ use std::time::Duration;
 use cresset_protocol::ids::{LeafIndex, TreeSize};
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_provenance::log_writer::Lane;
-use cresset_provenance::{AppendAnswer, NewLeaf};
+use cresset_provenance::{AppendResponse, NewLeaf};
 
 use crate::support::{LOG, keys, origin, private, store, writer};
 
@@ -28,7 +28,8 @@ fn child() {
     let (writer, _events) = writer(dir, &store, 1);
     let mut out = std::io::stdout().lock();
     for n in start.. {
-        let AppendAnswer::Signed { first, .. } = writer.append_and_wait(vec![NewLeaf::bare(private(n))], Lane::Urgent)
+        let AppendResponse::Signed { first, .. } =
+            writer.append_and_wait(vec![NewLeaf::bare(private(n))], Lane::Urgent)
         else {
             panic!("leaf {n} was not signed")
         };

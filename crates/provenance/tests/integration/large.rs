@@ -7,11 +7,11 @@ use std::sync::atomic::AtomicBool;
 
 use cresset_protocol::ids::{HeaderDigest, LeafIndex, ObjectRoot, ObjectUuid, ObjectVersion, TreeSize, UnixSeconds};
 use cresset_protocol::log::record::{AuditPart, Blinding};
-use cresset_protocol::log::writer::Pace;
+use cresset_protocol::log::writer::WriterTiming;
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::own_log::PublishKey;
-use cresset_provenance::{AppendAnswer, NewLeaf, Store};
+use cresset_provenance::{AppendResponse, NewLeaf, Store};
 
 use crate::support::flaky::Flaky;
 use crate::support::{HUB, LOG, brisk, keys, opening, private, publish, store, writer, writer_with};
@@ -68,7 +68,7 @@ fn what_waits_in_the_queue_survives_a_restart() {
         let store = store(dir.path());
         let (writer, _events) = writer(dir.path(), &store, 1);
         writer.pause();
-        assert!(matches!(writer.append_and_wait(vec![large(&store, 7)], Lane::Normal), AppendAnswer::Queued));
+        assert!(matches!(writer.append_and_wait(vec![large(&store, 7)], Lane::Normal), AppendResponse::Queued));
     }
     for _ in 0..2 {
         drop(store(dir.path()));
@@ -76,7 +76,7 @@ fn what_waits_in_the_queue_survives_a_restart() {
     let store = store(dir.path());
     let (writer, _events) = writer(dir.path(), &store, 1);
     let answer = writer.append_and_wait(vec![NewLeaf::bare(private(1)), large(&store, 8)], Lane::Normal);
-    assert!(matches!(answer, AppendAnswer::Signed { first: LeafIndex(1), .. }), "{answer:?}");
+    assert!(matches!(answer, AppendResponse::Signed { first: LeafIndex(1), .. }), "{answer:?}");
     assert_is_at(&store, 0, 7);
     assert_is_at(&store, 2, 8);
 }
@@ -90,9 +90,9 @@ fn what_is_set_aside_keeps_its_pieces() {
         let (inner, log_keys) = keys(dir.path());
         let away = Arc::new(Flaky { inner, away: Arc::new(AtomicBool::new(true)) });
         let (writer, _events) =
-            writer_with(dir.path(), &store, 1, away, log_keys, Pace { sign_wait_ms: 100, ..brisk() });
+            writer_with(dir.path(), &store, 1, away, log_keys, WriterTiming { sign_wait_ms: 100, ..brisk() });
         let answer = writer.append_and_wait(vec![NewLeaf::bare(private(1)), large(&store, 7)], Lane::Urgent);
-        assert!(matches!(answer, AppendAnswer::Pending { .. }), "{answer:?}");
+        assert!(matches!(answer, AppendResponse::Pending { .. }), "{answer:?}");
         assert_is_at(&store, 1, 7);
     }
     let store_again = store(dir.path());

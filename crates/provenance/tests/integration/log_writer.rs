@@ -15,14 +15,14 @@ use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::merkle::{prove_inclusion, verify_inclusion};
 use cresset_protocol::log::record::{AuditPart, Blinding};
-use cresset_protocol::log::writer::{Pace, PeerView};
+use cresset_protocol::log::writer::{PeerHeadReport, WriterTiming};
 use cresset_provenance::export::{
-    BackupSelection, BundleScope, Destination, LogSelection, OpeningSelection, RecordSelection,
+    BackupSelection, BundleDestination, BundleScope, LogSelection, OpeningSelection, RecordSelection,
 };
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::queues::Delivery;
-use cresset_provenance::{AppendAnswer, LogWriter, NewLeaf, Store, StoreError, WriterEvent};
+use cresset_provenance::{AppendResponse, LogWriter, NewLeaf, Store, StoreError, WriterEvent};
 
 use crate::support::flaky::Flaky;
 use crate::support::{
@@ -62,7 +62,7 @@ fn an_append_is_signed_stored_provable_and_announced() {
         }],
         ..NewLeaf::bare(publish(4))
     });
-    let AppendAnswer::Signed { first, size } = writer.append_and_wait(batch, Lane::Urgent) else { panic!() };
+    let AppendResponse::Signed { first, size } = writer.append_and_wait(batch, Lane::Urgent) else { panic!() };
     assert_eq!((first, size), (LeafIndex(0), TreeSize(5)));
     check_log(dir.path(), &store);
     let tree = store.logs.tree(&LOG).unwrap();
@@ -90,9 +90,9 @@ fn a_repeated_publish_is_answered_with_the_first_index() {
     let (writer, _events) = writer(dir.path(), &store, 1);
     let keyed = || vec![NewLeaf { publish_key: Some(PublishKey([1; 32])), ..NewLeaf::bare(private(1)) }];
     let first = writer.append_and_wait(keyed(), Lane::Urgent);
-    assert!(matches!(first, AppendAnswer::Signed { first: LeafIndex(0), .. }));
+    assert!(matches!(first, AppendResponse::Signed { first: LeafIndex(0), .. }));
     let again = writer.append_and_wait(keyed(), Lane::Urgent);
-    assert!(matches!(again, AppendAnswer::Repeated { first: Some(LeafIndex(0)) }), "{again:?}");
+    assert!(matches!(again, AppendResponse::Repeated { first: Some(LeafIndex(0)) }), "{again:?}");
     assert_eq!(store.logs.log_size(&LOG).unwrap(), TreeSize(1));
 }
 
@@ -105,11 +105,11 @@ fn a_repetition_of_what_waits_is_answered_and_a_new_view_beside_it_is_not_lost()
     let view = |n: u8| NewLeaf { publish_key: Some(PublishKey([n; 32])), ..NewLeaf::bare(private(u64::from(n))) };
     for _ in 0..2 {
         let answer = writer.append_and_wait(vec![view(1)], Lane::Urgent);
-        assert!(matches!(answer, AppendAnswer::Queued | AppendAnswer::Repeated { .. }), "{answer:?}");
+        assert!(matches!(answer, AppendResponse::Queued | AppendResponse::Repeated { .. }), "{answer:?}");
     }
     // The same view for one hub, and a new one for another.
-    assert!(matches!(writer.append_and_wait(vec![view(1), view(2)], Lane::Urgent), AppendAnswer::Queued));
-    writer.peer_head(HubId([9; 16]), PeerView::Nothing);
+    assert!(matches!(writer.append_and_wait(vec![view(1), view(2)], Lane::Urgent), AppendResponse::Queued));
+    writer.peer_head(HubId([9; 16]), PeerHeadReport::Nothing);
     writer.peers_asked();
     let deadline = Instant::now() + Duration::from_secs(20);
     while store.publish_state(&PublishKey([2; 32])).unwrap().is_none_or(|state| state.index.is_none()) {
@@ -125,7 +125,7 @@ fn a_restart_continues_where_the_log_ended() {
         let store = store(dir.path());
         let (writer, _events) = writer(dir.path(), &store, 1);
         let answer = writer.append_and_wait(leaves(run * 300..run * 300 + 300), Lane::Normal);
-        assert!(matches!(answer, AppendAnswer::Signed { first, .. } if first.0 == run * 300), "{answer:?}");
+        assert!(matches!(answer, AppendResponse::Signed { first, .. } if first.0 == run * 300), "{answer:?}");
         check_log(dir.path(), &store);
     }
 }
@@ -138,13 +138,13 @@ fn while_gated_a_publish_is_durable_and_signed_after_the_gate_opens_in_the_next_
         let (writer, events) = writer(dir.path(), &store, 3);
         assert!(matches!(events.recv().unwrap(), WriterEvent::AskPeers));
         let keyed = vec![NewLeaf { publish_key: Some(PublishKey([1; 32])), ..NewLeaf::bare(private(1)) }];
-        assert!(matches!(writer.append_and_wait(keyed, Lane::Urgent), AppendAnswer::Queued));
+        assert!(matches!(writer.append_and_wait(keyed, Lane::Urgent), AppendResponse::Queued));
         assert_eq!(store.publish_state(&PublishKey([1; 32])).unwrap().unwrap().index, None);
         assert_eq!(store.logs.log_size(&LOG).unwrap(), TreeSize(0));
     }
     let store = store(dir.path());
     let (writer, events) = writer(dir.path(), &store, 3);
-    writer.peer_head(HubId([9; 16]), PeerView::Nothing);
+    writer.peer_head(HubId([9; 16]), PeerHeadReport::Nothing);
     writer.peers_asked();
     let signed =
         events.iter().any(|event| matches!(event, WriterEvent::FlushSigned(flush) if flush.entries.len() == 1));
@@ -161,11 +161,11 @@ fn a_heads_leaf_is_said_to_wait_until_it_has_its_place() {
     let (writer, events) = writer(dir.path(), &store, 3);
     let mut heads = private(1);
     heads.leaf.kind = LeafKind::Heads;
-    assert!(matches!(writer.append_and_wait(leaves(0..1), Lane::Urgent), AppendAnswer::Queued));
+    assert!(matches!(writer.append_and_wait(leaves(0..1), Lane::Urgent), AppendResponse::Queued));
     assert!(!writer.status().heads_wait);
-    assert!(matches!(writer.append_and_wait(vec![NewLeaf::bare(heads)], Lane::Urgent), AppendAnswer::Queued));
+    assert!(matches!(writer.append_and_wait(vec![NewLeaf::bare(heads)], Lane::Urgent), AppendResponse::Queued));
     assert!(writer.status().heads_wait);
-    writer.peer_head(HubId([9; 16]), PeerView::Nothing);
+    writer.peer_head(HubId([9; 16]), PeerHeadReport::Nothing);
     writer.peers_asked();
     assert!(events.iter().any(|event| matches!(event, WriterEvent::FlushSigned(_))));
     assert_eq!(store.logs.log_size(&LOG).unwrap(), TreeSize(2));
@@ -182,8 +182,8 @@ fn a_second_writer_of_the_log_is_refused() {
 }
 
 /// A short signing timeout.
-fn impatient() -> Pace {
-    Pace { sign_wait_ms: 200, ..brisk() }
+fn impatient() -> WriterTiming {
+    WriterTiming { sign_wait_ms: 200, ..brisk() }
 }
 
 /// Without a token, the first publish is `Pending` and the second `Queued`. After a restart both are signed.
@@ -196,9 +196,9 @@ fn an_absent_token_loses_nothing() {
         let flaky = Arc::new(Flaky { inner, away: Arc::new(AtomicBool::new(true)) });
         let (writer, events) = writer_with(dir.path(), &store, 1, flaky, log_keys, impatient());
         let first = writer.append_and_wait(leaves(0..1), Lane::Urgent);
-        assert!(matches!(first, AppendAnswer::Pending { first: LeafIndex(0) }), "{first:?}");
+        assert!(matches!(first, AppendResponse::Pending { first: LeafIndex(0) }), "{first:?}");
         let second = writer.append_and_wait(leaves(1..2), Lane::Urgent);
-        assert!(matches!(second, AppendAnswer::Queued), "{second:?}");
+        assert!(matches!(second, AppendResponse::Queued), "{second:?}");
         assert!(events.try_iter().any(|event| matches!(event, WriterEvent::TokenTrouble(_))));
     }
     let store = store(dir.path());
@@ -247,7 +247,7 @@ fn concurrent_callers_share_flushes() {
                 (0..10u64)
                     .map(|call| {
                         match writer.append_and_wait(leaves(start + call * 3..start + call * 3 + 3), Lane::Urgent) {
-                            AppendAnswer::Signed { first, .. } => first.0,
+                            AppendResponse::Signed { first, .. } => first.0,
                             other => panic!("{other:?}"),
                         }
                     })
@@ -324,7 +324,7 @@ fn an_archive_has_the_selected_records_and_no_name_until_it_is_finished() {
         // Leaf n is dated n.
         let period = Period { since: Some(UnixSeconds(254)), until: Some(UnixSeconds(257)) };
         let selection = RecordSelection { period, filter: &mut |index, _, _| Ok(index.0 != 255) };
-        store.write_bundle(Destination::Archive(&archive), &scope, selection)
+        store.write_bundle(BundleDestination::Archive(&archive), &scope, selection)
     };
     drop(write().unwrap());
     assert_eq!(std::fs::read_dir(&out).unwrap().count(), 0);
@@ -361,16 +361,19 @@ fn a_close_leaf_ends_the_log() {
     }
     // A rejected CLOSE leaf does not end the log.
     let too_many = (0..=FLUSH_LEAVES_MAX).map(|_| NewLeaf { publish_key: None, ..close() }).collect();
-    assert!(matches!(log.append_and_wait(too_many, Lane::Normal), AppendAnswer::TooLarge));
+    assert!(matches!(log.append_and_wait(too_many, Lane::Normal), AppendResponse::TooLarge));
     let answer = log.append_and_wait(leaves(50..51), Lane::Normal);
-    assert!(matches!(answer, AppendAnswer::Signed { first: LeafIndex(50), .. }), "{answer:?}");
+    assert!(matches!(answer, AppendResponse::Signed { first: LeafIndex(50), .. }), "{answer:?}");
     let answer = log.append_and_wait(vec![close()], Lane::Normal);
-    assert!(matches!(answer, AppendAnswer::Signed { first: LeafIndex(51), .. }), "{answer:?}");
+    assert!(matches!(answer, AppendResponse::Signed { first: LeafIndex(51), .. }), "{answer:?}");
     let refused = |log: &LogWriter| {
         let answer = log.append_and_wait(leaves(60..61), Lane::Urgent);
-        assert!(matches!(&answer, AppendAnswer::Refused(fault) if matches!(**fault, StoreError::Closed)), "{answer:?}");
+        assert!(
+            matches!(&answer, AppendResponse::Refused(fault) if matches!(**fault, StoreError::Closed)),
+            "{answer:?}"
+        );
         let again = log.append_and_wait(vec![close()], Lane::Normal);
-        assert!(matches!(again, AppendAnswer::Repeated { first: Some(LeafIndex(51)) }), "{again:?}");
+        assert!(matches!(again, AppendResponse::Repeated { first: Some(LeafIndex(51)) }), "{again:?}");
     };
     refused(&log);
     drop(log);

@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, ObjectRoot, ObjectUuid, ObjectVersion, TreeSize, UnixSeconds};
 use cresset_protocol::log::record::{AuditPart, Blinding};
-use cresset_protocol::log::writer::Pace;
+use cresset_protocol::log::writer::WriterTiming;
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::queues::Delivery;
-use cresset_provenance::restored::Settled;
-use cresset_provenance::{AppendAnswer, LogWriter, NewLeaf, Store};
+use cresset_provenance::restored::QueueReconciliation;
+use cresset_provenance::{AppendResponse, LogWriter, NewLeaf, Store};
 use zeroize::Zeroizing;
 
 use crate::support::flaky::Flaky;
@@ -63,7 +63,7 @@ fn full(n: u64) -> NewLeaf {
 fn unsigned(dir: &Path, store: &Arc<Store>) -> LogWriter {
     let (inner, log_keys) = keys(dir);
     let flaky = Arc::new(Flaky { inner, away: Arc::new(AtomicBool::new(true)) });
-    writer_with(dir, store, 1, flaky, log_keys, Pace { sign_wait_ms: 100, ..brisk() }).0
+    writer_with(dir, store, 1, flaky, log_keys, WriterTiming { sign_wait_ms: 100, ..brisk() }).0
 }
 
 /// Asserts that the publish and all its associated data are stored at `index`.
@@ -93,7 +93,7 @@ fn what_was_never_signed_is_cut_and_queued_again() {
         let mut tail: Vec<_> = (0..pending - 1).map(|n| NewLeaf::bare(private(10_000 + n))).collect();
         tail.push(full(7));
         let answer = unsigned(dir.path(), &store).append_and_wait(tail, Lane::Urgent);
-        assert!(matches!(answer, AppendAnswer::Pending { first } if first.0 == signed), "{answer:?}");
+        assert!(matches!(answer, AppendResponse::Pending { first } if first.0 == signed), "{answer:?}");
         assert_is_at(&store, signed + pending - 1, 7);
 
         assert_eq!(store.set_aside_unsigned(&LOG).unwrap(), pending);
@@ -107,7 +107,7 @@ fn what_was_never_signed_is_cut_and_queued_again() {
         // A leaf that a peer knew comes first; then the queue follows.
         store.logs.commit_mirror(&LOG, LeafIndex(signed), &[private(77)], None, &[]).unwrap();
         assert!(store.is_incomplete(&LOG).unwrap());
-        assert_eq!(store.settle_queue(&LOG).unwrap(), Settled { found: 0, waiting: 1 });
+        assert_eq!(store.settle_queue(&LOG).unwrap(), QueueReconciliation { found: 0, waiting: 1 });
     }
 }
 
@@ -117,10 +117,10 @@ fn leaves_that_the_recovered_log_holds_are_not_written_again() {
     let dir = tempfile::tempdir().unwrap();
     let store = store(dir.path());
     let answer = unsigned(dir.path(), &store).append_and_wait(vec![NewLeaf::bare(private(1)), full(7)], Lane::Urgent);
-    assert!(matches!(answer, AppendAnswer::Pending { .. }), "{answer:?}");
+    assert!(matches!(answer, AppendResponse::Pending { .. }), "{answer:?}");
     store.set_aside_unsigned(&LOG).unwrap();
     store.logs.commit_mirror(&LOG, LeafIndex(0), &[private(1), publish(7), private(2)], None, &[]).unwrap();
-    assert_eq!(store.settle_queue(&LOG).unwrap(), Settled { found: 1, waiting: 0 });
+    assert_eq!(store.settle_queue(&LOG).unwrap(), QueueReconciliation { found: 1, waiting: 0 });
     assert_is_at(&store, 1, 7);
 }
 
@@ -130,12 +130,12 @@ fn what_another_node_wrote_takes_nothing_else_out_of_the_queue() {
     let dir = tempfile::tempdir().unwrap();
     let store = store(dir.path());
     let answer = unsigned(dir.path(), &store).append_and_wait(vec![NewLeaf::bare(private(1)), full(7)], Lane::Urgent);
-    assert!(matches!(answer, AppendAnswer::Pending { .. }), "{answer:?}");
+    assert!(matches!(answer, AppendResponse::Pending { .. }), "{answer:?}");
     store.set_aside_unsigned(&LOG).unwrap();
     store.logs.commit_mirror(&LOG, LeafIndex(0), &[private(1), private(2)], None, &[]).unwrap();
-    assert_eq!(store.settle_queue(&LOG).unwrap(), Settled { found: 1, waiting: 1 });
+    assert_eq!(store.settle_queue(&LOG).unwrap(), QueueReconciliation { found: 1, waiting: 1 });
     assert_eq!(store.publish_state(&KEY).unwrap().unwrap().index, None);
-    assert_eq!(store.settle_queue(&LOG).unwrap(), Settled { found: 0, waiting: 1 });
+    assert_eq!(store.settle_queue(&LOG).unwrap(), QueueReconciliation { found: 0, waiting: 1 });
 }
 
 /// Appends that are queued during recovery are signed afterwards.
@@ -150,17 +150,17 @@ fn a_paused_writer_queues_and_a_resumed_one_signs() {
     let (sender, answers) = std::sync::mpsc::channel();
     writer.append(vec![full(7)], Lane::Urgent, Box::new(move |answer| drop(sender.send(answer))));
     writer.pause();
-    assert!(matches!(answers.recv().unwrap(), AppendAnswer::Queued));
+    assert!(matches!(answers.recv().unwrap(), AppendResponse::Queued));
     assert!(!writer.status().gate_open);
     store.set_aside_unsigned(&LOG).unwrap();
-    assert!(matches!(writer.append_and_wait(vec![full(7)], Lane::Urgent), AppendAnswer::Repeated { first: None }));
-    assert!(matches!(writer.append_and_wait(vec![NewLeaf::bare(private(2))], Lane::Normal), AppendAnswer::Queued));
+    assert!(matches!(writer.append_and_wait(vec![full(7)], Lane::Urgent), AppendResponse::Repeated { first: None }));
+    assert!(matches!(writer.append_and_wait(vec![NewLeaf::bare(private(2))], Lane::Normal), AppendResponse::Queued));
     // A paused writer releases the fence.
     drop(cresset_provenance::fence::Fence::open(&dir.path().join("fence"), &crate::support::origin()).unwrap());
 
     away.store(false, Ordering::SeqCst);
     writer.resume().unwrap();
-    let AppendAnswer::Signed { first, .. } = writer.append_and_wait(vec![NewLeaf::bare(private(3))], Lane::Normal)
+    let AppendResponse::Signed { first, .. } = writer.append_and_wait(vec![NewLeaf::bare(private(3))], Lane::Normal)
     else {
         panic!("not signed")
     };
@@ -181,7 +181,7 @@ fn a_closed_generation_gives_back_what_it_did_not_keep() {
         writer.append_and_wait(vec![NewLeaf::bare(private(900)), full(7)], Lane::Urgent);
         writer.pause();
         let queued = NewLeaf { publish_key: Some(PublishKey([2; 32])), ..full(8) };
-        assert!(matches!(writer.append_and_wait(vec![queued], Lane::Urgent), AppendAnswer::Queued));
+        assert!(matches!(writer.append_and_wait(vec![queued], Lane::Urgent), AppendResponse::Queued));
         frontier
     };
     for cut in [2, 0] {
@@ -214,7 +214,7 @@ fn a_queued_publish_that_does_not_stand_is_made_again_and_no_other() {
     writer.pause();
     let other = NewLeaf { publish_key: Some(PublishKey([2; 32])), ..full(8) };
     for leaf in [full(7), other, NewLeaf::bare(private(1))] {
-        assert!(matches!(writer.append_and_wait(vec![leaf], Lane::Normal), AppendAnswer::Queued));
+        assert!(matches!(writer.append_and_wait(vec![leaf], Lane::Normal), AppendResponse::Queued));
     }
     let falls = publish(7);
     for taken in [1, 0] {
@@ -223,7 +223,7 @@ fn a_queued_publish_that_does_not_stand_is_made_again_and_no_other() {
     }
     writer.resume().unwrap();
     let answer = writer.append_and_wait(vec![NewLeaf::bare(private(2))], Lane::Normal);
-    assert!(matches!(answer, AppendAnswer::Signed { first: LeafIndex(2), .. }), "{answer:?}");
+    assert!(matches!(answer, AppendResponse::Signed { first: LeafIndex(2), .. }), "{answer:?}");
     assert_eq!(store.logs.entries(&LOG, 0..9).unwrap(), [publish(8), private(1), private(2)]);
 }
 

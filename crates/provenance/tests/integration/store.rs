@@ -12,16 +12,16 @@ use cresset_protocol::log::merkle::{
     MemoryTree, prove_consistency, prove_inclusion, verify_consistency, verify_inclusion,
 };
 use cresset_protocol::log::writer::Head;
-use cresset_provenance::envelopes::EnvelopeHolding;
-use cresset_provenance::foreign::Fate;
+use cresset_provenance::envelopes::EnvelopeRetention;
+use cresset_provenance::foreign::ObjectDisposition;
 use cresset_provenance::keys::AudienceKeyInfo;
 use cresset_provenance::logs::StoredHead;
-use cresset_provenance::logs::peers::Observation;
+use cresset_provenance::logs::peers::HeadObservation;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
-use cresset_provenance::queues::{Awaits, Delivery, InboxEntry, Queue};
+use cresset_provenance::queues::{Delivery, InboxEntry, InboxWaitReason, Queue};
 use cresset_provenance::reception::ForeignEnvelope;
-use cresset_provenance::store::Identity;
-use cresset_provenance::{Reception, Store, StoreError, StoreOptions};
+use cresset_provenance::store::StoreIdentity;
+use cresset_provenance::{ProcessedLeaf, Store, StoreError, StoreOptions};
 use zeroize::Zeroizing;
 
 use crate::support::{CONSORTIUM, HUB, LOG, keys, name, opening, private, public, publish, store};
@@ -136,7 +136,7 @@ fn opening_a_database_names_what_is_wrong() {
     let first = store(dir.path());
     let second = Store::open(&dir.path().join("db"), &StoreOptions::default());
     assert!(matches!(second, Err(StoreError::Locked { .. })), "{:?}", second.err());
-    let foreign = first.bind(&Identity { consortium: CONSORTIUM, hub: HubId([8; 16]), log: LOG });
+    let foreign = first.bind(&StoreIdentity { consortium: CONSORTIUM, hub: HubId([8; 16]), log: LOG });
     assert!(matches!(foreign, Err(StoreError::Foreign { what: "hub" })));
 }
 
@@ -199,7 +199,7 @@ fn objects_are_found_opened_and_erased_for_good() {
     let name_of = |n: u64| object(n).record.object;
     {
         let store = store(dir.path());
-        let with_object = |n| Reception { object: Some(object(n)), ..Reception::nothing(LOG, LeafIndex(n)) };
+        let with_object = |n| ProcessedLeaf { object: Some(object(n)), ..ProcessedLeaf::nothing(LOG, LeafIndex(n)) };
         store.receive((0..5).map(with_object).collect()).unwrap();
         assert_eq!(store.objects.payload(&name_of(3)).unwrap().unwrap().as_slice(), b"canary-payload-3");
         assert_eq!(store.search("198.51.100.", 10).unwrap().len(), 5);
@@ -318,7 +318,8 @@ fn envelopes_expire_and_erased_ones_are_never_taken_again() {
     let digest = |n: u8| HeaderDigest([n; 32]);
     let receive = |n: u8, bytes: Vec<u8>| {
         let envelope = ForeignEnvelope { digest: digest(n), bytes: bytes.into(), expires: UnixSeconds(u64::from(n)) };
-        let reception = Reception { envelope: Some(envelope), ..Reception::nothing(LOG, LeafIndex(u64::from(n))) };
+        let reception =
+            ProcessedLeaf { envelope: Some(envelope), ..ProcessedLeaf::nothing(LOG, LeafIndex(u64::from(n))) };
         store.receive(vec![reception]).unwrap();
     };
     (1..=4).for_each(|n| receive(n, vec![n; 10_000]));
@@ -330,17 +331,17 @@ fn envelopes_expire_and_erased_ones_are_never_taken_again() {
     for n in [3, 9] {
         receive(n, vec![1]);
         assert_eq!(store.envelopes.envelope(&digest(n)).unwrap(), None);
-        assert_eq!(store.envelopes.status(&digest(n)).unwrap().unwrap().holding, EnvelopeHolding::Erased);
+        assert_eq!(store.envelopes.status(&digest(n)).unwrap().unwrap().holding, EnvelopeRetention::Erased);
     }
     // An erased envelope is not stored, even if another leaf of the same batch carries it.
     let envelope = |n: u8| Some(ForeignEnvelope { digest: digest(n), bytes: vec![n].into(), expires: UnixSeconds(9) });
-    let unwanted = Reception { destroyed: Some(digest(5)), ..Reception::nothing(LOG, LeafIndex(5)) };
-    let beside = Reception { envelope: envelope(5), ..Reception::nothing(LOG, LeafIndex(6)) };
+    let unwanted = ProcessedLeaf { destroyed: Some(digest(5)), ..ProcessedLeaf::nothing(LOG, LeafIndex(5)) };
+    let beside = ProcessedLeaf { envelope: envelope(5), ..ProcessedLeaf::nothing(LOG, LeafIndex(6)) };
     store.receive(vec![unwanted, beside]).unwrap();
     receive(5, vec![1]);
     assert_eq!(store.envelopes.envelope(&digest(5)).unwrap(), None);
     assert_eq!(store.envelopes.expire_envelopes(UnixSeconds(99), u64::MAX, 100).unwrap(), 1);
-    assert_eq!(store.envelopes.status(&digest(3)).unwrap().unwrap().holding, EnvelopeHolding::Erased);
+    assert_eq!(store.envelopes.status(&digest(3)).unwrap().unwrap().holding, EnvelopeRetention::Erased);
 }
 
 #[test]
@@ -349,7 +350,7 @@ fn queues_keys_and_marks_survive_a_reopen() {
     let info = AudienceKeyInfo { serial: GrantSerial(1), granted: UnixSeconds(5), destroy_after: None };
     let delivery =
         Delivery { to: HubId([4; 16]), index: None, body: b"x".to_vec(), attempts: 0, next_try: UnixSeconds(0) };
-    let observation = Observation {
+    let observation = HeadObservation {
         head: Head { size: TreeSize(3), root: NodeHash([1; 32]) },
         heard: UnixSeconds(2),
         confirmed_by: Some(7),
@@ -360,14 +361,14 @@ fn queues_keys_and_marks_survive_a_reopen() {
         store.keys.put_audience_key(&LOG, &AudienceId([2; 32]), &[43; 32], info).unwrap();
         store.keys.retire_audience_key(&LOG, &AudienceId([2; 32]), UnixSeconds(9)).unwrap();
         store.queues.put_delivery(&delivery).unwrap();
-        let awaits = InboxEntry { awaits: Awaits::Key, attempts: 0, next_try: UnixSeconds(10) };
-        let reception = Reception {
+        let awaits = InboxEntry { awaits: InboxWaitReason::Key, attempts: 0, next_try: UnixSeconds(10) };
+        let reception = ProcessedLeaf {
             statement: Some(b"s".to_vec()),
             review: Some(b"r".to_vec()),
             awaits: Some(awaits),
-            ..Reception::nothing(LOG, LeafIndex(5))
+            ..ProcessedLeaf::nothing(LOG, LeafIndex(5))
         };
-        let second = Reception { statement: Some(b"t".to_vec()), ..Reception::nothing(LOG, LeafIndex(6)) };
+        let second = ProcessedLeaf { statement: Some(b"t".to_vec()), ..ProcessedLeaf::nothing(LOG, LeafIndex(6)) };
         store.receive(vec![reception, second]).unwrap();
         store.cursors.set_cursor("c", b"1").unwrap();
         store.logs.put_observation(&HubId([4; 16]), &LOG, &observation).unwrap();
@@ -408,7 +409,7 @@ fn the_oldest_envelopes_of_others_make_room() {
     let receive = |n: u8| {
         let envelope =
             ForeignEnvelope { digest: digest(n), bytes: vec![n; 10_000].into(), expires: UnixSeconds(n.into()) };
-        Reception { envelope: Some(envelope), ..Reception::nothing(LOG, LeafIndex(n.into())) }
+        ProcessedLeaf { envelope: Some(envelope), ..ProcessedLeaf::nothing(LOG, LeafIndex(n.into())) }
     };
     store(dir.path()).receive((10..20).map(receive).collect()).unwrap();
     // Reopen to flush the write-ahead log, because disk usage only counts table and blob files.
@@ -456,7 +457,7 @@ fn what_is_held_of_others_is_destroyed_and_stated() {
         let envelope = Some(envelope);
         let object = Some(object);
         let opening = Some(opening(index));
-        Reception { envelope, object, opening, ..Reception::nothing(MIRROR, LeafIndex(index)) }
+        ProcessedLeaf { envelope, object, opening, ..ProcessedLeaf::nothing(MIRROR, LeafIndex(index)) }
     };
     let refs = [(0, 1), (2, 2), (3, 3)].map(|(index, uuid)| received(index, uuid).object.unwrap().record.object);
     store.receive(vec![received(0, 1), received(2, 2), received(3, 3)]).unwrap();
@@ -471,7 +472,11 @@ fn what_is_held_of_others_is_destroyed_and_stated() {
     let fate = |record: &ObjectRecord, leaf: NodeHash| {
         assert_eq!(leaf, entries[record.object.index.0 as usize].leaf.hash());
         let statement = record.object.uuid.0[..1].to_vec();
-        if record.object.uuid.0[0] == 2 { Fate::Kept(statement) } else { Fate::Destroyed(statement) }
+        if record.object.uuid.0[0] == 2 {
+            ObjectDisposition::Kept(statement)
+        } else {
+            ObjectDisposition::Destroyed(statement)
+        }
     };
     assert_eq!(store.destroy_foreign_objects(&me, fate).unwrap(), 1);
     store.destroy_foreign_envelopes(&me, &own).unwrap();
@@ -492,7 +497,7 @@ fn what_is_held_of_others_is_destroyed_and_stated() {
     assert_eq!(store.destroy_foreign_objects(&me, fate).unwrap(), 0);
     let statements: Vec<Vec<u8>> = store.queues.statements(9).unwrap().into_iter().map(|(_, bytes)| bytes).collect();
     assert_eq!(statements, [vec![1], vec![2], vec![2]]);
-    assert_eq!(store.destroy_foreign_objects(&me, |_, _| Fate::Stated).unwrap(), 0);
+    assert_eq!(store.destroy_foreign_objects(&me, |_, _| ObjectDisposition::Stated).unwrap(), 0);
     assert_eq!(store.queues.statements(9).unwrap().len(), 3);
     let held = store.foreign_holdings(&me, &own).unwrap();
     assert_eq!((held.objects.values().sum::<u64>(), held.envelopes, held.audience_keys), (1, 0, 0));

@@ -6,7 +6,7 @@ use std::path::Path;
 use aws_lc_rs::digest::{Context, SHA256};
 use cresset_protocol::ids::{LeafIndex, LogId, TreeSize};
 use cresset_provenance::log_writer::Lane;
-use cresset_provenance::{AppendAnswer, NewLeaf, StoreError};
+use cresset_provenance::{AppendResponse, NewLeaf, StoreError};
 
 use crate::support::{LOG, private, store, writer};
 
@@ -76,7 +76,7 @@ fn a_stranger_reads_the_exported_log_and_a_second_export_adds_what_is_new() {
     let mut size = 0;
     for more in [1, 299, 212, 600] {
         let leaves = (size..size + more).map(|n| NewLeaf::bare(private(n))).collect();
-        assert!(matches!(writer.append_and_wait(leaves, Lane::Urgent), AppendAnswer::Signed { .. }));
+        assert!(matches!(writer.append_and_wait(leaves, Lane::Urgent), AppendResponse::Signed { .. }));
         size += more;
         let export = store.write_tiles(&LOG, &files).unwrap();
         assert_eq!((export.size, check(&files)), (TreeSize(size), size as usize));
@@ -96,7 +96,7 @@ fn another_log_is_not_completed_with_this_one() {
         let store = store(dir.path());
         let (writer, _events) = writer(dir.path(), &store, 1);
         let leaves = (first..first + 3).map(|n| NewLeaf::bare(private(n))).collect();
-        assert!(matches!(writer.append_and_wait(leaves, Lane::Urgent), AppendAnswer::Signed { .. }));
+        assert!(matches!(writer.append_and_wait(leaves, Lane::Urgent), AppendResponse::Signed { .. }));
         let export = store.write_tiles(&LOG, &files);
         assert_eq!(export.is_ok(), first == 0, "{export:?}");
     }
@@ -110,7 +110,7 @@ fn an_interrupted_export_is_not_completed_with_another_log() {
     let files = dir.path().join("static");
     let (writer, _events) = writer(dir.path(), &store, 1);
     let leaves = (0..3).map(|n| NewLeaf::bare(private(n))).collect();
-    assert!(matches!(writer.append_and_wait(leaves, Lane::Urgent), AppendAnswer::Signed { .. }));
+    assert!(matches!(writer.append_and_wait(leaves, Lane::Urgent), AppendResponse::Signed { .. }));
     store.write_tiles(&LOG, &files).unwrap();
     std::fs::remove_file(files.join("checkpoint")).unwrap();
     let other = LogId([9; 32]);

@@ -16,10 +16,10 @@ use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::key_period::LogKeyPeriod;
 use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
 use cresset_protocol::log::record::{AuditPart, Blinding, Opening, empty_audit};
-use cresset_protocol::log::writer::Pace;
+use cresset_protocol::log::writer::WriterTiming;
 use cresset_protocol::signing::LogKeys;
 use cresset_provenance::log_writer::{LogKeyNames, LogWriterConfig, SigningPeriod};
-use cresset_provenance::store::Identity;
+use cresset_provenance::store::StoreIdentity;
 use cresset_provenance::{LogWriter, Store, WriterEvent};
 use cresset_token::{FileKeyStore, KeyName, KeyStore};
 
@@ -52,7 +52,7 @@ pub(crate) fn store(dir: &Path) -> Arc<Store> {
 /// Gives a store its log, its identity and its data keys.
 pub(crate) fn prepared(store: Store, dir: &Path) -> Arc<Store> {
     store.logs.register_log(&LOG, origin().as_str(), b"manifest").unwrap();
-    store.bind(&Identity { consortium: CONSORTIUM, hub: HUB, log: LOG }).unwrap();
+    store.bind(&StoreIdentity { consortium: CONSORTIUM, hub: HUB, log: LOG }).unwrap();
     let (keys, _) = keys(dir);
     store.attach_data_keys(store.open_data_keys(&dir.join("erase"), &*keys, &name("wrap")).unwrap());
     Arc::new(store)
@@ -65,8 +65,8 @@ pub(crate) fn writer(dir: &Path, store: &Arc<Store>, active_hubs: usize) -> (Log
 }
 
 /// Short intervals, so that tests need not wait.
-pub(crate) fn brisk() -> Pace {
-    Pace { normal_interval_ms: 20, retry_ms: 10, ..Pace::default() }
+pub(crate) fn brisk() -> WriterTiming {
+    WriterTiming { normal_interval_ms: 20, retry_ms: 10, ..WriterTiming::default() }
 }
 
 pub(crate) fn writer_with(
@@ -75,7 +75,7 @@ pub(crate) fn writer_with(
     active_hubs: usize,
     key_store: Arc<dyn KeyStore>,
     keys: LogKeys,
-    pace: Pace,
+    pace: WriterTiming,
 ) -> (LogWriter, Receiver<WriterEvent>) {
     let names = LogKeyNames { p384: name("log-p384"), ml_dsa_65: name("log-ml-dsa") };
     let config = LogWriterConfig {

@@ -19,7 +19,7 @@ pub(crate) struct KeyFiles {
 }
 
 /// Bytes that go to or come from a key file.
-pub(crate) type Sealed = Result<Zeroizing<Vec<u8>>, KeyStoreError>;
+pub(crate) type KeyBytesResult = Result<Zeroizing<Vec<u8>>, KeyStoreError>;
 
 impl KeyFiles {
     pub(crate) fn open(directory: &Path) -> Result<Self, KeyStoreError> {
@@ -40,7 +40,7 @@ impl KeyFiles {
         &self,
         name: &KeyName,
         kind: KeyKind,
-        seal: impl FnOnce(Zeroizing<Vec<u8>>) -> Sealed,
+        seal: impl FnOnce(Zeroizing<Vec<u8>>) -> KeyBytesResult,
     ) -> Result<(), KeyStoreError> {
         let content = seal(generate_secret(kind)?)?;
         let lock = self.directory.lock()?;
@@ -52,7 +52,7 @@ impl KeyFiles {
         &self,
         name: &KeyName,
         kind: KeyKind,
-        unseal: impl FnOnce(Zeroizing<Vec<u8>>) -> Sealed,
+        unseal: impl FnOnce(Zeroizing<Vec<u8>>) -> KeyBytesResult,
     ) -> Result<Arc<SoftwareKey>, KeyStoreError> {
         if let Some((found, key)) = self.loaded.lock().unwrap_or_else(PoisonError::into_inner).get(name) {
             return if *found == kind { Ok(Arc::clone(key)) } else { Err(wrong_kind(name, kind)) };

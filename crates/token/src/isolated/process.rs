@@ -10,7 +10,10 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use super::wire::{Frame, Opened, Opening, Outcome, Reply, Request, encode, read_frame, write_frame};
+use super::wire::{
+    Frame, OpenTokenRequest, OpenTokenResponse, SignerRequest, SignerResponse, SignerResult, encode, read_frame,
+    write_frame,
+};
 use crate::error::KeyStoreError;
 use crate::permits::Permits;
 use crate::pin::Pin;
@@ -26,11 +29,11 @@ static ENDING: AtomicUsize = AtomicUsize::new(0);
 const ENDING_MAX: usize = 8;
 
 /// A process with an open token. Dropping it ends the process.
-pub(super) struct Signer {
+pub(super) struct SignerProcess {
     socket: Mutex<UnixStream>,
     /// Acquired before the deadline starts, so that queueing for a slow token is not mistaken for a hang.
     permits: Permits,
-    calls: Arc<Calls>,
+    calls: Arc<PendingCalls>,
     number: AtomicU64,
 }
 
@@ -45,7 +48,7 @@ pub(super) enum LastLogin {
 }
 
 #[derive(Debug)]
-pub(super) enum StartFault {
+pub(super) enum SignerStartError {
     /// The token or module returned an error before the PIN was sent.
     Refused(KeyStoreError),
     /// The token or module returned an error after the PIN was sent.
@@ -58,41 +61,45 @@ pub(super) enum StartFault {
 
 /// The process ended, or hung and was ended.
 #[derive(Debug)]
-pub(super) struct Lost;
+pub(super) struct SignerLost;
 
 /// State shared between callers and the thread that reads responses.
-struct Calls {
+struct PendingCalls {
     /// `None` once it is killed.
     process: Mutex<Option<Child>>,
     /// Pending calls by request number; `None` once the process is gone.
     waiting: Mutex<Option<BTreeMap<u64, SyncSender<Frame>>>>,
 }
 
-impl Signer {
+impl SignerProcess {
     /// Starts a signer process and has it log in to the token.
     pub(super) fn start(
         config: &Pkcs11Config,
         pin: &Pin,
         last_login: LastLogin,
         command: fn() -> Command,
-    ) -> Result<(Self, Opened), StartFault> {
+    ) -> Result<(Self, OpenTokenResponse), SignerStartError> {
         if ENDING.load(Ordering::Relaxed) >= ENDING_MAX {
-            return Err(StartFault::Lost);
+            return Err(SignerStartError::Lost);
         }
         let cannot = |error: io::Error| {
             let said = format!("the process for the token's module cannot be started: {error}");
-            StartFault::Refused(KeyStoreError::Signer { said })
+            SignerStartError::Refused(KeyStoreError::Signer { said })
         };
         let (mut socket, theirs) = UnixStream::pair().map_err(cannot)?;
         let process =
             command().stdin(Stdio::from(OwnedFd::from(theirs))).stdout(Stdio::null()).spawn().map_err(cannot)?;
-        let calls = Arc::new(Calls { process: Mutex::new(Some(process)), waiting: Mutex::new(Some(BTreeMap::new())) });
+        let calls =
+            Arc::new(PendingCalls { process: Mutex::new(Some(process)), waiting: Mutex::new(Some(BTreeMap::new())) });
         let opened = open(&mut socket, config, pin, last_login);
         let hearing = opened.and_then(|answer| {
             let hearing = socket.try_clone().map_err(cannot)?;
             hearing.set_read_timeout(None).map_err(cannot)?;
             let heard = calls.clone();
-            std::thread::Builder::new().name("signer".into()).spawn(move || heard.hear(hearing)).map_err(cannot)?;
+            std::thread::Builder::new()
+                .name("signer".into())
+                .spawn(move || heard.dispatch_responses(hearing))
+                .map_err(cannot)?;
             Ok(answer)
         });
         match hearing {
@@ -107,21 +114,21 @@ impl Signer {
         }
     }
 
-    pub(super) fn call(&self, request: Request<'_>) -> Result<Result<Frame, KeyStoreError>, Lost> {
+    pub(super) fn call(&self, request: SignerRequest<'_>) -> Result<Result<Frame, KeyStoreError>, SignerLost> {
         let number = self.number.fetch_add(1, Ordering::Relaxed);
-        let ready = encode(&Request { number, ..request }).and_then(|frame| Ok((frame, self.permits.take()?)));
+        let ready = encode(&SignerRequest { number, ..request }).and_then(|frame| Ok((frame, self.permits.take()?)));
         let (frame, _permit) = match ready {
             Ok(ready) => ready,
             Err(error) => return Ok(Err(error)),
         };
         let (sender, answer) = sync_channel(1);
-        self.calls.waiting().as_mut().ok_or(Lost)?.insert(number, sender);
+        self.calls.waiting().as_mut().ok_or(SignerLost)?.insert(number, sender);
         let written = write_frame(&mut *self.socket.lock().unwrap_or_else(PoisonError::into_inner), &frame);
         let answer = written.ok().and_then(|()| answer.recv_timeout(ANSWER_DEADLINE).ok());
         let Some(answer) = answer else {
             // The signer crashed or timed out.
             self.calls.end();
-            return Err(Lost);
+            return Err(SignerLost);
         };
         Ok(content(&answer))
     }
@@ -131,17 +138,17 @@ impl Signer {
     }
 }
 
-impl Drop for Signer {
+impl Drop for SignerProcess {
     fn drop(&mut self) {
         self.calls.end();
     }
 }
 
-impl Calls {
+impl PendingCalls {
     /// Dispatches responses to their callers until the process is gone.
-    fn hear(&self, mut socket: UnixStream) {
+    fn dispatch_responses(&self, mut socket: UnixStream) {
         while let Ok(frame) = read_frame(&mut socket) {
-            let Ok(Reply { number, .. }) = minicbor::decode(&frame) else { break };
+            let Ok(SignerResponse { number, .. }) = minicbor::decode(&frame) else { break };
             let caller = self.waiting().as_mut().and_then(|waiting| waiting.remove(&number));
             // Sending fails only if the caller has timed out.
             let _ = caller.map(|caller| caller.send(frame));
@@ -182,25 +189,26 @@ fn open(
     config: &Pkcs11Config,
     pin: &Pin,
     last_login: LastLogin,
-) -> Result<Opened, StartFault> {
-    let lost = |_| StartFault::Lost;
+) -> Result<OpenTokenResponse, SignerStartError> {
+    let lost = |_| SignerStartError::Lost;
     socket.set_read_timeout(Some(ANSWER_DEADLINE)).map_err(lost)?;
     socket.set_write_timeout(Some(ANSWER_DEADLINE)).map_err(lost)?;
-    write_frame(socket, &encode(&Opening::from(config)).map_err(StartFault::Refused)?).map_err(lost)?;
-    let tries = content(&read_frame(socket).map_err(lost)?).map_err(StartFault::Refused)?;
-    let tries = minicbor::decode(&tries).map_err(|_| StartFault::Refused(garbled()))?;
+    write_frame(socket, &encode(&OpenTokenRequest::from(config)).map_err(SignerStartError::Refused)?).map_err(lost)?;
+    let tries = content(&read_frame(socket).map_err(lost)?).map_err(SignerStartError::Refused)?;
+    let tries = minicbor::decode(&tries).map_err(|_| SignerStartError::Refused(garbled()))?;
     if (last_login, tries) == (LastLogin::Unanswered, FailedTries::Counted) {
-        return Err(StartFault::Refused(KeyStoreError::LoginUnanswered));
+        return Err(SignerStartError::Refused(KeyStoreError::LoginUnanswered));
     }
-    write_frame(socket, pin.expose().as_bytes()).map_err(|_| StartFault::LostWithPin)?;
-    let opened = content(&read_frame(socket).map_err(|_| StartFault::LostWithPin)?);
-    minicbor::decode(&opened.map_err(StartFault::RefusedWithPin)?).map_err(|_| StartFault::RefusedWithPin(garbled()))
+    write_frame(socket, pin.expose().as_bytes()).map_err(|_| SignerStartError::LostWithPin)?;
+    let opened = content(&read_frame(socket).map_err(|_| SignerStartError::LostWithPin)?);
+    minicbor::decode(&opened.map_err(SignerStartError::RefusedWithPin)?)
+        .map_err(|_| SignerStartError::RefusedWithPin(garbled()))
 }
 
 fn content(frame: &Frame) -> Result<Frame, KeyStoreError> {
-    match minicbor::decode::<Reply<'_>>(frame) {
-        Ok(Reply { outcome: Outcome::Done(content), .. }) => Ok(Frame::new(content.to_vec())),
-        Ok(Reply { outcome: Outcome::Refused(refusal), .. }) => Err(refusal.into()),
+    match minicbor::decode::<SignerResponse<'_>>(frame) {
+        Ok(SignerResponse { outcome: SignerResult::Done(content), .. }) => Ok(Frame::new(content.to_vec())),
+        Ok(SignerResponse { outcome: SignerResult::Refused(refusal), .. }) => Err(refusal.into()),
         Err(_) => Err(garbled()),
     }
 }

@@ -12,7 +12,10 @@ use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 use rustix::stdio::dup2_stdin;
 use zeroize::Zeroizing;
 
-use super::wire::{Action, Frame, Opened, Opening, Outcome, Reply, Request, encode, read_frame, write_frame};
+use super::wire::{
+    Frame, KeyOperation, OpenTokenRequest, OpenTokenResponse, SignerRequest, SignerResponse, SignerResult, encode,
+    read_frame, write_frame,
+};
 use crate::error::KeyStoreError;
 use crate::keystore::{KeyName, KeyStore};
 use crate::kind::KeyKind;
@@ -51,7 +54,7 @@ pub fn serve() -> Result<(), ServeError> {
     socket.peer_addr().map_err(|_| ServeError::NotStartedByHub)?;
     // Programs started by the vendor's module must not inherit the hub's socket or keep it open.
     dup2_stdin(File::open("/dev/null")?).map_err(io::Error::from)?;
-    let opening: Opening = minicbor::decode(&read_frame(&mut socket)?).map_err(|_| ServeError::Garbled)?;
+    let opening: OpenTokenRequest = minicbor::decode(&read_frame(&mut socket)?).map_err(|_| ServeError::Garbled)?;
     let config = Pkcs11Config::from(opening);
     // The PIN is asked for only once the module works: one that hangs or crashes at its start never gets to see it.
     tell(&mut socket, Pkcs11KeyStore::look(&config).and_then(|tries| encode(&tries)))?;
@@ -61,8 +64,11 @@ pub fn serve() -> Result<(), ServeError> {
         Err(error) => return tell(&mut socket, Err(error)),
     };
     let workers = store.sessions().clamp(1, WORKERS_MAX);
-    tell(&mut socket, encode(&Opened { has_pq_keys: store.pq_custody() == PqCustody::Token, calls: workers }))?;
-    let signer = Arc::new(Signer { store, calls: Mutex::new(socket.try_clone()?), answers: Mutex::new(socket) });
+    tell(
+        &mut socket,
+        encode(&OpenTokenResponse { has_pq_keys: store.pq_custody() == PqCustody::Token, calls: workers }),
+    )?;
+    let signer = Arc::new(SignerServer { store, calls: Mutex::new(socket.try_clone()?), answers: Mutex::new(socket) });
     let (ended, end) = sync_channel(1);
     for _ in 0..workers {
         let signer = signer.clone();
@@ -76,7 +82,7 @@ pub fn serve() -> Result<(), ServeError> {
 
 /// Replies to the configuration or PIN frame, and propagates any error.
 fn tell(socket: &mut UnixStream, result: Result<Frame, KeyStoreError>) -> Result<(), ServeError> {
-    write_frame(socket, &encode(&Reply { number: 0, outcome: Outcome::of(&result) })?)?;
+    write_frame(socket, &encode(&SignerResponse { number: 0, outcome: SignerResult::of(&result) })?)?;
     Ok(result.map(drop)?)
 }
 
@@ -86,13 +92,13 @@ fn pin(socket: &mut UnixStream) -> Result<Pin, ServeError> {
     Ok(Pin::new(Zeroizing::new(text.to_owned())).map_err(KeyStoreError::from)?)
 }
 
-struct Signer {
+struct SignerServer {
     store: Pkcs11KeyStore,
     calls: Mutex<UnixStream>,
     answers: Mutex<UnixStream>,
 }
 
-impl Signer {
+impl SignerServer {
     /// Takes calls in turn with the other workers until the hub is gone.
     fn work(&self, ended: &SyncSender<()>) {
         while self.answer_one().is_ok() {}
@@ -102,33 +108,33 @@ impl Signer {
 
     fn answer_one(&self) -> Result<(), ServeError> {
         let frame = read_frame(&mut *self.calls.lock().unwrap_or_else(PoisonError::into_inner))?;
-        let request: Request<'_> = minicbor::decode(&frame).map_err(|_| ServeError::Garbled)?;
+        let request: SignerRequest<'_> = minicbor::decode(&frame).map_err(|_| ServeError::Garbled)?;
         let result = self.act(&request);
-        let answer = encode(&Reply { number: request.number, outcome: Outcome::of(&result) })?;
+        let answer = encode(&SignerResponse { number: request.number, outcome: SignerResult::of(&result) })?;
         Ok(write_frame(&mut *self.answers.lock().unwrap_or_else(PoisonError::into_inner), &answer)?)
     }
 
-    fn act(&self, request: &Request<'_>) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {
+    fn act(&self, request: &SignerRequest<'_>) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {
         let store = &self.store;
         let name = &KeyName::new(request.name)?;
         let content = request.content;
         let bytes = match request.action {
-            Action::Generate(KeyKind::P384) => store.generate_p384(name)?.as_bytes().to_vec(),
-            Action::Generate(KeyKind::MlDsa65) => store.generate_ml_dsa_65(name)?.as_bytes().to_vec(),
-            Action::Generate(KeyKind::MlDsa87) => store.generate_ml_dsa_87(name)?.as_bytes().to_vec(),
-            Action::Generate(KeyKind::Wrapping) => store.generate_wrapping(name).map(|()| Vec::new())?,
-            Action::Public(KeyKind::P384) => store.p384(name)?.as_bytes().to_vec(),
-            Action::Public(KeyKind::MlDsa65) => store.ml_dsa_65(name)?.as_bytes().to_vec(),
-            Action::Public(KeyKind::MlDsa87) => store.ml_dsa_87(name)?.as_bytes().to_vec(),
-            Action::Sign(KeyKind::P384) => store.sign_p384(name, content)?.as_bytes().to_vec(),
-            Action::Sign(KeyKind::MlDsa65) => store.sign_ml_dsa_65(name, content)?.as_bytes().to_vec(),
-            Action::Sign(KeyKind::MlDsa87) => store.sign_ml_dsa_87(name, content)?.as_bytes().to_vec(),
-            Action::Public(KeyKind::Wrapping) | Action::Sign(KeyKind::Wrapping) => {
+            KeyOperation::Generate(KeyKind::P384) => store.generate_p384(name)?.as_bytes().to_vec(),
+            KeyOperation::Generate(KeyKind::MlDsa65) => store.generate_ml_dsa_65(name)?.as_bytes().to_vec(),
+            KeyOperation::Generate(KeyKind::MlDsa87) => store.generate_ml_dsa_87(name)?.as_bytes().to_vec(),
+            KeyOperation::Generate(KeyKind::Wrapping) => store.generate_wrapping(name).map(|()| Vec::new())?,
+            KeyOperation::Public(KeyKind::P384) => store.p384(name)?.as_bytes().to_vec(),
+            KeyOperation::Public(KeyKind::MlDsa65) => store.ml_dsa_65(name)?.as_bytes().to_vec(),
+            KeyOperation::Public(KeyKind::MlDsa87) => store.ml_dsa_87(name)?.as_bytes().to_vec(),
+            KeyOperation::Sign(KeyKind::P384) => store.sign_p384(name, content)?.as_bytes().to_vec(),
+            KeyOperation::Sign(KeyKind::MlDsa65) => store.sign_ml_dsa_65(name, content)?.as_bytes().to_vec(),
+            KeyOperation::Sign(KeyKind::MlDsa87) => store.sign_ml_dsa_87(name, content)?.as_bytes().to_vec(),
+            KeyOperation::Public(KeyKind::Wrapping) | KeyOperation::Sign(KeyKind::Wrapping) => {
                 return Err(KeyStoreError::Unsupported { what: "public half or signature of a wrapping key" });
             }
-            Action::Wrap => store.wrap(name, request.context, content)?,
-            Action::Unwrap => return store.unwrap(name, request.context, content),
-            Action::Destroy => store.destroy(name).map(|()| Vec::new())?,
+            KeyOperation::Wrap => store.wrap(name, request.context, content)?,
+            KeyOperation::Unwrap => return store.unwrap(name, request.context, content),
+            KeyOperation::Destroy => store.destroy(name).map(|()| Vec::new())?,
         };
         Ok(Zeroizing::new(bytes))
     }

@@ -11,10 +11,10 @@ use cresset_protocol::signing::{
 };
 use zeroize::Zeroizing;
 
-use super::process::{LastLogin, Signer, StartFault};
-use super::wire::{Action, Frame, Request};
+use super::process::{LastLogin, SignerProcess, SignerStartError};
+use super::wire::{Frame, KeyOperation, SignerRequest};
 use crate::error::KeyStoreError;
-use crate::health::Health;
+use crate::health::KeyStoreHealth;
 use crate::keystore::{KeyName, KeyStore};
 use crate::kind::KeyKind;
 use crate::pin::Pin;
@@ -33,15 +33,15 @@ pub struct IsolatedKeyStore {
     pin: Pin,
     command: fn() -> Command,
     custody: PqCustody,
-    state: Mutex<State>,
-    health: Health,
+    state: Mutex<SignerState>,
+    health: KeyStoreHealth,
     /// Cached public keys, against which returned signatures are verified.
     public: Mutex<BTreeMap<(KeyName, KeyKind), Vec<u8>>>,
 }
 
 #[derive(Default)]
-struct State {
-    signer: Option<Arc<Signer>>,
+struct SignerState {
+    signer: Option<Arc<SignerProcess>>,
     backoff: Backoff,
     last_login: LastLogin,
     /// The token reports a failed attempt after an unanswered login. Clears once an operator has logged in by hand.
@@ -57,32 +57,45 @@ impl IsolatedKeyStore {
     /// Any error of the token or module; [`KeyStoreError::LoginUnanswered`] if the process ends or hangs after receiving the PIN,
     /// and [`KeyStoreError::Signer`] if it does so earlier.
     pub fn open(config: &Pkcs11Config, pin: Pin, command: fn() -> Command) -> Result<Self, KeyStoreError> {
-        let started = Signer::start(config, &pin, LastLogin::Answered, command);
+        let started = SignerProcess::start(config, &pin, LastLogin::Answered, command);
         let (signer, opened) = started.map_err(|fault| match fault {
-            StartFault::Refused(error) | StartFault::RefusedWithPin(error) => error,
+            SignerStartError::Refused(error) | SignerStartError::RefusedWithPin(error) => error,
             // A distinct error, because an automatic restart would submit the same PIN again.
-            StartFault::LostWithPin => KeyStoreError::LoginUnanswered,
-            StartFault::Lost => KeyStoreError::Signer {
+            SignerStartError::LostWithPin => KeyStoreError::LoginUnanswered,
+            SignerStartError::Lost => KeyStoreError::Signer {
                 said: format!("the PKCS#11 module `{}` crashes or hangs when it is started", config.module.display()),
             },
         })?;
         let custody = if opened.has_pq_keys { PqCustody::Token } else { PqCustody::Software };
-        let state = State { signer: Some(Arc::new(signer)), ..State::default() };
+        let state = SignerState { signer: Some(Arc::new(signer)), ..SignerState::default() };
         let config = config.clone();
         let state = Mutex::new(state);
-        Ok(Self { config, pin, command, custody, state, health: Health::default(), public: Mutex::default() })
+        Ok(Self { config, pin, command, custody, state, health: KeyStoreHealth::default(), public: Mutex::default() })
     }
 
-    fn call(&self, action: Action, name: &KeyName, context: &[u8], content: &[u8]) -> Result<Frame, KeyStoreError> {
+    fn call(
+        &self,
+        action: KeyOperation,
+        name: &KeyName,
+        context: &[u8],
+        content: &[u8],
+    ) -> Result<Frame, KeyStoreError> {
         let answer = self.ask(action, name, context, content).inspect_err(|_| self.forget(name));
         self.health.note(&answer);
         answer
     }
 
-    fn ask(&self, action: Action, name: &KeyName, context: &[u8], content: &[u8]) -> Result<Frame, KeyStoreError> {
+    fn ask(
+        &self,
+        action: KeyOperation,
+        name: &KeyName,
+        context: &[u8],
+        content: &[u8],
+    ) -> Result<Frame, KeyStoreError> {
         for _ in 0..ATTEMPTS {
             let signer = self.signer()?;
-            let Ok(answer) = signer.call(Request { number: 0, action, name: name.as_str(), context, content }) else {
+            let Ok(answer) = signer.call(SignerRequest { number: 0, action, name: name.as_str(), context, content })
+            else {
                 tracing::error!("the token's module crashed or hung in its own process; starting it again");
                 continue;
             };
@@ -99,7 +112,7 @@ impl IsolatedKeyStore {
     }
 
     /// Returns the running signer or starts a new one. Concurrent callers wait.
-    fn signer(&self) -> Result<Arc<Signer>, KeyStoreError> {
+    fn signer(&self) -> Result<Arc<SignerProcess>, KeyStoreError> {
         let mut state = self.state();
         if state.is_pin_refused {
             return Err(KeyStoreError::PinRefused);
@@ -114,7 +127,7 @@ impl IsolatedKeyStore {
         if let Some(retry_after) = state.backoff.remaining(Instant::now()) {
             return Err(state.unavailable(retry_after));
         }
-        let fault = match Signer::start(&self.config, &self.pin, state.last_login, self.command) {
+        let fault = match SignerProcess::start(&self.config, &self.pin, state.last_login, self.command) {
             Ok((signer, _)) => {
                 (state.last_login, state.is_pin_withheld) = (LastLogin::Answered, false);
                 return Ok(state.signer.insert(Arc::new(signer)).clone());
@@ -124,20 +137,20 @@ impl IsolatedKeyStore {
         if !state.backoff.has_failed() {
             tracing::error!(?fault, "the token's module cannot be started again; trying every few seconds");
         }
-        state.is_pin_withheld = matches!(fault, StartFault::Refused(KeyStoreError::LoginUnanswered));
+        state.is_pin_withheld = matches!(fault, SignerStartError::Refused(KeyStoreError::LoginUnanswered));
         let retry_after = match fault {
-            StartFault::RefusedWithPin(KeyStoreError::PinRefused | KeyStoreError::PinLocked) => {
+            SignerStartError::RefusedWithPin(KeyStoreError::PinRefused | KeyStoreError::PinLocked) => {
                 state.is_pin_refused = true;
                 return Err(KeyStoreError::PinRefused);
             }
-            StartFault::LostWithPin if state.last_login == LastLogin::Unanswered => {
+            SignerStartError::LostWithPin if state.last_login == LastLogin::Unanswered => {
                 tracing::error!(
                     pause_s = LOGIN_PAUSE.as_secs(),
                     "the token does not respond to logins; pausing login attempts"
                 );
                 state.backoff.close_for(Instant::now(), LOGIN_PAUSE)
             }
-            StartFault::LostWithPin => {
+            SignerStartError::LostWithPin => {
                 state.last_login = LastLogin::Unanswered;
                 state.backoff.close(Instant::now())
             }
@@ -146,13 +159,13 @@ impl IsolatedKeyStore {
         Err(state.unavailable(retry_after))
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, SignerState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn generate(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
         self.forget(name);
-        Ok(self.call(Action::Generate(kind), name, &[], &[])?.to_vec())
+        Ok(self.call(KeyOperation::Generate(kind), name, &[], &[])?.to_vec())
     }
 
     fn public(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
@@ -160,7 +173,7 @@ impl IsolatedKeyStore {
         if let Some(key) = self.known().get(&known) {
             return Ok(key.clone());
         }
-        let key = self.call(Action::Public(kind), name, &[], &[])?.to_vec();
+        let key = self.call(KeyOperation::Public(kind), name, &[], &[])?.to_vec();
         self.known().insert(known, key.clone());
         Ok(key)
     }
@@ -175,7 +188,7 @@ impl IsolatedKeyStore {
     }
 }
 
-impl State {
+impl SignerState {
     fn unavailable(&self, retry_after: Duration) -> KeyStoreError {
         if self.is_pin_withheld { KeyStoreError::LoginUnanswered } else { KeyStoreError::Unavailable { retry_after } }
     }
@@ -224,32 +237,32 @@ impl KeyStore for IsolatedKeyStore {
 
     fn sign_p384(&self, name: &KeyName, message: &[u8]) -> Result<P384Signature, KeyStoreError> {
         let public = self.p384(name)?;
-        let raw = self.call(Action::Sign(KeyKind::P384), name, &[], message)?;
+        let raw = self.call(KeyOperation::Sign(KeyKind::P384), name, &[], message)?;
         release::p384(name, &public, message, &raw).inspect_err(|_| self.forget(name))
     }
 
     fn sign_ml_dsa_65(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa65Signature, KeyStoreError> {
         let public = self.ml_dsa_65(name)?;
-        let raw = self.call(Action::Sign(KeyKind::MlDsa65), name, &[], message)?;
+        let raw = self.call(KeyOperation::Sign(KeyKind::MlDsa65), name, &[], message)?;
         release::ml_dsa_65(name, &public, message, &raw).inspect_err(|_| self.forget(name))
     }
 
     fn sign_ml_dsa_87(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa87Signature, KeyStoreError> {
         let public = self.ml_dsa_87(name)?;
-        let raw = self.call(Action::Sign(KeyKind::MlDsa87), name, &[], message)?;
+        let raw = self.call(KeyOperation::Sign(KeyKind::MlDsa87), name, &[], message)?;
         release::ml_dsa_87(name, &public, message, &raw).inspect_err(|_| self.forget(name))
     }
 
     fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
-        Ok(self.call(Action::Wrap, name, context, secret)?.to_vec())
+        Ok(self.call(KeyOperation::Wrap, name, context, secret)?.to_vec())
     }
 
     fn unwrap(&self, name: &KeyName, context: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {
-        self.call(Action::Unwrap, name, context, wrapped)
+        self.call(KeyOperation::Unwrap, name, context, wrapped)
     }
 
     fn destroy(&self, name: &KeyName) -> Result<(), KeyStoreError> {
         self.forget(name);
-        self.call(Action::Destroy, name, &[], &[]).map(drop)
+        self.call(KeyOperation::Destroy, name, &[], &[]).map(drop)
     }
 }

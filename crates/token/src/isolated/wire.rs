@@ -20,7 +20,7 @@ pub(super) type Frame = Zeroizing<Vec<u8>>;
 
 /// The first frame, which selects the token. The PIN follows in its own frame.
 #[derive(Debug, Encode, Decode, CborLen)]
-pub(super) struct Opening {
+pub(super) struct OpenTokenRequest {
     #[n(0)]
     module: PathBuf,
     #[n(1)]
@@ -35,7 +35,7 @@ pub(super) struct Opening {
 
 /// The response to a successful login.
 #[derive(Debug, Encode, Decode, CborLen)]
-pub(super) struct Opened {
+pub(super) struct OpenTokenResponse {
     #[n(0)]
     pub(super) has_pq_keys: bool,
     /// Maximum number of concurrent calls.
@@ -44,11 +44,11 @@ pub(super) struct Opened {
 }
 
 #[derive(Debug, Encode, Decode, CborLen)]
-pub(super) struct Request<'a> {
+pub(super) struct SignerRequest<'a> {
     #[n(0)]
     pub(super) number: u64,
     #[n(1)]
-    pub(super) action: Action,
+    pub(super) action: KeyOperation,
     #[b(2)]
     pub(super) name: &'a str,
     /// Context of a wrapped secret.
@@ -60,7 +60,7 @@ pub(super) struct Request<'a> {
 }
 
 #[derive(Clone, Copy, Debug, Encode, Decode, CborLen)]
-pub(super) enum Action {
+pub(super) enum KeyOperation {
     #[n(0)]
     Generate(#[n(0)] KeyKind),
     #[n(1)]
@@ -77,22 +77,22 @@ pub(super) enum Action {
 
 /// The response to a request. Responses to the configuration and PIN frames have number 0.
 #[derive(Debug, Encode, Decode, CborLen)]
-pub(super) struct Reply<'a> {
+pub(super) struct SignerResponse<'a> {
     #[n(0)]
     pub(super) number: u64,
     #[b(1)]
-    pub(super) outcome: Outcome<'a>,
+    pub(super) outcome: SignerResult<'a>,
 }
 
 #[derive(Debug, Encode, Decode, CborLen)]
-pub(super) enum Outcome<'a> {
+pub(super) enum SignerResult<'a> {
     #[n(0)]
     Done(#[cbor(b(0), with = "minicbor::bytes")] &'a [u8]),
     #[n(1)]
-    Refused(#[n(0)] Refusal),
+    Refused(#[n(0)] WireKeyStoreError),
 }
 
-impl<'a> Outcome<'a> {
+impl<'a> SignerResult<'a> {
     pub(super) fn of(result: &'a Result<impl AsRef<[u8]>, KeyStoreError>) -> Self {
         match result {
             Ok(content) => Self::Done(content.as_ref()),
@@ -103,7 +103,7 @@ impl<'a> Outcome<'a> {
 
 /// The wire form of [`KeyStoreError`], with the variants that callers distinguish.
 #[derive(Debug, Encode, Decode, CborLen)]
-pub(super) enum Refusal {
+pub(super) enum WireKeyStoreError {
     #[n(0)]
     NotFound(#[n(0)] String),
     #[n(1)]
@@ -132,21 +132,21 @@ pub(super) enum Refusal {
     Other(#[n(0)] String),
 }
 
-impl From<&Pkcs11Config> for Opening {
+impl From<&Pkcs11Config> for OpenTokenRequest {
     fn from(config: &Pkcs11Config) -> Self {
         let Pkcs11Config { module, token, profile, software_keys, sessions, .. } = config.clone();
         Self { module, token, profile, software_keys, sessions }
     }
 }
 
-impl From<Opening> for Pkcs11Config {
-    fn from(Opening { module, token, profile, software_keys, sessions }: Opening) -> Self {
+impl From<OpenTokenRequest> for Pkcs11Config {
+    fn from(OpenTokenRequest { module, token, profile, software_keys, sessions }: OpenTokenRequest) -> Self {
         let pin = PinSource::Fd(FdSource { fd: 0 });
         Self { module, token, pin, profile, software_keys, sessions, isolated: false }
     }
 }
 
-impl From<&KeyStoreError> for Refusal {
+impl From<&KeyStoreError> for WireKeyStoreError {
     fn from(error: &KeyStoreError) -> Self {
         match error {
             KeyStoreError::NotFound { name } => Self::NotFound(name.clone()),
@@ -173,22 +173,22 @@ impl From<&KeyStoreError> for Refusal {
     }
 }
 
-impl From<Refusal> for KeyStoreError {
-    fn from(refusal: Refusal) -> Self {
+impl From<WireKeyStoreError> for KeyStoreError {
+    fn from(refusal: WireKeyStoreError) -> Self {
         match refusal {
-            Refusal::NotFound(name) => Self::NotFound { name },
-            Refusal::AlreadyExists(name) => Self::AlreadyExists { name },
-            Refusal::WrongKind(name, kind) => Self::WrongKind { name, expected: kind.as_str() },
-            Refusal::NotAuthentic(name) => Self::NotAuthentic { name },
-            Refusal::BadLength(len) => Self::BadLength { len: usize::try_from(len).unwrap_or(usize::MAX) },
-            Refusal::PinRefused => Self::PinRefused,
-            Refusal::PinLocked => Self::PinLocked,
-            Refusal::PinNotInitialised => Self::PinNotInitialised,
-            Refusal::NoToken(selector) => Self::NoToken { selector },
-            Refusal::AmbiguousToken(selector) => Self::AmbiguousToken { selector },
-            Refusal::Unavailable(ms) => Self::Unavailable { retry_after: Duration::from_millis(ms) },
-            Refusal::Busy => Self::Busy,
-            Refusal::Other(said) => Self::Signer { said },
+            WireKeyStoreError::NotFound(name) => Self::NotFound { name },
+            WireKeyStoreError::AlreadyExists(name) => Self::AlreadyExists { name },
+            WireKeyStoreError::WrongKind(name, kind) => Self::WrongKind { name, expected: kind.as_str() },
+            WireKeyStoreError::NotAuthentic(name) => Self::NotAuthentic { name },
+            WireKeyStoreError::BadLength(len) => Self::BadLength { len: usize::try_from(len).unwrap_or(usize::MAX) },
+            WireKeyStoreError::PinRefused => Self::PinRefused,
+            WireKeyStoreError::PinLocked => Self::PinLocked,
+            WireKeyStoreError::PinNotInitialised => Self::PinNotInitialised,
+            WireKeyStoreError::NoToken(selector) => Self::NoToken { selector },
+            WireKeyStoreError::AmbiguousToken(selector) => Self::AmbiguousToken { selector },
+            WireKeyStoreError::Unavailable(ms) => Self::Unavailable { retry_after: Duration::from_millis(ms) },
+            WireKeyStoreError::Busy => Self::Busy,
+            WireKeyStoreError::Other(said) => Self::Signer { said },
         }
     }
 }
@@ -257,12 +257,12 @@ mod tests {
             KeyStoreError::Busy,
         ] {
             let before = format!("{error:?}");
-            let frame = encode(&Refusal::from(&error)).unwrap();
-            let refusal: Refusal = minicbor::decode(&frame).unwrap();
+            let frame = encode(&WireKeyStoreError::from(&error)).unwrap();
+            let refusal: WireKeyStoreError = minicbor::decode(&frame).unwrap();
             assert_eq!(format!("{:?}", KeyStoreError::from(refusal)), before);
         }
         let other = KeyStoreError::Faulty { name: name(), what: "signature" };
         let said = other.to_string();
-        assert_eq!(KeyStoreError::from(Refusal::from(&other)).to_string(), said);
+        assert_eq!(KeyStoreError::from(WireKeyStoreError::from(&other)).to_string(), said);
     }
 }

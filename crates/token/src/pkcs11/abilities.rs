@@ -4,19 +4,19 @@ use cryptoki::error::{Error, RvError};
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::slot::Slot;
 
-use crate::pkcs11::module::Entered;
-use crate::pkcs11::profile::{MlDsaUse, Profile};
+use crate::pkcs11::module::ModuleGuard;
+use crate::pkcs11::profile::{DeviceProfile, MlDsaUse};
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Abilities {
+pub(crate) struct TokenCapabilities {
     /// New ML-DSA keys are generated on the token.
     pub(crate) ml_dsa: bool,
     /// The token has AES-CBC but no AES-GCM.
     pub(crate) needs_derived_keys: bool,
 }
 
-impl Abilities {
-    pub(crate) fn of(entered: &Entered<'_>, slot: Slot, profile: &Profile) -> Result<Self, Error> {
+impl TokenCapabilities {
+    pub(crate) fn of(entered: &ModuleGuard<'_>, slot: Slot, profile: &DeviceProfile) -> Result<Self, Error> {
         let listed = entered.pkcs11().get_mechanism_list(slot)?;
         let has = |mechanism: Mechanism<'_>| match mechanism {
             // cryptoki drops vendor-defined numbers from the list, so the token is asked for each of them.

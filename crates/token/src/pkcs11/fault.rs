@@ -6,7 +6,7 @@ use crate::error::KeyStoreError;
 use crate::keystore::KeyName;
 
 #[derive(Debug)]
-pub(crate) enum Fault {
+pub(crate) enum TokenAttemptError {
     /// Not recoverable: the request or the PIN is wrong.
     Final(KeyStoreError),
     /// The module answered with an error.
@@ -21,7 +21,7 @@ pub(crate) enum Fault {
 
 /// The recovery action before an attempt. Each failure escalates at least one step; after the last, the store fails closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Rung {
+pub(crate) enum RecoveryStep {
     /// With a pooled session.
     AsIs,
     /// With a session opened for the purpose, and handles looked up again.
@@ -32,13 +32,13 @@ pub(crate) enum Rung {
     Initialise,
 }
 
-impl Fault {
+impl TokenAttemptError {
     /// The recovery step for the next attempt, or `None` to give up.
-    pub(crate) fn next(&self, tried: Rung) -> Option<Rung> {
+    pub(crate) fn next(&self, tried: RecoveryStep) -> Option<RecoveryStep> {
         let wanted = match self {
             Self::Final(_) => return None,
-            Self::NotLoggedIn => Rung::LogIn,
-            Self::NoToken(_) | Self::Vanished(_) => Rung::Initialise,
+            Self::NotLoggedIn => RecoveryStep::LogIn,
+            Self::NoToken(_) | Self::Vanished(_) => RecoveryStep::Initialise,
             Self::Token(Error::Pkcs11(code, _)) => wanted(*code)?,
             Self::Token(_) => return None,
         };
@@ -65,13 +65,13 @@ impl Fault {
     }
 }
 
-impl From<Error> for Fault {
+impl From<Error> for TokenAttemptError {
     fn from(error: Error) -> Self {
         Self::Token(error)
     }
 }
 
-impl From<KeyStoreError> for Fault {
+impl From<KeyStoreError> for TokenAttemptError {
     fn from(error: KeyStoreError) -> Self {
         Self::Final(error)
     }
@@ -88,7 +88,7 @@ pub(crate) fn code_name(error: &Error) -> String {
 }
 
 /// The mildest recovery step that can help, or `None` if the request itself is invalid.
-fn wanted(code: RvError) -> Option<Rung> {
+fn wanted(code: RvError) -> Option<RecoveryStep> {
     match code {
         RvError::SessionClosed
         | RvError::SessionHandleInvalid
@@ -98,13 +98,13 @@ fn wanted(code: RvError) -> Option<Rung> {
         | RvError::KeyHandleInvalid
         | RvError::ObjectHandleInvalid
         | RvError::Cancel
-        | RvError::FunctionCanceled => Some(Rung::NewSession),
-        RvError::UserNotLoggedIn => Some(Rung::LogIn),
+        | RvError::FunctionCanceled => Some(RecoveryStep::NewSession),
+        RvError::UserNotLoggedIn => Some(RecoveryStep::LogIn),
         RvError::CryptokiNotInitialized
         | RvError::TokenNotPresent
         | RvError::TokenNotRecognized
         | RvError::DeviceRemoved
-        | RvError::SlotIdInvalid => Some(Rung::Initialise),
+        | RvError::SlotIdInvalid => Some(RecoveryStep::Initialise),
         // Unspecific codes: kryoptic reports a logout this way, and SoftHSM lost storage. Try every step in turn.
         RvError::GeneralError
         | RvError::FunctionFailed
@@ -112,17 +112,17 @@ fn wanted(code: RvError) -> Option<Rung> {
         | RvError::DeviceMemory
         | RvError::HostMemory
         | RvError::VendorDefined(_)
-        | RvError::UnknownErrorCode(_) => Some(Rung::NewSession),
+        | RvError::UnknownErrorCode(_) => Some(RecoveryStep::NewSession),
         _ => None,
     }
 }
 
-fn above(rung: Rung) -> Option<Rung> {
+fn above(rung: RecoveryStep) -> Option<RecoveryStep> {
     match rung {
-        Rung::AsIs => Some(Rung::NewSession),
-        Rung::NewSession => Some(Rung::LogIn),
-        Rung::LogIn => Some(Rung::Initialise),
-        Rung::Initialise => None,
+        RecoveryStep::AsIs => Some(RecoveryStep::NewSession),
+        RecoveryStep::NewSession => Some(RecoveryStep::LogIn),
+        RecoveryStep::LogIn => Some(RecoveryStep::Initialise),
+        RecoveryStep::Initialise => None,
     }
 }
 
@@ -132,37 +132,37 @@ mod tests {
 
     use super::*;
 
-    fn token(code: RvError) -> Fault {
-        Fault::Token(Error::Pkcs11(code, Function::Sign))
+    fn token(code: RvError) -> TokenAttemptError {
+        TokenAttemptError::Token(Error::Pkcs11(code, Function::Sign))
     }
 
     #[test]
     fn every_failure_climbs_and_the_ladder_ends() {
         for code in [RvError::GeneralError, RvError::SessionClosed, RvError::UserNotLoggedIn, RvError::TokenNotPresent]
         {
-            let mut rung = Rung::AsIs;
+            let mut rung = RecoveryStep::AsIs;
             while let Some(next) = token(code).next(rung) {
                 assert!(next > rung, "{code:?} went from {rung:?} to {next:?}");
                 rung = next;
             }
-            assert_eq!(rung, Rung::Initialise);
+            assert_eq!(rung, RecoveryStep::Initialise);
         }
     }
 
     #[test]
     fn known_failures_skip_rungs_that_cannot_help() {
-        assert_eq!(token(RvError::SessionClosed).next(Rung::AsIs), Some(Rung::NewSession));
-        assert_eq!(token(RvError::UserNotLoggedIn).next(Rung::AsIs), Some(Rung::LogIn));
-        assert_eq!(Fault::NotLoggedIn.next(Rung::AsIs), Some(Rung::LogIn));
-        assert_eq!(token(RvError::DeviceRemoved).next(Rung::AsIs), Some(Rung::Initialise));
+        assert_eq!(token(RvError::SessionClosed).next(RecoveryStep::AsIs), Some(RecoveryStep::NewSession));
+        assert_eq!(token(RvError::UserNotLoggedIn).next(RecoveryStep::AsIs), Some(RecoveryStep::LogIn));
+        assert_eq!(TokenAttemptError::NotLoggedIn.next(RecoveryStep::AsIs), Some(RecoveryStep::LogIn));
+        assert_eq!(token(RvError::DeviceRemoved).next(RecoveryStep::AsIs), Some(RecoveryStep::Initialise));
     }
 
     #[test]
     fn the_pin_and_bad_requests_are_never_retried() {
         for code in [RvError::PinIncorrect, RvError::PinLocked, RvError::MechanismInvalid, RvError::DataLenRange] {
-            assert_eq!(token(code).next(Rung::AsIs), None);
+            assert_eq!(token(code).next(RecoveryStep::AsIs), None);
             assert!(!token(code).closes_store());
         }
-        assert_eq!(Fault::Final(KeyStoreError::PinRefused).next(Rung::AsIs), None);
+        assert_eq!(TokenAttemptError::Final(KeyStoreError::PinRefused).next(RecoveryStep::AsIs), None);
     }
 }

@@ -9,9 +9,9 @@ use cryptoki::types::AuthPin;
 
 use crate::error::KeyStoreError;
 use crate::pin::{PIN_BYTES_MAX, Pin};
-use crate::pkcs11::fault::Fault;
+use crate::pkcs11::fault::TokenAttemptError;
 use crate::pkcs11::login::find_token;
-use crate::pkcs11::module::{Entered, Module};
+use crate::pkcs11::module::{Module, ModuleGuard};
 use crate::settings::TokenSelector;
 
 /// Parameters for initialising an empty token.
@@ -44,7 +44,7 @@ pub struct InitialisedToken {
 /// one, [`KeyStoreError::AmbiguousToken`] when the label is taken.
 pub fn init_token(request: &InitToken<'_>) -> Result<InitialisedToken, KeyStoreError> {
     let module = Module::load(request.module)?;
-    initialise(&module.enter(), request).map_err(Fault::into_error)
+    initialise(&module.enter(), request).map_err(TokenAttemptError::into_error)
 }
 
 /// Checks everything that [`init_token`] can check without a PIN, and changes nothing.
@@ -53,7 +53,7 @@ pub fn init_token(request: &InitToken<'_>) -> Result<InitialisedToken, KeyStoreE
 /// As [`init_token`].
 pub fn check_init_token(module: &Path, slot: Option<u64>, label: &str) -> Result<(), KeyStoreError> {
     let module = Module::load(module)?;
-    free_slot(&module.enter(), slot, label).map(drop).map_err(Fault::into_error)
+    free_slot(&module.enter(), slot, label).map(drop).map_err(TokenAttemptError::into_error)
 }
 
 /// The configuration file of a software token: slot numbers and the database file of each.
@@ -71,22 +71,24 @@ pub fn softtoken_configuration(slots: &[(u32, PathBuf)]) -> String {
 }
 
 /// The empty slot for a token with this label, if no token has the label yet.
-fn free_slot(entered: &Entered<'_>, slot: Option<u64>, label: &str) -> Result<Slot, Fault> {
+fn free_slot(entered: &ModuleGuard<'_>, slot: Option<u64>, label: &str) -> Result<Slot, TokenAttemptError> {
     let selector = TokenSelector::Label(label.to_owned());
     match find_token(entered, &selector) {
-        Err(Fault::NoToken(_)) => empty_slot(entered, slot),
+        Err(TokenAttemptError::NoToken(_)) => empty_slot(entered, slot),
         Err(fault) => Err(fault),
-        Ok(_) => Err(Fault::Final(KeyStoreError::AmbiguousToken { selector: selector.to_string() })),
+        Ok(_) => Err(TokenAttemptError::Final(KeyStoreError::AmbiguousToken { selector: selector.to_string() })),
     }
 }
 
-fn initialise(entered: &Entered<'_>, request: &InitToken<'_>) -> Result<InitialisedToken, Fault> {
+fn initialise(entered: &ModuleGuard<'_>, request: &InitToken<'_>) -> Result<InitialisedToken, TokenAttemptError> {
     let selector = TokenSelector::Label(request.label.to_owned());
     let slot = free_slot(entered, request.slot, request.label)?;
     // A user PIN that is refused after C_InitToken would leave a token that has a label and cannot be used.
     let shortest = entered.pkcs11().get_token_info(slot)?.min_pin_length();
     if shortest <= PIN_BYTES_MAX && request.user_pin.expose().len() < shortest {
-        return Err(Fault::Final(KeyStoreError::Token { code: format!("a PIN needs at least {shortest} characters") }));
+        return Err(TokenAttemptError::Final(KeyStoreError::Token {
+            code: format!("a PIN needs at least {shortest} characters"),
+        }));
     }
     entered.pkcs11().init_token(slot, &auth(request.so_pin), request.label)?;
     let slot = find_token(entered, &selector)?;
@@ -98,12 +100,12 @@ fn initialise(entered: &Entered<'_>, request: &InitToken<'_>) -> Result<Initiali
     Ok(InitialisedToken { slot: slot.id(), serial })
 }
 
-fn empty_slot(entered: &Entered<'_>, wanted: Option<u64>) -> Result<Slot, Fault> {
+fn empty_slot(entered: &ModuleGuard<'_>, wanted: Option<u64>) -> Result<Slot, TokenAttemptError> {
     if let Some(id) = wanted {
         let selector = TokenSelector::Slot(id);
         let slot = find_token(entered, &selector)?;
         if entered.pkcs11().get_token_info(slot)?.token_initialized() {
-            return Err(Fault::Final(KeyStoreError::TokenInUse { selector: selector.to_string() }));
+            return Err(TokenAttemptError::Final(KeyStoreError::TokenInUse { selector: selector.to_string() }));
         }
         return Ok(slot);
     }
@@ -112,7 +114,7 @@ fn empty_slot(entered: &Entered<'_>, wanted: Option<u64>) -> Result<Slot, Fault>
             return Ok(slot);
         }
     }
-    Err(Fault::Final(KeyStoreError::NoToken { selector: "an empty slot".into() }))
+    Err(TokenAttemptError::Final(KeyStoreError::NoToken { selector: "an empty slot".into() }))
 }
 
 fn auth(pin: &Pin) -> AuthPin {

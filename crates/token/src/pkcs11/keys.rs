@@ -13,9 +13,9 @@ use crate::error::KeyStoreError;
 use crate::file::keys::wrong_kind;
 use crate::keystore::KeyName;
 use crate::kind::KeyKind;
-use crate::pkcs11::fault::Fault;
-use crate::pkcs11::login::Epoch;
-use crate::pkcs11::profile::{OptionalAttribute, Profile};
+use crate::pkcs11::fault::TokenAttemptError;
+use crate::pkcs11::login::LoginEpoch;
+use crate::pkcs11::profile::{DeviceProfile, OptionalAttribute};
 
 /// DER of the object identifier 1.3.132.0.34, secp384r1.
 const P384_OID: [u8; 7] = [0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x22];
@@ -23,22 +23,22 @@ const P384_OID: [u8; 7] = [0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x22];
 const WRAPPING_KEY_BYTES: u64 = 32;
 
 /// The session and key cache available to one token operation.
-pub(crate) struct Call<'a> {
+pub(crate) struct TokenCall<'a> {
     pub(crate) session: &'a Session,
     pub(crate) keys: &'a KeyCache,
-    pub(crate) epoch: Epoch,
+    pub(crate) epoch: LoginEpoch,
 }
 
 #[derive(Clone)]
 pub(crate) struct TokenKey {
     /// Private or secret key.
     pub(crate) handle: ObjectHandle,
-    pub(crate) public: PublicHalf,
+    pub(crate) public: TokenPublicKey,
 }
 
 /// The public half, which also says the kind.
 #[derive(Clone)]
-pub(crate) enum PublicHalf {
+pub(crate) enum TokenPublicKey {
     P384(P384PublicKey),
     MlDsa65(MlDsa65PublicKey),
     MlDsa87(MlDsa87PublicKey),
@@ -46,7 +46,7 @@ pub(crate) enum PublicHalf {
     Wrapping,
 }
 
-impl PublicHalf {
+impl TokenPublicKey {
     fn kind(&self) -> KeyKind {
         match self {
             Self::P384(_) => KeyKind::P384,
@@ -60,7 +60,7 @@ impl PublicHalf {
 /// Cached key handles, each valid for one login epoch.
 #[derive(Default)]
 pub(crate) struct KeyCache {
-    found: Mutex<BTreeMap<KeyName, (Epoch, TokenKey)>>,
+    found: Mutex<BTreeMap<KeyName, (LoginEpoch, TokenKey)>>,
     /// Names of all keys seen so far. Outlives the handles, to detect a key that vanishes.
     known: Mutex<BTreeSet<KeyName>>,
 }
@@ -79,26 +79,26 @@ impl KeyCache {
         self.known.lock().unwrap_or_else(PoisonError::into_inner).contains(name)
     }
 
-    fn get(&self, epoch: Epoch, name: &KeyName) -> Option<TokenKey> {
+    fn get(&self, epoch: LoginEpoch, name: &KeyName) -> Option<TokenKey> {
         let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
         found.get(name).filter(|(of, _)| *of == epoch).map(|(_, key)| key.clone())
     }
 
-    fn put(&self, epoch: Epoch, name: &KeyName, key: TokenKey) {
+    fn put(&self, epoch: LoginEpoch, name: &KeyName, key: TokenKey) {
         self.found.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), (epoch, key));
         self.known.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone());
     }
 }
 
-impl Call<'_> {
+impl TokenCall<'_> {
     /// The named key, which must be of the kind.
-    pub(crate) fn key(&self, name: &KeyName, kind: KeyKind) -> Result<TokenKey, Fault> {
+    pub(crate) fn key(&self, name: &KeyName, kind: KeyKind) -> Result<TokenKey, TokenAttemptError> {
         let key = match self.keys.get(self.epoch, name) {
             Some(key) => key,
             None => {
                 let key = find(self.session, name).map_err(|fault| match fault {
-                    Fault::Final(KeyStoreError::NotFound { .. }) if self.keys.knows(name) => {
-                        Fault::Vanished(name.clone())
+                    TokenAttemptError::Final(KeyStoreError::NotFound { .. }) if self.keys.knows(name) => {
+                        TokenAttemptError::Vanished(name.clone())
                     }
                     fault => fault,
                 })?;
@@ -106,13 +106,18 @@ impl Call<'_> {
                 key
             }
         };
-        if key.public.kind() == kind { Ok(key) } else { Err(Fault::Final(wrong_kind(name, kind))) }
+        if key.public.kind() == kind { Ok(key) } else { Err(TokenAttemptError::Final(wrong_kind(name, kind))) }
     }
 
     /// Makes a key, unless the name is taken.
-    pub(crate) fn generate(&self, name: &KeyName, kind: KeyKind, profile: &Profile) -> Result<(), Fault> {
+    pub(crate) fn generate(
+        &self,
+        name: &KeyName,
+        kind: KeyKind,
+        profile: &DeviceProfile,
+    ) -> Result<(), TokenAttemptError> {
         if !objects(self.session, name)?.is_empty() {
-            return Err(Fault::Final(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }));
+            return Err(TokenAttemptError::Final(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }));
         }
         logged_in(self.session)?;
         let public = public_template(name, kind);
@@ -126,16 +131,16 @@ impl Call<'_> {
         }
         // Read the key back to check that the token honoured the template.
         match self.key(name, kind) {
-            Err(Fault::Final(error)) => {
+            Err(TokenAttemptError::Final(error)) => {
                 self.destroy(name)?;
-                Err(Fault::Final(error))
+                Err(TokenAttemptError::Final(error))
             }
             other => other.map(drop),
         }
     }
 
     /// Destroys every key object of that name. Other objects, such as certificates, stay.
-    pub(crate) fn destroy(&self, name: &KeyName) -> Result<(), Fault> {
+    pub(crate) fn destroy(&self, name: &KeyName) -> Result<(), TokenAttemptError> {
         let found = objects(self.session, name)?;
         if found.is_empty() {
             // Private keys are invisible without a login, so an empty result counts only when logged in.
@@ -149,74 +154,75 @@ impl Call<'_> {
     }
 }
 
-impl Call<'_> {
+impl TokenCall<'_> {
     /// How the token writes the public point of a P-384 key.
-    pub(crate) fn point_encoding(&self, name: &KeyName) -> Result<PointEncoding, Fault> {
+    pub(crate) fn point_encoding(&self, name: &KeyName) -> Result<PointEncoding, TokenAttemptError> {
         let public = objects_of(self.session, name, ObjectClass::PUBLIC_KEY)?;
         let value = public.first().map(|object| bytes_of(self.session, *object, AttributeType::EcPoint)).transpose()?;
         Ok(PointEncoding::of(&value.unwrap_or_default()))
     }
 }
 
-fn find(session: &Session, name: &KeyName) -> Result<TokenKey, Fault> {
+fn find(session: &Session, name: &KeyName) -> Result<TokenKey, TokenAttemptError> {
     let secret = objects_of(session, name, ObjectClass::SECRET_KEY)?;
     let private = objects_of(session, name, ObjectClass::PRIVATE_KEY)?;
     let (handle, public) = match (private.as_slice(), secret.as_slice()) {
         ([], []) => {
             logged_in(session)?;
-            return Err(Fault::Final(KeyStoreError::NotFound { name: name.as_str().to_owned() }));
+            return Err(TokenAttemptError::Final(KeyStoreError::NotFound { name: name.as_str().to_owned() }));
         }
         ([handle], []) => (*handle, public_half(session, name)?),
         ([], [handle]) => (*handle, wrapping_half(session, name, *handle)?),
-        _ => return Err(Fault::Final(KeyStoreError::Ambiguous { name: name.as_str().to_owned() })),
+        _ => return Err(TokenAttemptError::Final(KeyStoreError::Ambiguous { name: name.as_str().to_owned() })),
     };
     check_protection(session, name, handle)?;
     Ok(TokenKey { handle, public })
 }
 
-fn public_half(session: &Session, name: &KeyName) -> Result<PublicHalf, Fault> {
-    let faulty = || Fault::Final(KeyStoreError::Faulty { name: name.as_str().to_owned(), what: "public key" });
+fn public_half(session: &Session, name: &KeyName) -> Result<TokenPublicKey, TokenAttemptError> {
+    let faulty =
+        || TokenAttemptError::Final(KeyStoreError::Faulty { name: name.as_str().to_owned(), what: "public key" });
     let object = match objects_of(session, name, ObjectClass::PUBLIC_KEY)?.as_slice() {
         [object] => *object,
         [] => return Err(faulty()),
-        _ => return Err(Fault::Final(KeyStoreError::Ambiguous { name: name.as_str().to_owned() })),
+        _ => return Err(TokenAttemptError::Final(KeyStoreError::Ambiguous { name: name.as_str().to_owned() })),
     };
     if key_type(session, object)? == Some(KeyType::EC) {
         let value = bytes_of(session, object, AttributeType::EcPoint)?;
-        return ec_point(&value).map(PublicHalf::P384).ok_or_else(faulty);
+        return ec_point(&value).map(TokenPublicKey::P384).ok_or_else(faulty);
     }
     let value = bytes_of(session, object, AttributeType::Value)?;
     if let Ok(key) = MlDsa65PublicKey::try_from(value.as_slice()) {
-        return Ok(PublicHalf::MlDsa65(key));
+        return Ok(TokenPublicKey::MlDsa65(key));
     }
-    MlDsa87PublicKey::try_from(value.as_slice()).map(PublicHalf::MlDsa87).map_err(|_| faulty())
+    MlDsa87PublicKey::try_from(value.as_slice()).map(TokenPublicKey::MlDsa87).map_err(|_| faulty())
 }
 
-fn wrapping_half(session: &Session, name: &KeyName, handle: ObjectHandle) -> Result<PublicHalf, Fault> {
+fn wrapping_half(session: &Session, name: &KeyName, handle: ObjectHandle) -> Result<TokenPublicKey, TokenAttemptError> {
     match key_type(session, handle)? {
-        Some(KeyType::AES) => Ok(PublicHalf::Wrapping),
-        _ => Err(Fault::Final(wrong_kind(name, KeyKind::Wrapping))),
+        Some(KeyType::AES) => Ok(TokenPublicKey::Wrapping),
+        _ => Err(TokenAttemptError::Final(wrong_kind(name, KeyKind::Wrapping))),
     }
 }
 
 /// Rejects an extractable key, which is no safer than a key file.
-fn check_protection(session: &Session, name: &KeyName, handle: ObjectHandle) -> Result<(), Fault> {
+fn check_protection(session: &Session, name: &KeyName, handle: ObjectHandle) -> Result<(), TokenAttemptError> {
     let attributes = session.get_attributes(handle, &[AttributeType::Sensitive, AttributeType::Extractable])?;
     if attributes.contains(&Attribute::Sensitive(true)) && attributes.contains(&Attribute::Extractable(false)) {
         return Ok(());
     }
-    Err(Fault::Final(KeyStoreError::Unprotected { name: name.as_str().to_owned() }))
+    Err(TokenAttemptError::Final(KeyStoreError::Unprotected { name: name.as_str().to_owned() }))
 }
 
 /// Distinguishes a missing key from a hidden one: private objects are invisible without a login.
-fn logged_in(session: &Session) -> Result<(), Fault> {
+fn logged_in(session: &Session) -> Result<(), TokenAttemptError> {
     match session.get_session_info()?.session_state() {
         SessionState::RwUser | SessionState::RoUser => Ok(()),
-        _ => Err(Fault::NotLoggedIn),
+        _ => Err(TokenAttemptError::NotLoggedIn),
     }
 }
 
-fn objects(session: &Session, name: &KeyName) -> Result<Vec<ObjectHandle>, Fault> {
+fn objects(session: &Session, name: &KeyName) -> Result<Vec<ObjectHandle>, TokenAttemptError> {
     let mut found = Vec::new();
     for class in [ObjectClass::PRIVATE_KEY, ObjectClass::SECRET_KEY, ObjectClass::PUBLIC_KEY] {
         found.extend(objects_of(session, name, class)?);
@@ -224,12 +230,12 @@ fn objects(session: &Session, name: &KeyName) -> Result<Vec<ObjectHandle>, Fault
     Ok(found)
 }
 
-fn objects_of(session: &Session, name: &KeyName, class: ObjectClass) -> Result<Vec<ObjectHandle>, Fault> {
+fn objects_of(session: &Session, name: &KeyName, class: ObjectClass) -> Result<Vec<ObjectHandle>, TokenAttemptError> {
     let id = name.as_str().as_bytes().to_vec();
     Ok(session.find_objects(&[Attribute::Token(true), Attribute::Class(class), Attribute::Id(id)])?)
 }
 
-fn key_type(session: &Session, object: ObjectHandle) -> Result<Option<KeyType>, Fault> {
+fn key_type(session: &Session, object: ObjectHandle) -> Result<Option<KeyType>, TokenAttemptError> {
     let attributes = session.get_attributes(object, &[AttributeType::KeyType])?;
     Ok(attributes.into_iter().find_map(|attribute| match attribute {
         Attribute::KeyType(key_type) => Some(key_type),
@@ -237,7 +243,7 @@ fn key_type(session: &Session, object: ObjectHandle) -> Result<Option<KeyType>, 
     }))
 }
 
-fn bytes_of(session: &Session, object: ObjectHandle, wanted: AttributeType) -> Result<Vec<u8>, Fault> {
+fn bytes_of(session: &Session, object: ObjectHandle, wanted: AttributeType) -> Result<Vec<u8>, TokenAttemptError> {
     let attributes = session.get_attributes(object, &[wanted])?;
     let bytes = attributes.into_iter().find_map(|attribute| match attribute {
         Attribute::EcPoint(value) | Attribute::Value(value) => Some(value),
@@ -259,7 +265,7 @@ fn public_template(name: &KeyName, kind: KeyKind) -> Vec<Attribute> {
     template
 }
 
-fn private_template(name: &KeyName, kind: KeyKind, profile: &Profile) -> Vec<Attribute> {
+fn private_template(name: &KeyName, kind: KeyKind, profile: &DeviceProfile) -> Vec<Attribute> {
     let mut template = named(name);
     template.extend([Attribute::Private(true), Attribute::Sensitive(true), Attribute::Extractable(false)]);
     if kind == KeyKind::Wrapping {

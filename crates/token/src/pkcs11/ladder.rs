@@ -4,29 +4,29 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use crate::error::KeyStoreError;
-use crate::health::Health;
+use crate::health::KeyStoreHealth;
 use crate::pkcs11::backoff::Backoff;
-use crate::pkcs11::fault::{Fault, Rung, code_name};
-use crate::pkcs11::keys::{Call, KeyCache};
-use crate::pkcs11::login::{Epoch, Login};
+use crate::pkcs11::fault::{RecoveryStep, TokenAttemptError, code_name};
+use crate::pkcs11::keys::{KeyCache, TokenCall};
+use crate::pkcs11::login::{Login, LoginEpoch};
 use crate::pkcs11::module::Module;
-use crate::pkcs11::pool::{Permit, Pool};
+use crate::pkcs11::pool::{Permit, SessionPool};
 
 /// A token in use: module, login, sessions and handles.
 pub(crate) struct Token {
     module: std::sync::Arc<Module>,
     login: Login,
-    pool: Pool,
+    pool: SessionPool,
     keys: KeyCache,
     backoff: Mutex<Backoff>,
-    health: Health,
+    health: KeyStoreHealth,
 }
 
 impl Token {
     pub(crate) fn new(module: std::sync::Arc<Module>, login: Login, sessions: u16) -> Self {
-        let pool = Pool::new(sessions);
+        let pool = SessionPool::new(sessions);
         let keys = KeyCache::default();
-        Self { module, login, pool, keys, backoff: Mutex::default(), health: Health::default() }
+        Self { module, login, pool, keys, backoff: Mutex::default(), health: KeyStoreHealth::default() }
     }
 
     pub(crate) fn trouble(&self) -> Option<&'static str> {
@@ -35,20 +35,23 @@ impl Token {
 
     /// Runs the operation: as is, then in a new session, after a new login, after re-initialising the module; then the
     /// store closes for a while. The operation may run several times and must be safe to repeat.
-    pub(crate) fn run<T>(&self, operation: impl Fn(&Call<'_>) -> Result<T, Fault>) -> Result<T, KeyStoreError> {
-        let result = self.climb(operation);
+    pub(crate) fn run<T>(
+        &self,
+        operation: impl Fn(&TokenCall<'_>) -> Result<T, TokenAttemptError>,
+    ) -> Result<T, KeyStoreError> {
+        let result = self.run_with_recovery(operation);
         self.health.note(&result);
         result
     }
 
-    fn climb<T>(&self, operation: impl Fn(&Call<'_>) -> Result<T, Fault>) -> Result<T, KeyStoreError> {
+    fn climb<T>(&self, operation: impl Fn(&TokenCall<'_>) -> Result<T, TokenAttemptError>) -> Result<T, KeyStoreError> {
         if let Some(retry_after) = self.backoff().remaining(Instant::now()) {
             return Err(KeyStoreError::Unavailable { retry_after });
         }
         // Taken before the module is entered: waiting for a permit inside would stop a re-initialisation.
         let permit = self.pool.permit()?;
-        let mut rung = Rung::AsIs;
-        let mut seen = Epoch::default();
+        let mut rung = RecoveryStep::AsIs;
+        let mut seen = LoginEpoch::default();
         loop {
             match self.attempt(&permit, rung, &mut seen, &operation) {
                 Ok(value) => {
@@ -63,7 +66,7 @@ impl Token {
                     Some(next) => rung = next,
                     None if fault.closes_store() => return Err(self.close(&fault)),
                     None => {
-                        if let Fault::Vanished(name) = &fault {
+                        if let TokenAttemptError::Vanished(name) = &fault {
                             // The key is still missing after re-initialisation, so it was destroyed. Skip recovery next time.
                             self.keys.forget(name);
                         }
@@ -75,19 +78,23 @@ impl Token {
     }
 
     /// Runs the operation without recovery, so that opening a store reports errors immediately.
-    pub(crate) fn run_once<T>(&self, operation: impl Fn(&Call<'_>) -> Result<T, Fault>) -> Result<T, KeyStoreError> {
+    pub(crate) fn run_once<T>(
+        &self,
+        operation: impl Fn(&TokenCall<'_>) -> Result<T, TokenAttemptError>,
+    ) -> Result<T, KeyStoreError> {
         let permit = self.pool.permit()?;
-        self.attempt(&permit, Rung::AsIs, &mut Epoch::default(), &operation).map_err(Fault::into_error)
+        self.attempt(&permit, RecoveryStep::AsIs, &mut LoginEpoch::default(), &operation)
+            .map_err(TokenAttemptError::into_error)
     }
 
     fn attempt<T>(
         &self,
         permit: &Permit<'_>,
-        rung: Rung,
-        seen: &mut Epoch,
-        operation: impl Fn(&Call<'_>) -> Result<T, Fault>,
-    ) -> Result<T, Fault> {
-        if rung > Rung::AsIs {
+        rung: RecoveryStep,
+        seen: &mut LoginEpoch,
+        operation: impl Fn(&TokenCall<'_>) -> Result<T, TokenAttemptError>,
+    ) -> Result<T, TokenAttemptError> {
+        if rung > RecoveryStep::AsIs {
             if self.backoff().has_failed() {
                 tracing::debug!(?rung, "trying the token again");
             } else {
@@ -96,33 +103,35 @@ impl Token {
             self.keys.clear();
         }
         match rung {
-            Rung::AsIs | Rung::NewSession => {}
-            Rung::LogIn => self.login.forget(*seen),
-            Rung::Initialise => self.module.reinitialise(seen.generation)?,
+            RecoveryStep::AsIs | RecoveryStep::NewSession => {}
+            RecoveryStep::LogIn => self.login.forget(*seen),
+            RecoveryStep::Initialise => self.module.reinitialise(seen.generation)?,
         }
         let entered = self.module.enter();
         seen.generation = entered.generation();
         let (slot, epoch) = self.login.ensure(&entered)?;
         *seen = epoch;
         let session = permit.session(&entered, slot, epoch, rung)?;
-        let result = operation(&Call { session: &session, keys: &self.keys, epoch });
+        let result = operation(&TokenCall { session: &session, keys: &self.keys, epoch });
         match &result {
             // A refused request leaves the session as good as new; anything else makes it suspect.
-            Ok(_) | Err(Fault::Final(_)) => permit.keep(epoch, session),
+            Ok(_) | Err(TokenAttemptError::Final(_)) => permit.keep(epoch, session),
             Err(_) => permit.discard(&entered, epoch, session),
         }
         result
     }
 
-    fn close(&self, fault: &Fault) -> KeyStoreError {
+    fn close(&self, fault: &TokenAttemptError) -> KeyStoreError {
         let mut backoff = self.backoff();
         let is_news = !backoff.has_failed();
         let retry_after = backoff.close(Instant::now());
         drop(backoff);
         let code = match fault {
-            Fault::Token(error) => code_name(error),
-            Fault::NotLoggedIn => "not logged in".into(),
-            Fault::Final(_) | Fault::NoToken(_) | Fault::Vanished(_) => "no such token".into(),
+            TokenAttemptError::Token(error) => code_name(error),
+            TokenAttemptError::NotLoggedIn => "not logged in".into(),
+            TokenAttemptError::Final(_) | TokenAttemptError::NoToken(_) | TokenAttemptError::Vanished(_) => {
+                "no such token".into()
+            }
         };
         if is_news {
             tracing::error!(code, "the token cannot be recovered; failing closed, and trying again every few seconds");

@@ -9,32 +9,32 @@ use cryptoki::types::AuthPin;
 
 use crate::error::KeyStoreError;
 use crate::pin::Pin;
-use crate::pkcs11::fault::{Fault, code_name};
-use crate::pkcs11::module::Entered;
+use crate::pkcs11::fault::{TokenAttemptError, code_name};
+use crate::pkcs11::module::ModuleGuard;
 use crate::settings::TokenSelector;
 
 pub(crate) struct Login {
     selector: TokenSelector,
     pin: Pin,
-    state: Mutex<State>,
+    state: Mutex<LoginTracker>,
 }
 
 /// Identifies the login to which sessions and handles belong. Those of an earlier login are discarded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Epoch {
+pub(crate) struct LoginEpoch {
     pub(crate) generation: u64,
     pub(crate) login: u64,
 }
 
-struct State {
+struct LoginTracker {
     logins: u64,
-    standing: Standing,
+    standing: LoginState,
 }
 
-enum Standing {
+enum LoginState {
     Out,
     In {
-        epoch: Epoch,
+        epoch: LoginEpoch,
         slot: Slot,
         /// An idle session that is kept open, because closing a token's last session logs out.
         anchor: Session,
@@ -49,7 +49,7 @@ enum Standing {
 }
 
 #[derive(Debug)]
-enum Answer {
+enum TokenLoginOutcome {
     LoggedIn,
     /// The token cannot have looked at the PIN; recovery may submit it again.
     NotAsked(Error),
@@ -59,18 +59,20 @@ enum Answer {
 
 impl Login {
     pub(crate) fn new(selector: TokenSelector, pin: Pin) -> Self {
-        Self { selector, pin, state: Mutex::new(State { logins: 0, standing: Standing::Out }) }
+        Self { selector, pin, state: Mutex::new(LoginTracker { logins: 0, standing: LoginState::Out }) }
     }
 
     /// Returns the slot and epoch, first logging in unless already logged in since the module was last initialised.
-    pub(crate) fn ensure(&self, entered: &Entered<'_>) -> Result<(Slot, Epoch), Fault> {
+    pub(crate) fn ensure(&self, entered: &ModuleGuard<'_>) -> Result<(Slot, LoginEpoch), TokenAttemptError> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         match &state.standing {
-            Standing::Refused => return Err(Fault::Final(KeyStoreError::PinRefused)),
-            Standing::In { epoch, slot, .. } if epoch.generation == entered.generation() => return Ok((*slot, *epoch)),
+            LoginState::Refused => return Err(TokenAttemptError::Final(KeyStoreError::PinRefused)),
+            LoginState::In { epoch, slot, .. } if epoch.generation == entered.generation() => {
+                return Ok((*slot, *epoch));
+            }
             _ => {}
         }
-        if let Standing::Stale { generation, anchor } = std::mem::replace(&mut state.standing, Standing::Out)
+        if let LoginState::Stale { generation, anchor } = std::mem::replace(&mut state.standing, LoginState::Out)
             && generation == entered.generation()
         {
             // Before logging in: if this is the token's last session, closing it logs out. It may be gone already.
@@ -80,11 +82,11 @@ impl Login {
         let anchor = entered.pkcs11().open_rw_session_no_drop(slot)?;
         let answer = self.log_in(entered, slot, &anchor);
         let fault = match answer {
-            Ok(Answer::LoggedIn) => None,
-            Ok(Answer::NotAsked(error)) => Some(Fault::Token(error)),
-            Ok(Answer::Refused(error)) => {
-                state.standing = Standing::Refused;
-                Some(Fault::Final(error))
+            Ok(TokenLoginOutcome::LoggedIn) => None,
+            Ok(TokenLoginOutcome::NotAsked(error)) => Some(TokenAttemptError::Token(error)),
+            Ok(TokenLoginOutcome::Refused(error)) => {
+                state.standing = LoginState::Refused;
+                Some(TokenAttemptError::Final(error))
             }
             Err(fault) => Some(fault),
         };
@@ -94,31 +96,36 @@ impl Login {
             return Err(fault);
         }
         state.logins += 1;
-        let epoch = Epoch { generation: entered.generation(), login: state.logins };
-        state.standing = Standing::In { epoch, slot, anchor };
+        let epoch = LoginEpoch { generation: entered.generation(), login: state.logins };
+        state.standing = LoginState::In { epoch, slot, anchor };
         Ok((slot, epoch))
     }
 
     /// Makes the next [`Login::ensure`] log in again, unless that happened since `seen`.
-    pub(crate) fn forget(&self, seen: Epoch) {
+    pub(crate) fn forget(&self, seen: LoginEpoch) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        state.standing = match std::mem::replace(&mut state.standing, Standing::Out) {
-            Standing::In { epoch, anchor, .. } if epoch == seen => {
-                Standing::Stale { generation: epoch.generation, anchor }
+        state.standing = match std::mem::replace(&mut state.standing, LoginState::Out) {
+            LoginState::In { epoch, anchor, .. } if epoch == seen => {
+                LoginState::Stale { generation: epoch.generation, anchor }
             }
             other => other,
         };
     }
 
     /// Submits the PIN once. An error means that it was not submitted.
-    fn log_in(&self, entered: &Entered<'_>, slot: Slot, anchor: &Session) -> Result<Answer, Fault> {
+    fn log_in(
+        &self,
+        entered: &ModuleGuard<'_>,
+        slot: Slot,
+        anchor: &Session,
+    ) -> Result<TokenLoginOutcome, TokenAttemptError> {
         let token = entered.pkcs11().get_token_info(slot)?;
         if !token.user_pin_initialized() {
-            return Err(Fault::Final(KeyStoreError::PinNotInitialised));
+            return Err(TokenAttemptError::Final(KeyStoreError::PinNotInitialised));
         }
         // A service that restarts in a loop must not be what locks the token.
         if token.user_pin_locked() || token.user_pin_final_try() {
-            return Err(Fault::Final(KeyStoreError::PinLocked));
+            return Err(TokenAttemptError::Final(KeyStoreError::PinLocked));
         }
         Ok(judge(anchor.login(UserType::User, Some(&AuthPin::new(self.pin.expose().into())))))
     }
@@ -126,9 +133,9 @@ impl Login {
 
 /// Classifies the result of C_Login. Tokens report a wrong PIN with many codes, so retry only if the PIN cannot have been checked:
 /// four recovery attempts would lock a token that allows three.
-fn judge(result: Result<(), Error>) -> Answer {
+fn judge(result: Result<(), Error>) -> TokenLoginOutcome {
     match result {
-        Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => Answer::LoggedIn,
+        Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => TokenLoginOutcome::LoggedIn,
         Err(
             error @ Error::Pkcs11(
                 RvError::SessionClosed
@@ -138,24 +145,24 @@ fn judge(result: Result<(), Error>) -> Answer {
                 | RvError::DeviceRemoved,
                 _,
             ),
-        ) => Answer::NotAsked(error),
-        Err(Error::Pkcs11(RvError::PinLocked, _)) => Answer::Refused(KeyStoreError::PinLocked),
+        ) => TokenLoginOutcome::NotAsked(error),
+        Err(Error::Pkcs11(RvError::PinLocked, _)) => TokenLoginOutcome::Refused(KeyStoreError::PinLocked),
         Err(error) => {
             tracing::error!(
                 code = code_name(&error),
                 "the token did not accept the login; the PIN is not submitted again"
             );
-            Answer::Refused(KeyStoreError::PinRefused)
+            TokenLoginOutcome::Refused(KeyStoreError::PinRefused)
         }
     }
 }
 
 /// The slot of the selected token.
-pub(crate) fn find_token(entered: &Entered<'_>, selector: &TokenSelector) -> Result<Slot, Fault> {
+pub(crate) fn find_token(entered: &ModuleGuard<'_>, selector: &TokenSelector) -> Result<Slot, TokenAttemptError> {
     let slots = entered.pkcs11().get_slots_with_token()?;
     let missing = || {
         let selector = format!("{selector}; the module has {}", tokens_present(entered, &slots));
-        Fault::NoToken(KeyStoreError::NoToken { selector })
+        TokenAttemptError::NoToken(KeyStoreError::NoToken { selector })
     };
     let label = match selector {
         TokenSelector::Slot(id) => return slots.iter().copied().find(|slot| slot.id() == *id).ok_or_else(missing),
@@ -166,13 +173,13 @@ pub(crate) fn find_token(entered: &Entered<'_>, selector: &TokenSelector) -> Res
     let mut found = slots.iter().copied().filter(labelled);
     let slot = found.next().ok_or_else(missing)?;
     match found.next() {
-        Some(_) => Err(Fault::Final(KeyStoreError::AmbiguousToken { selector: selector.to_string() })),
+        Some(_) => Err(TokenAttemptError::Final(KeyStoreError::AmbiguousToken { selector: selector.to_string() })),
         None => Ok(slot),
     }
 }
 
 /// The initialised tokens that an operator can choose from, for an error message.
-fn tokens_present(entered: &Entered<'_>, slots: &[Slot]) -> String {
+fn tokens_present(entered: &ModuleGuard<'_>, slots: &[Slot]) -> String {
     let describe = |slot: &Slot| {
         let token = entered.pkcs11().get_token_info(*slot).ok()?;
         token.token_initialized().then(|| format!("`{}` in slot {}", token.label().escape_debug(), slot.id()))
@@ -187,7 +194,7 @@ mod tests {
 
     use super::*;
 
-    fn answered(code: RvError) -> Answer {
+    fn answered(code: RvError) -> TokenLoginOutcome {
         judge(Err(Error::Pkcs11(code, Function::Login)))
     }
 
@@ -200,7 +207,7 @@ mod tests {
             RvError::TokenNotPresent,
             RvError::DeviceRemoved,
         ] {
-            assert!(matches!(answered(code), Answer::NotAsked(_)), "{code:?}");
+            assert!(matches!(answered(code), TokenLoginOutcome::NotAsked(_)), "{code:?}");
         }
         for code in [
             RvError::PinIncorrect,
@@ -217,10 +224,10 @@ mod tests {
             RvError::VendorDefined(7),
             RvError::UnknownErrorCode(7),
         ] {
-            assert!(matches!(answered(code), Answer::Refused(KeyStoreError::PinRefused)), "{code:?}");
+            assert!(matches!(answered(code), TokenLoginOutcome::Refused(KeyStoreError::PinRefused)), "{code:?}");
         }
-        assert!(matches!(answered(RvError::PinLocked), Answer::Refused(KeyStoreError::PinLocked)));
-        assert!(matches!(answered(RvError::UserAlreadyLoggedIn), Answer::LoggedIn));
-        assert!(matches!(judge(Ok(())), Answer::LoggedIn));
+        assert!(matches!(answered(RvError::PinLocked), TokenLoginOutcome::Refused(KeyStoreError::PinLocked)));
+        assert!(matches!(answered(RvError::UserAlreadyLoggedIn), TokenLoginOutcome::LoggedIn));
+        assert!(matches!(judge(Ok(())), TokenLoginOutcome::LoggedIn));
     }
 }

@@ -30,14 +30,14 @@ use crate::file::keys::{KeyFiles, wrong_kind};
 use crate::keystore::{KeyName, KeyStore};
 use crate::kind::KeyKind;
 use crate::pin::Pin;
-use crate::pkcs11::abilities::Abilities;
-use crate::pkcs11::fault::Fault;
-use crate::pkcs11::keys::PublicHalf;
+use crate::pkcs11::abilities::TokenCapabilities;
+use crate::pkcs11::fault::TokenAttemptError;
+use crate::pkcs11::keys::TokenPublicKey;
 use crate::pkcs11::ladder::Token;
 use crate::pkcs11::login::{Login, find_token};
-use crate::pkcs11::module::{Entered, Module};
-use crate::pkcs11::profile::Profile;
-use crate::pkcs11::wrapping::{Method, Wrapped};
+use crate::pkcs11::module::{Module, ModuleGuard};
+use crate::pkcs11::profile::DeviceProfile;
+use crate::pkcs11::wrapping::{WrapMethod, WrappedSecret};
 use crate::release;
 use crate::settings::Pkcs11Config;
 use crate::software::{SoftwareKey, check_wrap_lengths};
@@ -48,9 +48,9 @@ const SOFTWARE_KEYS: &str = "software-keys";
 /// A token. Several stores of one process may use tokens of the same module; each token should have one store.
 pub struct Pkcs11KeyStore {
     token: Token,
-    profile: Profile,
+    profile: DeviceProfile,
     sessions: u16,
-    abilities: Abilities,
+    abilities: TokenCapabilities,
     /// ML-DSA keys in files, wrapped by the token. They stay in use when a firmware update brings ML-DSA to the token.
     wrapped_keys: Option<KeyFiles>,
 }
@@ -71,7 +71,7 @@ impl Pkcs11KeyStore {
     /// [`KeyStoreError::Module`], [`KeyStoreError::NoToken`], [`KeyStoreError::PinRefused`], or any error of the token.
     pub fn open(config: &Pkcs11Config, pin: Pin) -> Result<Self, KeyStoreError> {
         let module = Module::load(&config.module)?;
-        let (profile, abilities) = survey(&module.enter(), config).map_err(Fault::into_error)?;
+        let (profile, abilities) = survey(&module.enter(), config).map_err(TokenAttemptError::into_error)?;
         if !profile.tested {
             tracing::warn!(
                 profile = profile.name,
@@ -99,11 +99,11 @@ impl Pkcs11KeyStore {
             survey(&entered, config)?;
             let token = entered.pkcs11().get_token_info(find_token(&entered, &config.token)?)?;
             if token.user_pin_locked() || token.user_pin_final_try() {
-                return Err(Fault::Final(KeyStoreError::PinLocked));
+                return Err(TokenAttemptError::Final(KeyStoreError::PinLocked));
             }
             Ok(if token.user_pin_count_low() { FailedTries::Counted } else { FailedTries::Clear })
         };
-        look().map_err(Fault::into_error)
+        look().map_err(TokenAttemptError::into_error)
     }
 
     /// Maximum number of concurrent operations.
@@ -126,9 +126,9 @@ impl Pkcs11KeyStore {
             None => Err(no_ml_dsa()),
             Some(files) => {
                 self.token.run(|call| match call.key(name, kind) {
-                    Err(Fault::Final(KeyStoreError::NotFound { .. })) => Ok(()),
-                    Ok(_) | Err(Fault::Final(_)) => {
-                        Err(Fault::Final(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }))
+                    Err(TokenAttemptError::Final(KeyStoreError::NotFound { .. })) => Ok(()),
+                    Ok(_) | Err(TokenAttemptError::Final(_)) => {
+                        Err(TokenAttemptError::Final(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }))
                     }
                     Err(fault) => Err(fault),
                 })?;
@@ -145,7 +145,7 @@ impl Pkcs11KeyStore {
         }
     }
 
-    fn public(&self, name: &KeyName, kind: KeyKind) -> Result<PublicHalf, KeyStoreError> {
+    fn public(&self, name: &KeyName, kind: KeyKind) -> Result<TokenPublicKey, KeyStoreError> {
         Ok(self.token.run(|call| call.key(name, kind))?.public)
     }
 
@@ -164,8 +164,8 @@ impl Pkcs11KeyStore {
         }
     }
 
-    fn wrap_method(&self) -> Method {
-        if self.abilities.needs_derived_keys { Method::DerivedKey } else { Method::Gcm(self.profile.gcm_nonce) }
+    fn wrap_method(&self) -> WrapMethod {
+        if self.abilities.needs_derived_keys { WrapMethod::DerivedKey } else { WrapMethod::Gcm(self.profile.gcm_nonce) }
     }
 
     fn sign_pq(&self, name: &KeyName, kind: KeyKind, message: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
@@ -178,9 +178,12 @@ impl Pkcs11KeyStore {
 }
 
 /// The profile, and what the token can do under it.
-fn survey(entered: &Entered<'_>, config: &Pkcs11Config) -> Result<(Profile, Abilities), Fault> {
+fn survey(
+    entered: &ModuleGuard<'_>,
+    config: &Pkcs11Config,
+) -> Result<(DeviceProfile, TokenCapabilities), TokenAttemptError> {
     let profile = profile(entered, config.profile.as_deref())?;
-    let abilities = Abilities::of(entered, find_token(entered, &config.token)?, &profile)?;
+    let abilities = TokenCapabilities::of(entered, find_token(entered, &config.token)?, &profile)?;
     Ok((profile, abilities))
 }
 
@@ -195,10 +198,10 @@ fn has_wrapped_keys(token: &Token, directory: &Path) -> Result<bool, KeyStoreErr
 }
 
 /// The named profile, or the one for the module's manufacturer.
-fn profile(entered: &Entered<'_>, name: Option<&str>) -> Result<Profile, Fault> {
+fn profile(entered: &ModuleGuard<'_>, name: Option<&str>) -> Result<DeviceProfile, TokenAttemptError> {
     Ok(match name {
-        Some(name) => Profile::named(name)?,
-        None => Profile::for_manufacturer(entered.pkcs11().get_library_info()?.manufacturer_id())?,
+        Some(name) => DeviceProfile::named(name)?,
+        None => DeviceProfile::for_manufacturer(entered.pkcs11().get_library_info()?.manufacturer_id())?,
     })
 }
 
@@ -246,7 +249,7 @@ impl KeyStore for Pkcs11KeyStore {
 
     fn p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
         match self.public(name, KeyKind::P384)? {
-            PublicHalf::P384(key) => Ok(key),
+            TokenPublicKey::P384(key) => Ok(key),
             _ => Err(wrong_kind(name, KeyKind::P384)),
         }
     }
@@ -256,7 +259,7 @@ impl KeyStore for Pkcs11KeyStore {
             return key.ml_dsa_65().ok_or_else(|| wrong_kind(name, KeyKind::MlDsa65));
         }
         match self.public(name, KeyKind::MlDsa65)? {
-            PublicHalf::MlDsa65(key) => Ok(key),
+            TokenPublicKey::MlDsa65(key) => Ok(key),
             _ => Err(wrong_kind(name, KeyKind::MlDsa65)),
         }
     }
@@ -266,7 +269,7 @@ impl KeyStore for Pkcs11KeyStore {
             return key.ml_dsa_87().ok_or_else(|| wrong_kind(name, KeyKind::MlDsa87));
         }
         match self.public(name, KeyKind::MlDsa87)? {
-            PublicHalf::MlDsa87(key) => Ok(key),
+            TokenPublicKey::MlDsa87(key) => Ok(key),
             _ => Err(wrong_kind(name, KeyKind::MlDsa87)),
         }
     }
@@ -279,7 +282,7 @@ impl KeyStore for Pkcs11KeyStore {
             Ok((key.public, call.session.sign(&Mechanism::Ecdsa, key.handle, hash.as_ref())?))
         })?;
         match public {
-            PublicHalf::P384(public) => release::p384(name, &public, message, &raw),
+            TokenPublicKey::P384(public) => release::p384(name, &public, message, &raw),
             _ => Err(wrong_kind(name, KeyKind::P384)),
         }
     }
@@ -300,7 +303,7 @@ impl KeyStore for Pkcs11KeyStore {
     }
 
     fn unwrap(&self, name: &KeyName, context: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {
-        let wrapped = Wrapped::parse(wrapped)?;
+        let wrapped = WrappedSecret::parse(wrapped)?;
         self.token.run(|call| call.unwrap(name, self.wrap_method(), context, &wrapped))
     }
 

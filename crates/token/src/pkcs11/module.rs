@@ -21,7 +21,7 @@ pub(crate) struct Module {
 }
 
 /// A guard for calling the module. The module is not re-initialised while it is held.
-pub(crate) struct Entered<'a> {
+pub(crate) struct ModuleGuard<'a> {
     pkcs11: &'a Pkcs11,
     generation: RwLockReadGuard<'a, u64>,
 }
@@ -46,9 +46,9 @@ impl Module {
         Ok(module)
     }
 
-    pub(crate) fn enter(&self) -> Entered<'_> {
+    pub(crate) fn enter(&self) -> ModuleGuard<'_> {
         let generation = self.generation.read().unwrap_or_else(PoisonError::into_inner);
-        Entered { pkcs11: &self.pkcs11, generation }
+        ModuleGuard { pkcs11: &self.pkcs11, generation }
     }
 
     /// Finalises and initialises the module unless somebody did so since generation `seen`. Waits for calls to end.
@@ -68,7 +68,7 @@ impl Module {
     }
 }
 
-impl Entered<'_> {
+impl ModuleGuard<'_> {
     pub(crate) fn pkcs11(&self) -> &Pkcs11 {
         self.pkcs11
     }

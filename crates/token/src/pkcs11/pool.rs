@@ -7,22 +7,22 @@ use cryptoki::slot::Slot;
 
 use crate::error::KeyStoreError;
 use crate::permits::{self, Permits};
-use crate::pkcs11::fault::{Fault, Rung};
-use crate::pkcs11::login::Epoch;
-use crate::pkcs11::module::Entered;
+use crate::pkcs11::fault::{RecoveryStep, TokenAttemptError};
+use crate::pkcs11::login::LoginEpoch;
+use crate::pkcs11::module::ModuleGuard;
 
-pub(crate) struct Pool {
+pub(crate) struct SessionPool {
     permits: Permits,
-    idle: Mutex<Vec<(Epoch, Session)>>,
+    idle: Mutex<Vec<(LoginEpoch, Session)>>,
 }
 
 /// The right to have one operation in flight.
 pub(crate) struct Permit<'a> {
-    pool: &'a Pool,
+    pool: &'a SessionPool,
     _permit: permits::Permit<'a>,
 }
 
-impl Pool {
+impl SessionPool {
     pub(crate) fn new(sessions: u16) -> Self {
         Self { permits: Permits::new(sessions), idle: Mutex::default() }
     }
@@ -37,12 +37,12 @@ impl Permit<'_> {
     /// Reuses an idle session on the first attempt, and opens a new one during recovery.
     pub(crate) fn session(
         &self,
-        entered: &Entered<'_>,
+        entered: &ModuleGuard<'_>,
         slot: Slot,
-        epoch: Epoch,
-        rung: Rung,
-    ) -> Result<Session, Fault> {
-        if rung == Rung::AsIs
+        epoch: LoginEpoch,
+        rung: RecoveryStep,
+    ) -> Result<Session, TokenAttemptError> {
+        if rung == RecoveryStep::AsIs
             && let Some(session) = self.idle(entered, epoch)
         {
             return Ok(session);
@@ -52,19 +52,19 @@ impl Permit<'_> {
     }
 
     /// Gives a working session back for reuse.
-    pub(crate) fn keep(&self, epoch: Epoch, session: Session) {
+    pub(crate) fn keep(&self, epoch: LoginEpoch, session: Session) {
         self.pool.idle.lock().unwrap_or_else(PoisonError::into_inner).push((epoch, session));
     }
 
     /// Closes a session, unless the module has been re-initialised since it was opened.
-    pub(crate) fn discard(&self, entered: &Entered<'_>, epoch: Epoch, session: Session) {
+    pub(crate) fn discard(&self, entered: &ModuleGuard<'_>, epoch: LoginEpoch, session: Session) {
         if epoch.generation == entered.generation() {
             // It failed, so it may well be gone already.
             let _ = session.close();
         }
     }
 
-    fn idle(&self, entered: &Entered<'_>, epoch: Epoch) -> Option<Session> {
+    fn idle(&self, entered: &ModuleGuard<'_>, epoch: LoginEpoch) -> Option<Session> {
         let mut idle = self.pool.idle.lock().unwrap_or_else(PoisonError::into_inner);
         while let Some((of, session)) = idle.pop() {
             if of == epoch {

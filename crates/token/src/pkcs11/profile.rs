@@ -23,7 +23,7 @@ const PROFILES: [&str; 5] = [
 /// The quirks of a device.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Profile {
+pub(crate) struct DeviceProfile {
     pub(crate) name: String,
     /// Whether the test suite runs against such a device.
     pub(crate) tested: bool,
@@ -37,13 +37,13 @@ pub(crate) struct Profile {
     pub(crate) omit: Vec<OptionalAttribute>,
     /// Vendor-defined numbers for mechanisms that the device supported before PKCS#11 3.2 standardised them.
     #[serde(default)]
-    pub(crate) mechanisms: OwnMechanisms,
+    pub(crate) mechanisms: VendorMechanisms,
 }
 
 /// Vendor-defined mechanism numbers. `None` selects the PKCS#11 3.2 number.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct OwnMechanisms {
+pub(crate) struct VendorMechanisms {
     ml_dsa: Option<VendorMechanism>,
     ml_dsa_key_pair_gen: Option<VendorMechanism>,
 }
@@ -92,7 +92,7 @@ pub(crate) enum OptionalAttribute {
     Unwrap,
 }
 
-impl Profile {
+impl DeviceProfile {
     /// The named profile; a name with a slash is the path of a profile file.
     pub(crate) fn named(name: &str) -> Result<Self, KeyStoreError> {
         if name.contains('/') {
@@ -128,7 +128,7 @@ impl Profile {
     }
 }
 
-fn read(path: &Path) -> Result<Profile, KeyStoreError> {
+fn read(path: &Path) -> Result<DeviceProfile, KeyStoreError> {
     let mut text = String::new();
     let file = std::fs::File::open(path).and_then(|file| file.take(PROFILE_BYTES_MAX).read_to_string(&mut text));
     file.map_err(|source| KeyStoreError::File { path: path.to_owned(), source })?;
@@ -136,7 +136,7 @@ fn read(path: &Path) -> Result<Profile, KeyStoreError> {
         .map_err(|error| KeyStoreError::BadProfile { path: path.to_owned(), reason: error.message().to_owned() })
 }
 
-fn all() -> impl Iterator<Item = Profile> {
+fn all() -> impl Iterator<Item = DeviceProfile> {
     // The files are part of the program and a test parses them all, so a bad one cannot reach a release.
     PROFILES.iter().filter_map(|text| toml::from_str(text).ok())
 }
@@ -153,11 +153,11 @@ mod tests {
 
     #[test]
     fn profiles_are_found_by_name_and_by_manufacturer() {
-        assert_eq!(Profile::named("kryoptic").unwrap().name, "kryoptic");
-        assert!(matches!(Profile::named("nonesuch"), Err(KeyStoreError::UnknownProfile { .. })));
-        assert_eq!(Profile::for_manufacturer("SoftHSM").unwrap().name, "softhsm2");
-        assert_eq!(Profile::for_manufacturer("Acme Corp").unwrap().name, "generic");
-        assert!(!Profile::named("token-nonce").unwrap().keeps(OptionalAttribute::Derive));
+        assert_eq!(DeviceProfile::named("kryoptic").unwrap().name, "kryoptic");
+        assert!(matches!(DeviceProfile::named("nonesuch"), Err(KeyStoreError::UnknownProfile { .. })));
+        assert_eq!(DeviceProfile::for_manufacturer("SoftHSM").unwrap().name, "softhsm2");
+        assert_eq!(DeviceProfile::for_manufacturer("Acme Corp").unwrap().name, "generic");
+        assert!(!DeviceProfile::named("token-nonce").unwrap().keeps(OptionalAttribute::Derive));
     }
 
     #[test]
@@ -167,7 +167,7 @@ mod tests {
         let profile = |mechanisms: &str| {
             let generic = include_str!("profiles/generic.toml");
             std::fs::write(&path, format!("{generic}\n[mechanisms]\n{mechanisms}\n")).unwrap();
-            Profile::named(path.to_str().unwrap())
+            DeviceProfile::named(path.to_str().unwrap())
         };
         let own = profile("ml_dsa = 0x80000101\nml_dsa_key_pair_gen = 0x80000100").unwrap();
         let listed = [0x8000_0101, 0x8000_0100].map(|number| MechanismType::new_vendor_defined(number).unwrap());
@@ -175,6 +175,6 @@ mod tests {
         for wrong in ["ml_dsa = 29", "ecdsa = 0x80000101"] {
             assert!(matches!(profile(wrong), Err(KeyStoreError::BadProfile { .. })), "{wrong}");
         }
-        assert!(matches!(Profile::named("/nonexistent/profile"), Err(KeyStoreError::File { .. })));
+        assert!(matches!(DeviceProfile::named("/nonexistent/profile"), Err(KeyStoreError::File { .. })));
     }
 }

@@ -20,8 +20,8 @@ use zeroize::Zeroizing;
 use crate::error::KeyStoreError;
 use crate::keystore::KeyName;
 use crate::kind::KeyKind;
-use crate::pkcs11::fault::{Fault, Rung};
-use crate::pkcs11::keys::Call;
+use crate::pkcs11::fault::{RecoveryStep, TokenAttemptError};
+use crate::pkcs11::keys::TokenCall;
 use crate::pkcs11::profile::GcmNonce;
 use crate::software::{SECRET_BYTES_MAX, SoftwareKey, WrappedParts, random_nonce};
 
@@ -38,7 +38,7 @@ const UNWRITTEN: [u8; NONCE_LEN] = [0; NONCE_LEN];
 
 /// How a token wraps new secrets.
 #[derive(Clone, Copy)]
-pub(crate) enum Method {
+pub(crate) enum WrapMethod {
     /// With its own AES-GCM.
     Gcm(GcmNonce),
     /// For tokens without AES-GCM: the token encrypts a random salt with AES-CBC, and HKDF derives a per-secret key from that.
@@ -46,12 +46,12 @@ pub(crate) enum Method {
 }
 
 /// A wrapped secret in any format.
-pub(crate) enum Wrapped<'a> {
+pub(crate) enum WrappedSecret<'a> {
     Gcm { nonce: Vec<u8>, ciphertext: &'a [u8] },
     DerivedKey { salt: &'a [u8; SALT_BYTES], inner: WrappedParts<'a> },
 }
 
-impl<'a> Wrapped<'a> {
+impl<'a> WrappedSecret<'a> {
     /// Checks format and length.
     pub(crate) fn parse(wrapped: &'a [u8]) -> Result<Self, KeyStoreError> {
         let bad = || KeyStoreError::BadLength { len: wrapped.len() };
@@ -73,12 +73,18 @@ impl<'a> Wrapped<'a> {
     }
 }
 
-impl Call<'_> {
+impl TokenCall<'_> {
     /// Wraps a secret and verifies that it unwraps, because the caller often destroys the plaintext next.
-    pub(crate) fn wrap(&self, name: &KeyName, by: Method, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, Fault> {
+    pub(crate) fn wrap(
+        &self,
+        name: &KeyName,
+        by: WrapMethod,
+        context: &[u8],
+        secret: &[u8],
+    ) -> Result<Vec<u8>, TokenAttemptError> {
         let key = self.key(name, KeyKind::Wrapping)?.handle;
         let wrapped = self.encrypt(name, key, by, context, secret)?;
-        let parsed = Wrapped::parse(&wrapped).map_err(|_| faulty(name, "ciphertext"))?;
+        let parsed = WrappedSecret::parse(&wrapped).map_err(|_| faulty(name, "ciphertext"))?;
         match self.decrypt(name, key, context, &parsed)? {
             Some(again) if again.as_slice() == secret => Ok(wrapped),
             _ => Err(faulty(name, "ciphertext")),
@@ -88,15 +94,15 @@ impl Call<'_> {
     pub(crate) fn unwrap(
         &self,
         name: &KeyName,
-        by: Method,
+        by: WrapMethod,
         context: &[u8],
-        wrapped: &Wrapped<'_>,
-    ) -> Result<Zeroizing<Vec<u8>>, Fault> {
+        wrapped: &WrappedSecret<'_>,
+    ) -> Result<Zeroizing<Vec<u8>>, TokenAttemptError> {
         let key = self.key(name, KeyKind::Wrapping)?.handle;
-        let not_authentic = || Fault::Final(KeyStoreError::NotAuthentic { name: name.as_str().to_owned() });
+        let not_authentic = || TokenAttemptError::Final(KeyStoreError::NotAuthentic { name: name.as_str().to_owned() });
         match self.decrypt(name, key, context, wrapped) {
-            Err(Fault::Token(Error::Pkcs11(code, _)))
-                if says_nothing(code) && matches!(wrapped, Wrapped::Gcm { .. }) =>
+            Err(TokenAttemptError::Token(Error::Pkcs11(code, _)))
+                if may_mean_bad_tag(code) && matches!(wrapped, WrappedSecret::Gcm { .. }) =>
             {
                 // Tokens report a wrong tag with all kinds of errors. If the key still works, the ciphertext is bad;
                 // otherwise a bad ciphertext could make us re-initialise the module.
@@ -111,15 +117,15 @@ impl Call<'_> {
         &self,
         name: &KeyName,
         key: ObjectHandle,
-        by: Method,
+        by: WrapMethod,
         context: &[u8],
         secret: &[u8],
-    ) -> Result<Vec<u8>, Fault> {
+    ) -> Result<Vec<u8>, TokenAttemptError> {
         let gcm = |nonce: &mut [u8]| {
             self.session.encrypt(&Mechanism::AesGcm(GcmParams::new(nonce, context, TAG_BITS.into())?), key, secret)
         };
         match by {
-            Method::Gcm(GcmNonce::Appended) => {
+            WrapMethod::Gcm(GcmNonce::Appended) => {
                 let output = gcm(&mut [])?;
                 // A token that appends nothing has encrypted with an empty nonce, the same for every secret.
                 match output.split_at_checked(secret.len() + TAG_BYTES) {
@@ -129,7 +135,7 @@ impl Call<'_> {
                     _ => Err(faulty(name, "nonce")),
                 }
             }
-            Method::Gcm(chosen_by) => {
+            WrapMethod::Gcm(chosen_by) => {
                 // Zeros, because tokens that choose the nonce refuse a buffer with anything else in it.
                 let mut nonce = if chosen_by == GcmNonce::Token { UNWRITTEN } else { random_nonce()? };
                 let ciphertext = gcm(&mut nonce)?;
@@ -139,7 +145,7 @@ impl Call<'_> {
                 }
                 Ok(WrappedParts { nonce, ciphertext: &ciphertext }.to_bytes())
             }
-            Method::DerivedKey => {
+            WrapMethod::DerivedKey => {
                 let mut salt = [0; SALT_BYTES];
                 fill(&mut salt).map_err(|_| KeyStoreError::Library { what: "random bytes" })?;
                 let inner = self.derive(name, key, &salt)?.wrap(context, secret);
@@ -155,20 +161,27 @@ impl Call<'_> {
         name: &KeyName,
         key: ObjectHandle,
         context: &[u8],
-        wrapped: &Wrapped<'_>,
-    ) -> Result<Option<Zeroizing<Vec<u8>>>, Fault> {
+        wrapped: &WrappedSecret<'_>,
+    ) -> Result<Option<Zeroizing<Vec<u8>>>, TokenAttemptError> {
         match wrapped {
-            Wrapped::Gcm { nonce, ciphertext } => {
+            WrappedSecret::Gcm { nonce, ciphertext } => {
                 let mut nonce = nonce.clone();
                 let params = GcmParams::new(&mut nonce, context, TAG_BITS.into())?;
                 Ok(Some(Zeroizing::new(self.session.decrypt(&Mechanism::AesGcm(params), key, ciphertext)?)))
             }
-            Wrapped::DerivedKey { salt, inner } => Ok(self.derive(name, key, salt)?.unwrap(context, inner).flatten()),
+            WrappedSecret::DerivedKey { salt, inner } => {
+                Ok(self.derive(name, key, salt)?.unwrap(context, inner).flatten())
+            }
         }
     }
 
     /// Derives the key for one secret. The token only encrypts, without padding, so there is no padding oracle.
-    fn derive(&self, name: &KeyName, key: ObjectHandle, salt: &[u8; SALT_BYTES]) -> Result<SoftwareKey, Fault> {
+    fn derive(
+        &self,
+        name: &KeyName,
+        key: ObjectHandle,
+        salt: &[u8; SALT_BYTES],
+    ) -> Result<SoftwareKey, TokenAttemptError> {
         let material = Zeroizing::new(self.session.encrypt(&Mechanism::AesCbc([0; 16]), key, salt)?);
         // The salt is public: a token that returns it, or an untouched buffer, would protect nothing.
         if material.len() != SALT_BYTES || material.as_slice() == salt || material.as_slice() == [0; SALT_BYTES] {
@@ -181,12 +194,12 @@ impl Call<'_> {
     }
 }
 
-fn faulty(name: &KeyName, what: &'static str) -> Fault {
-    Fault::Final(KeyStoreError::Faulty { name: name.as_str().to_owned(), what })
+fn faulty(name: &KeyName, what: &'static str) -> TokenAttemptError {
+    TokenAttemptError::Final(KeyStoreError::Faulty { name: name.as_str().to_owned(), what })
 }
 
 /// Whether the code may mean a wrong tag: it does not point at session, login or module.
-fn says_nothing(code: RvError) -> bool {
+fn may_mean_bad_tag(code: RvError) -> bool {
     let generic = matches!(
         code,
         RvError::GeneralError
@@ -195,5 +208,8 @@ fn says_nothing(code: RvError) -> bool {
             | RvError::VendorDefined(_)
             | RvError::UnknownErrorCode(_)
     );
-    generic || Fault::Token(Error::Pkcs11(code, cryptoki::context::Function::Decrypt)).next(Rung::AsIs).is_none()
+    generic
+        || TokenAttemptError::Token(Error::Pkcs11(code, cryptoki::context::Function::Decrypt))
+            .next(RecoveryStep::AsIs)
+            .is_none()
 }

@@ -5,7 +5,8 @@ use std::process::Command;
 
 use crate::support::{TestModule, USER_PIN, name, pin, softhsm, softtoken};
 use cresset_token::{
-    Examination, IsolatedKeyStore, KeyStore, KeyStoreError, Pkcs11Config, TokenSelector, Verdict, isolated,
+    IsolatedKeyStore, KeyStore, KeyStoreError, Pkcs11Config, TokenCheckStatus, TokenDiagnostics, TokenSelector,
+    isolated,
 };
 
 /// Set in the processes that hold a module.
@@ -126,10 +127,11 @@ fn crashes_are_outlived(faults: &Faults) {
 fn an_examination_says_where_ml_dsa_keys_would_live() {
     let Some(module) = softhsm() else { return };
     module.token("hub");
-    let examination = Examination::begin(&module.path, Some(TokenSelector::Label("hub".into())), None).unwrap();
+    let examination = TokenDiagnostics::begin(&module.path, Some(TokenSelector::Label("hub".into())), None).unwrap();
     let mut checks = examination.look().unwrap();
     checks.extend(examination.try_out(pin(USER_PIN)));
-    let wanting: Vec<_> = checks.iter().filter(|check| check.verdict != Verdict::Ok).map(|check| check.check).collect();
+    let wanting: Vec<_> =
+        checks.iter().filter(|check| check.verdict != TokenCheckStatus::Ok).map(|check| check.check).collect();
     assert_eq!(wanting, ["ml-dsa"], "{checks:?}");
 }
 
@@ -192,17 +194,20 @@ mod softtoken {
     #[test]
     fn an_examination_finds_a_whole_token_and_leaves_nothing() {
         let Some(module) = softtoken() else { return };
-        let empty = Examination::begin(&module.path, None, None).unwrap().look().unwrap();
-        assert!(empty.iter().any(|check| check.check == "token" && check.verdict == Verdict::Fail), "{empty:?}");
+        let empty = TokenDiagnostics::begin(&module.path, None, None).unwrap().look().unwrap();
+        assert!(
+            empty.iter().any(|check| check.check == "token" && check.verdict == TokenCheckStatus::Fail),
+            "{empty:?}"
+        );
         let store = module.open(&module.token("hub"));
-        let examination = Examination::begin(&module.path, None, None).unwrap();
+        let examination = TokenDiagnostics::begin(&module.path, None, None).unwrap();
         let said = examination.look().unwrap();
         let did = examination.try_out(pin(USER_PIN));
-        assert!(said.iter().chain(&did).all(|check| check.verdict == Verdict::Ok), "{said:?} {did:?}");
+        assert!(said.iter().chain(&did).all(|check| check.verdict == TokenCheckStatus::Ok), "{said:?} {did:?}");
         assert!(matches!(store.p384(&name("doctor-p384")), Err(KeyStoreError::NotFound { .. })));
         module.token("second");
         assert!(matches!(
-            Examination::begin(&module.path, None, None).map(drop),
+            TokenDiagnostics::begin(&module.path, None, None).map(drop),
             Err(KeyStoreError::AmbiguousToken { .. })
         ));
     }
@@ -212,12 +217,12 @@ mod softtoken {
         let Some(module) = softtoken() else { return };
         let faults = Faults::before(module);
         faults.token();
-        let examination = Examination::begin(&faults.module.path, None, None).unwrap();
+        let examination = TokenDiagnostics::begin(&faults.module.path, None, None).unwrap();
         let refused = examination.try_out(pin("wrong pin"));
         assert_eq!(refused.len(), 1, "{refused:?}");
         faults.begin("flip");
         let checks = examination.try_out(pin(USER_PIN));
         let failed = checks.iter().find(|check| check.check == "p-384 keys").unwrap();
-        assert_eq!(failed.verdict, Verdict::Fail, "{checks:?}");
+        assert_eq!(failed.verdict, TokenCheckStatus::Fail, "{checks:?}");
     }
 }

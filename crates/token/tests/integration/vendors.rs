@@ -2,7 +2,7 @@
 
 use crate::support::{TestModule, USER_PIN, name, pin, softhsm, softtoken};
 use cresset_protocol::membership::roster::PqCustody;
-use cresset_token::{Examination, KeyStore, KeyStoreError, Pkcs11Config, Verdict};
+use cresset_token::{KeyStore, KeyStoreError, Pkcs11Config, TokenCheckStatus, TokenDiagnostics};
 
 /// A token behind the shim, which imitates nothing yet.
 fn token(module: TestModule) -> (TestModule, Pkcs11Config) {
@@ -21,9 +21,9 @@ fn with_profile(config: &Pkcs11Config, profile: &str) -> Pkcs11Config {
 
 /// What `token doctor` recommends for wrapping; none of its checks may fail.
 fn wrapping_advice(module: &TestModule) -> Option<&'static str> {
-    let examination = Examination::begin(&module.path, None, None).unwrap();
+    let examination = TokenDiagnostics::begin(&module.path, None, None).unwrap();
     let checks = [examination.look().unwrap(), examination.try_out(pin(USER_PIN))].concat();
-    assert!(checks.iter().all(|check| check.verdict != Verdict::Fail), "{checks:?}");
+    assert!(checks.iter().all(|check| check.verdict != TokenCheckStatus::Fail), "{checks:?}");
     checks.iter().find(|check| check.check == "wrapping keys").unwrap().remedy
 }
 

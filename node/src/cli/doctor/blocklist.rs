@@ -1,14 +1,14 @@
 //! Whether indicators reach the block lists.
 
-use cresset_api::client::Client;
+use cresset_api::client::ControlClient;
 use cresset_feeds::BlockListStatus;
 use cresset_feeds::control::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY, ROUTE, growth_finding};
-use cresset_token::Check as Finding;
+use cresset_token::TokenCheck as Finding;
 
 const CHECK: &str = "blocklist";
 
 /// Reports nothing if the block lists are unused, or the running hub is too old to have the route.
-pub(super) fn check(client: &Client) -> Vec<Finding> {
+pub(super) fn check(client: &ControlClient) -> Vec<Finding> {
     let answer: Result<BlockListStatus, _> = client.get(ROUTE);
     let Ok(status) = answer else { return Vec::new() };
     let waiting = status.sources.iter().filter(|source| source.waiting > 0);

@@ -4,28 +4,28 @@ use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use cresset_api::client::{Client, ClientError};
+use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::error::ErrorCode;
 use cresset_api::output::bytes;
 use cresset_control::disk::types::DiskState;
 use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, missing_attachments};
-use cresset_control::status::types::{PeersAnswer, StatusAnswer};
+use cresset_control::status::types::{PeersResponse, StatusResponse};
 use cresset_crypto::Verifier;
 use cresset_hub::catalog::unreadable;
 use cresset_hub::config::BackendKind;
-use cresset_hub::log::status::Signing;
+use cresset_hub::log::status::SigningStatus;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::DataDir;
 use cresset_hub::text::{span, time};
 use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
-use cresset_provenance::unreadable::Unreadable;
-use cresset_token::Check as Finding;
+use cresset_provenance::unreadable::UnreadableCounts;
+use cresset_token::TokenCheck as Finding;
 
 use crate::config::Config;
 
-pub(super) fn daemon(answer: &Result<StatusAnswer, ClientError>) -> Finding {
+pub(super) fn daemon(answer: &Result<StatusResponse, ClientError>) -> Finding {
     match answer {
-        Ok(status) if status.gate == Signing::Open => Finding::ok(
+        Ok(status) if status.gate == SigningStatus::Open => Finding::ok(
             "daemon",
             format!("{} has run for {}, {} peers", status.hub, span(status.uptime_s), status.peers),
         ),
@@ -49,24 +49,24 @@ pub(super) fn daemon(answer: &Result<StatusAnswer, ClientError>) -> Finding {
     }
 }
 
-pub(super) fn is_standby(answer: &Result<StatusAnswer, ClientError>) -> bool {
+pub(super) fn is_standby(answer: &Result<StatusResponse, ClientError>) -> bool {
     matches!(answer, Err(ClientError::Refused(refusal)) if refusal.code == ErrorCode::Standby)
 }
 
-pub(super) fn store(status: &StatusAnswer) -> Option<Finding> {
+pub(super) fn store(status: &StatusResponse) -> Option<Finding> {
     let DiskState::Faulty(fault) = &status.disk else { return None };
     Some(Finding::fail("store", fault.clone(), "publishes wait or are rejected until this is fixed"))
 }
 
-pub(super) fn attachments(status: &StatusAnswer) -> Option<Finding> {
+pub(super) fn attachments(status: &StatusResponse) -> Option<Finding> {
     missing_attachments(status.missing_attachments)
         .map(|(finding, remedy)| Finding::fail("attachments", finding, remedy))
 }
 
 /// Checks that stored data can be decrypted. For a stopped hub this detects only the loss of all keys; `log fsck` checks each key.
-pub(super) fn data_keys(config: &Config, status: Option<&StatusAnswer>) -> Option<Finding> {
+pub(super) fn data_keys(config: &Config, status: Option<&StatusResponse>) -> Option<Finding> {
     const CHECK: &str = "data keys";
-    let of_status = |status: &StatusAnswer| Unreadable {
+    let of_status = |status: &StatusResponse| UnreadableCounts {
         objects: status.unreadable_objects,
         documents: status.unreadable_documents,
     };
@@ -86,13 +86,13 @@ pub(super) fn data_keys(config: &Config, status: Option<&StatusAnswer>) -> Optio
     }
 }
 
-pub(super) fn contributions(status: &StatusAnswer) -> Option<Finding> {
+pub(super) fn contributions(status: &StatusResponse) -> Option<Finding> {
     let words = || format!("{} wait for somebody here to publish or refuse them", status.contributions);
     (status.contributions > 0).then(|| Finding::warn("contributions", words(), "`cresset contribution list`"))
 }
 
 /// A clock can only be compared with signed times: the roster's, and heads of other hubs when the daemon runs.
-pub(super) fn clock(home: &DataDir, client: &Client, running: bool) -> Finding {
+pub(super) fn clock(home: &DataDir, client: &ControlClient, running: bool) -> Finding {
     const SET: &str = "set the clock of this machine, and synchronise it with NTP";
     let now = system_clock()();
     let issued = home.chain(now, &Verifier).ok().map(|chain| chain.current().body().issued.0);
@@ -103,7 +103,7 @@ pub(super) fn clock(home: &DataDir, client: &Client, running: bool) -> Finding {
             SET,
         );
     }
-    let peers = running.then(|| client.get::<PeersAnswer>("/v1/peers").ok()).flatten();
+    let peers = running.then(|| client.get::<PeersResponse>("/v1/peers").ok()).flatten();
     let newest = peers.and_then(|answer| answer.peers.iter().filter_map(|peer| peer.head_time).max());
     match newest {
         Some(newest) if newest > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) => Finding::fail(

@@ -1,18 +1,18 @@
 //! Connection tests of MISP servers and feeds.
 
-use cresset_api::client::{Client, percent_encode};
+use cresset_api::client::{ControlClient, percent_encode};
 use cresset_misp::connector::{ConnectionTest, ConnectorInfo, ConnectorList};
-use cresset_token::Check as Finding;
+use cresset_token::TokenCheck as Finding;
 
 /// Runs the tests through the running hub, which has the network access.
-pub(super) fn check(client: &Client) -> Vec<Finding> {
+pub(super) fn check(client: &ControlClient) -> Vec<Finding> {
     let answer: Result<ConnectorList, _> = client.get("/v1/misp");
     answer
         .map(|answer| answer.servers.iter().flat_map(|server| of_server(client, server)).collect())
         .unwrap_or_default()
 }
 
-fn of_server(client: &Client, server: &ConnectorInfo) -> Vec<Finding> {
+fn of_server(client: &ControlClient, server: &ConnectorInfo) -> Vec<Finding> {
     let path = format!("/v1/misp/{}/test", percent_encode(&server.name));
     let test: ConnectionTest = match client.post(&path, &()) {
         Ok(test) => test,

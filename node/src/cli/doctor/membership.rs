@@ -1,7 +1,7 @@
 //! Checks the consortium id, roster and certificate on disk.
 
 use cresset_crypto::Verifier;
-use cresset_hub::lifecycle::renewal::certificate::{Life, WARN_SECONDS};
+use cresset_hub::lifecycle::renewal::certificate::{CertificateValidity, WARN_SECONDS};
 use cresset_hub::membership::{revocation, suspensions_on_disk};
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError};
@@ -11,8 +11,8 @@ use cresset_network::transport::spki_digest;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
-use cresset_protocol::membership::snapshot::{Validity, VerifiedRoster};
-use cresset_token::Check as Finding;
+use cresset_protocol::membership::snapshot::{RosterValidity, VerifiedRoster};
+use cresset_token::TokenCheck as Finding;
 use rustls::pki_types::CertificateDer;
 
 const ENROL: &str = "`cresset enrol request`, then `cresset enrol finish` with the officers' welcome file";
@@ -67,10 +67,10 @@ fn validity(roster: &VerifiedRoster, now: u64) -> Finding {
         format!("version {}, {} active hubs, until {}", roster.version(), roster.active_hubs().count(), time(expires));
     const RENEW: &str = "ask the officers for the next version, then `cresset roster import FILE`";
     match roster.validity(system_clock()()) {
-        Validity::Current if expires.saturating_sub(now) < SOON_SECONDS => Finding::warn("roster", words, RENEW),
-        Validity::Current => Finding::ok("roster", words),
-        Validity::Grace => Finding::warn("roster", format!("{words}: expired, within its grace period"), RENEW),
-        Validity::Expired => Finding::fail("roster", format!("{words}: expired"), RENEW),
+        RosterValidity::Current if expires.saturating_sub(now) < SOON_SECONDS => Finding::warn("roster", words, RENEW),
+        RosterValidity::Current => Finding::ok("roster", words),
+        RosterValidity::Grace => Finding::warn("roster", format!("{words}: expired, within its grace period"), RENEW),
+        RosterValidity::Expired => Finding::fail("roster", format!("{words}: expired"), RENEW),
     }
 }
 
@@ -144,7 +144,7 @@ fn certificate(home: &DataDir, roster: &VerifiedRoster, now: u64) -> Finding {
         Err(error) => return Finding::fail("certificate", error.to_string(), ENROL),
     };
     let leaf = certificates.chain.first();
-    let life = leaf.and_then(|leaf| Life::read(leaf));
+    let life = leaf.and_then(|leaf| CertificateValidity::read(leaf));
     let listed = leaf
         .and_then(|leaf| spki_digest(&CertificateDer::from(leaf.as_slice())).ok())
         .is_some_and(|digest| roster.hub_by_spki(&digest).is_some());

@@ -2,7 +2,7 @@
 
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_siem::SiemConfig;
-use cresset_token::Check as Finding;
+use cresset_token::TokenCheck as Finding;
 
 pub(super) fn check(config: &SiemConfig) -> Finding {
     let about = format!("siem `{}`", config.name);

@@ -1,7 +1,7 @@
 //! Checks the storage back end.
 
 use cresset_protocol::diagnostic::Diagnostic;
-use cresset_token::Check as Finding;
+use cresset_token::TokenCheck as Finding;
 
 use crate::config::Config;
 use crate::storage::{self, StorageError};

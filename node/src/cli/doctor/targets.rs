@@ -2,8 +2,8 @@
 
 use cresset_api::output::target;
 use cresset_control::status::targets::warning;
-use cresset_gateway::{Direction, TargetStatus};
-use cresset_token::Check as Finding;
+use cresset_gateway::{ConnectorDirection, TargetStatus};
+use cresset_token::TokenCheck as Finding;
 use cresset_transfer::{export, import};
 
 /// Reports the result of the connector's last attempt, without contacting the server.
@@ -13,7 +13,7 @@ pub(super) fn check(target: &TargetStatus) -> Finding {
         true => "`cresset transfer status` has the details",
         false => "check that server and its section of the configuration; the hub keeps trying",
     };
-    let check = if target.direction == Direction::Push { "delivery" } else { "source" };
+    let check = if target.direction == ConnectorDirection::Push { "delivery" } else { "source" };
     match warning(target) {
         // No recent file, a gap or a rejected file does not stop the transfer.
         Some(warning) if is_transfer && target.failing_since.is_none() => Finding::warn(check, warning, remedy),

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use cresset_crypto::Verifier;
-use cresset_hub::lifecycle::renewal::connection_keys::{Held, authentication_keys, tls_keys};
+use cresset_hub::lifecycle::renewal::connection_keys::{NamedPublicKey, authentication_keys, tls_keys};
 use cresset_hub::log::log_keys::{held, names};
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
@@ -11,7 +11,8 @@ use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_token::csr::HubKeyNames;
 use cresset_token::{
-    Check as Finding, Examination, KeyName, KeyStore, KeyStoreConfig, KeyStoreError, Pkcs11Config, Verdict,
+    KeyName, KeyStore, KeyStoreConfig, KeyStoreError, Pkcs11Config, TokenCheck as Finding, TokenCheckStatus,
+    TokenDiagnostics,
 };
 
 use crate::config::Config;
@@ -98,11 +99,11 @@ fn needed(home: &DataDir, current: &dyn KeyStore, former: &dyn KeyStore) -> Resu
 
 /// Problems with the token's PIN, sessions or module. `cresset-pki token doctor` runs the other checks.
 fn complaints(token: &Pkcs11Config) -> Vec<Finding> {
-    let examination = Examination::begin(&token.module, Some(token.token.clone()), token.profile.clone());
+    let examination = TokenDiagnostics::begin(&token.module, Some(token.token.clone()), token.profile.clone());
     // If the token cannot be examined, opening it fails too, and the caller reports that.
     let said = examination.and_then(|examination| examination.look()).unwrap_or_default();
     let matters =
-        |check: &Finding| check.verdict != Verdict::Ok && ["pin", "sessions", "module"].contains(&check.check);
+        |check: &Finding| check.verdict != TokenCheckStatus::Ok && ["pin", "sessions", "module"].contains(&check.check);
     said.into_iter().filter(matters).collect()
 }
 
@@ -138,7 +139,7 @@ fn missing(keys: &dyn KeyStore, names: &HubKeyNames, home: &DataDir) -> Vec<Stri
 }
 
 /// Checks that a TLS or authentication key exists under at least one of its two names.
-fn any<K>(held: Result<Vec<Held<K>>, KeyStoreError>, standard: &KeyName) -> Result<(), KeyStoreError> {
+fn any<K>(held: Result<Vec<NamedPublicKey<K>>, KeyStoreError>, standard: &KeyName) -> Result<(), KeyStoreError> {
     if held?.is_empty() { Err(KeyStoreError::NotFound { name: standard.as_str().into() }) } else { Ok(()) }
 }
 

@@ -8,7 +8,7 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use cresset_gateway::RouteScopes;
-use cresset_gateway::forwarding::{self, Writer};
+use cresset_gateway::forwarding::{self, WriterClient};
 use cresset_gateway::listener::Listener;
 use cresset_gateway::oidc::TokenVerifier;
 use cresset_provenance::postgres::Postgres;
@@ -21,7 +21,7 @@ use super::signals::Signals;
 use crate::cli::error::NodeError;
 use crate::config::Config;
 use crate::features::Features;
-use crate::monitoring::Role;
+use crate::monitoring::ProcessRole;
 use crate::replica::ReplicaView;
 use crate::service::notify::notify;
 use crate::storage::{self, CONSOLE, NATIONAL, StorageError};
@@ -33,11 +33,12 @@ const DRAIN_DEADLINE: Duration = Duration::from_secs(15);
 pub(super) async fn serve(
     config: &Config,
     keys: Arc<dyn KeyStore>,
-    role: &watch::Sender<Role>,
+    role: &watch::Sender<ProcessRole>,
     signals: &mut Signals,
 ) -> Result<Option<Config>, NodeError> {
     let postgres = storage::selected(&config.hub)?.filter(|_| config.national.listen.is_some());
-    let source = Source { config: config.clone(), postgres: postgres.ok_or(StorageError::NoGateway)?, keys };
+    let source =
+        ReplicaViewFactory { config: config.clone(), postgres: postgres.ok_or(StorageError::NoGateway)?, keys };
     let (view, routes) = tokio::select! {
         opened = source.open_first() => opened?,
         next = signals.next(config, "localhost") => return Ok(next),
@@ -56,7 +57,7 @@ pub(super) async fn serve(
     servers.spawn(listener.serve(Router::new().fallback(dispatch).with_state(current), handle.clone()));
     // Only the writer handles sessions and operator actions. A plain-HTTP console is local, and is not forwarded.
     if let Some(console) = console.filter(|_| !config.console.is_plain()) {
-        let writer = Writer::new(&view.features.context.storage, CONSOLE);
+        let writer = WriterClient::new(&view.features.context.storage, CONSOLE);
         servers.spawn(console.serve(forwarding::forward_all(writer), handle.clone()));
     }
     notify("READY=1");
@@ -65,7 +66,7 @@ pub(super) async fn serve(
         never = source.follow(view, &routes, role) => match never {},
         _ = servers.join_next() => Err(NodeError::Runtime(std::io::Error::other("a listener ended"))),
     };
-    role.send_replace(Role::Changing);
+    role.send_replace(ProcessRole::Changing);
     handle.graceful_shutdown(Some(DRAIN_DEADLINE));
     while servers.join_next().await.is_some() {}
     next
@@ -77,13 +78,13 @@ async fn dispatch(State(current): State<watch::Receiver<Router>>, request: Reque
 }
 
 #[derive(Clone)]
-struct Source {
+struct ReplicaViewFactory {
     config: Config,
     postgres: Postgres,
     keys: Arc<dyn KeyStore>,
 }
 
-impl Source {
+impl ReplicaViewFactory {
     /// Retries while the database is unavailable or no writer has run yet. Other errors are returned.
     async fn open_first(&self) -> Result<(Arc<ReplicaView>, Router), NodeError> {
         loop {
@@ -102,10 +103,10 @@ impl Source {
         &self,
         mut view: Arc<ReplicaView>,
         routes: &watch::Sender<Router>,
-        role: &watch::Sender<Role>,
+        role: &watch::Sender<ProcessRole>,
     ) -> Infallible {
         loop {
-            role.send_replace(Role::Gateway(view.clone()));
+            role.send_replace(ProcessRole::Gateway(view.clone()));
             view.follow().await;
             view = loop {
                 match self.open().await {
@@ -129,7 +130,7 @@ impl Source {
             let features = &view.features;
             let routes = features.router(config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?);
             let scopes = RouteScopes::of(&Features::describe());
-            let writer = Writer::new(&features.context.storage, NATIONAL);
+            let writer = WriterClient::new(&features.context.storage, NATIONAL);
             let routes = forwarding::forward_writes(routes, scopes, &features.all, view.clone(), writer);
             Ok((view, routes))
         };

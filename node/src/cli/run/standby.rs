@@ -7,10 +7,10 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Json, Router};
-use cresset_api::error::{ErrorAnswer, ErrorCode};
+use cresset_api::error::{ApiErrorBody, ErrorCode};
 use cresset_hub::config::HubConfig;
 use cresset_hub::datasets;
-use cresset_hub::state::backend::Backend;
+use cresset_hub::state::backend::StorageBackend;
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_provenance::postgres::Postgres;
 use tokio::net::UnixListener;
@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::cli::error::NodeError;
-use crate::monitoring::Role;
+use crate::monitoring::ProcessRole;
 use crate::service::notify::notify;
 use crate::storage::{self, StorageError, files};
 
@@ -26,7 +26,7 @@ const RETRY_PERIOD: Duration = Duration::from_secs(1);
 const LEASE_POLL_PERIOD: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Occasion {
+pub(super) enum StandbyCause {
     /// With a new configuration: an unsafe database or a wrong password is an error.
     Start,
     /// After it was the writer: a failover can make a database look unsafe for a moment.
@@ -37,14 +37,14 @@ pub(super) enum Occasion {
 pub(super) async fn wait(
     config: &HubConfig,
     control: &UnixListener,
-    role: &watch::Sender<Role>,
-    occasion: Occasion,
-) -> Result<Backend, NodeError> {
-    let Some(postgres) = storage::selected(config)? else { return Ok(Backend::Embedded) };
+    role: &watch::Sender<ProcessRole>,
+    occasion: StandbyCause,
+) -> Result<StorageBackend, NodeError> {
+    let Some(postgres) = storage::selected(config)? else { return Ok(StorageBackend::Embedded) };
     let stop = CancellationToken::new();
     let _stop = stop.clone().drop_guard();
     let mut refusals = Some(refuse_requests(control, role.subscribe(), stop)?);
-    let mut is_verified = occasion == Occasion::LostLease;
+    let mut is_verified = occasion == StandbyCause::LostLease;
     let mut logged = None;
     loop {
         let attempt = {
@@ -55,7 +55,7 @@ pub(super) async fn wait(
         let fault = match attempt.await.map_err(|error| NodeError::Runtime(error.into()))? {
             Ok(Some(backend)) => {
                 tracing::info!(epoch = backend.lease().map(|lease| lease.epoch()), "this process is the writer");
-                role.send_replace(Role::Changing);
+                role.send_replace(ProcessRole::Changing);
                 return Ok(backend);
             }
             Ok(None) => None,
@@ -79,7 +79,7 @@ pub(super) async fn wait(
             }
             logged = Some(fault.clone());
         }
-        role.send_replace(Role::Standby { fault });
+        role.send_replace(ProcessRole::Standby { fault });
         if let Some(refusals) = refusals.take() {
             tokio::spawn(refusals);
             notify("READY=1");
@@ -89,7 +89,7 @@ pub(super) async fn wait(
 }
 
 /// Waits until the lease is lost, and returns why. The embedded back end has none to lose.
-pub(super) async fn lease_lost(backend: &Backend) -> String {
+pub(super) async fn lease_lost(backend: &StorageBackend) -> String {
     let Some(lease) = backend.lease() else { return std::future::pending().await };
     loop {
         if let Some(reason) = lease.lost() {
@@ -99,7 +99,7 @@ pub(super) async fn lease_lost(backend: &Backend) -> String {
     }
 }
 
-fn attempt(postgres: &Postgres, config: &HubConfig, is_verified: bool) -> Result<Option<Backend>, StorageError> {
+fn attempt(postgres: &Postgres, config: &HubConfig, is_verified: bool) -> Result<Option<StorageBackend>, StorageError> {
     match storage::try_acquire(postgres, config)? {
         Some(backend) if !files::has_hub(config, &backend)? => Err(StorageError::NoHub),
         // Verify the standby's setup now, rather than failing during a failover.
@@ -116,7 +116,7 @@ fn attempt(postgres: &Postgres, config: &HubConfig, is_verified: bool) -> Result
 /// Serves the control socket until `stop`, and leaves it open for the writer.
 fn refuse_requests(
     control: &UnixListener,
-    role: watch::Receiver<Role>,
+    role: watch::Receiver<ProcessRole>,
     stop: CancellationToken,
 ) -> Result<impl Future<Output = std::io::Result<()>> + Send + use<>, NodeError> {
     let socket = control.as_fd().try_clone_to_owned().and_then(|socket| UnixListener::from_std(socket.into()));
@@ -125,9 +125,9 @@ fn refuse_requests(
     Ok(server.with_graceful_shutdown(stop.cancelled_owned()).into_future())
 }
 
-async fn refusal(State(role): State<watch::Receiver<Role>>) -> (StatusCode, Json<ErrorAnswer>) {
+async fn refusal(State(role): State<watch::Receiver<ProcessRole>>) -> (StatusCode, Json<ApiErrorBody>) {
     let (reason, hint) = match &*role.borrow() {
-        Role::Standby { fault: Some(fault) } => {
+        ProcessRole::Standby { fault: Some(fault) } => {
             (fault.message.clone(), fault.hint.clone().unwrap_or_else(|| "see this process's log".to_owned()))
         }
         _ => (
@@ -136,5 +136,5 @@ async fn refusal(State(role): State<watch::Receiver<Role>>) -> (StatusCode, Json
         ),
     };
     let error = format!("this process is a standby: {reason}");
-    (StatusCode::SERVICE_UNAVAILABLE, Json(ErrorAnswer { code: ErrorCode::Standby, error, hint: Some(hint) }))
+    (StatusCode::SERVICE_UNAVAILABLE, Json(ApiErrorBody { code: ErrorCode::Standby, error, hint: Some(hint) }))
 }

@@ -20,19 +20,19 @@ use axum::{Json, Router};
 use cresset_api::caller::Caller;
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::outbound::fixture::TestServer;
-use cresset_gateway::outbound::{AllowList, Egress};
+use cresset_gateway::outbound::{AllowList, EgressSettings};
 use cresset_hub::publish::hold;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::startup::Services;
+use cresset_hub::startup::HubServices;
 use cresset_hub::startup::fixture::settled_counters;
-use cresset_misp::connector::{Connector, ConnectorConfig, Direction, Kind};
+use cresset_misp::connector::{ConnectorConfig, MispConnector, MispSourceKind, SyncDirection};
 use cresset_protocol::domain;
 use cresset_protocol::ids::{
     Binding, Commitment, LeafIndex, LogId, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds,
 };
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
-use cresset_provenance::Reception;
+use cresset_provenance::ProcessedLeaf;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_test_support::misp::{self, Role};
 use data_encoding::HEXLOWER;
@@ -61,7 +61,7 @@ fn event(number: u8, tag: &str) -> Value {
 
 /// The mock server's data, behaviour and recorded requests.
 #[derive(Default)]
-struct Content {
+struct MockServerState {
     /// The event index: UUID, version, creator.
     list: Vec<(String, u64, &'static str)>,
     /// Responses for `events/view` and for feed files.
@@ -90,7 +90,7 @@ struct Content {
     context: Vec<(String, Value)>,
 }
 
-type Shared = Arc<StdMutex<Content>>;
+type Shared = Arc<StdMutex<MockServerState>>;
 
 fn routes(content: Shared) -> Router {
     let organisations = || async {
@@ -228,12 +228,12 @@ struct Bench {
     alone: TestNode,
     _server: TestServer,
     content: Shared,
-    connector: Arc<Connector>,
+    connector: Arc<MispConnector>,
     config: ConnectorConfig,
     folder: tempfile::TempDir,
 }
 
-fn open_connector(alone: &TestNode, directory: &std::path::Path, config: ConnectorConfig) -> Arc<Connector> {
+fn open_connector(alone: &TestNode, directory: &std::path::Path, config: ConnectorConfig) -> Arc<MispConnector> {
     let name = config.name.clone();
     open_features(alone, directory, config).misp.connectors().find(&name).unwrap().clone()
 }
@@ -244,11 +244,11 @@ fn open_features(alone: &TestNode, directory: &std::path::Path, config: Connecto
 }
 
 impl Bench {
-    async fn open(kind: Kind) -> Self {
+    async fn open(kind: MispSourceKind) -> Self {
         Self::with_hold(kind, 0).await
     }
 
-    async fn with_hold(kind: Kind, hold: u64) -> Self {
+    async fn with_hold(kind: MispSourceKind, hold: u64) -> Self {
         let alone = TestNode::start(|config| config.publish.hold = hold).await;
         let folder = tempfile::tempdir().unwrap();
 
@@ -275,11 +275,11 @@ impl Bench {
     }
 
     /// A connector with nothing in memory, as after a restart.
-    fn reopen(&self, config: ConnectorConfig) -> Arc<Connector> {
+    fn reopen(&self, config: ConnectorConfig) -> Arc<MispConnector> {
         open_connector(&self.alone, self.folder.path(), config)
     }
 
-    fn content(&self) -> std::sync::MutexGuard<'_, Content> {
+    fn content(&self) -> std::sync::MutexGuard<'_, MockServerState> {
         self.content.lock().unwrap()
     }
 
@@ -304,7 +304,7 @@ impl Bench {
     }
 
     /// Runs one sync, and returns the outcome of each event by UUID.
-    async fn exchange(&self, direction: Direction) -> BTreeMap<String, String> {
+    async fn exchange(&self, direction: SyncDirection) -> BTreeMap<String, String> {
         let run = self.connector.sync(direction).await;
         assert_eq!(run.error, None, "{run:?}");
         run.events.into_iter().map(|event| (event.uuid, event.outcome)).collect()
@@ -313,7 +313,7 @@ impl Bench {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_at_home_there_is_published_once_and_the_rest_has_its_reason() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     let events = [
         (1, event(1, "tlp:green").to_string(), "published"),
         (2, event(2, "tlp:amber+strict").to_string(), "refused"),
@@ -333,78 +333,78 @@ async fn what_is_at_home_there_is_published_once_and_the_rest_has_its_reason() {
     let mut expected: BTreeMap<_, _> =
         events.iter().map(|(number, _, outcome)| (uuid(*number), (*outcome).to_owned())).collect();
     expected.insert(uuid(9), "gone".to_owned());
-    assert_eq!(bench.exchange(Direction::Pull).await, expected);
+    assert_eq!(bench.exchange(SyncDirection::Pull).await, expected);
 
     let viewed = std::mem::take(&mut bench.content().viewed);
     assert!(!viewed.contains(&uuid(8)) && viewed.len() == 7, "{viewed:?}");
-    assert!(bench.exchange(Direction::Pull).await.is_empty() && bench.content().viewed.is_empty());
+    assert!(bench.exchange(SyncDirection::Pull).await.is_empty() && bench.content().viewed.is_empty());
 
     // Only the changed event is pulled.
     bench.content().events.insert(uuid(1), event(1, "tlp:green").to_string().replace("1790000000", "1790000001"));
     bench.content().list[0].1 += 1;
-    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
+    assert_eq!(bench.exchange(SyncDirection::Pull).await, [(uuid(1), "published".to_owned())].into());
     let status = bench.connector.status().unwrap();
     assert_eq!((status.outcomes["published"], status.outcomes["refused"], status.events.len()), (1, 2, 4));
     // Pulled events are not pushed back.
-    assert!(bench.exchange(Direction::Push).await.is_empty());
+    assert!(bench.exchange(SyncDirection::Push).await.is_empty());
 }
 
 /// MISP fails to serve events that are too large. One such event must not block all others.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_event_that_cannot_be_had_stops_no_other() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     bench.list(1, 1_790_000_000, DOWN);
     bench.list(2, 1_790_000_000, &event(2, "tlp:green").to_string());
-    let run = bench.connector.sync(Direction::Pull).await;
+    let run = bench.connector.sync(SyncDirection::Pull).await;
     assert_eq!((run.error, run.outcomes["published"], run.outcomes["waiting"]), (None, 1, 1));
     assert!(run.events[0].detail.contains("500"), "{:?}", run.events);
     // Three consecutive failures end the run; the next run tries those events last.
     (3..=6).for_each(|number| bench.list(number, 1_790_000_000, DOWN));
-    let run = bench.connector.sync(Direction::Pull).await;
+    let run = bench.connector.sync(SyncDirection::Pull).await;
     assert!(run.error.is_some_and(|error| error.contains("500")));
     bench.list(6, 1_790_000_000, &event(6, "tlp:green").to_string());
     bench.content().viewed.clear();
-    assert_eq!(bench.connector.sync(Direction::Pull).await.outcomes["published"], 1);
+    assert_eq!(bench.connector.sync(SyncDirection::Pull).await.outcomes["published"], 1);
     assert_eq!(bench.content().viewed[0], uuid(6));
 }
 
 /// Once listed, pending events are processed without listing again, even after a restart.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_exchange_goes_on_where_it_ended() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     bench.list(2, 1_790_000_000, DOWN);
-    assert_eq!(bench.connector.sync(Direction::Pull).await.outcomes, [("waiting".to_owned(), 1)].into());
+    assert_eq!(bench.connector.sync(SyncDirection::Pull).await.outcomes, [("waiting".to_owned(), 1)].into());
     bench.content().events.insert(uuid(2), event(2, "tlp:green").to_string());
     let restarted = bench.reopen(bench.config.clone());
-    let run = restarted.sync(Direction::Pull).await;
+    let run = restarted.sync(SyncDirection::Pull).await;
     assert_eq!((run.error, run.outcomes), (None, [("published".to_owned(), 1)].into()));
 }
 
 /// If the server's clock is ahead, the same event must not be republished on every sync.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clock_that_is_ahead_makes_no_storm_of_versions() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     let ahead = 99_999_999_999;
     let text = event(1, "tlp:green").to_string().replace("1790000000", &ahead.to_string());
     bench.content().events.insert(uuid(1), text);
     bench.content().list.push((uuid(1), ahead, AT_HOME));
-    assert_eq!(bench.exchange(Direction::Pull).await.len(), 1);
+    assert_eq!(bench.exchange(SyncDirection::Pull).await.len(), 1);
     bench.alone.pass(5);
     // Something else changes the list.
     bench.content().list.push((uuid(2), 1, ELSEWHERE));
-    assert!(bench.exchange(Direction::Pull).await.is_empty());
+    assert!(bench.exchange(SyncDirection::Pull).await.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_given_is_given_once_and_never_taken_back() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     for (number, tag) in [(1, "tlp:green"), (2, "tlp:red")] {
         let query = PublishQuery { to: Some("LU".into()), ..PublishQuery::default() };
         let native = event(number, tag).to_string().into_bytes();
         bench.alone.node.control.publishing.publish(Caller { uid: None }, native, query).await.unwrap();
     }
-    assert_eq!(bench.exchange(Direction::Push).await, [(uuid(1), "given".to_owned())].into());
-    assert!(bench.exchange(Direction::Push).await.is_empty());
+    assert_eq!(bench.exchange(SyncDirection::Push).await, [(uuid(1), "given".to_owned())].into());
+    assert!(bench.exchange(SyncDirection::Push).await.is_empty());
     bench.content().viewed.clear();
     let taken = bench.content().taken.clone();
     // The pushed event matches what a pulling server would store.
@@ -414,67 +414,67 @@ async fn what_was_given_is_given_once_and_never_taken_back() {
     // The event is not pulled back, even if the server lists a newer version under a local creator.
     bench.content().list.push((uuid(1), 1_790_000_009, AT_HOME));
     bench.content().events.insert(uuid(1), event(1, "tlp:green").to_string());
-    assert!(bench.exchange(Direction::Pull).await.is_empty() && bench.content().viewed.is_empty());
+    assert!(bench.exchange(SyncDirection::Pull).await.is_empty() && bench.content().viewed.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_feed_is_published_as_its_labels_allow() {
-    let bench = Bench::open(Kind::Feed).await;
+    let bench = Bench::open(MispSourceKind::Feed).await;
     for (number, tag) in [(1, "tlp:white"), (2, "x")] {
         bench.content().events.insert(uuid(number), event(number, tag).to_string());
         bench.content().list.push((uuid(number), 1_790_000_000, ELSEWHERE));
     }
     bench.content().list.push(("../../events/index".to_owned(), 1, ELSEWHERE));
     let expected = [(uuid(1), "published".to_owned()), (uuid(2), "refused".to_owned())].into();
-    assert_eq!(bench.exchange(Direction::Pull).await, expected);
-    assert_eq!(bench.connector.sync(Direction::Push).await.error.as_deref(), Some("cannot push to a feed"));
+    assert_eq!(bench.exchange(SyncDirection::Pull).await, expected);
+    assert_eq!(bench.connector.sync(SyncDirection::Push).await.error.as_deref(), Some("cannot push to a feed"));
     assert_eq!(bench.connector.test().await.version, "a feed of 2 events");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_is_away_costs_nothing_but_time() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     bench.content().events.insert(uuid(1), event(1, "tlp:green").to_string());
     bench.content().list.push((uuid(1), 1_790_000_000, AT_HOME));
     let closed = ConnectorConfig {
-        egress: Egress { allow_list: AllowList::default(), ..bench.config.egress.clone() },
+        egress: EgressSettings { allow_list: AllowList::default(), ..bench.config.egress.clone() },
         ..bench.config.clone()
     };
-    let run = bench.reopen(closed).sync(Direction::Pull).await;
+    let run = bench.reopen(closed).sync(SyncDirection::Pull).await;
     assert!(run.error.unwrap().contains("not on the public internet") && run.hint.unwrap().contains("`networks`"));
-    assert_eq!(bench.exchange(Direction::Pull).await.len(), 1);
+    assert_eq!(bench.exchange(SyncDirection::Pull).await.len(), 1);
 }
 
 /// Knowing a public event's UUID must not let a feed or server replace that event.
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_replaces_what_others_published_through_this_hub() {
-    for kind in [Kind::Server, Kind::Feed] {
+    for kind in [MispSourceKind::Server, MispSourceKind::Feed] {
         let bench = Bench::open(kind).await;
         bench.publish(&event(1, "tlp:green")).await;
         bench.list(1, 1_790_000_009, &event(1, "tlp:clear").to_string());
-        assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "not-ours".to_owned())].into());
+        assert_eq!(bench.exchange(SyncDirection::Pull).await, [(uuid(1), "not-ours".to_owned())].into());
         assert!(bench.content().viewed.is_empty());
     }
     // A server also gains no ownership by claiming to have an offered event.
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     bench.publish(&event(1, "tlp:green")).await;
     bench.content().knows_all = true;
-    assert_eq!(bench.exchange(Direction::Push).await, [(uuid(1), "known".to_owned())].into());
+    assert_eq!(bench.exchange(SyncDirection::Push).await, [(uuid(1), "known".to_owned())].into());
     bench.list(1, 1_790_000_009, &event(1, "tlp:clear").to_string());
-    assert!(bench.exchange(Direction::Pull).await.is_empty() && bench.content().viewed.is_empty());
+    assert!(bench.exchange(SyncDirection::Pull).await.is_empty() && bench.content().viewed.is_empty());
 }
 
 /// Another hub's object with the UUID of a national event is held for review, and does not claim the UUID.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_strangers_copy_blocks_no_event() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     hold_copy(&bench.alone.node.services, &uuid(1));
     bench.list(1, 1_790_000_000, &event(1, "tlp:green").to_string());
-    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
+    assert_eq!(bench.exchange(SyncDirection::Pull).await, [(uuid(1), "published".to_owned())].into());
 }
 
 /// Stores an object from Estonia as held for review.
-fn hold_copy(services: &Services, uuid: &str) {
+fn hold_copy(services: &HubServices, uuid: &str) {
     let log = LogId([1; 32]);
     services.store.logs.register_log(&log, "ee.example/prov/1", b"manifest").unwrap();
     let leaf = Leaf {
@@ -502,51 +502,54 @@ fn hold_copy(services: &Services, uuid: &str) {
         retain_until: None,
     };
     let object = NewObject { record, payload: zeroize::Zeroizing::new(vec![0]).into(), observables: Vec::new() };
-    services.store.receive(vec![Reception { object: Some(object), ..Reception::nothing(log, LeafIndex(0)) }]).unwrap();
+    services
+        .store
+        .receive(vec![ProcessedLeaf { object: Some(object), ..ProcessedLeaf::nothing(log, LeafIndex(0)) }])
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refusal_is_looked_at_again_when_its_reason_may_have_gone() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     bench.list(1, 1_790_000_000, "{");
     bench.list(2, 1_790_000_000, &event(2, "x").to_string());
-    assert_eq!(bench.exchange(Direction::Pull).await.len(), 2);
-    assert!(bench.exchange(Direction::Pull).await.is_empty());
+    assert_eq!(bench.exchange(SyncDirection::Pull).await.len(), 2);
+    assert!(bench.exchange(SyncDirection::Pull).await.is_empty());
     // Change the roster, as adding a member would.
     let hub = &bench.alone.node.control;
     let body = bench.alone.node.services.log.membership.snapshot().roster.body().clone();
     hub.rosters.adopt_roster(bench.alone.roster_after(&body)).await.unwrap();
-    assert_eq!(bench.exchange(Direction::Pull).await.len(), 2);
+    assert_eq!(bench.exchange(SyncDirection::Pull).await.len(), 2);
 }
 
 /// If the hub was down when the hold ended, the event is held again, unless an operator cancelled it.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_on_hold_for_too_long_is_published_anew() {
-    let bench = Bench::with_hold(Kind::Server, 60).await;
+    let bench = Bench::with_hold(MispSourceKind::Server, 60).await;
     let services = &bench.alone.node.services;
     (1..=2).for_each(|number| bench.list(number, 1_790_000_000, &event(number, "tlp:green").to_string()));
     let on_hold = |number| (uuid(number), "on-hold".to_owned());
-    assert_eq!(bench.exchange(Direction::Pull).await, [on_hold(1), on_hold(2)].into());
+    assert_eq!(bench.exchange(SyncDirection::Pull).await, [on_hold(1), on_hold(2)].into());
     let (number, held) = hold::list(&services.publisher).unwrap().remove(0);
     hold::undo(&services.publisher, number).unwrap();
     let kept = if held.objects[0].0.hyphenated() == uuid(1) { 2 } else { 1 };
     bench.alone.pass(4_000);
     hold::pass(&services.publisher).unwrap();
-    assert_eq!(bench.exchange(Direction::Pull).await, [on_hold(kept)].into());
+    assert_eq!(bench.exchange(SyncDirection::Pull).await, [on_hold(kept)].into());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_in_a_hurry_gets_the_event_another_time_without_notes_of_the_house() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     let mut noted = event(1, "tlp:green");
     noted["Event"]["Tag"].as_array_mut().unwrap().push(json!({ "name": "case:4711-insider", "local": true }));
     bench.publish(&noted).await;
     for status in [StatusCode::TOO_MANY_REQUESTS, StatusCode::BAD_GATEWAY] {
         bench.content().refuses = Some(status);
-        assert_eq!(bench.exchange(Direction::Push).await, [(uuid(1), "failed".to_owned())].into());
+        assert_eq!(bench.exchange(SyncDirection::Push).await, [(uuid(1), "failed".to_owned())].into());
     }
     bench.content().refuses = None;
-    assert_eq!(bench.exchange(Direction::Push).await, [(uuid(1), "given".to_owned())].into());
+    assert_eq!(bench.exchange(SyncDirection::Push).await, [(uuid(1), "given".to_owned())].into());
     let given = bench.content().taken[0].to_string();
     assert!(given.contains("tlp:green") && !given.contains("case:4711"), "{given}");
 }
@@ -556,20 +559,20 @@ mod slow {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_push_looks_only_at_events_that_changed() {
-        let bench = Bench::open(Kind::Server).await;
+        let bench = Bench::open(MispSourceKind::Server).await;
         for number in 1..=8 {
             bench.publish(&event(number, "tlp:green")).await;
         }
-        assert_eq!(bench.exchange(Direction::Push).await.len(), 8);
+        assert_eq!(bench.exchange(SyncDirection::Push).await.len(), 8);
         // This round confirms the work of the first.
-        assert!(bench.exchange(Direction::Push).await.is_empty());
+        assert!(bench.exchange(SyncDirection::Push).await.is_empty());
         let counters = || bench.alone.node.services.catalog.counters();
         let before = settled_counters(&bench.alone.node.services.catalog).await;
-        assert!(bench.exchange(Direction::Push).await.is_empty());
+        assert!(bench.exchange(SyncDirection::Push).await.is_empty());
         assert_eq!(counters(), before);
         bench.publish(&event(9, "tlp:green")).await;
         let before = settled_counters(&bench.alone.node.services.catalog).await;
-        assert_eq!(bench.exchange(Direction::Push).await, [(uuid(9), "given".to_owned())].into());
+        assert_eq!(bench.exchange(SyncDirection::Push).await, [(uuid(9), "given".to_owned())].into());
         // The new event is opened again for its clusters, and the index is asked for notes on it.
         let cost = (counters().rows_read - before.rows_read, counters().objects_opened - before.objects_opened);
         assert!(matches!(cost, (..=7, 2)), "{cost:?}");

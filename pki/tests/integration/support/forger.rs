@@ -11,7 +11,7 @@ use cresset_protocol::log::proof_file::ProofFile;
 use cresset_protocol::log::public::RosterShare;
 use cresset_protocol::log::record::{Blinding, Opening};
 use cresset_protocol::membership::VerifiedRoster;
-use cresset_protocol::membership::approval::{Approval, ApprovalBody, Verdict};
+use cresset_protocol::membership::approval::{Approval, ApprovalBody, ApprovalVerdict};
 use cresset_protocol::membership::digest::{roster_digest, roster_signing_bytes};
 use cresset_protocol::membership::enrolment::EnrolmentBody;
 use cresset_protocol::membership::rescue::Consent;
@@ -57,7 +57,7 @@ impl Consortium {
         let mut body = ApprovalBody {
             consortium: self.id(),
             request: request.digest(),
-            verdict: Verdict::Approve,
+            verdict: ApprovalVerdict::Approve,
             reason: None,
             issued: now(),
             role: role.to_owned(),

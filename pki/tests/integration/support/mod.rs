@@ -12,7 +12,7 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::{ConsortiumId, Country, HubId, KeyPeriod, UnixSeconds};
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::log::manifest::LogManifest;
-use cresset_protocol::membership::enrolment::{DESIGNATION, EnrolmentBody, Evidence};
+use cresset_protocol::membership::enrolment::{DESIGNATION, EnrolmentBody, VettingEvidence};
 use cresset_protocol::membership::roster::{EncryptionKeyEntry, Endpoint, PqCustody};
 use cresset_protocol::signing::LogKeys;
 use cresset_token::csr::{HubKeyNames, certificate_request, prove_possession};
@@ -150,7 +150,7 @@ impl Consortium {
             encryption_keys: vec![key],
             recovery_key: EncryptionKeyPair::generate().unwrap().public().clone(),
             pq: PqCustody::Software,
-            evidence: vec![Evidence { kind: DESIGNATION.to_owned(), digest: [1; 32] }],
+            evidence: vec![VettingEvidence { kind: DESIGNATION.to_owned(), digest: [1; 32] }],
         };
         Hub { store, body, encryption }
     }

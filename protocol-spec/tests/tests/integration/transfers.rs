@@ -5,8 +5,8 @@ use std::io::Read;
 
 use cresset_crypto::EncryptionKeyPair;
 use cresset_federation::{
-    Decrypted, Heads, Item, Known, Link, OriginProof, Partner, Partners, ReceiverKey, ReceiverKeyPair,
-    RememberingVerifier, TransferAudit, TransferShare, Withdrawal, file_name, verify,
+    CachingVerifier, DecryptingReader, ImportContext, OriginProof, Partner, PartnerLinkKind, PartnerLogHeads, Partners,
+    ReceiverKey, ReceiverKeyPair, TransferAudit, TransferItem, TransferShare, Withdrawal, file_name, verify,
 };
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::log::leaf::WithdrawReason;
@@ -28,16 +28,16 @@ fn the_file_of_another_implementation_gives_the_values_of_the_vector() {
         name: "north".into(),
         consortium: string("/consortium_id").parse().unwrap(),
         hub: receiver.hub,
-        link: Link::Bridge,
+        link: PartnerLinkKind::Bridge,
         agreement: [0; 32],
         ceiling: Tlp::Green,
         until: UnixSeconds(u64::MAX),
         sender: None,
     };
     let file = unhex(&string("/file"));
-    let verifier = RememberingVerifier::default();
-    let heads = Heads::default();
-    let known = Known { partner: &partner, chain: None, heads: &heads, now, verifier: &verifier };
+    let verifier = CachingVerifier::default();
+    let heads = PartnerLogHeads::default();
+    let known = ImportContext { partner: &partner, chain: None, heads: &heads, now, verifier: &verifier };
     let transfer = verify(file.as_slice(), &key, &known).unwrap();
 
     let mut objects = Vec::new();
@@ -63,10 +63,10 @@ fn the_file_of_another_implementation_gives_the_values_of_the_vector() {
     let audit = TransferAudit::open(&unhex(&string("/record/audit")), &share).unwrap();
     let new = Withdrawal::new(ObjectUuid([9; 16]), ObjectVersion(3), WithdrawReason::PersonalData);
     let repeated = Withdrawal::new(ObjectUuid([10; 16]), ObjectVersion(1), WithdrawReason::Error);
-    assert_eq!((&audit.items[2], &transfer.withdrawals), (&Item::Withdrawal(new), &vec![repeated, new]));
+    assert_eq!((&audit.items[2], &transfer.withdrawals), (&TransferItem::Withdrawal(new), &vec![repeated, new]));
 
     let mut plaintext = Vec::new();
-    Decrypted::open(file.as_slice(), &key).unwrap().read_to_end(&mut plaintext).unwrap();
+    DecryptingReader::open(file.as_slice(), &key).unwrap().read_to_end(&mut plaintext).unwrap();
     let manifest = minicbor::Decoder::new(&plaintext).bytes().unwrap();
     assert_eq!([transfer.digest, share.manifest], [domain::TRANSFER.digest(&[&[2], manifest]); 2]);
     let roster = transfer.chain.current();

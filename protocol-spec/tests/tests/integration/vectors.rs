@@ -5,7 +5,7 @@
 use cresset_crypto::Verifier;
 use cresset_protocol::codec::{self, Canonical};
 use cresset_protocol::envelope::{
-    Addressing, EnvelopeHeader, HeaderTerms, Relay, SegmentDigests, StanzaTerms, header_digest_of_wire, padme,
+    Addressing, EnvelopeHeader, HeaderParams, RelayScope, SegmentDigests, StanzaParams, header_digest_of_wire, padme,
 };
 use cresset_protocol::ids::{
     AudienceId, Binding, Commitment, ConsortiumId, GrantSerial, HubId, KeyCommitment, KeyPeriod, LeafIndex, LogId,
@@ -225,7 +225,7 @@ fn the_signed_rosters_form_a_chain() {
 
 #[test]
 fn envelope_headers() {
-    let stanzas = StanzaTerms {
+    let stanzas = StanzaParams {
         roster_version: RosterVersion(7),
         roster_digest: RosterDigest([8; 32]),
         period: KeyPeriod(9),
@@ -233,13 +233,13 @@ fn envelope_headers() {
     };
     let audience = AudienceId([3; 32]);
     let headers: Vec<Value> = [
-        ("audience", Addressing::Audience { audience }, Relay::Europe),
-        ("grant", Addressing::Grant { audience, serial: GrantSerial(11), stanzas }, Relay::Members),
-        ("direct", Addressing::Direct { stanzas }, Relay::Nobody),
+        ("audience", Addressing::Audience { audience }, RelayScope::Europe),
+        ("grant", Addressing::Grant { audience, serial: GrantSerial(11), stanzas }, RelayScope::Members),
+        ("direct", Addressing::Direct { stanzas }, RelayScope::Nobody),
     ]
     .into_iter()
     .map(|(kind, addressing, relay)| {
-        let terms = HeaderTerms {
+        let terms = HeaderParams {
             consortium: CONSORTIUM, log: LOG, suite: 1, relay, addressing, salt: [4; 32], padded_bytes: 1_024,
         };
         let layout = terms.layout();

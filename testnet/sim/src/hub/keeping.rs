@@ -6,42 +6,42 @@ use std::sync::Arc;
 use cresset_protocol::ids::{LeafIndex, NodeHash};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::LeafKind;
-use cresset_protocol::log::writer::{Head, Input as WriterInput};
+use cresset_protocol::log::writer::{Head, LogWriterInput as WriterInput};
 use cresset_protocol::sync::announcement::Announcement;
 
 use super::super::archive::{BranchNo, ReleasedHead};
-use super::super::disk::{Journaled, OwnLog, Queued};
-use super::super::event::{Body, Boot};
-use super::super::fact::Fact;
+use super::super::disk::{JournaledValue, OwnLog, QueuedLeaves};
+use super::super::event::{BootNumber, SimMessage};
+use super::super::fact::HubObservation;
 use super::super::founding::HubNo;
-use super::super::liar::Liar;
-use super::super::log_writer::{Act, Announced, Desk, LogWriter};
-use super::super::pulse::Beat;
+use super::super::liar::MaliciousHub;
+use super::super::log_writer::{LogWriter, SignedFlush, SimWriterAction, SimWriterContext};
+use super::super::pulse::HeartbeatLeaf;
 use super::super::recovery::Recovery;
-use super::super::surroundings::Surroundings;
-use super::{Hub, Node, Seat, Twin};
+use super::super::surroundings::SimEnvironment;
+use super::{DuplicateWriter, Hub, Node, WriterInstance};
 
 impl Hub {
     /// Starts the node's writer on what the disk holds.
-    pub(super) fn start_writer(&mut self, surroundings: &Surroundings) {
-        self.start_writer_of(surroundings, Seat::Node);
+    pub(super) fn start_writer(&mut self, surroundings: &SimEnvironment) {
+        self.start_writer_of(surroundings, WriterInstance::Node);
     }
 
     /// Starts a second process on a copy of the database. It finds the same fence.
-    pub(in super::super) fn start_twin(&mut self, surroundings: &Surroundings) {
-        let own = Journaled::new(self.disk.own.read().clone());
-        self.twin = Some(Twin { own, writer: None });
-        self.report(Fact::TwinStarted);
-        self.start_writer_of(surroundings, Seat::Twin);
+    pub(in super::super) fn start_twin(&mut self, surroundings: &SimEnvironment) {
+        let own = JournaledValue::new(self.disk.own.read().clone());
+        self.twin = Some(DuplicateWriter { own, writer: None });
+        self.report(HubObservation::TwinStarted);
+        self.start_writer_of(surroundings, WriterInstance::Twin);
     }
 
     /// Ends the second process. What it had accepted and not signed goes into the node's durable queue.
     pub(in super::super) fn stop_twin(&mut self) {
         let Some(twin) = self.twin.take() else { return };
-        let left: Vec<Queued> = unsigned(twin.own.read()).collect();
+        let left: Vec<QueuedLeaves> = unsigned(twin.own.read()).collect();
         self.disk.own.write(|own| left.into_iter().for_each(|queued| enqueue(own, queued)));
         self.disk.own.sync();
-        self.report(Fact::TwinStopped);
+        self.report(HubObservation::TwinStopped);
     }
 
     /// Whether everything that this hub accepted is signed, and it could sign more.
@@ -63,7 +63,7 @@ impl Hub {
         let Some(node) = self.node.as_mut().filter(|node| !node.asks_everybody) else { return };
         if node.writer.as_ref().is_some_and(|writer| writer.waits_long(now)) {
             node.asks_everybody = true;
-            self.report(Fact::Waits);
+            self.report(HubObservation::Waits);
         }
     }
 
@@ -74,7 +74,7 @@ impl Hub {
     }
 
     /// Appends the next heartbeat leaf that is due.
-    pub(super) fn beat(&mut self, surroundings: &Surroundings) {
+    pub(super) fn beat(&mut self, surroundings: &SimEnvironment) {
         let no = self.no;
         let now = self.wall();
         let Some(node) = &mut self.node else { return };
@@ -87,36 +87,38 @@ impl Hub {
         let heads = complete.filter_map(|(log, mirror)| mirror.newest(log));
         let heads = heads.filter(|head| engine.frozen_at(&head.log).is_none());
         if let Some((entry, beat)) = node.pulse.next(no, now, heads, &mut self.random) {
-            let append = |writer: &mut LogWriter, desk: &mut Desk<'_>, acts: &mut Vec<Act>| {
+            let append = |writer: &mut LogWriter, desk: &mut SimWriterContext<'_>, acts: &mut Vec<SimWriterAction>| {
                 writer.append(desk, vec![entry], false, Some(beat), acts);
             };
-            self.with_writer(surroundings, Seat::Node, append);
+            self.with_writer(surroundings, WriterInstance::Node, append);
         }
     }
 
-    pub(super) fn wake(&mut self, surroundings: &Surroundings, boot: Boot) {
+    pub(super) fn wake(&mut self, surroundings: &SimEnvironment, boot: BootNumber) {
         self.with_boot(surroundings, boot, |writer, desk, acts| writer.tell(desk, WriterInput::Tick, acts));
     }
 
     /// Overrides the start-up check, as two operators can.
-    pub(super) fn open_gate(&mut self, surroundings: &Surroundings) {
-        self.with_writer(surroundings, Seat::Node, |writer, desk, acts| writer.tell(desk, WriterInput::Override, acts));
+    pub(super) fn open_gate(&mut self, surroundings: &SimEnvironment) {
+        self.with_writer(surroundings, WriterInstance::Node, |writer, desk, acts| {
+            writer.tell(desk, WriterInput::Override, acts)
+        });
     }
 
-    pub(super) fn disk_done(&mut self, surroundings: &Surroundings, boot: Boot) {
+    pub(super) fn disk_done(&mut self, surroundings: &SimEnvironment, boot: BootNumber) {
         self.with_boot(surroundings, boot, LogWriter::disk_done);
     }
 
-    pub(super) fn token_done(&mut self, surroundings: &Surroundings, boot: Boot) {
+    pub(super) fn token_done(&mut self, surroundings: &SimEnvironment, boot: BootNumber) {
         self.with_boot(surroundings, boot, LogWriter::token_done);
     }
 
     /// Runs `work` on a writer, then performs the actions that it requested.
     pub(super) fn with_writer(
         &mut self,
-        surroundings: &Surroundings,
-        seat: Seat,
-        work: impl FnOnce(&mut LogWriter, &mut Desk<'_>, &mut Vec<Act>),
+        surroundings: &SimEnvironment,
+        seat: WriterInstance,
+        work: impl FnOnce(&mut LogWriter, &mut SimWriterContext<'_>, &mut Vec<SimWriterAction>),
     ) {
         let Some(mut writer) = self.writer(seat).and_then(Option::take) else { return };
         let mut acts = Vec::new();
@@ -137,7 +139,7 @@ impl Hub {
     }
 
     /// Handles the end of a recovery response. Asks the same peer for more only if it made progress.
-    pub(super) fn pull_ended(&mut self, surroundings: &Surroundings, from: HubNo) {
+    pub(super) fn pull_ended(&mut self, surroundings: &SimEnvironment, from: HubNo) {
         let recovery = self.node.as_ref().and_then(|node| node.recovery.as_ref());
         if recovery.is_some_and(Recovery::has_progressed) {
             self.pull_more(surroundings, from);
@@ -145,18 +147,18 @@ impl Hub {
     }
 
     /// Asks a peer for what is still missing of the own log.
-    fn pull_more(&mut self, surroundings: &Surroundings, from: HubNo) {
+    fn pull_more(&mut self, surroundings: &SimEnvironment, from: HubNo) {
         let no = self.no;
         let now = self.now;
         let Some(recovery) = self.node.as_mut().and_then(|node| node.recovery.as_mut()) else { return };
         match recovery.request(no, now) {
-            Some(request) => self.send(surroundings, from, Body::AskEntries(Box::new(request))),
+            Some(request) => self.send(surroundings, from, SimMessage::AskEntries(Box::new(request))),
             None => self.finish_recovery(surroundings),
         }
     }
 
     /// Asks another peer if the one that was asked keeps silent.
-    pub(super) fn go_on_recovering(&mut self, surroundings: &Surroundings) {
+    pub(super) fn go_on_recovering(&mut self, surroundings: &SimEnvironment) {
         let now = self.now;
         let recovery = self.node.as_ref().and_then(|node| node.recovery.as_ref());
         if recovery.is_some_and(|recovery| recovery.is_stalled(now)) {
@@ -168,7 +170,7 @@ impl Hub {
         }
     }
 
-    fn start_writer_of(&mut self, surroundings: &Surroundings, seat: Seat) {
+    fn start_writer_of(&mut self, surroundings: &SimEnvironment, seat: WriterInstance) {
         let boot = self.next_boot();
         let mut acts = Vec::new();
         let mut writer = None;
@@ -179,67 +181,72 @@ impl Hub {
         self.act(surroundings, seat, acts);
     }
 
-    fn writer(&mut self, seat: Seat) -> Option<&mut Option<LogWriter>> {
+    fn writer(&mut self, seat: WriterInstance) -> Option<&mut Option<LogWriter>> {
         match seat {
-            Seat::Node => self.node.as_mut().map(|node| &mut node.writer),
-            Seat::Twin => self.twin.as_mut().map(|twin| &mut twin.writer),
+            WriterInstance::Node => self.node.as_mut().map(|node| &mut node.writer),
+            WriterInstance::Twin => self.twin.as_mut().map(|twin| &mut twin.writer),
         }
     }
 
     fn with_boot(
         &mut self,
-        surroundings: &Surroundings,
-        boot: Boot,
-        work: impl FnOnce(&mut LogWriter, &mut Desk<'_>, &mut Vec<Act>),
+        surroundings: &SimEnvironment,
+        boot: BootNumber,
+        work: impl FnOnce(&mut LogWriter, &mut SimWriterContext<'_>, &mut Vec<SimWriterAction>),
     ) {
         let runs = |writer: Option<&mut Option<LogWriter>>| {
             writer.and_then(|writer| writer.as_ref()).is_some_and(|writer| writer.boot() == boot)
         };
-        let seat = [Seat::Node, Seat::Twin].into_iter().find(|seat| runs(self.writer(*seat)));
+        let seat = [WriterInstance::Node, WriterInstance::Twin].into_iter().find(|seat| runs(self.writer(*seat)));
         if let Some(seat) = seat {
             self.with_writer(surroundings, seat, work);
         }
     }
 
-    fn at_desk(&mut self, surroundings: &Surroundings, seat: Seat, work: impl FnOnce(&mut Desk<'_>)) {
+    fn at_desk(
+        &mut self,
+        surroundings: &SimEnvironment,
+        seat: WriterInstance,
+        work: impl FnOnce(&mut SimWriterContext<'_>),
+    ) {
         let hub = self.no;
         let now = self.moment();
         // Power fails at the node's machine only.
         let mut never = None;
         let (own, armed) = match (seat, &mut self.twin) {
-            (Seat::Twin, Some(twin)) => (&mut twin.own, &mut never),
+            (WriterInstance::Twin, Some(twin)) => (&mut twin.own, &mut never),
             _ => (&mut self.disk.own, &mut self.armed),
         };
         let fence = &mut self.disk.fence;
-        work(&mut Desk { hub, now, own, fence, armed, random: &mut self.random, surroundings });
+        work(&mut SimWriterContext { hub, now, own, fence, armed, random: &mut self.random, surroundings });
     }
 
-    fn act(&mut self, surroundings: &Surroundings, seat: Seat, acts: Vec<Act>) {
+    fn act(&mut self, surroundings: &SimEnvironment, seat: WriterInstance, acts: Vec<SimWriterAction>) {
         for act in acts {
             match act {
-                Act::At(at, event) => self.schedule(at, event),
-                Act::Announce(announced) => self.announce(surroundings, &announced),
-                Act::Beat { beat, written } => self.beat_answered(beat, written),
-                Act::AskPeers => {
+                SimWriterAction::At(at, event) => self.schedule(at, event),
+                SimWriterAction::Announce(announced) => self.announce(surroundings, &announced),
+                SimWriterAction::Beat { beat, written } => self.beat_answered(beat, written),
+                SimWriterAction::AskPeers => {
                     self.asked_at = self.now;
                     for peer in self.card.peers() {
-                        self.send(surroundings, peer, Body::AskCheckpoint);
+                        self.send(surroundings, peer, SimMessage::AskCheckpoint);
                     }
                 }
-                Act::PullBack { from, head } => self.pull_back(surroundings, seat, from, head),
-                Act::Die(point) => {
-                    self.report(Fact::Crashed(point));
+                SimWriterAction::PullBack { from, head } => self.pull_back(surroundings, seat, from, head),
+                SimWriterAction::Die(point) => {
+                    self.report(HubObservation::Crashed(point));
                     return self.stop(self.now);
                 }
-                Act::Report(fact) => self.report(fact),
+                SimWriterAction::Report(fact) => self.report(fact),
             }
         }
     }
 
-    fn announce(&mut self, surroundings: &Surroundings, flush: &Announced) {
+    fn announce(&mut self, surroundings: &SimEnvironment, flush: &SignedFlush) {
         let checkpoint = &flush.head.signed.checkpoint;
         self.show_own(Head { size: checkpoint.size, root: checkpoint.root });
-        if self.liar.as_ref().is_some_and(Liar::is_frozen) {
+        if self.liar.as_ref().is_some_and(MaliciousHub::is_frozen) {
             return;
         }
         let message = self.card.make(announcement(self.no, flush).to_bytes());
@@ -249,18 +256,18 @@ impl Hub {
         let forks = surroundings.release(self.no, first, &other.entries, ReleasedHead::clone(&other.head));
         let size = other.head.signed.checkpoint.size.0;
         let leaves = other.entries.len();
-        self.report(Fact::Released { size, leaves, forks });
+        self.report(HubObservation::Released { size, leaves, forks });
         let other = self.card.make(announcement(self.no, &other).to_bytes());
         for (at, peer) in self.card.peers().into_iter().enumerate() {
             let message = if at % 2 == 0 { &message } else { &other };
-            self.send(surroundings, peer, Body::Gossip(message.clone()));
+            self.send(surroundings, peer, SimMessage::Gossip(message.clone()));
         }
     }
 
-    fn beat_answered(&mut self, beat: Beat, written: bool) {
+    fn beat_answered(&mut self, beat: HeartbeatLeaf, written: bool) {
         if written {
-            self.report(Fact::Beat(beat.due()));
-            if let Beat::Slot(start) = beat {
+            self.report(HubObservation::Beat(beat.due()));
+            if let HeartbeatLeaf::Slot(start) = beat {
                 self.disk.own.write(|own| own.last_slot = Some(start));
                 self.disk.own.sync();
             }
@@ -270,11 +277,11 @@ impl Hub {
         }
     }
 
-    fn pull_back(&mut self, surroundings: &Surroundings, seat: Seat, peer: HubNo, head: Head) {
-        self.report(Fact::Behind { peer, head });
+    fn pull_back(&mut self, surroundings: &SimEnvironment, seat: WriterInstance, peer: HubNo, head: Head) {
+        self.report(HubObservation::Behind { peer, head });
         let now = self.now;
         // Only the node recovers. A duplicate writer halts until an operator stops it.
-        let (Seat::Node, Some(told)) = (seat, self.told.get(&peer).cloned()) else { return };
+        let (WriterInstance::Node, Some(told)) = (seat, self.told.get(&peer).cloned()) else { return };
         let own = self.disk.own.read();
         let from = own.pending.as_ref().map_or(&own.frontier, |pending| &pending.before).clone();
         if let Some(node) = self.node.as_mut().filter(|node| node.recovery.is_none()) {
@@ -284,10 +291,10 @@ impl Hub {
     }
 
     /// Adopts the recovered leaves, and queues again any unsigned local leaves that they do not include.
-    fn finish_recovery(&mut self, surroundings: &Surroundings) {
+    fn finish_recovery(&mut self, surroundings: &SimEnvironment) {
         let Some(recovery) = self.node.as_mut().and_then(|node| node.recovery.take()) else { return };
         let before = self.disk.own.read().signed.map_or(0, |head| head.size.0);
-        self.report(Fact::PulledBack { from: before, to: recovery.size().0 });
+        self.report(HubObservation::PulledBack { from: before, to: recovery.size().0 });
         let held: BTreeSet<NodeHash> = {
             let archive = surroundings.released(self.no);
             let entries = archive.entries(BranchNo::default()).iter().take(recovery.size().0 as usize);
@@ -296,13 +303,13 @@ impl Hub {
         let checkpoint = &recovery.head.checkpoint;
         let signed = Head { size: checkpoint.size, root: checkpoint.root };
         self.disk.own.write(|own| {
-            let left: Vec<Queued> = unsigned(own).collect();
+            let left: Vec<QueuedLeaves> = unsigned(own).collect();
             own.queue.clear();
             for queued in left {
                 let is_missing = |entry: &&Arc<Entry>| !held.contains(&entry.leaf.hash());
                 let entries: Arc<[_]> = queued.entries.iter().filter(is_missing).cloned().collect();
                 if !entries.is_empty() {
-                    enqueue(own, Queued { entries, ..queued });
+                    enqueue(own, QueuedLeaves { entries, ..queued });
                 }
             }
             (own.frontier, own.signed) = (recovery.frontier, Some(signed));
@@ -319,22 +326,22 @@ impl Hub {
 }
 
 /// Returns accepted but unsigned leaves: the pending flush, then the queue. Omits HEADS leaves, which are regenerated.
-fn unsigned(own: &OwnLog) -> impl Iterator<Item = Queued> + '_ {
-    let pending = own.pending.iter().map(|pending| Queued { entries: pending.entries.clone(), urgent: false });
+fn unsigned(own: &OwnLog) -> impl Iterator<Item = QueuedLeaves> + '_ {
+    let pending = own.pending.iter().map(|pending| QueuedLeaves { entries: pending.entries.clone(), urgent: false });
     let lasting = |entry: &&Arc<Entry>| entry.leaf.kind != LeafKind::Heads;
-    let without_heads = move |queued: Queued| {
+    let without_heads = move |queued: QueuedLeaves| {
         let entries: Arc<[_]> = queued.entries.iter().filter(lasting).cloned().collect();
-        (!entries.is_empty()).then_some(Queued { entries, ..queued })
+        (!entries.is_empty()).then_some(QueuedLeaves { entries, ..queued })
     };
     pending.chain(own.queue.values().cloned()).filter_map(without_heads)
 }
 
-fn enqueue(own: &mut OwnLog, queued: Queued) {
+fn enqueue(own: &mut OwnLog, queued: QueuedLeaves) {
     let row = own.queue.last_key_value().map_or(0, |(row, _)| row + 1);
     own.queue.insert(row, queued);
 }
 
-fn announcement(hub: HubNo, flush: &Announced) -> Announcement {
+fn announcement(hub: HubNo, flush: &SignedFlush) -> Announcement {
     Announcement {
         log: hub.log(),
         note: flush.head.note.clone(),

@@ -8,137 +8,139 @@ use cresset_protocol::log::entry::CheckedEntry;
 use cresset_protocol::log::heads::LogHead;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::merkle::NodeSource;
-use cresset_protocol::log::writer::{Head, Input as WriterInput, PeerView};
+use cresset_protocol::log::writer::{Head, LogWriterInput as WriterInput, PeerHeadReport};
 use cresset_protocol::sync::comparison::WantedNote;
-use cresset_protocol::sync::engine::{Commit, History, Input, Output, Verdict};
+use cresset_protocol::sync::engine::{GossipVerdict, MirrorCommit, StoredLogTrees, SyncEngineInput, SyncEngineOutput};
 
 use super::super::archive::{BranchNo, ReleasedHead};
 use super::super::disk::{Disk, Mirror};
-use super::super::event::{Body, EntriesRequest, Gossip, PathRequest};
-use super::super::fact::Fact;
+use super::super::event::{EntriesRequest, Gossip, PathRequest, SimMessage};
+use super::super::fact::HubObservation;
 use super::super::founding::HubNo;
-use super::super::liar::Liar;
+use super::super::liar::MaliciousHub;
 use super::super::log_writer::LogWriter;
-use super::super::plan::Sabotage;
-use super::super::surroundings::Surroundings;
-use super::{ANSWER_MS, Hub, Seat};
+use super::super::plan::InjectedBug;
+use super::super::surroundings::SimEnvironment;
+use super::{ANSWER_MS, Hub, WriterInstance};
 
 impl Hub {
-    pub(super) fn receive(&mut self, surroundings: &Surroundings, from: HubNo, body: Body) {
+    pub(super) fn receive(&mut self, surroundings: &SimEnvironment, from: HubNo, body: SimMessage) {
         let peer = from.id();
         match body {
-            Body::Gossip(message) => {
+            SimMessage::Gossip(message) => {
                 if self.card.is_new(from, &message) {
                     self.sync(surroundings, message.input(from, &surroundings.directory), Some(&message));
                 }
             }
-            Body::AskHeads(asked) => {
+            SimMessage::AskHeads(asked) => {
                 if !self.withholds() {
                     let answer = self.holdings.answer(&asked);
-                    self.send(surroundings, from, Body::Heads(Box::new(answer)));
+                    self.send(surroundings, from, SimMessage::Heads(Box::new(answer)));
                 }
             }
-            Body::Heads(answer) => {
+            SimMessage::Heads(answer) => {
                 let follow_up = self.holdings.follow_up(*answer);
                 for question in follow_up.questions {
-                    self.send(surroundings, from, Body::AskHeads(Box::new(question)));
+                    self.send(surroundings, from, SimMessage::AskHeads(Box::new(question)));
                 }
                 if !follow_up.news.is_empty() {
-                    self.sync(surroundings, Input::Heads { from: peer, heads: follow_up.news }, None);
+                    self.sync(surroundings, SyncEngineInput::Heads { from: peer, heads: follow_up.news }, None);
                 }
             }
-            Body::AskNotes(wanted) => {
+            SimMessage::AskNotes(wanted) => {
                 let notes = wanted.iter().filter_map(|wanted| self.wanted_note(surroundings, wanted)).collect();
-                self.send(surroundings, from, Body::Notes(notes));
+                self.send(surroundings, from, SimMessage::Notes(notes));
             }
-            Body::Notes(notes) => {
+            SimMessage::Notes(notes) => {
                 let notes = notes.iter().map(|(log, head)| (log.log(), head.note.clone())).collect();
-                self.sync(surroundings, Input::Notes { from: peer, notes }, None);
+                self.sync(surroundings, SyncEngineInput::Notes { from: peer, notes }, None);
             }
-            Body::AskPath(request) if !self.withholds() => self.show_path(surroundings, from, &request),
-            Body::AskPath(_) => {}
-            Body::Path(answer) => {
+            SimMessage::AskPath(request) if !self.withholds() => self.show_path(surroundings, from, &request),
+            SimMessage::AskPath(_) => {}
+            SimMessage::Path(answer) => {
                 let (log, index, path) = *answer;
-                self.sync(surroundings, Input::Path { from: peer, log: log.log(), index, path }, None);
+                self.sync(surroundings, SyncEngineInput::Path { from: peer, log: log.log(), index, path }, None);
             }
-            Body::AskCheckpoint => {
+            SimMessage::AskCheckpoint => {
                 let mirror = self.disk.mirrors[from.index()];
                 let size = self.liar.as_ref().map_or(mirror.head, |liar| liar.told_of_others(mirror.head));
                 let head = surroundings.released(from).head(mirror.branch, size);
-                self.send(surroundings, from, Body::Checkpoint(head));
+                self.send(surroundings, from, SimMessage::Checkpoint(head));
             }
-            Body::Checkpoint(Some(head)) => self.own_head(surroundings, peer, head.signed.clone()),
-            Body::Checkpoint(None) => {
-                self.tell_writers(surroundings, &WriterInput::PeerHead { hub: peer, view: PeerView::Nothing });
+            SimMessage::Checkpoint(Some(head)) => self.own_head(surroundings, peer, head.signed.clone()),
+            SimMessage::Checkpoint(None) => {
+                self.tell_writers(surroundings, &WriterInput::PeerHead { hub: peer, view: PeerHeadReport::Nothing });
             }
-            Body::AskEntries(request) => self.serve(surroundings, from, &request),
-            Body::Package(package) => {
+            SimMessage::AskEntries(request) => self.serve(surroundings, from, &request),
+            SimMessage::Package(package) => {
                 let (log, bytes) = *package;
                 if log == self.no {
                     self.pulled(&bytes);
                 } else {
-                    self.sync(surroundings, Input::Package { from: peer, log: log.log(), bytes }, None);
+                    self.sync(surroundings, SyncEngineInput::Package { from: peer, log: log.log(), bytes }, None);
                 }
             }
-            Body::EntriesEnd(log) if log == self.no => self.pull_ended(surroundings, from),
-            Body::EntriesEnd(log) => self.sync(surroundings, Input::FetchEnded { from: peer, log: log.log() }, None),
+            SimMessage::EntriesEnd(log) if log == self.no => self.pull_ended(surroundings, from),
+            SimMessage::EntriesEnd(log) => {
+                self.sync(surroundings, SyncEngineInput::FetchEnded { from: peer, log: log.log() }, None)
+            }
         }
     }
 
     /// Steps the engine and does what it says. `gossip` is the message that an announcement came in.
-    pub(super) fn sync(&mut self, surroundings: &Surroundings, input: Input, gossip: Option<&Arc<Gossip>>) {
+    pub(super) fn sync(&mut self, surroundings: &SimEnvironment, input: SyncEngineInput, gossip: Option<&Arc<Gossip>>) {
         let now = self.wall();
         let Some(node) = &mut self.node else { return };
-        let shelf = Shelf::new(surroundings, self.no, &self.disk);
+        let shelf = StoredLogsView::new(surroundings, self.no, &self.disk);
         for output in node.engine.step(now, input, &shelf) {
             if self.node.is_none() {
                 // Power failed while an earlier output was handled.
                 return;
             }
             match output {
-                Output::Report { verdict: Verdict::Accept, from, .. } => {
+                SyncEngineOutput::Report { verdict: GossipVerdict::Accept, from, .. } => {
                     if let Some(message) = gossip {
                         self.gossip(surroundings, Some(HubNo::of_hub(&from)), message);
                     }
                 }
-                Output::Report { .. } => {}
-                Output::AskHeads(peer) => {
+                SyncEngineOutput::Report { .. } => {}
+                SyncEngineOutput::AskHeads(peer) => {
                     self.ask_checkpoint(surroundings, HubNo::of_hub(&peer));
                     let question = self.holdings.question();
-                    self.send(surroundings, HubNo::of_hub(&peer), Body::AskHeads(Box::new(question)));
+                    self.send(surroundings, HubNo::of_hub(&peer), SimMessage::AskHeads(Box::new(question)));
                 }
-                Output::AskNotes { peer, wanted } => {
-                    self.send(surroundings, HubNo::of_hub(&peer), Body::AskNotes(wanted.into()));
+                SyncEngineOutput::AskNotes { peer, wanted } => {
+                    self.send(surroundings, HubNo::of_hub(&peer), SimMessage::AskNotes(wanted.into()));
                 }
-                Output::Fetch { peer, log, from, to, head } => {
+                SyncEngineOutput::Fetch { peer, log, from, to, head } => {
                     let request = EntriesRequest { log: HubNo::of_log(&log), from, to, head };
-                    self.send(surroundings, HubNo::of_hub(&peer), Body::AskEntries(Box::new(request)));
+                    self.send(surroundings, HubNo::of_hub(&peer), SimMessage::AskEntries(Box::new(request)));
                 }
-                Output::Commit(commit) => self.commit(surroundings, &commit),
-                Output::OwnHead { from, head, .. } => self.own_head(surroundings, from, *head),
-                Output::Misbehaviour { peer, what } => {
-                    self.report(Fact::Accused { peer: HubNo::of_hub(&peer), what });
+                SyncEngineOutput::Commit(commit) => self.commit(surroundings, &commit),
+                SyncEngineOutput::OwnHead { from, head, .. } => self.own_head(surroundings, from, *head),
+                SyncEngineOutput::Misbehaviour { peer, what } => {
+                    self.report(HubObservation::Accused { peer: HubNo::of_hub(&peer), what });
                 }
-                Output::AskPath { peer, log, index, size, root } => {
+                SyncEngineOutput::AskPath { peer, log, index, size, root } => {
                     let request = PathRequest { log: HubNo::of_log(&log), index, size, root };
-                    self.send(surroundings, HubNo::of_hub(&peer), Body::AskPath(Box::new(request)));
+                    self.send(surroundings, HubNo::of_hub(&peer), SimMessage::AskPath(Box::new(request)));
                 }
-                Output::Convicted { at, evidence } => self.convict(at, *evidence),
-                Output::Testify(evidence) => self.testify(surroundings, *evidence),
+                SyncEngineOutput::Convicted { at, evidence } => self.convict(at, *evidence),
+                SyncEngineOutput::Testify(evidence) => self.testify(surroundings, *evidence),
             }
         }
     }
 
-    fn commit(&mut self, surroundings: &Surroundings, commit: &Commit) {
+    fn commit(&mut self, surroundings: &SimEnvironment, commit: &MirrorCommit) {
         let log = HubNo::of_log(&commit.log);
         let held = self.disk.mirrors[log.index()];
         let first = commit.first;
         if held.size != first.0 {
-            return self.report(Fact::Disjoint { log, held: held.size, first: first.0 });
+            return self.report(HubObservation::Disjoint { log, held: held.size, first: first.0 });
         }
         let archive = surroundings.released(log);
         let branch = archive.find(held.branch, first, commit.entries.iter().map(CheckedEntry::entry));
-        let Some(branch) = branch else { return self.report(Fact::Invented(log)) };
+        let Some(branch) = branch else { return self.report(HubObservation::Invented(log)) };
         drop(archive);
         let size = commit.frontier.size().0;
         let checkpoint = &commit.checkpoint.checkpoint;
@@ -148,7 +150,7 @@ impl Hub {
         self.disk.mirrors[log.index()] = mirror;
         mirror.newest(log).into_iter().for_each(|head| self.holdings.advance(head));
         let counts = |entry: &CheckedEntry| {
-            entry.leaf().kind != LeafKind::Heads || surroundings.sabotage == Some(Sabotage::Heads)
+            entry.leaf().kind != LeafKind::Heads || surroundings.sabotage == Some(InjectedBug::Heads)
         };
         if commit.entries.iter().any(counts) {
             let now = self.wall();
@@ -159,17 +161,17 @@ impl Hub {
     }
 
     /// Asks a peer for its checkpoint of this hub's log, if a start-up check is still running.
-    pub(super) fn ask_checkpoint(&mut self, surroundings: &Surroundings, peer: HubNo) {
+    pub(super) fn ask_checkpoint(&mut self, surroundings: &SimEnvironment, peer: HubNo) {
         let opens = |writer: &Option<LogWriter>| writer.as_ref().is_some_and(LogWriter::gate_is_open);
         let node_waits = self.node.as_ref().is_some_and(|node| !opens(&node.writer));
         if node_waits || self.twin.as_ref().is_some_and(|twin| !opens(&twin.writer)) {
             self.asked_at = self.now;
-            self.send(surroundings, peer, Body::AskCheckpoint);
+            self.send(surroundings, peer, SimMessage::AskCheckpoint);
         }
     }
 
     /// Starts a new round of checkpoint requests once the previous one has timed out.
-    pub(super) fn ask_again(&mut self, surroundings: &Surroundings) {
+    pub(super) fn ask_again(&mut self, surroundings: &SimEnvironment) {
         let peers = self.card.peers();
         if self.now >= self.asked_at + ANSWER_MS && !peers.is_empty() {
             self.tell_writers(surroundings, &WriterInput::PeersAsked);
@@ -192,11 +194,11 @@ impl Hub {
         }
     }
 
-    pub(super) fn shelf<'a>(&'a self, surroundings: &'a Surroundings) -> Shelf<'a> {
-        Shelf::new(surroundings, self.no, &self.disk)
+    pub(super) fn shelf<'a>(&'a self, surroundings: &'a SimEnvironment) -> StoredLogsView<'a> {
+        StoredLogsView::new(surroundings, self.no, &self.disk)
     }
 
-    fn wanted_note(&self, surroundings: &Surroundings, wanted: &WantedNote) -> Option<(HubNo, Arc<ReleasedHead>)> {
+    fn wanted_note(&self, surroundings: &SimEnvironment, wanted: &WantedNote) -> Option<(HubNo, Arc<ReleasedHead>)> {
         let log = HubNo::of_log(&wanted.log);
         let (branch, newest) = if log == self.no {
             (BranchNo::default(), self.told_size())
@@ -226,10 +228,10 @@ impl Hub {
     }
 
     fn withholds(&self) -> bool {
-        self.liar.as_ref().is_some_and(Liar::withholds)
+        self.liar.as_ref().is_some_and(MaliciousHub::withholds)
     }
 
-    fn serve(&mut self, surroundings: &Surroundings, to: HubNo, request: &EntriesRequest) {
+    fn serve(&mut self, surroundings: &SimEnvironment, to: HubNo, request: &EntriesRequest) {
         if self.withholds() {
             return;
         }
@@ -243,14 +245,14 @@ impl Hub {
             let range = request.from.0..request.to.0;
             let packages = surroundings.released(request.log).packages(branch, range, request.head);
             for bytes in packages {
-                self.send(surroundings, to, Body::Package(Box::new((request.log, bytes))));
+                self.send(surroundings, to, SimMessage::Package(Box::new((request.log, bytes))));
             }
         }
-        self.send(surroundings, to, Body::EntriesEnd(request.log));
+        self.send(surroundings, to, SimMessage::EntriesEnd(request.log));
     }
 
     /// Compares a head of the own log with the disk, as the node does, and tells the gate.
-    fn own_head(&mut self, surroundings: &Surroundings, from: HubId, head: SignedCheckpoint) {
+    fn own_head(&mut self, surroundings: &SimEnvironment, from: HubId, head: SignedCheckpoint) {
         let told = Head { size: head.checkpoint.size, root: head.checkpoint.root };
         self.told.insert(HubNo::of_hub(&from), head);
         let own = self.disk.own.read();
@@ -258,57 +260,57 @@ impl Hub {
         let prefix =
             (told.size.0 <= signed).then(|| surroundings.released(self.no).frontier(BranchNo::default(), told.size.0));
         let view = match prefix {
-            Some(prefix) if prefix.root() != told.root => PeerView::Contradicts(told),
-            _ => PeerView::Head(told),
+            Some(prefix) if prefix.root() != told.root => PeerHeadReport::Contradicts(told),
+            _ => PeerHeadReport::Head(told),
         };
         self.tell_writers(surroundings, &WriterInput::PeerHead { hub: from, view });
     }
 
-    fn tell_writers(&mut self, surroundings: &Surroundings, input: &WriterInput) {
-        for seat in [Seat::Node, Seat::Twin] {
+    fn tell_writers(&mut self, surroundings: &SimEnvironment, input: &WriterInput) {
+        for seat in [WriterInstance::Node, WriterInstance::Twin] {
             self.with_writer(surroundings, seat, |writer, desk, acts| writer.tell(desk, input.clone(), acts));
         }
     }
 }
 
 /// Read-only view of a hub's stored logs, for the sync engine.
-pub(super) struct Shelf<'a> {
-    surroundings: &'a Surroundings,
+pub(super) struct StoredLogsView<'a> {
+    surroundings: &'a SimEnvironment,
     no: HubNo,
     own: u64,
     mirrors: &'a [Mirror],
 }
 
 /// Read-only view of one stored log.
-pub(super) struct Volume<'a> {
-    surroundings: &'a Surroundings,
+pub(super) struct StoredLogView<'a> {
+    surroundings: &'a SimEnvironment,
     log: HubNo,
     branch: BranchNo,
     size: u64,
 }
 
-impl<'a> Shelf<'a> {
-    fn new(surroundings: &'a Surroundings, no: HubNo, disk: &'a Disk) -> Self {
+impl<'a> StoredLogsView<'a> {
+    fn new(surroundings: &'a SimEnvironment, no: HubNo, disk: &'a Disk) -> Self {
         let own = disk.own.read().signed.map_or(0, |head| head.size.0);
         Self { surroundings, no, own, mirrors: &disk.mirrors }
     }
 
-    pub(super) fn volume(&self, log: &LogId) -> Option<Volume<'a>> {
+    pub(super) fn volume(&self, log: &LogId) -> Option<StoredLogView<'a>> {
         let log = HubNo::of_log(log);
         let mirror = self.mirrors.get(log.index())?;
         let (branch, size) =
             if log == self.no { (BranchNo::default(), self.own) } else { (mirror.branch, mirror.size) };
-        (size > 0).then_some(Volume { surroundings: self.surroundings, log, branch, size })
+        (size > 0).then_some(StoredLogView { surroundings: self.surroundings, log, branch, size })
     }
 }
 
-impl Volume<'_> {
+impl StoredLogView<'_> {
     pub(super) const fn branch(&self) -> BranchNo {
         self.branch
     }
 }
 
-impl History for Shelf<'_> {
+impl StoredLogTrees for StoredLogsView<'_> {
     fn tree(&self, log: &LogId) -> Option<Box<dyn NodeSource + '_>> {
         Some(Box::new(self.volume(log)?))
     }
@@ -329,7 +331,7 @@ impl History for Shelf<'_> {
     }
 }
 
-impl NodeSource for Volume<'_> {
+impl NodeSource for StoredLogView<'_> {
     fn node(&self, level: u8, index: u64) -> Option<NodeHash> {
         let end = index.checked_add(1)?.checked_mul(1u64.checked_shl(u32::from(level))?)?;
         if end <= self.size { self.surroundings.released(self.log).node(self.branch, level, index) } else { None }

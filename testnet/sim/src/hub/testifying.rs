@@ -6,12 +6,12 @@ use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::public::PublicShare;
 
 use super::super::archive::BranchNo;
-use super::super::event::{Body, PathRequest};
-use super::super::fact::Fact;
+use super::super::event::{PathRequest, SimMessage};
+use super::super::fact::HubObservation;
 use super::super::founding::HubNo;
 use super::super::pulse::public_entry;
-use super::super::surroundings::Surroundings;
-use super::{Hub, Seat};
+use super::super::surroundings::SimEnvironment;
+use super::{Hub, WriterInstance};
 
 impl Hub {
     /// The size at which this hub froze `log`, or `None` if it knows of no fork.
@@ -21,33 +21,33 @@ impl Hub {
 
     /// Keeps new evidence.
     pub(super) fn convict(&mut self, at: TreeSize, share: EvidenceShare) {
-        self.report(Fact::Convicted { log: HubNo::of_log(&share.log), at });
+        self.report(HubObservation::Convicted { log: HubNo::of_log(&share.log), at });
         self.disk.evidence.push(share);
     }
 
     /// Writes an EVIDENCE leaf, unless the log has it or it is on its way.
-    pub(super) fn testify(&mut self, surroundings: &Surroundings, share: EvidenceShare) {
+    pub(super) fn testify(&mut self, surroundings: &SimEnvironment, share: EvidenceShare) {
         let share = PublicShare::Evidence(Box::new(share));
         if !self.says(surroundings, &share.to_bytes()) {
             let entry = public_entry(self.no, self.wall(), &share, Binding([0; 32]), &mut self.random);
-            self.with_writer(surroundings, Seat::Node, |writer, desk, acts| {
+            self.with_writer(surroundings, WriterInstance::Node, |writer, desk, acts| {
                 writer.append(desk, vec![entry], true, None, acts);
             });
         }
     }
 
     /// Answers a peer that looks for the leaf in which two histories part.
-    pub(super) fn show_path(&mut self, surroundings: &Surroundings, to: HubNo, request: &PathRequest) {
+    pub(super) fn show_path(&mut self, surroundings: &SimEnvironment, to: HubNo, request: &PathRequest) {
         let shelf = self.shelf(surroundings);
         let path = shelf.volume(&request.log.log()).and_then(|volume| {
             let root = surroundings.released(request.log).root(volume.branch(), request.size.0);
             let same = root == Some(request.root);
             same.then(|| LeafPath::of(&volume, request.index, request.size).ok())?
         });
-        self.send(surroundings, to, Body::Path(Box::new((request.log, request.index, path))));
+        self.send(surroundings, to, SimMessage::Path(Box::new((request.log, request.index, path))));
     }
 
-    fn says(&self, surroundings: &Surroundings, share: &[u8]) -> bool {
+    fn says(&self, surroundings: &SimEnvironment, share: &[u8]) -> bool {
         let own = self.disk.own.read();
         let archive = surroundings.released(self.no);
         let waiting = own.pending.iter().map(|pending| &pending.entries);

@@ -22,7 +22,7 @@ const CONTACTS: &str = "[[contact]]\nrole = \"duty-officer\"\nname = \"Duty desk
                         emails = [\"duty@hub.at.example\"]\nhours = \"24/7\"\nlanguages = [\"en\"]\n";
 
 /// What Austria held when it was backed up.
-pub(super) struct Holdings {
+pub(super) struct HubStateSnapshot {
     /// Uses the API key and pinned certificate from before the loss.
     client: Client,
     runtime: Runtime,
@@ -32,7 +32,7 @@ pub(super) struct Holdings {
     seen: Vec<Value>,
 }
 
-impl Holdings {
+impl HubStateSnapshot {
     pub(super) fn create(network: &mut Network<'_>, directory: &Path) -> Result<Self> {
         let write = |name: &str, content: &str| {
             let path = directory.join(name);

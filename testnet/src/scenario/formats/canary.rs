@@ -10,14 +10,14 @@ use super::{PUBLISHER, RECIPIENT};
 use crate::hub::{Hub, NOT_FOUND};
 use crate::misp::client::Client;
 use crate::network::Network;
-use crate::story::Story;
+use crate::story::StepReporter;
 
 const CANARY: &str = "red-canary";
 const RETURN_FORMATS: [&str; 5] = ["json", "csv", "text", "suricata", "stix2"];
 /// Documents that are followed from the routes of the API's description.
 const VISITS_MAX: usize = 500;
 
-pub(super) fn check(story: &Story, network: &Network<'_>, uuids: &[String]) -> Result<()> {
+pub(super) fn check(story: &StepReporter, network: &Network<'_>, uuids: &[String]) -> Result<()> {
     // Positive control: the search must find the canary at the publisher.
     let (at_home, _) = search(network.hub(PUBLISHER), uuids)?;
     let shown = at_home.iter().filter(|place| place.starts_with("show ")).count();

@@ -8,9 +8,9 @@ use cresset_test_support::files_under;
 use serde_json::Value;
 
 use super::{Object, PUBLISHER, RECIPIENT, arrives, publish};
-use crate::control::Control;
+use crate::control::ControlConnection;
 use crate::network::Network;
-use crate::story::Story;
+use crate::story::StepReporter;
 
 /// Folders and files below `corpus/`, by format. The rest of it is schemas, indexes and the input of IntelMQ's parsers.
 const SETS: [(&str, &[&str]); 5] = [
@@ -41,7 +41,7 @@ const HOLDS: [(&str, &str); 4] = [
 const EQUAL: &str = "equal";
 const REPLACED: &str = "replaced by a later version in the corpus";
 
-pub(super) fn cross(story: &Story, network: &mut Network<'_>) -> Result<()> {
+pub(super) fn cross(story: &StepReporter, network: &mut Network<'_>) -> Result<()> {
     let corpus = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default().join("corpus");
     let runtime = tokio::runtime::Runtime::new()?;
     let mut rows = Vec::new();
@@ -105,10 +105,10 @@ async fn compare(network: &Network<'_>, format: &str, path: &Path, object: &Obje
         return Ok(outcome);
     }
     let target = format!("/v1/objects/{}?wait_s=60&version={}", object.uuid, object.version);
-    let mut shown: Value = Control::connect(network.hub(RECIPIENT).site).await?.get(&target).await?;
+    let mut shown: Value = ControlConnection::connect(network.hub(RECIPIENT).site).await?.get(&target).await?;
     ensure!(shown["units"].as_array().map(Vec::len) == Some(object.released()), "its units are not those released");
     if outcome != EQUAL {
-        shown = Control::connect(network.hub(PUBLISHER).site).await?.get(&target).await?;
+        shown = ControlConnection::connect(network.hub(PUBLISHER).site).await?.get(&target).await?;
     }
     let text = std::fs::read_to_string(path)?;
     let native = &shown["native"];

@@ -9,7 +9,7 @@ use anyhow::Result;
 use super::{RECIPIENT, SIGMA, YARA, publish};
 use crate::misp::client::Client;
 use crate::network::Network;
-use crate::story::Story;
+use crate::story::StepReporter;
 
 /// Python with `yara-x` and `pysigma`, where `make test-clients` asks for it.
 pub(super) const PYTHON: &str = "CRESSET_RULE_TOOLS";
@@ -17,7 +17,7 @@ const SCRIPT: &str = include_str!("../../../clients/rule_sets_load.py");
 /// Each set, with the name that the script knows it by.
 const SETS: [(&str, &str); 3] = [("yara", "set.yar"), ("yara?externals=true", "externals.yar"), ("sigma", "set.yml")];
 
-pub(super) fn load(story: &Story, network: &Network<'_>, python: &OsStr, directory: &Path) -> Result<()> {
+pub(super) fn load(story: &StepReporter, network: &Network<'_>, python: &OsStr, directory: &Path) -> Result<()> {
     let hub = network.hub(RECIPIENT);
     let folder = directory.join("rule-sets");
     std::fs::create_dir(&folder)?;

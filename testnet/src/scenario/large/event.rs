@@ -17,7 +17,7 @@ const LOCAL_FIELDS: [&str; 2] = ["id", "event_id"];
 
 /// How an event travels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Event {
+pub(super) enum LargeEventCase {
     /// The first hub fetches it from a MISP server, the last one gives it to another.
     Fetched,
     /// A MISP server pushes it, another one pulls.
@@ -26,7 +26,7 @@ pub(super) enum Event {
     Redacted,
 }
 
-impl Event {
+impl LargeEventCase {
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Fetched => "fetched and given by the hubs",
@@ -50,7 +50,7 @@ impl Event {
 
     /// Checks that the response has exactly the releasable attributes, unchanged. Returns their number.
     pub(super) fn compare(self, answer: &[u8]) -> Result<usize> {
-        let answer: Answer<'_> = serde_json::from_slice(answer)?;
+        let answer: LargeEventResponse<'_> = serde_json::from_slice(answer)?;
         let mut missing: BTreeSet<usize> = (0..ATTRIBUTES).filter(|n| !self.keeps(*n)).collect();
         for text in &answer.event.attribute {
             let came: Value = serde_json::from_str(text.get())?;
@@ -88,7 +88,7 @@ impl Event {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Answer<'a> {
+struct LargeEventResponse<'a> {
     #[serde(borrow)]
     event: Content<'a>,
 }

@@ -16,7 +16,7 @@ use crate::eventually::eventually;
 use crate::hub::{Hub, NOT_FOUND};
 use crate::matching::{self, Query};
 use crate::process::{Programs, run as run_program};
-use crate::story::Story;
+use crate::story::StepReporter;
 use crate::{audit, withdrawal};
 
 const AUSTRIA: usize = 0;
@@ -31,8 +31,8 @@ const WAIT: &str = "--wait=90s";
 const HELD: &str = "quiet-relay.example.org";
 const UNHELD: &str = "unheard-of.example.org";
 
-struct Scene<'a> {
-    story: &'a Story,
+struct MatchingScenario<'a> {
+    story: &'a StepReporter,
     /// For the lists of values, which must not lie in a hub's directory.
     directory: &'a Path,
     hubs: Consortium<'a>,
@@ -42,10 +42,10 @@ struct Scene<'a> {
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = consortium::lay_out(directory, "hubs", &["AT", "LU", "EE", "FR"])?;
-    let story = Story::new();
+    let story = StepReporter::new();
     println!("Private matching: Austria asks, Luxembourg and Estonia hold values, and France lacks the role.");
     let hubs = story.step("Create a consortium", || Consortium::start("hubs", &programs, &topology))?;
-    let mut scene = Scene { story: &story, directory, hubs, indicators: indicators::collect()? };
+    let mut scene = MatchingScenario { story: &story, directory, hubs, indicators: indicators::collect()? };
     let object = story.step("Two hubs consent, and offer values", || scene.offer())?;
     let query = story.step("The results equal a plain intersection", || scene.intersect())?;
     story.step("The holders learn none of the queried values", || scene.search_holders(&query))?;
@@ -57,7 +57,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     scene.hubs.network.stop_all()
 }
 
-impl Scene<'_> {
+impl MatchingScenario<'_> {
     fn ask(&self, asker: usize, arguments: &[&str]) -> Result<Query> {
         matching::query(self.hubs.hub(asker), &[&["ask"], arguments].concat())
     }

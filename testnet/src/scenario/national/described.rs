@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::{add_account, national_side};
 use crate::hub::Hub;
 use crate::process::run as run_program;
-use crate::story::Story;
+use crate::story::StepReporter;
 
 /// No server errors, and every response conforms to the description.
 const CHECKS: &str = "not_a_server_error,status_code_conformance,content_type_conformance,response_headers_conformance,\
@@ -27,7 +27,7 @@ const CALLERS: [(&str, &str, &str); 3] = [
     ("fuzz@court.example", "--kind auditor", "fuzzing"),
 ];
 
-pub(super) fn call(story: &Story, python: &Path, hub: &Hub<'_>, directory: &Path) -> Result<()> {
+pub(super) fn call(story: &StepReporter, python: &Path, hub: &Hub<'_>, directory: &Path) -> Result<()> {
     let (url, certificate) = national_side(hub);
     let url = url.as_str().unwrap_or_default();
     let certificate = certificate.as_str().unwrap_or_default();

@@ -4,22 +4,22 @@ use anyhow::{Result, ensure};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{Client, Events, add_account, add_account_of, national_side};
+use super::{Events, PythonClientRunner, add_account, add_account_of, national_side};
 use crate::fixture;
 use crate::hub::Hub;
-use crate::story::Story;
+use crate::story::StepReporter;
 
 const COLLECTS: (&str, &str) = ("intelmq_collects.py", include_str!("../../../clients/intelmq_collects.py"));
 const EXCHANGES: (&str, &str) = ("intelmq_exchanges.py", include_str!("../../../clients/intelmq_exchanges.py"));
 
 /// Sends at the client's hub and collects at the other, which has published the event of all layers.
-pub(super) fn exchange(story: &Story, client: &Client<'_>, elsewhere: &Hub<'_>) -> Result<()> {
+pub(super) fn exchange(story: &StepReporter, client: &PythonClientRunner<'_>, elsewhere: &Hub<'_>) -> Result<()> {
     let sender = add_account(&client.hub, "output@hub.example", "--kind organisation --publishes")?;
     let collector = add_account(elsewhere, "collector@other.example", "--kind organisation --read-only")?;
     let (url, ca) = national_side(elsewhere);
     let other = json!({ "url": url, "ca": ca, "key": collector.key, "country": elsewhere.site.country });
     let plan = json!({ "key": sender.key, "other": other, "value": fixture::layer_value("green") });
-    let done: Collected = client.run(EXCHANGES, plan)?;
+    let done: CollectorScriptOutput = client.run(EXCHANGES, plan)?;
     story.say(&format!(
         "{} of 5 events arrived, each once: two attackers, and a victim of that country.",
         done.collected
@@ -27,7 +27,7 @@ pub(super) fn exchange(story: &Story, client: &Client<'_>, elsewhere: &Hub<'_>) 
     Ok(())
 }
 
-pub(super) fn collect(story: &Story, client: &Client<'_>, events: &Events) -> Result<()> {
+pub(super) fn collect(story: &StepReporter, client: &PythonClientRunner<'_>, events: &Events) -> Result<()> {
     let collector = add_account(&client.hub, "intelmq@hub.example", "--kind organisation")?;
     let other = add_account_of(&client.hub, "Grid SOC", "soc@grid.example", "--kind constituent")?;
     let plan = json!({
@@ -36,13 +36,13 @@ pub(super) fn collect(story: &Story, client: &Client<'_>, events: &Events) -> Re
         "event": events.layered,
         "values": [fixture::layer_value("green"), fixture::layer_value("strict")],
     });
-    let done: Collected = client.run(COLLECTS, plan)?;
+    let done: CollectorScriptOutput = client.run(COLLECTS, plan)?;
     ensure!(done.collected == 1, "{} events were collected", done.collected);
     story.say("It found what an analyst had tagged for it, and tagged it as done. Nobody else sees these tags.");
     Ok(())
 }
 
 #[derive(Debug, Deserialize)]
-struct Collected {
+struct CollectorScriptOutput {
     collected: usize,
 }

@@ -4,19 +4,19 @@ use anyhow::Result;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Client, add_account, national_side};
+use super::{PythonClientRunner, add_account, national_side};
 use crate::hub::Hub;
-use crate::story::Story;
+use crate::story::StepReporter;
 
 const PROGRAM: (&str, &str) = ("pymisp_odd_events.py", include_str!("../../../clients/pymisp_odd_events.py"));
 
 #[derive(Debug, Deserialize)]
-struct Done {
+struct InvalidEventsScriptOutput {
     loaded: usize,
 }
 
 /// Publishes at the client's hub, and searches at the other.
-pub(super) fn load(story: &Story, client: &Client<'_>, elsewhere: &Hub<'_>) -> Result<()> {
+pub(super) fn load(story: &StepReporter, client: &PythonClientRunner<'_>, elsewhere: &Hub<'_>) -> Result<()> {
     let account = |hub: &Hub<'_>, options: &str| -> Result<Value> {
         let (url, ca) = national_side(hub);
         let added = add_account(hub, "odd-events.example", options)?;
@@ -24,7 +24,7 @@ pub(super) fn load(story: &Story, client: &Client<'_>, elsewhere: &Hub<'_>) -> R
     };
     let writer = account(&client.hub, "--kind organisation --publishes")?;
     let reader = account(elsewhere, "--kind organisation")?;
-    let Done { loaded } = client.run(PROGRAM, json!({ "writer": writer, "reader": reader }))?;
+    let InvalidEventsScriptOutput { loaded } = client.run(PROGRAM, json!({ "writer": writer, "reader": reader }))?;
     story.say(&format!("PyMISP loaded {loaded} results."));
     Ok(())
 }

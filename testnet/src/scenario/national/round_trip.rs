@@ -6,9 +6,9 @@ use anyhow::{Result, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Client, add_account, national_side, skipped};
+use super::{PythonClientRunner, add_account, national_side, skipped};
 use crate::hub::Hub;
-use crate::story::Story;
+use crate::story::StepReporter;
 
 const PROGRAM: (&str, &str) = ("misp_round_trip.py", include_str!("../../../clients/misp_round_trip.py"));
 /// MISP events of many tools, among the shared test data.
@@ -17,13 +17,13 @@ const CORPUS: &str = "corpus/misp";
 const EVENTS: usize = 31;
 
 #[derive(Debug, Deserialize)]
-struct Done {
+struct RoundTripScriptOutput {
     events: usize,
     values: usize,
 }
 
 /// The script does the comparison, and lists each allowed difference with its reason.
-pub(super) fn compare(story: &Story, client: &Client<'_>, elsewhere: &Hub<'_>) -> Result<()> {
+pub(super) fn compare(story: &StepReporter, client: &PythonClientRunner<'_>, elsewhere: &Hub<'_>) -> Result<()> {
     let corpus = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default().join(CORPUS);
     if !corpus.is_dir() {
         return skipped("the shared corpus", "data");
@@ -35,7 +35,7 @@ pub(super) fn compare(story: &Story, client: &Client<'_>, elsewhere: &Hub<'_>) -
     };
     let writer = server(&client.hub, "--kind organisation --publishes")?;
     let reader = server(elsewhere, "--kind organisation")?;
-    let Done { events, values } =
+    let RoundTripScriptOutput { events, values } =
         client.run(PROGRAM, json!({ "corpus": corpus, "writer": writer, "reader": reader }))?;
     ensure!(events == EVENTS, "{events} events came through, and the corpus has {EVENTS}");
     story.say(&format!("{events} events with {values} values came out as they went in."));

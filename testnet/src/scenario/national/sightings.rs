@@ -7,12 +7,15 @@ use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{ARRIVAL_DEADLINE, Added, Client, GROUP, ORGANISATION, add_account, national_side, skipped};
+use super::{
+    ARRIVAL_DEADLINE, GROUP, ORGANISATION, PythonClientRunner, TestAccountCredentials, add_account, national_side,
+    skipped,
+};
 use crate::eventually::eventually;
 use crate::fixture;
 use crate::hub::Hub;
 use crate::process::run as run_program;
-use crate::story::Story;
+use crate::story::StepReporter;
 
 const PROGRAM: (&str, &str) = ("pymisp_sightings.py", include_str!("../../../clients/pymisp_sightings.py"));
 const SURICATA: &str = "suricata";
@@ -37,11 +40,11 @@ const DETECTED: [(&str, &str); 13] = [
 const RULES: usize = 23;
 
 #[derive(Debug, Deserialize)]
-struct Arrived {
+struct SightingScriptOutput {
     seconds: f64,
 }
 
-pub(super) fn tell(story: &Story, client: &Client<'_>, owner: &Hub<'_>, event: &str) -> Result<()> {
+pub(super) fn tell(story: &StepReporter, client: &PythonClientRunner<'_>, owner: &Hub<'_>, event: &str) -> Result<()> {
     publish_detected(client)?;
     let analyst = add_account(&client.hub, "sensors@hub.example", "--kind organisation")?;
     let outsider = add_outsider(&client.hub)?;
@@ -49,7 +52,7 @@ pub(super) fn tell(story: &Story, client: &Client<'_>, owner: &Hub<'_>, event: &
     let reader = add_account(owner, "sensors@other.example", "--kind person")?;
     let rules = client.directory.join("cresset.rules");
     let value = fixture::layer_value;
-    let done: Arrived = client.run(
+    let done: SightingScriptOutput = client.run(
         PROGRAM,
         json!({
             "analyst": analyst.key,
@@ -72,14 +75,14 @@ pub(super) fn tell(story: &Story, client: &Client<'_>, owner: &Hub<'_>, event: &
 }
 
 /// Adds a constituent from an unrelated organisation.
-fn add_outsider(hub: &Hub<'_>) -> Result<Added> {
+fn add_outsider(hub: &Hub<'_>) -> Result<TestAccountCredentials> {
     let options = ["--organisation", "Shop", "--kind", "constituent"];
     let output =
         hub.run(&[["--json", "account", "add", "sensors@shop.example"].as_slice(), &options].concat(), &[0])?;
     serde_json::from_slice(&output.stdout).context("no key for the outsider")
 }
 
-fn publish_detected(client: &Client<'_>) -> Result<()> {
+fn publish_detected(client: &PythonClientRunner<'_>) -> Result<()> {
     let (uuid, mut event) = fixture::small("detected");
     event["Event"]["Tag"] = json!([{ "name": "tlp:clear" }, { "name": "PAP:CLEAR" }]);
     let attribute = |(number, (type_name, value)): (usize, &(&str, &str))| {
@@ -96,7 +99,7 @@ fn publish_detected(client: &Client<'_>) -> Result<()> {
 }
 
 /// Has Suricata load the rules, which fails at the first invalid one.
-fn check_rules(story: &Story, rules: &Path, directory: &Path) -> Result<()> {
+fn check_rules(story: &StepReporter, rules: &Path, directory: &Path) -> Result<()> {
     let text = std::fs::read_to_string(rules)?;
     let count = text.lines().filter(|line| line.starts_with("alert ")).count();
     ensure!(count == RULES, "{count} rules instead of {RULES}:\n{text}");

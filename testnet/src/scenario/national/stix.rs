@@ -6,9 +6,9 @@ use anyhow::{Result, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Client, Events, account, skipped};
+use super::{Events, PythonClientRunner, account, skipped};
 use crate::fixture;
-use crate::story::Story;
+use crate::story::StepReporter;
 
 const READS: (&str, &str) = ("stix_reads.py", include_str!("../../../clients/stix_reads.py"));
 /// Path of the STIX schemas in the test data. The validator's package does not include them.
@@ -21,7 +21,7 @@ const READERS: [(&str, &str, &[&str]); 3] = [
     ("stix@shop.example", "--kind constituent", &["clear", "green"]),
 ];
 
-pub(super) fn read(story: &Story, client: &Client<'_>, events: &Events) -> Result<()> {
+pub(super) fn read(story: &StepReporter, client: &PythonClientRunner<'_>, events: &Events) -> Result<()> {
     let schemas = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default().join(SCHEMAS);
     if !schemas.is_dir() {
         return skipped("the schemas of STIX 2.1", "data");
@@ -33,7 +33,7 @@ pub(super) fn read(story: &Story, client: &Client<'_>, events: &Events) -> Resul
         "values": fixture::LAYERS.map(fixture::layer_value),
         "schemas": schemas,
     });
-    let Done { accounts, objects } = client.run(READS, plan)?;
+    let StixScriptOutput { accounts, objects } = client.run(READS, plan)?;
     ensure!(accounts == READERS.len() && objects > 0, "{accounts} accounts read {objects} objects");
     story
         .say(&format!("{accounts} accounts, {objects} objects of everything at the hub: valid, complete, and marked."));
@@ -41,7 +41,7 @@ pub(super) fn read(story: &Story, client: &Client<'_>, events: &Events) -> Resul
 }
 
 #[derive(Debug, Deserialize)]
-struct Done {
+struct StixScriptOutput {
     accounts: usize,
     objects: usize,
 }

@@ -6,10 +6,13 @@ use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{ARRIVAL_DEADLINE, Added, Client, Repeated, add_account, national_side, skipped};
+use super::{
+    ARRIVAL_DEADLINE, PythonClientRunner, ReplayScriptOutput, TestAccountCredentials, add_account, national_side,
+    skipped,
+};
 use crate::eventually::eventually;
 use crate::hub::Hub;
-use crate::story::Story;
+use crate::story::StepReporter;
 
 const WRITES: (&str, &str) = ("pymisp_writes.py", include_str!("../../../clients/pymisp_writes.py"));
 const PUSHES: (&str, &str) = ("misp_server_pushes.py", include_str!("../../../clients/misp_server_pushes.py"));
@@ -18,12 +21,12 @@ const TRANSCRIPT: &str = "transcripts/misp_B_syncs_with_A.md";
 const CONSTITUENT: &str = "Grid SOC";
 
 #[derive(Debug, Deserialize)]
-struct Written {
+struct WriteScriptOutput {
     event: String,
 }
 
 #[derive(Debug, Deserialize)]
-struct Waiting {
+struct ContributionListOutput {
     contributions: Vec<Contribution>,
 }
 
@@ -34,7 +37,7 @@ struct Contribution {
     organisation: String,
 }
 
-pub(super) fn tell(story: &Story, client: &Client<'_>, elsewhere: &Hub<'_>) -> Result<()> {
+pub(super) fn tell(story: &StepReporter, client: &PythonClientRunner<'_>, elsewhere: &Hub<'_>) -> Result<()> {
     let constituent = add_constituent(&client.hub)?;
     work(client, elsewhere, &constituent)?;
     story.say(
@@ -45,20 +48,24 @@ pub(super) fn tell(story: &Story, client: &Client<'_>, elsewhere: &Hub<'_>) -> R
     push(story, client)
 }
 
-fn work(client: &Client<'_>, elsewhere: &Hub<'_>, stranger: &Added) -> Result<()> {
+fn work(client: &PythonClientRunner<'_>, elsewhere: &Hub<'_>, stranger: &TestAccountCredentials) -> Result<()> {
     let writes = add_account(&client.hub, "writer@hub.example", "--kind person --publishes")?;
     let there = add_account(elsewhere, "writer@other.example", "--kind person")?;
     let (url, ca) = national_side(elsewhere);
     let reader = json!({ "url": url, "ca": ca, "key": there.key, "country": elsewhere.site.country });
     let plan = json!({ "does": "works", "key": writes.key, "stranger_key": stranger.key, "reader": reader });
-    client.run::<Written>(WRITES, plan).map(drop)
+    client.run::<WriteScriptOutput>(WRITES, plan).map(drop)
 }
 
-fn contribute(client: &Client<'_>, elsewhere: &Hub<'_>, constituent: &Added) -> Result<()> {
+fn contribute(
+    client: &PythonClientRunner<'_>,
+    elsewhere: &Hub<'_>,
+    constituent: &TestAccountCredentials,
+) -> Result<()> {
     let plan = |does: &str, event: Value| json!({ "does": does, "key": constituent.key, "event": event });
-    let Written { event } = client.run(WRITES, plan("contributes", Value::Null))?;
+    let WriteScriptOutput { event } = client.run(WRITES, plan("contributes", Value::Null))?;
     let output = client.hub.run(&["--json", "contribution", "list"], &[0])?;
-    let waiting: Waiting = serde_json::from_slice(&output.stdout).context("no list of contributions")?;
+    let waiting: ContributionListOutput = serde_json::from_slice(&output.stdout).context("no list of contributions")?;
     let [contribution] = waiting.contributions.as_slice() else { anyhow::bail!("{waiting:?} instead of one") };
     ensure!(
         (contribution.event.as_str(), contribution.organisation.as_str()) == (&event, CONSTITUENT),
@@ -66,17 +73,17 @@ fn contribute(client: &Client<'_>, elsewhere: &Hub<'_>, constituent: &Added) -> 
     );
     client.hub.run(&["contribution", "publish", &contribution.id.to_string()], &[0])?;
     eventually("the contribution to arrive", ARRIVAL_DEADLINE, || Ok(elsewhere.show(&event)?.map(drop)))?;
-    client.run::<Written>(WRITES, plan("hears", json!(event))).map(drop)
+    client.run::<WriteScriptOutput>(WRITES, plan("hears", json!(event))).map(drop)
 }
 
-fn push(story: &Story, client: &Client<'_>) -> Result<()> {
+fn push(story: &StepReporter, client: &PythonClientRunner<'_>) -> Result<()> {
     let folder = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default();
     let transcript = folder.join(TRANSCRIPT);
     if !transcript.is_file() {
         return skipped("the recorded transcripts", "data");
     }
     let server = add_account(&client.hub, "push@hub.example", "--kind organisation --publishes")?;
-    let done: Repeated = client.run(PUSHES, json!({ "key": server.key, "transcript": transcript }))?;
+    let done: ReplayScriptOutput = client.run(PUSHES, json!({ "key": server.key, "transcript": transcript }))?;
     story.say(&format!(
         "Replayed {} push calls of a real MISP 2.5: all responses have the expected structure.",
         done.repeated
@@ -84,7 +91,7 @@ fn push(story: &Story, client: &Client<'_>) -> Result<()> {
     Ok(())
 }
 
-fn add_constituent(hub: &Hub<'_>) -> Result<Added> {
+fn add_constituent(hub: &Hub<'_>) -> Result<TestAccountCredentials> {
     let options = ["--organisation", CONSTITUENT, "--kind", "constituent", "--contributes"];
     let output = hub.run(&[["--json", "account", "add", "soc@grid.example"].as_slice(), &options].concat(), &[0])?;
     serde_json::from_slice(&output.stdout).context("no key for the constituent")

@@ -10,14 +10,14 @@ const AUTHENTICATION: (&str, &str) = CHANGES[2];
 /// What `cresset doctor` says at the end.
 const NOT_NEEDED: &str = "nothing on it is needed";
 
-impl Office<'_> {
+impl RenewalScenario<'_> {
     /// Moves every key of Austria's hub to a new token, and takes the old one away.
     pub(super) fn move_to_another_token(
         &mut self,
-        story: &Story,
+        story: &StepReporter,
         network: &mut Network<'_>,
         runtime: &tokio::runtime::Runtime,
-    ) -> Result<Heard> {
+    ) -> Result<ClientObservations> {
         let site = &self.topology.hubs[AUSTRIA];
         let second = self.topology.root.join(TOKEN_LABEL);
         make_token_folder(&second)?;

@@ -5,19 +5,19 @@ use std::time::Instant;
 
 use anyhow::Result;
 
-use crate::crash::{self, Promises};
+use crate::crash::{self, AcknowledgedPublishes};
 use crate::disk;
 use crate::network::Network;
 use crate::process::Programs;
 use crate::sim::SeededRandom;
-use crate::story::Story;
+use crate::story::StepReporter;
 use crate::topology::Topology;
 
 /// Events published between a backup and the accident, and again after it.
 const EVENTS: usize = 3;
 
-pub(super) struct Accidents<'s, 'n, 'a> {
-    pub(super) story: &'s Story,
+pub(super) struct RestoreScenario<'s, 'n, 'a> {
+    pub(super) story: &'s StepReporter,
     pub(super) programs: &'a Programs,
     pub(super) topology: &'a Topology,
     pub(super) network: &'n mut Network<'a>,
@@ -26,9 +26,9 @@ pub(super) struct Accidents<'s, 'n, 'a> {
     names: usize,
 }
 
-impl<'s, 'n, 'a> Accidents<'s, 'n, 'a> {
+impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
     pub(super) fn new(
-        story: &'s Story,
+        story: &'s StepReporter,
         programs: &'a Programs,
         topology: &'a Topology,
         network: &'n mut Network<'a>,
@@ -115,13 +115,13 @@ impl<'s, 'n, 'a> Accidents<'s, 'n, 'a> {
         Ok(backup)
     }
 
-    pub(super) fn publish(&mut self, victim: usize) -> Result<Promises> {
+    pub(super) fn publish(&mut self, victim: usize) -> Result<AcknowledgedPublishes> {
         let name = self.name("accident");
         publish(self.network, victim, &self.topology.root, &name)
     }
 
     /// The hub publishes again, everybody holds the same logs, and nothing acknowledged before is lost.
-    pub(super) fn check(&mut self, victim: usize, before: &Promises) -> Result<()> {
+    pub(super) fn check(&mut self, victim: usize, before: &AcknowledgedPublishes) -> Result<()> {
         let after = self.publish(victim)?;
         self.network.wait_until_equal()?;
         crash::check_promises(self.network, victim, before)?;
@@ -135,8 +135,8 @@ impl<'s, 'n, 'a> Accidents<'s, 'n, 'a> {
 }
 
 /// Publishes a few small events, and fails unless they are acknowledged.
-pub(super) fn publish(network: &Network<'_>, n: usize, directory: &Path, name: &str) -> Result<Promises> {
-    let mut promises = Promises::default();
+pub(super) fn publish(network: &Network<'_>, n: usize, directory: &Path, name: &str) -> Result<AcknowledgedPublishes> {
+    let mut promises = AcknowledgedPublishes::default();
     for file in crash::write_events(directory, name, EVENTS)? {
         promises.objects.extend(network.hub(n).publish(&file, &["--lane", "urgent"])?.objects);
     }

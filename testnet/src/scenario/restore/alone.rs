@@ -6,17 +6,17 @@ use anyhow::{Result, ensure};
 
 use crate::founding;
 use crate::network::Network;
-use crate::process::{Lifetime, Programs};
-use crate::story::Story;
+use crate::process::{DaemonLifetime, Programs};
+use crate::story::StepReporter;
 use crate::topology::Topology;
 
 /// How long the first heartbeat after a start may take.
 const HEARTBEAT_DEADLINE: Duration = Duration::from_secs(60);
 
-pub(super) fn run(story: &Story, programs: &Programs, topology: &Topology, rounds: usize) -> Result<()> {
+pub(super) fn run(story: &StepReporter, programs: &Programs, topology: &Topology, rounds: usize) -> Result<()> {
     founding::found(story, programs, topology, None)?;
     story.step("A hub that is alone crashes", || {
-        let mut network = Network::start(programs, topology, Lifetime::Story)?;
+        let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
         let hub = network.hub(0);
         for _ in 0..rounds {

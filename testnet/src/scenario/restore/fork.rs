@@ -10,7 +10,7 @@ use crate::disk;
 use crate::network::Network;
 use crate::process::Programs;
 use crate::scenario::way_back;
-use crate::story::Story;
+use crate::story::StepReporter;
 use crate::topology::Topology;
 
 const VICTIM: usize = 0;
@@ -18,7 +18,7 @@ const VICTIM: usize = 0;
 const DEADLINE: Duration = Duration::from_secs(90);
 
 pub(super) fn run(
-    story: &Story,
+    story: &StepReporter,
     programs: &Programs,
     topology: &Topology,
     network: &mut Network<'_>,
@@ -73,7 +73,7 @@ fn lose_everything(topology: &Topology, network: &mut Network<'_>) -> Result<()>
 }
 
 /// Forks the log. Returns the objects published on the branch that no peer has.
-fn fork(topology: &Topology, network: &mut Network<'_>, round: u64) -> Result<crash::Promises> {
+fn fork(topology: &Topology, network: &mut Network<'_>, round: u64) -> Result<crash::AcknowledgedPublishes> {
     let data = topology.hubs[VICTIM].data();
     let backup = topology.root.join(format!("backup-fork-{round}"));
     network.stop(VICTIM)?;

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 
-use super::accidents::Accidents;
-use crate::crash::{self, Promises};
+use super::accidents::RestoreScenario;
+use crate::crash::{self, AcknowledgedPublishes};
 use crate::disk;
 use crate::preload::ShiftedClock;
 
@@ -13,15 +13,15 @@ use crate::preload::ShiftedClock;
 const BACKUP_DEADLINE: Duration = Duration::from_secs(240);
 
 /// What a hub had published when others held backups of all its private openings.
-pub(super) struct Kept {
+pub(super) struct BackedUpPublishes {
     /// Leaves of its log by then.
     leaves: u64,
-    objects: Promises,
+    objects: AcknowledgedPublishes,
 }
 
-impl Accidents<'_, '_, '_> {
+impl RestoreScenario<'_, '_, '_> {
     /// A hub publishes, and the clock skips to the next ten-minute slot: after it all its private openings are at other hubs.
-    pub(super) fn wait_for_backup(&mut self, victim: usize, clock: &ShiftedClock) -> Result<Kept> {
+    pub(super) fn wait_for_backup(&mut self, victim: usize, clock: &ShiftedClock) -> Result<BackedUpPublishes> {
         let story = self.story;
         story.step("Ten minutes later, other hubs have a backup of the private openings", || {
             let objects = self.publish(victim)?;
@@ -34,11 +34,11 @@ impl Accidents<'_, '_, '_> {
                 ensure!(done >= leaves && waiting == 0, "backed up to {done} of {leaves}, {waiting} deliveries wait");
                 Ok(Some(()))
             })?;
-            Ok(Kept { leaves, objects })
+            Ok(BackedUpPublishes { leaves, objects })
         })
     }
 
-    pub(super) fn deleted(&mut self, victim: usize, kept: &Kept) -> Result<String> {
+    pub(super) fn deleted(&mut self, victim: usize, kept: &BackedUpPublishes) -> Result<String> {
         let before = self.publish(victim)?;
         self.network.wait_until_equal()?;
         self.network.kill(victim)?;

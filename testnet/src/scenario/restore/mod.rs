@@ -16,12 +16,12 @@ use crate::audit;
 use crate::founding;
 use crate::network::Network;
 use crate::preload::ShiftedClock;
-use crate::process::{Lifetime, Programs};
+use crate::process::{DaemonLifetime, Programs};
 use crate::sim::SeededRandom;
-use crate::story::Story;
+use crate::story::StepReporter;
 use crate::topology::Topology;
 
-use accidents::Accidents;
+use accidents::RestoreScenario;
 
 const OFFICERS: usize = 3;
 /// The hub whose directory is deleted.
@@ -29,7 +29,7 @@ const LOSER: usize = 2;
 
 /// The parts of the scenario, each of which can run on its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Part {
+pub(crate) enum RestoreScenarioPart {
     /// Yesterday's database is restored; the fence is today's.
     Database,
     /// The whole directory of yesterday is restored, fence included.
@@ -48,28 +48,28 @@ pub(crate) enum Part {
     OneHub,
 }
 
-impl Part {
+impl RestoreScenarioPart {
     /// `Deleted` is first, because it expects every opening back, and a restore loses those that were not backed up yet.
     const OF_THREE_HUBS: [Self; 6] =
         [Self::Deleted, Self::Database, Self::Directory, Self::SecondNode, Self::Everybody, Self::Fork];
 }
 
 /// Runs the selected parts, repeating each failure `rounds` times.
-pub(crate) fn run(directory: &Path, rounds: usize, seed: u64, only: &[Part]) -> Result<()> {
+pub(crate) fn run(directory: &Path, rounds: usize, seed: u64, only: &[RestoreScenarioPart]) -> Result<()> {
     // Disks are under test here, not tokens.
     let programs = Programs::with_keys_in_files()?;
-    let story = Story::new();
-    let wanted = |part: &Part| only.is_empty() || only.contains(part);
+    let story = StepReporter::new();
+    let wanted = |part: &RestoreScenarioPart| only.is_empty() || only.contains(part);
     let create = |hubs| Topology::create(&directory.join(format!("of-{hubs}")), hubs, OFFICERS);
     println!("Restore: hubs lose disks, fences and directories, {rounds} times each (seed {seed}).");
-    let parts: Vec<Part> = Part::OF_THREE_HUBS.into_iter().filter(wanted).collect();
+    let parts: Vec<RestoreScenarioPart> = RestoreScenarioPart::OF_THREE_HUBS.into_iter().filter(wanted).collect();
     if !parts.is_empty() {
         three_hubs(&story, &programs, &create(3)?, &parts, rounds, seed)?;
     }
-    if wanted(&Part::TwoHubs) {
+    if wanted(&RestoreScenarioPart::TwoHubs) {
         two_hubs(&story, &programs, &create(2)?, rounds, seed)?;
     }
-    if wanted(&Part::OneHub) {
+    if wanted(&RestoreScenarioPart::OneHub) {
         alone::run(&story, &programs, &create(1)?, rounds)?;
     }
     story.say(&format!("All of it took {:.0} s.", story.seconds()));
@@ -77,10 +77,10 @@ pub(crate) fn run(directory: &Path, rounds: usize, seed: u64, only: &[Part]) -> 
 }
 
 fn three_hubs(
-    story: &Story,
+    story: &StepReporter,
     programs: &Programs,
     topology: &Topology,
-    parts: &[Part],
+    parts: &[RestoreScenarioPart],
     rounds: usize,
     seed: u64,
 ) -> Result<()> {
@@ -89,16 +89,18 @@ fn three_hubs(
     programs.clock = Some(clock.clone());
     let programs = &programs;
     let founded = founding::found(story, programs, topology, None)?;
-    let mut network = Network::start(programs, topology, Lifetime::Story)?;
+    let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
-    let mut accidents = Accidents::new(story, programs, topology, &mut network, SeededRandom::new(seed));
+    let mut accidents = RestoreScenario::new(story, programs, topology, &mut network, SeededRandom::new(seed));
     for part in parts {
         match part {
-            Part::Database => accidents.each(OLD_DATABASE, rounds, Accidents::old_database)?,
-            Part::Directory => accidents.each(OLD_DIRECTORY, rounds, Accidents::old_directory)?,
-            Part::SecondNode => accidents.each("A second node has the same keys", rounds, Accidents::second_node)?,
-            Part::Everybody => accidents.each(EVERYBODY, rounds, Accidents::everybody)?,
-            Part::Deleted => {
+            RestoreScenarioPart::Database => accidents.each(OLD_DATABASE, rounds, RestoreScenario::old_database)?,
+            RestoreScenarioPart::Directory => accidents.each(OLD_DIRECTORY, rounds, RestoreScenario::old_directory)?,
+            RestoreScenarioPart::SecondNode => {
+                accidents.each("A second node has the same keys", rounds, RestoreScenario::second_node)?
+            }
+            RestoreScenarioPart::Everybody => accidents.each(EVERYBODY, rounds, RestoreScenario::everybody)?,
+            RestoreScenarioPart::Deleted => {
                 // Always the same victim: a hub that loses its disk also loses the backups that it keeps for others.
                 let victims = vec![LOSER; rounds];
                 let kept = accidents.wait_for_backup(LOSER, &clock)?;
@@ -106,24 +108,24 @@ fn three_hubs(
                     accidents.deleted(victim, &kept)
                 })?;
             }
-            Part::Fork | Part::TwoHubs | Part::OneHub => {}
+            RestoreScenarioPart::Fork | RestoreScenarioPart::TwoHubs | RestoreScenarioPart::OneHub => {}
         }
     }
     one_root_per_size(story, &network, topology)?;
-    if parts.contains(&Part::Fork) {
+    if parts.contains(&RestoreScenarioPart::Fork) {
         fork::run(story, programs, topology, &mut network, &founded.consortium, rounds)?;
     }
     network.stop_all()
 }
 
-fn two_hubs(story: &Story, programs: &Programs, topology: &Topology, rounds: usize, seed: u64) -> Result<()> {
+fn two_hubs(story: &StepReporter, programs: &Programs, topology: &Topology, rounds: usize, seed: u64) -> Result<()> {
     founding::found(story, programs, topology, None)?;
-    let mut network = Network::start(programs, topology, Lifetime::Story)?;
+    let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
-    let mut accidents = Accidents::new(story, programs, topology, &mut network, SeededRandom::new(seed));
-    accidents.each(OLD_DATABASE, rounds, Accidents::old_database)?;
-    accidents.each(OLD_DIRECTORY, rounds, Accidents::old_directory)?;
-    accidents.each(EVERYBODY, rounds, Accidents::everybody)?;
+    let mut accidents = RestoreScenario::new(story, programs, topology, &mut network, SeededRandom::new(seed));
+    accidents.each(OLD_DATABASE, rounds, RestoreScenario::old_database)?;
+    accidents.each(OLD_DIRECTORY, rounds, RestoreScenario::old_directory)?;
+    accidents.each(EVERYBODY, rounds, RestoreScenario::everybody)?;
     one_root_per_size(story, &network, topology)?;
     network.stop_all()
 }
@@ -132,7 +134,7 @@ const OLD_DATABASE: &str = "Yesterday's database is restored; the fence is today
 const OLD_DIRECTORY: &str = "The whole directory of yesterday is restored, fence included";
 const EVERYBODY: &str = "All hubs crash at once";
 
-fn one_root_per_size(story: &Story, network: &Network<'_>, topology: &Topology) -> Result<()> {
+fn one_root_per_size(story: &StepReporter, network: &Network<'_>, topology: &Topology) -> Result<()> {
     story.step("Compare every signed head", || {
         let mut bundles = Vec::new();
         for hub in network.hubs() {

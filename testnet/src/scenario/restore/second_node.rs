@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 
-use super::accidents::{Accidents, publish};
+use super::accidents::{RestoreScenario, publish};
 use crate::disk;
 use crate::network::Network;
-use crate::process::Lifetime;
+use crate::process::DaemonLifetime;
 use crate::token;
 use crate::topology::{HubSite, Topology};
 
@@ -16,7 +16,7 @@ use crate::topology::{HubSite, Topology};
 const DEADLINE: Duration = Duration::from_secs(60);
 const NOTICED: &str = "another node is connected with this hub's keys";
 
-impl Accidents<'_, '_, '_> {
+impl RestoreScenario<'_, '_, '_> {
     /// The second node waits, and takes over when the first is killed. Then the first returns.
     pub(super) fn second_node(&mut self, victim: usize) -> Result<String> {
         let backup = self.backup(victim)?;
@@ -25,7 +25,7 @@ impl Accidents<'_, '_, '_> {
         let site = self.twin(victim, &backup)?;
         let topology = Topology { hubs: vec![site], ..self.topology.clone() };
         let began = Instant::now();
-        let mut second = Network::start(self.programs, &topology, Lifetime::Story)?;
+        let mut second = Network::start(self.programs, &topology, DaemonLifetime::Story)?;
         wait_for_gate(&mut second, |gate| gate.contains(NOTICED))?;
         let noticed = began.elapsed();
         published.objects.extend(self.publish(victim)?.objects);

@@ -1,11 +1,11 @@
 //! One test case for each command that restricts something.
 
-use self::Loss::{Database, Everything};
+use self::DataLossExtent::{Database, Everything};
 use self::Probe::{Accepts, Prints, Serves};
 
 /// What is lost before a restore, from least to most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Loss {
+pub(super) enum DataLossExtent {
     /// Only `db/`.
     Database,
     /// The data directory, while the fence directory is on another disk.
@@ -27,7 +27,7 @@ pub(super) enum Probe {
 
 /// A restricting command with its setup and probe. In commands, a leading `LU` selects that hub, and `$ID` is the value at `id`.
 #[derive(Clone, Debug)]
-pub(super) struct Case {
+pub(super) struct RestrictionCase {
     /// Runs before the backup.
     pub(super) setup: Vec<String>,
     /// A JSON pointer into the output of a setup command.
@@ -36,12 +36,18 @@ pub(super) struct Case {
     pub(super) order: String,
     pub(super) probe: Probe,
     /// The largest loss that the restriction survives. After a larger one, `restore` must name the command.
-    pub(super) survives: Option<Loss>,
+    pub(super) survives: Option<DataLossExtent>,
 }
 
-impl Case {
+impl RestrictionCase {
     fn new(order: &str, probe: Probe) -> Self {
-        Self { setup: Vec::new(), id: None, order: order.to_owned(), probe, survives: Some(Loss::DataDirectory) }
+        Self {
+            setup: Vec::new(),
+            id: None,
+            order: order.to_owned(),
+            probe,
+            survives: Some(DataLossExtent::DataDirectory),
+        }
     }
 
     fn after(mut self, line: &str) -> Self {
@@ -61,7 +67,7 @@ impl Case {
         self.with_id(&format!("account list --search {name}"), "/accounts/0/id")
     }
 
-    fn survives(self, loss: Loss) -> Self {
+    fn survives(self, loss: DataLossExtent) -> Self {
         Self { survives: Some(loss), ..self }
     }
 
@@ -72,29 +78,32 @@ impl Case {
 }
 
 /// Restrictions that leave the hub connected to its peers.
-pub(super) fn connected() -> Vec<Case> {
+pub(super) fn connected() -> Vec<RestrictionCase> {
     [block_lists(), objects(), accounts(), decisions()].concat()
 }
 
 /// Restrictions that isolate the hub, so that only the journal can restore them.
-pub(super) fn isolating() -> Vec<Case> {
+pub(super) fn isolating() -> Vec<RestrictionCase> {
     vec![
-        Case::new("peer block EE --reason test", Prints("status", "peer unblock EE")),
-        Case::new("crl import issuing.crl", Prints("--json peers", "\"connected\"")),
-        Case::new("release stop --reason test", Prints("status", "releases are stopped")),
-        Case::new("leave --confirm $ID --reason test --out departure", Prints("leave --dry-run", "as requested by"))
-            .with_id("leave --dry-run", "/domain"),
+        RestrictionCase::new("peer block EE --reason test", Prints("status", "peer unblock EE")),
+        RestrictionCase::new("crl import issuing.crl", Prints("--json peers", "\"connected\"")),
+        RestrictionCase::new("release stop --reason test", Prints("status", "releases are stopped")),
+        RestrictionCase::new(
+            "leave --confirm $ID --reason test --out departure",
+            Prints("leave --dry-run", "as requested by"),
+        )
+        .with_id("leave --dry-run", "/domain"),
     ]
 }
 
 /// An officer's suspension, which the other hubs pass back.
-pub(super) fn suspension() -> Vec<Case> {
-    vec![Case::new("roster import suspension", Prints("peers", "suspended")).survives(Everything)]
+pub(super) fn suspension() -> Vec<RestrictionCase> {
+    vec![RestrictionCase::new("roster import suspension", Prints("peers", "suspended")).survives(Everything)]
 }
 
-fn objects() -> Vec<Case> {
+fn objects() -> Vec<RestrictionCase> {
     let withdraw = |sample, class: &str| {
-        Case::new(&format!("withdraw $ID --class {class} --reason test"), Serves(sample)).of_sample(sample)
+        RestrictionCase::new(&format!("withdraw $ID --class {class} --reason test"), Serves(sample)).of_sample(sample)
     };
     let in_the_log = [
         withdraw("unshared-error", "error"),
@@ -102,91 +111,92 @@ fn objects() -> Vec<Case> {
         withdraw("unshared-source", "source-protection"),
         withdraw("unshared-legal", "legal-order"),
         withdraw("shared", "error"),
-        Case::new("publish tightened-2.json", Serves("tightened")).of_sample("tightened"),
-        Case::new("publish kept-2.json", Serves("kept")).after("publish kept.json --matchable"),
-        Case::new("subject erase erased.example --reason test --yes", Serves("erased")).of_sample("erased"),
-        Case::new("subject rectify wrong.example --to right.example --reason test --yes", Serves("wrong"))
+        RestrictionCase::new("publish tightened-2.json", Serves("tightened")).of_sample("tightened"),
+        RestrictionCase::new("publish kept-2.json", Serves("kept")).after("publish kept.json --matchable"),
+        RestrictionCase::new("subject erase erased.example --reason test --yes", Serves("erased")).of_sample("erased"),
+        RestrictionCase::new("subject rectify wrong.example --to right.example --reason test --yes", Serves("wrong"))
             .of_sample("wrong"),
-        Case::new("alert clear $ID", Prints("alert show $ID", "all-clear"))
+        RestrictionCase::new("alert clear $ID", Prints("alert show $ID", "all-clear"))
             .with_id("alert send --title Outage --severity low --label green", "/id"),
     ];
     let others = [
-        Case::new("subject erase received.example --reason test --yes", Serves("received"))
+        RestrictionCase::new("subject erase received.example --reason test --yes", Serves("received"))
             .after("LU publish received.json"),
-        Case::new("policy adopt national.cedar --reason test", Serves("public")).of_sample("public"),
-        Case::new("legal-hold add $ID --ground court", Prints("legal-hold list", "$ID")).of_sample("untouched"),
-        Case::new("legal-hold release $ID --reason test", Prints("legal-hold list", "$ID"))
+        RestrictionCase::new("policy adopt national.cedar --reason test", Serves("public")).of_sample("public"),
+        RestrictionCase::new("legal-hold add $ID --ground court", Prints("legal-hold list", "$ID"))
+            .of_sample("untouched"),
+        RestrictionCase::new("legal-hold release $ID --reason test", Prints("legal-hold list", "$ID"))
             .of_sample("released")
             .after("legal-hold add $ID --ground court"),
-        Case::new("contacts erase", Prints("contacts", "Duty desk"))
+        RestrictionCase::new("contacts erase", Prints("contacts", "Duty desk"))
             .after("contacts state contacts.toml")
             .survives(Database),
-        Case::new("match refresh", Prints("--json match list", "$ID"))
+        RestrictionCase::new("match refresh", Prints("--json match list", "$ID"))
             .with_id("match refresh", "/id")
             .survives(Database),
     ];
     in_the_log.map(|case| case.survives(Everything)).into_iter().chain(others).collect()
 }
 
-fn accounts() -> Vec<Case> {
+fn accounts() -> Vec<RestrictionCase> {
     vec![
-        Case::new("account disable $ID", Accepts("disabled")).of_account("disabled"),
-        Case::new("account remove $ID", Accepts("removed")).of_account("removed"),
-        Case::new("account key $ID --at-once", Accepts("rotated")).of_account("rotated"),
-        Case::new("account revoke $ID alerts", Prints("account list", "alerts"))
+        RestrictionCase::new("account disable $ID", Accepts("disabled")).of_account("disabled"),
+        RestrictionCase::new("account remove $ID", Accepts("removed")).of_account("removed"),
+        RestrictionCase::new("account key $ID --at-once", Accepts("rotated")).of_account("rotated"),
+        RestrictionCase::new("account revoke $ID alerts", Prints("account list", "alerts"))
             .after("account add officer --kind person --organisation CERT --alerts")
             .of_account("officer"),
-        Case::new("account assets $ID --clear", Prints("account assets $ID", "grid.example"))
+        RestrictionCase::new("account assets $ID --clear", Prints("account assets $ID", "grid.example"))
             .after("account add grid --kind constituent --organisation Grid --need-to-know")
             .of_account("grid")
             .after("account assets $ID --domain grid.example"),
-        Case::new("account email $ID --clear", Prints("account export", "soc@"))
+        RestrictionCase::new("account email $ID --clear", Prints("account export", "soc@"))
             .of_account("grid")
             .after("account email $ID soc@mail.example"),
-        Case::new("account import narrowed.csv", Prints("account export --search grid", "yes")),
+        RestrictionCase::new("account import narrowed.csv", Prints("account export --search grid", "yes")),
     ]
 }
 
-fn block_lists() -> Vec<Case> {
+fn block_lists() -> Vec<RestrictionCase> {
     vec![
-        Case::new("benign add resolver.example --reason test", Prints("benign list", "resolver.example")),
-        Case::new("benign import warninglist.json --reason test", Prints("benign list", "Popular")),
-        Case::new("benign remove hacked.example", Prints("benign list", "hacked.example"))
+        RestrictionCase::new("benign add resolver.example --reason test", Prints("benign list", "resolver.example")),
+        RestrictionCase::new("benign import warninglist.json --reason test", Prints("benign list", "Popular")),
+        RestrictionCase::new("benign remove hacked.example", Prints("benign list", "hacked.example"))
             .after("benign allow hacked.example --reason test"),
-        Case::new("blocklist reject LU --reason test", Prints("--json blocklist status", "\"rejected\": 1"))
+        RestrictionCase::new("blocklist reject LU --reason test", Prints("--json blocklist status", "\"rejected\": 1"))
             .after("blocklist limit LU 0 --reason test")
             .after("LU publish growth.json"),
-        Case::new("sites refuse EE --reason test", Prints("sites list", "refused")),
-        Case::new("sites declare bank.example --reason test", Prints("sites list", "bank.example"))
+        RestrictionCase::new("sites refuse EE --reason test", Prints("sites list", "refused")),
+        RestrictionCase::new("sites declare bank.example --reason test", Prints("sites list", "bank.example"))
             .survives(Everything),
-        Case::new("sites retract closed.example --reason test", Prints("sites list", "closed.example"))
+        RestrictionCase::new("sites retract closed.example --reason test", Prints("sites list", "closed.example"))
             .after("sites declare closed.example --reason test")
             .survives(Everything),
-        Case::new("blocklist limit AT 77 --reason test", Prints("blocklist status", " 77 ")),
+        RestrictionCase::new("blocklist limit AT 77 --reason test", Prints("blocklist status", " 77 ")),
     ]
 }
 
-fn decisions() -> Vec<Case> {
+fn decisions() -> Vec<RestrictionCase> {
     vec![
-        Case::new("match refuse $ID", Prints("match list", "declined"))
+        RestrictionCase::new("match refuse $ID", Prints("match list", "declined"))
             .with_id("LU match ask 203.0.113.7 --to AT --wait 0s", "/id"),
         // Only a publish that will go out is listed with a time, which ends in `Z`.
-        Case::new("publish undo $ID", Prints("publish waiting", "Z "))
+        RestrictionCase::new("publish undo $ID", Prints("publish waiting", "Z "))
             .after("publish undone.json --hold 1h")
             .with_id("publish waiting", "/holds/0/id")
             .survives(Everything),
-        Case::new("review drop $ID --reason test", Prints("review list", "dropped"))
+        RestrictionCase::new("review drop $ID --reason test", Prints("review list", "dropped"))
             .after("publish dropped.json")
             .with_id("review list", "/cases/0/id")
             .check_asked_again(),
-        Case::new("review answer $ID --label amber+strict --reason test", Prints("review list", "answered"))
+        RestrictionCase::new("review answer $ID --label amber+strict --reason test", Prints("review list", "answered"))
             .after("publish answered.json")
             .with_id("review list", "/cases/1/id")
             .check_asked_again(),
-        Case::new("contribution refuse $ID --reason test", Prints("contribution list", "submitted"))
+        RestrictionCase::new("contribution refuse $ID --reason test", Prints("contribution list", "submitted"))
             .with_id("contribution list", "/contributions/0/id")
             .check_asked_again(),
-        Case::new("withdrawals confirm $ID", Prints("withdrawals $ID", "a person decides"))
+        RestrictionCase::new("withdrawals confirm $ID", Prints("withdrawals $ID", "a person decides"))
             .with_id("LU publish confirmed.json", "/objects/0/uuid")
             .after("show $ID")
             .after("LU withdraw $ID --class legal-order --reason test")

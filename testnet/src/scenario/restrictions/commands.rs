@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, ensure};
 use serde::Deserialize;
 
-use super::cases::Case;
+use super::cases::RestrictionCase;
 use crate::process::{Programs, run};
 
 const TABLES: &[&str] = &[
@@ -36,11 +36,11 @@ struct CommandTable {
 }
 
 /// Fails if the program has a command that is not classified, or lacks one that is. Returns the number of commands.
-pub(super) fn check<'c>(programs: &Programs, cases: impl Iterator<Item = &'c Case>) -> Result<usize> {
+pub(super) fn check<'c>(programs: &Programs, cases: impl Iterator<Item = &'c RestrictionCase>) -> Result<usize> {
     let mut commands = BTreeSet::new();
     collect(programs, "", &mut commands)?;
     let commands: BTreeSet<&str> = commands.iter().map(String::as_str).collect();
-    let command_of = |case: &Case| {
+    let command_of = |case: &RestrictionCase| {
         let line = format!("{} ", case.order);
         commands.iter().copied().rfind(|command| line.starts_with(&format!("{command} ")))
     };

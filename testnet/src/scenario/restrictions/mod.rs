@@ -15,14 +15,14 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use self::cases::{Case, Loss, Probe};
+use self::cases::{DataLossExtent, Probe, RestrictionCase};
 use crate::eventually::eventually;
 use crate::hub::PENDING;
 use crate::misp::client::Client;
 use crate::network::Network;
 use crate::officers::Officers;
-use crate::process::{self, Lifetime, Programs};
-use crate::story::Story;
+use crate::process::{self, DaemonLifetime, Programs};
+use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::{audit, founding};
 
@@ -37,14 +37,14 @@ const ACCOUNTS: [&str; 4] = ["reader", "disabled", "removed", "rotated"];
 
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = &Programs::with_keys_in_files()?;
-    let story = Story::new();
+    let story = StepReporter::new();
     let [connected, suspension, isolating] = [cases::connected(), cases::suspension(), cases::isolating()];
     let count = commands::check(programs, connected.iter().chain(&suspension).chain(&isolating))?;
     println!("Restrictions: each of the {count} commands has a case, or restricts nothing.");
 
     let topology = &Topology::of_countries(directory, &["AT", "LU", "EE"], 3)?;
     let consortium = &founding::found(&story, programs, topology, None)?.consortium;
-    let mut run = Run::start(programs, topology, consortium)?;
+    let mut run = RestrictionsScenario::start(programs, topology, consortium)?;
     let orders = story.step("Back up, then apply the restrictions", || run.give(&connected, "first"))?;
     let later = run.network.hub(AT).publish(&run.directory.join("later.json"), &[])?;
     let served = run.served()?;
@@ -53,7 +53,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         served == ["growth", "later", "released", "submitted", "untouched"].into(),
         "after the orders, it serves {served:?}"
     );
-    for loss in [Loss::Database, Loss::DataDirectory, Loss::Everything] {
+    for loss in [DataLossExtent::Database, DataLossExtent::DataDirectory, DataLossExtent::Everything] {
         story.step(&format!("Restore and recover after the loss of: {loss:?}"), || {
             run.network.wait_until_equal()?;
             let warnings = run.restore(loss, "first")?;
@@ -74,10 +74,10 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         officers.suspend(0, &topology.hubs[EE], &file)?;
         let orders = run.give(&suspension, "second")?;
         eventually("LU to learn of it", DEADLINE, || Ok(run.command("LU peers")?.contains("suspended").then_some(())))?;
-        let warnings = run.restore(Loss::Everything, "second")?;
+        let warnings = run.restore(DataLossExtent::Everything, "second")?;
         run.network.restart(AT)?;
         eventually("the suspension to return", DEADLINE, || {
-            run.compare(&orders, Loss::Everything, &warnings).map(Some)
+            run.compare(&orders, DataLossExtent::Everything, &warnings).map(Some)
         })?;
         officers.reinstate(0, &file, &run.directory.join("reinstatement"))?;
         run.command("roster import reinstatement")?;
@@ -87,40 +87,40 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         let list = founding::revoke(programs, topology, consortium, 2, &topology.hubs[LU].domain)?;
         fs::copy(list, run.directory.join("issuing.crl"))?;
         let orders = run.give(&isolating, "third")?;
-        let warnings = run.restore(Loss::DataDirectory, "third")?;
+        let warnings = run.restore(DataLossExtent::DataDirectory, "third")?;
         run.network.restart(AT)?;
-        run.compare(&orders, Loss::DataDirectory, &warnings)
+        run.compare(&orders, DataLossExtent::DataDirectory, &warnings)
     })?;
     run.network.stop_all()
 }
 
 /// A case whose command has been run.
-struct Order<'c> {
-    case: &'c Case,
+struct AppliedRestrictionCase<'c> {
+    case: &'c RestrictionCase,
     id: String,
     /// The probe's result while the restriction applies.
     expected: bool,
 }
 
-impl Order<'_> {
-    fn may_return(&self, sample: &str, loss: Loss) -> bool {
+impl AppliedRestrictionCase<'_> {
+    fn may_return(&self, sample: &str, loss: DataLossExtent) -> bool {
         self.case.survives < Some(loss) && matches!(self.case.probe, Probe::Serves(own) if own == sample)
     }
 }
 
-struct Run<'a> {
+struct RestrictionsScenario<'a> {
     network: Network<'a>,
     clients: BTreeMap<&'static str, Client>,
     runtime: Runtime,
     directory: &'a Path,
 }
 
-impl<'a> Run<'a> {
+impl<'a> RestrictionsScenario<'a> {
     /// Starts the hubs, and sets up what no command can: private matching, a contribution, and a block list that is in use.
     fn start(programs: &'a Programs, topology: &'a Topology, consortium: &str) -> Result<Self> {
         files::write(&topology.root)?;
         topology.hubs[AT].append_config("[matching]\nanswer = \"ask\"")?;
-        let mut network = Network::start(programs, topology, Lifetime::Story)?;
+        let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
         let roster = founding::change_roster(
             programs,
@@ -143,22 +143,22 @@ impl<'a> Run<'a> {
     }
 
     /// Sets up the cases, makes a backup, and runs each command, which must change the result of its probe.
-    fn give<'c>(&mut self, cases: &'c [Case], backup: &str) -> Result<Vec<Order<'c>>> {
+    fn give<'c>(&mut self, cases: &'c [RestrictionCase], backup: &str) -> Result<Vec<AppliedRestrictionCase<'c>>> {
         let ids = cases.iter().map(|case| self.set_up(case)).collect::<Result<Vec<_>>>()?;
         self.network.wait_until_equal()?;
         self.command(&format!("backup {backup}"))?;
-        let give = |(case, id): (&'c Case, String)| {
+        let give = |(case, id): (&'c RestrictionCase, String)| {
             let expected = !self.ask(&case.probe, &id)?;
             self.command_when_ready(&case.order.replace("$ID", &id))?;
             let has_effect = || Ok((self.ask(&case.probe, &id)? == expected).then_some(()));
             eventually(&format!("`{}` to change {:?}", case.order, case.probe), DEADLINE, has_effect)?;
-            Ok(Order { case, id, expected })
+            Ok(AppliedRestrictionCase { case, id, expected })
         };
         cases.iter().zip(ids).map(give).collect()
     }
 
     /// Returns the value of `$ID`.
-    fn set_up(&self, case: &Case) -> Result<String> {
+    fn set_up(&self, case: &RestrictionCase) -> Result<String> {
         let mut id = String::new();
         for line in &case.setup {
             let output: Value =
@@ -172,38 +172,44 @@ impl<'a> Run<'a> {
     }
 
     /// Stops the hub, deletes what is lost, and returns what `cresset restore` prints.
-    fn restore(&mut self, loss: Loss, backup: &str) -> Result<String> {
+    fn restore(&mut self, loss: DataLossExtent, backup: &str) -> Result<String> {
         self.network.stop(AT)?;
         let data = self.network.hub(AT).site.data();
         let consortium = fs::read_to_string(data.join("roster/consortium"))?;
         for entry in fs::read_dir(&data)? {
             let path = entry?.path();
             let is_lost = match loss {
-                Loss::Database => path.ends_with("db"),
-                Loss::DataDirectory => !path.ends_with("fence"),
-                Loss::Everything => true,
+                DataLossExtent::Database => path.ends_with("db"),
+                DataLossExtent::DataDirectory => !path.ends_with("fence"),
+                DataLossExtent::Everything => true,
             };
             if is_lost {
                 if path.is_dir() { fs::remove_dir_all(path)? } else { fs::remove_file(path)? }
             }
         }
         let output = self.command(&format!("restore {backup} --consortium {consortium}"))?;
-        ensure!(output.contains("the journal in") == (loss == Loss::Everything), "wrong about the journal: {output}");
+        ensure!(
+            output.contains("the journal in") == (loss == DataLossExtent::Everything),
+            "wrong about the journal: {output}"
+        );
         Ok(output)
     }
 
-    fn recover(&mut self, loss: Loss) -> Result<()> {
+    fn recover(&mut self, loss: DataLossExtent) -> Result<()> {
         let output = self.command("recover --recovery-key at/recovery.key")?;
         for warning in ["the journal in", "the national policy"] {
-            ensure!(output.contains(warning) == (loss == Loss::Everything), "wrong about `{warning}`: {output}");
+            ensure!(
+                output.contains(warning) == (loss == DataLossExtent::Everything),
+                "wrong about `{warning}`: {output}"
+            );
         }
         self.network.restart(AT)?;
         self.network.wait_until_connected()
     }
 
-    fn compare(&self, orders: &[Order<'_>], loss: Loss, warnings: &str) -> Result<()> {
+    fn compare(&self, orders: &[AppliedRestrictionCase<'_>], loss: DataLossExtent, warnings: &str) -> Result<()> {
         let mut undone = Vec::new();
-        for Order { case, id, expected } in orders {
+        for AppliedRestrictionCase { case, id, expected } in orders {
             let is_right = if case.survives >= Some(loss) {
                 self.ask(&case.probe, id)? == *expected
             } else {

@@ -9,7 +9,7 @@ use super::{ARRIVAL_DEADLINE, merge};
 use crate::eventually::eventually;
 use crate::fixture::{self, uuid_of};
 use crate::hub::Hub;
-use crate::misp::Servers;
+use crate::misp::MockMispServers;
 use crate::misp::client::Client;
 
 /// What the event says, element by element.
@@ -28,7 +28,7 @@ const VERSIONS: [Version; 5] = [
 ];
 
 pub(super) fn push_and_pull(directory: &Path, first: &Hub<'_>, second: &Hub<'_>) -> Result<()> {
-    let servers = Servers::start(directory, &["pushes".to_owned(), "pulls".to_owned()])?;
+    let servers = MockMispServers::start(directory, &["pushes".to_owned(), "pulls".to_owned()])?;
     let author = &servers.all[0];
     let reader = &servers.all[1];
     let first = Client::of(first)?;

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use crate::fixture;
 use crate::network::Network;
 use crate::process::output;
-use crate::story::Story;
+use crate::story::StepReporter;
 use crate::topology::Topology;
 
 /// The hub whose operators act.
@@ -16,7 +16,7 @@ const HERE: usize = 9;
 const BLOCKED: usize = 8;
 const DEADLINE: Duration = Duration::from_secs(60);
 
-pub(super) fn run(story: &Story, topology: &Topology, network: &mut Network<'_>) -> Result<()> {
+pub(super) fn run(story: &StepReporter, topology: &Topology, network: &mut Network<'_>) -> Result<()> {
     let country = topology.hubs[BLOCKED].country.clone();
     let (_, first) = fixture::write_small(&topology.root, "event-before-the-brake")?;
     network.hub(HERE).publish(&first, &["--lane", "urgent"])?;

@@ -5,21 +5,21 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::load::percentile;
-use crate::story::Story;
+use crate::story::StepReporter;
 
 /// Target p99 time from importing the statement to the disconnect. Only printed, because machines differ.
 const CUT_TARGET_MS: u64 = 10_000;
 
 /// One time for each run and each other hub.
 #[derive(Debug, Default)]
-pub(super) struct Cuts(Vec<Duration>);
+pub(super) struct DisconnectTimes(Vec<Duration>);
 
-impl Cuts {
+impl DisconnectTimes {
     pub(super) fn add(&mut self, took: Duration) {
         self.0.push(took);
     }
 
-    pub(super) fn tell(mut self, story: &Story) -> Result<()> {
+    pub(super) fn tell(mut self, story: &StepReporter) -> Result<()> {
         let median = percentile(&mut self.0, 50)?;
         let p99 = percentile(&mut self.0, 99)?;
         let longest = self.0.iter().max().copied().unwrap_or_default().as_secs_f64() * 1_000.0;

@@ -9,16 +9,16 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 
-use self::cuts::Cuts;
+use self::cuts::DisconnectTimes;
 use crate::audit;
 use crate::fixture;
 use crate::founding;
 use crate::logged::logged;
 use crate::network::Network;
 use crate::officers::Officers;
-use crate::process::{Lifetime, Programs};
+use crate::process::{DaemonLifetime, Programs};
 use crate::sim::SeededRandom;
-use crate::story::Story;
+use crate::story::StepReporter;
 use crate::topology::Topology;
 
 const HUBS: usize = 10;
@@ -35,19 +35,25 @@ const FAULT_MIN: i32 = 20;
 pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
     let programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
-    let story = Story::new();
+    let story = StepReporter::new();
     println!("Membership: officers suspend, reinstate and remove some of {HUBS} hubs. Seed {seed}.");
     let founded = founding::found(&story, &programs, &topology, None)?;
     let mut network = story.step("Start the hubs", || {
-        let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+        let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
         Ok(network)
     })?;
     let officers = Officers { programs: &programs, topology: &topology, consortium: &founded.consortium, version: 1 };
     let ids = hub_ids(&network)?;
-    let mut tale =
-        Tale { topology: &topology, network: &mut network, officers, ids, random: SeededRandom::new(seed), seed };
-    let mut cuts = Cuts::default();
+    let mut tale = MembershipScenario {
+        topology: &topology,
+        network: &mut network,
+        officers,
+        ids,
+        random: SeededRandom::new(seed),
+        seed,
+    };
+    let mut cuts = DisconnectTimes::default();
     story.step("A suspended hub gets nothing, also after restarts", || tale.stays_out(&story, &mut cuts))?;
     story.step("Officers suspend and reinstate hubs", || tale.suspend_all(&story, cuts))?;
     story.step("Operators stop a hub, and releases", || brake::run(&story, &topology, tale.network))?;
@@ -69,7 +75,7 @@ fn hub_ids(network: &Network<'_>) -> Result<Vec<String>> {
     network.hubs().map(|hub| id(hub.site)).collect()
 }
 
-struct Tale<'t, 'a> {
+struct MembershipScenario<'t, 'a> {
     topology: &'t Topology,
     network: &'t mut Network<'a>,
     officers: Officers<'t>,
@@ -79,15 +85,15 @@ struct Tale<'t, 'a> {
 }
 
 /// A suspension that is in force.
-struct Suspended {
+struct TestSuspension {
     victim: usize,
     officer: usize,
     statement: PathBuf,
 }
 
-impl Tale<'_, '_> {
+impl MembershipScenario<'_, '_> {
     /// Has the first officer suspend the first hub. `suspend_all` covers the other pairs.
-    fn stays_out(&mut self, story: &Story, cuts: &mut Cuts) -> Result<()> {
+    fn stays_out(&mut self, story: &StepReporter, cuts: &mut DisconnectTimes) -> Result<()> {
         let victim = 0;
         let neighbour = 1;
         let publisher = 2;
@@ -122,7 +128,7 @@ impl Tale<'_, '_> {
         Ok(())
     }
 
-    fn suspend_all(&mut self, story: &Story, mut cuts: Cuts) -> Result<()> {
+    fn suspend_all(&mut self, story: &StepReporter, mut cuts: DisconnectTimes) -> Result<()> {
         let mut pairs: Vec<(usize, usize)> =
             (0..HUBS).flat_map(|victim| (0..OFFICERS).map(move |officer| (victim, officer))).skip(1).collect();
         let runs = pairs.len();
@@ -137,7 +143,7 @@ impl Tale<'_, '_> {
     }
 
     /// Hands a suspension to some hub, and waits until every other one has cut the victim off.
-    fn suspend(&mut self, victim: usize, officer: usize, cuts: &mut Cuts) -> Result<Suspended> {
+    fn suspend(&mut self, victim: usize, officer: usize, cuts: &mut DisconnectTimes) -> Result<TestSuspension> {
         let site = &self.topology.hubs[victim];
         let statement = self.topology.root.join(format!("{}-{officer}.suspension", site.country));
         self.officers.suspend(officer, site, &statement)?;
@@ -149,10 +155,10 @@ impl Tale<'_, '_> {
             let is_out = peer.standing == "suspended" && peer.connection != "connected";
             ensure!(is_out, "at hub {n} it is {}, {} (seed {})", peer.standing, peer.connection, self.seed);
         }
-        Ok(Suspended { victim, officer, statement })
+        Ok(TestSuspension { victim, officer, statement })
     }
 
-    fn reinstate(&mut self, suspended: &Suspended) -> Result<()> {
+    fn reinstate(&mut self, suspended: &TestSuspension) -> Result<()> {
         let lifted = suspended.statement.with_extension("lifted");
         self.officers.reinstate(suspended.officer, &suspended.statement, &lifted)?;
         let messenger = self.messenger(suspended.victim);
@@ -160,8 +166,8 @@ impl Tale<'_, '_> {
         self.network.wait_until_connected()
     }
 
-    fn remove_some(&mut self, story: &Story) -> Result<Vec<usize>> {
-        let mut cuts = Cuts::default();
+    fn remove_some(&mut self, story: &StepReporter) -> Result<Vec<usize>> {
+        let mut cuts = DisconnectTimes::default();
         let mut removed = Vec::new();
         let mut events = Vec::new();
         for number in 0..REMOVALS {
@@ -195,7 +201,7 @@ impl Tale<'_, '_> {
     }
 
     /// Imports `file` at one hub, and measures how long each hub takes to log it and disconnect `victim`.
-    fn push(&mut self, victim: usize, file: &Path, acted: &[&str], cuts: &mut Cuts) -> Result<()> {
+    fn push(&mut self, victim: usize, file: &Path, acted: &[&str], cuts: &mut DisconnectTimes) -> Result<()> {
         let id = self.ids[victim].clone();
         let messenger = self.messenger(victim);
         let pushed = Timestamp::now();
@@ -224,7 +230,7 @@ impl Tale<'_, '_> {
 }
 
 fn verify(
-    story: &Story,
+    story: &StepReporter,
     programs: &Programs,
     directory: &Path,
     consortium: &str,

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::{GROUP, Scene, carry_until};
-use crate::answers::Found;
+use super::{GROUP, TransfersScenario, carry_until};
+use crate::answers::SearchCommandJson;
 use crate::consortium::{BRIDGE, Consortium, DEADLINE, MEMBER};
 use crate::eventually::eventually;
 use crate::hub::{Hub, NOT_FOUND};
@@ -73,7 +73,7 @@ impl Event {
         let shown = self.layers_in(&String::from_utf8_lossy(&answers));
         let values = LAYERS.map(|(layer, _)| self.value(layer));
         let search = Vec::from_iter(["--json", "search"].into_iter().chain(values.iter().map(String::as_str)));
-        let found: Found = serde_json::from_slice(&hub.run(&search, &[0, NOT_FOUND])?.stdout)?;
+        let found: SearchCommandJson = serde_json::from_slice(&hub.run(&search, &[0, NOT_FOUND])?.stdout)?;
         let hits = LAYERS.iter().zip(&found.values).filter(|(_, value)| !value.objects.is_empty());
         let found = Vec::from_iter(hits.map(|((layer, _), _)| *layer)).join(" ");
         ensure!(found == shown, "{} shows `{shown}`, and finds `{found}`", hub.site.name);
@@ -81,7 +81,7 @@ impl Event {
     }
 }
 
-impl Scene<'_> {
+impl TransfersScenario<'_> {
     pub(super) fn cross(&mut self) -> Result<Events> {
         let austria = self.west.hub(MEMBER);
         let luxembourg = self.west.hub(BRIDGE);

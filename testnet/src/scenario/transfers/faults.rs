@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use super::spool::Parcel;
-use super::{Scene, carry_until};
+use super::spool::FileInTransit;
+use super::{TransfersScenario, carry_until};
 use crate::consortium::{self, BRIDGE, DEADLINE, MEMBER};
 use crate::eventually::eventually;
 use crate::hub::Hub;
@@ -30,17 +30,17 @@ enum Change {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Fault {
+enum FileDeliveryFault {
     Lost,
     Repeated,
     Late,
 }
 
 /// The version of each object that a hub serves, by UUID.
-type Holdings = BTreeMap<String, u64>;
+type ServedObjectVersions = BTreeMap<String, u64>;
 
-impl Scene<'_> {
-    pub(super) fn go_astray(&mut self, seed: u64) -> Result<()> {
+impl TransfersScenario<'_> {
+    pub(super) fn inject_delivery_faults(&mut self, seed: u64) -> Result<()> {
         let mut random = SeededRandom::new(seed);
         let faults = choose_faults(&mut random);
         let mut changeable = Vec::new();
@@ -55,7 +55,7 @@ impl Scene<'_> {
                 Change::Publish => {
                     self.publish_version(n, n)?;
                     // Never change a lost object again, so that only the resend can repair it.
-                    changeable.extend((fault != Some(Fault::Lost)).then_some(n));
+                    changeable.extend((fault != Some(FileDeliveryFault::Lost)).then_some(n));
                 }
                 Change::Revise => self.publish_version(*random.pick(&changeable), n)?,
                 Change::Withdraw => {
@@ -74,13 +74,13 @@ impl Scene<'_> {
             })?;
             for parcel in self.bridge.collect()? {
                 files += 1;
-                if fault.is_none_or(|fault| fault == Fault::Repeated) {
+                if fault.is_none_or(|fault| fault == FileDeliveryFault::Repeated) {
                     self.bridge.deliver(&parcel)?;
                 }
                 match fault {
-                    Some(Fault::Lost) => lost.push(parcel),
-                    Some(Fault::Repeated) => repeated.push(parcel),
-                    Some(Fault::Late) => late.push(parcel),
+                    Some(FileDeliveryFault::Lost) => lost.push(parcel),
+                    Some(FileDeliveryFault::Repeated) => repeated.push(parcel),
+                    Some(FileDeliveryFault::Late) => late.push(parcel),
                     None => {}
                 }
             }
@@ -179,7 +179,7 @@ impl Scene<'_> {
             ("truncated", truncated, "ends too soon"),
         ];
         for (name, bytes, _) in &bad {
-            self.air_gap.deliver(&Parcel { name: format!("{name}.transfer"), bytes: bytes.clone() })?;
+            self.air_gap.deliver(&FileInTransit { name: format!("{name}.transfer"), bytes: bytes.clone() })?;
         }
         // A file that ends too soon may still be arriving, so it goes last.
         for (seconds, count) in PATIENCE_S.into_iter().zip([2, 3]) {
@@ -209,12 +209,12 @@ impl Scene<'_> {
 }
 
 /// Assigns each fault to one change of each kind, which is about a tenth of the files.
-fn choose_faults(random: &mut SeededRandom) -> BTreeMap<usize, Fault> {
+fn choose_faults(random: &mut SeededRandom) -> BTreeMap<usize, FileDeliveryFault> {
     let mut faults = BTreeMap::new();
     for change in [Change::Publish, Change::Revise, Change::Withdraw] {
         let mut free =
             Vec::from_iter((0..CHANGES - 1).filter(|n| CYCLE[n % CYCLE.len()] == change && !KILLS.contains(n)));
-        for fault in [Fault::Lost, Fault::Repeated, Fault::Late] {
+        for fault in [FileDeliveryFault::Lost, FileDeliveryFault::Repeated, FileDeliveryFault::Late] {
             faults.insert(free.swap_remove(random.below(free.len() as u64) as usize), fault);
         }
     }
@@ -231,8 +231,8 @@ fn event(object: usize, change: usize) -> (String, Value) {
     (uuid, event)
 }
 
-fn numbers(parcels: &[Parcel]) -> Result<BTreeSet<u64>> {
-    parcels.iter().map(Parcel::number).collect()
+fn numbers(parcels: &[FileInTransit]) -> Result<BTreeSet<u64>> {
+    parcels.iter().map(FileInTransit::number).collect()
 }
 
 /// Objects and withdrawals that the west's bridge has written into files.
@@ -248,6 +248,6 @@ fn gaps(hub: Hub<'_>) -> Result<BTreeSet<u64>> {
     Ok(gaps.into_iter().flatten().flat_map(|(first, last)| first..=last).collect())
 }
 
-fn holdings(hub: Hub<'_>) -> Result<Holdings> {
+fn holdings(hub: Hub<'_>) -> Result<ServedObjectVersions> {
     Ok(hub.list()?.into_iter().map(|object| (object.uuid, object.version)).collect())
 }

@@ -12,21 +12,21 @@ use std::time::Duration;
 use anyhow::Result;
 
 use self::spool::Spool;
-use self::tap::Tap;
+use self::tap::InspectingReceiver;
 use crate::consortium::{self, BRIDGE, BRIDGE_ACCOUNT, Consortium, DEADLINE, MEMBER};
 use crate::hub::Hub;
 use crate::network::Network;
 use crate::preload::ShiftedClock;
 use crate::process::Programs;
-use crate::story::Story;
+use crate::story::StepReporter;
 
 /// The account whose view crosses the air gap. It may read TLP:AMBER, and nothing stricter.
 const ISOLATED_ACCOUNT: &str = "isolated";
 /// Both hubs of the west.
 const GROUP: &str = "pair";
 
-struct Scene<'a> {
-    story: &'a Story,
+struct TransfersScenario<'a> {
+    story: &'a StepReporter,
     directory: &'a Path,
     /// The sending consortium: Austria over the air gap, and Luxembourg over the bridge.
     west: Consortium<'a>,
@@ -34,8 +34,8 @@ struct Scene<'a> {
     inside: Consortium<'a>,
     bridge: Spool,
     air_gap: Spool,
-    bridge_tap: Tap,
-    air_gap_tap: Tap,
+    bridge_tap: InspectingReceiver,
+    air_gap_tap: InspectingReceiver,
 }
 
 /// Runs the scenario in a new directory. The seed chooses the files that go astray.
@@ -46,7 +46,7 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
     let inside = consortium::lay_out(directory, "inside", &["AT"])?;
     let mut isolated = programs.clone();
     isolated.clock = ShiftedClock::create(directory).ok();
-    let story = Story::new();
+    let story = StepReporter::new();
     println!("Transfers: from the west (AT, bridge LU) to the north (FI, bridge SE), and from AT over an air gap.");
 
     let (west, north, inside) = story.step("Create two consortia, and one of a single isolated hub", || {
@@ -56,7 +56,7 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
             Consortium::start("inside", &isolated, &inside)?,
         ))
     })?;
-    let mut scene = Scene {
+    let mut scene = TransfersScenario {
         story: &story,
         directory,
         west,
@@ -64,20 +64,22 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
         inside,
         bridge: Spool::below(directory, "bridge"),
         air_gap: Spool::below(directory, "air-gap"),
-        bridge_tap: Tap::create(directory, "bridge-tap")?,
-        air_gap_tap: Tap::create(directory, "air-gap-tap")?,
+        bridge_tap: InspectingReceiver::create(directory, "bridge-tap")?,
+        air_gap_tap: InspectingReceiver::create(directory, "air-gap-tap")?,
     };
     story.step("List the partners, and set up the transfers", || scene.connect())?;
     let events = story.step("Two events cross, redacted by both policies", || scene.cross())?;
     story.step("The withdrawal of one crosses", || scene.withdraw(&events))?;
     story.step("The far auditor verifies the origin", || scene.audit(&events))?;
-    story.step("Files are lost, repeated and late, and both bridges are killed", || scene.go_astray(seed))?;
+    story.step("Files are lost, repeated and late, and both bridges are killed", || {
+        scene.inject_delivery_faults(seed)
+    })?;
     story.step("A damaged, a truncated and a foreign file", || scene.set_aside(isolated.clock.as_ref()))?;
     story.step("No file has what must not cross", || scene.search_files(&events))?;
     [scene.west, scene.north, scene.inside].iter_mut().try_for_each(|side| side.network.stop_all())
 }
 
-impl Scene<'_> {
+impl TransfersScenario<'_> {
     fn connect(&mut self) -> Result<()> {
         let Self { west, north, inside, .. } = self;
         west.change_roster(&[format!("--group={GROUP}=AT,LU")])?;

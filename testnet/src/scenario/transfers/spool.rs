@@ -13,12 +13,12 @@ pub(super) struct Spool {
 }
 
 #[derive(Clone)]
-pub(super) struct Parcel {
+pub(super) struct FileInTransit {
     pub(super) name: String,
     pub(super) bytes: Vec<u8>,
 }
 
-impl Parcel {
+impl FileInTransit {
     pub(super) fn number(&self) -> Result<u64> {
         let digits = self.name.rsplit(['-', '.']).nth(1);
         digits.and_then(|digits| digits.parse().ok()).with_context(|| format!("`{}` has no number", self.name))
@@ -31,16 +31,16 @@ impl Spool {
     }
 
     /// Takes the files that the sender has finished.
-    pub(super) fn collect(&self) -> Result<Vec<Parcel>> {
+    pub(super) fn collect(&self) -> Result<Vec<FileInTransit>> {
         let take = |name: String| {
             let bytes = std::fs::read(self.from.join(&name))?;
             std::fs::remove_file(self.from.join(&name))?;
-            Ok(Parcel { name, bytes })
+            Ok(FileInTransit { name, bytes })
         };
         finished_in(&self.from)?.into_iter().map(take).collect()
     }
 
-    pub(super) fn deliver(&self, parcel: &Parcel) -> Result<()> {
+    pub(super) fn deliver(&self, parcel: &FileInTransit) -> Result<()> {
         let partial = self.to.join(".arriving");
         std::fs::write(&partial, &parcel.bytes)?;
         Ok(std::fs::rename(partial, self.to.join(&parcel.name))?)

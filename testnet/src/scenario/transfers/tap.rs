@@ -6,22 +6,22 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use cresset_crypto::{EncryptionKeyPair, random_bytes};
-use cresset_federation::{Decrypted, Receiver, ReceiverKeyPair};
+use cresset_federation::{DecryptingReader, ReceiverKeyPair, ReceivingHub};
 use cresset_protocol::ids::{ConsortiumId, HubId};
 
 use super::spool::finished_in;
 use crate::consortium;
 use crate::hub::Hub;
 
-pub(super) struct Tap {
+pub(super) struct InspectingReceiver {
     pub(super) name: &'static str,
     key: ReceiverKeyPair,
     directory: PathBuf,
 }
 
-impl Tap {
+impl InspectingReceiver {
     pub(super) fn create(directory: &Path, name: &'static str) -> Result<Self> {
-        let receiver = Receiver { consortium: ConsortiumId(random_bytes()?), hub: HubId(random_bytes()?) };
+        let receiver = ReceivingHub { consortium: ConsortiumId(random_bytes()?), hub: HubId(random_bytes()?) };
         let key = ReceiverKeyPair { receiver, pair: EncryptionKeyPair::generate()? };
         Ok(Self { name, key, directory: directory.join(name) })
     }
@@ -42,7 +42,7 @@ impl Tap {
     pub(super) fn plaintexts(&self) -> Result<Vec<String>> {
         let decrypt = |name: &String| -> Result<String> {
             let mut plaintext = Vec::new();
-            Decrypted::open(File::open(self.directory.join(name))?, &self.key)?.read_to_end(&mut plaintext)?;
+            DecryptingReader::open(File::open(self.directory.join(name))?, &self.key)?.read_to_end(&mut plaintext)?;
             Ok(String::from_utf8_lossy(&plaintext).into_owned())
         };
         let names = finished_in(&self.directory)?;

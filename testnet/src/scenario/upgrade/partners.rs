@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::consortium::{self, BRIDGE, Consortium, MEMBER};
 use crate::hub::Hub;
 use crate::process::Programs;
-use crate::story::Story;
+use crate::story::StepReporter;
 use crate::topology::COUNTRIES;
 use crate::{fixture, matching, withdrawal};
 
@@ -17,7 +17,7 @@ const FIRST_OLD: usize = 2;
 const VALUE: &str = "quiet-relay.example.org";
 
 /// There is a hub for each of `old`, or a single one with the current programs.
-pub(super) fn keep_working(story: &Story, current: &Programs, old: &[Programs], directory: &Path) -> Result<()> {
+pub(super) fn keep_working(story: &StepReporter, current: &Programs, old: &[Programs], directory: &Path) -> Result<()> {
     let old = if old.is_empty() { std::slice::from_ref(current) } else { old };
     let countries = Vec::from_iter(COUNTRIES.iter().take(FIRST_OLD + old.len()).map(|(country, _)| *country));
     let ours = consortium::lay_out(directory, "west", &countries)?;

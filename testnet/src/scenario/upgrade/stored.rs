@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::crash::{self, Promises};
+use crate::crash::{self, AcknowledgedPublishes};
 use crate::founding::{change_roster, roster_file};
 use crate::network::Network;
-use crate::process::{Lifetime, Programs};
-use crate::release::{PARTNER_ROSTER, Unpacked};
-use crate::story::Story;
+use crate::process::{DaemonLifetime, Programs};
+use crate::release::{PARTNER_ROSTER, UnpackedRelease};
+use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::{audit, fixture};
 
@@ -19,10 +19,10 @@ const PUBLISHERS_MAX: usize = 2;
 const CONFIRMATION_SECONDS: i64 = 61;
 
 /// Unpacks the release into `root`, and runs every hub whose data it holds.
-pub(super) fn go_on(story: &Story, current: &Programs, release: &Path, root: &Path) -> Result<()> {
-    let Unpacked { topology, programs, .. } = Unpacked::create(current, release, root)?;
+pub(super) fn go_on(story: &StepReporter, current: &Programs, release: &Path, root: &Path) -> Result<()> {
+    let UnpackedRelease { topology, programs, .. } = UnpackedRelease::create(current, release, root)?;
     let consortium = topology.consortium.as_deref().context("the archive names no consortium")?;
-    let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+    let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     let stored = network.hubs().map(|hub| Ok(hub.status()?.size)).sum::<Result<u64>>()?;
     let roster = list_new_endpoints(&programs, &topology, consortium)?;
     network.hubs().try_for_each(|hub| hub.import_roster(&roster))?;
@@ -32,7 +32,7 @@ pub(super) fn go_on(story: &Story, current: &Programs, release: &Path, root: &Pa
         let event = fixture::write_small(root, &format!("upgraded-{n}"))?.1;
         let objects = network.hub(n).publish(&event, &["--lane", "urgent"])?.objects;
         network.wait_until_equal()?;
-        crash::check_promises(&mut network, n, &Promises { objects, unanswered: 0 })?;
+        crash::check_promises(&mut network, n, &AcknowledgedPublishes { objects, unanswered: 0 })?;
     }
     let names = Vec::from_iter(topology.hubs.iter().map(|site| site.name.as_str())).join(", ");
     story.say(&format!(

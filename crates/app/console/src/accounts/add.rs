@@ -8,7 +8,7 @@ use cresset_gateway::accounts::{
 use cresset_policy::ClientKind;
 use cresset_policy::input::Sector;
 use cresset_ui::text::sector_name;
-use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, render_with};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with};
 
 use super::present::{KEY_DAYS_DEFAULT, attempt, groups, key_days, show_key};
 use super::{assets, rights};
@@ -19,7 +19,7 @@ use crate::operations::user_number;
 #[template(path = "accounts/new.html")]
 struct NewPage {
     page: Page,
-    form: Fields,
+    form: FormFields,
     is_constituent: bool,
     is_person: bool,
     rights: Vec<(&'static str, &'static str)>,
@@ -27,9 +27,9 @@ struct NewPage {
     groups: Vec<(String, String)>,
 }
 
-pub(super) async fn show(viewer: Viewer, query: Fields) -> PageResult {
+pub(super) async fn show(viewer: Viewer, query: FormFields) -> PageResult {
     viewer.require_operator()?;
-    let form = Fields::default().with("kind", query.text("kind")).with("days", KEY_DAYS_DEFAULT.to_string());
+    let form = FormFields::default().with("kind", query.text("kind")).with("days", KEY_DAYS_DEFAULT.to_string());
     let form = match kind(&viewer, &form)?.1 {
         ClientKind::Person => form.with("organisation", &viewer.account.organisation.name),
         _ => form,
@@ -104,7 +104,7 @@ fn add(
     Ok(added)
 }
 
-fn kind(viewer: &Viewer, form: &Fields) -> Result<(AccountKind, ClientKind), PageError> {
+fn kind(viewer: &Viewer, form: &FormFields) -> Result<(AccountKind, ClientKind), PageError> {
     match form.text("kind") {
         "" | "constituent" => Ok((AccountKind::Constituent, ClientKind::Constituent)),
         "organisation" => Ok((AccountKind::Organisation, ClientKind::Organisation)),
@@ -115,7 +115,7 @@ fn kind(viewer: &Viewer, form: &Fields) -> Result<(AccountKind, ClientKind), Pag
     }
 }
 
-fn page(viewer: &Viewer, form: Fields) -> PageResult {
+fn page(viewer: &Viewer, form: FormFields) -> PageResult {
     let kind = kind(viewer, &form)?.1;
     let sectors = Sector::NAMES.iter().map(|name| ((*name).to_owned(), sector_name(name)));
     let page = NewPage {

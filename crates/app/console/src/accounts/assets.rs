@@ -3,13 +3,13 @@
 use cresset_gateway::accounts::AssetLists;
 use cresset_interop::assets::{Asset, AssetKind};
 use cresset_interop::observable::Mailbox;
-use cresset_ui::Fields;
+use cresset_ui::FormFields;
 
 /// Maximum number of errors shown for one field.
 const FAULTS_MAX: usize = 10;
 
 /// Parses the asset fields, and adds each error to the form with its line number.
-pub(super) fn read(form: &mut Fields) -> AssetLists {
+pub(super) fn read(form: &mut FormFields) -> AssetLists {
     AssetLists {
         networks: list(form, "networks", AssetKind::Network),
         domains: list(form, "domains", AssetKind::Domain),
@@ -17,11 +17,11 @@ pub(super) fn read(form: &mut Fields) -> AssetLists {
     }
 }
 
-pub(super) fn email(form: &mut Fields) -> Option<String> {
+pub(super) fn email(form: &mut FormFields) -> Option<String> {
     form.parse("email", |text| Mailbox::read(text).map(|mailbox| mailbox.to_string()).ok_or("enter one e-mail address"))
 }
 
-fn list(form: &mut Fields, name: &str, kind: AssetKind) -> Vec<String> {
+fn list(form: &mut FormFields, name: &str, kind: AssetKind) -> Vec<String> {
     let mut entries = Vec::new();
     let mut faults = Vec::new();
     for (number, line) in (1usize..).zip(form.raw(name).lines()) {

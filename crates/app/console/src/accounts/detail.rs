@@ -12,7 +12,7 @@ use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
 use cresset_policy::ClientKind;
 use cresset_ui::text::sector_name;
-use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, render_with};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with};
 
 use super::present::{AccountRow, KEY_DAYS_DEFAULT, attempt, groups, key_days, show_key};
 use super::{assets, rights};
@@ -28,7 +28,7 @@ struct DetailPage {
     sector: Option<String>,
     /// The user number that identifies a person in recorded operator actions.
     user: Option<u32>,
-    form: Fields,
+    form: FormFields,
     is_saved: bool,
     /// Why the viewer cannot manage this account.
     obstacle: Option<&'static str>,
@@ -38,8 +38,8 @@ struct DetailPage {
     groups: Vec<(String, String)>,
 }
 
-pub(super) async fn show(viewer: Viewer, Path(id): Path<String>, query: Fields) -> PageResult {
-    page(&viewer, find(&viewer, &id)?, Fields::default(), query.has("saved", "yes"))
+pub(super) async fn show(viewer: Viewer, Path(id): Path<String>, query: FormFields) -> PageResult {
+    page(&viewer, find(&viewer, &id)?, FormFields::default(), query.has("saved", "yes"))
 }
 
 pub(super) async fn act(viewer: Viewer, Path(id): Path<String>, Form { fields, .. }: Form) -> PageResult {
@@ -61,7 +61,7 @@ fn find(viewer: &Viewer, id: &str) -> Result<Arc<Account>, PageError> {
     AccountId::parse(id).and_then(|id| accounts.get(&id).cloned()).ok_or_else(PageError::not_found)
 }
 
-async fn change(viewer: &Viewer, id: &str, mut form: Fields) -> PageResult {
+async fn change(viewer: &Viewer, id: &str, mut form: FormFields) -> PageResult {
     let found = find(viewer, id)?;
     let user = user_number(&viewer.account.id);
     let action = form.text("action").to_owned();
@@ -119,7 +119,7 @@ fn authorise(operator: &Account, account: &Account, action: &str) -> Result<(), 
 }
 
 /// An organisation without assets sees every victim, so removing the last asset requires a confirmation checkbox.
-fn asset_request(account: &Account, form: &mut Fields) -> AssetRequest {
+fn asset_request(account: &Account, form: &mut FormFields) -> AssetRequest {
     let assets = assets::read(form);
     let is_empty = assets == AssetLists::default();
     if is_empty && form.is_valid() && account.assets.is_some() && !form.has("clear", "yes") {
@@ -130,7 +130,7 @@ fn asset_request(account: &Account, form: &mut Fields) -> AssetRequest {
 }
 
 /// Updates the permissions and groups that the form offered, and leaves the others unchanged.
-async fn set_rights(viewer: &Viewer, account: &Account, form: &Fields) -> Result<(), PageError> {
+async fn set_rights(viewer: &Viewer, account: &Account, form: &FormFields) -> Result<(), PageError> {
     let offered = rights::options(&viewer.account, account.kind);
     let chosen = rights::chosen(&viewer.account, account.kind, form)?;
     let membership = viewer.context().hub.membership();
@@ -153,7 +153,7 @@ async fn set_rights(viewer: &Viewer, account: &Account, form: &Fields) -> Result
 }
 
 /// Appends the stored values to the submitted ones. A field shows its first value, so a rejected form keeps the user's input.
-fn filled(typed: Fields, account: &Account) -> Fields {
+fn with_stored_values(typed: FormFields, account: &Account) -> FormFields {
     let AssetLists { networks, domains, products } = AssetLists::of(account.assets.as_deref());
     let mut form = typed.with("networks", networks.join("\n")).with("domains", domains.join("\n"));
     form = form.with("products", products.join("\n")).with("days", KEY_DAYS_DEFAULT.to_string());
@@ -168,14 +168,14 @@ fn filled(typed: Fields, account: &Account) -> Fields {
     account.groups.iter().fold(form, |form, group| form.with("groups", group.to_string()))
 }
 
-fn page(viewer: &Viewer, account: Arc<Account>, typed: Fields, is_saved: bool) -> PageResult {
+fn page(viewer: &Viewer, account: Arc<Account>, typed: FormFields, is_saved: bool) -> PageResult {
     let page = viewer.page(navigation::ACCOUNTS, &account.name);
     let operator = &viewer.account;
     let page = DetailPage {
         row: AccountRow::new(&account, page.now),
         sector: account.organisation.sector.map(|sector| sector_name(sector.name())),
         user: (account.kind == ClientKind::Person).then(|| user_number(&account.id)),
-        form: filled(typed, &account),
+        form: with_stored_values(typed, &account),
         obstacle: rights::obstacle(operator, &account),
         may_give_key: rights::may_give_key(operator, &account),
         may_disable: rights::may_disable(operator, &account),

@@ -7,7 +7,9 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Redirect};
 use cresset_gateway::accounts::{Account, AccountAdmin, AccountError, Accounts, ImportOptions, ImportReport};
 use cresset_hub::access::AccountId;
-use cresset_ui::{CSV, Fields, Form, Page, PageError, PageResult, Upload, Viewer, file_response, render, render_with};
+use cresset_ui::{
+    CSV, Form, FormFields, Page, PageError, PageResult, Upload, Viewer, file_response, render, render_with,
+};
 use zeroize::Zeroizing;
 
 use super::cache::OperatorCache;
@@ -20,7 +22,7 @@ const LISTED_MAX: usize = 100;
 
 /// Uploaded files and generated keys, kept until the operator's next request.
 #[derive(Default)]
-pub(super) struct Waiting {
+pub(super) struct PendingImports {
     files: OperatorCache<(Vec<u8>, ImportOptions)>,
     /// Generated API keys, as CSV.
     keys: OperatorCache<Zeroizing<String>>,
@@ -30,7 +32,7 @@ pub(super) struct Waiting {
 #[template(path = "accounts/import.html")]
 struct ImportPage {
     page: Page,
-    form: Fields,
+    form: FormFields,
     /// How many accounts the previous import created and updated.
     done: Option<(u64, u64)>,
     /// The ticket for downloading the generated keys.
@@ -45,15 +47,15 @@ struct DryRunPage {
     ticket: String,
 }
 
-pub(super) async fn show(State(waiting): State<Arc<Waiting>>, viewer: Viewer, query: Fields) -> PageResult {
+pub(super) async fn show(State(waiting): State<Arc<PendingImports>>, viewer: Viewer, query: FormFields) -> PageResult {
     viewer.require_operator()?;
     let count = |name: &str| query.text(name).parse::<u64>().ok();
-    let form = Fields::default().with("days", KEY_DAYS_DEFAULT.to_string());
+    let form = FormFields::default().with("days", KEY_DAYS_DEFAULT.to_string());
     page(&waiting, &viewer, form, count("created").zip(count("updated")))
 }
 
 pub(super) async fn submit(
-    State(waiting): State<Arc<Waiting>>,
+    State(waiting): State<Arc<PendingImports>>,
     viewer: Viewer,
     Form { fields, files }: Form,
 ) -> PageResult {
@@ -71,7 +73,7 @@ pub(super) async fn submit(
     }
 }
 
-async fn dry_run(waiting: &Waiting, viewer: &Viewer, mut form: Fields, files: Vec<Upload>) -> PageResult {
+async fn dry_run(waiting: &PendingImports, viewer: &Viewer, mut form: FormFields, files: Vec<Upload>) -> PageResult {
     let options = ImportOptions {
         dry_run: false,
         days: key_days(&mut form),
@@ -86,7 +88,7 @@ async fn dry_run(waiting: &Waiting, viewer: &Viewer, mut form: Fields, files: Ve
     let operator = viewer.account.clone();
     let accounts = viewer.context().accounts.clone();
     let check = move |admin: &AccountAdmin| -> Result<_, AccountError> {
-        Ok((checked(admin, &accounts, &operator, &file, &options)?, file, options))
+        Ok((authorised_dry_run(admin, &accounts, &operator, &file, &options)?, file, options))
     };
     let Some((mut report, file, options)) = attempt(viewer, &mut form, check).await? else {
         return page(waiting, viewer, form, None);
@@ -96,7 +98,7 @@ async fn dry_run(waiting: &Waiting, viewer: &Viewer, mut form: Fields, files: Ve
     render(&DryRunPage { page: viewer.page(navigation::ACCOUNTS, "Dry run of the import"), report, ticket })
 }
 
-async fn import(waiting: &Arc<Waiting>, viewer: &Viewer, mut form: Fields) -> PageResult {
+async fn import(waiting: &Arc<PendingImports>, viewer: &Viewer, mut form: FormFields) -> PageResult {
     let operator = viewer.account.clone();
     let accounts = viewer.context().accounts.clone();
     if waiting.keys.ticket(&operator.id).is_some() {
@@ -109,7 +111,7 @@ async fn import(waiting: &Arc<Waiting>, viewer: &Viewer, mut form: Fields) -> Pa
     let kept = waiting.clone();
     // Store the keys from the blocking thread, which keeps running if the browser disconnects.
     let apply = move |admin: &AccountAdmin| -> Result<_, AccountError> {
-        checked(admin, &accounts, &operator, &file, &options)?;
+        authorised_dry_run(admin, &accounts, &operator, &file, &options)?;
         let mut report = admin.import(user_number(&operator.id), file, &options)?;
         if report.keys > 0 {
             kept.keys.put(operator.id, Zeroizing::new(report.take_keys()));
@@ -123,7 +125,7 @@ async fn import(waiting: &Arc<Waiting>, viewer: &Viewer, mut form: Fields) -> Pa
 }
 
 /// Does a dry run, and fails if the import would change an account that the operator may not manage.
-fn checked(
+fn authorised_dry_run(
     admin: &AccountAdmin,
     accounts: &Accounts,
     operator: &Account,
@@ -140,7 +142,7 @@ fn checked(
     refusal.map_or(Ok(report), Err)
 }
 
-fn page(waiting: &Waiting, viewer: &Viewer, form: Fields, done: Option<(u64, u64)>) -> PageResult {
+fn page(waiting: &PendingImports, viewer: &Viewer, form: FormFields, done: Option<(u64, u64)>) -> PageResult {
     let page = viewer.page(navigation::ACCOUNTS, "Import constituents");
     let keys = waiting.keys.ticket(&viewer.account.id);
     render_with(form.status(), &ImportPage { page, form, done, keys })

@@ -3,7 +3,7 @@
 use askama::Template;
 use cresset_gateway::accounts::{AccountKind, AccountQuery};
 use cresset_hub::access::AccountId;
-use cresset_ui::{CSV, Fields, Form, Page, PageResult, Viewer, file_response, render};
+use cresset_ui::{CSV, Form, FormFields, Page, PageResult, Viewer, file_response, render};
 
 use super::present::{AccountRow, KEY_WARN_DAYS, admin};
 use crate::navigation;
@@ -22,7 +22,7 @@ const FILTERS: [(&str, &str); 6] = [
 #[template(path = "accounts/list.html")]
 struct ListPage {
     page: Page,
-    form: Fields,
+    form: FormFields,
     filters: [(&'static str, &'static str); 6],
     /// Empty unless the viewer is an operator.
     accounts: Vec<AccountRow>,
@@ -42,7 +42,7 @@ impl ListPage {
 }
 
 pub(super) async fn show(viewer: Viewer) -> PageResult {
-    list(viewer, Fields::default()).await
+    list(viewer, FormFields::default()).await
 }
 
 pub(super) async fn search(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
@@ -56,7 +56,7 @@ pub(super) async fn export(viewer: Viewer, Form { fields, .. }: Form) -> PageRes
     Ok(file_response("constituents.csv", CSV, table))
 }
 
-async fn list(viewer: Viewer, form: Fields) -> PageResult {
+async fn list(viewer: Viewer, form: FormFields) -> PageResult {
     let page = viewer.page(navigation::ACCOUNTS, "Accounts");
     let mut shown = ListPage { page, form, filters: FILTERS, accounts: Vec::new(), offset: 0, total: 0 };
     if viewer.may_act() {

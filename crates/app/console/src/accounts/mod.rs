@@ -24,5 +24,5 @@ pub(crate) fn routes() -> Router {
         .route("/accounts/import", get(import::show).post(import::submit))
         .route("/accounts/{id}", get(detail::show).post(detail::act))
         .route("/connections/alert-role", post(detail::set_alert_role))
-        .with_state(Arc::<import::Waiting>::default())
+        .with_state(Arc::<import::PendingImports>::default())
 }

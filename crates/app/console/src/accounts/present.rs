@@ -5,7 +5,7 @@ use cresset_gateway::accounts::{Account, AccountAdmin, AccountError, AccountList
 use cresset_hub::error::ServiceError;
 use cresset_policy::ClientKind;
 use cresset_protocol::ids::UnixSeconds;
-use cresset_ui::{Fields, Page, PageError, PageResult, Tone, Viewer, render, text};
+use cresset_ui::{FormFields, Page, PageError, PageResult, StatusTone, Viewer, render, text};
 
 use crate::navigation;
 
@@ -21,7 +21,7 @@ pub(super) struct AccountRow {
     pub(super) kind: &'static str,
     pub(super) rights: String,
     pub(super) assets: usize,
-    pub(super) tone: Tone,
+    pub(super) tone: StatusTone,
     pub(super) state: &'static str,
     pub(super) key_expires: Option<UnixSeconds>,
 }
@@ -40,10 +40,10 @@ impl AccountRow {
     pub(super) fn new(account: &Account, now: u64) -> Self {
         let key_expires = account.keys.iter().map(|key| key.expires).max();
         let (tone, state) = match key_expires.map(|time| time.0.saturating_sub(now)) {
-            _ if !account.is_enabled() => (Tone::Idle, "Disabled"),
-            Some(0) => (Tone::Bad, "Key expired"),
-            Some(1..KEY_WARN_S) => (Tone::Warn, "Key expires soon"),
-            _ => (Tone::Ok, "Active"),
+            _ if !account.is_enabled() => (StatusTone::Idle, "Disabled"),
+            Some(0) => (StatusTone::Bad, "Key expired"),
+            Some(1..KEY_WARN_S) => (StatusTone::Warn, "Key expires soon"),
+            _ => (StatusTone::Ok, "Active"),
         };
         let rights = [
             (true, if account.assistant { "reads as an assistant" } else { "reads" }),
@@ -82,7 +82,7 @@ pub(super) fn admin(viewer: &Viewer) -> AccountAdmin {
 /// Runs a change on a blocking thread. On invalid input, adds the error to the form and returns `None`.
 pub(super) async fn attempt<T: Send + 'static>(
     viewer: &Viewer,
-    form: &mut Fields,
+    form: &mut FormFields,
     change: impl FnOnce(&AccountAdmin) -> Result<T, AccountError> + Send + 'static,
 ) -> Result<Option<T>, PageError> {
     if !form.is_valid() {
@@ -100,7 +100,7 @@ pub(super) async fn attempt<T: Send + 'static>(
 }
 
 /// The field `days`: the lifetime of a new key.
-pub(super) fn key_days(form: &mut Fields) -> u64 {
+pub(super) fn key_days(form: &mut FormFields) -> u64 {
     form.parse("days", |days| days.parse::<u64>().map_err(|_| "enter a number of days")).unwrap_or(KEY_DAYS_DEFAULT)
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use cresset_gateway::accounts::Account;
 use cresset_policy::ClientKind;
-use cresset_ui::{Fields, PageError};
+use cresset_ui::{FormFields, PageError};
 
 /// Returns why the operator cannot add, enable or change the account, if there is a reason. Staff see TLP:AMBER and every sharing
 /// group, so they may always grant access to both.
@@ -52,7 +52,11 @@ pub(super) fn options(operator: &Account, kind: ClientKind) -> Vec<(&'static str
 }
 
 /// Returns the permissions selected in the form. Fails if one of them was not offered.
-pub(super) fn chosen(operator: &Account, kind: ClientKind, form: &Fields) -> Result<BTreeSet<&'static str>, PageError> {
+pub(super) fn chosen(
+    operator: &Account,
+    kind: ClientKind,
+    form: &FormFields,
+) -> Result<BTreeSet<&'static str>, PageError> {
     let offered = options(operator, kind);
     let find = |name: &String| {
         let right = offered.iter().map(|(right, _)| *right).find(|right| right == name);

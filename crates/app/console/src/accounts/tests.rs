@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use axum::http::{Request, StatusCode, header};
 use cresset_gateway::accounts::{Account, AccountKind, AssetLists};
-use cresset_gateway::fixture::{Reply, Right, TestGateway};
+use cresset_gateway::fixture::{TestGateway, TestPermission, TestResponse};
 use cresset_ui::fixture::{Browser, account};
 
 use crate::fixture;
 
-fn browser(hub: &TestGateway, rights: &[Right]) -> Browser {
+fn browser(hub: &TestGateway, rights: &[TestPermission]) -> Browser {
     let console = fixture::console(&hub.context);
     Browser::signed_in(console.router(), &hub.context, &account(hub, AccountKind::Person, rights))
 }
@@ -18,11 +18,11 @@ fn named(hub: &TestGateway, name: &str) -> Option<Arc<Account>> {
     hub.context.accounts.snapshot().all().find(|account| account.name == name).cloned()
 }
 
-fn between(reply: &Reply, start: &str, end: char) -> String {
+fn between(reply: &TestResponse, start: &str, end: char) -> String {
     reply.text().split_once(start).unwrap().1.split(end).next().unwrap().to_owned()
 }
 
-async fn upload(browser: &Browser, table: &str) -> Reply {
+async fn upload(browser: &Browser, table: &str) -> TestResponse {
     let part = |rest: String| format!("--x\r\nContent-Disposition: form-data; name={rest}\r\n");
     let token = part(format!("\"token\"\r\n\r\n{}", browser.token));
     let body = token + &part(format!("\"file\"; filename=\"a.csv\"\r\n\r\n{table}")) + "--x--\r\n";
@@ -35,7 +35,7 @@ async fn upload(browser: &Browser, table: &str) -> Reply {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_constituent_is_added_with_its_assets_and_then_changed() {
     let hub = TestGateway::start().await;
-    let operator = browser(&hub, &[Right::Publishes]);
+    let operator = browser(&hub, &[TestPermission::Publishes]);
     let form = |networks| {
         let name = ("name", "<grid>");
         let email = ("email", "soc@grid.example");
@@ -71,13 +71,13 @@ async fn a_constituent_is_added_with_its_assets_and_then_changed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_gains_a_right_or_a_second_person() {
     let hub = TestGateway::start().await;
-    let operator = browser(&hub, &[Right::Publishes]);
+    let operator = browser(&hub, &[TestPermission::Publishes]);
     let analyst = browser(&hub, &[]);
-    let path = |kind, rights: &[Right]| format!("/accounts/{}", account(&hub, kind, rights));
+    let path = |kind, rights: &[TestPermission]| format!("/accounts/{}", account(&hub, kind, rights));
     let beyond = [
-        path(AccountKind::Person, &[Right::Publishes]),
-        path(AccountKind::Organisation, &[Right::Publishes]),
-        path(AccountKind::Person, &[Right::Cleared]),
+        path(AccountKind::Person, &[TestPermission::Publishes]),
+        path(AccountKind::Organisation, &[TestPermission::Publishes]),
+        path(AccountKind::Person, &[TestPermission::Cleared]),
         path(AccountKind::Auditor, &[]),
     ];
     let colleague = path(AccountKind::Person, &[]);
@@ -109,21 +109,23 @@ async fn nobody_gains_a_right_or_a_second_person() {
     assert!(!analyst.get("/accounts").await.text().contains(&served));
     assert!(operator.get(&beyond[0]).await.text().contains("managed only on the command line"));
 
-    browser(&hub, &[Right::Publishes, Right::Cleared]).post("/accounts/new", &new("person", "cleared")).await;
+    browser(&hub, &[TestPermission::Publishes, TestPermission::Cleared])
+        .post("/accounts/new", &new("person", "cleared"))
+        .await;
     assert!(named(&hub, "twin").is_some_and(|twin| twin.cleared && !twin.publishes));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_has_a_dry_run_and_gives_its_keys_once() {
     let hub = TestGateway::start().await;
-    let operator = browser(&hub, &[Right::Publishes]);
+    let operator = browser(&hub, &[TestPermission::Publishes]);
     let refused = upload(&operator, "organisation,networks\nGrid,198.51.100.0/24\nPort,nonsense\n").await;
     assert!(refused.status == StatusCode::UNPROCESSABLE_ENTITY && refused.text().contains("Line 3, column 2"));
 
     let rows = Vec::from_iter((0..60).map(|number| format!("Plant {number:02},plant{number}.example")));
     let dry_run = upload(&operator, &format!("organisation,domains\n{}\n", rows.join("\n"))).await;
     assert!(dry_run.text().contains("Plant 59") && named(&hub, "Plant 00").is_none());
-    let ticket = |reply: &Reply| between(reply, r#"name="ticket" value=""#, '"');
+    let ticket = |reply: &TestResponse| between(reply, r#"name="ticket" value=""#, '"');
     let done = operator.post("/accounts/import", &[("action", "import"), ("ticket", &ticket(&dry_run))]).await;
     assert_eq!(done.header("location"), "/accounts/import?created=60&updated=0");
 

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::{Path, State};
-use cresset_alerts::{AlertEntry, AlertForm, Alerts, Author, UpdateForm};
-use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, object_id, render_with};
+use cresset_alerts::{AlertAuthor, AlertEntry, AlertForm, AlertService, UpdateForm};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, object_id, render_with};
 
-use super::forms::{self, Options, finish, prose, reject, words};
+use super::forms::{self, SelectOptions, finish, prose, reject, words};
 use super::present::ShowAlert;
 use crate::navigation;
 
@@ -15,9 +15,9 @@ use crate::navigation;
 #[template(path = "alerts/new.html")]
 struct NewPage {
     page: Page,
-    form: Fields,
-    hubs: Options,
-    groups: Options,
+    form: FormFields,
+    hubs: SelectOptions,
+    groups: SelectOptions,
 }
 
 #[derive(Template)]
@@ -25,18 +25,19 @@ struct NewPage {
 struct UpdatePage {
     page: Page,
     entry: AlertEntry,
-    form: Fields,
+    form: FormFields,
 }
 
-pub(super) async fn new(viewer: Viewer, query: Fields) -> PageResult {
+pub(super) async fn new(viewer: Viewer, query: FormFields) -> PageResult {
     viewer.require_operator()?;
     // Putting the alert's id in the form makes submission idempotent, so a double click sends one alert.
-    let form = Fields::default().with("id", uuid::Uuid::new_v4().to_string()).with("related", query.text("related"));
+    let form =
+        FormFields::default().with("id", uuid::Uuid::new_v4().to_string()).with("related", query.text("related"));
     new_page(&viewer, form)
 }
 
 pub(super) async fn send(
-    State(alerts): State<Arc<Alerts>>,
+    State(alerts): State<Arc<AlertService>>,
     viewer: Viewer,
     Form { mut fields, .. }: Form,
 ) -> PageResult {
@@ -59,7 +60,7 @@ pub(super) async fn send(
         groups: fields.all("groups"),
         sensor: None,
     };
-    match alerts.send(&Author::in_console(&viewer.account), alert).await {
+    match alerts.send(&AlertAuthor::in_console(&viewer.account), alert).await {
         Ok(sent) => finish(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),
         Err(error) => {
             reject(&mut fields, error)?;
@@ -68,14 +69,18 @@ pub(super) async fn send(
     }
 }
 
-pub(super) async fn edit(State(alerts): State<Arc<Alerts>>, viewer: Viewer, Path(id): Path<String>) -> PageResult {
+pub(super) async fn edit(
+    State(alerts): State<Arc<AlertService>>,
+    viewer: Viewer,
+    Path(id): Path<String>,
+) -> PageResult {
     let entry = own_entry(&alerts, &viewer, &id).await?;
     let form = current_values(&entry);
     update_page(&viewer, entry, form)
 }
 
 pub(super) async fn update(
-    State(alerts): State<Arc<Alerts>>,
+    State(alerts): State<Arc<AlertService>>,
     viewer: Viewer,
     Path(id): Path<String>,
     Form { mut fields, .. }: Form,
@@ -92,7 +97,7 @@ pub(super) async fn update(
         acknowledge_by: fields.text("acknowledge_by").to_owned(),
         ..UpdateForm::default()
     };
-    match alerts.update(&Author::in_console(&viewer.account), object_id(&id)?, update).await {
+    match alerts.update(&AlertAuthor::in_console(&viewer.account), object_id(&id)?, update).await {
         Ok(sent) => finish(&viewer, sent, entry.path()),
         Err(error) => {
             reject(&mut fields, error)?;
@@ -102,13 +107,13 @@ pub(super) async fn update(
 }
 
 pub(super) async fn clear(
-    State(alerts): State<Arc<Alerts>>,
+    State(alerts): State<Arc<AlertService>>,
     viewer: Viewer,
     Path(id): Path<String>,
     Form { fields, .. }: Form,
 ) -> PageResult {
     let entry = own_entry(&alerts, &viewer, &id).await?;
-    match alerts.clear(&Author::in_console(&viewer.account), object_id(&id)?, prose(&fields, "reason")).await {
+    match alerts.clear(&AlertAuthor::in_console(&viewer.account), object_id(&id)?, prose(&fields, "reason")).await {
         Ok(sent) => finish(&viewer, sent, entry.path()),
         Err(mut error) => {
             if let cresset_alerts::AlertError::Invalid(invalid) = &mut error {
@@ -125,7 +130,7 @@ pub(super) async fn clear(
     }
 }
 
-async fn own_entry(alerts: &Arc<Alerts>, viewer: &Viewer, id: &str) -> Result<AlertEntry, PageError> {
+async fn own_entry(alerts: &Arc<AlertService>, viewer: &Viewer, id: &str) -> Result<AlertEntry, PageError> {
     viewer.require_operator()?;
     let id = object_id(id)?;
     let alerts = alerts.clone();
@@ -134,9 +139,9 @@ async fn own_entry(alerts: &Arc<Alerts>, viewer: &Viewer, id: &str) -> Result<Al
 }
 
 /// Prefills the update form. For TLP:RED the fields stay empty, and an empty field keeps its current value.
-fn current_values(entry: &AlertEntry) -> Fields {
-    let Some(alert) = &entry.alert else { return Fields::default() };
-    let form = Fields::default()
+fn current_values(entry: &AlertEntry) -> FormFields {
+    let Some(alert) = &entry.alert else { return FormFields::default() };
+    let form = FormFields::default()
         .with("title", &alert.title)
         .with("description", &alert.description)
         .with("severity", alert.severity.name())
@@ -144,12 +149,12 @@ fn current_values(entry: &AlertEntry) -> Fields {
     alert.sectors.iter().fold(form, |form, sector| form.with("sectors", sector))
 }
 
-fn new_page(viewer: &Viewer, form: Fields) -> PageResult {
+fn new_page(viewer: &Viewer, form: FormFields) -> PageResult {
     let page = viewer.page(navigation::ALERTS, "Send an alert");
     let hub = &viewer.context().hub;
     render_with(form.status(), &NewPage { page, form, hubs: forms::hubs(hub), groups: forms::groups(hub) })
 }
 
-fn update_page(viewer: &Viewer, entry: AlertEntry, form: Fields) -> PageResult {
+fn update_page(viewer: &Viewer, entry: AlertEntry, form: FormFields) -> PageResult {
     render_with(form.status(), &UpdatePage { page: viewer.page(navigation::ALERTS, "Update an alert"), entry, form })
 }

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
-use cresset_alerts::{AlertDetail, AlertEntry, Alerts, Author, SensorReport};
-use cresset_attachments::pages::Row;
-use cresset_ui::{Form, Map, Page, PageError, PageResult, Viewer, object_id, render, text};
+use cresset_alerts::{AlertAuthor, AlertDetail, AlertEntry, AlertService, SensorReport};
+use cresset_attachments::pages::AttachmentRow;
+use cresset_ui::{EuropeMap, Form, Page, PageError, PageResult, Viewer, object_id, render, text};
 
 use super::forms::page_error;
 use super::present::{self, ShowAlert, ShowMessage};
-use crate::attachments::{self, Service};
+use crate::attachments::{self, AttachmentsExtension};
 use crate::navigation;
 
 const ATTACHED_MAX: usize = 10;
@@ -23,15 +23,15 @@ struct DetailPage {
     entry: AlertEntry,
     /// `None` until somebody asks to open TLP:RED.
     detail: Option<AlertDetail>,
-    map: Option<Map>,
+    map: Option<EuropeMap>,
     /// Paths and titles of the related objects that the viewer sees.
     related: Vec<(String, String)>,
-    attached: Vec<Row>,
+    attached: Vec<AttachmentRow>,
 }
 
 pub(super) async fn show(
-    State(alerts): State<Arc<Alerts>>,
-    files: Service,
+    State(alerts): State<Arc<AlertService>>,
+    files: AttachmentsExtension,
     viewer: Viewer,
     Path(id): Path<String>,
 ) -> PageResult {
@@ -53,8 +53,8 @@ pub(super) async fn show(
 
 /// Shows a TLP:RED alert. The read is logged, so it requires a CSRF-protected form.
 pub(super) async fn open(
-    State(alerts): State<Arc<Alerts>>,
-    files: Service,
+    State(alerts): State<Arc<AlertService>>,
+    files: AttachmentsExtension,
     viewer: Viewer,
     Path(id): Path<String>,
     _: Form,
@@ -63,18 +63,19 @@ pub(super) async fn open(
 }
 
 pub(super) async fn acknowledge(
-    State(alerts): State<Arc<Alerts>>,
+    State(alerts): State<Arc<AlertService>>,
     viewer: Viewer,
     Path(id): Path<String>,
     Form { fields, .. }: Form,
 ) -> PageResult {
     viewer.require_operator()?;
-    let entry = alerts.acknowledge(&Author::in_console(&viewer.account), object_id(&id)?).await.map_err(page_error)?;
+    let entry =
+        alerts.acknowledge(&AlertAuthor::in_console(&viewer.account), object_id(&id)?).await.map_err(page_error)?;
     let next = if fields.has("from", "inbox") { "/inbox".to_owned() } else { entry.path() };
     Ok(Redirect::to(&next).into_response())
 }
 
-async fn opened(alerts: Arc<Alerts>, files: Service, viewer: &Viewer, id: &str) -> PageResult {
+async fn opened(alerts: Arc<AlertService>, files: AttachmentsExtension, viewer: &Viewer, id: &str) -> PageResult {
     let id = object_id(id)?;
     let mut page = viewer.page(navigation::ALERTS, "");
     let reading = viewer.read(move |reader| {
@@ -85,7 +86,7 @@ async fn opened(alerts: Arc<Alerts>, files: Service, viewer: &Viewer, id: &str) 
         Ok((detail, related, attached))
     });
     let (detail, related, attached) = reading.await?;
-    let mut map = Map::new("Map of Europe with the reported position");
+    let mut map = EuropeMap::new("Map of Europe with the reported position");
     let map = present::draw_sensor(&mut map, &detail.entry).then(|| map.zoomed());
     detail.entry.title().clone_into(&mut page.title);
     render(&DetailPage { page, entry: detail.entry.clone(), detail: Some(detail), map, related, attached })
@@ -116,7 +117,7 @@ impl DetailPage {
     }
 
     /// The time between the sender becoming aware of the incident and `time`.
-    fn since_awareness(&self, time: impl text::Whole) -> Option<String> {
+    fn since_awareness(&self, time: impl text::TemplateInteger) -> Option<String> {
         let aware_at = self.entry.alert.as_ref()?.aware_at?;
         Some(text::duration(time.whole().saturating_sub(aware_at)))
     }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::{Path, State};
-use cresset_alerts::{Alerts, Author, EarlyWarningDraft, EarlyWarningForm};
-use cresset_ui::{Fields, Form, Page, PageResult, Viewer, object_id, render_with, text};
+use cresset_alerts::{AlertAuthor, AlertService, EarlyWarningDraft, EarlyWarningForm};
+use cresset_ui::{Form, FormFields, Page, PageResult, Viewer, object_id, render_with, text};
 
 use super::forms::{finish, page_error, prose, reject};
 use crate::navigation;
@@ -16,16 +16,20 @@ struct DraftPage {
     page: Page,
     alert: String,
     draft: EarlyWarningDraft,
-    form: Fields,
+    form: FormFields,
 }
 
-pub(super) async fn prepare(State(alerts): State<Arc<Alerts>>, viewer: Viewer, Path(id): Path<String>) -> PageResult {
+pub(super) async fn prepare(
+    State(alerts): State<Arc<AlertService>>,
+    viewer: Viewer,
+    Path(id): Path<String>,
+) -> PageResult {
     viewer.require_operator()?;
     draft_page(&alerts, &viewer, id, None).await
 }
 
 pub(super) async fn send(
-    State(alerts): State<Arc<Alerts>>,
+    State(alerts): State<Arc<AlertService>>,
     viewer: Viewer,
     Path(id): Path<String>,
     Form { mut fields, .. }: Form,
@@ -34,7 +38,7 @@ pub(super) async fn send(
     let description = prose(&fields, "description");
     let note = prose(&fields, "note");
     let warning = EarlyWarningForm { title: fields.text("title").to_owned(), description, note };
-    match alerts.send_early_warning(&Author::in_console(&viewer.account), object_id(&id)?, warning).await {
+    match alerts.send_early_warning(&AlertAuthor::in_console(&viewer.account), object_id(&id)?, warning).await {
         Ok(sent) => finish(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),
         Err(error) => {
             reject(&mut fields, error)?;
@@ -43,14 +47,19 @@ pub(super) async fn send(
     }
 }
 
-async fn draft_page(alerts: &Arc<Alerts>, viewer: &Viewer, alert: String, typed: Option<Fields>) -> PageResult {
-    let author = Author::in_console(&viewer.account);
+async fn draft_page(
+    alerts: &Arc<AlertService>,
+    viewer: &Viewer,
+    alert: String,
+    typed: Option<FormFields>,
+) -> PageResult {
+    let author = AlertAuthor::in_console(&viewer.account);
     let draft = alerts
         .prepare_early_warning(&author, object_id(&alert)?, EarlyWarningForm::default())
         .await
         .map_err(page_error)?;
     let prepared =
-        || Fields::default().with("title", &draft.warning.title).with("description", &draft.warning.description);
+        || FormFields::default().with("title", &draft.warning.title).with("description", &draft.warning.description);
     let form = typed.unwrap_or_else(prepared);
     render_with(
         form.status(),

@@ -7,8 +7,8 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::IntoResponse;
 use axum::response::sse::{Event, KeepAlive, Sse};
-use cresset_alerts::{AlertEntry, Alerts, Author, Filter};
-use cresset_ui::{Fields, PageError, Viewer};
+use cresset_alerts::{AlertAuthor, AlertEntry, AlertFilter, AlertService};
+use cresset_ui::{FormFields, PageError, Viewer};
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -21,7 +21,7 @@ const RETRY: Duration = Duration::from_secs(2);
 const COUNTED_MAX: usize = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-struct Notice {
+struct AlertCountEvent {
     /// Alerts, updates and messages of other hubs.
     new: usize,
     /// Alerts whose deadline has passed.
@@ -30,23 +30,23 @@ struct Notice {
     text: String,
 }
 
-struct Watcher {
-    alerts: Arc<Alerts>,
+struct AlertCountWatcher {
+    alerts: Arc<AlertService>,
     viewer: Viewer,
     since: u64,
     changes: watch::Receiver<()>,
-    told: Option<Notice>,
+    told: Option<AlertCountEvent>,
 }
 
 pub(super) async fn stream(
-    State((alerts, closing)): State<(Arc<Alerts>, CancellationToken)>,
+    State((alerts, closing)): State<(Arc<AlertService>, CancellationToken)>,
     viewer: Viewer,
-    query: Fields,
+    query: FormFields,
 ) -> impl IntoResponse {
     let since = query.text("since").parse().unwrap_or_else(|_| viewer.context().hub.now().0);
     let mut changes = alerts.subscribe();
     changes.mark_changed();
-    let watcher = Watcher { alerts, viewer, since, changes, told: None };
+    let watcher = AlertCountWatcher { alerts, viewer, since, changes, told: None };
     let events = futures::stream::unfold((watcher, closing), |(mut watcher, closing)| async move {
         let notice = closing.run_until_cancelled(watcher.next()).await??;
         let event = Event::default().event("alerts").retry(RETRY).json_data(notice).ok()?;
@@ -56,9 +56,9 @@ pub(super) async fn stream(
     ([("x-accel-buffering", "no")], Sse::new(events).keep_alive(KeepAlive::default()))
 }
 
-impl Watcher {
+impl AlertCountWatcher {
     /// Waits until the counts change, so that an alert hidden from the viewer sends no event. `None` ends the stream.
-    async fn next(&mut self) -> Option<Notice> {
+    async fn next(&mut self) -> Option<AlertCountEvent> {
         loop {
             let changed = tokio::time::timeout(SESSION_CHECK, self.changes.changed()).await;
             self.viewer = self.viewer.refreshed().await.ok()??;
@@ -72,13 +72,13 @@ impl Watcher {
         }
     }
 
-    async fn count(&self) -> Result<Notice, PageError> {
-        let author = Author::in_console(&self.viewer.account);
+    async fn count(&self) -> Result<AlertCountEvent, PageError> {
+        let author = AlertAuthor::in_console(&self.viewer.account);
         let since = self.since;
         // Skip the semaphore that limits concurrent reads, so that an alert does not wait behind exports.
         let counting = self.alerts.blocking(move |alerts| {
             let reader = &alerts.reader(&author);
-            let recent = Filter { open: false, since: Some(since), limit: COUNTED_MAX };
+            let recent = AlertFilter { open: false, since: Some(since), limit: COUNTED_MAX };
             // An alert is no longer new if it was acknowledged after its latest version arrived.
             let is_new = |entry: &&AlertEntry| !entry.own && entry.acknowledged.is_none_or(|at| at < entry.stored);
             let new_alerts = alerts.list(reader, &recent)?.iter().filter(is_new).count();
@@ -90,6 +90,6 @@ impl Watcher {
         let (new, overdue) = counting.await?;
         let parts = [(new, "new"), (overdue, "overdue")].into_iter().filter(|(count, _)| *count > 0);
         let text = parts.map(|(count, what)| format!("{count} {what}")).collect::<Vec<_>>().join(", ");
-        Ok(Notice { new, overdue, text })
+        Ok(AlertCountEvent { new, overdue, text })
     }
 }

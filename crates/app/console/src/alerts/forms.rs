@@ -2,29 +2,29 @@
 
 use askama::Template;
 use axum::response::{IntoResponse, Redirect};
-use cresset_alerts::{AlertError, AlertKind, SECTORS, Sent, Severity};
+use cresset_alerts::{AlertError, AlertKind, AlertSendResult, SECTORS, Severity};
 use cresset_gateway::HubInfo;
 use cresset_hub::error::ErrorKind;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::text::{self, sector_name};
-use cresset_ui::{Fields, Page, PageError, PageResult, Viewer, render};
+use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render};
 
 use super::present::kind_name;
 use crate::navigation;
 
 /// Select options as `(value, label)`.
-pub(super) type Options = Vec<(String, String)>;
+pub(super) type SelectOptions = Vec<(String, String)>;
 
 #[derive(Template)]
 #[template(path = "alerts/sent.html")]
 struct SentPage {
     page: Page,
-    sent: Sent,
+    sent: AlertSendResult,
     next: String,
 }
 
 /// Redirects to `next`, or first shows the warnings if there are any.
-pub(super) fn finish(viewer: &Viewer, sent: Sent, next: String) -> PageResult {
+pub(super) fn finish(viewer: &Viewer, sent: AlertSendResult, next: String) -> PageResult {
     if sent.warnings.is_empty() {
         return Ok(Redirect::to(&next).into_response());
     }
@@ -32,7 +32,7 @@ pub(super) fn finish(viewer: &Viewer, sent: Sent, next: String) -> PageResult {
 }
 
 /// Adds an error to the form, so that the form can be shown again with the user's input.
-pub(super) fn reject(form: &mut Fields, error: AlertError) -> Result<(), PageError> {
+pub(super) fn reject(form: &mut FormFields, error: AlertError) -> Result<(), PageError> {
     match error {
         AlertError::Invalid(invalid) => invalid.0.into_iter().for_each(|fault| form.reject(&fault.field, fault.reason)),
         AlertError::Service(error) if error.kind != ErrorKind::NotFound => {
@@ -54,7 +54,7 @@ pub(super) fn page_error(error: AlertError) -> PageError {
 }
 
 /// Splits a field at commas, semicolons and whitespace.
-pub(super) fn words(form: &Fields, name: &str) -> Vec<String> {
+pub(super) fn words(form: &FormFields, name: &str) -> Vec<String> {
     form.text(name)
         .split([',', ';', ' ', '\n', '\r', '\t'])
         .filter(|word| !word.is_empty())
@@ -63,31 +63,31 @@ pub(super) fn words(form: &Fields, name: &str) -> Vec<String> {
 }
 
 /// Returns a text area's content, with CR LF normalised to LF.
-pub(super) fn prose(form: &Fields, name: &str) -> String {
+pub(super) fn prose(form: &FormFields, name: &str) -> String {
     form.text(name).replace("\r\n", "\n")
 }
 
-pub(super) fn severities() -> Options {
+pub(super) fn severities() -> SelectOptions {
     Severity::ALL.iter().map(|severity| (severity.to_string(), text::label(severity))).collect()
 }
 
 /// The alert kinds that a person can choose. Sensor reports come from machines, and early warnings from existing alerts.
-pub(super) fn kinds() -> Options {
+pub(super) fn kinds() -> SelectOptions {
     let kinds = AlertKind::ALL.iter().filter(|kind| !matches!(kind, AlertKind::Sensor | AlertKind::EarlyWarning));
     kinds.map(|kind| (kind.to_string(), kind_name(*kind))).collect()
 }
 
-pub(super) fn sectors() -> Options {
+pub(super) fn sectors() -> SelectOptions {
     SECTORS.iter().map(|sector| ((*sector).to_owned(), sector_name(sector))).collect()
 }
 
 /// The TLP options. The first is empty and displays the text `none`, so that no label is preselected.
-pub(super) fn labels(none: &str) -> Options {
+pub(super) fn labels(none: &str) -> SelectOptions {
     let option = |tlp: Tlp| (tlp.label().trim_start_matches("TLP:").to_lowercase(), tlp.label().to_owned());
     std::iter::once((String::new(), none.to_owned())).chain(Tlp::ALL.map(option)).collect()
 }
 
-pub(super) fn deadlines(default: &str) -> Options {
+pub(super) fn deadlines(default: &str) -> SelectOptions {
     let periods = [
         ("", default),
         ("15m", "15 minutes"),
@@ -99,11 +99,11 @@ pub(super) fn deadlines(default: &str) -> Options {
     periods.into_iter().map(|(value, text)| (value.to_owned(), text.to_owned())).collect()
 }
 
-pub(super) fn hubs(hub: &HubInfo) -> Options {
+pub(super) fn hubs(hub: &HubInfo) -> SelectOptions {
     let membership = hub.membership();
     let others: Vec<_> =
         membership.roster.hubs().iter().filter(|other| other.id != hub.id() && other.status.in_standing()).collect();
-    let mut options = Options::new();
+    let mut options = SelectOptions::new();
     for other in &others {
         let shares_country = others.iter().filter(|third| third.country == other.country).count() > 1;
         let name = text::country(other.country.to_string());
@@ -113,6 +113,6 @@ pub(super) fn hubs(hub: &HubInfo) -> Options {
     options
 }
 
-pub(super) fn groups(hub: &HubInfo) -> Options {
+pub(super) fn groups(hub: &HubInfo) -> SelectOptions {
     hub.membership().groups.values().map(|group| (group.name.clone(), group.name.clone())).collect()
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::State;
-use cresset_alerts::{AlertEntry, Alerts, Filter};
-use cresset_ui::{Fields, Page, PageResult, Viewer, render};
+use cresset_alerts::{AlertEntry, AlertFilter, AlertService};
+use cresset_ui::{FormFields, Page, PageResult, Viewer, render};
 
 use super::present::ShowAlert;
 use crate::navigation;
@@ -21,10 +21,10 @@ struct ListPage {
     is_cut: bool,
 }
 
-pub(super) async fn show(State(alerts): State<Arc<Alerts>>, viewer: Viewer, query: Fields) -> PageResult {
+pub(super) async fn show(State(alerts): State<Arc<AlertService>>, viewer: Viewer, query: FormFields) -> PageResult {
     let page = viewer.page(navigation::ALERTS, "Alerts");
     let open = !query.has("show", "all");
-    let filter = Filter { open, since: None, limit: ROWS_MAX + 1 };
+    let filter = AlertFilter { open, since: None, limit: ROWS_MAX + 1 };
     let mut entries = viewer.read(move |reader| Ok(alerts.list(reader, &filter)?)).await?;
     let is_cut = entries.len() > ROWS_MAX;
     entries.truncate(ROWS_MAX);

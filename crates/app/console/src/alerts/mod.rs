@@ -15,11 +15,11 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::routing::{get, post};
-use cresset_alerts::Alerts;
+use cresset_alerts::AlertService;
 use tokio_util::sync::CancellationToken;
 
 /// Cancelling `closing` ends the event streams.
-pub(crate) fn routes(alerts: Arc<Alerts>, closing: CancellationToken) -> Router {
+pub(crate) fn routes(alerts: Arc<AlertService>, closing: CancellationToken) -> Router {
     let events = Router::new().route("/events", get(events::stream)).with_state((alerts.clone(), closing));
     Router::new()
         .route("/alerts", get(list::show))

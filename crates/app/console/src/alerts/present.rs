@@ -6,12 +6,12 @@ use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::mark_exercise;
 use cresset_interop::alert::ALERT_MEDIA_TYPE;
-use cresset_matching::Holding;
+use cresset_matching::LocalMatches;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_ui::text::{self, sector_name};
-use cresset_ui::{Map, Tone};
+use cresset_ui::{EuropeMap, StatusTone};
 
 const EXCERPT_CHARS: usize = 140;
 
@@ -21,11 +21,11 @@ pub(crate) trait ShowAlert {
     /// The title, or a placeholder if the alert is unopened TLP:RED or policy withheld the title.
     fn title(&self) -> &str;
     fn severity(&self) -> Option<Severity>;
-    fn tone(&self) -> Tone;
+    fn tone(&self) -> StatusTone;
     /// Sender, kind and sectors.
     fn summary(&self) -> String;
     /// The alert's status at this hub.
-    fn state(&self) -> (Tone, &'static str);
+    fn state(&self) -> (StatusTone, &'static str);
     fn awaits_acknowledgement(&self) -> bool;
 }
 
@@ -46,11 +46,11 @@ impl ShowAlert for AlertEntry {
         self.alert.as_ref().map(|alert| alert.severity)
     }
 
-    fn tone(&self) -> Tone {
+    fn tone(&self) -> StatusTone {
         match self.severity() {
-            Some(Severity::Critical | Severity::High) => Tone::Bad,
-            Some(Severity::Medium) => Tone::Warn,
-            Some(Severity::Low) | None => Tone::Idle,
+            Some(Severity::Critical | Severity::High) => StatusTone::Bad,
+            Some(Severity::Medium) => StatusTone::Warn,
+            Some(Severity::Low) | None => StatusTone::Idle,
         }
     }
 
@@ -66,13 +66,13 @@ impl ShowAlert for AlertEntry {
         parts.join(" · ")
     }
 
-    fn state(&self) -> (Tone, &'static str) {
+    fn state(&self) -> (StatusTone, &'static str) {
         match self {
-            Self { cleared: true, .. } => (Tone::Idle, "All clear"),
-            Self { overdue: true, .. } => (Tone::Bad, "Overdue"),
-            Self { own: true, .. } => (Tone::Info, "Sent"),
-            Self { acknowledged: Some(_), .. } => (Tone::Ok, "Acknowledged"),
-            _ => (Tone::Warn, "Unacknowledged"),
+            Self { cleared: true, .. } => (StatusTone::Idle, "All clear"),
+            Self { overdue: true, .. } => (StatusTone::Bad, "Overdue"),
+            Self { own: true, .. } => (StatusTone::Info, "Sent"),
+            Self { acknowledged: Some(_), .. } => (StatusTone::Ok, "Acknowledged"),
+            _ => (StatusTone::Warn, "Unacknowledged"),
         }
     }
 
@@ -142,15 +142,15 @@ pub(crate) fn holding(
     context: &GatewayContext,
     reader: &Reader<'_>,
     id: &str,
-) -> Result<Option<Holding>, ServiceError> {
+) -> Result<Option<LocalMatches>, ServiceError> {
     let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { return Ok(None) };
     cresset_matching::holding(&context.access, context.hub.id(), reader, &uuid)
 }
 
 /// Draws a sensor's reported geometry. Returns `false` if there is none or it is outside the map.
-pub(crate) fn draw_sensor(map: &mut Map, entry: &AlertEntry) -> bool {
+pub(crate) fn draw_sensor(map: &mut EuropeMap, entry: &AlertEntry) -> bool {
     let sensor = entry.alert.as_ref().and_then(|alert| alert.sensor.as_ref());
     let Some(geometry) = sensor.and_then(|sensor| sensor.geometry.as_ref()) else { return false };
-    let (tone, prefix) = if entry.exercise { (Tone::Info, "Exercise: ") } else { (entry.tone(), "") };
+    let (tone, prefix) = if entry.exercise { (StatusTone::Info, "Exercise: ") } else { (entry.tone(), "") };
     map.geometry(geometry, tone, &format!("{prefix}{}", entry.title()))
 }

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::{Path, State};
-use cresset_alerts::{Alerts, Author, Filter, MessageEntry, MessageForm, MessageKind};
-use cresset_matching::Holding;
-use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, object_id, render, render_with};
+use cresset_alerts::{AlertAuthor, AlertFilter, AlertService, MessageEntry, MessageForm, MessageKind};
+use cresset_matching::LocalMatches;
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, object_id, render, render_with};
 
-use super::forms::{self, Options, finish, prose, reject};
+use super::forms::{self, SelectOptions, finish, prose, reject};
 use super::present::{self, ShowMessage};
 use crate::navigation;
 
@@ -25,8 +25,8 @@ struct ListPage {
 #[template(path = "alerts/ask.html")]
 struct AskPage {
     page: Page,
-    form: Fields,
-    hubs: Options,
+    form: FormFields,
+    hubs: SelectOptions,
 }
 
 #[derive(Template)]
@@ -38,34 +38,34 @@ struct ThreadPage {
     /// URL path and title of the object that the thread is about, if the viewer may see it.
     subject: Option<(String, String)>,
     /// This hub's matching objects, if the subject reveals a value after a private match.
-    holding: Option<Holding>,
-    form: Fields,
+    holding: Option<LocalMatches>,
+    form: FormFields,
 }
 
-pub(super) async fn list(State(alerts): State<Arc<Alerts>>, viewer: Viewer) -> PageResult {
+pub(super) async fn list(State(alerts): State<Arc<AlertService>>, viewer: Viewer) -> PageResult {
     let page = viewer.page(navigation::ALERTS, "Alerts");
-    let filter = Filter { limit: ROWS_MAX, ..Filter::default() };
+    let filter = AlertFilter { limit: ROWS_MAX, ..AlertFilter::default() };
     render(&ListPage { page, messages: viewer.read(move |reader| Ok(alerts.messages(reader, &filter)?)).await? })
 }
 
 /// Shows the form, prefilled from the query parameters `about`, `unit` and `kind`.
-pub(super) async fn new(viewer: Viewer, query: Fields) -> PageResult {
+pub(super) async fn new(viewer: Viewer, query: FormFields) -> PageResult {
     viewer.require_operator()?;
     let kind =
         if query.has("kind", MessageKind::FalsePositive) { MessageKind::FalsePositive } else { MessageKind::Request };
-    let form = Fields::default().with("about", query.text("about")).with("unit", query.text("unit"));
+    let form = FormFields::default().with("about", query.text("about")).with("unit", query.text("unit"));
     ask_page(&viewer, form.with("kind", kind.name()))
 }
 
 pub(super) async fn send(
-    State(alerts): State<Arc<Alerts>>,
+    State(alerts): State<Arc<AlertService>>,
     viewer: Viewer,
     Form { mut fields, .. }: Form,
 ) -> PageResult {
     viewer.require_operator()?;
     let [kind, about, unit, label] = ["kind", "about", "unit", "label"].map(|name| fields.text(name).to_owned());
     let message = MessageForm { kind, about, unit, label, text: prose(&fields, "text"), to: fields.all("to") };
-    match alerts.send_message(&Author::in_console(&viewer.account), message).await {
+    match alerts.send_message(&AlertAuthor::in_console(&viewer.account), message).await {
         Ok(sent) => finish(&viewer, sent.clone(), format!("/alerts/requests/{}", sent.id)),
         Err(error) => {
             reject(&mut fields, error)?;
@@ -74,12 +74,16 @@ pub(super) async fn send(
     }
 }
 
-pub(super) async fn thread(State(alerts): State<Arc<Alerts>>, viewer: Viewer, Path(id): Path<String>) -> PageResult {
-    thread_page(alerts, &viewer, &id, Fields::default()).await
+pub(super) async fn thread(
+    State(alerts): State<Arc<AlertService>>,
+    viewer: Viewer,
+    Path(id): Path<String>,
+) -> PageResult {
+    thread_page(alerts, &viewer, &id, FormFields::default()).await
 }
 
 pub(super) async fn answer(
-    State(alerts): State<Arc<Alerts>>,
+    State(alerts): State<Arc<AlertService>>,
     viewer: Viewer,
     Path(id): Path<String>,
     Form { mut fields, .. }: Form,
@@ -90,7 +94,7 @@ pub(super) async fn answer(
     let text = prose(&fields, "text");
     let label = fields.text("label").to_owned();
     let message = MessageForm { kind, about: about.clone(), text, label, to: fields.all("to"), unit: String::new() };
-    match alerts.send_message(&Author::in_console(&viewer.account), message).await {
+    match alerts.send_message(&AlertAuthor::in_console(&viewer.account), message).await {
         Ok(sent) => finish(&viewer, sent, format!("/alerts/requests/{about}")),
         Err(error) => {
             reject(&mut fields, error)?;
@@ -99,14 +103,14 @@ pub(super) async fn answer(
     }
 }
 
-fn ask_page(viewer: &Viewer, form: Fields) -> PageResult {
+fn ask_page(viewer: &Viewer, form: FormFields) -> PageResult {
     let title = if form.has("kind", MessageKind::FalsePositive) { "Report a false positive" } else { "Ask other hubs" };
     let page = viewer.page(navigation::ALERTS, title);
     let hubs = forms::hubs(&viewer.context().hub);
     render_with(form.status(), &AskPage { page, form, hubs })
 }
 
-async fn thread_page(alerts: Arc<Alerts>, viewer: &Viewer, id: &str, form: Fields) -> PageResult {
+async fn thread_page(alerts: Arc<AlertService>, viewer: &Viewer, id: &str, form: FormFields) -> PageResult {
     let id = object_id(id)?;
     let mut page = viewer.page(navigation::ALERTS, "");
     let context = viewer.context().clone();

@@ -3,14 +3,14 @@
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::fixture::{Right, TestGateway};
+use cresset_gateway::fixture::{TestGateway, TestPermission};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_ui::fixture::{Browser, account};
 use futures::StreamExt;
 
 use crate::fixture;
 
-fn browser(hub: &TestGateway, rights: &[Right]) -> Browser {
+fn browser(hub: &TestGateway, rights: &[TestPermission]) -> Browser {
     let console = fixture::console(&hub.context);
     Browser::signed_in(console.router(), &hub.context, &account(hub, AccountKind::Person, rights))
 }
@@ -19,7 +19,7 @@ fn browser(hub: &TestGateway, rights: &[Right]) -> Browser {
 async fn a_faulty_form_names_its_field_and_keeps_what_was_typed() {
     let hub = TestGateway::start().await;
     let form = [("title", "A <wiper>"), ("severity", "high"), ("sectors", "energy"), ("description", "Two\r\nlines")];
-    let reply = browser(&hub, &[Right::Publishes]).post("/alerts/new", &form).await;
+    let reply = browser(&hub, &[TestPermission::Publishes]).post("/alerts/new", &form).await;
     assert_eq!(reply.status, StatusCode::UNPROCESSABLE_ENTITY);
     for kept in [r##"href="#label""##, r#"value="A &#60;wiper&#62;""#, r#"value="energy" checked"#, "Two\r\nlines"] {
         assert!(reply.text().contains(kept), "{kept}");
@@ -29,7 +29,7 @@ async fn a_faulty_form_names_its_field_and_keeps_what_was_typed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_red_alert_is_opened_on_request_and_absent_for_others() {
     let hub = TestGateway::start().await;
-    let cleared = browser(&hub, &[Right::Publishes, Right::Cleared]);
+    let cleared = browser(&hub, &[TestPermission::Publishes, TestPermission::Cleared]);
     let other = browser(&hub, &[]);
     let id = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e";
     let form = [("id", id), ("title", "Named victim"), ("severity", "high"), ("label", "red"), ("to", "LU")];

@@ -2,11 +2,11 @@
 
 use std::collections::HashMap;
 
-use cresset_ui::Tone;
+use cresset_ui::StatusTone;
 use cresset_ui::text::label;
 use serde_json::Value;
 
-use super::outline::{Prose, shortened};
+use super::outline::{CollapsibleText, shortened};
 
 /// Maximum number of notes and references per advisory, and of remediations per vulnerability.
 const ITEMS_MAX: usize = 8;
@@ -16,16 +16,16 @@ const PRODUCTS_MAX: usize = 40;
 const NAME_CHARS_MAX: usize = 300;
 const PARAGRAPH_CHARS_MAX: usize = 1_200;
 /// Groups the CSAF product statuses under display labels.
-const STATUSES: [(&str, Tone, &[&str]); 4] = [
-    ("Affected", Tone::Bad, &["known_affected", "first_affected", "last_affected"]),
-    ("Fixed", Tone::Ok, &["fixed", "first_fixed", "recommended"]),
-    ("Under investigation", Tone::Warn, &["under_investigation"]),
-    ("Not affected", Tone::Idle, &["known_not_affected"]),
+const STATUSES: [(&str, StatusTone, &[&str]); 4] = [
+    ("Affected", StatusTone::Bad, &["known_affected", "first_affected", "last_affected"]),
+    ("Fixed", StatusTone::Ok, &["fixed", "first_fixed", "recommended"]),
+    ("Under investigation", StatusTone::Warn, &["under_investigation"]),
+    ("Not affected", StatusTone::Idle, &["known_not_affected"]),
 ];
 
 pub(super) struct Advisory {
     pub(super) facts: Vec<(&'static str, String)>,
-    pub(super) notes: Vec<Prose>,
+    pub(super) notes: Vec<CollapsibleText>,
     pub(super) references: Vec<(String, String)>,
     /// Sorted by descending CVSS score.
     pub(super) vulnerabilities: Vec<Vulnerability>,
@@ -40,7 +40,7 @@ pub(super) struct Vulnerability {
     cvss: Option<f64>,
     /// Whether the advisory itself gives a date of exploitation.
     pub(super) is_stated_exploited: bool,
-    pub(super) statuses: Vec<(&'static str, Tone, Products)>,
+    pub(super) statuses: Vec<(&'static str, StatusTone, ProductNameList)>,
     pub(super) remediations: Vec<Remediation>,
     pub(super) remediations_omitted: usize,
 }
@@ -50,11 +50,11 @@ pub(super) struct Remediation {
     pub(super) kind: String,
     pub(super) details: String,
     pub(super) url: String,
-    pub(super) products: Products,
+    pub(super) products: ProductNameList,
 }
 
 #[derive(Clone)]
-pub(super) struct Products {
+pub(super) struct ProductNameList {
     pub(super) names: Vec<String>,
     pub(super) total: usize,
 }
@@ -83,7 +83,7 @@ impl Advisory {
         let mut notes: Vec<&Value> = list(document, "/document/notes").iter().collect();
         notes.retain(|note| text(note, "/category") != "legal_disclaimer");
         notes.sort_by_key(|note| text(note, "/category") != "summary");
-        let note = |note: &Value| Prose::new(text(note, "/title"), text(note, "/text"));
+        let note = |note: &Value| CollapsibleText::new(text(note, "/title"), text(note, "/text"));
         let reference = |it: &Value| ["/summary", "/url"].map(|key| shortened(text(it, key), NAME_CHARS_MAX)).into();
         let vulnerabilities = list(document, "/vulnerabilities").iter().map(|it| Vulnerability::new(it, &tree));
         let mut vulnerabilities: Vec<Vulnerability> = vulnerabilities.collect();
@@ -98,13 +98,14 @@ impl Advisory {
 
     /// Approximate memory use.
     pub(super) fn bytes(&self) -> usize {
-        let names = |products: &Products| products.names.iter().map(|it| size_of::<String>() + it.len()).sum::<usize>();
+        let names =
+            |products: &ProductNameList| products.names.iter().map(|it| size_of::<String>() + it.len()).sum::<usize>();
         let one = |it: &Vulnerability| {
             let statuses: usize = it.statuses.iter().map(|(_, _, products)| names(products)).sum();
             let remedies: usize = it.remediations.iter().map(|one| one.details.len() + names(&one.products)).sum();
             size_of::<Vulnerability>() + it.summary.len() + statuses + remedies
         };
-        self.notes.iter().map(Prose::bytes).chain(self.vulnerabilities.iter().map(one)).sum()
+        self.notes.iter().map(CollapsibleText::bytes).chain(self.vulnerabilities.iter().map(one)).sum()
     }
 }
 
@@ -117,7 +118,7 @@ impl Vulnerability {
         });
         let note = |category: &str| list(item, "/notes").iter().find(|note| text(note, "/category") == category);
         let summary = ["summary", "description", "details"].into_iter().find_map(note);
-        let status = |(name, tone, keys): (&'static str, Tone, &[&str])| {
+        let status = |(name, tone, keys): (&'static str, StatusTone, &[&str])| {
             let ids = keys.iter().flat_map(|key| list(item, &format!("/product_status/{key}")));
             (name, tone, tree.products(ids))
         };
@@ -148,13 +149,13 @@ impl Vulnerability {
     }
 
     /// The score and its rating on the CVSS 3 and 4 severity scale.
-    pub(super) fn severity(&self) -> Option<(Tone, String)> {
+    pub(super) fn severity(&self) -> Option<(StatusTone, String)> {
         let score = self.cvss?;
         let (tone, name) = match score {
-            9.0.. => (Tone::Bad, "Critical"),
-            7.0.. => (Tone::Warn, "High"),
-            4.0.. => (Tone::Info, "Medium"),
-            _ => (Tone::Idle, "Low"),
+            9.0.. => (StatusTone::Bad, "Critical"),
+            7.0.. => (StatusTone::Warn, "High"),
+            4.0.. => (StatusTone::Info, "Medium"),
+            _ => (StatusTone::Idle, "Low"),
         };
         Some((tone, format!("CVSS {score:.1} {name}")))
     }
@@ -175,7 +176,7 @@ impl<'d> ProductTree<'d> {
         }
     }
 
-    fn products<'i>(&self, ids: impl Iterator<Item = &'i Value>) -> Products {
+    fn products<'i>(&self, ids: impl Iterator<Item = &'i Value>) -> ProductNameList {
         let mut names: Vec<&str> = Vec::new();
         for id in ids.filter_map(Value::as_str) {
             names.push(self.names.get(id).copied().unwrap_or(id));
@@ -183,7 +184,7 @@ impl<'d> ProductTree<'d> {
         names.sort_unstable();
         names.dedup();
         let shown = names.iter().take(PRODUCTS_MAX).map(|name| shortened(name, NAME_CHARS_MAX));
-        Products { names: shown.collect(), total: names.len() }
+        ProductNameList { names: shown.collect(), total: names.len() }
     }
 }
 
@@ -219,8 +220,9 @@ mod tests {
                 },
             ],
         }));
-        let severities =
-            Vec::from_iter(advisory.vulnerabilities.iter().map(|it| it.severity().unwrap_or((Tone::Ok, "".into())).1));
+        let severities = Vec::from_iter(
+            advisory.vulnerabilities.iter().map(|it| it.severity().unwrap_or((StatusTone::Ok, "".into())).1),
+        );
         assert_eq!(severities, ["CVSS 9.0 Critical", "CVSS 5.3 Medium", ""]);
         let worst = &advisory.vulnerabilities[0];
         let statuses = Vec::from_iter(worst.statuses.iter().map(|it| format!("{} {}", it.0, it.2.names.join(","))));

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cresset_analysis::exploited::{Catalogue, Exploited};
+use cresset_analysis::exploited::{ExploitedListStore, VulnerabilityCatalogue};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, Memo, Reader};
 use cresset_interop::csaf::CSAF_MEDIA_TYPE;
@@ -14,12 +14,12 @@ use cresset_interop::observable::CveId;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::cti::{Unit, UnitKind};
-use cresset_ui::{Fields, PageError, Pager, Viewer};
+use cresset_ui::{FormFields, PageError, Pager, Viewer};
 
 use super::advisory::{Advisory, Vulnerability};
 use super::indicators::{self as rows, IndicatorRow};
-use super::outline::{Outline, Prose};
-use super::rules::Rule;
+use super::outline::{CollapsibleText, ObjectPageOutline};
+use super::rules::DetectionRuleView;
 use super::units::{self, UnitRow};
 
 const INDICATORS_PER_PAGE: usize = 50;
@@ -28,7 +28,7 @@ const RULES_PER_PAGE: usize = 10;
 
 /// How an object is presented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum PresentationKind {
     Report,
     Advisory,
     Rules,
@@ -39,37 +39,37 @@ pub(super) enum Kind {
 }
 
 /// A summary of a whole object, cached for all viewers who may see the same units.
-pub(super) struct Overview {
-    pub(super) outline: Outline,
+pub(super) struct ObjectOverview {
+    pub(super) outline: ObjectPageOutline,
     pub(super) advisory: Option<Advisory>,
     /// Whether the object has indicators, and so can be converted to MISP and STIX.
     pub(super) has_indicators: bool,
 }
 
 /// One page of an object. At most one of the lists has items.
-pub(super) struct Content {
-    pub(super) kind: Kind,
-    pub(super) overview: Arc<Overview>,
+pub(super) struct PagedObjectContent {
+    pub(super) kind: PresentationKind,
+    pub(super) overview: Arc<ObjectOverview>,
     pub(super) pager: Pager,
     pub(super) indicators: Vec<IndicatorRow>,
-    pub(super) vulnerabilities: Vec<(Vulnerability, Exploitation)>,
-    pub(super) rules: Vec<Rule>,
+    pub(super) vulnerabilities: Vec<(Vulnerability, ExploitationNote)>,
+    pub(super) rules: Vec<DetectionRuleView>,
     pub(super) parts: Vec<UnitRow>,
 }
 
 /// Whether a vulnerability is known to be exploited, and according to which source.
-pub(super) struct Exploitation {
+pub(super) struct ExploitationNote {
     pub(super) is_known: bool,
     pub(super) words: String,
 }
 
-impl Memo for Overview {
+impl Memo for ObjectOverview {
     fn bytes(&self) -> usize {
         self.outline.bytes() + self.advisory.as_ref().map_or(0, Advisory::bytes)
     }
 }
 
-impl Kind {
+impl PresentationKind {
     /// Returns the kind and display name for a media type.
     pub(super) fn of(media_type: &str) -> (Self, &'static str) {
         match media_type {
@@ -99,20 +99,21 @@ impl Kind {
     }
 }
 
-impl Overview {
-    fn new(context: &GatewayContext, shown: &AuthorisedView, kind: Kind) -> Self {
+impl ObjectOverview {
+    fn new(context: &GatewayContext, shown: &AuthorisedView, kind: PresentationKind) -> Self {
         let schema = units::schema(context, shown);
         let view = shown.view();
-        let document = (kind == Kind::Advisory).then(|| context.access.formats().rebuild(view).ok()).flatten();
+        let document =
+            (kind == PresentationKind::Advisory).then(|| context.access.formats().rebuild(view).ok()).flatten();
         let document = document.and_then(|bytes| serde_json::from_slice::<serde_json::Value>(&bytes).ok());
         Self {
-            outline: Outline::new(schema, view.units(), |unit| kind.lists(unit)),
+            outline: ObjectPageOutline::new(schema, view.units(), |unit| kind.lists(unit)),
             advisory: document.as_ref().map(Advisory::new),
             has_indicators: indicators(schema, view).next().is_some(),
         }
     }
 
-    pub(super) fn descriptions(&self) -> &[Prose] {
+    pub(super) fn descriptions(&self) -> &[CollapsibleText] {
         self.advisory.as_ref().map_or(self.outline.descriptions.as_slice(), |advisory| &advisory.notes)
     }
 
@@ -121,32 +122,34 @@ impl Overview {
     }
 }
 
-impl Content {
+impl PagedObjectContent {
     /// Builds the requested page. With `as_parts`, lists all units instead of using the type-specific layout.
     pub(super) fn new(
         viewer: &Viewer,
-        exploited: &Exploited,
+        exploited: &ExploitedListStore,
         reader: &Reader<'_>,
         shown: &AuthorisedView,
-        request: &Fields,
+        request: &FormFields,
         as_parts: bool,
         is_opened: bool,
     ) -> Result<Self, PageError> {
         let context = viewer.context();
-        let (kind, _) = Kind::of(&shown.view().share().media_type);
+        let (kind, _) = PresentationKind::of(&shown.view().share().media_type);
         let all = shown.view().units();
-        let overview = reader.memoise(shown.grant(), || Overview::new(context, shown, kind));
-        let is_unreadable = kind == Kind::Advisory && overview.advisory.is_none();
-        let kind = if as_parts || is_unreadable { Kind::Other } else { kind };
+        let overview = reader.memoise(shown.grant(), || ObjectOverview::new(context, shown, kind));
+        let is_unreadable = kind == PresentationKind::Advisory && overview.advisory.is_none();
+        let kind = if as_parts || is_unreadable { PresentationKind::Other } else { kind };
         let vulnerabilities = overview.advisory.as_ref().map(|it| it.vulnerabilities.as_slice()).unwrap_or_default();
         let listed = &overview.outline.listed;
         let pager = match kind {
-            Kind::Report | Kind::Events | Kind::File => {
+            PresentationKind::Report | PresentationKind::Events | PresentationKind::File => {
                 Pager::of(request, listed.len(), INDICATORS_PER_PAGE, is_opened)
             }
-            Kind::Advisory => Pager::of(request, vulnerabilities.len(), VULNERABILITIES_PER_PAGE, is_opened),
-            Kind::Rules => Pager::of(request, listed.len(), RULES_PER_PAGE, is_opened),
-            Kind::Other => Pager::new(request, all.len(), is_opened),
+            PresentationKind::Advisory => {
+                Pager::of(request, vulnerabilities.len(), VULNERABILITIES_PER_PAGE, is_opened)
+            }
+            PresentationKind::Rules => Pager::of(request, listed.len(), RULES_PER_PAGE, is_opened),
+            PresentationKind::Other => Pager::new(request, all.len(), is_opened),
         };
         let range = pager.range();
         let positions = listed.get(pager.range()).unwrap_or_default();
@@ -160,39 +163,41 @@ impl Content {
             parts: Vec::new(),
         };
         match kind {
-            Kind::Report => content.indicators = rows::rows(context, reader, shown, positions)?,
-            Kind::Events => {
+            PresentationKind::Report => content.indicators = rows::rows(context, reader, shown, positions)?,
+            PresentationKind::Events => {
                 content.indicators = rows::rows(context, reader, shown, positions)?;
                 rows::add_events(context, shown, &mut content.indicators);
             }
-            Kind::Advisory => {
+            PresentationKind::Advisory => {
                 let catalogue = exploited.catalogue()?;
                 let now = context.hub.now();
                 let mut rated =
-                    Vec::from_iter(vulnerabilities.iter().map(|it| (it, Exploitation::new(&catalogue, it, now))));
+                    Vec::from_iter(vulnerabilities.iter().map(|it| (it, ExploitationNote::new(&catalogue, it, now))));
                 // List exploited vulnerabilities first, regardless of severity.
                 rated.sort_by_key(|(_, exploitation)| !exploitation.is_known);
                 let on_page = rated.into_iter().skip(range.start).take(range.len());
                 content.vulnerabilities = on_page.map(|(it, exploitation)| (it.clone(), exploitation)).collect();
             }
-            Kind::Rules => content.rules = all.at(positions.iter().copied()).map(|unit| Rule::new(&unit)).collect(),
-            Kind::File => {}
-            Kind::Other => content.parts = units::rows(context, shown, range),
+            PresentationKind::Rules => {
+                content.rules = all.at(positions.iter().copied()).map(|unit| DetectionRuleView::new(&unit)).collect()
+            }
+            PresentationKind::File => {}
+            PresentationKind::Other => content.parts = units::rows(context, shown, range),
         }
         Ok(content)
     }
 
     pub(super) fn is_events(&self) -> bool {
-        self.kind == Kind::Events
+        self.kind == PresentationKind::Events
     }
 
     pub(super) fn is_parts(&self) -> bool {
-        self.kind == Kind::Other
+        self.kind == PresentationKind::Other
     }
 }
 
-impl Exploitation {
-    fn new(catalogue: &Catalogue, vulnerability: &Vulnerability, now: UnixSeconds) -> Self {
+impl ExploitationNote {
+    fn new(catalogue: &VulnerabilityCatalogue, vulnerability: &Vulnerability, now: UnixSeconds) -> Self {
         let cve = vulnerability.cve.as_deref().and_then(CveId::read);
         let listed = cve.as_ref().and_then(|cve| catalogue.lookup(cve).known());
         let words = match (listed, catalogue.warning(now)) {

@@ -8,7 +8,7 @@ use cresset_interop::files::{FileKind, file_of};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::{Formats, short_name};
-use cresset_ui::{Fields, PageError, PageResult, Viewer, file_response, object_id};
+use cresset_ui::{FormFields, PageError, PageResult, Viewer, file_response, object_id};
 use tokio::time::Instant;
 
 /// Conversion targets as `(media type, query value, display name)`.
@@ -23,7 +23,7 @@ pub(super) fn conversions(media_type: &str) -> Vec<(&'static str, &'static str)>
 }
 
 /// TLP:RED is never exported.
-pub(super) async fn download(viewer: Viewer, Path(uuid): Path<String>, request: Fields) -> PageResult {
+pub(super) async fn download(viewer: Viewer, Path(uuid): Path<String>, request: FormFields) -> PageResult {
     let started = Instant::now();
     let id = object_id(&uuid)?;
     let context = viewer.context().clone();

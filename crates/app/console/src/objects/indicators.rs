@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, Reader};
-use cresset_hub::detection::Detector;
+use cresset_hub::detection::IndicatorAssessor;
 use cresset_interop::indicator::{Indicator, indicators};
 use cresset_interop::observable::values_in;
 use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
@@ -24,11 +24,11 @@ pub(super) struct IndicatorRow {
     pub(super) score: Option<u8>,
     /// Why the indicator is not used for detection, or how many hubs report it.
     pub(super) verdict: String,
-    pub(super) event: Option<Event>,
+    pub(super) event: Option<IntelMqEventDetails>,
 }
 
 /// The details of an IntelMQ event other than its main value.
-pub(super) struct Event {
+pub(super) struct IntelMqEventDetails {
     pub(super) time: String,
     pub(super) classification: String,
     pub(super) malware: Option<String>,
@@ -48,7 +48,7 @@ pub(super) fn rows(
     // A unit is at most one indicator, so the rest of a large object need not be read.
     let all = indicators(units::schema(context, shown), shown.view()).take(positions.last().map_or(0, |at| at + 1));
     let on_page: Vec<Indicator> = all.filter(|it| it.to_detect && by_uuid.contains_key(&it.uuid)).collect();
-    let detector = Detector::new(reader, &context.sightings)?.with_scores();
+    let detector = IndicatorAssessor::new(reader, &context.sightings)?.with_scores();
     for (indicator, decision) in on_page.iter().zip(detector.decide_each(Some(shown.handle()), &on_page)?) {
         let Some(row) = by_uuid.get_mut(&indicator.uuid) else { continue };
         row.score = decision.is_fit().then_some(decision.score);
@@ -71,8 +71,8 @@ pub(super) fn add_events(context: &GatewayContext, shown: &AuthorisedView, rows:
         let Some(PathStep::Uuid(id)) = unit.attributes.first().and_then(|field| field.path.get(1)) else { continue };
         let Some(row) = rows.get_mut(id) else { continue };
         if unit.uuid.is_some() {
-            row.event = Some(Event::new(&unit));
-            row.unit.remarks = Event::remarks(&unit);
+            row.event = Some(IntelMqEventDetails::new(&unit));
+            row.unit.remarks = IntelMqEventDetails::remarks(&unit);
         } else if let Some(event) = &mut row.event
             && unit.kind == UnitKind::Attribute
             // A victim's address could be mistaken for the attacker's here, so only the full unit list shows it.
@@ -83,7 +83,7 @@ pub(super) fn add_events(context: &GatewayContext, shown: &AuthorisedView, rows:
     }
 }
 
-impl Event {
+impl IntelMqEventDetails {
     fn new(unit: &Unit) -> Self {
         let time = short(unit, "time.source").or_else(|| short(unit, "time.observation")).unwrap_or_default();
         Self {

@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::routing::{get, post};
-use cresset_analysis::exploited::Exploited;
+use cresset_analysis::exploited::ExploitedListStore;
 use cresset_gateway::GatewayContext;
 
 pub(crate) fn routes(context: &GatewayContext) -> Router {
@@ -30,5 +30,5 @@ pub(crate) fn routes(context: &GatewayContext) -> Router {
         .route("/objects/{uuid}/parts", get(object::parts).post(object::red_parts))
         .route("/objects/{uuid}/download", get(download::download))
         .route("/objects/{uuid}/sightings", post(sightings::report))
-        .with_state(Arc::new(Exploited::new(context)))
+        .with_state(Arc::new(ExploitedListStore::new(context)))
 }

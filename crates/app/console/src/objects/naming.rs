@@ -1,7 +1,7 @@
 //! Looks up an object's title and origin for display.
 
 use cresset_gateway::HubInfo;
-use cresset_hub::access::{Grant, ObjectHandle, Reader};
+use cresset_hub::access::{ObjectHandle, ReadGrant, Reader};
 use cresset_hub::text::mark_exercise;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
@@ -14,13 +14,13 @@ use super::units::UNTITLED;
 pub(super) const CLOSED: &str = "Opens on request";
 
 /// The newest version of an object, withdrawn or not, with its title and TLP.
-pub(super) struct Named {
+pub(super) struct TitledObject {
     pub(super) handle: ObjectHandle,
     pub(super) title: String,
     pub(super) tlp: Tlp,
 }
 
-impl Named {
+impl TitledObject {
     /// Returns `None` if the object is absent, hidden or destroyed. Never reads TLP:RED content.
     pub(super) fn new(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<Self>, StoreError> {
         let Some(handle) = reader.versions(id)?.pop() else { return Ok(None) };
@@ -33,12 +33,16 @@ impl Named {
             None if handle.is_withdrawn => "TLP:RED object",
             None => CLOSED,
         };
-        Ok(Some(Self { title: mark_exercise(title, open.as_ref().is_some_and(Grant::shows_exercise)), handle, tlp }))
+        Ok(Some(Self {
+            title: mark_exercise(title, open.as_ref().is_some_and(ReadGrant::shows_exercise)),
+            handle,
+            tlp,
+        }))
     }
 }
 
 /// The country of the hub that published an object, unless policy withholds it.
-pub(super) fn origin(hub: &HubInfo, handle: &ObjectHandle, grant: &Grant) -> String {
+pub(super) fn origin(hub: &HubInfo, handle: &ObjectHandle, grant: &ReadGrant) -> String {
     let snapshot = hub.membership();
     let origin = snapshot.roster.hub(&handle.origin).filter(|_| !grant.is_anonymous());
     origin.map_or_else(|| "Not named".to_owned(), |origin| country(origin.country))

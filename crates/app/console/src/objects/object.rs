@@ -5,12 +5,12 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
-use cresset_analysis::exploited::Exploited;
-use cresset_analysis::pages::{Related, SEARCH};
+use cresset_analysis::exploited::ExploitedListStore;
+use cresset_analysis::pages::{RelatedObjectsCard, SEARCH};
 use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::{AnchoringSummary, AuthorisedView, ObjectHandle, Reader};
 use cresset_hub::catalog::source_name;
-use cresset_hub::log::anchoring::Level;
+use cresset_hub::log::anchoring::AnchoringLevel;
 use cresset_interop::alert::ALERT_MEDIA_TYPE;
 use cresset_interop::attachment::ATTACHMENT_MEDIA_TYPE;
 use cresset_interop::fields::of_object;
@@ -18,14 +18,14 @@ use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::schema::FieldRoles;
 use cresset_ui::text::counted;
-use cresset_ui::{Fields, Form, Page, PageError, PageResult, Tone, Viewer, object_id, render};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, StatusTone, Viewer, object_id, render};
 use tokio::time::Instant;
 
-use super::content::{Content, Kind};
+use super::content::{PagedObjectContent, PresentationKind};
 use super::download::conversions;
-use super::naming::{CLOSED, Named, origin};
-use super::outline::{Names, shortened};
-use super::sightings::{Sightings, Tally};
+use super::naming::{CLOSED, TitledObject, origin};
+use super::outline::{TopicNameList, shortened};
+use super::sightings::{ObjectSightingCounts, SightingRowCounts};
 use super::units::{self, UnitRow};
 
 const VERSIONS_MAX: usize = 20;
@@ -41,18 +41,18 @@ struct ObjectPage {
     /// Whether the object has TLP:RED content that the viewer may open but has not opened yet.
     has_closed_red: bool,
     /// `None` if the whole object is unopened TLP:RED.
-    details: Option<Details>,
-    related: Option<Related>,
+    details: Option<ObjectPageDetails>,
+    related: Option<RelatedObjectsCard>,
 }
 
-struct Details {
+struct ObjectPageDetails {
     title: String,
     /// The display name of the object's type, such as "Security advisory".
     what: &'static str,
     may_concern_constituents: bool,
     tlp: Tlp,
     limits: Vec<String>,
-    content: Content,
+    content: PagedObjectContent,
     conversions: Vec<(&'static str, &'static str)>,
     /// The object's date, as its author wrote it.
     date: String,
@@ -65,17 +65,17 @@ struct Details {
     is_imported: bool,
     /// The log origin and leaf index; `None` if they would identify an anonymous publisher.
     leaf: Option<(String, u64)>,
-    anchoring: (Tone, String),
+    anchoring: (StatusTone, String),
     versions: Vec<ObjectHandle>,
-    sightings: Sightings,
-    inputs: Vec<Named>,
+    sightings: ObjectSightingCounts,
+    inputs: Vec<TitledObject>,
 }
 
-type ExploitedState = State<Arc<Exploited>>;
+type ExploitedState = State<Arc<ExploitedListStore>>;
 
-struct Request {
-    exploited: Arc<Exploited>,
-    fields: Fields,
+struct ObjectPageRequest {
+    exploited: Arc<ExploitedListStore>,
+    fields: FormFields,
     as_parts: bool,
     opens_red: bool,
 }
@@ -84,9 +84,9 @@ pub(super) async fn show(
     State(exploited): ExploitedState,
     viewer: Viewer,
     Path(uuid): Path<String>,
-    fields: Fields,
+    fields: FormFields,
 ) -> PageResult {
-    page(viewer, &uuid, Request { exploited, fields, as_parts: false, opens_red: false }).await
+    page(viewer, &uuid, ObjectPageRequest { exploited, fields, as_parts: false, opens_red: false }).await
 }
 
 /// Opening TLP:RED requires a POST, so that a link or prefetch cannot cause a logged read.
@@ -96,16 +96,16 @@ pub(super) async fn open_red(
     Path(uuid): Path<String>,
     Form { fields, .. }: Form,
 ) -> PageResult {
-    page(viewer, &uuid, Request { exploited, fields, as_parts: false, opens_red: true }).await
+    page(viewer, &uuid, ObjectPageRequest { exploited, fields, as_parts: false, opens_red: true }).await
 }
 
 pub(super) async fn parts(
     State(exploited): ExploitedState,
     viewer: Viewer,
     Path(uuid): Path<String>,
-    fields: Fields,
+    fields: FormFields,
 ) -> PageResult {
-    page(viewer, &uuid, Request { exploited, fields, as_parts: true, opens_red: false }).await
+    page(viewer, &uuid, ObjectPageRequest { exploited, fields, as_parts: true, opens_red: false }).await
 }
 
 pub(super) async fn red_parts(
@@ -114,10 +114,10 @@ pub(super) async fn red_parts(
     Path(uuid): Path<String>,
     Form { fields, .. }: Form,
 ) -> PageResult {
-    page(viewer, &uuid, Request { exploited, fields, as_parts: true, opens_red: true }).await
+    page(viewer, &uuid, ObjectPageRequest { exploited, fields, as_parts: true, opens_red: true }).await
 }
 
-async fn page(viewer: Viewer, uuid: &str, request: Request) -> PageResult {
+async fn page(viewer: Viewer, uuid: &str, request: ObjectPageRequest) -> PageResult {
     let started = Instant::now();
     let id = object_id(uuid)?;
     let person = viewer.clone();
@@ -132,12 +132,13 @@ async fn page(viewer: Viewer, uuid: &str, request: Request) -> PageResult {
         if handle.media_type() == Some(ATTACHMENT_MEDIA_TYPE) && !request.as_parts && !has_red {
             return Ok(Some(Redirect::to(&format!("/attachments/{}", id.hyphenated())).into_response()));
         }
-        let request = Request { opens_red: has_red && request.opens_red, ..request };
+        let request = ObjectPageRequest { opens_red: has_red && request.opens_red, ..request };
         let shown = if request.opens_red { reader.open(&handle)? } else { quiet.open(&handle)? };
         let reader = if request.opens_red { reader } else { &quiet };
-        let related = shown.as_ref().filter(|_| !request.as_parts).map(|shown| Related::new(&person, reader, shown));
+        let related =
+            shown.as_ref().filter(|_| !request.as_parts).map(|shown| RelatedObjectsCard::new(&person, reader, shown));
         let related = related.transpose()?;
-        let details = shown.map(|shown| Details::new(&person, reader, &shown, &request)).transpose()?;
+        let details = shown.map(|shown| ObjectPageDetails::new(&person, reader, &shown, &request)).transpose()?;
         let has_closed_red = has_red && !request.opens_red;
         if !has_closed_red && details.is_none() {
             return Ok(None);
@@ -162,13 +163,18 @@ async fn page(viewer: Viewer, uuid: &str, request: Request) -> PageResult {
 
 impl ObjectPage {
     /// The page of a topic or a tag.
-    fn url_of(&self, names: &Names, name: &str) -> String {
+    fn url_of(&self, names: &TopicNameList, name: &str) -> String {
         names.kind.map_or_else(|| self.page.tag_url(name), |kind| self.page.topic_url(kind.name(), name))
     }
 }
 
-impl Details {
-    fn new(viewer: &Viewer, reader: &Reader<'_>, shown: &AuthorisedView, request: &Request) -> Result<Self, PageError> {
+impl ObjectPageDetails {
+    fn new(
+        viewer: &Viewer,
+        reader: &Reader<'_>,
+        shown: &AuthorisedView,
+        request: &ObjectPageRequest,
+    ) -> Result<Self, PageError> {
         let context = viewer.context();
         let handle = shown.handle();
         let grant = shown.grant();
@@ -183,13 +189,13 @@ impl Details {
         }
         let mut inputs = Vec::new();
         for input in reader.inputs(handle)? {
-            inputs.extend(Named::new(reader, &input.object.uuid)?);
+            inputs.extend(TitledObject::new(reader, &input.object.uuid)?);
         }
         let schema = units::schema(context, shown);
         let all = shown.view().units();
         let media_type = shown.view().share().media_type.as_str();
-        let (kind, what) = Kind::of(media_type);
-        let content = Content::new(
+        let (kind, what) = PresentationKind::of(media_type);
+        let content = PagedObjectContent::new(
             viewer,
             &request.exploited,
             reader,
@@ -216,12 +222,12 @@ impl Details {
             leaf: log.map(|log| (log.origin.to_string(), handle.object.index.0)),
             anchoring: anchoring(context.access.anchoring(handle)?),
             versions,
-            sightings: Sightings::new(context, context.sightings.visible(reader, handle)?),
+            sightings: ObjectSightingCounts::new(context, context.sightings.visible(reader, handle)?),
             inputs,
         })
     }
 
-    fn sightings_of(&self, unit: &UnitRow) -> Tally {
+    fn sightings_of(&self, unit: &UnitRow) -> SightingRowCounts {
         unit.uuid.and_then(|uuid| self.sightings.by_unit.get(&uuid).copied()).unwrap_or_default()
     }
 
@@ -231,11 +237,13 @@ impl Details {
     }
 }
 
-fn anchoring(summary: AnchoringSummary) -> (Tone, String) {
+fn anchoring(summary: AnchoringSummary) -> (StatusTone, String) {
     match summary.level {
-        Level::Confirmed => (Tone::Ok, format!("Confirmed by {}", counted(summary.confirmed_by, "other state"))),
-        Level::Signed => (Tone::Info, "Signed by its hub".to_owned()),
-        Level::Pending => (Tone::Idle, "Not signed yet".to_owned()),
-        Level::Held => (Tone::Bad, "Its hub's records conflict".to_owned()),
+        AnchoringLevel::Confirmed => {
+            (StatusTone::Ok, format!("Confirmed by {}", counted(summary.confirmed_by, "other state")))
+        }
+        AnchoringLevel::Signed => (StatusTone::Info, "Signed by its hub".to_owned()),
+        AnchoringLevel::Pending => (StatusTone::Idle, "Not signed yet".to_owned()),
+        AnchoringLevel::Held => (StatusTone::Bad, "Its hub's records conflict".to_owned()),
     }
 }

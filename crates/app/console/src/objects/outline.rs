@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_hub::text::clean;
 use cresset_interop::fields::text;
 use cresset_interop::json::keys;
-use cresset_interop::passage::{Place, passages};
+use cresset_interop::passage::{PassageKind, passages};
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_protocol::object::marking::Tlp;
@@ -36,16 +36,16 @@ const DESCRIBING: [(&str, &str); 11] = [
     ("malware", "description"),
 ];
 
-pub(super) struct Outline {
-    pub(super) descriptions: Vec<Prose>,
+pub(super) struct ObjectPageOutline {
+    pub(super) descriptions: Vec<CollapsibleText>,
     /// Topics by kind, then tags.
-    pub(super) names: Vec<Names>,
+    pub(super) names: Vec<TopicNameList>,
     /// The positions of the units that the page lists.
     pub(super) listed: Vec<usize>,
 }
 
 /// Untrusted free text, prepared for display.
-pub(super) struct Prose {
+pub(super) struct CollapsibleText {
     pub(super) heading: String,
     pub(super) lead: String,
     /// The text after `lead`, initially collapsed.
@@ -56,7 +56,7 @@ pub(super) struct Prose {
 }
 
 /// The topics of one kind, or the tags.
-pub(super) struct Names {
+pub(super) struct TopicNameList {
     /// `None` for tags.
     pub(super) kind: Option<TopicKind>,
     pub(super) shown: Vec<String>,
@@ -64,7 +64,7 @@ pub(super) struct Names {
     pub(super) omitted: usize,
 }
 
-impl Outline {
+impl ObjectPageOutline {
     /// Reads every unit once.
     pub(super) fn new(schema: &dyn Schema, units: &Units, is_listed: impl Fn(&Unit) -> bool) -> Self {
         let mut topics = BTreeSet::<Topic>::new();
@@ -80,7 +80,7 @@ impl Outline {
             listed.extend(is_listed(&unit).then_some(position));
             for passage in passages(schema, &unit) {
                 let named = Topic::all_in(&passage);
-                if passage.place == Place::Tag && named.is_empty() && is_listed_tag(&passage.text) {
+                if passage.place == PassageKind::Tag && named.is_empty() && is_listed_tag(&passage.text) {
                     tags.insert(passage.text.into_owned());
                 }
                 for topic in named {
@@ -99,9 +99,12 @@ impl Outline {
             }
         }
         let of_kind = |kind: TopicKind| {
-            Names::new(Some(kind), topics.iter().filter(|topic| topic.kind == kind).map(|topic| topic.name.clone()))
+            TopicNameList::new(
+                Some(kind),
+                topics.iter().filter(|topic| topic.kind == kind).map(|topic| topic.name.clone()),
+            )
         };
-        let names = TopicKind::ALL.into_iter().map(of_kind).chain([Names::new(None, tags.into_iter())]);
+        let names = TopicKind::ALL.into_iter().map(of_kind).chain([TopicNameList::new(None, tags.into_iter())]);
         let names = names.filter(|names| !names.shown.is_empty()).collect();
         Self { descriptions: descriptions.into_values().collect(), names, listed }
     }
@@ -110,7 +113,9 @@ impl Outline {
     pub(super) fn bytes(&self) -> usize {
         let names = self.names.iter().flat_map(|names| names.shown.iter().chain(&names.folded));
         let names: usize = names.map(|name| size_of::<String>() + name.len()).sum();
-        names + size_of_val(self.listed.as_slice()) + self.descriptions.iter().map(Prose::bytes).sum::<usize>()
+        names
+            + size_of_val(self.listed.as_slice())
+            + self.descriptions.iter().map(CollapsibleText::bytes).sum::<usize>()
     }
 }
 
@@ -130,13 +135,13 @@ fn is_listed_tag(tag: &str) -> bool {
 }
 
 /// Returns the unit's description and its rank in [`DESCRIBING`].
-fn description(unit: &Unit) -> Option<(usize, Prose)> {
+fn description(unit: &Unit) -> Option<(usize, CollapsibleText)> {
     let (rank, (_, key)) = DESCRIBING.into_iter().enumerate().find(|(_, (name, _))| unit.type_name == *name)?;
     let body = field(unit, key)?;
-    Some((rank, Prose::new(&field(unit, "name").unwrap_or_default(), &body)))
+    Some((rank, CollapsibleText::new(&field(unit, "name").unwrap_or_default(), &body)))
 }
 
-impl Prose {
+impl CollapsibleText {
     pub(super) fn new(heading: &str, text: &str) -> Self {
         let (kept, is_cut) = lines(text.trim(), TEXT_CHARS_MAX);
         let end = match kept.char_indices().nth(LEAD_CHARS_MAX) {
@@ -166,7 +171,7 @@ pub(super) fn shortened(text: &str, chars_max: usize) -> String {
     kept.replace('\n', " ") + if is_cut { "…" } else { "" }
 }
 
-impl Names {
+impl TopicNameList {
     fn new(kind: Option<TopicKind>, mut all: impl Iterator<Item = String>) -> Self {
         let shown = all.by_ref().take(NAMES_SHOWN).collect();
         let folded = all.by_ref().take(NAMES_MAX - NAMES_SHOWN).collect();
@@ -192,10 +197,10 @@ mod tests {
 
     #[test]
     fn a_long_text_is_folded_between_words_and_then_cut() {
-        let prose = Prose::new("", &"äther ".repeat(TEXT_CHARS_MAX));
+        let prose = CollapsibleText::new("", &"äther ".repeat(TEXT_CHARS_MAX));
         assert!(prose.lead.ends_with("äther") && prose.rest.starts_with("äther") && prose.is_cut);
         assert!(prose.lead.chars().count() <= LEAD_CHARS_MAX);
-        let prose = Prose::new("", "one\r\n\ttwo\u{1b}");
+        let prose = CollapsibleText::new("", "one\r\n\ttwo\u{1b}");
         assert_eq!((prose.lead.as_str(), prose.rest.as_str(), prose.is_cut), ("one\n    two\\u{1b}", "", false));
     }
 }

@@ -2,10 +2,10 @@
 
 use axum::http::StatusCode;
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::fixture::{Right, TestGateway};
+use cresset_gateway::fixture::{TestGateway, TestPermission};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_ui::fixture::{Browser, account};
-use cresset_ui::{Layout, Pivot, Site};
+use cresset_ui::{ConsoleSite, Layout, Pivot};
 use serde_json::json;
 
 use crate::fixture;
@@ -28,7 +28,7 @@ async fn publish(hub: &TestGateway, number: u8, title: &str, label: &str) {
     hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
 }
 
-fn sign_in(hub: &TestGateway, rights: &[Right]) -> Browser {
+fn sign_in(hub: &TestGateway, rights: &[TestPermission]) -> Browser {
     let console = fixture::console(&hub.context);
     Browser::signed_in(console.router(), &hub.context, &account(hub, AccountKind::Person, rights))
 }
@@ -36,12 +36,12 @@ fn sign_in(hub: &TestGateway, rights: &[Right]) -> Browser {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_value_has_a_page_that_hidden_objects_do_not_change_and_takes_a_sighting() {
     let hub = TestGateway::start().await;
-    let operator = sign_in(&hub, &[Right::Publishes, Right::Cleared]);
+    let operator = sign_in(&hub, &[TestPermission::Publishes, TestPermission::Cleared]);
     let analyst = sign_in(&hub, &[]);
     publish(&hub, 1, "<i>First wave", "tlp:green").await;
     publish(&hub, 2, "Second wave", "tlp:green").await;
     // Another process of the hub makes the same links.
-    let pivots = Site::new(&hub.context, None, Layout::default()).pivots;
+    let pivots = ConsoleSite::new(&hub.context, None, Layout::default()).pivots;
     let path = pivots.url(&Pivot::Value("lure[.]example".into()));
     let page = operator.get(&path).await.text();
     let actor = pivots.url(&Pivot::Topic("actor:<b>Heron".into()));

@@ -14,7 +14,7 @@ const SOURCE_CHARS_MAX: usize = 20_000;
 const SIGMA_KEYS: [&str; 8] =
     ["description", "level", "status", "logsource", "falsepositives", "author", "date", "modified"];
 
-pub(super) struct Rule {
+pub(super) struct DetectionRuleView {
     pub(super) name: String,
     pub(super) tlp: Tlp,
     pub(super) meta: Vec<(String, String)>,
@@ -24,7 +24,7 @@ pub(super) struct Rule {
     pub(super) is_cut: bool,
 }
 
-impl Rule {
+impl DetectionRuleView {
     pub(super) fn new(unit: &Unit) -> Self {
         let [name, text, mentions] = ["name", "text", "mentions"].map(|key| field(unit, key).unwrap_or_default());
         let (source, is_cut) = lines(text.trim_matches(['\r', '\n']), SOURCE_CHARS_MAX);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect};
 use cresset_gateway::GatewayContext;
-use cresset_hub::sightings::{Authority, Reporter, VisibleSighting};
+use cresset_hub::sightings::{SightingAuthority, SightingReporter, VisibleSighting};
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
@@ -15,13 +15,13 @@ use cresset_ui::{Form, PageError, PageResult, Viewer, object_id};
 const SOURCE: &str = "console";
 
 #[derive(Default)]
-pub(super) struct Sightings {
-    pub(super) by_reporter: BTreeMap<String, Tally>,
-    pub(super) by_unit: BTreeMap<ObjectUuid, Tally>,
+pub(super) struct ObjectSightingCounts {
+    pub(super) by_reporter: BTreeMap<String, SightingRowCounts>,
+    pub(super) by_unit: BTreeMap<ObjectUuid, SightingRowCounts>,
 }
 
 #[derive(Clone, Copy, Default)]
-pub(super) struct Tally {
+pub(super) struct SightingRowCounts {
     pub(super) seen: u64,
     pub(super) false_positives: u64,
     pub(super) last: UnixSeconds,
@@ -31,25 +31,25 @@ pub(super) struct Tally {
 
 /// The action of a form button. The button's name selects the action, and its value selects the indicator.
 #[derive(Clone, Copy)]
-enum Action {
+enum SightingFormAction {
     Report(SightingKind),
     UndoFalsePositive,
 }
 
-const ACTIONS: [(&str, Action); 3] = [
-    ("seen", Action::Report(SightingKind::Seen)),
-    ("false-positive", Action::Report(SightingKind::FalsePositive)),
-    ("undo", Action::UndoFalsePositive),
+const ACTIONS: [(&str, SightingFormAction); 3] = [
+    ("seen", SightingFormAction::Report(SightingKind::Seen)),
+    ("false-positive", SightingFormAction::Report(SightingKind::FalsePositive)),
+    ("undo", SightingFormAction::UndoFalsePositive),
 ];
 
-impl Sightings {
+impl ObjectSightingCounts {
     pub(super) fn new(context: &GatewayContext, visible: Vec<VisibleSighting>) -> Self {
         let snapshot = context.hub.membership();
         let mut tallies = Self::default();
         for one in visible {
             let reporter = match &one.reported.reporter {
-                Reporter::Account { .. } => "This hub".to_owned(),
-                Reporter::Hub { hub, .. } => {
+                SightingReporter::Account { .. } => "This hub".to_owned(),
+                SightingReporter::Hub { hub, .. } => {
                     let hub = snapshot.roster.hub(hub).filter(|_| one.is_attributable);
                     hub.map_or_else(|| "Not named".to_owned(), |hub| country(hub.country))
                 }
@@ -68,7 +68,7 @@ impl Sightings {
 }
 
 fn is_own_false_positive(one: &VisibleSighting) -> bool {
-    one.reported.authority == Authority::Hub && one.reported.sighting.kind == SightingKind::FalsePositive
+    one.reported.authority == SightingAuthority::Hub && one.reported.sighting.kind == SightingKind::FalsePositive
 }
 
 pub(super) async fn report(viewer: Viewer, Path(uuid): Path<String>, Form { fields, .. }: Form) -> PageResult {
@@ -90,13 +90,13 @@ pub(super) async fn report(viewer: Viewer, Path(uuid): Path<String>, Form { fiel
         let sightings = &context.sightings;
         let principal = reader.principal();
         match action {
-            Action::Report(kind) => {
+            SightingFormAction::Report(kind) => {
                 let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
                 let seen = context.hub.now();
                 let sighting = Sighting { uuid, event, attribute, seen, kind };
                 sightings.report(principal, vec![(sighting, SOURCE.to_owned())])?;
             }
-            Action::UndoFalsePositive => {
+            SightingFormAction::UndoFalsePositive => {
                 let own = sightings.visible(reader, shown.handle())?.into_iter().filter(is_own_false_positive);
                 for sighting in own.map(|one| one.reported.sighting).filter(|it| it.attribute == attribute) {
                     sightings.remove_own(principal, &sighting.uuid, |uuid| *uuid == sighting.uuid)?;

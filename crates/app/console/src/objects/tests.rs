@@ -1,9 +1,9 @@
 //! The pages of objects of each kind, with sightings and downloads.
 
 use axum::http::StatusCode;
-use cresset_analysis::exploited::Exploited;
+use cresset_analysis::exploited::ExploitedListStore;
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::fixture::{Right, TestGateway};
+use cresset_gateway::fixture::{TestGateway, TestPermission};
 use cresset_hub::publish::request::PublishQuery;
 use cresset_test_support::{data, files_under};
 use cresset_ui::fixture::{Browser, account};
@@ -13,7 +13,7 @@ use crate::fixture;
 
 const EVENT: &str = "5f1c2d8e-0d3c-4a3d-9f5e-000000000001";
 
-fn browser(hub: &TestGateway, rights: &[Right]) -> Browser {
+fn browser(hub: &TestGateway, rights: &[TestPermission]) -> Browser {
     let console = fixture::console(&hub.context);
     Browser::signed_in(console.router(), &hub.context, &account(hub, AccountKind::Person, rights))
 }
@@ -68,7 +68,7 @@ async fn a_report_has_its_summary_and_paged_indicators_without_what_is_hidden() 
     assert!(!first.contains("host50") && !first.contains("False positive</button>"));
     // A viewer with TLP:RED clearance loads the whole object into the cache.
     assert_has(
-        &browser(&hub, &[Right::Cleared]).post(&path, &[("page", "2")]).await.text(),
+        &browser(&hub, &[TestPermission::Cleared]).post(&path, &[("page", "2")]).await.text(),
         &["Secret Bear", "host60"],
     );
     for target in ["?page=2", "/parts", "/download", "/download?as=stix"] {
@@ -82,7 +82,7 @@ async fn a_report_has_its_summary_and_paged_indicators_without_what_is_hidden() 
 async fn an_operator_reports_sightings_and_takes_a_false_positive_back() {
     let hub = TestGateway::start().await;
     let path = publish(&hub, event(1), None).await;
-    let operator = browser(&hub, &[Right::Publishes]);
+    let operator = browser(&hub, &[TestPermission::Publishes]);
     let form = format!("{path}/sightings");
     let shown = attribute(0);
     let hidden = attribute(1);
@@ -103,7 +103,7 @@ async fn an_operator_reports_sightings_and_takes_a_false_positive_back() {
 async fn a_download_is_marked_and_never_has_red() {
     let hub = TestGateway::start().await;
     let path = publish(&hub, event(1), None).await + "/download";
-    let cleared = browser(&hub, &[Right::Cleared]);
+    let cleared = browser(&hub, &[TestPermission::Cleared]);
     let open = cleared.get(&path).await;
     assert_eq!(open.header("content-disposition"), format!(r#"attachment; filename="TLP-GREEN_{EVENT}.misp.json""#));
     assert_eq!(open.json()["Event"]["Attribute"].as_array().unwrap().len(), 1);
@@ -116,7 +116,7 @@ async fn a_download_is_marked_and_never_has_red() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rules_events_and_alerts_read_as_what_they_are() {
     let hub = TestGateway::start().await;
-    let operator = browser(&hub, &[Right::Publishes]);
+    let operator = browser(&hub, &[TestPermission::Publishes]);
     let rule = "rule Loader {\n meta:\n  description = \"Finds it\"\n strings:\n  $a = \"c2.bad.example.org\"\n condition: $a\n}\n";
     let path = publish(&hub, rule, Some("green")).await;
     assert_has(&operator.get(&path).await.text(), &["<h2>Loader</h2>", "<dd>Finds it</dd>", "<pre>rule Loader {"]);
@@ -168,6 +168,7 @@ async fn real_files_give_readable_pages_and_downloads() {
     let entry =
         json!({ "cveID": "CVE-2018-0171", "vendorProject": "Cisco", "product": "IOS", "dateAdded": "2021-11-03" });
     let kev = json!({ "catalogVersion": "1", "dateReleased": "2024-04-01T00:00:00Z", "count": 1, "vulnerabilities": [entry] });
-    tokio::task::block_in_place(|| Exploited::new(&hub.context).import(kev.to_string().as_bytes(), false)).unwrap();
+    tokio::task::block_in_place(|| ExploitedListStore::new(&hub.context).import(kev.to_string().as_bytes(), false))
+        .unwrap();
     assert_has(&analyst.get(&paths[0]).await.text(), &["listed in CISA KEV since 2021-11-03"]);
 }

@@ -16,12 +16,12 @@ use cresset_hub::error::ErrorKind;
 use cresset_hub::withdrawal::parse_class;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_ui::text::{counted, sentence, utc};
-use cresset_ui::{Fields, Form, Page, PageError, PageResult, Pager, Tone, Viewer, object_id, render_with};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Pager, StatusTone, Viewer, object_id, render_with};
 
-use super::naming::Named;
+use super::naming::TitledObject;
 use super::withdrawn::to_unblock;
 use crate::navigation;
-use crate::operations::{Operations, WithdrawalList, WithdrawalRegister};
+use crate::operations::{OperatorServices, WithdrawalList, WithdrawalRegister};
 
 /// Placeholder title for a destroyed object.
 const DESTROYED: &str = "Destroyed object";
@@ -34,32 +34,32 @@ const CLASSES: [(&str, &str); 5] = [
     ("legal-order", "Legal order: recipients review it"),
 ];
 
-type Register = State<Arc<WithdrawalRegister>>;
+type WithdrawalRegisterState = State<Arc<WithdrawalRegister>>;
 
 #[derive(Template)]
 #[template(path = "objects/withdrawals.html")]
 struct ListPage {
     page: Page,
-    form: Fields,
+    form: FormFields,
     list: WithdrawalList,
     /// Keyed by object UUID.
-    names: BTreeMap<String, Named>,
+    names: BTreeMap<String, TitledObject>,
 }
 
 #[derive(Template)]
 #[template(path = "objects/withdraw.html")]
 struct ConfirmPage {
     page: Page,
-    form: Fields,
+    form: FormFields,
     classes: &'static [(&'static str, &'static str)],
-    named: Named,
+    named: TitledObject,
 }
 
 #[derive(Template)]
 #[template(path = "objects/receipts.html")]
 struct ReceiptsPage {
     page: Page,
-    form: Fields,
+    form: FormFields,
     withdrawal: OwnWithdrawal,
     unseen: &'static [&'static str],
 }
@@ -68,15 +68,15 @@ struct ReceiptsPage {
 #[template(path = "objects/withdrawn.html")]
 struct ReceivedPage {
     page: Page,
-    form: Fields,
+    form: FormFields,
     withdrawal: ReceivedWithdrawal,
-    named: Option<Named>,
+    named: Option<TitledObject>,
     /// This page's indicators as `(type, value)`.
     values: Vec<(String, String)>,
     pager: Pager,
 }
 
-pub(crate) fn routes(operations: &Operations) -> Router {
+pub(crate) fn routes(operations: &OperatorServices) -> Router {
     Router::new()
         .route("/withdrawals", get(start).post(withdraw))
         .route("/withdrawals/{uuid}", get(show).post(destroy))
@@ -84,7 +84,7 @@ pub(crate) fn routes(operations: &Operations) -> Router {
 }
 
 /// Shows the list of withdrawals, or the confirmation form if the request specifies an object.
-async fn start(State(register): Register, viewer: Viewer, mut form: Fields) -> PageResult {
+async fn start(State(register): WithdrawalRegisterState, viewer: Viewer, mut form: FormFields) -> PageResult {
     let person = viewer.clone();
     let draw = viewer.read(move |reader| {
         if let Some(object) = form.parse("object", uuid).filter(|_| person.may_act()) {
@@ -110,7 +110,7 @@ async fn start(State(register): Register, viewer: Viewer, mut form: Fields) -> P
     draw.await
 }
 
-async fn withdraw(state: Register, viewer: Viewer, Form { fields: mut form, .. }: Form) -> PageResult {
+async fn withdraw(state: WithdrawalRegisterState, viewer: Viewer, Form { fields: mut form, .. }: Form) -> PageResult {
     viewer.require_operator()?;
     // `start` reports an invalid UUID.
     let object = uuid(&form.required("object")).ok();
@@ -128,7 +128,12 @@ async fn withdraw(state: Register, viewer: Viewer, Form { fields: mut form, .. }
     start(state, viewer, form).await
 }
 
-async fn show(State(register): Register, viewer: Viewer, Path(object): Path<String>, form: Fields) -> PageResult {
+async fn show(
+    State(register): WithdrawalRegisterState,
+    viewer: Viewer,
+    Path(object): Path<String>,
+    form: FormFields,
+) -> PageResult {
     let object = object_id(&object)?;
     let person = viewer.clone();
     let draw = viewer.read(move |reader| {
@@ -148,7 +153,7 @@ async fn show(State(register): Register, viewer: Viewer, Path(object): Path<Stri
 }
 
 async fn destroy(
-    state: Register,
+    state: WithdrawalRegisterState,
     viewer: Viewer,
     path: Path<String>,
     Form { fields: mut form, .. }: Form,
@@ -171,8 +176,12 @@ async fn destroy(
 }
 
 /// Hides the title of a withdrawn copy under legal hold, because such a copy still contains erased data.
-fn name(register: &WithdrawalRegister, reader: &Reader<'_>, object: &ObjectUuid) -> Result<Option<Named>, PageError> {
-    let Some(mut named) = Named::new(reader, object)? else { return Ok(None) };
+fn name(
+    register: &WithdrawalRegister,
+    reader: &Reader<'_>,
+    object: &ObjectUuid,
+) -> Result<Option<TitledObject>, PageError> {
+    let Some(mut named) = TitledObject::new(reader, object)? else { return Ok(None) };
     if named.handle.is_withdrawn && register.is_held(object)? {
         named.title = "Object under legal hold".to_owned();
     }
@@ -191,7 +200,7 @@ fn uuid(text: &str) -> Result<ObjectUuid, &'static str> {
 
 /// How a page shows the state of a copy.
 trait ShowCopy {
-    fn tone(&self) -> Tone;
+    fn tone(&self) -> StatusTone;
     fn words(&self) -> &str;
     fn detail(&self) -> String;
 
@@ -202,12 +211,12 @@ trait ShowCopy {
 }
 
 impl ShowCopy for CopyStatus {
-    fn tone(&self) -> Tone {
+    fn tone(&self) -> StatusTone {
         match self.state {
-            CopyState::Destroyed | CopyState::NoCopy | CopyState::Revoked | CopyState::Scheduled => Tone::Ok,
-            CopyState::Pending | CopyState::Unreachable => Tone::Idle,
-            CopyState::AwaitsPerson | CopyState::Held => Tone::Warn,
-            CopyState::Overdue | CopyState::Unsupported => Tone::Bad,
+            CopyState::Destroyed | CopyState::NoCopy | CopyState::Revoked | CopyState::Scheduled => StatusTone::Ok,
+            CopyState::Pending | CopyState::Unreachable => StatusTone::Idle,
+            CopyState::AwaitsPerson | CopyState::Held => StatusTone::Warn,
+            CopyState::Overdue | CopyState::Unsupported => StatusTone::Bad,
         }
     }
 
@@ -238,8 +247,8 @@ impl ShowCopy for CopyStatus {
 }
 
 impl ShowCopy for HubReceipt {
-    fn tone(&self) -> Tone {
-        if self.undelivered.is_some() { Tone::Bad } else { self.copy.tone() }
+    fn tone(&self) -> StatusTone {
+        if self.undelivered.is_some() { StatusTone::Bad } else { self.copy.tone() }
     }
 
     fn words(&self) -> &str {
@@ -253,17 +262,17 @@ impl ShowCopy for HubReceipt {
 
 trait ShowWithdrawal {
     /// How far the recipients have complied.
-    fn progress(&self) -> (Tone, String);
+    fn progress(&self) -> (StatusTone, String);
 }
 
 impl ShowWithdrawal for OwnWithdrawal {
-    fn progress(&self) -> (Tone, String) {
+    fn progress(&self) -> (StatusTone, String) {
         let recipients = self.hubs.iter().filter(|receipt| receipt.recipient);
-        let tones: Vec<Tone> = recipients.map(HubReceipt::tone).collect();
-        let done = tones.iter().filter(|tone| **tone == Tone::Ok).count();
-        let worst = tones.iter().copied().filter(|tone| *tone != Tone::Ok).max().unwrap_or(Tone::Ok);
+        let tones: Vec<StatusTone> = recipients.map(HubReceipt::tone).collect();
+        let done = tones.iter().filter(|tone| **tone == StatusTone::Ok).count();
+        let worst = tones.iter().copied().filter(|tone| *tone != StatusTone::Ok).max().unwrap_or(StatusTone::Ok);
         match tones.len() {
-            0 => (Tone::Ok, "No other hub had it".to_owned()),
+            0 => (StatusTone::Ok, "No other hub had it".to_owned()),
             all => (worst, format!("{done} of {}", counted(all, "hub"))),
         }
     }

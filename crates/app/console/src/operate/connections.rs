@@ -2,19 +2,19 @@
 
 use askama::Template;
 use axum::extract::State;
-use cresset_ui::{Page, PageResult, Tone, Viewer, render};
+use cresset_ui::{Page, PageResult, StatusTone, Viewer, render};
 
 use crate::navigation;
-use crate::operations::{Connection, Operations};
+use crate::operations::{ExternalConnectionStatus, OperatorServices};
 
 #[derive(Template)]
 #[template(path = "operate/connections.html")]
 struct ConnectionsPage {
     page: Page,
-    connections: Vec<Connection>,
+    connections: Vec<ExternalConnectionStatus>,
 }
 
-pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer) -> PageResult {
+pub(super) async fn show(State(operations): State<OperatorServices>, viewer: Viewer) -> PageResult {
     let mut connections = viewer.blocking(move || Ok(operations.monitor.connections())).await?;
     if !viewer.account.cleared {
         // Hide the backlog, because it also counts objects that the viewer may not see.
@@ -24,12 +24,12 @@ pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer) -
     render(&ConnectionsPage { page: viewer.page(navigation::CONNECTIONS, "Connections"), connections })
 }
 
-impl Connection {
-    fn state(&self) -> (Tone, &'static str) {
+impl ExternalConnectionStatus {
+    fn state(&self) -> (StatusTone, &'static str) {
         match (&self.error, self.last_success) {
-            (Some(_), _) => (Tone::Bad, "Failing"),
-            (None, Some(_)) => (Tone::Ok, "Working"),
-            (None, None) => (Tone::Idle, "Not used yet"),
+            (Some(_), _) => (StatusTone::Bad, "Failing"),
+            (None, Some(_)) => (StatusTone::Ok, "Working"),
+            (None, None) => (StatusTone::Idle, "Not used yet"),
         }
     }
 

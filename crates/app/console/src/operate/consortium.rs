@@ -4,44 +4,49 @@ use askama::Template;
 use axum::extract::State;
 use cresset_control::contacts::types::ContactEntry;
 use cresset_ui::text::{counted, country};
-use cresset_ui::{Map, Page, PageResult, Shade, Tone, Viewer, render};
+use cresset_ui::{CountryShade, EuropeMap, Page, PageResult, StatusTone, Viewer, render};
 
 use crate::navigation;
-use crate::operations::{Member, Operations, Verdict};
+use crate::operations::{HubHealthLevel, MemberHubRow, OperatorServices};
 
 #[derive(Template)]
 #[template(path = "operate/consortium.html")]
 struct ConsortiumPage {
     page: Page,
     lead: String,
-    map: Map,
-    members: Vec<Member>,
+    map: EuropeMap,
+    members: Vec<MemberHubRow>,
 }
 
-pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer) -> PageResult {
+pub(super) async fn show(State(operations): State<OperatorServices>, viewer: Viewer) -> PageResult {
     let mut members = viewer.blocking(move || Ok(operations.monitor.members()?)).await?;
     // A country with several hubs gets the colour of the worst status.
     members.sort_by_key(|member| member.verdict);
-    let mut map = Map::new("The hubs by status. The table has the same facts.");
+    let mut map = EuropeMap::new("The hubs by status. The table has the same facts.");
     for member in &members {
-        map.shade(&member.country, Shade::Tone(member.tone()), format!("{}: {}", member.domain, member.status));
+        map.shade(&member.country, CountryShade::Tone(member.tone()), format!("{}: {}", member.domain, member.status));
     }
-    let legend = [(Tone::Info, "This hub"), (Tone::Ok, "Connected"), (Tone::Warn, "Away"), (Tone::Bad, "Excluded")];
+    let legend = [
+        (StatusTone::Info, "This hub"),
+        (StatusTone::Ok, "Connected"),
+        (StatusTone::Warn, "Away"),
+        (StatusTone::Bad, "Excluded"),
+    ];
     for (tone, meaning) in legend {
-        map.legend(Shade::Tone(tone), meaning);
+        map.legend(CountryShade::Tone(tone), meaning);
     }
     members.sort_by_cached_key(|member| (std::cmp::Reverse(member.verdict), country(&member.country)));
     let roster = viewer.context().hub.membership().roster.clone();
-    let connected = members.iter().filter(|member| !member.is_local && member.verdict == Verdict::Ok).count();
+    let connected = members.iter().filter(|member| !member.is_local && member.verdict == HubHealthLevel::Ok).count();
     let others = counted(members.len().saturating_sub(1), "other hub");
     let lead =
         format!("{}, roster version {}. {connected} of {others} connected.", roster.body().name, roster.version());
     render(&ConsortiumPage { page: viewer.page(navigation::CONSORTIUM, "Consortium"), lead, map, members })
 }
 
-impl Member {
-    fn tone(&self) -> Tone {
-        if self.is_local { Tone::Info } else { self.verdict.tone() }
+impl MemberHubRow {
+    fn tone(&self) -> StatusTone {
+        if self.is_local { StatusTone::Info } else { self.verdict.tone() }
     }
 }
 

@@ -6,36 +6,36 @@ use cresset_ui::text::counted;
 use cresset_ui::{Page, PageResult, Viewer, render};
 
 use crate::navigation;
-use crate::operations::{Check, Operations, Verdict};
+use crate::operations::{HealthCheckRow, HubHealthLevel, OperatorServices};
 
 #[derive(Template)]
 #[template(path = "operate/health.html")]
 struct HealthPage {
     page: Page,
-    verdict: Verdict,
+    verdict: HubHealthLevel,
     headline: String,
-    checks: Vec<Check>,
+    checks: Vec<HealthCheckRow>,
 }
 
-pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer) -> PageResult {
+pub(super) async fn show(State(operations): State<OperatorServices>, viewer: Viewer) -> PageResult {
     let mut checks = viewer.blocking(move || Ok(operations.monitor.health()?)).await?;
     checks.sort_by_key(|check| std::cmp::Reverse(check.verdict));
-    let verdict = checks.first().map_or(Verdict::Ok, |check| check.verdict);
+    let verdict = checks.first().map_or(HubHealthLevel::Ok, |check| check.verdict);
     let count = checks.iter().filter(|check| check.verdict == verdict).count();
     let headline = match verdict {
-        Verdict::Ok => "This hub is healthy".to_owned(),
-        Verdict::Warning => format!("This hub works, with {}", counted(count, "warning")),
-        Verdict::Fault => format!("This hub has {}", counted(count, "fault")),
+        HubHealthLevel::Ok => "This hub is healthy".to_owned(),
+        HubHealthLevel::Warning => format!("This hub works, with {}", counted(count, "warning")),
+        HubHealthLevel::Fault => format!("This hub has {}", counted(count, "fault")),
     };
     render(&HealthPage { page: viewer.page(navigation::HEALTH, "Health"), verdict, headline, checks })
 }
 
-impl Check {
+impl HealthCheckRow {
     fn state(&self) -> &'static str {
         match self.verdict {
-            Verdict::Ok => "OK",
-            Verdict::Warning => "Warning",
-            Verdict::Fault => "Fault",
+            HubHealthLevel::Ok => "OK",
+            HubHealthLevel::Warning => "Warning",
+            HubHealthLevel::Fault => "Fault",
         }
     }
 }

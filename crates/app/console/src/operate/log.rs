@@ -2,13 +2,15 @@
 
 use askama::Template;
 use axum::extract::State;
-use cresset_control::log::types::LogAnswer;
-use cresset_hub::log::anchoring::Level;
+use cresset_control::log::types::LogEntriesResponse;
+use cresset_hub::log::anchoring::AnchoringLevel;
 use cresset_ui::text::{country, sentence};
-use cresset_ui::{Fields, Page, PageError, PageResult, Role, Tone, Viewer, file_response, render, render_with};
+use cresset_ui::{
+    FormFields, Page, PageError, PageResult, Role, StatusTone, Viewer, file_response, render, render_with,
+};
 
 use crate::navigation;
-use crate::operations::{AccessEntry, Leaf, Operations};
+use crate::operations::{AccessEntry, Leaf, OperatorServices};
 
 const LEAVES: u64 = 25;
 const ACCESSES: u64 = 100;
@@ -17,10 +19,10 @@ const ACCESSES: u64 = 100;
 #[template(path = "operate/log.html")]
 struct LogPage {
     page: Page,
-    form: Fields,
+    form: FormFields,
     logs: Vec<(String, String)>,
     consortium: String,
-    log: LogAnswer,
+    log: LogEntriesResponse,
     leaves: Vec<Leaf>,
     /// Sentences that explain the confirmation threshold, the log's progress towards it, and what to do.
     confirmation: Vec<String>,
@@ -37,7 +39,11 @@ struct AccessPage {
     older: Option<u64>,
 }
 
-pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, mut form: Fields) -> PageResult {
+pub(super) async fn show(
+    State(operations): State<OperatorServices>,
+    viewer: Viewer,
+    mut form: FormFields,
+) -> PageResult {
     let origin = form.optional("origin");
     let sought = form.optional("leaf");
     let before = form.text("before").parse().ok();
@@ -66,13 +72,17 @@ pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, m
     render_with(form.status(), &LogPage { page, form, logs, consortium, log, leaves, confirmation, found, older })
 }
 
-pub(super) async fn proof(State(operations): State<Operations>, viewer: Viewer, query: Fields) -> PageResult {
+pub(super) async fn proof(State(operations): State<OperatorServices>, viewer: Viewer, query: FormFields) -> PageResult {
     let index: u64 = query.text("leaf").parse().map_err(|_| PageError::bad_request("Invalid leaf index."))?;
     let proof = viewer.blocking(move || Ok(operations.logs.proof(query.optional("origin").as_deref(), index)?)).await?;
     Ok(file_response(&format!("leaf-{index}.tlog-proof"), "text/plain; charset=utf-8", proof))
 }
 
-pub(super) async fn accesses(State(operations): State<Operations>, viewer: Viewer, query: Fields) -> PageResult {
+pub(super) async fn accesses(
+    State(operations): State<OperatorServices>,
+    viewer: Viewer,
+    query: FormFields,
+) -> PageResult {
     // The access log reveals reads of objects that other roles may not see.
     if viewer.role != Role::Auditor {
         return Err(PageError::forbidden("The access log is for auditors."));
@@ -85,7 +95,7 @@ pub(super) async fn accesses(State(operations): State<Operations>, viewer: Viewe
 impl Leaf {
     /// Whether some Member States have confirmed the leaf, but fewer than an audit requires.
     fn is_partly_confirmed(&self) -> bool {
-        self.level == Level::Confirmed && self.confirmed_by.len() < self.needed
+        self.level == AnchoringLevel::Confirmed && self.confirmed_by.len() < self.needed
     }
 
     fn state(&self) -> String {
@@ -96,18 +106,18 @@ impl Leaf {
         }
     }
 
-    fn tone(&self) -> Tone {
+    fn tone(&self) -> StatusTone {
         match self.level {
-            Level::Confirmed if self.is_partly_confirmed() => Tone::Info,
-            Level::Confirmed => Tone::Ok,
-            Level::Signed => Tone::Info,
-            Level::Pending => Tone::Idle,
-            Level::Held => Tone::Bad,
+            AnchoringLevel::Confirmed if self.is_partly_confirmed() => StatusTone::Info,
+            AnchoringLevel::Confirmed => StatusTone::Ok,
+            AnchoringLevel::Signed => StatusTone::Info,
+            AnchoringLevel::Pending => StatusTone::Idle,
+            AnchoringLevel::Held => StatusTone::Bad,
         }
     }
 
     fn has_proof(&self) -> bool {
-        self.level != Level::Pending
+        self.level != AnchoringLevel::Pending
     }
 
     fn short_hash(&self) -> &str {
@@ -117,7 +127,7 @@ impl Leaf {
 
 #[cfg(test)]
 mod tests {
-    use cresset_control::log::types::LeafAnswer;
+    use cresset_control::log::types::LeafResponse;
 
     use super::*;
 
@@ -126,9 +136,9 @@ mod tests {
         let state = |states: &[&str]| {
             let kind = "PUBLISH".to_owned();
             let leaf_hash = String::new();
-            let entry = LeafAnswer { index: 0, kind, time: 0, urgent: false, leaf_hash, summary: None };
+            let entry = LeafResponse { index: 0, kind, time: 0, urgent: false, leaf_hash, summary: None };
             let confirmed_by = states.iter().map(|state| (*state).to_owned()).collect();
-            Leaf { entry, level: Level::Confirmed, confirmed_by, needed: 2 }.state()
+            Leaf { entry, level: AnchoringLevel::Confirmed, confirmed_by, needed: 2 }.state()
         };
         assert_eq!([state(&["EE"]), state(&["EE", "LU"])], ["1 of 2 confirmations", "Confirmed"]);
     }

@@ -9,11 +9,11 @@ mod sites;
 
 use axum::Router;
 use axum::routing::get;
-use cresset_ui::Tone;
+use cresset_ui::StatusTone;
 
-use crate::operations::{Operations, Verdict};
+use crate::operations::{HubHealthLevel, OperatorServices};
 
-pub(crate) fn routes(operations: &Operations) -> Router {
+pub(crate) fn routes(operations: &OperatorServices) -> Router {
     Router::new()
         .route("/consortium", get(consortium::show))
         .route("/health", get(health::show))
@@ -26,12 +26,12 @@ pub(crate) fn routes(operations: &Operations) -> Router {
         .with_state(operations.clone())
 }
 
-impl Verdict {
-    fn tone(self) -> Tone {
+impl HubHealthLevel {
+    fn tone(self) -> StatusTone {
         match self {
-            Self::Ok => Tone::Ok,
-            Self::Warning => Tone::Warn,
-            Self::Fault => Tone::Bad,
+            Self::Ok => StatusTone::Ok,
+            Self::Warning => StatusTone::Warn,
+            Self::Fault => StatusTone::Bad,
         }
     }
 }

@@ -3,22 +3,26 @@
 use askama::Template;
 use axum::extract::State;
 use cresset_ui::text::country;
-use cresset_ui::{Fields, Page, PageResult, Viewer, render_with};
+use cresset_ui::{FormFields, Page, PageResult, Viewer, render_with};
 
 use crate::navigation;
-use crate::operations::{Operations, PolicyInForce, Preview};
+use crate::operations::{OperatorServices, PolicyInForce, TlpReleasePreview};
 
 #[derive(Template)]
 #[template(path = "operate/policy.html")]
 struct PolicyPage {
     page: Page,
-    form: Fields,
+    form: FormFields,
     hubs: Vec<(String, String)>,
-    previews: Vec<Preview>,
+    previews: Vec<TlpReleasePreview>,
     policy: PolicyInForce,
 }
 
-pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, mut form: Fields) -> PageResult {
+pub(super) async fn show(
+    State(operations): State<OperatorServices>,
+    viewer: Viewer,
+    mut form: FormFields,
+) -> PageResult {
     let hub = &viewer.context().hub;
     let page = viewer.page(navigation::POLICY, "Policy");
     let roster = hub.membership().roster.clone();
@@ -27,7 +31,7 @@ pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, m
         others.map(|hub| (hub.domain.clone(), format!("{} ({})", country(hub.country), hub.domain))).collect();
     hubs.sort_by(|a, b| a.1.cmp(&b.1));
     let recipient = form.optional("recipient").or_else(|| hubs.first().map(|(domain, _)| domain.clone()));
-    let Operations { policies, .. } = operations;
+    let OperatorServices { policies, .. } = operations;
     let read = move || Ok((policies.in_force()?, recipient.map_or(Ok(Vec::new()), |domain| policies.preview(&domain))));
     let (mut policy, previews) = viewer.blocking(read).await?;
     // List national rules first, because this hub's staff wrote them.

@@ -3,10 +3,10 @@
 use askama::Template;
 use axum::extract::State;
 use cresset_hub::benign::{DeclarationStatus, HubSites};
-use cresset_ui::{Page, PageResult, Tone, Viewer, render};
+use cresset_ui::{Page, PageResult, StatusTone, Viewer, render};
 
 use crate::navigation;
-use crate::operations::Operations;
+use crate::operations::OperatorServices;
 
 #[derive(Template)]
 #[template(path = "operate/sites.html")]
@@ -15,13 +15,13 @@ struct SitesPage {
     hubs: Vec<HubSites>,
 }
 
-pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer) -> PageResult {
+pub(super) async fn show(State(operations): State<OperatorServices>, viewer: Viewer) -> PageResult {
     let hubs = viewer.blocking(move || Ok(operations.sites.list(None))).await?;
     render(&SitesPage { page: viewer.page(navigation::SITES, "Declared sites"), hubs })
 }
 
 impl SitesPage {
-    fn tone(&self, hub: &HubSites) -> Tone {
-        if hub.status == DeclarationStatus::Accepted { Tone::Ok } else { Tone::Warn }
+    fn tone(&self, hub: &HubSites) -> StatusTone {
+        if hub.status == DeclarationStatus::Accepted { StatusTone::Ok } else { StatusTone::Warn }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cresset_api::caller::Caller;
 use cresset_gateway::accounts::Accounts;
-use cresset_hub::access::{Access, AccountId, AuthorisedView, Memo, ObjectHandle, Reader};
+use cresset_hub::access::{AccessService, AccountId, AuthorisedView, Memo, ObjectHandle, Reader};
 use cresset_hub::catalog::title;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::CONSOLE_USER_BIT;
@@ -14,19 +14,19 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
 use tokio::runtime::Handle;
 
-use super::waiting::WaitingKind;
+use super::waiting::PendingItemKind;
 
 /// Placeholder for a TLP:RED title, which cannot be shown without logging the read.
 pub(super) const CLOSED_TITLE: &str = "Opens on request";
 
 #[derive(Clone)]
-pub(super) struct Documents {
-    pub(super) access: Arc<Access>,
+pub(super) struct PendingDocumentReader {
+    pub(super) access: Arc<AccessService>,
     pub(super) accounts: Arc<Accounts>,
     pub(super) publisher: Arc<Publisher>,
 }
 
-pub(super) struct Unpublished {
+pub(super) struct UnpublishedObject {
     handle: ObjectHandle,
     /// The user who supplied the document, and so already knows all of it.
     author: Option<u32>,
@@ -34,30 +34,30 @@ pub(super) struct Unpublished {
 
 /// An object's summary for list pages.
 #[derive(Clone)]
-pub(super) struct Line {
+pub(super) struct PendingObjectSummary {
     pub(super) title: String,
     pub(super) tlp: Tlp,
     is_whole: bool,
 }
 
-impl Memo for Line {
+impl Memo for PendingObjectSummary {
     fn bytes(&self) -> usize {
         self.title.len()
     }
 }
 
-impl Documents {
+impl PendingDocumentReader {
     /// Creates a handle for an object of queue item `id`, which must be below 2^56.
     pub(super) fn object(
         &self,
-        (kind, id): (WaitingKind, u64),
+        (kind, id): (PendingItemKind, u64),
         (uuid, version): (ObjectUuid, ObjectVersion),
         since: UnixSeconds,
         author: Option<u32>,
-    ) -> Unpublished {
+    ) -> UnpublishedObject {
         // The top byte keeps the ids of different queues, and of the gateways' drafts, apart.
         let number = (kind as u64 + 1) << 56 | id;
-        Unpublished { handle: self.access.draft(uuid, version, number, since), author }
+        UnpublishedObject { handle: self.access.draft(uuid, version, number, since), author }
     }
 
     /// Parses the first object of a document. Returns `None` on a parse error, which only the command line reports.
@@ -69,14 +69,14 @@ impl Documents {
     pub(super) fn line(
         &self,
         reader: &Reader<'_>,
-        object: &Unpublished,
+        object: &UnpublishedObject,
         load: impl Fn() -> Option<VerifiedView>,
-    ) -> Result<Option<Line>, ServiceError> {
+    ) -> Result<Option<PendingObjectSummary>, ServiceError> {
         let make = |shown: AuthorisedView| {
             let view = shown.view();
             let grant = shown.grant();
             let title = title(self.access.formats().schema(&view.share().media_type), view.units());
-            Some(Line { title, tlp: grant.strictest_tlp(), is_whole: grant.shows_all() })
+            Some(PendingObjectSummary { title, tlp: grant.strictest_tlp(), is_whole: grant.shows_all() })
         };
         let open = reader.without_red().derive_from_draft(&object.handle, || Ok(load()), make)?;
         if open.as_ref().is_some_and(|line| line.is_whole) {
@@ -87,7 +87,7 @@ impl Documents {
         }
         let grant = load().and_then(|whole| reader.as_author(object.is_by(reader)).draft_grant(&object.handle, &whole));
         let title = open.map_or_else(|| CLOSED_TITLE.to_owned(), |line| line.title.clone());
-        Ok(grant.filter(|grant| grant.shows_all()).map(|grant| Line {
+        Ok(grant.filter(|grant| grant.shows_all()).map(|grant| PendingObjectSummary {
             title,
             tlp: grant.strictest_tlp(),
             is_whole: true,
@@ -95,7 +95,7 @@ impl Documents {
     }
 }
 
-impl Unpublished {
+impl UnpublishedObject {
     /// Returns the object only if the reader may see all of it. Reads of TLP:RED are logged.
     pub(super) fn open(
         &self,

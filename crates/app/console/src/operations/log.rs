@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
-use cresset_control::export::confirmation::{LogConfirmation, Votes};
+use cresset_control::export::confirmation::{ConfirmationSnapshot, LogConfirmation};
 use cresset_control::log as control;
-use cresset_control::log::types::{LeafAnswer, LogAnswer, ProofQuery};
-use cresset_hub::access::Access;
+use cresset_control::log::types::{LeafResponse, LogEntriesResponse, ProofQuery};
+use cresset_hub::access::AccessService;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
-use cresset_hub::log::anchoring::Level;
+use cresset_hub::log::anchoring::AnchoringLevel;
 use cresset_protocol::ids::{LeafIndex, NodeHash, UnixSeconds};
 
 /// A log leaf with its confirmation status.
 pub(crate) struct Leaf {
-    pub(crate) entry: LeafAnswer,
-    pub(crate) level: Level,
+    pub(crate) entry: LeafResponse,
+    pub(crate) level: AnchoringLevel,
     /// Countries whose logs confirm the leaf.
     pub(crate) confirmed_by: Vec<String>,
     /// The number of confirmations that an audit requires.
@@ -37,9 +37,9 @@ pub(crate) struct AccessEntry {
 
 /// Reads logs. `origin` selects a log by its origin line or its hub; `None` selects this hub's log.
 pub(crate) struct LogReader {
-    pub(super) access: Arc<Access>,
+    pub(super) access: Arc<AccessService>,
     pub(super) log: Arc<LocalLog>,
-    pub(super) logs: control::Logs,
+    pub(super) logs: control::LogQueryService,
 }
 
 impl LogReader {
@@ -49,7 +49,7 @@ impl LogReader {
         origin: Option<&str>,
         before: Option<u64>,
         limit: u64,
-    ) -> Result<(LogAnswer, Vec<Leaf>), ServiceError> {
+    ) -> Result<(LogEntriesResponse, Vec<Leaf>), ServiceError> {
         let log = self.logs.log_or_own(origin)?;
         let end = before.unwrap_or(u64::MAX).min(self.log.logs().log_size(&log)?.0);
         let mut answer = self.logs.stretch(&log, Some(end.saturating_sub(limit)), limit.min(end))?;
@@ -67,7 +67,7 @@ impl LogReader {
     pub(crate) fn confirmation(&self, origin: Option<&str>) -> Result<LogConfirmation, ServiceError> {
         let log = self.logs.log_or_own(origin)?;
         let size = self.log.logs().log_size(&log)?.0;
-        Ok(Votes::of(&self.log, &log)?.extent(size, None)?)
+        Ok(ConfirmationSnapshot::of(&self.log, &log)?.extent(size, None)?)
     }
 
     /// The leaf at a decimal index or with a hexadecimal hash.

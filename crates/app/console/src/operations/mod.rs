@@ -19,37 +19,41 @@ mod withdrawal;
 
 use std::sync::Arc;
 
-use cresset_control::Control;
+use cresset_control::ControlServices;
 use cresset_control::sites::DeclaredSites;
 use cresset_feeds::BlockLists;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
-use cresset_hub::startup::Services;
+use cresset_hub::startup::HubServices;
 use cresset_report::{Report, ReportPlanner};
 
-use self::documents::Documents;
+use self::documents::PendingDocumentReader;
 use self::log::LogReader;
 use self::monitor::NodeMonitor;
-use self::planning::Planner;
+use self::planning::ConsoleReleasePlanner;
 use self::plans::PlanIndex;
 use self::policy::PolicyReader;
 
 pub use self::documents::user_number;
 pub(crate) use self::log::{AccessEntry, Leaf};
 pub use self::pending::PendingPlans;
-pub(crate) use self::policy::{PolicyInForce, Preview};
-pub(crate) use self::queue::Queues;
-pub(crate) use self::release::{HubPlan, Outcome, Plan, PlannedObject, Source, Terms};
-pub(crate) use self::status::{Check, Connection, Member, Verdict};
-pub(crate) use self::waiting::{Case, Decision, Question, Waiting, WaitingKind};
+pub(crate) use self::policy::{PolicyInForce, TlpReleasePreview};
+pub(crate) use self::queue::DecisionQueues;
+pub(crate) use self::release::{
+    ConsoleReleaseOptions, HubPlan, PlannedObject, ReleaseDocumentSource, ReleasePlanView, UnitGroupDecision,
+};
+pub(crate) use self::status::{ExternalConnectionStatus, HealthCheckRow, HubHealthLevel, MemberHubRow};
+pub(crate) use self::waiting::{
+    OpenQuestionKind, PendingItemDecision, PendingItemDetails, PendingItemKind, PendingItemSummary,
+};
 pub(crate) use self::withdrawal::{WithdrawalList, WithdrawalRegister};
 
 /// The services that pages need in addition to a [`GatewayContext`]. Keeps the database open.
 #[derive(Clone)]
-pub struct Operations {
-    pub(crate) queue: Arc<Queues>,
-    pub(crate) releases: Arc<Planner>,
+pub struct OperatorServices {
+    pub(crate) queue: Arc<DecisionQueues>,
+    pub(crate) releases: Arc<ConsoleReleasePlanner>,
     pub(crate) withdrawals: Arc<WithdrawalRegister>,
     pub(crate) monitor: Arc<NodeMonitor>,
     pub(crate) policies: Arc<PolicyReader>,
@@ -57,24 +61,24 @@ pub struct Operations {
     pub(crate) sites: DeclaredSites,
 }
 
-impl Operations {
+impl OperatorServices {
     /// Creates the services for a running hub.
     pub fn new(
-        services: &Services,
-        control: &Control,
+        services: &HubServices,
+        control: &ControlServices,
         context: &GatewayContext,
         block_lists: Arc<BlockLists>,
         pending: Arc<PendingPlans>,
     ) -> Self {
         // Warm the cache, which is quick because start-up has just read the log. On error, the page retries and reports it.
         let _ = control.policies.changes();
-        let documents = Documents {
+        let documents = PendingDocumentReader {
             access: context.access.clone(),
             accounts: context.accounts.clone(),
             publisher: services.publisher.clone(),
         };
         let plans = PlanIndex { documents: documents.clone(), pending, withdrawals: services.withdrawals.clone() };
-        let queues = Arc::new(Queues {
+        let queues = Arc::new(DecisionQueues {
             documents: documents.clone(),
             plans: plans.clone(),
             reviews: control.reviews.clone(),
@@ -82,7 +86,12 @@ impl Operations {
             holds: control.holds.clone(),
         });
         Self {
-            releases: Arc::new(Planner { documents, plans, queues: queues.clone(), approvals: control.plans.clone() }),
+            releases: Arc::new(ConsoleReleasePlanner {
+                documents,
+                plans,
+                queues: queues.clone(),
+                approvals: control.plans.clone(),
+            }),
             queue: queues,
             sites: control.sites.clone(),
             withdrawals: Arc::new(WithdrawalRegister {
@@ -112,9 +121,9 @@ impl Operations {
     }
 }
 
-impl ReportPlanner for Operations {
+impl ReportPlanner for OperatorServices {
     fn plan(&self, reader: &Reader<'_>, document: Vec<u8>, report: Report) -> Result<String, ServiceError> {
-        let source = Source::Derived { document, inputs: report.inputs };
-        Ok(WaitingKind::Plan.path(self.releases.prepare(reader, source, Terms::default())?))
+        let source = ReleaseDocumentSource::Derived { document, inputs: report.inputs };
+        Ok(PendingItemKind::Plan.path(self.releases.prepare(reader, source, ConsoleReleaseOptions::default())?))
     }
 }

@@ -2,34 +2,34 @@
 
 use std::sync::Arc;
 
-use cresset_control::contacts::Contacts;
-use cresset_control::disk::Disk;
-use cresset_control::status::Status;
-use cresset_control::status::types::{PeerAnswer, PeerStatus, Session};
+use cresset_control::contacts::ContactService;
+use cresset_control::disk::StoreMaintenance;
+use cresset_control::status::StatusService;
+use cresset_control::status::types::{PeerConnectionState, PeerResponse, PeerStatus};
 use cresset_feeds::BlockLists;
-use cresset_gateway::{Direction, TargetStatus};
+use cresset_gateway::{ConnectorDirection, TargetStatus};
 use cresset_hub::error::ServiceError;
-use cresset_hub::lifecycle::Lifecycle;
+use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::log::LocalLog;
-use cresset_hub::sync::evidence::LogStanding;
+use cresset_hub::sync::evidence::MirroredLogStatus;
 use cresset_protocol::ids::UnixSeconds;
 
 use super::documents::block_on;
 use super::health;
-use super::status::{Check, Connection, Member, Verdict};
+use super::status::{ExternalConnectionStatus, HealthCheckRow, HubHealthLevel, MemberHubRow};
 
 /// Reports locally known status, without network requests.
 pub(crate) struct NodeMonitor {
-    pub(super) lifecycle: Arc<Lifecycle>,
+    pub(super) lifecycle: Arc<LifecycleService>,
     pub(super) log: Arc<LocalLog>,
-    pub(super) status: Status,
-    pub(super) disk: Disk,
-    pub(super) contacts: Contacts,
+    pub(super) status: StatusService,
+    pub(super) disk: StoreMaintenance,
+    pub(super) contacts: ContactService,
     pub(super) block_lists: Arc<BlockLists>,
 }
 
 impl NodeMonitor {
-    pub(crate) fn health(&self) -> Result<Vec<Check>, ServiceError> {
+    pub(crate) fn health(&self) -> Result<Vec<HealthCheckRow>, ServiceError> {
         let mut checks = health::of_hub(&self.log, &self.lifecycle, &self.disk, &self.status);
         checks.push(health::of_peers(&block_on(self.status.peers())?.peers));
         checks.extend(health::of_block_lists(&self.block_lists)?);
@@ -38,7 +38,7 @@ impl NodeMonitor {
     }
 
     /// Every hub of the roster, by country.
-    pub(crate) fn members(&self) -> Result<Vec<Member>, ServiceError> {
+    pub(crate) fn members(&self) -> Result<Vec<MemberHubRow>, ServiceError> {
         let snapshot = self.log.membership.snapshot();
         let logs = self.log.logs();
         let peers = block_on(self.status.peers())?.peers;
@@ -47,10 +47,10 @@ impl NodeMonitor {
         let own_head = logs.head(&self.log.id)?;
         let members = snapshot.roster.hubs().iter().map(|hub| {
             let peer = peers.iter().find(|peer| peer.domain == hub.domain);
-            let (verdict, status) = peer.map_or((Verdict::Ok, "this hub"), status_of);
+            let (verdict, status) = peer.map_or((HubHealthLevel::Ok, "this hub"), status_of);
             let confirmation = observations.iter().find(|(by, seen)| *by == hub.id && seen.confirmed_by.is_some());
             let contacts = cards.iter().filter(|card| card.domain == hub.domain).flat_map(|card| &card.contacts);
-            Member {
+            MemberHubRow {
                 country: hub.country.to_string(),
                 domain: hub.domain.clone(),
                 is_local: hub.id == self.log.me,
@@ -65,33 +65,35 @@ impl NodeMonitor {
                 contacts: contacts.cloned().collect(),
             }
         });
-        let mut members: Vec<Member> = members.collect();
+        let mut members: Vec<MemberHubRow> = members.collect();
         members.sort_by(|a, b| (&a.country, &a.domain).cmp(&(&b.country, &b.domain)));
         Ok(members)
     }
 
-    pub(crate) fn connections(&self) -> Vec<Connection> {
+    pub(crate) fn connections(&self) -> Vec<ExternalConnectionStatus> {
         self.status.targets.all().into_iter().map(connection).collect()
     }
 }
 
-fn status_of(peer: &PeerAnswer) -> (Verdict, &str) {
+fn status_of(peer: &PeerResponse) -> (HubHealthLevel, &str) {
     match (peer.standing, peer.connection, peer.log) {
-        (_, _, Some(LogStanding::Frozen(_))) => (Verdict::Fault, "log forked"),
-        (PeerStatus::Active, Session::Connected, Some(LogStanding::Stale)) => (Verdict::Warning, "log is stale"),
-        (PeerStatus::Active, Session::Connected, _) => (Verdict::Ok, "connected"),
-        (PeerStatus::Active, session, _) => (Verdict::Warning, session.name()),
-        (status, ..) => (Verdict::Fault, status.name()),
+        (_, _, Some(MirroredLogStatus::Frozen(_))) => (HubHealthLevel::Fault, "log forked"),
+        (PeerStatus::Active, PeerConnectionState::Connected, Some(MirroredLogStatus::Stale)) => {
+            (HubHealthLevel::Warning, "log is stale")
+        }
+        (PeerStatus::Active, PeerConnectionState::Connected, _) => (HubHealthLevel::Ok, "connected"),
+        (PeerStatus::Active, session, _) => (HubHealthLevel::Warning, session.name()),
+        (status, ..) => (HubHealthLevel::Fault, status.name()),
     }
 }
 
-fn connection(target: TargetStatus) -> Connection {
+fn connection(target: TargetStatus) -> ExternalConnectionStatus {
     let TargetStatus { kind, name, direction, backlog, last_success, error, .. } = target;
     let direction = match direction {
-        Direction::Push => "push",
-        Direction::Pull => "pull",
-        Direction::Both => "pull and push",
-        Direction::Off => "off",
+        ConnectorDirection::Push => "push",
+        ConnectorDirection::Pull => "pull",
+        ConnectorDirection::Both => "pull and push",
+        ConnectorDirection::Off => "off",
     };
     let (error, hint) = error.map_or((None, None), |problem| (Some(problem.message), problem.hint));
     let remedy = hint.unwrap_or_else(|| match kind.as_str() {
@@ -104,5 +106,5 @@ fn connection(target: TargetStatus) -> Connection {
     });
     let backlog = Some(backlog);
     let last_success = last_success.map(UnixSeconds);
-    Connection { kind, name, direction, last_success, backlog, error, remedy }
+    ExternalConnectionStatus { kind, name, direction, last_success, backlog, error, remedy }
 }

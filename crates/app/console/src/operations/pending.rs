@@ -6,13 +6,13 @@ use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::AffectedObject;
-use cresset_hub::subject::{GatewayData, Item, Needle, Visit};
+use cresset_hub::subject::{GatewayData, SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher};
 use cresset_policy::plan::file::PlanFile;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::view::VerifiedView;
 use parking_lot::Mutex;
 
-use super::release::Terms;
+use super::release::ConsoleReleaseOptions;
 
 /// Lifetime of a plan: one work shift, which leaves time to find a second approver.
 const LIFE_S: u64 = 8 * 3_600;
@@ -31,8 +31,8 @@ pub(crate) struct PendingPlan {
     pub(crate) file: Vec<u8>,
     /// The user number of the plan's creator.
     pub(crate) maker: u32,
-    pub(crate) input: Input,
-    pub(crate) terms: Terms,
+    pub(crate) input: PlanDocumentInput,
+    pub(crate) terms: ConsoleReleaseOptions,
     /// Each planned object, the reason if it is withheld entirely, and its warnings.
     pub(crate) objects: Vec<(VerifiedView, Option<String>, Vec<String>)>,
     /// For each entry of `objects`, the stored objects that it changes.
@@ -40,8 +40,8 @@ pub(crate) struct PendingPlan {
 }
 
 #[derive(Clone)]
-pub(crate) struct Input {
-    pub(crate) origin: Origin,
+pub(crate) struct PlanDocumentInput {
+    pub(crate) origin: PlanDocumentOrigin,
     pub(crate) document: Vec<u8>,
     /// Its media type, and the options that the console does not offer.
     pub(crate) query: PublishQuery,
@@ -50,11 +50,11 @@ pub(crate) struct Input {
     /// Notes on the parts of the file that were skipped.
     pub(crate) notes: Vec<String>,
     /// How each column and line of an indicator list was interpreted.
-    pub(crate) layout: Option<cresset_interop::Layout>,
+    pub(crate) layout: Option<cresset_interop::ListLayout>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub(crate) enum PlanDocumentOrigin {
     /// Uploaded by the user with this number.
     Upload(u32),
     Review(u64),
@@ -94,9 +94,9 @@ impl GatewayData for PendingPlans {
         &[Dataset::ConsolePlans]
     }
 
-    fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+    fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
         for plan in self.all() {
-            if needle.is_in_document(&plan.input.document) && visit(Item::new("plan", plan.id, None))? {
+            if needle.is_in_document(&plan.input.document) && visit(SubjectDataItem::new("plan", plan.id, None))? {
                 self.remove(plan.id);
             }
         }

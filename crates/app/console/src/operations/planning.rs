@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use cresset_api::plans::{PlanQuery, Plans};
-use cresset_control::review::types::AnswerRequest;
+use cresset_api::plans::{PlanApprovalService, PlanQuery};
+use cresset_control::review::types::ReviewAnswerRequest;
 use cresset_hub::access::{Reader, Visibility};
-use cresset_hub::config::{SecondPerson, UnreadText};
+use cresset_hub::config::{SecondPersonRule, UnreadTextAction};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::SignInMethod;
 use cresset_hub::publish::request::{Lane, PublishQuery};
-use cresset_hub::publish::response::{AffectedObject, PublishAnswer, PublishedObject};
+use cresset_hub::publish::response::{AffectedObject, PublishResponse, PublishedObject};
 use cresset_hub::publish::submit::options;
-use cresset_hub::review::Case;
+use cresset_hub::review::ReviewQueueCase;
 use cresset_hub::text::time;
 use cresset_policy::Engine;
 use cresset_policy::plan::file::PlanFile;
@@ -19,13 +19,15 @@ use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use data_encoding::BASE64;
 
-use super::documents::{Documents, absent, block_on, caller, user, user_name, user_number};
-use super::pending::{Input, Origin, PendingPlan};
+use super::documents::{PendingDocumentReader, absent, block_on, caller, user, user_name, user_number};
+use super::pending::{PendingPlan, PlanDocumentInput, PlanDocumentOrigin};
 use super::plans::PlanIndex;
 use super::policy::outcomes;
-use super::queue::Queues;
-use super::release::{Approval, HubPlan, Plan, PlannedObject, Source, Terms};
-use super::waiting::WaitingKind;
+use super::queue::DecisionQueues;
+use super::release::{
+    ConsoleReleaseOptions, HubPlan, PlanSignOff, PlannedObject, ReleaseDocumentSource, ReleasePlanView,
+};
+use super::waiting::PendingItemKind;
 
 /// Maximum number of objects in a plan, which a person has to review.
 const OBJECTS_MAX: usize = 1_000;
@@ -33,17 +35,22 @@ const OBJECTS_MAX: usize = 1_000;
 const REASON: &str = "in the console";
 
 /// Manages the console's plans. A plan is visible only to its creator and to people who may see its whole document.
-pub(crate) struct Planner {
-    pub(super) documents: Documents,
+pub(crate) struct ConsoleReleasePlanner {
+    pub(super) documents: PendingDocumentReader,
     pub(super) plans: PlanIndex,
-    pub(super) queues: Arc<Queues>,
-    pub(super) approvals: Plans,
+    pub(super) queues: Arc<DecisionQueues>,
+    pub(super) approvals: PlanApprovalService,
 }
 
-impl Planner {
+impl ConsoleReleasePlanner {
     /// Makes a dry run and keeps its plan; returns the plan's number.
-    pub(crate) fn prepare(&self, reader: &Reader<'_>, source: Source, terms: Terms) -> Result<u64, ServiceError> {
-        let replaced = if let Source::Plan(id) = source { Some(id) } else { None };
+    pub(crate) fn prepare(
+        &self,
+        reader: &Reader<'_>,
+        source: ReleaseDocumentSource,
+        terms: ConsoleReleaseOptions,
+    ) -> Result<u64, ServiceError> {
+        let replaced = if let ReleaseDocumentSource::Plan(id) = source { Some(id) } else { None };
         let plan = self.dry_run(user(reader), self.input(reader, source)?, terms)?;
         self.check_replaces_nothing_hidden(reader, &plan.plan)?;
         if self.plans.summary(reader, &plan)?.is_none() {
@@ -60,11 +67,11 @@ impl Planner {
 
     /// Whether the reader has supplied the document of a plan.
     pub(crate) fn is_author(&self, reader: &Reader<'_>, id: u64) -> bool {
-        let is_own = |origin: &Origin| matches!(origin, Origin::Upload(author) if *author == user(reader));
+        let is_own = |origin: &PlanDocumentOrigin| matches!(origin, PlanDocumentOrigin::Upload(author) if *author == user(reader));
         self.plans.pending.all().iter().any(|plan| plan.id == id && is_own(&plan.input.origin))
     }
 
-    pub(crate) fn plan(&self, reader: &Reader<'_>, id: u64) -> Result<Option<Plan>, ServiceError> {
+    pub(crate) fn plan(&self, reader: &Reader<'_>, id: u64) -> Result<Option<ReleasePlanView>, ServiceError> {
         let Some(plan) = self.plans.find(reader, id)? else { return Ok(None) };
         let engine = self.documents.publisher.policy.current();
         let mut objects = Vec::new();
@@ -84,12 +91,12 @@ impl Planner {
         second_person.dedup();
         let (query, body) = request(&plan);
         let state = self.approvals.plan(&query, &body)?;
-        let act = |user, at| Approval { user, name: user_name(&self.documents.accounts, user), at };
-        Ok(Some(Plan {
+        let act = |user, at| PlanSignOff { user, name: user_name(&self.documents.accounts, user), at };
+        Ok(Some(ReleasePlanView {
             digest: state.digest,
             made: act(plan.maker, plan.plan.made),
             terms: plan.terms.clone(),
-            is_contribution: matches!(plan.input.origin, Origin::Contribution(_)),
+            is_contribution: matches!(plan.input.origin, PlanDocumentOrigin::Contribution(_)),
             expires: plan.expires(),
             second_person,
             is_author_only,
@@ -109,7 +116,7 @@ impl Planner {
         digest: &str,
     ) -> Result<(), ServiceError> {
         let plan = self.confirmed(reader, id, digest)?;
-        if plan.maker == user(reader) || plan.input.origin == Origin::Upload(user(reader)) {
+        if plan.maker == user(reader) || plan.input.origin == PlanDocumentOrigin::Upload(user(reader)) {
             return Err(ServiceError::usage("you cannot approve your own plan")
                 .hint("a second person signs in and approves it"));
         }
@@ -125,7 +132,7 @@ impl Planner {
         id: u64,
         digest: &str,
         is_text_read: bool,
-    ) -> Result<PublishAnswer, ServiceError> {
+    ) -> Result<PublishResponse, ServiceError> {
         let plan = self.confirmed(reader, id, digest)?;
         if self.asks_about_text(&plan) && !is_text_read {
             return Err(ServiceError::usage("the list has text that the hub does not understand")
@@ -141,36 +148,43 @@ impl Planner {
     }
 
     fn asks_about_text(&self, plan: &PendingPlan) -> bool {
-        matches!(self.documents.publisher.unread_text, None | Some(UnreadText::Ask))
+        matches!(self.documents.publisher.unread_text, None | Some(UnreadTextAction::Ask))
             && plan.input.layout.as_ref().is_some_and(|layout| !layout.unread.is_empty())
     }
 
-    fn input(&self, reader: &Reader<'_>, source: Source) -> Result<Input, ServiceError> {
+    fn input(&self, reader: &Reader<'_>, source: ReleaseDocumentSource) -> Result<PlanDocumentInput, ServiceError> {
         match source {
-            Source::File { content, title, encoding, columns, is_unchanged, not_inspected, seen } => {
+            ReleaseDocumentSource::File { content, title, encoding, columns, is_unchanged, not_inspected, seen } => {
                 let format = (is_unchanged || not_inspected).then(|| "file".to_owned());
                 let mut query =
                     PublishQuery { format, title, encoding, columns, not_inspected, ..PublishQuery::default() };
                 query.seen = seen;
                 // The plan page asks for confirmation, so the import need not hold the list for review.
-                let asks = self.documents.publisher.unread_text == Some(UnreadText::Ask);
-                query.unread_text = asks.then_some(UnreadText::Warn);
+                let asks = self.documents.publisher.unread_text == Some(UnreadTextAction::Ask);
+                query.unread_text = asks.then_some(UnreadTextAction::Warn);
                 let (document, notes, layout) =
                     block_on(self.documents.publisher.import_with_layout(content, &mut query))?;
-                Ok(Input { origin: Origin::Upload(user(reader)), document, query, may_widen: true, notes, layout })
+                Ok(PlanDocumentInput {
+                    origin: PlanDocumentOrigin::Upload(user(reader)),
+                    document,
+                    query,
+                    may_widen: true,
+                    notes,
+                    layout,
+                })
             }
-            Source::Derived { document, inputs } => {
+            ReleaseDocumentSource::Derived { document, inputs } => {
                 let query = PublishQuery { derived_from: Some(inputs), ..PublishQuery::default() };
-                let origin = Origin::Upload(user(reader));
-                Ok(Input { origin, document, query, may_widen: false, notes: Vec::new(), layout: None })
+                let origin = PlanDocumentOrigin::Upload(user(reader));
+                Ok(PlanDocumentInput { origin, document, query, may_widen: false, notes: Vec::new(), layout: None })
             }
-            Source::Review { id, role, signs } => self.review_input(reader, id, role, signs),
-            Source::Contribution(id) => {
-                self.queues.summary(reader, WaitingKind::Contribution, id)?.ok_or_else(absent)?;
+            ReleaseDocumentSource::Review { id, role, signs } => self.review_input(reader, id, role, signs),
+            ReleaseDocumentSource::Contribution(id) => {
+                self.queues.summary(reader, PendingItemKind::Contribution, id)?.ok_or_else(absent)?;
                 let (summary, document) = self.queues.submissions.document(&self.documents.accounts, id)?;
                 let query = PublishQuery { media_type: summary.media_type, ..PublishQuery::default() };
-                Ok(Input {
-                    origin: Origin::Contribution(id),
+                Ok(PlanDocumentInput {
+                    origin: PlanDocumentOrigin::Contribution(id),
                     document,
                     query,
                     may_widen: false,
@@ -178,7 +192,7 @@ impl Planner {
                     layout: None,
                 })
             }
-            Source::Plan(id) => Ok(self.plans.find(reader, id)?.ok_or_else(absent)?.input.clone()),
+            ReleaseDocumentSource::Plan(id) => Ok(self.plans.find(reader, id)?.ok_or_else(absent)?.input.clone()),
         }
     }
 
@@ -189,10 +203,10 @@ impl Planner {
         id: u64,
         role: Option<String>,
         signs: Option<String>,
-    ) -> Result<Input, ServiceError> {
-        self.queues.summary(reader, WaitingKind::Review, id)?.ok_or_else(absent)?;
+    ) -> Result<PlanDocumentInput, ServiceError> {
+        self.queues.summary(reader, PendingItemKind::Review, id)?.ok_or_else(absent)?;
         let reviews = &self.queues.reviews;
-        let (number, Case::Own(case)) = reviews.find_case(id)? else { return Err(absent()) };
+        let (number, ReviewQueueCase::Own(case)) = reviews.find_case(id)? else { return Err(absent()) };
         let (document, notes) = if role.is_some() || signs.is_some() {
             // Apply one answer at a time: signs of restriction first, and identifier roles in a later step.
             let role = role.filter(|_| signs.is_none());
@@ -201,7 +215,7 @@ impl Planner {
             let label = signs.filter(|_| !false_alarm);
             let units = Vec::new();
             let answer =
-                AnswerRequest { id, reason, label, distribution: None, role, false_alarm, units, document: true };
+                ReviewAnswerRequest { id, reason, label, distribution: None, role, false_alarm, units, document: true };
             let answered = block_on(reviews.answer_case(caller(reader), answer))?;
             let change = Some(answered.at_the_source).filter(|change| !change.is_empty());
             let note = change.map(|change| format!("at the source, {change}, so that later versions have the answer"));
@@ -217,8 +231,8 @@ impl Planner {
             derived_from: case.order.derived_from.as_deref().cloned(),
             ..PublishQuery::default()
         };
-        Ok(Input {
-            origin: Origin::Review(id),
+        Ok(PlanDocumentInput {
+            origin: PlanDocumentOrigin::Review(id),
             document,
             query,
             may_widen: case.asks_distribution(),
@@ -227,11 +241,16 @@ impl Planner {
         })
     }
 
-    fn dry_run(&self, maker: u32, input: Input, terms: Terms) -> Result<PendingPlan, ServiceError> {
+    fn dry_run(
+        &self,
+        maker: u32,
+        input: PlanDocumentInput,
+        terms: ConsoleReleaseOptions,
+    ) -> Result<PendingPlan, ServiceError> {
         if terms.widens_distribution && !input.may_widen {
             return Err(ServiceError::usage("only the author of this event can change its distribution"));
         }
-        if terms.label.is_some() && matches!(input.origin, Origin::Contribution(_)) {
+        if terms.label.is_some() && matches!(input.origin, PlanDocumentOrigin::Contribution(_)) {
             return Err(ServiceError::usage("a contribution is released with its author's label"));
         }
         let list = |names: &[String]| (!names.is_empty()).then(|| names.join(","));
@@ -297,7 +316,7 @@ impl Planner {
         let publisher = &self.documents.publisher;
         let accounts = self.documents.accounts.snapshot();
         let counted = publisher.policy.second_person;
-        if counted == SecondPerson::Any || !plan.objects.iter().any(|object| object.table.needs_second_person()) {
+        if counted == SecondPersonRule::Any || !plan.objects.iter().any(|object| object.table.needs_second_person()) {
             return Ok(());
         }
         counted.check(method)?;
@@ -318,7 +337,7 @@ impl Planner {
                 ServiceError::usage("the confirmed digest does not match this plan").hint("read the plan again")
             );
         }
-        if let Origin::Review(case) = plan.input.origin {
+        if let PlanDocumentOrigin::Review(case) = plan.input.origin {
             let closed =
                 |_| ServiceError::usage("the plan's review case was closed meanwhile").hint("discard the plan");
             self.queues.reviews.find_case(case).map_err(closed)?;
@@ -326,8 +345,8 @@ impl Planner {
         Ok(plan)
     }
 
-    fn execute(&self, reader: &Reader<'_>, plan: &PendingPlan) -> Result<PublishAnswer, ServiceError> {
-        if let Origin::Contribution(id) = plan.input.origin {
+    fn execute(&self, reader: &Reader<'_>, plan: &PendingPlan) -> Result<PublishResponse, ServiceError> {
+        if let PlanDocumentOrigin::Contribution(id) = plan.input.origin {
             return block_on(self.queues.submissions.publish_planned(caller(reader), id, plan.file.clone()));
         }
         let (PlanQuery { plan_bytes, .. }, body) = request(plan);

@@ -7,13 +7,13 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_protocol::object::view::VerifiedView;
 
-use super::documents::{Documents, Unpublished, user_name};
-use super::pending::{Origin, PendingPlan, PendingPlans};
-use super::waiting::{Waiting, WaitingKind};
+use super::documents::{PendingDocumentReader, UnpublishedObject, user_name};
+use super::pending::{PendingPlan, PendingPlans, PlanDocumentOrigin};
+use super::waiting::{PendingItemKind, PendingItemSummary};
 
 #[derive(Clone)]
 pub(super) struct PlanIndex {
-    pub(super) documents: Documents,
+    pub(super) documents: PendingDocumentReader,
     pub(super) pending: Arc<PendingPlans>,
     pub(super) withdrawals: Arc<Withdrawals>,
 }
@@ -40,7 +40,11 @@ impl PlanIndex {
     }
 
     /// Summarises a plan; `None` unless the reader may see every object in full.
-    pub(super) fn summary(&self, reader: &Reader<'_>, plan: &PendingPlan) -> Result<Option<Waiting>, ServiceError> {
+    pub(super) fn summary(
+        &self,
+        reader: &Reader<'_>,
+        plan: &PendingPlan,
+    ) -> Result<Option<PendingItemSummary>, ServiceError> {
         let mut lines = Vec::new();
         for (view, ..) in &plan.objects {
             let load = || Some(view.clone());
@@ -56,8 +60,8 @@ impl PlanIndex {
             (true, false) => "approved, and not released yet",
             (false, _) => "not released yet",
         };
-        Ok(Some(Waiting {
-            kind: WaitingKind::Plan,
+        Ok(Some(PendingItemSummary {
+            kind: PendingItemKind::Plan,
             id: plan.id,
             title: first.title.clone(),
             tlp,
@@ -68,12 +72,12 @@ impl PlanIndex {
         }))
     }
 
-    pub(super) fn object(&self, plan: &PendingPlan, view: &VerifiedView) -> Unpublished {
+    pub(super) fn object(&self, plan: &PendingPlan, view: &VerifiedView) -> UnpublishedObject {
         let author = match plan.input.origin {
-            Origin::Upload(user) => Some(user),
-            Origin::Review(_) | Origin::Contribution(_) => None,
+            PlanDocumentOrigin::Upload(user) => Some(user),
+            PlanDocumentOrigin::Review(_) | PlanDocumentOrigin::Contribution(_) => None,
         };
         let object = (view.share().uuid, view.share().version);
-        self.documents.object((WaitingKind::Plan, plan.id), object, plan.plan.made, author)
+        self.documents.object((PendingItemKind::Plan, plan.id), object, plan.plan.made, author)
     }
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use cresset_control::policy::Policies;
+use cresset_control::policy::PolicyAdminService;
 use cresset_control::policy::types::{BundleName, PolicyChange};
 use cresset_hub::error::ServiceError;
-use cresset_hub::order::PublishOrder;
+use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::{self, Publisher};
 use cresset_policy::explain::explain;
 use cresset_policy::release::ReleaseAudit;
@@ -16,7 +16,7 @@ use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
 
-use super::release::Outcome;
+use super::release::UnitGroupDecision;
 
 #[derive(Clone, Debug)]
 pub(crate) struct PolicyInForce {
@@ -31,16 +31,16 @@ pub(crate) struct PolicyInForce {
 
 /// The policy decisions for a sample indicator with a given TLP.
 #[derive(Clone, Debug)]
-pub(crate) struct Preview {
+pub(crate) struct TlpReleasePreview {
     pub(crate) tlp: Tlp,
     /// The decision if the publisher names no recipient.
-    pub(crate) unaddressed: Outcome,
+    pub(crate) unaddressed: UnitGroupDecision,
     /// The decision if the publisher names the hub as a recipient.
-    pub(crate) addressed: Outcome,
+    pub(crate) addressed: UnitGroupDecision,
 }
 
-impl Preview {
-    pub(crate) fn outcomes(&self) -> [&Outcome; 2] {
+impl TlpReleasePreview {
+    pub(crate) fn outcomes(&self) -> [&UnitGroupDecision; 2] {
         [&self.unaddressed, &self.addressed]
     }
 }
@@ -48,7 +48,7 @@ impl Preview {
 /// Reads the policy; changing it stays on the command line.
 pub(crate) struct PolicyReader {
     pub(super) publisher: Arc<Publisher>,
-    pub(super) policies: Policies,
+    pub(super) policies: PolicyAdminService,
 }
 
 impl PolicyReader {
@@ -63,20 +63,20 @@ impl PolicyReader {
     }
 
     /// Previews, for each TLP, whether the hub with this domain would receive an indicator.
-    pub(crate) fn preview(&self, domain: &str) -> Result<Vec<Preview>, ServiceError> {
+    pub(crate) fn preview(&self, domain: &str) -> Result<Vec<TlpReleasePreview>, ServiceError> {
         let snapshot = self.publisher.membership.snapshot();
         let hub = snapshot.roster.find(domain).map_err(ServiceError::usage)?.id;
-        let mut named = PublishOrder::default();
+        let mut named = PublishParameters::default();
         named.addressing.to.insert(hub);
         let preview = |tlp| {
-            let unaddressed = self.try_out(tlp, &PublishOrder::default(), &hub)?;
-            Ok(Preview { tlp, unaddressed, addressed: self.try_out(tlp, &named, &hub)? })
+            let unaddressed = self.try_out(tlp, &PublishParameters::default(), &hub)?;
+            Ok(TlpReleasePreview { tlp, unaddressed, addressed: self.try_out(tlp, &named, &hub)? })
         };
         Tlp::ALL.into_iter().map(preview).collect()
     }
 
     /// Does a dry run of a sample event. It uses a file hash, which is never personal data.
-    fn try_out(&self, tlp: Tlp, order: &PublishOrder, hub: &HubId) -> Result<Outcome, ServiceError> {
+    fn try_out(&self, tlp: Tlp, order: &PublishParameters, hub: &HubId) -> Result<UnitGroupDecision, ServiceError> {
         let event = json!({ "Event": {
             "uuid": "00000000-0000-4000-8000-000000000001", "timestamp": "1", "info": "Example", "distribution": "3",
             "Tag": [{ "name": tlp.label().to_lowercase() }],
@@ -98,12 +98,12 @@ impl PolicyReader {
 }
 
 /// Explains the decisions in `table` for the recipient at this index.
-pub(super) fn outcomes(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<Outcome> {
+pub(super) fn outcomes(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<UnitGroupDecision> {
     let change =
         |duty: &Obligation| if *duty == Obligation::SecondPerson { "needs a second person" } else { duty.done() };
     let explained = explain(engine, table, recipient).into_iter();
     explained
-        .map(|one| Outcome {
+        .map(|one| UnitGroupDecision {
             is_released: one.outcome == cresset_policy::Outcome::Permit,
             rule: one
                 .reasons

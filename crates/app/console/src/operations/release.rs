@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use cresset_hub::access::AuthorisedView;
-use cresset_hub::inputs::Inputs;
+use cresset_hub::inputs::DerivationInputs;
 use cresset_policy::Rule;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_ui::text::without_options;
 
 #[derive(Clone, Debug)]
-pub(crate) enum Source {
+pub(crate) enum ReleaseDocumentSource {
     File {
         content: Vec<u8>,
         /// The title of a list or a rule file.
@@ -29,7 +29,7 @@ pub(crate) enum Source {
     Derived {
         document: Vec<u8>,
         /// The source objects, all of which the reader has seen.
-        inputs: Inputs,
+        inputs: DerivationInputs,
     },
     /// A review case of this hub.
     Review {
@@ -46,7 +46,7 @@ pub(crate) enum Source {
 
 /// The options of `cresset publish` that the console offers.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Terms {
+pub(crate) struct ConsoleReleaseOptions {
     /// Hubs by domain.
     pub(crate) to: Vec<String>,
     /// Sharing groups by id.
@@ -61,12 +61,12 @@ pub(crate) struct Terms {
 }
 
 /// The result of a dry run, prepared for the plan page.
-pub(crate) struct Plan {
+pub(crate) struct ReleasePlanView {
     /// Hexadecimal digest of the plan file.
     pub(crate) digest: String,
     /// Who created the plan, and when.
-    pub(crate) made: Approval,
-    pub(crate) terms: Terms,
+    pub(crate) made: PlanSignOff,
+    pub(crate) terms: ConsoleReleaseOptions,
     /// Whether the document is a contribution, for which the operator can choose only the recipients.
     pub(crate) is_contribution: bool,
     pub(crate) expires: UnixSeconds,
@@ -74,19 +74,19 @@ pub(crate) struct Plan {
     pub(crate) second_person: Vec<String>,
     /// Whether the reader may see the whole document only because they uploaded it.
     pub(crate) is_author_only: bool,
-    pub(crate) approvals: Vec<Approval>,
+    pub(crate) approvals: Vec<PlanSignOff>,
     /// Why the plan can no longer be executed.
     pub(crate) outdated: Option<String>,
     pub(crate) objects: Vec<PlannedObject>,
     /// Whether the operator must confirm that text which the hub could not interpret does not restrict the release.
     pub(crate) asks_about_text: bool,
     /// How each column and line of an indicator list was interpreted.
-    pub(crate) layout: Option<cresset_interop::Layout>,
+    pub(crate) layout: Option<cresset_interop::ListLayout>,
 }
 
 /// Who created or approved a plan, and when.
 #[derive(Clone, Debug)]
-pub(crate) struct Approval {
+pub(crate) struct PlanSignOff {
     /// The person's [`user_number`](super::user_number).
     pub(crate) user: u32,
     pub(crate) name: String,
@@ -94,7 +94,7 @@ pub(crate) struct Approval {
 }
 
 pub(crate) struct PlannedObject {
-    /// The whole object. [`Outcome::units`] indexes into its units.
+    /// The whole object. [`UnitGroupDecision::units`] indexes into its units.
     pub(crate) view: AuthorisedView,
     pub(crate) hubs: Vec<HubPlan>,
     /// Why no hub gets anything.
@@ -108,12 +108,12 @@ pub(crate) struct HubPlan {
     pub(crate) country: String,
     pub(crate) domain: String,
     /// One for each marking class.
-    pub(crate) outcomes: Vec<Outcome>,
+    pub(crate) outcomes: Vec<UnitGroupDecision>,
 }
 
 /// The policy decision for units with the same marking.
 #[derive(Clone, Debug)]
-pub(crate) struct Outcome {
+pub(crate) struct UnitGroupDecision {
     /// The positions of the units, in ascending order.
     pub(crate) units: Vec<u32>,
     pub(crate) is_released: bool,
@@ -122,7 +122,7 @@ pub(crate) struct Outcome {
     pub(crate) changes: Vec<&'static str>,
 }
 
-impl Outcome {
+impl UnitGroupDecision {
     /// The description of the deciding rule.
     pub(crate) fn words(&self) -> String {
         self.rule.as_ref().map_or_else(|| "no rule permits it".to_owned(), |rule| without_options(&rule.words))

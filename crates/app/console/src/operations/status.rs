@@ -5,7 +5,7 @@ use cresset_protocol::ids::UnixSeconds;
 
 /// A health level, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Verdict {
+pub(crate) enum HubHealthLevel {
     Ok,
     /// Working, but needs attention.
     Warning,
@@ -15,9 +15,9 @@ pub(crate) enum Verdict {
 
 /// The result of one health check.
 #[derive(Clone, Debug)]
-pub(crate) struct Check {
+pub(crate) struct HealthCheckRow {
     pub(crate) name: String,
-    pub(crate) verdict: Verdict,
+    pub(crate) verdict: HubHealthLevel,
     /// What was found. Commands are in backticks.
     pub(crate) finding: String,
     /// What to do about it. Commands are in backticks.
@@ -26,12 +26,12 @@ pub(crate) struct Check {
     pub(crate) expires: Option<UnixSeconds>,
 }
 
-pub(crate) struct Member {
+pub(crate) struct MemberHubRow {
     /// Two-letter country code.
     pub(crate) country: String,
     pub(crate) domain: String,
     pub(crate) is_local: bool,
-    pub(crate) verdict: Verdict,
+    pub(crate) verdict: HubHealthLevel,
     /// A short status text, such as `connected`.
     pub(crate) status: String,
     /// Number of known leaves of the hub's log that are not mirrored here yet.
@@ -45,7 +45,7 @@ pub(crate) struct Member {
 
 /// An outside system that this hub reads from or delivers to.
 #[derive(Clone, Debug)]
-pub(crate) struct Connection {
+pub(crate) struct ExternalConnectionStatus {
     /// The configuration section, such as `misp` or `notify`.
     pub(crate) kind: String,
     pub(crate) name: String,

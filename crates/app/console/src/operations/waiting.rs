@@ -4,10 +4,10 @@ use cresset_hub::access::AuthorisedView;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
 
-use super::release::Terms;
+use super::release::ConsoleReleaseOptions;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum WaitingKind {
+pub(crate) enum PendingItemKind {
     /// An object from another hub that was held for review on arrival.
     Received,
     /// An object of this hub with an open question.
@@ -20,7 +20,7 @@ pub(crate) enum WaitingKind {
     Hold,
 }
 
-impl WaitingKind {
+impl PendingItemKind {
     pub(crate) const ALL: [Self; 5] = [Self::Received, Self::Review, Self::Contribution, Self::Plan, Self::Hold];
 
     /// The URL path segment.
@@ -52,8 +52,8 @@ impl WaitingKind {
 
 /// The summary of an item that awaits a decision.
 #[derive(Clone, Debug)]
-pub(crate) struct Waiting {
-    pub(crate) kind: WaitingKind,
+pub(crate) struct PendingItemSummary {
+    pub(crate) kind: PendingItemKind,
     /// The item's number in its queue.
     pub(crate) id: u64,
     /// The title of its first object; a placeholder if that is TLP:RED.
@@ -69,21 +69,21 @@ pub(crate) struct Waiting {
     pub(crate) due: Option<UnixSeconds>,
 }
 
-impl Waiting {
+impl PendingItemSummary {
     pub(crate) fn path(&self) -> String {
         self.kind.path(self.id)
     }
 }
 
 /// A pending item with the details needed to decide on it.
-pub(crate) struct Case {
-    pub(crate) summary: Waiting,
+pub(crate) struct PendingItemDetails {
+    pub(crate) summary: PendingItemSummary,
     /// The document's first object.
     pub(crate) view: AuthorisedView,
     /// What the owner has to answer before it can be released.
-    pub(crate) questions: Vec<Question>,
+    pub(crate) questions: Vec<OpenQuestionKind>,
     /// The original recipients and options.
-    pub(crate) terms: Terms,
+    pub(crate) terms: ConsoleReleaseOptions,
     /// Why the item cannot be admitted or released at all.
     pub(crate) obstacle: Option<String>,
     /// The UUIDs and STIX ids in a contribution whose stored versions it would replace.
@@ -92,7 +92,7 @@ pub(crate) struct Case {
 
 /// An open question about an object of this hub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Question {
+pub(crate) enum OpenQuestionKind {
     /// Which TLP applies to the object.
     Label,
     /// Whether identifiers belong to an attacker, a victim or a bystander.
@@ -105,7 +105,7 @@ pub(crate) enum Question {
 
 /// A decision that needs no release plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Decision {
+pub(crate) enum PendingItemDecision {
     /// Admit another hub's object.
     Admit,
     /// Drop a review case, refuse a contribution, discard a plan, or cancel a publish on hold.

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use cresset_control::withdrawals::Recalls;
+use cresset_control::withdrawals::WithdrawalService;
 use cresset_control::withdrawals::types::{
-    ConfirmRequest, CopyState, OwnWithdrawal, ReceivedWithdrawal, WithdrawRequest,
+    ConfirmDestructionRequest, CopyState, OwnWithdrawal, ReceivedWithdrawal, WithdrawRequest,
 };
 use cresset_gateway::accounts::Accounts;
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
-use cresset_hub::withdrawal::{self, Class, Recall, class_name};
+use cresset_hub::withdrawal::{self, Class, WithdrawalRecord, class_name};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 
 use super::documents::{caller, user, user_name};
@@ -25,7 +25,7 @@ pub(crate) struct WithdrawalList {
 pub(crate) struct WithdrawalRegister {
     pub(super) accounts: Arc<Accounts>,
     pub(super) hub: HubId,
-    pub(super) recalls: Recalls,
+    pub(super) recalls: WithdrawalService,
     pub(super) withdrawals: Arc<withdrawal::Withdrawals>,
 }
 
@@ -109,11 +109,11 @@ impl WithdrawalRegister {
             return Err(ServiceError::usage("the copy is under a legal hold")
                 .hint("release the hold first, with `cresset legal-hold release`"));
         }
-        let request = ConfirmRequest { object: Some(object.hyphenated()), from: None, reason };
+        let request = ConfirmDestructionRequest { object: Some(object.hyphenated()), from: None, reason };
         self.recalls.confirm(caller(reader), request).map(drop)
     }
 
-    fn shown(&self, reader: &Reader<'_>, recall: &Recall) -> Result<Option<OwnWithdrawal>, ServiceError> {
+    fn shown(&self, reader: &Reader<'_>, recall: &WithdrawalRecord) -> Result<Option<OwnWithdrawal>, ServiceError> {
         let by = recall.by.strip_prefix("user ").and_then(|number| number.parse().ok());
         if by != Some(user(reader)) && !self.could_see(reader, &recall.uuid)? {
             return Ok(None);

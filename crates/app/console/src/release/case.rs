@@ -2,12 +2,12 @@
 
 use askama::Template;
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{Fields, Page, PageResult, Pager, Viewer, render_with};
+use cresset_ui::{FormFields, Page, PageResult, Pager, Viewer, render_with};
 
-use super::terms::{self, Choices};
+use super::terms::{self, ReleaseFormChoices};
 use crate::navigation;
 use crate::objects::units::{self, UnitRow};
-use crate::operations::{Case, Question, Waiting, WaitingKind};
+use crate::operations::{OpenQuestionKind, PendingItemDetails, PendingItemKind, PendingItemSummary};
 
 const REPLACED_MAX: usize = 10;
 const ROLES: [(&str, &str); 4] =
@@ -25,29 +25,29 @@ const SIGNS: [(&str, &str); 6] = [
 #[template(path = "release/case.html")]
 struct CasePage {
     page: Page,
-    form: Fields,
-    item: Waiting,
+    form: FormFields,
+    item: PendingItemSummary,
     obstacle: Option<String>,
     replaces: Vec<String>,
     units: Vec<UnitRow>,
     pager: Pager,
-    choices: Choices,
+    choices: ReleaseFormChoices,
     /// Empty unless the case asks for the role of its identifiers.
     roles: &'static [(&'static str, &'static str)],
     /// Empty unless the case is held because of signs of restriction.
     signs: &'static [(&'static str, &'static str)],
 }
 
-pub(super) fn draw(viewer: &Viewer, case: Case, form: Fields) -> PageResult {
-    let Case { summary: item, view, questions, terms, obstacle, replaces } = case;
+pub(super) fn draw(viewer: &Viewer, case: PendingItemDetails, form: FormFields) -> PageResult {
+    let PendingItemDetails { summary: item, view, questions, terms, obstacle, replaces } = case;
     let context = viewer.context();
     let pager = Pager::new(&form, view.view().units().len(), item.tlp == Tlp::Red);
     let choices = match item.kind {
-        WaitingKind::Contribution => Choices::of_contribution(&context.hub),
-        _ => Choices {
-            has_label: questions.contains(&Question::Label),
-            has_distribution: questions.contains(&Question::Distribution),
-            ..Choices::new(&context.hub)
+        PendingItemKind::Contribution => ReleaseFormChoices::of_contribution(&context.hub),
+        _ => ReleaseFormChoices {
+            has_label: questions.contains(&OpenQuestionKind::Label),
+            has_distribution: questions.contains(&OpenQuestionKind::Distribution),
+            ..ReleaseFormChoices::new(&context.hub)
         },
     };
     let page = CasePage {
@@ -59,8 +59,8 @@ pub(super) fn draw(viewer: &Viewer, case: Case, form: Fields) -> PageResult {
         units: units::rows(context, &view, pager.range()),
         pager,
         choices,
-        roles: if questions.contains(&Question::Role) { &ROLES } else { &[] },
-        signs: if questions.contains(&Question::Signs) { &SIGNS } else { &[] },
+        roles: if questions.contains(&OpenQuestionKind::Role) { &ROLES } else { &[] },
+        signs: if questions.contains(&OpenQuestionKind::Signs) { &SIGNS } else { &[] },
     };
     render_with(page.form.status(), &page)
 }

@@ -6,42 +6,42 @@ use cresset_gateway::GatewayContext;
 use cresset_ui::text::country;
 
 use crate::objects::units::{self, UnitRow};
-use crate::operations::{HubPlan, Outcome, PlannedObject};
+use crate::operations::{HubPlan, PlannedObject, UnitGroupDecision};
 
 /// One page of a plan, as a table of units and hubs.
-pub(super) struct Matrix {
+pub(super) struct PlanMatrix {
     /// The objects that have units on this page.
-    pub(super) sections: Vec<Section>,
+    pub(super) sections: Vec<PlanMatrixSection>,
     /// The reasons of the whole plan, so that their numbers are the same on every page.
-    pub(super) reasons: Vec<Reason>,
+    pub(super) reasons: Vec<PlanMatrixReason>,
     /// Names of the hubs that receive at least one unit anywhere in the plan.
     pub(super) recipients: Vec<String>,
 }
 
-pub(super) struct Section {
+pub(super) struct PlanMatrixSection {
     pub(super) title: String,
     pub(super) units: usize,
-    pub(super) columns: Vec<Column>,
-    pub(super) rows: Vec<(UnitRow, Vec<Cell>)>,
+    pub(super) columns: Vec<PlanMatrixColumn>,
+    pub(super) rows: Vec<(UnitRow, Vec<PlanMatrixCell>)>,
     pub(super) not_released: Option<String>,
     pub(super) warnings: Vec<String>,
 }
 
-pub(super) struct Column {
+pub(super) struct PlanMatrixColumn {
     pub(super) country: String,
     pub(super) domain: String,
     pub(super) released: usize,
 }
 
-pub(super) struct Cell {
+pub(super) struct PlanMatrixCell {
     pub(super) is_released: bool,
-    /// One-based index into [`Matrix::reasons`].
+    /// One-based index into [`PlanMatrix::reasons`].
     pub(super) reason: usize,
     pub(super) class: &'static str,
 }
 
 #[derive(PartialEq, Eq)]
-pub(super) struct Reason {
+pub(super) struct PlanMatrixReason {
     pub(super) is_released: bool,
     pub(super) words: String,
     /// The rule's id and its clause of the consortium agreement.
@@ -49,12 +49,12 @@ pub(super) struct Reason {
     pub(super) changes: String,
 }
 
-impl Matrix {
+impl PlanMatrix {
     /// `range` indexes the concatenated units of all objects.
     pub(super) fn new(context: &GatewayContext, objects: &[PlannedObject], range: Range<usize>) -> Self {
         let mut matrix = Self { sections: Vec::new(), reasons: Vec::new(), recipients: Vec::new() };
         for hub in objects.iter().flat_map(|object| &object.hubs) {
-            for reason in hub.outcomes.iter().map(Reason::of) {
+            for reason in hub.outcomes.iter().map(PlanMatrixReason::of) {
                 if !matrix.reasons.contains(&reason) {
                     matrix.reasons.push(reason);
                 }
@@ -75,8 +75,8 @@ impl Matrix {
         matrix
     }
 
-    fn section(&self, context: &GatewayContext, object: &PlannedObject, part: Range<usize>) -> Section {
-        let column = |hub: &HubPlan| Column {
+    fn section(&self, context: &GatewayContext, object: &PlannedObject, part: Range<usize>) -> PlanMatrixSection {
+        let column = |hub: &HubPlan| PlanMatrixColumn {
             country: hub.country.clone(),
             domain: hub.domain.clone(),
             released: released(hub),
@@ -85,7 +85,7 @@ impl Matrix {
             let cells = object.hubs.iter().map(|hub| self.cell(hub, unit.position)).collect();
             (unit, cells)
         };
-        Section {
+        PlanMatrixSection {
             title: units::heading(context, &object.view),
             units: object.view.view().units().len(),
             columns: object.hubs.iter().map(column).collect(),
@@ -95,11 +95,15 @@ impl Matrix {
         }
     }
 
-    fn cell(&self, hub: &HubPlan, position: usize) -> Cell {
+    fn cell(&self, hub: &HubPlan, position: usize) -> PlanMatrixCell {
         let position = u32::try_from(position).unwrap_or(u32::MAX);
-        let reason = hub.outcomes.iter().find(|outcome| outcome.units.binary_search(&position).is_ok()).map(Reason::of);
+        let reason = hub
+            .outcomes
+            .iter()
+            .find(|outcome| outcome.units.binary_search(&position).is_ok())
+            .map(PlanMatrixReason::of);
         let number = self.reasons.iter().position(|known| Some(known) == reason.as_ref());
-        Cell {
+        PlanMatrixCell {
             is_released: reason.as_ref().is_some_and(|reason| reason.is_released),
             reason: number.map_or(0, |number| number + 1),
             class: reason.map_or("idle", |reason| reason.class()),
@@ -111,8 +115,8 @@ fn released(hub: &HubPlan) -> usize {
     hub.outcomes.iter().filter(|outcome| outcome.is_released).map(|outcome| outcome.units.len()).sum()
 }
 
-impl Reason {
-    fn of(outcome: &Outcome) -> Self {
+impl PlanMatrixReason {
+    fn of(outcome: &UnitGroupDecision) -> Self {
         let words = outcome.words();
         let source = outcome.source();
         Self { is_released: outcome.is_released, words, source, changes: outcome.changes.join(", ") }

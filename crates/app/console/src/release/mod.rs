@@ -10,9 +10,9 @@ mod terms;
 use axum::Router;
 use axum::routing::get;
 
-use crate::operations::Operations;
+use crate::operations::OperatorServices;
 
-pub(crate) fn routes(operations: &Operations) -> Router {
+pub(crate) fn routes(operations: &OperatorServices) -> Router {
     Router::new()
         .route("/release", get(start::show).post(start::dry_run))
         .route("/release/{queue}/{id}", get(item::show).post(item::act))

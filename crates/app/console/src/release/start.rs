@@ -3,11 +3,11 @@
 use askama::Template;
 use axum::extract::State;
 use axum::response::{IntoResponse, Redirect};
-use cresset_ui::{Fields, Form, Page, PageResult, Viewer, render_with};
+use cresset_ui::{Form, FormFields, Page, PageResult, Viewer, render_with};
 
-use super::terms::{self, Choices};
+use super::terms::{self, ReleaseFormChoices};
 use crate::navigation;
-use crate::operations::{Operations, Source, Waiting, WaitingKind};
+use crate::operations::{OperatorServices, PendingItemKind, PendingItemSummary, ReleaseDocumentSource};
 
 /// Maximum upload size. Kept small, because each view of a plan repeats the dry run.
 const FILE_BYTES_MAX: usize = 16 << 20;
@@ -17,15 +17,15 @@ const LISTED: usize = 100;
 #[template(path = "release/start.html")]
 struct StartPage {
     page: Page,
-    form: Fields,
-    choices: Choices,
-    waiting: Vec<Waiting>,
+    form: FormFields,
+    choices: ReleaseFormChoices,
+    waiting: Vec<PendingItemSummary>,
     has_more: bool,
     /// A confirmation message for the previous decision.
     done: Option<&'static str>,
 }
 
-pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, form: Fields) -> PageResult {
+pub(super) async fn show(State(operations): State<OperatorServices>, viewer: Viewer, form: FormFields) -> PageResult {
     let mut waiting = viewer.read(move |reader| Ok(operations.queue.waiting(reader, LISTED + 1)?)).await?;
     let has_more = waiting.len() > LISTED;
     waiting.truncate(LISTED);
@@ -38,11 +38,11 @@ pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, f
         _ => None,
     };
     let page = viewer.page(navigation::RELEASE, "Release");
-    let choices = Choices::new(&viewer.context().hub);
+    let choices = ReleaseFormChoices::new(&viewer.context().hub);
     render_with(form.status(), &StartPage { page, form, choices, waiting, has_more, done })
 }
 
-pub(super) async fn dry_run(state: State<Operations>, viewer: Viewer, submitted: Form) -> PageResult {
+pub(super) async fn dry_run(state: State<OperatorServices>, viewer: Viewer, submitted: Form) -> PageResult {
     viewer.require_operator()?;
     let Form { fields: mut form, mut files } = submitted;
     let terms = terms::read(&mut form);
@@ -64,10 +64,11 @@ pub(super) async fn dry_run(state: State<Operations>, viewer: Viewer, submitted:
             let not_inspected = form.has("not_inspected", "yes");
             let encoding = form.optional("encoding");
             let seen = form.optional("seen");
-            let source = Source::File { content, title, encoding, columns, is_unchanged, not_inspected, seen };
+            let source =
+                ReleaseDocumentSource::File { content, title, encoding, columns, is_unchanged, not_inspected, seen };
             let releases = state.releases.clone();
             match viewer.read(move |reader| Ok(releases.prepare(reader, source, terms))).await? {
-                Ok(id) => return Ok(Redirect::to(&WaitingKind::Plan.path(id)).into_response()),
+                Ok(id) => return Ok(Redirect::to(&PendingItemKind::Plan.path(id)).into_response()),
                 Err(error) => form.refuse(field, error)?,
             }
         }

@@ -1,10 +1,10 @@
 //! The fields that say to whom and how a document is released.
 
 use cresset_gateway::HubInfo;
-use cresset_ui::Fields;
+use cresset_ui::FormFields;
 use cresset_ui::text::country;
 
-use crate::operations::Terms;
+use crate::operations::ConsoleReleaseOptions;
 
 const LABELS: [(&str, &str); 6] = [
     ("", "As the document says"),
@@ -17,7 +17,7 @@ const LABELS: [(&str, &str); 6] = [
 const HOLDS: [(&str, &str); 4] = [("", "This hub's default"), ("0", "None"), ("300", "5 minutes"), ("3600", "1 hour")];
 
 /// The field `choices` of templates that include `release/terms.html`.
-pub(super) struct Choices {
+pub(super) struct ReleaseFormChoices {
     pub(super) hubs: Vec<(String, String)>,
     pub(super) groups: Vec<(String, String)>,
     pub(super) labels: &'static [(&'static str, &'static str)],
@@ -27,7 +27,7 @@ pub(super) struct Choices {
     pub(super) has_hold: bool,
 }
 
-impl Choices {
+impl ReleaseFormChoices {
     /// Offers all form fields.
     pub(super) fn new(hub: &HubInfo) -> Self {
         let snapshot = hub.membership();
@@ -50,7 +50,7 @@ impl Choices {
 }
 
 /// Parses the release options, and adds any field errors to the form.
-pub(super) fn read(form: &mut Fields) -> Terms {
+pub(super) fn read(form: &mut FormFields) -> ConsoleReleaseOptions {
     let known = |text: &str, options: &[(&str, &str)]| {
         options
             .iter()
@@ -58,7 +58,7 @@ pub(super) fn read(form: &mut Fields) -> Terms {
             .then(|| text.to_owned())
             .ok_or("Choose an option from the list.")
     };
-    Terms {
+    ConsoleReleaseOptions {
         to: form.all("to"),
         groups: form.all("group"),
         label: form.parse("label", |text| known(text, &LABELS)),
@@ -69,7 +69,7 @@ pub(super) fn read(form: &mut Fields) -> Terms {
 }
 
 /// Fills the fields in, unless they were just submitted.
-pub(super) fn fill_in(form: Fields, terms: &Terms) -> Fields {
+pub(super) fn fill_in(form: FormFields, terms: &ConsoleReleaseOptions) -> FormFields {
     if form.has("action", "plan") {
         return form;
     }

@@ -2,21 +2,21 @@
 
 use std::sync::Arc;
 
-use cresset_control::console::types::{Link, LinkRequest};
+use cresset_control::console::types::{LinkRequest, SignInLink};
 use cresset_gateway::accounts::{Account, AccountIndex};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::SignInMethod;
-use cresset_ui::{Purpose, Role, Site};
+use cresset_ui::{ConsoleSite, Role, SecretPurpose};
 
 const LISTED_MAX: usize = 20;
 
 /// Issues a one-time sign-in link. This call blocks.
-pub(crate) fn issue(site: &Site, url: &str, request: &LinkRequest) -> Result<Link, ServiceError> {
+pub(crate) fn issue(site: &ConsoleSite, url: &str, request: &LinkRequest) -> Result<SignInLink, ServiceError> {
     let account = find(&site.context.accounts.snapshot(), request.account.as_deref())?;
-    let expires = site.context.hub.now().0.saturating_add(Purpose::Link.lifetime_s());
-    let code = site.sessions.issue(Purpose::Link, &account.id, SignInMethod::Link)?;
+    let expires = site.context.hub.now().0.saturating_add(SecretPurpose::Link.lifetime_s());
+    let code = site.sessions.issue(SecretPurpose::Link, &account.id, SignInMethod::Link)?;
     let url = format!("{url}/signin/link?code={}", code.reveal());
-    Ok(Link { url, account: account.id.to_string(), name: account.name.clone(), expires })
+    Ok(SignInLink { url, account: account.id.to_string(), name: account.name.clone(), expires })
 }
 
 fn find(accounts: &AccountIndex, wanted: Option<&str>) -> Result<Arc<Account>, ServiceError> {

@@ -7,5 +7,5 @@ mod routes;
 mod tests;
 
 pub(crate) use link::issue as issue_link;
-pub(crate) use oidc::Provider;
-pub(crate) use routes::{SignIn, routes};
+pub(crate) use oidc::OidcProvider;
+pub(crate) use routes::{SignInState, routes};

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use axum::http::{Method, header};
 use cresset_gateway::config::OidcConfig;
 use cresset_gateway::oidc::TokenVerifier;
-use cresset_gateway::outbound::{AllowList, Egress, Remote, read_secret};
-use cresset_ui::Secret;
+use cresset_gateway::outbound::{AllowList, EgressSettings, OutboundClient, read_secret};
+use cresset_ui::SessionSecret;
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
@@ -27,25 +27,25 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 const DISCOVERY_PAUSE: Duration = Duration::from_secs(2);
 
 /// The organisation's identity provider. Errors are for the operator's log and quote no token.
-pub(crate) struct Provider {
+pub(crate) struct OidcProvider {
     settings: SignOnConfig,
     client_secret: Option<Zeroizing<String>>,
-    egress: Egress,
-    issuer: Remote,
-    endpoints: OnceCell<Endpoints>,
+    egress: EgressSettings,
+    issuer: OutboundClient,
+    endpoints: OnceCell<OidcEndpoints>,
     last_discovery: Mutex<Option<Instant>>,
 }
 
-struct Endpoints {
+struct OidcEndpoints {
     authorization: Url,
-    token: Remote,
+    token: OutboundClient,
     verifier: TokenVerifier,
     /// The provider offers `client_secret_post` and not `client_secret_basic`.
     wants_secret_in_body: bool,
 }
 
 #[derive(Deserialize)]
-struct Discovery {
+struct OidcDiscoveryDocument {
     issuer: String,
     authorization_endpoint: String,
     token_endpoint: String,
@@ -54,18 +54,18 @@ struct Discovery {
 }
 
 #[derive(Deserialize)]
-struct Tokens {
+struct OidcTokenResponse {
     id_token: String,
 }
 
-impl Provider {
+impl OidcProvider {
     /// Validates the settings. Discovery is deferred to the first sign-in, so that the hub can start while the provider is down.
     pub(crate) fn open(settings: &SignOnConfig) -> Result<Self, OpenError> {
         let SignOnConfig { ca, networks, proxy, client_secret_file, .. } = settings.clone();
-        let egress = Egress { ca, allow_list: AllowList(networks), proxy, ..Egress::default() };
+        let egress = EgressSettings { ca, allow_list: AllowList(networks), proxy, ..EgressSettings::default() };
         Ok(Self {
             client_secret: client_secret_file.as_deref().map(read_secret).transpose()?,
-            issuer: Remote::new(&settings.issuer, &egress)?,
+            issuer: OutboundClient::new(&settings.issuer, &egress)?,
             settings: settings.clone(),
             egress,
             endpoints: OnceCell::new(),
@@ -74,7 +74,7 @@ impl Provider {
     }
 
     /// Where the browser goes to sign in.
-    pub(super) async fn authorization_url(&self, attempt: &Secret, callback: &str) -> Result<String, String> {
+    pub(super) async fn authorization_url(&self, attempt: &SessionSecret, callback: &str) -> Result<String, String> {
         let mut url = self.endpoints().await?.authorization.clone();
         let challenge = BASE64URL_NOPAD.encode(&Sha256::digest(attempt.derive("verifier")));
         url.query_pairs_mut().extend_pairs([
@@ -91,8 +91,8 @@ impl Provider {
     }
 
     /// Exchanges the authorization code for an ID token, and returns the token's subject.
-    pub(super) async fn subject(&self, attempt: &Secret, callback: &str, code: &str) -> Result<String, String> {
-        let Endpoints { token, verifier, wants_secret_in_body, .. } = self.endpoints().await?;
+    pub(super) async fn subject(&self, attempt: &SessionSecret, callback: &str, code: &str) -> Result<String, String> {
+        let OidcEndpoints { token, verifier, wants_secret_in_body, .. } = self.endpoints().await?;
         let secret = self.client_secret.as_ref().map(|secret| secret.as_str());
         let (authorization, client) = client_authentication(&self.settings.client_id, secret, *wants_secret_in_body);
         let body = Serializer::new(String::new())
@@ -108,7 +108,7 @@ impl Provider {
         }
         let answer =
             token.send(request.timeout(ANSWER_TIMEOUT), ANSWER_BYTES_MAX).await.map_err(|error| error.to_string())?;
-        let tokens: Tokens = serde_json::from_slice(&answer.body).map_err(|_| {
+        let tokens: OidcTokenResponse = serde_json::from_slice(&answer.body).map_err(|_| {
             format!(
                 "the token endpoint returned {} without an ID token: check `client_id` and the secret",
                 answer.status
@@ -118,11 +118,11 @@ impl Provider {
         subject.map_err(|reason| format!("the ID token was rejected: {reason}"))
     }
 
-    async fn endpoints(&self) -> Result<&Endpoints, String> {
+    async fn endpoints(&self) -> Result<&OidcEndpoints, String> {
         self.endpoints.get_or_try_init(|| self.discover()).await
     }
 
-    async fn discover(&self) -> Result<Endpoints, String> {
+    async fn discover(&self) -> Result<OidcEndpoints, String> {
         let mut last = self.last_discovery.lock().await;
         if last.is_some_and(|last| last.elapsed() < DISCOVERY_PAUSE) {
             return Err("OpenID discovery failed a moment ago; try again shortly".to_owned());
@@ -131,7 +131,7 @@ impl Provider {
         let answer = self.issuer.send(request, ANSWER_BYTES_MAX).await;
         *last = Some(Instant::now());
         let answer = answer.map_err(|error| error.to_string())?;
-        let found: Discovery = serde_json::from_slice(&answer.body)
+        let found: OidcDiscoveryDocument = serde_json::from_slice(&answer.body)
             .map_err(|_| format!("`issuer` returned {} without an OpenID configuration", answer.status))?;
         let SignOnConfig { issuer, client_id: audience, claim, ca, networks, proxy, .. } = self.settings.clone();
         if found.issuer != issuer {
@@ -142,10 +142,10 @@ impl Provider {
         let authorization = Url::parse(&found.authorization_endpoint).ok().filter(|url| url.scheme() == "https");
         let methods = found.token_endpoint_auth_methods_supported.unwrap_or_default();
         let offers = |name: &str| methods.iter().any(|method| method == name);
-        Ok(Endpoints {
+        Ok(OidcEndpoints {
             wants_secret_in_body: offers("client_secret_post") && !offers("client_secret_basic"),
             authorization: authorization.ok_or("the provider's authorization endpoint is not an HTTPS URL")?,
-            token: Remote::new(&found.token_endpoint, &self.egress).map_err(|error| error.to_string())?,
+            token: OutboundClient::new(&found.token_endpoint, &self.egress).map_err(|error| error.to_string())?,
             verifier: TokenVerifier::open(&keys).map_err(|error| error.to_string())?,
         })
     }

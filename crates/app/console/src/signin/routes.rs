@@ -12,10 +12,12 @@ use axum::routing::{get, post};
 use axum_server::tls::TlsInfo;
 use cresset_gateway::accounts::Account;
 use cresset_hub::log::two_person::SignInMethod;
-use cresset_ui::{Fields, PageError, PageResult, Purpose, Role, Secret, Site, render, render_with};
+use cresset_ui::{
+    ConsoleSite, FormFields, PageError, PageResult, Role, SecretPurpose, SessionSecret, render, render_with,
+};
 use data_encoding::BASE64URL_NOPAD;
 
-use super::oidc::Provider;
+use super::oidc::OidcProvider;
 
 /// Maximum size of an unauthenticated form submission.
 const FORM_BYTES_MAX: usize = 8 << 10;
@@ -23,10 +25,10 @@ const FORM_BYTES_MAX: usize = 8 << 10;
 const NEXT_BYTES_MAX: usize = 1_024;
 const USED_LINK: &str = "This link has expired or was used before. Ask for a new one.";
 
-pub(crate) struct SignIn {
-    pub(crate) site: Arc<Site>,
+pub(crate) struct SignInState {
+    pub(crate) site: Arc<ConsoleSite>,
     pub(crate) url: String,
-    pub(crate) provider: Option<Provider>,
+    pub(crate) provider: Option<OidcProvider>,
 }
 
 #[derive(Default, Template)]
@@ -43,7 +45,7 @@ struct SignInPage<'a> {
     problem: Option<&'a str>,
 }
 
-pub(crate) fn routes(state: Arc<SignIn>) -> Router {
+pub(crate) fn routes(state: Arc<SignInState>) -> Router {
     Router::new()
         .route("/signin", get(choose))
         .route("/signin/link", get(confirm_link).post(by_link))
@@ -54,17 +56,17 @@ pub(crate) fn routes(state: Arc<SignIn>) -> Router {
         .with_state(state)
 }
 
-async fn choose(State(door): State<Arc<SignIn>>, extensions: Extensions, query: Fields) -> PageResult {
+async fn choose(State(door): State<Arc<SignInState>>, extensions: Extensions, query: FormFields) -> PageResult {
     let certificate = door.certificate_holder(&extensions).map(|account| account.name.clone());
     render(&SignInPage { next: local_path(query.text("next")), certificate, ..door.page() })
 }
 
 /// Asks for confirmation without redeeming the link, because chat clients and mail filters prefetch links.
-async fn confirm_link(State(door): State<Arc<SignIn>>, query: Fields) -> PageResult {
-    let (site, Some(link)) = (door.site.clone(), Secret::parse(query.text("code"))) else {
+async fn confirm_link(State(door): State<Arc<SignInState>>, query: FormFields) -> PageResult {
+    let (site, Some(link)) = (door.site.clone(), SessionSecret::parse(query.text("code"))) else {
         return door.refuse(USED_LINK);
     };
-    match tokio::task::spawn_blocking(move || site.sessions.account(Purpose::Link, &link)).await?? {
+    match tokio::task::spawn_blocking(move || site.sessions.account(SecretPurpose::Link, &link)).await?? {
         Some((account, _)) => {
             render(&SignInPage { link: Some((query.text("code"), account.name.clone())), ..door.page() })
         }
@@ -72,9 +74,9 @@ async fn confirm_link(State(door): State<Arc<SignIn>>, query: Fields) -> PageRes
     }
 }
 
-async fn by_link(State(door): State<Arc<SignIn>>, headers: HeaderMap, body: Bytes) -> PageResult {
+async fn by_link(State(door): State<Arc<SignInState>>, headers: HeaderMap, body: Bytes) -> PageResult {
     let form = door.form(&headers, &body)?;
-    let (site, Some(link)) = (door.site.clone(), Secret::parse(form.text("code"))) else {
+    let (site, Some(link)) = (door.site.clone(), SessionSecret::parse(form.text("code"))) else {
         return door.refuse(USED_LINK);
     };
     match tokio::task::spawn_blocking(move || site.sessions.redeem(&link)).await?? {
@@ -84,7 +86,7 @@ async fn by_link(State(door): State<Arc<SignIn>>, headers: HeaderMap, body: Byte
 }
 
 async fn by_certificate(
-    State(door): State<Arc<SignIn>>,
+    State(door): State<Arc<SignInState>>,
     extensions: Extensions,
     headers: HeaderMap,
     body: Bytes,
@@ -96,9 +98,9 @@ async fn by_certificate(
     }
 }
 
-async fn to_provider(State(door): State<Arc<SignIn>>, query: Fields) -> PageResult {
+async fn to_provider(State(door): State<Arc<SignInState>>, query: FormFields) -> PageResult {
     let provider = door.provider.as_ref().ok_or_else(PageError::not_found)?;
-    let attempt = Secret::generate()?;
+    let attempt = SessionSecret::generate()?;
     let next = BASE64URL_NOPAD.encode(local_path(query.text("next")).as_bytes());
     let cookie = door.site.set_cookie("signin", &format!("{}.{next}", attempt.reveal()));
     match provider.authorization_url(&attempt, &door.callback()).await {
@@ -107,11 +109,12 @@ async fn to_provider(State(door): State<Arc<SignIn>>, query: Fields) -> PageResu
     }
 }
 
-async fn from_provider(State(door): State<Arc<SignIn>>, headers: HeaderMap, query: Fields) -> PageResult {
+async fn from_provider(State(door): State<Arc<SignInState>>, headers: HeaderMap, query: FormFields) -> PageResult {
     let provider = door.provider.as_ref().ok_or_else(PageError::not_found)?;
     let (attempt, next) =
         door.site.cookie(&headers, "signin").and_then(|value| value.split_once('.')).unwrap_or_default();
-    let Some(attempt) = Secret::parse(attempt).filter(|attempt| attempt.derives("state", query.text("state"))) else {
+    let Some(attempt) = SessionSecret::parse(attempt).filter(|attempt| attempt.derives("state", query.text("state")))
+    else {
         return door.refuse("This sign-in was not started in this browser. Try again.");
     };
     let Some(code) = query.optional("code") else { return door.refuse("The identity provider did not sign you in.") };
@@ -127,7 +130,7 @@ async fn from_provider(State(door): State<Arc<SignIn>>, headers: HeaderMap, quer
     door.admit(account, SignInMethod::Oidc, str::from_utf8(&next).unwrap_or_default()).await
 }
 
-impl SignIn {
+impl SignInState {
     fn page<'a>(&self) -> SignInPage<'a> {
         let hub = self.site.context.hub.name();
         let has_provider = self.provider.is_some();
@@ -145,10 +148,10 @@ impl SignIn {
     }
 
     /// Checks the origin to prevent login CSRF. There is no session yet, and so no CSRF token.
-    fn form(&self, headers: &HeaderMap, body: &[u8]) -> Result<Fields, PageError> {
+    fn form(&self, headers: &HeaderMap, body: &[u8]) -> Result<FormFields, PageError> {
         let foreign =
             || PageError::forbidden("The form was not sent from this console. Behind a proxy, set `url` in [console].");
-        self.site.is_same_origin(headers).then(|| Fields::decode(body)).ok_or_else(foreign)
+        self.site.is_same_origin(headers).then(|| FormFields::decode(body)).ok_or_else(foreign)
     }
 
     fn certificate_holder(&self, extensions: &Extensions) -> Option<Arc<Account>> {
@@ -162,7 +165,8 @@ impl SignIn {
         }
         let site = self.site.clone();
         let id = account.id;
-        let session = tokio::task::spawn_blocking(move || site.sessions.issue(Purpose::Session, &id, method)).await??;
+        let session =
+            tokio::task::spawn_blocking(move || site.sessions.issue(SecretPurpose::Session, &id, method)).await??;
         tracing::info!(target: "cresset::access", account = %id, method = method.name(), "signed in to the console");
         let cookies = [self.site.set_cookie("session", &session.reveal()), self.site.set_cookie("signin", "")];
         Ok((AppendHeaders(cookies), Redirect::to(local_path(next))).into_response())

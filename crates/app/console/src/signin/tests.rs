@@ -5,7 +5,7 @@ use axum::body::Body;
 use axum::http::{Request, StatusCode, header};
 use cresset_control::console::types::LinkRequest;
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::fixture::{Reply, Right, TestGateway};
+use cresset_gateway::fixture::{TestGateway, TestPermission, TestResponse};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_ui::fixture::{Browser, account};
 
@@ -19,7 +19,7 @@ fn console(hub: &TestGateway) -> (Console, Router) {
     (console, router)
 }
 
-fn session_cookie(reply: &Reply) -> String {
+fn session_cookie(reply: &TestResponse) -> String {
     let cookie = reply.header("set-cookie");
     assert!(cookie.starts_with("__Host-") && cookie.ends_with("; Path=/; Secure; HttpOnly; SameSite=Lax"), "{cookie}");
     cookie.split(';').next().unwrap().to_owned()
@@ -69,8 +69,9 @@ async fn a_session_ends_at_sign_out_and_with_its_account() {
 async fn roles_limit_pages_and_actions() {
     let hub = TestGateway::start().await;
     let (_, router) = console(&hub);
-    let browser =
-        |kind, rights: &[Right]| Browser::signed_in(router.clone(), &hub.context, &account(&hub, kind, rights));
+    let browser = |kind, rights: &[TestPermission]| {
+        Browser::signed_in(router.clone(), &hub.context, &account(&hub, kind, rights))
+    };
     let auditor = browser(AccountKind::Auditor, &[]);
     let analyst = browser(AccountKind::Person, &[]);
     assert_eq!(auditor.get("/").await.header("location"), "/log");

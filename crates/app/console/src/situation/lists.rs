@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::{RawQuery, State};
-use cresset_alerts::{AlertEntry, Alerts, Filter, LIMIT_MAX};
+use cresset_alerts::{AlertEntry, AlertFilter, AlertService, LIMIT_MAX};
 use cresset_protocol::object::marking::Tlp;
-use cresset_report::activity::{Activity, DAY_S, HISTORY_DAYS};
-use cresset_report::{ListedObject, Listing, OBJECTS_PATH, PAGE_SIZE, Selection, open_warnings};
+use cresset_report::activity::{ActivityTracker, DAY_S, HISTORY_DAYS};
+use cresset_report::{ActivitySelection, ListedObject, OBJECTS_PATH, PAGE_SIZE, ReportObjectPage, open_warnings};
 use cresset_ui::text::{self, format_title, source};
-use cresset_ui::{Fields, Page, PageError, PageResult, Viewer, render};
+use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render};
 
 use super::visits;
 use crate::alerts::present::ShowAlert;
@@ -18,7 +18,7 @@ use crate::navigation;
 pub(super) const WARNINGS_PATH: &str = "/situation/warnings";
 pub(super) const NEW_PATH: &str = "/situation/new";
 
-pub(super) type Services = State<(Arc<Alerts>, Arc<Activity>)>;
+pub(super) type SituationState = State<(Arc<AlertService>, Arc<ActivityTracker>)>;
 
 struct Paging {
     /// The list's URL, to which the page number is appended.
@@ -27,13 +27,13 @@ struct Paging {
     total: usize,
 }
 
-struct Objects {
-    listing: Listing,
+struct PagedObjectList {
+    listing: ReportObjectPage,
     paging: Paging,
     is_withdrawn: bool,
 }
 
-struct Warnings {
+struct PagedAlertList {
     entries: Vec<AlertEntry>,
     paging: Paging,
 }
@@ -45,14 +45,14 @@ struct ObjectsPage {
     /// A description of the active filters.
     conditions: String,
     /// `None` while the statistics are first being computed.
-    objects: Option<Objects>,
+    objects: Option<PagedObjectList>,
 }
 
 #[derive(Template)]
 #[template(path = "situation/warnings.html")]
 struct WarningsPage {
     page: Page,
-    warnings: Warnings,
+    warnings: PagedAlertList,
 }
 
 #[derive(Template)]
@@ -65,12 +65,12 @@ struct NewPage {
     is_first_visit: bool,
     /// Whether the last visit predates the retained history.
     is_cut: bool,
-    warnings: Warnings,
+    warnings: PagedAlertList,
     /// New and withdrawn objects; `None` while the statistics are first being computed.
-    objects: Option<(Objects, Objects)>,
+    objects: Option<(PagedObjectList, PagedObjectList)>,
 }
 
-pub(super) fn url(selection: &Selection) -> String {
+pub(super) fn url(selection: &ActivitySelection) -> String {
     format!("{OBJECTS_PATH}?{}", selection.query())
 }
 
@@ -80,10 +80,14 @@ pub(super) fn affected(entry: &AlertEntry) -> &[String] {
     if named.is_empty() { std::slice::from_ref(&entry.from.country) } else { named }
 }
 
-pub(super) async fn objects(State((_, activity)): Services, viewer: Viewer, RawQuery(query): RawQuery) -> PageResult {
+pub(super) async fn objects(
+    State((_, activity)): SituationState,
+    viewer: Viewer,
+    RawQuery(query): RawQuery,
+) -> PageResult {
     let query = query.unwrap_or_default();
-    let selection = Selection::parse(&query)?;
-    let number = page_number(&Fields::decode(query.as_bytes()), "page");
+    let selection = ActivitySelection::parse(&query)?;
+    let number = page_number(&FormFields::decode(query.as_bytes()), "page");
     let first = selection.span.start / DAY_S;
     let last = selection.span.end.saturating_sub(1) / DAY_S;
     let date = cresset_ui::text::date;
@@ -100,7 +104,7 @@ pub(super) async fn objects(State((_, activity)): Services, viewer: Viewer, RawQ
     render(&ObjectsPage { page, conditions, objects })
 }
 
-pub(super) async fn warnings(State((alerts, _)): Services, viewer: Viewer, query: Fields) -> PageResult {
+pub(super) async fn warnings(State((alerts, _)): SituationState, viewer: Viewer, query: FormFields) -> PageResult {
     let mut entries = viewer.read(move |reader| Ok(open_warnings(&alerts, reader)?)).await?;
     let is_code = |code: &String| code.len() == 2 && code.bytes().all(|byte| byte.is_ascii_uppercase());
     let (title, condition) = match query.optional("country") {
@@ -116,24 +120,25 @@ pub(super) async fn warnings(State((alerts, _)): Services, viewer: Viewer, query
         None => ("Open warnings".to_owned(), String::new()),
     };
     entries.retain(|entry| !entry.exercise);
-    let warnings = Warnings::page(entries, format!("{WARNINGS_PATH}?{condition}page="), page_number(&query, "page"));
+    let warnings =
+        PagedAlertList::page(entries, format!("{WARNINGS_PATH}?{condition}page="), page_number(&query, "page"));
     render(&WarningsPage { page: viewer.page(navigation::SITUATION, title), warnings })
 }
 
-pub(super) async fn new(State((alerts, activity)): Services, viewer: Viewer, query: Fields) -> PageResult {
+pub(super) async fn new(State((alerts, activity)): SituationState, viewer: Viewer, query: FormFields) -> PageResult {
     let is_day = query.has("hours", 24);
     let last_visit = note_visit(&viewer).await?;
     let page = viewer.page(navigation::SITUATION, if is_day { "The last 24 hours" } else { "Since your last visit" });
     let wanted = last_visit.filter(|_| !is_day).unwrap_or(page.now.saturating_sub(DAY_S));
     let since = wanted.max((page.now / DAY_S).saturating_sub(HISTORY_DAYS) * DAY_S);
     let prefix = |name: &str| format!("{NEW_PATH}?{}{name}=", if is_day { "hours=24&" } else { "" });
-    let filter = Filter { open: false, since: Some(since), limit: LIMIT_MAX };
+    let filter = AlertFilter { open: false, since: Some(since), limit: LIMIT_MAX };
     let mut entries = viewer.read(move |reader| Ok(alerts.list(reader, &filter)?)).await?;
     entries.sort_by_key(|entry| {
         (entry.exercise, entry.cleared, entry.tlp != Tlp::Red, std::cmp::Reverse(entry.severity()))
     });
-    let warnings = Warnings::page(entries, prefix("warnings"), page_number(&query, "warnings"));
-    let arrived = Selection::default().during(since..u64::MAX);
+    let warnings = PagedAlertList::page(entries, prefix("warnings"), page_number(&query, "warnings"));
+    let arrived = ActivitySelection::default().during(since..u64::MAX);
     let selections = [(arrived.withdrawn(), "withdrawn"), (arrived, "page")];
     let selections = selections.map(|(selection, name)| (selection, prefix(name), page_number(&query, name)));
     let mut lists = list(&activity, &viewer, selections).await?;
@@ -152,25 +157,25 @@ pub(super) async fn note_visit(viewer: &Viewer) -> Result<Option<u64>, PageError
 
 /// Returns one page per selection, or nothing while the statistics are first being computed.
 async fn list<const N: usize>(
-    activity: &Activity,
+    activity: &ActivityTracker,
     viewer: &Viewer,
-    wanted: [(Selection, String, usize); N],
-) -> Result<Vec<Objects>, PageError> {
+    wanted: [(ActivitySelection, String, usize); N],
+) -> Result<Vec<PagedObjectList>, PageError> {
     let Some(counted) = activity.counted(viewer.account.principal()).await? else { return Ok(Vec::new()) };
     let context = viewer.context().clone();
     let reading = viewer.read(move |reader| {
         let mut lists = Vec::new();
         for (selection, prefix, page) in wanted {
-            let listing = Listing::of(&context, reader, &counted, &selection, page)?;
+            let listing = ReportObjectPage::of(&context, reader, &counted, &selection, page)?;
             let paging = Paging { prefix, page, total: listing.total };
-            lists.push(Objects { listing, paging, is_withdrawn: selection.is_withdrawn });
+            lists.push(PagedObjectList { listing, paging, is_withdrawn: selection.is_withdrawn });
         }
         Ok(lists)
     });
     reading.await
 }
 
-fn page_number(query: &Fields, name: &str) -> usize {
+fn page_number(query: &FormFields, name: &str) -> usize {
     query.text(name).parse().unwrap_or(1usize).max(1)
 }
 
@@ -188,7 +193,7 @@ impl Paging {
     }
 }
 
-impl Warnings {
+impl PagedAlertList {
     fn page(all: Vec<AlertEntry>, prefix: String, page: usize) -> Self {
         let paging = Paging { prefix, page, total: all.len() };
         Self { entries: all.into_iter().skip((page - 1).saturating_mul(PAGE_SIZE)).take(PAGE_SIZE).collect(), paging }

@@ -13,13 +13,13 @@ use askama::Template;
 use axum::Router;
 use axum::extract::State;
 use axum::routing::get;
-use cresset_alerts::{AlertEntry, Alerts, Filter};
+use cresset_alerts::{AlertEntry, AlertFilter, AlertService};
 use cresset_protocol::object::marking::Tlp;
-use cresset_report::activity::Activity;
+use cresset_report::activity::ActivityTracker;
 use cresset_report::{OBJECTS_PATH, open_warnings};
-use cresset_ui::{Fields, Map, Page, PageResult, Shade, Tone, Viewer, render, text};
+use cresset_ui::{CountryShade, EuropeMap, FormFields, Page, PageResult, StatusTone, Viewer, render, text};
 
-use self::lists::{NEW_PATH, Services, WARNINGS_PATH, affected, note_visit, url};
+use self::lists::{NEW_PATH, SituationState, WARNINGS_PATH, affected, note_visit, url};
 use self::trends::Trends;
 use crate::alerts::present::{self, ShowAlert};
 use crate::{attachments, navigation};
@@ -42,12 +42,12 @@ struct SituationPage {
     warnings: Vec<AlertEntry>,
     /// Open TLP:RED alerts, which are left out.
     closed: usize,
-    map: Map,
+    map: EuropeMap,
     /// `None` while the statistics are first being computed.
     trends: Option<Trends>,
 }
 
-pub(crate) fn routes(alerts: Arc<Alerts>, activity: Arc<Activity>) -> Router {
+pub(crate) fn routes(alerts: Arc<AlertService>, activity: Arc<ActivityTracker>) -> Router {
     Router::new()
         .route("/", get(show))
         .route(OBJECTS_PATH, get(lists::objects))
@@ -57,16 +57,16 @@ pub(crate) fn routes(alerts: Arc<Alerts>, activity: Arc<Activity>) -> Router {
 }
 
 async fn show(
-    State((alerts, activity)): Services,
-    files: attachments::Service,
+    State((alerts, activity)): SituationState,
+    files: attachments::AttachmentsExtension,
     viewer: Viewer,
-    query: Fields,
+    query: FormFields,
 ) -> PageResult {
     let page = viewer.page(navigation::SITUATION, "Situation");
     let hub = &viewer.context().hub;
     let days = PERIODS.into_iter().find(|days| query.has("days", days)).unwrap_or(DEFAULT_PERIOD);
     let reading = viewer.read(move |reader| {
-        let filter = Filter { open: true, since: None, limit: SEARCHED_MAX };
+        let filter = AlertFilter { open: true, since: None, limit: SEARCHED_MAX };
         let all = if reader.principal().client.cleared { alerts.list(reader, &filter)? } else { Vec::new() };
         let warnings = open_warnings(&alerts, reader)?;
         let mut attached = BTreeSet::new();
@@ -88,28 +88,29 @@ async fn show(
 }
 
 /// `attached` contains the ids of alerts that have attachments.
-fn map(warnings: &[AlertEntry], attached: &BTreeSet<String>, trends: Option<&Trends>) -> Map {
-    let mut map =
-        Map::new("Map of Europe: objects shared by each hub, open warnings by affected country, and sensor reports");
+fn map(warnings: &[AlertEntry], attached: &BTreeSet<String>, trends: Option<&Trends>) -> EuropeMap {
+    let mut map = EuropeMap::new(
+        "Map of Europe: objects shared by each hub, open warnings by affected country, and sensor reports",
+    );
     let shared = trends.map(|trends| &trends.by_country).into_iter().flatten();
     let highest = shared.clone().map(|(_, (objects, _))| *objects).max().unwrap_or(0);
     for (code, (objects, selection)) in shared {
         map.link(code, url(selection));
         let title = format!("{}: {} shared", text::country(code), text::counted(objects, "object"));
-        map.shade(code, Shade::of(*objects, highest), title);
+        map.shade(code, CountryShade::of(*objects, highest), title);
     }
     for level in 1..=4u8 {
         let above = highest * u64::from(level - 1) / 4;
         let up_to = highest * u64::from(level) / 4;
         if up_to > above {
             let unit = if level == 4 { " objects" } else { "" };
-            map.legend(Shade::Level(level), format!("≤ {}{unit}", text::number(up_to)));
+            map.legend(CountryShade::Level(level), format!("≤ {}{unit}", text::number(up_to)));
         }
     }
-    let mut badges = BTreeMap::<&str, (usize, Tone)>::new();
+    let mut badges = BTreeMap::<&str, (usize, StatusTone)>::new();
     for entry in warnings.iter().filter(|entry| !entry.exercise) {
         for code in affected(entry) {
-            let (count, tone) = badges.entry(code).or_insert((0, Tone::Idle));
+            let (count, tone) = badges.entry(code).or_insert((0, StatusTone::Idle));
             (*count, *tone) = (*count + 1, entry.tone().max(*tone));
         }
     }
@@ -135,7 +136,7 @@ impl SituationPage {
     }
 
     fn severe(&self) -> usize {
-        self.real().filter(|entry| entry.tone() == Tone::Bad).count()
+        self.real().filter(|entry| entry.tone() == StatusTone::Bad).count()
     }
 
     fn unacknowledged(&self) -> usize {

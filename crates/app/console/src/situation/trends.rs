@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use cresset_gateway::HubInfo;
 use cresset_protocol::object::marking::Tlp;
-use cresset_report::activity::{Countries, DAY_S, DailyCount};
-use cresset_report::{Burst, Bursts, Selection};
+use cresset_report::activity::{DAY_S, DailyCount, HubCountries};
+use cresset_report::{ActivitySelection, Burst, Bursts};
 use cresset_ui::text::{self, format_title, sector_name, source};
-use cresset_ui::{Bars, Columns, Sparkline};
+use cresset_ui::{BarChartTable, ColumnChart, Sparkline};
 
 use super::lists::url;
 
@@ -21,17 +21,17 @@ const BURSTS_MAX: usize = 4;
 pub(super) struct Trends {
     /// The strictest TLP among the counted objects.
     pub(super) marking: Tlp,
-    pub(super) objects: Total,
-    pub(super) indicators: Total,
-    pub(super) by_day: Columns,
-    pub(super) by_country: BTreeMap<String, (u64, Selection)>,
-    pub(super) hubs: Bars,
-    pub(super) sectors: Bars,
+    pub(super) objects: PeriodTotal,
+    pub(super) indicators: PeriodTotal,
+    pub(super) by_day: ColumnChart,
+    pub(super) by_country: BTreeMap<String, (u64, ActivitySelection)>,
+    pub(super) hubs: BarChartTable,
+    pub(super) sectors: BarChartTable,
     /// Activity spikes in the last seven days.
     pub(super) bursts: Bursts,
 }
 
-pub(super) struct Total {
+pub(super) struct PeriodTotal {
     pub(super) now: u64,
     before: u64,
     pub(super) trend: Sparkline,
@@ -40,17 +40,17 @@ pub(super) struct Total {
 
 /// Object counts for the current and the previous period.
 #[derive(Clone, Copy, Default)]
-struct Sums(u64, u64);
+struct PeriodCountPair(u64, u64);
 
 impl Trends {
     /// Computes the trends of the last `days` days, including today.
     pub(super) fn of(history: &[DailyCount], hub: &HubInfo, now: u64, days: u64) -> Self {
         let first = (now / DAY_S + 1).saturating_sub(days);
-        let hubs = Countries::of(hub);
+        let hubs = HubCountries::of(hub);
         let counts: Vec<_> =
             history.iter().filter(|count| (first.saturating_sub(days)..first + days).contains(&count.day)).collect();
-        let all = Selection::default().during(first * DAY_S..(first + days) * DAY_S);
-        let period = Period { counts: &counts, first, days, all: &all };
+        let all = ActivitySelection::default().during(first * DAY_S..(first + days) * DAY_S);
+        let period = TrendPeriod { counts: &counts, first, days, all: &all };
         let countries = period.sums(|count| [hubs.get(count.hub)]);
         let named = countries.iter().filter_map(|(code, sums)| Some(((*code)?, sums.0)));
         let by_country = named.map(|(code, objects)| (code.to_owned(), (objects, all.of_countries([Some(code)]))));
@@ -78,8 +78,8 @@ impl Trends {
     }
 }
 
-impl Total {
-    pub(super) fn change(&self, days: impl text::Whole) -> String {
+impl PeriodTotal {
+    pub(super) fn change(&self, days: impl text::TemplateInteger) -> String {
         match self.before {
             0 => format!("None in the {} days before", days.whole()),
             before => format!("{} on the {} days before", text::change(self.now, before), days.whole()),
@@ -87,15 +87,15 @@ impl Total {
     }
 }
 
-struct Period<'a> {
+struct TrendPeriod<'a> {
     counts: &'a [&'a DailyCount],
     first: u64,
     days: u64,
     /// Selects all objects in the period.
-    all: &'a Selection,
+    all: &'a ActivitySelection,
 }
 
-impl Period<'_> {
+impl TrendPeriod<'_> {
     fn daily(&self, value: impl Fn(&DailyCount) -> u64) -> Vec<u64> {
         let mut daily = vec![0; self.days as usize];
         for count in self.counts {
@@ -106,16 +106,16 @@ impl Period<'_> {
         daily
     }
 
-    fn total(&self, value: fn(&DailyCount) -> u64, selection: &Selection) -> Total {
+    fn total(&self, value: fn(&DailyCount) -> u64, selection: &ActivitySelection) -> PeriodTotal {
         let daily = self.daily(value);
         let before = self.counts.iter().filter(|count| count.day < self.first);
         let before = before.map(|count| value(count)).sum();
-        Total { now: daily.iter().sum(), before, trend: Sparkline::new(&daily), link: url(selection) }
+        PeriodTotal { now: daily.iter().sum(), before, trend: Sparkline::new(&daily), link: url(selection) }
     }
 
     /// Counts objects per key, in descending order. Omits keys without objects in the current period.
-    fn sums<K: Ord, I: IntoIterator<Item = K>>(&self, keys: impl Fn(&DailyCount) -> I) -> Vec<(K, Sums)> {
-        let mut all = BTreeMap::<K, Sums>::new();
+    fn sums<K: Ord, I: IntoIterator<Item = K>>(&self, keys: impl Fn(&DailyCount) -> I) -> Vec<(K, PeriodCountPair)> {
+        let mut all = BTreeMap::<K, PeriodCountPair>::new();
         for count in self.counts {
             for key in keys(count) {
                 let sums = all.entry(key).or_default();
@@ -127,7 +127,7 @@ impl Period<'_> {
         rows
     }
 
-    fn by_format(&self) -> Columns {
+    fn by_format(&self) -> ColumnChart {
         let mut named: Vec<&str> = self.sums(|count| [count.format]).into_iter().map(|(name, _)| name).collect();
         let rest = named.split_off(if named.len() > SERIES_MAX { SERIES_MAX - 1 } else { named.len() });
         let days = self.first..self.first + self.days;
@@ -136,7 +136,7 @@ impl Period<'_> {
         let series = named.into_iter().map(|name| (format_title(name), vec![name]));
         let series = series.chain((!rest.is_empty()).then(|| ("Other".to_owned(), rest)));
         series.fold(
-            Columns::new("Objects shared each day, by format", labels).linked(links),
+            ColumnChart::new("Objects shared each day, by format", labels).linked(links),
             |chart, (title, names)| {
                 let values = self.daily(|count| if names.contains(&count.format) { count.objects } else { 0 });
                 chart.series(title, values).narrowed(format!("&format={}", names.join(",")))
@@ -149,18 +149,18 @@ impl Period<'_> {
         heading: &str,
         keys: impl Fn(&DailyCount) -> I,
         name: impl Fn(K) -> String,
-        select: impl Fn(Vec<K>) -> Selection,
-    ) -> Bars {
-        let mut bars = Bars::new(heading, "Objects");
+        select: impl Fn(Vec<K>) -> ActivitySelection,
+    ) -> BarChartTable {
+        let mut bars = BarChartTable::new(heading, "Objects");
         let mut rows = self.sums(&keys);
         let rest = rows.split_off(if rows.len() > ROWS_MAX { ROWS_MAX - 1 } else { rows.len() });
         let rest: Vec<K> = rest.into_iter().map(|(key, _)| key).collect();
-        for (key, Sums(now, before)) in rows {
+        for (key, PeriodCountPair(now, before)) in rows {
             bars.push_linked(name(key), now, Some(before), url(&select(vec![key])));
         }
         // In the "others" row, count an object once even if it matches several keys, as the linked list does.
         let others = self.sums(|count| keys(count).into_iter().any(|key| rest.contains(&key)).then_some(()));
-        if let Some(((), Sums(now, before))) = others.first() {
+        if let Some(((), PeriodCountPair(now, before))) = others.first() {
             bars.push_linked(format!("{} others", rest.len()), *now, Some(*before), url(&select(rest)));
         }
         bars

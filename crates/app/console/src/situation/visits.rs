@@ -12,7 +12,7 @@ const VISIT_GAP_S: u64 = 30 * 60;
 const RESOLUTION_S: u64 = 60;
 
 #[derive(Default, Serialize, Deserialize)]
-struct Visits {
+struct VisitTimes {
     /// The end of the visit before the latest one.
     previous: Option<u64>,
     latest: Option<u64>,
@@ -23,11 +23,11 @@ pub(super) fn note(context: &GatewayContext, account: &AccountId) -> Result<Opti
     let rows = context.storage.key_values(Dataset::ConsoleVisits);
     let name = account.to_string();
     let now = context.hub.now().0;
-    let known: Visits = rows.get(&name)?.and_then(|row| serde_json::from_slice(&row).ok()).unwrap_or_default();
+    let known: VisitTimes = rows.get(&name)?.and_then(|row| serde_json::from_slice(&row).ok()).unwrap_or_default();
     let pause = known.latest.map_or(u64::MAX, |latest| now.abs_diff(latest));
     let previous = if pause > VISIT_GAP_S { known.latest } else { known.previous };
     if pause >= RESOLUTION_S
-        && let Ok(row) = serde_json::to_vec(&Visits { previous, latest: Some(now) })
+        && let Ok(row) = serde_json::to_vec(&VisitTimes { previous, latest: Some(now) })
         && let Err(error) = rows.set(&name, &row)
     {
         // A full disk must not break the home page.

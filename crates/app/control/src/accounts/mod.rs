@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, Params, REQUEST_BYTES_MAX, blocking, read, read_json};
+use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, blocking, read, read_json};
 use cresset_gateway::accounts::{
     AccountAdmin, AccountList, AccountQuery, AssetRequest, IMPORT_BYTES_MAX, ImportOptions, ImportReport,
     OrganisationAssets,
@@ -22,7 +22,7 @@ use self::types::AccountTable;
 /// Maximum request size; enough for all assets of a large organisation.
 const ASSETS_BYTES_MAX: usize = 8 << 20;
 
-type Admin = State<Arc<AccountAdmin>>;
+type AccountAdminState = State<Arc<AccountAdmin>>;
 
 /// The query of `GET /v1/accounts/assets`.
 #[derive(Debug, Deserialize)]
@@ -47,36 +47,36 @@ pub(crate) fn routes(admin: Arc<AccountAdmin>) -> Router {
         .with_state(admin)
 }
 
-async fn list(State(admin): Admin, Params(query): Params<AccountQuery>) -> Answer<AccountList> {
+async fn list(State(admin): AccountAdminState, Params(query): Params<AccountQuery>) -> ApiResult<AccountList> {
     Ok(Json(blocking(move || Ok(admin.find(&query))).await?))
 }
 
-async fn order(State(admin): Admin, caller: Caller, body: Body) -> Answer<AccountList> {
+async fn order(State(admin): AccountAdminState, caller: Caller, body: Body) -> ApiResult<AccountList> {
     let order = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(blocking(move || Ok(admin.apply(caller.person()?, order)?)).await?))
 }
 
-async fn assets(State(admin): Admin, Params(query): Params<AssetsQuery>) -> Answer<OrganisationAssets> {
+async fn assets(State(admin): AccountAdminState, Params(query): Params<AssetsQuery>) -> ApiResult<OrganisationAssets> {
     Ok(Json(admin.assets(&query.account)?))
 }
 
-async fn change_assets(State(admin): Admin, caller: Caller, body: Body) -> Answer<OrganisationAssets> {
+async fn change_assets(State(admin): AccountAdminState, caller: Caller, body: Body) -> ApiResult<OrganisationAssets> {
     let request: AssetRequest = read_json(body, ASSETS_BYTES_MAX).await?;
     Ok(Json(blocking(move || Ok(admin.change_assets(caller.person()?, &request)?)).await?))
 }
 
 async fn import(
-    State(admin): Admin,
+    State(admin): AccountAdminState,
     caller: Caller,
     Params(options): Params<ImportOptions>,
     body: Body,
-) -> Answer<ImportReport> {
+) -> ApiResult<ImportReport> {
     let uid = caller.person()?;
     let file = read(body, IMPORT_BYTES_MAX).await?;
     Ok(Json(blocking(move || Ok(admin.import(uid, file, &options)?)).await?))
 }
 
-async fn export(State(admin): Admin, Params(query): Params<ExportQuery>) -> Answer<AccountTable> {
+async fn export(State(admin): AccountAdminState, Params(query): Params<ExportQuery>) -> ApiResult<AccountTable> {
     let ExportQuery { search } = query;
     Ok(Json(blocking(move || Ok(AccountTable { csv: admin.export(search) })).await?))
 }

@@ -3,17 +3,17 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{Client, ClientError, Query};
+use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
 use cresset_api::error::ErrorCode;
 use cresset_api::output::warnings;
-use cresset_api::{CommandError, ExitCode, Outcome, Output, Table, files};
-use cresset_hub::benign::{Entry, EntryKind};
+use cresset_api::{CommandError, CommandResult, ExitCode, Output, Table, files};
+use cresset_hub::benign::{BenignEntry, BenignEntryKind};
 use cresset_hub::duration;
 use cresset_hub::review::quality::list_files;
 use cresset_hub::text::{clean, time};
 use cresset_interop::warninglist::LIST_BYTES_MAX;
 
-use super::types::{BenignAnswer, BenignOrder, Change};
+use super::types::{BenignChange, BenignRequest, BenignResponse};
 
 const ROUTE: &str = "/v1/benign";
 
@@ -25,7 +25,7 @@ pub enum BenignCommand {
         #[arg(value_name = "VALUE", required = true)]
         values: Vec<String>,
         #[command(flatten)]
-        terms: TermsArguments,
+        terms: BenignEntryArguments,
     },
     /// Allow values in block lists even though they are known to be benign.
     Allow {
@@ -33,7 +33,7 @@ pub enum BenignCommand {
         #[arg(value_name = "VALUE", required = true)]
         values: Vec<String>,
         #[command(flatten)]
-        terms: TermsArguments,
+        terms: BenignEntryArguments,
     },
     /// Add MISP warning lists, or replace those with the same names.
     Import {
@@ -41,7 +41,7 @@ pub enum BenignCommand {
         #[arg(value_name = "PATH", required = true)]
         paths: Vec<PathBuf>,
         #[command(flatten)]
-        terms: TermsArguments,
+        terms: BenignEntryArguments,
     },
     /// Remove entries or imported lists.
     Remove {
@@ -57,7 +57,7 @@ pub enum BenignCommand {
 }
 
 #[derive(Debug, Args)]
-pub struct TermsArguments {
+pub struct BenignEntryArguments {
     /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
     reason: String,
@@ -66,26 +66,26 @@ pub struct TermsArguments {
     expires: Option<u64>,
 }
 
-pub fn run(client: &Client, command: &BenignCommand, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, command: &BenignCommand, output: Output) -> CommandResult {
     let (order, values, reason, expires_in_s) = match command {
-        BenignCommand::Add { values, terms } => (Change::Add, values, &terms.reason, terms.expires),
-        BenignCommand::Allow { values, terms } => (Change::Allow, values, &terms.reason, terms.expires),
-        BenignCommand::Remove { values, reason } => (Change::Remove, values, reason, None),
+        BenignCommand::Add { values, terms } => (BenignChange::Add, values, &terms.reason, terms.expires),
+        BenignCommand::Allow { values, terms } => (BenignChange::Allow, values, &terms.reason, terms.expires),
+        BenignCommand::Remove { values, reason } => (BenignChange::Remove, values, reason, None),
         BenignCommand::Import { paths, terms } => return import(client, paths, terms, output),
         BenignCommand::List => return output.finish(&client.get(ROUTE)?, in_force),
     };
-    let request = BenignOrder { order, values: values.clone(), reason: reason.clone(), expires_in_s };
-    let answer: BenignAnswer = client.post(ROUTE, &request)?;
+    let request = BenignRequest { order, values: values.clone(), reason: reason.clone(), expires_in_s };
+    let answer: BenignResponse = client.post(ROUTE, &request)?;
     let heading = match order {
-        Change::Add => "Kept out of block lists and detection streams:",
-        Change::Allow => "Allowed in block lists and detection streams:",
-        Change::Remove => "Removed:",
+        BenignChange::Add => "Kept out of block lists and detection streams:",
+        BenignChange::Allow => "Allowed in block lists and detection streams:",
+        BenignChange::Remove => "Removed:",
     };
     output.finish(&answer, |answer| format!("{heading}\n{}", table(&answer.entries)))
 }
 
 /// Imports each list by itself, so that an invalid one does not stop the others.
-fn import(client: &Client, paths: &[PathBuf], terms: &TermsArguments, output: Output) -> Outcome {
+fn import(client: &ControlClient, paths: &[PathBuf], terms: &BenignEntryArguments, output: Output) -> CommandResult {
     let mut lists = Vec::new();
     for path in paths {
         let found = if path.is_dir() { list_files(path) } else { Ok(vec![path.clone()]) };
@@ -96,7 +96,7 @@ fn import(client: &Client, paths: &[PathBuf], terms: &TermsArguments, output: Ou
         }
         lists.extend(found);
     }
-    let mut answer = BenignAnswer::default();
+    let mut answer = BenignResponse::default();
     let mut code = ExitCode::Ok;
     for path in &lists {
         match import_one(client, path, terms) {
@@ -115,8 +115,12 @@ fn import(client: &Client, paths: &[PathBuf], terms: &TermsArguments, output: Ou
     Ok(code)
 }
 
-fn import_one(client: &Client, path: &Path, terms: &TermsArguments) -> Result<BenignAnswer, CommandError> {
-    let query = Query::default().with("reason", Some(&terms.reason)).with("expires_in_s", terms.expires);
+fn import_one(
+    client: &ControlClient,
+    path: &Path,
+    terms: &BenignEntryArguments,
+) -> Result<BenignResponse, CommandError> {
+    let query = QueryStringBuilder::default().with("reason", Some(&terms.reason)).with("expires_in_s", terms.expires);
     Ok(client.upload("/v1/benign/lists", query, files::read(path, LIST_BYTES_MAX)?)?)
 }
 
@@ -127,7 +131,7 @@ fn is_fault_of_list(error: &CommandError) -> bool {
     }
 }
 
-fn in_force(answer: &BenignAnswer) -> String {
+fn in_force(answer: &BenignResponse) -> String {
     let mut text = match answer.entries.is_empty() {
         true => "Operators have added nothing. The built-in data and the consortium's own names apply.\n".to_owned(),
         false => table(&answer.entries),
@@ -138,14 +142,14 @@ fn in_force(answer: &BenignAnswer) -> String {
     text
 }
 
-fn table(entries: &[Entry]) -> String {
+fn table(entries: &[BenignEntry]) -> String {
     let mut table = Table::headed(0, &["value", "kind", "expires", "by", "reason"]);
     for entry in entries {
         let kind = match entry.kind {
-            EntryKind::Benign => "benign",
-            EntryKind::Allowed => "allowed",
-            EntryKind::WarningList => "warning list",
-            EntryKind::Refused => "refused sites",
+            BenignEntryKind::Benign => "benign",
+            BenignEntryKind::Allowed => "allowed",
+            BenignEntryKind::WarningList => "warning list",
+            BenignEntryKind::Refused => "refused sites",
         };
         let expires = entry.expires.map_or_else(|| "never".to_owned(), time);
         table.row([&entry.value, kind, &expires, &entry.by, &entry.reason]);

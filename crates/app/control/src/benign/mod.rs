@@ -10,15 +10,15 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, Params, Uploads, read, read_json};
-use cresset_api::orders::{Orders, reason_of};
-use cresset_hub::benign::{Benign, Entry, Terms};
+use cresset_api::http::{ApiResult, Params, UploadLimiter, read, read_json};
+use cresset_api::orders::{OperatorActionLog, reason_of};
+use cresset_hub::benign::{BenignEntry, BenignEntryOptions, BenignValueService};
 use cresset_hub::error::ServiceError;
 use cresset_interop::warninglist::LIST_BYTES_MAX;
 use serde::Deserialize;
 use tokio::task::block_in_place;
 
-use self::types::{BenignAnswer, BenignOrder, Change};
+use self::types::{BenignChange, BenignRequest, BenignResponse};
 
 /// Maximum request size; enough for ten thousand values of typical length.
 pub(crate) const ORDER_BYTES_MAX: usize = 4 << 20;
@@ -36,22 +36,22 @@ pub struct ImportQuery {
 /// Manages the allowlist of benign values.
 #[derive(Clone)]
 pub struct BenignValues {
-    pub(super) benign: Arc<Benign>,
-    pub(super) uploads: Uploads,
-    pub(super) orders: Orders,
+    pub(super) benign: Arc<BenignValueService>,
+    pub(super) uploads: UploadLimiter,
+    pub(super) orders: OperatorActionLog,
 }
 
 pub(crate) fn routes(benign: BenignValues) -> Router {
     Router::new().route("/v1/benign", get(list).post(change)).route("/v1/benign/lists", post(import)).with_state(benign)
 }
 
-async fn list(State(control): State<BenignValues>) -> Json<BenignAnswer> {
+async fn list(State(control): State<BenignValues>) -> Json<BenignResponse> {
     let configured_lists = control.benign.configured_lists().iter().map(|list| list.name.clone()).collect();
-    Json(BenignAnswer { entries: control.benign.entries(), configured_lists, warnings: Vec::new() })
+    Json(BenignResponse { entries: control.benign.entries(), configured_lists, warnings: Vec::new() })
 }
 
-async fn change(State(control): State<BenignValues>, caller: Caller, body: Body) -> Answer<BenignAnswer> {
-    let order: BenignOrder = read_json(body, ORDER_BYTES_MAX).await?;
+async fn change(State(control): State<BenignValues>, caller: Caller, body: Body) -> ApiResult<BenignResponse> {
+    let order: BenignRequest = read_json(body, ORDER_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.change(caller, order))?))
 }
 
@@ -60,7 +60,7 @@ async fn import(
     caller: Caller,
     Params(query): Params<ImportQuery>,
     body: Body,
-) -> Answer<BenignAnswer> {
+) -> ApiResult<BenignResponse> {
     let ImportQuery { reason, expires_in_s } = query;
     let _permit = control.uploads.permit()?;
     let json = read(body, LIST_BYTES_MAX).await?;
@@ -69,18 +69,18 @@ async fn import(
 
 impl BenignValues {
     /// Applies a change and records the operator who made it. Blocks the thread.
-    pub fn change(&self, caller: Caller, order: BenignOrder) -> Result<BenignAnswer, ServiceError> {
+    pub fn change(&self, caller: Caller, order: BenignRequest) -> Result<BenignResponse, ServiceError> {
         if order.values.is_empty() {
             return Err(ServiceError::usage("the request contains no values"));
         }
         let (uid, terms) = terms(caller, order.reason, order.expires_in_s)?;
         let (verb, entries) = match order.order {
-            Change::Add => ("mark as benign", self.benign.add(&order.values, false, &terms)?),
-            Change::Allow => ("allow in block lists", self.benign.add(&order.values, true, &terms)?),
-            Change::Remove => ("remove from the guard", self.benign.remove(&order.values)?),
+            BenignChange::Add => ("mark as benign", self.benign.add(&order.values, false, &terms)?),
+            BenignChange::Allow => ("allow in block lists", self.benign.add(&order.values, true, &terms)?),
+            BenignChange::Remove => ("remove from the guard", self.benign.remove(&order.values)?),
         };
         self.record(verb, &entries, uid, terms);
-        Ok(BenignAnswer { entries, ..BenignAnswer::default() })
+        Ok(BenignResponse { entries, ..BenignResponse::default() })
     }
 
     /// Imports a warning list and records the operator who did so. Blocks the thread.
@@ -90,10 +90,10 @@ impl BenignValues {
         json: Vec<u8>,
         reason: String,
         expires_in_s: Option<u64>,
-    ) -> Result<BenignAnswer, ServiceError> {
+    ) -> Result<BenignResponse, ServiceError> {
         let (uid, terms) = terms(caller, reason, expires_in_s)?;
         let (entry, list) = self.benign.import(json, &terms)?;
-        let mut answer = BenignAnswer { entries: vec![entry], ..BenignAnswer::default() };
+        let mut answer = BenignResponse { entries: vec![entry], ..BenignResponse::default() };
         if list.unusable > 0 {
             answer.warnings.push(format!("`{}`: {} of {} entries cannot be used", list.name, list.unusable, list.len));
         }
@@ -104,7 +104,7 @@ impl BenignValues {
         Ok(answer)
     }
 
-    fn record(&self, verb: &str, entries: &[Entry], uid: u32, terms: Terms) {
+    fn record(&self, verb: &str, entries: &[BenignEntry], uid: u32, terms: BenignEntryOptions) {
         let values = recorded_values(entries.iter().map(|entry| entry.value.as_str()));
         self.orders.note(uid, format!("{verb}: {values}"), terms.reason);
     }
@@ -119,7 +119,11 @@ pub(crate) fn recorded_values<'a>(mut values: impl Iterator<Item = &'a str>) -> 
     }
 }
 
-pub(crate) fn terms(caller: Caller, reason: String, lifetime_s: Option<u64>) -> Result<(u32, Terms), ServiceError> {
+pub(crate) fn terms(
+    caller: Caller,
+    reason: String,
+    lifetime_s: Option<u64>,
+) -> Result<(u32, BenignEntryOptions), ServiceError> {
     let uid = caller.person()?;
-    Ok((uid, Terms { by: format!("user {uid}"), reason: reason_of(reason)?, lifetime_s }))
+    Ok((uid, BenignEntryOptions { by: format!("user {uid}"), reason: reason_of(reason)?, lifetime_s }))
 }

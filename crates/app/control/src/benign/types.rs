@@ -1,13 +1,13 @@
 //! Requests and responses for the allowlist of benign values.
 
-use cresset_hub::benign::Entry;
+use cresset_hub::benign::BenignEntry;
 use serde::{Deserialize, Serialize};
 
 /// `POST /v1/benign`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct BenignOrder {
-    pub order: Change,
+pub struct BenignRequest {
+    pub order: BenignChange,
     /// The values, in any notation, or the names of lists to remove.
     pub values: Vec<String>,
     /// The reason, which is recorded.
@@ -19,7 +19,7 @@ pub struct BenignOrder {
 /// The change to make to the allowlist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Change {
+pub enum BenignChange {
     /// Keeps the values out of block lists.
     Add,
     /// Allows the values in block lists even though they are known to be benign.
@@ -30,8 +30,8 @@ pub enum Change {
 
 /// The active entries, or the entries that a request changed.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct BenignAnswer {
-    pub entries: Vec<Entry>,
+pub struct BenignResponse {
+    pub entries: Vec<BenignEntry>,
     /// Names of the lists in `[publish] warninglists`; only in the response to `GET`.
     #[serde(default)]
     pub configured_lists: Vec<String>,

@@ -1,11 +1,11 @@
 //! `cresset console`: creates sign-in links for the web console.
 
 use clap::Subcommand;
-use cresset_api::client::Client;
-use cresset_api::{Outcome, Output};
+use cresset_api::client::ControlClient;
+use cresset_api::{CommandResult, Output};
 use cresset_hub::text::{clean, time};
 
-use super::types::{Link, LinkRequest};
+use super::types::{LinkRequest, SignInLink};
 
 #[derive(Debug, Subcommand)]
 pub enum ConsoleCommand {
@@ -16,8 +16,8 @@ pub enum ConsoleCommand {
     },
 }
 
-pub fn run(client: &Client, ConsoleCommand::Link { account }: &ConsoleCommand, output: Output) -> Outcome {
-    let link: Link = client.post("/v1/console/link", &LinkRequest { account: account.clone() })?;
+pub fn run(client: &ControlClient, ConsoleCommand::Link { account }: &ConsoleCommand, output: Output) -> CommandResult {
+    let link: SignInLink = client.post("/v1/console/link", &LinkRequest { account: account.clone() })?;
     output.finish(&link, |link| {
         eprintln!("This link signs {} in, once, until {}:", clean(&link.name), time(link.expires));
         format!("{}\n", link.url)

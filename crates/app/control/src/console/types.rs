@@ -12,7 +12,7 @@ pub struct LinkRequest {
 
 /// A sign-in link.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Link {
+pub struct SignInLink {
     /// The single-use URL.
     pub url: String,
     /// Id of the account.

@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{Client, Query};
-use cresset_api::{CommandError, Outcome, Output, Table, files};
+use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::{CommandError, CommandResult, Output, Table, files};
 use cresset_hub::text::{clean, time};
 use cresset_protocol::limits::CONTACTS_BYTES_MAX;
 use serde::Deserialize;
 
-use super::types::{ContactEntry, ContactsAnswer, ContactsOrder, CopyAnswer, HubContacts};
+use super::types::{ContactCopyResponse, ContactEntry, ContactsRequest, ContactsResponse, HubContacts};
 
 #[derive(Debug, Args)]
 pub struct ContactsArguments {
@@ -45,14 +45,14 @@ struct ContactsFile {
     contact: Vec<ContactEntry>,
 }
 
-pub fn run(client: &Client, arguments: &ContactsArguments, output: Output) -> Outcome {
-    let answer: ContactsAnswer = match &arguments.command {
+pub fn run(client: &ControlClient, arguments: &ContactsArguments, output: Output) -> CommandResult {
+    let answer: ContactsResponse = match &arguments.command {
         None => client.get("/v1/contacts")?,
         Some(ContactsCommand::State { file }) => {
-            client.post("/v1/contacts", &ContactsOrder::State { contacts: read(file)? })?
+            client.post("/v1/contacts", &ContactsRequest::State { contacts: read(file)? })?
         }
-        Some(ContactsCommand::Renew) => client.post("/v1/contacts", &ContactsOrder::Renew)?,
-        Some(ContactsCommand::Erase) => client.post("/v1/contacts", &ContactsOrder::Erase)?,
+        Some(ContactsCommand::Renew) => client.post("/v1/contacts", &ContactsRequest::Renew)?,
+        Some(ContactsCommand::Erase) => client.post("/v1/contacts", &ContactsRequest::Erase)?,
         Some(ContactsCommand::Copy { to, out }) => return copy(client, to, out, output),
     };
     output.finish(&answer, text)
@@ -65,8 +65,9 @@ fn read(path: &Path) -> Result<Vec<ContactEntry>, CommandError> {
     Ok(file.contact)
 }
 
-fn copy(client: &Client, to: &str, out: &Path, output: Output) -> Outcome {
-    let answer: CopyAnswer = client.get_with("/v1/contacts/copy", Query::default().with("to", Some(to)))?;
+fn copy(client: &ControlClient, to: &str, out: &Path, output: Output) -> CommandResult {
+    let answer: ContactCopyResponse =
+        client.get_with("/v1/contacts/copy", QueryStringBuilder::default().with("to", Some(to)))?;
     files::write_hex(out, &answer.file)?;
     output.finish(&answer, |answer| {
         format!(
@@ -78,7 +79,7 @@ fn copy(client: &Client, to: &str, out: &Path, output: Output) -> Outcome {
     })
 }
 
-fn text(answer: &ContactsAnswer) -> String {
+fn text(answer: &ContactsResponse) -> String {
     let mut text: String = answer.hubs.iter().map(hub).collect();
     if answer.hubs.is_empty() {
         text.push_str("No hub has published contacts.\n");

@@ -9,58 +9,60 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_api::http::{Answer, Params, read};
+use cresset_api::http::{ApiResult, Params, read};
 use cresset_crypto::hpke_seal;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::sync::{Replicator, contacts};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::CONTACTS_BYTES_MAX;
-use cresset_protocol::membership::associate::Matter;
-use cresset_protocol::membership::contacts::{Contact, ContactCard, ContactDirectory, DirectoryCopy};
+use cresset_protocol::membership::associate::AssociateDataKind;
+use cresset_protocol::membership::contacts::{Contact, ContactCard, ContactDirectory, SealedContactDirectory};
 use cresset_protocol::suite::Suite;
 use cresset_provenance::Store;
 use cresset_provenance::contacts::StoredContacts;
 use data_encoding::HEXLOWER;
 
-use self::types::{ContactEntry, ContactsAnswer, ContactsOrder, CopyAnswer, CopyQuery, HubContacts};
+use self::types::{
+    ContactCopyQuery, ContactCopyResponse, ContactEntry, ContactsRequest, ContactsResponse, HubContacts,
+};
 
 /// Manages the duty contacts of all hubs.
 #[derive(Clone)]
-pub struct Contacts {
+pub struct ContactService {
     pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
     pub(super) sync: Arc<Replicator>,
 }
 
-pub(crate) fn routes(contacts: Contacts) -> Router {
+pub(crate) fn routes(contacts: ContactService) -> Router {
     Router::new()
         .route("/v1/contacts", get(list).post(order))
         .route("/v1/contacts/copy", get(copy))
         .with_state(contacts)
 }
 
-async fn list(State(control): State<Contacts>) -> Answer<ContactsAnswer> {
+async fn list(State(control): State<ContactService>) -> ApiResult<ContactsResponse> {
     Ok(Json(control.contacts()?))
 }
 
-async fn order(State(control): State<Contacts>, body: Body) -> Answer<ContactsAnswer> {
+async fn order(State(control): State<ContactService>, body: Body) -> ApiResult<ContactsResponse> {
     let body = read(body, CONTACTS_BYTES_MAX).await?;
     // Discard the parser's error, which may quote the personal data in the request.
-    let order: ContactsOrder =
+    let order: ContactsRequest =
         serde_json::from_slice(&body).map_err(|_| ServiceError::usage("invalid contacts request"))?;
     let contacts = match order {
-        ContactsOrder::State { contacts } if contacts.is_empty() => {
+        ContactsRequest::State { contacts } if contacts.is_empty() => {
             return Err(ServiceError::usage("the contact list is empty")
                 .hint("to remove all contacts, run `cresset contacts erase`")
                 .into());
         }
-        ContactsOrder::State { contacts } => contacts.into_iter().map(Contact::from).collect(),
-        ContactsOrder::Renew => match control.own_card()? {
+        ContactsRequest::State { contacts } => contacts.into_iter().map(Contact::from).collect(),
+        ContactsRequest::Renew => match control.own_card()? {
             Some(card) if !card.contacts.is_empty() => card.contacts,
             _ => return Err(ServiceError::not_found_text("this hub has not set any contacts").hint(STATE).into()),
         },
-        ContactsOrder::Erase => Vec::new(),
+        ContactsRequest::Erase => Vec::new(),
     };
     let card = ContactCard { confirmed: control.log.now(), contacts };
     card.check().map_err(ServiceError::usage)?;
@@ -69,13 +71,16 @@ async fn order(State(control): State<Contacts>, body: Body) -> Answer<ContactsAn
 }
 
 /// Encrypts all contacts for an associate member, if its role may read them.
-async fn copy(State(control): State<Contacts>, Params(query): Params<CopyQuery>) -> Answer<CopyAnswer> {
-    let CopyQuery { to } = query;
+async fn copy(
+    State(control): State<ContactService>,
+    Params(query): Params<ContactCopyQuery>,
+) -> ApiResult<ContactCopyResponse> {
+    let ContactCopyQuery { to } = query;
     let snapshot = control.log.membership.snapshot();
     let associate = snapshot.associates.iter().find(|associate| associate.name == to);
     let associate =
         associate.ok_or_else(|| ServiceError::not_found_text(format!("no associate `{to}` in the roster")))?;
-    if !associate.role.may_read(Matter::Contacts) {
+    if !associate.role.may_read(AssociateDataKind::Contacts) {
         let role = associate.role.word();
         return Err(ServiceError::usage(format!("`{to}` is listed as {role}, which may not read contacts")).into());
     }
@@ -84,19 +89,23 @@ async fn copy(State(control): State<Contacts>, Params(query): Params<CopyQuery>)
     let directory = ContactDirectory { cards };
     let consortium = control.log.consortium;
     let from = control.log.me;
-    let info = DirectoryCopy::info(Suite::Hybrid2026, &consortium, &from, &to);
+    let info = SealedContactDirectory::info(Suite::Hybrid2026, &consortium, &from, &to);
     let sealed = hpke_seal(&associate.encryption, &info, &[], &directory.to_bytes());
     let sealed = sealed.map_err(ServiceError::internal)?;
-    let copy = DirectoryCopy { consortium, from, to, sealed };
-    Ok(Json(CopyAnswer { to: copy.to.clone(), hubs: directory.cards.len(), file: HEXLOWER.encode(&copy.to_bytes()) }))
+    let copy = SealedContactDirectory { consortium, from, to, sealed };
+    Ok(Json(ContactCopyResponse {
+        to: copy.to.clone(),
+        hubs: directory.cards.len(),
+        file: HEXLOWER.encode(&copy.to_bytes()),
+    }))
 }
 
 /// Age at which unconfirmed contacts cause a warning.
 const CONFIRM_SECONDS: u64 = 180 * 86_400;
 
-impl Contacts {
+impl ContactService {
     /// The contacts of all hubs, sorted by country.
-    pub fn contacts(&self) -> Result<ContactsAnswer, ServiceError> {
+    pub fn contacts(&self) -> Result<ContactsResponse, ServiceError> {
         let roster = self.log.membership.snapshot().roster.clone();
         let mut hubs = Vec::new();
         for held in self.store.contacts()? {
@@ -110,7 +119,7 @@ impl Contacts {
             }
         }
         hubs.sort_by(|a, b| (&a.country, &a.domain).cmp(&(&b.country, &b.domain)));
-        Ok(ContactsAnswer { hubs, waiting: contacts::waiting(&self.sync)? })
+        Ok(ContactsResponse { hubs, waiting: contacts::waiting(&self.sync)? })
     }
 
     pub(super) fn contacts_warning(&self, now: UnixSeconds) -> Option<String> {

@@ -26,7 +26,7 @@ pub struct ContactEntry {
 
 /// `GET /v1/contacts`
 #[derive(Clone, Serialize, Deserialize)]
-pub struct ContactsAnswer {
+pub struct ContactsResponse {
     /// All hubs whose contacts are stored here, including this hub.
     pub hubs: Vec<HubContacts>,
     /// Number of hubs that have not yet received this hub's latest contacts.
@@ -49,7 +49,7 @@ pub struct HubContacts {
 /// `POST /v1/contacts`
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(tag = "order", rename_all = "kebab-case", deny_unknown_fields)]
-pub enum ContactsOrder {
+pub enum ContactsRequest {
     /// Replace this hub's contacts.
     State {
         /// The complete new list.
@@ -64,14 +64,14 @@ pub enum ContactsOrder {
 /// `GET /v1/contacts/copy?to=`
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct CopyQuery {
+pub struct ContactCopyQuery {
     /// Name of an associate.
     pub to: String,
 }
 
 /// All contacts, encrypted to an associate.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct CopyAnswer {
+pub struct ContactCopyResponse {
     /// Name of the associate.
     pub to: String,
     /// Number of hubs in the file.

@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use cresset_api::client::Client;
+use cresset_api::client::ControlClient;
 use cresset_api::output::publish;
-use cresset_api::{ExitCode, Outcome, Output, files};
-use cresset_hub::publish::response::PublishAnswer;
+use cresset_api::{CommandResult, ExitCode, Output, files};
+use cresset_hub::publish::response::PublishResponse;
 use cresset_misp::contributions::{PublishContribution, RefuseContribution};
 
 use super::text;
-use super::types::ContributionAnswer;
+use super::types::ContributionResponse;
 
 #[derive(Debug, Subcommand)]
 pub enum ContributionCommand {
@@ -48,11 +48,11 @@ pub enum ContributionCommand {
     },
 }
 
-pub fn run(client: &Client, command: &ContributionCommand, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, command: &ContributionCommand, output: Output) -> CommandResult {
     match command {
         ContributionCommand::List => output.finish(&client.get("/v1/contributions")?, text::list),
         ContributionCommand::Show { id, out } => {
-            let answer: ContributionAnswer = client.get(&format!("/v1/contributions/{id}"))?;
+            let answer: ContributionResponse = client.get(&format!("/v1/contributions/{id}"))?;
             if let Some(path) = out {
                 files::write_private(path, answer.native.as_bytes())?;
             }
@@ -60,7 +60,7 @@ pub fn run(client: &Client, command: &ContributionCommand, output: Output) -> Ou
         }
         ContributionCommand::Publish { id, group, to, dry_run } => {
             let request = PublishContribution { id: *id, group: group.clone(), to: to.clone(), dry_run: *dry_run };
-            let answer: PublishAnswer = client.post("/v1/contributions/publish", &request)?;
+            let answer: PublishResponse = client.post("/v1/contributions/publish", &request)?;
             output.print(&answer, publish::text);
             Ok(if *dry_run { ExitCode::Ok } else { cresset_api::output::publish::exit_code(&answer) })
         }

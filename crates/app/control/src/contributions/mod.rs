@@ -12,15 +12,15 @@ use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
-use cresset_api::orders::{Orders, reason_of};
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
+use cresset_api::orders::{OperatorActionLog, reason_of};
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::submissions::{Submission, SubmissionQueue};
-use cresset_hub::catalog::ownership::{Owner, Replaced};
+use cresset_hub::catalog::ownership::{Owner, ReplacedContent};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::publish::response::PublishAnswer;
+use cresset_hub::publish::response::PublishResponse;
 use cresset_hub::publish::{Publisher, read_one};
 use cresset_misp::contributions::{
     ContributionList, ContributionSummary, Contributions, PublishContribution, RefuseContribution,
@@ -28,25 +28,25 @@ use cresset_misp::contributions::{
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::queues::QueueNumber;
 
-use self::types::{ContributedUnit, ContributionAnswer, ReplacedObject};
+use self::types::{ContributedUnit, ContributionResponse, ReplacedObject};
 use crate::objects::label;
 use crate::review::cases::value;
 
 /// Lists, publishes and rejects contributions.
 #[derive(Clone)]
-pub struct Submissions {
+pub struct ContributionService {
     pub(super) log: Arc<LocalLog>,
     pub(super) publisher: Arc<Publisher>,
     /// MISP events.
     pub(super) contributions: Arc<Contributions>,
     /// All other formats. Ids are unique across both queues.
     pub(super) submissions: Arc<SubmissionQueue>,
-    pub(super) orders: Orders,
+    pub(super) orders: OperatorActionLog,
 }
 
-type Service = State<(Submissions, Arc<Accounts>)>;
+type ContributionRouteState = State<(ContributionService, Arc<Accounts>)>;
 
-pub(crate) fn routes(submissions: Submissions, accounts: Arc<Accounts>) -> Router {
+pub(crate) fn routes(submissions: ContributionService, accounts: Arc<Accounts>) -> Router {
     Router::new()
         .route("/v1/contributions", get(list))
         .route("/v1/contributions/{id}", get(show))
@@ -55,24 +55,35 @@ pub(crate) fn routes(submissions: Submissions, accounts: Arc<Accounts>) -> Route
         .with_state((submissions, accounts))
 }
 
-async fn list(State((control, accounts)): Service) -> Answer<ContributionList> {
+async fn list(State((control, accounts)): ContributionRouteState) -> ApiResult<ContributionList> {
     Ok(Json(control.contributions(&accounts)?))
 }
 
-async fn show(State((control, accounts)): Service, Path(id): Path<u64>) -> Answer<ContributionAnswer> {
+async fn show(
+    State((control, accounts)): ContributionRouteState,
+    Path(id): Path<u64>,
+) -> ApiResult<ContributionResponse> {
     Ok(Json(tokio::task::block_in_place(|| control.contribution(&accounts, id))?))
 }
 
-async fn publish(State((control, _)): Service, caller: Caller, body: Body) -> Answer<PublishAnswer> {
+async fn publish(
+    State((control, _)): ContributionRouteState,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<PublishResponse> {
     Ok(Json(control.publish_contribution(caller, read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
-async fn refuse(State((control, accounts)): Service, caller: Caller, body: Body) -> Answer<ContributionSummary> {
+async fn refuse(
+    State((control, accounts)): ContributionRouteState,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<ContributionSummary> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(tokio::task::block_in_place(|| control.refuse_contribution(&accounts, caller, request))?))
 }
 
-impl Submissions {
+impl ContributionService {
     /// Lists the pending contributions, oldest first.
     pub fn contributions(&self, accounts: &Accounts) -> Result<ContributionList, ServiceError> {
         let mut list = self.contributions.waiting(accounts)?;
@@ -84,7 +95,7 @@ impl Submissions {
     }
 
     /// Returns a contribution with its document and units.
-    pub fn contribution(&self, accounts: &Accounts, id: u64) -> Result<ContributionAnswer, ServiceError> {
+    pub fn contribution(&self, accounts: &Accounts, id: u64) -> Result<ContributionResponse, ServiceError> {
         let (mut summary, native) = self.document(accounts, id)?;
         let replaces = self.replaced_by(accounts, &summary, &native)?;
         summary.taken |= replaces.iter().any(|replaced| replaced.foreign);
@@ -94,7 +105,7 @@ impl Submissions {
         let units =
             units.map(|(at, unit)| ContributedUnit { unit: label(at, &unit), value: value(format.schema(), &unit) });
         let native = String::from_utf8(native).map_err(ServiceError::integrity)?;
-        Ok(ContributionAnswer { summary, units: units.collect(), native, replaces })
+        Ok(ContributionResponse { summary, units: units.collect(), native, replaces })
     }
 
     /// The stored objects that publishing the contribution would replace.
@@ -121,7 +132,7 @@ impl Submissions {
                 names.get(&uuid).map_or("a polled source or former account", |name| name.as_str()).to_owned()
             }
         };
-        let describe = |one: Replaced| ReplacedObject {
+        let describe = |one: ReplacedContent| ReplacedObject {
             object: one.object.hyphenated(),
             owner: name(one.owner),
             // A MISP event replaces only itself.
@@ -145,7 +156,7 @@ impl Submissions {
         &self,
         caller: Caller,
         request: PublishContribution,
-    ) -> Result<PublishAnswer, ServiceError> {
+    ) -> Result<PublishResponse, ServiceError> {
         let PublishContribution { id, group, to, dry_run } = request;
         let query = PublishQuery { group, to, dry_run, ..PublishQuery::default() };
         let (report, accepted) = if self.submissions.get(QueueNumber(id))?.is_some() {
@@ -158,7 +169,12 @@ impl Submissions {
     }
 
     /// Publishes a contribution according to a plan file.
-    pub async fn publish_planned(&self, caller: Caller, id: u64, plan: Vec<u8>) -> Result<PublishAnswer, ServiceError> {
+    pub async fn publish_planned(
+        &self,
+        caller: Caller,
+        id: u64,
+        plan: Vec<u8>,
+    ) -> Result<PublishResponse, ServiceError> {
         let (report, accepted) = if self.submissions.get(QueueNumber(id))?.is_some() {
             self.submissions.publish_planned(caller.uid, QueueNumber(id), plan).await?
         } else {

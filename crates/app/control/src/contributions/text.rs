@@ -4,7 +4,7 @@ use cresset_api::Table;
 use cresset_hub::text::{clean, time};
 use cresset_misp::contributions::{ContributionList, ContributionSummary};
 
-use super::types::ContributionAnswer;
+use super::types::ContributionResponse;
 
 const REPLACED_MAX: usize = 20;
 
@@ -22,7 +22,7 @@ pub fn list(answer: &ContributionList) -> String {
 }
 
 /// Renders a contribution's content and the possible next steps.
-pub fn one(answer: &ContributionAnswer) -> String {
+pub fn one(answer: &ContributionResponse) -> String {
     let ContributionSummary { id, event, version, title, account, organisation, since, taken, media_type } =
         &answer.summary;
     let mut facts = Table::new(0);

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// `GET /v1/contributions/{id}`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ContributionAnswer {
+pub struct ContributionResponse {
     /// The contribution's metadata.
     pub summary: ContributionSummary,
     /// Its units, marked as they would be for a release.

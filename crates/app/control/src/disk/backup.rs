@@ -7,10 +7,10 @@ use cresset_hub::state::data_dir::DataDir;
 use cresset_hub::state::journal;
 use cresset_hub::suppression::copy_to_backups;
 use cresset_protocol::ids::UnixSeconds;
-use cresset_provenance::backup::{Backup, BackupManifest, Restored, other_key_copies};
+use cresset_provenance::backup::{BackupManifest, BackupOutcome, RestoreOutcome, other_key_copies};
 use cresset_provenance::{Store, StoreError};
 
-use super::types::BackupAnswer;
+use super::types::BackupResponse;
 
 /// Directories next to the database that are also backed up: roster and certificates, wrapped keys, accounts.
 const FOLDERS: [&str; 3] = ["roster", "keys", "national"];
@@ -43,14 +43,14 @@ pub fn back_up(
     attachments: &Path,
     directory: &Path,
     now: UnixSeconds,
-) -> Result<BackupAnswer, StoreError> {
+) -> Result<BackupResponse, StoreError> {
     let name = name_at(now);
     let paths = FOLDERS.map(|folder| (folder, store.path().with_file_name(folder)));
     let mut folders: Vec<(&str, &Path)> = paths.iter().map(|(folder, path)| (*folder, path.as_path())).collect();
     folders.extend(data_dir.software_keys().folders());
     // A store that rejects writes must still be backed up. If the error matters, copying the attachments reports it again.
     let _ = cresset_attachments::backup::remember(store, directory);
-    let Backup { manifest, new_bytes } = store.back_up(directory, &name, &folders, now)?;
+    let BackupOutcome { manifest, new_bytes } = store.back_up(directory, &name, &folders, now)?;
     let copied = cresset_attachments::backup::back_up(store, attachments, directory);
     let mut warnings = Vec::new();
     if !manifest.has_data_keys() {
@@ -78,7 +78,7 @@ pub fn back_up(
     // Fail only now, so that the suppression list is copied even if the attachments do not fit on the disk.
     let copied = copied?;
     let made = answer(directory, &name, &manifest, new_bytes + copied.new_bytes);
-    Ok(BackupAnswer { warnings, files: made.files + copied.files, bytes: made.bytes + copied.bytes, ..made })
+    Ok(BackupResponse { warnings, files: made.files + copied.files, bytes: made.bytes + copied.bytes, ..made })
 }
 
 /// Warns which actions the operator must repeat if the journal is lost. Call it before the hub starts and creates a new journal.
@@ -96,7 +96,7 @@ pub fn journal_warning(fence_dir: &Path) -> Option<String> {
 }
 
 /// Warnings about data that a restore did not recover, and about later decisions that it undid.
-pub fn restore_warnings(restored: &Restored, data_dir: &Path) -> Vec<String> {
+pub fn restore_warnings(restored: &RestoreOutcome, data_dir: &Path) -> Vec<String> {
     let mut warnings = Vec::new();
     if !restored.manifest.has_data_keys() && !data_dir.join("erase/kek").exists() {
         warnings.push(
@@ -138,8 +138,8 @@ pub fn restore_warnings(restored: &Restored, data_dir: &Path) -> Vec<String> {
 }
 
 /// Builds the API response for a backup.
-pub fn answer(directory: &Path, name: &str, manifest: &BackupManifest, new_bytes: u64) -> BackupAnswer {
-    BackupAnswer {
+pub fn answer(directory: &Path, name: &str, manifest: &BackupManifest, new_bytes: u64) -> BackupResponse {
+    BackupResponse {
         directory: directory.display().to_string(),
         name: name.to_owned(),
         files: manifest.files.len() as u64,

@@ -1,29 +1,31 @@
 //! Checks and repairs the store, and converts the reports to API types. Used both by the running hub and by offline commands.
 
-use cresset_attachments::Damage;
+use cresset_attachments::ContentDamage;
 use cresset_crypto::Verifier;
 use cresset_hub::lifecycle::own_envelopes;
 use cresset_protocol::ids::{LogId, ObjectUuid};
-use cresset_protocol::sync::directory::Directory;
-use cresset_provenance::fsck::{Fault, Finding, Fsck, FsckReport, Progress, Remedy, Repair};
+use cresset_protocol::sync::directory::LogDirectory;
+use cresset_provenance::fsck::{
+    DamageKind, FsckOptions, FsckProgress, FsckReport, RepairAction, RepairOutcome, StoreFinding,
+};
 use cresset_provenance::logs::StoredHead;
 use cresset_provenance::unreadable::KeyAccess;
 use cresset_provenance::{Store, StoreError, StoreOptions};
 
-use super::types::{ATTACHMENT_PART, FsckAnswer, FsckFinding, RepairAnswer};
+use super::types::{ATTACHMENT_PART, FsckFinding, FsckResponse, RepairResponse};
 
 /// The roster data that a store check needs to verify signatures.
 #[derive(Clone, Copy)]
-pub struct Scope<'a> {
+pub struct StoreCheckScope<'a> {
     /// All logs of the consortium.
-    pub directory: &'a Directory,
+    pub directory: &'a LogDirectory,
     /// The log that this hub writes.
     pub own: LogId,
 }
 
-impl Scope<'_> {
+impl StoreCheckScope<'_> {
     /// Checks an open store.
-    pub fn look(self, store: &Store, progress: &(dyn Fn(Progress<'_>) + Sync)) -> Result<FsckReport, StoreError> {
+    pub fn look(self, store: &Store, progress: &(dyn Fn(FsckProgress<'_>) + Sync)) -> Result<FsckReport, StoreError> {
         let is_signed = |log: &LogId, head: &StoredHead| self.is_signed(log, head);
         store.fsck(&self.plan(&is_signed, progress))
     }
@@ -33,8 +35,8 @@ impl Scope<'_> {
         self,
         path: &std::path::Path,
         keys: KeyAccess,
-        progress: &(dyn Fn(Progress<'_>) + Sync),
-    ) -> Result<(Store, Repair), StoreError> {
+        progress: &(dyn Fn(FsckProgress<'_>) + Sync),
+    ) -> Result<(Store, RepairOutcome), StoreError> {
         let is_signed = |log: &LogId, head: &StoredHead| self.is_signed(log, head);
         let (store, repair) =
             Store::repair_with(path, &StoreOptions::default(), &self.plan(&is_signed, progress), Some(keys))?;
@@ -52,9 +54,9 @@ impl Scope<'_> {
     fn plan<'p>(
         self,
         is_signed: &'p (dyn Fn(&LogId, &StoredHead) -> bool + Sync),
-        progress: &'p (dyn Fn(Progress<'_>) + Sync),
-    ) -> Fsck<'p> {
-        Fsck { consortium: *self.directory.consortium(), own: self.own, is_signed, progress }
+        progress: &'p (dyn Fn(FsckProgress<'_>) + Sync),
+    ) -> FsckOptions<'p> {
+        FsckOptions { consortium: *self.directory.consortium(), own: self.own, is_signed, progress }
     }
 
     fn is_signed(self, log: &LogId, head: &StoredHead) -> bool {
@@ -66,8 +68,8 @@ impl Scope<'_> {
 }
 
 /// Builds the API response for a store check.
-pub fn answer(store: &Store, report: &FsckReport) -> FsckAnswer {
-    FsckAnswer {
+pub fn answer(store: &Store, report: &FsckReport) -> FsckResponse {
+    FsckResponse {
         leaves: report.leaves,
         heads: report.heads,
         openings: report.openings,
@@ -81,19 +83,19 @@ pub fn answer(store: &Store, report: &FsckReport) -> FsckAnswer {
 }
 
 /// Builds the API response for a repair, including the remaining findings.
-pub fn repair_answer(store: &Store, repair: &Repair, discarded: u64) -> FsckAnswer {
+pub fn repair_answer(store: &Store, repair: &RepairOutcome, discarded: u64) -> FsckResponse {
     let corrected = repair.corrected.iter().map(|byte| format!("{}:{}", byte.file, byte.offset));
-    let done = RepairAnswer {
+    let done = RepairResponse {
         corrected: corrected.collect(),
         dropped: repair.dropped.iter().map(ToString::to_string).collect(),
         found: repair.found.findings.len(),
         set_aside: repair.set_aside.as_ref().map(|path| path.display().to_string()),
         discarded,
     };
-    FsckAnswer { repair: Some(done), ..answer(store, &repair.left) }
+    FsckResponse { repair: Some(done), ..answer(store, &repair.left) }
 }
 
-fn finding_answer(store: &Store, finding: &Finding) -> FsckFinding {
+fn finding_answer(store: &Store, finding: &StoreFinding) -> FsckFinding {
     FsckFinding {
         log: finding.log.map(|log| store.logs.log(&log).map_or_else(|_| log.to_string(), |record| record.origin)),
         part: finding.part.to_string(),
@@ -101,15 +103,15 @@ fn finding_answer(store: &Store, finding: &Finding) -> FsckFinding {
         end: finding.range.as_ref().map(|range| range.end),
         fault: finding.fault.to_string(),
         remedy: finding.remedy.to_string(),
-        backup_only: finding.remedy == Remedy::Backup,
+        backup_only: finding.remedy == RepairAction::Backup,
     }
 }
 
 /// The finding for a missing or damaged file of one of this hub's attachments.
-pub(super) fn attachment_finding((id, damage): (ObjectUuid, Damage)) -> FsckFinding {
+pub(super) fn attachment_finding((id, damage): (ObjectUuid, ContentDamage)) -> FsckFinding {
     let fault = match damage {
-        Damage::Missing => Fault::Missing,
-        Damage::Wrong => Fault::Wrong,
+        ContentDamage::Missing => DamageKind::Missing,
+        ContentDamage::Wrong => DamageKind::Wrong,
     };
     FsckFinding {
         log: None,

@@ -12,43 +12,43 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_api::http::{Answer, REQUEST_BYTES_MAX, absolute, blocking, read_json};
-use cresset_attachments::Attachments;
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, absolute, blocking, read_json};
+use cresset_attachments::AttachmentService;
 use cresset_hub::catalog::unreadable;
 use cresset_hub::log::LocalLog;
-use cresset_provenance::unreadable::Unreadable;
-use cresset_provenance::{DiskTrouble, Store};
+use cresset_provenance::unreadable::UnreadableCounts;
+use cresset_provenance::{StorageProblem, Store};
 use parking_lot::Mutex;
 
-use self::inspection::{Scope, answer, attachment_finding};
-use self::types::{BackupAnswer, BackupRequest, DiskState, FsckState};
+use self::inspection::{StoreCheckScope, answer, attachment_finding};
+use self::types::{BackupRequest, BackupResponse, DiskState, FsckState};
 
 /// Checks and backs up the store.
 #[derive(Clone)]
-pub struct Disk {
+pub struct StoreMaintenance {
     pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
-    pub(super) attachments: Arc<Attachments>,
+    pub(super) attachments: Arc<AttachmentService>,
     /// The state of the running or most recent check.
     pub(super) inspection: Arc<Mutex<FsckState>>,
 }
 
-pub(crate) fn routes(disk: Disk) -> Router {
+pub(crate) fn routes(disk: StoreMaintenance) -> Router {
     Router::new().route("/v1/fsck", get(state).post(begin)).route("/v1/backup", post(backup)).with_state(disk)
 }
 
-async fn state(State(control): State<Disk>) -> Json<FsckState> {
+async fn state(State(control): State<StoreMaintenance>) -> Json<FsckState> {
     Json(control.inspection.lock().clone())
 }
 
-async fn begin(State(control): State<Disk>) -> Json<FsckState> {
+async fn begin(State(control): State<StoreMaintenance>) -> Json<FsckState> {
     let mut state = control.inspection.lock();
     if !state.running {
         *state = FsckState { running: true, ..FsckState::default() };
         let (control, inspection) = (control.clone(), control.inspection.clone());
         tokio::task::spawn_blocking(move || {
             let directory = control.log.membership.snapshot().directory.clone();
-            let scope = Scope { directory: &directory, own: control.log.id };
+            let scope = StoreCheckScope { directory: &directory, own: control.log.id };
             let report = scope.look(&control.store, &|progress| {
                 let mut state = inspection.lock();
                 progress.part.clone_into(&mut state.part);
@@ -77,7 +77,10 @@ async fn begin(State(control): State<Disk>) -> Json<FsckState> {
     Json(state.clone())
 }
 
-async fn backup(State(Disk { store, log, attachments, .. }): State<Disk>, body: Body) -> Answer<BackupAnswer> {
+async fn backup(
+    State(StoreMaintenance { store, log, attachments, .. }): State<StoreMaintenance>,
+    body: Body,
+) -> ApiResult<BackupResponse> {
     let request: BackupRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let directory = absolute(&request.directory)?;
     let made =
@@ -95,7 +98,7 @@ pub fn missing_attachments(count: u64) -> Option<(String, &'static str)> {
 pub const DISK_WARN_BYTES: u64 = 10 << 30;
 pub const DISK_FAIL_BYTES: u64 = 1 << 30;
 
-impl Disk {
+impl StoreMaintenance {
     /// The directory of the embedded database; `None` on PostgreSQL.
     pub fn database_dir(&self) -> Option<&Path> {
         (!self.store.is_postgres()).then(|| self.store.path())
@@ -110,13 +113,13 @@ impl Disk {
     pub fn disk(&self) -> DiskState {
         let gaps = self.store.logs.gaps().map_or(0, |gaps| gaps.len());
         DiskState::Faulty(match self.store.trouble() {
-            Some(DiskTrouble::Full) => {
+            Some(StorageProblem::Full) => {
                 "full: nothing is logged until space is freed; stored data is still served".to_owned()
             }
-            Some(DiskTrouble::Damaged { detail }) => {
+            Some(StorageProblem::Damaged { detail }) => {
                 format!("damaged: stop the node and run `cresset log fsck --repair` ({detail})")
             }
-            Some(DiskTrouble::Refused { detail }) => {
+            Some(StorageProblem::Refused { detail }) => {
                 format!(
                     "refuses writes: check the disk; the node retries automatically. If this recurs, stop the node and run \
                      `cresset log fsck --repair` ({detail})"
@@ -128,7 +131,7 @@ impl Disk {
     }
 
     /// Counts the stored items that cannot be read.
-    pub fn unreadable(&self) -> Unreadable {
+    pub fn unreadable(&self) -> UnreadableCounts {
         self.store.unreadable()
     }
 
@@ -139,9 +142,9 @@ impl Disk {
     /// The disk's problem as a metric label.
     pub(super) fn disk_trouble(&self) -> Option<&'static str> {
         self.store.trouble().map(|trouble| match trouble {
-            DiskTrouble::Full => "full",
-            DiskTrouble::Damaged { .. } => "damaged",
-            DiskTrouble::Refused { .. } => "refused",
+            StorageProblem::Full => "full",
+            StorageProblem::Damaged { .. } => "damaged",
+            StorageProblem::Refused { .. } => "refused",
         })
     }
 }

@@ -4,10 +4,10 @@ use cresset_api::Table;
 use cresset_api::output::{bytes, warnings};
 use cresset_hub::text::clean;
 
-use super::types::{ATTACHMENT_PART, BackupAnswer, FsckAnswer, FsckFinding, RepairAnswer};
+use super::types::{ATTACHMENT_PART, BackupResponse, FsckFinding, FsckResponse, RepairResponse};
 
 /// Renders the result of a store check or repair.
-pub fn fsck(answer: &FsckAnswer) -> String {
+pub fn fsck(answer: &FsckResponse) -> String {
     let mut text = answer.repair.as_ref().map(repair).unwrap_or_default();
     text.push_str(&format!(
         "Checked {} leaves, {} signed heads, {} openings, {} envelopes, {} objects.\n",
@@ -47,7 +47,7 @@ pub fn fsck(answer: &FsckAnswer) -> String {
     text
 }
 
-fn repair(repair: &RepairAnswer) -> String {
+fn repair(repair: &RepairResponse) -> String {
     let mut text = format!(
         "Corrected {} bytes, dropped {} unreadable ranges, then found {} problems.\n",
         repair.corrected.len(),
@@ -72,7 +72,7 @@ fn range(finding: &FsckFinding) -> String {
 }
 
 /// Renders the result of a backup.
-pub fn backup(answer: &BackupAnswer) -> String {
+pub fn backup(answer: &BackupResponse) -> String {
     format!(
         "Backed up {} leaves of the own log and everything else: {} files, {}, of which {} are new, in {}/{}\n\
          Keep the whole directory on another disk or machine. To restore it you also need the token and the configuration.\n{}",
@@ -87,7 +87,7 @@ pub fn backup(answer: &BackupAnswer) -> String {
 }
 
 /// Renders the result of a restore, with the next steps.
-pub fn restored(answer: &BackupAnswer, fenced: bool) -> String {
+pub fn restored(answer: &BackupResponse, fenced: bool) -> String {
     let fence = if fenced {
         "The fence on this machine is newer than the backup, so the node knows that it was restored"
     } else {

@@ -1,6 +1,6 @@
 //! Checking the store, and backing it up.
 
-use cresset_provenance::fsck::{Fault, Part};
+use cresset_provenance::fsck::{DamageKind, StorePart};
 use serde::{Deserialize, Serialize};
 
 /// The progress of a store check. `GET /v1/fsck` returns it; `POST` starts a check, unless one is running.
@@ -15,14 +15,14 @@ pub struct FsckState {
     /// Total number of items in that part, if known in advance.
     pub total: Option<u64>,
     /// The result of the last check.
-    pub report: Option<FsckAnswer>,
+    pub report: Option<FsckResponse>,
     /// The error that aborted the last check.
     pub failure: Option<String>,
 }
 
 /// The result of a store check.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct FsckAnswer {
+pub struct FsckResponse {
     /// Leaves hashed.
     pub leaves: u64,
     /// Signed heads compared with the tree.
@@ -43,7 +43,7 @@ pub struct FsckAnswer {
     pub not_decrypted: Option<String>,
     /// The repair that preceded the check.
     #[serde(skip_serializing_if = "Option::is_none", default)]
-    pub repair: Option<RepairAnswer>,
+    pub repair: Option<RepairResponse>,
 }
 
 /// The `part` of a finding about an attachment file, which a store repair cannot recover.
@@ -71,13 +71,13 @@ pub struct FsckFinding {
 impl FsckFinding {
     /// Whether the finding concerns objects that are present but cannot be decrypted.
     pub fn is_lost_key(&self) -> bool {
-        self.part == Part::Objects.to_string() && self.fault == Fault::Unreadable.to_string()
+        self.part == StorePart::Objects.to_string() && self.fault == DamageKind::Unreadable.to_string()
     }
 }
 
 /// What a repair did.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct RepairAnswer {
+pub struct RepairResponse {
     /// Bytes that were corrected using their checksums, as `file:offset`.
     pub corrected: Vec<String>,
     /// Column families from which an unreadable range of rows was dropped.
@@ -101,7 +101,7 @@ pub struct BackupRequest {
 
 /// A backup, made or restored.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct BackupAnswer {
+pub struct BackupResponse {
     /// The backup directory.
     pub directory: String,
     /// Name of this backup's subdirectory.

@@ -9,13 +9,15 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use cresset_api::files::{self, refused};
 use cresset_api::{CommandError, inputs};
-use cresset_hub::inputs::Inputs;
+use cresset_hub::inputs::DerivationInputs;
 use cresset_hub::publish::file::{UNREAD_TEXT_HELD, apply_date, import_with_options};
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_interop::extract::CodePage;
 use cresset_interop::files::accept_uninspected;
-use cresset_interop::intake::{Context, IntakeError};
-use cresset_interop::{About, ColumnChoice, Formats, Layout, ListDate, ListOptions, WithLayout, hold_list, misp};
+use cresset_interop::intake::{IntakeContext, IntakeError};
+use cresset_interop::{
+    ColumnChoice, DocumentWithLayout, FileImportOptions, Formats, ListDate, ListLayout, ListOptions, hold_list, misp,
+};
 
 /// Maximum bytes per request, and kept in memory between checking and sending. A larger file is sent alone.
 const BATCH_BYTES: usize = 16 << 20;
@@ -61,16 +63,16 @@ fn encoding(text: &str) -> Result<String, String> {
 }
 
 /// Validated files, grouped by format.
-pub struct Documents {
+pub struct ValidatedFiles {
     formats: Formats,
     options: FileOptions,
-    pub(crate) files: Vec<Document>,
+    pub(crate) files: Vec<ValidatedFile>,
     /// Errors of invalid files that do not stop the others.
     pub(crate) failed: Vec<CommandError>,
 }
 
 #[derive(Default)]
-pub struct Document {
+pub struct ValidatedFile {
     pub(crate) path: PathBuf,
     /// The format's name in `--format`.
     pub(crate) format: &'static str,
@@ -80,9 +82,9 @@ pub struct Document {
     /// Notes about skipped parts of the file.
     pub(crate) notes: Vec<String>,
     /// How each column and line of a list was interpreted.
-    pub(crate) layout: Option<Layout>,
+    pub(crate) layout: Option<ListLayout>,
     /// The objects from which the file was derived, as listed in its sidecar file.
-    inputs: Option<Inputs>,
+    inputs: Option<DerivationInputs>,
     /// Whether the file is held for review because it contains unrecognised text.
     is_held: bool,
     takes_sequence: bool,
@@ -91,7 +93,7 @@ pub struct Document {
     text: Option<Vec<u8>>,
 }
 
-impl Document {
+impl ValidatedFile {
     pub(crate) fn has_unread_text(&self) -> bool {
         self.layout.as_ref().is_some_and(|layout| !layout.unread.is_empty())
     }
@@ -101,7 +103,7 @@ impl Document {
     }
 }
 
-impl Documents {
+impl ValidatedFiles {
     /// Reads and validates all files. If there are MISP files, one invalid file aborts the command; otherwise only that file fails.
     pub fn check(paths: &[PathBuf], options: &FileOptions) -> Result<Self, CommandError> {
         let mut all =
@@ -147,7 +149,7 @@ impl Documents {
         Ok(all)
     }
 
-    fn import(&self, file: Vec<u8>, path: &Path) -> Result<WithLayout<'_>, IntakeError> {
+    fn import(&self, file: Vec<u8>, path: &Path) -> Result<DocumentWithLayout<'_>, IntakeError> {
         let list =
             ListOptions::parse(self.options.columns.iter().map(String::as_str), self.options.encoding.as_deref())?;
         let (mut imported, mut layout) = import_with_options(&self.formats, file, about(&self.options, path), &list)?;
@@ -252,32 +254,33 @@ impl Documents {
     }
 
     /// The inputs listed in a file's sidecar file. All files of a batch have the same inputs.
-    pub(crate) fn inputs(&self, file: usize) -> Option<&Inputs> {
+    pub(crate) fn inputs(&self, file: usize) -> Option<&DerivationInputs> {
         self.files.get(file)?.inputs.as_ref()
     }
 }
 
-fn joins(one: &Document, other: &Document) -> bool {
+fn joins(one: &ValidatedFile, other: &ValidatedFile) -> bool {
     one.takes_sequence && one.media_type == other.media_type && one.inputs == other.inputs
 }
 
-fn about<'a>(options: &'a FileOptions, path: &'a Path) -> About<'a> {
+fn about<'a>(options: &'a FileOptions, path: &'a Path) -> FileImportOptions<'a> {
     let file_name = path.file_name().and_then(|name| name.to_str()).filter(|name| *name != "-");
-    About { format: options.format.as_deref(), title: options.title.as_deref(), file_name }
+    FileImportOptions { format: options.format.as_deref(), title: options.title.as_deref(), file_name }
 }
 
 /// Validates a document in the same way as the hub will.
-fn checked(path: &Path, (imported, layout): WithLayout<'_>) -> Result<Document, IntakeError> {
+fn checked(path: &Path, (imported, layout): DocumentWithLayout<'_>) -> Result<ValidatedFile, IntakeError> {
     let media_type = imported.stated_media_type();
     let format = imported.format;
     let objects = match media_type {
         None => misp::intake::check(&imported.document)?,
         Some(_) => {
-            let normalised = format.normalise(imported.document.clone(), &Context { secret: &[0; 32], groups: &[] })?;
+            let normalised =
+                format.normalise(imported.document.clone(), &IntakeContext { secret: &[0; 32], groups: &[] })?;
             format.summarise(&normalised.document)?.len()
         }
     };
-    Ok(Document {
+    Ok(ValidatedFile {
         path: path.to_owned(),
         format: imported.name,
         media_type,
@@ -298,14 +301,14 @@ mod tests {
 
     use super::*;
 
-    fn check(folder: &tempfile::TempDir, format: Option<&str>) -> Result<Documents, CommandError> {
-        Documents::check(
+    fn check(folder: &tempfile::TempDir, format: Option<&str>) -> Result<ValidatedFiles, CommandError> {
+        ValidatedFiles::check(
             &[folder.path().to_owned()],
             &FileOptions { format: format.map(str::to_owned), ..FileOptions::default() },
         )
     }
 
-    fn names(documents: &Documents) -> Vec<(&str, usize)> {
+    fn names(documents: &ValidatedFiles) -> Vec<(&str, usize)> {
         documents.files.iter().map(|it| (it.path.file_name().unwrap().to_str().unwrap(), it.objects)).collect()
     }
 
@@ -375,7 +378,7 @@ mod tests {
         let check = |format: &str| {
             let options =
                 FileOptions { format: Some(format.to_owned()), not_inspected: true, ..FileOptions::default() };
-            Documents::check(&[files.path().to_owned()], &options)
+            ValidatedFiles::check(&[files.path().to_owned()], &options)
         };
         let body = check("file").unwrap().body(Vec::new(), 0..1).unwrap();
         assert!(String::from_utf8(body).unwrap().contains(r#""not_inspected":true"#));
@@ -399,10 +402,10 @@ mod tests {
 
     #[test]
     fn batches_are_bounded_and_a_large_file_goes_alone() {
-        let document = |bytes| Document { bytes, takes_sequence: true, ..Document::default() };
+        let document = |bytes| ValidatedFile { bytes, takes_sequence: true, ..ValidatedFile::default() };
         let files = [1, BATCH_BYTES - 1, 1, 3 * BATCH_BYTES, 1, 1].map(document).into();
         let documents =
-            Documents { formats: Formats::default(), options: FileOptions::default(), files, failed: Vec::new() };
+            ValidatedFiles { formats: Formats::default(), options: FileOptions::default(), files, failed: Vec::new() };
         assert_eq!(documents.batches(), [0..2, 2..3, 3..4, 4..6]);
     }
 }

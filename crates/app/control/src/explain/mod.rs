@@ -10,23 +10,23 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_api::http::{Answer, Params, Refusal, Uploads, read};
+use cresset_api::http::{ApiError, ApiResult, Params, UploadLimiter, read};
 use cresset_hub::log::LocalLog;
-use cresset_hub::policy::Policy;
+use cresset_hub::policy::PolicyService;
 use cresset_hub::publish::Publisher;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_provenance::Store;
 
-use self::types::{ExplainAnswer, ExplainQuery};
+use self::types::{ExplainQuery, ExplainResponse};
 
 /// Explains policy decisions.
 #[derive(Clone)]
 pub struct Explainer {
     pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
-    pub(super) policy: Arc<Policy>,
+    pub(super) policy: Arc<PolicyService>,
     pub(super) publisher: Arc<Publisher>,
-    pub(super) uploads: Uploads,
+    pub(super) uploads: UploadLimiter,
 }
 
 pub(crate) fn routes(explainer: Explainer) -> Router {
@@ -36,7 +36,7 @@ pub(crate) fn routes(explainer: Explainer) -> Router {
         .with_state(explainer)
 }
 
-async fn explain(State(control): State<Explainer>, Params(query): Params<ExplainQuery>) -> Answer<ExplainAnswer> {
+async fn explain(State(control): State<Explainer>, Params(query): Params<ExplainQuery>) -> ApiResult<ExplainResponse> {
     Ok(Json(control.explain(query, None).await?))
 }
 
@@ -44,12 +44,12 @@ async fn explain_document(
     State(control): State<Explainer>,
     Params(query): Params<ExplainQuery>,
     body: Body,
-) -> Answer<ExplainAnswer> {
+) -> ApiResult<ExplainResponse> {
     let _permit = control.uploads.permit()?;
     Ok(Json(control.explain(query, Some(document(body).await?)).await?))
 }
 
-async fn why_not(State(control): State<Explainer>, Params(query): Params<ExplainQuery>) -> Answer<ExplainAnswer> {
+async fn why_not(State(control): State<Explainer>, Params(query): Params<ExplainQuery>) -> ApiResult<ExplainResponse> {
     Ok(Json(control.why_not(query, None).await?))
 }
 
@@ -57,11 +57,11 @@ async fn why_not_document(
     State(control): State<Explainer>,
     Params(query): Params<ExplainQuery>,
     body: Body,
-) -> Answer<ExplainAnswer> {
+) -> ApiResult<ExplainResponse> {
     let _permit = control.uploads.permit()?;
     Ok(Json(control.why_not(query, Some(document(body).await?)).await?))
 }
 
-async fn document(body: Body) -> Result<Vec<u8>, Refusal> {
+async fn document(body: Body) -> Result<Vec<u8>, ApiError> {
     read(body, usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX)).await
 }

@@ -6,37 +6,41 @@ use std::sync::Arc;
 
 use cresset_api::http::blocking;
 use cresset_hub::error::ServiceError;
-use cresset_hub::membership::Snapshot;
-use cresset_hub::order::PublishOrder;
+use cresset_hub::membership::MembershipSnapshot;
+use cresset_hub::order::PublishParameters;
 use cresset_hub::policy;
-use cresset_hub::publish::history::{Published, Release};
-use cresset_hub::publish::intake::{self, Options};
+use cresset_hub::publish::history::{PublishedVersion, ReleaseRecord};
+use cresset_hub::publish::intake::{self, IntakeOptions};
 use cresset_hub::publish::response::UnitLabel;
-use cresset_hub::publish::{self, Planned};
+use cresset_hub::publish::{self, PlannedPublish};
 use cresset_hub::text::time;
-use cresset_policy::explain::{Explained, Reason, explain};
+use cresset_policy::explain::{DecisionExplanation, RuleExplanation, explain};
 use cresset_policy::release::ReleaseAudit;
-use cresset_policy::why_not::{Change, Tries, why_not};
+use cresset_policy::why_not::{SuggestedChange, SuggestionBudget, why_not};
 use cresset_policy::{Engine, Outcome, PolicyBundle};
 use cresset_protocol::ids::{GroupId, ObjectUuid};
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::object::units::Units;
 
 use super::Explainer;
-use super::types::{ExplainAnswer, ExplainQuery, ExplainedObject, ExplainedRule, ExplainedUnits};
+use super::types::{ExplainQuery, ExplainResponse, ExplainedObject, ExplainedRule, ExplainedUnits};
 use crate::objects::label;
 
 impl Explainer {
     /// Explains which units a hub received from an object, or would receive from a document.
-    pub async fn explain(&self, query: ExplainQuery, document: Option<Vec<u8>>) -> Result<ExplainAnswer, ServiceError> {
+    pub async fn explain(
+        &self,
+        query: ExplainQuery,
+        document: Option<Vec<u8>>,
+    ) -> Result<ExplainResponse, ServiceError> {
         let subject = self.subject(&query, document)?;
         let recipient = self.recipient(&query.hub)?;
         blocking(move || {
             let objects = match subject {
-                Subject::Published(uuid) => {
-                    vec![recipient.explain_published(&Published::find(&recipient.control.publisher, &uuid)?)?]
+                ExplainTarget::Published(uuid) => {
+                    vec![recipient.explain_published(&PublishedVersion::find(&recipient.control.publisher, &uuid)?)?]
                 }
-                Subject::Document(file, order) => {
+                ExplainTarget::Document(file, order) => {
                     let planned = plan_file(&recipient.control, file, &order)?;
                     planned.iter().map(|planned| recipient.explain_planned(planned)).collect::<Result<_, _>>()?
                 }
@@ -47,34 +51,38 @@ impl Explainer {
     }
 
     /// Finds changes that would let a hub receive the withheld units, under the current roster and policy.
-    pub async fn why_not(&self, query: ExplainQuery, document: Option<Vec<u8>>) -> Result<ExplainAnswer, ServiceError> {
+    pub async fn why_not(
+        &self,
+        query: ExplainQuery,
+        document: Option<Vec<u8>>,
+    ) -> Result<ExplainResponse, ServiceError> {
         let subject = self.subject(&query, document)?;
         let recipient = self.recipient(&query.hub)?;
         blocking(move || {
             let (planned, given) = match subject {
-                Subject::Published(uuid) => {
-                    let published = Published::find(&recipient.control.publisher, &uuid)?;
+                ExplainTarget::Published(uuid) => {
+                    let published = PublishedVersion::find(&recipient.control.publisher, &uuid)?;
                     let (parsed, order) = published.again()?;
                     let decided = recipient.decided(&published);
                     let given = decided.iter().flat_map(|(release, at)| release.given(*at));
                     (publish::plan_as_marked(&recipient.control.publisher, parsed, &order)?, Some(given.collect()))
                 }
-                Subject::Document(file, order) => (plan_file(&recipient.control, file, &order)?, None),
+                ExplainTarget::Document(file, order) => (plan_file(&recipient.control, file, &order)?, None),
             };
-            let mut tries = Tries::default();
+            let mut tries = SuggestionBudget::default();
             let objects = planned.iter().map(|planned| recipient.ways(planned, given.as_ref(), &mut tries));
             let answer = recipient.answer(objects.collect::<Result<_, _>>()?);
-            Ok(ExplainAnswer { cut_short: tries.are_used_up(), ..answer })
+            Ok(ExplainResponse { cut_short: tries.are_used_up(), ..answer })
         })
         .await
     }
 
-    fn subject(&self, query: &ExplainQuery, document: Option<Vec<u8>>) -> Result<Subject, ServiceError> {
+    fn subject(&self, query: &ExplainQuery, document: Option<Vec<u8>>) -> Result<ExplainTarget, ServiceError> {
         match (document, &query.object) {
-            (Some(native), None) => Ok(Subject::Document(native, self.publisher.order(&query.addressing())?)),
+            (Some(native), None) => Ok(ExplainTarget::Document(native, self.publisher.order(&query.addressing())?)),
             (None, Some(uuid)) if !query.is_addressed() => {
                 let uuid = ObjectUuid::parse_hyphenated(uuid);
-                uuid.map(Subject::Published).map_err(|_| ServiceError::usage("`object` must be a UUID"))
+                uuid.map(ExplainTarget::Published).map_err(|_| ServiceError::usage("`object` must be a UUID"))
             }
             _ => Err(ServiceError::usage(
                 "a published object can be explained only with the recipients that it was addressed to",
@@ -83,46 +91,50 @@ impl Explainer {
         }
     }
 
-    fn recipient(&self, text: &str) -> Result<Recipient, ServiceError> {
+    fn recipient(&self, text: &str) -> Result<ExplainedRecipient, ServiceError> {
         let control = self.clone();
         let snapshot = self.log.membership.snapshot();
         let hub = snapshot.roster.find(text).map_err(|error| ServiceError::not_found_text(error.to_string()))?.clone();
         if hub.id == control.log.me {
             return Err(ServiceError::usage("that is this hub itself: name another hub"));
         }
-        Ok(Recipient { control, snapshot, hub })
+        Ok(ExplainedRecipient { control, snapshot, hub })
     }
 }
 
-enum Subject {
+enum ExplainTarget {
     /// An object that this hub has published.
     Published(ObjectUuid),
     /// A document as it would be published.
-    Document(Vec<u8>, PublishOrder),
+    Document(Vec<u8>, PublishParameters),
 }
 
-fn plan_file(control: &Explainer, file: Vec<u8>, order: &PublishOrder) -> Result<Vec<Planned>, ServiceError> {
+fn plan_file(
+    control: &Explainer,
+    file: Vec<u8>,
+    order: &PublishParameters,
+) -> Result<Vec<PlannedPublish>, ServiceError> {
     let format = control.publisher.format(order.media_type.as_deref());
-    let (native, _) = intake::take_in(&control.publisher, format, file, Options::default(), None)?;
+    let (native, _) = intake::take_in(&control.publisher, format, file, IntakeOptions::default(), None)?;
     Ok(publish::plan(&control.publisher, &native, order)?)
 }
 
-struct Recipient {
+struct ExplainedRecipient {
     control: Explainer,
-    snapshot: Arc<Snapshot>,
+    snapshot: Arc<MembershipSnapshot>,
     hub: HubEntry,
 }
 
-impl Recipient {
-    fn answer(&self, objects: Vec<ExplainedObject>) -> ExplainAnswer {
+impl ExplainedRecipient {
+    fn answer(&self, objects: Vec<ExplainedObject>) -> ExplainResponse {
         let country = self.hub.country.to_string();
         let domain = self.hub.domain.clone();
-        ExplainAnswer { country, domain, objects, cut_short: false }
+        ExplainResponse { country, domain, objects, cut_short: false }
     }
 
     /// Explains each unit by the newest release that sent it to the hub, or else by the newest release. A later publish never
     /// revokes a unit.
-    fn explain_published(&self, published: &Published) -> Result<ExplainedObject, ServiceError> {
+    fn explain_published(&self, published: &PublishedVersion) -> Result<ExplainedObject, ServiceError> {
         let decided = self.decided(published);
         let labels = labels(&published.units);
         let Some(&(newest, newest_at)) = decided.first() else {
@@ -140,7 +152,7 @@ impl Recipient {
     }
 
     /// The releases that contain a decision for this hub, each with the hub's index among the recipients.
-    fn decided<'a>(&self, published: &'a Published) -> Vec<(&'a Release, usize)> {
+    fn decided<'a>(&self, published: &'a PublishedVersion) -> Vec<(&'a ReleaseRecord, usize)> {
         published.releases.iter().filter_map(|release| Some((release, self.place(&release.table)?))).collect()
     }
 
@@ -150,7 +162,7 @@ impl Recipient {
 
     fn explain_units(
         &self,
-        release: &Release,
+        release: &ReleaseRecord,
         at: usize,
         units: &BTreeSet<u32>,
         labels: &[UnitLabel],
@@ -164,7 +176,7 @@ impl Recipient {
         Ok(explained.map(|one| ExplainedUnits { decided_at: Some(release.at.0), ..answer(one, labels) }).collect())
     }
 
-    fn explain_planned(&self, planned: &Planned) -> Result<ExplainedObject, ServiceError> {
+    fn explain_planned(&self, planned: &PlannedPublish) -> Result<ExplainedObject, ServiceError> {
         let table = &planned.plan.audit;
         let labels = labels(&planned.parsed.object.units);
         let at = self.place(table).ok_or_else(|| ServiceError::not_found("that hub"))?;
@@ -175,9 +187,9 @@ impl Recipient {
     /// The withheld units, with the changes that would release them. `given` is what the hub already has of a published object.
     fn ways(
         &self,
-        planned: &Planned,
+        planned: &PlannedPublish,
         given: Option<&BTreeSet<u32>>,
-        tries: &mut Tries,
+        tries: &mut SuggestionBudget,
     ) -> Result<ExplainedObject, ServiceError> {
         let table = &planned.plan.audit;
         let labels = labels(&planned.parsed.object.units);
@@ -203,23 +215,23 @@ impl Recipient {
     }
 
     /// A change as the end of "it would get this if ...".
-    fn words(&self, change: &Change) -> String {
+    fn words(&self, change: &SuggestedChange) -> String {
         let country = self.hub.country;
         match change {
-            Change::NameHub => format!("you publish it with --to {country}"),
-            Change::AddressGroup(group) => format!("you publish it with --group {}", self.group(group)),
-            Change::WithoutOnly => "you publish it without --only".to_owned(),
-            Change::Wait(until) => format!("you publish it again after {}", time(until.0)),
-            Change::WholeExercise => "the whole object is marked as an exercise".to_owned(),
-            Change::AttackersIdentifier => "it is marked as the attacker's identifier".to_owned(),
-            Change::CorrectLabel => "its TLP label is corrected".to_owned(),
-            Change::AllowCountry(country) => format!("its marking allows {country}"),
-            Change::AllowHub => "its marking allows this hub".to_owned(),
-            Change::JoinGroup(group) => format!("{country} is in the sharing group {}", self.group(group)),
-            Change::LiftGroups => "its marking is not limited to sharing groups".to_owned(),
-            Change::KeepLonger => "its marking lets it be kept longer".to_owned(),
-            Change::Relabel(Reverse(label)) => format!("its owner marks it {label}"),
-            Change::ActiveMember => format!("{country} is an active member again"),
+            SuggestedChange::NameHub => format!("you publish it with --to {country}"),
+            SuggestedChange::AddressGroup(group) => format!("you publish it with --group {}", self.group(group)),
+            SuggestedChange::WithoutOnly => "you publish it without --only".to_owned(),
+            SuggestedChange::Wait(until) => format!("you publish it again after {}", time(until.0)),
+            SuggestedChange::WholeExercise => "the whole object is marked as an exercise".to_owned(),
+            SuggestedChange::AttackersIdentifier => "it is marked as the attacker's identifier".to_owned(),
+            SuggestedChange::CorrectLabel => "its TLP label is corrected".to_owned(),
+            SuggestedChange::AllowCountry(country) => format!("its marking allows {country}"),
+            SuggestedChange::AllowHub => "its marking allows this hub".to_owned(),
+            SuggestedChange::JoinGroup(group) => format!("{country} is in the sharing group {}", self.group(group)),
+            SuggestedChange::LiftGroups => "its marking is not limited to sharing groups".to_owned(),
+            SuggestedChange::KeepLonger => "its marking lets it be kept longer".to_owned(),
+            SuggestedChange::Relabel(Reverse(label)) => format!("its owner marks it {label}"),
+            SuggestedChange::ActiveMember => format!("{country} is an active member again"),
         }
     }
 
@@ -263,7 +275,7 @@ fn object(table: &ReleaseAudit, labels: &[UnitLabel], mut answers: Vec<Explained
     }
 }
 
-fn answer(explained: Explained, labels: &[UnitLabel]) -> ExplainedUnits {
+fn answer(explained: DecisionExplanation, labels: &[UnitLabel]) -> ExplainedUnits {
     ExplainedUnits {
         units: explained.units.iter().filter_map(|at| labels.get(*at as usize).cloned()).collect(),
         released: explained.outcome == Outcome::Permit,
@@ -274,8 +286,8 @@ fn answer(explained: Explained, labels: &[UnitLabel]) -> ExplainedUnits {
     }
 }
 
-fn rule(reason: Reason) -> ExplainedRule {
-    let Reason { rule, inputs } = reason;
+fn rule(reason: RuleExplanation) -> ExplainedRule {
+    let RuleExplanation { rule, inputs } = reason;
     ExplainedRule {
         id: rule.id.clone(),
         words: rule.words.clone(),

@@ -8,10 +8,10 @@ use cresset_api::output::table::ranges;
 use cresset_hub::text::{clean, time};
 use serde_json::Value;
 
-use super::types::{ExplainAnswer, ExplainedObject, ExplainedRule, ExplainedUnits};
+use super::types::{ExplainResponse, ExplainedObject, ExplainedRule, ExplainedUnits};
 
 /// Renders each decision with its rule and decisive inputs.
-pub fn reasons(answer: &ExplainAnswer) -> String {
+pub fn reasons(answer: &ExplainResponse) -> String {
     let objects = answer.objects.iter().map(|object| {
         let mut text = heading(answer, object);
         for one in &object.answers {
@@ -25,7 +25,7 @@ pub fn reasons(answer: &ExplainAnswer) -> String {
 }
 
 /// Renders the withheld units, and the changes that would release them.
-pub(crate) fn ways(answer: &ExplainAnswer) -> String {
+pub(crate) fn ways(answer: &ExplainResponse) -> String {
     let objects = answer.objects.iter().map(|object| {
         let mut text = heading(answer, object);
         for one in object.answers.iter().filter(|one| !one.released) {
@@ -50,7 +50,7 @@ pub(crate) fn ways(answer: &ExplainAnswer) -> String {
     text
 }
 
-fn heading(answer: &ExplainAnswer, object: &ExplainedObject) -> String {
+fn heading(answer: &ExplainResponse, object: &ExplainedObject) -> String {
     let verb = if object.published { "got" } else { "would get" };
     let hub = format!("{} {}", clean(&answer.country), clean(&answer.domain));
     let uuid = clean(&object.uuid);

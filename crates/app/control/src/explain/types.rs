@@ -46,7 +46,7 @@ impl ExplainQuery {
 
 /// What one hub gets, and why.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ExplainAnswer {
+pub struct ExplainResponse {
     /// The hub's two-letter country code.
     pub country: String,
     /// DNS name.

@@ -3,15 +3,15 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use cresset_api::client::{Client, ClientError};
-use cresset_api::{Outcome, Output, files};
+use cresset_api::client::{ClientError, ControlClient};
+use cresset_api::{CommandResult, Output, files};
 use cresset_cli::period;
 use cresset_hub::duration;
 use cresset_hub::text::span;
 use cresset_protocol::ids::UnixSeconds;
 
 use super::text;
-use super::types::{ExportRequest, Titles};
+use super::types::{ExportRequest, TitleSelection};
 
 /// Default wait for confirmations. Hubs confirm a leaf a little over a minute after they receive it.
 const WAIT_S: u64 = 120;
@@ -45,7 +45,7 @@ pub struct ExportArguments {
     pub(crate) red_titles: bool,
 }
 
-pub fn run(client: &Client, arguments: &ExportArguments, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, arguments: &ExportArguments, output: Output) -> CommandResult {
     let directory = &arguments.directory;
     // With `--json` the default is not to wait: a script can check `confirmation` instead.
     let wait_s = arguments.wait.or((!output.json).then_some(WAIT_S)).filter(|seconds| *seconds > 0);
@@ -57,7 +57,11 @@ pub fn run(client: &Client, arguments: &ExportArguments, output: Output) -> Outc
         until: arguments.until.map(|time| time.0),
         hubs: arguments.hub.clone(),
         wait_s,
-        titles: arguments.titles.then_some(if arguments.red_titles { Titles::WithRed } else { Titles::WithoutRed }),
+        titles: arguments.titles.then_some(if arguments.red_titles {
+            TitleSelection::WithRed
+        } else {
+            TitleSelection::WithoutRed
+        }),
     };
     if let Some(seconds) = wait_s.filter(|_| !output.json) {
         eprintln!(

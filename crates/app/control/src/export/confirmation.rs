@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cresset_hub::log::LocalLog;
-use cresset_hub::log::anchoring::Confirmations;
+use cresset_hub::log::anchoring::LogConfirmations;
 use cresset_hub::text::time;
 use cresset_protocol::ids::{LeafIndex, LogId, UnixSeconds};
 use cresset_protocol::log::kinds::RecordKind;
@@ -77,13 +77,13 @@ impl LogConfirmation {
 const LEAVES_MAX: u64 = 1_024;
 
 /// The confirmations of one log at one moment.
-pub struct Votes<'l> {
+pub struct ConfirmationSnapshot<'l> {
     local: &'l LocalLog,
     log: LogId,
-    confirmations: Confirmations,
+    confirmations: LogConfirmations,
 }
 
-impl<'l> Votes<'l> {
+impl<'l> ConfirmationSnapshot<'l> {
     /// Reads the confirmations that this hub currently knows.
     pub fn of(local: &'l LocalLog, log: &LogId) -> Result<Self, StoreError> {
         let confirmations = local.logs().confirmations(&local.membership.snapshot(), log)?;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use cresset_federation::{Item, TransferAudit, TransferShare};
+use cresset_federation::{TransferAudit, TransferItem, TransferShare};
 use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::{Commitment, HubId, LeafIndex, LogId, ObjectUuid};
 use cresset_protocol::log::fetch::FetchShare;
@@ -16,7 +16,7 @@ use cresset_protocol::membership::roster::HubEntry;
 use cresset_provenance::{Store, StoreError};
 
 /// A stateful filter that decides whether each private record of a log concerns the given hubs.
-pub(super) struct Counterparts<'s> {
+pub(super) struct HubRecordFilter<'s> {
     store: &'s Store,
     log: LogId,
     hubs: BTreeSet<HubId>,
@@ -26,7 +26,7 @@ pub(super) struct Counterparts<'s> {
     transferred: BTreeSet<ObjectUuid>,
 }
 
-impl<'s> Counterparts<'s> {
+impl<'s> HubRecordFilter<'s> {
     pub(super) fn new(store: &'s Store, log: LogId, hubs: &[HubEntry]) -> Self {
         Self {
             store,
@@ -67,16 +67,18 @@ impl<'s> Counterparts<'s> {
     }
 
     /// Whether a Transfer record lists an object of the given hubs, or withdraws one that an earlier record listed.
-    fn passes_on(&mut self, items: &[Item]) -> bool {
+    fn passes_on(&mut self, items: &[TransferItem]) -> bool {
         let mut is_theirs = false;
         for item in items {
             match item {
-                Item::Object(view) if view.origin.is_some_and(|origin| self.their_logs.contains(&origin.log)) => {
+                TransferItem::Object(view)
+                    if view.origin.is_some_and(|origin| self.their_logs.contains(&origin.log)) =>
+                {
                     self.transferred.insert(view.uuid);
                     is_theirs = true;
                 }
-                Item::Object(_) => {}
-                Item::Withdrawal(withdrawal) => is_theirs |= self.transferred.contains(&withdrawal.uuid),
+                TransferItem::Object(_) => {}
+                TransferItem::Withdrawal(withdrawal) => is_theirs |= self.transferred.contains(&withdrawal.uuid),
             }
         }
         is_theirs

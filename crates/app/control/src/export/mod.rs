@@ -22,57 +22,57 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use cresset_api::http::{Answer, REQUEST_BYTES_MAX, absolute, blocking, read_json};
-use cresset_hub::access::{Access, DefaultPap};
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, absolute, blocking, read_json};
+use cresset_hub::access::{AccessService, DefaultPap};
 use cresset_hub::catalog::Catalog;
 use cresset_hub::error::ServiceError;
-use cresset_hub::lifecycle::{Lifecycle, audit_bundle};
-use cresset_hub::policy::Policy;
+use cresset_hub::lifecycle::{LifecycleService, audit_bundle};
+use cresset_hub::policy::PolicyService;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LogId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::bundle_signature::{ExportStatement, Period, SIGNATURE_PATH};
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::log::private::ReleaseShare;
-use cresset_protocol::membership::associate::Matter;
+use cresset_protocol::membership::associate::AssociateDataKind;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_provenance::Store;
 use cresset_provenance::export::{
-    BackupSelection, BundleScope, Destination, LogSelection, OpeningSelection, RecordSelection,
+    BackupSelection, BundleDestination, BundleScope, LogSelection, OpeningSelection, RecordSelection,
 };
 
-use self::confirmation::Votes;
-use self::counterparts::Counterparts;
-use self::readme::Readme;
+use self::confirmation::ConfirmationSnapshot;
+use self::counterparts::HubRecordFilter;
+use self::readme::BundleReadme;
 use self::titles::TitlesFile;
-use self::types::{ExportAnswer, ExportRequest, Titles, WAIT_S_MAX};
+use self::types::{ExportRequest, ExportResponse, TitleSelection, WAIT_S_MAX};
 
 /// Exports audit bundles.
 #[derive(Clone)]
-pub struct Export {
+pub struct AuditExportService {
     pub(super) store: Arc<Store>,
-    pub(super) lifecycle: Arc<Lifecycle>,
-    pub(super) policy: Arc<Policy>,
+    pub(super) lifecycle: Arc<LifecycleService>,
+    pub(super) policy: Arc<PolicyService>,
     pub(super) catalog: Arc<Catalog>,
 }
 
-struct Resolved {
+struct ValidatedExport {
     path: PathBuf,
     period: Period,
     hubs: Vec<HubEntry>,
     own: LogId,
 }
 
-pub(crate) fn routes(service: Export) -> Router {
+pub(crate) fn routes(service: AuditExportService) -> Router {
     Router::new().route("/v1/export", post(export)).with_state(service)
 }
 
-async fn export(State(control): State<Export>, body: Body) -> Answer<ExportAnswer> {
+async fn export(State(control): State<AuditExportService>, body: Body) -> ApiResult<ExportResponse> {
     Ok(Json(control.export(read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
-impl Export {
+impl AuditExportService {
     /// Writes an audit bundle.
-    pub async fn export(&self, request: ExportRequest) -> Result<ExportAnswer, ServiceError> {
+    pub async fn export(&self, request: ExportRequest) -> Result<ExportResponse, ServiceError> {
         let control = self.clone();
         let asked = request.clone();
         let resolved = blocking(move || control.resolve(&asked)).await?;
@@ -85,7 +85,7 @@ impl Export {
         blocking(move || control.write(request, resolved)).await
     }
 
-    fn resolve(&self, request: &ExportRequest) -> Result<Resolved, ServiceError> {
+    fn resolve(&self, request: &ExportRequest) -> Result<ValidatedExport, ServiceError> {
         let path = absolute(&request.directory)?;
         destination(&path, request.archive)?;
         if request.wait_s.is_some_and(|seconds| seconds > WAIT_S_MAX) {
@@ -98,13 +98,13 @@ impl Export {
         }
         let hubs = self.counterparts(&request.hubs)?;
         let own = request.generation.map_or(Ok(self.lifecycle.log.id), |generation| self.own_generation(generation))?;
-        Ok(Resolved { path, period, hubs, own })
+        Ok(ValidatedExport { path, period, hubs, own })
     }
 
-    fn write(&self, request: ExportRequest, resolved: Resolved) -> Result<ExportAnswer, ServiceError> {
+    fn write(&self, request: ExportRequest, resolved: ValidatedExport) -> Result<ExportResponse, ServiceError> {
         let store = &self.store;
         let log = &self.lifecycle.log;
-        let Resolved { path, period, hubs, own } = resolved;
+        let ValidatedExport { path, period, hubs, own } = resolved;
         let destination = destination(&path, request.archive)?;
         let mut warnings = Vec::new();
         if !request.archive
@@ -117,7 +117,7 @@ impl Export {
         }
         let is_whole = period.is_unbounded() && hubs.is_empty();
         let scope = self.scope(own, is_whole)?;
-        let mut counterparts = Counterparts::new(store, own, &hubs);
+        let mut counterparts = HubRecordFilter::new(store, own, &hubs);
         let mut released = BTreeSet::new();
         let selection = RecordSelection {
             period,
@@ -130,7 +130,7 @@ impl Export {
             },
         };
         // Read before the bundle's log sizes are fixed, so that the bundle contains every confirmation counted here.
-        let votes = Votes::of(log, &own)?;
+        let votes = ConfirmationSnapshot::of(log, &own)?;
         let mut bundle = store.write_bundle(destination, &scope, selection)?;
         timestamps::export(store, &mut bundle)?;
         let size = bundle.logs().iter().find(|listed| listed.own).map(|listed| listed.size.0);
@@ -169,30 +169,39 @@ impl Export {
             let created = scope.created;
             let confirmation = confirmation.as_ref();
             let titles = request.titles;
-            let readme =
-                Readme { file_name, exporter, created, period, hubs: &hubs, is_signed: signed, confirmation, titles };
+            let readme = BundleReadme {
+                file_name,
+                exporter,
+                created,
+                period,
+                hubs: &hubs,
+                is_signed: signed,
+                confirmation,
+                titles,
+            };
             bundle.add_unlisted(readme::PATH, readme.text().as_bytes())?;
         }
         let manifest = bundle.finish()?;
         let files = manifest.files.len() as u64;
         let leaves = manifest.logs.iter().map(|log| log.size.0).sum();
         let titles = titles.map(|file| file.count);
-        Ok(ExportAnswer { directory: request.directory, files, leaves, signed, warnings, confirmation, titles })
+        Ok(ExportResponse { directory: request.directory, files, leaves, signed, warnings, confirmation, titles })
     }
 
     /// Uses a separate cache that is dropped after the export, so that no title stays in memory after its object is erased.
-    fn titles(&self, objects: &BTreeSet<ObjectUuid>, wanted: Titles) -> Result<TitlesFile, ServiceError> {
-        let Lifecycle { log, publisher, .. } = &*self.lifecycle;
+    fn titles(&self, objects: &BTreeSet<ObjectUuid>, wanted: TitleSelection) -> Result<TitlesFile, ServiceError> {
+        let LifecycleService { log, publisher, .. } = &*self.lifecycle;
         let sources = publisher.detectors.sources.clone();
         let access =
-            Access::new(log.clone(), self.policy.clone(), self.catalog.clone(), sources, DefaultPap::default());
+            AccessService::new(log.clone(), self.policy.clone(), self.catalog.clone(), sources, DefaultPap::default());
         Ok(TitlesFile::of(&access, objects, wanted)?)
     }
 
     /// Other hubs' backups of openings cannot be filtered, so only a full bundle includes them.
     fn scope(&self, own: LogId, is_whole: bool) -> Result<BundleScope, ServiceError> {
-        let Lifecycle { membership, log, .. } = &*self.lifecycle;
-        let has_auditor = membership.snapshot().associates.iter().any(|member| member.role.may_read(Matter::Openings));
+        let LifecycleService { membership, log, .. } = &*self.lifecycle;
+        let has_auditor =
+            membership.snapshot().associates.iter().any(|member| member.role.may_read(AssociateDataKind::Openings));
         let rosters = membership.all_rosters();
         Ok(BundleScope {
             consortium: log.consortium,
@@ -234,9 +243,9 @@ impl Export {
     }
 }
 
-fn destination(path: &Path, is_archive: bool) -> Result<Destination<'_>, ServiceError> {
+fn destination(path: &Path, is_archive: bool) -> Result<BundleDestination<'_>, ServiceError> {
     if is_archive && path.symlink_metadata().is_ok() {
         return Err(ServiceError::usage(format!("`{}` exists already", path.display())).hint("choose another name"));
     }
-    Ok(if is_archive { Destination::Archive(path) } else { Destination::Directory(path) })
+    Ok(if is_archive { BundleDestination::Archive(path) } else { BundleDestination::Directory(path) })
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cresset_federation::Partners;
 use cresset_hub::catalog::Catalog;
-use cresset_hub::lifecycle::Lifecycle;
+use cresset_hub::lifecycle::LifecycleService;
 use cresset_provenance::StoreError;
 
 /// The warning for a bundle whose format cannot include the partners' rosters.
@@ -12,7 +12,7 @@ pub(super) const LEFT_OUT: &str = "a directory does not hold the partners' roste
                                    an archive, choose a name that ends in .tar";
 
 /// The path and content of one file for each partner that any roster version assigns to this hub.
-pub(super) fn files(lifecycle: &Lifecycle, catalog: &Catalog) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
+pub(super) fn files(lifecycle: &LifecycleService, catalog: &Catalog) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
     let mut entries = BTreeMap::new();
     for (_, roster) in lifecycle.membership.all_rosters() {
         let partners = Partners::of(&roster.body).unwrap_or_default();

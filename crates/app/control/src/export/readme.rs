@@ -6,11 +6,11 @@ use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::membership::roster::HubEntry;
 
 use super::confirmation::LogConfirmation;
-use super::types::Titles;
+use super::types::TitleSelection;
 
 pub(super) const PATH: &str = "README.txt";
 
-pub(super) struct Readme<'r> {
+pub(super) struct BundleReadme<'r> {
     pub(super) file_name: &'r str,
     pub(super) exporter: &'r str,
     pub(super) created: UnixSeconds,
@@ -18,10 +18,10 @@ pub(super) struct Readme<'r> {
     pub(super) hubs: &'r [HubEntry],
     pub(super) is_signed: bool,
     pub(super) confirmation: Option<&'r LogConfirmation>,
-    pub(super) titles: Option<Titles>,
+    pub(super) titles: Option<TitleSelection>,
 }
 
-impl Readme<'_> {
+impl BundleReadme<'_> {
     pub(super) fn text(&self) -> String {
         let Self { file_name, exporter, .. } = self;
         let ends = [("since", self.period.since), ("until", self.period.until)];
@@ -33,10 +33,12 @@ impl Readme<'_> {
         let arguments = format!("'{}' --consortium ID{flags}", file_name.replace('\'', r"'\''"));
         let content = match self.titles {
             None => "It holds no event content.",
-            Some(Titles::WithoutRed) => {
+            Some(TitleSelection::WithoutRed) => {
                 "It holds the titles of released objects, except TLP:RED ones, and no other content."
             }
-            Some(Titles::WithRed) => "It holds the titles of released objects, TLP:RED ONES TOO, and no other content.",
+            Some(TitleSelection::WithRed) => {
+                "It holds the titles of released objects, TLP:RED ONES TOO, and no other content."
+            }
         };
         let confirmation = self.confirmation.map(LogConfirmation::explanation).unwrap_or_default().join("\n");
         format!(

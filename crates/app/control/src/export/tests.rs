@@ -1,6 +1,6 @@
 use cresset_hub::publish::request::PublishQuery;
 use cresset_protocol::ids::LeafIndex;
-use cresset_provenance::logs::peers::Observation;
+use cresset_provenance::logs::peers::HeadObservation;
 use serde_json::{Value, json};
 
 use super::*;
@@ -19,7 +19,7 @@ async fn publish(node: &TestNode, number: u8, version: u64, title: &str, label: 
 }
 
 /// Returns the response, and the bundle's titles if it has a titles file.
-async fn export(node: &TestNode, request: ExportRequest) -> (ExportAnswer, Option<Vec<String>>) {
+async fn export(node: &TestNode, request: ExportRequest) -> (ExportResponse, Option<Vec<String>>) {
     let directory = tempfile::tempdir().unwrap();
     let request = ExportRequest { directory: directory.path().display().to_string(), ..request };
     let answer = node.control.export.export(request).await.unwrap();
@@ -34,7 +34,7 @@ fn confirm(node: &TestNode) -> u64 {
     let head = log.store().logs.head(&log.id).unwrap().unwrap().head;
     let size = head.size.0;
     let estonia = log.membership.snapshot().roster.find("EE").unwrap().id;
-    let observation = Observation { head, heard: log.now(), confirmed_by: Some(4) };
+    let observation = HeadObservation { head, heard: log.now(), confirmed_by: Some(4) };
     log.store().logs.put_observation(&estonia, &log.id, &observation).unwrap();
     size
 }
@@ -80,14 +80,17 @@ async fn titles_go_only_on_request_and_within_the_scope_and_red_ones_only_on_a_s
     let asking = |titles| ExportRequest { titles: Some(titles), ..ExportRequest::default() };
 
     assert_eq!(export(&node, ExportRequest::default()).await.1, None);
-    let (answer, titles) = export(&node, asking(Titles::WithoutRed)).await;
+    let (answer, titles) = export(&node, asking(TitleSelection::WithoutRed)).await;
     assert_eq!(titles.unwrap(), ["Open", "Recent"]);
     assert_eq!(answer.titles, Some(2));
-    assert_eq!(export(&node, asking(Titles::WithRed)).await.1.unwrap(), ["Open", "Secret", "Secret later", "Recent"]);
-    assert_eq!(export(&node, ExportRequest { since, ..asking(Titles::WithRed) }).await.1.unwrap(), ["Recent"]);
+    assert_eq!(
+        export(&node, asking(TitleSelection::WithRed)).await.1.unwrap(),
+        ["Open", "Secret", "Secret later", "Recent"]
+    );
+    assert_eq!(export(&node, ExportRequest { since, ..asking(TitleSelection::WithRed) }).await.1.unwrap(), ["Recent"]);
 
     let log = &node.services.log;
     let recent = node.services.catalog.current(&ObjectUuid::parse_hyphenated(&uuid(4)).unwrap()).unwrap();
     log.store().objects.erase_object(&recent.live().unwrap().object).unwrap();
-    assert_eq!(export(&node, asking(Titles::WithoutRed)).await.1.unwrap(), ["Open"]);
+    assert_eq!(export(&node, asking(TitleSelection::WithoutRed)).await.1.unwrap(), ["Open"]);
 }

@@ -5,10 +5,10 @@ use cresset_api::output::table::wrap;
 use cresset_hub::text::clean;
 
 use super::confirmation::LogConfirmation;
-use super::types::ExportAnswer;
+use super::types::ExportResponse;
 
 /// Renders the result of an export.
-pub fn export(answer: &ExportAnswer) -> String {
+pub fn export(answer: &ExportResponse) -> String {
     let directory = clean(&answer.directory);
     let signed = match (answer.signed, answer.warnings.is_empty()) {
         (true, _) => ", signed by this hub",

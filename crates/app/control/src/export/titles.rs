@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cresset_hub::access::{Access, AccountId, Marks, Output, Principal};
+use cresset_hub::access::{AccessService, AccountId, CarriedMarkings, OutputTarget, Principal};
 use cresset_hub::text::mark_exercise;
-use cresset_policy::{Client, ClientKind, Surface};
+use cresset_policy::{Client, ClientKind, ExportSurface};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use serde_json::json;
 
-use super::types::Titles;
+use super::types::TitleSelection;
 
 /// The file's path in a bundle, and the size up to which an auditor reads it (specification, 2.13).
 pub(super) const PATH: &str = "titles.jsonl";
@@ -27,8 +27,12 @@ pub(super) struct TitlesFile {
 impl TitlesFile {
     /// Reads the current titles with the permissions of a person in the hub's organisation. Withdrawn, erased and embargoed objects
     /// are skipped. TLP:RED reads are recorded in the access log.
-    pub(super) fn of(access: &Access, objects: &BTreeSet<ObjectUuid>, wanted: Titles) -> Result<Self, StoreError> {
-        let client = Client { cleared: wanted == Titles::WithRed, ..Client::new(ClientKind::Person) };
+    pub(super) fn of(
+        access: &AccessService,
+        objects: &BTreeSet<ObjectUuid>,
+        wanted: TitleSelection,
+    ) -> Result<Self, StoreError> {
+        let client = Client { cleared: wanted == TitleSelection::WithRed, ..Client::new(ClientKind::Person) };
         let principal = Principal {
             account: AccountId::of_connector("export --titles"),
             organisation: ObjectUuid([0; 16]),
@@ -36,8 +40,11 @@ impl TitlesFile {
             assets: None,
         };
         let request = Arc::new(());
-        let reader =
-            access.reader(principal, Output::outside(Surface::Misp, Marks::Exercise), Arc::downgrade(&request));
+        let reader = access.reader(
+            principal,
+            OutputTarget::outside(ExportSurface::Misp, CarriedMarkings::Exercise),
+            Arc::downgrade(&request),
+        );
         let mut file = Self::default();
         for object in objects {
             let Some(handle) = reader.current(object)? else { continue };

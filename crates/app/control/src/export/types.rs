@@ -9,7 +9,7 @@ pub const WAIT_S_MAX: u64 = 300;
 
 cresset_hub::states! {
     /// Which titles go into a bundle.
-    Titles {
+    TitleSelection {
         /// All but those that are TLP:RED.
         WithoutRed = "without-red",
         /// All titles, including TLP:RED ones.
@@ -43,12 +43,12 @@ pub struct ExportRequest {
     pub wait_s: Option<u64>,
     /// Add the titles of the objects whose releases the bundle shows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub titles: Option<Titles>,
+    pub titles: Option<TitleSelection>,
 }
 
 /// What was exported.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ExportAnswer {
+pub struct ExportResponse {
     /// The directory or archive.
     pub directory: String,
     /// Files written.

@@ -2,20 +2,20 @@
 
 use std::time::Duration;
 
-use cresset_hub::lifecycle::Lifecycle;
+use cresset_hub::lifecycle::LifecycleService;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_provenance::StoreError;
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};
 
-use super::confirmation::{LogConfirmation, Votes};
+use super::confirmation::{ConfirmationSnapshot, LogConfirmation};
 
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Waits until the currently signed leaves are confirmed, too few hubs are connected to confirm them, or the timeout expires. Later
 /// leaves are ignored, or a busy hub would never finish.
 pub(super) async fn until_confirmed(
-    lifecycle: &Lifecycle,
+    lifecycle: &LifecycleService,
     until: Option<UnixSeconds>,
     patience: Duration,
 ) -> Result<(), StoreError> {
@@ -23,7 +23,7 @@ pub(super) async fn until_confirmed(
     let deadline = Instant::now() + patience;
     let size = log.writer.status().signed.map_or(0, |head| head.size.0);
     while Instant::now() < deadline && !log.leaving.is_ordered() {
-        let extent = block_in_place(|| Votes::of(log, &log.id)?.extent(size, until))?;
+        let extent = block_in_place(|| ConfirmationSnapshot::of(log, &log.id)?.extent(size, until))?;
         if !is_worth_waiting(&extent, &connected_states(lifecycle)) {
             break;
         }
@@ -32,7 +32,7 @@ pub(super) async fn until_confirmed(
     Ok(())
 }
 
-fn connected_states(lifecycle: &Lifecycle) -> Vec<String> {
+fn connected_states(lifecycle: &LifecycleService) -> Vec<String> {
     let snapshot = lifecycle.membership.snapshot();
     let peers = lifecycle.network.peers().into_iter().filter(|peer| !peer.limited);
     peers.filter_map(|peer| snapshot.roster.hub(&peer.hub).map(|hub| hub.country.to_string())).collect()

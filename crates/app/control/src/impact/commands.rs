@@ -1,13 +1,13 @@
 //! `cresset impact`.
 
 use clap::Args;
-use cresset_api::client::{Client, Query};
-use cresset_api::{CommandError, Outcome, Output, Table};
+use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::{CommandError, CommandResult, Output, Table};
 use cresset_cli::period;
 use cresset_hub::text::time;
 use cresset_protocol::ids::UnixSeconds;
 
-use super::types::ImpactAnswer;
+use super::types::ImpactResponse;
 
 /// Maximum number of releases in the text output; `--json` lists all.
 const RELEASES_SHOWN: usize = 20;
@@ -21,17 +21,19 @@ pub struct ImpactArguments {
     pub(crate) since: Option<UnixSeconds>,
 }
 
-pub fn run(client: &Client, arguments: &ImpactArguments, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, arguments: &ImpactArguments, output: Output) -> CommandResult {
     output.finish(&ask(client, arguments)?, text)
 }
 
 /// Fetches what was released to a hub since a given time.
-pub fn ask(client: &Client, arguments: &ImpactArguments) -> Result<ImpactAnswer, CommandError> {
-    let query = Query::default().with("hub", Some(&arguments.hub)).with("since", arguments.since.map(|time| time.0));
+pub fn ask(client: &ControlClient, arguments: &ImpactArguments) -> Result<ImpactResponse, CommandError> {
+    let query = QueryStringBuilder::default()
+        .with("hub", Some(&arguments.hub))
+        .with("since", arguments.since.map(|time| time.0));
     Ok(client.get_with("/v1/impact", query)?)
 }
 
-fn text(answer: &ImpactAnswer) -> String {
+fn text(answer: &ImpactResponse) -> String {
     let name = format!("{} {}", answer.country, answer.domain);
     let since = time(answer.since);
     let mut text = if answer.releases.is_empty() {
@@ -59,7 +61,7 @@ fn text(answer: &ImpactAnswer) -> String {
     text
 }
 
-pub(crate) fn gaps(answer: &ImpactAnswer) -> String {
+pub(crate) fn gaps(answer: &ImpactResponse) -> String {
     let mut text = String::new();
     if answer.waiting > 0 {
         text.push_str(&format!(

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_api::http::{Answer, Params, blocking};
+use cresset_api::http::{ApiResult, Params, blocking};
 use cresset_hub::error::ServiceError;
 use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::{HubId, LeafIndex, UnixSeconds};
@@ -18,18 +18,18 @@ use cresset_protocol::membership::roster::LogEntry;
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use cresset_provenance::{Store, StoreError};
 
-use self::types::{ImpactAnswer, ImpactClass, ImpactQuery, ImpactRelease};
+use self::types::{ImpactClass, ImpactQuery, ImpactRelease, ImpactResponse};
 use crate::limits::COUNTED_MAX;
-use crate::log::Logs;
+use crate::log::LogQueryService;
 
-pub(crate) fn routes(logs: Logs) -> Router {
+pub(crate) fn routes(logs: LogQueryService) -> Router {
     Router::new().route("/v1/impact", get(impact)).with_state(logs)
 }
 
 async fn impact(
-    State(Logs { log: local, store }): State<Logs>,
+    State(LogQueryService { log: local, store }): State<LogQueryService>,
     Params(query): Params<ImpactQuery>,
-) -> Answer<ImpactAnswer> {
+) -> ApiResult<ImpactResponse> {
     let snapshot = local.membership.snapshot();
     let hub =
         snapshot.roster.find(&query.hub).map_err(|error| ServiceError::not_found_text(error.to_string()))?.clone();
@@ -37,7 +37,7 @@ async fn impact(
     let since = UnixSeconds(query.since);
     let id = hub.id;
     let read = move || {
-        let mut impact = Impact::default();
+        let mut impact = ImpactTotals::default();
         logs.iter().try_for_each(|log| impact.read(&store, log, &id, since))?;
         Ok((impact, store.queues.deliveries_to(&id, COUNTED_MAX)?.len() as u64))
     };
@@ -48,7 +48,7 @@ async fn impact(
         units,
         releases,
     });
-    Ok(Json(ImpactAnswer {
+    Ok(Json(ImpactResponse {
         country: hub.country.to_string(),
         domain: hub.domain,
         since: since.0,
@@ -62,17 +62,17 @@ async fn impact(
 const ENTRIES_PER_READ: usize = 1_024;
 
 /// Marking and personal-data class, ascending by strictness.
-type Class = (Tlp, IdentifierRole);
+type MarkingClassKey = (Tlp, IdentifierRole);
 
 #[derive(Default)]
-struct Impact {
+struct ImpactTotals {
     /// Units and releases of each class.
-    classes: BTreeMap<Class, (u64, u64)>,
+    classes: BTreeMap<MarkingClassKey, (u64, u64)>,
     releases: Vec<ImpactRelease>,
     unreadable: u64,
 }
 
-impl Impact {
+impl ImpactTotals {
     /// Reads the RELEASE records of one log generation. Missing records are counted, because they could have released anything.
     fn read(&mut self, store: &Store, log: &LogEntry, hub: &HubId, since: UnixSeconds) -> Result<(), StoreError> {
         let size = match store.logs.log_size(&log.id) {
@@ -105,7 +105,7 @@ impl Impact {
     fn count(&mut self, table: &ReleaseAudit, hub: &HubId, time: UnixSeconds, origin: &str, index: LeafIndex) {
         let Some(recipient) = table.recipients.iter().position(|recipient| recipient.hub == *hub) else { return };
         let released = table.released_classes(recipient);
-        let mut classes: BTreeMap<Class, u64> = BTreeMap::new();
+        let mut classes: BTreeMap<MarkingClassKey, u64> = BTreeMap::new();
         for class in table.unit_classes().filter(|class| released.contains(class)) {
             if let Some(marking) = usize::try_from(class).ok().and_then(|class| table.classes.get(class)) {
                 *classes.entry((marking.tlp, marking.identifier_role)).or_default() += 1;

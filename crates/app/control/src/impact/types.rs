@@ -17,7 +17,7 @@ pub struct ImpactQuery {
 
 /// What this hub released to another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ImpactAnswer {
+pub struct ImpactResponse {
     /// The hub's two-letter country code.
     pub country: String,
     /// DNS name.

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use cresset_api::client::{Client, ClientError};
-use cresset_api::{Outcome, Output, Table, files};
+use cresset_api::client::{ClientError, ControlClient};
+use cresset_api::{CommandResult, Output, Table, files};
 use cresset_hub::text::clean;
 
-use super::types::{Hold, LeavingAnswer, LeavingRequest};
+use super::types::{LeavingRequest, LeavingResponse, RetainedObject};
 
 /// Interval at which the hub is polled for progress.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
@@ -26,20 +26,20 @@ pub struct LeaveArguments {
     pub(crate) reason: Option<String>,
     /// Keep another hub's object on a legal ground, which is recorded in the log; repeatable.
     #[arg(long, value_name = "UUID=GROUND", value_parser = hold)]
-    pub(crate) hold: Vec<Hold>,
+    pub(crate) hold: Vec<RetainedObject>,
     /// Where to write the proof for the officers.
     #[arg(long, short, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
 }
 
-fn hold(text: &str) -> Result<Hold, &'static str> {
+fn hold(text: &str) -> Result<RetainedObject, &'static str> {
     let (object, ground) = text.split_once('=').ok_or("expected UUID=GROUND")?;
-    Ok(Hold { object: object.to_owned(), ground: ground.to_owned() })
+    Ok(RetainedObject { object: object.to_owned(), ground: ground.to_owned() })
 }
 
-pub fn run(client: &Client, arguments: &LeaveArguments, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, arguments: &LeaveArguments, output: Output) -> CommandResult {
     let Some(confirm) = arguments.confirm.as_ref().filter(|_| !arguments.dry_run) else {
-        let answer: LeavingAnswer = client.get("/v1/leaving")?;
+        let answer: LeavingResponse = client.get("/v1/leaving")?;
         return output.finish(&answer, |answer| plan(answer, &arguments.hold));
     };
     let request = LeavingRequest {
@@ -55,8 +55,8 @@ pub fn run(client: &Client, arguments: &LeaveArguments, output: Output) -> Outco
 }
 
 /// Sends the request and waits for completion. If interrupted, the hub carries on, and the same command resumes waiting.
-fn follow(client: &Client, order: &LeavingRequest) -> Result<LeavingAnswer, ClientError> {
-    let mut answer: LeavingAnswer = client.post("/v1/leaving", order)?;
+fn follow(client: &ControlClient, order: &LeavingRequest) -> Result<LeavingResponse, ClientError> {
+    let mut answer: LeavingResponse = client.post("/v1/leaving", order)?;
     let mut said = String::new();
     while answer.closed.is_none() {
         let left: u64 = answer.objects.iter().map(|held| held.objects).sum();
@@ -74,7 +74,7 @@ fn follow(client: &Client, order: &LeavingRequest) -> Result<LeavingAnswer, Clie
     Ok(answer)
 }
 
-fn plan(answer: &LeavingAnswer, holds: &[Hold]) -> String {
+fn plan(answer: &LeavingResponse, holds: &[RetainedObject]) -> String {
     if let Some(word) = &answer.ordered {
         let so_far = if answer.closed.is_some() { "has left" } else { "is leaving" };
         return format!("{} {so_far}, as requested by user {}: {}\n", answer.domain, word.uid, clean(&word.reason));
@@ -111,7 +111,7 @@ fn plan(answer: &LeavingAnswer, holds: &[Hold]) -> String {
     )
 }
 
-fn farewell(answer: &LeavingAnswer, arguments: &LeaveArguments) -> String {
+fn farewell(answer: &LeavingResponse, arguments: &LeaveArguments) -> String {
     let file = arguments.out.as_ref().map_or("the file that --out writes".to_owned(), |out| out.display().to_string());
     let last = answer.closed.as_ref().map_or(0, |closed| closed.index);
     let kept = match answer.holds.len() {

@@ -10,48 +10,48 @@ use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, blocking, read_json};
-use cresset_api::orders::{OrderRecord, Orders, reason_of, word};
+use cresset_api::http::{ApiResult, blocking, read_json};
+use cresset_api::orders::{OperatorActionLog, OperatorActionRecord, reason_of, word};
 use cresset_hub::error::ServiceError;
-use cresset_hub::lifecycle::Lifecycle;
+use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::lifecycle::leaving::{closed_at, own_logs};
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::status::{self, LogStatus};
 use cresset_hub::state::data_dir::LEGAL_HOLDS_MAX;
-use cresset_hub::state::orders::{LeavingOrder, LegalHold, Order};
+use cresset_hub::state::orders::{LeaveDecision, LegalHold, OperatorDecision};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_protocol::membership::departure::Departure;
 use cresset_provenance::Store;
 use data_encoding::HEXLOWER;
 
-use self::types::{ClosedLog, HeldOf, Hold, LeavingAnswer, LeavingRequest};
+use self::types::{ClosedLog, HubObjectCount, LeavingRequest, LeavingResponse, RetainedObject};
 use crate::limits::COUNTED_MAX;
-use crate::log::Logs;
+use crate::log::LogQueryService;
 
 /// Maximum request size; enough for the maximum number of legal holds with their grounds.
 const ORDER_BYTES_MAX: usize = 16 << 20;
 
 /// Handles this hub's departure from the consortium.
 #[derive(Clone)]
-pub struct Leave {
+pub struct DepartureService {
     pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
-    pub(super) lifecycle: Arc<Lifecycle>,
-    pub(super) orders: Orders,
-    pub(super) logs: Logs,
+    pub(super) lifecycle: Arc<LifecycleService>,
+    pub(super) orders: OperatorActionLog,
+    pub(super) logs: LogQueryService,
 }
 
-pub(crate) fn routes(service: Leave) -> Router {
+pub(crate) fn routes(service: DepartureService) -> Router {
     Router::new().route("/v1/leaving", get(how_far).post(leave)).with_state(service)
 }
 
-async fn how_far(State(control): State<Leave>) -> Answer<LeavingAnswer> {
+async fn how_far(State(control): State<DepartureService>) -> ApiResult<LeavingResponse> {
     Ok(Json(control.leaving().await?))
 }
 
 /// Starts leaving the consortium. Idempotent.
-async fn leave(State(control): State<Leave>, caller: Caller, body: Body) -> Answer<LeavingAnswer> {
+async fn leave(State(control): State<DepartureService>, caller: Caller, body: Body) -> ApiResult<LeavingResponse> {
     let request: LeavingRequest = read_json(body, ORDER_BYTES_MAX).await?;
     let uid = caller.uid.ok_or_else(|| ServiceError::usage("cannot determine the caller's user id"))?;
     if control.log.leaving.is_ordered() {
@@ -66,15 +66,15 @@ async fn leave(State(control): State<Leave>, caller: Caller, body: Body) -> Answ
     control.can_leave()?;
     let reason = reason_of(request.reason)?;
     let holds = control.legal_holds(request.holds)?;
-    let order = Order { uid, at: control.log.now(), reason };
-    control.orders.record(OrderRecord { order: "leave the consortium".to_owned(), by: word(&order) });
-    let leaving = LeavingOrder { order, holds };
+    let order = OperatorDecision { uid, at: control.log.now(), reason };
+    control.orders.record(OperatorActionRecord { order: "leave the consortium".to_owned(), by: word(&order) });
+    let leaving = LeaveDecision { order, holds };
     control.log.data_dir.set_leaving(&leaving).map_err(ServiceError::internal)?;
     control.log.leaving.begin(leaving);
     Ok(Json(control.leaving().await?))
 }
 
-impl Leave {
+impl DepartureService {
     /// Leaving must be announced to the other hubs, so this hub must be able to sign and must not be suspended.
     fn can_leave(&self) -> Result<(), ServiceError> {
         let writes = self.log.state.standing() == LogStatus::Writer && self.log.writer.status().gate_open;
@@ -90,7 +90,7 @@ impl Leave {
         Ok(())
     }
 
-    fn legal_holds(&self, holds: Vec<Hold>) -> Result<Vec<LegalHold>, ServiceError> {
+    fn legal_holds(&self, holds: Vec<RetainedObject>) -> Result<Vec<LegalHold>, ServiceError> {
         if holds.len() > LEGAL_HOLDS_MAX {
             return Err(ServiceError::usage(format!("at most {LEGAL_HOLDS_MAX} objects can be kept")));
         }
@@ -107,7 +107,7 @@ impl Leave {
     }
 
     /// Reports the progress of leaving, and how much data of other hubs is still stored.
-    pub async fn leaving(&self) -> Result<LeavingAnswer, ServiceError> {
+    pub async fn leaving(&self) -> Result<LeavingResponse, ServiceError> {
         let control = self.clone();
         let held =
             blocking(move || Ok(control.store.foreign_holdings(&control.log.me, &own_logs(&control.lifecycle))?))
@@ -117,11 +117,17 @@ impl Leave {
         let leaving = self.log.leaving.order();
         let holds = leaving.iter().flat_map(|leaving| &leaving.holds);
         let closed = if leaving.is_some() { closed_at(&self.lifecycle)? } else { None };
-        Ok(LeavingAnswer {
+        Ok(LeavingResponse {
             domain: self.log.origin.domain().to_owned(),
             ordered: leaving.as_ref().map(|leaving| word(&leaving.order)),
-            objects: held.objects.iter().map(|(hub, objects)| HeldOf { hub: name(hub), objects: *objects }).collect(),
-            holds: holds.map(|hold| Hold { object: hold.object.hyphenated(), ground: hold.ground.clone() }).collect(),
+            objects: held
+                .objects
+                .iter()
+                .map(|(hub, objects)| HubObjectCount { hub: name(hub), objects: *objects })
+                .collect(),
+            holds: holds
+                .map(|hold| RetainedObject { object: hold.object.hyphenated(), ground: hold.ground.clone() })
+                .collect(),
             envelopes: held.envelopes,
             backups: held.backups,
             contacts: self.store.contacts()?.iter().filter(|held| held.hub != self.log.me).count() as u64,

@@ -1,6 +1,6 @@
 //! Leaving the consortium.
 
-use cresset_api::orders::GateWord;
+use cresset_api::orders::OperatorAttribution;
 use serde::{Deserialize, Serialize};
 
 /// `POST /v1/leaving`: the request to leave, which cannot be undone.
@@ -13,13 +13,13 @@ pub struct LeavingRequest {
     pub reason: String,
     /// Objects to keep on legal grounds.
     #[serde(default)]
-    pub holds: Vec<Hold>,
+    pub holds: Vec<RetainedObject>,
 }
 
 /// An object of another hub that is kept on a legal ground.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Hold {
+pub struct RetainedObject {
     /// UUID.
     pub object: String,
     /// The ground, as the log states it.
@@ -28,16 +28,16 @@ pub struct Hold {
 
 /// The response of `/v1/leaving`: the progress of leaving, and how much data of other hubs is still stored.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct LeavingAnswer {
+pub struct LeavingResponse {
     /// Domain of this hub.
     pub domain: String,
     /// Who requested the departure, if anybody has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ordered: Option<GateWord>,
+    pub ordered: Option<OperatorAttribution>,
     /// Number of stored objects per other hub.
-    pub objects: Vec<HeldOf>,
+    pub objects: Vec<HubObjectCount>,
     /// What is kept on legal grounds.
-    pub holds: Vec<Hold>,
+    pub holds: Vec<RetainedObject>,
     /// Encrypted envelopes of others.
     pub envelopes: u64,
     /// Backups that are kept for others.
@@ -60,7 +60,7 @@ pub struct LeavingAnswer {
 
 /// The number of stored objects from one hub.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct HeldOf {
+pub struct HubObjectCount {
     /// Its domain.
     pub hub: String,
     /// Number of objects.

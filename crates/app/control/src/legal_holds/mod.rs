@@ -8,42 +8,49 @@ use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
 use cresset_api::orders::reason_of;
 use cresset_hub::error::ServiceError;
 use tokio::task::block_in_place;
 
-use self::types::{LegalHoldAnswer, LegalHoldOrder, LegalHoldsAnswer};
-use crate::withdrawals::{Recalls, parse_uuid};
+use self::types::{LegalHoldRequest, LegalHoldResponse, LegalHoldsResponse};
+use crate::withdrawals::{WithdrawalService, parse_uuid};
 
-pub(crate) fn routes(recalls: Recalls) -> Router {
+pub(crate) fn routes(recalls: WithdrawalService) -> Router {
     Router::new().route("/v1/legal-holds", get(list).post(order)).with_state(recalls)
 }
 
-async fn list(State(control): State<Recalls>) -> Answer<LegalHoldsAnswer> {
+async fn list(State(control): State<WithdrawalService>) -> ApiResult<LegalHoldsResponse> {
     Ok(Json(block_in_place(|| in_force(&control))?))
 }
 
-async fn order(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<LegalHoldsAnswer> {
+async fn order(State(control): State<WithdrawalService>, caller: Caller, body: Body) -> ApiResult<LegalHoldsResponse> {
     let order = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| carry_out(&control, caller, order))?))
 }
 
-fn in_force(control: &Recalls) -> Result<LegalHoldsAnswer, ServiceError> {
+fn in_force(control: &WithdrawalService) -> Result<LegalHoldsResponse, ServiceError> {
     let holds = control.withdrawals.legal_holds()?.into_iter();
-    let holds =
-        holds.map(|hold| LegalHoldAnswer { object: hold.uuid.hyphenated(), ground: hold.ground, since: hold.since.0 });
-    Ok(LegalHoldsAnswer { holds: holds.collect() })
+    let holds = holds.map(|hold| LegalHoldResponse {
+        object: hold.uuid.hyphenated(),
+        ground: hold.ground,
+        since: hold.since.0,
+    });
+    Ok(LegalHoldsResponse { holds: holds.collect() })
 }
 
-fn carry_out(control: &Recalls, caller: Caller, order: LegalHoldOrder) -> Result<LegalHoldsAnswer, ServiceError> {
+fn carry_out(
+    control: &WithdrawalService,
+    caller: Caller,
+    order: LegalHoldRequest,
+) -> Result<LegalHoldsResponse, ServiceError> {
     let uid = caller.person()?;
     let (order, reason) = match order {
-        LegalHoldOrder::Add { object, ground } => {
+        LegalHoldRequest::Add { object, ground } => {
             let hold = control.withdrawals.place_hold(parse_uuid(&object)?, &ground)?;
             (format!("place a legal hold on {}", hold.uuid.hyphenated()), hold.ground)
         }
-        LegalHoldOrder::Release { object, reason } => {
+        LegalHoldRequest::Release { object, reason } => {
             let reason = reason_of(reason)?;
             let hold = control.withdrawals.release_hold(&parse_uuid(&object)?)?;
             (format!("release the legal hold on {}", hold.uuid.hyphenated()), reason)

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// `POST /v1/legal-holds`.
 #[derive(Clone, Debug, Serialize, Deserialize, clap::Subcommand)]
 #[serde(tag = "order", rename_all = "kebab-case", deny_unknown_fields)]
-pub enum LegalHoldOrder {
+pub enum LegalHoldRequest {
     /// Protect an object from destruction. If it is withdrawn, it is kept but no longer served.
     Add {
         /// UUID of the object.
@@ -28,13 +28,13 @@ pub enum LegalHoldOrder {
 
 /// The holds in force.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct LegalHoldsAnswer {
-    pub holds: Vec<LegalHoldAnswer>,
+pub struct LegalHoldsResponse {
+    pub holds: Vec<LegalHoldResponse>,
 }
 
 /// An active legal hold.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct LegalHoldAnswer {
+pub struct LegalHoldResponse {
     pub object: String,
     pub ground: String,
     /// POSIX seconds.

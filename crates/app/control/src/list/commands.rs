@@ -3,8 +3,8 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use cresset_api::client::{Client, Query};
-use cresset_api::{CommandError, ExitCode, Outcome, Output};
+use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::{CommandError, CommandResult, ExitCode, Output};
 use cresset_cli::period;
 use cresset_hub::text::{clean, mark_exercise, time};
 use jiff::Timestamp;
@@ -42,7 +42,7 @@ pub struct ListArguments {
     follow: bool,
 }
 
-pub fn run(client: &Client, arguments: &ListArguments, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, arguments: &ListArguments, output: Output) -> CommandResult {
     if arguments.follow {
         return follow(client, arguments, output);
     }
@@ -50,7 +50,7 @@ pub fn run(client: &Client, arguments: &ListArguments, output: Output) -> Outcom
     output.finish(&page, |page| text(page, arguments))
 }
 
-fn follow(client: &Client, arguments: &ListArguments, output: Output) -> Outcome {
+fn follow(client: &ControlClient, arguments: &ListArguments, output: Output) -> CommandResult {
     let (mut objects, mut after) = match &arguments.cursor {
         Some(cursor) => (Vec::new(), cursor.clone()),
         None => {
@@ -82,13 +82,13 @@ fn follow(client: &Client, arguments: &ListArguments, output: Output) -> Outcome
     }
 }
 
-fn fetch(client: &Client, query: Query) -> Result<ListResponse, CommandError> {
+fn fetch(client: &ControlClient, query: QueryStringBuilder) -> Result<ListResponse, CommandError> {
     Ok(client.get_with("/v1/objects", query)?)
 }
 
 impl ListArguments {
-    fn query(&self) -> Query {
-        let query = Query::default().with("since", self.since).with("limit", Some(self.limit));
+    fn query(&self) -> QueryStringBuilder {
+        let query = QueryStringBuilder::default().with("since", self.since).with("limit", Some(self.limit));
         self.filters().into_iter().fold(query, |query, (name, value)| query.with(name, value))
     }
 

@@ -10,12 +10,12 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_api::http::{Answer, Params};
-use cresset_hub::catalog::{Catalog, Change, ChangeKind, Current, Cursor, Term};
+use cresset_api::http::{ApiResult, Params};
+use cresset_hub::catalog::{Catalog, Change, ChangeKind, CurrentVersion, Cursor, SearchTerm};
 use cresset_hub::error::ServiceError;
 use cresset_hub::membership::Membership;
 use cresset_interop::alert::MESSAGE_MEDIA_TYPE;
-use cresset_interop::{Category, short_name};
+use cresset_interop::{FormatCategory, short_name};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
@@ -54,9 +54,9 @@ pub struct ObjectList {
     pub(super) membership: Arc<Membership>,
 }
 
-struct Filter {
+struct ObjectListFilter {
     since: u64,
-    origins: Option<Origins>,
+    origins: Option<OriginFilter>,
     tlps: Option<Vec<Tlp>>,
     /// In lower case.
     tag: Option<String>,
@@ -64,7 +64,7 @@ struct Filter {
     limit: usize,
 }
 
-enum Origins {
+enum OriginFilter {
     Only(Vec<HubId>),
     Others,
 }
@@ -73,7 +73,7 @@ pub(crate) fn routes(service: ObjectList) -> Router {
     Router::new().route("/v1/objects", get(objects)).with_state(service)
 }
 
-async fn objects(State(list): State<ObjectList>, Params(query): Params<ListQuery>) -> Answer<ListResponse> {
+async fn objects(State(list): State<ObjectList>, Params(query): Params<ListQuery>) -> ApiResult<ListResponse> {
     Ok(Json(list.page(query).await?))
 }
 
@@ -104,7 +104,7 @@ impl ObjectList {
     }
 
     /// Lists current versions backwards from a cursor, or from the newest.
-    fn older(&self, filter: &Filter, from: Option<Cursor>) -> Result<ListResponse, ServiceError> {
+    fn older(&self, filter: &ObjectListFilter, from: Option<Cursor>) -> Result<ListResponse, ServiceError> {
         let head = self.catalog.head()?;
         let oldest = self.catalog.cursor_at(UnixSeconds(filter.since))?;
         let mut tagged = self.tagged(filter)?;
@@ -135,7 +135,7 @@ impl ObjectList {
     }
 
     /// Lists the changes after a cursor, and advances the cursor.
-    fn newer(&self, filter: &Filter, after: &mut Cursor) -> Result<ListResponse, ServiceError> {
+    fn newer(&self, filter: &ObjectListFilter, after: &mut Cursor) -> Result<ListResponse, ServiceError> {
         let mut objects = Vec::new();
         let mut more = true;
         while more && objects.len() < filter.limit {
@@ -150,7 +150,7 @@ impl ObjectList {
     }
 
     /// Returns `None` if the filter rejects the change, or a later change supersedes it.
-    fn listed(&self, filter: &Filter, change: &Change) -> Result<Option<ListedObject>, ServiceError> {
+    fn listed(&self, filter: &ObjectListFilter, change: &Change) -> Result<Option<ListedObject>, ServiceError> {
         let record = &change.record;
         let tlp = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).ok().map(|marking| marking.tlp);
         let is_stored = change.kind == ChangeKind::Stored;
@@ -161,13 +161,13 @@ impl ObjectList {
             return Ok(None);
         }
         let (change_kind, summary) = match (self.catalog.current(&record.object.uuid)?, change.kind) {
-            (Current::Live(live), ChangeKind::Stored) if live.object == record.object => {
+            (CurrentVersion::Live(live), ChangeKind::Stored) if live.object == record.object => {
                 (ObjectChange::Stored, self.catalog.summary(record)?)
             }
-            (Current::Withdrawn(gone), ChangeKind::Withdrawn) if gone.object == record.object => {
+            (CurrentVersion::Withdrawn(gone), ChangeKind::Withdrawn) if gone.object == record.object => {
                 (ObjectChange::Withdrawn, None)
             }
-            (Current::Withdrawn(gone), ChangeKind::Erased) if gone.object == record.object => {
+            (CurrentVersion::Withdrawn(gone), ChangeKind::Erased) if gone.object == record.object => {
                 (ObjectChange::Erased, None)
             }
             _ => return Ok(None),
@@ -207,25 +207,25 @@ impl ObjectList {
     }
 
     /// The objects that may have the filter's tag; `None` for any.
-    fn tagged(&self, filter: &Filter) -> Result<Option<BTreeSet<ObjectUuid>>, ServiceError> {
+    fn tagged(&self, filter: &ObjectListFilter) -> Result<Option<BTreeSet<ObjectUuid>>, ServiceError> {
         let Some(tag) = &filter.tag else { return Ok(None) };
-        Ok(self.catalog.candidates_each(&[Term::Tag(tag.clone())])?.pop().flatten())
+        Ok(self.catalog.candidates_each(&[SearchTerm::Tag(tag.clone())])?.pop().flatten())
     }
 
     /// Looks a tag up in the index, for an object whose summary does not list all of its tags.
     fn is_indexed_under(&self, record: &ObjectRecord, tag: &str) -> Result<bool, ServiceError> {
         let uuid = record.object.uuid;
-        let terms = vec![vec![Term::Tag(tag.to_owned())]];
+        let terms = vec![vec![SearchTerm::Tag(tag.to_owned())]];
         let query = cresset_hub::catalog::Query { uuids: uuid..=uuid, terms, ..Default::default() };
         Ok(self.catalog.scan(&query).next().transpose()?.is_some())
     }
 
-    fn filter(&self, query: &ListQuery) -> Result<Filter, ServiceError> {
+    fn filter(&self, query: &ListQuery) -> Result<ObjectListFilter, ServiceError> {
         let limit = query.limit.unwrap_or(LIMIT);
         if !(1..=LIMIT_MAX).contains(&limit) {
             return Err(ServiceError::usage(format!("invalid limit {limit}: expected 1 to {LIMIT_MAX}")));
         }
-        Ok(Filter {
+        Ok(ObjectListFilter {
             since: query.since.unwrap_or(0),
             origins: query.from.as_deref().map(|name| self.origins(name)).transpose()?,
             tlps: query.tlp.as_deref().map(parse_tlps).transpose().map_err(ServiceError::usage)?,
@@ -235,16 +235,16 @@ impl ObjectList {
         })
     }
 
-    fn origins(&self, name: &str) -> Result<Origins, ServiceError> {
+    fn origins(&self, name: &str) -> Result<OriginFilter, ServiceError> {
         let snapshot = self.membership.snapshot();
         let hubs = &snapshot.roster.body().hubs;
         let is_named = |texts: [String; 3]| texts.iter().any(|text| text.eq_ignore_ascii_case(name));
         let named =
             hubs.iter().filter(|hub| is_named([hub.country.to_string(), hub.domain.clone(), hub.id.to_string()]));
         match (name, named.map(|hub| hub.id).collect::<Vec<_>>()) {
-            ("self", _) => Ok(Origins::Only(vec![self.catalog.me])),
-            ("others", _) => Ok(Origins::Others),
-            (_, named) if !named.is_empty() => Ok(Origins::Only(named)),
+            ("self", _) => Ok(OriginFilter::Only(vec![self.catalog.me])),
+            ("others", _) => Ok(OriginFilter::Others),
+            (_, named) if !named.is_empty() => Ok(OriginFilter::Only(named)),
             _ => {
                 let countries: BTreeSet<String> = hubs.iter().map(|hub| hub.country.to_string()).collect();
                 let countries = Vec::from_iter(countries).join(", ");
@@ -278,12 +278,12 @@ impl ObjectList {
     }
 }
 
-impl Filter {
+impl ObjectListFilter {
     /// Checks time, origin and format: the fields that a record keeps after erasure.
     fn accepts(&self, record: &ObjectRecord, catalog: &Catalog) -> bool {
-        let is_from = |origins: &Origins| match origins {
-            Origins::Only(hubs) => hubs.contains(&record.origin),
-            Origins::Others => record.origin != catalog.me,
+        let is_from = |origins: &OriginFilter| match origins {
+            OriginFilter::Only(hubs) => hubs.contains(&record.origin),
+            OriginFilter::Others => record.origin != catalog.me,
         };
         record.stored.0 >= self.since
             && self.origins.as_ref().is_none_or(is_from)
@@ -292,7 +292,7 @@ impl Filter {
                 // Hide messages by default: every hub sends two for each alert, which would flood the list.
                 None => {
                     record.format != MESSAGE_MEDIA_TYPE
-                        && catalog.formats.category(&record.format) != Category::Internal
+                        && catalog.formats.category(&record.format) != FormatCategory::Internal
                 }
             }
     }

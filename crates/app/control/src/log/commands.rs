@@ -1,8 +1,8 @@
 //! `cresset log`.
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{Client, Query};
-use cresset_api::{Outcome, Output};
+use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::{CommandResult, Output};
 
 use super::static_log::{ExportTilesArguments, ProveArguments};
 use super::text;
@@ -34,8 +34,8 @@ pub enum LogCommand {
     Prove(ProveArguments),
 }
 
-pub fn log(client: &Client, arguments: &LogArguments, output: Output) -> Outcome {
-    let query = Query::default()
+pub fn log(client: &ControlClient, arguments: &LogArguments, output: Output) -> CommandResult {
+    let query = QueryStringBuilder::default()
         .with("origin", arguments.origin.as_ref())
         .with("from", arguments.from)
         .with("limit", arguments.limit);

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use cresset_api::client::Client;
-use cresset_api::{CommandError, ExitCode, Outcome, Output, files};
+use cresset_api::client::ControlClient;
+use cresset_api::{CommandError, CommandResult, ExitCode, Output, files};
 use data_encoding::BASE64;
 
 use super::text;
-use super::types::{EvidenceAnswer, EvidenceItem};
+use super::types::{EvidenceItem, EvidenceResponse};
 
 #[derive(Debug, Args)]
 pub struct EvidenceArguments {
@@ -17,8 +17,8 @@ pub struct EvidenceArguments {
     pub(crate) write: Option<PathBuf>,
 }
 
-pub fn run(client: &Client, arguments: &EvidenceArguments, output: Output) -> Outcome {
-    let answer: EvidenceAnswer = client.get("/v1/evidence")?;
+pub fn run(client: &ControlClient, arguments: &EvidenceArguments, output: Output) -> CommandResult {
+    let answer: EvidenceResponse = client.get("/v1/evidence")?;
     output.print(&answer, text::evidence);
     if let Some(directory) = &arguments.write {
         std::fs::create_dir_all(directory).map_err(|source| CommandError::file(directory, source))?;

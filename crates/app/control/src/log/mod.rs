@@ -12,10 +12,10 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_api::http::{Answer, Params, REQUEST_BYTES_MAX, absolute, blocking, read_json};
+use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, absolute, blocking, read_json};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
-use cresset_hub::log::anchoring::Confirmations;
+use cresset_hub::log::anchoring::LogConfirmations;
 use cresset_hub::publish::response::{LeafPosition, LeafState};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LeafIndex, LogId};
@@ -30,8 +30,8 @@ use cresset_provenance::Store;
 use data_encoding::BASE64;
 
 use self::types::{
-    Anchoring, EvidenceAnswer, EvidenceItem, LeafAnswer, LogAnswer, LogQuery, ProofAnswer, ProofQuery, TilesAnswer,
-    TilesRequest,
+    Anchoring, EvidenceItem, EvidenceResponse, LeafResponse, LogEntriesResponse, LogQuery, ProofQuery, ProofResponse,
+    TilesRequest, TilesResponse,
 };
 
 const LOG_LEAVES_MAX: u64 = 1_000;
@@ -40,12 +40,12 @@ const LOG_LEAVES: u64 = 20;
 
 /// Reads logs and builds proofs.
 #[derive(Clone)]
-pub struct Logs {
+pub struct LogQueryService {
     pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
 }
 
-pub(crate) fn routes(logs: Logs) -> Router {
+pub(crate) fn routes(logs: LogQueryService) -> Router {
     Router::new()
         .route("/v1/log", get(log))
         .route("/v1/evidence", get(evidence))
@@ -54,12 +54,12 @@ pub(crate) fn routes(logs: Logs) -> Router {
         .with_state(logs)
 }
 
-async fn log(State(control): State<Logs>, Params(query): Params<LogQuery>) -> Answer<LogAnswer> {
+async fn log(State(control): State<LogQueryService>, Params(query): Params<LogQuery>) -> ApiResult<LogEntriesResponse> {
     let LogQuery { origin, from, limit } = query;
     Ok(Json(control.stretch(&control.log_or_own(origin.as_deref())?, from, limit.unwrap_or(LOG_LEAVES))?))
 }
 
-async fn evidence(State(control): State<Logs>) -> Answer<EvidenceAnswer> {
+async fn evidence(State(control): State<LogQueryService>) -> ApiResult<EvidenceResponse> {
     let directory = control.log.membership.snapshot().directory.clone();
     let mut evidence = Vec::new();
     for (log, _, bytes) in control.store.logs.all_evidence()? {
@@ -73,17 +73,17 @@ async fn evidence(State(control): State<Logs>) -> Answer<EvidenceAnswer> {
             file: BASE64.encode(&bytes),
         });
     }
-    Ok(Json(EvidenceAnswer { evidence }))
+    Ok(Json(EvidenceResponse { evidence }))
 }
 
 /// Writes a log in the layout of C2SP tlog-tiles.
-async fn tiles(State(control): State<Logs>, body: Body) -> Answer<TilesAnswer> {
+async fn tiles(State(control): State<LogQueryService>, body: Body) -> ApiResult<TilesResponse> {
     let request: TilesRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let directory = absolute(&request.directory)?;
     let log = control.log_or_own(request.origin.as_deref())?;
     let store = control.store.clone();
     let export = blocking(move || Ok(store.write_tiles(&log, &directory)?)).await?;
-    Ok(Json(TilesAnswer {
+    Ok(Json(TilesResponse {
         directory: request.directory,
         origin: control.store.logs.log(&log)?.origin,
         size: export.size.0,
@@ -92,13 +92,13 @@ async fn tiles(State(control): State<Logs>, body: Body) -> Answer<TilesAnswer> {
     }))
 }
 
-async fn proof(State(control): State<Logs>, Params(query): Params<ProofQuery>) -> Answer<ProofAnswer> {
+async fn proof(State(control): State<LogQueryService>, Params(query): Params<ProofQuery>) -> ApiResult<ProofResponse> {
     Ok(Json(control.proof(query)?))
 }
 
-impl Logs {
+impl LogQueryService {
     /// Up to `limit` leaves of a log from an index, or its last ones.
-    pub fn stretch(&self, log: &LogId, from: Option<u64>, limit: u64) -> Result<LogAnswer, ServiceError> {
+    pub fn stretch(&self, log: &LogId, from: Option<u64>, limit: u64) -> Result<LogEntriesResponse, ServiceError> {
         let record = self.store.logs.log(log)?;
         let frontier = self.store.logs.frontier(log)?;
         let size = frontier.size().0;
@@ -107,7 +107,7 @@ impl Logs {
         let to = from.saturating_add(limit).min(size);
         let mut leaves = Vec::new();
         for (index, entry) in (from..).zip(self.store.logs.entries(log, from..to)?) {
-            leaves.push(LeafAnswer {
+            leaves.push(LeafResponse {
                 index,
                 kind: entry.leaf.kind.name().to_owned(),
                 time: entry.leaf.time.0,
@@ -117,7 +117,7 @@ impl Logs {
             });
         }
         let note = self.store.logs.head(log)?.map(|head| head.note);
-        Ok(LogAnswer {
+        Ok(LogEntriesResponse {
             origin: record.origin,
             log_id: log.to_string(),
             size,
@@ -140,7 +140,7 @@ impl Logs {
 
     /// Finds the other Member States that have confirmed a leaf in their HEADS leaves.
     pub(super) fn anchoring(&self, log: &LogId, index: LeafIndex) -> Result<Anchoring, ServiceError> {
-        let log = Confirmations::of(&self.store, &self.log.membership.snapshot(), log)?;
+        let log = LogConfirmations::of(&self.store, &self.log.membership.snapshot(), log)?;
 
         let confirmed_by = log.states(index).map(|country| country.to_string()).collect();
         Ok(Anchoring { level: log.client_level(index), confirmed_by, of: log.others })
@@ -176,7 +176,7 @@ impl Logs {
     }
 
     /// Proves that a leaf is under the newest signed head that covers it.
-    pub fn proof(&self, query: ProofQuery) -> Result<ProofAnswer, ServiceError> {
+    pub fn proof(&self, query: ProofQuery) -> Result<ProofResponse, ServiceError> {
         let log = self.log_or_own(query.origin.as_deref())?;
         let store = &self.store;
         let index = LeafIndex(query.index);
@@ -189,7 +189,7 @@ impl Logs {
         let path = prove_inclusion(&tree, index, head.head.size).map_err(ServiceError::integrity)?;
         let proof = ProofFile { leaf: store.logs.entry(&log, index)?.leaf, index, path, note: head.note };
         proof.verify().map_err(ServiceError::integrity)?;
-        Ok(ProofAnswer { proof: proof.to_text() })
+        Ok(ProofResponse { proof: proof.to_text() })
     }
 
     /// The opening of an own leaf, and its proof file.

@@ -4,11 +4,11 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use clap::Args;
-use cresset_api::client::{Client, ClientError, Query};
-use cresset_api::{CommandError, ExitCode, Outcome, Output, files};
+use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
+use cresset_api::{CommandError, CommandResult, ExitCode, Output, files};
 
 use super::text;
-use super::types::{ProofAnswer, TilesRequest};
+use super::types::{ProofResponse, TilesRequest};
 
 #[derive(Debug, Args)]
 pub struct ExportTilesArguments {
@@ -31,13 +31,13 @@ pub struct ProveArguments {
     pub(crate) out: Option<PathBuf>,
 }
 
-pub fn export(client: &Client, arguments: &ExportTilesArguments, output: Output) -> Outcome {
+pub fn export(client: &ControlClient, arguments: &ExportTilesArguments, output: Output) -> CommandResult {
     let directory = files::absolute(&arguments.directory)?;
     let request = TilesRequest { directory: directory.to_string_lossy().into_owned(), origin: arguments.log.clone() };
     output.finish(&client.post("/v1/tiles", &request).map_err(ClientError::with_write_hint)?, text::tiles)
 }
 
-pub fn prove(client: &Client, arguments: &ProveArguments) -> Outcome {
+pub fn prove(client: &ControlClient, arguments: &ProveArguments) -> CommandResult {
     let proof = proof(client, arguments.log.as_deref(), arguments.index)?;
     match &arguments.out {
         Some(file) => files::write(file, proof.as_bytes())?,
@@ -47,8 +47,8 @@ pub fn prove(client: &Client, arguments: &ProveArguments) -> Outcome {
     Ok(ExitCode::Ok)
 }
 
-pub(crate) fn proof(client: &Client, log: Option<&str>, index: u64) -> Result<String, CommandError> {
-    let query = Query::default().with("index", Some(index)).with("origin", log);
-    let answer: ProofAnswer = client.get_with("/v1/proof", query)?;
+pub(crate) fn proof(client: &ControlClient, log: Option<&str>, index: u64) -> Result<String, CommandError> {
+    let query = QueryStringBuilder::default().with("index", Some(index)).with("origin", log);
+    let answer: ProofResponse = client.get_with("/v1/proof", query)?;
     Ok(answer.proof)
 }

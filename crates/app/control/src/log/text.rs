@@ -3,7 +3,7 @@
 use cresset_api::Table;
 use cresset_hub::text::{clean, time};
 
-use super::types::{Anchoring, EvidenceAnswer, LogAnswer, TilesAnswer};
+use super::types::{Anchoring, EvidenceResponse, LogEntriesResponse, TilesResponse};
 
 pub(crate) fn anchoring(anchoring: &Anchoring) -> String {
     if anchoring.confirmed_by.is_empty() {
@@ -14,7 +14,7 @@ pub(crate) fn anchoring(anchoring: &Anchoring) -> String {
 }
 
 /// Renders a range of log entries.
-pub fn log(answer: &LogAnswer) -> String {
+pub fn log(answer: &LogEntriesResponse) -> String {
     let mut facts = Table::new(0);
     facts.row(["log", &answer.origin]);
     facts.row(["id", &answer.log_id]);
@@ -34,7 +34,7 @@ pub fn log(answer: &LogAnswer) -> String {
 const HASH_DIGITS: usize = 12;
 
 /// Renders the list of forked logs.
-pub fn evidence(answer: &EvidenceAnswer) -> String {
+pub fn evidence(answer: &EvidenceResponse) -> String {
     if answer.evidence.is_empty() {
         return "No log is known to have signed two histories.\n".to_owned();
     }
@@ -47,7 +47,7 @@ pub fn evidence(answer: &EvidenceAnswer) -> String {
     table.render()
 }
 
-pub(crate) fn tiles(answer: &TilesAnswer) -> String {
+pub(crate) fn tiles(answer: &TilesResponse) -> String {
     format!(
         "Wrote {} with {} leaves to {}: {} files are new, {} existed already.\n",
         clean(&answer.origin),

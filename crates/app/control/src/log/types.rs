@@ -1,13 +1,13 @@
 //! Reading logs: leaves, proofs, static tiles and fork evidence.
 
-use cresset_hub::log::anchoring::Level;
+use cresset_hub::log::anchoring::AnchoringLevel;
 use serde::{Deserialize, Serialize};
 
 /// How far a leaf is signed and confirmed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Anchoring {
     /// The level.
-    pub level: Level,
+    pub level: AnchoringLevel,
     /// Other Member States that have confirmed the leaf.
     pub confirmed_by: Vec<String>,
     /// Other Member States with an active hub.
@@ -28,7 +28,7 @@ pub struct LogQuery {
 
 /// A range of entries from one log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct LogAnswer {
+pub struct LogEntriesResponse {
     /// Origin line.
     pub origin: String,
     /// Hexadecimal log id.
@@ -40,12 +40,12 @@ pub struct LogAnswer {
     /// The newest signed checkpoint.
     pub note: Option<String>,
     /// The leaves asked for.
-    pub leaves: Vec<LeafAnswer>,
+    pub leaves: Vec<LeafResponse>,
 }
 
 /// One leaf.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct LeafAnswer {
+pub struct LeafResponse {
     /// Index.
     pub index: u64,
     /// `PUBLISH`, `PRIVATE`...
@@ -62,7 +62,7 @@ pub struct LeafAnswer {
 
 /// `GET /v1/evidence`: logs that signed two histories.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct EvidenceAnswer {
+pub struct EvidenceResponse {
     /// By log and size.
     pub evidence: Vec<EvidenceItem>,
 }
@@ -94,7 +94,7 @@ pub struct TilesRequest {
 
 /// The result of a tile export.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct TilesAnswer {
+pub struct TilesResponse {
     /// The directory.
     pub directory: String,
     /// Origin of the log.
@@ -119,7 +119,7 @@ pub struct ProofQuery {
 
 /// A proof file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ProofAnswer {
+pub struct ProofResponse {
     /// Its text (C2SP tlog-proof).
     pub proof: String,
 }

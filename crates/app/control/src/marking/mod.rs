@@ -5,11 +5,11 @@ pub mod text;
 use std::path::PathBuf;
 
 use clap::Args;
-use cresset_api::{Outcome, Output, files};
+use cresset_api::{CommandResult, Output, files};
 use cresset_interop::labels::read_labels;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 
-use self::text::{MarkingAnswer, text};
+use self::text::{MarkingResponse, text};
 
 #[derive(Debug, Args)]
 pub struct MarkingArguments {
@@ -17,9 +17,9 @@ pub struct MarkingArguments {
     pub file: PathBuf,
 }
 
-pub fn run(arguments: &MarkingArguments, output: Output) -> Outcome {
+pub fn run(arguments: &MarkingArguments, output: Output) -> CommandResult {
     let bytes = files::read(&arguments.file, usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX))?;
     let bytes = cresset_api::files::decode(&arguments.file, bytes)?;
     let documents = read_labels(&bytes)?;
-    output.finish(&MarkingAnswer::new(&documents), text)
+    output.finish(&MarkingResponse::new(&documents), text)
 }

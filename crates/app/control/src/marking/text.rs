@@ -11,7 +11,7 @@ use serde::Serialize;
 
 /// The output of `cresset marking`.
 #[derive(Debug, Serialize)]
-pub struct MarkingAnswer {
+pub struct MarkingResponse {
     documents: Vec<DocumentView>,
 }
 
@@ -45,7 +45,7 @@ struct MarkingView {
     sharing_groups: Option<Vec<String>>,
 }
 
-impl MarkingAnswer {
+impl MarkingResponse {
     pub fn new(documents: &[MarkedDocument]) -> Self {
         Self { documents: documents.iter().map(DocumentView::new).collect() }
     }
@@ -83,7 +83,7 @@ impl MarkingView {
 }
 
 /// Renders the markings, grouping elements with equal markings.
-pub fn text(answer: &MarkingAnswer) -> String {
+pub fn text(answer: &MarkingResponse) -> String {
     answer.documents.iter().map(document).collect::<Vec<_>>().join("\n")
 }
 
@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     fn shown(document: serde_json::Value) -> String {
-        text(&MarkingAnswer::new(&read_labels(document.to_string().as_bytes()).unwrap()))
+        text(&MarkingResponse::new(&read_labels(document.to_string().as_bytes()).unwrap()))
     }
 
     #[test]

@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use cresset_api::client::{Client, Query, percent_encode};
-use cresset_api::{CommandError, ExitCode, Outcome, Output, files};
-use cresset_hub::log::anchoring::Level;
+use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
+use cresset_api::{CommandError, CommandResult, ExitCode, Output, files};
+use cresset_hub::log::anchoring::AnchoringLevel;
 use cresset_hub::text::clean;
 
 use super::text;
-use super::types::{Conversion, ObjectAnswer};
+use super::types::{Conversion, ObjectResponse};
 use crate::log::static_log;
 
 #[derive(Debug, Args)]
@@ -30,16 +30,20 @@ pub struct ShowArguments {
     pub(crate) convert_to: Option<String>,
 }
 
-pub fn show(client: &Client, arguments: &ShowArguments, output: Output) -> Outcome {
+pub fn show(client: &ControlClient, arguments: &ShowArguments, output: Output) -> CommandResult {
     let path = format!("/v1/objects/{}", percent_encode(&arguments.uuid));
-    let answer: ObjectAnswer = client.get_with(&path, Query::default().with("wait_s", arguments.wait))?;
+    let answer: ObjectResponse =
+        client.get_with(&path, QueryStringBuilder::default().with("wait_s", arguments.wait))?;
     if let Some(file) = &arguments.proof {
         let leaf = &answer.summary.leaf;
         let index = leaf.index.ok_or(CommandError::Unsigned)?;
         files::write(file, static_log::proof(client, Some(&leaf.origin), index)?.as_bytes())?;
     }
-    let code =
-        if answer.included || answer.anchoring.level == Level::Pending { ExitCode::Ok } else { ExitCode::Integrity };
+    let code = if answer.included || answer.anchoring.level == AnchoringLevel::Pending {
+        ExitCode::Ok
+    } else {
+        ExitCode::Integrity
+    };
     if let Some(format) = &arguments.convert_to {
         let conversion: Conversion = client.get(&format!("{path}/as/{format}"))?;
         let document = serde_json::to_string_pretty(&conversion.native).map_err(CommandError::Json)?;

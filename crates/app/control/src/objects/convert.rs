@@ -6,12 +6,12 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_api::http::Answer;
+use cresset_api::http::ApiResult;
 use cresset_hub::catalog::{Catalog, stored_view};
 use cresset_hub::error::ServiceError;
 use cresset_interop::convert::{MispEvent, StixObjects, to_misp, to_stix};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
-use cresset_interop::misp::server::{Organisation, Portions, ServedEvent, ServerContext};
+use cresset_interop::misp::server::{EventPortions, Organisation, ServedEvent, ServerContext};
 use cresset_interop::{Formats, Loss, RebuildError};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::view::VerifiedView;
@@ -26,7 +26,7 @@ pub(crate) fn routes(catalog: Arc<Catalog>) -> Router {
 async fn object(
     State(catalog): State<Arc<Catalog>>,
     Path((uuid, format)): Path<(String, String)>,
-) -> Answer<Conversion> {
+) -> ApiResult<Conversion> {
     Ok(Json(tokio::task::block_in_place(|| convert(&catalog, &uuid, &format))?))
 }
 
@@ -81,7 +81,7 @@ fn event(
     let Some(MispEvent { view, losses }) = converted else { return Ok(None) };
     let uuid = uuid::Uuid::new_v5(&uuid::Uuid::NAMESPACE_URL, b"cresset/unnamed-source");
     let unnamed = Organisation { uuid: ObjectUuid(uuid.into_bytes()), name: "Unnamed source".to_owned() };
-    let portions = Portions::new(view, ServerContext { host: &unnamed, creator: &unnamed, published })?;
+    let portions = EventPortions::new(view, ServerContext { host: &unnamed, creator: &unnamed, published })?;
     let event = ServedEvent::joined(portions.iter())?;
     Ok(event.map(|event| (event.into_document(), losses)))
 }

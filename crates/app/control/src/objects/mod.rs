@@ -11,7 +11,7 @@ use std::time::Duration;
 use axum::extract::{Path, State};
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_api::http::{Answer, Params};
+use cresset_api::http::{ApiResult, Params};
 use cresset_hub::catalog::{Catalog, stored_view};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::log::LocalLog;
@@ -23,35 +23,35 @@ use cresset_protocol::object::marking::Marking;
 use cresset_provenance::Store;
 use cresset_provenance::objects::ObjectRecord;
 
-use self::types::{ObjectAnswer, ObjectInput, ObjectQuery, ObjectSummary};
-use crate::log::Logs;
+use self::types::{ObjectInput, ObjectQuery, ObjectResponse, ObjectSummary};
+use crate::log::LogQueryService;
 
 const WAIT_S_MAX: u64 = 300;
 
 /// Reads stored objects.
 #[derive(Clone)]
-pub struct Objects {
+pub struct ObjectQueryService {
     pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
     pub(super) catalog: Arc<Catalog>,
-    pub(super) logs: Logs,
+    pub(super) logs: LogQueryService,
 }
 
-pub(crate) fn routes(objects: Objects) -> Router {
+pub(crate) fn routes(objects: ObjectQueryService) -> Router {
     Router::new().route("/v1/objects/{uuid}", get(object)).with_state(objects)
 }
 
 async fn object(
-    State(control): State<Objects>,
+    State(control): State<ObjectQueryService>,
     Path(uuid): Path<String>,
     Params(query): Params<ObjectQuery>,
-) -> Answer<ObjectAnswer> {
+) -> ApiResult<ObjectResponse> {
     Ok(Json(control.object(&uuid, query).await?))
 }
 
-impl Objects {
+impl ObjectQueryService {
     /// Returns the newest stored version of an object with its proof, optionally waiting for it to arrive.
-    pub async fn object(&self, uuid: &str, query: ObjectQuery) -> Result<ObjectAnswer, ServiceError> {
+    pub async fn object(&self, uuid: &str, query: ObjectQuery) -> Result<ObjectResponse, ServiceError> {
         let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("invalid UUID"))?;
         let version = ObjectVersion(query.version.unwrap_or(0));
         let patience = Duration::from_secs(query.wait_s.unwrap_or(0).min(WAIT_S_MAX));
@@ -72,7 +72,7 @@ impl Objects {
         let units = view.units().iter().enumerate().map(|(position, unit)| label(position, &unit)).collect();
         let inputs = self.catalog.inputs(record.origin, &record.object)?.into_iter();
         let inputs = inputs.map(|(uuid, version)| ObjectInput { uuid: uuid.hyphenated(), version: version.0 });
-        Ok(ObjectAnswer {
+        Ok(ObjectResponse {
             summary: self.summary(&record),
             units,
             native,

@@ -4,13 +4,13 @@ use cresset_api::Table;
 use cresset_api::output::publish::leaf;
 use cresset_hub::text::{clean, time};
 
-use super::types::ObjectAnswer;
+use super::types::ObjectResponse;
 use crate::log::text::anchoring;
 
 const INPUTS_SHOWN_MAX: usize = 64;
 
 /// Renders an object: its metadata, units and original document.
-pub fn object(answer: &ObjectAnswer) -> String {
+pub fn object(answer: &ObjectResponse) -> String {
     let summary = &answer.summary;
     let mut facts = Table::new(0);
     facts.row(["object", &format!("{} version {}", summary.uuid, summary.version)]);

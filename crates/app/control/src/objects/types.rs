@@ -1,6 +1,6 @@
 //! A stored object with its proof, or converted to another format.
 
-use cresset_hub::catalog::Transferred;
+use cresset_hub::catalog::TransferOrigin;
 use cresset_hub::publish::response::{LeafPosition, UnitLabel};
 use cresset_interop::Formats;
 use serde::{Deserialize, Serialize};
@@ -52,7 +52,7 @@ pub struct ObjectQuery {
 
 /// The newest version of an object that this hub holds.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ObjectAnswer {
+pub struct ObjectResponse {
     /// Summary.
     pub summary: ObjectSummary,
     /// Each unit held, with its marking.
@@ -68,7 +68,7 @@ pub struct ObjectAnswer {
     pub derived_from: Vec<ObjectInput>,
     /// Where it comes from, if it came by transfer. The summary then names the hub that imported it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub transferred: Option<Transferred>,
+    pub transferred: Option<TransferOrigin>,
 }
 
 /// A version that an object is derived from.
@@ -80,7 +80,7 @@ pub struct ObjectInput {
     pub version: u64,
 }
 
-impl ObjectAnswer {
+impl ObjectResponse {
     /// The rule file or signed file that the document wraps; empty if it is withheld.
     pub fn file(&self) -> Option<Vec<u8>> {
         Formats::default().get(&self.summary.media_type).ok()?.file_in(&self.native)

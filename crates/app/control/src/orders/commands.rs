@@ -1,21 +1,21 @@
 //! `cresset peer`, `cresset release` and `cresset orders`.
 
 use clap::{Args, Subcommand};
-use cresset_api::client::Client;
-use cresset_api::orders::{BrakeAnswer, BrakeOrder, GateWord, OrdersAnswer};
-use cresset_api::{Outcome, Output, Table};
+use cresset_api::client::ControlClient;
+use cresset_api::orders::{EmergencyStopRequest, EmergencyStopResponse, OperatorActionList, OperatorAttribution};
+use cresset_api::{CommandResult, Output, Table};
 use cresset_hub::text::{clean, time};
 
 #[derive(Debug, Subcommand)]
 pub enum PeerCommand {
     /// Disconnect a hub and send it nothing. Its log is still replicated through other hubs.
-    Block(PeerOrderArguments),
+    Block(PeerBlockArguments),
     /// Unblock a hub.
-    Unblock(PeerOrderArguments),
+    Unblock(PeerBlockArguments),
 }
 
 #[derive(Debug, Args)]
-pub struct PeerOrderArguments {
+pub struct PeerBlockArguments {
     /// Country, domain or hub id.
     pub(crate) hub: String,
     /// Reason; recorded with your user id.
@@ -26,48 +26,48 @@ pub struct PeerOrderArguments {
 #[derive(Debug, Subcommand)]
 pub enum ReleaseCommand {
     /// Stop publishing and serving this hub's content. Receiving continues.
-    Stop(ReleaseOrderArguments),
+    Stop(ReleaseSwitchArguments),
     /// Resume sharing.
-    Start(ReleaseOrderArguments),
+    Start(ReleaseSwitchArguments),
 }
 
 #[derive(Debug, Args)]
-pub struct ReleaseOrderArguments {
+pub struct ReleaseSwitchArguments {
     /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: String,
 }
 
-pub fn peer(client: &Client, command: &PeerCommand, output: Output) -> Outcome {
+pub fn peer(client: &ControlClient, command: &PeerCommand, output: Output) -> CommandResult {
     let order = match command {
-        PeerCommand::Block(it) => BrakeOrder::Block { hub: it.hub.clone(), reason: it.reason.clone() },
-        PeerCommand::Unblock(it) => BrakeOrder::Unblock { hub: it.hub.clone(), reason: it.reason.clone() },
+        PeerCommand::Block(it) => EmergencyStopRequest::Block { hub: it.hub.clone(), reason: it.reason.clone() },
+        PeerCommand::Unblock(it) => EmergencyStopRequest::Unblock { hub: it.hub.clone(), reason: it.reason.clone() },
     };
     output.finish(&client.post("/v1/brake", &order)?, text)
 }
 
-pub fn release(client: &Client, command: &ReleaseCommand, output: Output) -> Outcome {
+pub fn release(client: &ControlClient, command: &ReleaseCommand, output: Output) -> CommandResult {
     let order = match command {
-        ReleaseCommand::Stop(arguments) => BrakeOrder::Stop { reason: arguments.reason.clone() },
-        ReleaseCommand::Start(arguments) => BrakeOrder::Start { reason: arguments.reason.clone() },
+        ReleaseCommand::Stop(arguments) => EmergencyStopRequest::Stop { reason: arguments.reason.clone() },
+        ReleaseCommand::Start(arguments) => EmergencyStopRequest::Start { reason: arguments.reason.clone() },
     };
     output.finish(&client.post("/v1/brake", &order)?, text)
 }
 
-pub fn orders(client: &Client, output: Output) -> Outcome {
-    let answer: OrdersAnswer = client.get("/v1/orders")?;
+pub fn orders(client: &ControlClient, output: Output) -> CommandResult {
+    let answer: OperatorActionList = client.get("/v1/orders")?;
     output.finish(&answer, |answer| {
         let mut table = Table::headed(0, &["when", "user", "order", "why"]);
         for record in &answer.orders {
-            let GateWord { uid, reason, at } = &record.by;
+            let OperatorAttribution { uid, reason, at } = &record.by;
             table.row([&time(*at), &uid.to_string(), &record.order, reason]);
         }
         table.render()
     })
 }
 
-fn text(answer: &BrakeAnswer) -> String {
-    let by = |word: &GateWord| format!("user {} since {}: {}", word.uid, time(word.at), clean(&word.reason));
+fn text(answer: &EmergencyStopResponse) -> String {
+    let by = |word: &OperatorAttribution| format!("user {} since {}: {}", word.uid, time(word.at), clean(&word.reason));
     let blocked =
         answer.blocked.iter().map(|hub| format!("{} {} is blocked by {}\n", hub.country, hub.domain, by(&hub.by)));
     let mut text: String = blocked.collect();

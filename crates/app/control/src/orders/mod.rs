@@ -7,17 +7,21 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
-use cresset_api::orders::{BrakeAnswer, Orders, OrdersAnswer};
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
+use cresset_api::orders::{EmergencyStopResponse, OperatorActionList, OperatorActionLog};
 
-pub(crate) fn routes(service: Orders) -> Router {
+pub(crate) fn routes(service: OperatorActionLog) -> Router {
     Router::new().route("/v1/brake", post(brake)).route("/v1/orders", get(orders)).with_state(service)
 }
 
-async fn brake(State(control): State<Orders>, caller: Caller, body: Body) -> Answer<BrakeAnswer> {
+async fn brake(
+    State(control): State<OperatorActionLog>,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<EmergencyStopResponse> {
     Ok(Json(control.brake(caller, read_json(body, REQUEST_BYTES_MAX).await?)?))
 }
 
-async fn orders(State(control): State<Orders>) -> Answer<OrdersAnswer> {
+async fn orders(State(control): State<OperatorActionLog>) -> ApiResult<OperatorActionList> {
     Ok(Json(control.orders()?))
 }

@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use cresset_api::client::{Client, Query};
+use cresset_api::client::{ControlClient, QueryStringBuilder};
 use cresset_api::output::plans;
-use cresset_api::plans::PlanAnswer;
-use cresset_api::{CommandError, Outcome, Output, files};
+use cresset_api::plans::PlanResponse;
+use cresset_api::{CommandError, CommandResult, Output, files};
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 
-use crate::documents::{Documents, FileOptions};
+use crate::documents::{FileOptions, ValidatedFiles};
 
 #[derive(Debug, Subcommand)]
 pub enum PlanCommand {
@@ -37,8 +37,8 @@ pub enum PlanCommand {
     },
 }
 
-pub fn run(client: &Client, command: &PlanCommand, output: Output) -> Outcome {
-    let answer: PlanAnswer = match command {
+pub fn run(client: &ControlClient, command: &PlanCommand, output: Output) -> CommandResult {
+    let answer: PlanResponse = match command {
         PlanCommand::Show { plan, file, options } => {
             let (query, body) = read(plan, file, options)?;
             client.upload("/v1/plans", query, body)?
@@ -52,13 +52,17 @@ pub fn run(client: &Client, command: &PlanCommand, output: Output) -> Outcome {
 }
 
 /// Builds a body from the plan followed by the document, and a query that gives the plan's length.
-fn read(plan: &Path, documents: &[PathBuf], options: &FileOptions) -> Result<(Query, Vec<u8>), CommandError> {
+fn read(
+    plan: &Path,
+    documents: &[PathBuf],
+    options: &FileOptions,
+) -> Result<(QueryStringBuilder, Vec<u8>), CommandError> {
     let body = files::read(plan, PLAN_FILE_BYTES_MAX)?;
     if documents.is_empty() {
-        return Ok((Query::default(), body));
+        return Ok((QueryStringBuilder::default(), body));
     }
-    let query = Query::default().with("plan_bytes", Some(body.len()));
-    let mut documents = Documents::check(documents, options)?;
+    let query = QueryStringBuilder::default().with("plan_bytes", Some(body.len()));
+    let mut documents = ValidatedFiles::check(documents, options)?;
     let all = documents.one_batch()?;
     Ok((query, documents.body(body, all)?))
 }

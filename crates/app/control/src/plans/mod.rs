@@ -7,31 +7,31 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, Params, Uploads, read};
-use cresset_api::plans::{PlanAnswer, PlanQuery, Plans};
+use cresset_api::http::{ApiResult, Params, UploadLimiter, read};
+use cresset_api::plans::{PlanApprovalService, PlanQuery, PlanResponse};
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 
-pub(crate) fn routes(plans: Plans, uploads: Uploads) -> Router {
+pub(crate) fn routes(plans: PlanApprovalService, uploads: UploadLimiter) -> Router {
     Router::new().route("/v1/plans", post(look)).route("/v1/plans/approve", post(approve)).with_state((plans, uploads))
 }
 
 async fn look(
-    State((plans, uploads)): State<(Plans, Uploads)>,
+    State((plans, uploads)): State<(PlanApprovalService, UploadLimiter)>,
     Params(query): Params<PlanQuery>,
     body: Body,
-) -> Answer<PlanAnswer> {
+) -> ApiResult<PlanResponse> {
     let _permit = uploads.permit()?;
     let body = read(body, bytes_max(&query)).await?;
     Ok(Json(tokio::task::block_in_place(|| plans.plan(&query, &body))?))
 }
 
 async fn approve(
-    State((plans, uploads)): State<(Plans, Uploads)>,
+    State((plans, uploads)): State<(PlanApprovalService, UploadLimiter)>,
     caller: Caller,
     Params(query): Params<PlanQuery>,
     body: Body,
-) -> Answer<PlanAnswer> {
+) -> ApiResult<PlanResponse> {
     let _permit = uploads.permit()?;
     let body = read(body, bytes_max(&query)).await?;
     Ok(Json(tokio::task::block_in_place(|| plans.approve_plan(caller, query, &body))?))

@@ -11,14 +11,14 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, REQUEST_BYTES_MAX, blocking, read_json};
-use cresset_api::orders::{GateWord, OrderRecord, Orders, reason_of};
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, blocking, read_json};
+use cresset_api::orders::{OperatorActionLog, OperatorActionRecord, OperatorAttribution, reason_of};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::two_person::OperatorApproval;
-use cresset_hub::policy::history::Change;
-use cresset_hub::policy::national::{self, Ordered, Proposal};
-use cresset_hub::policy::{self, Policy};
+use cresset_hub::policy::history::LoggedPolicyChange;
+use cresset_hub::policy::national::{self, NationalPolicyProposal, PolicyChangeOutcome};
+use cresset_hub::policy::{self, PolicyService};
 use cresset_policy::bundle::BUNDLE_BYTES_MAX;
 use cresset_policy::engine::ENGINE_VERSION;
 use cresset_policy::{Engine, PolicyBundle};
@@ -27,24 +27,24 @@ use cresset_provenance::Store;
 use parking_lot::Mutex;
 
 use self::types::{
-    AdoptRequest, BundleName, BundleText, BundleTitle, HistoryAnswer, ImportedPolicy, PolicyAnswer, PolicyChange,
-    RollbackRequest,
+    AdoptPolicyRequest, BundleName, BundleText, BundleTitle, ImportedPolicy, PolicyChange, PolicyHistoryResponse,
+    PolicyResponse, RollbackRequest,
 };
 
 /// The policy changes up to the given engine. Cached, because reading them scans the log.
-type History = (Arc<Engine>, Vec<Change>);
+type PolicyChangeCache = (Arc<Engine>, Vec<LoggedPolicyChange>);
 
 /// Reads and changes the active policy.
 #[derive(Clone)]
-pub struct Policies {
+pub struct PolicyAdminService {
     pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
-    pub(super) policy: Arc<Policy>,
-    pub(super) orders: Orders,
-    pub(super) history: Arc<Mutex<Option<History>>>,
+    pub(super) policy: Arc<PolicyService>,
+    pub(super) orders: OperatorActionLog,
+    pub(super) history: Arc<Mutex<Option<PolicyChangeCache>>>,
 }
 
-pub(crate) fn routes(policies: Policies) -> Router {
+pub(crate) fn routes(policies: PolicyAdminService) -> Router {
     Router::new()
         .route("/v1/policy", get(in_force).post(adopt))
         .route("/v1/policy/history", get(history))
@@ -52,47 +52,47 @@ pub(crate) fn routes(policies: Policies) -> Router {
         .with_state(policies)
 }
 
-async fn in_force(State(control): State<Policies>) -> Answer<PolicyAnswer> {
+async fn in_force(State(control): State<PolicyAdminService>) -> ApiResult<PolicyResponse> {
     Ok(Json(control.policy()?))
 }
 
-async fn history(State(control): State<Policies>) -> Answer<HistoryAnswer> {
+async fn history(State(control): State<PolicyAdminService>) -> ApiResult<PolicyHistoryResponse> {
     let orders = control.orders.orders()?.orders;
     let mut changes = blocking(move || control.changes()).await?;
     for change in &mut changes {
         let order = orders.iter().find(|record| record.by.at == change.at && record.order.starts_with(ORDER));
         change.by = order.map(|record| record.by.clone());
     }
-    Ok(Json(HistoryAnswer { changes }))
+    Ok(Json(PolicyHistoryResponse { changes }))
 }
 
-async fn adopt(State(control): State<Policies>, caller: Caller, body: Body) -> Answer<PolicyAnswer> {
+async fn adopt(State(control): State<PolicyAdminService>, caller: Caller, body: Body) -> ApiResult<PolicyResponse> {
     // Allow for JSON escaping.
     let request = read_json(body, 2 * BUNDLE_BYTES_MAX).await?;
     Ok(Json(control.adopt_policy(caller, request).await?))
 }
 
-async fn roll_back(State(control): State<Policies>, caller: Caller, body: Body) -> Answer<PolicyAnswer> {
+async fn roll_back(State(control): State<PolicyAdminService>, caller: Caller, body: Body) -> ApiResult<PolicyResponse> {
     Ok(Json(control.roll_back_policy(caller, read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
 /// The prefix of recorded operator actions that change the policy.
 const ORDER: &str = "policy: ";
 
-impl Policies {
+impl PolicyAdminService {
     /// Returns the active policy.
-    pub fn policy(&self) -> Result<PolicyAnswer, ServiceError> {
+    pub fn policy(&self) -> Result<PolicyResponse, ServiceError> {
         let engine = self.policy.current();
         let bundles = engine.bundles().iter().map(|digest| describe(self, digest)).collect::<Result<_, _>>()?;
         let fault = self.policy.fault().map(|fault| fault.to_string());
-        Ok(PolicyAnswer { engine: ENGINE_VERSION.to_owned(), bundles, fault, second_word_until: None })
+        Ok(PolicyResponse { engine: ENGINE_VERSION.to_owned(), bundles, fault, second_word_until: None })
     }
 
     /// Lists the policy changes, oldest first, without their operators. Blocks the thread.
     pub fn changes(&self) -> Result<Vec<PolicyChange>, ServiceError> {
         let engine = self.policy.current();
         let mut known = self.history.lock();
-        let is_current = |(of, changes): &History| {
+        let is_current = |(of, changes): &PolicyChangeCache| {
             Arc::ptr_eq(of, &engine)
                 && changes.last().is_some_and(|last| last.index.is_some() && last.bundles == engine.bundles())
         };
@@ -108,17 +108,22 @@ impl Policies {
     }
 
     /// Activates a national policy bundle.
-    pub async fn adopt_policy(&self, caller: Caller, request: AdoptRequest) -> Result<PolicyAnswer, ServiceError> {
+    pub async fn adopt_policy(
+        &self,
+        caller: Caller,
+        request: AdoptPolicyRequest,
+    ) -> Result<PolicyResponse, ServiceError> {
         let by = self.word(caller, request.reason)?;
         let control = self.clone();
         let word = said(&by);
-        let proposal = Proposal { name: request.name, version: request.version, policies: request.policies };
+        let proposal =
+            NationalPolicyProposal { name: request.name, version: request.version, policies: request.policies };
         let adopted = match blocking(move || Ok(national::adopt(&control.policy, &proposal, &word)?)).await? {
-            Ordered::Done(adopted) => adopted,
-            Ordered::SecondWord(until) => return self.first_word("adopt another policy", by, until),
+            PolicyChangeOutcome::Done(adopted) => adopted,
+            PolicyChangeOutcome::SecondWord(until) => return self.first_word("adopt another policy", by, until),
         };
         let order = format!("{ORDER}adopt {} version {} ({})", adopted.name, adopted.version, adopted.digest());
-        self.orders.record(OrderRecord { order, by });
+        self.orders.record(OperatorActionRecord { order, by });
         self.policy()
     }
 
@@ -127,19 +132,21 @@ impl Policies {
         &self,
         caller: Caller,
         request: RollbackRequest,
-    ) -> Result<PolicyAnswer, ServiceError> {
+    ) -> Result<PolicyResponse, ServiceError> {
         let by = self.word(caller, request.reason)?;
         let control = self.clone();
         let word = said(&by);
         let before = match blocking(move || Ok(national::roll_back(&control.policy, &word)?)).await? {
-            Ordered::Done(before) => before,
-            Ordered::SecondWord(until) => return self.first_word("go back to the policy before", by, until),
+            PolicyChangeOutcome::Done(before) => before,
+            PolicyChangeOutcome::SecondWord(until) => {
+                return self.first_word("go back to the policy before", by, until);
+            }
         };
         let before = before.map_or_else(
             || "none".to_owned(),
             |before| format!("{} version {} ({})", before.name, before.version, before.digest()),
         );
-        self.orders.record(OrderRecord { order: format!("{ORDER}go back to {before}"), by });
+        self.orders.record(OperatorActionRecord { order: format!("{ORDER}go back to {before}"), by });
         self.policy()
     }
 
@@ -155,23 +162,28 @@ impl Policies {
     }
 
     /// Records the first of two required approvals. The active policy does not change yet.
-    fn first_word(&self, what: &str, by: GateWord, until: UnixSeconds) -> Result<PolicyAnswer, ServiceError> {
-        self.orders.record(OrderRecord { order: format!("first of two words: {what}"), by });
-        Ok(PolicyAnswer { second_word_until: Some(until.0), ..self.policy()? })
+    fn first_word(
+        &self,
+        what: &str,
+        by: OperatorAttribution,
+        until: UnixSeconds,
+    ) -> Result<PolicyResponse, ServiceError> {
+        self.orders.record(OperatorActionRecord { order: format!("first of two words: {what}"), by });
+        Ok(PolicyResponse { second_word_until: Some(until.0), ..self.policy()? })
     }
 
-    fn word(&self, caller: Caller, reason: String) -> Result<GateWord, ServiceError> {
+    fn word(&self, caller: Caller, reason: String) -> Result<OperatorAttribution, ServiceError> {
         let uid = caller.person()?;
-        Ok(GateWord { uid, reason: reason_of(reason)?, at: self.log.now().0 })
+        Ok(OperatorAttribution { uid, reason: reason_of(reason)?, at: self.log.now().0 })
     }
 }
 
-fn said(by: &GateWord) -> OperatorApproval {
+fn said(by: &OperatorAttribution) -> OperatorApproval {
     OperatorApproval { uid: by.uid, about: String::new(), reason: by.reason.clone(), at: UnixSeconds(by.at) }
 }
 
 /// The name and text of a bundle, or only its digest if it is no longer stored.
-fn describe(control: &Policies, digest: &PolicyDigest) -> Result<BundleText, ServiceError> {
+fn describe(control: &PolicyAdminService, digest: &PolicyDigest) -> Result<BundleText, ServiceError> {
     let bundle = policy::stored(&control.store, digest)?;
     let title = bundle.as_ref().map(|bundle| BundleTitle {
         layer: bundle.layer,

@@ -4,9 +4,9 @@ use cresset_api::Table;
 use cresset_hub::text::{clean, time};
 use cresset_policy::Layer;
 
-use super::types::{BundleName, BundleText, HistoryAnswer, PolicyAnswer};
+use super::types::{BundleName, BundleText, PolicyHistoryResponse, PolicyResponse};
 
-pub(crate) fn in_force(answer: &PolicyAnswer) -> String {
+pub(crate) fn in_force(answer: &PolicyResponse) -> String {
     let mut table = Table::headed(0, &["layer", "bundle", "version", "digest"]);
     for BundleText { bundle, .. } in &answer.bundles {
         match &bundle.title {
@@ -33,7 +33,7 @@ pub fn text(bundle: &BundleText) -> String {
     bundle.policies.lines().map(|line| clean(&line.replace('\t', "    ")) + "\n").collect()
 }
 
-pub(crate) fn history(answer: &HistoryAnswer) -> String {
+pub(crate) fn history(answer: &PolicyHistoryResponse) -> String {
     let mut table = Table::headed(0, &["from leaf", "since", "above the baseline", "who and why"]);
     for change in &answer.changes {
         let from = change.index.map_or_else(|| "pending".to_owned(), |index| format!("#{index}"));
@@ -64,7 +64,7 @@ fn name(bundle: &BundleName) -> String {
 mod tests {
     use super::*;
     use crate::policy::types::{BundleTitle, PolicyChange};
-    use cresset_api::orders::GateWord;
+    use cresset_api::orders::OperatorAttribution;
 
     #[test]
     fn a_history_names_who_changed_what() {
@@ -73,10 +73,10 @@ mod tests {
             title: Some(BundleTitle { layer, name: "law".to_owned(), version: 2 }),
         };
         let bundles = vec![bundle(Layer::Baseline), bundle(Layer::Consortium), bundle(Layer::National)];
-        let by = GateWord { uid: 7, reason: "the law changed".to_owned(), at: 9 };
+        let by = OperatorAttribution { uid: 7, reason: "the law changed".to_owned(), at: 9 };
         let first = PolicyChange { index: Some(2), at: 3, bundles: bundles[..1].to_vec(), by: None };
         let second = PolicyChange { index: None, at: 9, bundles, by: Some(by) };
-        let text = history(&HistoryAnswer { changes: vec![first, second] });
+        let text = history(&PolicyHistoryResponse { changes: vec![first, second] });
         let lines: Vec<&str> = text.lines().collect();
         assert!(lines[1].starts_with("#2 ") && lines[1].contains("nothing"), "{text}");
         assert!(lines[2].contains("law 2 (consortium), law 2") && text.contains("user 7: the law changed"), "{text}");

@@ -1,6 +1,6 @@
 //! The policy in force, its history, and adopting a national bundle.
 
-use cresset_api::orders::GateWord;
+use cresset_api::orders::OperatorAttribution;
 use cresset_policy::Layer;
 use serde::{Deserialize, Serialize};
 
@@ -19,7 +19,7 @@ pub struct ImportedPolicy {
 
 /// `GET /v1/policy`: the active policy.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct PolicyAnswer {
+pub struct PolicyResponse {
     /// The version of the policy engine.
     pub engine: String,
     /// The baseline, consortium and national bundles, where present.
@@ -64,7 +64,7 @@ pub struct BundleTitle {
 
 /// `GET /v1/policy/history`: every change, as the hub's own log has it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct HistoryAnswer {
+pub struct PolicyHistoryResponse {
     /// Oldest first.
     pub changes: Vec<PolicyChange>,
 }
@@ -81,13 +81,13 @@ pub struct PolicyChange {
     pub bundles: Vec<BundleName>,
     /// The operator who made the change, and why; absent if a roster or another program version caused it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub by: Option<GateWord>,
+    pub by: Option<OperatorAttribution>,
 }
 
 /// `POST /v1/policy`: puts a national bundle in force.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct AdoptRequest {
+pub struct AdoptPolicyRequest {
     /// Name of the bundle.
     pub name: String,
     /// Its version; the next one if absent.

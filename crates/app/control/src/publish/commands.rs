@@ -5,22 +5,22 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use cresset_api::arguments::LaneArgument;
-use cresset_api::client::{Client, ClientError, Query};
+use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
 use cresset_api::error::ErrorCode;
 use cresset_api::output::publish::{FileOutcome, exit_code, progress};
-use cresset_api::{CommandError, ExitCode, Outcome, Output, files, inputs, output};
-use cresset_hub::config::UnreadText;
+use cresset_api::{CommandError, CommandResult, ExitCode, Output, files, inputs, output};
+use cresset_hub::config::UnreadTextAction;
 use cresset_hub::duration;
-use cresset_hub::inputs::Inputs;
-use cresset_hub::publish::response::{HoldAnswer, PublishAnswer, Reassessment};
-use cresset_policy::Source;
+use cresset_hub::inputs::DerivationInputs;
+use cresset_hub::publish::response::{HoldResponse, PublishResponse, Reassessment};
+use cresset_policy::PolicySourceText;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use data_encoding::BASE64;
 use serde::Serialize;
 
-use super::types::{ConfirmWithdrawalsRequest, ReassessRequest, UndoRequest};
+use super::types::{CancelPublishRequest, ConfirmWithdrawalsRequest, ReassessRequest};
 use super::{text, unread};
-use crate::documents::{Documents, FileOptions};
+use crate::documents::{FileOptions, ValidatedFiles};
 use crate::policy::commands::check;
 
 /// A minimal valid document. If the hub rejects it too, the error lies in the options and not in a file.
@@ -39,7 +39,7 @@ pub struct PublishArguments {
     /// What to do if a list contains text that the hub does not understand: `ask` (holds if there is no terminal), `hold` it for
     /// review, or `warn` and publish [default: as configured, else ask at a terminal and warn without one].
     #[arg(long, value_name = "ask|hold|warn")]
-    pub(crate) unread_text: Option<UnreadText>,
+    pub(crate) unread_text: Option<UnreadTextAction>,
     /// TLP for objects that have none: clear, green, amber, amber+strict, red. Never changes a label; recorded for the auditor.
     #[arg(long, value_name = "TLP")]
     pub(crate) label: Option<String>,
@@ -99,7 +99,7 @@ pub enum PublishCommand {
     /// List publishes that are on hold or were not sent.
     Waiting,
     /// Cancel a publish that is on hold.
-    Undo(UndoRequest),
+    Undo(CancelPublishRequest),
     /// Confirm the withdrawals that are pending because one publish restricted many stored STIX files.
     Confirm(ConfirmWithdrawalsRequest),
     /// Republish stored STIX files without the restrictions that no stored object imposes any more.
@@ -107,7 +107,12 @@ pub enum PublishCommand {
 }
 
 /// `configured` is `[publish] unread_text`.
-pub fn run(client: &Client, arguments: &PublishArguments, configured: Option<UnreadText>, output: Output) -> Outcome {
+pub fn run(
+    client: &ControlClient,
+    arguments: &PublishArguments,
+    configured: Option<UnreadTextAction>,
+    output: Output,
+) -> CommandResult {
     match &arguments.command {
         Some(PublishCommand::Waiting) => output.finish(&client.get("/v1/holds")?, text::holds),
         Some(PublishCommand::Undo(request)) => output.finish(&client.post("/v1/holds/undo", request)?, text::undone),
@@ -125,21 +130,26 @@ pub fn run(client: &Client, arguments: &PublishArguments, configured: Option<Unr
 
 /// The combined responses to all requests of one command.
 #[derive(Serialize)]
-struct Report {
+struct PublishCommandReport {
     #[serde(flatten)]
-    answer: PublishAnswer,
+    answer: PublishResponse,
     /// The holds of the second and later requests; each request gets its own hold.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    further_holds: Vec<HoldAnswer>,
+    further_holds: Vec<HoldResponse>,
     /// The outcome per file. Empty if all files are valid MISP files.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     files: Vec<FileOutcome>,
 }
 
-fn publish(client: &Client, arguments: &PublishArguments, configured: Option<UnreadText>, output: Output) -> Outcome {
-    let mut documents = Documents::check(&arguments.file, &arguments.options)?;
+fn publish(
+    client: &ControlClient,
+    arguments: &PublishArguments,
+    configured: Option<UnreadTextAction>,
+    output: Output,
+) -> CommandResult {
+    let mut documents = ValidatedFiles::check(&arguments.file, &arguments.options)?;
     let plan = arguments.plan.as_ref().map(|plan| files::read(plan, PLAN_FILE_BYTES_MAX)).transpose()?;
-    let policies = arguments.policy.as_deref().map(Source::read).transpose()?;
+    let policies = arguments.policy.as_deref().map(PolicySourceText::read).transpose()?;
     let is_one_plan = plan.is_some() || arguments.plan_out.is_some();
     let mut batches = if is_one_plan { vec![documents.one_batch()?] } else { documents.batches() };
     let is_all_or_nothing = is_one_plan || documents.files.iter().any(|document| document.is_misp());
@@ -148,18 +158,18 @@ fn publish(client: &Client, arguments: &PublishArguments, configured: Option<Unr
     if unread::must_hold(&documents.files, arguments.unread_text.or(configured), arguments.dry_run) {
         documents.hold_unread();
     }
-    let sender = Sender { client, arguments, documents: &documents, plan, policies, inputs };
+    let sender = BatchSender { client, arguments, documents: &documents, plan, policies, inputs };
     if is_all_or_nothing && batches.len() > 1 && !arguments.dry_run {
         // The hub validates only one request atomically, so validate all batches with a dry run first.
         batches.iter().try_for_each(|batch| sender.send_all(batch.clone(), true).map(drop))?;
     }
-    let answer = PublishAnswer { objects: Vec::new(), plan: None, hold: None };
+    let answer = PublishResponse { objects: Vec::new(), plan: None, hold: None };
     let files = documents.failed.iter().map(FileOutcome::failed).collect();
-    let mut report = Report { answer, further_holds: Vec::new(), files };
+    let mut report = PublishCommandReport { answer, further_holds: Vec::new(), files };
     let mut failure = None;
     batches.reverse();
     while let Some(batch) = batches.pop() {
-        let send = if is_all_or_nothing { Sender::send_all } else { Sender::send };
+        let send = if is_all_or_nothing { BatchSender::send_all } else { BatchSender::send };
         match send(&sender, batch.clone(), arguments.dry_run) {
             Ok(answer) => report.add(answer, &sender, batch),
             Err(error) if !is_all_or_nothing && !is_only_file && sender.is_fault_of_a_file(&error) => {
@@ -199,8 +209,8 @@ fn publish(client: &Client, arguments: &PublishArguments, configured: Option<Unr
     failure.map_or(Ok(code), Err)
 }
 
-impl Report {
-    fn add(&mut self, mut answer: PublishAnswer, sender: &Sender<'_>, batch: Range<usize>) {
+impl PublishCommandReport {
+    fn add(&mut self, mut answer: PublishResponse, sender: &BatchSender<'_>, batch: Range<usize>) {
         let mut objects = answer.objects.iter_mut();
         for document in sender.documents.files.get(batch).unwrap_or_default() {
             let mut uuids = Vec::new();
@@ -223,18 +233,18 @@ impl Report {
     }
 }
 
-struct Sender<'a> {
-    client: &'a Client,
+struct BatchSender<'a> {
+    client: &'a ControlClient,
     arguments: &'a PublishArguments,
-    documents: &'a Documents,
+    documents: &'a ValidatedFiles,
     plan: Option<Vec<u8>>,
-    policies: Option<Source>,
+    policies: Option<PolicySourceText>,
     /// The `--derived-from` inputs, which apply to every file.
-    inputs: Option<Inputs>,
+    inputs: Option<DerivationInputs>,
 }
 
-impl Sender<'_> {
-    fn send(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishAnswer, CommandError> {
+impl BatchSender<'_> {
+    fn send(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishResponse, CommandError> {
         let front = self.policies.as_ref().map(|policies| policies.text().into()).or_else(|| self.plan.clone());
         let inputs = self.inputs_of(batch.start).map(String::from);
         let query = self
@@ -254,13 +264,13 @@ impl Sender<'_> {
     }
 
     /// The inputs of the batch that starts with `file`. A plan file already contains its inputs.
-    fn inputs_of(&self, file: usize) -> Option<Inputs> {
+    fn inputs_of(&self, file: usize) -> Option<DerivationInputs> {
         let own = self.documents.inputs(file).filter(|_| self.plan.is_none());
         inputs::union(self.inputs.iter().chain(own).cloned())
     }
 
     /// Like [`Self::send`], but on error tries the files individually to name the first rejected one.
-    fn send_all(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishAnswer, CommandError> {
+    fn send_all(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishResponse, CommandError> {
         self.send(batch.clone(), dry_run).map_err(|error| {
             if batch.len() == 1 && self.documents.inputs(batch.start).is_some() && self.is_fault_of_a_file(&error) {
                 return self.of_file(batch.start, error);
@@ -275,7 +285,7 @@ impl Sender<'_> {
         })
     }
 
-    fn try_out(&self, body: Vec<u8>, media_type: Option<&str>) -> Result<PublishAnswer, CommandError> {
+    fn try_out(&self, body: Vec<u8>, media_type: Option<&str>) -> Result<PublishResponse, CommandError> {
         Ok(self.client.upload("/v1/publish", self.query(true).with("media_type", media_type), body)?)
     }
 
@@ -291,13 +301,13 @@ impl Sender<'_> {
         CommandError::Input { path: self.documents.path(file).to_owned(), cause: no.error, hint: no.hint }
     }
 
-    fn query(&self, dry_run: bool) -> Query {
+    fn query(&self, dry_run: bool) -> QueryStringBuilder {
         let arguments = self.arguments;
         let lane = match arguments.lane {
             LaneArgument::Urgent => "urgent",
             LaneArgument::Normal => "normal",
         };
-        Query::default()
+        QueryStringBuilder::default()
             .with("group", arguments.group.as_ref())
             .with("to", arguments.to.as_ref())
             .with("only", Some(arguments.only))
@@ -355,19 +365,19 @@ mod tests {
     use cresset_hub::publish::response::LeafState;
 
     use super::*;
-    use cresset_hub::publish::response::{Carrier, HubRelease, LeafPosition, PublishedObject, UnitLabel};
+    use cresset_hub::publish::response::{DeliveryMethod, HubRelease, LeafPosition, PublishedObject, UnitLabel};
 
-    fn answer(released: usize, state: LeafState) -> PublishAnswer {
+    fn answer(released: usize, state: LeafState) -> PublishResponse {
         let unit = |position| UnitLabel { position, label: "attribute url".into(), tlp: "GREEN".into() };
         let hub = HubRelease {
             country: "EE".into(),
             domain: "ee.hub.example".into(),
             released: (0..released).map(unit).collect(),
             held: [].into(),
-            carrier: Carrier::Audience,
+            carrier: DeliveryMethod::Audience,
         };
         let release = LeafPosition { state, origin: "o".into(), index: None, size: None, leaf_hash: None };
-        PublishAnswer {
+        PublishResponse {
             objects: vec![PublishedObject {
                 uuid: "u".into(),
                 version: 1,

@@ -7,49 +7,49 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
-use cresset_api::orders::{Orders, reason_of};
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
+use cresset_api::orders::{OperatorActionLog, reason_of};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::report::hold_answer;
-use cresset_hub::publish::response::HoldAnswer;
+use cresset_hub::publish::response::HoldResponse;
 use cresset_hub::publish::{Publisher, hold};
 use cresset_provenance::queues::QueueNumber;
 
-use super::types::{HoldsAnswer, UndoRequest};
+use super::types::{CancelPublishRequest, HeldPublishList};
 
 /// Lists and cancels held publishes.
 #[derive(Clone)]
-pub struct Holds {
+pub struct HeldPublishService {
     pub(crate) publisher: Arc<Publisher>,
-    pub(crate) orders: Orders,
+    pub(crate) orders: OperatorActionLog,
 }
 
-pub(crate) fn routes(service: Holds) -> Router {
+pub(crate) fn routes(service: HeldPublishService) -> Router {
     Router::new().route("/v1/holds", get(holds)).route("/v1/holds/undo", post(undo)).with_state(service)
 }
 
-async fn holds(State(control): State<Holds>) -> Answer<HoldsAnswer> {
+async fn holds(State(control): State<HeldPublishService>) -> ApiResult<HeldPublishList> {
     Ok(Json(control.holds()?))
 }
 
-async fn undo(State(control): State<Holds>, caller: Caller, body: Body) -> Answer<HoldAnswer> {
+async fn undo(State(control): State<HeldPublishService>, caller: Caller, body: Body) -> ApiResult<HoldResponse> {
     Ok(Json(control.undo(caller, read_json(body, REQUEST_BYTES_MAX).await?)?))
 }
 
 /// Maximum number of objects listed in the record of an operator action.
 const OBJECTS_NAMED: usize = 3;
 
-impl Holds {
+impl HeldPublishService {
     /// Publishes in their hold window.
-    pub fn holds(&self) -> Result<HoldsAnswer, ServiceError> {
+    pub fn holds(&self) -> Result<HeldPublishList, ServiceError> {
         let holds = hold::list(&self.publisher)?;
-        Ok(HoldsAnswer {
+        Ok(HeldPublishList {
             holds: holds.iter().map(|(number, held)| hold_answer(&self.publisher, *number, held)).collect(),
         })
     }
 
     /// Cancels a held publish.
-    pub fn undo(&self, caller: Caller, request: UndoRequest) -> Result<HoldAnswer, ServiceError> {
+    pub fn undo(&self, caller: Caller, request: CancelPublishRequest) -> Result<HoldResponse, ServiceError> {
         let uid = caller.person()?;
         let reason = if request.reason.trim().is_empty() { String::new() } else { reason_of(request.reason)? };
         let number = QueueNumber(request.id);

@@ -13,13 +13,13 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, Params, REQUEST_BYTES_MAX, Uploads, read, read_json};
-use cresset_api::orders::Orders;
+use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, UploadLimiter, read, read_json};
+use cresset_api::orders::OperatorActionLog;
 use cresset_hub::error::ServiceError;
 use cresset_hub::inputs::INPUT_LIST_BYTES_MAX;
 use cresset_hub::publish::Publisher;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::publish::response::{PublishAnswer, Reassessment};
+use cresset_hub::publish::response::{PublishResponse, Reassessment};
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_policy::source::SOURCE_BYTES_MAX;
@@ -32,14 +32,14 @@ use crate::withdrawals::parse_uuid;
 
 /// Publishes documents for callers of the control API.
 #[derive(Clone)]
-pub struct Publishing {
+pub struct PublishService {
     pub(super) publisher: Arc<Publisher>,
-    pub(super) uploads: Uploads,
+    pub(super) uploads: UploadLimiter,
     pub(super) withdrawals: Arc<Withdrawals>,
-    pub(super) orders: Orders,
+    pub(super) orders: OperatorActionLog,
 }
 
-pub(crate) fn routes(publishing: Publishing) -> Router {
+pub(crate) fn routes(publishing: PublishService) -> Router {
     Router::new()
         .route("/v1/publish", post(publish))
         .route("/v1/publish/confirm", post(confirm))
@@ -48,11 +48,11 @@ pub(crate) fn routes(publishing: Publishing) -> Router {
 }
 
 async fn publish(
-    State(control): State<Publishing>,
+    State(control): State<PublishService>,
     caller: Caller,
     Params(query): Params<PublishQuery>,
     body: Body,
-) -> Answer<PublishAnswer> {
+) -> ApiResult<PublishResponse> {
     let _permit = control.uploads.permit()?;
     let document_bytes_max = usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX);
     let plan_bytes_max = if query.plan_bytes.is_some() { PLAN_FILE_BYTES_MAX } else { 0 };
@@ -64,7 +64,11 @@ async fn publish(
 }
 
 /// Confirms the withdrawals that are pending because a single publish caused many of them.
-async fn confirm(State(control): State<Publishing>, caller: Caller, body: Body) -> Answer<ConfirmWithdrawalsResponse> {
+async fn confirm(
+    State(control): State<PublishService>,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<ConfirmWithdrawalsResponse> {
     let ConfirmWithdrawalsRequest { dry_run } = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.person()?;
     let withdrawals = &control.withdrawals;
@@ -77,7 +81,7 @@ async fn confirm(State(control): State<Publishing>, caller: Caller, body: Body) 
 }
 
 /// Lifts restrictions on stored STIX documents that no stored object imposes any more.
-async fn reassess(State(control): State<Publishing>, caller: Caller, body: Body) -> Answer<Reassessment> {
+async fn reassess(State(control): State<PublishService>, caller: Caller, body: Body) -> ApiResult<Reassessment> {
     let ReassessRequest { objects, all, dry_run } = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.person()?;
     if all != objects.is_empty() {
@@ -94,14 +98,14 @@ async fn reassess(State(control): State<Publishing>, caller: Caller, body: Body)
     Ok(Json(result?))
 }
 
-impl Publishing {
+impl PublishService {
     /// Publishes a document for a caller of the control API.
     pub async fn publish(
         &self,
         caller: Caller,
         body: Vec<u8>,
         query: PublishQuery,
-    ) -> Result<PublishAnswer, ServiceError> {
+    ) -> Result<PublishResponse, ServiceError> {
         self.publisher.publish_file(caller.uid, body, query).await
     }
 }

@@ -3,12 +3,12 @@
 use cresset_api::Table;
 use cresset_api::output::affected::list;
 use cresset_api::output::counted;
-use cresset_hub::publish::response::{HeldObject, HoldAnswer, Reassessment};
+use cresset_hub::publish::response::{HeldObject, HoldResponse, Reassessment};
 use cresset_hub::text::{clean, time};
 
-use super::types::{ConfirmWithdrawalsResponse, HoldsAnswer};
+use super::types::{ConfirmWithdrawalsResponse, HeldPublishList};
 
-pub(crate) fn holds(answer: &HoldsAnswer) -> String {
+pub(crate) fn holds(answer: &HeldPublishList) -> String {
     if answer.holds.is_empty() {
         return "Nothing is on hold.\n".to_owned();
     }
@@ -29,7 +29,7 @@ pub(crate) fn holds(answer: &HoldsAnswer) -> String {
     format!("{}{}", table.render(), refused.collect::<String>())
 }
 
-pub(crate) fn undone(answer: &HoldAnswer) -> String {
+pub(crate) fn undone(answer: &HoldResponse) -> String {
     let names = |out: bool| -> String {
         let objects = answer.objects.iter().filter(|object| object.out == out);
         objects.map(name).collect::<Vec<_>>().join(", ")
@@ -72,9 +72,9 @@ mod tests {
 
     use super::*;
 
-    fn hold(refused: Option<&str>) -> HoldAnswer {
+    fn hold(refused: Option<&str>) -> HoldResponse {
         let object = |uuid: &str, out| HeldObject { uuid: uuid.into(), version: 3, out };
-        HoldAnswer {
+        HoldResponse {
             id: 7,
             since: 1_790_000_000,
             due: 1_790_000_300,
@@ -89,7 +89,7 @@ mod tests {
     fn what_is_on_hold_says_when_it_goes_and_how_to_take_it_back() {
         let text = on_hold(&hold(None));
         assert!(text.contains("in 5 min") && text.contains("`cresset publish undo 7`"), "{text}");
-        let list = holds(&HoldsAnswer { holds: vec![hold(None), hold(Some("the policy changed\nhint: again"))] });
+        let list = holds(&HeldPublishList { holds: vec![hold(None), hold(Some("the policy changed\nhint: again"))] });
         for part in [
             "2026-09-21T14:18:20Z",
             "5f1c2d8e version 3 and 1 more",

@@ -1,6 +1,6 @@
 //! Requests and responses that follow a publish: confirming withdrawals, reassessing objects and cancelling holds.
 
-use cresset_hub::publish::response::HoldAnswer;
+use cresset_hub::publish::response::HoldResponse;
 use serde::{Deserialize, Serialize};
 
 /// `POST /v1/publish/confirm`.
@@ -38,15 +38,15 @@ pub struct ReassessRequest {
 
 /// `GET /v1/holds`: publishes in their hold window.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct HoldsAnswer {
+pub struct HeldPublishList {
     /// Oldest first.
-    pub holds: Vec<HoldAnswer>,
+    pub holds: Vec<HoldResponse>,
 }
 
 /// `POST /v1/holds/undo`.
 #[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
-pub struct UndoRequest {
+pub struct CancelPublishRequest {
     /// Its number in `cresset publish waiting`.
     pub id: u64,
     /// Reason; recorded with your user id.

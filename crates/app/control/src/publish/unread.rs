@@ -2,26 +2,26 @@
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
-use cresset_hub::config::UnreadText;
+use cresset_hub::config::UnreadTextAction;
 use cresset_hub::text::clean;
 
-use crate::documents::Document;
+use crate::documents::ValidatedFile;
 
 /// Whether to hold lists with unrecognised text for review. A dry run only warns, and never prompts.
-pub(crate) fn must_hold(files: &[Document], mode: Option<UnreadText>, dry_run: bool) -> bool {
+pub(crate) fn must_hold(files: &[ValidatedFile], mode: Option<UnreadTextAction>, dry_run: bool) -> bool {
     let is_terminal = io::stdin().is_terminal() && io::stderr().is_terminal();
     let agrees = || dry_run || ask(files, &mut io::stdin().lock(), &mut io::stderr()).unwrap_or(false);
-    files.iter().any(Document::has_unread_text) && decide(mode, is_terminal, agrees)
+    files.iter().any(ValidatedFile::has_unread_text) && decide(mode, is_terminal, agrees)
 }
 
-fn decide(mode: Option<UnreadText>, is_terminal: bool, agrees: impl FnOnce() -> bool) -> bool {
+fn decide(mode: Option<UnreadTextAction>, is_terminal: bool, agrees: impl FnOnce() -> bool) -> bool {
     match mode {
-        None | Some(UnreadText::Ask) if is_terminal => !agrees(),
-        mode => mode.is_some_and(UnreadText::holds_unattended),
+        None | Some(UnreadTextAction::Ask) if is_terminal => !agrees(),
+        mode => mode.is_some_and(UnreadTextAction::holds_unattended),
     }
 }
 
-fn ask(files: &[Document], input: &mut dyn BufRead, output: &mut dyn Write) -> io::Result<bool> {
+fn ask(files: &[ValidatedFile], input: &mut dyn BufRead, output: &mut dyn Write) -> io::Result<bool> {
     writeln!(output, "The hub does not understand this text. It is not shared, but it may restrict the values.")?;
     for file in files.iter().filter(|file| file.has_unread_text()) {
         let Some(layout) = &file.layout else { continue };
@@ -43,11 +43,11 @@ fn ask(files: &[Document], input: &mut dyn BufRead, output: &mut dyn Write) -> i
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::documents::{Documents, FileOptions};
+    use crate::documents::{FileOptions, ValidatedFiles};
 
     #[test]
     fn only_a_terminal_is_asked_and_a_script_is_warned_by_default() {
-        let modes = [None, Some(UnreadText::Ask), Some(UnreadText::Hold), Some(UnreadText::Warn)];
+        let modes = [None, Some(UnreadTextAction::Ask), Some(UnreadTextAction::Hold), Some(UnreadTextAction::Warn)];
         assert_eq!(modes.map(|mode| decide(mode, false, || panic!("asked"))), [false, true, true, false]);
         assert_eq!(modes.map(|mode| decide(mode, true, || true)), [false, false, true, false]);
         assert_eq!(modes.map(|mode| decide(mode, true, || false)), [true, true, true, false]);
@@ -63,7 +63,7 @@ mod tests {
             std::fs::write(&path, format!("{line}\nbad[.]example\n")).unwrap();
             path
         });
-        let mut documents = Documents::check(&paths, &FileOptions::default()).unwrap();
+        let mut documents = ValidatedFiles::check(&paths, &FileOptions::default()).unwrap();
         for (answer, agrees) in [("Y\n", true), ("\n", false), ("", false), ("maybe\n", false)] {
             let mut shown = Vec::new();
             assert_eq!(ask(&documents.files, &mut answer.as_bytes(), &mut shown).unwrap(), agrees);

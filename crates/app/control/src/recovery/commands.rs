@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use cresset_api::client::Client;
-use cresset_api::orders::GateAnswer;
-use cresset_api::{ExitCode, Outcome, Output, Table, files};
+use cresset_api::client::ControlClient;
+use cresset_api::orders::GateResponse;
+use cresset_api::{CommandResult, ExitCode, Output, Table, files};
 use cresset_hub::text::{clean, time};
 
-use super::types::{GateRequest, GenerationAnswer, GenerationReason, GenerationRequest};
+use super::types::{GateRequest, GenerationReason, GenerationRequest, GenerationResponse};
 
 #[derive(Debug, Subcommand)]
 pub enum GateCommand {
@@ -16,13 +16,13 @@ pub enum GateCommand {
     Open(GateRequest),
 }
 
-pub fn open(client: &Client, request: &GateRequest, output: Output) -> Outcome {
-    let answer: GateAnswer = client.post("/v1/gate", request)?;
+pub fn open(client: &ControlClient, request: &GateRequest, output: Output) -> CommandResult {
+    let answer: GateResponse = client.post("/v1/gate", request)?;
     output.print(&answer, gate_text);
     Ok(if answer.open { ExitCode::Ok } else { ExitCode::Pending })
 }
 
-fn gate_text(answer: &GateAnswer) -> String {
+fn gate_text(answer: &GateResponse) -> String {
     let words = answer.words.iter().map(|word| format!("  user {}: {}\n", word.uid, clean(&word.reason)));
     let words: String = words.collect();
     match answer.until {
@@ -43,14 +43,14 @@ pub struct NextGenerationArguments {
     pub(crate) out: PathBuf,
 }
 
-pub fn next(client: &Client, arguments: &NextGenerationArguments, output: Output) -> Outcome {
+pub fn next(client: &ControlClient, arguments: &NextGenerationArguments, output: Output) -> CommandResult {
     let request = GenerationRequest { reason: arguments.reason };
-    let answer: GenerationAnswer = client.post("/v1/generation", &request)?;
+    let answer: GenerationResponse = client.post("/v1/generation", &request)?;
     files::write_hex(&arguments.out, &answer.request)?;
     output.finish(&answer, |answer| text(answer, arguments))
 }
 
-fn text(answer: &GenerationAnswer, arguments: &NextGenerationArguments) -> String {
+fn text(answer: &GenerationResponse, arguments: &NextGenerationArguments) -> String {
     let mut table = Table::new(0);
     table.row(["request", &arguments.out.display().to_string()]);
     table.row(["new log", &format!("{} ({})", answer.origin, answer.log_id)]);

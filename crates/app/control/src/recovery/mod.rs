@@ -10,19 +10,19 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
-use cresset_api::orders::{GateAnswer, GateWord, reason_of};
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
+use cresset_api::orders::{GateResponse, OperatorAttribution, reason_of};
 use cresset_hub::error::ServiceError;
-use cresset_hub::lifecycle::{Lifecycle, succession};
+use cresset_hub::lifecycle::{LifecycleService, succession};
 use cresset_hub::log::status::{self, LogStatus};
-use cresset_hub::log::two_person::{Consent, OperatorApproval};
+use cresset_hub::log::two_person::{OperatorApproval, TwoPersonOutcome};
 use cresset_protocol::log::manifest::{EndReason, LogManifest};
 use data_encoding::HEXLOWER;
 
-use self::types::{GateRequest, GenerationAnswer, GenerationReason, GenerationRequest};
-use crate::log::Logs;
+use self::types::{GateRequest, GenerationReason, GenerationRequest, GenerationResponse};
+use crate::log::LogQueryService;
 
-pub(crate) fn routes(logs: Logs, lifecycle: Arc<Lifecycle>) -> Router {
+pub(crate) fn routes(logs: LogQueryService, lifecycle: Arc<LifecycleService>) -> Router {
     Router::new()
         .route("/v1/gate", post(gate))
         .with_state(logs)
@@ -31,7 +31,11 @@ pub(crate) fn routes(logs: Logs, lifecycle: Arc<Lifecycle>) -> Router {
 }
 
 /// Records one operator's approval to override the start-up check. Signing starts after two approvals.
-async fn gate(State(Logs { log, store }): State<Logs>, caller: Caller, body: Body) -> Answer<GateAnswer> {
+async fn gate(
+    State(LogQueryService { log, store }): State<LogQueryService>,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<GateResponse> {
     let request: GateRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.person()?;
     let can_open = matches!(log.state.standing(), LogStatus::Writer | LogStatus::Unaccounted { .. });
@@ -45,11 +49,12 @@ async fn gate(State(Logs { log, store }): State<Logs>, caller: Caller, body: Bod
     }
     let reason = reason_of(request.reason)?;
     let word = OperatorApproval { uid, about: String::new(), reason, at: log.now() };
-    let wire = |word: &OperatorApproval| GateWord { uid: word.uid, reason: word.reason.clone(), at: word.at.0 };
+    let wire =
+        |word: &OperatorApproval| OperatorAttribution { uid: word.uid, reason: word.reason.clone(), at: word.at.0 };
     let second = wire(&word);
     let answer = match log.state.operators.say(word) {
-        Consent::First { until } => GateAnswer { open: false, words: vec![second], until: Some(until.0) },
-        Consent::Both { first } => GateAnswer { open: true, words: vec![wire(&first), second], until: None },
+        TwoPersonOutcome::First { until } => GateResponse { open: false, words: vec![second], until: Some(until.0) },
+        TwoPersonOutcome::Both { first } => GateResponse { open: true, words: vec![wire(&first), second], until: None },
     };
     let record = serde_json::to_vec(&answer).map_err(ServiceError::internal)?;
     store.policies.put_access(&record)?;
@@ -60,7 +65,7 @@ async fn gate(State(Logs { log, store }): State<Logs>, caller: Caller, body: Bod
     Ok(Json(answer))
 }
 
-async fn generation(State(lifecycle): State<Arc<Lifecycle>>, body: Body) -> Answer<GenerationAnswer> {
+async fn generation(State(lifecycle): State<Arc<LifecycleService>>, body: Body) -> ApiResult<GenerationResponse> {
     let request: GenerationRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let reason = match request.reason {
         GenerationReason::Lost => EndReason::Lost,
@@ -70,7 +75,7 @@ async fn generation(State(lifecycle): State<Arc<Lifecycle>>, body: Body) -> Answ
     };
     let next = succession::request(&lifecycle, &*lifecycle.keys, reason).await;
     let next = next.map_err(ServiceError::internal)?;
-    Ok(Json(GenerationAnswer {
+    Ok(Json(GenerationResponse {
         origin: next.manifest.value().origin.to_string(),
         log_id: LogManifest::log_id(&next.manifest).to_string(),
         continues: next.before.origin.to_string(),

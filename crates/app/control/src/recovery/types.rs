@@ -35,7 +35,7 @@ pub enum GenerationReason {
 
 /// The request for a new log generation, to be sent to the officers.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct GenerationAnswer {
+pub struct GenerationResponse {
     /// Origin of the new log.
     pub origin: String,
     /// Its hexadecimal id.

@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{Client, Query};
-use cresset_api::{CommandError, Outcome, Output, Table, files};
+use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::{CommandError, CommandResult, Output, Table, files};
 use cresset_hub::text::time;
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
 
-use super::types::{KeyKind, RenewalAnswer, RenewalOrder, RevocationAnswer};
+use super::types::{KeyKind, KeyRenewalRequest, KeyRenewalResponse, RevocationResponse};
 
 #[derive(Debug, Subcommand)]
 pub enum CrlCommand {
@@ -38,13 +38,13 @@ pub struct RenewArguments {
     pub(crate) out: PathBuf,
 }
 
-pub fn run(client: &Client, arguments: &RenewArguments, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, arguments: &RenewArguments, output: Output) -> CommandResult {
     let keys = if arguments.certificate_only { Vec::new() } else { arguments.keys.clone() };
     if keys.contains(&KeyKind::Encryption) && arguments.recovery_out.is_none() {
         return Err(CommandError::RecoveryOutMissing);
     }
-    let order = RenewalOrder { keys, at_once: arguments.at_once };
-    let answer: RenewalAnswer = client.post("/v1/renewal", &order)?;
+    let order = KeyRenewalRequest { keys, at_once: arguments.at_once };
+    let answer: KeyRenewalResponse = client.post("/v1/renewal", &order)?;
     // Write the recovery data first, so that no request exists for keys that cannot be recovered.
     if let Some((path, supplement)) = arguments.recovery_out.as_ref().zip(answer.supplement.as_ref()) {
         files::write_hex(path, supplement)?;
@@ -54,11 +54,11 @@ pub fn run(client: &Client, arguments: &RenewArguments, output: Output) -> Outco
 }
 
 /// `cresset crl import`.
-pub fn import_list(client: &Client, file: &Path, output: Output) -> Outcome {
+pub fn import_list(client: &ControlClient, file: &Path, output: Output) -> CommandResult {
     let bytes = files::read(file, REVOCATION_LIST_BYTES_MAX)?;
-    let answer: RevocationAnswer = client.upload("/v1/crl", Query::default(), bytes)?;
+    let answer: RevocationResponse = client.upload("/v1/crl", QueryStringBuilder::default(), bytes)?;
     output.finish(&answer, |answer| {
-        let RevocationAnswer { entries, counting, roster, next_update } = answer;
+        let RevocationResponse { entries, counting, roster, next_update } = answer;
         let overruled = match entries.saturating_sub(*counting) {
             0 => String::new(),
             overruled => format!(
@@ -70,7 +70,7 @@ pub fn import_list(client: &Client, file: &Path, output: Output) -> Outcome {
     })
 }
 
-fn text(answer: &RenewalAnswer, order: &RenewalOrder, arguments: &RenewArguments) -> String {
+fn text(answer: &KeyRenewalResponse, order: &KeyRenewalRequest, arguments: &RenewArguments) -> String {
     let mut table = Table::new(0);
     table.row(["request", &arguments.out.display().to_string()]);
     table.row(["digest", &answer.digest]);

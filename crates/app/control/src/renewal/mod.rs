@@ -9,18 +9,18 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use cresset_api::http::{Answer, REQUEST_BYTES_MAX, blocking, read, read_json};
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, blocking, read, read_json};
 use cresset_hub::error::ServiceError;
-use cresset_hub::lifecycle::Lifecycle;
-use cresset_hub::lifecycle::renewal::request::{Order, make};
+use cresset_hub::lifecycle::LifecycleService;
+use cresset_hub::lifecycle::renewal::request::{RenewalOptions, make};
 use cresset_hub::log::LocalLog;
 use cresset_hub::membership::revocation;
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
 use data_encoding::HEXLOWER;
 
-use self::types::{KeyKind, RenewalAnswer, RenewalOrder, RevocationAnswer};
+use self::types::{KeyKind, KeyRenewalRequest, KeyRenewalResponse, RevocationResponse};
 
-pub(crate) fn routes(log: Arc<LocalLog>, lifecycle: Arc<Lifecycle>) -> Router {
+pub(crate) fn routes(log: Arc<LocalLog>, lifecycle: Arc<LifecycleService>) -> Router {
     Router::new()
         .route("/v1/crl", post(revocation_list))
         .with_state(log)
@@ -28,11 +28,11 @@ pub(crate) fn routes(log: Arc<LocalLog>, lifecycle: Arc<Lifecycle>) -> Router {
         .with_state(lifecycle)
 }
 
-async fn revocation_list(State(log): State<Arc<LocalLog>>, body: Body) -> Answer<RevocationAnswer> {
+async fn revocation_list(State(log): State<Arc<LocalLog>>, body: Body) -> ApiResult<RevocationResponse> {
     let list = read(body, REVOCATION_LIST_BYTES_MAX).await?;
     let work = move || revocation::take_in(&log.membership, &list, log.now()).map_err(ServiceError::integrity);
     let taken = blocking(work).await?;
-    Ok(Json(RevocationAnswer {
+    Ok(Json(RevocationResponse {
         entries: taken.list.entries.len(),
         counting: taken.counting,
         roster: taken.roster.0,
@@ -41,10 +41,10 @@ async fn revocation_list(State(log): State<Arc<LocalLog>>, body: Body) -> Answer
 }
 
 /// Generates new keys, and the request that asks the officers to add them to the roster.
-async fn renewal(State(lifecycle): State<Arc<Lifecycle>>, body: Body) -> Answer<RenewalAnswer> {
-    let order: RenewalOrder = read_json(body, REQUEST_BYTES_MAX).await?;
+async fn renewal(State(lifecycle): State<Arc<LifecycleService>>, body: Body) -> ApiResult<KeyRenewalResponse> {
+    let order: KeyRenewalRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let wants = |kind: KeyKind| order.keys.contains(&kind);
-    let order = Order {
+    let order = RenewalOptions {
         log: wants(KeyKind::Log),
         encryption: wants(KeyKind::Encryption),
         tls: wants(KeyKind::Tls),
@@ -52,7 +52,7 @@ async fn renewal(State(lifecycle): State<Arc<Lifecycle>>, body: Body) -> Answer<
         at_once: order.at_once,
     };
     let made = blocking(move || make(&lifecycle, &order).map_err(ServiceError::internal)).await?;
-    Ok(Json(RenewalAnswer {
+    Ok(Json(KeyRenewalResponse {
         log_keys: made.log_keys,
         tls_key: made.tls_key,
         authentication_key: made.authentication_key,

@@ -19,14 +19,14 @@ pub enum KeyKind {
 /// `POST /v1/renewal` makes the request for new keys and a new certificate.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct RenewalOrder {
+pub struct KeyRenewalRequest {
     /// The keys to replace. If empty, only a new certificate is requested.
     pub keys: Vec<KeyKind>,
     /// Use the new encryption key as soon as the roster lists it.
     pub at_once: bool,
 }
 
-impl Default for RenewalOrder {
+impl Default for KeyRenewalRequest {
     fn default() -> Self {
         Self { keys: vec![KeyKind::Log, KeyKind::Encryption], at_once: false }
     }
@@ -34,7 +34,7 @@ impl Default for RenewalOrder {
 
 /// The renewal request, to be sent to the officers.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct RenewalAnswer {
+pub struct KeyRenewalResponse {
     /// Whether new log keys are asked for.
     pub log_keys: bool,
     /// Whether a new TLS key is asked for.
@@ -54,7 +54,7 @@ pub struct RenewalAnswer {
 
 /// The response of `POST /v1/crl`, which imports the issuing CA's revocation list.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct RevocationAnswer {
+pub struct RevocationResponse {
     /// Number of revoked certificates.
     pub entries: usize,
     /// Number of revocations in effect. A roster signed after a revocation overrides it.

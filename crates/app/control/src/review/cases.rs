@@ -6,48 +6,50 @@ use cresset_hub::access::ObjectHandle;
 use cresset_hub::catalog::stored_view;
 use cresset_hub::error::ServiceError;
 use cresset_hub::ingest::{contradiction, format_error, refusal};
-use cresset_hub::review::{self, Case, OwnCase, ReceivedCase, by_source};
+use cresset_hub::review::{self, LocalReviewCase, ReceivedCase, ReviewQueueCase, by_source};
 use cresset_hub::{publish, sightings};
 use cresset_interop::attachment::without_key;
 use cresset_interop::intake::StatedLabel;
-use cresset_interop::{Format, Parsed, Warning};
+use cresset_interop::{Format, ParsedObject, Warning};
 use cresset_protocol::codec;
 use cresset_protocol::limits::SHARE_BYTES_MAX;
-use cresset_protocol::log::slot::{LeafRef, Outcome, Statement};
+use cresset_protocol::log::slot::{LeafRef, ReceiptOutcome, SlotStatement};
 use cresset_protocol::object::cti::{Attribute, CtiObject, Unit};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::objects::ObjectStatus;
-use cresset_provenance::queues::{Queue, QueueNumber, Ruling};
+use cresset_provenance::queues::{HeldObjectDecision, Queue, QueueNumber};
 
-use super::Reviews;
-use super::types::{CaseAnswer, CaseSummary, CaseUnit, HeldAnswer, ReviewAnswer, ReviewOrder};
+use super::ReviewService;
+use super::types::{
+    CaseSummary, CaseUnit, HeldContentResponse, ReviewCaseResponse, ReviewDecisionRequest, ReviewListResponse,
+};
 use crate::objects::label;
 
-struct Details {
+struct ReviewCaseDetails {
     native: Vec<u8>,
     units: Vec<CaseUnit>,
     advice: Vec<String>,
 }
 
-impl Reviews {
+impl ReviewService {
     /// Lists all review cases.
-    pub fn review(&self) -> Result<ReviewAnswer, ServiceError> {
+    pub fn review(&self) -> Result<ReviewListResponse, ServiceError> {
         let cases = review::cases(&self.review)?;
-        Ok(ReviewAnswer { cases: cases.iter().map(|(number, case)| self.case_summary(*number, case)).collect() })
+        Ok(ReviewListResponse { cases: cases.iter().map(|(number, case)| self.case_summary(*number, case)).collect() })
     }
 
     /// One case with its document.
-    pub fn case(&self, id: u64) -> Result<CaseAnswer, ServiceError> {
+    pub fn case(&self, id: u64) -> Result<ReviewCaseResponse, ServiceError> {
         let (number, case) = self.find_case(id)?;
-        let Details { native, units, advice } = match &case {
-            Case::Received(received) => self.received_details(id, received)?,
-            Case::Own(own) => {
+        let ReviewCaseDetails { native, units, advice } = match &case {
+            ReviewQueueCase::Received(received) => self.received_details(id, received)?,
+            ReviewQueueCase::Own(own) => {
                 let native = self.document(number)?;
                 let format = self.publisher.format(own.order.media_type.as_deref());
                 let parsed = publish::read_with_warnings(&self.publisher, format, &native)?;
-                Details {
+                ReviewCaseDetails {
                     units: asked_units(format.schema(), own, &parsed.object),
                     advice: own_advice(format, id, own, &parsed, &native),
                     native,
@@ -55,47 +57,47 @@ impl Reviews {
             }
         };
         let native = serde_json::from_slice(&native).map_err(ServiceError::internal)?;
-        Ok(CaseAnswer { summary: self.case_summary(number, &case), units, native, advice })
+        Ok(ReviewCaseResponse { summary: self.case_summary(number, &case), units, native, advice })
     }
 
     /// Releases or drops a case.
-    pub fn decide_case(&self, caller: Caller, order: ReviewOrder) -> Result<CaseSummary, ServiceError> {
+    pub fn decide_case(&self, caller: Caller, order: ReviewDecisionRequest) -> Result<CaseSummary, ServiceError> {
         let uid = caller.person()?;
         let (id, reason, ruling) = match order {
-            ReviewOrder::Release { id, reason } => (id, reason_of(reason)?, Ruling::Admit),
-            ReviewOrder::Drop { id, reason } => (id, reason_of(reason)?, Ruling::Drop),
+            ReviewDecisionRequest::Release { id, reason } => (id, reason_of(reason)?, HeldObjectDecision::Admit),
+            ReviewDecisionRequest::Drop { id, reason } => (id, reason_of(reason)?, HeldObjectDecision::Drop),
         };
         // The lock prevents a concurrent decision, and the arrival of another version of the object.
         let _turn = self.ingest.intake.lock();
         let (number, case) = self.find_case(id)?;
         match (&case, ruling) {
-            (Case::Received(received), ruling) => self.rule_on(number, received, ruling)?,
-            (Case::Own(own), Ruling::Drop) => {
+            (ReviewQueueCase::Received(received), ruling) => self.rule_on(number, received, ruling)?,
+            (ReviewQueueCase::Own(own), HeldObjectDecision::Drop) => {
                 review::settle(&self.review, &own.uuid, own.version)?;
                 self.store.queues.remove(Queue::Review, &[number])?;
             }
-            (Case::Own(_), Ruling::Admit) => {
+            (ReviewQueueCase::Own(_), HeldObjectDecision::Admit) => {
                 return Err(ServiceError::usage(
                     "this hub's own objects are released by answering their open questions",
                 )
                 .hint(format!("`cresset review show {id}` lists the open questions")));
             }
         }
-        let word = if ruling == Ruling::Admit { "release" } else { "drop" };
+        let word = if ruling == HeldObjectDecision::Admit { "release" } else { "drop" };
         self.record_case(uid, reason, word, &case);
         Ok(self.case_summary(number, &case))
     }
 
     /// Summarises, by source, the content that is held for a missing or unclear label.
-    pub fn held(&self) -> Result<HeldAnswer, ServiceError> {
+    pub fn held(&self) -> Result<HeldContentResponse, ServiceError> {
         let cases = review::cases(&self.review)?.into_iter();
-        let own: Vec<OwnCase> = cases
+        let own: Vec<LocalReviewCase> = cases
             .filter_map(|(_, case)| match case {
-                Case::Own(own) => Some(own),
-                Case::Received(_) => None,
+                ReviewQueueCase::Own(own) => Some(own),
+                ReviewQueueCase::Received(_) => None,
             })
             .collect();
-        Ok(HeldAnswer { sources: by_source(&own) })
+        Ok(HeldContentResponse { sources: by_source(&own) })
     }
 
     pub(crate) fn review_warning(&self) -> Option<String> {
@@ -117,13 +119,13 @@ impl Reviews {
         counts.map(|(code, count)| (code.to_owned(), count)).collect()
     }
 
-    pub fn find_case(&self, id: u64) -> Result<(QueueNumber, Case), ServiceError> {
+    pub fn find_case(&self, id: u64) -> Result<(QueueNumber, ReviewQueueCase), ServiceError> {
         let number = QueueNumber(id);
         let entry = self.store.queues.entry(Queue::Review, number)?.ok_or_else(|| {
             ServiceError::not_found_text(format!("there is no review item {id}"))
                 .hint("`cresset review list` shows the waiting items")
         })?;
-        Ok((number, Case::from_bytes(&entry).map_err(ServiceError::integrity)?))
+        Ok((number, ReviewQueueCase::from_bytes(&entry).map_err(ServiceError::integrity)?))
     }
 
     /// The held object of a case, for a `Reader` to decide on.
@@ -136,8 +138,13 @@ impl Reviews {
         document.map(|document| document.to_vec()).ok_or_else(|| ServiceError::not_found("its document"))
     }
 
-    fn rule_on(&self, number: QueueNumber, case: &ReceivedCase, ruling: Ruling) -> Result<(), ServiceError> {
-        if ruling == Ruling::Admit {
+    fn rule_on(
+        &self,
+        number: QueueNumber,
+        case: &ReceivedCase,
+        ruling: HeldObjectDecision,
+    ) -> Result<(), ServiceError> {
+        if ruling == HeldObjectDecision::Admit {
             self.check_release(case)?;
             self.take_sightings(case)?;
         }
@@ -145,12 +152,12 @@ impl Reviews {
         let index = case.object.index;
         let target = LeafRef { log, index, leaf: self.store.logs.entry(&log, index)?.leaf.hash() };
         let (outcome, reason) = match ruling {
-            Ruling::Admit => (Outcome::Admitted, None),
-            Ruling::Drop => (Outcome::RefusedByPolicy, Some(case.reason.code().to_owned())),
+            HeldObjectDecision::Admit => (ReceiptOutcome::Admitted, None),
+            HeldObjectDecision::Drop => (ReceiptOutcome::RefusedByPolicy, Some(case.reason.code().to_owned())),
         };
-        let statement = codec::encode(&Statement::Receive { target, outcome, at: self.log.now(), reason });
+        let statement = codec::encode(&SlotStatement::Receive { target, outcome, at: self.log.now(), reason });
         self.store.queues.rule_on(number, &case.object, ruling, &statement)?;
-        if ruling == Ruling::Admit {
+        if ruling == HeldObjectDecision::Admit {
             self.ingest.received.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         }
         Ok(())
@@ -192,7 +199,7 @@ impl Reviews {
         stored_view::open(&self.catalog, &case.object)?.ok_or_else(|| ServiceError::not_found("the object"))
     }
 
-    fn received_details(&self, id: u64, case: &ReceivedCase) -> Result<Details, ServiceError> {
+    fn received_details(&self, id: u64, case: &ReceivedCase) -> Result<ReviewCaseDetails, ServiceError> {
         let view = self.stored(case)?;
         let schema = self.catalog.formats.schema(&view.share().media_type);
         let mut advice = match case.reason.remedy() {
@@ -202,14 +209,14 @@ impl Reviews {
         advice.push(format!("`cresset review drop {id} --reason ...` destroys it and tells its owner"));
         // If this program version cannot rebuild the document, show only its units.
         let native = self.catalog.formats.rebuild(&view).unwrap_or_else(|_| b"null".to_vec());
-        Ok(Details { native, units: received_units(schema, view, case.reason.code()), advice })
+        Ok(ReviewCaseDetails { native, units: received_units(schema, view, case.reason.code()), advice })
     }
 
-    fn case_summary(&self, number: QueueNumber, case: &Case) -> CaseSummary {
+    fn case_summary(&self, number: QueueNumber, case: &ReviewQueueCase) -> CaseSummary {
         let due = review::due(&self.review, case);
         let (uuid, version) = case.object();
         let (kind, title, source, reason, words, units) = match case {
-            Case::Received(received) => {
+            ReviewQueueCase::Received(received) => {
                 let record = self.store.objects.object(&received.object).ok().flatten();
                 let held = record.filter(|record| record.standing != ObjectStatus::Dropped);
                 let snapshot = self.log.membership.snapshot();
@@ -225,7 +232,7 @@ impl Reviews {
                     held.map_or(0, |record| record.units),
                 )
             }
-            Case::Own(own) => {
+            ReviewQueueCase::Own(own) => {
                 let rules: Vec<&str> = own.questions.iter().map(|question| question.rule.as_str()).collect();
                 let words: Vec<&str> = own.questions.iter().map(|question| question.words.as_str()).collect();
                 let units = own.units().len() as u64;
@@ -248,14 +255,14 @@ impl Reviews {
         }
     }
 
-    pub(crate) fn record_case(&self, uid: u32, reason: String, word: &str, case: &Case) {
+    pub(crate) fn record_case(&self, uid: u32, reason: String, word: &str, case: &ReviewQueueCase) {
         let (uuid, version) = case.object();
         let order = format!("review: {word} {} version {version}", uuid.hyphenated());
         self.orders.note(uid, order, reason);
     }
 }
 
-fn asked_units(schema: &dyn Schema, own: &OwnCase, object: &CtiObject) -> Vec<CaseUnit> {
+fn asked_units(schema: &dyn Schema, own: &LocalReviewCase, object: &CtiObject) -> Vec<CaseUnit> {
     let asked = own.questions.iter().flat_map(|question| {
         object.units.numbered(&question.units).map(|(position, unit)| CaseUnit {
             unit: label(position as usize, &unit),
@@ -266,7 +273,13 @@ fn asked_units(schema: &dyn Schema, own: &OwnCase, object: &CtiObject) -> Vec<Ca
     asked.collect()
 }
 
-fn own_advice(format: &dyn Format, id: u64, own: &OwnCase, parsed: &Parsed, native: &[u8]) -> Vec<String> {
+fn own_advice(
+    format: &dyn Format,
+    id: u64,
+    own: &LocalReviewCase,
+    parsed: &ParsedObject,
+    native: &[u8],
+) -> Vec<String> {
     let object = &parsed.object;
     let is_unlabelled = |unit: &Unit| unit.marking.tlp_is_default;
     let is_unread = |unit: &Unit| unit.marking.held.is_some();
@@ -323,7 +336,7 @@ fn received_units(schema: &dyn Schema, view: VerifiedView, rule: &str) -> Vec<Ca
 
 #[cfg(test)]
 mod tests {
-    use cresset_interop::attachment::{AttachmentFormat, ContentKey, Description, Manifest};
+    use cresset_interop::attachment::{AttachmentDescription, AttachmentFormat, ContentKey, Manifest};
     use cresset_protocol::ids::ObjectUuid;
     use cresset_protocol::object::attribute_tree::AttributeSeed;
     use cresset_protocol::object::marking::Tlp;
@@ -333,11 +346,11 @@ mod tests {
 
     #[test]
     fn a_held_manifest_is_shown_without_its_key() {
-        let description = Description {
+        let description = AttachmentDescription {
             title: "Cable 2 from above".into(),
             name: "cable2.tif".into(),
             media_type: "image/tiff".into(),
-            ..Description::default()
+            ..AttachmentDescription::default()
         };
         let manifest = Manifest {
             id: ObjectUuid([1; 16]),

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use cresset_api::client::Client;
-use cresset_api::{CommandError, ExitCode, Outcome, Output, files};
+use cresset_api::client::ControlClient;
+use cresset_api::{CommandError, CommandResult, ExitCode, Output, files};
 
 use super::text;
-use super::types::{AnswerRequest, AnsweredCase, CaseSummary, ReviewOrder};
+use super::types::{AnsweredCase, CaseSummary, ReviewAnswerRequest, ReviewDecisionRequest};
 
 #[derive(Debug, Subcommand)]
 pub enum ReviewCommand {
@@ -19,7 +19,7 @@ pub enum ReviewCommand {
         id: u64,
     },
     #[command(flatten)]
-    Order(ReviewOrder),
+    Order(ReviewDecisionRequest),
     /// Supply a missing label or role for your own object, or dismiss a false alarm, and publish the new version.
     Answer(ReviewAnswerArguments),
 }
@@ -28,32 +28,34 @@ pub enum ReviewCommand {
 #[command(group = clap::ArgGroup::new("answer").required(true).multiple(true).args(["label", "role", "distribution", "false_alarm"]))]
 pub struct ReviewAnswerArguments {
     #[command(flatten)]
-    pub(crate) request: AnswerRequest,
+    pub(crate) request: ReviewAnswerRequest,
     /// Write the corrected document instead of publishing it.
     #[arg(long, short, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
 }
 
-pub fn run(client: &Client, command: &ReviewCommand, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, command: &ReviewCommand, output: Output) -> CommandResult {
     let (order, words) = match command {
         ReviewCommand::List => return output.finish(&client.get("/v1/review")?, text::list),
         ReviewCommand::Show { id } => return output.finish(&client.get(&format!("/v1/review/{id}"))?, text::case),
         ReviewCommand::Answer(arguments) => return answer(client, arguments, output),
-        ReviewCommand::Order(order @ ReviewOrder::Release { .. }) => {
+        ReviewCommand::Order(order @ ReviewDecisionRequest::Release { .. }) => {
             (order, "It is served from now on, and its owner is told.")
         }
-        ReviewCommand::Order(order @ ReviewOrder::Drop { .. }) => (order, "It is removed from the review queue."),
+        ReviewCommand::Order(order @ ReviewDecisionRequest::Drop { .. }) => {
+            (order, "It is removed from the review queue.")
+        }
     };
     let case: CaseSummary = client.post("/v1/review", order)?;
     output.finish(&case, |case| text::decided(case, words))
 }
 
-pub fn held(client: &Client, output: Output) -> Outcome {
+pub fn held(client: &ControlClient, output: Output) -> CommandResult {
     output.finish(&client.get("/v1/held")?, text::held)
 }
 
-fn answer(client: &Client, arguments: &ReviewAnswerArguments, output: Output) -> Outcome {
-    let request = AnswerRequest { document: arguments.out.is_some(), ..arguments.request.clone() };
+fn answer(client: &ControlClient, arguments: &ReviewAnswerArguments, output: Output) -> CommandResult {
+    let request = ReviewAnswerRequest { document: arguments.out.is_some(), ..arguments.request.clone() };
     let answer: AnsweredCase = client.post("/v1/review/answer", &request)?;
     if let Some(path) = &arguments.out {
         let document = answer.document.as_ref().ok_or(CommandError::BadAnswer)?;

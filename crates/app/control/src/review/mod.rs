@@ -13,30 +13,30 @@ use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
-use cresset_api::orders::Orders;
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
+use cresset_api::orders::OperatorActionLog;
 use cresset_hub::catalog::Catalog;
-use cresset_hub::ingest::Ingest;
+use cresset_hub::ingest::IngestService;
 use cresset_hub::log::LocalLog;
 use cresset_hub::publish::Publisher;
 use cresset_hub::review::ReviewQueue;
 use cresset_provenance::Store;
 
-use self::types::{AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer};
+use self::types::{AnsweredCase, CaseSummary, HeldContentResponse, ReviewCaseResponse, ReviewListResponse};
 
 /// Lists and resolves review cases.
 #[derive(Clone)]
-pub struct Reviews {
+pub struct ReviewService {
     pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
     pub(super) catalog: Arc<Catalog>,
     pub(super) review: Arc<ReviewQueue>,
     pub(super) publisher: Arc<Publisher>,
-    pub(super) ingest: Arc<Ingest>,
-    pub(super) orders: Orders,
+    pub(super) ingest: Arc<IngestService>,
+    pub(super) orders: OperatorActionLog,
 }
 
-pub(crate) fn routes(reviews: Reviews) -> Router {
+pub(crate) fn routes(reviews: ReviewService) -> Router {
     Router::new()
         .route("/v1/review", get(list).post(order))
         .route("/v1/review/{id}", get(show))
@@ -45,23 +45,23 @@ pub(crate) fn routes(reviews: Reviews) -> Router {
         .with_state(reviews)
 }
 
-async fn list(State(control): State<Reviews>) -> Answer<ReviewAnswer> {
+async fn list(State(control): State<ReviewService>) -> ApiResult<ReviewListResponse> {
     Ok(Json(control.review()?))
 }
 
-async fn show(State(control): State<Reviews>, Path(id): Path<u64>) -> Answer<CaseAnswer> {
+async fn show(State(control): State<ReviewService>, Path(id): Path<u64>) -> ApiResult<ReviewCaseResponse> {
     Ok(Json(control.case(id)?))
 }
 
-async fn order(State(control): State<Reviews>, caller: Caller, body: Body) -> Answer<CaseSummary> {
+async fn order(State(control): State<ReviewService>, caller: Caller, body: Body) -> ApiResult<CaseSummary> {
     let order = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(tokio::task::block_in_place(|| control.decide_case(caller, order))?))
 }
 
-async fn answer(State(control): State<Reviews>, caller: Caller, body: Body) -> Answer<AnsweredCase> {
+async fn answer(State(control): State<ReviewService>, caller: Caller, body: Body) -> ApiResult<AnsweredCase> {
     Ok(Json(control.answer_case(caller, read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
-async fn held(State(control): State<Reviews>) -> Answer<HeldAnswer> {
+async fn held(State(control): State<ReviewService>) -> ApiResult<HeldContentResponse> {
     Ok(Json(control.held()?))
 }

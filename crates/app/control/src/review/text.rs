@@ -4,10 +4,10 @@ use cresset_api::Table;
 use cresset_api::output::publish;
 use cresset_hub::text::{clean, span, time};
 
-use super::types::{AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer};
+use super::types::{AnsweredCase, CaseSummary, HeldContentResponse, ReviewCaseResponse, ReviewListResponse};
 
 /// Renders the list of review cases.
-pub fn list(answer: &ReviewAnswer) -> String {
+pub fn list(answer: &ReviewListResponse) -> String {
     if answer.cases.is_empty() {
         return "Nothing waits for review.\n".to_owned();
     }
@@ -29,7 +29,7 @@ fn from(case: &CaseSummary) -> String {
     }
 }
 
-pub(crate) fn case(answer: &CaseAnswer) -> String {
+pub(crate) fn case(answer: &ReviewCaseResponse) -> String {
     let summary = &answer.summary;
     let mut facts = Table::new(0);
     facts.row(["object", &format!("{} version {}", summary.uuid, summary.version)]);
@@ -66,7 +66,7 @@ pub(crate) fn answered(answer: &AnsweredCase) -> String {
 }
 
 /// Renders the content that is held for a missing or unclear label.
-pub fn held(answer: &HeldAnswer) -> String {
+pub fn held(answer: &HeldContentResponse) -> String {
     if answer.sources.is_empty() {
         return "Nothing is held only because it is unlabelled or unclear.\n".to_owned();
     }
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn the_list_shows_the_clock_and_no_foreign_control_characters() {
-        let text = list(&ReviewAnswer { cases: vec![summary(false), summary(true)] });
+        let text = list(&ReviewListResponse { cases: vec![summary(false), summary(true)] });
         assert!(
             text.contains("2026-09-22T14:13:20Z") && text.contains("OVERDUE") && text.contains("own (CSIRT)"),
             "{text}"

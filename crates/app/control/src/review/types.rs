@@ -1,12 +1,12 @@
 //! The review queue.
 
-use cresset_hub::publish::response::{PublishAnswer, UnitLabel};
+use cresset_hub::publish::response::{PublishResponse, UnitLabel};
 use cresset_hub::review::HeldSource;
 use serde::{Deserialize, Serialize};
 
 /// `GET /v1/review`: all open review cases.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ReviewAnswer {
+pub struct ReviewListResponse {
     /// Oldest first.
     pub cases: Vec<CaseSummary>,
 }
@@ -42,7 +42,7 @@ pub struct CaseSummary {
 
 /// `GET /v1/review/{id}`: one case with all that a person needs to decide.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct CaseAnswer {
+pub struct ReviewCaseResponse {
     /// Summary.
     pub summary: CaseSummary,
     /// The held units.
@@ -67,7 +67,7 @@ pub struct CaseUnit {
 /// `POST /v1/review`: a reviewer's decision.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, clap::Subcommand)]
 #[serde(tag = "order", rename_all = "kebab-case", deny_unknown_fields)]
-pub enum ReviewOrder {
+pub enum ReviewDecisionRequest {
     /// Accept another hub's object unchanged.
     Release {
         /// Its number in `cresset review list`.
@@ -90,7 +90,7 @@ pub enum ReviewOrder {
 /// published with the same addressing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
-pub struct AnswerRequest {
+pub struct ReviewAnswerRequest {
     /// Its number in `cresset review list`.
     pub id: u64,
     /// TLP for content whose label is missing or unreadable, or whose text may restrict it: clear, green, amber, amber+strict, red.
@@ -132,12 +132,12 @@ pub struct AnsweredCase {
     pub document: Option<String>,
     /// The next version as it was published.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub published: Option<PublishAnswer>,
+    pub published: Option<PublishResponse>,
 }
 
 /// `GET /v1/held`: this hub's content that is held for a missing or unclear label.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct HeldAnswer {
+pub struct HeldContentResponse {
     /// By organisation, the one with most units first.
     pub sources: Vec<HeldSource>,
 }

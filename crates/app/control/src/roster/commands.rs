@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{Client, Query};
-use cresset_api::{ExitCode, Outcome, Output, files};
+use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::{CommandResult, ExitCode, Output, files};
 use cresset_hub::text::time;
 use cresset_protocol::limits::ROSTER_BYTES_MAX;
 
 use super::text;
-use super::types::ConsentAnswer;
+use super::types::ConsentResponse;
 
 #[derive(Debug, Subcommand)]
 pub enum RosterCommand {
@@ -22,9 +22,9 @@ pub enum RosterCommand {
     Consent(RosterConsentArguments),
 }
 
-pub fn import(client: &Client, file: &Path, output: Output) -> Outcome {
+pub fn import(client: &ControlClient, file: &Path, output: Output) -> CommandResult {
     let bytes = files::read(file, cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX)?;
-    output.finish(&client.upload("/v1/roster", Query::default(), bytes)?, text::roster)
+    output.finish(&client.upload("/v1/roster", QueryStringBuilder::default(), bytes)?, text::roster)
 }
 
 #[derive(Debug, Args)]
@@ -39,10 +39,10 @@ pub struct RosterConsentArguments {
     pub(crate) out: PathBuf,
 }
 
-pub fn consent(client: &Client, arguments: &RosterConsentArguments, output: Output) -> Outcome {
+pub fn consent(client: &ControlClient, arguments: &RosterConsentArguments, output: Output) -> CommandResult {
     let body = files::read(&arguments.body, ROSTER_BYTES_MAX)?;
-    let query = Query::default().with("digest", Some(&arguments.digest));
-    let answer: ConsentAnswer = client.upload("/v1/roster/consent", query, body)?;
+    let query = QueryStringBuilder::default().with("digest", Some(&arguments.digest));
+    let answer: ConsentResponse = client.upload("/v1/roster/consent", query, body)?;
     let Some(logged) = &answer.logged else {
         output.print(&answer, |answer| {
             format!(

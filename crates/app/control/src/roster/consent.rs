@@ -5,13 +5,13 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, Params, blocking, read};
-use cresset_api::orders::{GateWord, OrderRecord};
+use cresset_api::http::{ApiResult, Params, blocking, read};
+use cresset_api::orders::{OperatorActionRecord, OperatorAttribution};
 use cresset_crypto::Verifier;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::records::LeafMaker;
-use cresset_hub::log::two_person::{Consent as Said, OperatorApproval};
+use cresset_hub::log::two_person::{OperatorApproval, TwoPersonOutcome as Said};
 use cresset_protocol::ids::{Binding, LeafIndex, RosterDigest, RosterVersion};
 use cresset_protocol::limits::ROSTER_BYTES_MAX;
 use cresset_protocol::log::kinds::KindTag;
@@ -22,31 +22,31 @@ use cresset_protocol::suite::Suite;
 use cresset_protocol::{codec, domain};
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::own_log::PublishKey;
-use cresset_provenance::{AppendAnswer, NewLeaf};
+use cresset_provenance::{AppendResponse, NewLeaf};
 use data_encoding::HEXLOWER;
 
-use super::types::{ConsentAnswer, ConsentQuery, LoggedConsent};
-use crate::log::Logs;
+use super::types::{ConsentQuery, ConsentResponse, LoggedConsent};
+use crate::log::LogQueryService;
 
-pub(crate) fn routes(logs: Logs) -> Router {
+pub(crate) fn routes(logs: LogQueryService) -> Router {
     Router::new().route("/v1/roster/consent", post(consent)).with_state(logs)
 }
 
 /// Logs this hub's consent to a roster once two operators have approved it, and returns the proof for the officers. Idempotent.
 async fn consent(
-    State(logs): State<Logs>,
+    State(logs): State<LogQueryService>,
     caller: Caller,
     Params(query): Params<ConsentQuery>,
     body: Body,
-) -> Answer<ConsentAnswer> {
+) -> ApiResult<ConsentResponse> {
     let log = &logs.log;
     let body = read(body, ROSTER_BYTES_MAX).await?;
     let uid = caller.person()?;
     let (version, successor) = check(log, &query.digest, &body)?;
     let answer = say(log, uid, version, successor);
-    let by = GateWord { uid, reason: format!("digest {successor}"), at: log.now().0 };
+    let by = OperatorAttribution { uid, reason: format!("digest {successor}"), at: log.now().0 };
     let order = format!("agree to roster version {version} without the old quorum");
-    let record = serde_json::to_vec(&OrderRecord { order, by });
+    let record = serde_json::to_vec(&OperatorActionRecord { order, by });
     let record = record.map_err(ServiceError::internal)?;
     logs.store.policies.put_access(&record)?;
     if answer.until.is_some() {
@@ -62,7 +62,7 @@ async fn consent(
                 .hint("the consent is logged, but its proof does not verify yet: if the log keys are about to change, repeat this afterwards")
         })?;
     let logged = LoggedConsent { index: index.0, consent: HEXLOWER.encode(&codec::encode(&consent)) };
-    Ok(Json(ConsentAnswer { logged: Some(logged), ..answer }))
+    Ok(Json(ConsentResponse { logged: Some(logged), ..answer }))
 }
 
 fn check(log: &LocalLog, digest: &str, body: &[u8]) -> Result<(RosterVersion, RosterDigest), ServiceError> {
@@ -85,13 +85,13 @@ fn check(log: &LocalLog, digest: &str, body: &[u8]) -> Result<(RosterVersion, Ro
 }
 
 /// Records one operator's approval. Both approvals must be for the same roster digest.
-fn say(log: &LocalLog, uid: u32, version: RosterVersion, successor: RosterDigest) -> ConsentAnswer {
+fn say(log: &LocalLog, uid: u32, version: RosterVersion, successor: RosterDigest) -> ConsentResponse {
     let word = OperatorApproval { uid, about: successor.to_string(), reason: String::new(), at: log.now() };
     let (users, until) = match log.state.consenting.say(word) {
         Said::First { until } => (vec![uid], Some(until.0)),
         Said::Both { first } => (vec![first.uid, uid], None),
     };
-    ConsentAnswer { version: version.0, digest: successor.to_string(), users, until, logged: None }
+    ConsentResponse { version: version.0, digest: successor.to_string(), users, until, logged: None }
 }
 
 fn agree(log: &LocalLog, successor: RosterDigest) -> Result<LeafIndex, ServiceError> {
@@ -107,8 +107,8 @@ fn agree(log: &LocalLog, successor: RosterDigest) -> Result<LeafIndex, ServiceEr
     let leaf = maker.public(&share, Binding([0; 32])).map_err(ServiceError::internal)?;
     let key = PublishKey(domain::LOG.digest(&[b"consent", log.id.as_bytes(), successor.as_bytes()]));
     match log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Urgent) {
-        AppendAnswer::Signed { first, .. } | AppendAnswer::Repeated { first: Some(first) } => Ok(first),
-        AppendAnswer::Refused(error) => Err(ServiceError::from(&*error)),
+        AppendResponse::Signed { first, .. } | AppendResponse::Repeated { first: Some(first) } => Ok(first),
+        AppendResponse::Refused(error) => Err(ServiceError::from(&*error)),
         _ => Err(ServiceError::busy()),
     }
 }

@@ -11,39 +11,39 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use cresset_api::http::{Answer, Uploads, read};
+use cresset_api::http::{ApiResult, UploadLimiter, read};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
-use cresset_hub::membership::Block;
+use cresset_hub::membership::HubBlockReason;
 use cresset_policy::PolicyBundle;
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_protocol::membership::RosterFile;
 use cresset_protocol::membership::suspension::SignedSuspension;
 
-use self::types::{RosterAnswer, SuspendedHub};
-use crate::policy::Policies;
+use self::types::{RosterImportResponse, SuspendedHub};
+use crate::policy::PolicyAdminService;
 
 /// Imports files that the officers have issued.
 #[derive(Clone)]
-pub struct Rosters {
+pub struct RosterImportService {
     pub(super) log: Arc<LocalLog>,
-    pub(super) uploads: Uploads,
-    pub(super) policies: Policies,
+    pub(super) uploads: UploadLimiter,
+    pub(super) policies: PolicyAdminService,
 }
 
-pub(crate) fn routes(rosters: Rosters) -> Router {
+pub(crate) fn routes(rosters: RosterImportService) -> Router {
     Router::new().route("/v1/roster", post(roster)).with_state(rosters)
 }
 
-async fn roster(State(control): State<Rosters>, body: Body) -> Answer<RosterAnswer> {
+async fn roster(State(control): State<RosterImportService>, body: Body) -> ApiResult<RosterImportResponse> {
     let _permit = control.uploads.permit()?;
     let bytes = read(body, ROSTER_CHAIN_BYTES_MAX).await?;
     Ok(Json(control.adopt_roster(bytes).await?))
 }
 
-impl Rosters {
+impl RosterImportService {
     /// Imports new roster versions, a suspension, or a consortium policy bundle, depending on the file's content.
-    pub async fn adopt_roster(&self, bytes: Vec<u8>) -> Result<RosterAnswer, ServiceError> {
+    pub async fn adopt_roster(&self, bytes: Vec<u8>) -> Result<RosterImportResponse, ServiceError> {
         let membership = &self.log.membership;
         let now = self.log.now();
         let mut policy = None;
@@ -58,7 +58,7 @@ impl Rosters {
         }
         let snapshot = membership.snapshot();
         let suspended = snapshot.barred.iter().filter_map(|(id, bar)| match (snapshot.roster.hub(id)?, bar) {
-            (hub, Block::Suspended(body)) => Some(SuspendedHub {
+            (hub, HubBlockReason::Suspended(body)) => Some(SuspendedHub {
                 country: hub.country.to_string(),
                 domain: hub.domain.clone(),
                 officer: body.role.clone(),
@@ -67,7 +67,7 @@ impl Rosters {
             }),
             _ => None,
         });
-        Ok(RosterAnswer {
+        Ok(RosterImportResponse {
             version: snapshot.roster.version().0,
             hubs: snapshot.active().len(),
             suspended: suspended.collect(),

@@ -2,10 +2,10 @@
 
 use cresset_hub::text::{clean, time};
 
-use super::types::RosterAnswer;
+use super::types::RosterImportResponse;
 
 /// Renders the result of `cresset roster import`.
-pub fn roster(answer: &RosterAnswer) -> String {
+pub fn roster(answer: &RosterImportResponse) -> String {
     let suspended = answer.suspended.iter().map(|hub| {
         let officer = clean(&hub.officer);
         let until = time(hub.until);

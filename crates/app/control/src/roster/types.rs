@@ -6,7 +6,7 @@ use crate::policy::types::ImportedPolicy;
 
 /// The response of `POST /v1/roster`, which imports a signed roster, a suspension or a policy bundle.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct RosterAnswer {
+pub struct RosterImportResponse {
     /// Version now in force.
     pub version: u64,
     /// Active hubs.
@@ -44,7 +44,7 @@ pub struct ConsentQuery {
 
 /// The state of this hub's consent to a rescue roster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ConsentAnswer {
+pub struct ConsentResponse {
     /// The version of the proposed roster.
     pub version: u64,
     /// Its digest.

@@ -7,76 +7,88 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use cresset_api::http::{Answer, read_json};
+use cresset_api::http::{ApiResult, read_json};
 use cresset_api::reading::account_named;
-use cresset_feeds::{BlockLists, Standing};
+use cresset_feeds::{BlockLists, ListingStatus};
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{AccountId, Marks, ObjectHandle, Output, Principal, Reader};
+use cresset_hub::access::{AccountId, CarriedMarkings, ObjectHandle, OutputTarget, Principal, Reader};
 use cresset_hub::benign::parse_value;
-use cresset_hub::detection::{Detector, SCORE_MAX};
+use cresset_hub::detection::{IndicatorAssessor, SCORE_MAX};
 use cresset_hub::error::ServiceError;
 use cresset_interop::benign::is_checked;
 use cresset_interop::indicator::{Indicator, indicators};
-use cresset_interop::observable::{Observable, Sought};
-use cresset_policy::{Client, ClientKind, Surface};
+use cresset_interop::observable::{Observable, SearchValue};
+use cresset_policy::{Client, ClientKind, ExportSurface};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Pap;
 use cresset_protocol::object::schema::Schema;
 
-use super::types::{Explanation, ListingAnswer, ListingOrder, ReportVerdict, SearchOrder};
-use super::{ORDER_BYTES_MAX, Search};
+use super::types::{
+    BlockListExplainRequest, BlockListExplainResponse, BlockListExplanation, ReportVerdict, ValueSearchRequest,
+};
+use super::{ORDER_BYTES_MAX, ValueSearchService};
 
 const REPORTS_PER_OBJECT_MAX: usize = 20;
 
 /// Explains why values are or are not in the block lists.
 #[derive(Clone)]
-pub struct Listing {
-    pub search: Search,
+pub struct BlockListExplainer {
+    pub search: ValueSearchService,
     pub context: GatewayContext,
     pub block_lists: Arc<BlockLists>,
 }
 
-pub(crate) fn routes(listing: Listing) -> Router {
+pub(crate) fn routes(listing: BlockListExplainer) -> Router {
     Router::new().route("/v1/search/explain", post(explain)).with_state(listing)
 }
 
-async fn explain(State(control): State<Listing>, body: Body) -> Answer<ListingAnswer> {
-    let order: ListingOrder = read_json(body, ORDER_BYTES_MAX).await?;
+async fn explain(State(control): State<BlockListExplainer>, body: Body) -> ApiResult<BlockListExplainResponse> {
+    let order: BlockListExplainRequest = read_json(body, ORDER_BYTES_MAX).await?;
     Ok(Json(tokio::task::block_in_place(|| control.explain(order))?))
 }
 
 /// A stored object's indicators, and which of them an account's block lists may include.
-struct Examined {
+struct ExaminedObject {
     handle: ObjectHandle,
     indicators: Vec<Indicator>,
     served: HashSet<ObjectUuid>,
     served_without_pap: HashSet<ObjectUuid>,
 }
 
-impl Listing {
+impl BlockListExplainer {
     /// Explains each value. Blocks the thread.
-    pub fn explain(&self, order: ListingOrder) -> Result<ListingAnswer, ServiceError> {
+    pub fn explain(&self, order: BlockListExplainRequest) -> Result<BlockListExplainResponse, ServiceError> {
         if order.min_score > SCORE_MAX {
             return Err(ServiceError::usage(format!("a score is a number from 0 to {SCORE_MAX}")));
         }
         let principal = self.principal(order.account.as_deref())?;
-        let found = self.search.search(SearchOrder { values: order.values, limit: order.limit })?.values;
+        let found = self.search.search(ValueSearchRequest { values: order.values, limit: order.limit })?.values;
         let guard = self.context.publisher.benign.guard();
         let request = Arc::new(());
         // Reading TLP:RED would be logged as if the account had done it.
         let reader = self
             .context
             .access
-            .reader(principal, Output::machine(Surface::BlockList, Marks::None), Arc::downgrade(&request))
+            .reader(
+                principal,
+                OutputTarget::machine(ExportSurface::BlockList, CarriedMarkings::None),
+                Arc::downgrade(&request),
+            )
             .without_red();
-        let detector = Detector::new(&reader, &self.context.sightings)?.with_scores().with_min_score(order.min_score);
+        let detector =
+            IndicatorAssessor::new(&reader, &self.context.sightings)?.with_scores().with_min_score(order.min_score);
 
         let mut explanations = Vec::new();
         let mut by_object: BTreeMap<(&str, &str), Vec<usize>> = BTreeMap::new();
         for (number, sought) in found.iter().enumerate() {
             let reason = parse_value(&sought.value).ok().and_then(|value| guard.check(&value));
             let guard = reason.map(|reason| reason.to_string());
-            explanations.push(Explanation { value: sought.value.clone(), listed: false, guard, reports: Vec::new() });
+            explanations.push(BlockListExplanation {
+                value: sought.value.clone(),
+                listed: false,
+                guard,
+                reports: Vec::new(),
+            });
             for summary in sought.objects.iter().map(|object| &object.summary) {
                 by_object.entry((summary.country.as_str(), summary.uuid.as_str())).or_default().push(number);
             }
@@ -85,7 +97,7 @@ impl Listing {
             let Some(object) = self.examine(&reader, uuid)? else { continue };
             for number in numbers {
                 let Some(explanation) = explanations.get_mut(number) else { continue };
-                let sought = Sought::read(&explanation.value);
+                let sought = SearchValue::read(&explanation.value);
                 let itself = parse_value(&explanation.value).ok();
                 let matching = object.indicators.iter().flat_map(|indicator| narrowed(indicator, &sought));
                 for (value, indicator) in matching.take(REPORTS_PER_OBJECT_MAX) {
@@ -98,7 +110,7 @@ impl Listing {
                 }
             }
         }
-        Ok(ListingAnswer { explanations })
+        Ok(BlockListExplainResponse { explanations })
     }
 
     fn principal(&self, account: Option<&str>) -> Result<Principal, ServiceError> {
@@ -110,12 +122,12 @@ impl Listing {
         account_named(&self.context, name)
     }
 
-    fn examine(&self, reader: &Reader<'_>, uuid: &str) -> Result<Option<Examined>, ServiceError> {
+    fn examine(&self, reader: &Reader<'_>, uuid: &str) -> Result<Option<ExaminedObject>, ServiceError> {
         let Ok(uuid) = ObjectUuid::parse_hyphenated(uuid) else { return Ok(None) };
         let Some(handle) = reader.current(&uuid)? else { return Ok(None) };
         let Some(whole) = self.search.catalog.open_if_readable(&handle.object)? else { return Ok(None) };
         let schema = self.search.catalog.formats.schema(&whole.share().media_type);
-        Ok(Some(Examined {
+        Ok(Some(ExaminedObject {
             indicators: indicators(schema, &whole).collect(),
             served: served(reader, &handle, schema)?,
             served_without_pap: served(&reader.without_pap(), &handle, schema)?,
@@ -126,8 +138,8 @@ impl Listing {
     /// Whether an indicator with one value is listed, its score, and why.
     fn verdict(
         &self,
-        detector: &Detector<'_>,
-        object: &Examined,
+        detector: &IndicatorAssessor<'_>,
+        object: &ExaminedObject,
         value: &Observable,
         indicator: Indicator,
     ) -> Result<(bool, Option<u8>, String), ServiceError> {
@@ -141,9 +153,11 @@ impl Listing {
         if decision.is_fit() && is_served {
             let held = |reason: &str| Ok((false, score, format!("{reason}; see `cresset blocklist status`")));
             match self.block_lists.standing(&object.handle.object.uuid, &value.to_string())? {
-                Standing::Listed => {}
-                Standing::Waiting(_) => return held("it waits for an operator, because its source grew suddenly"),
-                Standing::Rejected => return held("an operator rejected it as part of a sudden growth of its source"),
+                ListingStatus::Listed => {}
+                ListingStatus::Waiting(_) => return held("it waits for an operator, because its source grew suddenly"),
+                ListingStatus::Rejected => {
+                    return held("an operator rejected it as part of a sudden growth of its source");
+                }
             }
         }
         let withheld = match (decision.is_fit() && !is_served, object.served_without_pap.contains(&uuid)) {
@@ -180,7 +194,7 @@ fn covers(listed: &Observable, value: &Observable) -> bool {
 
 /// Splits an indicator into one indicator per matching value, because block lists judge each half of `domain|ip` separately and
 /// ignore ports.
-fn narrowed(indicator: &Indicator, sought: &Sought) -> Vec<(Observable, Indicator)> {
+fn narrowed(indicator: &Indicator, sought: &SearchValue) -> Vec<(Observable, Indicator)> {
     let is_sought = |value: &Observable| sought.accepts(value) || value.parts().iter().any(|part| sought.accepts(part));
     let mut values: Vec<Observable> = Vec::new();
     for value in indicator.observables.iter().filter(|value| is_checked(value) && is_sought(value)) {

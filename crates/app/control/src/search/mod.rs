@@ -12,47 +12,51 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_api::http::{Answer, Params, read_json};
-use cresset_hub::catalog::{Catalog, Found, Matcher, Order, Term, title};
+use cresset_api::http::{ApiResult, Params, read_json};
+use cresset_hub::catalog::{CandidateOrder, Catalog, SearchTerm, TermMatcher, ValueMatches, title};
 use cresset_hub::error::ServiceError;
-use cresset_interop::observable::{Sought, mentioned_in, of_typed_value, values_in};
+use cresset_interop::observable::{SearchValue, mentioned_in, of_typed_value, values_in};
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 
 use self::types::{
-    FoundObject, FoundUnit, SearchAnswer, SearchOrder, SearchQuery, SearchResponse, SoughtValue, VALUES_MAX,
+    FoundObject, FoundUnit, SearchQuery, SearchResponse, VALUES_MAX, ValueSearchRequest, ValueSearchResult,
+    ValueSearchResults,
 };
-use crate::disk::Disk;
-use crate::log::Logs;
-use crate::objects::{Objects, label};
+use crate::disk::StoreMaintenance;
+use crate::log::LogQueryService;
+use crate::objects::{ObjectQueryService, label};
 
 /// Maximum request size; enough for a thousand long URLs.
 pub(super) const ORDER_BYTES_MAX: usize = 4 << 20;
 
 /// Searches stored objects by value.
 #[derive(Clone)]
-pub struct Search {
+pub struct ValueSearchService {
     pub(super) catalog: Arc<Catalog>,
-    pub(super) logs: Logs,
-    pub(super) objects: Objects,
-    pub(super) disk: Disk,
+    pub(super) logs: LogQueryService,
+    pub(super) objects: ObjectQueryService,
+    pub(super) disk: StoreMaintenance,
 }
 
-pub(crate) fn routes(service: Search) -> Router {
+pub(crate) fn routes(service: ValueSearchService) -> Router {
     Router::new().route("/v1/search", get(one).post(many)).with_state(service)
 }
 
-async fn one(State(control): State<Search>, Params(query): Params<SearchQuery>) -> Answer<SearchResponse> {
+async fn one(
+    State(control): State<ValueSearchService>,
+    Params(query): Params<SearchQuery>,
+) -> ApiResult<SearchResponse> {
     let SearchQuery { q, limit } = query;
-    search(&control, SearchOrder { values: vec![q], limit })
+    search(&control, ValueSearchRequest { values: vec![q], limit })
 }
 
-async fn many(State(control): State<Search>, body: Body) -> Answer<SearchResponse> {
+async fn many(State(control): State<ValueSearchService>, body: Body) -> ApiResult<SearchResponse> {
     let order = read_json(body, ORDER_BYTES_MAX).await?;
     search(&control, order)
 }
 
-fn search(control: &Search, order: SearchOrder) -> Answer<SearchResponse> {
+fn search(control: &ValueSearchService, order: ValueSearchRequest) -> ApiResult<SearchResponse> {
     let found = control.search(order)?;
     Ok(Json(SearchResponse { found, unreadable_objects: control.disk.unreadable().objects }))
 }
@@ -62,9 +66,9 @@ const OBJECTS: usize = 50;
 const OBJECTS_MAX: usize = 1_000;
 const UNITS_MAX: usize = 20;
 
-impl Search {
+impl ValueSearchService {
     /// Finds the objects whose newest version contains the values.
-    pub fn search(&self, order: SearchOrder) -> Result<SearchAnswer, ServiceError> {
+    pub fn search(&self, order: ValueSearchRequest) -> Result<ValueSearchResults, ServiceError> {
         if order.values.len() > VALUES_MAX {
             return Err(ServiceError::usage(format!("too many values: a search accepts at most {VALUES_MAX}")));
         }
@@ -74,11 +78,11 @@ impl Search {
         tokio::task::block_in_place(|| self.look_for(order))
     }
 
-    fn look_for(&self, order: SearchOrder) -> Result<SearchAnswer, ServiceError> {
+    fn look_for(&self, order: ValueSearchRequest) -> Result<ValueSearchResults, ServiceError> {
         let limit = order.limit.unwrap_or(OBJECTS).min(OBJECTS_MAX);
-        let sought: Vec<Sought> = order.values.iter().map(|value| Sought::read(value)).collect();
-        let terms: Vec<Vec<Term>> = sought.iter().map(|sought| vec![Term::Value(sought.clone())]).collect();
-        let found = self.catalog.find(&terms, limit, Order::NewestFirst, |records, matcher| {
+        let sought: Vec<SearchValue> = order.values.iter().map(|value| SearchValue::read(value)).collect();
+        let terms: Vec<Vec<SearchTerm>> = sought.iter().map(|sought| vec![SearchTerm::Value(sought.clone())]).collect();
+        let found = self.catalog.find(&terms, limit, CandidateOrder::NewestFirst, |records, matcher| {
             let mut results = Vec::new();
             for record in records {
                 // An unreadable object must not fail the whole search.
@@ -95,7 +99,7 @@ impl Search {
         })?;
         let mut values = Vec::with_capacity(found.len());
         let snapshot = self.objects.log.membership.snapshot();
-        for ((value, sought), Found { results, more }) in order.values.into_iter().zip(sought).zip(found) {
+        for ((value, sought), ValueMatches { results, more }) in order.values.into_iter().zip(sought).zip(found) {
             let mut objects = Vec::with_capacity(results.len());
             for (record, title, exercise, units) in results {
                 let anchoring = self.logs.anchoring(&record.object.log, record.object.index)?;
@@ -106,9 +110,9 @@ impl Search {
             }
             let kind = sought.kind().to_owned();
             let reported_by = reporting_hubs(&objects);
-            values.push(SoughtValue { value, kind, objects, reported_by, more });
+            values.push(ValueSearchResult { value, kind, objects, reported_by, more });
         }
-        Ok(SearchAnswer { values, indexing: self.catalog.is_indexing() })
+        Ok(ValueSearchResults { values, indexing: self.catalog.is_indexing() })
     }
 }
 
@@ -121,7 +125,7 @@ fn reporting_hubs(objects: &[FoundObject]) -> Vec<String> {
 }
 
 /// For each searched value, the first units of an object that contain it.
-fn found_units(schema: &dyn Schema, units: &Units, matcher: &Matcher<'_>) -> BTreeMap<usize, Vec<FoundUnit>> {
+fn found_units(schema: &dyn Schema, units: &Units, matcher: &TermMatcher<'_>) -> BTreeMap<usize, Vec<FoundUnit>> {
     let mut found = BTreeMap::<usize, Vec<FoundUnit>>::new();
     for (position, unit) in units.iter().enumerate() {
         let stated = values_in(schema, &unit).map(|value| (of_typed_value(schema.value_type(&unit), &value), value));

@@ -6,11 +6,11 @@ use cresset_api::Table;
 use cresset_api::output::publish::short_tlp;
 use cresset_hub::text::{clean, mark_exercise, through, time, with_imports};
 
-use super::types::{Explanation, FoundObject, SearchAnswer, SoughtValue};
+use super::types::{BlockListExplanation, FoundObject, ValueSearchResult, ValueSearchResults};
 use crate::log::text::anchoring;
 
 /// Renders the search results.
-pub fn text(answer: &SearchAnswer) -> String {
+pub fn text(answer: &ValueSearchResults) -> String {
     match answer.values.as_slice() {
         [one] => in_full(one),
         many => overview(many),
@@ -18,7 +18,7 @@ pub fn text(answer: &SearchAnswer) -> String {
 }
 
 /// Whether a value is in the block lists, with a line for each report.
-pub(crate) fn explanation(explanation: &Explanation) -> String {
+pub(crate) fn explanation(explanation: &BlockListExplanation) -> String {
     let verdict = match (&explanation.guard, explanation.listed, explanation.reports.is_empty()) {
         (Some(reason), ..) => format!("is kept out of the block lists: it is {}", clean(reason)),
         (None, true, _) => "is in the block lists".to_owned(),
@@ -34,7 +34,7 @@ pub(crate) fn explanation(explanation: &Explanation) -> String {
     format!("\n{} {verdict}\n{}", clean(&explanation.value), table.render())
 }
 
-fn in_full(value: &SoughtValue) -> String {
+fn in_full(value: &ValueSearchResult) -> String {
     let count = match value.objects.len() {
         0 => "not found in any stored object".to_owned(),
         1 => "in 1 object".to_owned(),
@@ -66,7 +66,7 @@ fn object(found: &FoundObject) -> String {
     format!("\n{}", facts.render())
 }
 
-fn overview(values: &[SoughtValue]) -> String {
+fn overview(values: &[ValueSearchResult]) -> String {
     let mut table = Table::headed(0, &["value", "objects", "from", "since", "newest title"]);
     for value in values {
         let count = format!("{}{}", value.objects.len(), if value.more { "+" } else { "" });
@@ -87,13 +87,13 @@ mod tests {
     use crate::log::types::Anchoring;
     use crate::objects::types::ObjectSummary;
     use crate::search::types::FoundUnit;
-    use cresset_hub::log::anchoring::Level;
+    use cresset_hub::log::anchoring::AnchoringLevel;
     use cresset_hub::publish::response::{LeafPosition, LeafState, UnitLabel};
 
-    fn value(objects: Vec<FoundObject>) -> SoughtValue {
+    fn value(objects: Vec<FoundObject>) -> ValueSearchResult {
         let value = "198[.]51.100.7".into();
         let kind = "IPv4 address".into();
-        SoughtValue { value, kind, objects, reported_by: Vec::new(), more: false }
+        ValueSearchResult { value, kind, objects, reported_by: Vec::new(), more: false }
     }
 
     fn found() -> FoundObject {
@@ -115,7 +115,7 @@ mod tests {
             imported_from: None,
             title: "Beacons".into(),
             exercise: false,
-            anchoring: Anchoring { level: Level::Confirmed, confirmed_by: vec!["LU".into()], of: 2 },
+            anchoring: Anchoring { level: AnchoringLevel::Confirmed, confirmed_by: vec!["LU".into()], of: 2 },
             units: vec![FoundUnit {
                 unit: UnitLabel { position: 2, label: "attribute ip-dst".into(), tlp: "GREEN".into() },
                 value: "198.51.100.7".into(),
@@ -134,7 +134,7 @@ mod tests {
     fn several_hubs_that_report_a_value_are_named() {
         let line = |hubs: &[&str]| {
             let reported_by = hubs.iter().map(|hub| (*hub).to_owned()).collect();
-            in_full(&SoughtValue { reported_by, ..value(vec![found(), found()]) })
+            in_full(&ValueSearchResult { reported_by, ..value(vec![found(), found()]) })
         };
         assert!(line(&["AT", "EE"]).contains("in 2 objects, reported by 2 hubs (AT, EE)\n"));
         assert!(line(&["AT"]).contains("in 2 objects\n"));
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn one_value_is_told_in_full_and_many_in_a_line_each() {
-        let one = text(&SearchAnswer { values: vec![value(vec![found()])], indexing: false });
+        let one = text(&ValueSearchResults { values: vec![value(vec![found()])], indexing: false });
         for part in [
             "198[.]51.100.7 (IPv4 address): in 1 object",
             "AT (at.hub.example/prov/1)",
@@ -152,7 +152,7 @@ mod tests {
         ] {
             assert!(one.contains(part), "no `{part}` in\n{one}");
         }
-        let many = text(&SearchAnswer { values: vec![value(vec![found()]), value(Vec::new())], indexing: false });
+        let many = text(&ValueSearchResults { values: vec![value(vec![found()]), value(Vec::new())], indexing: false });
         assert_eq!(many.lines().count(), 3, "{many}");
         assert!(many.contains("AT    2026-09-21T14:13:20Z  Beacons"), "{many}");
     }

@@ -20,7 +20,7 @@ pub struct SearchQuery {
 /// `POST /v1/search`: many values at once.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct SearchOrder {
+pub struct ValueSearchRequest {
     /// The values, in any notation.
     pub values: Vec<String>,
     /// Maximum number of objects per value.
@@ -29,9 +29,9 @@ pub struct SearchOrder {
 
 /// The results of a search by value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct SearchAnswer {
+pub struct ValueSearchResults {
     /// One result per value, in request order.
-    pub values: Vec<SoughtValue>,
+    pub values: Vec<ValueSearchResult>,
     /// Whether objects are still being indexed after an upgrade, so that searches are slow.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub indexing: bool,
@@ -39,7 +39,7 @@ pub struct SearchAnswer {
 
 /// A searched value and the objects that contain it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct SoughtValue {
+pub struct ValueSearchResult {
     /// The value as given in the request.
     pub value: String,
     /// The detected type of the value.
@@ -90,7 +90,7 @@ pub struct FoundUnit {
 pub struct SearchResponse {
     /// What was found.
     #[serde(flatten)]
-    pub found: SearchAnswer,
+    pub found: ValueSearchResults,
     /// Stored objects that cannot be read; any of them may hold a value.
     #[serde(default)]
     pub unreadable_objects: u64,
@@ -102,7 +102,7 @@ pub const VALUES_MAX: usize = 1_000;
 /// `POST /v1/search/explain`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct ListingOrder {
+pub struct BlockListExplainRequest {
     /// The values, in any notation.
     pub values: Vec<String>,
     /// Maximum number of objects per value.
@@ -114,16 +114,16 @@ pub struct ListingOrder {
     pub min_score: u8,
 }
 
-/// The response to a [`ListingOrder`].
+/// The response to a [`BlockListExplainRequest`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ListingAnswer {
+pub struct BlockListExplainResponse {
     /// One explanation per value, in request order.
-    pub explanations: Vec<Explanation>,
+    pub explanations: Vec<BlockListExplanation>,
 }
 
 /// Whether one value is listed, and why.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Explanation {
+pub struct BlockListExplanation {
     /// The value as given in the request.
     pub value: String,
     /// Whether any report puts the value, or a network with it, into the lists.

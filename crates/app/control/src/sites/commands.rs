@@ -1,8 +1,8 @@
 //! `cresset sites`: the sites that hubs declare for their countries.
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{Client, Query};
-use cresset_api::{Outcome, Output, Table};
+use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::{CommandResult, Output, Table};
 use cresset_hub::benign::HubSites;
 use cresset_hub::text::{clean, time};
 
@@ -13,13 +13,13 @@ const ROUTE: &str = "/v1/sites";
 #[derive(Debug, Subcommand)]
 pub enum SitesCommand {
     /// Ask all hubs to keep sites of your country out of their block lists. The sites are sent as TLP:CLEAR.
-    Declare(OwnSites),
+    Declare(OwnSitesArguments),
     /// Remove sites from this hub's declaration.
-    Retract(OwnSites),
+    Retract(OwnSitesArguments),
     /// Ignore sites that another hub declares, now and later.
-    Refuse(PeerSites),
+    Refuse(PeerSitesArguments),
     /// Undo `cresset sites refuse`.
-    Accept(PeerSites),
+    Accept(PeerSitesArguments),
     /// Show who has declared which sites, and what is refused here.
     List {
         /// Only this hub, by country or domain.
@@ -28,7 +28,7 @@ pub enum SitesCommand {
 }
 
 #[derive(Debug, Args)]
-pub struct OwnSites {
+pub struct OwnSitesArguments {
     /// Domains, addresses, or networks up to /24 (IPv6: /48). A domain covers its subdomains.
     #[arg(value_name = "SITE", required = true)]
     sites: Vec<String>,
@@ -38,7 +38,7 @@ pub struct OwnSites {
 }
 
 #[derive(Debug, Args)]
-pub struct PeerSites {
+pub struct PeerSitesArguments {
     /// The other hub, by country or domain.
     hub: String,
     /// Domains, addresses or networks [default: the whole hub].
@@ -49,14 +49,15 @@ pub struct PeerSites {
     reason: String,
 }
 
-pub fn run(client: &Client, command: &SitesCommand, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, command: &SitesCommand, output: Output) -> CommandResult {
     let (order, hub, sites, reason) = match command {
         SitesCommand::Declare(own) => (SitesAction::Declare, None, &own.sites, &own.reason),
         SitesCommand::Retract(own) => (SitesAction::Retract, None, &own.sites, &own.reason),
         SitesCommand::Refuse(peer) => (SitesAction::Refuse, Some(&peer.hub), &peer.sites, &peer.reason),
         SitesCommand::Accept(peer) => (SitesAction::Accept, Some(&peer.hub), &peer.sites, &peer.reason),
         SitesCommand::List { hub } => {
-            return output.finish(&client.get_with(ROUTE, Query::default().with("hub", hub.as_ref()))?, render);
+            return output
+                .finish(&client.get_with(ROUTE, QueryStringBuilder::default().with("hub", hub.as_ref()))?, render);
         }
     };
     let request = SitesRequest { order, hub: hub.cloned(), sites: sites.clone(), reason: reason.clone() };

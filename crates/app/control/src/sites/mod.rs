@@ -10,12 +10,12 @@ use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, Params, read_json};
-use cresset_api::orders::Orders;
-use cresset_hub::benign::{Benign, HubSites};
+use cresset_api::http::{ApiResult, Params, read_json};
+use cresset_api::orders::OperatorActionLog;
+use cresset_hub::benign::{BenignValueService, HubSites};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
-use cresset_hub::sites::Sites;
+use cresset_hub::sites::SiteDeclarationService;
 use cresset_protocol::membership::roster::HubEntry;
 use tokio::task::block_in_place;
 
@@ -26,21 +26,21 @@ use crate::benign::{ORDER_BYTES_MAX, recorded_values, terms};
 #[derive(Clone)]
 pub struct DeclaredSites {
     pub(super) log: Arc<LocalLog>,
-    pub(super) sites: Arc<Sites>,
-    pub(super) benign: Arc<Benign>,
-    pub(super) orders: Orders,
+    pub(super) sites: Arc<SiteDeclarationService>,
+    pub(super) benign: Arc<BenignValueService>,
+    pub(super) orders: OperatorActionLog,
 }
 
 pub(crate) fn routes(sites: DeclaredSites) -> Router {
     Router::new().route("/v1/sites", get(list).post(change)).with_state(sites)
 }
 
-async fn list(State(control): State<DeclaredSites>, Params(query): Params<SitesQuery>) -> Answer<SitesResponse> {
+async fn list(State(control): State<DeclaredSites>, Params(query): Params<SitesQuery>) -> ApiResult<SitesResponse> {
     let hub = query.hub.map(|hub| control.find(&hub)).transpose()?;
     Ok(Json(SitesResponse { hubs: block_in_place(|| control.list(hub.as_ref())), recipients: None }))
 }
 
-async fn change(State(control): State<DeclaredSites>, caller: Caller, body: Body) -> Answer<SitesResponse> {
+async fn change(State(control): State<DeclaredSites>, caller: Caller, body: Body) -> ApiResult<SitesResponse> {
     let request: SitesRequest = read_json(body, ORDER_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.change(caller, request))?))
 }

@@ -8,12 +8,12 @@ use cresset_gateway::accounts::Accounts;
 use cresset_gateway::listener::certificates;
 use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
-use cresset_hub::lifecycle::renewal::certificate::{self, Life};
+use cresset_hub::lifecycle::renewal::certificate::{self, CertificateValidity};
 use cresset_hub::text::time;
-use cresset_notify::{Condition, Conditions, Topic};
+use cresset_notify::{ConditionSource, HubCondition, NotificationTopic};
 use cresset_protocol::ids::UnixSeconds;
 
-use super::Status;
+use super::StatusService;
 
 const DAY_S: u64 = 86_400;
 /// Days before an expiry at which it is reported; 0 is the expiry itself.
@@ -27,18 +27,18 @@ const AWAY_S: u64 = 600;
 
 /// Reads the conditions from a running node.
 pub struct HubConditions {
-    pub status: Status,
+    pub status: StatusService,
     pub accounts: Arc<Accounts>,
     /// The HTTPS certificate, if the operator supplies it.
     pub https_certificate: Option<PathBuf>,
 }
 
-impl Conditions for HubConditions {
-    fn current(&self, topic: Topic) -> Result<Vec<Condition>, ServiceError> {
+impl ConditionSource for HubConditions {
+    fn current(&self, topic: NotificationTopic) -> Result<Vec<HubCondition>, ServiceError> {
         Ok(match topic {
-            Topic::Reviews => Vec::from_iter(self.reviews()?),
-            Topic::Expiry => self.expiries(),
-            Topic::Peers => self.peers(),
+            NotificationTopic::Reviews => Vec::from_iter(self.reviews()?),
+            NotificationTopic::Expiry => self.expiries(),
+            NotificationTopic::Peers => self.peers(),
             _ => Vec::new(),
         })
     }
@@ -46,18 +46,21 @@ impl Conditions for HubConditions {
 
 impl HubConditions {
     /// A reminder for each day on which reviews are overdue.
-    fn reviews(&self) -> Result<Option<Condition>, ServiceError> {
+    fn reviews(&self) -> Result<Option<HubCondition>, ServiceError> {
         let overdue = cresset_hub::review::waiting(&self.status.review)?.overdue;
         let text = format!("Past their deadline: {overdue}. Run: cresset review list");
-        Ok((overdue > 0).then(|| Condition { key: (self.status.log.now().0 / DAY_S).to_string(), text, after_s: 0 }))
+        Ok((overdue > 0).then(|| HubCondition { key: (self.status.log.now().0 / DAY_S).to_string(), text, after_s: 0 }))
     }
 
-    fn expiries(&self) -> Vec<Condition> {
+    fn expiries(&self) -> Vec<HubCondition> {
         let status = &self.status;
         let now = self.status.log.now();
         let roster = status.log.membership.snapshot().roster.body().expires;
         let own = certificate::expires(&status.lifecycle);
-        let https = self.https_certificate.as_deref().and_then(|path| Life::read(certificates(path).ok()?.first()?));
+        let https = self
+            .https_certificate
+            .as_deref()
+            .and_then(|path| CertificateValidity::read(certificates(path).ok()?.first()?));
         let mut all = vec![
             expiry("The hub's certificate", own, now, "Run: cresset renew --certificate-only"),
             expiry("The roster", roster, now, "Ask the officers for the next version."),
@@ -73,7 +76,7 @@ impl HubConditions {
         all.into_iter().flatten().collect()
     }
 
-    fn peers(&self) -> Vec<Condition> {
+    fn peers(&self) -> Vec<HubCondition> {
         let status = &self.status;
         let snapshot = self.status.log.membership.snapshot();
         let connected: BTreeSet<_> = status.sync.network.peers().iter().map(|peer| peer.hub).collect();
@@ -83,11 +86,11 @@ impl HubConditions {
             format!("{country} {domain} is not connected. For its duty officer, run: cresset contacts")
         };
         let away = away.iter().map(|hub| (hub.id.to_string(), text(hub.country, hub.domain.clone())));
-        away.map(|(key, text)| Condition { key, text, after_s: AWAY_S }).collect()
+        away.map(|(key, text)| HubCondition { key, text, after_s: AWAY_S }).collect()
     }
 }
 
-fn key_expiries(accounts: &[AccountId], end: UnixSeconds, now: UnixSeconds) -> Vec<Option<Condition>> {
+fn key_expiries(accounts: &[AccountId], end: UnixSeconds, now: UnixSeconds) -> Vec<Option<HubCondition>> {
     if accounts.len() > KEYS_NAMED_MAX {
         return vec![expiry("A batch of API keys", end, now, "Run: cresset account list --expiring 21")];
     }
@@ -98,12 +101,12 @@ fn key_expiries(accounts: &[AccountId], end: UnixSeconds, now: UnixSeconds) -> V
 }
 
 /// The condition for an expiry. Its key differs for each reminder day, so that each reminder is sent.
-fn expiry(what: &str, end: UnixSeconds, now: UnixSeconds, remedy: &str) -> Option<Condition> {
+fn expiry(what: &str, end: UnixSeconds, now: UnixSeconds, remedy: &str) -> Option<HubCondition> {
     let left = end.0.saturating_sub(now.0);
     let days = REMINDER_DAYS.into_iter().find(|days| left <= days * DAY_S)?;
     let text = format!("{what} {} {}. {remedy}", if left == 0 { "expired at" } else { "expires at" }, time(end.0));
     let is_recent = now.0.saturating_sub(end.0) < EXPIRED_S_MAX;
-    is_recent.then(|| Condition { key: format!("{what}/{}/{days}", end.0), text, after_s: 0 })
+    is_recent.then(|| HubCondition { key: format!("{what}/{}/{days}", end.0), text, after_s: 0 })
 }
 
 #[cfg(test)]
@@ -138,10 +141,13 @@ mod tests {
         let left = certificate::expires(&status.lifecycle).0 - status.log.now().0;
         let conditions = HubConditions { status, accounts, https_certificate: None };
         let texts = |topic| Vec::from_iter(conditions.current(topic).unwrap().into_iter().map(|one| one.text));
-        let countries: BTreeSet<String> = texts(Topic::Peers).iter().map(|text| text[..2].to_owned()).collect();
+        let countries: BTreeSet<String> =
+            texts(NotificationTopic::Peers).iter().map(|text| text[..2].to_owned()).collect();
         assert_eq!(Vec::from_iter(countries), ["EE", "LU"]);
-        assert!(texts(Topic::Reviews).is_empty());
+        assert!(texts(NotificationTopic::Reviews).is_empty());
         hub.pass(left - 3_600);
-        assert!(texts(Topic::Expiry).iter().any(|text| text.starts_with("The hub's certificate expires at")));
+        assert!(
+            texts(NotificationTopic::Expiry).iter().any(|text| text.starts_with("The hub's certificate expires at"))
+        );
     }
 }

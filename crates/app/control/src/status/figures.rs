@@ -4,21 +4,21 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use cresset_hub::lifecycle::renewal::certificate;
-use cresset_hub::log::status::{self as log_status, Signing};
-use cresset_hub::sync::evidence::{self, LogStanding};
+use cresset_hub::log::status::{self as log_status, SigningStatus};
+use cresset_hub::sync::evidence::{self, MirroredLogStatus};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::membership::roster::HubEntry;
-use cresset_protocol::membership::snapshot::Validity;
+use cresset_protocol::membership::snapshot::RosterValidity;
 use cresset_provenance::queues::Queue;
 
-use super::Status;
+use super::StatusService;
 use crate::disk::backup;
 use crate::limits::COUNTED_MAX;
-use crate::withdrawals::Attention;
+use crate::withdrawals::WithdrawalBacklog;
 
 /// A snapshot of the hub's metrics.
 #[derive(Clone, Debug, Default)]
-pub struct Figures {
+pub struct HubMetricsSnapshot {
     /// Leaves in the own log.
     pub leaves: u64,
     /// Leaves covered by a signed checkpoint.
@@ -30,7 +30,7 @@ pub struct Figures {
     /// Per other hub: domain, connected, mirrored leaves.
     pub peers: Vec<(String, bool, u64)>,
     /// The status of each other hub's log.
-    pub standings: Vec<(String, LogStanding)>,
+    pub standings: Vec<(String, MirroredLogStatus)>,
     /// Leaves accepted and not yet signed.
     pub writer_outstanding: u64,
     /// Direct deliveries waiting.
@@ -50,21 +50,21 @@ pub struct Figures {
     /// Received objects that were not admitted, by reason code.
     pub not_taken: std::collections::BTreeMap<&'static str, u64>,
     /// Counts of open review cases.
-    pub review: cresset_hub::review::Waiting,
+    pub review: cresset_hub::review::ReviewBacklog,
     /// Publishes on hold.
     pub holds: u64,
     /// New values for block lists that wait for a person.
     pub blocklist_waiting: u64,
     /// Withdrawals that need a person.
-    pub withdrawals: Attention,
+    pub withdrawals: WithdrawalBacklog,
     /// Refused messages by reason.
     pub refused: std::collections::BTreeMap<String, u64>,
     /// What is wrong with the disk: `full`, `damaged`, `refused`.
     pub disk_trouble: Option<&'static str>,
     /// Counts of unreadable stored items.
-    pub unreadable: cresset_provenance::unreadable::Unreadable,
+    pub unreadable: cresset_provenance::unreadable::UnreadableCounts,
     /// Disk usage, fetches and traffic of attachments.
-    pub attachments: cresset_attachments::Figures,
+    pub attachments: cresset_attachments::AttachmentMetrics,
     /// Damaged bundles that are being fetched again.
     pub gaps: u64,
     /// POSIX seconds at which the hub's certificate ends.
@@ -91,9 +91,9 @@ pub struct Figures {
     pub ready: bool,
 }
 
-impl Status {
+impl StatusService {
     /// Collects the current metrics.
-    pub fn figures(&self) -> Figures {
+    pub fn figures(&self) -> HubMetricsSnapshot {
         let writer = self.log.writer.status();
         let replication = self.replication.borrow().clone();
         let connected: BTreeSet<HubId> = self.sync.network.peers().iter().map(|peer| peer.hub).collect();
@@ -108,7 +108,7 @@ impl Status {
             let size = hub.current_log().and_then(|log| self.store.logs.log_size(&log.id).ok());
             size.map_or(0, |size| size.0)
         };
-        Figures {
+        HubMetricsSnapshot {
             leaves: self.store.logs.log_size(&self.log.id).map_or(0, |size| size.0),
             signed_leaves: writer.signed.map_or(0, |head| head.size.0),
             sign_us: self.sign_us.load(Ordering::Relaxed),
@@ -151,10 +151,13 @@ impl Status {
     pub fn not_ready(&self) -> Vec<&'static str> {
         let now = self.log.now();
         let faults = [
-            (log_status::signing(&self.log) != Signing::Open, "the log is not open for signing; see `cresset status`"),
+            (
+                log_status::signing(&self.log) != SigningStatus::Open,
+                "the log is not open for signing; see `cresset status`",
+            ),
             (self.lifecycle.keys.trouble().is_some(), "the token does not answer"),
             (self.disk.disk_trouble().is_some(), "the disk is full, damaged or refuses writes"),
-            (self.log.membership.snapshot().roster.validity(now) == Validity::Expired, "the roster has expired"),
+            (self.log.membership.snapshot().roster.validity(now) == RosterValidity::Expired, "the roster has expired"),
             (certificate::expires(&self.lifecycle) <= now, "the certificate has expired"),
         ];
         faults.into_iter().filter_map(|(applies, reason)| applies.then_some(reason)).collect()

@@ -15,98 +15,98 @@ use std::sync::atomic::AtomicU64;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_api::http::Answer;
+use cresset_api::http::ApiResult;
 use cresset_api::orders;
 use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::error::ServiceError;
-use cresset_hub::ingest::Ingest;
-use cresset_hub::lifecycle::Lifecycle;
+use cresset_hub::ingest::IngestService;
+use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::lifecycle::renewal::certificate;
 use cresset_hub::log::{LocalLog, opening_backup};
-use cresset_hub::membership::{Block, Snapshot};
-use cresset_hub::policy::Policy;
+use cresset_hub::membership::{HubBlockReason, MembershipSnapshot};
+use cresset_hub::policy::PolicyService;
 use cresset_hub::publish::Publisher;
 use cresset_hub::review::ReviewQueue;
 use cresset_hub::sync::ReplicationStatus;
 use cresset_hub::sync::Replicator;
-use cresset_hub::sync::evidence::{self, LogStanding};
+use cresset_hub::sync::evidence::{self, MirroredLogStatus};
 use cresset_misp::contributions::Contributions;
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::UnixSeconds;
-use cresset_protocol::membership::roster::{CustodyDemand, HubEntry, HubStatus};
+use cresset_protocol::membership::roster::{CustodyRequirement, HubEntry, HubStatus};
 use cresset_provenance::Store;
 use cresset_provenance::postgres::Lease;
 use cresset_provenance::queues::Queue;
 use tokio::sync::watch;
 
-use self::types::{Count, PeerAnswer, PeerStatus, PeersAnswer, Session, StatusAnswer};
+use self::types::{CappedCount, PeerConnectionState, PeerResponse, PeerStatus, PeersResponse, StatusResponse};
 use self::watches::{GrowthWatch, TransferWatch};
-use crate::contacts::Contacts;
-use crate::disk::{Disk, missing_attachments};
+use crate::contacts::ContactService;
+use crate::disk::{StoreMaintenance, missing_attachments};
 use crate::limits::COUNTED_MAX;
-use crate::publish::holds::Holds;
-use crate::review::Reviews;
-use crate::withdrawals::Recalls;
+use crate::publish::holds::HeldPublishService;
+use crate::review::ReviewService;
+use crate::withdrawals::WithdrawalService;
 
 /// Reports the status of this hub and its peers.
 #[derive(Clone)]
-pub struct Status {
+pub struct StatusService {
     pub(super) store: Arc<Store>,
     pub lease: Option<Lease>,
     pub(super) log: Arc<LocalLog>,
-    pub(super) policy: Arc<Policy>,
+    pub(super) policy: Arc<PolicyService>,
     pub(super) review: Arc<ReviewQueue>,
     pub(super) publisher: Arc<Publisher>,
-    pub(super) ingest: Arc<Ingest>,
+    pub(super) ingest: Arc<IngestService>,
     pub(super) sync: Arc<Replicator>,
-    pub(super) lifecycle: Arc<Lifecycle>,
+    pub(super) lifecycle: Arc<LifecycleService>,
     pub(super) contributions: Arc<Contributions>,
     pub(super) submissions: Arc<SubmissionQueue>,
     pub(super) replication: watch::Receiver<ReplicationStatus>,
     pub(super) sign_us: Arc<AtomicU64>,
     pub timestamps: Arc<targets::TimestampStatus>,
-    pub targets: Arc<targets::Targets>,
+    pub targets: Arc<targets::ConnectorRegistry>,
     pub block_lists: Arc<GrowthWatch>,
     pub transfers: Arc<TransferWatch>,
     pub(super) started: UnixSeconds,
-    pub(super) disk: Disk,
-    pub(super) reviews: Reviews,
-    pub(super) contacts: Contacts,
-    pub(super) holds: Holds,
-    pub(super) recalls: Recalls,
+    pub(super) disk: StoreMaintenance,
+    pub(super) reviews: ReviewService,
+    pub(super) contacts: ContactService,
+    pub(super) holds: HeldPublishService,
+    pub(super) recalls: WithdrawalService,
 }
 
-pub(crate) fn routes(service: Status) -> Router {
+pub(crate) fn routes(service: StatusService) -> Router {
     Router::new().route("/v1/status", get(status)).route("/v1/peers", get(peers)).with_state(service)
 }
 
-async fn status(State(control): State<Status>) -> Answer<StatusAnswer> {
+async fn status(State(control): State<StatusService>) -> ApiResult<StatusResponse> {
     Ok(Json(control.status().await?))
 }
 
-async fn peers(State(control): State<Status>) -> Answer<PeersAnswer> {
+async fn peers(State(control): State<StatusService>) -> ApiResult<PeersResponse> {
     Ok(Json(control.peers().await?))
 }
 
-impl Status {
+impl StatusService {
     /// Every other hub of the roster.
-    pub async fn peers(&self) -> Result<PeersAnswer, ServiceError> {
+    pub async fn peers(&self) -> Result<PeersResponse, ServiceError> {
         let snapshot = self.log.membership.snapshot();
         let connected = self.sync.network.peers();
         let mut peers = Vec::new();
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me) {
             let session = connected.iter().find(|peer| peer.hub == hub.id);
             let connection = match session {
-                Some(peer) if peer.limited => Session::Limited,
-                Some(_) => Session::Connected,
-                None => Session::Away,
+                Some(peer) if peer.limited => PeerConnectionState::Limited,
+                Some(_) => PeerConnectionState::Connected,
+                None => PeerConnectionState::Away,
             };
             let log = hub.current_log().map(|log| log.id);
             let mirrored = log.and_then(|log| self.store.logs.log_size(&log).ok()).map_or(0, |size| size.0);
             let head = log.and_then(|log| self.store.logs.head(&log).ok().flatten());
             let head_time = head.as_ref().map(|head| head.timestamp);
             let standing = log.map(|log| evidence::standing(&self.log, &log, head_time));
-            peers.push(PeerAnswer {
+            peers.push(PeerResponse {
                 country: hub.country.to_string(),
                 domain: hub.domain.clone(),
                 hub: hub.id.to_string(),
@@ -120,11 +120,11 @@ impl Status {
                 wire_version: self.sync.network.wire_version(&hub.id),
             });
         }
-        Ok(PeersAnswer { peers })
+        Ok(PeersResponse { peers })
     }
 
     /// Returns this hub's status.
-    pub async fn status(&self) -> Result<StatusAnswer, ServiceError> {
+    pub async fn status(&self) -> Result<StatusResponse, ServiceError> {
         let snapshot = self.log.membership.snapshot();
         let own = snapshot.roster.hub(&self.log.me).ok_or_else(|| ServiceError::internal("not in the roster"))?;
         let writer = self.log.writer.status();
@@ -136,9 +136,13 @@ impl Status {
         let outbox = self.store.queues.deliveries(COUNTED_MAX)?.len() as u64;
         let holds = self.store.queues.count(Queue::Hold, COUNTED_MAX)? as u64;
         let deferred = self.deferred();
-        let counts =
-            [(Count::Objects, objects), (Count::Outbox, outbox), (Count::Holds, holds), (Count::Deferred, deferred)];
-        Ok(StatusAnswer {
+        let counts = [
+            (CappedCount::Objects, objects),
+            (CappedCount::Outbox, outbox),
+            (CappedCount::Holds, holds),
+            (CappedCount::Deferred, deferred),
+        ];
+        Ok(StatusResponse {
             hub: format!("{} {}", own.country, own.domain),
             consortium: snapshot.roster.body().name.clone(),
             consortium_id: self.log.consortium.to_string(),
@@ -170,7 +174,7 @@ impl Status {
             groups_refusing_software_keys: snapshot
                 .groups
                 .values()
-                .filter(|group| group.demand == Some(CustodyDemand::OnToken))
+                .filter(|group| group.demand == Some(CustodyRequirement::OnToken))
                 .map(|group| group.name.clone())
                 .collect(),
             targets: self.targets.all(),
@@ -211,7 +215,7 @@ impl Status {
         warnings.extend(orders::warnings(&snapshot, &self.log.me));
         for hub in snapshot.roster.hubs() {
             let Some(log) = hub.current_log() else { continue };
-            if let LogStanding::Frozen(_) = evidence::standing(&self.log, &log.id, None) {
+            if let MirroredLogStatus::Frozen(_) = evidence::standing(&self.log, &log.id, None) {
                 warnings.push(format!(
                     "{} signed two histories and is frozen; `cresset evidence` has the proof",
                     log.origin
@@ -255,8 +259,8 @@ impl Status {
 }
 
 /// A hub's membership status, including a local block.
-fn membership(snapshot: &Snapshot, hub: &HubEntry) -> PeerStatus {
-    if hub.status == HubStatus::Active && matches!(snapshot.barred.get(&hub.id), Some(Block::Blocked(_))) {
+fn membership(snapshot: &MembershipSnapshot, hub: &HubEntry) -> PeerStatus {
+    if hub.status == HubStatus::Active && matches!(snapshot.barred.get(&hub.id), Some(HubBlockReason::Blocked(_))) {
         return PeerStatus::Blocked;
     }
     match snapshot.status(hub) {
@@ -267,7 +271,7 @@ fn membership(snapshot: &Snapshot, hub: &HubEntry) -> PeerStatus {
     }
 }
 
-fn lower_bounds(counts: impl IntoIterator<Item = (Count, u64)>) -> Vec<Count> {
+fn lower_bounds(counts: impl IntoIterator<Item = (CappedCount, u64)>) -> Vec<CappedCount> {
     counts.into_iter().filter(|(_, count)| *count >= COUNTED_MAX as u64).map(|(field, _)| field).collect()
 }
 
@@ -278,7 +282,8 @@ mod tests {
     #[test]
     fn a_count_at_the_limit_is_a_lower_bound() {
         let limit = COUNTED_MAX as u64;
-        let bounds = lower_bounds([(Count::Objects, limit), (Count::Outbox, limit - 1), (Count::Holds, 0)]);
+        let bounds =
+            lower_bounds([(CappedCount::Objects, limit), (CappedCount::Outbox, limit - 1), (CappedCount::Holds, 0)]);
         assert_eq!(serde_json::json!(bounds), serde_json::json!(["objects"]));
     }
 }

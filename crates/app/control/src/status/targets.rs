@@ -3,14 +3,14 @@
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Weak};
 
-use cresset_gateway::{Direction, HubFeature, TargetStatus};
+use cresset_gateway::{ConnectorDirection, HubFeature, TargetStatus};
 use parking_lot::Mutex;
 
 /// The running gateways. The references are weak, because a gateway keeps the database open.
 #[derive(Default)]
-pub struct Targets(Mutex<Vec<Weak<dyn HubFeature>>>);
+pub struct ConnectorRegistry(Mutex<Vec<Weak<dyn HubFeature>>>);
 
-impl Targets {
+impl ConnectorRegistry {
     /// Reports the targets of a gateway for as long as it lives.
     pub fn register(&self, gateway: &Arc<dyn HubFeature>) {
         self.0.lock().push(Arc::downgrade(gateway));
@@ -28,9 +28,9 @@ pub fn warning(target: &TargetStatus) -> Option<String> {
     let TargetStatus { kind, name, direction, backlog, error, .. } = target;
     let error = error.as_ref()?.one_line();
     let work = match direction {
-        Direction::Push => "delivery to",
-        Direction::Pull => "the pull from",
-        Direction::Both | Direction::Off => "synchronisation with",
+        ConnectorDirection::Push => "delivery to",
+        ConnectorDirection::Pull => "the pull from",
+        ConnectorDirection::Both | ConnectorDirection::Off => "synchronisation with",
     };
     let waiting = if *backlog > 0 { format!(", {backlog} waiting") } else { String::new() };
     Some(format!("{work} {kind} `{name}` fails{waiting}: {error}"))
@@ -60,7 +60,7 @@ mod tests {
             warning(&target).unwrap(),
             "delivery to notify `duty` fails, 2 waiting: connection refused; start it"
         );
-        let source = TargetStatus { kind: "csaf".into(), direction: Direction::Pull, backlog: 0, ..target };
+        let source = TargetStatus { kind: "csaf".into(), direction: ConnectorDirection::Pull, backlog: 0, ..target };
         assert_eq!(warning(&source).unwrap(), "the pull from csaf `duty` fails: connection refused; start it");
     }
 }

@@ -4,11 +4,11 @@ use cresset_api::Table;
 use cresset_api::output::target::target;
 use cresset_hub::text::{span, time};
 
-use super::types::{Count, Custody, PeersAnswer, StatusAnswer, WireVersions};
+use super::types::{CappedCount, PeersResponse, PqKeyStorage, StatusResponse, WireVersions};
 use crate::disk::types::DiskState;
 
 /// Renders the output of `cresset peers`.
-pub fn peers(answer: &PeersAnswer) -> String {
+pub fn peers(answer: &PeersResponse) -> String {
     let mut table =
         Table::headed(0, &["hub", "domain", "standing", "session", "mirrored", "lag", "pq", "log", "head", "wire"]);
     for peer in &answer.peers {
@@ -32,7 +32,7 @@ pub fn peers(answer: &PeersAnswer) -> String {
 }
 
 /// Renders the output of `cresset status`.
-pub fn status(answer: &StatusAnswer) -> String {
+pub fn status(answer: &StatusResponse) -> String {
     let mut table = Table::new(0);
     table.row(["hub", &answer.hub]);
     table.row(["consortium", &format!("{} ({})", answer.consortium, answer.consortium_id)]);
@@ -50,23 +50,23 @@ pub fn status(answer: &StatusAnswer) -> String {
     table.row(["openings", &format!("backed up to leaf {}", answer.backed_up)]);
     table.row([
         "post-quantum keys",
-        &format!("on {}", if answer.pq == Custody::Token { "the token" } else { "disk, wrapped by the token" }),
+        &format!("on {}", if answer.pq == PqKeyStorage::Token { "the token" } else { "disk, wrapped by the token" }),
     ]);
     table.row(["peers", &format!("{} connected, {} leaves behind", answer.peers, answer.lag)]);
-    let count = |field: Count, number: u64| match answer.lower_bounds.contains(&field) {
+    let count = |field: CappedCount, number: u64| match answer.lower_bounds.contains(&field) {
         true => format!("{number} or more (counting stops there)"),
         false => number.to_string(),
     };
     let objects = match answer.unreadable_objects {
-        0 => count(Count::Objects, answer.objects),
-        unreadable => format!("{}, {unreadable} UNREADABLE", count(Count::Objects, answer.objects)),
+        0 => count(CappedCount::Objects, answer.objects),
+        unreadable => format!("{}, {unreadable} UNREADABLE", count(CappedCount::Objects, answer.objects)),
     };
     table.row(["objects", &objects]);
     let waiting = format!(
         "{} envelopes to fetch, {} deliveries to make, {} publishes on hold",
         answer.envelopes_missing,
-        count(Count::Outbox, answer.outbox),
-        count(Count::Holds, answer.holds)
+        count(CappedCount::Outbox, answer.outbox),
+        count(CappedCount::Holds, answer.holds)
     );
     table.row(["waiting", &waiting]);
     table.row(["for review", &format!("{}, {} of them overdue", answer.review, answer.review_overdue)]);

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use cresset_gateway::TargetStatus;
-use cresset_hub::log::status::Signing;
-use cresset_hub::sync::evidence::LogStanding;
+use cresset_hub::log::status::SigningStatus;
+use cresset_hub::sync::evidence::MirroredLogStatus;
 use cresset_protocol::membership::roster::PqCustody;
 use serde::{Deserialize, Serialize};
 
@@ -12,14 +12,14 @@ use crate::disk::types::DiskState;
 
 /// `GET /v1/peers`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct PeersAnswer {
+pub struct PeersResponse {
     /// Every other hub of the roster.
-    pub peers: Vec<PeerAnswer>,
+    pub peers: Vec<PeerResponse>,
 }
 
 /// One other hub.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct PeerAnswer {
+pub struct PeerResponse {
     /// Two-letter country code.
     pub country: String,
     /// DNS name.
@@ -29,7 +29,7 @@ pub struct PeerAnswer {
     /// Its membership.
     pub standing: PeerStatus,
     /// Whether it is connected.
-    pub connection: Session,
+    pub connection: PeerConnectionState,
     /// Size of this hub's mirror of its log.
     pub mirrored: u64,
     /// Leaves known to exist and not yet held.
@@ -38,9 +38,9 @@ pub struct PeerAnswer {
     pub head_time: Option<u64>,
     /// `growing`, `stale`, `closed` once its hub has left, or `frozen at N` after a fork.
     #[serde(with = "log_status")]
-    pub log: Option<LogStanding>,
+    pub log: Option<MirroredLogStatus>,
     /// Where its post-quantum keys are stored.
-    pub pq: Custody,
+    pub pq: PqKeyStorage,
     /// Highest wire version that both hubs support; absent if they have not connected since the start.
     pub wire_version: Option<u16>,
 }
@@ -58,7 +58,7 @@ pub struct WireVersions {
 
 /// `GET /v1/status`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct StatusAnswer {
+pub struct StatusResponse {
     /// Country and domain of this hub.
     pub hub: String,
     /// Consortium name.
@@ -82,7 +82,7 @@ pub struct StatusAnswer {
     /// Size of the last signed head.
     pub signed_size: u64,
     /// Whether the log is signed.
-    pub gate: Signing,
+    pub gate: SigningStatus,
     /// Leaves of the own log whose private openings are in a backup.
     pub backed_up: u64,
     /// Connected peers.
@@ -91,7 +91,7 @@ pub struct StatusAnswer {
     pub objects: u64,
     /// The fields whose count has reached its limit, so that there may be more.
     #[serde(default)]
-    pub lower_bounds: Vec<Count>,
+    pub lower_bounds: Vec<CappedCount>,
     /// Objects that cannot be read, because their data key or content is lost.
     #[serde(default)]
     pub unreadable_objects: u64,
@@ -122,7 +122,7 @@ pub struct StatusAnswer {
     #[serde(default)]
     pub not_taken: BTreeMap<String, u64>,
     /// Where its post-quantum keys are stored.
-    pub pq: Custody,
+    pub pq: PqKeyStorage,
     /// Sharing groups that this hub is in, by name.
     pub groups: Vec<String>,
     /// The groups that exclude hubs whose post-quantum keys are stored in software.
@@ -145,7 +145,7 @@ pub struct StatusAnswer {
 
 cresset_hub::states! {
     /// A field of the status that is counted only up to a limit.
-    Count {
+    CappedCount {
         Objects = "objects",
         Outbox = "outbox",
         Holds = "holds",
@@ -166,7 +166,7 @@ cresset_hub::states! {
 
 cresset_hub::states! {
     /// The connection to another hub; `Limited` carries rosters only.
-    Session {
+    PeerConnectionState {
         Connected = "connected",
         Limited = "limited",
         Away = "away",
@@ -175,13 +175,13 @@ cresset_hub::states! {
 
 cresset_hub::states! {
     /// Where post-quantum keys are stored.
-    Custody {
+    PqKeyStorage {
         Token = "token",
         Software = "software",
     }
 }
 
-impl From<PqCustody> for Custody {
+impl From<PqCustody> for PqKeyStorage {
     fn from(custody: PqCustody) -> Self {
         match custody {
             PqCustody::Token => Self::Token,
@@ -190,26 +190,31 @@ impl From<PqCustody> for Custody {
     }
 }
 
-/// [`LogStanding`] as its text; empty for a hub without a log.
+/// [`MirroredLogStatus`] as its text; empty for a hub without a log.
 mod log_status {
-    use cresset_hub::sync::evidence::LogStanding;
+    use cresset_hub::sync::evidence::MirroredLogStatus;
     use cresset_protocol::ids::TreeSize;
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};
 
-    pub(crate) fn serialize<S: Serializer>(status: &Option<LogStanding>, serializer: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(
+        status: &Option<MirroredLogStatus>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(&status.map(|status| status.to_string()).unwrap_or_default())
     }
 
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<LogStanding>, D::Error> {
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Option<MirroredLogStatus>, D::Error> {
         Ok(Some(match String::deserialize(deserializer)?.as_str() {
             "" => return Ok(None),
-            "growing" => LogStanding::Growing,
-            "stale" => LogStanding::Stale,
-            "closed" => LogStanding::Closed,
+            "growing" => MirroredLogStatus::Growing,
+            "stale" => MirroredLogStatus::Stale,
+            "closed" => MirroredLogStatus::Closed,
             text => {
                 let size = text.strip_prefix("frozen at ").and_then(|size| size.parse().ok());
-                LogStanding::Frozen(TreeSize(size.ok_or_else(|| D::Error::custom("unknown status of a log"))?))
+                MirroredLogStatus::Frozen(TreeSize(size.ok_or_else(|| D::Error::custom("unknown status of a log"))?))
             }
         }))
     }
@@ -228,12 +233,16 @@ mod tests {
                 "country": "EE", "domain": "ee.hub.example", "hub": "00", "standing": "blocked", "connection": "limited",
                 "mirrored": 7, "lag": 0, "head_time": null, "log": log, "pq": "software", "wire_version": null,
             });
-            assert_eq!(json!(from_value::<PeerAnswer>(peer.clone()).unwrap()), peer);
+            assert_eq!(json!(from_value::<PeerResponse>(peer.clone()).unwrap()), peer);
         }
-        let states =
-            (Signing::Open, Signing::Stopped("closed: x".into()), DiskState::Works, DiskState::Faulty("full".into()));
+        let states = (
+            SigningStatus::Open,
+            SigningStatus::Stopped("closed: x".into()),
+            DiskState::Works,
+            DiskState::Faulty("full".into()),
+        );
         let texts = json!(["open", "closed: x", "works", "full"]);
         assert_eq!(json!(states), texts);
-        assert_eq!(from_value::<(Signing, Signing, DiskState, DiskState)>(texts).unwrap(), states);
+        assert_eq!(from_value::<(SigningStatus, SigningStatus, DiskState, DiskState)>(texts).unwrap(), states);
     }
 }

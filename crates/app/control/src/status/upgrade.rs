@@ -2,11 +2,11 @@
 
 use cresset_network::transport::SUPPORTED_VERSIONS;
 
-use super::Status;
+use super::StatusService;
 use super::types::WireVersions;
 use crate::limits::COUNTED_MAX;
 
-impl Status {
+impl StatusService {
     pub(crate) fn wire_versions(&self) -> WireVersions {
         let not_ready = self.peer_versions().into_iter().filter(|(_, version)| *version < Some(SUPPORTED_VERSIONS.max));
         WireVersions {

@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 
 use cresset_feeds::control::{GROWTH_REMEDY, growth_finding};
 use cresset_feeds::{BlockLists, SourceStatus};
-use cresset_transfer::{TransferStatus, Transfers};
+use cresset_transfer::{TransferService, TransferStatus};
 use parking_lot::Mutex;
 
 /// The block lists of a running hub, for status and metrics. The reference is weak, because they keep the database open.
@@ -27,11 +27,11 @@ impl GrowthWatch {
 
 /// The running transfers, for the metrics and the console. The reference is weak, because they keep the database open.
 #[derive(Default)]
-pub struct TransferWatch(Mutex<Weak<Transfers>>);
+pub struct TransferWatch(Mutex<Weak<TransferService>>);
 
 impl TransferWatch {
     /// Reports on these transfers for as long as they live.
-    pub fn register(&self, transfers: &Arc<Transfers>) {
+    pub fn register(&self, transfers: &Arc<TransferService>) {
         *self.0.lock() = Arc::downgrade(transfers);
     }
 

@@ -3,10 +3,12 @@
 use std::io::{self, BufRead};
 
 use clap::{Args, Subcommand};
-use cresset_api::client::Client;
-use cresset_api::orders::OrderRecord;
-use cresset_api::{CommandError, ExitCode, Outcome, Output};
-use cresset_hub::subject::{AllowRequest, EraseRequest, Erasure, FindRequest, Findings, Rest};
+use cresset_api::client::ControlClient;
+use cresset_api::orders::OperatorActionRecord;
+use cresset_api::{CommandError, CommandResult, ExitCode, Output};
+use cresset_hub::subject::{
+    ErasureReport, RemainderAction, SubjectAllowRequest, SubjectEraseRequest, SubjectFindRequest, SubjectSearchResults,
+};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
@@ -15,12 +17,12 @@ use super::text;
 #[derive(Debug, Subcommand)]
 pub enum SubjectCommand {
     /// Find a value in all versions and queues, and list who received it.
-    Find(Value),
+    Find(SubjectValueArgument),
     /// Erase a value everywhere, after you confirm the plan. This hub's objects that contain it are withdrawn from all hubs, and
     /// the hub rejects the value from then on.
     Erase {
         #[command(flatten)]
-        change: Change,
+        change: SubjectChangeArguments,
         /// Publish own objects again without the value, to the same hubs and groups.
         #[arg(long)]
         republish: bool,
@@ -29,7 +31,7 @@ pub enum SubjectCommand {
     /// and destroyed.
     Rectify {
         #[command(flatten)]
-        change: Change,
+        change: SubjectChangeArguments,
         /// The correct value.
         #[arg(long, value_name = "VALUE")]
         to: String,
@@ -37,7 +39,7 @@ pub enum SubjectCommand {
     /// Let a value that was erased or corrected be published and received again.
     Allow {
         #[command(flatten)]
-        value: Value,
+        value: SubjectValueArgument,
         /// Reason; recorded with your user id. It must not contain the value.
         #[arg(long, value_name = "TEXT")]
         reason: String,
@@ -45,23 +47,23 @@ pub enum SubjectCommand {
 }
 
 #[derive(Args)]
-pub struct Value {
+pub struct SubjectValueArgument {
     /// A name, address, number or other text; matched as a whole word in any case and spelling. `-` reads it from standard input, which keeps it out
     /// of the shell's history.
     value: String,
 }
 
 /// Redacts the value, which is personal data.
-impl std::fmt::Debug for Value {
+impl std::fmt::Debug for SubjectValueArgument {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Value").finish_non_exhaustive()
     }
 }
 
 #[derive(Debug, Args)]
-pub struct Change {
+pub struct SubjectChangeArguments {
     #[command(flatten)]
-    value: Value,
+    value: SubjectValueArgument,
     /// Reason, such as the number of the request; recorded with your user id. It must not contain the value.
     #[arg(long, value_name = "TEXT", default_value = "request of a data subject")]
     reason: String,
@@ -71,27 +73,29 @@ pub struct Change {
 }
 
 #[derive(Serialize)]
-struct Report {
-    found: Findings,
+struct SubjectChangeReport {
+    found: SubjectSearchResults,
     /// Absent if the plan was not carried out.
-    done: Option<Erasure>,
+    done: Option<ErasureReport>,
 }
 
-pub fn run(client: &Client, command: &SubjectCommand, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, command: &SubjectCommand, output: Output) -> CommandResult {
     match command {
-        SubjectCommand::Find(value) => output.finish(&find(client, &value.read(), &Rest::Withdraw)?, text::findings),
-        SubjectCommand::Erase { change, republish: false } => erase(client, change, &Rest::Withdraw, output),
-        SubjectCommand::Erase { change, republish: true } => erase(client, change, &Rest::Republish, output),
-        SubjectCommand::Rectify { change, to } => erase(client, change, &Rest::Replace(to.clone()), output),
+        SubjectCommand::Find(value) => {
+            output.finish(&find(client, &value.read(), &RemainderAction::Withdraw)?, text::findings)
+        }
+        SubjectCommand::Erase { change, republish: false } => erase(client, change, &RemainderAction::Withdraw, output),
+        SubjectCommand::Erase { change, republish: true } => erase(client, change, &RemainderAction::Republish, output),
+        SubjectCommand::Rectify { change, to } => erase(client, change, &RemainderAction::Replace(to.clone()), output),
         SubjectCommand::Allow { value, reason } => {
-            let request = AllowRequest { value: value.read(), reason: reason.clone() };
-            let record: OrderRecord = client.post("/v1/subject/allow", &request)?;
+            let request = SubjectAllowRequest { value: value.read(), reason: reason.clone() };
+            let record: OperatorActionRecord = client.post("/v1/subject/allow", &request)?;
             output.finish(&record, |_| "The value can be published and received again.".to_owned())
         }
     }
 }
 
-impl Value {
+impl SubjectValueArgument {
     fn read(&self) -> String {
         if self.value == "-" { read_line() } else { self.value.clone() }
     }
@@ -107,14 +111,14 @@ fn progress(what: &'static str) -> ProgressBar {
     ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar())).with_message(what)
 }
 
-fn find(client: &Client, value: &str, rest: &Rest) -> Result<Findings, CommandError> {
-    let mut all = Findings::default();
+fn find(client: &ControlClient, value: &str, rest: &RemainderAction) -> Result<SubjectSearchResults, CommandError> {
+    let mut all = SubjectSearchResults::default();
     let bar = progress("searching");
     loop {
-        let request = FindRequest { value: value.to_owned(), rest: rest.clone(), from: all.next.take() };
-        let step: Findings = client.post("/v1/subject/find", &request)?;
+        let request = SubjectFindRequest { value: value.to_owned(), rest: rest.clone(), from: all.next.take() };
+        let step: SubjectSearchResults = client.post("/v1/subject/find", &request)?;
         all.objects.extend(step.objects);
-        all = Findings {
+        all = SubjectSearchResults {
             objects: all.objects,
             searched: all.searched + step.searched,
             unreadable: all.unreadable + step.unreadable,
@@ -130,7 +134,12 @@ fn find(client: &Client, value: &str, rest: &Rest) -> Result<Findings, CommandEr
     }
 }
 
-fn erase(client: &Client, change: &Change, rest: &Rest, output: Output) -> Outcome {
+fn erase(
+    client: &ControlClient,
+    change: &SubjectChangeArguments,
+    rest: &RemainderAction,
+    output: Output,
+) -> CommandResult {
     let value = change.value.read();
     let found = find(client, &value, rest)?;
     // Print the plan first: after the erasure, the recipients of the value can no longer be determined.
@@ -141,7 +150,7 @@ fn erase(client: &Client, change: &Change, rest: &Rest, output: Output) -> Outco
         print!("{plan}")
     }
 
-    let is_correction = matches!(rest, Rest::Replace(_));
+    let is_correction = matches!(rest, RemainderAction::Replace(_));
     let objects = found.objects.iter().filter(|object| !is_correction || (object.own && object.obstacle.is_none()));
     let objects: Vec<&String> = objects.map(|object| &object.uuid).collect();
     let items = if is_correction { &[] } else { found.items.as_slice() };
@@ -149,21 +158,22 @@ fn erase(client: &Client, change: &Change, rest: &Rest, output: Output) -> Outco
     if has_work && !change.yes {
         eprint!("This cannot be undone. Type `yes` to continue: ");
         if !read_line().trim().eq_ignore_ascii_case("yes") {
-            output.print(&Report { found, done: None }, |_| "\nNothing was changed.".to_owned());
+            output.print(&SubjectChangeReport { found, done: None }, |_| "\nNothing was changed.".to_owned());
             return Ok(ExitCode::Failure);
         }
     }
 
     let reason = change.reason.clone();
     let bar = progress("erasing");
-    let empty = EraseRequest { value, rest: rest.clone(), reason, objects: Vec::new(), items: Default::default() };
+    let empty =
+        SubjectEraseRequest { value, rest: rest.clone(), reason, objects: Vec::new(), items: Default::default() };
     let of_items =
-        (!items.is_empty()).then(|| EraseRequest { items: items.iter().cloned().collect(), ..empty.clone() });
-    let of_objects = objects.iter().map(|uuid| EraseRequest { objects: vec![(*uuid).clone()], ..empty.clone() });
+        (!items.is_empty()).then(|| SubjectEraseRequest { items: items.iter().cloned().collect(), ..empty.clone() });
+    let of_objects = objects.iter().map(|uuid| SubjectEraseRequest { objects: vec![(*uuid).clone()], ..empty.clone() });
     bar.set_length(objects.len() as u64);
-    let mut done = Erasure::default();
+    let mut done = ErasureReport::default();
     for request in of_items.into_iter().chain(of_objects) {
-        let step: Erasure = client.post("/v1/subject/erase", &request).inspect_err(|_| {
+        let step: ErasureReport = client.post("/v1/subject/erase", &request).inspect_err(|_| {
             eprintln!("{}Keep the list above, and run the command again for the remainder.", text::erasure(&done));
         })?;
         bar.inc(step.objects.len() as u64);
@@ -176,6 +186,6 @@ fn erase(client: &Client, change: &Change, rest: &Rest, output: Output) -> Outco
     let has_failed = found.objects.iter().any(|object| is_blocked(&object.obstacle))
         || done.objects.iter().any(|object| is_blocked(&object.obstacle));
     let summary = if has_work { text::erasure(&done) } else { "Nothing was changed.".to_owned() };
-    output.print(&Report { found, done: Some(done) }, |_| summary);
+    output.print(&SubjectChangeReport { found, done: Some(done) }, |_| summary);
     Ok(if has_failed { ExitCode::Failure } else { ExitCode::Ok })
 }

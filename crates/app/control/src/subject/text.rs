@@ -1,11 +1,13 @@
 //! Text output of `cresset subject`. It never includes the value, so it can be kept on file.
 
 use cresset_api::Table;
-use cresset_hub::subject::{ErasedObject, Erasure, Findings, FoundObject, Item, Rest};
+use cresset_hub::subject::{
+    ErasedObject, ErasureReport, RemainderAction, SubjectDataItem, SubjectObjectMatch, SubjectSearchResults,
+};
 use cresset_hub::text::clean;
 
 /// Renders where the value was found, and who received it.
-pub fn findings(found: &Findings) -> String {
+pub fn findings(found: &SubjectSearchResults) -> String {
     let objects = found.objects.len();
     let items = found.items.len();
     let mut text =
@@ -39,12 +41,12 @@ pub fn findings(found: &Findings) -> String {
 }
 
 /// What `erase` or `rectify` is about to do.
-pub fn plan(found: &Findings, rest: &Rest) -> String {
+pub fn plan(found: &SubjectSearchResults, rest: &RemainderAction) -> String {
     let mut table = Table::new(2);
     found.objects.iter().for_each(|object| table.row([&object.uuid, &action(object, rest)]));
     for one in &found.items {
         let action = match rest {
-            Rest::Replace(_) => "no change: edit it, or erase it",
+            RemainderAction::Replace(_) => "no change: edit it, or erase it",
             _ if one.keeps_rest && one.object.is_none() => "take the value out, and keep the rest",
             _ if one.keeps_rest => "take the value out; the rest stays queued",
             _ => "delete it as a whole",
@@ -58,27 +60,27 @@ pub fn plan(found: &Findings, rest: &Rest) -> String {
     }
 }
 
-fn action(object: &FoundObject, rest: &Rest) -> String {
+fn action(object: &SubjectObjectMatch, rest: &RemainderAction) -> String {
     let destroy = if object.legal_hold.is_some() { "stop serving (legal hold)" } else { "destroy" };
     let newest = object.versions.last().copied().unwrap_or_default();
     let withdraw = format!("withdraw from all hubs and {destroy} all versions up to {newest}");
     match (rest, &object.obstacle) {
-        (Rest::Replace(_), _) if !object.own => format!("no change: ask {} to correct it", object.origin),
+        (RemainderAction::Replace(_), _) if !object.own => format!("no change: ask {} to correct it", object.origin),
         _ if object.keeps_rest => {
             format!("take the value out here, and keep the rest; ask {} to erase it", object.origin)
         }
         _ if !object.own => format!("{destroy} these versions here; ask {} to withdraw them", object.origin),
-        (Rest::Replace(_), Some(obstacle)) => format!("no change: {obstacle}; correct it at its source"),
+        (RemainderAction::Replace(_), Some(obstacle)) => format!("no change: {obstacle}; correct it at its source"),
         (_, Some(obstacle)) => format!("{withdraw}; the rest is LOST here: {obstacle}"),
         _ if !object.served => withdraw,
-        (Rest::Withdraw, None) => format!("{withdraw}; the rest is lost here unless you add --republish"),
-        (Rest::Republish, None) => format!("publish it again without the value; {withdraw}"),
-        (Rest::Replace(_), None) => format!("publish it corrected; {withdraw}"),
+        (RemainderAction::Withdraw, None) => format!("{withdraw}; the rest is lost here unless you add --republish"),
+        (RemainderAction::Republish, None) => format!("publish it again without the value; {withdraw}"),
+        (RemainderAction::Replace(_), None) => format!("publish it corrected; {withdraw}"),
     }
 }
 
 /// Renders the result of an erasure or rectification.
-pub fn erasure(done: &Erasure) -> String {
+pub fn erasure(done: &ErasureReport) -> String {
     let mut table = Table::new(2);
     for object in &done.objects {
         let steps = [
@@ -120,7 +122,7 @@ fn republished(object: &ErasedObject) -> Option<String> {
     })
 }
 
-fn item(item: &Item) -> String {
+fn item(item: &SubjectDataItem) -> String {
     let object = item.object.as_ref().map(|uuid| format!(" on {uuid}")).unwrap_or_default();
     format!("{} {}{object}", item.kind, clean(&item.id))
 }

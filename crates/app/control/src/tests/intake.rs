@@ -2,7 +2,7 @@
 
 use cresset_api::caller::Caller;
 use cresset_api::plans::PlanQuery;
-use cresset_hub::order::PublishOrder;
+use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishedObject;
 use cresset_hub::publish::{self, hold};
@@ -13,10 +13,10 @@ use cresset_test_support::{data, files_under};
 use data_encoding::BASE64;
 use serde_json::{Value, json};
 
-use crate::Control;
+use crate::ControlServices;
 use crate::fixture::TestNode;
 use crate::objects::types::ObjectQuery;
-use crate::review::types::AnswerRequest;
+use crate::review::types::ReviewAnswerRequest;
 
 pub(super) const ALICE: Caller = Caller { uid: Some(1_001) };
 pub(super) const EVENT: &str = "3d9a7c10-52be-4f08-9c44-000000000000";
@@ -51,15 +51,15 @@ pub(super) fn options(line: &str) -> PublishQuery {
     }
 }
 
-pub(super) async fn publish(hub: &Control, file: Vec<u8>, line: &str) -> PublishedObject {
+pub(super) async fn publish(hub: &ControlServices, file: Vec<u8>, line: &str) -> PublishedObject {
     hub.publishing.publish(ALICE, file, options(line)).await.unwrap().objects.remove(0)
 }
 
-fn record_at(hub: &Control, index: u64) -> Vec<u8> {
+fn record_at(hub: &ControlServices, index: u64) -> Vec<u8> {
     hub.status.log.store().logs.audit_part(&hub.status.log.id, LeafIndex(index)).unwrap().unwrap().audit.to_vec()
 }
 
-fn recorded(hub: &Control, object: &PublishedObject) -> Option<Overrides> {
+fn recorded(hub: &ControlServices, object: &PublishedObject) -> Option<Overrides> {
     Overrides::of_record(&record_at(hub, object.release.as_ref().unwrap().index.unwrap()))
 }
 
@@ -89,7 +89,7 @@ async fn a_file_that_was_stored_without_normalisation_can_be_published_again() {
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;
     let file = event(5, "tlp:green", 3);
-    let order = PublishOrder::default();
+    let order = PublishParameters::default();
     tokio::task::block_in_place(|| {
         let plans = publish::plan(&hub.status.publisher, &file, &order).unwrap();
         publish::execute(&hub.status.publisher, plans, &order)
@@ -217,7 +217,7 @@ async fn what_its_distribution_holds_waits_in_review() {
     );
     let reason = "our own report".to_owned();
     let distribution = Some("all".to_owned());
-    let answer = AnswerRequest {
+    let answer = ReviewAnswerRequest {
         id: case.id,
         reason,
         label: None,

@@ -1,28 +1,28 @@
 //! Plans, holds and the review queue with a whole node: real files, log and policy, and two people at the control socket.
 
 use cresset_api::caller::Caller;
-use cresset_api::orders::BrakeOrder;
-use cresset_api::plans::{PlanAnswer, PlanQuery};
+use cresset_api::orders::EmergencyStopRequest;
+use cresset_api::plans::{PlanQuery, PlanResponse};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::hold;
 use cresset_hub::publish::request::{Lane, PublishQuery};
-use cresset_hub::publish::response::{PublishAnswer, PublishedObject};
-use cresset_hub::review::not_taken::NotTaken;
-use cresset_hub::review::{self, CASES_PER_LOG_MAX, Case, ReceivedCase};
+use cresset_hub::publish::response::{PublishResponse, PublishedObject};
+use cresset_hub::review::not_taken::NotAcceptedReason;
+use cresset_hub::review::{self, CASES_PER_LOG_MAX, ReceivedCase, ReviewQueueCase};
 use cresset_hub::startup::fixture::stored_view_of;
 use cresset_policy::plan::file::PlanFile;
 use cresset_protocol::ids::{LeafIndex, LogId, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
-use cresset_provenance::Reception;
+use cresset_provenance::ProcessedLeaf;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use data_encoding::BASE64;
 
-use crate::Control;
+use crate::ControlServices;
 use crate::fixture::TestNode;
-use crate::policy::types::{AdoptRequest, RollbackRequest};
-use crate::publish::types::UndoRequest;
-use crate::review::types::{AnswerRequest, ReviewOrder};
+use crate::policy::types::{AdoptPolicyRequest, RollbackRequest};
+use crate::publish::types::CancelPublishRequest;
+use crate::review::types::{ReviewAnswerRequest, ReviewDecisionRequest};
 
 const ALICE: Caller = Caller { uid: Some(1_001) };
 const BOB: Caller = Caller { uid: Some(1_002) };
@@ -42,7 +42,7 @@ fn green(version: u64) -> Vec<u8> {
 }
 
 /// The released versions of the event.
-fn released(hub: &Control) -> Vec<u64> {
+fn released(hub: &ControlServices) -> Vec<u64> {
     let versions =
         hub.status.log.store().objects.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap();
     versions.iter().map(|record| record.object.version.0).collect()
@@ -53,24 +53,24 @@ fn reached(object: &PublishedObject) -> Vec<&str> {
     hubs.map(|hub| hub.country.as_str()).collect()
 }
 
-async fn publish(hub: &Control, native: Vec<u8>) -> PublishAnswer {
+async fn publish(hub: &ControlServices, native: Vec<u8>) -> PublishResponse {
     hub.publishing.publish(ALICE, native, PublishQuery::default()).await.unwrap()
 }
 
 /// A plan of the first version for Luxembourg alone, and the digest that people see.
-async fn plan_for_lu(hub: &Control) -> (Vec<u8>, String) {
+async fn plan_for_lu(hub: &ControlServices) -> (Vec<u8>, String) {
     let query =
         PublishQuery { dry_run: true, plan_out: true, to: Some("LU".into()), only: true, ..PublishQuery::default() };
     let out = hub.publishing.publish(ALICE, green(1), query).await.unwrap().plan.unwrap();
     (BASE64.decode(out.file.as_bytes()).unwrap(), out.digest)
 }
 
-fn approve(hub: &Control, caller: Caller, plan: &[u8], native: &[u8]) -> Result<PlanAnswer, ServiceError> {
+fn approve(hub: &ControlServices, caller: Caller, plan: &[u8], native: &[u8]) -> Result<PlanResponse, ServiceError> {
     let query = PlanQuery { plan_bytes: Some(plan.len() as u64), reason: "read it".into() };
     hub.plans.approve_plan(caller, query, &[plan, native].concat())
 }
 
-async fn execute(hub: &Control, plan: &[u8], native: Vec<u8>) -> Result<PublishAnswer, ServiceError> {
+async fn execute(hub: &ControlServices, plan: &[u8], native: Vec<u8>) -> Result<PublishResponse, ServiceError> {
     let by_plan = PublishQuery { plan_bytes: Some(plan.len() as u64), ..PublishQuery::default() };
     hub.publishing.publish(ALICE, [plan.to_vec(), native].concat(), by_plan).await
 }
@@ -132,11 +132,11 @@ async fn who_approved_stands_in_the_record() {
 }
 
 /// Puts a national policy in force.
-async fn adopt(hub: &Control, policies: &str) {
+async fn adopt(hub: &ControlServices, policies: &str) {
     let name = "national".into();
     let policies = policies.into();
     let reason = "the act".into();
-    hub.policies.adopt_policy(BOB, AdoptRequest { name, version: None, policies, reason }).await.unwrap();
+    hub.policies.adopt_policy(BOB, AdoptPolicyRequest { name, version: None, policies, reason }).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -195,7 +195,7 @@ async fn a_hub_that_is_kept_out_since_ends_a_plan() {
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;
     let (plan, _) = plan_for_lu(hub).await;
-    let block = BrakeOrder::Block { hub: "EE".into(), reason: "odd requests".into() };
+    let block = EmergencyStopRequest::Block { hub: "EE".into(), reason: "odd requests".into() };
     hub.orders.brake(BOB, block).unwrap();
     let refused = execute(hub, &plan, green(1)).await.unwrap_err();
     assert!(refused.message.contains("EE") && released(hub).is_empty(), "{refused}");
@@ -207,8 +207,8 @@ async fn a_publish_on_hold_is_taken_back_or_goes_out_after_a_restart() {
     let hub = &alone.control;
     let first = hub.publishing.publish(ALICE, green(1), PublishQuery::default()).await.unwrap().hold.unwrap();
     assert_eq!((first.due - first.since, first.by, released(hub)), (300, Some(1_001), vec![]));
-    hub.holds.undo(BOB, UndoRequest { id: first.id, reason: "wrong file".into() }).unwrap();
-    assert!(hub.holds.undo(BOB, UndoRequest { id: first.id, reason: String::new() }).is_err());
+    hub.holds.undo(BOB, CancelPublishRequest { id: first.id, reason: "wrong file".into() }).unwrap();
+    assert!(hub.holds.undo(BOB, CancelPublishRequest { id: first.id, reason: String::new() }).is_err());
     assert!(
         hub.orders.orders().unwrap().orders.iter().any(|order| order.by.uid == 1_002 && order.order.contains(EVENT))
     );
@@ -234,7 +234,7 @@ async fn what_changed_during_the_hold_keeps_everything_and_says_so() {
     let hub = &alone.control;
     let held = PublishQuery { hold_s: Some(60), ..PublishQuery::default() };
     hub.publishing.publish(ALICE, green(1), held).await.unwrap();
-    hub.orders.brake(BOB, BrakeOrder::Block { hub: "EE".into(), reason: "odd requests".into() }).unwrap();
+    hub.orders.brake(BOB, EmergencyStopRequest::Block { hub: "EE".into(), reason: "odd requests".into() }).unwrap();
     alone.pass(60);
     tokio::task::block_in_place(|| hold::pass(&hub.status.publisher)).unwrap();
     let held = hub.holds.holds().unwrap().holds.remove(0);
@@ -242,7 +242,7 @@ async fn what_changed_during_the_hold_keeps_everything_and_says_so() {
     assert!(reason.contains("EE") && released(hub).is_empty(), "{reason}");
     assert!(hub.holds.hold_warning().is_some_and(|warning| warning.contains("did not go out")));
     // The publish stays rejected after the change is reverted, so that it is not unexpectedly sent later.
-    hub.orders.brake(BOB, BrakeOrder::Unblock { hub: "EE".into(), reason: "cleared up".into() }).unwrap();
+    hub.orders.brake(BOB, EmergencyStopRequest::Unblock { hub: "EE".into(), reason: "cleared up".into() }).unwrap();
     tokio::task::block_in_place(|| hold::pass(&hub.status.publisher)).unwrap();
     assert!(released(hub).is_empty());
 }
@@ -279,7 +279,7 @@ async fn an_unlabelled_object_waits_until_somebody_labels_it() {
     assert_eq!((again.len(), again[0].since, again[0].overdue), (1, case.since, true));
     assert!(hub.reviews.review_warning().unwrap().contains("are overdue"));
 
-    let ask = |label: &str, document| AnswerRequest {
+    let ask = |label: &str, document| ReviewAnswerRequest {
         id: case.id,
         reason: "asked them".into(),
         label: Some(label.into()),
@@ -312,7 +312,7 @@ async fn an_identifier_of_an_unknown_role_waits_until_somebody_says_whose_it_is(
         shown.units.iter().any(|unit| unit.value == "192.0.2.1") && shown.advice[0].contains("--role"),
         "{shown:?}"
     );
-    let answer = AnswerRequest {
+    let answer = ReviewAnswerRequest {
         id,
         reason: "scanner".into(),
         label: None,
@@ -340,7 +340,7 @@ async fn it_takes_two_people_to_lift_four_eyes() {
         let name = "national".into();
         let policies = policies.into();
         let reason = "the act".into();
-        hub.policies.adopt_policy(caller, AdoptRequest { name, version: None, policies, reason }).await.unwrap()
+        hub.policies.adopt_policy(caller, AdoptPolicyRequest { name, version: None, policies, reason }).await.unwrap()
     };
     let back_by = async |caller| {
         hub.policies.roll_back_policy(caller, RollbackRequest { reason: "too slow".into() }).await.unwrap()
@@ -365,12 +365,12 @@ async fn it_takes_two_people_to_lift_four_eyes() {
 }
 
 /// Queues a received object for review, as admission does. It is from Luxembourg if `n` is 2, otherwise from Estonia.
-fn hold_received(hub: &Control, n: u8, reason: NotTaken) -> u64 {
+fn hold_received(hub: &ControlServices, n: u8, reason: NotAcceptedReason) -> u64 {
     hold_same(hub, n, n, reason)
 }
 
 /// Like `hold_received`, but `uuid` may collide with another hub's object.
-fn hold_same(hub: &Control, n: u8, uuid: u8, reason: NotTaken) -> u64 {
+fn hold_same(hub: &ControlServices, n: u8, uuid: u8, reason: NotAcceptedReason) -> u64 {
     let log = LogId([n; 32]);
     let origin = if n == 2 { "LU" } else { "EE" };
     hub.status.log.store().logs.register_log(&log, &format!("ee{n}.example/prov/1"), b"manifest").unwrap();
@@ -399,10 +399,10 @@ fn hold_same(hub: &Control, n: u8, uuid: u8, reason: NotTaken) -> u64 {
         retain_until: None,
     };
     let case = ReceivedCase { object, reason, words: "as told".into(), since: hub.status.log.now() };
-    let reception = Reception {
+    let reception = ProcessedLeaf {
         object: Some(NewObject { record, payload: stored_view_of(&green(1)).into(), observables: Vec::new() }),
-        review: Some(Case::Received(case).to_bytes()),
-        ..Reception::nothing(log, LeafIndex(0))
+        review: Some(ReviewQueueCase::Received(case).to_bytes()),
+        ..ProcessedLeaf::nothing(log, LeafIndex(0))
     };
     hub.status.log.store().receive(vec![reception]).unwrap();
     hub.reviews.review().unwrap().cases.last().unwrap().id
@@ -414,18 +414,18 @@ async fn a_person_releases_what_is_a_matter_of_judgement_and_drops_the_rest() {
     let hub = &alone.control;
     let standing = |n: u8| hub.status.log.store().objects.object_versions(&ObjectUuid([n; 16])).unwrap()[0].standing;
     let before = hub.status.log.store().queues.statements(99).unwrap().len();
-    let size = hold_received(hub, 1, NotTaken::Size);
-    let owner = hold_received(hub, 2, NotTaken::OtherOwner);
-    let release = |id| ReviewOrder::Release { id, reason: "read it".into() };
+    let size = hold_received(hub, 1, NotAcceptedReason::Size);
+    let owner = hold_received(hub, 2, NotAcceptedReason::OtherOwner);
+    let release = |id| ReviewDecisionRequest::Release { id, reason: "read it".into() };
     hub.reviews.decide_case(ALICE, release(size)).unwrap();
     assert_eq!(standing(1), ObjectStatus::Admitted);
     let refused = hub.reviews.decide_case(ALICE, release(owner)).unwrap_err();
     assert!(refused.hint.unwrap().contains("UUID of its own"));
     assert!(
-        hub.reviews.decide_case(ALICE, ReviewOrder::Drop { id: owner, reason: "  ".into() }).is_err(),
+        hub.reviews.decide_case(ALICE, ReviewDecisionRequest::Drop { id: owner, reason: "  ".into() }).is_err(),
         "why is recorded"
     );
-    hub.reviews.decide_case(BOB, ReviewOrder::Drop { id: owner, reason: "not theirs".into() }).unwrap();
+    hub.reviews.decide_case(BOB, ReviewDecisionRequest::Drop { id: owner, reason: "not theirs".into() }).unwrap();
     assert_eq!((standing(2), hub.reviews.review().unwrap().cases.len()), (ObjectStatus::Dropped, 0));
     assert_eq!(hub.status.log.store().queues.statements(99).unwrap().len(), before + 2, "both owners are told");
     let orders = hub.orders.orders().unwrap().orders;
@@ -437,9 +437,9 @@ async fn a_person_releases_what_is_a_matter_of_judgement_and_drops_the_rest() {
 async fn what_has_an_owner_by_now_is_not_released_to_a_second_one() {
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;
-    let first = hold_received(hub, 1, NotTaken::Size);
-    let second = hold_same(hub, 2, 1, NotTaken::Size);
-    let release = |id| ReviewOrder::Release { id, reason: "read it".into() };
+    let first = hold_received(hub, 1, NotAcceptedReason::Size);
+    let second = hold_same(hub, 2, 1, NotAcceptedReason::Size);
+    let release = |id| ReviewDecisionRequest::Release { id, reason: "read it".into() };
     hub.reviews.decide_case(ALICE, release(first)).unwrap();
     let refused = hub.reviews.decide_case(ALICE, release(second)).unwrap_err();
     assert!(refused.message.contains("another hub owns this uuid"), "{refused}");
@@ -449,16 +449,20 @@ async fn what_has_an_owner_by_now_is_not_released_to_a_second_one() {
 async fn no_hub_fills_the_review_queue_of_another() {
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;
-    hold_received(hub, 1, NotTaken::Size);
+    hold_received(hub, 1, NotAcceptedReason::Size);
     let log = LogId([1; 32]);
     let case = |index| {
         let object = ObjectRef { uuid: ObjectUuid([9; 16]), version: ObjectVersion(1), log, index: LeafIndex(index) };
-        let case = ReceivedCase { object, reason: NotTaken::Size, words: String::new(), since: hub.status.log.now() };
-        Reception { review: Some(Case::Received(case).to_bytes()), ..Reception::nothing(log, LeafIndex(0)) }
+        let case =
+            ReceivedCase { object, reason: NotAcceptedReason::Size, words: String::new(), since: hub.status.log.now() };
+        ProcessedLeaf {
+            review: Some(ReviewQueueCase::Received(case).to_bytes()),
+            ..ProcessedLeaf::nothing(log, LeafIndex(0))
+        }
     };
     hub.status.log.store().receive((2..CASES_PER_LOG_MAX as u64).map(case).collect()).unwrap();
     assert_eq!(review::received_by_log(&hub.status.review).unwrap()[&log], CASES_PER_LOG_MAX - 1);
-    let mut intake = cresset_hub::ingest::Intake::new(&hub.status.ingest);
+    let mut intake = cresset_hub::ingest::IngestBatch::new(&hub.status.ingest);
     assert!(intake.has_room(&log).unwrap() && !intake.has_room(&log).unwrap());
     assert!(intake.has_room(&LogId([2; 32])).unwrap());
 }
@@ -480,7 +484,7 @@ async fn one_answer_settles_a_stix_marking_for_every_document() {
     for number in [1, 2] {
         assert!(reached(&publish(number).await).is_empty());
     }
-    let answer = AnswerRequest {
+    let answer = ReviewAnswerRequest {
         id: hub.reviews.review().unwrap().cases[0].id,
         reason: "asked them".into(),
         label: Some("green".into()),

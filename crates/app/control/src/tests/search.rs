@@ -6,13 +6,13 @@ use cresset_api::caller::Caller;
 use cresset_hub::publish::request::PublishQuery;
 use serde_json::json;
 
-use crate::Control;
+use crate::ControlServices;
 use crate::fixture::TestNode;
-use crate::search::types::{SearchAnswer, SearchOrder};
+use crate::search::types::{ValueSearchRequest, ValueSearchResults};
 
 const EVENT: &str = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e";
 
-async fn publish(hub: &Control, uuid: &str, timestamp: &str, values: &[String]) {
+async fn publish(hub: &ControlServices, uuid: &str, timestamp: &str, values: &[String]) {
     let attribute = |value: &String| json!({ "type": "ip-dst", "category": "Network activity", "value": value });
     let attributes: Vec<_> = values.iter().map(attribute).collect();
     let event = json!({ "Event": {
@@ -22,12 +22,12 @@ async fn publish(hub: &Control, uuid: &str, timestamp: &str, values: &[String]) 
     hub.publishing.publish(caller, event.to_string().into_bytes(), PublishQuery::default()).await.unwrap();
 }
 
-fn search(hub: &Control, values: &[&str]) -> SearchAnswer {
+fn search(hub: &ControlServices, values: &[&str]) -> ValueSearchResults {
     let values = values.iter().map(|value| (*value).to_owned()).collect();
-    hub.search.search(SearchOrder { values, limit: None }).unwrap()
+    hub.search.search(ValueSearchRequest { values, limit: None }).unwrap()
 }
 
-fn counts(answer: &SearchAnswer) -> Vec<usize> {
+fn counts(answer: &ValueSearchResults) -> Vec<usize> {
     answer.values.iter().map(|value| value.objects.len()).collect()
 }
 
@@ -51,7 +51,7 @@ async fn a_value_is_found_in_any_spelling_and_by_its_network() {
     publish(hub, EVENT, "2", &["203.0.114.8".into()]).await;
     assert_eq!(counts(&search(hub, &["203.0.114.7", "203.0.114.8"])), [0, 1]);
     for wrong in [vec![" ".to_owned()], vec!["x".to_owned(); 1_001]] {
-        assert!(hub.search.search(SearchOrder { values: wrong, limit: None }).is_err());
+        assert!(hub.search.search(ValueSearchRequest { values: wrong, limit: None }).is_err());
     }
 }
 

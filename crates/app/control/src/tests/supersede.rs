@@ -1,25 +1,25 @@
 //! A later version with a narrower audience: what this hub serves, and how the other hubs are notified.
 
-use cresset_api::orders::BrakeOrder;
+use cresset_api::orders::EmergencyStopRequest;
 use cresset_hub::publish::hold;
 use cresset_hub::publish::response::PublishedObject;
 use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_protocol::object::marking::Tlp;
 
-use crate::Control;
+use crate::ControlServices;
 use crate::fixture::TestNode;
 use crate::objects::types::ObjectQuery;
 use crate::tests::intake::{ALICE, EVENT, event, options, publish};
 
 /// Version and container TLP of what the own hub serves.
-async fn served(hub: &Control) -> (u64, String) {
+async fn served(hub: &ControlServices) -> (u64, String) {
     let answer = hub.objects.object(EVENT, ObjectQuery { wait_s: None, version: None }).await.unwrap();
     (answer.summary.version, answer.units[0].tlp.to_string())
 }
 
 /// Every release in the log: version, container TLP, units, and how many hubs got something.
-fn releases(hub: &Control) -> Vec<(u64, Tlp, u64, usize)> {
+fn releases(hub: &ControlServices) -> Vec<(u64, Tlp, u64, usize)> {
     let audits = (0..200)
         .filter_map(|index| hub.status.log.store().logs.audit_part(&hub.status.log.id, LeafIndex(index)).ok()?);
     let tables = audits.filter_map(|part| ReleaseAudit::from_bytes(&part.audit).ok());
@@ -91,10 +91,10 @@ async fn a_hub_that_cannot_be_told_is_named_and_told_later() {
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;
     publish(hub, event(100, "tlp:amber", 3), "--to EE").await;
-    hub.orders.brake(ALICE, BrakeOrder::Block { hub: "EE".into(), reason: "odd requests".into() }).unwrap();
+    hub.orders.brake(ALICE, EmergencyStopRequest::Block { hub: "EE".into(), reason: "odd requests".into() }).unwrap();
     assert_eq!(earlier(&publish(hub, event(200, "tlp:red", 3), "").await), [(100, "EE".into(), false)]);
     assert_eq!((served(hub).await.0, releases(hub).len()), (200, 2));
-    hub.orders.brake(ALICE, BrakeOrder::Unblock { hub: "EE".into(), reason: "explained".into() }).unwrap();
+    hub.orders.brake(ALICE, EmergencyStopRequest::Unblock { hub: "EE".into(), reason: "explained".into() }).unwrap();
     assert_eq!(earlier(&publish(hub, event(200, "tlp:red", 3), "").await), [(100, "EE".into(), true)]);
     assert_eq!(releases(hub)[2..], [(199, Tlp::Amber, 1, 1)]);
 }

@@ -2,7 +2,7 @@
 
 use cresset_protocol::codec;
 use cresset_protocol::ids::LeafIndex;
-use cresset_provenance::queues::deferred::Retry;
+use cresset_provenance::queues::deferred::DeferredRetry;
 
 use crate::fixture::TestNode;
 
@@ -33,7 +33,7 @@ async fn a_hub_says_when_the_roster_demands_a_wire_version_that_it_does_not_spea
 async fn status_counts_the_objects_that_wait_for_an_upgrade() {
     let hub = TestNode::start(|_| ()).await;
     let log = &hub.services.log;
-    (0..2).for_each(|index| log.store().queues.defer(&log.id, LeafIndex(index), Retry::Inbox).unwrap());
+    (0..2).for_each(|index| log.store().queues.defer(&log.id, LeafIndex(index), DeferredRetry::Inbox).unwrap());
     let status = hub.control.status.status().await.unwrap();
     assert!(status.deferred == 2 && status.warnings.iter().any(|warning| warning.contains("cannot read: 2")));
 }

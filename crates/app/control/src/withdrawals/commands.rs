@@ -1,12 +1,14 @@
 //! `cresset withdraw` and `cresset withdrawals`.
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{Client, Query};
-use cresset_api::orders::OrderRecord;
-use cresset_api::{ExitCode, Outcome, Output};
+use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::orders::OperatorActionRecord;
+use cresset_api::{CommandResult, ExitCode, Output};
 
 use super::text;
-use super::types::{AllowRequest, ConfirmRequest, WithdrawAnswer, WithdrawRequest, WithdrawalsAnswer};
+use super::types::{
+    AllowContentRequest, ConfirmDestructionRequest, WithdrawRequest, WithdrawResponse, WithdrawalsResponse,
+};
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -23,31 +25,32 @@ pub struct WithdrawalsArguments {
 #[derive(Debug, Subcommand)]
 enum WithdrawalsCommand {
     /// Destroy this hub's copy of a withdrawn object now, unless it is under a legal hold.
-    Confirm(ConfirmRequest),
+    Confirm(ConfirmDestructionRequest),
     /// Let the content of a withdrawn object be published at this hub again.
-    Allow(AllowRequest),
+    Allow(AllowContentRequest),
 }
 
-pub fn withdraw(client: &Client, request: &WithdrawRequest, output: Output) -> Outcome {
-    let answer: WithdrawAnswer = client.post("/v1/withdraw", request)?;
+pub fn withdraw(client: &ControlClient, request: &WithdrawRequest, output: Output) -> CommandResult {
+    let answer: WithdrawResponse = client.post("/v1/withdraw", request)?;
     output.print(&answer, text::withdrawn);
     Ok(if answer.signed { ExitCode::Ok } else { ExitCode::Pending })
 }
 
-pub fn list(client: &Client, arguments: &WithdrawalsArguments, output: Output) -> Outcome {
+pub fn list(client: &ControlClient, arguments: &WithdrawalsArguments, output: Output) -> CommandResult {
     match &arguments.command {
         Some(WithdrawalsCommand::Confirm(request)) => {
             output.finish(&client.post("/v1/withdrawals/confirm", request)?, text::confirmed)
         }
         Some(WithdrawalsCommand::Allow(request)) => {
-            let record: OrderRecord = client.post("/v1/withdrawals/allow", request)?;
+            let record: OperatorActionRecord = client.post("/v1/withdrawals/allow", request)?;
             output.finish(&record, |_| {
                 format!("The content of {} can be published again, as a new version.", request.object)
             })
         }
         None => {
-            let query = Query::default().with("object", arguments.uuid.as_ref()).with("limit", arguments.limit);
-            let answer: WithdrawalsAnswer = client.get_with("/v1/withdrawals", query)?;
+            let query =
+                QueryStringBuilder::default().with("object", arguments.uuid.as_ref()).with("limit", arguments.limit);
+            let answer: WithdrawalsResponse = client.get_with("/v1/withdrawals", query)?;
             output.finish(&answer, if arguments.uuid.is_some() { text::one } else { text::list })
         }
     }

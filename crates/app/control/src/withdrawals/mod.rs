@@ -12,12 +12,15 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, Params, REQUEST_BYTES_MAX, read_json};
-use cresset_api::orders::{OrderRecord, Orders, reason_of};
+use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, read_json};
+use cresset_api::orders::{OperatorActionLog, OperatorActionRecord, reason_of};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::sync::{Replicator, withdrawals};
-use cresset_hub::withdrawal::{Case, HubOutcome, Order, Recall, Selection, Withdrawals, class_name, parse_class};
+use cresset_hub::withdrawal::{
+    ComplianceStatus, DestructionScope, LocalWithdrawalRequest, WithdrawalCase, WithdrawalRecord, Withdrawals,
+    class_name, parse_class,
+};
 use cresset_misp::MispGateway;
 use cresset_network::Receipt;
 use cresset_protocol::ids::{HubId, ObjectUuid};
@@ -26,8 +29,8 @@ use serde::Deserialize;
 use tokio::task::block_in_place;
 
 use self::types::{
-    AllowRequest, ConfirmRequest, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, WithdrawAnswer,
-    WithdrawRequest, WithdrawalsAnswer,
+    AllowContentRequest, ConfirmDestructionRequest, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal,
+    WithdrawRequest, WithdrawResponse, WithdrawalsResponse,
 };
 
 /// The default number of withdrawals of each kind in a list.
@@ -36,14 +39,14 @@ const LISTED_MAX: usize = 10_000;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct ListQuery {
+pub struct WithdrawalListQuery {
     object: Option<String>,
     limit: Option<usize>,
 }
 
 /// Counts of withdrawals that need an operator's attention.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Attention {
+pub struct WithdrawalBacklog {
     /// Objects here that are destroyed only if a person confirms it.
     pub awaiting_confirmation: u64,
     /// Own withdrawals that a recipient has not honoured in time.
@@ -52,14 +55,14 @@ pub struct Attention {
 
 /// Withdraws objects and reports the state of withdrawals.
 #[derive(Clone)]
-pub struct Recalls {
+pub struct WithdrawalService {
     pub(super) log: Arc<LocalLog>,
     pub(super) withdrawals: Arc<Withdrawals>,
     pub(super) sync: Arc<Replicator>,
-    pub(super) orders: Orders,
+    pub(super) orders: OperatorActionLog,
 }
 
-pub(crate) fn routes(recalls: Recalls, misp: Arc<MispGateway>) -> Router {
+pub(crate) fn routes(recalls: WithdrawalService, misp: Arc<MispGateway>) -> Router {
     Router::new()
         .route("/v1/withdrawals", get(list))
         .with_state((recalls.clone(), misp))
@@ -69,15 +72,15 @@ pub(crate) fn routes(recalls: Recalls, misp: Arc<MispGateway>) -> Router {
         .with_state(recalls)
 }
 
-async fn withdraw(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<WithdrawAnswer> {
+async fn withdraw(State(control): State<WithdrawalService>, caller: Caller, body: Body) -> ApiResult<WithdrawResponse> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.withdraw(caller, request))?))
 }
 
 async fn list(
-    State((control, misp)): State<(Recalls, Arc<MispGateway>)>,
-    Params(query): Params<ListQuery>,
-) -> Answer<WithdrawalsAnswer> {
+    State((control, misp)): State<(WithdrawalService, Arc<MispGateway>)>,
+    Params(query): Params<WithdrawalListQuery>,
+) -> ApiResult<WithdrawalsResponse> {
     let object = query.object.as_deref().map(parse_uuid).transpose()?;
     let mut answer = control.list(object, query.limit.unwrap_or(LISTED).min(LISTED_MAX)).await?;
     for object in answer.own.iter().map(|own| &own.object).chain(answer.received.iter().map(|one| &one.object)) {
@@ -86,14 +89,22 @@ async fn list(
     Ok(Json(answer))
 }
 
-async fn confirm(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<WithdrawalsAnswer> {
+async fn confirm(
+    State(control): State<WithdrawalService>,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<WithdrawalsResponse> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.confirm(caller, request))?))
 }
 
 /// Removes a withdrawn object from the suppression list, and records the operator.
-async fn allow(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<OrderRecord> {
-    let request: AllowRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+async fn allow(
+    State(control): State<WithdrawalService>,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<OperatorActionRecord> {
+    let request: AllowContentRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.person()?;
     let uuid = parse_uuid(&request.object)?;
     let reason = reason_of(request.reason)?;
@@ -112,19 +123,23 @@ pub(super) fn parse_uuid(text: &str) -> Result<ObjectUuid, ServiceError> {
         .map_err(|_| ServiceError::usage("invalid UUID").hint("`cresset list` shows the UUID of each object"))
 }
 
-impl Recalls {
-    pub fn withdraw(&self, caller: Caller, request: WithdrawRequest) -> Result<WithdrawAnswer, ServiceError> {
+impl WithdrawalService {
+    pub fn withdraw(&self, caller: Caller, request: WithdrawRequest) -> Result<WithdrawResponse, ServiceError> {
         let uid = caller.person()?;
         let uuid = parse_uuid(&request.object)?;
         let class = parse_class(&request.class).map_err(ServiceError::usage)?;
         let reason = reason_of(request.reason)?;
-        let done =
-            self.withdrawals.withdraw(&Order { uuid, class, reason: reason.clone(), by: format!("user {uid}") })?;
+        let done = self.withdrawals.withdraw(&LocalWithdrawalRequest {
+            uuid,
+            class,
+            reason: reason.clone(),
+            by: format!("user {uid}"),
+        })?;
         self.orders.note(uid, format!("withdraw {} ({})", uuid.hyphenated(), class_name(class)), reason);
         if request.now {
-            self.withdrawals.confirm(Selection::Object(uuid))?;
+            self.withdrawals.confirm(DestructionScope::Object(uuid))?;
         }
-        Ok(WithdrawAnswer {
+        Ok(WithdrawResponse {
             object: uuid.hyphenated(),
             class: class_name(self.withdrawals.class_of(&uuid)?.unwrap_or(class)).to_owned(),
             versions: done.versions,
@@ -138,7 +153,7 @@ impl Recalls {
     }
 
     /// Lists withdrawals, after fetching current receipts from the other hubs.
-    pub async fn list(&self, object: Option<ObjectUuid>, limit: usize) -> Result<WithdrawalsAnswer, ServiceError> {
+    pub async fn list(&self, object: Option<ObjectUuid>, limit: usize) -> Result<WithdrawalsResponse, ServiceError> {
         let (mut recalls, cases) = block_in_place(|| match &object {
             Some(uuid) => Ok((Vec::from_iter(self.withdrawals.recall(uuid)?), self.withdrawals.cases_of(uuid)?)),
             None => Ok::<_, ServiceError>((self.withdrawals.recalls()?, self.withdrawals.cases()?)),
@@ -154,39 +169,45 @@ impl Recalls {
             let current = recalls.iter().filter_map(|recall| self.withdrawals.recall(&recall.uuid).transpose());
             let own = current.map(|recall| self.own(&recall?)).collect::<Result<_, ServiceError>>()?;
             let foreign = cases.into_iter().filter(|case| case.origin != self.log.me);
-            Ok(WithdrawalsAnswer::new(own, omitted, self.received(foreign)?, limit))
+            Ok(WithdrawalsResponse::new(own, omitted, self.received(foreign)?, limit))
         })
     }
 
-    pub fn confirm(&self, caller: Caller, request: ConfirmRequest) -> Result<WithdrawalsAnswer, ServiceError> {
+    pub fn confirm(
+        &self,
+        caller: Caller,
+        request: ConfirmDestructionRequest,
+    ) -> Result<WithdrawalsResponse, ServiceError> {
         let uid = caller.person()?;
         let reason = request.reason.map(reason_of).transpose()?.unwrap_or_default();
         let (selection, name) = match (&request.object, &request.from) {
-            (Some(object), None) => parse_uuid(object).map(|uuid| (Selection::Object(uuid), uuid.hyphenated()))?,
+            (Some(object), None) => {
+                parse_uuid(object).map(|uuid| (DestructionScope::Object(uuid), uuid.hyphenated()))?
+            }
             (None, Some(hub)) => {
                 let roster = self.log.membership.snapshot().roster.clone();
                 let hub = roster.find(hub).map_err(|error| ServiceError::not_found_text(error.to_string()))?;
-                (Selection::From(hub.id), format!("all that {} withdrew", hub.domain))
+                (DestructionScope::From(hub.id), format!("all that {} withdrew", hub.domain))
             }
             _ => return Err(ServiceError::usage("name either one object or one hub")),
         };
         let cases = self.withdrawals.confirm(selection)?;
-        if let (Selection::Object(uuid), true) = (selection, cases.is_empty()) {
+        if let (DestructionScope::Object(uuid), true) = (selection, cases.is_empty()) {
             return Err(not_withdrawn(&uuid));
         }
         self.orders.note(uid, format!("confirm the destruction of {name}"), reason);
-        Ok(WithdrawalsAnswer::new(Vec::new(), 0, self.received(cases.into_iter())?, LISTED_MAX))
+        Ok(WithdrawalsResponse::new(Vec::new(), 0, self.received(cases.into_iter())?, LISTED_MAX))
     }
 
-    pub(super) fn attention(&self) -> Result<Attention, ServiceError> {
+    pub(super) fn attention(&self) -> Result<WithdrawalBacklog, ServiceError> {
         let open = self.received(self.withdrawals.open_cases()?.into_iter())?;
         let overdue = self.withdrawals.pending_recalls()?.iter().filter(|recall| self.is_overdue(recall)).count();
         let awaiting = open.iter().filter(|withdrawal| withdrawal.here.awaits_person()).count();
-        Ok(Attention { awaiting_confirmation: awaiting as u64, overdue: overdue as u64 })
+        Ok(WithdrawalBacklog { awaiting_confirmation: awaiting as u64, overdue: overdue as u64 })
     }
 
     pub(super) fn warnings(&self) -> Vec<String> {
-        let Attention { awaiting_confirmation, overdue } = match self.attention() {
+        let WithdrawalBacklog { awaiting_confirmation, overdue } = match self.attention() {
             Ok(attention) => attention,
             Err(error) => return vec![error.to_string()],
         };
@@ -203,12 +224,12 @@ impl Recalls {
         warnings.map(|(count, what)| format!("{what}: {count}; see `cresset withdrawals`")).chain(unconfirmed).collect()
     }
 
-    fn is_overdue(&self, recall: &Recall) -> bool {
+    fn is_overdue(&self, recall: &WithdrawalRecord) -> bool {
         let snapshot = self.log.membership.snapshot();
         snapshot.active().iter().any(|hub| recall.is_overdue_at(&hub.id, self.log.now()))
     }
 
-    pub fn own(&self, recall: &Recall) -> Result<OwnWithdrawal, ServiceError> {
+    pub fn own(&self, recall: &WithdrawalRecord) -> Result<OwnWithdrawal, ServiceError> {
         let snapshot = self.log.membership.snapshot();
         let peers = self.sync.network.peers();
         let may_hold = |hub: &HubId| recall.was_given_to(hub) || snapshot.may_receive(hub);
@@ -244,8 +265,11 @@ impl Recalls {
     }
 
     /// One entry for each object of these cases, with the least advanced state of its versions.
-    pub fn received(&self, cases: impl Iterator<Item = Case>) -> Result<Vec<ReceivedWithdrawal>, ServiceError> {
-        let mut objects: BTreeMap<(ObjectUuid, HubId), (Receipt, Case)> = BTreeMap::new();
+    pub fn received(
+        &self,
+        cases: impl Iterator<Item = WithdrawalCase>,
+    ) -> Result<Vec<ReceivedWithdrawal>, ServiceError> {
+        let mut objects: BTreeMap<(ObjectUuid, HubId), (Receipt, WithdrawalCase)> = BTreeMap::new();
         for case in cases {
             let Some(object) = case.object else { continue };
             let key = (object.uuid, case.origin);
@@ -254,7 +278,7 @@ impl Recalls {
                 objects.insert(key, (state, case));
             }
         }
-        let entry = |((uuid, origin), (state, case)): ((ObjectUuid, HubId), (Receipt, Case))| {
+        let entry = |((uuid, origin), (state, case)): ((ObjectUuid, HubId), (Receipt, WithdrawalCase))| {
             let (country, domain) = self.name(&origin);
             ReceivedWithdrawal {
                 object: uuid.hyphenated(),
@@ -263,7 +287,7 @@ impl Recalls {
                 class: class_name(case.class.0).to_owned(),
                 at: case.since.0,
                 mass: case.is_mass,
-                here: CopyStatus::of(HubOutcome::Reported(state)),
+                here: CopyStatus::of(ComplianceStatus::Reported(state)),
             }
         };
         Ok(objects.into_iter().map(entry).collect())

@@ -7,12 +7,12 @@ use cresset_api::output::counted;
 use cresset_hub::text::{clean, time};
 
 use super::types::{
-    CopyState, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, WithdrawAnswer, WithdrawalsAnswer,
+    CopyState, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, WithdrawResponse, WithdrawalsResponse,
 };
 
 /// Renders the result of `cresset withdraw`.
-pub fn withdrawn(answer: &WithdrawAnswer) -> String {
-    let WithdrawAnswer { object, class, .. } = answer;
+pub fn withdrawn(answer: &WithdrawResponse) -> String {
+    let WithdrawResponse { object, class, .. } = answer;
     let verb = if answer.repeated { "was withdrawn before" } else { "is withdrawn" };
     let mut table = Table::new(2);
     let nobody = if answer.recipients_incomplete { "unknown" } else { "no other hub" };
@@ -37,7 +37,7 @@ pub fn withdrawn(answer: &WithdrawAnswer) -> String {
 }
 
 /// Renders one line per withdrawal.
-pub fn list(answer: &WithdrawalsAnswer) -> String {
+pub fn list(answer: &WithdrawalsResponse) -> String {
     let mut parts = Vec::new();
     if !answer.own.is_empty() {
         let mut table = Table::headed(2, &["object", "class", "when", "recipients"]);
@@ -54,7 +54,7 @@ pub fn list(answer: &WithdrawalsAnswer) -> String {
 }
 
 /// Renders one withdrawal with each hub's receipt.
-pub fn one(answer: &WithdrawalsAnswer) -> String {
+pub fn one(answer: &WithdrawalsResponse) -> String {
     let own = answer.own.iter().map(|own| {
         let mut table = Table::headed(2, &["hub", "role", "state", "detail"]);
         match &own.here {
@@ -86,13 +86,13 @@ pub fn one(answer: &WithdrawalsAnswer) -> String {
     own.chain(received(&answer.received)).chain(misp_servers(answer)).collect::<Vec<_>>().join("\n")
 }
 
-pub(crate) fn confirmed(answer: &WithdrawalsAnswer) -> String {
+pub(crate) fn confirmed(answer: &WithdrawalsResponse) -> String {
     let mut table = Table::new(0);
     answer.received.iter().for_each(|withdrawal| table.row([&withdrawal.object, &sentence(&withdrawal.here)]));
     if answer.received.is_empty() { "No object of that hub waits to be destroyed.".to_owned() } else { table.render() }
 }
 
-fn misp_servers(answer: &WithdrawalsAnswer) -> Option<String> {
+fn misp_servers(answer: &WithdrawalsResponse) -> Option<String> {
     let mut table = Table::headed(2, &["object", "server", "state", "detail"]);
     for copy in &answer.misp_servers {
         table.row([&copy.object, &clean(&copy.server), &copy.state, &copy.detail]);

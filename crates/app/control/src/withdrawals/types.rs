@@ -1,7 +1,7 @@
 //! Requests and responses for withdrawals and their receipts.
 
 use clap::builder::PossibleValuesParser;
-use cresset_hub::withdrawal::{CLASSES, Exclusion, HubOutcome, Undelivered};
+use cresset_hub::withdrawal::{CLASSES, ComplianceStatus, UndeliveredReason, UnnotifiedRecipient};
 use cresset_misp::ServerCopy;
 use cresset_network::Receipt;
 use serde::{Deserialize, Serialize};
@@ -29,7 +29,7 @@ pub struct WithdrawRequest {
 /// `POST /v1/withdrawals/confirm`: one object, or all of one hub.
 #[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
-pub struct ConfirmRequest {
+pub struct ConfirmDestructionRequest {
     /// UUID of the object.
     #[arg(id = "uuid", value_name = "UUID", required_unless_present = "from", conflicts_with = "from")]
     pub object: Option<String>,
@@ -44,7 +44,7 @@ pub struct ConfirmRequest {
 /// `POST /v1/withdrawals/allow`.
 #[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
-pub struct AllowRequest {
+pub struct AllowContentRequest {
     /// UUID of the withdrawn object, from the error message of the rejected publish.
     #[arg(id = "uuid", value_name = "UUID")]
     pub object: String,
@@ -64,7 +64,7 @@ pub const UNSEEN_CHANNELS: [&str; 5] = [
 
 /// `POST /v1/withdraw`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct WithdrawAnswer {
+pub struct WithdrawResponse {
     pub object: String,
     /// The class in force, which an earlier withdrawal may have set.
     pub class: String,
@@ -73,7 +73,7 @@ pub struct WithdrawAnswer {
     pub recipients: Vec<String>,
     /// The recipients to which the withdrawal cannot be sent.
     #[serde(default)]
-    pub undelivered: Vec<Undelivered>,
+    pub undelivered: Vec<UnnotifiedRecipient>,
     /// A restore has lost the record of a release, so further hubs may have been given it.
     #[serde(default)]
     pub recipients_incomplete: bool,
@@ -86,7 +86,7 @@ pub struct WithdrawAnswer {
 
 /// `GET /v1/withdrawals`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct WithdrawalsAnswer {
+pub struct WithdrawalsResponse {
     /// This hub's withdrawals: overdue ones first, then the newest.
     pub own: Vec<OwnWithdrawal>,
     /// Other hubs' withdrawals: those awaiting confirmation first, then the newest.
@@ -131,7 +131,7 @@ pub struct HubReceipt {
     #[serde(flatten)]
     pub copy: CopyStatus,
     /// Why the withdrawal cannot be sent to this hub.
-    pub undelivered: Option<Exclusion>,
+    pub undelivered: Option<UndeliveredReason>,
     /// POSIX seconds of its last response.
     pub reported: Option<u64>,
 }
@@ -179,18 +179,18 @@ cresset_hub::states! {
 }
 
 impl CopyStatus {
-    pub fn of(outcome: HubOutcome) -> Self {
+    pub fn of(outcome: ComplianceStatus) -> Self {
         let (state, destruction, ground) = match outcome {
-            HubOutcome::Reported(Receipt::NoCopy) => (CopyState::NoCopy, None, None),
-            HubOutcome::Reported(Receipt::Destroyed(at)) => (CopyState::Destroyed, Some(at.0), None),
-            HubOutcome::Reported(Receipt::Revoked) => (CopyState::Revoked, None, None),
-            HubOutcome::Reported(Receipt::Scheduled(at)) => (CopyState::Scheduled, Some(at.0), None),
-            HubOutcome::Reported(Receipt::AwaitsPerson) => (CopyState::AwaitsPerson, None, None),
-            HubOutcome::Reported(Receipt::Held(ground)) => (CopyState::Held, None, Some(ground)),
-            HubOutcome::Reported(Receipt::Unaware) => (CopyState::Pending, None, None),
-            HubOutcome::Overdue => (CopyState::Overdue, None, None),
-            HubOutcome::Unsupported => (CopyState::Unsupported, None, None),
-            HubOutcome::Unreachable => (CopyState::Unreachable, None, None),
+            ComplianceStatus::Reported(Receipt::NoCopy) => (CopyState::NoCopy, None, None),
+            ComplianceStatus::Reported(Receipt::Destroyed(at)) => (CopyState::Destroyed, Some(at.0), None),
+            ComplianceStatus::Reported(Receipt::Revoked) => (CopyState::Revoked, None, None),
+            ComplianceStatus::Reported(Receipt::Scheduled(at)) => (CopyState::Scheduled, Some(at.0), None),
+            ComplianceStatus::Reported(Receipt::AwaitsPerson) => (CopyState::AwaitsPerson, None, None),
+            ComplianceStatus::Reported(Receipt::Held(ground)) => (CopyState::Held, None, Some(ground)),
+            ComplianceStatus::Reported(Receipt::Unaware) => (CopyState::Pending, None, None),
+            ComplianceStatus::Overdue => (CopyState::Overdue, None, None),
+            ComplianceStatus::Unsupported => (CopyState::Unsupported, None, None),
+            ComplianceStatus::Unreachable => (CopyState::Unreachable, None, None),
         };
         Self { state, destruction, ground }
     }
@@ -200,7 +200,7 @@ impl CopyStatus {
     }
 }
 
-impl WithdrawalsAnswer {
+impl WithdrawalsResponse {
     pub fn new(own: Vec<OwnWithdrawal>, omitted: usize, mut received: Vec<ReceivedWithdrawal>, limit: usize) -> Self {
         let omitted = omitted + received.len().saturating_sub(limit);
         received.sort_by_key(|withdrawal| std::cmp::Reverse((withdrawal.here.awaits_person(), withdrawal.at)));

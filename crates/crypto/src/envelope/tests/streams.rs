@@ -23,7 +23,7 @@ fn encrypted(payload: &dyn Payload) -> Result<(EnvelopeHeader, Vec<u8>), Encrypt
     Ok((header, body))
 }
 
-fn octets(len: usize) -> Vec<u8> {
+fn test_bytes(len: usize) -> Vec<u8> {
     (0..len).map(|n| (n % 251) as u8).collect()
 }
 
@@ -36,7 +36,7 @@ fn envelopes_of_many_segments_are_what_they_always_were() {
         (200_000, "6a0fd883ddbd5893e445c052d099a6d5200d7ae722e34535e767770af5570cf8"),
         (4_200_000, "65a8399db6a3b3d2ceaaf8710e12f5cc63ebecd7e55faccdc1ccf20038fd2418"),
     ] {
-        let (header, _) = encrypted(&octets(len)).unwrap();
+        let (header, _) = encrypted(&test_bytes(len)).unwrap();
         assert_eq!(data_encoding::HEXLOWER.encode(header.digest().as_bytes()), x, "{len}");
     }
 }
@@ -66,7 +66,7 @@ fn runs<F: Fn(usize, &mut dyn Write) -> io::Result<()>>(len: usize, write: F) ->
 #[test]
 fn a_payload_may_come_in_any_portions() {
     for len in [1_000, 65_420, 200_000] {
-        let payload = octets(len);
+        let payload = test_bytes(len);
         for portion in [1, 7, 65_536, 150_000] {
             let parts = runs(len, |_, out| payload.chunks(portion).try_for_each(|part| out.write_all(part)));
             assert!(encrypted(&parts).unwrap() == encrypted(&payload).unwrap(), "{len} by {portion}");
@@ -77,7 +77,7 @@ fn a_payload_may_come_in_any_portions() {
 #[test]
 fn a_payload_that_changes_gives_no_envelope() {
     for len in [1_000, 200_000] {
-        let payload = octets(len);
+        let payload = test_bytes(len);
         let check = |write: &dyn Fn(usize, &mut dyn Write) -> io::Result<()>| {
             let changing = runs(len, write);
             assert_eq!(encrypted(&changing).err(), Some(EncryptError::Payload), "{len}");
@@ -94,7 +94,7 @@ fn a_payload_that_changes_gives_no_envelope() {
             out.write_all(&payload)
         });
     }
-    let payload = octets(200_000);
+    let payload = test_bytes(200_000);
     let second = |write: &dyn Fn(&mut dyn Write) -> io::Result<()>| {
         let changing = runs(payload.len(), |run, out| if run == 1 { out.write_all(&payload) } else { write(out) });
         assert_eq!(encrypted(&changing).err(), Some(EncryptError::Payload));
@@ -133,7 +133,7 @@ impl Write for Leaky {
 fn a_body_that_cannot_be_written_gets_no_header() {
     let audience = audience();
     let opening = opening(b"share");
-    let payload = octets(200_000);
+    let payload = test_bytes(200_000);
     let full = EncryptError::Stream(io::Error::from(io::ErrorKind::StorageFull).into());
     // This payload hides the failure.
     let deaf = runs(payload.len(), |_, out| {
@@ -217,59 +217,59 @@ fn read_until_error<R: Read>(mut payload: PayloadReader<R>) -> (Vec<u8>, OpenErr
 }
 
 #[test]
-fn a_body_may_come_octet_by_octet() {
+fn a_body_may_come_byte_by_byte() {
     for len in [0, 1_000, 70_000] {
-        let (_, opened) = sample(&octets(len)).open_shared(true);
+        let (_, opened) = sample(&test_bytes(len)).open_shared(true);
         let mut payload = opened.unwrap().payload;
         let mut out = Vec::new();
-        while let Some(Ok(octet)) = payload.by_ref().bytes().next() {
-            out.push(octet);
+        while let Some(Ok(byte)) = payload.by_ref().bytes().next() {
+            out.push(byte);
             assert_eq!(payload.len(), (len - out.len()) as u64);
         }
-        assert!(out == octets(len) && payload.is_empty());
+        assert!(out == test_bytes(len) && payload.is_empty());
     }
 }
 
 #[test]
 fn a_body_begins_where_its_reader_stands() {
-    let mut sample = sample(&octets(70_000));
+    let mut sample = sample(&test_bytes(70_000));
     sample.body.splice(..0, *b"header");
     let mut body = Cursor::new(&sample.body);
     body.set_position(6);
     let opened = open_for_audience(&sample.header, &sample.leaf, body, &sample.audience).unwrap();
-    assert_eq!(*opened.payload.into_vec().unwrap(), octets(70_000));
+    assert_eq!(*opened.payload.into_vec().unwrap(), test_bytes(70_000));
 }
 
 #[test]
 fn segments_swapped_behind_the_first_are_met_while_reading() {
-    let mut sample = sample(&octets(200_000));
+    let mut sample = sample(&test_bytes(200_000));
     let (first, rest) = sample.body.split_at_mut(2 * STEP);
     first[STEP..].swap_with_slice(&mut rest[..STEP]);
     sample.name_body();
     let (out, error) = read_until_error(sample.open().unwrap().payload);
     assert_eq!(error, OpenError::Decrypt);
-    assert!(!out.is_empty() && out.len() < 65_536 && octets(200_000).starts_with(&out));
+    assert!(!out.is_empty() && out.len() < 65_536 && test_bytes(200_000).starts_with(&out));
     // A complaint shows it as well.
     let revealed = sample.audience.object_key(&sample.header).unwrap();
     let finding = examine(&sample.header, &sample.leaf, Cursor::new(&sample.body), &revealed).unwrap();
-    assert!(matches!(finding, Finding::Undecryptable));
+    assert!(matches!(finding, ComplaintFinding::Undecryptable));
 }
 
 /// The beginning of a longer envelope.
 #[test]
 fn a_last_segment_that_is_not_the_last_is_refused() {
-    let mut cut = sample(&octets(200_000));
+    let mut cut = sample(&test_bytes(200_000));
     cut.forge(5, |_| ());
     let (out, error) = read_until_error(cut.open().unwrap().payload);
     assert_eq!(error, OpenError::Decrypt);
-    assert!(octets(200_000).starts_with(&out) && out.len() < 3 * 65_536);
+    assert!(test_bytes(200_000).starts_with(&out) && out.len() < 3 * 65_536);
 }
 
 #[test]
-fn no_octet_of_padding_says_anything() {
+fn no_byte_of_padding_says_anything() {
     // The padding of the longest fills a segment of its own.
     for len in [1_000, 66_000, 4_200_000] {
-        let payload = octets(len);
+        let payload = test_bytes(len);
         let mut forged = sample(&payload);
         let segments = forged.header.terms().layout().segments();
         forged.forge(segments, |_| ());
@@ -288,19 +288,19 @@ fn no_octet_of_padding_says_anything() {
         }
         let revealed = forged.audience.object_key(&forged.header).unwrap();
         let finding = examine(&forged.header, &forged.leaf, Cursor::new(&forged.body), &revealed).unwrap();
-        assert!(matches!(finding, Finding::Malformed));
+        assert!(matches!(finding, ComplaintFinding::Malformed));
     }
 }
 
 /// The body was valid when the envelope was opened, so the origin is not to blame.
 #[test]
 fn a_body_that_changes_while_it_is_read_is_noticed() {
-    let sample = sample(&octets(200_000));
+    let sample = sample(&test_bytes(200_000));
     let changed = |change: &dyn Fn(&mut Vec<u8>)| {
         let (shared, opened) = sample.open_shared(false);
         change(shared.body.borrow_mut().get_mut());
         let (out, error) = read_until_error(opened.unwrap().payload);
-        assert!(octets(200_000).starts_with(&out) && out.len() < 200_000);
+        assert!(test_bytes(200_000).starts_with(&out) && out.len() < 200_000);
         error
     };
     let piece = |index| OpenError::Layout(LayoutError::Piece(index));

@@ -117,7 +117,7 @@ pub struct SendArguments {
     #[arg(long)]
     pub(super) exercise: bool,
     #[command(flatten)]
-    pub(super) details: Details,
+    pub(super) details: AlertDetailArguments,
 }
 
 #[derive(Debug, Args)]
@@ -134,12 +134,12 @@ pub struct UpdateArguments {
     #[arg(long)]
     pub(super) severity: Option<String>,
     #[command(flatten)]
-    pub(super) details: Details,
+    pub(super) details: AlertDetailArguments,
 }
 
 /// Options shared by new alerts and updates.
 #[derive(Debug, Args)]
-pub(super) struct Details {
+pub(super) struct AlertDetailArguments {
     /// Description, as plain text.
     #[arg(long, value_name = "TEXT")]
     pub(super) description: Option<String>,

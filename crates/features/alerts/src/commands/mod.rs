@@ -3,12 +3,12 @@
 mod arguments;
 mod text;
 
-use cresset_api::client::{Client, Query, percent_encode};
-use cresset_api::{CommandError, ExitCode, Outcome, Output, files};
+use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
+use cresset_api::{CommandError, CommandResult, ExitCode, Output, files};
 use cresset_interop::alert::MessageKind;
 use serde_json::Value;
 
-use self::arguments::{Details, MessageArguments, SendArguments, UpdateArguments};
+use self::arguments::{AlertDetailArguments, MessageArguments, SendArguments, UpdateArguments};
 use crate::forms::{AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, SensorForm, UpdateForm};
 
 pub use self::arguments::AlertCommand;
@@ -32,8 +32,9 @@ pub const EXAMPLES: &[&str] = &[
 ];
 
 /// Runs `cresset alert`.
-pub fn run(client: &Client, command: &AlertCommand, output: Output) -> Outcome {
-    let filter = |open: bool, limit: usize| Query::default().with("open", Some(open)).with("limit", Some(limit));
+pub fn run(client: &ControlClient, command: &AlertCommand, output: Output) -> CommandResult {
+    let filter =
+        |open: bool, limit: usize| QueryStringBuilder::default().with("open", Some(open)).with("limit", Some(limit));
     let message = |kind, about: Option<&String>, arguments| {
         let sent = client.post(MESSAGES, &message_form(kind, about, arguments))?;
         output.print(&sent, |sent| text::sent(text::message_name(kind), sent));
@@ -71,7 +72,7 @@ pub fn run(client: &Client, command: &AlertCommand, output: Output) -> Outcome {
         }
         AlertCommand::Messages { about, open, limit } => {
             let (path, query) = match about {
-                Some(about) => (format!("{MESSAGES}/{}", percent_encode(about)), Query::default()),
+                Some(about) => (format!("{MESSAGES}/{}", percent_encode(about)), QueryStringBuilder::default()),
                 None => (MESSAGES.to_owned(), filter(*open, *limit)),
             };
             output.print(&client.get_with(&path, query)?, text::messages);
@@ -125,7 +126,7 @@ fn update_form(arguments: &UpdateArguments) -> Result<UpdateForm, CommandError> 
     })
 }
 
-fn sensor_form(details: &Details) -> Result<Option<SensorForm>, CommandError> {
+fn sensor_form(details: &AlertDetailArguments) -> Result<Option<SensorForm>, CommandError> {
     let Some(file) = &details.geometry else { return Ok(None) };
     // Send invalid JSON as `false`, so that the hub's validation error describes the expected geometry.
     let geometry = serde_json::from_slice(&files::read(file, FORM_BYTES_MAX / 2)?).unwrap_or(Value::Bool(false));

@@ -8,17 +8,18 @@ use cresset_interop::alert::{Alert, MessageKind};
 
 use crate::control::{AlertList, MessageList};
 use crate::views::{
-    AlertDetail, AlertEntry, DutyContact, EarlyWarningDraft, Escalation, HubName, MessageEntry, Receipt, Sent,
+    AlertDetail, AlertEntry, AlertRecipientStatus, AlertSendResult, DutyContact, EarlyWarningDraft, Escalation,
+    HubName, MessageEntry,
 };
 
 const BANNER: &str = "*** EXERCISE ***\n";
 
-pub(super) fn sent(what: &str, sent: &Sent) -> String {
+pub(super) fn sent(what: &str, sent: &AlertSendResult) -> String {
     let to = if sent.recipients.is_empty() { "no other hub".to_owned() } else { countries(&sent.recipients) };
     format!("{what} {} sent to {to}.\n{}", sent.id, warnings(&sent.warnings))
 }
 
-pub(super) fn warned(sent: &Sent) -> String {
+pub(super) fn warned(sent: &AlertSendResult) -> String {
     let members =
         if sent.recipients.is_empty() { String::new() } else { format!(" to {}", countries(&sent.recipients)) };
     let id = &sent.id;
@@ -67,7 +68,7 @@ pub(super) fn detail(detail: &AlertDetail) -> String {
     let mut out = entry.alert.as_ref().map_or_else(|| facts.render(), |alert| content(alert, facts.clone()));
     if !receipts.is_empty() {
         let mut table = Table::headed(0, &["hub", "received", "acknowledged"]);
-        for Receipt { hub, received, acknowledged, overdue, .. } in receipts {
+        for AlertRecipientStatus { hub, received, acknowledged, overdue, .. } in receipts {
             let when = |at: &Option<u64>, otherwise: &str| at.map_or(otherwise.to_owned(), time);
             table.row([
                 country(hub),
@@ -163,7 +164,7 @@ fn escalation(Escalation { entry, missing }: &Escalation) -> String {
     format!("\nNot acknowledged by {deadline}: {}\n{}{remedy}", entry.id, paragraph(&title(entry), 2))
 }
 
-fn call(receipt: &Receipt) -> String {
+fn call(receipt: &AlertRecipientStatus) -> String {
     let hub = country(&receipt.hub);
     let line = |DutyContact { role, name, phones, emails, hours }: &DutyContact| {
         format!(

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::fixture::Right;
+use cresset_gateway::fixture::TestPermission;
 use serde_json::{Value, json};
 
 use super::*;
@@ -10,7 +10,7 @@ use super::*;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_machine_posts_a_sensor_report_once_and_gets_the_field_of_each_fault() {
     let net = Net::start().await;
-    let key = net.gateway.account(AccountKind::Organisation, &[Right::Publishes]);
+    let key = net.gateway.account(AccountKind::Organisation, &[TestPermission::Publishes]);
     let post = async |body: &Value| net.gateway.post(&key, "/alerts", "application/json", body.to_string()).await;
     let point = json!({ "type": "Point", "coordinates": [25.1, 59.9, -80] });
     let mut report = json!({
@@ -52,9 +52,9 @@ async fn accounts_get_what_their_rights_allow() {
         .await
         .unwrap();
     net.sync();
-    let constituent = gateway.account(AccountKind::Constituent, &[Right::Contributes]);
-    let person = gateway.account(AccountKind::Person, &[Right::NeedToKnow]);
-    let cleared = gateway.account(AccountKind::Person, &[Right::Cleared]);
+    let constituent = gateway.account(AccountKind::Constituent, &[TestPermission::Contributes]);
+    let person = gateway.account(AccountKind::Person, &[TestPermission::NeedToKnow]);
+    let cleared = gateway.account(AccountKind::Person, &[TestPermission::Cleared]);
     for (key, count) in [(&constituent, 1), (&person, 2), (&cleared, 3)] {
         assert_eq!(gateway.get(key, "/alerts").await.json().as_array().unwrap().len(), count);
     }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use cresset_gateway::HubFeature;
 use cresset_hub::access::Query;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::subject::EraseRequest;
-use cresset_hub::withdrawal::{Order, parse_class};
+use cresset_hub::subject::SubjectEraseRequest;
+use cresset_hub::withdrawal::{LocalWithdrawalRequest, parse_class};
 use cresset_interop::alert::MESSAGE_MEDIA_TYPE;
 use cresset_protocol::membership::contacts::{Contact, ContactCard};
 use tokio_util::sync::CancellationToken;
@@ -61,19 +61,28 @@ async fn an_alert_is_received_acknowledged_escalated_and_cleared() {
     net.gateway.hub.pass(600);
     net.sync();
     assert!(net.lu.listed()[0].cleared && net.lu.escalated().is_empty() && net.at.escalated().is_empty());
-    assert!(net.at.list(&net.at.reader(&operator()), &Filter { open: true, ..Filter::default() }).unwrap().is_empty());
+    assert!(
+        net.at
+            .list(&net.at.reader(&operator()), &AlertFilter { open: true, ..AlertFilter::default() })
+            .unwrap()
+            .is_empty()
+    );
     assert!(net.at.update(&operator(), alert, update).await.is_err());
 
     // A restart finds everything again, and logs nothing twice.
-    let restarted = Hub { alerts: Arc::new(Alerts::new(&net.gateway.context)) };
+    let restarted = Hub { alerts: Arc::new(AlertService::new(&net.gateway.context)) };
     restarted.settle();
     assert_eq!(restarted.shown(&alert), net.at.shown(&alert));
     let steps = [AlertStep::Sent, AlertStep::Acknowledged, AlertStep::Updated, AlertStep::Cleared];
     assert_eq!(net.at.steps(), steps.map(|step| (step, false)));
     assert_eq!(net.ee.steps(), [(AlertStep::Acknowledged, false)]);
 
-    let order =
-        Order { uuid: alert, class: parse_class("error").unwrap(), reason: "a mistake".into(), by: "a test".into() };
+    let order = LocalWithdrawalRequest {
+        uuid: alert,
+        class: parse_class("error").unwrap(),
+        reason: "a mistake".into(),
+        by: "a test".into(),
+    };
     block_in_place(|| net.gateway.context.withdrawals.withdraw(&order)).unwrap();
     assert!(net.at.listed().is_empty());
 }
@@ -160,7 +169,7 @@ async fn an_erased_value_does_not_return_in_an_alert_or_its_update() {
     let value = "Joan Canary".to_owned();
     let reason = "request 7".to_owned();
     let request =
-        EraseRequest { value, rest: Default::default(), reason, objects: Vec::new(), items: Default::default() };
+        SubjectEraseRequest { value, rest: Default::default(), reason, objects: Vec::new(), items: Default::default() };
     block_in_place(|| net.gateway.hub.services.subjects.erase(&request, 1_001)).unwrap();
 
     let text = "Registered by Joan Canary".to_owned();

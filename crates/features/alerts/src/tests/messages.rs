@@ -1,6 +1,6 @@
 //! Requests, answers and false-positive reports.
 
-use cresset_hub::detection::Detector;
+use cresset_hub::detection::IndicatorAssessor;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
@@ -66,7 +66,9 @@ async fn a_request_is_open_until_it_is_answered_and_only_its_sender_gets_the_ans
     let alert = net.at.alert(AlertForm { exercise: true, ..form("green", &[]) }).await;
     let request = net.at.send_message(&by, message("request", &alert.hyphenated(), "")).await.unwrap();
     net.sync();
-    let open = |hub: &Hub| hub.messages(&hub.reader(&by), &Filter { open: true, ..Filter::default() }).unwrap().len();
+    let open = |hub: &Hub| {
+        hub.messages(&hub.reader(&by), &AlertFilter { open: true, ..AlertFilter::default() }).unwrap().len()
+    };
     assert_eq!([&net.at, &net.ee, &net.lu].map(open), [0, 1, 1]);
     net.ee.send_message(&by, message("answer", &request.id, "")).await.unwrap();
     net.sync();
@@ -91,7 +93,7 @@ async fn a_false_positive_report_takes_its_value_out_of_detection_at_the_reporti
     let fit = |hub: &Hub| -> Vec<String> {
         let reader = hub.reader(&by);
         let opened = reader.get(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap().unwrap();
-        let decided = Detector::new(&reader, &hub.sightings).unwrap().decide(&opened).unwrap();
+        let decided = IndicatorAssessor::new(&reader, &hub.sightings).unwrap().decide(&opened).unwrap();
         decided.into_iter().filter(|(_, decision)| decision.is_fit()).map(|(indicator, _)| indicator.value).collect()
     };
     let restricted = MessageForm { label: "amber".into(), ..message("false-positive", EVENT, GREEN) };

@@ -14,7 +14,7 @@ use cresset_gateway::fixture::TestGateway;
 use cresset_hub::access::DefaultPap;
 use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::national;
-use cresset_hub::startup::Services;
+use cresset_hub::startup::HubServices;
 use cresset_hub::startup::fixture::replicate;
 use cresset_interop::Formats;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid};
@@ -25,14 +25,14 @@ use tokio::task::block_in_place;
 use crate::*;
 
 struct Hub {
-    alerts: Arc<Alerts>,
+    alerts: Arc<AlertService>,
 }
 
 struct Net {
     at: Hub,
     ee: Hub,
     lu: Hub,
-    peers: [Services; 2],
+    peers: [HubServices; 2],
     gateway: TestGateway,
 }
 
@@ -41,7 +41,7 @@ impl Net {
         let mut gateway = TestGateway::start().await;
         let ee = gateway.hub.start_peer("EE", Formats::default()).await;
         let peers = [ee, gateway.hub.start_peer("LU", Formats::default()).await];
-        let hub = |context: &GatewayContext| Hub { alerts: Arc::new(Alerts::new(context)) };
+        let hub = |context: &GatewayContext| Hub { alerts: Arc::new(AlertService::new(context)) };
         let peer =
             |services| hub(&GatewayContext::new(services, gateway.context.accounts.clone(), DefaultPap::default()));
         let at = hub(&gateway.context);
@@ -51,7 +51,7 @@ impl Net {
         Self { at, ee, lu, peers, gateway }
     }
 
-    fn services(&self) -> [&Services; 3] {
+    fn services(&self) -> [&HubServices; 3] {
         [&self.gateway.hub.services, &self.peers[0], &self.peers[1]]
     }
 
@@ -78,7 +78,8 @@ impl Net {
     /// Puts a national policy in force at AT.
     fn adopt(&self, policies: &str) {
         let hub = &self.gateway.hub.services;
-        let proposal = national::Proposal { name: "law".into(), version: None, policies: policies.into() };
+        let proposal =
+            national::NationalPolicyProposal { name: "law".into(), version: None, policies: policies.into() };
         let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: hub.log.now() };
         block_in_place(|| national::adopt(&hub.policy, &proposal, &by)).unwrap();
     }
@@ -90,7 +91,7 @@ impl Hub {
     }
 
     fn listed(&self) -> Vec<AlertEntry> {
-        self.list(&self.reader(&operator()), &Filter::default()).unwrap()
+        self.list(&self.reader(&operator()), &AlertFilter::default()).unwrap()
     }
 
     fn shown(&self, id: &ObjectUuid) -> AlertDetail {
@@ -116,15 +117,15 @@ impl Hub {
 }
 
 impl Deref for Hub {
-    type Target = Arc<Alerts>;
+    type Target = Arc<AlertService>;
 
-    fn deref(&self) -> &Arc<Alerts> {
+    fn deref(&self) -> &Arc<AlertService> {
         &self.alerts
     }
 }
 
-fn operator() -> Author {
-    Author::operator()
+fn operator() -> AlertAuthor {
+    AlertAuthor::operator()
 }
 
 fn form(label: &str, to: &[&str]) -> AlertForm {
@@ -137,7 +138,7 @@ fn form(label: &str, to: &[&str]) -> AlertForm {
     }
 }
 
-fn id(sent: &Sent) -> ObjectUuid {
+fn id(sent: &AlertSendResult) -> ObjectUuid {
     ObjectUuid::parse_hyphenated(&sent.id).unwrap()
 }
 

@@ -1,13 +1,13 @@
 //! Who may change, acknowledge, clear and relay an alert.
 
 use cresset_gateway::accounts::{AccountAdmin, AccountKind, AccountRequest, AccountRole};
-use cresset_gateway::fixture::{Reply, Right};
+use cresset_gateway::fixture::{TestPermission, TestResponse};
 use serde_json::json;
 
 use super::*;
 
 impl Net {
-    async fn post(&self, key: &str, id: &str, action: &str) -> Reply {
+    async fn post(&self, key: &str, id: &str, action: &str) -> TestResponse {
         self.gateway.post(key, &format!("/alerts/{id}/{action}"), "application/json", r#"{"note":"More"}"#).await
     }
 
@@ -23,9 +23,9 @@ async fn the_role_reaches_its_own_organisation_and_an_operator_every_one() {
     let net = Net::start().await;
     let gateway = &net.gateway;
     let context = &net.gateway.context;
-    let sensor = gateway.account_of("Sensors", AccountKind::Organisation, &[Right::Publishes]);
+    let sensor = gateway.account_of("Sensors", AccountKind::Organisation, &[TestPermission::Publishes]);
     let sensor_id = context.accounts.snapshot().all().next().unwrap().id;
-    let officer = gateway.account(AccountKind::Person, &[Right::Publishes]);
+    let officer = gateway.account(AccountKind::Person, &[TestPermission::Publishes]);
     let critical = net.alert_by(&officer).await;
     let report = net.alert_by(&sensor).await;
     let by_command = net.at.alert(form("green", &[])).await.hyphenated();
@@ -42,7 +42,7 @@ async fn the_role_reaches_its_own_organisation_and_an_operator_every_one() {
     assert_eq!(net.post(&sensor, &by_command, "update").await.status, 403);
 
     let accounts = context.accounts.snapshot();
-    let in_console = Author::in_console(accounts.all().find(|account| account.id != sensor_id).unwrap());
+    let in_console = AlertAuthor::in_console(accounts.all().find(|account| account.id != sensor_id).unwrap());
     net.at.clear(&in_console, ObjectUuid::parse_hyphenated(&report).unwrap(), "Over".into()).await.unwrap();
 
     gateway.account_of("Grid", AccountKind::Constituent, &[]);
@@ -60,11 +60,11 @@ mod slow {
         let gateway = &net.gateway;
         let received = net.ee.alert(form("green", &[])).await.hyphenated();
         net.sync();
-        let officer = gateway.account(AccountKind::Person, &[Right::Publishes]);
+        let officer = gateway.account(AccountKind::Person, &[TestPermission::Publishes]);
         let critical = net.alert_by(&officer).await;
         let by_command = net.at.alert(form("green", &[])).await.hyphenated();
         for organisation in ["Sensors", "CERT Example"] {
-            let sensor = gateway.account_of(organisation, AccountKind::Organisation, &[Right::Publishes]);
+            let sensor = gateway.account_of(organisation, AccountKind::Organisation, &[TestPermission::Publishes]);
             let own = net.alert_by(&sensor).await;
             assert_eq!(net.post(&sensor, &own, "update").await.status, 200);
             for id in [&critical, &by_command] {

@@ -15,7 +15,7 @@ async fn a_warning_from_estonia_goes_on_from_austria_to_the_csirts_network() {
     assert!(prepare(alert).await.unwrap().obstacle.unwrap().starts_with("nobody can get it"));
 
     net.give_role("LU", "csirts-network");
-    let channel = |name: &str, ceiling| Channel { name: name.into(), ceiling };
+    let channel = |name: &str, ceiling| EarlyWarningChannel { name: name.into(), ceiling };
     net.at.set_early_warning_channels(vec![channel("cyclone", Tlp::Amber), channel("press", Tlp::Clear)]);
     let draft = prepare(alert).await.unwrap();
     assert_eq!((draft.elapsed_s, countries(&draft.hubs), draft.obstacle), (1_200, vec!["LU"], None));
@@ -48,7 +48,7 @@ async fn a_warning_from_estonia_goes_on_from_austria_to_the_csirts_network() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_warning_for_addresses_alone_is_stored_and_logged() {
     let net = Net::start().await;
-    net.at.set_early_warning_channels(vec![Channel { name: "cyclone".into(), ceiling: Tlp::Amber }]);
+    net.at.set_early_warning_channels(vec![EarlyWarningChannel { name: "cyclone".into(), ceiling: Tlp::Amber }]);
     let alert = net.at.alert(form("amber", &["EE"])).await;
     let sent = net.at.send_early_warning(&operator(), alert, EarlyWarningForm::default()).await.unwrap();
     net.at.clear(&operator(), id(&sent), String::new()).await.unwrap();
@@ -66,7 +66,7 @@ const FOUR_EYES: &str = r#"@id("four-eyes") @words("two people") @obligation("se
 #[tokio::test(flavor = "multi_thread")]
 async fn addresses_are_no_way_around_a_second_person() {
     let net = Net::start().await;
-    net.at.set_early_warning_channels(vec![Channel { name: "cyclone".into(), ceiling: Tlp::Amber }]);
+    net.at.set_early_warning_channels(vec![EarlyWarningChannel { name: "cyclone".into(), ceiling: Tlp::Amber }]);
     let first = net.at.alert(form("amber", &["EE"])).await;
     let second = net.at.alert(form("amber", &["EE"])).await;
     let sent = net.at.send_early_warning(&operator(), first, EarlyWarningForm::default()).await.unwrap();
@@ -88,12 +88,13 @@ async fn a_strict_alert_is_acknowledged_where_its_label_needs_a_second_person() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_warning_is_withdrawn_with_its_alert() {
-    use cresset_hub::withdrawal::{Class, Order};
+    use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
     let net = Net::start().await;
-    net.at.set_early_warning_channels(vec![Channel { name: "cyclone".into(), ceiling: Tlp::Amber }]);
+    net.at.set_early_warning_channels(vec![EarlyWarningChannel { name: "cyclone".into(), ceiling: Tlp::Amber }]);
     let uuid = net.at.alert(form("green", &[])).await;
     let sent = net.at.send_early_warning(&operator(), uuid, EarlyWarningForm::default()).await.unwrap();
-    let order = Order { uuid, class: Class::PersonalData, reason: "names a victim".into(), by: "test".into() };
+    let order =
+        LocalWithdrawalRequest { uuid, class: Class::PersonalData, reason: "names a victim".into(), by: "test".into() };
     block_in_place(|| net.at.withdrawals.withdraw(&order)).unwrap();
     net.at.settle();
     assert!(net.at.listed().is_empty());

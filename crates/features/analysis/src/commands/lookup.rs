@@ -1,15 +1,15 @@
 //! `cresset lookup`: all that is known about one value, tag or topic.
 
 use clap::{ArgGroup, Args};
-use cresset_api::client::Client;
-use cresset_api::reading::AsAccount;
-use cresset_api::{ExitCode, Outcome, Output, Table};
+use cresset_api::client::ControlClient;
+use cresset_api::reading::AccountScopedRequest;
+use cresset_api::{CommandResult, ExitCode, Output, Table};
 use cresset_hub::text::{clean, time};
 
 use super::related::{reporter, title};
 use crate::control::PROFILE_ROUTE;
 use crate::lookup::is_text;
-use crate::profile::{Profile, ProfileRequest, ProfileVerdict};
+use crate::profile::{ProfileRequest, ProfileVerdict, SubjectProfile};
 
 /// The arguments of `cresset lookup`.
 #[derive(Debug, Args)]
@@ -35,7 +35,7 @@ pub struct LookupArguments {
 }
 
 /// Runs `cresset lookup`.
-pub fn run(client: &Client, arguments: &LookupArguments, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, arguments: &LookupArguments, output: Output) -> CommandResult {
     let LookupArguments { value, tag, topic, name, limit, account } = arguments;
     let request = ProfileRequest {
         value: value.clone(),
@@ -44,7 +44,8 @@ pub fn run(client: &Client, arguments: &LookupArguments, output: Output) -> Outc
         name: name.clone(),
         limit: *limit,
     };
-    let profile: Profile = client.post(PROFILE_ROUTE, &AsAccount { account: account.clone(), request })?;
+    let profile: SubjectProfile =
+        client.post(PROFILE_ROUTE, &AccountScopedRequest { account: account.clone(), request })?;
     output.print(&profile, text);
     let is_name = topic.is_some() || value.as_deref().is_some_and(is_text);
     if is_name && profile.verdict == ProfileVerdict::Unknown && !output.json {
@@ -57,7 +58,7 @@ pub fn run(client: &Client, arguments: &LookupArguments, output: Output) -> Outc
     })
 }
 
-fn text(profile: &Profile) -> String {
+fn text(profile: &SubjectProfile) -> String {
     let mut reporters = Table::new(4);
     for one in &profile.reporters {
         let objects = if one.objects == 1 { "1 object".to_owned() } else { format!("{} objects", one.objects) };

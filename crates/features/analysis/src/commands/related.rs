@@ -1,9 +1,9 @@
 //! `cresset related`: lists the objects that share values or techniques with a given object.
 
 use clap::Args;
-use cresset_api::client::Client;
-use cresset_api::reading::AsAccount;
-use cresset_api::{Outcome, Output, Table};
+use cresset_api::client::ControlClient;
+use cresset_api::reading::AccountScopedRequest;
+use cresset_api::{CommandResult, Output, Table};
 use cresset_hub::text::{clean, mark_exercise, through, time};
 
 use crate::control::{RELATED_ROUTE, RelatedRequest};
@@ -21,10 +21,10 @@ pub struct RelatedArguments {
 }
 
 /// Runs `cresset related`.
-pub fn run(client: &Client, arguments: &RelatedArguments, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, arguments: &RelatedArguments, output: Output) -> CommandResult {
     let request = RelatedRequest { uuid: arguments.uuid.clone() };
     let answer: RelatedObjects =
-        client.post(RELATED_ROUTE, &AsAccount { account: arguments.account.clone(), request })?;
+        client.post(RELATED_ROUTE, &AccountScopedRequest { account: arguments.account.clone(), request })?;
     output.finish(&answer, text)
 }
 

@@ -7,7 +7,7 @@ mod search;
 use axum::Router;
 
 pub use self::navigation::SEARCH;
-pub use self::pivot::Related;
+pub use self::pivot::RelatedObjectsCard;
 
 pub(crate) fn routes() -> Router {
     search::routes().merge(pivot::routes())

@@ -10,7 +10,8 @@ use crate::row::ObjectRow;
 
 /// A summary of the visible objects that contain a value, tag or topic (the subject). Excludes TLP:RED. Times are POSIX seconds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct Profile {
+#[schema(as = Profile)]
+pub struct SubjectProfile {
     /// A value in canonical form, the tag, or the topic's name.
     pub name: String,
     /// `tag`, the kind of the topic, or the type of the value in words.

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, HashSet};
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader};
-use cresset_hub::detection::{Assessment, Detector, Exclusion, Report, assess};
-use cresset_hub::sightings::{Reporter, VisibleSighting};
+use cresset_hub::detection::{ExclusionReason, IndicatorAssessor, IndicatorReport, ValueAssessment, assess};
+use cresset_hub::sightings::{SightingReporter, VisibleSighting};
 use cresset_interop::indicator::{Indicator, indicators};
 use cresset_interop::observable::Observable;
 use cresset_interop::sightings::SightingKind;
@@ -15,11 +15,11 @@ use cresset_protocol::object::schema::Schema;
 use cresset_provenance::StoreError;
 
 use super::answer::SightingTally;
-use super::subject::Subject;
+use super::subject::ProfileSubject;
 
 #[derive(Default)]
-pub(super) struct Evidence {
-    reports: Vec<(Option<HubId>, Report)>,
+pub(super) struct ProfileEvidence {
+    reports: Vec<(Option<HubId>, IndicatorReport)>,
     /// The indicator of the newest report, reduced to the value that matches the subject.
     newest: Option<(ObjectHandle, Indicator)>,
     /// Keyed by (from another hub, country), so that this hub sorts first.
@@ -28,20 +28,20 @@ pub(super) struct Evidence {
     pub(super) sighting_target: Option<(ObjectUuid, ObjectUuid)>,
 }
 
-impl Evidence {
+impl ProfileEvidence {
     /// Adds one object. Objects must be added newest first.
     pub(super) fn add(
         &mut self,
         context: &GatewayContext,
         reader: &Reader<'_>,
-        subject: &Subject,
+        subject: &ProfileSubject,
         schema: &dyn Schema,
         shown: &AuthorisedView,
     ) -> Result<(), StoreError> {
         let handle = shown.handle();
         let view = shown.view();
         let mut visible = context.sightings.visible(reader, handle)?;
-        if let Subject::Value { sought, itself, .. } = subject {
+        if let ProfileSubject::Value { sought, itself, .. } = subject {
             let is_sought =
                 |value: &Observable| sought.accepts(value) || value.parts().iter().any(|it| sought.accepts(it));
             let found = Vec::from_iter(
@@ -64,7 +64,7 @@ impl Evidence {
                     self.sighting_target = Some((handle.object.uuid, indicator.uuid));
                 }
                 if indicator.to_detect {
-                    let report = Report::of(&indicator, handle.stored);
+                    let report = IndicatorReport::of(&indicator, handle.stored);
                     let hub = Some(handle.origin).filter(|_| !shown.grant().is_anonymous());
                     self.reports.push((hub, report.with(sighted.get(&indicator.uuid).copied().unwrap_or_default())));
                     self.newest
@@ -78,8 +78,8 @@ impl Evidence {
 
     fn count(&mut self, context: &GatewayContext, VisibleSighting { reported, is_attributable }: &VisibleSighting) {
         let hub = match &reported.reporter {
-            Reporter::Account { .. } => Some(context.hub.id()),
-            Reporter::Hub { hub, is_passed_on, .. } => (*is_attributable && !is_passed_on).then_some(*hub),
+            SightingReporter::Account { .. } => Some(context.hub.id()),
+            SightingReporter::Hub { hub, is_passed_on, .. } => (*is_attributable && !is_passed_on).then_some(*hub),
         };
         let country = hub.and_then(|hub| context.hub.membership().roster.hub(&hub).map(|hub| hub.country.to_string()));
         let this_hub = hub == Some(context.hub.id());
@@ -104,12 +104,13 @@ impl Evidence {
         context: &GatewayContext,
         reader: &Reader<'_>,
         is_partial: bool,
-    ) -> Result<Option<Assessment>, StoreError> {
+    ) -> Result<Option<ValueAssessment>, StoreError> {
         let Some((handle, indicator)) = &self.newest else { return Ok(None) };
         if is_partial {
-            let detector = Detector::new(reader, &context.sightings)?;
+            let detector = IndicatorAssessor::new(reader, &context.sightings)?;
             let decision = detector.decide_each(Some(handle), std::slice::from_ref(indicator))?.pop();
-            let is_disputed = |it: &Assessment| matches!(it.exclusion(0), Some(Exclusion::ReportedFalsePositive(_)));
+            let is_disputed =
+                |it: &ValueAssessment| matches!(it.exclusion(0), Some(ExclusionReason::ReportedFalsePositive(_)));
             if let Some(disputed) = decision.map(|decision| decision.assessment).filter(is_disputed) {
                 return Ok(Some(disputed));
             }
@@ -119,7 +120,7 @@ impl Evidence {
 }
 
 /// Whether `value` covers the subject as it would in a block list: ports are ignored, and a network covers its addresses.
-fn stands_for(subject: &Subject, itself: &Observable, value: &Observable) -> bool {
+fn stands_for(subject: &ProfileSubject, itself: &Observable, value: &Observable) -> bool {
     match (value, itself) {
         (Observable::Network(network), Observable::Address(address)) => network.contains(address),
         (Observable::Service(host, _), _) if Observable::from(host.clone()) == *itself => true,

@@ -11,20 +11,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{Matcher, Query, Reader, Timeline};
+use cresset_hub::access::{Query, Reader, TermMatcher, TimelineQuery};
 use cresset_hub::benign::parse_value;
-use cresset_hub::detection::{Assessment, Exclusion, RECOMMENDED_MIN_SCORE};
-use cresset_interop::benign::{Category, Reason};
+use cresset_hub::detection::{ExclusionReason, RECOMMENDED_MIN_SCORE, ValueAssessment};
+use cresset_interop::benign::{BenignCategory, BenignReason};
 use cresset_interop::observable::CveId;
 use cresset_provenance::StoreError;
 
-pub use self::answer::{DayTally, Profile, ProfileCoverage, ProfileVerdict, ReporterTally, SightingTally};
-use self::evidence::Evidence;
-use self::seen_with::SeenWith;
+pub use self::answer::{DayTally, ProfileCoverage, ProfileVerdict, ReporterTally, SightingTally, SubjectProfile};
+use self::evidence::ProfileEvidence;
+use self::seen_with::Cooccurrences;
 pub use self::subject::ProfileRequest;
-use self::subject::Subject;
+use self::subject::ProfileSubject;
 use crate::error::{AnalysisError, QueryError};
-use crate::exploited::Exploited;
+use crate::exploited::ExploitedListStore;
 use crate::row::ObjectRow;
 
 /// Maximum number of objects that a profile covers.
@@ -39,8 +39,8 @@ pub fn profile(
     context: &GatewayContext,
     reader: &Reader<'_>,
     request: &ProfileRequest,
-) -> Result<Profile, AnalysisError> {
-    let subject = Subject::of(request)?;
+) -> Result<SubjectProfile, AnalysisError> {
+    let subject = ProfileSubject::of(request)?;
     let limit = request.limit.unwrap_or(LISTED);
     if limit > OBJECTS_MAX {
         return Err(QueryError::new("limit", format!("at most {OBJECTS_MAX} objects can be listed")).into());
@@ -48,10 +48,10 @@ pub fn profile(
     // Exclude TLP:RED: it is opened only on request, and must not leak through the profile of a more widely shared value.
     let reader = &reader.of_all_formats().without_red().unmarked();
     let query = Query { terms: vec![subject.terms()], ..Query::default() };
-    let timeline = Timeline { query, ..Timeline::default() };
-    let matcher = Matcher::new(&timeline.query.terms);
-    let mut evidence = Evidence::default();
-    let mut seen_with = SeenWith::default();
+    let timeline = TimelineQuery { query, ..TimelineQuery::default() };
+    let matcher = TermMatcher::new(&timeline.query.terms);
+    let mut evidence = ProfileEvidence::default();
+    let mut seen_with = Cooccurrences::default();
     let mut objects = Vec::new();
     let mut units = 0;
     let mut more = false;
@@ -70,9 +70,10 @@ pub fn profile(
     })?;
 
     let guard = context.publisher.benign.guard();
-    let value = matches!(subject, Subject::Value { .. }).then(|| parse_value(subject.name()).ok()).flatten();
+    let value = matches!(subject, ProfileSubject::Value { .. }).then(|| parse_value(subject.name()).ok()).flatten();
     // Only the hub's own organisation may learn which domains and networks belong to constituents.
-    let is_told = |reason: &Reason| reason.category != Category::Own || reader.principal().client.kind.is_own();
+    let is_told =
+        |reason: &BenignReason| reason.category != BenignCategory::Own || reader.principal().client.kind.is_own();
     let benign = value.and_then(|value| guard.check(&value)).filter(|reason| is_told(reason) || !objects.is_empty());
     let benign = benign.map(|reason| if is_told(&reason) { reason.to_string() } else { "known as benign".to_owned() });
     let assessment = evidence.assessment(context, reader, more)?;
@@ -92,14 +93,14 @@ pub fn profile(
         (None, Some(assessment)) => judged(&assessment, &reported),
         _ if !exploited.is_empty() => (ProfileVerdict::Exploited, reported),
         _ if objects.is_empty() => (ProfileVerdict::Unknown, reported),
-        _ if matches!(subject, Subject::Value { .. }) => {
+        _ if matches!(subject, ProfileSubject::Value { .. }) => {
             (ProfileVerdict::Reported, format!("{reported} The value itself is not marked for detection."))
         }
         _ => (ProfileVerdict::Reported, reported),
     };
     let days = days(&objects);
     objects.truncate(limit);
-    Ok(Profile {
+    Ok(SubjectProfile {
         name: seen_with.spelling.clone().unwrap_or_else(|| subject.name().to_owned()),
         kind: subject.kind().to_owned(),
         verdict,
@@ -118,9 +119,9 @@ pub fn profile(
 }
 
 /// Returns the lists that name the subject as exploited, and the opening sentences of the explanation.
-fn exploitation(context: &GatewayContext, subject: &Subject) -> Result<(Vec<String>, String), StoreError> {
+fn exploitation(context: &GatewayContext, subject: &ProfileSubject) -> Result<(Vec<String>, String), StoreError> {
     let Some(cve) = subject.cve().and_then(CveId::read) else { return Ok((Vec::new(), String::new())) };
-    let catalogue = Exploited::new(context).catalogue()?;
+    let catalogue = ExploitedListStore::new(context).catalogue()?;
     let Some(known) = catalogue.lookup(&cve).known() else {
         let doubt = catalogue.warning(context.hub.now());
         return Ok((Vec::new(), doubt.unwrap_or_else(|| "It is not listed as exploited.".to_owned()) + " "));
@@ -131,20 +132,22 @@ fn exploitation(context: &GatewayContext, subject: &Subject) -> Result<(Vec<Stri
     Ok((sources, sentences))
 }
 
-fn judged(assessment: &Assessment, reported: &str) -> (ProfileVerdict, String) {
+fn judged(assessment: &ValueAssessment, reported: &str) -> (ProfileVerdict, String) {
     let Some(exclusion) = assessment.exclusion(RECOMMENDED_MIN_SCORE) else {
         return (ProfileVerdict::Active, format!("{reported} It is marked for detection."));
     };
     let verdict = match exclusion {
-        Exclusion::LowScore { .. } => {
+        ExclusionReason::LowScore { .. } => {
             let explanation =
                 format!("{reported} Nobody has reported or seen it lately, so it may have changed hands.");
             return (ProfileVerdict::Stale, explanation);
         }
-        Exclusion::ReportedFalsePositive(_) => ProfileVerdict::FalsePositive,
-        Exclusion::NotYetValid(_) | Exclusion::Expired(_) | Exclusion::ReportedExpired(_) => ProfileVerdict::Expired,
-        Exclusion::NotForDetection => ProfileVerdict::Reported,
-        Exclusion::Benign => ProfileVerdict::Benign,
+        ExclusionReason::ReportedFalsePositive(_) => ProfileVerdict::FalsePositive,
+        ExclusionReason::NotYetValid(_) | ExclusionReason::Expired(_) | ExclusionReason::ReportedExpired(_) => {
+            ProfileVerdict::Expired
+        }
+        ExclusionReason::NotForDetection => ProfileVerdict::Reported,
+        ExclusionReason::Benign => ProfileVerdict::Benign,
     };
     (verdict, format!("{reported} It is not used for detection: {exclusion}."))
 }

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_hub::access::Matcher;
+use cresset_hub::access::TermMatcher;
 use cresset_interop::benign::Guard;
 use cresset_interop::feature::{event_in_batch, stated_values};
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
@@ -12,7 +12,7 @@ use cresset_interop::topic::{Topic, TopicKind, topics};
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::view::VerifiedView;
 
-use super::subject::Subject;
+use super::subject::ProfileSubject;
 use crate::mention::Mention;
 
 /// Further objects are ignored once this many units have been read.
@@ -24,9 +24,9 @@ const VALUES_MAX: usize = 20;
 const TOPICS_MAX: usize = 12;
 
 #[derive(Default)]
-pub(super) struct SeenWith {
-    values: Tallies<Observable>,
-    topics: Tallies<Topic>,
+pub(super) struct Cooccurrences {
+    values: CooccurrenceCounts<Observable>,
+    topics: CooccurrenceCounts<Topic>,
     units: usize,
     /// The number of objects read.
     pub(super) objects: usize,
@@ -35,15 +35,15 @@ pub(super) struct SeenWith {
 }
 
 /// For each item: how many objects contain it, and the item count of the smallest such object. Smaller objects win ties.
-struct Tallies<T>(BTreeMap<T, (usize, usize)>);
+struct CooccurrenceCounts<T>(BTreeMap<T, (usize, usize)>);
 
-impl<T> Default for Tallies<T> {
+impl<T> Default for CooccurrenceCounts<T> {
     fn default() -> Self {
         Self(BTreeMap::new())
     }
 }
 
-impl<T: Ord> Tallies<T> {
+impl<T: Ord> CooccurrenceCounts<T> {
     fn add(&mut self, items: BTreeSet<T>) {
         let size = items.len();
         for item in items.into_iter().filter(|_| size <= PER_OBJECT_MAX) {
@@ -59,8 +59,14 @@ impl<T: Ord> Tallies<T> {
     }
 }
 
-impl SeenWith {
-    pub(super) fn add(&mut self, subject: &Subject, matcher: &Matcher<'_>, schema: &dyn Schema, view: &VerifiedView) {
+impl Cooccurrences {
+    pub(super) fn add(
+        &mut self,
+        subject: &ProfileSubject,
+        matcher: &TermMatcher<'_>,
+        schema: &dyn Schema,
+        view: &VerifiedView,
+    ) {
         if self.units >= UNITS_MAX {
             return;
         }
@@ -87,7 +93,7 @@ impl SeenWith {
             }
             named.extend(topics(schema, &unit));
         }
-        if let Subject::Topic(topic) = subject
+        if let ProfileSubject::Topic(topic) = subject
             && let Some(spelled) = named.take(topic)
         {
             self.spelling.get_or_insert(spelled.name);

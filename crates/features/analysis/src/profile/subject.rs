@@ -1,7 +1,7 @@
 //! The subject of a profile: a value, tag, topic or name.
 
-use cresset_hub::access::Term;
-use cresset_interop::observable::{Observable, Sought};
+use cresset_hub::access::SearchTerm;
+use cresset_interop::observable::{Observable, SearchValue};
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_interop::words::Phrase;
 use serde::{Deserialize, Serialize};
@@ -29,11 +29,11 @@ pub struct ProfileRequest {
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Subject {
+pub(super) enum ProfileSubject {
     Value {
         /// The canonical form, unless the input matches several values.
         name: String,
-        sought: Sought,
+        sought: SearchValue,
         itself: Observable,
     },
     Tag(String),
@@ -41,7 +41,7 @@ pub(super) enum Subject {
     Name(String, Phrase),
 }
 
-impl Subject {
+impl ProfileSubject {
     pub(super) fn of(request: &ProfileRequest) -> Result<Self, QueryError> {
         match (&request.value, &request.tag, &request.topic, &request.name) {
             (Some(value), None, None, None) => Ok(Self::of_value(checked("value", value)?)),
@@ -64,7 +64,7 @@ impl Subject {
 
     /// Parses a value. CVE and ATT&CK ids become topics even when submitted as values.
     fn of_value(text: &str) -> Self {
-        let sought = Sought::read(text);
+        let sought = SearchValue::read(text);
         let itself = Observable::read(text);
         let topic = match &itself {
             Observable::Vulnerability(id) => Topic::new(TopicKind::Vulnerability, &id.to_string()),
@@ -99,14 +99,14 @@ impl Subject {
     }
 
     /// Returns the index terms, any of which matches the subject.
-    pub(super) fn terms(&self) -> Vec<Term> {
+    pub(super) fn terms(&self) -> Vec<SearchTerm> {
         let term = match self {
-            Self::Value { sought, .. } => Term::Value(sought.clone()),
-            Self::Tag(name) => Term::Tag(name.clone()),
-            Self::Topic(topic) => Term::Topic(topic.clone()),
-            Self::Name(_, phrase) => Term::Words(phrase.clone()),
+            Self::Value { sought, .. } => SearchTerm::Value(sought.clone()),
+            Self::Tag(name) => SearchTerm::Tag(name.clone()),
+            Self::Topic(topic) => SearchTerm::Topic(topic.clone()),
+            Self::Name(_, phrase) => SearchTerm::Words(phrase.clone()),
         };
-        self.cve().map(|id| Term::Value(Sought::read(id))).into_iter().chain([term]).collect()
+        self.cve().map(|id| SearchTerm::Value(SearchValue::read(id))).into_iter().chain([term]).collect()
     }
 
     pub(super) fn is(&self, value: &Observable) -> bool {

@@ -1,20 +1,20 @@
 //! Pagination cursors. A cursor reveals no more than the last hit does, so it needs no encryption and survives a restart.
 
-use cresset_hub::access::Position;
+use cresset_hub::access::TimePosition;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
 use crate::error::QueryError;
 
 /// The position of a page's last hit, and whether words were matched as prefixes.
 #[derive(Clone, Copy)]
-pub(super) struct Cursor {
-    pub(super) after: Position,
+pub(super) struct ObjectSearchCursor {
+    pub(super) after: TimePosition,
     pub(super) as_prefixes: bool,
 }
 
-impl Cursor {
+impl ObjectSearchCursor {
     pub(super) fn encode(self) -> String {
-        let Position { stored, uuid } = self.after;
+        let TimePosition { stored, uuid } = self.after;
         format!("{}{:016x}{:032x}", u8::from(self.as_prefixes), stored.0, u128::from_be_bytes(uuid.0))
     }
 
@@ -22,7 +22,7 @@ impl Cursor {
         let read = || {
             let stored = UnixSeconds(u64::from_str_radix(text.get(1..17)?, 16).ok()?);
             let uuid = ObjectUuid(u128::from_str_radix(text.get(17..)?, 16).ok()?.to_be_bytes());
-            Some(Self { after: Position { stored, uuid }, as_prefixes: text.starts_with('1') })
+            Some(Self { after: TimePosition { stored, uuid }, as_prefixes: text.starts_with('1') })
         };
         read().filter(|cursor| cursor.encode() == text).ok_or_else(invalid)
     }

@@ -10,18 +10,18 @@ mod text;
 use std::ops::ControlFlow;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{Direction, Listed, Matcher, Position, Reader, Term, Timeline};
+use cresset_hub::access::{Reader, ScanDirection, SearchTerm, TermMatcher, TimePosition, TimelineQuery, VisibleObject};
 use cresset_hub::catalog::PREFIX_CHARS_INDEXED;
 use cresset_hub::text::{mark_exercise, time};
-use cresset_interop::words::Words;
+use cresset_interop::words::NormalisedWords;
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use self::cursor::Cursor;
-pub use self::request::{HITS_MAX, PAGE_HITS, SearchRequest, Sort};
+use self::cursor::ObjectSearchCursor;
+pub use self::request::{HITS_MAX, PAGE_HITS, SearchRequest, SearchSortOrder};
 pub use self::snippet::Snippet;
-use self::text::Condition;
+use self::text::SearchTextCondition;
 pub use self::text::{CONDITIONS_MAX, TEXT_BYTES_MAX};
 use crate::error::{AnalysisError, QueryError};
 use crate::export::{csv_row, narrowed};
@@ -34,7 +34,7 @@ const SIMILAR_MAX: usize = 200;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SearchPage {
     /// The hits, in the requested order.
-    pub hits: Vec<Hit>,
+    pub hits: Vec<ObjectSearchHit>,
     /// The `cursor` of the next page; `null` on the last.
     pub next: Option<String>,
     /// The total number of hits. Known only if there is a single page or the sort is by title.
@@ -50,7 +50,7 @@ pub struct SearchPage {
 /// An object that a search found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = SearchHit)]
-pub struct Hit {
+pub struct ObjectSearchHit {
     /// The object.
     pub object: ObjectRow,
     /// Where it matched; `null` if only filters selected it.
@@ -65,9 +65,9 @@ pub fn search(
 ) -> Result<SearchPage, AnalysisError> {
     let conditions = text::read(&request.text)?;
     let reader = narrowed(reader, request.export);
-    let search = Search { context, reader, request, conditions, limit: request.page_size()? };
+    let search = PreparedObjectSearch { context, reader, request, conditions, limit: request.page_size()? };
     if let Some(cursor) = &request.cursor {
-        let Cursor { after, as_prefixes } = Cursor::decode(cursor)?;
+        let ObjectSearchCursor { after, as_prefixes } = ObjectSearchCursor::decode(cursor)?;
         return search.page(Some(after), as_prefixes);
     }
     let page = search.page(None, false)?;
@@ -90,7 +90,7 @@ impl SearchPage {
             "match",
             "imported_from",
         ]);
-        for Hit { object, snippet } in &self.hits {
+        for ObjectSearchHit { object, snippet } in &self.hits {
             csv += &csv_row([
                 &object.uuid,
                 &mark_exercise(&object.title, object.exercise),
@@ -109,37 +109,37 @@ impl SearchPage {
     }
 }
 
-struct Search<'s, 'a> {
+struct PreparedObjectSearch<'s, 'a> {
     context: &'s GatewayContext,
     reader: Reader<'a>,
     request: &'s SearchRequest,
-    conditions: Vec<Condition>,
+    conditions: Vec<SearchTextCondition>,
     limit: usize,
 }
 
-struct Hits {
-    found: Vec<(Listed, Hit)>,
+struct OrderedHits {
+    found: Vec<(VisibleObject, ObjectSearchHit)>,
     more: bool,
 }
 
-impl Search<'_, '_> {
-    fn page(&self, after: Option<Position>, as_prefixes: bool) -> Result<SearchPage, AnalysisError> {
+impl PreparedObjectSearch<'_, '_> {
+    fn page(&self, after: Option<TimePosition>, as_prefixes: bool) -> Result<SearchPage, AnalysisError> {
         let timeline = self.request.timeline(self.context, self.terms(as_prefixes.then_some(usize::MAX)))?;
-        let (Hits { found, more }, total) = if self.request.sort == Sort::Title {
+        let (OrderedHits { found, more }, total) = if self.request.sort == SearchSortOrder::Title {
             self.by_title(&timeline, after)?
         } else {
-            let hits = self.hits(&Timeline { after, ..timeline }, self.limit)?;
+            let hits = self.hits(&TimelineQuery { after, ..timeline }, self.limit)?;
             let total = (after.is_none() && !hits.more).then_some(hits.found.len());
             (hits, total)
         };
         let next = found
             .last()
             .filter(|_| more)
-            .map(|(last, _)| Cursor { after: last.handle.position(), as_prefixes }.encode());
+            .map(|(last, _)| ObjectSearchCursor { after: last.handle.position(), as_prefixes }.encode());
         let mut hits = Vec::with_capacity(found.len());
         let access = &self.context.access;
-        for (Listed { handle, grant }, Hit { object, snippet }) in found {
-            hits.push(Hit { object: object.with_origin(&self.reader, &handle, &grant)?, snippet });
+        for (VisibleObject { handle, grant }, ObjectSearchHit { object, snippet }) in found {
+            hits.push(ObjectSearchHit { object: object.with_origin(&self.reader, &handle, &grant)?, snippet });
         }
         Ok(SearchPage {
             hits,
@@ -152,15 +152,19 @@ impl Search<'_, '_> {
     }
 
     /// Titles are encrypted and have no sorted index, so every page reads all hits.
-    fn by_title(&self, timeline: &Timeline, after: Option<Position>) -> Result<(Hits, Option<usize>), AnalysisError> {
-        let Hits { mut found, more } = self.hits(timeline, HITS_MAX)?;
+    fn by_title(
+        &self,
+        timeline: &TimelineQuery,
+        after: Option<TimePosition>,
+    ) -> Result<(OrderedHits, Option<usize>), AnalysisError> {
+        let OrderedHits { mut found, more } = self.hits(timeline, HITS_MAX)?;
         if more {
             let reason = format!("more than {HITS_MAX} objects match; narrow the search, or sort by time");
             return Err(QueryError::new("sort", reason).into());
         }
         let total = found.len();
         found.sort_by_cached_key(|(at, hit)| {
-            (hit.object.title.is_empty(), Words::of(&hit.object.title), at.handle.object.uuid)
+            (hit.object.title.is_empty(), NormalisedWords::of(&hit.object.title), at.handle.object.uuid)
         });
         if let Some(after) = after {
             let last =
@@ -169,12 +173,12 @@ impl Search<'_, '_> {
         }
         let more = found.len() > self.limit;
         found.truncate(self.limit);
-        Ok((Hits { found, more }, Some(total)))
+        Ok((OrderedHits { found, more }, Some(total)))
     }
 
-    fn hits(&self, timeline: &Timeline, limit: usize) -> Result<Hits, StoreError> {
+    fn hits(&self, timeline: &TimelineQuery, limit: usize) -> Result<OrderedHits, StoreError> {
         let context = self.context;
-        let mut hits = Hits { found: Vec::new(), more: false };
+        let mut hits = OrderedHits { found: Vec::new(), more: false };
         self.reader.timeline(timeline, limit + 1, |listed, shown| {
             if hits.found.len() == limit {
                 hits.more = true;
@@ -184,9 +188,10 @@ impl Search<'_, '_> {
                 Some(shown) => {
                     let schema = context.access.formats().schema(&shown.view().share().media_type);
                     let snippet = Snippet::of(schema, shown.view().units(), &timeline.query.terms);
-                    Some(Hit { object: ObjectRow::of_view(context, &shown), snippet })
+                    Some(ObjectSearchHit { object: ObjectRow::of_view(context, &shown), snippet })
                 }
-                None => ObjectRow::of(context, &self.reader, &listed)?.map(|object| Hit { object, snippet: None }),
+                None => ObjectRow::of(context, &self.reader, &listed)?
+                    .map(|object| ObjectSearchHit { object, snippet: None }),
             };
             hits.found.extend(hit.map(|hit| (listed, hit)));
             Ok(ControlFlow::Continue(()))
@@ -199,13 +204,13 @@ impl Search<'_, '_> {
     /// The index stores only the first characters of a prefix, so a misspelled common word would open every object with the correct
     /// spelling. Querying just those characters makes each candidate a visible match, which can safely count towards a limit.
     fn finds_prefixes(&self) -> Result<bool, AnalysisError> {
-        if !self.conditions.iter().any(|condition| matches!(condition, Condition::Plain(_))) {
+        if !self.conditions.iter().any(|condition| matches!(condition, SearchTextCondition::Plain(_))) {
             return Ok(false);
         }
         let similar = self.request.timeline(self.context, self.terms(Some(PREFIX_CHARS_INDEXED)))?;
-        let similar = Timeline { direction: Direction::NewestFirst, ..similar };
+        let similar = TimelineQuery { direction: ScanDirection::NewestFirst, ..similar };
         let prefixes = self.terms(Some(usize::MAX));
-        let matcher = Matcher::new(&prefixes);
+        let matcher = TermMatcher::new(&prefixes);
         let count = prefixes.len();
         let mut seen = 0;
         let mut is_found = false;
@@ -217,7 +222,7 @@ impl Search<'_, '_> {
         Ok(is_found)
     }
 
-    fn terms(&self, prefix_chars: Option<usize>) -> Vec<Vec<Term>> {
+    fn terms(&self, prefix_chars: Option<usize>) -> Vec<Vec<SearchTerm>> {
         self.conditions.iter().map(|condition| condition.terms(prefix_chars)).collect()
     }
 }

@@ -1,11 +1,11 @@
-//! The search request, and its translation into a `Timeline` query.
+//! The search request, and its translation into a `TimelineQuery` query.
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use cresset_cli::period::{self, Period};
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{Direction, Query, Term, Timeline};
+use cresset_hub::access::{Query, ScanDirection, SearchTerm, TimelineQuery};
 use cresset_interop::alert::SECTORS;
 use cresset_interop::short_name;
 use cresset_interop::topic::{Topic, TopicKind};
@@ -16,7 +16,7 @@ use utoipa::ToSchema;
 
 use super::text::CONDITIONS_MAX;
 use crate::error::QueryError;
-use crate::export::Export;
+use crate::export::ResultExportFormat;
 use crate::lookup::value_terms;
 
 /// Default number of hits per page.
@@ -47,20 +47,20 @@ pub struct SearchRequest {
     /// Latest storage time. A year, month or day is included in full, in UTC.
     pub until: Option<String>,
     /// The order of the hits.
-    pub sort: Sort,
+    pub sort: SearchSortOrder,
     /// Hits per page, at most 10,000. The default is 50, or 10,000 for an export.
     pub limit: Option<usize>,
     /// The `next` value of the previous page. The conditions must be the same.
     pub cursor: Option<String>,
     /// Returns the result as a file in this format.
-    pub export: Option<Export>,
+    pub export: Option<ResultExportFormat>,
 }
 
 /// The order of hits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[schema(as = SearchSort)]
-pub enum Sort {
+pub enum SearchSortOrder {
     /// The most recently stored first.
     #[default]
     Newest,
@@ -70,7 +70,7 @@ pub enum Sort {
     Title,
 }
 
-impl Sort {
+impl SearchSortOrder {
     /// All sort orders.
     pub const ALL: [Self; 3] = [Self::Newest, Self::Oldest, Self::Title];
 
@@ -84,7 +84,7 @@ impl Sort {
     }
 }
 
-impl FromStr for Sort {
+impl FromStr for SearchSortOrder {
     type Err = QueryError;
 
     fn from_str(name: &str) -> Result<Self, QueryError> {
@@ -95,9 +95,13 @@ impl FromStr for Sort {
 
 impl SearchRequest {
     /// Builds the query from `terms`, which were parsed from `text`, and the request's other conditions.
-    pub(super) fn timeline(&self, context: &GatewayContext, mut terms: Vec<Vec<Term>>) -> Result<Timeline, QueryError> {
+    pub(super) fn timeline(
+        &self,
+        context: &GatewayContext,
+        mut terms: Vec<Vec<SearchTerm>>,
+    ) -> Result<TimelineQuery, QueryError> {
         terms.extend(each("values", &self.values, |value| Ok(value_terms(value).1))?);
-        terms.extend(each("topics", &self.topics, |text| topic(text).map(|topic| vec![Term::Topic(topic)]))?);
+        terms.extend(each("topics", &self.topics, |text| topic(text).map(|topic| vec![SearchTerm::Topic(topic)]))?);
         terms.extend(Some(each("sectors", &self.sectors, sector)?).filter(|sectors| !sectors.is_empty()));
         let origins = each("countries", &self.countries, |country| hubs_in(context, country))?.concat();
         let now = context.hub.now();
@@ -106,11 +110,15 @@ impl SearchRequest {
         if until < since {
             return Err(QueryError::new("until", "it is before `since`; swap them"));
         }
-        Ok(Timeline {
+        Ok(TimelineQuery {
             query: Query { terms, origins, stored: since..=until, ..Query::default() },
             formats: each("formats", &self.formats, |name| media_type(context, name))?,
             tlps: each("tlp", &self.tlp, tlp)?,
-            direction: if self.sort == Sort::Oldest { Direction::OldestFirst } else { Direction::NewestFirst },
+            direction: if self.sort == SearchSortOrder::Oldest {
+                ScanDirection::OldestFirst
+            } else {
+                ScanDirection::NewestFirst
+            },
             after: None,
         })
     }
@@ -147,9 +155,9 @@ fn topic(text: &str) -> Result<Topic, String> {
     })
 }
 
-fn sector(name: &str) -> Result<Term, String> {
+fn sector(name: &str) -> Result<SearchTerm, String> {
     let known = SECTORS.into_iter().find(|known| known.eq_ignore_ascii_case(name));
-    known.map(|known| Term::Sector(known.to_owned())).ok_or_else(|| one_of(SECTORS))
+    known.map(|known| SearchTerm::Sector(known.to_owned())).ok_or_else(|| one_of(SECTORS))
 }
 
 fn hubs_in(context: &GatewayContext, country: &str) -> Result<Vec<HubId>, String> {

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use cresset_hub::access::Term;
+use cresset_hub::access::SearchTerm;
 use cresset_interop::observable::{mentioned_in, of_unit_in};
 use cresset_interop::passage::{Passage, passages};
 use cresset_interop::topic::Topic;
-use cresset_interop::words::{Words, beginning};
+use cresset_interop::words::{NormalisedWords, beginning};
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 use serde::{Deserialize, Serialize};
@@ -33,7 +33,7 @@ pub struct Snippet {
 
 impl Snippet {
     /// Builds a snippet from the visible passage that matches the most words and topics, or else from the first matching value.
-    pub(super) fn of(schema: &dyn Schema, units: &Units, terms: &[Vec<Term>]) -> Option<Self> {
+    pub(super) fn of(schema: &dyn Schema, units: &Units, terms: &[Vec<SearchTerm>]) -> Option<Self> {
         let terms = Vec::from_iter(terms.iter().flatten());
         Self::of_passage(schema, units, &terms).or_else(|| Self::of_value(schema, units, &terms))
     }
@@ -43,8 +43,10 @@ impl Snippet {
         format!("{}{}{}", self.before, self.text, self.after)
     }
 
-    fn of_passage(schema: &dyn Schema, units: &Units, terms: &[&Term]) -> Option<Self> {
-        let terms = Vec::from_iter(terms.iter().copied().filter(|it| matches!(it, Term::Words(_) | Term::Topic(_))));
+    fn of_passage(schema: &dyn Schema, units: &Units, terms: &[&SearchTerm]) -> Option<Self> {
+        let terms = Vec::from_iter(
+            terms.iter().copied().filter(|it| matches!(it, SearchTerm::Words(_) | SearchTerm::Topic(_))),
+        );
         let mut best = None;
         let mut most = 0;
         let mut seen = BTreeSet::new();
@@ -53,10 +55,10 @@ impl Snippet {
                 break;
             }
             for passage in passages(schema, &unit) {
-                let words = Words::of(&passage.text);
-                let is_in = |term: &Term| match term {
-                    Term::Words(phrase) => words.contain(phrase),
-                    Term::Topic(topic) => Topic::all_in(&passage).contains(topic),
+                let words = NormalisedWords::of(&passage.text);
+                let is_in = |term: &SearchTerm| match term {
+                    SearchTerm::Words(phrase) => words.contain(phrase),
+                    SearchTerm::Topic(topic) => Topic::all_in(&passage).contains(topic),
                     _ => false,
                 };
                 let found = Vec::from_iter(terms.iter().copied().enumerate().filter(|(_, term)| is_in(term)));
@@ -69,8 +71,9 @@ impl Snippet {
         best
     }
 
-    fn of_value(schema: &dyn Schema, units: &Units, terms: &[&Term]) -> Option<Self> {
-        let sought = terms.iter().filter_map(|term| if let Term::Value(sought) = term { Some(sought) } else { None });
+    fn of_value(schema: &dyn Schema, units: &Units, terms: &[&SearchTerm]) -> Option<Self> {
+        let sought =
+            terms.iter().filter_map(|term| if let SearchTerm::Value(sought) = term { Some(sought) } else { None });
         let sought = Some(Vec::from_iter(sought)).filter(|sought| !sought.is_empty())?;
         let value = units.iter().find_map(|unit| {
             let mut values = of_unit_in(schema, &unit).into_iter().chain(mentioned_in(schema, &unit));
@@ -99,10 +102,10 @@ impl Snippet {
 }
 
 /// Locates a matching term in `text`. Falls back to the whole text for a topic that is spelled differently.
-fn range_in(text: &str, term: &Term) -> Range<usize> {
+fn range_in(text: &str, term: &SearchTerm) -> Range<usize> {
     let found = match term {
-        Term::Words(phrase) => phrase.find(text),
-        Term::Topic(topic) => text.find(&topic.name).map(|start| start..start + topic.name.len()),
+        SearchTerm::Words(phrase) => phrase.find(text),
+        SearchTerm::Topic(topic) => text.find(&topic.name).map(|start| start..start + topic.name.len()),
         _ => None,
     };
     found.unwrap_or(0..text.len())

@@ -1,8 +1,8 @@
 //! Parses the text of a search.
 
-use cresset_hub::access::Term;
+use cresset_hub::access::SearchTerm;
 use cresset_hub::catalog::PREFIX_CHARS_MIN;
-use cresset_interop::observable::{Observable, Sought};
+use cresset_interop::observable::{Observable, SearchValue};
 use cresset_interop::words::Phrase;
 use cresset_protocol::ids::ObjectUuid;
 
@@ -18,26 +18,26 @@ const QUOTES: [char; 4] = ['"', '“', '”', '„'];
 
 /// One space-separated word or quoted phrase of the search text.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Condition {
+pub(super) enum SearchTextCondition {
     /// Words without quotes or `*`. If nothing matches, the last word is retried as a prefix.
     Plain(Phrase),
     /// Alternative terms, any of which may match.
-    Fixed(Vec<Term>),
+    Fixed(Vec<SearchTerm>),
 }
 
-impl Condition {
+impl SearchTextCondition {
     /// With `prefix_chars`, a plain word is a prefix of at most that length.
-    pub(super) fn terms(&self, prefix_chars: Option<usize>) -> Vec<Term> {
+    pub(super) fn terms(&self, prefix_chars: Option<usize>) -> Vec<SearchTerm> {
         match (self, prefix_chars) {
-            (Self::Plain(phrase), Some(chars)) => vec![Term::Words(phrase.to_prefix(chars))],
-            (Self::Plain(phrase), None) => vec![Term::Words(phrase.clone())],
+            (Self::Plain(phrase), Some(chars)) => vec![SearchTerm::Words(phrase.to_prefix(chars))],
+            (Self::Plain(phrase), None) => vec![SearchTerm::Words(phrase.clone())],
             (Self::Fixed(terms), _) => terms.clone(),
         }
     }
 }
 
 /// Parses the search text into conditions. Blank text has none.
-pub(super) fn read(text: &str) -> Result<Vec<Condition>, QueryError> {
+pub(super) fn read(text: &str) -> Result<Vec<SearchTextCondition>, QueryError> {
     let text = &*cresset_interop::observable::join_defanged(text);
     let fault = |at: usize, reason: String| {
         let position = text.char_indices().take_while(|(start, _)| *start < at).count() + 1;
@@ -71,19 +71,19 @@ pub(super) fn read(text: &str) -> Result<Vec<Condition>, QueryError> {
 }
 
 /// Parses one condition, or returns `None` for bare punctuation. An error includes its byte offset.
-fn condition(written: &str) -> Result<Option<Condition>, (usize, String)> {
+fn condition(written: &str) -> Result<Option<SearchTextCondition>, (usize, String)> {
     let is_excluded = written.strip_prefix('-').is_some_and(|rest| rest.starts_with(char::is_alphabetic));
     if is_excluded || matches!(written, "OR" | "NOT") {
         let reason = "all words must match, and there is no `OR`, `NOT` or `-`; put it in quotes to search for it";
         return Err((0, reason.to_owned()));
     }
     let bare = written.trim_matches(QUOTES);
-    let value = || Term::Value(Sought::read(bare));
+    let value = || SearchTerm::Value(SearchValue::read(bare));
     if let Ok(uuid) = ObjectUuid::parse_hyphenated(bare) {
-        return Ok(Some(Condition::Fixed(vec![Term::Element(uuid), value()])));
+        return Ok(Some(SearchTextCondition::Fixed(vec![SearchTerm::Element(uuid), value()])));
     }
     if bare.starts_with("*.") {
-        return Ok(Some(Condition::Fixed(vec![value()])));
+        return Ok(Some(SearchTextCondition::Fixed(vec![value()])));
     }
     let Some(phrase) = Phrase::of(bare).filter(|_| written != "AND") else { return Ok(None) };
     let last = phrase.words().next_back().unwrap_or_default();
@@ -99,18 +99,18 @@ fn condition(written: &str) -> Result<Option<Condition>, (usize, String)> {
             }
             let is_plain = !written.contains(QUOTES) && is_long_enough && last.chars().all(char::is_alphabetic);
             match (bare.ends_with('*'), is_plain) {
-                (true, _) => vec![Term::Words(phrase.to_prefix(usize::MAX))],
-                (false, true) => return Ok(Some(Condition::Plain(phrase))),
-                (false, false) => vec![Term::Words(phrase)],
+                (true, _) => vec![SearchTerm::Words(phrase.to_prefix(usize::MAX))],
+                (false, true) => return Ok(Some(SearchTextCondition::Plain(phrase))),
+                (false, false) => vec![SearchTerm::Words(phrase)],
             }
         }
-        _ if bare.ends_with('*') => vec![Term::Words(phrase.to_prefix(usize::MAX))],
+        _ if bare.ends_with('*') => vec![SearchTerm::Words(phrase.to_prefix(usize::MAX))],
         // Search by value only. That also finds mentions in text, and as words these would be just common numbers.
         Observable::Address(_) | Observable::Network(_) | Observable::Digest(_) => vec![value()],
         // Search both ways: `Node.js`, for example, is both a domain and a product name.
-        _ => vec![value(), Term::Words(phrase)],
+        _ => vec![value(), SearchTerm::Words(phrase)],
     };
-    Ok(Some(Condition::Fixed(terms)))
+    Ok(Some(SearchTextCondition::Fixed(terms)))
 }
 
 #[cfg(test)]
@@ -123,19 +123,20 @@ mod tests {
 
     #[test]
     fn a_text_is_words_phrases_prefixes_and_values() {
-        let words = |text: &str| Term::Words(phrase(text));
-        let prefix = |text: &str| Condition::Fixed(vec![Term::Words(phrase(text).to_prefix(usize::MAX))]);
-        let value = |text: &str| Term::Value(Sought::read(text));
+        let words = |text: &str| SearchTerm::Words(phrase(text));
+        let prefix =
+            |text: &str| SearchTextCondition::Fixed(vec![SearchTerm::Words(phrase(text).to_prefix(usize::MAX))]);
+        let value = |text: &str| SearchTerm::Value(SearchValue::read(text));
         let text = "Héron AND „Cozy Bear“ - ransom* APT2* APT28 192.0.2[.]7 *.evil.example evil.example";
         let expected = [
-            Condition::Plain(phrase("heron")),
-            Condition::Fixed(vec![words("cozy bear")]),
+            SearchTextCondition::Plain(phrase("heron")),
+            SearchTextCondition::Fixed(vec![words("cozy bear")]),
             prefix("ransom"),
             prefix("apt 2"),
-            Condition::Fixed(vec![words("apt 28")]),
-            Condition::Fixed(vec![value("192.0.2[.]7")]),
-            Condition::Fixed(vec![value("*.evil.example")]),
-            Condition::Fixed(vec![value("evil.example"), words("evil example")]),
+            SearchTextCondition::Fixed(vec![words("apt 28")]),
+            SearchTextCondition::Fixed(vec![value("192.0.2[.]7")]),
+            SearchTextCondition::Fixed(vec![value("*.evil.example")]),
+            SearchTextCondition::Fixed(vec![value("evil.example"), words("evil example")]),
         ];
         assert_eq!(read(text).unwrap(), expected);
         assert!(read(" ").unwrap().is_empty());

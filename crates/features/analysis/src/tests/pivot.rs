@@ -24,7 +24,7 @@ fn fresh(hub: &TestGateway, number: u8, name: &str) -> Value {
     fresh
 }
 
-async fn related(hub: &TestGateway, key: &str, number: u8) -> Reply {
+async fn related(hub: &TestGateway, key: &str, number: u8) -> TestResponse {
     hub.get(key, &format!("/search/related/{}", uuid(number))).await
 }
 
@@ -162,7 +162,7 @@ async fn a_vulnerability_is_exploited_once_a_list_has_it() {
     assert_eq!((&answer["verdict"], column(&answer["objects"], "/title")), (&json!("reported"), vec!["Cable cut"]));
     assert!(answer["explanation"].as_str().unwrap().starts_with("No list"), "{answer}");
     let list = json!([{ "cveId": "CVE-2024-3094", "euvdId": "EUVD-2024-1", "dateAdded": "2025-03-01", "sources": ["eukev_kev"] }]);
-    crate::exploited::Exploited::new(&hub.context).import(list.to_string().as_bytes(), false).unwrap();
+    crate::exploited::ExploitedListStore::new(&hub.context).import(list.to_string().as_bytes(), false).unwrap();
     let answer = profile(&hub, &key, request).await;
     assert_eq!((&answer["verdict"], &answer["exploited"]), (&json!("exploited"), &json!(["EUVD"])));
 }
@@ -188,7 +188,8 @@ async fn in_a_batch_a_value_is_seen_with_its_own_event_only() {
 #[tokio::test(flavor = "multi_thread")]
 async fn hidden_objects_and_units_and_withdrawn_ones_leave_no_trace() {
     let (hub, _) = start().await;
-    let keys = [hub.account(AccountKind::Constituent, &[]), hub.account(AccountKind::Person, &[Right::Cleared])];
+    let keys =
+        [hub.account(AccountKind::Constituent, &[]), hub.account(AccountKind::Person, &[TestPermission::Cleared])];
     publish(&hub, 1, "One", &["tlp:green", ACTOR, PHISHING], &domains(&["a.example", "b.example"])).await;
     publish(&hub, 2, "Two", &["tlp:green"], &domains(&["a.example"])).await;
     let answers = async || {
@@ -211,7 +212,8 @@ async fn hidden_objects_and_units_and_withdrawn_ones_leave_no_trace() {
     publish(&hub, 5, "Mistake", &["tlp:green", ACTOR], &domains(&["a.example"])).await;
     assert_ne!(answers().await, before);
     let uuid = ObjectUuid::parse_hyphenated(&uuid(5)).unwrap();
-    let order = Order { uuid, class: Class::Error, reason: "a mistake".into(), by: "an operator".into() };
+    let order =
+        LocalWithdrawalRequest { uuid, class: Class::Error, reason: "a mistake".into(), by: "an operator".into() };
     tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
     assert_eq!(answers().await, before);
 }

@@ -8,23 +8,23 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use cresset_api::arguments::LaneArgument;
-use cresset_api::client::{Client, ClientError, Query, percent_encode};
-use cresset_api::error::{ErrorAnswer, ErrorCode};
+use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder, percent_encode};
+use cresset_api::error::{ApiErrorBody, ErrorCode};
 use cresset_api::output::publish::exit_code;
-use cresset_api::{CommandError, ExitCode, Outcome, Output, files, inputs, output};
+use cresset_api::{CommandError, CommandResult, ExitCode, Output, files, inputs, output};
 use cresset_cli::period;
 use cresset_hub::duration;
 use cresset_hub::publish::request::{Lane, PublishQuery};
-use cresset_hub::publish::response::PublishAnswer;
+use cresset_hub::publish::response::PublishResponse;
 use cresset_interop::alert::Geometry;
-use cresset_interop::attachment::{AttachmentKind, Description};
+use cresset_interop::attachment::{AttachmentDescription, AttachmentKind};
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_protocol::ids::UnixSeconds;
 use data_encoding::BASE64;
 use serde::de::IgnoredAny;
 
 use super::progress::{bar, note, note_resuming};
-use crate::control::{Dropped, UploadAnswer};
+use crate::control::{DropContentResponse, UploadProgressResponse};
 use crate::upload::NewUpload;
 
 const UPLOADS: &str = "/v1/attachment-uploads";
@@ -100,7 +100,7 @@ fn kind_parser() -> impl TypedValueParser<Value = AttachmentKind> {
     names.map(|name: String| AttachmentKind::from_name(&name).unwrap_or_default())
 }
 
-pub(super) fn run(client: &Client, arguments: &AddArguments, output: Output) -> Outcome {
+pub(super) fn run(client: &ControlClient, arguments: &AddArguments, output: Output) -> CommandResult {
     let path = arguments.file.as_path();
     let at = |source| CommandError::file(path, source);
     // Check before opening, because opening a pipe blocks until it has a writer.
@@ -118,10 +118,10 @@ pub(super) fn run(client: &Client, arguments: &AddArguments, output: Output) -> 
         return Ok(report(&client.post(&format!("{UPLOADS}/dry-run"), &new)?, output));
     }
     let plan = arguments.plan.as_ref().map(|plan| files::read(plan, PLAN_FILE_BYTES_MAX)).transpose()?;
-    let upload: UploadAnswer = client.post(UPLOADS, &new)?;
+    let upload: UploadProgressResponse = client.post(UPLOADS, &new)?;
     let target = format!("{UPLOADS}/{}", upload.id);
     if plan.is_some() && upload.offset == 0 {
-        client.post::<Dropped>(&format!("{target}/cancel"), &())?;
+        client.post::<DropContentResponse>(&format!("{target}/cancel"), &())?;
         let hint = "give the same file and options as with --plan-out, within a day";
         return Err(CommandError::input(path, "the hub has no upload of this file that matches the plan", hint));
     }
@@ -136,27 +136,31 @@ pub(super) fn run(client: &Client, arguments: &AddArguments, output: Output) -> 
         );
     })?;
     if sent != new.size || Some(fingerprint(&file.metadata().map_err(at)?)) != new.fingerprint {
-        client.post::<Dropped>(&format!("{target}/cancel"), &())?;
+        client.post::<DropContentResponse>(&format!("{target}/cancel"), &())?;
         return Err(CommandError::input(path, "it changed while it was read", "add it again when it is complete"));
     }
     let Some(plan_out) = &arguments.plan_out else {
         let plan = Cursor::new(plan.unwrap_or_default());
-        let answer = client.send(&format!("{target}/finish"), Query::default(), plan).inspect_err(|_| {
-            let id = &upload.id;
-            note(output, &format!("The hub keeps the upload for a day. `cresset attachment drop {id}` deletes it."));
-        })?;
+        let answer =
+            client.send(&format!("{target}/finish"), QueryStringBuilder::default(), plan).inspect_err(|_| {
+                let id = &upload.id;
+                note(
+                    output,
+                    &format!("The hub keeps the upload for a day. `cresset attachment drop {id}` deletes it."),
+                );
+            })?;
         return Ok(report(&answer, output));
     };
-    let answer: PublishAnswer = client.send(&format!("{target}/plan"), Query::default(), io::empty())?;
+    let answer: PublishResponse = client.send(&format!("{target}/plan"), QueryStringBuilder::default(), io::empty())?;
     let plan = answer.plan.as_ref().and_then(|plan| BASE64.decode(plan.file.as_bytes()).ok());
     files::write(plan_out, &plan.ok_or(CommandError::BadAnswer)?)?;
     Ok(report(&answer, output))
 }
 
 /// Fails if `about` does not exist, because a manifest cannot be corrected later. The upload itself reports other errors.
-fn require_object(client: &Client, about: &str) -> Result<(), ClientError> {
+fn require_object(client: &ControlClient, about: &str) -> Result<(), ClientError> {
     match client.get::<IgnoredAny>(&format!("/v1/objects/{}", percent_encode(about))) {
-        Err(ClientError::Refused(no)) if no.code == ErrorCode::NotFound => Err(ClientError::Refused(ErrorAnswer {
+        Err(ClientError::Refused(no)) if no.code == ErrorCode::NotFound => Err(ClientError::Refused(ApiErrorBody {
             error: format!("--about names {about}, and this hub has no such object"),
             hint: Some("check the UUID with `cresset alert list` or `cresset list`, or publish it first".to_owned()),
             ..no
@@ -165,13 +169,18 @@ fn require_object(client: &Client, about: &str) -> Result<(), ClientError> {
     }
 }
 
-fn report(answer: &PublishAnswer, output: Output) -> ExitCode {
+fn report(answer: &PublishResponse, output: Output) -> ExitCode {
     output.print(answer, output::publish::text);
     exit_code(answer)
 }
 
 /// Uploads the rest of the file, and returns the offset that the hub reached.
-fn send(client: &Client, path: &Path, file: &File, upload: &UploadAnswer) -> Result<u64, CommandError> {
+fn send(
+    client: &ControlClient,
+    path: &Path,
+    file: &File,
+    upload: &UploadProgressResponse,
+) -> Result<u64, CommandError> {
     let at = |source| CommandError::file(path, source);
     let mut offset = upload.offset;
     let size = upload.size;
@@ -181,11 +190,12 @@ fn send(client: &Client, path: &Path, file: &File, upload: &UploadAnswer) -> Res
         let mut part = file.try_clone().map_err(at)?;
         part.seek(SeekFrom::Start(offset)).map_err(at)?;
         let part = bar.wrap_read(part.take(PART_BYTES.min(size - offset)));
-        let answer: UploadAnswer = match client.send(&target, Query::default().with("offset", Some(offset)), part) {
-            // The error came from reading the local file, not from the hub.
-            Err(ClientError::Http(error)) if error.is_user() => return Err(at(io::Error::other(error))),
-            answer => answer?,
-        };
+        let answer: UploadProgressResponse =
+            match client.send(&target, QueryStringBuilder::default().with("offset", Some(offset)), part) {
+                // The error came from reading the local file, not from the hub.
+                Err(ClientError::Http(error)) if error.is_user() => return Err(at(io::Error::other(error))),
+                answer => answer?,
+            };
         if answer.offset <= offset {
             break;
         }
@@ -196,7 +206,7 @@ fn send(client: &Client, path: &Path, file: &File, upload: &UploadAnswer) -> Res
 
 fn new_upload(arguments: &AddArguments, metadata: &Metadata) -> Result<NewUpload, CommandError> {
     let name = arguments.file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let description = Description {
+    let description = AttachmentDescription {
         title: arguments.title.clone().unwrap_or_else(|| name.clone()),
         name,
         media_type: arguments.media_type.clone(),

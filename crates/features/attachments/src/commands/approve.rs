@@ -5,9 +5,9 @@ use std::io::Cursor;
 use std::path::PathBuf;
 
 use clap::Args;
-use cresset_api::client::{Client, Query};
+use cresset_api::client::{ControlClient, QueryStringBuilder};
 use cresset_api::output::plans;
-use cresset_api::{CommandError, Outcome, Output, files};
+use cresset_api::{CommandError, CommandResult, Output, files};
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use data_encoding::HEXLOWER;
 
@@ -24,11 +24,11 @@ pub struct ApproveArguments {
     reason: Option<String>,
 }
 
-pub(super) fn run(client: &Client, arguments: &ApproveArguments, output: Output) -> Outcome {
+pub(super) fn run(client: &ControlClient, arguments: &ApproveArguments, output: Output) -> CommandResult {
     let plan = files::read(&arguments.plan, PLAN_FILE_BYTES_MAX)?;
     let hashed = File::open(&arguments.file).and_then(|mut file| hash_of(&mut file));
     let (hash, _) = hashed.map_err(|source| CommandError::file(&arguments.file, source))?;
     let sha256 = HEXLOWER.encode(hash.finish().as_ref());
-    let query = Query::default().with("sha256", Some(sha256)).with("reason", arguments.reason.as_ref());
+    let query = QueryStringBuilder::default().with("sha256", Some(sha256)).with("reason", arguments.reason.as_ref());
     output.finish(&client.send("/v1/attachment-uploads/approve", query, Cursor::new(plan))?, plans::plan)
 }

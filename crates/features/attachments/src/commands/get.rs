@@ -4,18 +4,18 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use cresset_api::client::{Client, ClientError, percent_encode};
-use cresset_api::error::{ErrorAnswer, ErrorCode};
+use cresset_api::client::{ClientError, ControlClient, percent_encode};
+use cresset_api::error::{ApiErrorBody, ErrorCode};
 use cresset_api::output::bytes;
-use cresset_api::{CommandError, Outcome, Output};
+use cresset_api::{CommandError, CommandResult, Output};
 use cresset_hub::duration;
 use cresset_hub::text::clean;
 use cresset_protocol::object::marking::Tlp;
 use serde::Serialize;
 
-use super::part::Part;
+use super::part::PartialDownload;
 use super::progress::{bar, note, note_resuming};
-use crate::https::{ContentState, Summary};
+use crate::https::{AttachmentSummary, ContentState};
 
 const PAUSE: Duration = Duration::from_millis(100);
 /// Longest polling interval for TLP:RED, where every poll adds an entry to the access log.
@@ -40,14 +40,14 @@ pub struct GetArguments {
 }
 
 #[derive(Serialize)]
-struct Got {
+struct GetAttachmentOutput {
     #[serde(flatten)]
-    attachment: Summary,
+    attachment: AttachmentSummary,
     #[serde(skip_serializing_if = "Option::is_none")]
     file: Option<String>,
 }
 
-pub(super) fn run(client: &Client, arguments: &GetArguments, output: Output) -> Outcome {
+pub(super) fn run(client: &ControlClient, arguments: &GetArguments, output: Output) -> CommandResult {
     let out = arguments.out.as_deref();
     if let Some(out) = out
         && let Ok(found) = out.symlink_metadata()
@@ -68,10 +68,10 @@ pub(super) fn run(client: &Client, arguments: &GetArguments, output: Output) -> 
     if let Some(out) = out {
         save(client, &target, &attachment, out, arguments, output)?;
     }
-    output.finish(&Got { attachment, file: out.map(|out| out.display().to_string()) }, text)
+    output.finish(&GetAttachmentOutput { attachment, file: out.map(|out| out.display().to_string()) }, text)
 }
 
-fn text(got: &Got) -> String {
+fn text(got: &GetAttachmentOutput) -> String {
     let manifest = &got.attachment.manifest;
     let size = bytes(manifest.size);
     let tlp = manifest.tlp.label();
@@ -83,10 +83,15 @@ fn text(got: &Got) -> String {
     }
 }
 
-fn fetch(client: &Client, target: &str, wait_s: Option<u64>, output: Output) -> Result<Summary, CommandError> {
+fn fetch(
+    client: &ControlClient,
+    target: &str,
+    wait_s: Option<u64>,
+    output: Output,
+) -> Result<AttachmentSummary, CommandError> {
     let began = Instant::now();
     let mut told = None;
-    let mut now: Summary = client.post(&format!("{target}/fetch"), &())?;
+    let mut now: AttachmentSummary = client.post(&format!("{target}/fetch"), &())?;
     let bar = bar("fetching", now.bytes_here, now.manifest.size);
     while now.state == ContentState::Fetching {
         if now.problem != told {
@@ -112,16 +117,16 @@ fn fetch(client: &Client, target: &str, wait_s: Option<u64>, output: Output) -> 
 }
 
 fn save(
-    client: &Client,
+    client: &ControlClient,
     target: &str,
-    attachment: &Summary,
+    attachment: &AttachmentSummary,
     out: &Path,
     arguments: &GetArguments,
     output: Output,
 ) -> Result<(), CommandError> {
     let manifest = &attachment.manifest;
     let path = out.with_file_name(format!("{}.part", manifest.id.hyphenated()));
-    let mut part = Part::open(path.clone()).map_err(|source| CommandError::file(&path, source))?;
+    let mut part = PartialDownload::open(path.clone()).map_err(|source| CommandError::file(&path, source))?;
     note_resuming(output, part.bytes, manifest.size);
     let mut attempts = 1;
     while part.bytes < manifest.size {
@@ -141,7 +146,7 @@ fn save(
     Err(failure(ErrorCode::Integrity, cause, "repeat the command; if it fails again, tell the attachment's origin"))
 }
 
-fn download(client: &Client, target: &str, part: &mut Part, size: u64) -> Result<(), CommandError> {
+fn download(client: &ControlClient, target: &str, part: &mut PartialDownload, size: u64) -> Result<(), CommandError> {
     let from = part.bytes;
     let bar = bar("saving", part.bytes, size);
     let written = client.download(&format!("{target}/content"), from, |piece| {
@@ -153,5 +158,5 @@ fn download(client: &Client, target: &str, part: &mut Part, size: u64) -> Result
 
 /// Builds an error that maps to the same exit code as the hub's error `code`.
 fn failure(code: ErrorCode, error: String, hint: &str) -> CommandError {
-    ClientError::Refused(ErrorAnswer { code, error, hint: Some(hint.to_owned()) }).into()
+    ClientError::Refused(ApiErrorBody { code, error, hint: Some(hint.to_owned()) }).into()
 }

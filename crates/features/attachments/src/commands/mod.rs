@@ -7,13 +7,13 @@ mod part;
 mod progress;
 
 use clap::Subcommand;
-use cresset_api::client::{Client, ClientError, Query, percent_encode};
+use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder, percent_encode};
 use cresset_api::error::ErrorCode;
 use cresset_api::output::bytes;
-use cresset_api::{Outcome, Output};
+use cresset_api::{CommandResult, Output};
 use cresset_hub::text::clean;
 
-use crate::control::{AttachmentList, AttachmentQuery, Dropped};
+use crate::control::{AttachmentList, AttachmentQuery, DropContentResponse};
 use crate::https::ContentState;
 
 /// The examples that `--help` shows.
@@ -45,12 +45,15 @@ pub enum AttachmentCommand {
 }
 
 /// Runs `cresset attachment`.
-pub fn run(client: &Client, command: &AttachmentCommand, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, command: &AttachmentCommand, output: Output) -> CommandResult {
     match command {
         AttachmentCommand::Add(arguments) => add::run(client, arguments, output),
         AttachmentCommand::Approve(arguments) => approve::run(client, arguments, output),
         AttachmentCommand::List(AttachmentQuery { about, offset, limit }) => {
-            let query = Query::default().with("about", about.as_ref()).with("offset", *offset).with("limit", *limit);
+            let query = QueryStringBuilder::default()
+                .with("about", about.as_ref())
+                .with("offset", *offset)
+                .with("limit", *limit);
             output.finish(&client.get_with("/v1/attachments", query)?, list)
         }
         AttachmentCommand::Get(arguments) => get::run(client, arguments, output),
@@ -58,7 +61,7 @@ pub fn run(client: &Client, command: &AttachmentCommand, output: Output) -> Outc
     }
 }
 
-fn drop_content(client: &Client, id: &str) -> Result<Dropped, ClientError> {
+fn drop_content(client: &ControlClient, id: &str) -> Result<DropContentResponse, ClientError> {
     match client.post(&format!("/v1/attachments/{id}/drop"), &()) {
         Err(ClientError::Refused(no)) if no.code == ErrorCode::NotFound => {
             client.post(&format!("/v1/attachment-uploads/{id}/cancel"), &()).map_err(|_| ClientError::Refused(no))
@@ -67,7 +70,7 @@ fn drop_content(client: &Client, id: &str) -> Result<Dropped, ClientError> {
     }
 }
 
-fn dropped(answer: &Dropped) -> String {
+fn dropped(answer: &DropContentResponse) -> String {
     match answer.dropped {
         true => format!("The content of {} is deleted at this hub.", answer.id),
         false => format!("This hub has no copy of {}.", answer.id),

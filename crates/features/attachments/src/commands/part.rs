@@ -13,14 +13,14 @@ const BUFFER_BYTES: usize = 1 << 20;
 /// Bytes between syncs. Syncing gigabytes at once would stall the log of a hub on the same disk for seconds.
 const SYNC_BYTES: u64 = 8 << 20;
 
-pub(super) struct Part {
+pub(super) struct PartialDownload {
     pub(super) path: PathBuf,
     pub(super) bytes: u64,
     file: File,
     hash: Context,
 }
 
-impl Part {
+impl PartialDownload {
     /// Opens or creates the partial file with mode 0600, and hashes any content from an earlier run.
     pub(super) fn open(path: PathBuf) -> io::Result<Self> {
         let mut file = File::options().read(true).append(true).create(true).mode(0o600).open(&path)?;
@@ -89,7 +89,7 @@ mod tests {
         let path = directory.path().join("part");
         let name = directory.path().join("name");
         let with = |piece: &[u8]| {
-            let mut part = Part::open(path.clone()).unwrap();
+            let mut part = PartialDownload::open(path.clone()).unwrap();
             part.append(piece).unwrap();
             part
         };
@@ -97,7 +97,7 @@ mod tests {
         assert!(!path.exists() && !name.exists());
 
         let first = with(b"a");
-        assert!(Part::open(path.clone()).is_err(), "two commands write one file");
+        assert!(PartialDownload::open(path.clone()).is_err(), "two commands write one file");
         drop(first);
         fs::write(&name, "precious").unwrap();
         assert_eq!(with(b"bc").finish(OF_ABC, &name, false).unwrap_err().kind(), io::ErrorKind::AlreadyExists);

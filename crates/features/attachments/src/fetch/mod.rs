@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cresset_hub::error::ServiceError;
-use cresset_network::{AttachmentPiece, Refusal, RequestError, STREAMS_PER_HUB_MAX};
+use cresset_network::{AttachmentPiece, RequestError, RequestRejection, STREAMS_PER_HUB_MAX};
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use parking_lot::Mutex;
@@ -16,11 +16,11 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::task::{JoinSet, block_in_place};
 use tokio_util::sync::CancellationToken;
 
-use self::turn::Interruption;
-use crate::context::{Context, Stored};
-use crate::directory::{Item, Kind};
+use self::turn::FetchInterruption;
+use crate::context::{AttachmentContext, StoredManifest};
+use crate::directory::{ContentFileEntry, ContentFileState};
 use crate::file;
-use crate::status::Availability;
+use crate::status::ContentAvailability;
 
 /// Maximum number of running, waiting and failed fetches.
 const FETCHES_MAX: usize = 4_096;
@@ -36,8 +36,8 @@ const FAILED_KEPT_S: u64 = 86_400;
 /// How long a stalled fetch keeps its reserved disk space.
 const STALLED_KEPT_S: u64 = 7 * 86_400;
 
-struct Fetch {
-    item: Item,
+struct AttachmentFetchState {
+    item: ContentFileEntry,
     cancel: CancellationToken,
     is_started: bool,
     problem: Option<Problem>,
@@ -46,7 +46,7 @@ struct Fetch {
     reached: (u64, UnixSeconds),
 }
 
-impl Fetch {
+impl AttachmentFetchState {
     /// Records progress, and returns the time at which the fetch expires.
     fn renew(&mut self, now: UnixSeconds) -> u64 {
         let bytes = self.item.stored();
@@ -58,9 +58,9 @@ impl Fetch {
     }
 }
 
-pub(crate) struct Fetches {
-    context: Arc<Context>,
-    all: Mutex<BTreeMap<ObjectUuid, Fetch>>,
+pub(crate) struct FetchManager {
+    context: Arc<AttachmentContext>,
+    all: Mutex<BTreeMap<ObjectUuid, AttachmentFetchState>>,
     /// Held while a fetch is begun or ended, so that its file and its entry change together.
     changing: Mutex<()>,
     queued: Notify,
@@ -69,8 +69,8 @@ pub(crate) struct Fetches {
     receiving: Semaphore,
 }
 
-impl Fetches {
-    pub(crate) fn new(context: Arc<Context>) -> Self {
+impl FetchManager {
+    pub(crate) fn new(context: Arc<AttachmentContext>) -> Self {
         let (all, changing, queued, streams) = Default::default();
         Self { context, all, changing, queued, streams, receiving: Semaphore::new(RECEIVING_MAX) }
     }
@@ -79,14 +79,14 @@ impl Fetches {
     pub(crate) fn begin(&self, id: ObjectUuid, size: u64) -> Result<(), ServiceError> {
         let _changing = self.changing.lock();
         let item = match self.context.directory.find(&id)? {
-            Some(item) if item.kind != Kind::Partial => return Ok(()),
+            Some(item) if item.kind != ContentFileState::Partial => return Ok(()),
             Some(_) if self.all.lock().get(&id).is_some_and(|fetch| fetch.failed_at.is_none()) => return Ok(()),
             Some(item) => item,
             None if self.all.lock().len() >= FETCHES_MAX => {
                 let error = ServiceError::not_yet(format!("{FETCHES_MAX} attachments are being fetched already"));
                 return Err(error.hint("wait for some to finish, or cancel them with `cresset attachment drop`"));
             }
-            None => self.context.reserve(id, Kind::Partial, size)?,
+            None => self.context.reserve(id, ContentFileState::Partial, size)?,
         };
         self.queue(item);
         Ok(())
@@ -96,7 +96,7 @@ impl Fetches {
     pub(crate) fn tidy(&self) -> Result<(), ServiceError> {
         let _changing = self.changing.lock();
         let now = self.context.log.now();
-        for item in self.context.directory.items()?.into_iter().filter(|item| item.kind == Kind::Partial) {
+        for item in self.context.directory.items()?.into_iter().filter(|item| item.kind == ContentFileState::Partial) {
             let end = self.all.lock().get_mut(&item.id).map(|fetch| fetch.renew(now));
             match end {
                 None => self.queue(item),
@@ -113,14 +113,14 @@ impl Fetches {
         self.remove(id)
     }
 
-    pub(crate) fn progress(&self, item: &Item) -> Availability {
+    pub(crate) fn progress(&self, item: &ContentFileEntry) -> ContentAvailability {
         let all = self.all.lock();
         let bytes = item.stored();
         match all.get(&item.id) {
-            Some(Fetch { failed_at: Some(_), problem: Some(problem), .. }) => {
-                Availability::Failed { bytes, problem: problem.clone() }
+            Some(AttachmentFetchState { failed_at: Some(_), problem: Some(problem), .. }) => {
+                ContentAvailability::Failed { bytes, problem: problem.clone() }
             }
-            fetch => Availability::Fetching { bytes, problem: fetch.and_then(|fetch| fetch.problem.clone()) },
+            fetch => ContentAvailability::Fetching { bytes, problem: fetch.and_then(|fetch| fetch.problem.clone()) },
         }
     }
 
@@ -145,17 +145,17 @@ impl Fetches {
         }
     }
 
-    fn queue(&self, item: Item) {
+    fn queue(&self, item: ContentFileEntry) {
         let cancel = CancellationToken::new();
         let reached = (item.stored(), self.context.log.now());
-        let fetch = Fetch { item, cancel, is_started: false, problem: None, failed_at: None, reached };
+        let fetch = AttachmentFetchState { item, cancel, is_started: false, problem: None, failed_at: None, reached };
         if let Some(replaced) = self.all.lock().insert(fetch.item.id, fetch) {
             replaced.cancel.cancel();
         }
         self.queued.notify_one();
     }
 
-    fn take_queued(&self) -> Vec<(Item, CancellationToken)> {
+    fn take_queued(&self) -> Vec<(ContentFileEntry, CancellationToken)> {
         let mut queued = Vec::new();
         for fetch in self.all.lock().values_mut().filter(|fetch| !fetch.is_started) {
             fetch.is_started = true;
@@ -172,13 +172,13 @@ impl Fetches {
     }
 
     /// Updates a fetch's entry, unless a newer fetch has replaced it.
-    fn update(&self, item: &Item, change: impl FnOnce(&mut Fetch)) {
+    fn update(&self, item: &ContentFileEntry, change: impl FnOnce(&mut AttachmentFetchState)) {
         if let Some(fetch) = self.all.lock().get_mut(&item.id).filter(|fetch| fetch.item.is(item)) {
             change(fetch);
         }
     }
 
-    async fn fetch(self: Arc<Self>, item: Item) {
+    async fn fetch(self: Arc<Self>, item: ContentFileEntry) {
         let outcome = self.persist(&item).await;
         let object = item.id.hyphenated();
         match outcome.and_then(|()| block_in_place(|| self.complete(&item))) {
@@ -191,7 +191,7 @@ impl Fetches {
         }
     }
 
-    fn complete(&self, item: &Item) -> Result<(), Problem> {
+    fn complete(&self, item: &ContentFileEntry) -> Result<(), Problem> {
         let _changing = self.changing.lock();
         self.context.directory.complete(item).map_err(|error| error.problem())?;
         self.all.lock().remove(&item.id);
@@ -199,12 +199,12 @@ impl Fetches {
     }
 
     /// Keeps fetching until all chunks are stored or the fetch fails permanently.
-    async fn persist(&self, item: &Item) -> Result<(), Problem> {
+    async fn persist(&self, item: &ContentFileEntry) -> Result<(), Problem> {
         let stored = block_in_place(|| self.context.stored(&item.id));
         let stored = stored.map_err(|error| ServiceError::from(error).problem())?;
         let stored = stored.ok_or_else(|| Problem::new("its manifest was withdrawn, or cannot be read"))?;
         let mut pause = PAUSE_MIN;
-        let mut mismatches = Mismatches::default();
+        let mut mismatches = MismatchCounter::default();
         loop {
             let before = item.stored();
             let interruption = match self.take_turn(item, &stored).await {
@@ -212,7 +212,7 @@ impl Fetches {
                 Ok(false) => continue,
                 Err(interruption) => interruption,
             };
-            let problem = self.judge(interruption, &stored.origin, &mut mismatches)?;
+            let problem = self.classify_interruption(interruption, &stored.origin, &mut mismatches)?;
             self.update(item, |fetch| fetch.problem = Some(problem));
             pause = if item.stored() > before { PAUSE_MIN } else { pause };
             tokio::time::sleep(pause).await;
@@ -220,7 +220,7 @@ impl Fetches {
         }
     }
 
-    async fn take_turn(&self, item: &Item, stored: &Stored) -> Result<bool, Interruption> {
+    async fn take_turn(&self, item: &ContentFileEntry, stored: &StoredManifest) -> Result<bool, FetchInterruption> {
         let new = || Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX));
         let streams = self.streams.lock().entry(stored.origin).or_insert_with(new).clone();
         // Neither semaphore is ever closed.
@@ -230,15 +230,15 @@ impl Fetches {
     }
 
     /// Classifies an interruption: `Ok` means retry later, and `Err` means give up. Both carry the reason.
-    fn judge(
+    fn classify_interruption(
         &self,
-        interruption: Interruption,
+        interruption: FetchInterruption,
         origin: &HubId,
-        mismatches: &mut Mismatches,
+        mismatches: &mut MismatchCounter,
     ) -> Result<Problem, Problem> {
         let origin = self.context.name_of(origin);
         match interruption {
-            Interruption::Mismatch(piece) => {
+            FetchInterruption::Mismatch(piece) => {
                 self.context.bad_chunks.fetch_add(1, Ordering::Relaxed);
                 let what = match piece {
                     AttachmentPiece::Digests => "the list of chunks".to_owned(),
@@ -251,16 +251,20 @@ impl Fetches {
                 let hint = format!("ask the operators of {origin} to run `cresset log fsck`");
                 Err(Problem::hinted(format!("{message}, although it was fetched again {RETRIES_MAX} times"), hint))
             }
-            Interruption::Peer(RequestError::Refused(Refusal::NotFound | Refusal::NotAllowed | Refusal::Invalid)) => {
+            FetchInterruption::Peer(RequestError::Refused(
+                RequestRejection::NotFound | RequestRejection::NotAllowed | RequestRejection::Invalid,
+            )) => {
                 let hint = "it may have been withdrawn, or this hub may be suspended or blocked there";
                 Err(Problem::hinted(format!("{origin} does not serve the attachment to this hub"), hint))
             }
-            Interruption::Peer(error) => Ok(Problem::new(format!("{origin} {}", obstacle(&error)))),
-            Interruption::Disk(error) if file::is_damage(&error) || error.kind() == std::io::ErrorKind::NotFound => {
+            FetchInterruption::Peer(error) => Ok(Problem::new(format!("{origin} {}", obstacle(&error)))),
+            FetchInterruption::Disk(error)
+                if file::is_damage(&error) || error.kind() == std::io::ErrorKind::NotFound =>
+            {
                 let hint = "`cresset attachment drop` deletes it; then fetch it again";
                 Err(Problem::hinted(format!("the partial file is unusable: {error}"), hint))
             }
-            Interruption::Disk(error) => Ok(self.context.directory.error(error).problem()),
+            FetchInterruption::Disk(error) => Ok(self.context.directory.error(error).problem()),
         }
     }
 }
@@ -271,17 +275,17 @@ fn obstacle(error: &RequestError) -> String {
         RequestError::NotConnected => "is not connected".to_owned(),
         // A hub accepts connections a moment before it serves attachments.
         RequestError::Unsupported => "is starting, or runs a release without attachments".to_owned(),
-        RequestError::Refused(Refusal::Busy) => "is busy or starting, or has stopped its releases".to_owned(),
-        RequestError::Refused(Refusal::Failed) => "cannot read the file; tell its operators".to_owned(),
+        RequestError::Refused(RequestRejection::Busy) => "is busy or starting, or has stopped its releases".to_owned(),
+        RequestError::Refused(RequestRejection::Failed) => "cannot read the file; tell its operators".to_owned(),
         error => format!("did not send the content: {error}"),
     }
 }
 
 /// The last piece whose digest did not match, and its number of consecutive mismatches.
 #[derive(Default)]
-struct Mismatches(Option<(AttachmentPiece, u32)>);
+struct MismatchCounter(Option<(AttachmentPiece, u32)>);
 
-impl Mismatches {
+impl MismatchCounter {
     fn note(&mut self, piece: AttachmentPiece) -> u32 {
         let count = self.0.filter(|(last, _)| *last == piece).map_or(1, |(_, count)| count + 1);
         self.0 = Some((piece, count));
@@ -300,8 +304,8 @@ mod tests {
     async fn a_fetch_loses_its_room_after_a_week_without_progress() {
         let hub = TestHub::start(|_| ()).await;
         let config = AttachmentsConfig { free_bytes_min: 0, ..AttachmentsConfig::default() };
-        let context = Arc::new(Context::new(&hub.services, &config, &hub.config.data_dir));
-        let fetches = Fetches::new(context.clone());
+        let context = Arc::new(AttachmentContext::new(&hub.services, &config, &hub.config.data_dir));
+        let fetches = FetchManager::new(context.clone());
         let ids = [ObjectUuid([1; 16]), ObjectUuid([2; 16])];
         for id in ids {
             fetches.begin(id, 2 << 20).unwrap();
@@ -309,7 +313,7 @@ mod tests {
         let kept_after = |seconds| {
             hub.pass(seconds);
             fetches.tidy().unwrap();
-            ids.map(|id| Kind::Partial.path(&context.directory.path, &id).exists())
+            ids.map(|id| ContentFileState::Partial.path(&context.directory.path, &id).exists())
         };
 
         assert_eq!(kept_after(STALLED_KEPT_S - 1), [true, true]);

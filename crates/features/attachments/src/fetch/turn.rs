@@ -12,33 +12,33 @@ use parking_lot::Mutex;
 use tokio::task::block_in_place;
 
 use crate::chunks;
-use crate::context::{Context, Stored};
-use crate::directory::Item;
+use crate::context::{AttachmentContext, StoredManifest};
+use crate::directory::ContentFileEntry;
 use crate::file::ContentFile;
 use crate::writer::{ChunkWriter, WriteError};
 
 /// After this time a fetch stops requesting chunks and queues again, so that a large file cannot starve a small one.
 const TURN: Duration = Duration::from_secs(30);
 
-pub(super) enum Interruption {
+pub(super) enum FetchInterruption {
     Peer(RequestError),
     Mismatch(AttachmentPiece),
     Disk(io::Error),
 }
 
-impl From<RequestError> for Interruption {
+impl From<RequestError> for FetchInterruption {
     fn from(error: RequestError) -> Self {
         Self::Peer(error)
     }
 }
 
-impl From<io::Error> for Interruption {
+impl From<io::Error> for FetchInterruption {
     fn from(error: io::Error) -> Self {
         Self::Disk(error)
     }
 }
 
-impl From<WriteError> for Interruption {
+impl From<WriteError> for FetchInterruption {
     fn from(error: WriteError) -> Self {
         match error {
             WriteError::BadChunk(number) => Self::Mismatch(AttachmentPiece::Chunk(number)),
@@ -49,11 +49,11 @@ impl From<WriteError> for Interruption {
 
 /// Fetches missing chunks, and returns whether the file is complete. Calls `on_answer` when the first chunk arrives.
 pub(super) async fn take(
-    context: &Context,
-    item: &Item,
-    Stored { manifest, origin, .. }: &Stored,
+    context: &AttachmentContext,
+    item: &ContentFileEntry,
+    StoredManifest { manifest, origin, .. }: &StoredManifest,
     on_answer: &(dyn Fn() + Sync),
-) -> Result<bool, Interruption> {
+) -> Result<bool, FetchInterruption> {
     let mut stream = context.network.fetch_attachments(*origin).await?;
     let file = block_in_place(|| context.directory.check_margin().and_then(|()| context.directory.open(item)))?;
     let layout = file.layout;
@@ -105,13 +105,13 @@ pub(super) async fn take(
             };
             writer.push(write).await?;
         }
-        Ok::<_, Interruption>(())
+        Ok::<_, FetchInterruption>(())
     };
     let received = receiving.await;
     let written = writer.finish().await;
     let written = match (received, written) {
         // If both failed, report the error for the earlier chunk.
-        (Ok(()) | Err(Interruption::Peer(_)), Err(error)) => return Err(error.into()),
+        (Ok(()) | Err(FetchInterruption::Peer(_)), Err(error)) => return Err(error.into()),
         (Err(interruption), _) => return Err(interruption),
         (Ok(()), Ok(written)) => written,
     };
@@ -125,7 +125,7 @@ async fn digests(
     file: &ContentFile,
     request: &AttachmentRequest,
     root: &[u8; 32],
-) -> Result<Vec<u8>, Interruption> {
+) -> Result<Vec<u8>, FetchInterruption> {
     if let Some(stored) = block_in_place(|| file.digests().ok().filter(|stored| chunks::root(stored) == *root)) {
         return Ok(stored);
     }
@@ -134,7 +134,7 @@ async fn digests(
     let digests = stream.piece(file.layout.digests_bytes()).await?;
     block_in_place(|| {
         if chunks::root(&digests) != *root {
-            return Err(Interruption::Mismatch(AttachmentPiece::Digests));
+            return Err(FetchInterruption::Mismatch(AttachmentPiece::Digests));
         }
         // Discard any chunks that were verified against different digests.
         Ok(file.truncate(0).and_then(|()| file.write_digests(0, &digests))?)

@@ -9,30 +9,30 @@ use axum::http::header::{
 };
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::Response;
-use cresset_gateway::body::RenderedOnDemand;
-use cresset_hub::access::{Action, Reader};
+use cresset_gateway::body::LazyBodyMarker;
+use cresset_hub::access::{AccessAction, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 use futures::{StreamExt, TryStreamExt, stream};
 
-use super::headers::{Wanted, safe_file_name, wanted};
-use crate::download::Content;
-use crate::service::Attachments;
+use super::headers::{RequestedRange, safe_file_name, wanted};
+use crate::download::OpenedAttachment;
+use crate::service::AttachmentService;
 
 /// Memory used by one download: the read-ahead chunks and those being sent.
 const BUFFERED_BYTES: usize = 6 << 20;
 
 /// An authorised download request.
-pub struct Download {
-    content: Content,
-    wanted: Wanted,
+pub struct AttachmentDownload {
+    content: OpenedAttachment,
+    wanted: RequestedRange,
     has_body: bool,
 }
 
-impl Download {
+impl AttachmentDownload {
     /// Opens locally stored content for a `GET` or `HEAD`, and logs the access if a body will be sent. Blocks.
     pub fn open(
-        attachments: &Attachments,
+        attachments: &AttachmentService,
         reader: &Reader<'_>,
         id: &ObjectUuid,
         method: &Method,
@@ -42,9 +42,9 @@ impl Download {
         let is_same = headers.get(IF_RANGE).is_none_or(|tag| tag.as_bytes() == entity_tag(&content).as_bytes());
         let range = headers.get(RANGE).filter(|_| is_same && method == Method::GET);
         let wanted = wanted(range.and_then(|range| range.to_str().ok()).unwrap_or_default(), content.manifest.size);
-        let has_body = method == Method::GET && wanted != Wanted::Unsatisfiable;
+        let has_body = method == Method::GET && wanted != RequestedRange::Unsatisfiable;
         if has_body {
-            reader.record(Action::Downloaded, id)?;
+            reader.record(AccessAction::Downloaded, id)?;
         }
         Ok(Self { content, wanted, has_body })
     }
@@ -65,14 +65,14 @@ impl Download {
             .header(CACHE_CONTROL, "no-store")
             .header(ACCEPT_RANGES, "bytes")
             .header(ETAG, entity_tag(&content))
-            .extension(RenderedOnDemand(BUFFERED_BYTES));
+            .extension(LazyBodyMarker(BUFFERED_BYTES));
         let (head, range) = match wanted {
-            Wanted::Whole => (head, 0..size),
-            Wanted::Part(range) => {
+            RequestedRange::Whole => (head, 0..size),
+            RequestedRange::Part(range) => {
                 let bounds = format!("bytes {}-{}/{size}", range.start, range.end - 1);
                 (head.status(StatusCode::PARTIAL_CONTENT).header(CONTENT_RANGE, bounds), range)
             }
-            Wanted::Unsatisfiable => {
+            RequestedRange::Unsatisfiable => {
                 (head.status(StatusCode::RANGE_NOT_SATISFIABLE).header(CONTENT_RANGE, format!("bytes */{size}")), 0..0)
             }
         };
@@ -81,12 +81,12 @@ impl Download {
     }
 }
 
-fn entity_tag(content: &Content) -> String {
+fn entity_tag(content: &OpenedAttachment) -> String {
     format!("\"{}\"", content.manifest.sha256)
 }
 
 /// Reads the first piece eagerly, so that a client that resumes an aborted download gets an error response with the cause.
-async fn body(content: Content, range: Range<u64>) -> Result<Body, ServiceError> {
+async fn body(content: OpenedAttachment, range: Range<u64>) -> Result<Body, ServiceError> {
     let id = content.manifest.id.hyphenated();
     let mut pieces = content.read(range);
     let first = pieces.next().await.transpose()?;

@@ -10,7 +10,7 @@ pub(super) const METADATA_BYTES_MAX: usize = 64 << 10;
 const FILE_NAME_CHARS_MAX: usize = 120;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Wanted {
+pub(super) enum RequestedRange {
     /// The header is malformed, or has another unit or several ranges. RFC 9110 section 14.2 lets a server ignore it then.
     Whole,
     /// A non-empty range within the content.
@@ -19,11 +19,11 @@ pub(super) enum Wanted {
     Unsatisfiable,
 }
 
-pub(super) fn wanted(header: &str, size: u64) -> Wanted {
+pub(super) fn wanted(header: &str, size: u64) -> RequestedRange {
     match bounds(header, size) {
-        None => Wanted::Whole,
-        Some(range) if range.is_empty() => Wanted::Unsatisfiable,
-        Some(range) => Wanted::Part(range),
+        None => RequestedRange::Whole,
+        Some(range) if range.is_empty() => RequestedRange::Unsatisfiable,
+        Some(range) => RequestedRange::Part(range),
     }
 }
 
@@ -90,15 +90,15 @@ mod tests {
             ("bytes=-500", 0..100),
             (&format!("bytes=1-{huge}"), 1..100),
         ] {
-            assert_eq!(wanted(header, 100), Wanted::Part(range), "{header}");
+            assert_eq!(wanted(header, 100), RequestedRange::Part(range), "{header}");
         }
         for header in ["bytes=100-", "bytes=100-200", "bytes=-0", &format!("bytes={huge}-")] {
-            assert_eq!(wanted(header, 100), Wanted::Unsatisfiable, "{header}");
+            assert_eq!(wanted(header, 100), RequestedRange::Unsatisfiable, "{header}");
         }
         for header in ["", "bytes=", "bytes=-", "bytes=5-4", "bytes=+1-2", "bytes=0-1,5-6", "lines=1-2"] {
-            assert_eq!(wanted(header, 100), Wanted::Whole, "{header}");
+            assert_eq!(wanted(header, 100), RequestedRange::Whole, "{header}");
         }
-        assert_eq!(wanted("bytes=0-", 0), Wanted::Unsatisfiable);
+        assert_eq!(wanted("bytes=0-", 0), RequestedRange::Unsatisfiable);
     }
 
     #[test]

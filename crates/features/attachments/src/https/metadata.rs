@@ -1,7 +1,7 @@
 //! Converts `Upload-Metadata` into an attachment description and publish options.
 
 use cresset_hub::publish::request::PublishQuery;
-use cresset_interop::attachment::{AttachmentKind, Description};
+use cresset_interop::attachment::{AttachmentDescription, AttachmentKind};
 use jiff::Timestamp;
 
 use super::headers::{metadata, number};
@@ -27,7 +27,7 @@ pub(super) fn new_upload(header: &str, size: u64) -> Result<NewUpload, String> {
     let name = name.ok_or("Upload-Metadata needs `filename`.")?;
     let kind = take("kind").as_deref().and_then(AttachmentKind::from_name);
     let geometry = take("geometry").map(|text| serde_json::from_str(&text)).transpose();
-    let description = Description {
+    let description = AttachmentDescription {
         title: take("title").unwrap_or_else(|| name.clone()),
         name,
         media_type: media_type

@@ -13,24 +13,24 @@ use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Accounts;
-use cresset_hub::access::Access;
+use cresset_hub::access::AccessService;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 
-pub use self::download::Download;
-pub use self::summary::{ContentState, Summary};
-use crate::service::Attachments;
+pub use self::download::AttachmentDownload;
+pub use self::summary::{AttachmentSummary, ContentState};
+use crate::service::AttachmentService;
 
 /// The HTTPS routes for attachments.
 pub struct AttachmentRoutes {
-    pub(crate) attachments: Arc<Attachments>,
-    pub(crate) access: Arc<Access>,
+    pub(crate) attachments: Arc<AttachmentService>,
+    pub(crate) access: Arc<AccessService>,
     accounts: Arc<Accounts>,
 }
 
 impl AttachmentRoutes {
     /// Creates the routes for the hub's attachment service.
-    pub fn new(context: &GatewayContext, attachments: Arc<Attachments>) -> Self {
+    pub fn new(context: &GatewayContext, attachments: Arc<AttachmentService>) -> Self {
         Self { attachments, access: context.access.clone(), accounts: context.accounts.clone() }
     }
 

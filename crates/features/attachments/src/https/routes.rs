@@ -10,7 +10,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::Response;
 use cresset_gateway::limits::{pad_latency, pad_search};
 use cresset_gateway::{Caller, HttpError, read_as};
-use cresset_hub::access::{Output, Reader};
+use cresset_hub::access::{OutputTarget, Reader};
 use cresset_protocol::ids::ObjectUuid;
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -19,10 +19,10 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::AttachmentRoutes;
-use super::download::Download;
-use super::summary::{ContentState, Summary};
-use crate::service::Attachments;
-use crate::status::{Attachment, Availability, Selection};
+use super::download::AttachmentDownload;
+use super::summary::{AttachmentSummary, ContentState};
+use crate::service::AttachmentService;
+use crate::status::{Attachment, AttachmentSelection, ContentAvailability};
 
 const LISTED: usize = 100;
 const LISTED_MAX: usize = 1_000;
@@ -35,7 +35,7 @@ type Service = State<Arc<AttachmentRoutes>>;
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-struct Page {
+struct AttachmentListParams {
     /// Only attachments about the object with this UUID, such as an alert.
     about: Option<String>,
     /// Number of attachments to skip.
@@ -49,19 +49,19 @@ pub(super) fn router() -> OpenApiRouter<Arc<AttachmentRoutes>> {
 }
 
 /// The attachments, newest first.
-#[utoipa::path(get, path = "/attachments", tag = "Attachments", params(Page),
+#[utoipa::path(get, path = "/attachments", tag = "Attachments", params(AttachmentListParams),
     responses((status = 200, description = "The attachments, each with its manifest and state. Reading TLP:RED is logged.", body = Vec<Object>))
 )]
 async fn list(
     State(routes): Service,
     caller: Caller,
-    page: Result<Query<Page>, QueryRejection>,
-) -> Result<Json<Vec<Summary>>, HttpError> {
+    page: Result<Query<AttachmentListParams>, QueryRejection>,
+) -> Result<Json<Vec<AttachmentSummary>>, HttpError> {
     let Query(page) = page.map_err(|rejection| HttpError::bad_request(rejection.body_text()))?;
     let about = page.about.as_deref().map(uuid).transpose()?;
     let limit = page.limit.unwrap_or(LISTED).min(LISTED_MAX);
     let started = Instant::now();
-    let selection = Selection { about, skip: page.offset.unwrap_or(0), limit };
+    let selection = AttachmentSelection { about, skip: page.offset.unwrap_or(0), limit };
     let listed = read(&routes, caller, move |attachments, reader| {
         Ok(attachments.list(reader, selection)?.into_iter().map(|one| summary(attachments, reader, one)).collect())
     });
@@ -74,7 +74,11 @@ async fn list(
 #[utoipa::path(get, path = "/attachments/{id}", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the attachment.")),
     responses((status = 200, description = "Its manifest, `origin`, `bytes_here`, and `state`: here, absent, fetching, failed, withheld or missing.", body = Object))
 )]
-async fn show(State(routes): Service, caller: Caller, Path(id): Path<String>) -> Result<Json<Summary>, HttpError> {
+async fn show(
+    State(routes): Service,
+    caller: Caller,
+    Path(id): Path<String>,
+) -> Result<Json<AttachmentSummary>, HttpError> {
     let id = uuid(&id)?;
     let shown = read(&routes, caller, move |attachments, reader| {
         Ok(summary(attachments, reader, attachments.status(reader, &id)?))
@@ -105,20 +109,20 @@ async fn content(
     let id = uuid(&id)?;
     let download = read(&routes, caller, move |attachments, reader| {
         match attachments.status(reader, &id)?.availability {
-            Availability::Here => {}
-            Availability::Withheld => {
+            ContentAvailability::Here => {}
+            ContentAvailability::Withheld => {
                 let message =
                     "Policy removes fields of this attachment for this account or hub, and content cannot be redacted.";
                 return Err(HttpError::forbidden(message));
             }
             _ => require_here(&summary(attachments, reader, attachments.fetch(reader, &id)?))?,
         }
-        Ok(Download::open(attachments, reader, &id, &method, &headers)?)
+        Ok(AttachmentDownload::open(attachments, reader, &id, &method, &headers)?)
     });
     Ok(download.await?.response().await?)
 }
 
-fn require_here(summary: &Summary) -> Result<(), HttpError> {
+fn require_here(summary: &AttachmentSummary) -> Result<(), HttpError> {
     if summary.state == ContentState::Here {
         return Ok(());
     }
@@ -132,19 +136,24 @@ fn require_here(summary: &Summary) -> Result<(), HttpError> {
 }
 
 /// Builds the summary without the operator hint. Fetch problems reveal peer status, so constituents do not see them.
-fn summary(attachments: &Attachments, reader: &Reader<'_>, attachment: Attachment) -> Summary {
+fn summary(attachments: &AttachmentService, reader: &Reader<'_>, attachment: Attachment) -> AttachmentSummary {
     let summary = attachments.summary(attachment);
-    Summary { problem: summary.problem.filter(|_| reader.principal().client.kind.is_own()), hint: None, ..summary }
+    AttachmentSummary {
+        problem: summary.problem.filter(|_| reader.principal().client.kind.is_own()),
+        hint: None,
+        ..summary
+    }
 }
 
 async fn read<T: Send + 'static>(
     routes: &AttachmentRoutes,
     caller: Caller,
-    work: impl FnOnce(&Attachments, &Reader<'_>) -> Result<T, HttpError> + Send + 'static,
+    work: impl FnOnce(&AttachmentService, &Reader<'_>) -> Result<T, HttpError> + Send + 'static,
 ) -> Result<T, HttpError> {
     let started = Instant::now();
     let attachments = routes.attachments.clone();
-    let found = read_as(&routes.access, caller, Output::INTERACTIVE, move |reader| work(&attachments, reader)).await;
+    let found =
+        read_as(&routes.access, caller, OutputTarget::INTERACTIVE, move |reader| work(&attachments, reader)).await;
     // The response time must not distinguish a hidden attachment from an absent one.
     let is_absent = found.as_ref().is_err_and(HttpError::is_not_found);
     if is_absent {

@@ -3,8 +3,8 @@
 use cresset_interop::attachment::Manifest;
 use serde::{Deserialize, Serialize};
 
-use crate::service::Attachments;
-use crate::status::{Attachment, Availability};
+use crate::service::AttachmentService;
+use crate::status::{Attachment, ContentAvailability};
 
 cresset_hub::states! {
     /// The availability of an attachment's content at this hub.
@@ -26,7 +26,7 @@ cresset_hub::states! {
 
 /// An attachment and its state. The text fields may come from another hub and are untrusted.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Summary {
+pub struct AttachmentSummary {
     /// The manifest, as far as policy lets the reader see it.
     #[serde(flatten)]
     pub manifest: Manifest,
@@ -46,20 +46,20 @@ pub struct Summary {
     pub hint: Option<String>,
 }
 
-impl Attachments {
+impl AttachmentService {
     /// Builds the summary, resolving the origin's name and flattening the state.
-    pub fn summary(&self, attachment: Attachment) -> Summary {
+    pub fn summary(&self, attachment: Attachment) -> AttachmentSummary {
         let Attachment { manifest, origin, stored_at, availability } = attachment;
         let (state, bytes_here, problem) = match availability {
-            Availability::Here => (ContentState::Here, manifest.size, None),
-            Availability::Absent => (ContentState::Absent, 0, None),
-            Availability::Fetching { bytes, problem } => (ContentState::Fetching, bytes, problem),
-            Availability::Failed { bytes, problem } => (ContentState::Failed, bytes, Some(problem)),
-            Availability::Withheld => (ContentState::Withheld, 0, None),
-            Availability::Missing => (ContentState::Missing, 0, None),
+            ContentAvailability::Here => (ContentState::Here, manifest.size, None),
+            ContentAvailability::Absent => (ContentState::Absent, 0, None),
+            ContentAvailability::Fetching { bytes, problem } => (ContentState::Fetching, bytes, problem),
+            ContentAvailability::Failed { bytes, problem } => (ContentState::Failed, bytes, Some(problem)),
+            ContentAvailability::Withheld => (ContentState::Withheld, 0, None),
+            ContentAvailability::Missing => (ContentState::Missing, 0, None),
         };
         let (problem, hint) = problem.map_or((None, None), |problem| (Some(problem.message), problem.hint));
         let origin = origin.map(|origin| self.context.name_of(&origin));
-        Summary { manifest, origin, stored_at: stored_at.0, state, bytes_here, problem, hint }
+        AttachmentSummary { manifest, origin, stored_at: stored_at.0, state, bytes_here, problem, hint }
     }
 }

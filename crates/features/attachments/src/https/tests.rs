@@ -3,14 +3,14 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Request;
 use cresset_gateway::accounts::{AccountAdmin, AccountKind, AccountRequest};
-use cresset_gateway::fixture::{Reply, Right, TestGateway};
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_gateway::fixture::{TestGateway, TestPermission, TestResponse};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_protocol::ids::ObjectUuid;
 use data_encoding::BASE64;
 use serde_json::json;
 
 use super::AttachmentRoutes;
-use crate::{Attachments, AttachmentsConfig};
+use crate::{AttachmentService, AttachmentsConfig};
 
 const UPLOADS: &str = "/attachments/uploads";
 const TUS: (&str, &str) = ("tus-resumable", "1.0.0");
@@ -27,19 +27,22 @@ impl Bench {
     async fn start() -> Self {
         let mut hub = TestGateway::start().await;
         let config = AttachmentsConfig { free_bytes_min: 0, ..AttachmentsConfig::default() };
-        let attachments = Arc::new(Attachments::new(&hub.hub.services, &config, &hub.data_dir()));
+        let attachments = Arc::new(AttachmentService::new(&hub.hub.services, &config, &hub.data_dir()));
         let routes = AttachmentRoutes::new(&hub.context, attachments);
         hub.mount(Arc::new(routes));
-        Self { key: hub.account(AccountKind::Organisation, &[Right::Publishes, Right::NeedToKnow]), hub }
+        Self {
+            key: hub.account(AccountKind::Organisation, &[TestPermission::Publishes, TestPermission::NeedToKnow]),
+            hub,
+        }
     }
 
-    async fn call(&self, key: &str, method: &str, target: &str, headers: &[(&str, &str)], body: &[u8]) -> Reply {
+    async fn call(&self, key: &str, method: &str, target: &str, headers: &[(&str, &str)], body: &[u8]) -> TestResponse {
         let request = Request::builder().method(method).uri(target).header("authorization", key);
         let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
         self.hub.send(request.body(Body::from(body.to_vec())).unwrap()).await
     }
 
-    async fn create(&self, key: &str, size: u64, pairs: &[(&str, &str)]) -> Reply {
+    async fn create(&self, key: &str, size: u64, pairs: &[(&str, &str)]) -> TestResponse {
         let pairs = [&[("filename", "cable 2.html"), ("kind", "imagery"), ("to", "EE")][..], pairs].concat();
         let pairs = pairs.iter().map(|(key, value)| format!("{key} {}", BASE64.encode(value.as_bytes())));
         let metadata = Vec::from_iter(pairs).join(",");
@@ -47,7 +50,7 @@ impl Bench {
         self.call(key, "POST", UPLOADS, &[TUS, ("upload-length", &size), ("upload-metadata", &metadata)], b"").await
     }
 
-    async fn patch(&self, location: &str, offset: usize, body: &[u8]) -> Reply {
+    async fn patch(&self, location: &str, offset: usize, body: &[u8]) -> TestResponse {
         self.call(&self.key, "PATCH", location, &[TUS, PART, ("upload-offset", &offset.to_string())], body).await
     }
 
@@ -80,7 +83,7 @@ async fn an_upload_is_resumed_by_its_account_alone_and_published_by_its_last_byt
     assert_eq!(bench.patch(location, 4, b"4567890").await.status, 413);
     assert_eq!(bench.call(key, "PATCH", location, &[TUS, ("upload-offset", "4")], b"4").await.status, 415);
     assert_eq!(bench.call(key, "PATCH", location, &[PART, ("upload-offset", "4")], b"4").await.status, 412);
-    let colleague = bench.hub.account(AccountKind::Organisation, &[Right::Publishes]);
+    let colleague = bench.hub.account(AccountKind::Organisation, &[TestPermission::Publishes]);
     for method in ["HEAD", "DELETE"] {
         assert_eq!(bench.call(&colleague, method, location, &[TUS], b"").await.status, 404);
     }
@@ -136,7 +139,7 @@ async fn an_upload_is_refused_before_its_first_byte_or_terminated() {
     let bench = Bench::start().await;
     let amber = ("label", "amber");
     let key = bench.key.as_str();
-    for rights in [&[Right::Contributes][..], &[Right::Publishes, Right::ReadOnly]] {
+    for rights in [&[TestPermission::Contributes][..], &[TestPermission::Publishes, TestPermission::ReadOnly]] {
         let other = bench.hub.account(AccountKind::Organisation, rights);
         assert_eq!(bench.create(&other, 1, &[amber]).await.status, 403);
     }
@@ -182,14 +185,15 @@ async fn hidden_and_withdrawn_attachments_are_like_absent_ones() {
     let bench = Bench::start().await;
     let green = bench.upload(b"green", "green").await;
     let red = bench.upload(b"red", "red").await;
-    let cleared = bench.hub.account(AccountKind::Person, &[Right::Cleared]);
+    let cleared = bench.hub.account(AccountKind::Person, &[TestPermission::Cleared]);
     let key = bench.key.as_str();
     assert_eq!(bench.hub.get(&cleared, &format!("{red}/content")).await.text(), "red");
     let about = format!("/attachments?about={ALERT}");
     assert_eq!(bench.hub.get(key, &about).await.json(), json!([bench.hub.get(key, &green).await.json()]));
 
     let uuid = ObjectUuid::parse_hyphenated(green.rsplit('/').next().unwrap()).unwrap();
-    let order = Order { uuid, class: Class::PersonalData, reason: "shows a crew".into(), by: "a test".into() };
+    let order =
+        LocalWithdrawalRequest { uuid, class: Class::PersonalData, reason: "shows a crew".into(), by: "a test".into() };
     bench.hub.context.withdrawals.withdraw(&order).unwrap();
     assert_eq!(bench.hub.get(key, &about).await.json(), json!([]));
     let absent = bench.hub.get(key, &format!("/attachments/{ALERT}")).await.json();

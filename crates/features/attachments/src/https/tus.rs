@@ -10,9 +10,9 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::accounts::{Account, KeyScope};
 use cresset_gateway::{Caller, HttpError};
-use cresset_hub::access::{Action, Output};
+use cresset_hub::access::{AccessAction, OutputTarget};
 use cresset_hub::error::{ErrorKind, ServiceError};
-use cresset_hub::publish::response::PublishAnswer;
+use cresset_hub::publish::response::PublishResponse;
 use cresset_interop::attachment::ATTACHMENT_BYTES_MAX;
 use cresset_protocol::ids::ObjectUuid;
 use jiff::Timestamp;
@@ -25,7 +25,7 @@ use super::AttachmentRoutes;
 use super::headers::number;
 use super::metadata::new_upload;
 use super::routes::uuid;
-use crate::upload::{AppendError, Finish, Upload, Uploader};
+use crate::upload::{AppendError, FinishUploadOptions, UploadStatus, Uploader};
 
 const VERSION: &str = "1.0.0";
 const RESUMABLE: &str = "tus-resumable";
@@ -55,7 +55,7 @@ async fn offer() -> Reply {
 
 /// Creates an attachment upload (tus 1.0.0).
 ///
-/// Requires `Upload-Length`, and `filename`, `kind` and `label` in `Upload-Metadata`. Optional keys are `title`, `filetype`, `to`,
+/// Requires `UploadStatus-Length`, and `filename`, `kind` and `label` in `UploadStatus-Metadata`. Optional keys are `title`, `filetype`, `to`,
 /// `group`, `only`, `about`, `recorded`, `licence`, `geometry`, `destroy_by` and `retention`. An attachment that could not be
 /// released is rejected before any content is sent.
 #[utoipa::path(post, path = "/attachments/uploads", tag = "Attachments",
@@ -71,7 +71,7 @@ async fn create(State(routes): Service, caller: Caller, headers: HeaderMap) -> R
 
 /// Returns the progress of an upload and, once it is published, its recipients.
 ///
-/// tus clients use `HEAD`. `Upload-Metadata` is echoed until the upload is finished. This request interrupts a running `PATCH`, and
+/// tus clients use `HEAD`. `UploadStatus-Metadata` is echoed until the upload is finished. This request interrupts a running `PATCH`, and
 /// publishes an upload that has all its bytes.
 #[utoipa::path(get, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
     responses((status = 200, description = "`offset`, `size` and `state`; at the end also `recipients` and `warnings`.", body = Object))
@@ -82,7 +82,7 @@ async fn progress(State(routes): Service, caller: Caller, Path(id): Path<String>
 
 /// Adds bytes to an upload. The last byte publishes the attachment.
 ///
-/// The body is `application/offset+octet-stream` of any length, and continues at `Upload-Offset`. An upload expires a day after its last bytes.
+/// The body is `application/offset+octet-stream` of any length, and continues at `UploadStatus-Offset`. An upload expires a day after its last bytes.
 #[utoipa::path(patch, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
     responses(
         (status = 204, description = "The bytes up to `Upload-Offset` are durable."),
@@ -165,7 +165,7 @@ impl AttachmentRoutes {
         id: &ObjectUuid,
         headers: &HeaderMap,
         body: Body,
-    ) -> Result<Upload, HttpError> {
+    ) -> Result<UploadStatus, HttpError> {
         if !text(headers, CONTENT_TYPE.as_str()).eq_ignore_ascii_case(PART_MEDIA_TYPE) {
             let message = format!("Content-Type must be {PART_MEDIA_TYPE}.");
             return Err(HttpError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, message));
@@ -189,8 +189,8 @@ impl AttachmentRoutes {
     async fn finish_if_complete(
         self: Arc<Self>,
         caller: Caller,
-        upload: Upload,
-    ) -> Result<(Upload, Option<PublishAnswer>), HttpError> {
+        upload: UploadStatus,
+    ) -> Result<(UploadStatus, Option<PublishResponse>), HttpError> {
         if upload.offset < upload.size {
             return Ok((upload, None));
         }
@@ -200,11 +200,11 @@ impl AttachmentRoutes {
         let by = uploader(&account)?;
         // Spawn a task, so that the access log is written even if the client disconnects.
         let finishing = tokio::spawn(async move {
-            let answer = self.attachments.uploads().finish(by, &upload.id, Finish::default()).await?;
+            let answer = self.attachments.uploads().finish(by, &upload.id, FinishUploadOptions::default()).await?;
             let record = || {
                 self.access
-                    .reader(account.principal(), Output::INTERACTIVE, Weak::new())
-                    .record(Action::Published, &upload.id)
+                    .reader(account.principal(), OutputTarget::INTERACTIVE, Weak::new())
+                    .record(AccessAction::Published, &upload.id)
             };
             if !upload.is_finished
                 && let Err(error) = block_in_place(record)
@@ -214,7 +214,7 @@ impl AttachmentRoutes {
             Ok::<_, ServiceError>(answer)
         });
         let answer = finishing.await.map_err(|error| HttpError::internal(&error))?.map_err(refusal)?;
-        Ok((Upload { is_finished: true, ..upload }, Some(answer)))
+        Ok((UploadStatus { is_finished: true, ..upload }, Some(answer)))
     }
 }
 
@@ -244,7 +244,7 @@ fn byte_count(headers: &HeaderMap, name: &str) -> Result<u64, HttpError> {
         .ok_or_else(|| HttpError::bad_request(format!("The header {name} must be a number of bytes.")))
 }
 
-fn position(upload: &Upload) -> HeaderMap {
+fn position(upload: &UploadStatus) -> HeaderMap {
     let mut headers = HeaderMap::new();
     headers.insert(OFFSET, HeaderValue::from(upload.offset));
     headers.insert(LENGTH, HeaderValue::from(upload.size));
@@ -257,9 +257,9 @@ fn position(upload: &Upload) -> HeaderMap {
     headers
 }
 
-fn outcome(upload: &Upload, answer: Option<PublishAnswer>) -> Value {
+fn outcome(upload: &UploadStatus, answer: Option<PublishResponse>) -> Value {
     let id = upload.id.hyphenated();
-    let Upload { offset, size, .. } = *upload;
+    let UploadStatus { offset, size, .. } = *upload;
     let Some(answer) = answer else {
         return json!({ "id": id, "offset": offset, "size": size, "state": "unfinished" });
     };

@@ -14,8 +14,8 @@ async fn a_withdrawal_ends_downloads_and_destruction_deletes_every_file() {
     receiver.get(&id).await;
     assert_eq!(backup::back_up(&pair.at.services.store, origin.directory(), backups.path()).unwrap().files, 1);
     assert_eq!(backup::back_up(pair.ee.log.store(), receiver.directory(), backups.path()).unwrap().new_bytes, 0);
-    let backed_up = Kind::Own.path(&backups.path().join("attachments"), &id);
-    let files = [origin.path(Kind::Own, &id), receiver.path(Kind::Copy, &id), backed_up];
+    let backed_up = ContentFileState::Own.path(&backups.path().join("attachments"), &id);
+    let files = [origin.path(ContentFileState::Own, &id), receiver.path(ContentFileState::Copy, &id), backed_up];
     let mut download = receiver.open(&receiver.reader(), &id).unwrap().read(0..u64::MAX);
     download.next().await.unwrap().unwrap();
 
@@ -35,19 +35,24 @@ async fn a_withdrawn_file_returns_only_as_a_correction() {
     let hub = TestHub::start(|_| ()).await;
     let side = Side::of(&hub);
     let uuid = side.add(new_upload(5)).await;
-    let order = Order { uuid, class: Class::SourceProtection, reason: "shows a site".into(), by: "a test".into() };
+    let order = LocalWithdrawalRequest {
+        uuid,
+        class: Class::SourceProtection,
+        reason: "shows a site".into(),
+        by: "a test".into(),
+    };
     hub.services.withdrawals.withdraw(&order).unwrap();
 
     let uploads = side.uploads();
     let id = uploads.begin(OPERATOR, new_upload(5)).await.unwrap().id;
     uploads.append(OPERATOR, &id, 0, body(&content(5))).await.unwrap();
-    let refusal = uploads.finish(OPERATOR, &id, Finish::default()).await.err().unwrap();
+    let refusal = uploads.finish(OPERATOR, &id, FinishUploadOptions::default()).await.err().unwrap();
     assert!(refusal.message.contains("withdrawn"), "{}", refusal.message);
 
     let mut corrected = new_upload(5);
     corrected.description.title = "A cable from above".into();
     let id = side.add(corrected).await;
-    assert_eq!(side.state(&id), Some(Availability::Here));
+    assert_eq!(side.state(&id), Some(ContentAvailability::Here));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -57,9 +62,12 @@ async fn a_withdrawal_ends_a_fetch() {
     let receiver = pair.receiver(&config());
     receiver.until_known(&id).await;
     receiver.fetch(&receiver.reader(), &id).unwrap();
-    assert!(receiver.path(Kind::Partial, &id).exists());
+    assert!(receiver.path(ContentFileState::Partial, &id).exists());
     withdraw(&pair.at.services, id);
-    until("the fetch ends", || !receiver.path(Kind::Partial, &id).exists() && receiver.figures().fetching == 0).await;
+    until("the fetch ends", || {
+        !receiver.path(ContentFileState::Partial, &id).exists() && receiver.figures().fetching == 0
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -74,10 +82,10 @@ async fn a_restore_brings_missing_content_back_and_destroyed_content_does_not_st
     let first = back_up();
     assert_eq!((first.files, first.new_bytes, back_up().new_bytes), (2, first.bytes, 0));
 
-    std::fs::remove_file(side.path(Kind::Own, &kept)).unwrap();
+    std::fs::remove_file(side.path(ContentFileState::Own, &kept)).unwrap();
     assert_eq!(
         (side.state(&kept), side.verify().unwrap()),
-        (Some(Availability::Missing), vec![(kept, Damage::Missing)])
+        (Some(ContentAvailability::Missing), vec![(kept, ContentDamage::Missing)])
     );
     assert_eq!((side.missing(), back_up().files), (1, 2));
     backup::restore(backups.path(), side.directory()).unwrap();
@@ -88,7 +96,7 @@ async fn a_restore_brings_missing_content_back_and_destroyed_content_does_not_st
     destroy(&hub.services, &doomed);
     assert_eq!(back_up().files, 1);
     side.upkeep.tidy(true).unwrap();
-    assert_eq!(cresset_test_support::files_under(side.directory()), [side.path(Kind::Own, &kept)]);
+    assert_eq!(cresset_test_support::files_under(side.directory()), [side.path(ContentFileState::Own, &kept)]);
     assert_eq!(side.missing(), 0);
 }
 
@@ -102,7 +110,7 @@ async fn a_directory_that_was_remembered_before_its_content_is_erased_too() {
     let id = side.add(new_upload(5)).await;
     let folder = backups.path().join("attachments");
     std::fs::create_dir(&folder).unwrap();
-    std::fs::copy(side.path(Kind::Own, &id), Kind::Own.path(&folder, &id)).unwrap();
+    std::fs::copy(side.path(ContentFileState::Own, &id), ContentFileState::Own.path(&folder, &id)).unwrap();
     withdraw(&hub.services, id);
     destroy(&hub.services, &id);
     side.upkeep.tidy(true).unwrap();
@@ -120,7 +128,8 @@ async fn the_content_of_a_cancelled_hold_leaves_the_backups() {
     let id = side.add(new).await;
     assert_eq!(backup::back_up(&hub.services.store, side.directory(), backups.path()).unwrap().files, 1);
     cresset_hub::publish::hold::undo(publisher, publisher.held().unwrap()[0].0).unwrap();
-    let files = [side.path(Kind::Own, &id), Kind::Own.path(&backups.path().join("attachments"), &id)];
+    let files =
+        [side.path(ContentFileState::Own, &id), ContentFileState::Own.path(&backups.path().join("attachments"), &id)];
     side.upkeep.tidy(true).unwrap();
     assert!(files.iter().all(|file| file.exists()));
     hub.pass(7 * 86_400);

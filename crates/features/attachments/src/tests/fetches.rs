@@ -9,23 +9,23 @@ async fn a_fetch_waits_for_its_origin_and_goes_on_after_a_restart() {
     let id = Side::of(&pair.at).add(new_upload(bytes.len())).await;
     let receiver = pair.receiver(&config());
     receiver.until_known(&id).await;
-    assert_eq!(receiver.state(&id), Some(Availability::Absent));
+    assert_eq!(receiver.state(&id), Some(ContentAvailability::Absent));
     assert_eq!(kind_of(receiver.read(&id, 0..1).await), Some(ErrorKind::Busy));
     receiver.fetch(&receiver.reader(), &id).unwrap();
-    let waits = || matches!(receiver.state(&id), Some(Availability::Fetching { bytes: 0, problem: Some(_) }));
+    let waits = || matches!(receiver.state(&id), Some(ContentAvailability::Fetching { bytes: 0, problem: Some(_) }));
     until("the fetch says why it waits", waits).await;
     receiver.stop().await;
 
     let receiver = pair.receiver(&config());
     let origin = pair.origin();
-    until("the content arrives", || receiver.state(&id) == Some(Availability::Here)).await;
+    until("the content arrives", || receiver.state(&id) == Some(ContentAvailability::Here)).await;
     assert!(receiver.read(&id, 0..u64::MAX).await.unwrap() == bytes);
     assert!(origin.figures().served_bytes > bytes.len() as u64 && receiver.figures().copy_bytes > bytes.len() as u64);
 
     // A copy that the disk has damaged gives no plaintext, and can be fetched again.
-    flip(&receiver.path(Kind::Copy, &id), 20);
+    flip(&receiver.path(ContentFileState::Copy, &id), 20);
     assert_eq!(kind_of(receiver.read(&id, 9 * MIB as u64..u64::MAX).await), Some(ErrorKind::Integrity));
-    assert_eq!(receiver.state(&id), Some(Availability::Absent));
+    assert_eq!(receiver.state(&id), Some(ContentAvailability::Absent));
     assert_eq!(kind_of(origin.drop_copy(&origin.reader(), &id)), Some(ErrorKind::Invalid));
 }
 
@@ -35,16 +35,16 @@ async fn a_bad_chunk_is_fetched_three_more_times_and_the_chunks_before_it_stay()
     let origin = pair.origin();
     let receiver = pair.receiver(&config());
     let id = origin.add(new_upload(3 * MIB)).await;
-    flip(&origin.path(Kind::Own, &id), 20);
-    assert_eq!(origin.verify().unwrap(), [(id, Damage::Wrong)]);
+    flip(&origin.path(ContentFileState::Own, &id), 20);
+    assert_eq!(origin.verify().unwrap(), [(id, ContentDamage::Wrong)]);
     receiver.until_known(&id).await;
     receiver.fetch(&receiver.reader(), &id).unwrap();
-    until("the fetch gives up", || matches!(receiver.state(&id), Some(Availability::Failed { .. }))).await;
-    let Some(Availability::Failed { bytes, problem }) = receiver.state(&id) else { panic!("it goes on") };
+    until("the fetch gives up", || matches!(receiver.state(&id), Some(ContentAvailability::Failed { .. }))).await;
+    let Some(ContentAvailability::Failed { bytes, problem }) = receiver.state(&id) else { panic!("it goes on") };
     assert!(problem.message.starts_with("chunk 2 from AT at.hub.example"), "{problem}");
     assert_eq!((bytes, receiver.figures().bad_chunks), (2 * MIB as u64, 4));
 
-    flip(&origin.path(Kind::Own, &id), 20);
+    flip(&origin.path(ContentFileState::Own, &id), 20);
     let before = receiver.figures().fetched_bytes;
     receiver.get(&id).await;
     assert_eq!(receiver.figures().fetched_bytes - before, MIB as u64 + 28);
@@ -58,12 +58,13 @@ async fn digests_that_do_not_match_the_root_are_refused() {
     let receiver = pair.receiver(&config());
     let id = origin.add(new_upload(5)).await;
     // The digest precedes the only chunk, of 33 bytes.
-    flip(&origin.path(Kind::Own, &id), 34);
+    flip(&origin.path(ContentFileState::Own, &id), 34);
     receiver.until_known(&id).await;
     receiver.fetch(&receiver.reader(), &id).unwrap();
-    until("the fetch gives up", || matches!(receiver.state(&id), Some(Availability::Failed { bytes: 0, .. }))).await;
+    until("the fetch gives up", || matches!(receiver.state(&id), Some(ContentAvailability::Failed { bytes: 0, .. })))
+        .await;
     assert_eq!((receiver.figures().fetched_bytes, receiver.drop_copy(&receiver.reader(), &id)), (0, Ok(true)));
-    assert_eq!((receiver.state(&id), receiver.figures().failed), (Some(Availability::Absent), 0));
+    assert_eq!((receiver.state(&id), receiver.figures().failed), (Some(ContentAvailability::Absent), 0));
 }
 
 mod slow {
@@ -88,8 +89,8 @@ mod slow {
             receiver.state(&red).is_some()
         })
         .await;
-        until("the content arrives", || receiver.state(&red) == Some(Availability::Here)).await;
-        assert_eq!(receiver.state(&sample), Some(Availability::Absent));
+        until("the content arrives", || receiver.state(&red) == Some(ContentAvailability::Here)).await;
+        assert_eq!(receiver.state(&sample), Some(ContentAvailability::Absent));
 
         let reads = || receiver.access.records(0, usize::MAX).unwrap().len();
         let before = reads();
@@ -97,7 +98,7 @@ mod slow {
         assert_eq!(kind_of(receiver.status(&uncleared, &red)), Some(ErrorKind::NotFound));
         assert_eq!(kind_of(receiver.open(&uncleared, &red)), Some(ErrorKind::NotFound));
         assert_eq!(kind_of(receiver.drop_copy(&uncleared, &red)), Some(ErrorKind::NotFound));
-        assert_eq!(receiver.list(&uncleared, Selection { about: None, skip: 0, limit: 9 }).unwrap().len(), 1);
+        assert_eq!(receiver.list(&uncleared, AttachmentSelection { about: None, skip: 0, limit: 9 }).unwrap().len(), 1);
         assert_eq!(receiver.read(&red, 0..5).await.unwrap(), content(5));
         assert_eq!(reads(), before + 1);
     }

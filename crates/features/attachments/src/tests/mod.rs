@@ -18,12 +18,12 @@ use std::time::{Duration, Instant};
 
 use axum::body::Bytes;
 use cresset_gateway::HubFeature;
-use cresset_hub::access::{Access, AccountId, DefaultPap, Output, Principal, Reader};
+use cresset_hub::access::{AccessService, AccountId, DefaultPap, OutputTarget, Principal, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::startup::Services;
+use cresset_hub::startup::HubServices;
 use cresset_hub::startup::fixture::TestHub;
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::Formats;
 use cresset_policy::detectors::NationalSources;
 use cresset_policy::{Client, ClientKind};
@@ -33,7 +33,7 @@ use futures::{Stream, TryStreamExt};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::directory::Kind;
+use crate::directory::ContentFileState;
 use crate::*;
 
 const MIB: usize = 1 << 20;
@@ -53,12 +53,12 @@ fn config() -> AttachmentsConfig {
 
 /// TLP:AMBER imagery for EE.
 fn new_upload(bytes: usize) -> NewUpload {
-    let description = Description {
+    let description = AttachmentDescription {
         title: "Cable 2 from above".into(),
         name: "cable2.tif".into(),
         media_type: "image/tiff".into(),
         kind: AttachmentKind::Imagery,
-        ..Description::default()
+        ..AttachmentDescription::default()
     };
     let query = PublishQuery { label: Some("amber".into()), to: Some("EE".into()), ..PublishQuery::default() };
     NewUpload { description, size: bytes as u64, query, ..NewUpload::default() }
@@ -89,44 +89,45 @@ fn flip(path: &Path, from_end: usize) {
     file.write_all_at(&[!byte[0]], at).unwrap();
 }
 
-fn hub_id(hub: &Services, country: &str) -> HubId {
+fn hub_id(hub: &HubServices, country: &str) -> HubId {
     hub.log.membership.snapshot().roster.find(country).unwrap().id
 }
 
-fn withdraw(hub: &Services, uuid: ObjectUuid) {
-    let order = Order { uuid, class: Class::PersonalData, reason: "shows a crew".into(), by: "a test".into() };
+fn withdraw(hub: &HubServices, uuid: ObjectUuid) {
+    let order =
+        LocalWithdrawalRequest { uuid, class: Class::PersonalData, reason: "shows a crew".into(), by: "a test".into() };
     hub.withdrawals.withdraw(&order).unwrap();
 }
 
-fn destroy(hub: &Services, id: &ObjectUuid) {
+fn destroy(hub: &HubServices, id: &ObjectUuid) {
     let records = hub.log.store().catalog.object_records(id).unwrap();
     hub.withdrawals.destroy(&records, EraseCause::Withdrawn).unwrap();
 }
 
 /// The service of one hub, with a reader.
 struct Side {
-    attachments: Arc<Attachments>,
-    access: Access,
+    attachments: Arc<AttachmentService>,
+    access: AccessService,
     request: Arc<()>,
     running: Option<(CancellationToken, JoinHandle<()>)>,
 }
 
 impl Deref for Side {
-    type Target = Attachments;
+    type Target = AttachmentService;
 
-    fn deref(&self) -> &Attachments {
+    fn deref(&self) -> &AttachmentService {
         &self.attachments
     }
 }
 
 impl Side {
     /// Creates the service without starting its background tasks.
-    fn new(hub: &Services, config: &AttachmentsConfig, data_dir: &Path) -> Self {
+    fn new(hub: &HubServices, config: &AttachmentsConfig, data_dir: &Path) -> Self {
         let log = hub.log.clone();
         let policy = hub.policy.clone();
         let catalog = hub.catalog.clone();
-        let access = Access::new(log, policy, catalog, NationalSources::default(), DefaultPap::default());
-        let attachments = Arc::new(Attachments::new(hub, config, data_dir));
+        let access = AccessService::new(log, policy, catalog, NationalSources::default(), DefaultPap::default());
+        let attachments = Arc::new(AttachmentService::new(hub, config, data_dir));
         Self { attachments, access, request: Arc::default(), running: None }
     }
 
@@ -152,15 +153,15 @@ impl Side {
         let account = AccountId::of_connector("a test");
         let client = Client { cleared: true, ..Client::new(ClientKind::Person) };
         let principal = Principal { account, organisation: ObjectUuid([1; 16]), client, assets: None };
-        self.access.reader(principal, Output::INTERACTIVE, Arc::downgrade(&self.request))
+        self.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&self.request))
     }
 
-    fn path(&self, kind: Kind, id: &ObjectUuid) -> PathBuf {
+    fn path(&self, kind: ContentFileState, id: &ObjectUuid) -> PathBuf {
         kind.path(self.directory(), id)
     }
 
     /// `None` if the attachment is not found.
-    fn state(&self, id: &ObjectUuid) -> Option<Availability> {
+    fn state(&self, id: &ObjectUuid) -> Option<ContentAvailability> {
         self.status(&self.reader(), id).ok().map(|attachment| attachment.availability)
     }
 
@@ -169,7 +170,7 @@ impl Side {
         let bytes = content(new.size as usize);
         let id = uploads.begin(OPERATOR, new).await.unwrap().id;
         uploads.append(OPERATOR, &id, 0, body(&bytes)).await.unwrap();
-        uploads.finish(OPERATOR, &id, Finish::default()).await.unwrap();
+        uploads.finish(OPERATOR, &id, FinishUploadOptions::default()).await.unwrap();
         id
     }
 
@@ -185,14 +186,14 @@ impl Side {
     async fn get(&self, id: &ObjectUuid) {
         self.until_known(id).await;
         self.fetch(&self.reader(), id).unwrap();
-        until("the content arrives", || self.state(id) == Some(Availability::Here)).await;
+        until("the content arrives", || self.state(id) == Some(ContentAvailability::Here)).await;
     }
 }
 
 /// AT and EE, connected.
 struct Pair {
     at: TestHub,
-    ee: Services,
+    ee: HubServices,
     ee_dir: tempfile::TempDir,
 }
 

@@ -11,7 +11,7 @@ async fn the_least_recently_used_copy_makes_room_unless_it_is_held() {
     for bytes in [1_000, 1_001, 1_002, 2_000] {
         ids.push(origin.add(new_upload(bytes)).await);
     }
-    let here = || Vec::from_iter(ids.iter().map(|id| receiver.path(Kind::Copy, id).exists()));
+    let here = || Vec::from_iter(ids.iter().map(|id| receiver.path(ContentFileState::Copy, id).exists()));
     receiver.get(&ids[0]).await;
     receiver.get(&ids[1]).await;
     receiver.read(&ids[0], 0..1).await.unwrap();
@@ -42,6 +42,6 @@ async fn own_content_is_never_evicted_and_a_full_disk_only_pauses() {
     let appended = full.uploads().append(OPERATOR, &id, 0, body(b"ab")).await;
     assert_eq!(kind_of(appended.map_err(ServiceError::from)), Some(ErrorKind::DiskFull));
     full.upkeep.tidy(true).unwrap();
-    assert_eq!(full.state(&own), Some(Availability::Here));
+    assert_eq!(full.state(&own), Some(ContentAvailability::Here));
     assert_eq!(side(config()).uploads().append(OPERATOR, &id, 0, body(b"ab")).await.unwrap().offset, 2);
 }

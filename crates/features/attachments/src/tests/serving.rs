@@ -1,14 +1,14 @@
 //! Tests which hubs the origin serves.
 
 use cresset_hub::state::orders;
-use cresset_network::{AttachmentPiece, AttachmentSource, Refusal};
+use cresset_network::{AttachmentPiece, AttachmentSource, RequestRejection};
 use cresset_protocol::ids::LeafIndex;
 use cresset_protocol::log::fetch::FetchShare;
 
 use super::*;
-use crate::serve::Server;
+use crate::serve::AttachmentServer;
 
-fn fetch_records(hub: &Services) -> Vec<(ObjectUuid, HubId)> {
+fn fetch_records(hub: &HubServices) -> Vec<(ObjectUuid, HubId)> {
     let logs = &hub.log.store().logs;
     let log = &hub.log.id;
     let openings = (0..logs.log_size(log).unwrap().0).filter_map(|index| logs.opening(log, LeafIndex(index)).unwrap());
@@ -23,35 +23,38 @@ async fn only_active_hubs_that_were_given_the_key_are_served_and_each_is_logged_
     let ee = hub_id(services, "EE");
     let lu = hub_id(services, "LU");
     let id = side.add(new_upload(5)).await;
-    let server = Arc::new(Server::new(side.context.clone()));
+    let server = Arc::new(AttachmentServer::new(side.context.clone()));
     let ask =
         async |hub, id, chunk| server.clone().piece(hub, id, AttachmentPiece::Chunk(chunk)).await.map(|it| it.len());
 
-    assert_eq!(ask(lu, id, 0).await, Err(Refusal::NotFound));
-    assert_eq!(ask(ee, ObjectUuid([1; 16]), 0).await, Err(Refusal::NotFound));
-    assert_eq!(ask(ee, id, 1).await, Err(Refusal::Invalid));
+    assert_eq!(ask(lu, id, 0).await, Err(RequestRejection::NotFound));
+    assert_eq!(ask(ee, ObjectUuid([1; 16]), 0).await, Err(RequestRejection::NotFound));
+    assert_eq!(ask(ee, id, 1).await, Err(RequestRejection::Invalid));
     assert_eq!(fetch_records(services), []);
     assert_eq!(ask(ee, id, 0).await, Ok(33));
-    let restarted = Arc::new(Server::new(side.context.clone()));
+    let restarted = Arc::new(AttachmentServer::new(side.context.clone()));
     assert_eq!(restarted.piece(ee, id, AttachmentPiece::Digests).await.map(|it| it.len()), Ok(32));
     assert_eq!(fetch_records(services), [(id, ee)]);
 
     let membership = &services.log.membership;
     let now = services.log.now();
-    let order = || orders::Order { uid: 1_001, at: now, reason: "a test".into() };
+    let order = || orders::OperatorDecision { uid: 1_001, at: now, reason: "a test".into() };
     membership.order(now, |brake| brake.releases = Some(order())).unwrap();
-    assert_eq!((ask(ee, id, 0).await, ask(lu, id, 0).await), (Err(Refusal::Busy), Err(Refusal::NotFound)));
+    assert_eq!(
+        (ask(ee, id, 0).await, ask(lu, id, 0).await),
+        (Err(RequestRejection::Busy), Err(RequestRejection::NotFound))
+    );
     assert!(side.uploads().begin(OPERATOR, new_upload(5)).await.is_err());
     membership.order(now, |brake| brake.releases = None).unwrap();
     membership.order(now, |brake| brake.block(ee, order())).unwrap();
-    assert_eq!(ask(ee, id, 0).await, Err(Refusal::NotFound));
+    assert_eq!(ask(ee, id, 0).await, Err(RequestRejection::NotFound));
     membership.order(now, |brake| brake.unblock(&ee)).unwrap();
     assert_eq!(ask(ee, id, 0).await, Ok(33));
 
     withdraw(services, id);
-    assert_eq!(ask(ee, id, 0).await, Err(Refusal::NotFound));
+    assert_eq!(ask(ee, id, 0).await, Err(RequestRejection::NotFound));
     services.log.writer.pause();
-    assert_eq!(ask(ee, id, 0).await, Err(Refusal::Busy), "while the gate is closed");
+    assert_eq!(ask(ee, id, 0).await, Err(RequestRejection::Busy), "while the gate is closed");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -62,13 +65,19 @@ async fn content_on_hold_is_not_served_and_goes_some_time_after_the_hold_is_canc
     let publisher = &hub.services.publisher;
     new.query.hold_s = Some(3_600);
     let id = side.add(new).await;
-    let server = Arc::new(Server::new(side.context.clone()));
-    assert_eq!(server.piece(hub_id(&hub.services, "EE"), id, AttachmentPiece::Digests).await, Err(Refusal::NotFound));
+    let server = Arc::new(AttachmentServer::new(side.context.clone()));
+    assert_eq!(
+        server.piece(hub_id(&hub.services, "EE"), id, AttachmentPiece::Digests).await,
+        Err(RequestRejection::NotFound)
+    );
     side.upkeep.tidy(true).unwrap();
     publisher.cancel_hold(publisher.held().unwrap()[0].0).unwrap();
     side.upkeep.tidy(true).unwrap();
-    assert!(side.path(Kind::Own, &id).exists(), "it cannot be told from content whose manifest a restore has lost");
+    assert!(
+        side.path(ContentFileState::Own, &id).exists(),
+        "it cannot be told from content whose manifest a restore has lost"
+    );
     hub.pass(7 * 86_400);
     side.upkeep.tidy(true).unwrap();
-    assert!(!side.path(Kind::Own, &id).exists());
+    assert!(!side.path(ContentFileState::Own, &id).exists());
 }

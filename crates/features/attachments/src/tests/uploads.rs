@@ -1,10 +1,10 @@
 //! Tests uploads and the publication of their manifests.
 
 use aws_lc_rs::digest::{SHA256, digest};
-use cresset_hub::access::{Output, Query, Term};
-use cresset_hub::subject::{FindRequest, Rest};
+use cresset_hub::access::{OutputTarget, Query, SearchTerm};
+use cresset_hub::subject::{RemainderAction, SubjectFindRequest};
 use cresset_interop::attachment::{ATTACHMENT_MEDIA_TYPE, ContentKey};
-use cresset_interop::observable::Sought;
+use cresset_interop::observable::SearchValue;
 use data_encoding::HEXLOWER;
 use futures::StreamExt;
 
@@ -33,13 +33,13 @@ async fn pieces_of_any_size_survive_restarts_and_leave_no_plaintext() {
         }
         offset = end;
     }
-    let finish = Finish { sha256: Some(sha256(&bytes)), plan: None };
+    let finish = FinishUploadOptions { sha256: Some(sha256(&bytes)), plan: None };
     let answer = side.uploads().finish(OPERATOR, &id, finish).await.unwrap();
     assert!(answer.objects[0].warnings.iter().any(|warning| warning.contains("not inspected")));
     let side = Side::of(&hub);
-    let again = side.uploads().finish(OPERATOR, &id, Finish::default()).await.unwrap();
+    let again = side.uploads().finish(OPERATOR, &id, FinishUploadOptions::default()).await.unwrap();
     assert_eq!(again.objects[0].release, answer.objects[0].release);
-    assert_eq!(cresset_test_support::files_under(side.directory()), [side.path(Kind::Own, &id)]);
+    assert_eq!(cresset_test_support::files_under(side.directory()), [side.path(ContentFileState::Own, &id)]);
     for range in [0..bytes.len(), 5..6, MIB - 1..MIB + 1, 2 * MIB..bytes.len(), 7..7] {
         assert!(side.read(&id, range.start as u64..range.end as u64).await.unwrap() == bytes[range]);
     }
@@ -60,13 +60,16 @@ async fn what_a_crash_has_torn_is_sent_again() {
     assert_eq!(offset().await, 2 * MIB + 100);
 
     // As if no chunk had been synced, and the second were only half written.
-    let path = side.path(Kind::Upload, &id);
+    let path = side.path(ContentFileState::Upload, &id);
     File::options().write(true).open(&path).unwrap().write_all_at(&[0; 8], 16).unwrap();
     flip(&path, 1);
     assert_eq!(offset().await, MIB);
     let side = Side::of(&hub);
     side.uploads().append(OPERATOR, &id, MIB as u64, body(&bytes[MIB..])).await.unwrap();
-    side.uploads().finish(OPERATOR, &id, Finish { sha256: Some(sha256(&bytes)), plan: None }).await.unwrap();
+    side.uploads()
+        .finish(OPERATOR, &id, FinishUploadOptions { sha256: Some(sha256(&bytes)), plan: None })
+        .await
+        .unwrap();
     assert!(side.verify().unwrap().is_empty());
 }
 
@@ -82,7 +85,7 @@ async fn a_refused_append_changes_nothing_and_an_interrupted_one_keeps_what_came
     assert!(matches!(uploads.append(OPERATOR, &id, 0, body(&bytes[..9])).await, Err(AppendError::Offset(9))));
     assert!(matches!(uploads.append(OPERATOR, &id, 9, body(&bytes[9..])).await, Err(AppendError::TooLong(_))));
     assert_eq!(Side::of(&hub).uploads().resume(OPERATOR, &id).await.unwrap().offset, 9);
-    assert_eq!(kind_of(uploads.finish(OPERATOR, &id, Finish::default()).await), Some(ErrorKind::Invalid));
+    assert_eq!(kind_of(uploads.finish(OPERATOR, &id, FinishUploadOptions::default()).await), Some(ErrorKind::Invalid));
     assert_eq!(kind_of(uploads.resume(Uploader::Operator(Some(7)), &id).await), Some(ErrorKind::NotFound));
 
     // A reconnecting client takes over the upload from its stalled connection.
@@ -99,7 +102,7 @@ async fn a_refused_append_changes_nothing_and_an_interrupted_one_keeps_what_came
     assert!(matches!(stalled, Err(AppendError::Interrupted(20))) && resumed.offset == 20);
 
     uploads.append(OPERATOR, &id, 20, body(&bytes[20..2 * MIB])).await.unwrap();
-    let other = Finish { sha256: Some(sha256(b"another file")), plan: None };
+    let other = FinishUploadOptions { sha256: Some(sha256(b"another file")), plan: None };
     assert_eq!(kind_of(uploads.finish(OPERATOR, &id, other).await), Some(ErrorKind::Integrity));
     assert!(side.state(&id).is_none() && cresset_test_support::files_under(side.directory()).is_empty());
 }
@@ -122,7 +125,7 @@ async fn slow_uploads_of_accounts_do_not_keep_an_operator_waiting() {
     }
     // The timeout is shorter than the idle limit that would end the stalled uploads.
     let id = tokio::time::timeout(Duration::from_secs(45), side.add(new_upload(5))).await.unwrap();
-    assert_eq!(side.state(&id), Some(Availability::Here));
+    assert_eq!(side.state(&id), Some(ContentAvailability::Here));
     side.uploads().stop.cancel();
 }
 
@@ -165,7 +168,7 @@ async fn an_upload_is_found_by_its_fingerprint_until_it_expires() {
     let other = begin("two").await.id;
     assert_ne!(other, id);
     side.uploads().cancel(OPERATOR, &other).await.unwrap();
-    assert!(!side.path(Kind::Upload, &other).exists());
+    assert!(!side.path(ContentFileState::Upload, &other).exists());
     hub.pass(86_400);
     assert_eq!(kind_of(side.uploads().resume(OPERATOR, &id).await), Some(ErrorKind::NotFound));
     side.upkeep.tidy(true).unwrap();
@@ -183,7 +186,7 @@ async fn a_saved_plan_releases_the_upload() {
     let file = side.uploads().plan(OPERATOR, &id).await.unwrap().plan.unwrap().file;
     assert_eq!(side.state(&id), None);
     let plan = Some(data_encoding::BASE64.decode(file.as_bytes()).unwrap());
-    side.uploads().finish(OPERATOR, &id, Finish { sha256: None, plan }).await.unwrap();
+    side.uploads().finish(OPERATOR, &id, FinishUploadOptions { sha256: None, plan }).await.unwrap();
     assert_eq!(side.read(&id, 0..2).await.unwrap(), b"ab");
 }
 
@@ -199,18 +202,20 @@ async fn a_manifest_is_found_and_read_without_its_key_and_cannot_be_forged() {
     let reader = side.reader();
     assert_eq!(ContentKey::from_view(reader.get(&id).unwrap().unwrap().view()), None);
     assert_eq!(ContentKey::from_view(reader.as_author(true).get(&id).unwrap().unwrap().view()), None);
-    let assistant = side.access.reader(reader.principal().clone(), Output::ASSISTANT, Arc::downgrade(&side.request));
+    let assistant =
+        side.access.reader(reader.principal().clone(), OutputTarget::ASSISTANT, Arc::downgrade(&side.request));
     assert!(side.open(&assistant, &id).is_err());
 
     let found = |value: &str| {
-        let query = Query { terms: vec![vec![Term::Value(Sought::read(value))]], ..Query::default() };
+        let query = Query { terms: vec![vec![SearchTerm::Value(SearchValue::read(value))]], ..Query::default() };
         reader.list(&query).count()
     };
     assert_eq!((found(&sha256(&content(40))), found("cable2.tif")), (1, 2));
-    let listed = |about| side.list(&reader, Selection { about, skip: 0, limit: 10 }).unwrap();
+    let listed = |about| side.list(&reader, AttachmentSelection { about, skip: 0, limit: 10 }).unwrap();
     assert_eq!((listed(None).len(), listed(Some(about)).len(), listed(Some(id)).len()), (2, 1, 0));
 
-    let request = FindRequest { value: "j.doe@mail.example".into(), rest: Rest::Withdraw, from: None };
+    let request =
+        SubjectFindRequest { value: "j.doe@mail.example".into(), rest: RemainderAction::Withdraw, from: None };
     let unseen = hub.services.subjects.find(&request).unwrap().unseen;
     assert!(unseen.iter().any(|line| line.contains("not searched") && line.contains(&id.hyphenated())));
 

@@ -11,9 +11,9 @@ use axum::body::Bytes;
 use cresset_crypto::random_bytes;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
-use cresset_hub::publish::Claim;
+use cresset_hub::publish::OwnershipClaim;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::publish::response::PublishAnswer;
+use cresset_hub::publish::response::PublishResponse;
 use cresset_hub::publish::submit::options;
 use cresset_interop::attachment::{ATTACHMENT_MEDIA_TYPE, ContentKey, Manifest};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
@@ -23,11 +23,11 @@ use tokio::sync::{OwnedMutexGuard, Semaphore};
 use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
-use self::register::{Register, Secret, Slot};
-pub use self::request::{AppendError, Finish, NewUpload, Upload, Uploader};
-use self::session::{Body, End, Session};
-use crate::context::Context;
-use crate::directory::Kind;
+use self::register::{UploadRegistry, UploadSecret, UploadSlot};
+pub use self::request::{AppendError, FinishUploadOptions, NewUpload, UploadStatus, Uploader};
+use self::session::{AppendBody, UploadBodyEnd, UploadSession};
+use crate::context::AttachmentContext;
+use crate::directory::ContentFileState;
 
 /// Maximum number of unfinished uploads per uploader, and in total.
 const PER_UPLOADER_MAX: usize = 32;
@@ -37,9 +37,9 @@ pub(crate) const RECEIVING_MAX: usize = 8;
 const FINGERPRINT_BYTES_MAX: usize = 256;
 
 /// Exclusive access to an upload for one request.
-struct Turn {
-    slot: Arc<Slot>,
-    session: OwnedMutexGuard<Option<Session>>,
+struct UploadGuard {
+    slot: Arc<UploadSlot>,
+    session: OwnedMutexGuard<Option<UploadSession>>,
     interrupt: CancellationToken,
 }
 
@@ -47,9 +47,9 @@ struct Turn {
 ///
 /// An upload that is unknown, has expired or is somebody else's is [not found](cresset_hub::error::ErrorKind::NotFound). In a gateway process
 /// every call fails as [read-only](cresset_hub::error::ErrorKind::ReadOnly).
-pub struct Uploads {
-    context: Arc<Context>,
-    register: Register,
+pub struct UploadService {
+    context: Arc<AttachmentContext>,
+    register: UploadRegistry,
     /// Held while an upload is begun or deleted, so that its file and its entry change together.
     changing: Mutex<()>,
     receiving: Semaphore,
@@ -57,21 +57,21 @@ pub struct Uploads {
     pub(crate) stop: CancellationToken,
 }
 
-impl Uploads {
-    pub(crate) fn new(context: Arc<Context>) -> Self {
-        let register = Register::new(context.storage.queue(Dataset::AttachmentUploads));
+impl UploadService {
+    pub(crate) fn new(context: Arc<AttachmentContext>) -> Self {
+        let register = UploadRegistry::new(context.storage.queue(Dataset::AttachmentUploads));
         let (changing, stop) = Default::default();
         Self { context, register, changing, receiving: Semaphore::new(RECEIVING_MAX), stop }
     }
 
     /// A dry run: who would get the manifest, and why others would not. Nothing is stored.
-    pub async fn explain(&self, by: Uploader, new: &NewUpload) -> Result<PublishAnswer, ServiceError> {
+    pub async fn explain(&self, by: Uploader, new: &NewUpload) -> Result<PublishResponse, ServiceError> {
         let query = PublishQuery { dry_run: true, plan_out: false, ..new.query.clone() };
-        block_in_place(|| self.try_out(by, new_id()?, new, &query))
+        block_in_place(|| self.plan_with_placeholders(by, new_id()?, new, &query))
     }
 
     /// Starts an upload and reserves its disk space. Fails if it could not be released now, or if no hub would get the key.
-    pub async fn begin(self: &Arc<Self>, by: Uploader, new: NewUpload) -> Result<Upload, ServiceError> {
+    pub async fn begin(self: &Arc<Self>, by: Uploader, new: NewUpload) -> Result<UploadStatus, ServiceError> {
         let id = block_in_place(|| self.reserve(by, new))?;
         self.resume(by, &id).await
     }
@@ -79,7 +79,7 @@ impl Uploads {
     /// Returns the state of an upload. Interrupts a running append, which the client has evidently abandoned.
     ///
     /// An upload that has all its bytes is not finished automatically: call [`Self::finish`].
-    pub async fn resume(self: &Arc<Self>, by: Uploader, id: &ObjectUuid) -> Result<Upload, ServiceError> {
+    pub async fn resume(self: &Arc<Self>, by: Uploader, id: &ObjectUuid) -> Result<UploadStatus, ServiceError> {
         let mut turn = self.take_turn(by, id).await?;
         block_in_place(|| self.state(&mut turn))
     }
@@ -102,17 +102,17 @@ impl Uploads {
         id: &ObjectUuid,
         offset: u64,
         body: impl Stream<Item = Result<Bytes, E>> + Send + 'static,
-    ) -> Result<Upload, AppendError> {
-        let body: Body = body.map(|piece| piece.ok()).boxed();
+    ) -> Result<UploadStatus, AppendError> {
+        let body: AppendBody = body.map(|piece| piece.ok()).boxed();
         let turn = self.take_turn(by, id).await?;
         // In a task, so that the upload stays locked until its last write has ended.
         tokio::spawn(self.clone().receive(by, turn, offset, body)).await.map_err(ServiceError::internal)?
     }
 
     /// The plan of a complete upload, with its file in `plan`, for a second person to approve.
-    pub async fn plan(self: &Arc<Self>, by: Uploader, id: &ObjectUuid) -> Result<PublishAnswer, ServiceError> {
+    pub async fn plan(self: &Arc<Self>, by: Uploader, id: &ObjectUuid) -> Result<PublishResponse, ServiceError> {
         self.with_turn(by, id, move |uploads, turn| {
-            let (manifest, Secret { key, upload }) = uploads.manifest(turn)?;
+            let (manifest, UploadSecret { key, upload }) = uploads.manifest(turn)?;
             let query = PublishQuery { dry_run: true, plan_out: true, ..upload.query };
             uploads.context.publisher.plan_manifest(by.user(), &document(&manifest, key), &query)
         })
@@ -126,9 +126,9 @@ impl Uploads {
         let slot = block_in_place(|| self.register.get(id))?.ok_or_else(gone)?;
         let session = slot.session.clone().lock_owned().await;
         let uploads = self.clone();
-        let mut turn = Turn { slot, session, interrupt: self.stop.child_token() };
+        let mut turn = UploadGuard { slot, session, interrupt: self.stop.child_token() };
         let reading = tokio::task::spawn_blocking(move || uploads.manifest(&mut turn));
-        let (manifest, Secret { key, .. }) = reading.await.map_err(ServiceError::internal)??;
+        let (manifest, UploadSecret { key, .. }) = reading.await.map_err(ServiceError::internal)??;
         if !manifest.sha256.eq_ignore_ascii_case(sha256) {
             return Err(
                 ServiceError::usage("the plan is for another file").hint("approve it with the file that was added")
@@ -145,8 +145,8 @@ impl Uploads {
         self: &Arc<Self>,
         by: Uploader,
         id: &ObjectUuid,
-        finish: Finish,
-    ) -> Result<PublishAnswer, ServiceError> {
+        finish: FinishUploadOptions,
+    ) -> Result<PublishResponse, ServiceError> {
         self.with_turn(by, id, move |uploads, turn| uploads.publish(by, turn, &finish)).await
     }
 
@@ -173,7 +173,7 @@ impl Uploads {
             }
         }
         let _changing = self.changing.lock();
-        for item in self.context.directory.items()?.into_iter().filter(|item| item.kind == Kind::Upload) {
+        for item in self.context.directory.items()?.into_iter().filter(|item| item.kind == ContentFileState::Upload) {
             if self.register.get(&item.id)?.is_none() {
                 self.context.directory.remove(&item.id)?;
             }
@@ -185,20 +185,20 @@ impl Uploads {
     pub(crate) fn discard(&self, id: &ObjectUuid) -> Result<(), ServiceError> {
         let _changing = self.changing.lock();
         self.register.remove(id)?;
-        if self.context.directory.find(id)?.is_some_and(|item| item.kind == Kind::Upload) {
+        if self.context.directory.find(id)?.is_some_and(|item| item.kind == ContentFileState::Upload) {
             self.context.directory.remove(id)?;
         }
         Ok(())
     }
 
     /// Plans the release with placeholder digests and key, before the content is known.
-    fn try_out(
+    fn plan_with_placeholders(
         &self,
         by: Uploader,
         id: ObjectUuid,
         new: &NewUpload,
         query: &PublishQuery,
-    ) -> Result<PublishAnswer, ServiceError> {
+    ) -> Result<PublishResponse, ServiceError> {
         self.context.require_writer()?;
         let manifest = manifest_of(id, new, ("e".repeat(64), [0xee; 32]))?;
         self.context.publisher.plan_manifest(by.user(), &document(&manifest, [0xee; 32]), query)
@@ -214,7 +214,7 @@ impl Uploads {
         let id = new_id()?;
         let uploader = by.name();
         let now = self.context.log.now();
-        self.try_out(by, id, &new, &new.query)?;
+        self.plan_with_placeholders(by, id, &new, &new.query)?;
         let _changing = self.changing.lock();
         let mut unfinished = self.register.all()?;
         unfinished.retain(|slot| slot.entry().answer.is_none() && slot.entry().expires > now.0);
@@ -231,8 +231,8 @@ impl Uploads {
                 format!("at most {PER_UPLOADER_MAX} uploads of one user and {UPLOADS_MAX} in all may be unfinished");
             return Err(ServiceError::not_yet(message).hint("finish or cancel some; they expire after a day"));
         }
-        let secret = Secret { key: random_bytes().map_err(ServiceError::internal)?, upload: new };
-        self.context.reserve(id, Kind::Upload, secret.upload.size)?;
+        let secret = UploadSecret { key: random_bytes().map_err(ServiceError::internal)?, upload: new };
+        self.context.reserve(id, ContentFileState::Upload, secret.upload.size)?;
         if let Err(error) = self.register.add(id, uploader, &secret, now) {
             self.context.directory.remove(&id)?;
             return Err(error);
@@ -240,12 +240,12 @@ impl Uploads {
         Ok(id)
     }
 
-    fn slot(&self, by: Uploader, id: &ObjectUuid) -> Result<Arc<Slot>, ServiceError> {
+    fn slot(&self, by: Uploader, id: &ObjectUuid) -> Result<Arc<UploadSlot>, ServiceError> {
         self.context.require_writer()?;
         self.register.get(id)?.filter(|slot| slot.entry().uploader == by.name()).ok_or_else(gone)
     }
 
-    async fn take_turn(&self, by: Uploader, id: &ObjectUuid) -> Result<Turn, ServiceError> {
+    async fn take_turn(&self, by: Uploader, id: &ObjectUuid) -> Result<UploadGuard, ServiceError> {
         let find = || self.slot(by, id);
         let slot = block_in_place(find)?;
         let interrupt = self.stop.child_token();
@@ -255,7 +255,7 @@ impl Uploads {
         if block_in_place(find)?.entry().expires <= self.context.log.now().0 {
             return Err(gone());
         }
-        Ok(Turn { slot, session, interrupt })
+        Ok(UploadGuard { slot, session, interrupt })
     }
 
     /// Locks an upload and runs blocking work on it to completion, even if the caller is dropped.
@@ -263,38 +263,44 @@ impl Uploads {
         self: &Arc<Self>,
         by: Uploader,
         id: &ObjectUuid,
-        work: impl FnOnce(&Self, &mut Turn) -> Result<T, ServiceError> + Send + 'static,
+        work: impl FnOnce(&Self, &mut UploadGuard) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
         let uploads = self.clone();
         let mut turn = self.take_turn(by, id).await?;
         tokio::task::spawn_blocking(move || work(&uploads, &mut turn)).await.map_err(ServiceError::internal)?
     }
 
-    fn session<'t>(&self, turn: &'t mut Turn) -> Result<&'t mut Session, ServiceError> {
+    fn session<'t>(&self, turn: &'t mut UploadGuard) -> Result<&'t mut UploadSession, ServiceError> {
         if turn.session.is_none() {
             let secret = self.register.secret(&turn.slot)?.ok_or_else(gone)?;
             let directory = &self.context.directory;
             let item = directory.find(&turn.slot.id)?.ok_or_else(gone)?;
-            let session = Session::open(directory.clone(), item, &ContentKey(secret.key));
+            let session = UploadSession::open(directory.clone(), item, &ContentKey(secret.key));
             *turn.session = Some(session.map_err(|error| directory.error(error))?);
         }
         turn.session.as_mut().ok_or_else(gone)
     }
 
-    fn state(&self, turn: &mut Turn) -> Result<Upload, ServiceError> {
+    fn state(&self, turn: &mut UploadGuard) -> Result<UploadStatus, ServiceError> {
         let entry = turn.slot.entry();
         let is_finished = entry.answer.is_some();
         let offset = if is_finished { entry.size } else { self.session(turn)?.offset() };
-        Ok(Upload { id: turn.slot.id, size: entry.size, offset, expires: UnixSeconds(entry.expires), is_finished })
+        Ok(UploadStatus {
+            id: turn.slot.id,
+            size: entry.size,
+            offset,
+            expires: UnixSeconds(entry.expires),
+            is_finished,
+        })
     }
 
     async fn receive(
         self: Arc<Self>,
         by: Uploader,
-        mut turn: Turn,
+        mut turn: UploadGuard,
         offset: u64,
-        mut body: Body,
-    ) -> Result<Upload, AppendError> {
+        mut body: AppendBody,
+    ) -> Result<UploadStatus, AppendError> {
         let before = block_in_place(|| self.state(&mut turn))?;
         let interrupt = turn.interrupt.clone();
         if before.offset != offset {
@@ -305,7 +311,7 @@ impl Uploads {
             let is_too_long = has_more.is_some_and(|piece| !piece.is_empty());
             return if is_too_long { Err(AppendError::TooLong(before.size)) } else { Ok(before) };
         }
-        let extend = |slot: &Slot| block_in_place(|| self.register.extend(slot, self.context.log.now()));
+        let extend = |slot: &UploadSlot| block_in_place(|| self.register.extend(slot, self.context.log.now()));
         extend(&turn.slot)?;
         let places = u32::from(matches!(by, Uploader::Account { .. }));
         let Some(_receiving) = interrupt.run_until_cancelled(self.receiving.acquire_many(places)).await else {
@@ -319,14 +325,14 @@ impl Uploads {
         extend(&turn.slot)?;
         let after = self.state(&mut turn)?;
         match end {
-            End::Complete => Ok(after),
-            End::Interrupted => Err(AppendError::Interrupted(after.offset)),
-            End::TooLong => Err(AppendError::TooLong(after.size)),
+            UploadBodyEnd::Complete => Ok(after),
+            UploadBodyEnd::Interrupted => Err(AppendError::Interrupted(after.offset)),
+            UploadBodyEnd::TooLong => Err(AppendError::TooLong(after.size)),
         }
     }
 
-    fn manifest(&self, turn: &mut Turn) -> Result<(Manifest, Secret), ServiceError> {
-        let Upload { id, size, offset, is_finished, .. } = self.state(turn)?;
+    fn manifest(&self, turn: &mut UploadGuard) -> Result<(Manifest, UploadSecret), ServiceError> {
+        let UploadStatus { id, size, offset, is_finished, .. } = self.state(turn)?;
         if is_finished {
             return Err(ServiceError::usage("the upload is finished"));
         }
@@ -341,11 +347,16 @@ impl Uploads {
     }
 
     /// Can be repeated after a crash at any point: publishing the same manifest again changes nothing.
-    fn publish(&self, by: Uploader, turn: &mut Turn, finish: &Finish) -> Result<PublishAnswer, ServiceError> {
+    fn publish(
+        &self,
+        by: Uploader,
+        turn: &mut UploadGuard,
+        finish: &FinishUploadOptions,
+    ) -> Result<PublishResponse, ServiceError> {
         if let Some(answer) = turn.slot.entry().answer {
             return Ok(answer);
         }
-        let (manifest, Secret { key, upload }) = self.manifest(turn)?;
+        let (manifest, UploadSecret { key, upload }) = self.manifest(turn)?;
         if finish.sha256.as_ref().is_some_and(|expected| !expected.eq_ignore_ascii_case(&manifest.sha256)) {
             self.discard(&manifest.id)?;
             let error = ServiceError::integrity(
@@ -360,7 +371,7 @@ impl Uploads {
             Uploader::Account { organisation, .. } => {
                 let object = manifest.id;
                 let version = Some(ObjectVersion(1));
-                Some(Claim { organisation, object, media_type: ATTACHMENT_MEDIA_TYPE, version })
+                Some(OwnershipClaim { organisation, object, media_type: ATTACHMENT_MEDIA_TYPE, version })
             }
         };
         // Complete the file before publishing, because a peer may request the content as soon as it has the manifest.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use cresset_gateway::storage::DocumentQueue;
 use cresset_hub::error::ServiceError;
-use cresset_hub::publish::response::PublishAnswer;
+use cresset_hub::publish::response::PublishResponse;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::queues::QueueNumber;
 use parking_lot::Mutex;
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
 use super::request::NewUpload;
-use super::session::Session;
+use super::session::UploadSession;
 
 /// How long an upload is kept after its last append.
 const KEPT_S: u64 = 86_400;
@@ -24,62 +24,62 @@ const EXTENSION_MIN_S: u64 = 600;
 
 /// The non-secret part of an upload's record.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Entry {
+pub(super) struct UploadRecord {
     id: [u8; 16],
     pub(super) uploader: String,
     pub(super) size: u64,
     pub(super) expires: u64,
     /// The publish result of a finished upload, kept for repeated requests.
-    pub(super) answer: Option<PublishAnswer>,
+    pub(super) answer: Option<PublishResponse>,
 }
 
 /// The content key and description of an unfinished upload.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Secret {
+pub(super) struct UploadSecret {
     pub(super) key: [u8; 32],
     pub(super) upload: NewUpload,
 }
 
-pub(super) struct Slot {
+pub(super) struct UploadSlot {
     pub(super) id: ObjectUuid,
     number: QueueNumber,
-    entry: Mutex<Entry>,
+    entry: Mutex<UploadRecord>,
     /// Locked by the one request that works on the upload.
-    pub(super) session: Arc<tokio::sync::Mutex<Option<Session>>>,
+    pub(super) session: Arc<tokio::sync::Mutex<Option<UploadSession>>>,
     /// Interrupts the newest request.
     pub(super) interrupt: Mutex<CancellationToken>,
 }
 
-impl Slot {
-    fn new(number: QueueNumber, entry: Entry) -> Arc<Self> {
+impl UploadSlot {
+    fn new(number: QueueNumber, entry: UploadRecord) -> Arc<Self> {
         let id = ObjectUuid(entry.id);
         let (session, interrupt) = Default::default();
         Arc::new(Self { id, number, entry: Mutex::new(entry), session, interrupt })
     }
 
-    pub(super) fn entry(&self) -> Entry {
+    pub(super) fn entry(&self) -> UploadRecord {
         self.entry.lock().clone()
     }
 }
 
-type Slots = BTreeMap<ObjectUuid, Arc<Slot>>;
+type UploadSlots = BTreeMap<ObjectUuid, Arc<UploadSlot>>;
 
-pub(super) struct Register {
+pub(super) struct UploadRegistry {
     queue: DocumentQueue,
     /// Loaded on first use.
-    slots: Mutex<Option<Slots>>,
+    slots: Mutex<Option<UploadSlots>>,
 }
 
-impl Register {
+impl UploadRegistry {
     pub(super) fn new(queue: DocumentQueue) -> Self {
         Self { queue, slots: Mutex::default() }
     }
 
-    pub(super) fn all(&self) -> Result<Vec<Arc<Slot>>, ServiceError> {
+    pub(super) fn all(&self) -> Result<Vec<Arc<UploadSlot>>, ServiceError> {
         self.with_slots(|slots| Ok(slots.values().cloned().collect()))
     }
 
-    pub(super) fn get(&self, id: &ObjectUuid) -> Result<Option<Arc<Slot>>, ServiceError> {
+    pub(super) fn get(&self, id: &ObjectUuid) -> Result<Option<Arc<UploadSlot>>, ServiceError> {
         self.with_slots(|slots| Ok(slots.get(id).cloned()))
     }
 
@@ -87,24 +87,25 @@ impl Register {
         &self,
         id: ObjectUuid,
         uploader: String,
-        secret: &Secret,
+        secret: &UploadSecret,
         now: UnixSeconds,
-    ) -> Result<Arc<Slot>, ServiceError> {
-        let entry = Entry { id: id.0, uploader, size: secret.upload.size, expires: now.0 + KEPT_S, answer: None };
+    ) -> Result<Arc<UploadSlot>, ServiceError> {
+        let entry =
+            UploadRecord { id: id.0, uploader, size: secret.upload.size, expires: now.0 + KEPT_S, answer: None };
         self.with_slots(|slots| {
-            let slot = Slot::new(self.queue.push(encode(&entry)?, encode(secret)?)?, entry);
+            let slot = UploadSlot::new(self.queue.push(encode(&entry)?, encode(secret)?)?, entry);
             slots.insert(id, slot.clone());
             Ok(slot)
         })
     }
 
     /// Returns `None` if the upload has ended, even if a restore has brought its entry back.
-    pub(super) fn secret(&self, slot: &Slot) -> Result<Option<Secret>, ServiceError> {
+    pub(super) fn secret(&self, slot: &UploadSlot) -> Result<Option<UploadSecret>, ServiceError> {
         Ok(self.queue.document(slot.number)?.and_then(|document| serde_json::from_slice(&document).ok()))
     }
 
-    pub(super) fn extend(&self, slot: &Slot, now: UnixSeconds) -> Result<(), ServiceError> {
-        let entry = Entry { expires: now.0 + KEPT_S, ..slot.entry() };
+    pub(super) fn extend(&self, slot: &UploadSlot, now: UnixSeconds) -> Result<(), ServiceError> {
+        let entry = UploadRecord { expires: now.0 + KEPT_S, ..slot.entry() };
         if entry.expires < slot.entry().expires + EXTENSION_MIN_S {
             return Ok(());
         }
@@ -112,8 +113,8 @@ impl Register {
     }
 
     /// Marks an upload as finished and destroys its copy of the key, which is now in the manifest.
-    pub(super) fn close(&self, slot: &Slot, answer: PublishAnswer) -> Result<(), ServiceError> {
-        let entry = Entry { answer: Some(answer), ..slot.entry() };
+    pub(super) fn close(&self, slot: &UploadSlot, answer: PublishResponse) -> Result<(), ServiceError> {
+        let entry = UploadRecord { answer: Some(answer), ..slot.entry() };
         self.replace(slot, entry, |entry| Ok(self.queue.close(slot.number, entry)?))
     }
 
@@ -131,8 +132,8 @@ impl Register {
 
     fn replace(
         &self,
-        slot: &Slot,
-        entry: Entry,
+        slot: &UploadSlot,
+        entry: UploadRecord,
         store: impl FnOnce(&[u8]) -> Result<(), ServiceError>,
     ) -> Result<(), ServiceError> {
         self.with_slots(|slots| {
@@ -144,11 +145,11 @@ impl Register {
         })
     }
 
-    fn with_slots<T>(&self, work: impl FnOnce(&mut Slots) -> Result<T, ServiceError>) -> Result<T, ServiceError> {
+    fn with_slots<T>(&self, work: impl FnOnce(&mut UploadSlots) -> Result<T, ServiceError>) -> Result<T, ServiceError> {
         let mut slots = self.slots.lock();
         if slots.is_none() {
             let load = |(number, entry): (QueueNumber, Vec<u8>)| {
-                let slot = Slot::new(number, serde_json::from_slice(&entry).ok()?);
+                let slot = UploadSlot::new(number, serde_json::from_slice(&entry).ok()?);
                 Some((slot.id, slot))
             };
             *slots = Some(self.queue.entries()?.into_iter().filter_map(load).collect());

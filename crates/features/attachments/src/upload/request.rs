@@ -3,7 +3,7 @@
 use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_interop::attachment::Description;
+use cresset_interop::attachment::AttachmentDescription;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde::{Deserialize, Serialize};
 
@@ -42,7 +42,7 @@ impl Uploader {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct NewUpload {
     /// The fields of its manifest. Title, name and media type are required.
-    pub description: Description,
+    pub description: AttachmentDescription,
     /// The file size, from 1 to [`ATTACHMENT_BYTES_MAX`](crate::ATTACHMENT_BYTES_MAX) bytes.
     pub size: u64,
     /// Publish options: `label` (required), `group`, `to`, `only`, `lane`, `hold_s`, `destroy_by`, `retention`, `derived_from`.
@@ -51,14 +51,14 @@ pub struct NewUpload {
     pub query: PublishQuery,
     /// A client-chosen identifier of the file. Starting the same upload with the same fingerprint resumes the unfinished one.
     pub fingerprint: Option<String>,
-    /// The client's original `Upload-Metadata` header, which tus requires the server to echo.
+    /// The client's original `UploadStatus-Metadata` header, which tus requires the server to echo.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tus_metadata: Option<String>,
 }
 
 /// The state of an upload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Upload {
+pub struct UploadStatus {
     /// The UUID of the upload, and of the attachment that it becomes.
     pub id: ObjectUuid,
     /// The file size in bytes.
@@ -73,10 +73,10 @@ pub struct Upload {
 
 /// Options for finishing an upload.
 #[derive(Clone, Debug, Default)]
-pub struct Finish {
+pub struct FinishUploadOptions {
     /// The SHA-256 that the client expects, in hexadecimal. On a mismatch the upload is deleted.
     pub sha256: Option<String>,
-    /// A plan file from [`Uploads::plan`](super::Uploads::plan). The release follows this plan exactly and uses its approvals.
+    /// A plan file from [`UploadService::plan`](super::UploadService::plan). The release follows this plan exactly and uses its approvals.
     pub plan: Option<Vec<u8>>,
 }
 

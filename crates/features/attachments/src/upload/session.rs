@@ -13,52 +13,56 @@ use futures::stream::BoxStream;
 use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
-use super::tail::Tail;
-use crate::chunks::{self, Cipher, NONCE_BYTES, Place};
-use crate::directory::{Directory, Item};
+use super::tail::PartialChunkFile;
+use crate::chunks::{self, ChunkCipher, ChunkPosition, NONCE_BYTES};
+use crate::directory::{AttachmentDirectory, ContentFileEntry};
 use crate::file::ContentFile;
-use crate::workers::Job;
+use crate::workers::ChunkJob;
 use crate::writer::{ChunkWriter, WriteError};
 
 /// An append is interrupted if the client sends nothing for this long.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// The request body of an append. A `None` item is a read error.
-pub(super) type Body = BoxStream<'static, Option<Bytes>>;
+pub(super) type AppendBody = BoxStream<'static, Option<Bytes>>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum UploadBodyEnd {
     Complete,
     Interrupted,
     TooLong,
 }
 
 /// An open upload. After an error it must be opened again.
-pub(super) struct Session {
-    directory: Arc<Directory>,
-    pub(super) item: Item,
+pub(super) struct UploadSession {
+    directory: Arc<AttachmentDirectory>,
+    pub(super) item: ContentFileEntry,
     file: Arc<ContentFile>,
-    cipher: Arc<Cipher>,
+    cipher: Arc<ChunkCipher>,
     chunks: u32,
-    tail: Tail,
+    tail: PartialChunkFile,
     /// The running SHA-256 of the complete chunks. It cannot be persisted, so after a restart the file is rehashed at the end.
     hash: Option<Hash>,
 }
 
-impl Session {
+impl UploadSession {
     /// Opens the upload and recovers its durable content. Blocks.
-    pub(super) fn open(directory: Arc<Directory>, item: Item, key: &ContentKey) -> io::Result<Self> {
+    pub(super) fn open(
+        directory: Arc<AttachmentDirectory>,
+        item: ContentFileEntry,
+        key: &ContentKey,
+    ) -> io::Result<Self> {
         let file = Arc::new(directory.open(&item)?);
-        let cipher = Arc::new(Cipher::new(key, item.id, file.layout)?);
+        let cipher = Arc::new(ChunkCipher::new(key, item.id, file.layout)?);
         let keep = |number, mut chunk: Vec<u8>| {
             let digest = chunks::digest(number, &chunk);
-            match cipher.open(Place::Chunk(number), &mut chunk) {
+            match cipher.open(ChunkPosition::Chunk(number), &mut chunk) {
                 Some(_) => file.write_digests(number, &digest).map(|()| true),
                 None => Ok(false),
             }
         };
         let chunks = if item.kind.is_complete() { file.layout.count() } else { file.recover(keep)? };
-        let tail = Tail::load(directory.tail_path(&item.id), file.layout.bytes_before(chunks), &cipher)?;
+        let tail = PartialChunkFile::load(directory.tail_path(&item.id), file.layout.bytes_before(chunks), &cipher)?;
         let hash = (chunks == 0).then(|| Hash::new(&SHA256));
         let session = Self { directory, item, file, cipher, chunks, tail, hash };
         session.item.set_stored(session.offset());
@@ -70,9 +74,13 @@ impl Session {
     }
 
     /// Durably stores as much of `body` as arrives. A body that is too long is discarded entirely.
-    pub(super) async fn append(&mut self, body: Body, interrupt: &CancellationToken) -> io::Result<End> {
+    pub(super) async fn append(
+        &mut self,
+        body: AppendBody,
+        interrupt: &CancellationToken,
+    ) -> io::Result<UploadBodyEnd> {
         block_in_place(|| self.directory.check_margin())?;
-        let mut pipeline = Pipeline {
+        let mut pipeline = UploadPipeline {
             writer: ChunkWriter::new(self.directory.clone(), self.item.clone(), self.file.clone(), self.chunks),
             cipher: self.cipher.clone(),
             hash: self.hash.clone(),
@@ -86,7 +94,7 @@ impl Session {
         let () = flushed?;
         let chunks = written?;
         block_in_place(|| {
-            if end == End::TooLong {
+            if end == UploadBodyEnd::TooLong {
                 return if chunks > self.chunks { self.file.truncate(self.chunks) } else { Ok(()) };
             }
             if chunks > self.chunks {
@@ -102,20 +110,22 @@ impl Session {
     /// Pushes complete chunks into `pipeline`, and returns the remaining bytes.
     async fn receive(
         &mut self,
-        mut body: Body,
+        mut body: AppendBody,
         interrupt: &CancellationToken,
-        pipeline: &mut Pipeline,
-    ) -> io::Result<(End, Vec<u8>)> {
+        pipeline: &mut UploadPipeline,
+    ) -> io::Result<(UploadBodyEnd, Vec<u8>)> {
         let layout = self.file.layout;
         let mut offset = self.offset();
         let mut buffer = chunks::buffer();
         let end = loop {
             let next = interrupt.run_until_cancelled(tokio::time::timeout(IDLE_MAX, body.next())).await;
             let piece = match next {
-                Some(Ok(Some(Some(piece)))) if piece.len() as u64 > layout.size() - offset => break End::TooLong,
+                Some(Ok(Some(Some(piece)))) if piece.len() as u64 > layout.size() - offset => {
+                    break UploadBodyEnd::TooLong;
+                }
                 Some(Ok(Some(Some(piece)))) => piece,
-                Some(Ok(None)) => break End::Complete,
-                _ => break End::Interrupted,
+                Some(Ok(None)) => break UploadBodyEnd::Complete,
+                _ => break UploadBodyEnd::Interrupted,
             };
             let mut rest: &[u8] = &piece;
             while !rest.is_empty() {
@@ -130,7 +140,7 @@ impl Session {
                 }
             }
         };
-        if end != End::TooLong && offset == layout.size() && pipeline.next < layout.count() {
+        if end != UploadBodyEnd::TooLong && offset == layout.size() && pipeline.next < layout.count() {
             let chunk = self.joined(pipeline.next, std::mem::replace(&mut buffer, chunks::buffer()))?;
             pipeline.push(chunk).await?;
         }
@@ -163,7 +173,7 @@ impl Session {
             let mut chunk = self.file.chunk(number)?;
             let damaged =
                 || io::Error::new(io::ErrorKind::InvalidData, format!("chunk {number} of an upload is damaged"));
-            let content = self.cipher.open(Place::Chunk(number), &mut chunk).ok_or_else(damaged)?;
+            let content = self.cipher.open(ChunkPosition::Chunk(number), &mut chunk).ok_or_else(damaged)?;
             hash.update(chunk.get(content).unwrap_or_default());
         }
         Ok(hash)
@@ -171,21 +181,21 @@ impl Session {
 }
 
 /// Hashes one chunk while earlier ones are encrypted and written, and the next one arrives.
-struct Pipeline {
+struct UploadPipeline {
     writer: ChunkWriter,
-    cipher: Arc<Cipher>,
+    cipher: Arc<ChunkCipher>,
     hash: Option<Hash>,
-    hashing: Option<Job<(Option<Hash>, Vec<u8>)>>,
+    hashing: Option<ChunkJob<(Option<Hash>, Vec<u8>)>>,
     /// Number of the chunk that is pushed next.
     next: u32,
 }
 
-impl Pipeline {
+impl UploadPipeline {
     async fn push(&mut self, chunk: Vec<u8>) -> io::Result<()> {
         let hashed = self.take_hashed().await?;
         let number = self.next;
         let mut hash = self.hash.take();
-        self.hashing = Some(Job::start(move || {
+        self.hashing = Some(ChunkJob::start(move || {
             if let Some(hash) = &mut hash {
                 hash.update(chunk.get(NONCE_BYTES..).unwrap_or_default());
             }
@@ -213,7 +223,7 @@ impl Pipeline {
         let cipher = self.cipher.clone();
         let number = following - 1;
         let write = move |file: &ContentFile| {
-            cipher.seal(Place::Chunk(number), &mut chunk)?;
+            cipher.seal(ChunkPosition::Chunk(number), &mut chunk)?;
             file.write_digests(number, &chunks::digest(number, &chunk))?;
             file.write_chunk(number, &chunk).map_err(WriteError::Disk)
         };

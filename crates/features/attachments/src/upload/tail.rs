@@ -7,10 +7,10 @@ use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::PathBuf;
 
-use crate::chunks::{self, Cipher, NONCE_BYTES, Place};
+use crate::chunks::{self, ChunkCipher, ChunkPosition, NONCE_BYTES};
 use crate::file;
 
-pub(super) struct Tail {
+pub(super) struct PartialChunkFile {
     path: PathBuf,
     /// Offset of the chunk in the content.
     start: u64,
@@ -19,9 +19,9 @@ pub(super) struct Tail {
     length: u64,
 }
 
-impl Tail {
+impl PartialChunkFile {
     /// Loads the fragments of the chunk at offset `start`, discarding those of an earlier chunk and any torn by a crash.
-    pub(super) fn load(path: PathBuf, start: u64, cipher: &Cipher) -> io::Result<Self> {
+    pub(super) fn load(path: PathBuf, start: u64, cipher: &ChunkCipher) -> io::Result<Self> {
         let mut tail = Self { path, start, bytes: 0, length: 0 };
         let (buffer, length) = tail.decrypt(cipher)?;
         (tail.bytes, tail.length) = (buffer.len() - NONCE_BYTES, length);
@@ -36,7 +36,7 @@ impl Tail {
         Ok(tail)
     }
 
-    pub(super) fn read(&self, cipher: &Cipher) -> io::Result<Vec<u8>> {
+    pub(super) fn read(&self, cipher: &ChunkCipher) -> io::Result<Vec<u8>> {
         let (buffer, _) = self.decrypt(cipher)?;
         if buffer.len() - NONCE_BYTES != self.bytes {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the end of an upload is damaged"));
@@ -45,12 +45,12 @@ impl Tail {
     }
 
     /// Durably adds the content of a [`chunks::buffer`].
-    pub(super) fn append(&mut self, cipher: &Cipher, mut buffer: Vec<u8>) -> io::Result<()> {
+    pub(super) fn append(&mut self, cipher: &ChunkCipher, mut buffer: Vec<u8>) -> io::Result<()> {
         let bytes = buffer.len() - NONCE_BYTES;
         if bytes == 0 {
             return Ok(());
         }
-        cipher.seal(Place::Fragment(self.start + self.bytes as u64), &mut buffer)?;
+        cipher.seal(ChunkPosition::Fragment(self.start + self.bytes as u64), &mut buffer)?;
         let record = [(buffer.len() as u32).to_be_bytes().as_slice(), buffer.as_slice()].concat();
         let file = File::options().write(true).create(true).truncate(false).mode(0o600).open(&self.path)?;
         file.write_all_at(&record, self.length)?;
@@ -70,7 +70,7 @@ impl Tail {
     }
 
     /// The content of the authentic fragments, and where they end in the file.
-    fn decrypt(&self, cipher: &Cipher) -> io::Result<(Vec<u8>, u64)> {
+    fn decrypt(&self, cipher: &ChunkCipher) -> io::Result<(Vec<u8>, u64)> {
         let mut stored = match std::fs::read(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             stored => stored?,
@@ -80,7 +80,7 @@ impl Tail {
         let mut rest = stored.as_mut_slice();
         while let Some((head, after)) = rest.split_first_chunk_mut::<4>() {
             let Some((sealed, after)) = after.split_at_mut_checked(u32::from_be_bytes(*head) as usize) else { break };
-            let place = Place::Fragment(self.start + (buffer.len() - NONCE_BYTES) as u64);
+            let place = ChunkPosition::Fragment(self.start + (buffer.len() - NONCE_BYTES) as u64);
             let Some(content) = cipher.open(place, sealed) else { break };
             buffer.extend_from_slice(sealed.get(content).unwrap_or_default());
             length += (head.len() + sealed.len()) as u64;

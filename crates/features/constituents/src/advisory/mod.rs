@@ -11,14 +11,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use cresset_interop::assets::Product;
 use serde_json::Value;
 
-use self::name::Fit;
-pub(crate) use self::name::Name;
-use self::tree::{Listed, Place, Tree, list, text};
-use crate::reason::{Fix, Reason, Status, Vulnerability};
+use self::name::ProductNameMatch;
+pub(crate) use self::name::TokenisedProductName;
+use self::tree::{AdvisoryProductTree, ComponentRelation, ListedProduct, list, text};
+use crate::reason::{AdvisoryFix, AssetMatchReason, AssetMatchStatus, Vulnerability};
 
 /// The status that an advisory gives a product.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stated {
+enum StatedProductStatus {
     Affected,
     FirstAffected,
     LastAffected,
@@ -29,20 +29,20 @@ enum Stated {
     Nothing,
 }
 
-const STATUSES: [(&str, Stated); 8] = [
-    ("known_affected", Stated::Affected),
-    ("first_affected", Stated::FirstAffected),
-    ("last_affected", Stated::LastAffected),
-    ("under_investigation", Stated::UnderInvestigation),
-    ("known_not_affected", Stated::NotAffected),
-    ("fixed", Stated::Fixed),
-    ("first_fixed", Stated::Fixed),
-    ("unknown", Stated::Nothing),
+const STATUSES: [(&str, StatedProductStatus); 8] = [
+    ("known_affected", StatedProductStatus::Affected),
+    ("first_affected", StatedProductStatus::FirstAffected),
+    ("last_affected", StatedProductStatus::LastAffected),
+    ("under_investigation", StatedProductStatus::UnderInvestigation),
+    ("known_not_affected", StatedProductStatus::NotAffected),
+    ("fixed", StatedProductStatus::Fixed),
+    ("first_fixed", StatedProductStatus::Fixed),
+    ("unknown", StatedProductStatus::Nothing),
 ];
 
 /// Why a match is uncertain, in order of significance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum Doubt {
+enum MatchUncertainty {
     Update,
     Version,
     Bound,
@@ -52,37 +52,37 @@ enum Doubt {
 }
 
 /// A match result. Certain matches sort before uncertain ones.
-type Verdict = (Status, Option<Doubt>);
+type ProductVerdict = (AssetMatchStatus, Option<MatchUncertainty>);
 
 pub(crate) struct Advisory {
-    tree: Tree,
+    tree: AdvisoryProductTree,
     /// The products of each group.
     groups: Vec<HashSet<usize>>,
-    findings: Vec<Finding>,
+    findings: Vec<AdvisoryVulnerability>,
     is_exercise: bool,
 }
 
 /// One vulnerability. Products are positions in the tree's entries.
-struct Finding {
+struct AdvisoryVulnerability {
     id: Option<String>,
-    statuses: Vec<(usize, Stated)>,
+    statuses: Vec<(usize, StatedProductStatus)>,
     remediations: Vec<Remediation>,
 }
 
 struct Remediation {
-    fix: Fix,
+    fix: AdvisoryFix,
     products: Vec<usize>,
     groups: Vec<usize>,
 }
 
 #[derive(Clone, Copy)]
-struct Comparison {
-    fit: Fit,
+struct ProductComparison {
+    fit: ProductNameMatch,
     is_inside: Option<bool>,
     is_older: Option<bool>,
 }
 
-impl Doubt {
+impl MatchUncertainty {
     const fn text(self) -> &'static str {
         match self {
             Self::Update => "the advisory lists only the fix, so check that it is installed",
@@ -98,7 +98,7 @@ impl Doubt {
 impl Advisory {
     pub(crate) fn read(document: &Value, is_exercise: bool) -> Self {
         let products = document.get("product_tree").unwrap_or(&Value::Null);
-        let tree = Tree::read(products);
+        let tree = AdvisoryProductTree::read(products);
         let positions =
             |parent: &Value, key: &str| Vec::from_iter(list(parent, key).filter_map(|id| tree.position(id)));
         let groups =
@@ -106,7 +106,7 @@ impl Advisory {
         let group_ids: HashMap<_, usize> =
             list(products, "product_groups").map(|it| text(it, "group_id")).zip(0..).collect();
         let remediation = |stated: &Value| Remediation {
-            fix: Fix {
+            fix: AdvisoryFix {
                 category: text(stated, "category").unwrap_or_default().to_owned(),
                 details: text(stated, "details").unwrap_or_default().to_owned(),
                 url: text(stated, "url").map(str::to_owned),
@@ -122,26 +122,30 @@ impl Advisory {
             }
             let own_id = list(stated, "ids").find_map(|id| text(id, "text"));
             let id = text(stated, "cve").or(own_id).or(text(stated, "title")).map(str::to_owned);
-            Finding { id, statuses, remediations: list(stated, "remediations").map(remediation).collect() }
+            AdvisoryVulnerability {
+                id,
+                statuses,
+                remediations: list(stated, "remediations").map(remediation).collect(),
+            }
         };
-        let mut findings: Vec<Finding> = list(document, "vulnerabilities").map(finding).collect();
+        let mut findings: Vec<AdvisoryVulnerability> = list(document, "vulnerabilities").map(finding).collect();
         // An informational advisory has no statuses, so it applies to every product that it lists.
         if findings.iter().all(|finding| finding.statuses.is_empty()) {
-            let statuses = (0..tree.entries.len()).map(|at| (at, Stated::Nothing)).collect();
-            findings = vec![Finding { id: None, statuses, remediations: Vec::new() }];
+            let statuses = (0..tree.entries.len()).map(|at| (at, StatedProductStatus::Nothing)).collect();
+            findings = vec![AdvisoryVulnerability { id: None, statuses, remediations: Vec::new() }];
         }
         Self { tree, groups, findings, is_exercise }
     }
 
-    /// The words of its products' names: see [`Name::key`].
+    /// The words of its products' names: see [`TokenisedProductName::key`].
     pub(crate) fn words(&self) -> HashSet<&str> {
-        self.tree.listed.iter().flat_map(|listed| &listed.names).flat_map(Name::words).collect()
+        self.tree.listed.iter().flat_map(|listed| &listed.names).flat_map(TokenisedProductName::words).collect()
     }
 
     /// Returns one reason per status of the registered product `asset`. The `exploited` flags are filled in later.
-    pub(crate) fn reasons(&self, asset: &str) -> Vec<Reason> {
+    pub(crate) fn reasons(&self, asset: &str) -> Vec<AssetMatchReason> {
         let Some(product) = Product::read(asset) else { return Vec::new() };
-        let name = Name::of(&product);
+        let name = TokenisedProductName::of(&product);
         let mut compared: Vec<_> =
             self.tree.listed.iter().map(|listed| compare(&name, product.version.as_deref(), listed)).collect();
         // Keep only the best name matches: if a name matches exactly, longer names refer to other products.
@@ -149,16 +153,16 @@ impl Advisory {
         for comparison in &mut compared {
             comparison.take_if(|it| it.fit < best);
         }
-        let mut reasons = BTreeMap::<Verdict, Reason>::new();
+        let mut reasons = BTreeMap::<ProductVerdict, AssetMatchReason>::new();
         let mut known = HashSet::new();
         for finding in &self.findings {
             let Some((verdict, products)) = self.judge(finding, &compared, product.version.is_some()) else { continue };
             let label = products.first().and_then(|at| self.tree.entries.get(*at)).map(|entry| &entry.label);
-            let reason = reasons.entry(verdict).or_insert_with(|| Reason {
+            let reason = reasons.entry(verdict).or_insert_with(|| AssetMatchReason {
                 asset: asset.to_owned(),
                 status: verdict.0,
                 value: label.cloned().unwrap_or_default(),
-                detail: verdict.1.map(Doubt::text).unwrap_or_default().to_owned(),
+                detail: verdict.1.map(MatchUncertainty::text).unwrap_or_default().to_owned(),
                 time: None,
                 exercise: self.is_exercise,
                 vulnerabilities: Vec::new(),
@@ -174,25 +178,27 @@ impl Advisory {
     /// Returns the most severe verdict for one vulnerability, and the products that cause it.
     fn judge(
         &self,
-        finding: &Finding,
-        compared: &[Option<Comparison>],
+        finding: &AdvisoryVulnerability,
+        compared: &[Option<ProductComparison>],
         has_version: bool,
-    ) -> Option<(Verdict, BTreeSet<usize>)> {
+    ) -> Option<(ProductVerdict, BTreeSet<usize>)> {
         let mut hits = Vec::new();
         for (at, stated) in &finding.statuses {
             for (listed, place) in self.tree.entries.get(*at).into_iter().flat_map(|entry| &entry.parts) {
                 hits.extend(compared.get(*listed).copied().flatten().map(|it| (*at, *stated, *place, it)));
             }
         }
-        let own = || hits.iter().filter(|(_, _, place, _)| *place == Place::Itself);
+        let own = || hits.iter().filter(|(_, _, place, _)| *place == ComponentRelation::Itself);
         let is_cleared = own().any(|(_, stated, _, it)| {
-            let is_safe = matches!(stated, Stated::NotAffected | Stated::Fixed);
-            is_safe && has_version && it.fit == Fit::Whole && it.is_inside == Some(true)
+            let is_safe = matches!(stated, StatedProductStatus::NotAffected | StatedProductStatus::Fixed);
+            is_safe && has_version && it.fit == ProductNameMatch::Whole && it.is_inside == Some(true)
         });
-        let lists_affected = own().any(|(_, stated, ..)| matches!(stated, Stated::Affected | Stated::LastAffected));
-        let mut verdicts = BTreeMap::<Verdict, BTreeSet<usize>>::new();
+        let lists_affected = own()
+            .any(|(_, stated, ..)| matches!(stated, StatedProductStatus::Affected | StatedProductStatus::LastAffected));
+        let mut verdicts = BTreeMap::<ProductVerdict, BTreeSet<usize>>::new();
         for (at, stated, place, comparison) in &hits {
-            let is_superfluous = *stated == Stated::Fixed && *place == Place::Itself && lists_affected;
+            let is_superfluous =
+                *stated == StatedProductStatus::Fixed && *place == ComponentRelation::Itself && lists_affected;
             let verdict = verdict(*stated, *place, *comparison).filter(|_| !is_superfluous);
             if let Some(verdict) = verdict.filter(|(_, doubt)| doubt.is_none() || !is_cleared) {
                 verdicts.entry(verdict).or_default().insert(*at);
@@ -209,34 +215,44 @@ impl Advisory {
 }
 
 /// Compares a registered product with a listed one. Without a version, the registered product matches all versions.
-fn compare(name: &Name, version: Option<&str>, listed: &Listed) -> Option<Comparison> {
+fn compare(name: &TokenisedProductName, version: Option<&str>, listed: &ListedProduct) -> Option<ProductComparison> {
     // Packages of different ecosystems share names.
-    let by_package = name.is_package() && listed.names.iter().any(Name::is_package);
+    let by_package = name.is_package() && listed.names.iter().any(TokenisedProductName::is_package);
     let fit = listed.names.iter().filter(|it| it.is_package() || !by_package).filter_map(|it| name.fit(it)).max()?;
-    Some(Comparison {
+    Some(ProductComparison {
         fit,
         is_inside: version.map_or(Some(true), |version| listed.versions.contain(version)),
         is_older: version.and_then(|version| listed.versions.follow(version)),
     })
 }
 
-fn verdict(stated: Stated, place: Place, Comparison { fit, is_inside, is_older }: Comparison) -> Option<Verdict> {
-    let is_itself = place == Place::Itself;
-    let uncertain = |doubt| Some((Status::Uncertain, Some(doubt)));
+fn verdict(
+    stated: StatedProductStatus,
+    place: ComponentRelation,
+    ProductComparison { fit, is_inside, is_older }: ProductComparison,
+) -> Option<ProductVerdict> {
+    let is_itself = place == ComponentRelation::Itself;
+    let uncertain = |doubt| Some((AssetMatchStatus::Uncertain, Some(doubt)));
     match (stated, is_inside) {
-        (Stated::NotAffected, _) => None,
+        (StatedProductStatus::NotAffected, _) => None,
         // Red Hat and others list only the fixed versions.
-        (Stated::Fixed, _) if is_itself && is_older == Some(false) => None,
-        (Stated::Fixed, _) if is_itself => uncertain(Doubt::Update),
-        (Stated::FirstAffected, Some(false)) if is_itself && is_older != Some(true) => uncertain(Doubt::Bound),
-        (Stated::LastAffected, Some(false)) if is_itself && is_older != Some(false) => uncertain(Doubt::Bound),
+        (StatedProductStatus::Fixed, _) if is_itself && is_older == Some(false) => None,
+        (StatedProductStatus::Fixed, _) if is_itself => uncertain(MatchUncertainty::Update),
+        (StatedProductStatus::FirstAffected, Some(false)) if is_itself && is_older != Some(true) => {
+            uncertain(MatchUncertainty::Bound)
+        }
+        (StatedProductStatus::LastAffected, Some(false)) if is_itself && is_older != Some(false) => {
+            uncertain(MatchUncertainty::Bound)
+        }
         (_, Some(false)) => None,
-        _ if place == Place::Platform => uncertain(Doubt::Platform),
-        (Stated::Fixed, _) => uncertain(Doubt::Update),
-        (Stated::Nothing, _) => uncertain(Doubt::NoStatus),
-        (_, None) => uncertain(Doubt::Version),
-        _ if fit == Fit::Beginning => uncertain(Doubt::Name),
-        (Stated::UnderInvestigation, _) => Some((Status::UnderInvestigation, None)),
-        (Stated::Affected | Stated::FirstAffected | Stated::LastAffected, _) => Some((Status::Affected, None)),
+        _ if place == ComponentRelation::Platform => uncertain(MatchUncertainty::Platform),
+        (StatedProductStatus::Fixed, _) => uncertain(MatchUncertainty::Update),
+        (StatedProductStatus::Nothing, _) => uncertain(MatchUncertainty::NoStatus),
+        (_, None) => uncertain(MatchUncertainty::Version),
+        _ if fit == ProductNameMatch::Beginning => uncertain(MatchUncertainty::Name),
+        (StatedProductStatus::UnderInvestigation, _) => Some((AssetMatchStatus::UnderInvestigation, None)),
+        (StatedProductStatus::Affected | StatedProductStatus::FirstAffected | StatedProductStatus::LastAffected, _) => {
+            Some((AssetMatchStatus::Affected, None))
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! Matches registered product names against the names in an advisory.
 
-use cresset_interop::assets::{Notation, Product};
+use cresset_interop::assets::{Product, ProductNotation};
 use cresset_interop::words::each_word;
 
 /// Words that vendors add to the end of a product's name, and people leave out.
@@ -11,7 +11,7 @@ const KEY_BYTES_MIN: usize = 3;
 const WORDS_MAX: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Fit {
+pub(super) enum ProductNameMatch {
     /// The registered name is a prefix of the advisory's name, for example a series and one of its models.
     Beginning,
     Whole,
@@ -19,14 +19,14 @@ pub(super) enum Fit {
 
 /// A product name, split into words.
 #[derive(Clone, Debug)]
-pub(crate) struct Name {
-    notation: Notation,
+pub(crate) struct TokenisedProductName {
+    notation: ProductNotation,
     package_type: Option<String>,
     vendor: Vec<String>,
     product: Vec<String>,
 }
 
-impl Name {
+impl TokenisedProductName {
     pub(super) fn new(vendor: &str, product: &str) -> Self {
         let mut product = words(product);
         product.truncate(WORDS_MAX);
@@ -34,7 +34,7 @@ impl Name {
             product.pop_if(|last| SUFFIXES.contains(&last.as_str()));
         }
         let vendor = words(vendor).into_iter().take(WORDS_MAX).collect();
-        Self { notation: Notation::Name, package_type: None, vendor, product }
+        Self { notation: ProductNotation::Name, package_type: None, vendor, product }
     }
 
     pub(crate) fn of(product: &Product) -> Self {
@@ -53,15 +53,15 @@ impl Name {
     }
 
     pub(super) fn is_package(&self) -> bool {
-        self.notation == Notation::Purl
+        self.notation == ProductNotation::Purl
     }
 
     /// Matches this registered name against a name from an advisory.
-    pub(super) fn fit(&self, named: &Self) -> Option<Fit> {
+    pub(super) fn fit(&self, named: &Self) -> Option<ProductNameMatch> {
         if self.is_package() && named.is_package() {
             let is_same =
                 self.package_type == named.package_type && self.vendor == named.vendor && self.product == named.product;
-            return is_same.then_some(Fit::Whole);
+            return is_same.then_some(ProductNameMatch::Whole);
         }
         // Match vendors by substring, so that `redhat` matches `Red Hat, Inc.` and `apache` matches `org.apache.logging`.
         let ours = self.vendor.concat();
@@ -72,10 +72,10 @@ impl Name {
         let vendor = if named.vendor.is_empty() { &self.vendor } else { &named.vendor };
         let ours = without(vendor, &self.product);
         let theirs = without(vendor, &named.product);
-        let may_go_on = self.notation == Notation::Name && !named.is_package();
+        let may_go_on = self.notation == ProductNotation::Name && !named.is_package();
         match theirs.strip_prefix(ours)? {
-            [] if !ours.is_empty() || self.product.ends_with(&named.product) => Some(Fit::Whole),
-            _ => may_go_on.then_some(Fit::Beginning),
+            [] if !ours.is_empty() || self.product.ends_with(&named.product) => Some(ProductNameMatch::Whole),
+            _ => may_go_on.then_some(ProductNameMatch::Beginning),
         }
     }
 }

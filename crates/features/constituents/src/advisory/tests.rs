@@ -4,7 +4,7 @@ use super::*;
 
 fn statuses(advisory: &Advisory, asset: &str) -> String {
     let reasons = advisory.reasons(asset);
-    let key = Name::of(&Product::read(asset).unwrap());
+    let key = TokenisedProductName::of(&Product::read(asset).unwrap());
     assert!(reasons.is_empty() || advisory.words().contains(key.key().unwrap()), "the matcher misses {asset}");
     reasons.iter().map(|reason| reason.status.name()).collect::<Vec<_>>().join(", ")
 }
@@ -79,7 +79,7 @@ fn packages_ranges_relationships_and_groups_are_followed() {
     ] {
         assert_eq!(statuses(&advisory, asset), expected, "{asset}");
     }
-    let fixes = |asset| Vec::from_iter(advisory.reasons(asset)[0].fixes.iter().map(Fix::to_string));
+    let fixes = |asset| Vec::from_iter(advisory.reasons(asset)[0].fixes.iter().map(AdvisoryFix::to_string));
     assert_eq!(fixes("pump s7-1500 cpu"), ["vendor fix: Update to 2.9.2"]);
     assert_eq!(fixes("pkg:pypi/yaml"), ["workaround: Load safely"]);
 }

@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use cresset_interop::assets::Product;
 use serde_json::Value;
 
-use super::name::Name;
-use super::version::{Versions, is_version};
+use super::name::TokenisedProductName;
+use super::version::{ProductVersionSet, is_version};
 
 /// Maximum depth to which product relationships are resolved, since they may be cyclic.
 const DEPTH_MAX: usize = 4;
@@ -14,14 +14,14 @@ const DEPTH_MAX: usize = 4;
 const ARCHITECTURES: [&str; 9] = ["src", "noarch", "x86_64", "i686", "aarch64", "ppc64", "ppc64le", "s390", "s390x"];
 
 /// A product and version range listed in the advisory.
-pub(super) struct Listed {
-    pub(super) names: Vec<Name>,
-    pub(super) versions: Versions,
+pub(super) struct ListedProduct {
+    pub(super) names: Vec<TokenisedProductName>,
+    pub(super) versions: ProductVersionSet,
 }
 
 /// How a listed product relates to the affected component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Place {
+pub(super) enum ComponentRelation {
     Itself,
     /// The listed product includes the component by default.
     Whole,
@@ -30,22 +30,22 @@ pub(super) enum Place {
 }
 
 /// The definition of a CSAF product id.
-pub(super) struct Entry {
+pub(super) struct ProductTreeEntry {
     pub(super) label: String,
-    /// Positions in [`Tree::listed`].
-    pub(super) parts: Vec<(usize, Place)>,
+    /// Positions in [`AdvisoryProductTree::listed`].
+    pub(super) parts: Vec<(usize, ComponentRelation)>,
 }
 
 #[derive(Default)]
-pub(super) struct Tree {
-    pub(super) listed: Vec<Listed>,
-    pub(super) entries: Vec<Entry>,
+pub(super) struct AdvisoryProductTree {
+    pub(super) listed: Vec<ListedProduct>,
+    pub(super) entries: Vec<ProductTreeEntry>,
     by_id: HashMap<String, usize>,
 }
 
 /// The values that a product inherits from its ancestor branches.
 #[derive(Clone, Copy, Default)]
-struct Branch<'d> {
+struct BranchContext<'d> {
     vendor: &'d str,
     family: Option<&'d str>,
     product: Option<&'d str>,
@@ -53,13 +53,13 @@ struct Branch<'d> {
 }
 
 /// A product defined in terms of others: its full name, and the id and relation of each referenced product.
-type Relationship<'d> = (&'d Value, Vec<(&'d str, Place)>);
+type Relationship<'d> = (&'d Value, Vec<(&'d str, ComponentRelation)>);
 
-impl Tree {
+impl AdvisoryProductTree {
     pub(super) fn read(tree: &Value) -> Self {
         let mut read = Self::default();
-        read.add_branches(tree, Branch::default());
-        list(tree, "full_product_names").for_each(|product| read.add(product, Branch::default()));
+        read.add_branches(tree, BranchContext::default());
+        list(tree, "full_product_names").for_each(|product| read.add(product, BranchContext::default()));
         let mut waiting: Vec<Relationship<'_>> =
             list(tree, "relationships").chain(list(tree, "product_paths")).filter_map(relationship).collect();
         for _ in 0..DEPTH_MAX {
@@ -73,7 +73,7 @@ impl Tree {
     }
 
     /// The recursion is bounded by the JSON parser's depth limit.
-    fn add_branches<'d>(&mut self, parent: &'d Value, above: Branch<'d>) {
+    fn add_branches<'d>(&mut self, parent: &'d Value, above: BranchContext<'d>) {
         for branch in list(parent, "branches") {
             let mut here = above;
             let name = text(branch, "name");
@@ -95,18 +95,20 @@ impl Tree {
         }
     }
 
-    fn add(&mut self, product: &Value, branch: Branch<'_>) {
+    fn add(&mut self, product: &Value, branch: BranchContext<'_>) {
         let mut names = Vec::new();
         let mut version = None;
         // Without a `product_name` branch, fall back to the full name. Red Hat lists packages this way.
         let in_full = branch.product.is_none().then(|| split_version(text(product, "name").unwrap_or_default()));
         for (name, own) in branch.product.map(split_version).into_iter().chain(in_full) {
-            names.push(Name::new(branch.vendor, name));
+            names.push(TokenisedProductName::new(branch.vendor, name));
             version = own;
         }
         // A product's name can end in something like a version, and some vendors repeat it in the version.
-        names.extend(branch.product.filter(|_| version.is_some()).map(|name| Name::new(branch.vendor, name)));
-        names.extend(branch.family.map(|family| Name::new(branch.vendor, family)));
+        names.extend(
+            branch.product.filter(|_| version.is_some()).map(|name| TokenisedProductName::new(branch.vendor, name)),
+        );
+        names.extend(branch.family.map(|family| TokenisedProductName::new(branch.vendor, family)));
         let stated = branch.version.map(|stated| match stated.strip_prefix(branch.product.unwrap_or_default()) {
             Some(rest) if branch.product.is_some() && rest.starts_with([' ', '/']) => {
                 rest.trim_start_matches([' ', '/'])
@@ -122,24 +124,25 @@ impl Tree {
     fn list(
         &mut self,
         product: &Value,
-        mut names: Vec<Name>,
+        mut names: Vec<TokenisedProductName>,
         stated: Option<&str>,
         guessed: Option<&str>,
-    ) -> Vec<(usize, Place)> {
+    ) -> Vec<(usize, ComponentRelation)> {
         let helper = product.get("product_identification_helper").unwrap_or(&Value::Null);
         let written = ["cpe", "purl"].into_iter().filter_map(|key| helper.get(key)).chain(list(helper, "purls"));
         let identifiers: Vec<Product> = written.filter_map(|text| Product::read(text.as_str()?)).collect();
-        names.extend(identifiers.iter().map(Name::of));
+        names.extend(identifiers.iter().map(TokenisedProductName::of));
         if names.is_empty() {
             return Vec::new();
         }
         let version = stated.or(identifiers.iter().find_map(|one| one.version.as_deref())).or(guessed);
-        self.listed.push(Listed { names, versions: version.map_or(Versions::ALL, Versions::read) });
-        vec![(self.listed.len() - 1, Place::Itself)]
+        self.listed
+            .push(ListedProduct { names, versions: version.map_or(ProductVersionSet::ALL, ProductVersionSet::read) });
+        vec![(self.listed.len() - 1, ComponentRelation::Itself)]
     }
 
     /// Adds a product defined by a relationship. Returns `None` if a referenced product is not known yet.
-    fn relate(&mut self, product: &Value, references: &[(&str, Place)]) -> Option<()> {
+    fn relate(&mut self, product: &Value, references: &[(&str, ComponentRelation)]) -> Option<()> {
         let mut parts = Vec::new();
         for (id, place) in references {
             let entry = self.entries.get(*self.by_id.get(*id)?)?;
@@ -153,21 +156,21 @@ impl Tree {
         Some(())
     }
 
-    fn insert(&mut self, product: &Value, parts: Vec<(usize, Place)>) {
+    fn insert(&mut self, product: &Value, parts: Vec<(usize, ComponentRelation)>) {
         let Some(id) = text(product, "product_id") else { return };
         self.by_id.insert(id.to_owned(), self.entries.len());
-        self.entries.push(Entry { label: text(product, "name").unwrap_or(id).to_owned(), parts });
+        self.entries.push(ProductTreeEntry { label: text(product, "name").unwrap_or(id).to_owned(), parts });
     }
 }
 
 /// A relationship of CSAF 2.0, or a product path of 2.1.
 fn relationship(stated: &Value) -> Option<Relationship<'_>> {
     let place = |step: &Value| match text(step, "category") {
-        Some("default_component_of") => Place::Whole,
-        _ => Place::Platform,
+        Some("default_component_of") => ComponentRelation::Whole,
+        _ => ComponentRelation::Platform,
     };
     let first = text(stated, "product_reference").or(text(stated, "beginning_product_reference"))?;
-    let mut references = vec![(first, Place::Itself)];
+    let mut references = vec![(first, ComponentRelation::Itself)];
     references.extend(text(stated, "relates_to_product_reference").map(|id| (id, place(stated))));
     references.extend(list(stated, "subpaths").filter_map(|it| Some((text(it, "next_product_reference")?, place(it)))));
     Some((stated.get("full_product_name")?, references))

@@ -24,13 +24,13 @@ const UPWARDS: [&str; 4] = ["later", "above", "newer", "higher"];
 const FILLERS: [&str; 6] = ["all", "version", "versions", "and", "or", "*"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Part<'t> {
+enum VersionPart<'t> {
     Number(u64),
     Word(&'t str),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Operator {
+enum VersionOperator {
     Below,
     UpTo,
     Is,
@@ -40,12 +40,12 @@ enum Operator {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Versions {
+pub(super) struct ProductVersionSet {
     /// In the order of the text, and empty for all versions. `None` if the text is not understood.
-    constraints: Option<Vec<(Operator, String)>>,
+    constraints: Option<Vec<(VersionOperator, String)>>,
 }
 
-impl Operator {
+impl VersionOperator {
     fn split(word: &str) -> (Option<Self>, &str) {
         let signs = [
             ("<=", Self::UpTo),
@@ -75,7 +75,7 @@ impl Operator {
     }
 }
 
-impl Versions {
+impl ProductVersionSet {
     pub(super) const ALL: Self = Self { constraints: Some(Vec::new()) };
 
     /// One version, a `vers` range, or a range in words such as `All versions < V2.9` or `7.2.0 through 7.2.4`.
@@ -92,10 +92,12 @@ impl Versions {
         for (operator, bound) in constraints {
             let admits = operator.admits(version, bound);
             match operator {
-                Operator::IsNot => is_allowed = both(is_allowed, admits),
-                Operator::Is => alternatives.push(admits),
-                Operator::From | Operator::Above => alternatives.extend(lower.replace(admits)),
-                Operator::Below | Operator::UpTo => alternatives.push(both(lower.take().unwrap_or(Some(true)), admits)),
+                VersionOperator::IsNot => is_allowed = both(is_allowed, admits),
+                VersionOperator::Is => alternatives.push(admits),
+                VersionOperator::From | VersionOperator::Above => alternatives.extend(lower.replace(admits)),
+                VersionOperator::Below | VersionOperator::UpTo => {
+                    alternatives.push(both(lower.take().unwrap_or(Some(true)), admits))
+                }
             }
         }
         alternatives.extend(lower);
@@ -109,8 +111,8 @@ impl Versions {
     /// Whether `version` is older than every version in the set.
     pub(super) fn follow(&self, version: &str) -> Option<bool> {
         match self.constraints.as_ref()?.first()? {
-            (Operator::Is | Operator::From, first) => compare(version, first).map(Ordering::is_lt),
-            (Operator::Above, last) => compare(version, last).map(Ordering::is_le),
+            (VersionOperator::Is | VersionOperator::From, first) => compare(version, first).map(Ordering::is_lt),
+            (VersionOperator::Above, last) => compare(version, last).map(Ordering::is_le),
             _ => Some(false),
         }
     }
@@ -120,7 +122,7 @@ fn both(one: Option<bool>, other: Option<bool>) -> Option<bool> {
     if one == Some(false) || other == Some(false) { Some(false) } else { one.and(other) }
 }
 
-fn constraints(text: &str) -> Option<Vec<(Operator, String)>> {
+fn constraints(text: &str) -> Option<Vec<(VersionOperator, String)>> {
     let text = text.strip_prefix("vers:").and_then(|rest| rest.split_once('/')).map_or(text, |(_, range)| range);
     let spaced = text.replace(['|', ',', ';'], " ").replace('<', " <").replace('>', " >");
     let mut spaced = format!(" {} ", spaced.split_whitespace().collect::<Vec<_>>().join(" "));
@@ -129,19 +131,19 @@ fn constraints(text: &str) -> Option<Vec<(Operator, String)>> {
         let joins = if sign.starts_with('<') { "~ " } else { "" };
         spaced = spaced.replace(&format!(" {phrase} "), &format!(" {joins}{sign} "));
     }
-    let mut found = Vec::<(Operator, String)>::new();
+    let mut found = Vec::<(VersionOperator, String)>::new();
     let mut pending = None;
     for word in spaced.split_whitespace().filter(|word| !FILLERS.contains(word)) {
-        let (operator, version) = Operator::split(word);
+        let (operator, version) = VersionOperator::split(word);
         pending = operator.or(pending);
-        let last = found.last_mut().map(|(operator, _)| operator).filter(|operator| **operator == Operator::Is);
+        let last = found.last_mut().map(|(operator, _)| operator).filter(|operator| **operator == VersionOperator::Is);
         match (version, last) {
             ("", _) | ("~", None) => {}
-            ("~", Some(last)) => *last = Operator::From,
-            (word, Some(last)) if DOWNWARDS.contains(&word) => *last = Operator::UpTo,
-            (word, Some(last)) if UPWARDS.contains(&word) => *last = Operator::From,
+            ("~", Some(last)) => *last = VersionOperator::From,
+            (word, Some(last)) if DOWNWARDS.contains(&word) => *last = VersionOperator::UpTo,
+            (word, Some(last)) if UPWARDS.contains(&word) => *last = VersionOperator::From,
             (version, _) if is_version(version) && !is_span(version) => {
-                found.push((pending.take().unwrap_or(Operator::Is), version.to_owned()));
+                found.push((pending.take().unwrap_or(VersionOperator::Is), version.to_owned()));
             }
             // `2.1 SP3` is one version.
             (word, _) if word.contains(|c: char| c.is_ascii_digit()) && !is_version(word) => {
@@ -151,7 +153,10 @@ fn constraints(text: &str) -> Option<Vec<(Operator, String)>> {
         }
     }
     // `vers` ranges are sorted, but hand-written ones may not be: `<2.0, >=1.0`.
-    if let [(Operator::Below | Operator::UpTo, upper), (Operator::From | Operator::Above, lower)] = found.as_slice()
+    if let [
+        (VersionOperator::Below | VersionOperator::UpTo, upper),
+        (VersionOperator::From | VersionOperator::Above, lower),
+    ] = found.as_slice()
         && compare(lower, upper) == Some(Ordering::Less)
     {
         found.reverse();
@@ -170,7 +175,7 @@ fn is_span(word: &str) -> bool {
 }
 
 /// Splits a version into numbers and words, ignoring a leading `v` or package epoch.
-fn parts(version: &str) -> Option<Vec<Part<'_>>> {
+fn parts(version: &str) -> Option<Vec<VersionPart<'_>>> {
     let version = version.split_once(':').map_or(version, |(_, rest)| rest);
     let mut rest = Some(version).filter(|version| is_version(version))?.trim_start_matches('v');
     let mut parts = Vec::new();
@@ -180,7 +185,7 @@ fn parts(version: &str) -> Option<Vec<Part<'_>>> {
         let is_number = rest.starts_with(|c: char| c.is_ascii_digit());
         let end = rest.find(|c: char| if is_number { !c.is_ascii_digit() } else { !is_letter(c) });
         let (part, after) = rest.split_at_checked(end.unwrap_or(rest.len()))?;
-        parts.push(if is_number { Part::Number(part.parse().ok()?) } else { Part::Word(part) });
+        parts.push(if is_number { VersionPart::Number(part.parse().ok()?) } else { VersionPart::Word(part) });
         rest = after;
     }
     Some(parts)
@@ -188,7 +193,7 @@ fn parts(version: &str) -> Option<Vec<Part<'_>>> {
 
 /// Whether `other` is a purely numeric prefix of `version`.
 fn continues(version: &str, other: &str) -> bool {
-    let is_number = |part: &Part<'_>| matches!(part, Part::Number(_));
+    let is_number = |part: &VersionPart<'_>| matches!(part, VersionPart::Number(_));
     parts(version)
         .zip(parts(other))
         .is_some_and(|(long, short)| long.starts_with(&short) && short.iter().all(is_number))
@@ -203,16 +208,16 @@ fn compare(version: &str, other: &str) -> Option<Ordering> {
     let rank = |word: &str| PRE_RELEASES.iter().position(|known| *known == word);
     for at in 0..ours.len().max(theirs.len()) {
         let order = match (ours.get(at).copied(), theirs.get(at).copied()) {
-            (_, Some(Part::Word("x" | "*"))) => return Some(Ordering::Equal),
+            (_, Some(VersionPart::Word("x" | "*"))) => return Some(Ordering::Equal),
             (one, other) if one == other => Ordering::Equal,
-            (Some(Part::Number(one)), Some(Part::Number(other))) => one.cmp(&other),
-            (Some(Part::Number(one)), None) => one.cmp(&0),
+            (Some(VersionPart::Number(one)), Some(VersionPart::Number(other))) => one.cmp(&other),
+            (Some(VersionPart::Number(one)), None) => one.cmp(&0),
             // `7.2` was registered, and may stand for 7.2.4.
-            (None, Some(Part::Number(1..))) if continues(other, version) => return None,
-            (None, Some(Part::Number(other))) => 0.cmp(&other),
-            (Some(Part::Word(one)), Some(Part::Word(other))) => rank(one)?.cmp(&rank(other)?),
-            (Some(Part::Word(one)), _) => rank(one).map(|_| Ordering::Less)?,
-            (_, Some(Part::Word(other))) => rank(other).map(|_| Ordering::Greater)?,
+            (None, Some(VersionPart::Number(1..))) if continues(other, version) => return None,
+            (None, Some(VersionPart::Number(other))) => 0.cmp(&other),
+            (Some(VersionPart::Word(one)), Some(VersionPart::Word(other))) => rank(one)?.cmp(&rank(other)?),
+            (Some(VersionPart::Word(one)), _) => rank(one).map(|_| Ordering::Less)?,
+            (_, Some(VersionPart::Word(other))) => rank(other).map(|_| Ordering::Greater)?,
             (None, None) => Ordering::Equal,
         };
         if order.is_ne() {
@@ -248,7 +253,7 @@ mod tests {
         ] {
             for (versions, expected) in [(inside, Some(true)), (outside, Some(false)), (uncertain, None)] {
                 for version in versions.split_whitespace() {
-                    assert_eq!(Versions::read(range).contain(version), expected, "{version} in {range}");
+                    assert_eq!(ProductVersionSet::read(range).contain(version), expected, "{version} in {range}");
                 }
             }
         }

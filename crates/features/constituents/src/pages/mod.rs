@@ -9,16 +9,16 @@ use axum::response::Response;
 use axum::routing::get;
 use cresset_analysis::pages::SEARCH;
 use cresset_gateway::accounts::Account;
-use cresset_hub::access::{Marks, Output};
-use cresset_policy::Surface;
-use cresset_ui::{CSV, Fields, Page, PageError, PageResult, Pager, Viewer, file_response, object_id, render};
+use cresset_hub::access::{CarriedMarkings, OutputTarget};
+use cresset_policy::ExportSurface;
+use cresset_ui::{CSV, FormFields, Page, PageError, PageResult, Pager, Viewer, file_response, object_id, render};
 
-use crate::audience::{Audience, Constituent};
+use crate::audience::{ConcernedAccount, ConcernedAccounts};
 use crate::csv::{audience_csv, items_csv};
-use crate::feed::{ITEMS_MAX, Items, Selection};
-use crate::item::{ObjectHead, Readable};
-use crate::reason::{Reason, Status};
-use crate::service::Concerns;
+use crate::feed::{ConcernList, ConcernSelection, ITEMS_MAX};
+use crate::item::{ObjectHead, ReasonVisibility};
+use crate::reason::{AssetMatchReason, AssetMatchStatus};
+use crate::service::ConcernService;
 
 const ACCOUNTS_PER_PAGE: usize = 50;
 const OBJECTS_PER_PAGE: usize = 20;
@@ -34,7 +34,7 @@ struct AudiencePage {
     total: usize,
     excluded: usize,
     pager: Pager,
-    rows: Vec<(Constituent, Cell)>,
+    rows: Vec<(ConcernedAccount, ReasonsCell)>,
 }
 
 #[derive(Template)]
@@ -43,26 +43,26 @@ struct AccountPage {
     page: Page,
     id: String,
     assets: usize,
-    rows: Vec<(ObjectHead, Cell)>,
+    rows: Vec<(ObjectHead, ReasonsCell)>,
     /// The cursor of the next page.
     older: Option<String>,
 }
 
-struct Cell {
-    lines: Vec<Line>,
+struct ReasonsCell {
+    lines: Vec<ReasonLine>,
     more: usize,
     tone: &'static str,
     access: &'static str,
 }
 
-struct Line {
-    reason: Reason,
+struct ReasonLine {
+    reason: AssetMatchReason,
     tone: &'static str,
     is_host: bool,
     more_fixes: usize,
 }
 
-pub(crate) fn routes(concerns: Arc<Concerns>) -> Router {
+pub(crate) fn routes(concerns: Arc<ConcernService>) -> Router {
     Router::new()
         .route("/objects/{uuid}/constituents", get(of_object))
         .route("/objects/{uuid}/constituents.csv", get(of_object_as_csv))
@@ -72,17 +72,17 @@ pub(crate) fn routes(concerns: Arc<Concerns>) -> Router {
 }
 
 async fn of_object(
-    State(concerns): State<Arc<Concerns>>,
+    State(concerns): State<Arc<ConcernService>>,
     viewer: Viewer,
     Path(id): Path<String>,
-    query: Fields,
+    query: FormFields,
 ) -> PageResult {
-    let audience = audience(concerns, &viewer, &id, Output::INTERACTIVE).await?;
+    let audience = audience(concerns, &viewer, &id, OutputTarget::INTERACTIVE).await?;
     let total = audience.count();
     let excluded = audience.excluded();
     let pager = Pager::of(&query, total, ACCOUNTS_PER_PAGE, false);
-    let row = |mut one: Constituent| {
-        let cell = Cell::new(std::mem::take(&mut one.reasons), one.readable);
+    let row = |mut one: ConcernedAccount| {
+        let cell = ReasonsCell::new(std::mem::take(&mut one.reasons), one.readable);
         (one, cell)
     };
     let rows = audience.constituents(pager.range()).map(row).collect();
@@ -90,20 +90,27 @@ async fn of_object(
     render(&AudiencePage { page, object: audience.object, total, excluded, pager, rows })
 }
 
-async fn of_object_as_csv(State(concerns): State<Arc<Concerns>>, viewer: Viewer, Path(id): Path<String>) -> PageResult {
-    let audience = audience(concerns, &viewer, &id, Output::staff(Surface::Csv, Marks::Exercise)).await?;
+async fn of_object_as_csv(
+    State(concerns): State<Arc<ConcernService>>,
+    viewer: Viewer,
+    Path(id): Path<String>,
+) -> PageResult {
+    let audience =
+        audience(concerns, &viewer, &id, OutputTarget::staff(ExportSurface::Csv, CarriedMarkings::Exercise)).await?;
     viewer.blocking(move || Ok(download("constituents", &audience.object.uuid, audience_csv(&audience)))).await
 }
 
 async fn of_account(
-    State(concerns): State<Arc<Concerns>>,
+    State(concerns): State<Arc<ConcernService>>,
     viewer: Viewer,
     Path(id): Path<String>,
-    query: Fields,
+    query: FormFields,
 ) -> PageResult {
-    let (account, found) = newest(concerns, &viewer, &id, &query, OBJECTS_PER_PAGE, Output::INTERACTIVE).await?;
-    let rows =
-        found.items.into_iter().map(|it| (it.object, Cell::new(it.reasons, it.readable.unwrap_or(Readable::All))));
+    let (account, found) = newest(concerns, &viewer, &id, &query, OBJECTS_PER_PAGE, OutputTarget::INTERACTIVE).await?;
+    let rows = found
+        .items
+        .into_iter()
+        .map(|it| (it.object, ReasonsCell::new(it.reasons, it.readable.unwrap_or(ReasonVisibility::All))));
     render(&AccountPage {
         page: viewer.page(SEARCH, format!("What concerns {}", account.organisation.name)),
         id: account.id.to_string(),
@@ -114,19 +121,31 @@ async fn of_account(
 }
 
 async fn of_account_as_csv(
-    State(concerns): State<Arc<Concerns>>,
+    State(concerns): State<Arc<ConcernService>>,
     viewer: Viewer,
     Path(id): Path<String>,
-    query: Fields,
+    query: FormFields,
 ) -> PageResult {
-    let (account, found) =
-        newest(concerns, &viewer, &id, &query, ITEMS_MAX, Output::staff(Surface::Csv, Marks::Exercise)).await?;
+    let (account, found) = newest(
+        concerns,
+        &viewer,
+        &id,
+        &query,
+        ITEMS_MAX,
+        OutputTarget::staff(ExportSurface::Csv, CarriedMarkings::Exercise),
+    )
+    .await?;
     // The file name signals that older objects were omitted.
     let name = if found.more { "newest-concerns" } else { "concerns" };
     Ok(download(name, &account.id.to_string(), format!("\u{feff}{}", items_csv(&found.items, true))))
 }
 
-async fn audience(concerns: Arc<Concerns>, viewer: &Viewer, id: &str, output: Output) -> Result<Audience, PageError> {
+async fn audience(
+    concerns: Arc<ConcernService>,
+    viewer: &Viewer,
+    id: &str,
+    output: OutputTarget,
+) -> Result<ConcernedAccounts, PageError> {
     let id = object_id(id)?;
     let hint = "Check the address. Withdrawn objects and TLP:RED are not compared with constituents' assets.";
     viewer
@@ -137,15 +156,15 @@ async fn audience(concerns: Arc<Concerns>, viewer: &Viewer, id: &str, output: Ou
 }
 
 async fn newest(
-    concerns: Arc<Concerns>,
+    concerns: Arc<ConcernService>,
     viewer: &Viewer,
     id: &str,
-    query: &Fields,
+    query: &FormFields,
     limit: usize,
-    output: Output,
-) -> Result<(Arc<Account>, Items), PageError> {
+    output: OutputTarget,
+) -> Result<(Arc<Account>, ConcernList), PageError> {
     let account = concerns.account(id).filter(|account| account.is_constituent()).ok_or_else(PageError::not_found)?;
-    let selection = Selection { since: 0, cursor: query.optional("before"), limit };
+    let selection = ConcernSelection { since: 0, cursor: query.optional("before"), limit };
     let read = viewer.read_for(output, move |reader| {
         let found = concerns.newest(reader, &account, &selection)?;
         Ok((account, found))
@@ -157,26 +176,26 @@ fn download(name: &str, id: &str, text: String) -> Response {
     file_response(&format!("{name}-{id}.csv"), CSV, text)
 }
 
-impl Cell {
-    fn new(reasons: Vec<Reason>, readable: Readable) -> Self {
+impl ReasonsCell {
+    fn new(reasons: Vec<AssetMatchReason>, readable: ReasonVisibility) -> Self {
         let (tone, access) = match readable {
-            Readable::All => ("ok", "May read it"),
-            Readable::Part => ("warn", "May read a part"),
-            Readable::Nothing => ("bad", "May not read it"),
+            ReasonVisibility::All => ("ok", "May read it"),
+            ReasonVisibility::Part => ("warn", "May read a part"),
+            ReasonVisibility::Nothing => ("bad", "May not read it"),
         };
         let more = reasons.len().saturating_sub(REASONS_SHOWN);
-        Self { lines: reasons.into_iter().take(REASONS_SHOWN).map(Line::new).collect(), more, tone, access }
+        Self { lines: reasons.into_iter().take(REASONS_SHOWN).map(ReasonLine::new).collect(), more, tone, access }
     }
 }
 
-impl Line {
-    fn new(mut reason: Reason) -> Self {
+impl ReasonLine {
+    fn new(mut reason: AssetMatchReason) -> Self {
         let (tone, is_host) = match reason.status {
-            Status::Victim => ("bad", true),
-            Status::Listed => ("warn", true),
-            Status::Affected => ("bad", false),
-            Status::UnderInvestigation => ("warn", false),
-            Status::Uncertain => ("info", false),
+            AssetMatchStatus::Victim => ("bad", true),
+            AssetMatchStatus::Listed => ("warn", true),
+            AssetMatchStatus::Affected => ("bad", false),
+            AssetMatchStatus::UnderInvestigation => ("warn", false),
+            AssetMatchStatus::Uncertain => ("info", false),
         };
         let more_fixes = reason.fixes.len().saturating_sub(FIXES_SHOWN);
         reason.fixes.truncate(FIXES_SHOWN);

@@ -51,7 +51,7 @@ async fn a_rule_against_csv_files_holds_for_these_too() {
     hub.publish(CSAF_MEDIA_TYPE, include_str!("../../../../../testnet/samples/advisory.json")).await;
     let rule = r#"@id("no-csv") @words("nothing goes into a spreadsheet")
         forbid (principal, action == Action::"export", resource) when { context.surface == "csv" };"#;
-    let proposal = national::Proposal { name: "law".into(), version: None, policies: rule.into() };
+    let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: rule.into() };
     let at = hub.context.hub.now();
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at };
     tokio::task::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();

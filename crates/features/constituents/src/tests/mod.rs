@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use cresset_gateway::accounts::{Account, AccountKind};
-use cresset_gateway::fixture::{Right, TestGateway};
+use cresset_gateway::fixture::{TestGateway, TestPermission};
 use cresset_interop::csaf::CSAF_MEDIA_TYPE;
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
@@ -12,11 +12,11 @@ use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use crate::{Concerns, ConstituentsGateway, Readable};
+use crate::{ConcernService, ConstituentsGateway, ReasonVisibility};
 
 const ADVISORY: &str = include_str!("../../../../../testnet/samples/advisory.json");
 
-async fn start() -> (TestGateway, Arc<Concerns>) {
+async fn start() -> (TestGateway, Arc<ConcernService>) {
     let mut hub = TestGateway::start().await;
     let gateway = Arc::new(ConstituentsGateway::new(&hub.context));
     hub.mount(gateway.clone());
@@ -24,13 +24,13 @@ async fn start() -> (TestGateway, Arc<Concerns>) {
 }
 
 /// Creates a constituent account with assets, and returns its API key.
-fn constituent(hub: &TestGateway, name: &str, rights: &[Right], assets: &[&str]) -> String {
+fn constituent(hub: &TestGateway, name: &str, rights: &[TestPermission], assets: &[&str]) -> String {
     let key = hub.account_of(name, AccountKind::Constituent, rights);
     hub.set_assets(name, assets);
     key
 }
 
-fn account(concerns: &Concerns, name: &str) -> Arc<Account> {
+fn account(concerns: &ConcernService, name: &str) -> Arc<Account> {
     concerns.accounts().all().find(|account| account.organisation.name == name).unwrap().clone()
 }
 
@@ -65,7 +65,7 @@ async fn reasons(hub: &TestGateway, key: &str) -> Vec<String> {
     all.map(|reason| format!("{} {}", reason["status"].as_str().unwrap(), reason["value"].as_str().unwrap())).collect()
 }
 
-fn audience(concerns: &Concerns, id: &str) -> Vec<(String, Readable)> {
+fn audience(concerns: &ConcernService, id: &str) -> Vec<(String, ReasonVisibility)> {
     let audience = concerns.audience(&concerns.operator(), &ObjectUuid::parse_hyphenated(id).unwrap());
     audience.unwrap().unwrap().constituents(0..100).map(|one| (one.organisation, one.readable)).collect()
 }
@@ -94,7 +94,7 @@ async fn a_new_constituent_gets_its_past_from_every_format() {
     hub.publish(CSAF_MEDIA_TYPE, ADVISORY).await;
 
     let assets = ["198.51.100.0/24", "grid.example", "Example Controls Pump Controller 4.1"];
-    let grid = constituent(&hub, "Grid", &[Right::NeedToKnow], &assets);
+    let grid = constituent(&hub, "Grid", &[TestPermission::NeedToKnow], &assets);
     let expected = [
         "victim 198.51.100.7",
         "listed 198.51.100.9",
@@ -111,10 +111,11 @@ async fn a_new_constituent_gets_its_past_from_every_format() {
     assert_eq!(hub.get("", "/feeds/mine/page").await.status, StatusCode::UNAUTHORIZED);
 
     let rail = constituent(&hub, "Rail", &[], &["203.0.113.0/24", "Pump Controller 4.2"]);
-    let provider = constituent(&hub, "Provider", &[Right::NeedToKnow], &["AS64500"]);
+    let provider = constituent(&hub, "Provider", &[TestPermission::NeedToKnow], &["AS64500"]);
     assert_eq!(reasons(&hub, &rail).await, [""; 0]);
     assert_eq!(reasons(&hub, &provider).await, ["victim 198.51.100.7", "victim 203.0.113.7"]);
-    let all = [("Grid", Readable::All), ("Provider", Readable::All), ("Rail", Readable::Nothing)];
+    let all =
+        [("Grid", ReasonVisibility::All), ("Provider", ReasonVisibility::All), ("Rail", ReasonVisibility::Nothing)];
     assert_eq!(audience(&concerns, &uuid(1)), all.map(|(name, readable)| (name.to_owned(), readable)));
     hub.set_assets("Grid", &["grid.example"]);
     assert_eq!(audience(&concerns, &uuid(1)).len(), 2);
@@ -132,7 +133,9 @@ async fn an_advisory_says_whether_its_vulnerability_is_exploited() {
         "catalogVersion": "2026.09.01", "dateReleased": "2026-09-01T12:00:00.000Z", "count": 1,
         "vulnerabilities": [{ "cveID": "CVE-2026-990042", "dateAdded": "2026-09-01" }],
     });
-    cresset_analysis::exploited::Exploited::new(&hub.context).import(list.to_string().as_bytes(), false).unwrap();
+    cresset_analysis::exploited::ExploitedListStore::new(&hub.context)
+        .import(list.to_string().as_bytes(), false)
+        .unwrap();
     assert_eq!(listed().await[0]["exploited"], true);
     assert!(hub.get(&water, "/feeds/mine/page").await.text().contains("CVE-2026-990042 (exploited)"));
 }
@@ -159,7 +162,7 @@ async fn hidden_objects_and_units_change_no_byte() {
     batch(&hub, 5, json!([{ "classification.type": "infected-system", "source.ip": "198.51.100.7" }])).await;
     hub.publish(CSAF_MEDIA_TYPE, ADVISORY.replace("\"GREEN\"", "\"RED\"")).await;
     assert_eq!(answers().await, before);
-    assert_eq!(audience(&concerns, &uuid(2)), [("Grid".to_owned(), Readable::Nothing)]);
+    assert_eq!(audience(&concerns, &uuid(2)), [("Grid".to_owned(), ReasonVisibility::Nothing)]);
     assert_eq!(audience(&concerns, &uuid(4)), []);
     let red = ObjectUuid::parse_hyphenated(&uuid(3)).unwrap();
     assert!(concerns.audience(&concerns.operator(), &red).unwrap().is_none());
@@ -190,7 +193,7 @@ async fn a_cursor_gets_each_object_once_and_whatever_comes_later() {
         assert_eq!(hub.get(&grid, &format!("/feeds/mine?{query}")).await.status, StatusCode::BAD_REQUEST, "{query}");
     }
     let account = account(&concerns, "Grid");
-    let mut selection = crate::Selection { limit: 4, ..Default::default() };
+    let mut selection = crate::ConcernSelection { limit: 4, ..Default::default() };
     let first = concerns.newest(&concerns.operator(), &account, &selection).unwrap();
     selection.cursor = Some(first.cursor);
     let second = concerns.newest(&concerns.operator(), &account, &selection).unwrap();
@@ -207,11 +210,14 @@ mod slow {
         let infected = |number| json!({ "classification.type": "infected-system", "source.ip": address(number) });
         batch(&hub, 1, (0..20).map(infected).collect()).await;
         for number in 0..20 {
-            constituent(&hub, &format!("Org {number:02}"), &[Right::NeedToKnow], &[&address(number)]);
+            constituent(&hub, &format!("Org {number:02}"), &[TestPermission::NeedToKnow], &[&address(number)]);
         }
         let catalog = &hub.hub.services.catalog;
         let before = cresset_hub::startup::fixture::settled_counters(catalog).await.objects_opened;
-        assert_eq!(audience(&concerns, &uuid(1)).iter().filter(|(_, readable)| *readable == Readable::All).count(), 20);
+        assert_eq!(
+            audience(&concerns, &uuid(1)).iter().filter(|(_, readable)| *readable == ReasonVisibility::All).count(),
+            20
+        );
         assert!(catalog.counters().objects_opened - before <= 2);
         for number in 0..20 {
             let account = account(&concerns, &format!("Org {number:02}"));

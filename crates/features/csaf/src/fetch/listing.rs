@@ -10,9 +10,9 @@ use serde_json::value::RawValue;
 use url::Url;
 
 use super::error::FetchError::{self, Invalid};
-use super::locations::{Distribution, Link, List, Listed, resolve};
-use super::report::Report;
-use super::source::Source;
+use super::locations::{AdvisoryList, Distribution, ListedAdvisory, RolieLink, resolve};
+use super::report::CsafFetchReport;
+use super::source::RemoteProvider;
 
 /// Maximum size of a feed or `changes.csv`, and maximum numbers of files and lists per provider.
 const LIST_BYTES_MAX: usize = 64 << 20;
@@ -21,45 +21,46 @@ const LISTS_MAX: usize = 64;
 
 #[derive(Deserialize)]
 struct FeedFile {
-    feed: Feed,
+    feed: RolieFeed,
 }
 
 #[derive(Deserialize)]
-struct Feed {
+struct RolieFeed {
     /// Kept unparsed, so that one invalid entry does not fail the whole feed.
     entry: Option<Vec<Box<RawValue>>>,
 }
 
 #[derive(Deserialize)]
-struct Entry {
+struct RolieEntry {
     updated: String,
-    link: Option<Vec<Link>>,
-    content: Content,
+    link: Option<Vec<RolieLink>>,
+    content: RolieContent,
 }
 
 #[derive(Deserialize)]
-struct Content {
+struct RolieContent {
     src: String,
 }
 
 /// Lists the files changed on or after `since`, latest first. Reports unreadable lists, and fails if no list is readable.
 pub(super) async fn read(
-    source: &Source<'_>,
+    source: &RemoteProvider<'_>,
     since: Option<Date>,
-    report: &mut Report,
-) -> Result<Vec<Listed>, FetchError> {
+    report: &mut CsafFetchReport,
+) -> Result<Vec<ListedAdvisory>, FetchError> {
     let distributions = source.distributions.iter();
-    let mut lists: Vec<List> = distributions.clone().flat_map(|it| &it.rolie).flat_map(|it| it.feeds.clone()).collect();
+    let mut lists: Vec<AdvisoryList> =
+        distributions.clone().flat_map(|it| &it.rolie).flat_map(|it| it.feeds.clone()).collect();
     let has_feeds = !lists.is_empty();
     if !has_feeds {
-        let of_2_0 = |it: &Distribution| it.directory_url.clone().map(|url| List { tlp_label: None, url });
+        let of_2_0 = |it: &Distribution| it.directory_url.clone().map(|url| AdvisoryList { tlp_label: None, url });
         lists.extend(distributions.filter_map(|it| it.directory.clone().or_else(|| of_2_0(it))));
     }
     if lists.is_empty() || lists.len() > LISTS_MAX {
         return Err(Invalid(format!("its metadata must list 1 to {LISTS_MAX} feeds or directories")));
     }
     let since = since.and_then(|day| day.to_zoned(TimeZone::UTC).ok()).map(|start| start.timestamp());
-    let mut files = BTreeMap::<Url, Listed>::new();
+    let mut files = BTreeMap::<Url, ListedAdvisory>::new();
     let mut is_any_open = false;
     let mut fault = None;
     let mut strictest_unread = Tlp::Clear;
@@ -95,7 +96,7 @@ pub(super) async fn read(
         is_any_open = true;
         for file in listed.into_iter().filter(|file| file.time().is_none_or(|time| Some(time) >= since)) {
             // A file in several lists gets the strictest of their labels. An unlabelled list counts as AMBER+STRICT.
-            let strictness = |file: &Listed| file.label.unwrap_or(Tlp::AmberStrict);
+            let strictness = |file: &ListedAdvisory| file.label.unwrap_or(Tlp::AmberStrict);
             if files.get(&file.url).is_none_or(|known| strictness(known) < strictness(&file)) {
                 files.insert(file.url.clone(), file);
             }
@@ -109,7 +110,7 @@ pub(super) async fn read(
     if let Some(error) = fault.filter(|_| !is_any_open) {
         return Err(error);
     }
-    let mut files: Vec<Listed> = files.into_values().collect();
+    let mut files: Vec<ListedAdvisory> = files.into_values().collect();
     for file in &mut files {
         file.is_label_in_doubt = file.label.is_some_and(|label| label < strictest_unread);
     }
@@ -117,7 +118,7 @@ pub(super) async fn read(
     Ok(files)
 }
 
-impl List {
+impl AdvisoryList {
     fn label(&self) -> Option<Tlp> {
         self.tlp_label.as_deref().and_then(tlp)
     }
@@ -129,18 +130,26 @@ pub(super) fn tlp(label: &str) -> Option<Tlp> {
     Tlp::ALL.into_iter().find(|tlp| tlp.label() == label)
 }
 
-async fn feed(source: &Source<'_>, list: &List, report: &mut Report) -> Result<Vec<Listed>, FetchError> {
+async fn feed(
+    source: &RemoteProvider<'_>,
+    list: &AdvisoryList,
+    report: &mut CsafFetchReport,
+) -> Result<Vec<ListedAdvisory>, FetchError> {
     let url = resolve(&source.url, &list.url)?;
     let entries = source.json::<FeedFile>(&url, LIST_BYTES_MAX).await?.feed.entry.unwrap_or_default();
     let listed = entries.iter().zip(1_usize..).map(|(entry, number)| {
-        let entry = serde_json::from_str::<Entry>(entry.get());
+        let entry = serde_json::from_str::<RolieEntry>(entry.get());
         let entry = entry.map_err(|_| Invalid(format!("entry {number} of {url} is not a valid ROLIE entry")))?;
-        Listed::new(&url, &entry.content.src, &entry.updated, &entry.link.unwrap_or_default(), list.label())
+        ListedAdvisory::new(&url, &entry.content.src, &entry.updated, &entry.link.unwrap_or_default(), list.label())
     });
     Ok(valid(listed, report))
 }
 
-async fn directory(source: &Source<'_>, list: &List, report: &mut Report) -> Result<Vec<Listed>, FetchError> {
+async fn directory(
+    source: &RemoteProvider<'_>,
+    list: &AdvisoryList,
+    report: &mut CsafFetchReport,
+) -> Result<Vec<ListedAdvisory>, FetchError> {
     let url = resolve(&source.url, &format!("{}/changes.csv", list.url.trim_end_matches('/')))?;
     let changes = source.get(&url, LIST_BYTES_MAX).await?;
     let changes = String::from_utf8_lossy(&changes);
@@ -153,12 +162,15 @@ async fn directory(source: &Source<'_>, list: &List, report: &mut Report) -> Res
         let fields =
             line.rsplit_once(',').ok_or_else(|| Invalid(format!("line {number} of {url} is not FILE,TIME")))?;
         let [file, updated] = [fields.0, fields.1].map(|field| field.trim().trim_matches('"'));
-        Listed::new(&url, file, updated, &[], list.label())
+        ListedAdvisory::new(&url, file, updated, &[], list.label())
     });
     Ok(valid(listed, report))
 }
 
-fn valid(entries: impl Iterator<Item = Result<Listed, FetchError>>, report: &mut Report) -> Vec<Listed> {
+fn valid(
+    entries: impl Iterator<Item = Result<ListedAdvisory, FetchError>>,
+    report: &mut CsafFetchReport,
+) -> Vec<ListedAdvisory> {
     let entries = entries.take(FILES_MAX + 1);
     entries.filter_map(|entry| entry.inspect_err(|error| report.skip_list(&error.to_string())).ok()).collect()
 }

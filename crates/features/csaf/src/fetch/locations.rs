@@ -13,28 +13,28 @@ pub(super) struct Distribution {
     /// CSAF 2.0.
     pub(super) directory_url: Option<String>,
     /// CSAF 2.1.
-    pub(super) directory: Option<List>,
+    pub(super) directory: Option<AdvisoryList>,
     pub(super) rolie: Option<Rolie>,
 }
 
 #[derive(Deserialize)]
 pub(super) struct Rolie {
-    pub(super) feeds: Vec<List>,
+    pub(super) feeds: Vec<AdvisoryList>,
 }
 
 #[derive(Clone, Deserialize)]
-pub(super) struct List {
+pub(super) struct AdvisoryList {
     pub(super) tlp_label: Option<String>,
     pub(super) url: String,
 }
 
 #[derive(Deserialize)]
-pub(super) struct Link {
+pub(super) struct RolieLink {
     rel: String,
     href: String,
 }
 
-pub(super) struct Listed {
+pub(super) struct ListedAdvisory {
     pub(super) url: Url,
     /// The time of the last change, in the provider's own format.
     pub(super) updated: String,
@@ -47,12 +47,12 @@ pub(super) struct Listed {
     pub(super) signature: Url,
 }
 
-impl Listed {
+impl ListedAdvisory {
     pub(super) fn new(
         base: &Url,
         file: &str,
         updated: &str,
-        links: &[Link],
+        links: &[RolieLink],
         label: Option<Tlp>,
     ) -> Result<Self, FetchError> {
         let url = resolve(base, file)?;

@@ -14,9 +14,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use cresset_gateway::connector::{Connector, Failure, Handle, Progress, Schedule, Trigger};
-use cresset_gateway::storage::KeyValues;
-use cresset_gateway::{Direction, GatewayContext, HubInfo};
+use cresset_gateway::connector::{
+    Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
+};
+use cresset_gateway::storage::KeyValueStore;
+use cresset_gateway::{ConnectorDirection, GatewayContext, HubInfo};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::publish::Publisher;
 use cresset_provenance::StoreError;
@@ -25,10 +27,10 @@ use futures::StreamExt;
 
 use crate::config::SourceConfig;
 use error::FetchError;
-use locations::Listed;
-use publish::Batch;
-pub(crate) use report::Report;
-use source::{METADATA_BYTES_MAX, Source};
+use locations::ListedAdvisory;
+use publish::AdvisoryBatch;
+pub(crate) use report::CsafFetchReport;
+use source::{METADATA_BYTES_MAX, RemoteProvider};
 
 const DOWNLOADS_MAX: usize = 2;
 /// To check whether the provider is down, its metadata is fetched after the first unavailable file, then once per this many.
@@ -37,40 +39,47 @@ const OUTAGES_PER_CHECK: usize = 8;
 const NOT_READY_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
-pub(crate) struct Fetcher {
+pub(crate) struct CsafFetcher {
     config: SourceConfig,
     hub: HubInfo,
     publisher: Arc<Publisher>,
-    state: KeyValues,
+    state: KeyValueStore,
     /// The backlog counts the files that failed in the last complete run.
-    pub(crate) handle: Handle,
+    pub(crate) handle: ConnectorHandle,
 }
 
-impl Connector for Fetcher {
-    async fn step(&mut self, _: Trigger) -> Result<Progress, Failure> {
+impl Connector for CsafFetcher {
+    async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         if self.publisher.check_ready().is_err() {
-            return Ok(Progress::Postponed(NOT_READY_PAUSE));
+            return Ok(StepProgress::Postponed(NOT_READY_PAUSE));
         }
-        let report = self.fetch().await.map_err(|error| Failure::new(&error).with_retry_after(error.retry_after()))?;
-        let Report { published, skipped, failed, .. } = report;
+        let report =
+            self.fetch().await.map_err(|error| ConnectorFailure::new(&error).with_retry_after(error.retry_after()))?;
+        let CsafFetchReport { published, skipped, failed, .. } = report;
         tracing::info!(provider = self.config.name, published, skipped, failed, "fetched advisories");
         self.handle.set_backlog(failed as u64);
         self.handle.set_problem(report.problem());
-        Ok(Progress::Idle)
+        Ok(StepProgress::Idle)
     }
 }
 
-impl Fetcher {
+impl CsafFetcher {
     pub(crate) fn new(context: &GatewayContext, config: SourceConfig) -> Self {
         let state = context.storage.key_values(Dataset::CsafSources).below(&format!("{}/", config.name));
-        let handle = Handle::new(&context.hub, "csaf", &config.name, Direction::Pull, Schedule::every(config.every));
+        let handle = ConnectorHandle::new(
+            &context.hub,
+            "csaf",
+            &config.name,
+            ConnectorDirection::Pull,
+            ConnectorSchedule::every(config.every),
+        );
         Self { config, hub: context.hub.clone(), publisher: context.publisher.clone(), state, handle }
     }
 
     /// Runs one fetch. Fails only if the provider is down or throttles requests; advisories fetched until then are kept.
-    pub(crate) async fn fetch(&self) -> Result<Report, FetchError> {
-        let source = Source::open(&self.config).await?;
-        let mut report = Report::new(&self.config.name);
+    pub(crate) async fn fetch(&self) -> Result<CsafFetchReport, FetchError> {
+        let source = RemoteProvider::open(&self.config).await?;
+        let mut report = CsafFetchReport::new(&self.config.name);
         let mut new = Vec::new();
         for file in listing::read(&source, self.config.since, &mut report).await? {
             let (row, mark) = record_of(&file);
@@ -80,7 +89,7 @@ impl Fetcher {
         let now = self.hub.now().0;
         let downloads = new.into_iter().map(|file| async move { (source.verified(&file, now).await, file) });
         let mut downloads = futures::stream::iter(downloads).buffered(DOWNLOADS_MAX);
-        let mut batch = Batch::default();
+        let mut batch = AdvisoryBatch::default();
         let mut outcome = Ok(());
         let mut outages = 0;
         while let Some((document, file)) = downloads.next().await {
@@ -102,14 +111,14 @@ impl Fetcher {
     }
 
     /// Marks a file as processed, so that it is skipped until the provider changes it.
-    fn finish(&self, file: &Listed) -> Result<(), StoreError> {
+    fn finish(&self, file: &ListedAdvisory) -> Result<(), StoreError> {
         let (row, mark) = record_of(file);
         self.state.set(&row, &mark)
     }
 }
 
 /// The key and value that mark a file as processed. Includes our version, since another release may accept a rejected file.
-fn record_of(file: &Listed) -> (String, Vec<u8>) {
+fn record_of(file: &ListedAdvisory) -> (String, Vec<u8>) {
     let mark =
         format!("{} {} {}", file.updated, file.label.map_or("", |label| label.label()), env!("CARGO_PKG_VERSION"));
     let row = format!("file/{}", HEXLOWER.encode(digest(&SHA256, file.url.as_str().as_bytes()).as_ref()));

@@ -5,22 +5,22 @@ use std::collections::BTreeMap;
 use aws_lc_rs::digest::{SHA256, digest};
 use cresset_hub::catalog::ownership::source_organisation;
 use cresset_hub::error::{ErrorKind, ServiceError};
-use cresset_hub::order::PublishOrder;
-use cresset_hub::publish::Claim;
-use cresset_hub::publish::intake::Options;
-use cresset_hub::publish::response::PublishAnswer;
-use cresset_hub::publish::submit::{Request, Terms};
+use cresset_hub::order::PublishParameters;
+use cresset_hub::publish::OwnershipClaim;
+use cresset_hub::publish::intake::IntakeOptions;
+use cresset_hub::publish::response::PublishResponse;
+use cresset_hub::publish::submit::{PublishMode, ReleaseRequest};
 use cresset_interop::csaf::{Advisory, CSAF_MEDIA_TYPE};
 use cresset_interop::json;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
-use super::Fetcher;
+use super::CsafFetcher;
 use super::error::FetchError;
 use super::listing::tlp;
-use super::locations::Listed;
-use super::report::Report;
+use super::locations::ListedAdvisory;
+use super::report::CsafFetchReport;
 
 /// A batch is published when it reaches this many advisories or bytes.
 const BATCH_FILES_MAX: usize = 64;
@@ -28,20 +28,20 @@ const BATCH_BYTES_MAX: usize = 4 << 20;
 
 /// Advisories from lists with one label.
 #[derive(Default)]
-pub(super) struct Batch {
-    files: BTreeMap<ObjectUuid, (Listed, Vec<u8>, Revision)>,
+pub(super) struct AdvisoryBatch {
+    files: BTreeMap<ObjectUuid, (ListedAdvisory, Vec<u8>, RevisionRecord)>,
     label: Option<Tlp>,
     bytes: usize,
 }
 
 /// The stored fingerprint of a published revision, used to detect changes to its file.
-struct Revision {
+struct RevisionRecord {
     row: String,
     /// The rank of its TLP, and then its SHA-256.
     value: Vec<u8>,
 }
 
-impl Revision {
+impl RevisionRecord {
     fn new(advisory: &Advisory, document: &[u8], label: Option<Tlp>) -> Self {
         // An unlabelled advisory stays at this hub, so it ranks strictest.
         let mut value = vec![label.map_or(u8::MAX, |label| label as u8)];
@@ -51,7 +51,7 @@ impl Revision {
 }
 
 /// How a fetched advisory relates to the versions that the hub has.
-enum Novelty {
+enum RevisionStatus {
     /// A new advisory or revision, which is now claimed for this provider.
     New,
     /// The revision last fetched from this provider.
@@ -60,14 +60,14 @@ enum Novelty {
     Other,
 }
 
-impl Fetcher {
+impl CsafFetcher {
     /// Adds an advisory to the batch if it is new and this provider may change it.
     pub(super) async fn accept(
         &self,
-        file: Listed,
+        file: ListedAdvisory,
         document: Vec<u8>,
-        batch: &mut Batch,
-        report: &mut Report,
+        batch: &mut AdvisoryBatch,
+        report: &mut CsafFetchReport,
     ) -> Result<(), FetchError> {
         // Require exactly one document, because a second would bypass the ownership check.
         let (advisory, label) = match tokio::task::block_in_place(|| read_head(&document)) {
@@ -78,19 +78,19 @@ impl Fetcher {
             report.fail(&file.url, "it states no TLP, and waits until the stricter feeds can be read");
             return Ok(());
         }
-        let revision = Revision::new(&advisory, &document, label.or(file.label));
+        let revision = RevisionRecord::new(&advisory, &document, label.or(file.label));
         let uuid = advisory.uuid();
         let is_full = batch.files.len() >= BATCH_FILES_MAX || batch.bytes >= BATCH_BYTES_MAX;
         if is_full || batch.label != file.label || batch.files.contains_key(&uuid) {
             self.publish(std::mem::take(batch), report).await?;
         }
         match self.claim(&advisory).map_err(|error| FetchError::Paused(error.message))? {
-            Novelty::New => {
+            RevisionStatus::New => {
                 (batch.label, batch.bytes) = (file.label, batch.bytes + document.len());
                 batch.files.insert(uuid, (file, document, revision));
             }
-            Novelty::Current => self.compare(&file, uuid, &revision, report)?,
-            Novelty::Other => self.skip(&file, report)?,
+            RevisionStatus::Current => self.compare(&file, uuid, &revision, report)?,
+            RevisionStatus::Other => self.skip(&file, report)?,
         }
         Ok(())
     }
@@ -98,10 +98,10 @@ impl Fetcher {
     /// Detects a file that changed without a new revision. It cannot be published: a version must be identical at every hub.
     fn compare(
         &self,
-        file: &Listed,
+        file: &ListedAdvisory,
         uuid: ObjectUuid,
-        revision: &Revision,
-        report: &mut Report,
+        revision: &RevisionRecord,
+        report: &mut CsafFetchReport,
     ) -> Result<(), StoreError> {
         let Some(published) = self.state.get(&revision.row)? else {
             // Earlier releases recorded no digest.
@@ -122,28 +122,29 @@ impl Fetcher {
     }
 
     /// Claims a revision for this provider, unless it is known or has another owner. The document's publisher field is untrusted.
-    fn claim(&self, advisory: &Advisory) -> Result<Novelty, ServiceError> {
+    fn claim(&self, advisory: &Advisory) -> Result<RevisionStatus, ServiceError> {
         let object = advisory.uuid();
         let organisation = source_organisation(&format!("csaf/{}", self.config.name));
         // Release 0.2.0 recorded ownership in the fetcher's state.
         if self.state.get(&format!("object/{}", object.hyphenated()))?.is_some() {
             self.publisher.adopt(&object, &organisation)?;
         }
-        let claim = Claim { organisation, object, media_type: CSAF_MEDIA_TYPE, version: Some(advisory.version) };
+        let claim =
+            OwnershipClaim { organisation, object, media_type: CSAF_MEDIA_TYPE, version: Some(advisory.version) };
         // Never republish an advisory that the operator has withdrawn.
         let newest = self.publisher.known_versions(&object)?.pop();
         let is_known = newest.as_ref().is_some_and(|known| known.version() == advisory.version);
         let is_superseded = newest.is_some_and(|known| !known.is_live_local() || known.version() > advisory.version);
         if is_superseded || self.publisher.is_of_others(&claim)? {
-            return Ok(Novelty::Other);
+            return Ok(RevisionStatus::Other);
         }
         if is_known {
-            return Ok(Novelty::Current);
+            return Ok(RevisionStatus::Current);
         }
-        self.publisher.claim(&claim).map(|()| Novelty::New)
+        self.publisher.claim(&claim).map(|()| RevisionStatus::New)
     }
 
-    pub(super) async fn publish(&self, batch: Batch, report: &mut Report) -> Result<(), FetchError> {
+    pub(super) async fn publish(&self, batch: AdvisoryBatch, report: &mut CsafFetchReport) -> Result<(), FetchError> {
         let mut parts = vec![batch.files.iter().collect::<Vec<_>>()];
         while let Some(mut part) = parts.pop().filter(|part| !part.is_empty()) {
             let documents: Vec<&[u8]> = part.iter().map(|(_, (_, document, _))| document.as_slice()).collect();
@@ -176,21 +177,23 @@ impl Fetcher {
     }
 
     /// Publishes documents; units that no peer may receive are stored locally. Without a Unix user, approvals are not possible.
-    async fn release(&self, documents: Vec<u8>, label: Option<Tlp>) -> Result<PublishAnswer, ServiceError> {
-        let order = PublishOrder { media_type: Some(CSAF_MEDIA_TYPE.to_owned()), ..PublishOrder::default() };
+    async fn release(&self, documents: Vec<u8>, label: Option<Tlp>) -> Result<PublishResponse, ServiceError> {
+        let order = PublishParameters { media_type: Some(CSAF_MEDIA_TYPE.to_owned()), ..PublishParameters::default() };
         let (native, order) =
-            self.publisher.take_in(documents, Options { label, ..Options::default() }, None, order).await?;
+            self.publisher.take_in(documents, IntakeOptions { label, ..IntakeOptions::default() }, None, order).await?;
         let native = native.into();
-        let terms = Terms::Order(order);
-        self.publisher.release(Request { native, terms, publisher: None, hold_s: None, keep_at_home: true }).await
+        let terms = PublishMode::Order(order);
+        self.publisher
+            .release(ReleaseRequest { native, terms, publisher: None, hold_s: None, keep_at_home: true })
+            .await
     }
 
-    fn refuse(&self, file: &Listed, reason: &str, report: &mut Report) -> Result<(), StoreError> {
+    fn refuse(&self, file: &ListedAdvisory, reason: &str, report: &mut CsafFetchReport) -> Result<(), StoreError> {
         report.refuse(&file.url, reason);
         self.finish(file)
     }
 
-    fn skip(&self, file: &Listed, report: &mut Report) -> Result<(), StoreError> {
+    fn skip(&self, file: &ListedAdvisory, report: &mut CsafFetchReport) -> Result<(), StoreError> {
         report.skipped += 1;
         self.finish(file)
     }

@@ -11,7 +11,7 @@ const FAULT_CHARS_MAX: usize = 400;
 
 /// File counts of a fetch run.
 #[derive(Debug, Default)]
-pub(crate) struct Report {
+pub(crate) struct CsafFetchReport {
     provider: String,
     pub(crate) published: usize,
     /// Already processed, or published by another owner.
@@ -23,7 +23,7 @@ pub(crate) struct Report {
     named: Vec<String>,
 }
 
-impl Report {
+impl CsafFetchReport {
     pub(super) fn new(provider: &str) -> Self {
         Self { provider: provider.to_owned(), ..Self::default() }
     }

@@ -6,7 +6,7 @@ use aws_lc_rs::digest::{SHA256, SHA512, digest};
 use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderValue, Method};
 use cresset_gateway::connector::retry_after;
-use cresset_gateway::outbound::{Egress, OutboundError, Remote};
+use cresset_gateway::outbound::{EgressSettings, OutboundClient, OutboundError};
 use cresset_interop::csaf::DOCUMENT_BYTES_MAX;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use parking_lot::Mutex;
@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use url::{Origin, Url};
 
 use super::error::FetchError::{self, Invalid};
-use super::locations::{Distribution, Listed, resolve};
+use super::locations::{Distribution, ListedAdvisory, resolve};
 use crate::config::SourceConfig;
 use crate::openpgp::{self, Certificate};
 
@@ -30,7 +30,7 @@ const REDIRECTS_MAX: usize = 5;
 const MISSES_MAX: usize = 8;
 
 #[derive(Deserialize)]
-struct Metadata {
+struct ProviderMetadata {
     #[serde(default)]
     distributions: Vec<Distribution>,
     #[serde(default)]
@@ -44,17 +44,17 @@ struct ListedKey {
 }
 
 /// A provider during one run.
-pub(super) struct Source<'a> {
+pub(super) struct RemoteProvider<'a> {
     config: &'a SourceConfig,
     authorization: Option<HeaderValue>,
-    servers: Mutex<HashMap<(Origin, bool), Remote>>,
+    servers: Mutex<HashMap<(Origin, bool), OutboundClient>>,
     misses: Mutex<HashMap<Origin, usize>>,
     certificates: Vec<Certificate>,
     pub(super) url: Url,
     pub(super) distributions: Vec<Distribution>,
 }
 
-impl<'a> Source<'a> {
+impl<'a> RemoteProvider<'a> {
     pub(super) async fn open(config: &'a SourceConfig) -> Result<Self, FetchError> {
         let is_server = config.url.path() == "/";
         let url = resolve(&config.url, if is_server { ".well-known/csaf/provider-metadata.json" } else { "" })?;
@@ -70,7 +70,7 @@ impl<'a> Source<'a> {
         let misses = Mutex::default();
         let mut source =
             Self { config, authorization, servers, misses, certificates: Vec::new(), url, distributions: Vec::new() };
-        let metadata: Metadata = source.json(&source.url, METADATA_BYTES_MAX).await?;
+        let metadata: ProviderMetadata = source.json(&source.url, METADATA_BYTES_MAX).await?;
         source.distributions = metadata.distributions;
         let mut cause = "its metadata lists none".to_owned();
         for key in metadata.public_openpgp_keys.iter().take(KEYS_MAX) {
@@ -105,7 +105,7 @@ impl<'a> Source<'a> {
     }
 
     /// Downloads an advisory and verifies its hash and signature.
-    pub(super) async fn verified(&self, file: &Listed, now: u64) -> Result<Vec<u8>, FetchError> {
+    pub(super) async fn verified(&self, file: &ListedAdvisory, now: u64) -> Result<Vec<u8>, FetchError> {
         let document = self.get(&file.url, DOCUMENT_BYTES_MAX).await?;
         let missing = |what: &str| match self.config.allow_unsigned {
             true => Ok(()),
@@ -186,7 +186,7 @@ impl<'a> Source<'a> {
 
     /// Returns a client for `origin`. Third-party servers must be public, unless the configured server redirected to them
     /// (`is_from_home`), in which case the operator's `networks` and `ca` also apply.
-    fn server(&self, origin: Origin, is_from_home: bool) -> Result<Remote, FetchError> {
+    fn server(&self, origin: Origin, is_from_home: bool) -> Result<OutboundClient, FetchError> {
         let mut servers = self.servers.lock();
         if let Some(server) = servers.get(&(origin.clone(), is_from_home)) {
             return Ok(server.clone());
@@ -198,11 +198,11 @@ impl<'a> Source<'a> {
         let egress = if origin == self.url.origin() {
             configured
         } else if is_from_home {
-            Egress { certificate: None, key: None, adds_system_authorities: true, ..configured }
+            EgressSettings { certificate: None, key: None, adds_system_authorities: true, ..configured }
         } else {
-            Egress { proxy: configured.proxy, ..Egress::default() }
+            EgressSettings { proxy: configured.proxy, ..EgressSettings::default() }
         };
-        let server = Remote::new(&origin.ascii_serialization(), &egress)?;
+        let server = OutboundClient::new(&origin.ascii_serialization(), &egress)?;
         Ok(servers.entry((origin, is_from_home)).or_insert(server).clone())
     }
 }

@@ -17,9 +17,9 @@ pub(super) const MAY_SIGN: u8 = 2;
 pub(super) const EDDSA: u8 = 22;
 pub(super) const ED25519_OID: &[u8] = b"\x2b\x06\x01\x04\x01\xda\x47\x0f\x01";
 
-pub(super) struct Fields<'a>(pub(super) &'a [u8]);
+pub(super) struct PacketReader<'a>(pub(super) &'a [u8]);
 
-impl<'a> Fields<'a> {
+impl<'a> PacketReader<'a> {
     pub(super) fn take(&mut self, length: usize) -> Result<&'a [u8], PgpError> {
         self.0.split_off(..length).ok_or(Malformed)
     }
@@ -58,7 +58,7 @@ impl<'a> Fields<'a> {
 
 /// The types and bodies of the packets in binary data.
 pub(super) fn packets(bytes: &[u8]) -> Result<Vec<(u8, &[u8])>, PgpError> {
-    let mut fields = Fields(bytes);
+    let mut fields = PacketReader(bytes);
     let mut packets = Vec::new();
     while let Ok(header) = fields.byte() {
         packets.push(match (header >> 6, header & 3) {

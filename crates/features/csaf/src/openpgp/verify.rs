@@ -5,7 +5,7 @@ use aws_lc_rs::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 
 use super::PgpError::{self, Malformed, Mismatch, Unsupported};
 use super::packet::{
-    self, CREATED, ED25519_OID, EDDSA, Fields, KEY_FLAGS, MAY_SIGN, PUBLIC_KEY, PUBLIC_SUBKEY, SIGNATURE, USER_ID,
+    self, CREATED, ED25519_OID, EDDSA, KEY_FLAGS, MAY_SIGN, PUBLIC_KEY, PUBLIC_SUBKEY, PacketReader, SIGNATURE, USER_ID,
 };
 
 /// Maximum signatures checked per key file, and per signature file.
@@ -29,7 +29,7 @@ pub(crate) struct Certificate {
 }
 
 /// A primary key or subkey, with its binding signature and revocation status.
-struct Component<'a> {
+struct ComponentKey<'a> {
     body: &'a [u8],
     /// The newest self-signature.
     binding: Option<Signature<'a>>,
@@ -57,7 +57,7 @@ impl Certificate {
 
     fn read(packets: &[(u8, &[u8])]) -> Result<Self, PgpError> {
         let Some((&(PUBLIC_KEY, body), rest)) = packets.split_first() else { return Err(Malformed) };
-        let mut primary = Component { body, binding: None, is_revoked: false };
+        let mut primary = ComponentKey { body, binding: None, is_revoked: false };
         let mut subkeys = Vec::new();
         // The user ID or subkey that the following signatures bind to the primary key.
         let mut subject = Vec::new();
@@ -66,7 +66,7 @@ impl Certificate {
                 USER_ID => subject = packet::hashed_user(packet),
                 PUBLIC_SUBKEY => {
                     subject = packet::hashed_key(packet);
-                    subkeys.push(Component { body: packet, binding: None, is_revoked: false });
+                    subkeys.push(ComponentKey { body: packet, binding: None, is_revoked: false });
                 }
                 SIGNATURE => {
                     let Ok(signature) = Signature::read(packet) else { continue };
@@ -84,13 +84,13 @@ impl Certificate {
             }
         }
         let end = primary.end().unwrap_or(0);
-        let usable = |key: &Component<'_>| Some((key.body.to_vec(), key.end().filter(|_| key.may_sign())?.min(end)));
+        let usable = |key: &ComponentKey<'_>| Some((key.body.to_vec(), key.end().filter(|_| key.may_sign())?.min(end)));
         let signing = subkeys.iter().rev().chain([&primary]).filter_map(usable).take(SIGNING_KEYS_MAX).collect();
         Ok(Self { fingerprint: packet::fingerprint_text(body), signing })
     }
 }
 
-impl<'a> Component<'a> {
+impl<'a> ComponentKey<'a> {
     fn note(&mut self, signature: Signature<'a>) {
         if matches!(signature.kind, 0x20 | 0x28) {
             self.is_revoked = true;
@@ -102,7 +102,7 @@ impl<'a> Component<'a> {
     /// The key's expiry time; `None` if it is revoked or has no binding signature.
     fn end(&self) -> Option<usize> {
         let binding = self.binding.as_ref().filter(|_| !self.is_revoked)?;
-        let created = Fields(self.body.get(1..)?).number(4).ok()?;
+        let created = PacketReader(self.body.get(1..)?).number(4).ok()?;
         Some(end_of(created, binding.number(KEY_LIFETIME)))
     }
 
@@ -118,9 +118,9 @@ fn end_of(start: usize, lifetime: Option<usize>) -> usize {
 
 impl<'a> Signature<'a> {
     fn read(body: &'a [u8]) -> Result<Self, PgpError> {
-        let mut fields = Fields(body);
+        let mut fields = PacketReader(body);
         let &[4, kind, _, hash] = fields.take(4)? else { return Err(Unsupported) };
-        let mut area = Fields(fields.counted(2)?);
+        let mut area = PacketReader(fields.counted(2)?);
         let mut subpackets = Vec::new();
         let hashed = body.split_at(body.len() - fields.0.len()).0;
         while !area.0.is_empty() {
@@ -138,13 +138,13 @@ impl<'a> Signature<'a> {
     }
 
     fn number(&self, kind: u8) -> Option<usize> {
-        Fields(self.subpacket(kind)?).number(4).ok()
+        PacketReader(self.subpacket(kind)?).number(4).ok()
     }
 
     /// Verifies the signature over `data`. `key` is the body of a key packet.
     fn check(&self, key: &[u8], data: &[u8]) -> Result<(), PgpError> {
-        let mut key = Fields(key);
-        let mut values = Fields(self.values);
+        let mut key = PacketReader(key);
+        let mut values = PacketReader(self.values);
         let &[4, _, _, _, _, algorithm] = key.take(6)? else { return Err(Unsupported) };
         let message = packet::message(data, self.hashed);
         let verified = if matches!(algorithm, 1 | 3) {

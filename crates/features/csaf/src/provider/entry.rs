@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{SHA256, SHA512, digest};
-use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, Query, Reader, Term};
+use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, Query, Reader, SearchTerm};
 use cresset_interop::csaf::{Advisory, CsafFormat, file_name, file_uuid, validate};
 use cresset_interop::{Format, json};
 use cresset_protocol::ids::{HubId, ObjectUuid};
@@ -26,7 +26,7 @@ pub(super) const DIRECTORIES: [(&str, Tlp, &str); 4] = [
 const UUID_CHARS: usize = 36;
 
 /// Metadata, hashes and signature of one reader's view of an advisory. Cached until the advisory changes.
-pub(super) struct Signed {
+pub(super) struct SignedAdvisory {
     pub(super) advisory: Advisory,
     /// The strictest label of anything that is shown.
     pub(super) tlp: Tlp,
@@ -35,28 +35,28 @@ pub(super) struct Signed {
     pub(super) signature: String,
 }
 
-impl Memo for Signed {
+impl Memo for SignedAdvisory {
     fn bytes(&self) -> usize {
         let Advisory { namespace, id, title, .. } = &self.advisory;
         [namespace, id, title, &self.sha256, &self.sha512, &self.signature].iter().map(|text| text.len()).sum()
     }
 }
 
-pub(super) struct Entry {
+pub(super) struct AdvisoryEntry {
     pub(super) handle: ObjectHandle,
-    pub(super) signed: Arc<Signed>,
+    pub(super) signed: Arc<SignedAdvisory>,
     /// `YEAR/NAME.json`, inside the directory of its label.
     pub(super) path: String,
 }
 
-impl Entry {
+impl AdvisoryEntry {
     pub(super) fn directory(&self) -> Option<&'static str> {
         DIRECTORIES.iter().find(|(_, tlp, _)| *tlp == self.signed.tlp).map(|(name, ..)| *name)
     }
 }
 
 /// The provider as one reader sees it. Every call blocks.
-pub(super) struct Catalogue<'a> {
+pub(super) struct AdvisoryCatalogue<'a> {
     pub(super) reader: Reader<'a>,
     pub(super) key: Arc<SigningKey>,
     pub(super) hub: HubId,
@@ -64,16 +64,16 @@ pub(super) struct Catalogue<'a> {
     pub(super) ceiling: Tlp,
 }
 
-impl Catalogue<'_> {
+impl AdvisoryCatalogue<'_> {
     /// All advisories, the latest change first.
-    pub(super) fn all(&self) -> Result<Vec<Entry>, StoreError> {
+    pub(super) fn all(&self) -> Result<Vec<AdvisoryEntry>, StoreError> {
         let mut entries = self.named(self.reader.scan(&Query::default()))?;
         entries.sort_by_key(|entry| Reverse(entry.signed.advisory.updated));
         Ok(entries)
     }
 
     /// The advisories that match at least one term of each group, latest change first.
-    pub(super) fn matching(&self, terms: Vec<Vec<Term>>) -> Result<Vec<Entry>, StoreError> {
+    pub(super) fn matching(&self, terms: Vec<Vec<SearchTerm>>) -> Result<Vec<AdvisoryEntry>, StoreError> {
         let mut entries = Vec::new();
         for listed in self.reader.list(&Query { terms, ..Query::default() }) {
             let handle = listed?.handle;
@@ -86,12 +86,12 @@ impl Catalogue<'_> {
     }
 
     /// The advisory at `YEAR/NAME.json` in a directory.
-    pub(super) fn find(&self, directory: &str, path: &str) -> Result<Option<Entry>, StoreError> {
+    pub(super) fn find(&self, directory: &str, path: &str) -> Result<Option<AdvisoryEntry>, StoreError> {
         let name = path.split_once('/').and_then(|(_, file)| file.strip_suffix(".json")).unwrap_or_default();
         let without_suffix =
             name.rsplit_once('_').filter(|(_, suffix)| suffix.len() == UUID_CHARS).map(|(name, _)| name);
         for name in [name].into_iter().chain(without_suffix) {
-            let is_wanted = |entry: &Entry| entry.path == path && entry.directory() == Some(directory);
+            let is_wanted = |entry: &AdvisoryEntry| entry.path == path && entry.directory() == Some(directory);
             if let Some(entry) = self.namesakes(name)?.into_iter().find(is_wanted) {
                 return Ok(Some(entry));
             }
@@ -100,21 +100,24 @@ impl Catalogue<'_> {
     }
 
     /// The document of an entry; `None` if it has since been removed.
-    pub(super) fn document(&self, entry: &Entry) -> Result<Option<Vec<u8>>, StoreError> {
+    pub(super) fn document(&self, entry: &AdvisoryEntry) -> Result<Option<Vec<u8>>, StoreError> {
         Ok(self.reader.open(&entry.handle)?.and_then(|shown| CsafFormat.rebuild(shown.view()).ok()))
     }
 
     /// All advisories whose ID maps to this file name. May include false positives.
-    fn namesakes(&self, name: &str) -> Result<Vec<Entry>, StoreError> {
+    fn namesakes(&self, name: &str) -> Result<Vec<AdvisoryEntry>, StoreError> {
         // If the ID is withheld, the object's UUID is used instead.
         let terms =
-            [file_uuid(name)].into_iter().chain(ObjectUuid::parse_hyphenated(name)).map(Term::Element).collect();
+            [file_uuid(name)].into_iter().chain(ObjectUuid::parse_hyphenated(name)).map(SearchTerm::Element).collect();
         self.named(self.reader.scan(&Query { terms: vec![terms], ..Query::default() }))
     }
 
     /// Assigns file names. IDs are only unique per publisher, so on a collision this hub's advisory wins and others get a UUID
     /// suffix.
-    fn named(&self, handles: impl Iterator<Item = Result<ObjectHandle, StoreError>>) -> Result<Vec<Entry>, StoreError> {
+    fn named(
+        &self,
+        handles: impl Iterator<Item = Result<ObjectHandle, StoreError>>,
+    ) -> Result<Vec<AdvisoryEntry>, StoreError> {
         let mut handles = handles.collect::<Result<Vec<_>, _>>()?;
         handles.sort_by_key(|handle| (handle.origin != self.hub, handle.object.uuid));
         let mut entries = Vec::new();
@@ -128,18 +131,18 @@ impl Catalogue<'_> {
             } else {
                 format!("{stem}_{}.json", handle.object.uuid.hyphenated())
             };
-            entries.push(Entry { handle, signed, path });
+            entries.push(AdvisoryEntry { handle, signed, path });
         }
         Ok(entries)
     }
 
-    fn signed(&self, handle: &ObjectHandle) -> Result<Option<Arc<Signed>>, StoreError> {
+    fn signed(&self, handle: &ObjectHandle) -> Result<Option<Arc<SignedAdvisory>>, StoreError> {
         let signed = self.reader.derive(handle, |shown| self.sign(&shown))?;
         Ok(signed.filter(|signed| signed.tlp <= self.ceiling))
     }
 
     /// Returns `None` for a notice that an advisory is superseded, and for invalid CSAF from another hub.
-    fn sign(&self, shown: &AuthorisedView) -> Option<Signed> {
+    fn sign(&self, shown: &AuthorisedView) -> Option<SignedAdvisory> {
         let document = CsafFormat.rebuild(shown.view()).ok()?;
         let parsed = json::parse(&document).ok()?;
         let advisory = Advisory::read(&parsed).ok()?;
@@ -148,7 +151,7 @@ impl Catalogue<'_> {
             tracing::warn!(object, test = violation.test, "not serving an invalid advisory");
             return None;
         }
-        Some(Signed {
+        Some(SignedAdvisory {
             advisory,
             tlp: shown.view().units().markings().map(|marking| marking.tlp).max()?,
             sha256: HEXLOWER.encode(digest(&SHA256, &document).as_ref()),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cresset_gateway::HttpError;
 use zeroize::Zeroizing;
 
-use super::Provider;
+use super::CsafProvider;
 use crate::openpgp::SigningKey;
 
 /// The row holds the time of creation, then the seed.
@@ -19,7 +19,7 @@ pub(super) fn backdated(seconds: u64) -> u32 {
     seconds.saturating_sub(CLOCK_SKEW_SECONDS).try_into().unwrap_or(u32::MAX)
 }
 
-impl Provider {
+impl CsafProvider {
     /// Loads or generates the signing key. Blocks.
     pub(super) fn key(&self) -> Result<Arc<SigningKey>, HttpError> {
         let mut cached = self.key.lock();

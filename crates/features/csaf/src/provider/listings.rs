@@ -4,8 +4,8 @@ use cresset_protocol::object::marking::Tlp;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::Provider;
-use super::entry::{DIRECTORIES, Entry};
+use super::CsafProvider;
+use super::entry::{AdvisoryEntry, DIRECTORIES};
 
 pub(super) const METADATA: &str = "provider-metadata.json";
 pub(super) const KEY: &str = "openpgp.asc";
@@ -21,7 +21,7 @@ pub(super) fn feed_name(directory: &str) -> String {
     format!("csaf-feed-tlp-{directory}.json")
 }
 
-impl Provider {
+impl CsafProvider {
     /// Builds the provider metadata. Omits feeds above `ceiling`, because downloaders stop at the first feed they may not access.
     pub(super) fn metadata(&self, base: &str, fingerprint: &str, ceiling: Tlp) -> Value {
         let directories = DIRECTORIES.iter().filter(|(_, tlp, _)| *tlp <= ceiling);
@@ -55,8 +55,8 @@ impl Provider {
 }
 
 /// Builds a ROLIE feed (RFC 8322) at `path`. `entries` must be sorted with the latest change first.
-pub(super) fn feed(base: &str, path: &str, title: &str, entries: &[Entry]) -> Value {
-    let entry = |entry: &Entry| {
+pub(super) fn feed(base: &str, path: &str, title: &str, entries: &[AdvisoryEntry]) -> Value {
+    let entry = |entry: &AdvisoryEntry| {
         let advisory = &entry.signed.advisory;
         let url = format!("{base}/{}/{}", entry.directory()?, entry.path);
         let links = [("self", ""), ("hash", ".sha256"), ("hash", ".sha512"), ("signature", ".asc")];
@@ -80,12 +80,12 @@ pub(super) fn feed(base: &str, path: &str, title: &str, entries: &[Entry]) -> Va
     }})
 }
 
-pub(super) fn index(entries: &[Entry]) -> String {
+pub(super) fn index(entries: &[AdvisoryEntry]) -> String {
     let mut lines: Vec<_> = entries.iter().map(|entry| format!("{}\n", entry.path)).collect();
     lines.sort_unstable();
     lines.concat()
 }
 
-pub(super) fn changes(entries: &[Entry]) -> String {
+pub(super) fn changes(entries: &[AdvisoryEntry]) -> String {
     entries.iter().map(|entry| format!("\"{}\",\"{}\"\n", entry.path, entry.signed.advisory.updated)).collect()
 }

@@ -7,9 +7,9 @@ pub(crate) mod routes;
 
 use std::sync::Arc;
 
-use cresset_gateway::storage::KeyValues;
+use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{GatewayContext, HubInfo};
-use cresset_hub::access::Access;
+use cresset_hub::access::AccessService;
 use cresset_hub::datasets::Dataset;
 use cresset_protocol::ids::UnixSeconds;
 use parking_lot::Mutex;
@@ -17,17 +17,17 @@ use parking_lot::Mutex;
 use crate::config::ProviderConfig;
 use crate::openpgp::SigningKey;
 
-pub(crate) struct Provider {
+pub(crate) struct CsafProvider {
     pub(crate) config: ProviderConfig,
     hub: HubInfo,
     /// Used as the metadata's `last_updated`, since the configuration cannot change after start-up.
     started: UnixSeconds,
-    access: Arc<Access>,
-    secrets: KeyValues,
+    access: Arc<AccessService>,
+    secrets: KeyValueStore,
     key: Mutex<Option<Arc<SigningKey>>>,
 }
 
-impl Provider {
+impl CsafProvider {
     pub(crate) fn new(context: &GatewayContext, config: ProviderConfig) -> Self {
         Self {
             config,

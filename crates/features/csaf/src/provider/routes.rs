@@ -14,10 +14,10 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::limits::{pad_latency, pad_search};
 use cresset_gateway::{Caller, HttpError, read_as};
-use cresset_hub::access::{Marks, Output, Reader, Term};
+use cresset_hub::access::{CarriedMarkings, OutputTarget, Reader, SearchTerm};
 use cresset_interop::csaf::CSAF_MEDIA_TYPE;
-use cresset_interop::observable::{CveId, Sought};
-use cresset_policy::Surface;
+use cresset_interop::observable::{CveId, SearchValue};
+use cresset_policy::ExportSurface;
 use cresset_protocol::object::marking::Tlp;
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -25,32 +25,32 @@ use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::entry::{Catalogue, DIRECTORIES};
-use super::{Provider, listings};
+use super::entry::{AdvisoryCatalogue, DIRECTORIES};
+use super::{CsafProvider, listings};
 
 const PROTECTED: &str = "/csaf";
 const WELL_KNOWN: &str = "/.well-known/csaf";
 
-type Shared = State<Arc<Provider>>;
-type Reply = Result<Response, HttpError>;
+type ProviderState = State<Arc<CsafProvider>>;
+type ProviderResult = Result<Response, HttpError>;
 
-pub(crate) fn for_accounts(is_public: bool) -> OpenApiRouter<Arc<Provider>> {
+pub(crate) fn for_accounts(is_public: bool) -> OpenApiRouter<Arc<CsafProvider>> {
     let routes = OpenApiRouter::new().routes(routes!(search)).routes(routes!(protected));
     if is_public { routes } else { routes.routes(routes!(well_known)).routes(routes!(security_txt)) }
 }
 
-pub(crate) fn for_anybody(is_public: bool) -> OpenApiRouter<Arc<Provider>> {
+pub(crate) fn for_anybody(is_public: bool) -> OpenApiRouter<Arc<CsafProvider>> {
     let routes = OpenApiRouter::new();
     if is_public { routes.routes(routes!(public)).routes(routes!(public_security_txt)) } else { routes }
 }
 
 /// Scheme and authority for the links in a response.
-struct Origin(String);
+struct LinkOrigin(String);
 
-impl FromRequestParts<Arc<Provider>> for Origin {
+impl FromRequestParts<Arc<CsafProvider>> for LinkOrigin {
     type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, provider: &Arc<Provider>) -> Result<Self, HttpError> {
+    async fn from_request_parts(parts: &mut Parts, provider: &Arc<CsafProvider>) -> Result<Self, HttpError> {
         if let Some(url) = &provider.config.url {
             return Ok(Self(url.as_str().trim_end_matches('/').to_owned()));
         }
@@ -63,7 +63,7 @@ impl FromRequestParts<Arc<Provider>> for Origin {
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-struct Search {
+struct AdvisorySearchParams {
     /// A CVE ID.
     cve: Option<String>,
     /// The whole name of a product, family or vendor, a CPE, or a package URL. Letter case does not matter.
@@ -71,19 +71,21 @@ struct Search {
 }
 
 /// Advisories by CVE and product, as a ROLIE feed.
-#[utoipa::path(get, path = "/csaf/advisories", tag = "CSAF", params(Search),
+#[utoipa::path(get, path = "/csaf/advisories", tag = "CSAF", params(AdvisorySearchParams),
     responses((status = 200, description = "The advisories that meet all conditions, the latest change first.")))]
 async fn search(
-    State(provider): Shared,
+    State(provider): ProviderState,
     caller: Caller,
-    Origin(origin): Origin,
-    query: Result<Query<Search>, QueryRejection>,
-) -> Reply {
-    let Query(Search { cve, product }) = query.map_err(|error| HttpError::bad_request(error.body_text()))?;
+    LinkOrigin(origin): LinkOrigin,
+    query: Result<Query<AdvisorySearchParams>, QueryRejection>,
+) -> ProviderResult {
+    let Query(AdvisorySearchParams { cve, product }) =
+        query.map_err(|error| HttpError::bad_request(error.body_text()))?;
     if cve.as_ref().is_some_and(|cve| CveId::read(cve.trim()).is_none()) {
         return Err(HttpError::bad_request("Invalid `cve`: expected an ID such as CVE-2026-12345."));
     }
-    let terms: Vec<_> = [cve, product].iter().flatten().map(|text| vec![Term::Value(Sought::read(text))]).collect();
+    let terms: Vec<_> =
+        [cve, product].iter().flatten().map(|text| vec![SearchTerm::Value(SearchValue::read(text))]).collect();
     let started = Instant::now();
     let response = read(provider, Some(caller), move |_, catalogue| {
         let entries = if terms.is_empty() { catalogue.all()? } else { catalogue.matching(terms)? };
@@ -101,7 +103,12 @@ async fn search(
 /// is in the directory of the strictest part that is shown.
 #[utoipa::path(get, path = "/csaf/{*file}", tag = "CSAF", params(("file" = String, Path, description = "The path of the file.")),
     responses((status = 200, description = "The file."), (status = 404, description = "No such file.")))]
-async fn protected(provider: Shared, caller: Caller, Origin(origin): Origin, Path(file): Path<String>) -> Reply {
+async fn protected(
+    provider: ProviderState,
+    caller: Caller,
+    LinkOrigin(origin): LinkOrigin,
+    Path(file): Path<String>,
+) -> ProviderResult {
     serve(provider, Some(caller), format!("{origin}{PROTECTED}"), file).await
 }
 
@@ -111,7 +118,12 @@ async fn protected(provider: Shared, caller: Caller, Origin(origin): Origin, Pat
 #[utoipa::path(get, path = "/.well-known/csaf/{*file}", tag = "CSAF",
     params(("file" = String, Path, description = "The path of the file.")),
     responses((status = 200, description = "The file."), (status = 404, description = "No such file.")))]
-async fn well_known(provider: Shared, caller: Caller, Origin(origin): Origin, Path(file): Path<String>) -> Reply {
+async fn well_known(
+    provider: ProviderState,
+    caller: Caller,
+    LinkOrigin(origin): LinkOrigin,
+    Path(file): Path<String>,
+) -> ProviderResult {
     serve(provider, Some(caller), format!("{origin}{WELL_KNOWN}"), file).await
 }
 
@@ -119,7 +131,7 @@ async fn well_known(provider: Shared, caller: Caller, Origin(origin): Origin, Pa
 #[utoipa::path(get, path = "/.well-known/csaf/{*file}", tag = "CSAF", security(()),
     params(("file" = String, Path, description = "The path of the file.")),
     responses((status = 200, description = "The file."), (status = 404, description = "No such file.")))]
-async fn public(provider: Shared, Origin(origin): Origin, Path(file): Path<String>) -> Reply {
+async fn public(provider: ProviderState, LinkOrigin(origin): LinkOrigin, Path(file): Path<String>) -> ProviderResult {
     serve(provider, None, format!("{origin}{WELL_KNOWN}"), file).await
 }
 
@@ -127,18 +139,18 @@ async fn public(provider: Shared, Origin(origin): Origin, Path(file): Path<Strin
 ///
 /// With `public = true` in `[csaf_provider]`, this route needs no account.
 #[utoipa::path(get, path = "/.well-known/security.txt", tag = "CSAF", responses((status = 200, description = "RFC 9116.")))]
-async fn security_txt(State(provider): Shared, Origin(origin): Origin) -> String {
+async fn security_txt(State(provider): ProviderState, LinkOrigin(origin): LinkOrigin) -> String {
     provider.security_txt(&format!("{origin}{WELL_KNOWN}"))
 }
 
 /// The security contact, and where the CSAF provider is.
 #[utoipa::path(get, path = "/.well-known/security.txt", tag = "CSAF", security(()),
     responses((status = 200, description = "RFC 9116.")))]
-async fn public_security_txt(provider: Shared, origin: Origin) -> String {
+async fn public_security_txt(provider: ProviderState, origin: LinkOrigin) -> String {
     security_txt(provider, origin).await
 }
 
-async fn serve(State(provider): Shared, caller: Option<Caller>, base: String, path: String) -> Reply {
+async fn serve(State(provider): ProviderState, caller: Option<Caller>, base: String, path: String) -> ProviderResult {
     let started = Instant::now();
     let response = read(provider, caller, move |provider, catalogue| {
         let file = file(provider, catalogue, &base, &path)?;
@@ -153,23 +165,29 @@ async fn serve(State(provider): Shared, caller: Option<Caller>, base: String, pa
 
 /// Runs `work` on a blocking thread, with the permissions of `caller` or of the public.
 async fn read(
-    provider: Arc<Provider>,
+    provider: Arc<CsafProvider>,
     caller: Option<Caller>,
-    work: impl FnOnce(&Provider, &Catalogue<'_>) -> Reply + Send + 'static,
-) -> Reply {
+    work: impl FnOnce(&CsafProvider, &AdvisoryCatalogue<'_>) -> ProviderResult + Send + 'static,
+) -> ProviderResult {
     let access = provider.access.clone();
     let ceiling = if caller.is_some() { Tlp::AmberStrict } else { Tlp::Clear };
     let work = move |reader: &Reader<'_>| {
         let reader = reader.clone().of_format(CSAF_MEDIA_TYPE);
-        work(&provider, &Catalogue { reader, key: provider.key()?, hub: provider.hub.id(), ceiling })
+        work(&provider, &AdvisoryCatalogue { reader, key: provider.key()?, hub: provider.hub.id(), ceiling })
     };
-    let mut response = read_as(&access, caller, Output::machine(Surface::Csaf, Marks::Exercise), work).await?;
+    let mut response =
+        read_as(&access, caller, OutputTarget::machine(ExportSurface::Csaf, CarriedMarkings::Exercise), work).await?;
     // Proxies must not keep serving a withdrawn advisory.
     response.headers_mut().insert(header::CACHE_CONTROL, header::HeaderValue::from_static("no-store"));
     Ok(response)
 }
 
-fn file(provider: &Provider, catalogue: &Catalogue<'_>, base: &str, path: &str) -> Result<Option<Response>, HttpError> {
+fn file(
+    provider: &CsafProvider,
+    catalogue: &AdvisoryCatalogue<'_>,
+    base: &str,
+    path: &str,
+) -> Result<Option<Response>, HttpError> {
     let typed = |media_type: &'static str, body: Vec<u8>| ([(header::CONTENT_TYPE, media_type)], body).into_response();
     let Some((directory, inside)) = path.split_once('/') else {
         return Ok(match path {

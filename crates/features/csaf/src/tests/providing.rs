@@ -4,9 +4,9 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::fixture::{Right, TestGateway};
-use cresset_hub::access::{AccountId, Output, Principal, Query};
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_gateway::fixture::{TestGateway, TestPermission};
+use cresset_hub::access::{AccountId, OutputTarget, Principal, Query};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::Format;
 use cresset_interop::csaf::{CSAF_MEDIA_TYPE, CsafFormat};
 use cresset_policy::{Client, ClientKind};
@@ -22,7 +22,7 @@ async fn publish(hub: &TestGateway, advisory: &Value) -> ObjectUuid {
 }
 
 fn withdraw(hub: &TestGateway, uuid: ObjectUuid) {
-    let order = Order { uuid, class: Class::Error, reason: "a mistake".into(), by: "test".into() };
+    let order = LocalWithdrawalRequest { uuid, class: Class::Error, reason: "a mistake".into(), by: "test".into() };
     tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
 }
 
@@ -36,7 +36,7 @@ fn held_by(peer: &GatewayContext) -> String {
     let principal =
         Principal { account: AccountId::of_connector("test"), organisation: ObjectUuid([1; 16]), client, assets: None };
     let request = Arc::new(());
-    let reader = peer.access.reader(principal, Output::INTERACTIVE, Arc::downgrade(&request));
+    let reader = peer.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request));
     let shown = reader.scan(&Query::default()).filter_map(|handle| reader.open(&handle.unwrap()).unwrap());
     shown.map(|shown| String::from_utf8(CsafFormat.rebuild(shown.view()).unwrap()).unwrap()).collect()
 }
@@ -173,7 +173,7 @@ mod slow {
             publish(&hub, &advisory(id, label)).await;
         }
         let constituent = hub.account(AccountKind::Constituent, &[]);
-        let cleared = hub.account(AccountKind::Person, &[Right::Cleared]);
+        let cleared = hub.account(AccountKind::Person, &[TestPermission::Cleared]);
         let readers = [
             ("", "/.well-known/csaf", 1),
             (&cleared, "/.well-known/csaf", 1),

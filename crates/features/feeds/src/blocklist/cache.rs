@@ -5,14 +5,14 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_policy::{Client, Surface};
+use cresset_policy::{Client, ExportSurface};
 use cresset_protocol::ids::ObjectUuid;
 use moka::ops::compute::Op;
 use moka::policy::EvictionPolicy;
 use parking_lot::Mutex;
 
-use super::list::{Filter, List};
-use super::view::View;
+use super::list::{BlockListFilter, MergedBlockList};
+use super::view::BlockListView;
 
 /// Maximum number of cached views, and of objects in all of them. The least recently used are evicted.
 const VIEWS_MAX: usize = 1_024;
@@ -25,33 +25,33 @@ const IDLE_S_MAX: u64 = 26 * 3_600;
 
 /// The properties of a request that determine which objects and sightings it sees.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(super) struct Audience {
+pub(super) struct ViewCacheKey {
     pub(super) client: Client,
     pub(super) organisation: ObjectUuid,
-    pub(super) surface: Surface,
+    pub(super) surface: ExportSurface,
 }
 
-type SharedView = Arc<Mutex<View>>;
+type SharedView = Arc<Mutex<BlockListView>>;
 
 /// Includes the client, because a fast cache hit across permissions would reveal that another client sees the same data.
 #[derive(PartialEq, Eq, Hash)]
 pub(super) struct ListKey {
     pub(super) client: Client,
     pub(super) view_digest: u64,
-    pub(super) filter: Filter,
+    pub(super) filter: BlockListFilter,
 }
 
-pub(super) struct Cache {
+pub(super) struct BlockListCache {
     /// Each view with its object count.
-    views: moka::sync::Cache<Audience, (SharedView, usize)>,
-    lists: moka::sync::Cache<ListKey, Arc<List>>,
+    views: moka::sync::Cache<ViewCacheKey, (SharedView, usize)>,
+    lists: moka::sync::Cache<ListKey, Arc<MergedBlockList>>,
 }
 
-impl Default for Cache {
+impl Default for BlockListCache {
     fn default() -> Self {
         Self {
             views: lru(VIEWS_MAX, VIEW_OBJECTS_MAX, |view: &(SharedView, usize)| view.1),
-            lists: lru(LISTS_MAX, LIST_BYTES_MAX, |list: &Arc<List>| list.bytes()),
+            lists: lru(LISTS_MAX, LIST_BYTES_MAX, |list: &Arc<MergedBlockList>| list.bytes()),
         }
     }
 }
@@ -71,20 +71,20 @@ where
         .build()
 }
 
-impl Cache {
-    pub(super) fn view(&self, audience: &Audience) -> SharedView {
+impl BlockListCache {
+    pub(super) fn view(&self, audience: &ViewCacheKey) -> SharedView {
         self.views.get_with_by_ref(audience, Default::default).0
     }
 
     /// Updates a view's weight. An evicted view is not reinserted, because it may have missed a call to [`Self::forget`].
-    pub(super) fn set_view_size(&self, audience: Audience, objects: usize) {
+    pub(super) fn set_view_size(&self, audience: ViewCacheKey, objects: usize) {
         let entry = self.views.entry(audience);
         entry.and_compute_with(|cached| cached.map_or(Op::Nop, |cached| Op::Put((cached.into_value().0, objects))));
         self.views.run_pending_tasks();
     }
 
     /// Returns the cached list if it is still valid at `now`, and otherwise builds one with `make`.
-    pub(super) fn list(&self, key: ListKey, now: u64, make: impl FnOnce() -> List) -> Arc<List> {
+    pub(super) fn list(&self, key: ListKey, now: u64, make: impl FnOnce() -> MergedBlockList) -> Arc<MergedBlockList> {
         self.lists.get(&key).filter(|list| list.valid.contains(&now)).unwrap_or_else(|| {
             let list = Arc::new(make());
             self.lists.insert(key, list.clone());
@@ -124,11 +124,11 @@ mod tests {
 
     #[test]
     fn a_growing_view_evicts_the_least_recently_used_and_an_oversized_one_is_kept() {
-        let cache = Cache::default();
-        let audience = |number: u8| Audience {
+        let cache = BlockListCache::default();
+        let audience = |number: u8| ViewCacheKey {
             client: Client::new(ClientKind::Organisation),
             organisation: ObjectUuid([number; 16]),
-            surface: Surface::BlockList,
+            surface: ExportSurface::BlockList,
         };
         let request = |number: u8, objects: usize| {
             let view = cache.view(&audience(number));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cresset_gateway::storage::KeyValues;
+use cresset_gateway::storage::KeyValueStore;
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use parking_lot::Mutex;
@@ -14,18 +14,18 @@ const KEY: &str = "growth";
 /// Times are POSIX seconds, and are compared with the time at which a version was stored here.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Decisions {
+pub(super) struct GrowthDecisions {
     /// Incremented on every change.
     pub(super) revision: u64,
     /// When a non-empty list was first served. Until then no device depends on the lists, so growth is not limited.
     pub(super) in_use_since: Option<u64>,
     /// By hexadecimal hub id.
-    sources: BTreeMap<String, Source>,
+    sources: BTreeMap<String, SourceDecisions>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Source {
+pub(super) struct SourceDecisions {
     /// Versions stored up to this time are accepted, unless they are in `rejected`.
     pub(super) accepted_until: u64,
     /// The operator's replacement for the automatic limit.
@@ -34,19 +34,19 @@ pub(super) struct Source {
     pub(super) rejected: BTreeMap<String, Vec<(u64, u64)>>,
 }
 
-impl Decisions {
+impl GrowthDecisions {
     /// Returns the effective decisions for a source hub.
-    pub(super) fn of(&self, hub: &HubId) -> Source {
+    pub(super) fn of(&self, hub: &HubId) -> SourceDecisions {
         let source = self.sources.get(&hub.to_string()).cloned().unwrap_or_default();
-        Source { accepted_until: source.accepted_until.max(self.in_use_since.unwrap_or(u64::MAX)), ..source }
+        SourceDecisions { accepted_until: source.accepted_until.max(self.in_use_since.unwrap_or(u64::MAX)), ..source }
     }
 
-    pub(super) fn source_mut(&mut self, hub: &HubId) -> &mut Source {
+    pub(super) fn source_mut(&mut self, hub: &HubId) -> &mut SourceDecisions {
         self.sources.entry(hub.to_string()).or_default()
     }
 }
 
-impl Source {
+impl SourceDecisions {
     pub(super) fn rejects(&self, object: &ObjectUuid, stored: u64) -> bool {
         let covers = |(after, until): &(u64, u64)| *after < stored && stored <= *until;
         !self.rejected.is_empty() && self.rejected.get(&object.hyphenated()).is_some_and(|all| all.iter().any(covers))
@@ -58,19 +58,19 @@ impl Source {
 }
 
 pub(super) struct DecisionStore {
-    values: KeyValues,
+    values: KeyValueStore,
     /// The last value that was read, as stored and parsed.
-    cached: Mutex<(Vec<u8>, Arc<Decisions>)>,
+    cached: Mutex<(Vec<u8>, Arc<GrowthDecisions>)>,
     writing: Mutex<()>,
 }
 
 impl DecisionStore {
-    pub(super) fn new(values: KeyValues) -> Self {
+    pub(super) fn new(values: KeyValueStore) -> Self {
         Self { values, cached: Mutex::default(), writing: Mutex::default() }
     }
 
     /// Reads the database on every call, because a gateway process is not notified of changes.
-    pub(super) fn read(&self) -> Result<Arc<Decisions>, ServiceError> {
+    pub(super) fn read(&self) -> Result<Arc<GrowthDecisions>, ServiceError> {
         let Some(stored) = self.values.get(KEY)? else { return Ok(Arc::default()) };
         let mut cached = self.cached.lock();
         if cached.0 != stored {
@@ -82,7 +82,7 @@ impl DecisionStore {
         Ok(cached.1.clone())
     }
 
-    pub(super) fn change(&self, change: impl FnOnce(&mut Decisions)) -> Result<(), ServiceError> {
+    pub(super) fn change(&self, change: impl FnOnce(&mut GrowthDecisions)) -> Result<(), ServiceError> {
         let _writing = self.writing.lock();
         let mut decisions = Arc::unwrap_or_clone(self.read()?);
         change(&mut decisions);

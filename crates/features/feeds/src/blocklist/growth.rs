@@ -8,8 +8,8 @@ use std::collections::{HashSet, VecDeque};
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
-use super::decisions::Source;
-use super::part::{Part, Standing};
+use super::decisions::SourceDecisions;
+use super::part::{BlockListObject, ListingStatus};
 
 /// The time over which a source's new values are added up.
 pub(super) const GROWTH_WINDOW_S: u64 = 86_400;
@@ -19,19 +19,19 @@ pub(super) const GROWTH_LIMIT_MIN: usize = 10_000;
 /// get about the same limit.
 const GROWTH_LIMIT_DIVISOR: usize = 2;
 
-/// Marks each object of one source as listed, waiting or rejected. `find_base` sets [`Part::base`].
-pub(super) fn judge(
-    parts: Vec<&mut Part>,
-    source: &Source,
-    find_base: impl Fn(&mut Part) -> Result<(), StoreError>,
+/// Marks each object of one source as listed, waiting or rejected. `find_base` sets [`BlockListObject::base`].
+pub(super) fn apply_growth_limit(
+    parts: Vec<&mut BlockListObject>,
+    source: &SourceDecisions,
+    find_base: impl Fn(&mut BlockListObject) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
-    let mut accepted = Vec::<&Part>::new();
-    let mut recent = Vec::<&mut Part>::new();
+    let mut accepted = Vec::<&BlockListObject>::new();
+    let mut recent = Vec::<&mut BlockListObject>::new();
     for part in parts {
-        part.standing = Standing::Listed;
+        part.standing = ListingStatus::Listed;
         if source.rejects(&part.table.object.uuid, part.stored) {
             find_base(part)?;
-            part.standing = Standing::Rejected;
+            part.standing = ListingStatus::Rejected;
         } else if part.stored <= source.accepted_until {
             accepted.push(part);
         } else if part.table.listable > 0 {
@@ -50,13 +50,13 @@ pub(super) fn judge(
 }
 
 /// Returns how many new values a source may add within the window. Duplicate values count once.
-pub(super) fn limit<'a>(parts: impl Iterator<Item = &'a Part>, source: &Source) -> usize {
+pub(super) fn limit<'a>(parts: impl Iterator<Item = &'a BlockListObject>, source: &SourceDecisions) -> usize {
     if let Some(limit) = source.limit {
         return limit;
     }
     let mut values = HashSet::<&str>::new();
     for part in parts {
-        let is_accepted = part.stored <= source.accepted_until && part.standing != Standing::Rejected;
+        let is_accepted = part.stored <= source.accepted_until && part.standing != ListingStatus::Rejected;
         let rows = part.listable().filter(|(row, is_in_base)| row.tlp <= Tlp::Green && (is_accepted || *is_in_base));
         values.extend(rows.map(|(row, _)| part.table.text(row)));
     }
@@ -65,9 +65,9 @@ pub(super) fn limit<'a>(parts: impl Iterator<Item = &'a Part>, source: &Source) 
 
 /// Admits objects, oldest first, whose new values fit within the window's limit. A waiting object uses none of the limit, so a
 /// small urgent event can overtake a large import.
-fn admit(accepted: &[&Part], recent: &[&mut Part], limit: usize) -> Vec<Standing> {
+fn admit(accepted: &[&BlockListObject], recent: &[&mut BlockListObject], limit: usize) -> Vec<ListingStatus> {
     let mut new: HashSet<&str> = recent.iter().flat_map(|part| part.added()).collect();
-    for Part { table, .. } in accepted.iter().copied() {
+    for BlockListObject { table, .. } in accepted.iter().copied() {
         for row in &table.rows {
             new.remove(table.text(row));
         }
@@ -84,7 +84,7 @@ fn admit(accepted: &[&Part], recent: &[&mut Part], limit: usize) -> Vec<Standing
         let mut added: Vec<&str> = part.added().filter(|text| new.contains(text)).collect();
         added.dedup();
         if used + added.len() > limit {
-            standings.push(Standing::Waiting(added.len()));
+            standings.push(ListingStatus::Waiting(added.len()));
             continue;
         }
         used += added.len();
@@ -92,7 +92,7 @@ fn admit(accepted: &[&Part], recent: &[&mut Part], limit: usize) -> Vec<Standing
         for text in added {
             new.remove(text);
         }
-        standings.push(Standing::Listed);
+        standings.push(ListingStatus::Listed);
     }
     standings
 }

@@ -4,22 +4,22 @@ use std::hint::black_box;
 use std::ops::Range;
 use std::sync::Arc;
 
-use cresset_hub::detection::{Exclusion, Report, assess};
-use cresset_interop::blocklist::Syntax;
+use cresset_hub::detection::{ExclusionReason, IndicatorReport, assess};
+use cresset_interop::blocklist::BlockListSyntax;
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::marking::Tlp;
 
-use super::part::{Part, Standing};
-use super::table::{Row, Table};
+use super::part::{BlockListObject, ListingStatus};
+use super::table::{BlockValueRow, BlockValueTable};
 
 const DIGEST_BLOCK_BYTES: usize = 64 << 10;
 /// Rows prefetched at a time, chosen to fit in the L1 cache.
 const PREFETCH_ROWS: usize = 128;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Filter {
-    pub(super) syntax: Syntax,
+pub(super) struct BlockListFilter {
+    pub(super) syntax: BlockListSyntax,
     /// The value types to include. Empty means all.
     pub(super) kinds: Vec<String>,
     pub(super) span_s: Option<u64>,
@@ -29,7 +29,7 @@ pub(super) struct Filter {
 
 /// Values of the wanted kinds and labels that a list leaves out, by reason.
 #[derive(Default)]
-pub(super) struct LeftOut {
+pub(super) struct ExclusionCounts {
     pub(super) benign: usize,
     pub(super) invalid: usize,
     pub(super) low_score: usize,
@@ -39,20 +39,20 @@ pub(super) struct LeftOut {
 }
 
 /// A list as references into tables: eight bytes for each entry, however long its lines are.
-pub(super) struct List {
-    pub(super) syntax: Syntax,
+pub(super) struct MergedBlockList {
+    pub(super) syntax: BlockListSyntax,
     pub(super) strictest: Tlp,
-    pub(super) left_out: LeftOut,
+    pub(super) left_out: ExclusionCounts,
     /// A digest of the entries, identical in every process.
     pub(super) digest: [u8; 32],
     /// The period during which no entry expires or becomes valid.
     pub(super) valid: Range<u64>,
-    tables: Vec<Arc<Table>>,
-    entries: Vec<Position>,
+    tables: Vec<Arc<BlockValueTable>>,
+    entries: Vec<TableRowRef>,
 }
 
 #[derive(Clone, Copy)]
-struct Position {
+struct TableRowRef {
     table: u32,
     row: u32,
 }
@@ -61,48 +61,53 @@ struct Position {
 type Prefix = (u64, u64);
 
 #[derive(Clone, Copy)]
-struct Candidate<'a> {
-    position: Position,
-    row: &'a Row,
+struct CandidateReport<'a> {
+    position: TableRowRef,
+    row: &'a BlockValueRow,
     pattern: &'a str,
     hub: Option<&'a HubId>,
-    report: Report,
-    standing: Standing,
+    report: IndicatorReport,
+    standing: ListingStatus,
 }
 
-impl Filter {
+impl BlockListFilter {
     pub(super) fn has_kind(&self, kind: &str) -> bool {
         self.kinds.is_empty() || self.kinds.iter().any(|wanted| wanted == kind)
     }
 
     /// Whether a row is relevant. For Suricata, a row that yields no rule still counts towards its value's score.
-    fn concerns(&self, row: &Row) -> bool {
-        self.has_kind(row.form.kind()) && (self.syntax == Syntax::Suricata || row.form.variant(self.syntax).is_some())
+    fn concerns(&self, row: &BlockValueRow) -> bool {
+        self.has_kind(row.form.kind())
+            && (self.syntax == BlockListSyntax::Suricata || row.form.variant(self.syntax).is_some())
     }
 }
 
-impl List {
-    pub(super) fn new<'a>(parts: impl Iterator<Item = &'a Part>, filter: &Filter, now: u64) -> Self {
-        let parts: Vec<&Part> = parts.filter(|part| !part.table.rows.is_empty()).collect();
-        let locate = |position: Position| {
+impl MergedBlockList {
+    pub(super) fn new<'a>(
+        parts: impl Iterator<Item = &'a BlockListObject>,
+        filter: &BlockListFilter,
+        now: u64,
+    ) -> Self {
+        let parts: Vec<&BlockListObject> = parts.filter(|part| !part.table.rows.is_empty()).collect();
+        let locate = |position: TableRowRef| {
             let part = *parts.get(position.table as usize)?;
             Some((part, part.table.rows.get(position.row as usize)?))
         };
-        let value = |position: Position| locate(position).map(|(part, row)| (part.table.text(row), row.form.kind()));
+        let value = |position: TableRowRef| locate(position).map(|(part, row)| (part.table.text(row), row.form.kind()));
         let mut sorted = positions(&parts, filter);
         // Each table is already sorted, and the stable sort merges such runs efficiently.
         sorted.sort_by(|one, other| one.0.cmp(&other.0).then_with(|| value(one.1).cmp(&value(other.1))));
         let mut list = Self {
             syntax: filter.syntax,
             strictest: Tlp::Clear,
-            left_out: LeftOut::default(),
+            left_out: ExclusionCounts::default(),
             digest: [0; 32],
             valid: now..u64::MAX,
             tables: parts.iter().map(|part| part.table.clone()).collect(),
             entries: Vec::new(),
         };
         let mut candidates = Vec::new();
-        let mut digest = Digest::default();
+        let mut digest = BlockListHasher::default();
         let mut done = 0;
         let mut prefetched = 0;
         for same in sorted.chunk_by(|one, other| one.0 == other.0 && value(one.1) == value(other.1)) {
@@ -118,7 +123,7 @@ impl List {
                 let at = position.row as usize;
                 let pattern = part.table.pattern(row);
                 let hub = (!part.table.is_anonymous).then_some(&part.origin);
-                Some(Candidate {
+                Some(CandidateReport {
                     position,
                     row,
                     pattern,
@@ -162,23 +167,23 @@ impl List {
     }
 
     /// Loads rows into the CPU cache. Adjacent entries are in different tables, and a tight loop lets the misses overlap.
-    fn prefetch<'a>(&'a self, positions: impl IntoIterator<Item = &'a Position>) {
+    fn prefetch<'a>(&'a self, positions: impl IntoIterator<Item = &'a TableRowRef>) {
         black_box(self.rows(positions).map(|(table, row)| table.text(row).len()).sum::<usize>());
     }
 
     fn rows<'a>(
         &'a self,
-        positions: impl IntoIterator<Item = &'a Position>,
-    ) -> impl Iterator<Item = (&'a Table, &'a Row)> {
+        positions: impl IntoIterator<Item = &'a TableRowRef>,
+    ) -> impl Iterator<Item = (&'a BlockValueTable, &'a BlockValueRow)> {
         positions.into_iter().filter_map(|position| {
-            let table: &Table = self.tables.get(position.table as usize)?;
+            let table: &BlockValueTable = self.tables.get(position.table as usize)?;
             Some((table, table.rows.get(position.row as usize)?))
         })
     }
 
     /// Adds the entries for one value, or counts it under the reason for its exclusion.
-    fn decide(&mut self, candidates: &mut Vec<Candidate<'_>>, filter: &Filter, now: u64) {
-        let released = candidates.iter().filter(|it| it.standing == Standing::Listed);
+    fn decide(&mut self, candidates: &mut Vec<CandidateReport<'_>>, filter: &BlockListFilter, now: u64) {
+        let released = candidates.iter().filter(|it| it.standing == ListingStatus::Listed);
         let assessment = assess(released.map(|it| (it.hub, it.report)), now);
         candidates.retain(|it| it.row.tlp <= filter.tlp && it.row.form.variant(filter.syntax).is_some());
         if candidates.is_empty() {
@@ -189,17 +194,17 @@ impl List {
             self.left_out.benign += 1;
             return;
         }
-        if candidates.iter().all(|it| it.standing != Standing::Listed) {
-            let is_rejected = candidates.iter().all(|it| it.standing == Standing::Rejected);
+        if candidates.iter().all(|it| it.standing != ListingStatus::Listed) {
+            let is_rejected = candidates.iter().all(|it| it.standing == ListingStatus::Rejected);
             *(if is_rejected { &mut self.left_out.rejected } else { &mut self.left_out.waiting }) += 1;
             return;
         }
-        candidates.retain(|it| it.standing == Standing::Listed && it.report.is_valid(now));
+        candidates.retain(|it| it.standing == ListingStatus::Listed && it.report.is_valid(now));
         let recent_until =
             filter.span_s.map_or(u64::MAX, |span| assessment.recent.saturating_add(span).saturating_add(1));
         self.valid.end = self.valid.end.min(assessment.changes_at(filter.min_score).unwrap_or(u64::MAX));
         match assessment.exclusion(filter.min_score) {
-            Some(Exclusion::LowScore { .. }) => self.left_out.low_score += 1,
+            Some(ExclusionReason::LowScore { .. }) => self.left_out.low_score += 1,
             Some(_) => self.left_out.invalid += 1,
             None if candidates.is_empty() => self.left_out.invalid += 1,
             None if recent_until <= now => self.left_out.not_recent += 1,
@@ -210,10 +215,10 @@ impl List {
         }
     }
 
-    fn add(&mut self, candidates: &mut Vec<Candidate<'_>>) {
+    fn add(&mut self, candidates: &mut Vec<CandidateReport<'_>>) {
         let syntax = self.syntax;
         self.strictest = candidates.iter().map(|it| it.row.tlp).fold(self.strictest, Tlp::max);
-        if syntax == Syntax::Suricata {
+        if syntax == BlockListSyntax::Suricata {
             candidates.sort_unstable_by_key(|it| (it.row.form.variant(syntax), it.pattern));
             candidates.dedup_by_key(|it| (it.row.form.variant(syntax), it.pattern));
             self.entries.extend(candidates.iter().map(|it| it.position));
@@ -225,14 +230,14 @@ impl List {
 
 /// Incrementally hashes a list's entries.
 #[derive(Default)]
-struct Digest {
+struct BlockListHasher {
     chained: [u8; 32],
     block: Vec<u8>,
 }
 
-impl Digest {
-    fn add(&mut self, table: &Table, row: &Row, syntax: Syntax) {
-        let pattern = if syntax == Syntax::Suricata { table.pattern(row) } else { "" };
+impl BlockListHasher {
+    fn add(&mut self, table: &BlockValueTable, row: &BlockValueRow, syntax: BlockListSyntax) {
+        let pattern = if syntax == BlockListSyntax::Suricata { table.pattern(row) } else { "" };
         // 0xFF is a safe separator, because it never occurs in UTF-8.
         for field in [table.text(row), pattern] {
             self.block.extend_from_slice(field.as_bytes());
@@ -245,18 +250,18 @@ impl Digest {
         }
     }
 
-    fn finish(self, syntax: Syntax, strictest: Tlp) -> [u8; 32] {
+    fn finish(self, syntax: BlockListSyntax, strictest: Tlp) -> [u8; 32] {
         // Another release may write the same entries differently.
         let end = format!("{} {syntax:?} {strictest}", env!("CARGO_PKG_VERSION"));
         NATIVE.digest(&[self.chained.as_slice(), self.block.as_slice(), end.as_bytes()])
     }
 }
 
-fn positions(parts: &[&Part], filter: &Filter) -> Vec<(Prefix, Position)> {
+fn positions(parts: &[&BlockListObject], filter: &BlockListFilter) -> Vec<(Prefix, TableRowRef)> {
     let mut all = Vec::with_capacity(parts.iter().map(|part| part.table.rows.len()).sum());
     for (part, table) in parts.iter().zip(0_u32..) {
         let rows = part.table.rows.iter().zip(0_u32..).filter(|(row, _)| filter.concerns(row));
-        all.extend(rows.map(|(content, row)| (prefix(part.table.text(content)), Position { table, row })));
+        all.extend(rows.map(|(content, row)| (prefix(part.table.text(content)), TableRowRef { table, row })));
     }
     all
 }

@@ -5,21 +5,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use cresset_hub::access::{AccountId, Marks, Output, Principal, Reader, Removal};
+use cresset_hub::access::{AccountId, CarriedMarkings, OutputTarget, Principal, Reader, RemovedVersion};
 use cresset_hub::error::ServiceError;
-use cresset_interop::blocklist::Form;
-use cresset_policy::{Client, Surface};
+use cresset_interop::blocklist::BlockListForm;
+use cresset_policy::{Client, ExportSurface};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::marking::Tlp;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::growth::{self, GROWTH_WINDOW_S};
-use super::pap::Probe;
-use super::part::{Part, Standing};
+use super::pap::PapProbe;
+use super::part::{BlockListObject, ListingStatus};
 use super::service::BlockLists;
-use super::status::{BlockListStatus, GrowthOrder, SourceStatus, WaitingObject};
-use super::view::View;
+use super::status::{BlockListStatus, GrowthAction, SourceStatus, WaitingObject};
+use super::view::BlockListView;
 
 /// Bounds of the pause between checks. Within them, checks use at most a fifth of the time.
 const CHECK_PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -48,13 +48,13 @@ impl BlockLists {
     }
 
     /// Returns whether the growth limit keeps an object's `value` (in canonical form) out of the hub's own block lists.
-    pub fn standing(&self, object: &ObjectUuid, value: &str) -> Result<Standing, ServiceError> {
+    pub fn standing(&self, object: &ObjectUuid, value: &str) -> Result<ListingStatus, ServiceError> {
         let request = Arc::new(());
-        let find = |view: &View| {
+        let find = |view: &BlockListView| {
             let part = view.parts.get(object)?;
             Some(part.standing_of(part.table.find(value)?))
         };
-        Ok(self.with_own_view(Arc::downgrade(&request), find)?.flatten().unwrap_or(Standing::Listed))
+        Ok(self.with_own_view(Arc::downgrade(&request), find)?.flatten().unwrap_or(ListingStatus::Listed))
     }
 
     /// Whether the newest objects have indicators, and PAP keeps all of them out of the block lists.
@@ -62,7 +62,8 @@ impl BlockLists {
         let request = Arc::new(());
         let guard = self.context.publisher.benign.guard();
         let reader = self.own_reader(Arc::downgrade(&request));
-        let probe = Probe { formats: self.context.access.formats(), guard: &guard, wants: |_: Form, _: Tlp| true };
+        let probe =
+            PapProbe { formats: self.context.access.formats(), guard: &guard, wants: |_: BlockListForm, _: Tlp| true };
         let mut is_withheld = false;
         for listed in reader.without_pap().newest(PAP_SAMPLE)? {
             if probe.has_values(&reader, &listed.handle)? {
@@ -74,19 +75,19 @@ impl BlockLists {
     }
 
     /// Applies and stores an operator's decision. Returns the source's domain and the number of values accepted or rejected.
-    pub fn order(&self, source: &str, order: GrowthOrder) -> Result<(String, usize), ServiceError> {
+    pub fn order(&self, source: &str, order: GrowthAction) -> Result<(String, usize), ServiceError> {
         let membership = self.context.hub.membership();
         let now = self.now();
         let request = Arc::new(());
         let hub = membership.roster.find(source).map_err(ServiceError::usage)?;
-        let read = |view: &View| {
-            let parts: Vec<&Part> = view.parts.values().filter(|part| part.origin == hub.id).collect();
-            let waiting = parts.iter().filter(|part| matches!(part.standing, Standing::Waiting(_)));
+        let read = |view: &BlockListView| {
+            let parts: Vec<&BlockListObject> = view.parts.values().filter(|part| part.origin == hub.id).collect();
+            let waiting = parts.iter().filter(|part| matches!(part.standing, ListingStatus::Waiting(_)));
             let waiting: Vec<(ObjectUuid, u64)> = waiting.map(|part| (part.table.object.uuid, part.stored)).collect();
             (summarise(&parts), waiting)
         };
         let (before, waiting) = self.with_own_view(Arc::downgrade(&request), read)?.unwrap_or_default();
-        if order == GrowthOrder::Reject && waiting.is_empty() {
+        if order == GrowthAction::Reject && waiting.is_empty() {
             let error = ServiceError::usage(format!("no values of {} are waiting", hub.domain));
             return Err(error.hint("to keep a listed value out, run `cresset benign add`"));
         }
@@ -94,26 +95,26 @@ impl BlockLists {
             let accepted_until = decisions.of(&hub.id).accepted_until;
             let source = decisions.source_mut(&hub.id);
             match order {
-                GrowthOrder::Accept => source.accept_until(now),
-                GrowthOrder::AcceptRejected => {
+                GrowthAction::Accept => source.accept_until(now),
+                GrowthAction::AcceptRejected => {
                     source.rejected.clear();
                     source.accept_until(now);
                 }
-                GrowthOrder::Reject => {
+                GrowthAction::Reject => {
                     for (uuid, stored) in &waiting {
                         source.rejected.entry(uuid.hyphenated()).or_default().push((accepted_until, *stored));
                     }
                     // Exclude the current second, in which unreviewed objects may still arrive.
                     source.accept_until(now.saturating_sub(1));
                 }
-                GrowthOrder::Limit(limit) => source.limit = limit,
+                GrowthAction::Limit(limit) => source.limit = limit,
             }
         })?;
         self.with_own_view(Arc::downgrade(&request), |view| self.sources(view, false))?;
         let values = match order {
-            GrowthOrder::Accept | GrowthOrder::Reject => before.waiting,
-            GrowthOrder::AcceptRejected => before.waiting + before.rejected,
-            GrowthOrder::Limit(_) => 0,
+            GrowthAction::Accept | GrowthAction::Reject => before.waiting,
+            GrowthAction::AcceptRejected => before.waiting + before.rejected,
+            GrowthAction::Limit(_) => 0,
         };
         Ok((hub.domain.clone(), values))
     }
@@ -121,7 +122,7 @@ impl BlockLists {
     /// Runs the background tasks. The lists are correct without them.
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
         let follower = self.context.access.follower("blocklists");
-        let forget = |removals: &[Removal]| -> Result<(), ServiceError> {
+        let forget = |removals: &[RemovedVersion]| -> Result<(), ServiceError> {
             let objects: BTreeSet<ObjectUuid> = removals.iter().map(|removal| removal.uuid).collect();
             self.cache.forget(&objects);
             let mut view = self.own_view.lock();
@@ -170,9 +171,9 @@ impl BlockLists {
         let decisions = self.decisions.read()?;
         self.cache.free_evicted();
         let settled = now.saturating_sub(GROWTH_WINDOW_S) / ACCEPT_STEP_S * ACCEPT_STEP_S;
-        let is_due = |hub: &HubId, parts: &[&Part]| {
+        let is_due = |hub: &HubId, parts: &[&BlockListObject]| {
             let accepted_until = decisions.of(hub).accepted_until;
-            parts.iter().all(|part| !matches!(part.standing, Standing::Waiting(_)))
+            parts.iter().all(|part| !matches!(part.standing, ListingStatus::Waiting(_)))
                 && parts.iter().any(|part| accepted_until < part.stored && part.stored <= settled)
         };
         let due = self.with_own_view(request, |view| {
@@ -188,7 +189,11 @@ impl BlockLists {
     }
 
     /// Calls `read` on the refreshed view of the hub's own organisation. Returns `None` if the lists are unused, to save memory.
-    fn with_own_view<T>(&self, request: Weak<()>, read: impl FnOnce(&View) -> T) -> Result<Option<T>, ServiceError> {
+    fn with_own_view<T>(
+        &self,
+        request: Weak<()>,
+        read: impl FnOnce(&BlockListView) -> T,
+    ) -> Result<Option<T>, ServiceError> {
         if self.decisions.read()?.in_use_since.is_none() {
             return Ok(None);
         }
@@ -201,14 +206,18 @@ impl BlockLists {
         let account = AccountId::of_connector("block lists");
         let organisation = ObjectUuid([0; 16]);
         let principal = Principal { account, organisation, client: Client::ORGANISATION, assets: None };
-        self.context.access.reader(principal, Output::machine(Surface::BlockList, Marks::None), request)
+        self.context.access.reader(
+            principal,
+            OutputTarget::machine(ExportSurface::BlockList, CarriedMarkings::None),
+            request,
+        )
     }
 
     /// Summarises each source and updates [`Self::waiting`]. Computing a limit scans all values, so without `all_limits` it is left
     /// at 0 for sources with nothing waiting.
-    fn sources(&self, view: &View, all_limits: bool) -> Vec<SourceStatus> {
+    fn sources(&self, view: &BlockListView, all_limits: bool) -> Vec<SourceStatus> {
         let membership = self.context.hub.membership();
-        let status = |(hub, parts): (HubId, Vec<&Part>)| {
+        let status = |(hub, parts): (HubId, Vec<&BlockListObject>)| {
             let mut status = summarise(&parts);
             status.source = membership.roster.hub(&hub).map_or_else(|| hub.to_string(), |entry| entry.domain.clone());
             if all_limits || status.waiting > 0 {
@@ -233,8 +242,8 @@ impl BlockLists {
     }
 }
 
-fn by_source(view: &View) -> BTreeMap<HubId, Vec<&Part>> {
-    let mut all = BTreeMap::<HubId, Vec<&Part>>::new();
+fn by_source(view: &BlockListView) -> BTreeMap<HubId, Vec<&BlockListObject>> {
+    let mut all = BTreeMap::<HubId, Vec<&BlockListObject>>::new();
     for part in view.parts.values().filter(|part| part.table.listable > 0) {
         all.entry(part.origin).or_default().push(part);
     }
@@ -242,15 +251,15 @@ fn by_source(view: &View) -> BTreeMap<HubId, Vec<&Part>> {
 }
 
 /// Counts a source's values. The caller sets `source` and `limit`.
-fn summarise(parts: &[&Part]) -> SourceStatus {
+fn summarise(parts: &[&BlockListObject]) -> SourceStatus {
     let mut status = SourceStatus::default();
     for part in parts {
-        let withheld = if part.standing == Standing::Listed { 0 } else { part.added().count() };
+        let withheld = if part.standing == ListingStatus::Listed { 0 } else { part.added().count() };
         status.values += part.table.listable - withheld;
         match part.standing {
-            Standing::Listed => {}
-            Standing::Rejected => status.rejected += withheld,
-            Standing::Waiting(values) => {
+            ListingStatus::Listed => {}
+            ListingStatus::Rejected => status.rejected += withheld,
+            ListingStatus::Waiting(values) => {
                 status.waiting += values;
                 let uuid = part.table.object.uuid.hyphenated();
                 status.waiting_objects.push(WaitingObject { uuid, stored: part.stored, values });

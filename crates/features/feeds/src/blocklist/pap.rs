@@ -5,29 +5,29 @@ use std::collections::BTreeSet;
 use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, Reader};
 use cresset_interop::Formats;
 use cresset_interop::benign::Guard;
-use cresset_interop::blocklist::Form;
+use cresset_interop::blocklist::BlockListForm;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
-use super::table::Table;
+use super::table::BlockValueTable;
 
 /// The types and labels of an object's blockable values, without the values themselves.
-struct Sorts(BTreeSet<(Form, Tlp)>);
+struct BlockableValueTypes(BTreeSet<(BlockListForm, Tlp)>);
 
-impl Memo for Sorts {
+impl Memo for BlockableValueTypes {
     fn bytes(&self) -> usize {
-        self.0.len() * size_of::<(Form, Tlp)>()
+        self.0.len() * size_of::<(BlockListForm, Tlp)>()
     }
 }
 
-pub(super) struct Probe<'a, F> {
+pub(super) struct PapProbe<'a, F> {
     pub(super) formats: &'a Formats,
     pub(super) guard: &'a Guard,
     /// Whether the list would include a value of this type and label.
     pub(super) wants: F,
 }
 
-impl<F: Fn(Form, Tlp) -> bool> Probe<'_, F> {
+impl<F: Fn(BlockListForm, Tlp) -> bool> PapProbe<'_, F> {
     /// Whether the object has matching values that the reader may read, but PAP excludes all of them.
     pub(super) fn is_withheld(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<bool, StoreError> {
         let lenient = reader.without_pap();
@@ -40,8 +40,10 @@ impl<F: Fn(Form, Tlp) -> bool> Probe<'_, F> {
 
     pub(super) fn has_values(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<bool, StoreError> {
         let sorts = reader.derive(handle, |authorised: AuthorisedView| {
-            let table = Table::new(&authorised, self.formats, self.guard);
-            Some(Sorts(table.rows.iter().filter(|row| !row.is_benign).map(|row| (row.form, row.tlp)).collect()))
+            let table = BlockValueTable::new(&authorised, self.formats, self.guard);
+            Some(BlockableValueTypes(
+                table.rows.iter().filter(|row| !row.is_benign).map(|row| (row.form, row.tlp)).collect(),
+            ))
         })?;
         Ok(sorts.is_some_and(|sorts| sorts.0.iter().any(|(form, tlp)| (self.wants)(*form, *tlp))))
     }

@@ -3,15 +3,15 @@
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use cresset_hub::detection::Report;
+use cresset_hub::detection::IndicatorReport;
 use cresset_protocol::ids::HubId;
 use cresset_provenance::objects::ObjectRef;
 
-use super::table::{Row, Table};
+use super::table::{BlockValueRow, BlockValueTable};
 
 /// Whether the values that a version adds are in the lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Standing {
+pub enum ListingStatus {
     /// The values are listed if they qualify for detection.
     Listed,
     /// The values await an operator's decision. Contains the number that are new for the source.
@@ -21,7 +21,7 @@ pub enum Standing {
 }
 
 /// The last accepted version of an object. Its values stay listed while a later version waits.
-pub(super) struct Base {
+pub(super) struct LastAcceptedVersion {
     /// The revision of the decisions under which this version was selected.
     pub(super) revision: u64,
     /// `None` if no version has been accepted.
@@ -32,19 +32,19 @@ pub(super) struct Base {
     pub(super) arrival: (u64, u64),
 }
 
-pub(super) struct Part {
-    pub(super) table: Arc<Table>,
+pub(super) struct BlockListObject {
+    pub(super) table: Arc<BlockValueTable>,
     pub(super) origin: HubId,
     pub(super) stored: u64,
     /// The rows that have sightings, in order, with their reports.
-    pub(super) sighted: Box<[(usize, Report)]>,
-    pub(super) standing: Standing,
+    pub(super) sighted: Box<[(usize, IndicatorReport)]>,
+    pub(super) standing: ListingStatus,
     /// Looked up only when growth has to be counted.
-    pub(super) base: Option<Base>,
+    pub(super) base: Option<LastAcceptedVersion>,
 }
 
-impl Part {
-    pub(super) fn report(&self, at: usize, row: &Row) -> Report {
+impl BlockListObject {
+    pub(super) fn report(&self, at: usize, row: &BlockValueRow) -> IndicatorReport {
         let found = self.sighted.binary_search_by_key(&at, |(at, _)| *at).ok();
         found.and_then(|found| self.sighted.get(found)).map_or(row.report, |(_, report)| *report)
     }
@@ -54,12 +54,12 @@ impl Part {
         self.base.as_ref().map_or((self.stored, self.table.object.index.0), |base| base.arrival)
     }
 
-    pub(super) fn standing_of(&self, at: usize) -> Standing {
-        if self.is_in_base(at) { Standing::Listed } else { self.standing }
+    pub(super) fn standing_of(&self, at: usize) -> ListingStatus {
+        if self.is_in_base(at) { ListingStatus::Listed } else { self.standing }
     }
 
     /// The rows that are not benign, each with whether the last accepted version has its value too.
-    pub(super) fn listable(&self) -> impl Iterator<Item = (&Row, bool)> {
+    pub(super) fn listable(&self) -> impl Iterator<Item = (&BlockValueRow, bool)> {
         let rows = self.table.rows.iter().enumerate().filter(|(_, row)| !row.is_benign);
         rows.map(|(at, row)| (row, self.is_in_base(at)))
     }
@@ -70,7 +70,7 @@ impl Part {
     }
 
     pub(super) fn hash_content(&self, state: &mut impl Hasher) {
-        let base = self.base.as_ref().filter(|_| self.standing != Standing::Listed).and_then(|base| base.version);
+        let base = self.base.as_ref().filter(|_| self.standing != ListingStatus::Listed).and_then(|base| base.version);
         (self.table.id, &self.sighted, self.standing, base).hash(state);
     }
 

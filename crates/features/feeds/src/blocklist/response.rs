@@ -7,11 +7,11 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG};
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::RESULT_COUNT;
-use cresset_gateway::body::RenderedOnDemand;
+use cresset_gateway::body::LazyBodyMarker;
 use cresset_protocol::domain::NATIVE;
 use futures::{StreamExt, stream};
 
-use super::list::List;
+use super::list::MergedBlockList;
 
 /// Entries per body chunk, and the number of chunks rendered ahead of the client.
 const CHUNK_ENTRIES: usize = 2_048;
@@ -24,15 +24,15 @@ const STREAMED_ENTRIES_MIN: usize = 8_192;
 const PAP_NOTICE: &str = "Indicators without PAP:GREEN or PAP:CLEAR may not be blocked, and few sources state a PAP. \
     The hub's operator can allow it for those that state none: under [national.default_pap], set \"*\" = \"green\".";
 
-pub(super) struct Answer<'a> {
-    pub(super) list: Arc<List>,
+pub(super) struct BlockListResponse<'a> {
+    pub(super) list: Arc<MergedBlockList>,
     pub(super) is_withheld_by_pap: bool,
     pub(super) has_comments: bool,
     pub(super) known_etags: &'a [HeaderValue],
     pub(super) now: u64,
 }
 
-impl Answer<'_> {
+impl BlockListResponse<'_> {
     pub(super) fn respond(self) -> Response {
         let notices = self.notices();
         let list = self.list;
@@ -62,7 +62,7 @@ impl Answer<'_> {
             list.write(0, list.len(), &mut start);
             return (headers, withheld, notice, start).into_response();
         }
-        let memory = RenderedOnDemand(list.bytes() + CHUNKS_BYTES);
+        let memory = LazyBodyMarker(list.bytes() + CHUNKS_BYTES);
         let mut response = (headers, withheld, notice, streamed(start, list)).into_response();
         response.extensions_mut().insert(memory);
         response
@@ -95,7 +95,7 @@ impl Answer<'_> {
     }
 }
 
-fn streamed(mut start: String, list: Arc<List>) -> Body {
+fn streamed(mut start: String, list: Arc<MergedBlockList>) -> Body {
     let chunks = stream::iter((0..list.len()).step_by(CHUNK_ENTRIES)).map(move |first| {
         let list = list.clone();
         let mut lines = std::mem::take(&mut start);

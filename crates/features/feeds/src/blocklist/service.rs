@@ -8,46 +8,50 @@ use cresset_hub::access::{Query, Reader};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::time;
-use cresset_interop::blocklist::Form;
+use cresset_interop::blocklist::BlockListForm;
 use cresset_protocol::object::marking::Tlp;
 use parking_lot::Mutex;
 
-use super::cache::{Audience, Cache, ListKey};
+use super::cache::{BlockListCache, ListKey, ViewCacheKey};
 use super::decisions::DecisionStore;
-use super::list::{Filter, List};
-use super::pap::Probe;
+use super::list::{BlockListFilter, MergedBlockList};
+use super::pap::PapProbe;
 use super::status::SourceStatus;
-use super::table::Tables;
-use super::view::{Inputs, VALUES_MAX, View};
+use super::table::ValueTableRegistry;
+use super::view::{BlockListView, VALUES_MAX, ViewRefreshInputs};
 
 /// The block lists of a hub. Its methods block.
 pub struct BlockLists {
     pub(super) context: GatewayContext,
-    pub(super) cache: Cache,
+    pub(super) cache: BlockListCache,
     pub(super) decisions: DecisionStore,
     /// The view for the hub's own organisation, on which operators base their decisions.
-    pub(super) own_view: Mutex<View>,
+    pub(super) own_view: Mutex<BlockListView>,
     /// The sources that had waiting values when `own_view` was last refreshed.
     pub(super) waiting: Mutex<Vec<SourceStatus>>,
-    tables: Tables,
+    tables: ValueTableRegistry,
 }
 
 impl BlockLists {
     pub(crate) fn new(context: &GatewayContext) -> Self {
         Self {
             context: context.clone(),
-            cache: Cache::default(),
+            cache: BlockListCache::default(),
             decisions: DecisionStore::new(context.storage.key_values(Dataset::BlockListDecisions)),
             own_view: Mutex::default(),
             waiting: Mutex::default(),
-            tables: Tables::default(),
+            tables: ValueTableRegistry::default(),
         }
     }
 
-    pub(super) fn list(&self, reader: &Reader<'_>, filter: &Filter) -> Result<Arc<List>, HttpError> {
+    pub(super) fn list(
+        &self,
+        reader: &Reader<'_>,
+        filter: &BlockListFilter,
+    ) -> Result<Arc<MergedBlockList>, HttpError> {
         let client = &reader.principal().client;
         let organisation = reader.principal().organisation;
-        let audience = Audience { client: client.clone(), organisation, surface: reader.surface() };
+        let audience = ViewCacheKey { client: client.clone(), organisation, surface: reader.surface() };
         let shared = self.cache.view(&audience);
         let mut view = shared.lock();
         let earlier = view.digest;
@@ -67,7 +71,7 @@ impl BlockLists {
             return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
         }
         let key = ListKey { client: client.clone(), view_digest: view.digest, filter: filter.clone() };
-        let list = self.cache.list(key, now, || List::new(view.parts.values(), filter, now));
+        let list = self.cache.list(key, now, || MergedBlockList::new(view.parts.values(), filter, now));
         if list.len() > 0 {
             self.mark_in_use(now)?;
         }
@@ -75,12 +79,16 @@ impl BlockLists {
     }
 
     /// Whether PAP excludes a value that matches `filter` and that the reader may read.
-    pub(super) fn is_withheld_by_pap(&self, reader: &Reader<'_>, filter: &Filter) -> Result<bool, ServiceError> {
-        let wants = |form: Form, tlp: Tlp| {
+    pub(super) fn is_withheld_by_pap(
+        &self,
+        reader: &Reader<'_>,
+        filter: &BlockListFilter,
+    ) -> Result<bool, ServiceError> {
+        let wants = |form: BlockListForm, tlp: Tlp| {
             tlp <= filter.tlp && filter.has_kind(form.kind()) && form.variant(filter.syntax).is_some()
         };
         let guard = self.context.publisher.benign.guard();
-        let probe = Probe { formats: self.context.access.formats(), guard: &guard, wants };
+        let probe = PapProbe { formats: self.context.access.formats(), guard: &guard, wants };
         for handle in reader.scan(&Query { stored: since(filter, self.now())..=u64::MAX, ..Query::default() }) {
             if probe.is_withheld(reader, &handle?)? {
                 return Ok(true);
@@ -89,10 +97,10 @@ impl BlockLists {
         Ok(false)
     }
 
-    pub(super) fn refresh(&self, view: &mut View, reader: &Reader<'_>) -> Result<(), ServiceError> {
+    pub(super) fn refresh(&self, view: &mut BlockListView, reader: &Reader<'_>) -> Result<(), ServiceError> {
         let guard = self.context.publisher.benign.guard();
         let decisions = self.decisions.read()?;
-        view.refresh(&Inputs { context: &self.context, reader, tables: &self.tables, guard, decisions })
+        view.refresh(&ViewRefreshInputs { context: &self.context, reader, tables: &self.tables, guard, decisions })
     }
 
     pub(super) fn now(&self) -> u64 {
@@ -110,6 +118,6 @@ impl BlockLists {
     }
 }
 
-fn since(filter: &Filter, now: u64) -> u64 {
+fn since(filter: &BlockListFilter, now: u64) -> u64 {
     filter.span_s.map_or(0, |span| now.saturating_sub(span))
 }

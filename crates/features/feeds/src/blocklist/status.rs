@@ -44,7 +44,7 @@ pub struct WaitingObject {
 /// An operator's decision on one source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum GrowthOrder {
+pub enum GrowthAction {
     /// Adds the waiting values to the lists.
     Accept,
     /// Adds the waiting and the previously rejected values to the lists.

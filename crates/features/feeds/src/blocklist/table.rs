@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader};
-use cresset_hub::detection::Report;
+use cresset_hub::detection::IndicatorReport;
 use cresset_interop::Formats;
 use cresset_interop::benign::Guard;
-use cresset_interop::blocklist::{Form, Value, listed_tlp, values};
+use cresset_interop::blocklist::{BlockListForm, BlockListValue, listed_tlp, values};
 use cresset_interop::indicator::indicators;
 use cresset_interop::observable::Observable;
 use cresset_protocol::ids::ObjectUuid;
@@ -23,40 +23,40 @@ const STRIPES: usize = 16;
 static NEXT_ID: AtomicU64 = AtomicU64::new(0);
 
 /// One value of one indicator. Its text and pattern are stored consecutively in the table's `texts`.
-pub(super) struct Row {
+pub(super) struct BlockValueRow {
     start: u32,
     text_len: u16,
     pattern_len: u16,
-    pub(super) form: Form,
+    pub(super) form: BlockListForm,
     pub(super) tlp: Tlp,
     /// Whether the allowlist of benign values excludes it from every list.
     pub(super) is_benign: bool,
     pub(super) indicator: ObjectUuid,
     /// The indicator's report, before sightings are applied.
-    pub(super) report: Report,
+    pub(super) report: IndicatorReport,
 }
 
 /// The values for detection in the visible part of one version. It does not depend on the time.
-pub(super) struct Table {
+pub(super) struct BlockValueTable {
     /// Unique in this process.
     pub(super) id: u64,
     pub(super) object: ObjectRef,
     pub(super) is_anonymous: bool,
     /// Sorted by text.
-    pub(super) rows: Box<[Row]>,
+    pub(super) rows: Box<[BlockValueRow]>,
     /// The number of rows that are not benign.
     pub(super) listable: usize,
     texts: Box<str>,
 }
 
-impl Row {
+impl BlockValueRow {
     fn text_in<'t>(&self, texts: &'t str) -> &'t str {
         let start = self.start as usize;
         texts.get(start..start + usize::from(self.text_len)).unwrap_or_default()
     }
 }
 
-impl Table {
+impl BlockValueTable {
     pub(super) fn new(authorised: &AuthorisedView, formats: &Formats, guard: &Guard) -> Self {
         let view = authorised.view();
         let handle = authorised.handle();
@@ -64,9 +64,9 @@ impl Table {
         let mut texts = String::new();
         for indicator in indicators(formats.schema(&view.share().media_type), view).filter(|it| it.to_detect) {
             let tlp = listed_tlp(&indicator);
-            let report = Report::of(&indicator, handle.stored);
+            let report = IndicatorReport::of(&indicator, handle.stored);
             let has_benign = guard.check_indicator(&indicator).is_some();
-            for Value { text, pattern, form } in values(&indicator) {
+            for BlockListValue { text, pattern, form } in values(&indicator) {
                 // A malicious domain often resolves to a benign shared address. List the domain without the address.
                 let is_benign =
                     has_benign && (indicator.observables.len() < 2 || guard.check(&Observable::read(&text)).is_some());
@@ -76,7 +76,7 @@ impl Table {
                 {
                     texts.extend([text, pattern]);
                     let indicator = indicator.uuid;
-                    rows.push(Row { start, text_len, pattern_len, form, tlp, is_benign, indicator, report });
+                    rows.push(BlockValueRow { start, text_len, pattern_len, form, tlp, is_benign, indicator, report });
                 }
             }
         }
@@ -99,11 +99,11 @@ impl Table {
         }
     }
 
-    pub(super) fn text(&self, row: &Row) -> &str {
+    pub(super) fn text(&self, row: &BlockValueRow) -> &str {
         row.text_in(&self.texts)
     }
 
-    pub(super) fn pattern(&self, row: &Row) -> &str {
+    pub(super) fn pattern(&self, row: &BlockValueRow) -> &str {
         let start = row.start as usize + usize::from(row.text_len);
         self.texts.get(start..start + usize::from(row.pattern_len)).unwrap_or_default()
     }
@@ -114,13 +114,13 @@ impl Table {
 }
 
 /// The object version, the digest of the access grant, and the generation of the benign allowlist.
-type Key = (ObjectRef, u64, u64);
+type ValueTableKey = (ObjectRef, u64, u64);
 
 /// A registry of weak references to the tables in use.
 #[derive(Default)]
-pub(super) struct Tables([Mutex<HashMap<Key, Weak<Table>>>; STRIPES]);
+pub(super) struct ValueTableRegistry([Mutex<HashMap<ValueTableKey, Weak<BlockValueTable>>>; STRIPES]);
 
-impl Tables {
+impl ValueTableRegistry {
     /// Checks policy, and returns `None` if the object is hidden or unreadable. Logs no read, as TLP:RED is never exported.
     pub(super) fn get(
         &self,
@@ -128,7 +128,7 @@ impl Tables {
         handle: &ObjectHandle,
         formats: &Formats,
         guard: &Guard,
-    ) -> Result<Option<Arc<Table>>, StoreError> {
+    ) -> Result<Option<Arc<BlockValueTable>>, StoreError> {
         let Some(grant) = reader.visibility(handle)?.grant() else { return Ok(None) };
         let [.., last] = handle.object.uuid.0;
         let Some(mut known) = self.0.get(usize::from(last) % STRIPES).map(|stripe| stripe.lock()) else {
@@ -138,7 +138,7 @@ impl Tables {
             return Ok(Some(table));
         }
         let Some(authorised) = reader.open(handle)? else { return Ok(None) };
-        let table = Arc::new(Table::new(&authorised, formats, guard));
+        let table = Arc::new(BlockValueTable::new(&authorised, formats, guard));
         if known.len() == known.capacity() {
             known.retain(|_, table| table.strong_count() > 0);
             let live = known.len();

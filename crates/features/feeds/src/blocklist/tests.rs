@@ -10,7 +10,7 @@ use cresset_hub::access::{AccountId, Principal};
 use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::national;
 use cresset_hub::text::time;
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::sightings::{Sighting, SightingKind};
@@ -53,7 +53,12 @@ fn event(number: u8, version: u64, domain: &str, tags: &[&str]) -> String {
 }
 
 fn withdraw(hub: &TestGateway, number: u8) {
-    let order = Order { uuid: uuid(number), class: Class::Error, reason: "a mistake".into(), by: "an operator".into() };
+    let order = LocalWithdrawalRequest {
+        uuid: uuid(number),
+        class: Class::Error,
+        reason: "a mistake".into(),
+        by: "an operator".into(),
+    };
     tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
 }
 
@@ -197,7 +202,7 @@ async fn a_cached_list_follows_embargoes_and_the_policy() {
     assert_eq!(both().await, ["a.example\nb.example\n"; 2]);
     let policies = r#"@id("own-only") @words("only our own systems")
         forbid (principal, action == Action::"export", resource) when { !principal.own };"#;
-    let proposal = national::Proposal { name: "law".into(), version: None, policies: policies.into() };
+    let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: policies.into() };
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: hub.context.hub.now() };
     tokio::task::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
     assert_eq!(both().await, ["a.example\nb.example\n", ""]);

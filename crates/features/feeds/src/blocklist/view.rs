@@ -8,16 +8,16 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::{Arc, LazyLock};
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{Checkpoint, ObjectHandle, Query, Reader};
+use cresset_hub::access::{ObjectHandle, Query, ReadCheckpoint, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_interop::benign::Guard;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_provenance::StoreError;
 
-use super::decisions::{Decisions, Source};
+use super::decisions::{GrowthDecisions, SourceDecisions};
 use super::growth;
-use super::part::{Base, Part, Standing};
-use super::table::{Table, Tables};
+use super::part::{BlockListObject, LastAcceptedVersion, ListingStatus};
+use super::table::{BlockValueTable, ValueTableRegistry};
 
 /// Maximum number of values in a view, counted per indicator. Beyond it, the oldest objects are dropped.
 pub(super) const VALUES_MAX: usize = 5_000_000;
@@ -27,33 +27,33 @@ const OBJECT_WEIGHT: usize = 4;
 /// Keyed, so that nobody can construct two views with one digest.
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
-pub(super) struct Inputs<'a> {
+pub(super) struct ViewRefreshInputs<'a> {
     pub(super) context: &'a GatewayContext,
     pub(super) reader: &'a Reader<'a>,
-    pub(super) tables: &'a Tables,
+    pub(super) tables: &'a ValueTableRegistry,
     pub(super) guard: Arc<Guard>,
-    pub(super) decisions: Arc<Decisions>,
+    pub(super) decisions: Arc<GrowthDecisions>,
 }
 
 #[derive(Default)]
-pub(super) struct View {
-    pub(super) parts: BTreeMap<ObjectUuid, Part>,
+pub(super) struct BlockListView {
+    pub(super) parts: BTreeMap<ObjectUuid, BlockListObject>,
     /// The decisions from which the objects' listing statuses were computed.
-    pub(super) decisions: Arc<Decisions>,
+    pub(super) decisions: Arc<GrowthDecisions>,
     /// Objects that were stored before this time did not fit; 0 if all did.
     pub(super) complete_since: u64,
     /// Equal for views that give the same lists.
     pub(super) digest: u64,
     /// `None` until a refresh completes. A failed or cancelled refresh keeps its tables for the next one.
-    checkpoint: Option<Checkpoint>,
+    checkpoint: Option<ReadCheckpoint>,
     guard_generation: u64,
     forgotten: BTreeSet<ObjectUuid>,
     weight: usize,
 }
 
-impl View {
-    pub(super) fn refresh(&mut self, inputs: &Inputs<'_>) -> Result<(), ServiceError> {
-        let Inputs { reader, guard, decisions, .. } = inputs;
+impl BlockListView {
+    pub(super) fn refresh(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), ServiceError> {
+        let ViewRefreshInputs { reader, guard, decisions, .. } = inputs;
         if self.guard_generation != guard.generation() {
             *self = Self { guard_generation: guard.generation(), ..Self::default() };
         }
@@ -89,7 +89,7 @@ impl View {
         }
     }
 
-    fn read_all(&mut self, inputs: &Inputs<'_>) -> Result<(), StoreError> {
+    fn read_all(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), StoreError> {
         let mut gone: BTreeSet<ObjectUuid> = self.parts.keys().copied().collect();
         self.complete_since = 0;
         for handle in inputs.reader.scan(&Query::default()) {
@@ -107,7 +107,7 @@ impl View {
     /// Reloads one object. Returns whether it was or now is in the view.
     fn update(
         &mut self,
-        inputs: &Inputs<'_>,
+        inputs: &ViewRefreshInputs<'_>,
         uuid: &ObjectUuid,
         handle: Option<ObjectHandle>,
     ) -> Result<bool, StoreError> {
@@ -125,7 +125,7 @@ impl View {
         Ok(true)
     }
 
-    fn remove(&mut self, uuid: &ObjectUuid) -> Option<Part> {
+    fn remove(&mut self, uuid: &ObjectUuid) -> Option<BlockListObject> {
         let part = self.parts.remove(uuid)?;
         self.weight -= weight(&part);
         Some(part)
@@ -144,14 +144,14 @@ impl View {
     }
 
     /// Reapplies the growth limits and recomputes the view's digest.
-    fn settle(&mut self, inputs: &Inputs<'_>) -> Result<(), StoreError> {
-        let mut by_source = BTreeMap::<HubId, Vec<&mut Part>>::new();
+    fn settle(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), StoreError> {
+        let mut by_source = BTreeMap::<HubId, Vec<&mut BlockListObject>>::new();
         for part in self.parts.values_mut() {
             by_source.entry(part.origin).or_default().push(part);
         }
         for (hub, parts) in by_source {
             let source = inputs.decisions.of(&hub);
-            growth::judge(parts, &source, |part| inputs.find_base(part, &source))?;
+            growth::apply_growth_limit(parts, &source, |part| inputs.find_base(part, &source))?;
         }
         let mut hasher = HASHER.build_hasher();
         self.parts.values().filter(|part| !part.table.rows.is_empty()).for_each(|part| part.hash_content(&mut hasher));
@@ -160,13 +160,13 @@ impl View {
     }
 }
 
-fn weight(part: &Part) -> usize {
+fn weight(part: &BlockListObject) -> usize {
     OBJECT_WEIGHT + part.table.rows.len()
 }
 
-impl Inputs<'_> {
+impl ViewRefreshInputs<'_> {
     /// `None` if the object is hidden or unreadable.
-    fn part(&self, handle: &ObjectHandle) -> Result<Option<Part>, StoreError> {
+    fn part(&self, handle: &ObjectHandle) -> Result<Option<BlockListObject>, StoreError> {
         let Some(table) = self.tables.get(self.reader, handle, self.context.access.formats(), &self.guard)? else {
             return Ok(None);
         };
@@ -176,10 +176,10 @@ impl Inputs<'_> {
             rows.filter_map(|(at, row)| Some((at, row.report.with(*summaries.get(&row.indicator)?)))).collect();
         let origin = handle.origin;
         let stored = handle.stored.0;
-        Ok(Some(Part { table, origin, stored, sighted, standing: Standing::Listed, base: None }))
+        Ok(Some(BlockListObject { table, origin, stored, sighted, standing: ListingStatus::Listed, base: None }))
     }
 
-    fn find_base(&self, part: &mut Part, source: &Source) -> Result<(), StoreError> {
+    fn find_base(&self, part: &mut BlockListObject, source: &SourceDecisions) -> Result<(), StoreError> {
         let uuid = part.table.object.uuid;
         let revision = self.decisions.revision;
         if part.base.as_ref().is_some_and(|base| base.revision == revision) {
@@ -203,13 +203,13 @@ impl Inputs<'_> {
             Some(same) => same.has_row,
             None => match accepted.map_or(Ok(None), |handle| self.reader.open_superseded(&handle))? {
                 Some(authorised) => {
-                    let earlier = Table::new(&authorised, self.context.access.formats(), &self.guard);
+                    let earlier = BlockValueTable::new(&authorised, self.context.access.formats(), &self.guard);
                     part.table.rows.iter().map(|row| earlier.find(part.table.text(row)).is_some()).collect()
                 }
                 None => Box::default(),
             },
         };
-        part.base = Some(Base { revision, version, has_row, arrival });
+        part.base = Some(LastAcceptedVersion { revision, version, has_row, arrival });
         Ok(())
     }
 }

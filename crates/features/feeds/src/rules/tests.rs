@@ -2,9 +2,9 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::fixture::{Right, TestGateway};
+use cresset_gateway::fixture::{TestGateway, TestPermission};
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_protocol::ids::ObjectUuid;
 
 use super::*;
@@ -32,7 +32,7 @@ async fn publish(hub: &TestGateway, file: &[u8], format: Option<&str>, label: &s
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stricter_rule_and_the_rules_that_use_it_reach_only_who_may_have_them() {
     let hub = start().await;
-    let cleared = hub.account(AccountKind::Person, &[Right::Cleared]);
+    let cleared = hub.account(AccountKind::Person, &[TestPermission::Cleared]);
     let constituent = hub.account(AccountKind::Constituent, &[]);
     let has_green_only = async |key: &str, target: &str| {
         let reply = hub.get(key, target).await;
@@ -65,7 +65,7 @@ async fn a_stricter_rule_and_the_rules_that_use_it_reach_only_who_may_have_them(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hidden_or_withdrawn_file_is_absent() {
     let hub = start().await;
-    let cleared = hub.account(AccountKind::Person, &[Right::Cleared]);
+    let cleared = hub.account(AccountKind::Person, &[TestPermission::Cleared]);
     let constituent = hub.account(AccountKind::Constituent, &[]);
     let bytes = b"\x1f\x8b\x00\xff not gzip";
     let file = publish(&hub, bytes, Some("file"), "amber").await;
@@ -80,7 +80,12 @@ async fn a_hidden_or_withdrawn_file_is_absent() {
     sees_nothing(&constituent).await;
     for uuid in [&file, &rules] {
         let uuid = ObjectUuid::parse_hyphenated(uuid).unwrap();
-        let order = Order { uuid, class: Class::Error, reason: "Sent by mistake".to_owned(), by: "test".to_owned() };
+        let order = LocalWithdrawalRequest {
+            uuid,
+            class: Class::Error,
+            reason: "Sent by mistake".to_owned(),
+            by: "test".to_owned(),
+        };
         tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
     }
     sees_nothing(&cleared).await;

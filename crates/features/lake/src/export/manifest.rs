@@ -24,13 +24,13 @@ pub(super) struct Manifest {
     /// Pseudonym of the account.
     pub(super) account: Option<String>,
     /// In change feed order.
-    pub(super) parts: Vec<Written>,
+    pub(super) parts: Vec<ManifestPart>,
 }
 
 /// The manifest entry of one part. A fingerprint is `None` while its files are being replaced, because a crash could leave either
 /// the old or the new content.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Written {
+pub(super) struct ManifestPart {
     pub(super) number: u64,
     /// The end of the part's feed range, as an opaque cursor. The range starts where the previous part ends.
     pub(super) until: String,

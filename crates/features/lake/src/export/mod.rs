@@ -18,32 +18,32 @@ use std::time::{Duration, Instant};
 
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Account;
-use cresset_gateway::connector::{AccountPin, PinError};
-use cresset_hub::access::{Checkpoint, Marks, Output, Reader};
+use cresset_gateway::connector::{AccountPin, AccountPinError};
+use cresset_hub::access::{CarriedMarkings, OutputTarget, ReadCheckpoint, Reader};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::log::read_only::ReadOnlyLogs;
-use cresset_policy::Surface;
+use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::catalog::Cursor;
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
-use self::manifest::{EMPTY, MANIFEST, Manifest, Written};
-use self::plan::{PART_WEIGHT, Part};
-use self::render::{Renderer, Scope};
-use self::scan::{Scanner, short_hash};
-use self::state::State;
-pub use self::state::Summary;
-use crate::config::Content;
+use self::manifest::{EMPTY, MANIFEST, Manifest, ManifestPart};
+use self::plan::{LakePart, PART_WEIGHT};
+use self::render::{RenderScope, Renderer};
+use self::scan::{FeedScanner, short_hash};
+use self::state::LakeState;
+pub use self::state::LakeSummary;
+use crate::config::LakeContent;
 use crate::error::LakeError;
-use crate::target::Target;
+use crate::target::LakeTarget;
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What triggered an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Origin<'a> {
+pub(crate) enum ExportTrigger<'a> {
     /// The configured lake of this name. It may replace another account's tables, and is emptied if its own account is unavailable.
     Configuration(&'a str),
     /// `cresset lake export`. It never changes another account's lake, because the path may be mistyped.
@@ -54,29 +54,29 @@ pub(crate) enum Origin<'a> {
 pub(crate) struct Exporter<'a> {
     pub(crate) context: &'a GatewayContext,
     pub(crate) logs: ReadOnlyLogs<'a>,
-    pub(crate) target: &'a dyn Target,
+    pub(crate) target: &'a dyn LakeTarget,
     /// The account's name or id.
     pub(crate) account: &'a str,
-    pub(crate) content: Content,
-    pub(crate) origin: Origin<'a>,
+    pub(crate) content: LakeContent,
+    pub(crate) origin: ExportTrigger<'a>,
     pub(crate) stop: &'a CancellationToken,
 }
 
 /// State kept between updates, so that the next update scans only the changed parts.
 #[derive(Default)]
-pub(crate) struct Memory(Option<(State, Checkpoint)>);
+pub(crate) struct ExportCache(Option<(LakeState, ReadCheckpoint)>);
 
 /// A single update run. It is aborted if the policy changes.
-struct Update<'a> {
+struct UpdateRun<'a> {
     exporter: &'a Exporter<'a>,
     account: &'a Account,
-    scanner: Scanner<'a>,
-    checkpoint: &'a Checkpoint,
+    scanner: FeedScanner<'a>,
+    checkpoint: &'a ReadCheckpoint,
 }
 
 impl Exporter<'_> {
     /// Exports the changes up to `head`, which must have been read before this call.
-    pub(crate) fn update(&self, memory: &mut Memory, head: Cursor) -> Result<Summary, LakeError> {
+    pub(crate) fn update(&self, memory: &mut ExportCache, head: Cursor) -> Result<LakeSummary, LakeError> {
         let access = &self.context.access;
         let remembered = memory.0.take();
         let unversioned = match self.target.check_unversioned() {
@@ -97,11 +97,11 @@ impl Exporter<'_> {
         let (checkpoint, changed) = reader.changed_since(remembered.as_ref().map(|(_, checkpoint)| checkpoint))?;
         let mut state = match remembered.filter(|_| changed.is_some()) {
             Some((state, _)) => state,
-            None => State::load(self.target, access, manifest)?,
+            None => LakeState::load(self.target, access, manifest)?,
         };
         (state.stored, state.files_written) = (stored, 0);
-        let scanner = Scanner { context: self.context, reader: &reader };
-        Update { exporter: self, account: &account, scanner, checkpoint: &checkpoint }
+        let scanner = FeedScanner { context: self.context, reader: &reader };
+        UpdateRun { exporter: self, account: &account, scanner, checkpoint: &checkpoint }
             .run(&mut state, changed, head)?;
         let summary = state.summary();
         memory.0 = Some((state, checkpoint));
@@ -115,26 +115,26 @@ impl Exporter<'_> {
         if !manifest.hub.is_empty() && manifest.hub != hub {
             return Err(LakeError::Foreign("the lake of another hub"));
         }
-        let account = self.account_after(manifest.account.clone())?;
+        let account = self.resolve_lake_account(manifest.account.clone())?;
         let is_other = |account: &Account| manifest.account.as_ref().is_some_and(|id| *id != account.id.to_string());
         let account = match account {
-            Err(error) if self.origin == Origin::Command => return Err(error.into()),
-            Ok(account) if self.origin == Origin::Command && is_other(&account) => {
+            Err(error) if self.origin == ExportTrigger::Command => return Err(error.into()),
+            Ok(account) if self.origin == ExportTrigger::Command && is_other(&account) => {
                 return Err(LakeError::Foreign("the lake of another account"));
             }
             account => account,
         };
         (manifest.hub, manifest.account) = (hub, account.as_ref().ok().map(|account| account.id.to_string()));
-        let disabled = || PinError::Unknown(self.account.to_owned());
+        let disabled = || AccountPinError::Unknown(self.account.to_owned());
         let account = account.and_then(|account| account.is_enabled().then_some(account).ok_or_else(disabled));
         Ok((manifest, account.map_err(LakeError::from)))
     }
 
     /// Resolves the account setting. `owner` is the account id in the manifest. A configured lake stays pinned to its account.
-    fn account_after(&self, owner: Option<String>) -> Result<Result<Arc<Account>, PinError>, LakeError> {
+    fn resolve_lake_account(&self, owner: Option<String>) -> Result<Result<Arc<Account>, AccountPinError>, LakeError> {
         let accounts = self.context.accounts.snapshot();
         let mut pin = AccountPin { setting: String::new(), id: owner };
-        let Origin::Configuration(lake) = self.origin else { return Ok(pin.resolve(&accounts, self.account)) };
+        let ExportTrigger::Configuration(lake) = self.origin else { return Ok(pin.resolve(&accounts, self.account)) };
         let pins = self.context.storage.key_values(Dataset::LakeAccounts);
         let stored = pins.get(lake)?.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
         if let Some((id, setting)) = stored.split_once(' ').filter(|(_, setting)| *setting == self.account) {
@@ -150,7 +150,7 @@ impl Exporter<'_> {
 
     /// Removes all rows from the lake's tables.
     fn empty(&self, manifest: Manifest, stored: Option<Vec<u8>>) -> Result<(), LakeError> {
-        let mut state = State::load(self.target, &self.context.access, Manifest { parts: Vec::new(), ..manifest })?;
+        let mut state = LakeState::load(self.target, &self.context.access, Manifest { parts: Vec::new(), ..manifest })?;
         state.retain_files(self.target, |_| false)?;
         if stored.is_none() {
             return Ok(());
@@ -164,16 +164,16 @@ impl Exporter<'_> {
     fn reader(&self, account: &Account, request: &Arc<()>) -> Reader<'_> {
         let reader = self.context.access.reader(
             account.principal(),
-            Output::machine(Surface::Csv, Marks::All),
+            OutputTarget::machine(ExportSurface::Csv, CarriedMarkings::All),
             Arc::downgrade(request),
         );
-        if self.content == Content::Training { reader.for_training() } else { reader }
+        if self.content == LakeContent::Training { reader.for_training() } else { reader }
     }
 }
 
-impl Update<'_> {
+impl UpdateRun<'_> {
     /// `changed` is `None` if any object may have changed.
-    fn run(&self, state: &mut State, changed: Option<BTreeSet<ObjectUuid>>, head: Cursor) -> Result<(), LakeError> {
+    fn run(&self, state: &mut LakeState, changed: Option<BTreeSet<ObjectUuid>>, head: Cursor) -> Result<(), LakeError> {
         let target = self.exporter.target;
         state.retain_files(target, |_| true)?;
         let changed: Option<Vec<u32>> = changed.map(|objects| objects.iter().map(short_hash).collect());
@@ -185,8 +185,8 @@ impl Update<'_> {
             state.parts.last().map_or((Cursor::START, EMPTY), |it| (it.until, it.written.number));
         while after < head {
             number += 1;
-            let written = Written { number, objects: Some(0), sightings: Some(0), ..Written::default() };
-            let mut part = Part::new(after, head, written);
+            let written = ManifestPart { number, objects: Some(0), sightings: Some(0), ..ManifestPart::default() };
+            let mut part = LakePart::new(after, head, written);
             self.scan(&mut part, PART_WEIGHT)?;
             after = part.until;
             state.parts.push(part);
@@ -200,18 +200,18 @@ impl Update<'_> {
         result
     }
 
-    fn scan(&self, part: &mut Part, weight_max: u64) -> Result<(), LakeError> {
+    fn scan(&self, part: &mut LakePart, weight_max: u64) -> Result<(), LakeError> {
         let _permit = self.permit()?;
         Ok(part.scan(&self.scanner, weight_max)?)
     }
 
-    fn write(&self, state: &mut State) -> Result<(), LakeError> {
+    fn write(&self, state: &mut LakeState) -> Result<(), LakeError> {
         let Exporter { context, logs, target, stop, .. } = *self.exporter;
         let mut pending = Vec::new();
         for (position, part) in state.parts.iter_mut().enumerate().filter(|(_, part)| !part.is_current()) {
             part.written.objects = part.written.objects.filter(|written| *written == part.objects);
             part.written.sightings = None;
-            let scope = if part.written.objects.is_some() { Scope::Sightings } else { Scope::All };
+            let scope = if part.written.objects.is_some() { RenderScope::Sightings } else { RenderScope::All };
             pending.push((position, scope, part.after, part.until));
         }
         state.save(target, &context.access)?;

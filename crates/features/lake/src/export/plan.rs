@@ -3,8 +3,8 @@
 use cresset_provenance::StoreError;
 use cresset_provenance::catalog::Cursor;
 
-use super::manifest::Written;
-use super::scan::{Scanner, short_hash};
+use super::manifest::ManifestPart;
+use super::scan::{FeedScanner, short_hash};
 use super::threads;
 
 /// Capacity of a part, in units. It bounds memory use, and the time to rewrite a part after a change (about a second).
@@ -12,10 +12,10 @@ pub(super) const PART_WEIGHT: u64 = if cfg!(test) { 100 } else { 100_000 };
 
 /// The objects whose current version was stored in one range of the change feed. A part has at most one file per table.
 #[derive(Debug)]
-pub(super) struct Part {
+pub(super) struct LakePart {
     pub(super) after: Cursor,
     pub(super) until: Cursor,
-    pub(super) written: Written,
+    pub(super) written: ManifestPart,
     /// Fingerprints of the expected file contents.
     pub(super) objects: u64,
     pub(super) sightings: u64,
@@ -26,13 +26,13 @@ pub(super) struct Part {
     hashes: Vec<u32>,
 }
 
-impl Part {
-    pub(super) fn new(after: Cursor, until: Cursor, written: Written) -> Self {
+impl LakePart {
+    pub(super) fn new(after: Cursor, until: Cursor, written: ManifestPart) -> Self {
         Self { after, until, written, objects: 0, sightings: 0, is_stale: false, weight: 0, hashes: Vec::new() }
     }
 
     /// Scans the part's feed range, and shortens the range if `weight_max` is reached.
-    pub(super) fn scan(&mut self, scanner: &Scanner<'_>, weight_max: u64) -> Result<(), StoreError> {
+    pub(super) fn scan(&mut self, scanner: &FeedScanner<'_>, weight_max: u64) -> Result<(), StoreError> {
         let scanned = scanner.scan(self.after, self.until, weight_max)?;
         (self.until, self.weight, self.objects, self.sightings) = (scanned.until, scanned.weight, 0, 0);
         let sightings = threads::map(&scanned.members, |it| scanner.sightings(it).map(|(_, fingerprint)| fingerprint));
@@ -70,8 +70,8 @@ impl Part {
 }
 
 /// Merges adjacent parts that fit into one, so that small files do not accumulate.
-pub(super) fn merge(parts: Vec<Part>) -> Vec<Part> {
-    let mut merged: Vec<Part> = Vec::new();
+pub(super) fn merge(parts: Vec<LakePart>) -> Vec<LakePart> {
+    let mut merged: Vec<LakePart> = Vec::new();
     for part in parts {
         match merged.last_mut() {
             Some(last) if last.weight + part.weight <= PART_WEIGHT || last.weight.min(part.weight) == 0 => {

@@ -19,43 +19,43 @@ const OBJECT_WEIGHT: u64 = 8;
 /// At most this many of the oldest earlier versions are listed, plus as many of the newest.
 const EARLIER_VERSIONS_MAX: usize = 64;
 
-pub(super) struct Scanned {
-    pub(super) members: Vec<Member>,
+pub(super) struct ScannedRange {
+    pub(super) members: Vec<ExportableObject>,
     pub(super) until: Cursor,
     /// The size in units. Includes hidden objects, because a policy change can make them visible.
     pub(super) weight: u64,
 }
 
 /// The current version of an object, visible or not.
-struct Examined {
+struct ScannedObject {
     uuid: ObjectUuid,
     weight: u64,
-    member: Option<Member>,
+    member: Option<ExportableObject>,
 }
 
-pub(super) struct Member {
-    pub(super) current: Visible,
+pub(super) struct ExportableObject {
+    pub(super) current: ExportableVersion,
     /// Oldest first.
-    pub(super) earlier: Vec<Visible>,
+    pub(super) earlier: Vec<ExportableVersion>,
     /// A hash of everything that the object's rows depend on. Fingerprints of several objects are combined by addition.
     pub(super) fingerprint: u64,
 }
 
-pub(super) struct Visible {
+pub(super) struct ExportableVersion {
     pub(super) handle: ObjectHandle,
     pub(super) is_anonymous: bool,
     /// Digest of the access grant. It changes when policy shows more or less of the version.
     pub(super) grant: u64,
 }
 
-pub(super) struct Scanner<'a> {
+pub(super) struct FeedScanner<'a> {
     pub(super) context: &'a GatewayContext,
     pub(super) reader: &'a Reader<'a>,
 }
 
-impl Scanner<'_> {
-    pub(super) fn scan(&self, after: Cursor, until: Cursor, weight_max: u64) -> Result<Scanned, StoreError> {
-        let mut scanned = Scanned { members: Vec::new(), until: after, weight: 0 };
+impl FeedScanner<'_> {
+    pub(super) fn scan(&self, after: Cursor, until: Cursor, weight_max: u64) -> Result<ScannedRange, StoreError> {
+        let mut scanned = ScannedRange { members: Vec::new(), until: after, weight: 0 };
         let mut seen = BTreeSet::new();
         'feed: while scanned.until < until {
             let page = self.context.access.feed(scanned.until, FEED_PAGE).next_page()?;
@@ -67,7 +67,7 @@ impl Scanner<'_> {
             let examined = threads::map(&rows, |(_, stored)| self.examine(stored));
             for ((cursor, _), examined) in rows.iter().zip(examined) {
                 scanned.until = *cursor;
-                let Some(Examined { weight, member, .. }) = examined?.filter(|it| seen.insert(it.uuid)) else {
+                let Some(ScannedObject { weight, member, .. }) = examined?.filter(|it| seen.insert(it.uuid)) else {
                     continue;
                 };
                 scanned.weight += weight;
@@ -84,7 +84,7 @@ impl Scanner<'_> {
         Ok(scanned)
     }
 
-    pub(super) fn sightings(&self, member: &Member) -> Result<(Vec<VisibleSighting>, u64), StoreError> {
+    pub(super) fn sightings(&self, member: &ExportableObject) -> Result<(Vec<VisibleSighting>, u64), StoreError> {
         let sightings = self.context.sightings.visible(self.reader, &member.current.handle)?;
         let facts: Vec<_> = sightings.iter().map(|it| (it.reported.sighting.uuid, it.is_attributable)).collect();
         let fingerprint = if facts.is_empty() { 0 } else { fingerprint(&codec::encode(&facts)) };
@@ -92,10 +92,10 @@ impl Scanner<'_> {
     }
 
     /// Returns `None` if the version is not exported.
-    fn examine(&self, handle: &ObjectHandle) -> Result<Option<Examined>, StoreError> {
+    fn examine(&self, handle: &ObjectHandle) -> Result<Option<ScannedObject>, StoreError> {
         let Some(earlier) = self.earlier_versions(handle)? else { return Ok(None) };
         let weight = handle.units + OBJECT_WEIGHT + earlier.len() as u64;
-        Ok(Some(Examined { uuid: handle.object.uuid, weight, member: self.member(handle.clone(), earlier)? }))
+        Ok(Some(ScannedObject { uuid: handle.object.uuid, weight, member: self.member(handle.clone(), earlier)? }))
     }
 
     /// Returns the versions before `handle`, or `None` if `handle` is withdrawn, superseded or only a reference.
@@ -114,18 +114,22 @@ impl Scanner<'_> {
         Ok(Some(versions))
     }
 
-    fn member(&self, handle: ObjectHandle, versions: Vec<ObjectHandle>) -> Result<Option<Member>, StoreError> {
+    fn member(
+        &self,
+        handle: ObjectHandle,
+        versions: Vec<ObjectHandle>,
+    ) -> Result<Option<ExportableObject>, StoreError> {
         let Some(current) = self.visible(handle)? else { return Ok(None) };
         let mut earlier = Vec::new();
         for version in versions {
             // If the current version is anonymous, an earlier version's leaf would reveal its origin.
             earlier.extend(
                 self.visible(version)?
-                    .map(|it| Visible { is_anonymous: it.is_anonymous || current.is_anonymous, ..it }),
+                    .map(|it| ExportableVersion { is_anonymous: it.is_anonymous || current.is_anonymous, ..it }),
             );
         }
         let membership = self.context.hub.membership();
-        let facts = |visible: &Visible| {
+        let facts = |visible: &ExportableVersion| {
             let ObjectHandle { object, origin, stored, units, .. } = &visible.handle;
             // Omit an anonymous origin, because it could be guessed from the fingerprints in the manifest.
             let hub = membership.roster.hub(origin).filter(|_| !visible.is_anonymous);
@@ -133,17 +137,17 @@ impl Scanner<'_> {
             (object.uuid, object.version, *stored, *units, visible.grant, origin)
         };
         let facts: Vec<_> = earlier.iter().chain([&current]).map(facts).collect();
-        Ok(Some(Member { current, earlier, fingerprint: fingerprint(&codec::encode(&facts)) }))
+        Ok(Some(ExportableObject { current, earlier, fingerprint: fingerprint(&codec::encode(&facts)) }))
     }
 
     /// Bypasses the grant cache, which a full scan would flood.
-    fn visible(&self, handle: ObjectHandle) -> Result<Option<Visible>, StoreError> {
+    fn visible(&self, handle: ObjectHandle) -> Result<Option<ExportableVersion>, StoreError> {
         let grant = self.reader.superseded_grant(&handle)?;
-        Ok(grant.map(|grant| Visible { handle, is_anonymous: grant.is_anonymous(), grant: grant.digest() }))
+        Ok(grant.map(|grant| ExportableVersion { handle, is_anonymous: grant.is_anonymous(), grant: grant.digest() }))
     }
 
     /// A repaired version appears twice in the change feed. Keeps it only in the range of the later entry.
-    fn drop_repaired(&self, scanned: &mut Scanned) -> Result<(), StoreError> {
+    fn drop_repaired(&self, scanned: &mut ScannedRange) -> Result<(), StoreError> {
         while let Some(latest) = scanned.members.iter().map(|member| member.current.handle.stored).max()
             && self.context.access.cursor_at(latest)? >= scanned.until
         {

@@ -2,38 +2,38 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_hub::access::Access;
+use cresset_hub::access::AccessService;
 use cresset_provenance::catalog::Cursor;
 use serde::{Deserialize, Serialize};
 
 use super::manifest::{EMPTY, FORMAT, MANIFEST, Manifest, file_path, part_number};
-use super::plan::Part;
-use super::render::{Rendered, Scope};
+use super::plan::LakePart;
+use super::render::{RenderScope, RenderedPart};
 use crate::error::LakeError;
 use crate::tables::{Table, empty_file};
-use crate::target::Target;
+use crate::target::LakeTarget;
 
 /// The result of updating a lake.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Summary {
+pub struct LakeSummary {
     /// Row count per table, or the number of leaves for a log export.
     pub rows: BTreeMap<String, u64>,
     /// Files that this update wrote.
     pub files_written: u64,
 }
 
-pub(super) struct State {
+pub(super) struct LakeState {
     hub: String,
     account: Option<String>,
-    pub(super) parts: Vec<Part>,
+    pub(super) parts: Vec<LakePart>,
     files: BTreeSet<(Table, u64)>,
     pub(super) stored: Option<Vec<u8>>,
     pub(super) files_written: u64,
 }
 
-impl State {
+impl LakeState {
     /// Reconciles a manifest with the existing files. Drops parts that predate a restore of the hub or have another format.
-    pub(super) fn load(target: &dyn Target, access: &Access, manifest: Manifest) -> Result<Self, LakeError> {
+    pub(super) fn load(target: &dyn LakeTarget, access: &AccessService, manifest: Manifest) -> Result<Self, LakeError> {
         let mut files = BTreeSet::new();
         for table in Table::ALL {
             files.extend(target.list(table.name())?.iter().filter_map(|path| Some((table, part_number(table, path)?))));
@@ -54,7 +54,7 @@ impl State {
                 written.objects = None;
             }
             number = written.number;
-            parts.push(Part::new(std::mem::replace(&mut after, until), until, written));
+            parts.push(LakePart::new(std::mem::replace(&mut after, until), until, written));
         }
         Ok(Self { hub: manifest.hub, account: manifest.account, parts, files, stored: None, files_written: 0 })
     }
@@ -65,7 +65,7 @@ impl State {
     }
 
     /// Writes the manifest if it has changed.
-    pub(super) fn save(&mut self, target: &dyn Target, access: &Access) -> Result<(), LakeError> {
+    pub(super) fn save(&mut self, target: &dyn LakeTarget, access: &AccessService) -> Result<(), LakeError> {
         let mut parts = Vec::new();
         for part in &mut self.parts {
             part.written.until = access.encode_cursor(part.until)?;
@@ -82,14 +82,18 @@ impl State {
 
     /// Deletes the files of parts that `keep` rejects. Works on a full target because it writes no manifest; [`Self::load`] detects
     /// the missing files.
-    pub(super) fn retain_files(&mut self, target: &dyn Target, keep: impl Fn(&Part) -> bool) -> Result<(), LakeError> {
+    pub(super) fn retain_files(
+        &mut self,
+        target: &dyn LakeTarget,
+        keep: impl Fn(&LakePart) -> bool,
+    ) -> Result<(), LakeError> {
         let kept: BTreeSet<u64> = self.parts.iter().filter(|part| keep(part)).map(|part| part.written.number).collect();
         let others = self.files.iter().filter(|(_, number)| *number != EMPTY && !kept.contains(number));
         others.copied().collect::<Vec<_>>().into_iter().try_for_each(|file| self.delete(target, file))
     }
 
     /// Writes each table's empty placeholder file, if missing.
-    pub(super) fn create_tables(&mut self, target: &dyn Target) -> Result<(), LakeError> {
+    pub(super) fn create_tables(&mut self, target: &dyn LakeTarget) -> Result<(), LakeError> {
         for table in Table::ALL {
             if !self.files.contains(&(table, EMPTY)) {
                 self.put(target, (table, EMPTY), empty_file(table)?)?;
@@ -100,13 +104,13 @@ impl State {
 
     pub(super) fn replace(
         &mut self,
-        target: &dyn Target,
+        target: &dyn LakeTarget,
         position: usize,
-        scope: Scope,
-        mut rendered: Rendered,
+        scope: RenderScope,
+        mut rendered: RenderedPart,
     ) -> Result<(), LakeError> {
         let Some(mut written) = self.parts.get(position).map(|part| part.written.clone()) else { return Ok(()) };
-        for table in Table::ALL.into_iter().filter(|table| scope == Scope::All || *table == Table::Sightings) {
+        for table in Table::ALL.into_iter().filter(|table| scope == RenderScope::All || *table == Table::Sightings) {
             match rendered.files.remove(&table) {
                 Some((content, rows)) => {
                     self.put(target, (table, written.number), content)?;
@@ -119,7 +123,7 @@ impl State {
             }
         }
         written.sightings = Some(rendered.sightings);
-        if scope == Scope::All {
+        if scope == RenderScope::All {
             written.objects = Some(rendered.objects);
         }
         if let Some(part) = self.parts.get_mut(position) {
@@ -130,23 +134,23 @@ impl State {
         Ok(())
     }
 
-    pub(super) fn summary(&self) -> Summary {
+    pub(super) fn summary(&self) -> LakeSummary {
         let rows = |table| {
             let counts = self.parts.iter().filter_map(|part| part.written.rows.get(&table));
             counts.copied().fold(0, u64::saturating_add)
         };
         let rows = Table::ALL.into_iter().map(|table| (table.name().to_owned(), rows(table))).collect();
-        Summary { rows, files_written: self.files_written }
+        LakeSummary { rows, files_written: self.files_written }
     }
 
-    fn put(&mut self, target: &dyn Target, file: (Table, u64), content: Vec<u8>) -> Result<(), LakeError> {
+    fn put(&mut self, target: &dyn LakeTarget, file: (Table, u64), content: Vec<u8>) -> Result<(), LakeError> {
         // Record the file first, because a failed request may still have created it.
         self.files.insert(file);
         self.files_written += 1;
         target.put(&file_path(file.0, file.1), content)
     }
 
-    fn delete(&mut self, target: &dyn Target, file: (Table, u64)) -> Result<(), LakeError> {
+    fn delete(&mut self, target: &dyn LakeTarget, file: (Table, u64)) -> Result<(), LakeError> {
         if self.files.contains(&file) {
             target.delete(&file_path(file.0, file.1))?;
             self.files.remove(&file);

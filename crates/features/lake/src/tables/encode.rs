@@ -13,7 +13,7 @@ use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::writer::{SerializedColumnWriter, SerializedFileWriter};
 use parquet::schema::parser::parse_message_type;
 
-use super::schema::{Kind, SHARED_AT, Table};
+use super::schema::{ColumnKind, SHARED_AT, Table};
 
 /// A row group is flushed when it reaches this many rows, or this many bytes of text.
 const GROUP_ROWS: usize = 16_384;
@@ -32,25 +32,25 @@ pub(super) enum Cell<'a> {
 
 /// The files of one part, shared by several threads. A table without rows has no file.
 #[derive(Default)]
-pub(crate) struct Files(Mutex<BTreeMap<Table, (Writer, u64)>>);
+pub(crate) struct PartFiles(Mutex<BTreeMap<Table, (Writer, u64)>>);
 
 /// Rows that one thread has not yet added to the files.
-pub(crate) struct Batch<'f> {
-    files: &'f Files,
-    groups: BTreeMap<Table, Group>,
+pub(crate) struct RowBatch<'f> {
+    files: &'f PartFiles,
+    groups: BTreeMap<Table, RowGroupBuffer>,
 }
 
 type Writer = SerializedFileWriter<Vec<u8>>;
 
-struct Group {
-    columns: Vec<Values>,
+struct RowGroupBuffer {
+    columns: Vec<ColumnValues>,
     rows: usize,
     text: Vec<u8>,
 }
 
 /// The values of one column. Only the vector that matches `kind` is used.
-struct Values {
-    kind: Kind,
+struct ColumnValues {
+    kind: ColumnKind,
     /// Parquet's definition levels: 0 for null.
     levels: Vec<i16>,
     texts: Vec<Range<usize>>,
@@ -63,9 +63,9 @@ pub(crate) fn empty_file(table: Table) -> Result<Vec<u8>> {
     writer(table)?.into_inner()
 }
 
-impl Files {
-    pub(crate) fn batch(&self) -> Batch<'_> {
-        Batch { files: self, groups: BTreeMap::new() }
+impl PartFiles {
+    pub(crate) fn batch(&self) -> RowBatch<'_> {
+        RowBatch { files: self, groups: BTreeMap::new() }
     }
 
     /// Each table's file and its number of rows.
@@ -74,7 +74,7 @@ impl Files {
         files.map(|(table, (writer, rows))| Ok((table, (writer.into_inner()?, rows)))).collect()
     }
 
-    fn add(&self, table: Table, group: Group) -> Result<()> {
+    fn add(&self, table: Table, group: RowGroupBuffer) -> Result<()> {
         let mut files = self.0.lock();
         let (writer, rows) = match files.entry(table) {
             Entry::Occupied(file) => file.into_mut(),
@@ -93,10 +93,10 @@ impl Files {
     }
 }
 
-impl Batch<'_> {
+impl RowBatch<'_> {
     /// Adds a row, whose cells are in the order of the table's columns.
     pub(super) fn push<'c>(&mut self, table: Table, cells: impl IntoIterator<Item = Cell<'c>>) -> Result<()> {
-        let group = self.groups.entry(table).or_insert_with(|| Group::new(table));
+        let group = self.groups.entry(table).or_insert_with(|| RowGroupBuffer::new(table));
         for (values, cell) in group.columns.iter_mut().zip(cells) {
             values.push(cell, &mut group.text);
         }
@@ -112,14 +112,14 @@ impl Batch<'_> {
     }
 }
 
-impl Group {
+impl RowGroupBuffer {
     fn new(table: Table) -> Self {
-        let empty = |(_, kind)| Values { kind, levels: vec![], texts: vec![], numbers: vec![], flags: vec![] };
+        let empty = |(_, kind)| ColumnValues { kind, levels: vec![], texts: vec![], numbers: vec![], flags: vec![] };
         Self { columns: table.columns().map(empty).collect(), rows: 0, text: Vec::new() }
     }
 }
 
-impl Values {
+impl ColumnValues {
     fn push(&mut self, cell: Cell<'_>, all_text: &mut Vec<u8>) {
         let pushed = match cell {
             Cell::Text(text) => text.map(|text| self.push_text(text.as_bytes(), all_text)),
@@ -147,12 +147,14 @@ impl Values {
     fn write(&self, all_text: &ByteArray, column: &mut SerializedColumnWriter<'_>) -> Result<usize> {
         let levels = Some(self.levels.as_slice());
         match self.kind {
-            Kind::Text | Kind::Word => {
+            ColumnKind::Text | ColumnKind::Word => {
                 let texts: Vec<_> = self.texts.iter().map(|range| all_text.slice(range.start, range.len())).collect();
                 column.typed::<ByteArrayType>().write_batch(&texts, levels, None)
             }
-            Kind::Integer | Kind::Time => column.typed::<Int64Type>().write_batch(&self.numbers, levels, None),
-            Kind::Flag => column.typed::<BoolType>().write_batch(&self.flags, levels, None),
+            ColumnKind::Integer | ColumnKind::Time => {
+                column.typed::<Int64Type>().write_batch(&self.numbers, levels, None)
+            }
+            ColumnKind::Flag => column.typed::<BoolType>().write_batch(&self.flags, levels, None),
         }
     }
 }
@@ -164,12 +166,13 @@ fn writer(table: Table) -> Result<Writer> {
         .set_column_statistics_enabled(SHARED_AT.into(), EnabledStatistics::Chunk);
     let mut fields = String::new();
     for (name, kind) in table.columns() {
-        properties = properties.set_column_dictionary_enabled(name.into(), !matches!(kind, Kind::Text | Kind::Flag));
+        properties =
+            properties.set_column_dictionary_enabled(name.into(), !matches!(kind, ColumnKind::Text | ColumnKind::Flag));
         fields += &match kind {
-            Kind::Text | Kind::Word => format!("OPTIONAL BINARY {name} (STRING);"),
-            Kind::Integer => format!("OPTIONAL INT64 {name};"),
-            Kind::Time => format!("OPTIONAL INT64 {name} (TIMESTAMP(MILLIS,false));"),
-            Kind::Flag => format!("OPTIONAL BOOLEAN {name};"),
+            ColumnKind::Text | ColumnKind::Word => format!("OPTIONAL BINARY {name} (STRING);"),
+            ColumnKind::Integer => format!("OPTIONAL INT64 {name};"),
+            ColumnKind::Time => format!("OPTIONAL INT64 {name} (TIMESTAMP(MILLIS,false));"),
+            ColumnKind::Flag => format!("OPTIONAL BOOLEAN {name};"),
         };
     }
     let schema = parse_message_type(&format!("message {} {{ {fields} }}", table.name()))?;

@@ -45,13 +45,13 @@ mod tests {
     use cresset_interop::Format;
     use cresset_interop::misp::MispFormat;
     use cresset_protocol::ids::{Country, GroupId, HubId, UnixSeconds};
-    use cresset_protocol::object::marking::{Handling, Pap, Tlp};
+    use cresset_protocol::object::marking::{HandlingRules, Pap, Tlp};
     use serde_json::{Value, json};
 
     use super::*;
 
     /// Converts a marking to tags, and parses them back from an event.
-    fn read_back(handling: Handling) -> Marking {
+    fn read_back(handling: HandlingRules) -> Marking {
         let tags: Vec<String> = serde_json::from_str(&tags(&Marking::stated(handling).unwrap())).unwrap();
         let tags: Value = tags.iter().map(|name| json!({ "name": name })).collect();
         let uuid = "0b1c2d3e-0000-4000-8000-000000000001";
@@ -62,7 +62,7 @@ mod tests {
     #[test]
     fn the_tags_of_a_marking_state_it_again() {
         let countries = |codes: &[&str]| codes.iter().map(|code| Country::parse(code).unwrap()).collect();
-        let handling = || Handling {
+        let handling = || HandlingRules {
             pap: Pap::Red,
             releasable_to: Some(countries(&["AT", "LU"])),
             not_releasable_to: countries(&["CH"]),
@@ -75,7 +75,7 @@ mod tests {
             destroy_by: Some(UnixSeconds(1_799_974_802)),
             exercise: true,
             strip_attribution: true,
-            ..Handling::new(Tlp::AmberStrict)
+            ..HandlingRules::new(Tlp::AmberStrict)
         };
         assert_eq!(*read_back(handling()), handling());
     }
@@ -83,6 +83,6 @@ mod tests {
     #[test]
     fn a_sharing_group_is_not_lost_silently() {
         let groups = Some([GroupId([3; GroupId::LEN])].into());
-        assert!(read_back(Handling { groups, ..Handling::new(Tlp::Green) }).held.is_some());
+        assert!(read_back(HandlingRules { groups, ..HandlingRules::new(Tlp::Green) }).held.is_some());
     }
 }

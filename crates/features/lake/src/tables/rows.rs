@@ -7,7 +7,7 @@ use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert};
 use cresset_interop::fields::{last_modified, texts};
 use cresset_interop::indicator::indicators;
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
-use cresset_interop::json::{Member, each_member};
+use cresset_interop::json::{RebuiltMember, each_member};
 use cresset_interop::sightings::SightingKind;
 use cresset_interop::topic::topics;
 use cresset_interop::{Formats, short_name};
@@ -20,23 +20,23 @@ use cresset_protocol::object::view::VerifiedView;
 use parquet::errors::Result;
 use serde_json::{Map, Value};
 
-use super::encode::Batch;
 use super::encode::Cell::{self, Flag, Integer, Text, Time};
+use super::encode::RowBatch;
 use super::marking;
 use super::schema::Table;
 
 /// Longer values, such as detection rules and reports, are truncated.
 const VALUE_BYTES_MAX: usize = 8 << 10;
 
-pub(crate) struct Version {
+pub(crate) struct VersionProvenance {
     pub(crate) number: ObjectVersion,
     /// When it was stored at this hub.
     pub(crate) stored: UnixSeconds,
     /// `None` if the origin must stay anonymous, because the leaf would reveal it.
-    pub(crate) leaf: Option<Leaf>,
+    pub(crate) leaf: Option<LeafProvenance>,
 }
 
-pub(crate) struct Leaf {
+pub(crate) struct LeafProvenance {
     pub(crate) hub: String,
     pub(crate) country: String,
     pub(crate) log: String,
@@ -45,31 +45,31 @@ pub(crate) struct Leaf {
     pub(crate) hash: String,
 }
 
-pub(crate) struct Object<'a> {
+pub(crate) struct ObjectRowBuilder<'a> {
     formats: &'a Formats,
     view: &'a VerifiedView,
     uuid: String,
-    current: &'a Version,
+    current: &'a VersionProvenance,
     /// Oldest first.
-    earlier: &'a [Version],
+    earlier: &'a [VersionProvenance],
     /// The container's marking, which applies to every row.
     outer: Marking,
     /// Caches each marking's merge with the container's marking, and the resulting tags.
     markings: BTreeMap<Marking, (Marking, String)>,
 }
 
-impl Version {
+impl VersionProvenance {
     fn shared_at(&self) -> u64 {
         self.leaf.as_ref().map_or(self.stored, |leaf| leaf.time).0
     }
 }
 
-impl<'a> Object<'a> {
+impl<'a> ObjectRowBuilder<'a> {
     pub(crate) fn new(
         formats: &'a Formats,
         view: &'a VerifiedView,
-        current: &'a Version,
-        earlier: &'a [Version],
+        current: &'a VersionProvenance,
+        earlier: &'a [VersionProvenance],
     ) -> Self {
         let container = view.units().of_kind(UnitKind::Container).next();
         let outer = container.map_or_else(|| view.share().marking.clone(), |unit| unit.marking.clone());
@@ -77,7 +77,7 @@ impl<'a> Object<'a> {
     }
 
     /// Adds the object's rows to every table except `sightings`.
-    pub(crate) fn add_content(&mut self, batch: &mut Batch<'_>) -> Result<()> {
+    pub(crate) fn add_content(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
         self.add_summary(batch)?;
         self.add_provenance(batch)?;
         self.add_observables(batch)?;
@@ -92,7 +92,7 @@ impl<'a> Object<'a> {
     /// Adds sightings. Each comes with the reporting hub (if it may be named) and that hub's marking.
     pub(crate) fn add_sightings<'s>(
         &mut self,
-        batch: &mut Batch<'_>,
+        batch: &mut RowBatch<'_>,
         sightings: impl Iterator<Item = (&'s VisibleSighting, Option<&'s str>, Option<&'s Marking>)>,
     ) -> Result<()> {
         let attributes = self.view.units().of_kind(UnitKind::Attribute);
@@ -115,7 +115,7 @@ impl<'a> Object<'a> {
     }
 
     /// The row of the table `objects`, under the strictest marking of the units that it quotes.
-    fn add_summary(&mut self, batch: &mut Batch<'_>) -> Result<()> {
+    fn add_summary(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
         let units = self.view.units();
         let media_type = &self.view.share().media_type;
         let schema = self.formats.schema(media_type);
@@ -138,7 +138,7 @@ impl<'a> Object<'a> {
         self.push(batch, Table::Objects, (self.current, first.shared_at()), &marking, &cells)
     }
 
-    fn add_provenance(&mut self, batch: &mut Batch<'_>) -> Result<()> {
+    fn add_provenance(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
         let marking = self.outer.clone();
         for version in self.earlier.iter().chain([self.current]) {
             let hash = Text(version.leaf.as_ref().map(|leaf| leaf.hash.as_str()));
@@ -149,9 +149,11 @@ impl<'a> Object<'a> {
     }
 
     /// Adds one row per observable in each value, or a single row with a null observable if the value has none.
-    fn add_observables(&mut self, batch: &mut Batch<'_>) -> Result<()> {
+    fn add_observables(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
         let schema = self.formats.schema(&self.view.share().media_type);
-        let dated = |version: &Version| (last_modified(schema, version.number, &Units::default()), version.shared_at());
+        let dated = |version: &VersionProvenance| {
+            (last_modified(schema, version.number, &Units::default()), version.shared_at())
+        };
         let earlier: Vec<(u64, u64)> = self.earlier.iter().map(dated).collect();
         for indicator in indicators(schema, self.view) {
             // An unchanged value keeps the time at which it was first shared.
@@ -180,7 +182,7 @@ impl<'a> Object<'a> {
     }
 
     /// One row for each topic and each marking under which the object names it.
-    fn add_topics(&mut self, batch: &mut Batch<'_>) -> Result<()> {
+    fn add_topics(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
         let schema = self.formats.schema(&self.view.share().media_type);
         let mut named = BTreeSet::new();
         for unit in self.view.units().iter() {
@@ -194,7 +196,7 @@ impl<'a> Object<'a> {
         Ok(())
     }
 
-    fn add_events(&mut self, batch: &mut Batch<'_>) -> Result<()> {
+    fn add_events(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
         let mut encoded = Ok(());
         let read = each_member(self.view.units(), &["events"], |member| {
             if encoded.is_ok() {
@@ -209,7 +211,7 @@ impl<'a> Object<'a> {
         encoded
     }
 
-    fn add_event(&mut self, batch: &mut Batch<'_>, member: &Member) -> Result<()> {
+    fn add_event(&mut self, batch: &mut RowBatch<'_>, member: &RebuiltMember) -> Result<()> {
         let mut event: Map<String, Value> = serde_json::from_str(&member.json).unwrap_or_default();
         for (path, _, token) in &member.generalised {
             if let (Some(PathStep::Key(key)), Ok(value)) = (path.first(), serde_json::from_str(token)) {
@@ -235,7 +237,7 @@ impl<'a> Object<'a> {
         self.push(batch, Table::IntelmqEvents, (self.current, self.current.shared_at()), &member.marking, &cells)
     }
 
-    fn add_alert(&mut self, batch: &mut Batch<'_>) -> Result<()> {
+    fn add_alert(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
         let document = self.formats.rebuild(self.view).ok().and_then(|bytes| String::from_utf8(bytes).ok());
         let document = document.unwrap_or_default();
         let Ok(alert) = serde_json::from_str::<Alert>(&document) else {
@@ -259,9 +261,9 @@ impl<'a> Object<'a> {
     /// Adds a row: the common columns, then the table's own.
     fn push(
         &mut self,
-        batch: &mut Batch<'_>,
+        batch: &mut RowBatch<'_>,
         table: Table,
-        (version, shared_at): (&Version, u64),
+        (version, shared_at): (&VersionProvenance, u64),
         marking: &Marking,
         own: &[Cell<'_>],
     ) -> Result<()> {

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use self::Kind::{Flag, Integer, Text, Time, Word};
+use self::ColumnKind::{Flag, Integer, Text, Time, Word};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -18,7 +18,7 @@ pub(crate) enum Table {
 
 /// The type of a column. Every column may be null.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum ColumnKind {
     /// Text that seldom repeats.
     Text,
     /// Text that repeats often and is dictionary-encoded.
@@ -29,7 +29,7 @@ pub(super) enum Kind {
     Flag,
 }
 
-pub(super) type Column = (&'static str, Kind);
+pub(super) type Column = (&'static str, ColumnKind);
 
 /// The only column with statistics, which let engines skip files. Statistics on other columns would leak values into file metadata.
 pub(super) const SHARED_AT: &str = "shared_at";

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use super::{READ_BYTES_MAX, Target};
+use super::{LakeTarget, READ_BYTES_MAX};
 use crate::error::LakeError;
 
 /// The temporary name for every write. A single name means that the next write cleans up after a crash.
@@ -15,7 +15,7 @@ const FOLDER_MODE: u32 = 0o750;
 
 pub(crate) struct Directory(pub(crate) PathBuf);
 
-impl Target for Directory {
+impl LakeTarget for Directory {
     fn get(&self, path: &str) -> Result<Option<Vec<u8>>, LakeError> {
         let path = self.0.join(path);
         let mut content = Vec::new();

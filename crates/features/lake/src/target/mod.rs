@@ -12,7 +12,7 @@ use crate::error::LakeError;
 const READ_BYTES_MAX: usize = 64 << 20;
 
 /// A directory, or a folder of an S3 bucket.
-pub(crate) trait Target {
+pub(crate) trait LakeTarget {
     fn get(&self, path: &str) -> Result<Option<Vec<u8>>, LakeError>;
 
     /// Creates or replaces a file, durably and atomically.

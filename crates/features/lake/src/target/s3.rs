@@ -1,4 +1,4 @@
-//! An S3 bucket prefix as an export target. Requests are signed with AWS Signature Version 4 and sent through [`Remote`].
+//! An S3 bucket prefix as an export target. Requests are signed with AWS Signature Version 4 and sent through [`OutboundClient`].
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -6,14 +6,14 @@ use std::time::{Duration, SystemTime};
 use axum::body::Bytes;
 use axum::http::Method;
 use cresset_gateway::connector::retry_after;
-use cresset_gateway::outbound::{Egress, OutboundError, Remote, Response, read_secret};
+use cresset_gateway::outbound::{EgressSettings, OutboundClient, OutboundError, OutboundResponse, read_secret};
 use rusty_s3::Credentials;
 use rusty_s3::actions::ListObjectsV2;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use url::Url;
 
-use super::{READ_BYTES_MAX, Target};
+use super::{LakeTarget, READ_BYTES_MAX};
 use crate::error::LakeError;
 
 /// How long a signature is valid: the clock skew that S3 allows.
@@ -27,7 +27,7 @@ const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_
 const CODE_CHARS_MAX: usize = 60;
 
 pub(crate) struct Bucket {
-    remote: Remote,
+    remote: OutboundClient,
     url: Url,
     /// Empty, or with a `/` at its end.
     prefix: String,
@@ -43,12 +43,12 @@ impl Bucket {
         prefix: &str,
         region: &str,
         (access_key, key_file): (&str, &Path),
-        egress: &Egress,
+        egress: &EgressSettings,
         stop: &CancellationToken,
     ) -> Result<Self, LakeError> {
         Ok(Self {
             credentials: Credentials::new(access_key, read_secret(key_file)?.as_str()),
-            remote: Remote::with_plain_loopback(url, egress)?,
+            remote: OutboundClient::with_plain_loopback(url, egress)?,
             url: Url::parse(url).map_err(|_| OutboundError::Address(url.to_owned()))?,
             prefix: if prefix.is_empty() { String::new() } else { format!("{prefix}/") },
             region: region.to_owned(),
@@ -57,7 +57,7 @@ impl Bucket {
     }
 }
 
-impl Target for Bucket {
+impl LakeTarget for Bucket {
     fn get(&self, path: &str) -> Result<Option<Vec<u8>>, LakeError> {
         match self.request(Verb::Get, &self.key(path), &[], Bytes::new(), READ_BYTES_MAX) {
             Err(LakeError::S3 { status: 404, code, .. }) if code == "NoSuchKey" => Ok(None),
@@ -169,7 +169,7 @@ fn method(verb: Verb) -> Method {
 }
 
 /// Returns the body, or an error with only the S3 error code, because the message may echo the signed request.
-fn body_of(verb: Verb, response: Response) -> Result<Vec<u8>, LakeError> {
+fn body_of(verb: Verb, response: OutboundResponse) -> Result<Vec<u8>, LakeError> {
     if response.status.is_success() {
         return Ok(response.body);
     }

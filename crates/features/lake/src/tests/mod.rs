@@ -9,11 +9,11 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::connector::{Failure, PinError};
-use cresset_gateway::fixture::{Right, TestGateway};
+use cresset_gateway::connector::{AccountPinError, ConnectorFailure};
+use cresset_gateway::fixture::{TestGateway, TestPermission};
 use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::national;
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
 use parquet::file::reader::{FileReader, SerializedFileReader};
@@ -24,7 +24,7 @@ use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::LakeError;
-use crate::job::Job;
+use crate::job::LakeJob;
 
 /// The name of every account of the fixture.
 const ACCOUNT: &str = "a client";
@@ -37,7 +37,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    async fn start(kind: AccountKind, rights: &[Right]) -> Self {
+    async fn start(kind: AccountKind, rights: &[TestPermission]) -> Self {
         let hub = TestGateway::start().await;
         hub.account(kind, rights);
         Self { hub, folder: tempfile::tempdir().unwrap() }
@@ -48,12 +48,12 @@ impl Fixture {
     }
 
     /// A job for [`Self::lake`], as after a start of the hub.
-    fn job(&self) -> Job {
+    fn job(&self) -> LakeJob {
         self.job_with(json!({ "name": "test", "account": ACCOUNT, "directory": self.lake() }))
     }
 
-    fn job_with(&self, config: Value) -> Job {
-        Job::new(&self.hub.context, &self.hub.hub.services.log, &serde_json::from_value(config).unwrap(), &[])
+    fn job_with(&self, config: Value) -> LakeJob {
+        LakeJob::new(&self.hub.context, &self.hub.hub.services.log, &serde_json::from_value(config).unwrap(), &[])
     }
 
     /// Publishes a version of a TLP:GREEN event with domains.
@@ -73,13 +73,18 @@ impl Fixture {
     }
 
     fn withdraw(&self, number: u8) {
-        let order =
-            Order { uuid: uuid(number), class: Class::Error, reason: "a mistake".into(), by: "an operator".into() };
+        let order = LocalWithdrawalRequest {
+            uuid: uuid(number),
+            class: Class::Error,
+            reason: "a mistake".into(),
+            by: "an operator".into(),
+        };
         block_in_place(|| self.hub.context.withdrawals.withdraw(&order)).unwrap();
     }
 
     fn adopt(&self, policies: &str) {
-        let proposal = national::Proposal { name: "law".into(), version: None, policies: policies.into() };
+        let proposal =
+            national::NationalPolicyProposal { name: "law".into(), version: None, policies: policies.into() };
         let by = OperatorApproval {
             uid: 1_001,
             about: String::new(),
@@ -104,17 +109,17 @@ fn uuid(number: u8) -> ObjectUuid {
 }
 
 /// Updates a lake; returns how many files were written.
-fn update(job: &Job) -> u64 {
+fn update(job: &LakeJob) -> u64 {
     try_update(job).unwrap();
     job.status().summary.unwrap().files_written
 }
 
-fn try_update(job: &Job) -> Result<(), LakeError> {
+fn try_update(job: &LakeJob) -> Result<(), LakeError> {
     block_in_place(|| job.update(&CancellationToken::new()))
 }
 
 /// Runs an update whose result is recorded in the lake's health status.
-async fn update_now(job: &Job) -> Result<(), Failure> {
+async fn update_now(job: &LakeJob) -> Result<(), ConnectorFailure> {
     job.handle.run_now(async { try_update(job).map_err(|error| error.failure()) }).await
 }
 

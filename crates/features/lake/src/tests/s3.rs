@@ -83,7 +83,7 @@ impl Setup {
         Self { fixture: Fixture::start(AccountKind::Organisation, &[]).await, bucket, server }
     }
 
-    fn job(&self, content: &str) -> Job {
+    fn job(&self, content: &str) -> LakeJob {
         let key_file = self.fixture.folder.path().join("key");
         std::fs::write(&key_file, "secret").unwrap();
         self.fixture.job_with(json!({

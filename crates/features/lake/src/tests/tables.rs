@@ -7,7 +7,7 @@ use cresset_protocol::ids::UnixSeconds;
 
 use super::*;
 use crate::tables::Table;
-use crate::{ExportRequest, Lakes};
+use crate::{ExportRequest, LakeService};
 
 const SAMPLE: &str = include_str!("../../../../../testnet/samples/intelmq.ndjson");
 
@@ -17,7 +17,7 @@ fn tagged(value: &str, tag: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_row_has_its_marking_and_leaf_and_red_has_none() {
-    let fixture = Fixture::start(AccountKind::Person, &[Right::Cleared]).await;
+    let fixture = Fixture::start(AccountKind::Person, &[TestPermission::Cleared]).await;
     let job = fixture.job();
     update(&job);
     assert!(Table::ALL.iter().all(|table| fixture.rows(table.name()).is_empty()));
@@ -80,7 +80,7 @@ async fn a_constituent_gets_neither_amber_nor_an_anonymous_origin() {
 async fn training_tables_lack_victims() {
     let fixture = Fixture::start(AccountKind::Organisation, &[]).await;
     fixture.hub.publish(INTELMQ_MEDIA_TYPE, SAMPLE).await;
-    let lakes = Lakes::new(&fixture.hub.context, &fixture.hub.hub.services.log, &[]);
+    let lakes = LakeService::new(&fixture.hub.context, &fixture.hub.hub.services.log, &[]);
     let export = |training| {
         let request = ExportRequest { directory: fixture.lake(), account: ACCOUNT.to_owned(), training };
         block_in_place(|| lakes.export(&request)).unwrap();
@@ -131,7 +131,7 @@ async fn a_new_version_does_not_make_its_old_values_new() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn topics_of_attributes_and_attack_patterns_have_their_markings_and_go_with_their_object() {
-    let fixture = Fixture::start(AccountKind::Person, &[Right::Cleared]).await;
+    let fixture = Fixture::start(AccountKind::Person, &[TestPermission::Cleared]).await;
     let attribute = |label: &str, id: &str| {
         let tags = json!([{ "name": label }, { "name": format!("attack.{id}") }]);
         json!({ "type": "domain", "value": format!("{id}.example"), "Tag": tags })

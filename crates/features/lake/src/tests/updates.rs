@@ -4,7 +4,7 @@ use cresset_hub::datasets::Dataset;
 use cresset_hub::text::time;
 
 use super::*;
-use crate::{ExportRequest, Lakes};
+use crate::{ExportRequest, LakeService};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_affected_files_are_replaced_and_small_ones_are_joined() {
@@ -52,7 +52,7 @@ async fn expiry_policy_and_a_disabled_account_reach_the_files() {
 
     let id = context.accounts.snapshot().all().next().unwrap().id;
     context.accounts.change(&id, |account| account.disabled = Some(context.hub.now())).unwrap();
-    assert!(matches!(try_update(&job), Err(LakeError::Account(PinError::Unknown(_)))));
+    assert!(matches!(try_update(&job), Err(LakeError::Account(AccountPinError::Unknown(_)))));
     assert!(fixture.values().is_empty() && fixture.rows("objects").is_empty());
     // Another account of that name does not take the lake over.
     fixture.hub.account(AccountKind::Organisation, &[]);
@@ -63,7 +63,9 @@ async fn expiry_policy_and_a_disabled_account_reach_the_files() {
     // The same applies after the first account is removed: the new account must be configured by id.
     let pin = format!("removed {ACCOUNT}");
     context.storage.key_values(Dataset::LakeAccounts).set("test", pin.as_bytes()).unwrap();
-    assert!(matches!(try_update(&job), Err(LakeError::Account(PinError::Removed(_)))) && fixture.values().is_empty());
+    assert!(
+        matches!(try_update(&job), Err(LakeError::Account(AccountPinError::Removed(_)))) && fixture.values().is_empty()
+    );
     update(&fixture.job_with(json!({ "name": "test", "account": id.to_string(), "directory": fixture.lake() })));
     assert_eq!(fixture.values(), ["green.example"]);
 }
@@ -118,13 +120,13 @@ async fn a_command_changes_no_other_lake() {
     let context = &fixture.hub.context;
     let kept = fixture.folder.path().join("kept");
     let config = serde_json::from_value(json!({ "name": "kept", "account": ACCOUNT, "directory": kept })).unwrap();
-    let lakes = Lakes::new(context, &fixture.hub.hub.services.log, &[config]);
+    let lakes = LakeService::new(context, &fixture.hub.hub.services.log, &[config]);
     let export = |directory: PathBuf, account: &str| {
         let request = ExportRequest { directory, account: account.to_owned(), training: false };
         block_in_place(|| lakes.export(&request)).err().map(|error| error.message).unwrap_or_default()
     };
     assert_eq!(export(fixture.lake(), ACCOUNT), "");
-    fixture.hub.account(AccountKind::Organisation, &[Right::NeedToKnow]);
+    fixture.hub.account(AccountKind::Organisation, &[TestPermission::NeedToKnow]);
     let other = context.accounts.snapshot().all().find(|account| account.need_to_know).unwrap().id.to_string();
     assert!(export(fixture.lake(), &other).contains("another account"));
     assert!(export(fixture.lake(), "nobody").contains("no enabled account"));

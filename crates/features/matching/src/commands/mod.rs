@@ -5,15 +5,15 @@ mod text;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{Client, Query, percent_encode};
-use cresset_api::{CommandError, ExitCode, Outcome, Output, files};
+use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
+use cresset_api::{CommandError, CommandResult, ExitCode, Output, files};
 use cresset_hub::duration;
 use cresset_interop::intake::{IntakeError, decode};
 use cresset_interop::read_rows;
 
 use crate::control::ROUTE;
 use crate::values::check_values;
-use crate::views::{AskForm, QueryView, RevealForm, Verdict};
+use crate::views::{MatchQueryForm, QueryView, RevealForm, Verdict};
 
 const LIST_BYTES_MAX: usize = 8 << 20;
 
@@ -96,7 +96,7 @@ pub struct AskArguments {
 }
 
 /// Runs `cresset match`.
-pub fn run(client: &Client, command: &MatchCommand, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, command: &MatchCommand, output: Output) -> CommandResult {
     let tells_verdict = matches!(command, MatchCommand::Ask(_) | MatchCommand::Show { .. });
     execute(client, command, output).map_err(|error| match error.exit_code() {
         // Use another exit code, or a script would mistake a missing file or query for "no match".
@@ -105,14 +105,14 @@ pub fn run(client: &Client, command: &MatchCommand, output: Output) -> Outcome {
     })
 }
 
-fn execute(client: &Client, command: &MatchCommand, output: Output) -> Outcome {
+fn execute(client: &ControlClient, command: &MatchCommand, output: Output) -> CommandResult {
     let path = |id: &str, action: &str| format!("{ROUTE}/{}{action}", percent_encode(id));
-    let waiting = |seconds: u64| Query::default().with("wait_s", Some(seconds));
+    let waiting = |seconds: u64| QueryStringBuilder::default().with("wait_s", Some(seconds));
     match command {
         MatchCommand::Ask(AskArguments { values, file, reason, to, wait }) => {
             let listed = file.as_deref().map(read_values).transpose()?.unwrap_or_default();
             let values = values.iter().cloned().chain(listed).collect();
-            let form = AskForm { values, reason: reason.clone().unwrap_or_default(), to: to.clone() };
+            let form = MatchQueryForm { values, reason: reason.clone().unwrap_or_default(), to: to.clone() };
             Ok(results(&client.post(&format!("{ROUTE}?wait_s={wait}"), &form)?, output))
         }
         MatchCommand::Show { id, wait } => Ok(results(&client.get_with(&path(id, ""), waiting(*wait))?, output)),
@@ -121,7 +121,7 @@ fn execute(client: &Client, command: &MatchCommand, output: Output) -> Outcome {
             output.finish(&client.post(&path(id, "/reveal"), &form)?, text::revealed)
         }
         MatchCommand::List { limit } => {
-            output.finish(&client.get_with(ROUTE, Query::default().with("limit", *limit))?, text::overview)
+            output.finish(&client.get_with(ROUTE, QueryStringBuilder::default().with("limit", *limit))?, text::overview)
         }
         MatchCommand::Approve { id } => output.finish(&client.post(&path(id, "/approve"), &())?, text::decided),
         MatchCommand::Refuse { id } => output.finish(&client.post(&path(id, "/refuse"), &())?, text::decided),
@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn a_missing_list_does_not_exit_like_no_match() {
         let directory = tempfile::tempdir().unwrap();
-        let client = Client::new(&directory.path().join("socket"));
+        let client = ControlClient::new(&directory.path().join("socket"));
         let file = Some(directory.path().join("typo.txt"));
         let ask = MatchCommand::Ask(AskArguments { values: Vec::new(), file, reason: None, to: Vec::new(), wait: 0 });
         let error = run(&client, &ask, Output { json: false }).unwrap_err();

@@ -6,7 +6,8 @@ use cresset_api::output::counted;
 use cresset_hub::text::{clean, span, time};
 
 use crate::views::{
-    HolderState, Overview, OwnOffer, QueryView, ReceivedQuery, ReceivedState, Revealed, RevealedHere, Verdict,
+    HolderState, IncomingReveal, MatchingOverview, OwnOffer, QueryView, ReceivedQuery, ReceivedState, RevealedValue,
+    Verdict,
 };
 
 /// A longer query lists only the values that match, and those that may have been misread.
@@ -54,7 +55,7 @@ pub(super) fn query(query: &QueryView) -> String {
     out
 }
 
-pub(super) fn revealed(revealed: &Revealed) -> String {
+pub(super) fn revealed(revealed: &RevealedValue) -> String {
     let value = clean(&revealed.value);
     let hub = name(&revealed.to);
     let request = revealed.request.as_deref();
@@ -81,7 +82,7 @@ pub(super) fn decided(query: &ReceivedQuery) -> String {
     format!("Query {} of {}: {}\n", query.id, name(&query.from), state(query))
 }
 
-pub(super) fn overview(overview: &Overview) -> String {
+pub(super) fn overview(overview: &MatchingOverview) -> String {
     let own = match &overview.offer {
         _ if !overview.takes_part => "This hub does not take part: it lacks the roster role `matching`.\n".to_owned(),
         Some(own) => offer(own),
@@ -118,7 +119,7 @@ pub(super) fn overview(overview: &Overview) -> String {
     std::iter::once(own).chain(sections).chain(overview.revealed.iter().map(revealed_here)).collect()
 }
 
-fn revealed_here(revealed: &RevealedHere) -> String {
+fn revealed_here(revealed: &IncomingReveal) -> String {
     let mut table = Table::new(4);
     table.row(["asks", &revealed.text]);
     for object in &revealed.holding.objects {

@@ -10,16 +10,17 @@ use axum::Router;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
 use axum::routing::{get, post};
-use cresset_alerts::Author;
+use cresset_alerts::AlertAuthor;
 use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, object_id, render_with, text};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, object_id, render_with, text};
 
-use crate::service::Matching;
+use crate::service::MatchingService;
 use crate::views::{
-    AskForm, HolderState, HolderView, Overview, QueryView, ReceivedQuery, ReceivedState, RevealForm, Verdict,
+    HolderState, HolderView, MatchQueryForm, MatchingOverview, QueryView, ReceivedQuery, ReceivedState, RevealForm,
+    Verdict,
 };
 
 pub(crate) const MATCHING: NavEntry = NavEntry::new(NavGroup::Watch, 60, "Matching", "/matching", "lock");
@@ -28,14 +29,14 @@ const ROWS_MAX: usize = 100;
 /// How long the form waits for answers before it shows the results.
 const WAIT_S: u64 = 3;
 
-type Service = State<Arc<Matching>>;
+type Service = State<Arc<MatchingService>>;
 
 #[derive(Template)]
 #[template(path = "overview.html")]
 struct OverviewPage {
     page: Page,
-    overview: Overview,
-    form: Fields,
+    overview: MatchingOverview,
+    form: FormFields,
     hubs: Vec<(String, String)>,
 }
 
@@ -44,17 +45,17 @@ struct OverviewPage {
 struct QueryPage {
     page: Page,
     query: QueryView,
-    form: Fields,
+    form: FormFields,
     /// One option per match: the form value (hub domain and value) and its label.
     choices: Vec<(String, String)>,
 }
 
 /// Provides the style and label for the template macro `ui::status`.
-trait Status {
+trait StatusBadge {
     fn status(&self) -> (&'static str, &'static str);
 }
 
-pub(crate) fn routes(matching: Arc<Matching>) -> Router {
+pub(crate) fn routes(matching: Arc<MatchingService>) -> Router {
     Router::new()
         .route("/matching", get(overview).post(ask))
         .route("/matching/{id}", get(query).post(reveal))
@@ -63,13 +64,13 @@ pub(crate) fn routes(matching: Arc<Matching>) -> Router {
 }
 
 async fn overview(State(matching): Service, viewer: Viewer) -> PageResult {
-    overview_page(matching, &viewer, Fields::default()).await
+    overview_page(matching, &viewer, FormFields::default()).await
 }
 
 async fn ask(State(matching): Service, viewer: Viewer, Form { mut fields, .. }: Form) -> PageResult {
     viewer.require_operator()?;
     let values = fields.raw("values").lines().map(str::to_owned).collect();
-    let form = AskForm { values, reason: fields.text("reason").to_owned(), to: fields.all("to") };
+    let form = MatchQueryForm { values, reason: fields.text("reason").to_owned(), to: fields.all("to") };
     match matching.ask(viewer.account.name.clone(), form).await {
         Ok(id) => {
             matching.show(id, WAIT_S).await?;
@@ -85,7 +86,7 @@ async fn ask(State(matching): Service, viewer: Viewer, Form { mut fields, .. }: 
 async fn query(State(matching): Service, viewer: Viewer, Path(id): Path<String>) -> PageResult {
     viewer.require_operator()?;
     let id = object_id(&id)?;
-    query_page(&matching, &viewer, id, Fields::default()).await
+    query_page(&matching, &viewer, id, FormFields::default()).await
 }
 
 async fn reveal(
@@ -102,7 +103,7 @@ async fn reveal(
     };
     let form =
         RevealForm { value: value.to_owned(), to: to.to_owned(), text: fields.text("text").replace("\r\n", "\n") };
-    match matching.reveal(&Author::in_console(&viewer.account), id, form).await {
+    match matching.reveal(&AlertAuthor::in_console(&viewer.account), id, form).await {
         Ok(_) => Ok(Redirect::to(&format!("/matching/{}", id.hyphenated())).into_response()),
         Err(error) => {
             reject(&mut fields, error)?;
@@ -127,7 +128,7 @@ async fn decide(
     Ok(Redirect::to("/matching").into_response())
 }
 
-async fn overview_page(matching: Arc<Matching>, viewer: &Viewer, form: Fields) -> PageResult {
+async fn overview_page(matching: Arc<MatchingService>, viewer: &Viewer, form: FormFields) -> PageResult {
     let mut overview = viewer.read(move |reader| Ok(matching.overview(&reader.without_red(), ROWS_MAX)?)).await?;
     if !viewer.may_act() {
         overview.queries.clear();
@@ -137,7 +138,7 @@ async fn overview_page(matching: Arc<Matching>, viewer: &Viewer, form: Fields) -
     render_with(form.status(), &OverviewPage { page, overview, form, hubs })
 }
 
-async fn query_page(matching: &Arc<Matching>, viewer: &Viewer, id: ObjectUuid, form: Fields) -> PageResult {
+async fn query_page(matching: &Arc<MatchingService>, viewer: &Viewer, id: ObjectUuid, form: FormFields) -> PageResult {
     let mut query = matching.show(id, 0).await?;
     query.values.sort_by_key(|value| value.verdict != Verdict::Match);
     let mut choices = vec![(String::new(), "Choose a match".to_owned())];
@@ -152,7 +153,7 @@ async fn query_page(matching: &Arc<Matching>, viewer: &Viewer, id: ObjectUuid, f
 }
 
 /// Shows correctable and temporary errors above the form, and returns all others.
-fn reject(form: &mut Fields, error: ServiceError) -> Result<(), PageError> {
+fn reject(form: &mut FormFields, error: ServiceError) -> Result<(), PageError> {
     if !matches!(error.kind, ErrorKind::Invalid | ErrorKind::Busy) {
         return Err(error.into());
     }
@@ -160,7 +161,7 @@ fn reject(form: &mut Fields, error: ServiceError) -> Result<(), PageError> {
     Ok(())
 }
 
-impl Status for Verdict {
+impl StatusBadge for Verdict {
     fn status(&self) -> (&'static str, &'static str) {
         match self {
             Self::Match => ("warn", "Match"),
@@ -171,7 +172,7 @@ impl Status for Verdict {
     }
 }
 
-impl Status for HolderView {
+impl StatusBadge for HolderView {
     fn status(&self) -> (&'static str, &'static str) {
         match self.state {
             HolderState::Match => Verdict::Match.status(),
@@ -183,7 +184,7 @@ impl Status for HolderView {
     }
 }
 
-impl Status for ReceivedQuery {
+impl StatusBadge for ReceivedQuery {
     fn status(&self) -> (&'static str, &'static str) {
         match self.state {
             ReceivedState::Waiting => ("warn", "Waiting for approval"),

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use cresset_alerts::Alerts;
-use cresset_gateway::fixture::{Right, TestGateway};
+use cresset_alerts::AlertService;
+use cresset_gateway::fixture::{TestGateway, TestPermission};
 use cresset_ui::fixture::Browser;
 
-use crate::service::{Matching, ROLE};
+use crate::service::{MatchingService, ROLE};
 
 mod slow {
     use super::*;
@@ -20,8 +20,8 @@ mod slow {
         (body.version.0, body.predecessors) = (body.version.0 + 1, vec![roster.digest()]);
         body.hubs.iter_mut().for_each(|hub| hub.roles = [ROLE.to_owned()].into());
         hub.hub.adopt_roster(&hub.hub.signed_roster(&body)).unwrap();
-        let matching = Arc::new(Matching::new(&hub.context, Arc::new(Alerts::new(&hub.context)), None));
-        let mut operator = Browser::for_feature(&hub, matching.clone(), &[Right::Publishes]);
+        let matching = Arc::new(MatchingService::new(&hub.context, Arc::new(AlertService::new(&hub.context)), None));
+        let mut operator = Browser::for_feature(&hub, matching.clone(), &[TestPermission::Publishes]);
         let analyst = Browser::for_feature(&hub, matching, &[]);
 
         let faulty = operator.post("/matching", &[("values", "evil.example\r\n198.51.100.0/24")]).await;

@@ -8,15 +8,15 @@ mod vectors;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use cresset_alerts::{Alerts, Author};
+use cresset_alerts::{AlertAuthor, AlertService};
 use cresset_gateway::GatewayContext;
 use cresset_gateway::fixture::TestGateway;
 use cresset_hub::access::DefaultPap;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::startup::Services;
+use cresset_hub::startup::HubServices;
 use cresset_hub::startup::fixture::replicate;
 use cresset_interop::Formats;
-use cresset_interop::matching::Body;
+use cresset_interop::matching::MatchBody;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::membership::chain::RosterFile;
 use parking_lot::Mutex;
@@ -28,7 +28,7 @@ use crate::service::new_id;
 use crate::*;
 
 struct Hub {
-    matching: Arc<Matching>,
+    matching: Arc<MatchingService>,
     inbox: Mutex<Inbox>,
 }
 
@@ -37,7 +37,7 @@ struct Net {
     at: Hub,
     ee: Hub,
     lu: Hub,
-    peers: [Services; 2],
+    peers: [HubServices; 2],
     gateway: TestGateway,
 }
 
@@ -71,7 +71,7 @@ impl Net {
         Self { at: Hub::new(&gateway.context, config), ee, lu, peers, gateway }
     }
 
-    fn services(&self) -> [&Services; 3] {
+    fn services(&self) -> [&HubServices; 3] {
         [&self.gateway.hub.services, &self.peers[0], &self.peers[1]]
     }
 
@@ -128,7 +128,7 @@ impl Net {
     /// EE sends a query.
     async fn send(&self, values: &[&str]) -> ObjectUuid {
         let values = values.iter().map(|value| (*value).to_owned()).collect();
-        self.ee.ask("anna".into(), AskForm { values, reason: "case 4711".into(), to: Vec::new() }).await.unwrap()
+        self.ee.ask("anna".into(), MatchQueryForm { values, reason: "case 4711".into(), to: Vec::new() }).await.unwrap()
     }
 
     /// Delivers all messages and returns the query's result at EE.
@@ -144,29 +144,29 @@ impl Net {
 
 impl Hub {
     fn new(context: &GatewayContext, config: Option<MatchingConfig>) -> Self {
-        let matching = Matching::new(context, Arc::new(Alerts::new(context)), config);
+        let matching = MatchingService::new(context, Arc::new(AlertService::new(context)), config);
         Self { matching: Arc::new(matching), inbox: Mutex::default() }
     }
 
     /// Processes messages as the background task would.
     fn work(&self) {
-        block_in_place(|| self.take_messages(&mut self.inbox.lock(), true)).unwrap();
+        block_in_place(|| self.process_messages(&mut self.inbox.lock(), true)).unwrap();
     }
 
     /// Sends an arbitrary message, bypassing the service's checks.
-    fn send_to(&self, other: &Self, id: ObjectUuid, body: Body) {
+    fn send_to(&self, other: &Self, id: ObjectUuid, body: MatchBody) {
         block_in_place(|| self.release(self.plan(id, body, [other.hub.id()].into())?)).unwrap();
     }
 
-    fn listed(&self) -> Overview {
-        block_in_place(|| self.overview(&self.reader(Author::operator().principal()), 100)).unwrap()
+    fn listed(&self) -> MatchingOverview {
+        block_in_place(|| self.overview(&self.reader(AlertAuthor::operator().principal()), 100)).unwrap()
     }
 }
 
 impl Deref for Hub {
-    type Target = Arc<Matching>;
+    type Target = Arc<MatchingService>;
 
-    fn deref(&self) -> &Arc<Matching> {
+    fn deref(&self) -> &Arc<MatchingService> {
         &self.matching
     }
 }

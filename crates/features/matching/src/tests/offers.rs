@@ -1,7 +1,7 @@
 //! Tests of offer contents and replacement.
 
 use cresset_alerts::{MessageForm, MessageKind};
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 
 use super::*;
 use crate::oprf::Key;
@@ -10,7 +10,7 @@ use crate::records::DAY_S;
 /// Advances the clock, runs offer maintenance and returns the offer's UUID.
 fn tended(net: &Net, seconds_later: u64) -> String {
     net.gateway.hub.pass(seconds_later);
-    block_in_place(|| net.at.tend_offer(false)).unwrap().unwrap().id
+    block_in_place(|| net.at.maintain_offer(false)).unwrap().unwrap().id
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,7 +53,7 @@ async fn an_offer_is_replaced_after_a_change_and_every_day() {
     net.publish(vec![attribute("domain", "new.example", &[])], true).await;
     let grown = tended(&net, 300);
     assert_ne!(grown, first);
-    let order = Order { uuid: object, class: Class::Error, reason: "wrong".into(), by: "anna".into() };
+    let order = LocalWithdrawalRequest { uuid: object, class: Class::Error, reason: "wrong".into(), by: "anna".into() };
     block_in_place(|| net.gateway.context.withdrawals.withdraw(&order)).unwrap();
     let shrunk = tended(&net, 300);
     assert_ne!(shrunk, grown);
@@ -91,7 +91,7 @@ async fn the_key_is_destroyed_when_no_offer_can_be_made() {
 async fn after_downtime_a_query_waits_until_the_offer_is_checked() {
     let net = Net::start(MatchingConfig::default()).await;
     let object = net.hold(&["gone.example"]).await;
-    let order = Order { uuid: object, class: Class::Error, reason: "wrong".into(), by: "anna".into() };
+    let order = LocalWithdrawalRequest { uuid: object, class: Class::Error, reason: "wrong".into(), by: "anna".into() };
     block_in_place(|| net.gateway.context.withdrawals.withdraw(&order)).unwrap();
     let net = net.restart_holder().await;
     net.gateway.hub.pass(3_600);
@@ -130,7 +130,7 @@ async fn a_message_about_a_matchable_object_is_no_source() {
     let about = id.hyphenated();
     let text = "Seen it?".to_owned();
     let form = MessageForm { kind, about, text, ..MessageForm::default() };
-    net.at.alerts.send_message(&Author::operator(), form).await.unwrap();
+    net.at.alerts.send_message(&AlertAuthor::operator(), form).await.unwrap();
     let sources = net.at.sources(&net.at.offer_reader(None).unwrap(), &mut net.at.offering.lock()).unwrap();
     assert_eq!(Vec::from_iter(sources.iter().map(|source| source.handle.object.uuid)), [id]);
 }

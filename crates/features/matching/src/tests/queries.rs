@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cresset_hub::access::Query;
-use cresset_hub::subject::{GatewayData, Needle};
+use cresset_hub::subject::{GatewayData, SubjectValueMatcher};
 use cresset_interop::matching::LIFETIME_S;
 
 use super::*;
@@ -64,7 +64,7 @@ async fn a_holder_gets_neither_value_nor_reason_and_no_reader_sees_a_message() {
     let messages = net.at.messages();
     let handles = Vec::from_iter(messages.scan(&Query::default()).map(Result::unwrap));
     assert_eq!(handles.len(), 3);
-    let everything = net.at.reader(Author::operator().principal());
+    let everything = net.at.reader(AlertAuthor::operator().principal());
     for handle in &handles {
         let text = String::from_utf8(net.at.open(handle).unwrap().unwrap().to_json()).unwrap();
         assert!(["canary", "case", "anna", "held"].iter().all(|word| !text.contains(word)));
@@ -111,7 +111,7 @@ async fn erasing_a_data_subject_destroys_the_query() {
     let net = Net::holding(&["held.example"]).await;
     let erased = net.send(&["jane.doe@mail.example"]).await;
     let kept = net.send(&["other.example"]).await;
-    net.ee.search(&Needle::new("Jane.Doe@mail.example").unwrap(), &mut |_| Ok(true)).unwrap();
+    net.ee.search(&SubjectValueMatcher::new("Jane.Doe@mail.example").unwrap(), &mut |_| Ok(true)).unwrap();
     assert!(net.ee.show(erased, 0).await.is_err() && net.ee.show(kept, 0).await.is_ok());
 }
 
@@ -121,13 +121,13 @@ async fn a_revealed_value_reaches_one_hub_with_that_hubs_objects() {
     let own = net.hold(&["https://held.example/a"]).await;
     let id = net.send(&["held.example", "other.example"]).await;
     net.settle();
-    let operator = Author::operator();
+    let operator = AlertAuthor::operator();
     let form = |value: &str| RevealForm { value: value.into(), to: "AT".into(), text: "Since when?".into() };
     assert!(net.ee.reveal(&operator, id, form("other.example")).await.is_err());
     let first = net.ee.reveal(&operator, id, form("HELD[.]example")).await.unwrap();
     net.sync();
     let revealed = net.at.listed().revealed;
-    let RevealedHere { request, text, holding, .. } = &revealed[0];
+    let IncomingReveal { request, text, holding, .. } = &revealed[0];
     assert_eq!(
         (Some(request), text.as_str(), holding.value.as_str()),
         (first.request.as_ref(), "Since when?", "held.example")

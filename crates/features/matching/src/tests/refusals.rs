@@ -6,14 +6,14 @@ use cresset_interop::matching::answer_ids;
 
 use super::*;
 use crate::oprf::Blind;
-use crate::records::{DAY_S, Received};
+use crate::records::{DAY_S, ReceivedQueryRecord};
 use crate::values::blinded;
 
 const REFUSED_FOR_QUOTA: (Verdict, HolderState, Option<&str>) = (Verdict::Unknown, HolderState::Refused, Some("quota"));
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_person_approves_or_declines_within_the_quota() {
-    let net = Net::start(MatchingConfig { answer: Consent::Ask, per_day: 32, ..MatchingConfig::default() }).await;
+    let net = Net::start(MatchingConfig { answer: ApprovalMode::Ask, per_day: 32, ..MatchingConfig::default() }).await;
     net.hold(&["held.example"]).await;
     let approved = net.send(&["held.example"]).await;
     let declined = net.send(&["held.example"]).await;
@@ -49,7 +49,7 @@ async fn a_query_waits_for_the_first_offer() {
 async fn an_invalid_query_is_refused_and_one_from_a_hub_without_the_role_ignored() {
     let net = Net::holding(&["held.example"]).await;
     for asker in [&net.ee, &net.lu] {
-        asker.send_to(&net.at, new_id(), Body::Query { elements: vec![[0; 32]; 16] });
+        asker.send_to(&net.at, new_id(), MatchBody::Query { elements: vec![[0; 32]; 16] });
     }
     net.settle();
     let received = net.at.listed().received;
@@ -71,7 +71,7 @@ async fn a_faulty_answer_or_a_missing_offer_is_no_result() {
         (new_id(), vec![valid; 16], HolderState::Waiting),
     ] {
         let query = net.send(&["other.example"]).await;
-        net.at.send_to(&net.ee, *answer_ids(&query).end(), Body::Answer { query, offer, elements });
+        net.at.send_to(&net.ee, *answer_ids(&query).end(), MatchBody::Answer { query, offer, elements });
         net.sync();
         net.ee.work();
         assert_eq!(summary(&net.ee.show(query, 0).await.unwrap()), (Verdict::Unknown, state, None));
@@ -84,7 +84,7 @@ async fn national_policy_can_forbid_answers() {
     let policies = r#"@id("no-answers") @words("we answer nobody")
         forbid (principal, action == Action::"release", resource) when { resource.purposes.contains("match-answer") };"#;
     let hub = &net.gateway.hub.services;
-    let proposal = national::Proposal { name: "law".into(), version: None, policies: policies.into() };
+    let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: policies.into() };
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: hub.log.now() };
     block_in_place(|| national::adopt(&hub.policy, &proposal, &by)).unwrap();
     assert_eq!(net.ask(&["held.example"]).await.verdict, Verdict::Unknown);
@@ -103,8 +103,8 @@ mod slow {
         for _ in 0..2 {
             assert_eq!(net.ask(&["held.example"]).await.verdict, Verdict::Match);
             // Simulate a crash after the answer was sent but before that was recorded.
-            for query in net.at.records.all::<Received>("").unwrap() {
-                net.at.records.put(&Received { is_closed: false, ..query }).unwrap();
+            for query in net.at.records.all::<ReceivedQueryRecord>("").unwrap() {
+                net.at.records.put(&ReceivedQueryRecord { is_closed: false, ..query }).unwrap();
             }
             net = net.restart_holder().await;
         }

@@ -15,7 +15,7 @@ use super::error::{ApiError, Result, forbidden};
 use super::saving::{NOT_SAVED, respond, run_to_completion, save};
 use super::upload::Upload;
 use super::{Api, ApiState, schemas};
-use crate::contributions::{Entry, Status};
+use crate::contributions::{ContributionEntry, ContributionStatus};
 use crate::organisations::organisation_of;
 use crate::reader::EventReader;
 
@@ -32,7 +32,7 @@ const WITHDRAWN: &str = "This version of the event was withdrawn. Correct it, an
     path = "/events/add",
     tag = "Events",
     request_body = Value,
-    responses((status = 200, description = "The event was saved as a draft, submitted to an operator, or published.", body = schemas::Saved))
+    responses((status = 200, description = "The event was saved as a draft, submitted to an operator, or published.", body = schemas::SaveEventResponse))
 )]
 pub(super) async fn event(State(api): Api, upload: Upload) -> Result<Response> {
     let work = async move {
@@ -74,7 +74,9 @@ async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<P
         let known = reader.own_contribution(EventName::Uuid(uuid))?;
         let withdrawn = known.as_ref().map_or(Ok(None), |entry| shared.contributions.withdrawn_version(entry))?;
         let before = match (&known, withdrawn) {
-            (Some(Entry { contribution: own, .. }), Some(withdrawn)) if own.state == Status::Published => {
+            (Some(ContributionEntry { contribution: own, .. }), Some(withdrawn))
+                if own.state == ContributionStatus::Published =>
+            {
                 // Reject the withdrawn version, which a MISP server would otherwise push again automatically.
                 if version <= withdrawn {
                     let is_known = own.account == account.id;
@@ -85,7 +87,9 @@ async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<P
             _ => None,
         };
         let is_colleagues = match known.filter(|_| before.is_none()) {
-            Some(entry) => entry.contribution.state != Status::Published || shared.contributions.is_taken(&uuid)?,
+            Some(entry) => {
+                entry.contribution.state != ContributionStatus::Published || shared.contributions.is_taken(&uuid)?
+            }
             None => false,
         };
         if is_colleagues {

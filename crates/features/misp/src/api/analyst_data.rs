@@ -7,20 +7,22 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{OriginalUri, Path, State};
 use cresset_gateway::Caller;
-use cresset_interop::misp::server::{Annotation, Annotator, ElementKind, EventName, Fields, NewAnnotation, Target};
+use cresset_interop::misp::server::{
+    Annotation, AnnotationTarget, Annotator, ElementKind, EventName, Fields, NewAnnotation,
+};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use super::annotating::Annotating;
+use super::annotating::AnnotationEdit;
 use super::editing::{PendingVersion, random_uuid};
 use super::error::{ApiError, Result, forbidden};
-use super::params::Params;
+use super::params::MispParams;
 use super::read::RESPONSE_BYTES_MAX;
 use super::saving::{run_to_completion, success, write};
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::organisations::organisation_of;
-use crate::reader::{EventReader, Listing};
+use crate::reader::{EventReader, ListingScope};
 
 /// The element kinds that analyst data can refer to, besides other analyst data.
 const SUBJECTS: [ElementKind; 5] =
@@ -31,24 +33,24 @@ const NESTED_MAX: usize = 100;
 const OFFERED_BYTES_MAX: usize = 16 << 20;
 
 /// Times of last change by type and UUID.
-type Versions = BTreeMap<String, BTreeMap<String, String>>;
+type AnalystDataVersions = BTreeMap<String, BTreeMap<String, String>>;
 
 /// Modification times of all published notes, opinions and relationships, for servers that pull.
 #[utoipa::path(
     method(get, post),
     path = "/analyst_data/indexMinimal",
     tag = "Analyst data",
-    request_body = schemas::Creators,
+    request_body = schemas::CreatorFilter,
     responses((status = 200, description = "Times by type and UUID.", body = Value))
 )]
-pub(super) async fn versions(State(api): Api, caller: Caller, params: Params) -> Result<Json<Versions>> {
+pub(super) async fn versions(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<AnalystDataVersions>> {
     let rules = params.fields.get("orgc_name").cloned().unwrap_or_default();
     let work = move |reader: &EventReader<'_>| {
         let rules = params::one_or_many(&rules).iter().filter_map(Value::as_str);
         let (refused, wanted): (Vec<&str>, Vec<&str>) = rules.partition(|rule| rule.starts_with('!'));
-        let mut versions = Versions::new();
+        let mut versions = AnalystDataVersions::new();
         let reader = reader.passed_on();
-        reader.each_annotation(Listing::Published, &|kind, _| kind.is_analyst_data(), &mut |one| {
+        reader.each_annotation(ListingScope::Published, &|kind, _| kind.is_analyst_data(), &mut |one| {
             let names =
                 ["name", "uuid"].map(|key| one.fields.get("Orgc").and_then(|creator| creator.get(key)?.as_str()));
             let is_creator = |rule: &&str| names.contains(&Some(rule.strip_prefix('!').unwrap_or(rule)));
@@ -71,7 +73,7 @@ pub(super) async fn versions(State(api): Api, caller: Caller, params: Params) ->
     params(("type" = String, Path, description = "`Note`, `Opinion` or `Relationship`", example = "Note")),
     responses((status = 200, description = "The items, each wrapped in an object with its type as the key.", body = [Value]))
 )]
-pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Result<Json<Vec<Value>>> {
+pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<Vec<Value>>> {
     let kind = kind_of(&params.subject)?;
     let uuids = params.fields.get("uuid").map(params::one_or_many);
     let uuids = uuids.map(|all| all.iter().filter_map(|uuid| uuid_in(Some(uuid))).collect::<HashSet<_>>());
@@ -80,7 +82,7 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Re
             |found, uuid: &ObjectUuid| found == kind && uuids.as_ref().is_none_or(|uuids| uuids.contains(uuid));
         let mut lines = Vec::new();
         let mut bytes = 0;
-        reader.passed_on().each_annotation(Listing::Published, &is_wanted, &mut |one| {
+        reader.passed_on().each_annotation(ListingScope::Published, &is_wanted, &mut |one| {
             let line = json!({ kind.key(): one.into_portable() });
             bytes += line.to_string().len();
             lines.push(line);
@@ -99,7 +101,7 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Re
     params(("type" = String, Path, description = "The type of analyst data, or `all`", example = "all"), ("data" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The item, with its type as the key.", body = Value))
 )]
-pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> JsonResult {
+pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
     let name = EventName::parse(&params.subject).ok_or_else(none)?;
     shown(api, caller, name).await
 }
@@ -113,22 +115,22 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> Jso
     responses((status = 200, description = "Times by type and UUID.", body = Value)),
     extensions(("x-only-reads" = json!(true)))
 )]
-pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Versions>> {
+pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<AnalystDataVersions>> {
     let invalid = || {
         ApiError::bad_request(format!(
             "The body must list modification times by type and UUID, in at most {OFFERED_BYTES_MAX} bytes."
         ))
     };
-    let mut offered: Versions = match upload.body.trim_ascii() {
+    let mut offered: AnalystDataVersions = match upload.body.trim_ascii() {
         // PHP encodes an empty object as `[]`.
-        b"[]" => Versions::new(),
+        b"[]" => AnalystDataVersions::new(),
         body if body.len() > OFFERED_BYTES_MAX => return Err(invalid()),
         body => serde_json::from_slice(body).map_err(|_| invalid())?,
     };
     let work = move |reader: &EventReader<'_>| {
         let queue = &reader.contributions().queue;
         let organisation = reader.account.organisation.uuid;
-        reader.each_annotation(Listing::AsAuthor, &|kind, _| kind.is_analyst_data(), &mut |known| {
+        reader.each_annotation(ListingScope::AsAuthor, &|kind, _| kind.is_analyst_data(), &mut |known| {
             let is_own = || matches!(queue.find(&known.own.holder, &organisation), Ok(Some(_)));
             let uuid = known.own.uuid.hyphenated();
             if let Some(offers) = offered.get_mut(known.own.kind.key())
@@ -149,7 +151,7 @@ pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Versi
     path = "/analyst_data/pushAnalystData",
     tag = "Analyst data",
     request_body = Value,
-    responses((status = 200, description = "The analyst data was stored.", body = schemas::Done))
+    responses((status = 200, description = "The analyst data was stored.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
@@ -222,7 +224,7 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     path = "/analyst_data/delete/{type}/{data}",
     tag = "Analyst data",
     params(("type" = String, Path, description = "The type of analyst data, or `all`", example = "all"), ("data" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "The analyst data was deleted.", body = schemas::Done))
+    responses((status = 200, description = "The analyst data was deleted.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
@@ -288,7 +290,7 @@ fn store(
     let Some(known) = known else {
         let new = read()?;
         let about = target(reader, subject)?;
-        let mut annotating = Annotating::begin(reader, EventName::Uuid(about.event))?;
+        let mut annotating = AnnotationEdit::begin(reader, EventName::Uuid(about.event))?;
         annotating.add(&about, new);
         return annotating.finish(is_push);
     };
@@ -311,21 +313,23 @@ fn store(
 }
 
 /// Finds the element that analyst data refers to, if it is visible to the caller.
-fn target(reader: &EventReader<'_>, (kind, uuid): (ElementKind, ObjectUuid)) -> Result<Target> {
+fn target(reader: &EventReader<'_>, (kind, uuid): (ElementKind, ObjectUuid)) -> Result<AnnotationTarget> {
     let locate = |listing| reader.locate(listing, kind, EventName::Uuid(uuid)).map(|found| found?.target());
     let target = match kind {
         _ if kind.is_analyst_data() => {
             reader.annotation(&|found| found == kind, EventName::Uuid(uuid))?.map(|found| found.own)
         }
         // A cluster can be in many events. Prefer the organisation's own, where the note is shared most widely.
-        ElementKind::Cluster => locate(Listing::Own)?.map_or_else(|| locate(Listing::AsAuthor), |own| Ok(Some(own)))?,
-        _ => locate(Listing::AsAuthor)?,
+        ElementKind::Cluster => {
+            locate(ListingScope::Own)?.map_or_else(|| locate(ListingScope::AsAuthor), |own| Ok(Some(own)))?
+        }
+        _ => locate(ListingScope::AsAuthor)?,
     };
     target.ok_or_else(no_subject)
 }
 
-fn own<'r, 'a>(reader: &'r EventReader<'a>, known: &Annotation) -> Result<Annotating<'r, 'a>> {
-    let annotating = Annotating::begin(reader, EventName::Uuid(known.own.event))?;
+fn own<'r, 'a>(reader: &'r EventReader<'a>, known: &Annotation) -> Result<AnnotationEdit<'r, 'a>> {
+    let annotating = AnnotationEdit::begin(reader, EventName::Uuid(known.own.event))?;
     match annotating.holds(known) {
         true => Ok(annotating),
         false => Err(forbidden("Only the organisation that submitted this analyst data may change it.")),

@@ -2,31 +2,31 @@
 //! that belongs to that organisation.
 
 use cresset_interop::misp::server::{
-    Annotation, AnnotationError, ElementKind, EventName, NewAnnotation, Revision, Target, annotation_event_uuid,
-    new_annotation_event,
+    Annotation, AnnotationError, AnnotationTarget, ElementKind, EventName, NewAnnotation, Revision,
+    annotation_event_uuid, new_annotation_event,
 };
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
 use super::editing::{PendingVersion, begin_edit, lock_event};
 use super::error::{ApiError, Result};
-use crate::contributions::{Contribution, Entry, Status};
+use crate::contributions::{Contribution, ContributionEntry, ContributionStatus};
 use crate::organisations::organisation_of;
-use crate::reader::{EventReader, Listing};
+use crate::reader::{EventReader, ListingScope};
 
 /// Pending changes to the annotations of the caller's organisation on one event.
-pub(super) struct Annotating<'r, 'a> {
+pub(super) struct AnnotationEdit<'r, 'a> {
     reader: &'r EventReader<'a>,
-    pub(super) event: Target,
+    pub(super) event: AnnotationTarget,
     holder: ObjectUuid,
     pub(super) revision: Revision,
 }
 
-impl<'r, 'a> Annotating<'r, 'a> {
+impl<'r, 'a> AnnotationEdit<'r, 'a> {
     /// Begins to annotate an event that the caller sees.
     pub(super) fn begin(reader: &'r EventReader<'a>, event: EventName) -> Result<Self> {
-        let own = reader.locate(Listing::Own, ElementKind::Event, event)?;
+        let own = reader.locate(ListingScope::Own, ElementKind::Event, event)?;
         let is_own = own.is_some();
-        let found = if is_own { own } else { reader.locate(Listing::AsAuthor, ElementKind::Event, event)? };
+        let found = if is_own { own } else { reader.locate(ListingScope::AsAuthor, ElementKind::Event, event)? };
         let event = found.and_then(|found| found.target()).ok_or_else(ApiError::event_not_found)?;
         let hub = ObjectUuid(reader.events.hub.id().0);
         let organisation = &reader.account.organisation.uuid;
@@ -45,7 +45,7 @@ impl<'r, 'a> Annotating<'r, 'a> {
     }
 
     /// Adds an annotation. If nested under its subject it inherits the subject's marking; otherwise it gets a copy of the labels.
-    pub(super) fn add(&mut self, about: &Target, mut new: NewAnnotation) {
+    pub(super) fn add(&mut self, about: &AnnotationTarget, mut new: NewAnnotation) {
         if about.holder == self.holder {
             self.revision.add((about.kind, about.uuid), new.kind, new.fields);
         } else {
@@ -70,8 +70,8 @@ impl<'r, 'a> Annotating<'r, 'a> {
             };
         }
         // If the annotation event was withdrawn, start again from an empty one.
-        let withdrawn = |entry: &Entry| match entry.contribution.state {
-            Status::Published => reader.contributions().withdrawn_version(entry),
+        let withdrawn = |entry: &ContributionEntry| match entry.contribution.state {
+            ContributionStatus::Published => reader.contributions().withdrawn_version(entry),
             _ => Ok(None),
         };
         let known = reader.own_contribution(name)?;

@@ -5,12 +5,14 @@ use std::collections::HashSet;
 use axum::Json;
 use axum::extract::State;
 use cresset_gateway::Caller;
-use cresset_interop::misp::server::{Edit, Element, ElementKind, Fields, Indicator, ServedEvent, indicators, is_true};
+use cresset_interop::misp::server::{
+    Element, ElementEdit, ElementKind, Fields, Indicator, ServedEvent, indicators, is_true,
+};
 use serde_json::{Value, json};
 
-use super::elements::{Change, attributes_of};
+use super::elements::{ElementChange, attributes_of};
 use super::error::{ApiError, Result};
-use super::params::Params;
+use super::params::MispParams;
 use super::saving::run_to_completion;
 use super::upload::Upload;
 use super::{Api, JsonResult, elements, schemas};
@@ -27,7 +29,7 @@ const INDICATORS_MAX: usize = 50_000;
     params(("attribute" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The attribute.", body = Value))
 )]
-pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> JsonResult {
+pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
     elements::view(api, caller, ATTRIBUTE, &params.subject).await
 }
 
@@ -58,7 +60,7 @@ pub(super) async fn add(State(api): Api, mut upload: Upload) -> JsonResult {
 pub(super) async fn edit(State(api): Api, mut upload: Upload) -> JsonResult {
     let name = upload.name()?;
     let body = std::mem::take(&mut upload.body);
-    let make = move |attribute: &Element<'_>| Ok(Change::Merge(attribute.change(Edit::Fields(&body))?));
+    let make = move |attribute: &Element<'_>| Ok(ElementChange::Merge(attribute.change(ElementEdit::Fields(&body))?));
     let work = async move { elements::edit(&api, &upload.writer, &[ATTRIBUTE], name, make).await };
     Ok(run_to_completion(work).await?.document())
 }
@@ -85,7 +87,7 @@ pub(super) async fn delete(State(api): Api, upload: Upload) -> JsonResult {
     responses((status = 200, description = "The restored attribute.", body = Value))
 )]
 pub(super) async fn restore(State(api): Api, upload: Upload) -> JsonResult {
-    let make = |attribute: &Element<'_>| Change::fields(attribute, &json!({ "deleted": false }));
+    let make = |attribute: &Element<'_>| ElementChange::fields(attribute, &json!({ "deleted": false }));
     let work = async move { elements::edit(&api, &upload.writer, &[ATTRIBUTE], upload.name()?, make).await };
     Ok(run_to_completion(work).await?.document())
 }
@@ -96,7 +98,7 @@ pub(super) async fn restore(State(api): Api, upload: Upload) -> JsonResult {
     path = "/events/freeTextImport/{event}",
     tag = "Elements",
     params(("event" = String, Path, description = "UUID or number")),
-    request_body = schemas::FreeText,
+    request_body = schemas::FreeTextImportRequest,
     responses((status = 200, description = "The new attributes.", body = [Value]))
 )]
 pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<Vec<Value>>> {

@@ -9,20 +9,20 @@ use axum::Json;
 use axum::extract::{OriginalUri, State};
 use axum::http::HeaderMap;
 use cresset_gateway::Caller;
-use cresset_interop::misp::server::{CustomCluster, ElementKind, EventName, Fields, Revision, Selection, is_true};
+use cresset_interop::misp::server::{CustomCluster, ElementKind, EventName, Fields, IndexSelection, Revision, is_true};
 use cresset_policy::ClientKind;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::editing::begin_edit;
 use super::error::{ApiError, Result, forbidden};
-use super::params::Params;
+use super::params::MispParams;
 use super::read::RESPONSE_BYTES_MAX;
 use super::saving::{run_to_completion, success, write};
 use super::upload::{Upload, is_misp_server};
 use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::organisations::organisation_of;
-use crate::reader::{EventReader, EventView, Listing};
+use crate::reader::{EventReader, EventView, ListingScope};
 
 /// Filters that compare a field of the cluster with one value or a list of them.
 const FIELD_FILTERS: [&str; 10] =
@@ -37,7 +37,7 @@ const OTHER_PARAMETERS: [&str; 8] =
     path = "/galaxies/pushCluster",
     tag = "Tags",
     request_body = [Value],
-    responses((status = 200, description = "The number of imported clusters.", body = schemas::Done))
+    responses((status = 200, description = "The number of imported clusters.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
@@ -67,7 +67,7 @@ pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload:
 async fn update_events(api: &Arc<ApiState>, writer: &Caller, tag: String) -> Result<()> {
     let tagged = api.read(writer, move |reader| {
         let mut events = Vec::new();
-        reader.each_listed(Listing::Own, &reader.query(&Selection::with_tag(&tag))?, &mut |listed| {
+        reader.each_listed(ListingScope::Own, &reader.query(&IndexSelection::with_tag(&tag))?, &mut |listed| {
             let Some(line) = listed.line()? else { return Ok(ControlFlow::Continue(())) };
             let mut tags = line.event_tags().chain(line.attribute_tags().keys().cloned());
             events.extend(tags.any(|(name, _)| name == tag).then_some(*listed.uuid()));
@@ -96,7 +96,7 @@ pub(super) async fn search(
     State(api): Api,
     caller: Caller,
     headers: HeaderMap,
-    Params { fields: params, .. }: Params,
+    MispParams { fields: params, .. }: MispParams,
 ) -> JsonResult {
     let is_known = |key: &&String| FIELD_FILTERS.contains(&key.as_str()) || OTHER_PARAMETERS.contains(&key.as_str());
     if let Some(key) = params.keys().find(|key| !is_known(key)) {
@@ -150,7 +150,7 @@ pub(super) async fn search(
     params(("cluster" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The cluster.", body = Value))
 )]
-pub(super) async fn view(State(api): Api, caller: Caller, headers: HeaderMap, params: Params) -> JsonResult {
+pub(super) async fn view(State(api): Api, caller: Caller, headers: HeaderMap, params: MispParams) -> JsonResult {
     let is_server = is_server(&caller, &headers);
     let work = move |reader: &EventReader<'_>| {
         let reader = &if is_server { reader.passed_on() } else { reader.clone() };
@@ -204,7 +204,7 @@ fn gather(
                 }
             }
         }
-        None => reader.index(&Selection::with_kinds([ElementKind::Cluster]), &mut |handle, line| {
+        None => reader.index(&IndexSelection::with_kinds([ElementKind::Cluster]), &mut |handle, line| {
             let has_some = line.has_element(&|kind, uuid| kind == ElementKind::Cluster && is_wanted(uuid));
             Ok(add_all(if has_some { reader.content(handle)? } else { None }))
         })?,

@@ -6,17 +6,17 @@ use axum::Json;
 use axum::extract::{OriginalUri, State};
 use axum::response::Response;
 use cresset_gateway::Caller;
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::misp::server::{EventName, Revision};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::editing::{begin_edit_in_portions, own_event};
 use super::error::{ApiError, Result};
-use super::saving::{Saved, blocking, respond, run_to_completion, save};
+use super::saving::{SavedEvent, blocking, respond, run_to_completion, save};
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, schemas};
-use crate::contributions::{Contribution, Status};
+use crate::contributions::{Contribution, ContributionStatus};
 use crate::reader::EventReader;
 
 const DRAFT_DELETED: &str =
@@ -32,7 +32,7 @@ const WITHDRAWN: &str =
     tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
     request_body = Value,
-    responses((status = 200, description = "The event was saved as a draft, submitted to an operator, or published.", body = schemas::Saved))
+    responses((status = 200, description = "The event was saved as a draft, submitted to an operator, or published.", body = schemas::SaveEventResponse))
 )]
 pub(super) async fn event(State(api): Api, mut upload: Upload) -> Result<Response> {
     let work = async move {
@@ -56,7 +56,7 @@ pub(super) async fn event(State(api): Api, mut upload: Upload) -> Result<Respons
     tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
     request_body = Value,
-    responses((status = 200, description = "The event was saved as a draft, submitted to an operator, or published.", body = schemas::Saved))
+    responses((status = 200, description = "The event was saved as a draft, submitted to an operator, or published.", body = schemas::SaveEventResponse))
 )]
 pub(super) async fn event_in_place(api: Api, upload: Upload) -> Result<Response> {
     event(api, upload).await
@@ -68,14 +68,15 @@ pub(super) async fn event_in_place(api: Api, upload: Upload) -> Result<Response>
     path = "/events/publish/{event}",
     tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "Whether the event was published, put on hold or submitted.", body = schemas::Done))
+    responses((status = 200, description = "Whether the event was published, put on hold or submitted.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn publish(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
         let name = upload.name()?;
         let unpublished_change = move |reader: &EventReader<'_>| {
             let subject = begin_edit_in_portions(reader, name)?;
-            let is_shared = matches!(subject.entry.contribution.state, Status::Published | Status::OnHold);
+            let is_shared =
+                matches!(subject.entry.contribution.state, ContributionStatus::Published | ContributionStatus::OnHold);
             let event = subject.entry.contribution.event;
             Ok((event, (!is_shared).then(|| subject.into_published())))
         };
@@ -83,11 +84,11 @@ pub(super) async fn publish(State(api): Api, OriginalUri(uri): OriginalUri, uplo
         let Some(pending) = pending else {
             return Ok(success(uri.path(), api.events.ids.number_of(&event), "Event published already"));
         };
-        let Saved { event, state, release, .. } = save(&api, &upload.writer, pending).await?;
+        let SavedEvent { event, state, release, .. } = save(&api, &upload.writer, pending).await?;
         let warning = release.as_ref().and_then(|release| release.get("warning")?.as_str());
         let text = match state {
-            Status::Submitted => "Event submitted: an operator of this hub will publish or reject it",
-            Status::OnHold => "Event published: it will be sent when its hold ends",
+            ContributionStatus::Submitted => "Event submitted: an operator of this hub will publish or reject it",
+            ContributionStatus::OnHold => "Event published: it will be sent when its hold ends",
             _ => warning.unwrap_or("Event published without alerts"),
         };
         let Json(mut response) = success(uri.path(), api.events.ids.number_of(&event), text);
@@ -105,7 +106,7 @@ pub(super) async fn publish(State(api): Api, OriginalUri(uri): OriginalUri, uplo
     path = "/events/alert/{event}",
     tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "Whether the event was published, put on hold or submitted.", body = schemas::Done))
+    responses((status = 200, description = "Whether the event was published, put on hold or submitted.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn alert(api: Api, uri: OriginalUri, upload: Upload) -> JsonResult {
     publish(api, uri, upload).await
@@ -115,7 +116,7 @@ pub(super) async fn alert(api: Api, uri: OriginalUri, upload: Upload) -> JsonRes
 #[utoipa::path(
     post, path = "/events/unpublish/{event}", tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "The event is now a draft, and no hub serves it.", body = schemas::Done))
+    responses((status = 200, description = "The event is now a draft, and no hub serves it.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn unpublish(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
@@ -142,7 +143,7 @@ pub(super) async fn unpublish(State(api): Api, OriginalUri(uri): OriginalUri, up
 #[utoipa::path(
     post, path = "/events/delete/{event}", tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "The draft was deleted, or the event was withdrawn.", body = schemas::Done))
+    responses((status = 200, description = "The draft was deleted, or the event was withdrawn.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
@@ -151,12 +152,12 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
             let contributions = reader.contributions();
             let subject = own_event(reader, name)?;
             let event = subject.entry.contribution.event;
-            if subject.entry.contribution.state == Status::OnHold {
+            if subject.entry.contribution.state == ContributionStatus::OnHold {
                 contributions.cancel_hold(&subject.entry.contribution)?;
             }
             // Reload the entry, because the held event may just have been released.
             let entry = reader.own_contribution(EventName::Uuid(event))?.ok_or_else(ApiError::event_not_found)?;
-            if entry.contribution.state == Status::Published {
+            if entry.contribution.state == ContributionStatus::Published {
                 return Ok((event, None));
             }
             let Some(out) = contributions.published_by(&entry)? else {
@@ -182,7 +183,12 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
 }
 
 async fn withdraw(api: &Arc<ApiState>, caller: &Caller, uuid: ObjectUuid, reason: &str) -> Result<()> {
-    let order = Order { uuid, class: Class::Error, reason: reason.to_owned(), by: format!("account {}", caller.id) };
+    let order = LocalWithdrawalRequest {
+        uuid,
+        class: Class::Error,
+        reason: reason.to_owned(),
+        by: format!("account {}", caller.id),
+    };
     blocking(api, move |api| Ok(api.events.withdrawals.withdraw(&order).map(drop)?)).await
 }
 
@@ -192,7 +198,7 @@ async fn withdraw(api: &Arc<ApiState>, caller: &Caller, uuid: ObjectUuid, reason
     path = "/events/{event}",
     tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "The draft was deleted, or the event was withdrawn.", body = schemas::Done))
+    responses((status = 200, description = "The draft was deleted, or the event was withdrawn.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn delete_in_place(api: Api, uri: OriginalUri, upload: Upload) -> JsonResult {
     delete(api, uri, upload).await

@@ -7,19 +7,20 @@ use std::borrow::Cow;
 use cresset_hub::access::AccountId;
 use cresset_interop::misp::intake;
 use cresset_interop::misp::server::{
-    EventName, MergeError, Merged, PackedEvent, PackedShown, Revision, ServedEvent, Stamp, merge_packed, stated_version,
+    EventName, MergeContext, MergeError, MergedEvent, PackedEvent, PackedServedEvent, Revision, ServedEvent,
+    merge_packed, stated_version,
 };
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
 use super::error::{ApiError, Result, forbidden};
-use crate::contributions::{Contribution, Entry, EventLock, Status};
-use crate::reader::{EventReader, EventView, Events, OVERTAKEN};
+use crate::contributions::{Contribution, ContributionEntry, ContributionStatus, EventLock};
+use crate::reader::{EventReader, EventView, MispEventService, OVERTAKEN};
 
 pub(super) const NOT_THEIRS: &str =
     "Only the organisation that submitted this event may change it. Others can propose changes or add notes.";
 
 pub(super) struct EventEdit<S = ServedEvent> {
-    pub(super) entry: Entry,
+    pub(super) entry: ContributionEntry,
     /// Its whole document, unfiltered.
     document: PackedEvent,
     /// The caller's view of the event, either loaded whole or read in portions.
@@ -81,21 +82,22 @@ pub(super) fn own_event(reader: &EventReader<'_>, name: EventName) -> Result<Eve
     let tombstone = contributions.withdrawn_version(&entry)?.map(|version| ObjectVersion(version.0.saturating_add(1)));
     let after = after.or(tombstone);
     let (after, document, shown) = match entry.contribution.state {
-        Status::Published => {
+        ContributionStatus::Published => {
             let native = out.ok_or_else(ApiError::event_not_found)?.native;
             let incomplete = || forbidden("This hub has only a part of this event: change it at its source.");
             (after, native.ok_or_else(incomplete)?, reader.own_published(&entry)?)
         }
         _ => {
             let document = contributions.queue.document(&entry)?.ok_or_else(ApiError::event_not_found)?;
-            let on_hold = (entry.contribution.state == Status::OnHold).then_some(entry.contribution.version);
+            let on_hold =
+                (entry.contribution.state == ContributionStatus::OnHold).then_some(entry.contribution.version);
             (after.max(on_hold), document.into(), reader.draft(&entry)?)
         }
     };
     let shown = shown.ok_or_else(ApiError::event_not_found)?;
     let editor = (reader.account.id, reader.saw_all(&entry)?);
     // A version that an operator published later has no authors.
-    let is_theirs = entry.contribution.state != Status::Published || entry.contribution.published == after;
+    let is_theirs = entry.contribution.state != ContributionStatus::Published || entry.contribution.published == after;
     let authors = if is_theirs { entry.contribution.authors().to_vec() } else { Vec::new() };
     Ok(EventEdit { entry, document, shown, now: reader.now(), after, editor, authors, lock })
 }
@@ -110,14 +112,14 @@ impl EventEdit<EventView> {
     /// Merges a change, then applies a revision. A pushing server sends the whole event; a client knows only the parts it can see.
     pub(super) fn merge(
         self,
-        events: &Events,
+        events: &MispEventService,
         change: Vec<u8>,
         is_push: bool,
         mut revision: Revision,
     ) -> Result<PendingVersion> {
         let (mut edit, view) = self.replace_shown(());
         edit.document = edit.document.pack()?;
-        let shown = PackedShown::of(view.portions().map(|portion| portion.map(Cow::into_owned)));
+        let shown = PackedServedEvent::of(view.portions().map(|portion| portion.map(Cow::into_owned)));
         let shown = shown.ok().flatten().ok_or_else(ApiError::event_not_found)?;
         drop(view);
 
@@ -130,7 +132,7 @@ impl EventEdit<EventView> {
         let sent = source_version.and_then(|_| stated_version(&change));
         // Compare with the version that the server last sent: its notes may since have raised the version at this hub.
         let as_sent = source_version.map(|version| edit.document.with_version(version)).transpose()?;
-        let stamp = Stamp { now: edit.now, after: edit.after, spare: random_uuid() };
+        let stamp = MergeContext { now: edit.now, after: edit.after, spare: random_uuid() };
         let merged = merge_packed(as_sent.as_ref().unwrap_or(&edit.document), change, &shown, is_push, stamp);
         drop(shown);
         let merged = merged.map_err(|error| match error {
@@ -138,7 +140,7 @@ impl EventEdit<EventView> {
             MergeError::Unreadable(error) => error.into(),
             other => ApiError::bad_request(other.to_string()),
         })?;
-        let merged = Merged { document: intake::normalise(merged.document, None)?.document, ..merged };
+        let merged = MergedEvent { document: intake::normalise(merged.document, None)?.document, ..merged };
         edit.attach_clusters(events, &merged.document, &mut revision)?;
         let source_version = sent.filter(|sent| *sent < merged.version);
         edit.finish(events, merged, &revision, source_version)
@@ -147,7 +149,7 @@ impl EventEdit<EventView> {
 
 impl EventEdit {
     /// Merges a client's change into a fully loaded event.
-    pub(super) fn merge(self, events: &Events, change: &[u8], revision: Revision) -> Result<PendingVersion> {
+    pub(super) fn merge(self, events: &MispEventService, change: &[u8], revision: Revision) -> Result<PendingVersion> {
         let (edit, shown) = self.replace_shown(());
         edit.replace_shown(EventView::from(shown)).0.merge(events, change.to_vec(), false, revision)
     }
@@ -171,7 +173,7 @@ impl<S> EventEdit<S> {
 
     /// Adds elements that arrive separately from their event, such as clusters. A draft stays a draft; otherwise the result is
     /// shared as the next version. Returns `None` if nothing changes.
-    pub(super) fn amend(self, events: &Events, mut revision: Revision) -> Result<Option<PendingVersion>> {
+    pub(super) fn amend(self, events: &MispEventService, mut revision: Revision) -> Result<Option<PendingVersion>> {
         let document = self.document.document().into_owned();
         self.attach_clusters(events, &document, &mut revision)?;
         if revision.is_empty() {
@@ -181,8 +183,8 @@ impl<S> EventEdit<S> {
         let source_version = source_version.unwrap_or(version);
         let version = self.after.map_or(version, |after| version.max(ObjectVersion(after.0.saturating_add(1))));
         revision.set_version(version);
-        let is_published = !matches!(state, Status::Draft | Status::Refused(_));
-        let unchanged = Merged { version, title: title.clone(), is_published, document };
+        let is_published = !matches!(state, ContributionStatus::Draft | ContributionStatus::Refused(_));
+        let unchanged = MergedEvent { version, title: title.clone(), is_published, document };
         self.finish(events, unchanged, &revision, Some(source_version)).map(Some)
     }
 
@@ -196,23 +198,29 @@ impl<S> EventEdit<S> {
         PendingVersion { event, version, title, is_published: true, document, before, authors, source_version, _lock }
     }
 
-    fn attach_clusters(&self, events: &Events, document: &[u8], revision: &mut Revision) -> Result<()> {
+    fn attach_clusters(&self, events: &MispEventService, document: &[u8], revision: &mut Revision) -> Result<()> {
         let pushed = |tag: &str| events.clusters.get(&self.entry.contribution.organisation, tag);
         Ok(revision.attach_clusters(document, Some(&self.document.annotated()), &pushed)?)
     }
 
     fn finish(
         self,
-        events: &Events,
-        merged: Merged,
+        events: &MispEventService,
+        merged: MergedEvent,
         revision: &Revision,
         source_version: Option<ObjectVersion>,
     ) -> Result<PendingVersion> {
         let Self {
-            entry: Entry { contribution: before, .. }, document: old, shown, editor, authors, lock: _lock, ..
+            entry: ContributionEntry { contribution: before, .. },
+            document: old,
+            shown,
+            editor,
+            authors,
+            lock: _lock,
+            ..
         } = self;
         drop(shown);
-        let Merged { version, title, is_published, document } = merged;
+        let MergedEvent { version, title, is_published, document } = merged;
         let document = if revision.is_empty() { document } else { revision.apply(&document)? };
         let authors = events.contributions.authors_after(&authors, editor, &old, &document);
         let event = before.event;

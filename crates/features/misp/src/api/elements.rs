@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Json;
 use cresset_gateway::Caller;
 use cresset_interop::misp::server::{
-    Addition, Edit, Element, ElementKind, EventName, Fields, Revision, ServedEvent, is_true,
+    Element, ElementAddition, ElementEdit, ElementKind, EventName, Fields, Revision, ServedEvent, is_true,
 };
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::{Value, json};
@@ -16,9 +16,9 @@ use super::error::{ApiError, Result, forbidden};
 use super::saving::{save, show};
 use super::upload::Upload;
 use super::{ApiState, JsonResult};
-use crate::reader::{EventReader, Listing};
+use crate::reader::{EventReader, ListingScope};
 
-pub(super) enum Change {
+pub(super) enum ElementChange {
     /// A change to the event, in the format of `events/edit`.
     Merge(Vec<u8>),
     /// Like `Merge`, for a change that is local to the organisation. A draft keeps its timestamp.
@@ -27,20 +27,20 @@ pub(super) enum Change {
     Delete { is_hard: bool },
 }
 
-impl Change {
+impl ElementChange {
     pub(super) fn fields(element: &Element<'_>, fields: &Value) -> Result<Self> {
-        Ok(Self::Merge(element.change(Edit::Fields(fields.to_string().as_bytes()))?))
+        Ok(Self::Merge(element.change(ElementEdit::Fields(fields.to_string().as_bytes()))?))
     }
 }
 
-pub(super) struct Changed {
+pub(super) struct EditedElement {
     /// Its event as the caller sees it now.
     pub(super) event: Option<ServedEvent>,
     pub(super) kind: ElementKind,
     pub(super) uuid: ObjectUuid,
 }
 
-impl Changed {
+impl EditedElement {
     pub(super) fn document(&self) -> Json<Value> {
         Json(json!({ self.kind.key(): shown(self.event.as_ref(), self.kind, &self.uuid) }))
     }
@@ -50,7 +50,8 @@ impl Changed {
 pub(super) async fn view(api: Arc<ApiState>, caller: Caller, kind: ElementKind, name: &str) -> JsonResult {
     let name = EventName::parse(name).ok_or_else(|| none(kind))?;
     let work = move |reader: &EventReader<'_>| {
-        let found = reader.with_other_formats().locate(Listing::AsAuthor, kind, name)?.ok_or_else(|| none(kind))?;
+        let found =
+            reader.with_other_formats().locate(ListingScope::AsAuthor, kind, name)?.ok_or_else(|| none(kind))?;
         let mut fields = found.element().ok_or_else(|| none(kind))?.fields.clone();
         fields.insert("event_uuid".into(), found.event.uuid().hyphenated().into());
         // Put the exercise flag outside the element, so that a client that edits the element does not send it back.
@@ -73,7 +74,7 @@ pub(super) async fn add(
     let work = move |reader: &EventReader<'_>| {
         let subject = begin_edit(reader, name)?;
         let Some(new) = make(reader, &subject.shown)? else { return Ok(None) };
-        let Addition { uuids, change } = Addition::of_kind(&new, kind, random_uuid(), subject.now)?;
+        let ElementAddition { uuids, change } = ElementAddition::of_kind(&new, kind, random_uuid(), subject.now)?;
         Ok(Some((subject.merge(reader.events, &change, Revision::default())?, uuids)))
     };
     let Some((pending, uuids)) = api.read(&upload.writer, work).await? else {
@@ -96,15 +97,15 @@ pub(super) async fn edit(
     writer: &Caller,
     kinds: &'static [ElementKind],
     name: EventName,
-    make: impl FnOnce(&Element<'_>) -> Result<Change> + Send + 'static,
-) -> Result<Changed> {
+    make: impl FnOnce(&Element<'_>) -> Result<ElementChange> + Send + 'static,
+) -> Result<EditedElement> {
     let work = move |reader: &EventReader<'_>| {
         let locate =
             |listing| kinds.iter().find_map(|kind| reader.locate(listing, *kind, name).transpose()).transpose();
         let Some((event, kind, uuid)) =
-            locate(Listing::Own)?.map(|found| (*found.event.uuid(), found.kind, found.uuid))
+            locate(ListingScope::Own)?.map(|found| (*found.event.uuid(), found.kind, found.uuid))
         else {
-            return Err(if locate(Listing::Published)?.is_some() {
+            return Err(if locate(ListingScope::Published)?.is_some() {
                 forbidden(NOT_THEIRS)
             } else {
                 ApiError::event_not_found()
@@ -114,36 +115,40 @@ pub(super) async fn edit(
         let element = subject.shown.find(kind, EventName::Uuid(uuid)).ok_or_else(ApiError::event_not_found)?;
         let mut revision = Revision::default();
         let change = match make(&element)? {
-            Change::Merge(change) => change,
-            Change::Local(change) => {
+            ElementChange::Merge(change) => change,
+            ElementChange::Local(change) => {
                 if !subject.is_out() {
                     subject.now = UnixSeconds(subject.entry.contribution.version.0);
                 }
                 change
             }
-            Change::Delete { is_hard: true } if !subject.is_out() => {
+            ElementChange::Delete { is_hard: true } if !subject.is_out() => {
                 revision.remove(kind, uuid);
                 b"{}".to_vec()
             }
-            Change::Delete { .. } => {
+            ElementChange::Delete { .. } => {
                 let attributes = deleted_attributes(element.fields, &|_| true);
                 let deleted = match attributes.is_empty() || kind != ElementKind::Object {
                     true => json!({ "deleted": true }),
                     false => json!({ "deleted": true, "Attribute": attributes }),
                 };
-                element.change(Edit::Fields(deleted.to_string().as_bytes()))?
+                element.change(ElementEdit::Fields(deleted.to_string().as_bytes()))?
             }
         };
         Ok((subject.merge(reader.events, &change, revision)?, kind, uuid))
     };
     let (pending, kind, uuid) = api.read(writer, work).await?;
     let saved = save(api, writer, pending).await?;
-    Ok(Changed { event: show(api, writer, &saved).await?, kind, uuid })
+    Ok(EditedElement { event: show(api, writer, &saved).await?, kind, uuid })
 }
 
-pub(super) async fn delete(api: &Arc<ApiState>, upload: &Upload, kinds: &'static [ElementKind]) -> Result<Changed> {
+pub(super) async fn delete(
+    api: &Arc<ApiState>,
+    upload: &Upload,
+    kinds: &'static [ElementKind],
+) -> Result<EditedElement> {
     let is_hard = upload.asks_for_hard_delete();
-    edit(api, &upload.writer, kinds, upload.name()?, move |_| Ok(Change::Delete { is_hard })).await
+    edit(api, &upload.writer, kinds, upload.name()?, move |_| Ok(ElementChange::Delete { is_hard })).await
 }
 
 /// Builds deletions for the object's attributes whose UUID satisfies `is_gone`.

@@ -58,7 +58,7 @@ impl ApiError {
     }
 
     /// Returns the message if this is a server error, which may be transient.
-    pub(super) fn passing_fault(&self) -> Option<String> {
+    pub(super) fn transient_error_message(&self) -> Option<String> {
         self.0.status().is_server_error().then(|| self.0.message().to_owned())
     }
 

@@ -8,21 +8,21 @@ use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use cresset_gateway::{Caller, RESULT_COUNT};
-use cresset_hub::access::Output;
+use cresset_hub::access::OutputTarget;
 use cresset_interop::misp::server::{
-    Criteria, DocumentWriter, EventName, Fields, ServedEvent, SightingsByAttribute, is_true,
+    DocumentWriter, EventName, Fields, SearchCriteria, ServedEvent, SightingsByAttribute, is_true,
 };
-use cresset_policy::Surface;
+use cresset_policy::ExportSurface;
 use serde_json::Value;
 use tokio::time::Instant;
 
 use super::error::{ApiError, Result};
-use super::index::{Index, IndexRequest, conditional, known_etags};
-use super::params::Params;
+use super::index::{EventIndexPage, IndexRequest, conditional, known_etags};
+use super::params::MispParams;
 use super::read::pad_not_found;
 use super::streaming::stream;
 use super::{Api, ApiState, schemas};
-use crate::reader::{Drafts, EventReader, EventView, Listing};
+use crate::reader::{EventReader, EventView, ListingScope, VisibleDrafts};
 
 /// Lists the visible events, including those converted from other formats. With `minimal`, returns the short list that servers use
 /// to pull.
@@ -30,14 +30,14 @@ use crate::reader::{Drafts, EventReader, EventView, Listing};
     method(get, post),
     path = "/events/index",
     tag = "Events",
-    request_body = schemas::Filters,
+    request_body = schemas::RestSearchFilters,
     responses(
-        (status = 200, description = "One entry per event.", body = [schemas::EventLine]),
+        (status = 200, description = "One entry per event.", body = [schemas::EventListItem]),
         (status = 304, description = "The list still matches the `ETag` in `If-None-Match`.")
     )
 )]
-pub(super) async fn index(State(api): Api, caller: Caller, headers: HeaderMap, params: Params) -> Result<Response> {
-    let criteria = Criteria::read_index(&params.fields, api.hub.now().0)?;
+pub(super) async fn index(State(api): Api, caller: Caller, headers: HeaderMap, params: MispParams) -> Result<Response> {
+    let criteria = SearchCriteria::read_index(&params.fields, api.hub.now().0)?;
     if !params.positional.is_empty() {
         return Err(ApiError::bad_request("Index parameters must have the form `name:value`."));
     }
@@ -52,13 +52,13 @@ pub(super) async fn index(State(api): Api, caller: Caller, headers: HeaderMap, p
             (false, true) => reader.clone(),
             (false, false) => reader.with_other_formats(),
         };
-        let drafts = if with_drafts { reader.drafts()? } else { Drafts::default() };
+        let drafts = if with_drafts { reader.drafts()? } else { VisibleDrafts::default() };
         // Drafts and relative times such as `7d` can change the result without a change to the store.
         let is_stable = drafts.lines.is_empty() && drafts.overtaken.is_empty() && !request.criteria.asks_for_times();
         let name = is_stable.then(|| format!("index {}", Value::Object(params.fields)));
         reader.tagged(name.as_deref(), known_etags(headers), || request.build(reader, &drafts))
     });
-    Ok(conditional(tagged.await?, |Index { body, count }| {
+    Ok(conditional(tagged.await?, |EventIndexPage { body, count }| {
         ([(CONTENT_TYPE, "application/json; charset=UTF-8".to_owned()), (RESULT_COUNT, count.to_string())], body)
     }))
 }
@@ -69,10 +69,10 @@ pub(super) async fn index(State(api): Api, caller: Caller, headers: HeaderMap, p
     path = "/events/view/{event}",
     tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
-    request_body = schemas::Shown,
+    request_body = schemas::EventViewOptions,
     responses((status = 200, description = "The event.", body = schemas::EventDocument))
 )]
-pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> Result<Response> {
+pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) -> Result<Response> {
     let name = EventName::parse(&params.subject).ok_or_else(ApiError::event_not_found)?;
     let started = Instant::now();
     // Sent by servers that pull, which get no drafts.
@@ -89,7 +89,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> Res
     let is_wanted = params.fields.get("includeEventCorrelations").is_none_or(|flag| is_true(Some(flag)));
     let with_related = is_wanted && !is_metadata;
     if is_pull && with_deleted && !with_sightings && !is_metadata {
-        return super::pull::event(api, caller, Surface::Misp, name).await;
+        return super::pull::event(api, caller, ExportSurface::Misp, name).await;
     }
     let find = move |reader: &EventReader<'_>| {
         let event = if is_pull {
@@ -101,7 +101,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> Res
         let seen = if with_sightings { reader.current_sightings(&event)? } else { Vec::new() };
         // Servers pull annotations separately. A large event is written in portions, which cannot hold them.
         if !is_pull && matches!(event, EventView::Small(_)) {
-            let others = reader.annotations_of_others(Listing::AsAuthor, &event)?;
+            let others = reader.annotations_of_others(ListingScope::AsAuthor, &event)?;
             if let EventView::Small(event) = &mut event {
                 event.add_annotations(others);
             }
@@ -133,7 +133,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> Res
     params(("event" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The event.", body = schemas::EventDocument))
 )]
-pub(super) async fn view_in_place(api: Api, caller: Caller, params: Params) -> Result<Response> {
+pub(super) async fn view_in_place(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
     view(api, caller, params).await
 }
 
@@ -145,7 +145,7 @@ pub(super) async fn document<C: FnMut(&mut ServedEvent)>(
     beside: Fields,
     find: impl FnOnce(&EventReader<'_>) -> Result<Option<(EventView, C)>> + Send + 'static,
 ) -> Result<Response> {
-    let response = stream(api, caller, Output::INTERACTIVE, move |reader, out| {
+    let response = stream(api, caller, OutputTarget::INTERACTIVE, move |reader, out| {
         let (event, change) = find(reader)?.ok_or_else(ApiError::event_not_found)?;
         write(&event, change, &beside, out)
     });

@@ -7,9 +7,9 @@ use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use cresset_gateway::Caller;
-use cresset_hub::access::{Marks, Output, Query};
+use cresset_hub::access::{CarriedMarkings, OutputTarget, Query};
 use cresset_interop::misp::server::{EventName, Fields, is_unexported, portable_uuid};
-use cresset_policy::Surface;
+use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
@@ -30,10 +30,11 @@ use crate::reader::EventReader;
     )
 )]
 pub(super) async fn manifest(State(api): Api, caller: Caller, headers: HeaderMap) -> Result<Response> {
-    let tagged = api.events.read(caller, Output::outside(Surface::Feed, Marks::Exercise), |reader| {
-        let reader = &reader.for_pull();
-        reader.tagged(Some("manifest"), known_etags(headers), || build_manifest(reader))
-    });
+    let tagged =
+        api.events.read(caller, OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::Exercise), |reader| {
+            let reader = &reader.for_pull();
+            reader.tagged(Some("manifest"), known_etags(headers), || build_manifest(reader))
+        });
     let tagged = tagged.await.ok_or_else(ApiError::interrupted)??;
     Ok(conditional(tagged, |body| ([(CONTENT_TYPE, "application/json")], body)))
 }
@@ -74,7 +75,7 @@ pub(super) async fn event(State(api): Api, caller: Caller, Path(file): Path<Stri
     // Numeric ids are for the API only.
     let name = file.strip_suffix(".json").and_then(EventName::parse).filter(|name| matches!(name, EventName::Uuid(_)));
     let name = name.ok_or_else(ApiError::event_not_found)?;
-    pull::event(api, caller, Surface::Feed, name).await
+    pull::event(api, caller, ExportSurface::Feed, name).await
 }
 
 /// A manifest has JSON numbers where the rest of MISP has strings. `timestamp` replaces the event's.

@@ -6,9 +6,9 @@ use axum::Json;
 use axum::extract::State;
 use cresset_gateway::Caller;
 use cresset_gateway::limits::pad_latency;
-use cresset_hub::access::{Found, Matcher, ObjectHandle, Term};
+use cresset_hub::access::{ObjectHandle, SearchTerm, TermMatcher, ValueMatches};
 use cresset_interop::misp::server::{Fields, ServedEvent, is_true};
-use cresset_interop::observable::{Sought, in_text, of_value};
+use cresset_interop::observable::{SearchValue, in_text, of_value};
 use cresset_protocol::object::schema::{MispSchema, ValueKind};
 use serde::Serialize;
 use serde_json::Value;
@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 
 use super::Api;
 use super::error::{ApiError, Result};
-use super::params::{Params, strings};
+use super::params::{MispParams, strings};
 use crate::reader::{EventReader, EventView};
 
 const VALUES_MAX: usize = 1_000;
@@ -29,7 +29,8 @@ const ATTRIBUTES_MAX: usize = 20;
 /// A search for values.
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "only describes the OpenAPI schema and is never constructed")]
-pub(super) struct Question {
+#[schema(as = Question)]
+pub(super) struct FindValuesRequest {
     /// A value or a list of values, in any notation. A network matches its addresses, and `*.evil.example` matches subdomains.
     #[schema(required = false)]
     value: Vec<String>,
@@ -37,26 +38,29 @@ pub(super) struct Question {
 
 /// The results, in the order of the request.
 #[derive(Debug, Serialize, ToSchema)]
-pub(super) struct Findings {
-    values: Vec<Finding>,
+#[schema(as = Findings)]
+pub(super) struct FindValuesResponse {
+    values: Vec<FindValuesResult>,
 }
 
 /// The result for one value.
 #[derive(Debug, Serialize, ToSchema)]
-struct Finding {
+#[schema(as = Finding)]
+struct FindValuesResult {
     /// The value as given in the request.
     value: String,
     /// The detected type of the value.
     kind: &'static str,
     /// The events that contain the value, ordered by UUID.
-    events: Vec<Holder>,
+    events: Vec<MatchingEvent>,
     /// Whether more events match than are listed.
     more: bool,
 }
 
 /// An event whose visible parts contain the value.
 #[derive(Clone, Debug, Serialize, ToSchema)]
-struct Holder {
+#[schema(as = Holder)]
+struct MatchingEvent {
     uuid: String,
     title: String,
     /// The event's creator, if policy allows naming it.
@@ -68,12 +72,13 @@ struct Holder {
     /// The number of other Member States whose logs confirm the event.
     confirmed_by: usize,
     /// The matching attributes.
-    attributes: Vec<Place>,
+    attributes: Vec<MatchingAttribute>,
 }
 
 /// An attribute that contains the value.
 #[derive(Clone, Debug, Serialize, ToSchema)]
-struct Place {
+#[schema(as = Place)]
+struct MatchingAttribute {
     uuid: String,
     #[serde(rename = "type")]
     type_name: String,
@@ -85,25 +90,24 @@ struct Place {
     method(get, post),
     path = "/search",
     tag = "Search",
-    request_body = Question,
-    responses((status = 200, description = "The matching events for each value.", body = Findings))
+    request_body = FindValuesRequest,
+    responses((status = 200, description = "The matching events for each value.", body = FindValuesResponse))
 )]
-pub(super) async fn find(State(api): Api, caller: Caller, params: Params) -> Result<Json<Findings>> {
+pub(super) async fn find(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<FindValuesResponse>> {
     let values = values(&params.fields)?;
     let started = Instant::now();
     let response = api.read(&caller, move |reader| {
-        let sought: Vec<Sought> = values.iter().map(|value| Sought::read(value)).collect();
-        let terms: Vec<Vec<Term>> = sought.iter().map(|sought| vec![Term::Value(sought.clone())]).collect();
-        let look =
-            |handle: &ObjectHandle, event: &EventView, matcher: &Matcher<'_>| holders(reader, handle, event, matcher);
-        let found = reader.with_other_formats().unmarked().find(&terms, EVENTS_MAX, look)?;
-        let finding = |((value, sought), Found { results, more }): ((String, Sought), Found<Holder>)| Finding {
-            value,
-            kind: sought.kind(),
-            events: results,
-            more,
+        let sought: Vec<SearchValue> = values.iter().map(|value| SearchValue::read(value)).collect();
+        let terms: Vec<Vec<SearchTerm>> = sought.iter().map(|sought| vec![SearchTerm::Value(sought.clone())]).collect();
+        let look = |handle: &ObjectHandle, event: &EventView, matcher: &TermMatcher<'_>| {
+            holders(reader, handle, event, matcher)
         };
-        Ok(Findings { values: values.into_iter().zip(sought).zip(found).map(finding).collect() })
+        let found = reader.with_other_formats().unmarked().find(&terms, EVENTS_MAX, look)?;
+        let finding = |((value, sought), ValueMatches { results, more }): (
+            (String, SearchValue),
+            ValueMatches<MatchingEvent>,
+        )| FindValuesResult { value, kind: sought.kind(), events: results, more };
+        Ok(FindValuesResponse { values: values.into_iter().zip(sought).zip(found).map(finding).collect() })
     });
     let response = response.await;
     // Always padded: the latency would reveal hidden matches.
@@ -127,9 +131,9 @@ fn holders(
     reader: &EventReader<'_>,
     handle: &ObjectHandle,
     event: &EventView,
-    matcher: &Matcher<'_>,
-) -> Vec<(usize, Holder)> {
-    let mut holders = BTreeMap::<usize, Holder>::new();
+    matcher: &TermMatcher<'_>,
+) -> Vec<(usize, MatchingEvent)> {
+    let mut holders = BTreeMap::<usize, MatchingEvent>::new();
     let mut empty = None;
     for portion in event.readable() {
         for (_, attribute) in portion.attributes().filter(|(_, attribute)| !is_true(attribute.get("deleted"))) {
@@ -142,7 +146,11 @@ fn holders(
                 let empty = empty.get_or_insert_with(|| holder(reader, handle, &portion));
                 let places = &mut holders.entry(number).or_insert_with(|| empty.clone()).attributes;
                 if places.len() < ATTRIBUTES_MAX {
-                    places.push(Place { uuid: text("uuid").into(), type_name: type_name.into(), value: value.into() });
+                    places.push(MatchingAttribute {
+                        uuid: text("uuid").into(),
+                        type_name: type_name.into(),
+                        value: value.into(),
+                    });
                 }
             }
         }
@@ -150,14 +158,14 @@ fn holders(
     holders.into_iter().collect()
 }
 
-fn holder(reader: &EventReader<'_>, handle: &ObjectHandle, event: &ServedEvent) -> Holder {
+fn holder(reader: &EventReader<'_>, handle: &ObjectHandle, event: &ServedEvent) -> MatchingEvent {
     /// Bounded, because an event is repeated for each value that it holds.
     const NAME_CHARS_MAX: usize = 256;
     let text = |value: Option<&Value>| {
         value.and_then(Value::as_str).unwrap_or_default().chars().take(NAME_CHARS_MAX).collect()
     };
     let anchoring = reader.anchoring(handle).ok();
-    Holder {
+    MatchingEvent {
         uuid: handle.object.uuid.hyphenated(),
         title: text(event.fields().get("info")),
         from: text(event.fields().get("Orgc").and_then(|creator| creator.get("name"))),

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Path, State};
 use cresset_gateway::Caller;
-use cresset_interop::misp::server::{EventName, Galaxies, Selection};
+use cresset_interop::misp::server::{EventName, Galaxies, IndexSelection};
 use serde_json::Value;
 
 use super::error::{ApiError, Result};
-use super::params::Params;
+use super::params::MispParams;
 use super::read::RESPONSE_BYTES_MAX;
 use super::{Api, ApiState, JsonResult, schemas};
 
@@ -19,10 +19,10 @@ use super::{Api, ApiState, JsonResult, schemas};
     method(get, post),
     path = "/galaxies/index",
     tag = "Tags",
-    request_body = schemas::GalaxyText,
-    responses((status = 200, description = "The galaxies, without their clusters.", body = [schemas::GalaxyLine]))
+    request_body = schemas::GalaxyFilter,
+    responses((status = 200, description = "The galaxies, without their clusters.", body = [schemas::GalaxyListItem]))
 )]
-pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Result<Json<Vec<Value>>> {
+pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<Vec<Value>>> {
     let sought = params.fields.get("value").and_then(Value::as_str).unwrap_or_default().to_lowercase();
     let is_sought = |line: &Value| {
         let text = |key| line.get("Galaxy")?.get(key)?.as_str();
@@ -39,7 +39,7 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Re
     path = "/galaxies/view/{galaxy}",
     tag = "Tags",
     params(("galaxy" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "The galaxy.", body = schemas::GalaxyLine))
+    responses((status = 200, description = "The galaxy.", body = schemas::GalaxyListItem))
 )]
 pub(super) async fn view(State(api): Api, caller: Caller, Path(name): Path<String>) -> JsonResult {
     let none = || ApiError::not_found("Invalid galaxy.");
@@ -50,7 +50,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, Path(name): Path<Strin
 
 async fn gather(api: Arc<ApiState>, caller: Caller, mut galaxies: Galaxies) -> Result<Galaxies> {
     let gathered = api.read(&caller, move |reader| {
-        reader.index(&Selection::default(), &mut |handle, entry| {
+        reader.index(&IndexSelection::default(), &mut |handle, entry| {
             if entry.has_galaxies()
                 && let Some(event) = reader.content(handle)?
             {

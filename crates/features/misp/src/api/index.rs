@@ -7,25 +7,25 @@ use axum::http::header::{CONTENT_TYPE, ETAG, IF_NONE_MATCH};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use cresset_hub::access::{ObjectHandle, Visibility};
-use cresset_interop::misp::server::{Criteria, IndexEntry, SortKey};
+use cresset_interop::misp::server::{IndexEntry, SearchCriteria, SortKey};
 use cresset_protocol::ids::ObjectUuid;
 
 use super::error::{ApiError, Result};
 use super::read::RESPONSE_BYTES_MAX;
-use crate::reader::{Drafts, EventReader, EventView, Fetches, Tagged};
+use crate::reader::{EventFetchRecords, EventReader, EventView, ListWithEtag, VisibleDrafts};
 
 /// Maximum entries kept for sorting, up to the end of the page. More would not fit into a response even at minimum length.
 const SORTED_MAX: usize = RESPONSE_BYTES_MAX / 128;
 
 pub(super) struct IndexRequest {
-    pub(super) criteria: Criteria,
+    pub(super) criteria: SearchCriteria,
     /// Return only the fields that a pulling server compares.
     pub(super) is_minimal: bool,
     /// Include tombstones, for a pulling server.
     pub(super) is_pull: bool,
 }
 
-pub(super) struct Index {
+pub(super) struct EventIndexPage {
     pub(super) body: String,
     /// The total number of entries on all pages.
     pub(super) count: usize,
@@ -33,29 +33,29 @@ pub(super) struct Index {
 
 /// An event that matches the request. Its entry is built only if it is on the requested page.
 #[derive(Clone, Copy)]
-enum Row<'a> {
+enum EventIndexRow<'a> {
     Published(&'a ObjectHandle),
     Line(&'a IndexEntry),
 }
 
 /// A compact form of a row, kept until sorting is complete.
-enum Waiting {
+enum BufferedIndexRow {
     Published(ObjectUuid),
     Line(Box<IndexEntry>),
 }
 
-struct Builder<'a> {
+struct EventIndexBuilder<'a> {
     reader: &'a EventReader<'a>,
     request: &'a IndexRequest,
-    drafts: &'a Drafts,
+    drafts: &'a VisibleDrafts,
     /// Empty unless a server pulls.
-    fetches: Fetches,
-    index: Index,
+    fetches: EventFetchRecords,
+    index: EventIndexPage,
     /// The top rows so far in the requested order, keyed by sort key and arrival.
-    sorted: BTreeMap<(SortKey, usize), Waiting>,
+    sorted: BTreeMap<(SortKey, usize), BufferedIndexRow>,
 }
 
-impl AsRef<str> for Index {
+impl AsRef<str> for EventIndexPage {
     fn as_ref(&self) -> &str {
         &self.body
     }
@@ -63,21 +63,23 @@ impl AsRef<str> for Index {
 
 impl IndexRequest {
     /// Drafts first, then published events by UUID, then tombstones, unless another order is requested.
-    pub(super) fn build(&self, reader: &EventReader<'_>, drafts: &Drafts) -> Result<Index> {
+    pub(super) fn build(&self, reader: &EventReader<'_>, drafts: &VisibleDrafts) -> Result<EventIndexPage> {
         let criteria = &self.criteria;
-        let index = Index { body: "[".to_owned(), count: 0 };
-        let fetches = if self.is_pull { reader.fetches()? } else { Fetches::default() };
-        let mut builder = Builder { reader, request: self, drafts, fetches, index, sorted: BTreeMap::new() };
+        let index = EventIndexPage { body: "[".to_owned(), count: 0 };
+        let fetches = if self.is_pull { reader.fetches()? } else { EventFetchRecords::default() };
+        let mut builder = EventIndexBuilder { reader, request: self, drafts, fetches, index, sorted: BTreeMap::new() };
         // Drafts and tombstones are matched only against their index entries.
         let is_requested = |line: &IndexEntry| !criteria.asks_for_content() && criteria.may_hold(line);
         for line in drafts.lines.values().filter(|line| is_requested(line)) {
-            builder.add(Row::Line(line))?;
+            builder.add(EventIndexRow::Line(line))?;
         }
         let mut retired = BTreeSet::new();
         for handle in reader.scan(&reader.query_for(criteria)?) {
             let handle = handle?;
             match reader.visibility(&handle)? {
-                Visibility::Visible(_) if builder.is_requested(&handle)? => builder.add(Row::Published(&handle))?,
+                Visibility::Visible(_) if builder.is_requested(&handle)? => {
+                    builder.add(EventIndexRow::Published(&handle))?
+                }
                 Visibility::Hidden if self.is_pull && reader.was_visible(&handle)? => {
                     retired.extend([handle.object.uuid])
                 }
@@ -93,14 +95,14 @@ impl IndexRequest {
             let line = IndexEntry::from(&tombstone);
             // A server empties its copy only if the event is listed, so list fetched events regardless of its pull rules.
             if is_requested(&line) || reader.has_fetched(&event)? {
-                builder.add(Row::Line(&line))?;
+                builder.add(EventIndexRow::Line(&line))?;
             }
         }
         builder.finish()
     }
 }
 
-impl Builder<'_> {
+impl EventIndexBuilder<'_> {
     /// Whether a visible event matches the request. Its index entry and content are read only if a filter needs them.
     fn is_requested(&self, handle: &ObjectHandle) -> Result<bool> {
         let reader = self.reader;
@@ -113,8 +115,8 @@ impl Builder<'_> {
                 || reader.content(handle)?.is_some_and(|event| is_found(&event, criteria))))
     }
 
-    fn add(&mut self, row: Row<'_>) -> Result<()> {
-        let Criteria { order, page, .. } = &self.request.criteria;
+    fn add(&mut self, row: EventIndexRow<'_>) -> Result<()> {
+        let SearchCriteria { order, page, .. } = &self.request.criteria;
         let Some(order) = order else {
             if !page.holds(self.index.count) || self.write(row)? {
                 self.index.count += 1;
@@ -123,14 +125,14 @@ impl Builder<'_> {
         };
         let by_line = |line: &IndexEntry| order.key(line.fields(), line.fields());
         let (key, row) = match row {
-            Row::Published(handle) => {
+            EventIndexRow::Published(handle) => {
                 let key = match order.key_of_published(&handle.object.uuid, handle.object.version, handle.stored) {
                     Some(key) => Some(key),
                     None => self.reader.index_line(handle)?.as_ref().map(by_line),
                 };
-                (key, Waiting::Published(handle.object.uuid))
+                (key, BufferedIndexRow::Published(handle.object.uuid))
             }
-            Row::Line(line) => (Some(by_line(line)), Waiting::Line(Box::new(line.clone()))),
+            EventIndexRow::Line(line) => (Some(by_line(line)), BufferedIndexRow::Line(Box::new(line.clone()))),
         };
         let Some(key) = key else { return Ok(()) };
         self.sorted.insert((key, self.index.count), row);
@@ -141,13 +143,14 @@ impl Builder<'_> {
         if self.sorted.len() > SORTED_MAX { Err(ApiError::too_long()) } else { Ok(()) }
     }
 
-    fn finish(mut self) -> Result<Index> {
+    fn finish(mut self) -> Result<EventIndexPage> {
         for row in std::mem::take(&mut self.sorted).into_values().skip(self.request.criteria.page.skipped()) {
             match row {
-                Waiting::Published(event) => {
-                    self.reader.handle(&event)?.map_or(Ok(false), |handle| self.write(Row::Published(&handle)))?
-                }
-                Waiting::Line(line) => self.write(Row::Line(&line))?,
+                BufferedIndexRow::Published(event) => self
+                    .reader
+                    .handle(&event)?
+                    .map_or(Ok(false), |handle| self.write(EventIndexRow::Published(&handle)))?,
+                BufferedIndexRow::Line(line) => self.write(EventIndexRow::Line(&line))?,
             };
         }
         self.index.body.push(']');
@@ -155,10 +158,10 @@ impl Builder<'_> {
     }
 
     /// Appends a row. Returns `false` if the event has no index entry.
-    fn write(&mut self, row: Row<'_>) -> Result<bool> {
+    fn write(&mut self, row: EventIndexRow<'_>) -> Result<bool> {
         let (line, sighted) = match row {
-            Row::Line(line) => (Cow::Borrowed(line), None),
-            Row::Published(handle) => {
+            EventIndexRow::Line(line) => (Cow::Borrowed(line), None),
+            EventIndexRow::Published(handle) => {
                 let line = match self.request.is_minimal {
                     true => self.reader.minimal_line(handle)?,
                     false => self.reader.index_line(handle)?,
@@ -195,13 +198,13 @@ pub(super) fn known_etags(headers: HeaderMap) -> impl Fn(&str) -> bool + Send {
 }
 
 /// A list with its entity tag, or 304 if the client has it.
-pub(super) fn conditional<T, R: IntoResponse>(tagged: Tagged<T>, respond: impl FnOnce(T) -> R) -> Response {
+pub(super) fn conditional<T, R: IntoResponse>(tagged: ListWithEtag<T>, respond: impl FnOnce(T) -> R) -> Response {
     // MISP names the content type in a 304 too.
     let unchanged = || (StatusCode::NOT_MODIFIED, [(CONTENT_TYPE, "application/json; charset=UTF-8")]).into_response();
     let response = tagged.list.map_or_else(unchanged, |list| respond(list).into_response());
     ([(ETAG, tagged.etag)], response).into_response()
 }
 
-pub(super) fn is_found(event: &EventView, criteria: &Criteria) -> bool {
+pub(super) fn is_found(event: &EventView, criteria: &SearchCriteria) -> bool {
     event.readable().any(|portion| criteria.accept_event(&portion))
 }

@@ -10,9 +10,9 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::editing::random_uuid;
-use super::elements::{Change, attributes_of, deleted_attributes};
+use super::elements::{ElementChange, attributes_of, deleted_attributes};
 use super::error::{ApiError, forbidden};
-use super::params::Params;
+use super::params::MispParams;
 use super::saving::{run_to_completion, success};
 use super::upload::Upload;
 use super::{Api, JsonResult, elements, schemas};
@@ -29,7 +29,7 @@ const REFERENCE: ElementKind = ElementKind::Reference;
     params(("object" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The object.", body = Value))
 )]
-pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> JsonResult {
+pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
     elements::view(api, caller, OBJECT, &params.subject).await.map(without_deleted)
 }
 
@@ -80,7 +80,7 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
                 sent.iter().filter_map(|one| Some(one.get("uuid")?.as_str()?.to_lowercase())).collect();
             sent.extend(deleted_attributes(object.fields, &|uuid| !uuids.contains(uuid)));
         }
-        Change::fields(object, &given.into())
+        ElementChange::fields(object, &given.into())
     };
     let changed =
         run_to_completion(async move { elements::edit(&api, &upload.writer, &[OBJECT], name, make).await }).await?;
@@ -93,7 +93,7 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     path = "/objects/delete/{object}",
     tag = "Elements",
     params(("object" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "The object was deleted in the draft.", body = schemas::Done))
+    responses((status = 200, description = "The object was deleted in the draft.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     run_to_completion(async move { elements::delete(&api, &upload, &[OBJECT]).await }).await?;
@@ -116,7 +116,7 @@ pub(super) async fn add_reference(State(api): Api, upload: Upload) -> JsonResult
     };
     let uuid = uuid_at("uuid").unwrap_or_else(random_uuid);
     given.insert("uuid".into(), uuid.hyphenated().into());
-    let make = move |object: &Element<'_>| Change::fields(object, &json!({ REFERENCE.key(): [given] }));
+    let make = move |object: &Element<'_>| ElementChange::fields(object, &json!({ REFERENCE.key(): [given] }));
     let work = async move { elements::edit(&api, &upload.writer, &[OBJECT], EventName::Uuid(object), make).await };
     let changed = run_to_completion(work).await?;
     Ok(Json(json!({ REFERENCE.key(): elements::shown(changed.event.as_ref(), REFERENCE, &uuid) })))
@@ -128,7 +128,7 @@ pub(super) async fn add_reference(State(api): Api, upload: Upload) -> JsonResult
     path = "/objectReferences/delete/{reference}",
     tag = "Elements",
     params(("reference" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "The reference was deleted in the draft.", body = schemas::Done))
+    responses((status = 200, description = "The reference was deleted in the draft.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn delete_reference(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     run_to_completion(async move { elements::delete(&api, &upload, &[REFERENCE]).await }).await?;

@@ -18,7 +18,7 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 const VALUES_MAX: usize = 100_000;
 
 /// The subject of a route, if it has one, and all parameters.
-pub(super) struct Params {
+pub(super) struct MispParams {
     /// The path parameter, for example a UUID.
     pub(super) subject: String,
     /// The named parameters.
@@ -27,7 +27,7 @@ pub(super) struct Params {
     pub(super) positional: Vec<String>,
 }
 
-impl<S: Send + Sync> FromRequest<S> for Params {
+impl<S: Send + Sync> FromRequest<S> for MispParams {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, _: &S) -> Result<Self> {
@@ -53,7 +53,7 @@ impl<S: Send + Sync> FromRequest<S> for Params {
     }
 }
 
-impl Params {
+impl MispParams {
     /// CakePHP's `value/name:value`. Segments are split before they are decoded, so that a tag may contain `%2F`.
     fn add_tail(&mut self, raw: &str, decoded: &str) {
         // Clients that are generated from the OpenAPI description encode the tail as a whole.
@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     async fn ask(target: &str, body: &str) -> Value {
-        let hear = || any(async |params: Params| Json(json!([params.subject, params.fields])));
+        let hear = || any(async |params: MispParams| Json(json!([params.subject, params.fields])));
         let router: Router = Router::new().route("/view/{event}", hear()).route("/view/{event}/{*named}", hear());
         let request = Request::post(target).body(Body::from(body.to_owned())).unwrap();
         let response = router.oneshot(request).await.unwrap();

@@ -9,21 +9,22 @@ use axum::Json;
 use axum::extract::{OriginalUri, RawPathParams, State};
 use cresset_gateway::Caller;
 use cresset_interop::misp::server::{
-    Addition, Annotation, Annotator, Edit, ElementKind, EventName, Fields, NewAnnotation, Target, is_true,
+    Annotation, AnnotationTarget, Annotator, ElementAddition, ElementEdit, ElementKind, EventName, Fields,
+    NewAnnotation, is_true,
 };
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use super::annotating::Annotating;
+use super::annotating::AnnotationEdit;
 use super::editing::{NOT_THEIRS, PendingVersion, begin_edit, random_uuid};
 use super::error::{ApiError, Result, forbidden};
-use super::params::Params;
+use super::params::MispParams;
 use super::read::RESPONSE_BYTES_MAX;
 use super::saving::{run_to_completion, success, write};
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::organisations::organisation_of;
-use crate::reader::{EventReader, Listing};
+use crate::reader::{EventReader, ListingScope};
 
 const PROPOSAL: ElementKind = ElementKind::Proposal;
 
@@ -33,7 +34,7 @@ pub(super) async fn index(
     State(api): Api,
     caller: Caller,
     path: RawPathParams,
-    params: Params,
+    params: MispParams,
 ) -> Result<Json<Vec<Value>>> {
     let tail = path.iter().flat_map(|(_, tail)| tail.split('/')).find(|part| !part.contains(':') && !part.is_empty());
     let event = tail
@@ -44,7 +45,7 @@ pub(super) async fn index(
     let states = params.fields.get("deleted").map(params::one_or_many);
     let states: Option<Vec<bool>> = states.map(|all| all.iter().map(|state| is_true(Some(state))).collect());
     // Pulling servers send `timestamp`, and get only published proposals.
-    let listing = if since.is_some() { Listing::Published } else { Listing::AsAuthor };
+    let listing = if since.is_some() { ListingScope::Published } else { ListingScope::AsAuthor };
     let work = move |reader: &EventReader<'_>| {
         let reader = &if since.is_some() { reader.passed_on() } else { reader.clone() };
         let mut lines = Vec::new();
@@ -63,8 +64,10 @@ pub(super) async fn index(
         };
         match event {
             Some(name) => {
-                let all = reader
-                    .annotations(Listing::AsAuthor, &reader.current(name)?.ok_or_else(ApiError::event_not_found)?)?;
+                let all = reader.annotations(
+                    ListingScope::AsAuthor,
+                    &reader.current(name)?.ok_or_else(ApiError::event_not_found)?,
+                )?;
                 let _ = all.into_iter().filter(|one| one.own.kind == PROPOSAL).try_for_each(add);
             }
             None if since.is_none() => {
@@ -83,7 +86,7 @@ pub(super) async fn index_of_clients(
     api: Api,
     caller: Caller,
     path: RawPathParams,
-    params: Params,
+    params: MispParams,
 ) -> Result<Json<Vec<Value>>> {
     index(api, caller, path, params).await
 }
@@ -96,7 +99,7 @@ pub(super) async fn index_of_clients(
     params(("proposal" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "Wrapped in `ShadowAttribute`.", body = Value))
 )]
-pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> JsonResult {
+pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
     let found = api.look_up(&caller, move |reader| find(reader, &params.subject)).await?;
     Ok(Json(json!({ PROPOSAL.key(): found.fields })))
 }
@@ -140,7 +143,7 @@ pub(crate) async fn import_proposals(
     let imported = write(api, caller, move |reader| import(reader, EventName::Uuid(event), &proposals)).await;
     let Err(error) = imported else { return Ok(()) };
     tracing::warn!(event = %event.hyphenated(), "cannot share a MISP server's proposals on an event");
-    error.passing_fault().map_or(Ok(()), Err)
+    error.transient_error_message().map_or(Ok(()), Err)
 }
 
 /// Returns the next version, and the numbers of stored and failed proposals.
@@ -149,15 +152,15 @@ fn import(
     name: EventName,
     pushed: &[Fields],
 ) -> Result<(Option<PendingVersion>, (usize, usize))> {
-    let mut annotating = Annotating::begin(reader, name)?;
+    let mut annotating = AnnotationEdit::begin(reader, name)?;
     let event = reader.current(name)?.ok_or_else(ApiError::event_not_found)?;
-    let known = reader.annotations(Listing::AsAuthor, &event)?;
+    let known = reader.annotations(ListingScope::AsAuthor, &event)?;
     let known: HashMap<ObjectUuid, &Annotation> = known.iter().map(|one| (one.own.uuid, one)).collect();
     let changed = |given: &Fields| {
         let uuid = ObjectUuid::parse_hyphenated(given.get("uuid")?.as_str()?).ok();
         uuid.filter(|_| number(given.get("old_id")) != 0)
     };
-    let mut attributes: HashMap<ObjectUuid, Option<(Target, Fields)>> =
+    let mut attributes: HashMap<ObjectUuid, Option<(AnnotationTarget, Fields)>> =
         pushed.iter().filter_map(changed).map(|uuid| (uuid, None)).collect();
     for portion in event.readable() {
         for element in portion.elements(&|kind, uuid| kind == ElementKind::Attribute && attributes.contains_key(uuid)) {
@@ -229,7 +232,7 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     path = "/shadowAttributes/delete/{attribute}",
     tag = "Proposals",
     params(("attribute" = String, Path, description = "UUID or number of the attribute")),
-    responses((status = 200, description = "The proposal was saved.", body = schemas::Done))
+    responses((status = 200, description = "The proposal was saved.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let given = Fields::from_iter([("proposal_to_delete".to_owned(), true.into())]);
@@ -241,14 +244,14 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
 async fn propose(api: Arc<ApiState>, upload: Upload, kind: ElementKind, given: Fields) -> Result<Fields> {
     let name = upload.name()?;
     let store = move |reader: &EventReader<'_>| {
-        let found = reader.locate(Listing::AsAuthor, kind, name)?.ok_or_else(ApiError::event_not_found)?;
+        let found = reader.locate(ListingScope::AsAuthor, kind, name)?.ok_or_else(ApiError::event_not_found)?;
         let element = found.element().ok_or_else(ApiError::event_not_found)?;
         let about = found.event.target(&element);
         let organisation = organisation_of(reader.account);
         let annotator = Annotator { organisation: &organisation, is_server: false, now: reader.now() };
         let attribute = (kind == ElementKind::Attribute).then_some(element.fields);
         let new = NewAnnotation::proposal(&given, attribute, annotator, random_uuid())?;
-        let mut annotating = Annotating::begin(reader, EventName::Uuid(about.event))?;
+        let mut annotating = AnnotationEdit::begin(reader, EventName::Uuid(about.event))?;
         let uuid = new.uuid;
         let fields = new.fields.clone();
         // Repeating a discarded proposal reopens it.
@@ -272,7 +275,7 @@ fn pick_state(proposal: &Fields) -> Fields {
     path = "/shadowAttributes/accept/{proposal}",
     tag = "Proposals",
     params(("proposal" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "The proposal was applied to the draft.", body = schemas::Done))
+    responses((status = 200, description = "The proposal was applied to the draft.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn accept(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     run_to_completion(close(api, upload, true)).await?;
@@ -285,7 +288,7 @@ pub(super) async fn accept(State(api): Api, OriginalUri(uri): OriginalUri, uploa
     path = "/shadowAttributes/discard/{proposal}",
     tag = "Proposals",
     params(("proposal" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "The proposal was closed.", body = schemas::Done))
+    responses((status = 200, description = "The proposal was closed.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn discard(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     run_to_completion(close(api, upload, false)).await?;
@@ -297,7 +300,7 @@ async fn close(api: Arc<ApiState>, upload: Upload, is_accepted: bool) -> Result<
     let work = move |reader: &EventReader<'_>| {
         let known = find(reader, &name)?;
         let now = reader.now();
-        let mut annotating = Annotating::begin(reader, EventName::Uuid(known.own.event))?;
+        let mut annotating = AnnotationEdit::begin(reader, EventName::Uuid(known.own.event))?;
         if !annotating.owns_event() && (is_accepted || !annotating.holds(&known)) {
             return Err(forbidden(NOT_THEIRS));
         }
@@ -320,10 +323,15 @@ async fn close(api: Arc<ApiState>, upload: Upload, is_accepted: bool) -> Result<
                 if new.is_some_and(|name| subject.shown.element(name).is_some()) {
                     return Err(forbidden("The event has an element with the UUID of this proposal."));
                 }
-                Addition::of_kind(json!(proposed).to_string().as_bytes(), ElementKind::Attribute, random_uuid(), now)?
-                    .change
+                ElementAddition::of_kind(
+                    json!(proposed).to_string().as_bytes(),
+                    ElementKind::Attribute,
+                    random_uuid(),
+                    now,
+                )?
+                .change
             }
-            _ => element.change(Edit::Fields(json!(proposed).to_string().as_bytes()))?,
+            _ => element.change(ElementEdit::Fields(json!(proposed).to_string().as_bytes()))?,
         };
         Ok((Some(subject.merge(reader.events, &change, annotating.revision)?), ()))
     };
@@ -336,7 +344,7 @@ fn find(reader: &EventReader<'_>, name: &str) -> Result<Annotation> {
     let mut found = None;
     let may_be =
         |kind, identity: &ObjectUuid| kind == PROPOSAL && (matches!(name, EventName::Uuid(_)) || name.is_of(identity));
-    reader.each_annotation(Listing::AsAuthor, &may_be, &mut |one| {
+    reader.each_annotation(ListingScope::AsAuthor, &may_be, &mut |one| {
         let uuid = one.fields.get("uuid").and_then(Value::as_str).and_then(EventName::parse);
         if one.is_deleted() || !(name.is_of(&one.own.uuid) || uuid == Some(name)) {
             return ControlFlow::Continue(());

@@ -19,13 +19,13 @@ use super::upload::Upload;
 use crate::reader::EventReader;
 
 #[derive(Debug, Deserialize)]
-struct Offer {
+struct PushOffer {
     #[serde(rename = "Event")]
-    event: Offered,
+    event: OfferedEvent,
 }
 
 #[derive(Debug, Deserialize)]
-struct Offered {
+struct OfferedEvent {
     uuid: String,
     #[serde(default, deserialize_with = "seconds")]
     timestamp: u64,
@@ -49,7 +49,7 @@ fn seconds<'de, D: Deserializer<'de>>(value: D) -> Result<u64, D::Error> {
 pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Vec<String>>> {
     let work = async move {
         let Upload { writer, body, _permit, .. } = upload;
-        let offers: Vec<Offer> = serde_json::from_slice(&body)
+        let offers: Vec<PushOffer> = serde_json::from_slice(&body)
             .map_err(|_| ApiError::bad_request("The body is not a list of events with `uuid` and `timestamp`."))?;
         let choose = move |reader: &EventReader<'_>| {
             // Deduplicate, so that repeating an offer cannot amplify the timing difference of a hidden event.
@@ -69,7 +69,7 @@ pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Vec<S
             Ok(offers.into_iter().map(|offer| offer.event).filter(|event| is_wanted(event, &own, &visible)).collect())
         };
         let started = Instant::now();
-        let wanted: Vec<Offered> = api.read(&writer, choose).await?;
+        let wanted: Vec<OfferedEvent> = api.read(&writer, choose).await?;
         pad_latency(started).await;
         Ok(Json(wanted.into_iter().map(|event| event.uuid).collect()))
     };
@@ -94,7 +94,7 @@ pub(super) async fn takes_reports(_: Caller) -> Json<Value> {
 }
 
 /// Another organisation's visible event would be rejected; a hidden one is treated as absent.
-fn is_wanted(event: &Offered, own: &HashMap<ObjectUuid, u64>, visible: &BTreeSet<ObjectUuid>) -> bool {
+fn is_wanted(event: &OfferedEvent, own: &HashMap<ObjectUuid, u64>, visible: &BTreeSet<ObjectUuid>) -> bool {
     let Ok(uuid) = ObjectUuid::parse_hyphenated(&event.uuid) else { return false };
     own.get(&uuid).map_or_else(|| !visible.contains(&uuid), |known| event.timestamp > *known)
 }
@@ -110,7 +110,7 @@ mod tests {
         let visible = BTreeSet::from([own, foreign]);
         let check = |uuid: String, time: &str, expected: bool| {
             let event = format!(r#"{{"uuid":"{uuid}","timestamp":{time}}}"#);
-            let event: Offered = serde_json::from_str(&event).unwrap();
+            let event: OfferedEvent = serde_json::from_str(&event).unwrap();
             assert_eq!(is_wanted(&event, &versions, &visible), expected, "{event:?}");
         };
         check(own.hyphenated(), r#""11""#, true);

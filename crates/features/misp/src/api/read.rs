@@ -2,8 +2,8 @@
 
 use cresset_gateway::Caller;
 use cresset_gateway::limits::pad_latency;
-use cresset_hub::access::Output;
-use cresset_interop::misp::server::{Criteria, Fields, Page, Scope};
+use cresset_hub::access::OutputTarget;
+use cresset_interop::misp::server::{Fields, Page, RestSearchScope, SearchCriteria};
 use tokio::time::Instant;
 
 use super::ApiState;
@@ -21,7 +21,7 @@ impl ApiState {
         caller: &Caller,
         work: impl FnOnce(&EventReader<'_>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        self.events.read(caller.clone(), Output::INTERACTIVE, work).await.ok_or_else(ApiError::interrupted)?
+        self.events.read(caller.clone(), OutputTarget::INTERACTIVE, work).await.ok_or_else(ApiError::interrupted)?
     }
 
     /// Like `read`, but pads the latency of a not-found result, so that hidden and absent events look alike.
@@ -44,5 +44,5 @@ pub(super) async fn pad_not_found<T>(started: Instant, result: Result<T>) -> Res
 }
 
 pub(super) fn page(params: &Fields) -> Result<Page> {
-    Ok(Criteria::read(&pick(params, &["limit", "page"]), Scope::Events, 0)?.page)
+    Ok(SearchCriteria::read(&pick(params, &["limit", "page"]), RestSearchScope::Events, 0)?.page)
 }

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_hub::publish::response::{PublishAnswer, PublishedObject};
-use cresset_hub::review::quality::report::Quality;
+use cresset_hub::publish::response::{PublishResponse, PublishedObject};
+use cresset_hub::review::quality::report::QualityFindings;
 use serde_json::{Value, json};
 
 use super::error::{Result, forbidden};
 
 /// Lists the recipients and counts withheld elements by reason. Adds a `warning` if no other hub receives the event.
-pub(super) fn release(report: &PublishAnswer) -> Result<Value> {
+pub(super) fn release(report: &PublishResponse) -> Result<Value> {
     let refused = |reason: &str| forbidden(format!("Event not published: {reason}."));
     let Some(object) = report.objects.first() else { return Err(refused("it is empty")) };
     if let Some(reason) = &object.refused {
@@ -43,7 +43,7 @@ fn warning(object: &PublishedObject) -> String {
     format!("Published at this hub only: {}.{}", reasons(object), earlier.collect::<String>())
 }
 
-fn advice(quality: &Quality) -> Vec<String> {
+fn advice(quality: &QualityFindings) -> Vec<String> {
     let listed = quality
         .listed
         .iter()

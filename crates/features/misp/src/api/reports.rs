@@ -5,23 +5,23 @@ use std::ops::ControlFlow;
 use axum::Json;
 use axum::extract::{OriginalUri, State};
 use cresset_gateway::Caller;
-use cresset_interop::misp::server::{Element, ElementKind, EventName, Selection, is_true};
+use cresset_interop::misp::server::{Element, ElementKind, EventName, IndexSelection, is_true};
 use serde_json::{Value, json};
 
-use super::elements::Change;
+use super::elements::ElementChange;
 use super::error::{ApiError, Result};
-use super::params::Params;
+use super::params::MispParams;
 use super::read::RESPONSE_BYTES_MAX;
 use super::saving::{run_to_completion, success};
 use super::upload::Upload;
 use super::{Api, JsonResult, elements, schemas};
-use crate::reader::{EventReader, EventView, Listing};
+use crate::reader::{EventReader, EventView, ListingScope};
 
 const REPORT: ElementKind = ElementKind::Report;
 
 /// Lists the reports of all visible events, or of the event `event_id`.
 #[utoipa::path(get, path = "/eventReports/index", tag = "Elements", responses((status = 200, description = "The reports, each wrapped in `EventReport`.", body = [Value])))]
-pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Result<Json<Vec<Value>>> {
+pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<Vec<Value>>> {
     let named = |name: &Value| name.as_str().and_then(EventName::parse).ok_or_else(ApiError::event_not_found);
     let event = params.fields.get("event_id").map(named).transpose()?;
     let work = move |reader: &EventReader<'_>| {
@@ -43,8 +43,10 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Re
                 let _ = add(Some(reader.current(name)?.ok_or_else(ApiError::event_not_found)?));
             }
             None => {
-                let query = reader.query(&Selection::with_kinds([REPORT]))?;
-                reader.unmarked().each_listed(Listing::WithDrafts, &query, &mut |listed| Ok(add(listed.open()?)))?;
+                let query = reader.query(&IndexSelection::with_kinds([REPORT]))?;
+                reader
+                    .unmarked()
+                    .each_listed(ListingScope::WithDrafts, &query, &mut |listed| Ok(add(listed.open()?)))?;
             }
         }
         if bytes > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(lines) }
@@ -60,7 +62,7 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Re
     params(("report" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The report.", body = Value))
 )]
-pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> JsonResult {
+pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
     elements::view(api, caller, REPORT, &params.subject).await
 }
 
@@ -93,7 +95,7 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     let mut given = upload.fields(REPORT)?;
     // Ignore the timestamp, since clients echo the old one.
     given.remove("timestamp");
-    let make = move |report: &Element<'_>| Change::fields(report, &given.into());
+    let make = move |report: &Element<'_>| ElementChange::fields(report, &given.into());
     let work = async move { elements::edit(&api, &upload.writer, &[REPORT], name, make).await };
     Ok(run_to_completion(work).await?.document())
 }
@@ -104,7 +106,7 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     path = "/eventReports/delete/{report}",
     tag = "Elements",
     params(("report" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "The report was deleted in the draft.", body = schemas::Done))
+    responses((status = 200, description = "The report was deleted in the draft.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let changed = run_to_completion(async move { elements::delete(&api, &upload, &[REPORT]).await }).await?;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::Caller;
-use cresset_hub::access::Action;
+use cresset_hub::access::AccessAction;
 use cresset_hub::error::ServiceError;
-use cresset_hub::publish::Document;
+use cresset_hub::publish::PublishDocument;
 use cresset_interop::misp::server::{EventName, Fields, ServedEvent};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
@@ -19,16 +19,16 @@ use super::error::{ApiError, Result, forbidden};
 use super::events::document;
 use super::read::pad_not_found;
 use super::release::release;
-use crate::contributions::{Contribution, Entry, Status};
+use crate::contributions::{Contribution, ContributionEntry, ContributionStatus};
 use crate::reader::{EventReader, EventView};
 
 /// A deliberately vague error, used if another account is adding the event or a colleague's event is hidden from the caller.
 pub(super) const NOT_SAVED: &str = "Event could not be saved.";
 
-pub(super) struct Saved {
+pub(super) struct SavedEvent {
     pub(super) event: ObjectUuid,
     pub(super) title: String,
-    pub(super) state: Status,
+    pub(super) state: ContributionStatus,
     /// The `Release` section of the response, if the event was published.
     pub(super) release: Option<Value>,
 }
@@ -66,14 +66,15 @@ pub(super) async fn write<T: Send + 'static>(
 ///
 /// An event whose UUID somebody else has published also goes to review. That event may be hidden from the caller, who learns only that an
 /// operator decides.
-pub(super) async fn save(api: &Arc<ApiState>, caller: &Caller, pending: PendingVersion) -> Result<Saved> {
+pub(super) async fn save(api: &Arc<ApiState>, caller: &Caller, pending: PendingVersion) -> Result<SavedEvent> {
     let event = pending.event;
     let organisation = caller.organisation.uuid;
     let is_of_others = move |api: &ApiState| Ok(api.contributions.is_of_others(&event, &organisation)?);
     let was_addressed = move |api: &ApiState| Ok(api.publisher.was_addressed(&event)?);
     let may_publish = pending.is_published && caller.publishes && !blocking(api, is_of_others).await?;
     let is_amended = pending.source_version.is_some();
-    let is_waiting = pending.before.as_ref().is_some_and(|before| matches!(before.state, Status::Submitted));
+    let is_waiting =
+        pending.before.as_ref().is_some_and(|before| matches!(before.state, ContributionStatus::Submitted));
     // Adding a note or cluster must not release an event that awaits review, nor replace recipients that an operator chose.
     match may_publish && !(is_amended && (is_waiting || blocking(api, was_addressed).await?)) {
         true => publish_now(api, caller, pending).await,
@@ -81,8 +82,8 @@ pub(super) async fn save(api: &Arc<ApiState>, caller: &Caller, pending: PendingV
     }
 }
 
-async fn keep(api: &Arc<ApiState>, caller: Caller, pending: PendingVersion) -> Result<Saved> {
-    let state = if pending.is_published { Status::Submitted } else { Status::Draft };
+async fn keep(api: &Arc<ApiState>, caller: Caller, pending: PendingVersion) -> Result<SavedEvent> {
+    let state = if pending.is_published { ContributionStatus::Submitted } else { ContributionStatus::Draft };
     let work = move |api: &ApiState| {
         // Reject documents that could never be published.
         api.publisher.parse_one(&pending.document).map_err(ServiceError::from)?;
@@ -90,53 +91,58 @@ async fn keep(api: &Arc<ApiState>, caller: Caller, pending: PendingVersion) -> R
         let contribution = contribution(api, &caller, &pending, state.clone());
         api.contributions.queue.save(contribution, pending.document)?;
         tracing::info!(account = %caller.id, event = %pending.event.hyphenated(), state = state.name(), "saved an event");
-        Ok(Saved { event: pending.event, title: pending.title, state, release: None })
+        Ok(SavedEvent { event: pending.event, title: pending.title, state, release: None })
     };
     blocking(api, work).await
 }
 
-async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingVersion) -> Result<Saved> {
+async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingVersion) -> Result<SavedEvent> {
     // Shared, not moved: if the event is put on hold, its organisation still has to see it.
-    let document = Document::from(std::mem::take(&mut pending.document));
-    let claimed = contribution(api, caller, &pending, Status::Published);
+    let document = PublishDocument::from(std::mem::take(&mut pending.document));
+    let claimed = contribution(api, caller, &pending, ContributionStatus::Published);
     let claim = move |api: &ApiState| {
         cancel_hold(api, &pending)?;
         let before = api.contributions.claim(&claimed)?;
         Ok((pending, claimed, before))
     };
     let (pending, claimed, before) = blocking(api, claim).await?;
-    let published = api.publisher.publish_handed_in(document.clone()).await;
+    let published = api.publisher.publish_from_gateway(document.clone()).await;
     let published = published.map_err(ApiError::from).and_then(|report| Ok((release(&report)?, report)));
     let (release, report) = match published {
         Ok(published) => published,
         Err(error) => return Err(disclaim(api, claimed, before, error).await),
     };
-    let state = if report.hold.is_some() { Status::OnHold } else { Status::Published };
+    let state = if report.hold.is_some() { ContributionStatus::OnHold } else { ContributionStatus::Published };
     tracing::info!(account = %caller.id, event = %pending.event.hyphenated(), "published an account's event");
     let contribution = contribution(api, caller, &pending, state.clone());
     let contributions = api.contributions.clone();
     let event = pending.event;
-    let is_on_hold = state == Status::OnHold;
+    let is_on_hold = state == ContributionStatus::OnHold;
     let remember = move || contributions.record_release(contribution, is_on_hold, &document);
     if let Ok(Err(error)) = tokio::task::spawn_blocking(remember).await {
         // It is published already, so the request must not fail.
         tracing::error!(event = %event.hyphenated(), %error, "cannot record the release; the published event will not be editable");
     }
-    let noted = api.read(caller, move |reader| Ok(reader.record(Action::Published, &event)?));
+    let noted = api.read(caller, move |reader| Ok(reader.record(AccessAction::Published, &event)?));
     if noted.await.is_err() {
         tracing::error!("cannot write to the access log");
     }
-    Ok(Saved { event, title: pending.title, state, release: Some(release) })
+    Ok(SavedEvent { event, title: pending.title, state, release: Some(release) })
 }
 
 /// A held version that its author has corrected must not be released.
 fn cancel_hold(api: &ApiState, pending: &PendingVersion) -> Result<()> {
-    let on_hold = pending.before.as_ref().filter(|before| before.state == Status::OnHold);
+    let on_hold = pending.before.as_ref().filter(|before| before.state == ContributionStatus::OnHold);
     Ok(on_hold.map_or(Ok(()), |on_hold| api.contributions.cancel_hold(on_hold))?)
 }
 
 /// Reverts the claim after a failed publish; returns the error for the caller.
-async fn disclaim(api: &Arc<ApiState>, claimed: Contribution, before: Option<Entry>, error: ApiError) -> ApiError {
+async fn disclaim(
+    api: &Arc<ApiState>,
+    claimed: Contribution,
+    before: Option<ContributionEntry>,
+    error: ApiError,
+) -> ApiError {
     let disclaim = move |api: &ApiState| {
         api.contributions.disclaim(&claimed, before)?;
         Ok(api.contributions.is_of_others(&claimed.event, &claimed.organisation)?)
@@ -149,7 +155,7 @@ async fn disclaim(api: &Arc<ApiState>, claimed: Contribution, before: Option<Ent
     }
 }
 
-fn contribution(api: &ApiState, caller: &Caller, pending: &PendingVersion, state: Status) -> Contribution {
+fn contribution(api: &ApiState, caller: &Caller, pending: &PendingVersion, state: ContributionStatus) -> Contribution {
     Contribution {
         event: pending.event,
         version: pending.version,
@@ -168,13 +174,18 @@ fn contribution(api: &ApiState, caller: &Caller, pending: &PendingVersion, state
 }
 
 /// What the caller sees of an event that was saved.
-pub(super) async fn show(api: &Arc<ApiState>, caller: &Caller, saved: &Saved) -> Result<Option<ServedEvent>> {
+pub(super) async fn show(api: &Arc<ApiState>, caller: &Caller, saved: &SavedEvent) -> Result<Option<ServedEvent>> {
     let name = EventName::Uuid(saved.event);
     api.read(caller, move |reader| Ok(reader.current(name)?.and_then(|event| event.whole()))).await
 }
 
 /// The response to saving a whole event: the event as the caller now sees it, and who gets it.
-pub(super) async fn respond(api: &Arc<ApiState>, caller: &Caller, saved: Saved, is_brief: bool) -> Result<Response> {
+pub(super) async fn respond(
+    api: &Arc<ApiState>,
+    caller: &Caller,
+    saved: SavedEvent,
+    is_brief: bool,
+) -> Result<Response> {
     let name = EventName::Uuid(saved.event);
     let find = move |reader: &EventReader<'_>| {
         let change = move |portion: &mut ServedEvent| {

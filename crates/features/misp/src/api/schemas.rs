@@ -6,66 +6,69 @@ use utoipa::ToSchema;
 
 /// One term, a list of terms, or `{"OR": [..], "AND": [..], "NOT": [..]}`. A leading `!` negates, and `%` is a wildcard.
 #[derive(ToSchema)]
-pub(super) struct Terms(Value);
+#[schema(as = Terms)]
+pub(super) struct TermFilterParam(Value);
 
 /// POSIX seconds, a date such as `2026-12-24`, or an age such as `7d`. A list of two values is a range.
 #[derive(ToSchema)]
-pub(super) struct Moments(Value);
+#[schema(as = Moments)]
+pub(super) struct TimeFilterParam(Value);
 
 /// Search filters. `docs/reference/search.md` lists all parameters; unknown ones are rejected.
 #[derive(ToSchema)]
-pub(super) struct Filters {
+#[schema(as = Filters)]
+pub(super) struct RestSearchFilters {
     /// Value of an attribute.
     #[schema(required = false)]
-    value: Terms,
+    value: TermFilterParam,
     /// Type of an attribute.
     #[schema(required = false, rename = "type")]
-    type_name: Terms,
+    type_name: TermFilterParam,
     /// Category of an attribute.
     #[schema(required = false)]
-    category: Terms,
+    category: TermFilterParam,
     /// Name of an object.
     #[schema(required = false)]
-    object_name: Terms,
+    object_name: TermFilterParam,
     /// Name of an attribute in its object.
     #[schema(required = false)]
-    object_relation: Terms,
+    object_relation: TermFilterParam,
     /// Whether an attribute is for detection.
     #[schema(required = false)]
-    to_ids: Terms,
+    to_ids: TermFilterParam,
     /// Tags of an attribute or its event.
     #[schema(required = false)]
-    tags: Terms,
+    tags: TermFilterParam,
     /// Tags of the event itself.
     #[schema(required = false)]
-    event_tags: Terms,
+    event_tags: TermFilterParam,
     /// UUID of an event, an object or an attribute.
     #[schema(required = false)]
-    uuid: Terms,
+    uuid: TermFilterParam,
     /// Number or UUID of an event.
     #[schema(required = false)]
-    eventid: Terms,
+    eventid: TermFilterParam,
     /// Part of an event's title.
     #[schema(required = false)]
-    eventinfo: Terms,
+    eventinfo: TermFilterParam,
     /// Who created an event.
     #[schema(required = false)]
-    org: Terms,
+    org: TermFilterParam,
     /// Part of any text.
     #[schema(required = false)]
-    searchall: Terms,
+    searchall: TermFilterParam,
     /// Time of the last change.
     #[schema(required = false)]
-    timestamp: Moments,
+    timestamp: TimeFilterParam,
     /// When this server received the event.
     #[schema(required = false)]
-    publish_timestamp: Moments,
+    publish_timestamp: TimeFilterParam,
     /// Earliest event date.
     #[schema(required = false)]
-    from: Moments,
+    from: TimeFilterParam,
     /// Latest event date.
     #[schema(required = false)]
-    to: Moments,
+    to: TimeFilterParam,
     /// 1 or `only` returns only deleted elements; `[0, 1]` returns both live and deleted ones.
     #[schema(required = false)]
     deleted: Value,
@@ -97,7 +100,8 @@ pub(super) struct Filters {
 
 /// Options for viewing one event.
 #[derive(ToSchema)]
-pub(super) struct Shown {
+#[schema(as = Shown)]
+pub(super) struct EventViewOptions {
     /// 1 or `[0, 1]` includes deleted elements.
     #[schema(required = false)]
     deleted: Value,
@@ -208,14 +212,16 @@ pub(super) struct Organisation {
 
 /// One organisation of a list.
 #[derive(ToSchema)]
-pub(super) struct OrganisationLine {
+#[schema(as = OrganisationLine)]
+pub(super) struct OrganisationListItem {
     #[schema(rename = "Organisation")]
     organisation: Organisation,
 }
 
 /// One event of a list, with fewer fields if `minimal` was asked for.
 #[derive(ToSchema)]
-pub(super) struct EventLine {
+#[schema(as = EventLine)]
+pub(super) struct EventListItem {
     /// Numeric id on this server.
     id: String,
     /// Globally unique identifier.
@@ -228,14 +234,16 @@ pub(super) struct EventLine {
 
 /// A list of results.
 #[derive(ToSchema)]
-pub(super) struct Found {
+#[schema(as = Found)]
+pub(super) struct ResultListResponse {
     /// The results.
     response: Value,
 }
 
 /// Search results: either a `response` or a STIX bundle.
 #[derive(ToSchema)]
-pub(super) struct Searched {
+#[schema(as = Searched)]
+pub(super) struct RestSearchResponse {
     /// A list of events or objects, or `{"Attribute": [..]}`.
     #[schema(required = false)]
     response: Value,
@@ -252,7 +260,8 @@ pub(super) struct Searched {
 
 /// The tags used on anything that the caller may see.
 #[derive(ToSchema)]
-pub(super) struct Tags {
+#[schema(as = Tags)]
+pub(super) struct TagListResponse {
     #[schema(rename = "Tag")]
     tags: Vec<CountedTag>,
 }
@@ -272,7 +281,8 @@ pub(super) struct CountedTag {
 
 /// The server's version and the caller's permissions.
 #[derive(ToSchema)]
-pub(super) struct Version {
+#[schema(as = Version)]
+pub(super) struct ServerVersionResponse {
     /// The MISP version that this API is compatible with.
     version: String,
     /// Whether servers may push here.
@@ -282,7 +292,8 @@ pub(super) struct Version {
 
 /// The text of a connection test, which is echoed back.
 #[derive(ToSchema)]
-pub(super) struct Echo {
+#[schema(as = Echo)]
+pub(super) struct EchoRequest {
     /// Any text.
     #[schema(required = false, rename = "testString")]
     text: Value,
@@ -290,9 +301,10 @@ pub(super) struct Echo {
 
 /// The request as the server received it.
 #[derive(ToSchema)]
-pub(super) struct Echoed {
+#[schema(as = Echoed)]
+pub(super) struct EchoResponse {
     /// The body.
-    body: Echo,
+    body: EchoRequest,
     /// Selected request headers.
     headers: Value,
 }
@@ -313,14 +325,16 @@ pub(super) struct Account {
 
 /// One role.
 #[derive(ToSchema)]
-pub(super) struct RoleLine {
+#[schema(as = RoleLine)]
+pub(super) struct RoleListItem {
     #[schema(rename = "Role")]
     role: Value,
 }
 
 /// A search for galaxies.
 #[derive(ToSchema)]
-pub(super) struct GalaxyText {
+#[schema(as = GalaxyText)]
+pub(super) struct GalaxyFilter {
     /// Part of a name, type, description or UUID.
     #[schema(required = false)]
     value: String,
@@ -328,7 +342,8 @@ pub(super) struct GalaxyText {
 
 /// A galaxy with its clusters.
 #[derive(ToSchema)]
-pub(super) struct GalaxyLine {
+#[schema(as = GalaxyLine)]
+pub(super) struct GalaxyListItem {
     #[schema(rename = "Galaxy")]
     galaxy: Galaxy,
     /// The clusters used in visible events.
@@ -350,7 +365,8 @@ pub(super) struct Galaxy {
 
 /// The result of adding or editing an event.
 #[derive(ToSchema)]
-pub(super) struct Saved {
+#[schema(as = Saved)]
+pub(super) struct SaveEventResponse {
     /// The event, as the caller may see it now.
     #[schema(rename = "Event")]
     event: Event,
@@ -361,7 +377,8 @@ pub(super) struct Saved {
 
 /// MISP's success response.
 #[derive(ToSchema)]
-pub(super) struct Done {
+#[schema(as = Done)]
+pub(super) struct MispSuccessResponse {
     /// Always `true`.
     saved: bool,
     /// Always `true`.
@@ -386,7 +403,8 @@ pub(super) struct ClusterFilters {
 
 /// Filters analyst data by creator.
 #[derive(ToSchema)]
-pub(super) struct Creators {
+#[schema(as = Creators)]
+pub(super) struct CreatorFilter {
     /// Organisation names; a leading `!` excludes one.
     #[schema(required = false)]
     orgc_name: Vec<String>,
@@ -394,7 +412,8 @@ pub(super) struct Creators {
 
 /// A text with indicators in it.
 #[derive(ToSchema)]
-pub(super) struct FreeText {
+#[schema(as = FreeText)]
+pub(super) struct FreeTextImportRequest {
     /// The text.
     value: String,
     /// `true` leaves out what is on a warning list, `"soft"` adds it without `to_ids`.
@@ -429,7 +448,8 @@ pub(super) struct NewTag {
 
 /// A tag and the element that it applies to.
 #[derive(ToSchema)]
-pub(super) struct Tagging {
+#[schema(as = Tagging)]
+pub(super) struct TaggingBody {
     /// UUID of an event, an attribute or an object.
     uuid: String,
     /// Name of the tag.
@@ -467,7 +487,8 @@ pub(super) struct NewSighting {
 
 /// A sighting.
 #[derive(ToSchema)]
-pub(super) struct SightingLine {
+#[schema(as = SightingLine)]
+pub(super) struct SightingListItem {
     #[schema(rename = "Sighting")]
     sighting: Sighting,
 }
@@ -521,7 +542,7 @@ pub(super) struct SightingSubject {
     id: Value,
     /// Numeric id, UUID or name of the reporting organisation.
     #[schema(required = false)]
-    org_id: Terms,
+    org_id: TermFilterParam,
 }
 
 /// Filters for sightings.
@@ -535,22 +556,22 @@ pub(super) struct SightingFilters {
     uuid: Value,
     /// 0: seen; 1: a false positive; 2: expired.
     #[schema(required = false, rename = "type")]
-    kind: Terms,
+    kind: TermFilterParam,
     /// The source of the sighting, such as a sensor.
     #[schema(required = false)]
-    source: Terms,
+    source: TermFilterParam,
     /// Numeric id, UUID or name of the reporting organisation.
     #[schema(required = false)]
-    org_id: Terms,
+    org_id: TermFilterParam,
     /// Maximum age; 30 days by default, 0 for no limit.
     #[schema(required = false)]
-    last: Moments,
+    last: TimeFilterParam,
     /// Earliest sighting time.
     #[schema(required = false)]
-    from: Moments,
+    from: TimeFilterParam,
     /// Latest sighting time.
     #[schema(required = false)]
-    to: Moments,
+    to: TimeFilterParam,
     /// Include the sighted attribute.
     #[schema(required = false, rename = "includeAttribute")]
     with_attribute: bool,
@@ -563,12 +584,13 @@ pub(super) struct SightingFilters {
 #[derive(ToSchema)]
 pub(super) struct WarningLists {
     #[schema(rename = "Warninglists")]
-    lists: Vec<WarningListLine>,
+    lists: Vec<WarningListItem>,
 }
 
 /// One warning list.
 #[derive(ToSchema)]
-pub(super) struct WarningListLine {
+#[schema(as = WarningListLine)]
+pub(super) struct WarningListItem {
     #[schema(rename = "Warninglist")]
     list: WarningList,
 }
@@ -589,5 +611,5 @@ pub(super) struct WarningList {
 #[derive(ToSchema)]
 pub(super) struct TagName {
     /// For example `tlp:%`.
-    tagname: Terms,
+    tagname: TermFilterParam,
 }

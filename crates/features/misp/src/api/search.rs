@@ -18,35 +18,38 @@ use axum::response::Response;
 use cresset_gateway::Caller;
 use cresset_gateway::limits::pad_search;
 use cresset_hub::access::{ObjectHandle, Query};
-use cresset_interop::misp::server::{Criteria, Feature, Fields, Page, Scope, ServedEvent, SightingsByAttribute};
+use cresset_interop::misp::server::{
+    Fields, IndexFeature, Page, RestSearchScope, SearchCriteria, ServedEvent, SightingsByAttribute,
+};
 use cresset_interop::misp::warninglist::WarningLists;
-use cresset_interop::stix::{BundleWriter, EventConverter, Shared};
+use cresset_interop::stix::{BundleWriter, EventConverter, SharedStixObjects};
 use cresset_provenance::StoreError;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use self::detection::Screen;
-use self::form::{Form, Format};
-use self::results::{Position, Results};
+use self::detection::DetectionResultFilter;
+use self::form::{ReturnFormat, SearchOutputOptions};
+use self::results::{PagePosition, RestSearchPage};
 use super::error::{ApiError, Result};
 use super::events::{write, write_failed};
-use super::params::Params;
+use super::params::MispParams;
 use super::streaming::{ResponseWriter, stream};
 use super::{Api, schemas};
 use crate::contributions::ContributionError;
 use crate::organisations::host;
-use crate::reader::{EventReader, EventView, Listed, Listing, RelatedEvents};
+use crate::reader::{EventReader, EventView, ListedEvent, ListingScope, RelatedEvents};
 
 /// Searches events.
 #[utoipa::path(
     method(get, post),
     path = "/events/restSearch",
     tag = "Search",
-    request_body = schemas::Filters,
-    responses((status = 200, description = "The results, in the requested `returnFormat`.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
+    request_body = schemas::RestSearchFilters,
+    responses((status = 200, description = "The results, in the requested `returnFormat`.", content((schemas::RestSearchResponse = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
-pub(super) async fn events(api: Api, caller: Caller, params: Params) -> Result<Response> {
-    search(api, caller, url::parameters(params, url::positions(Scope::Events))?, Scope::Events).await
+pub(super) async fn events(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
+    search(api, caller, url::parameters(params, url::positions(RestSearchScope::Events))?, RestSearchScope::Events)
+        .await
 }
 
 /// Searches attributes across events.
@@ -54,11 +57,17 @@ pub(super) async fn events(api: Api, caller: Caller, params: Params) -> Result<R
     method(get, post),
     path = "/attributes/restSearch",
     tag = "Search",
-    request_body = schemas::Filters,
-    responses((status = 200, description = "The results, in the requested `returnFormat`.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
+    request_body = schemas::RestSearchFilters,
+    responses((status = 200, description = "The results, in the requested `returnFormat`.", content((schemas::RestSearchResponse = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
-pub(super) async fn attributes(api: Api, caller: Caller, params: Params) -> Result<Response> {
-    search(api, caller, url::parameters(params, url::positions(Scope::Attributes))?, Scope::Attributes).await
+pub(super) async fn attributes(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
+    search(
+        api,
+        caller,
+        url::parameters(params, url::positions(RestSearchScope::Attributes))?,
+        RestSearchScope::Attributes,
+    )
+    .await
 }
 
 /// Searches objects across events.
@@ -66,18 +75,19 @@ pub(super) async fn attributes(api: Api, caller: Caller, params: Params) -> Resu
     method(get, post),
     path = "/objects/restSearch",
     tag = "Search",
-    request_body = schemas::Filters,
-    responses((status = 200, description = "The results, in the requested `returnFormat`.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
+    request_body = schemas::RestSearchFilters,
+    responses((status = 200, description = "The results, in the requested `returnFormat`.", content((schemas::RestSearchResponse = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
-pub(super) async fn objects(api: Api, caller: Caller, params: Params) -> Result<Response> {
-    search(api, caller, url::parameters(params, url::positions(Scope::Objects))?, Scope::Objects).await
+pub(super) async fn objects(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
+    search(api, caller, url::parameters(params, url::positions(RestSearchScope::Objects))?, RestSearchScope::Objects)
+        .await
 }
 
-async fn search(State(api): Api, caller: Caller, params: Fields, scope: Scope) -> Result<Response> {
-    let criteria = Criteria::read(&params, scope, api.hub.now().0)?;
-    let form = Form::of(&params, scope)?;
+async fn search(State(api): Api, caller: Caller, params: Fields, scope: RestSearchScope) -> Result<Response> {
+    let criteria = SearchCriteria::read(&params, scope, api.hub.now().0)?;
+    let form = SearchOutputOptions::of(&params, scope)?;
     let criteria = if form.format.is_for_detection() { criteria.for_detection() } else { criteria };
-    if form.format == Format::Suricata && !criteria.admits_indicators() {
+    if form.format == ReturnFormat::Suricata && !criteria.admits_indicators() {
         let message =
             "There are no rules for attributes that are deleted or have `to_ids` off. Ask for them in another format.";
         return Err(ApiError::bad_request(message));
@@ -86,16 +96,17 @@ async fn search(State(api): Api, caller: Caller, params: Fields, scope: Scope) -
     let started = Instant::now();
     let selection = criteria.selection();
     // Pad the latency: the index also finds hidden events, and the time to filter them out could reveal them.
-    let is_padded = selection.required.iter().flatten().any(|it| matches!(it, Feature::Value(_) | Feature::Element(_)))
-        || !criteria.required_words().is_empty();
+    let is_padded =
+        selection.required.iter().flatten().any(|it| matches!(it, IndexFeature::Value(_) | IndexFeature::Element(_)))
+            || !criteria.required_words().is_empty();
     let response = stream(api, caller, form.output(), move |reader, out| {
         let reader = &reader.with_other_formats();
         let query = reader.query_for(&criteria)?;
         let guard = publisher.benign.guard();
-        let screen = Screen::new(reader, &criteria, &form)?;
+        let screen = DetectionResultFilter::new(reader, &criteria, &form)?;
         let lists = guard.warning_lists();
         let screen = screen.as_ref();
-        let search = Search { reader, query: &query, criteria: &criteria, form: &form, lists, screen };
+        let search = RestSearch { reader, query: &query, criteria: &criteria, form: &form, lists, screen };
         let page = search.run()?;
         let is_emptied_by_pap = form.format.is_for_detection() && page.is_empty() && search.is_limited_by_pap()?;
         out.headers = form.headers(page.count, page.skipped, is_emptied_by_pap);
@@ -109,20 +120,20 @@ async fn search(State(api): Api, caller: Caller, params: Fields, scope: Scope) -
     response
 }
 
-struct Search<'r, 'a> {
+struct RestSearch<'r, 'a> {
     reader: &'r EventReader<'a>,
     /// Selects the published events that may match.
     query: &'r Query,
-    criteria: &'r Criteria,
-    form: &'r Form,
+    criteria: &'r SearchCriteria,
+    form: &'r SearchOutputOptions,
     lists: &'r WarningLists,
-    screen: Option<&'r Screen<'r>>,
+    screen: Option<&'r DetectionResultFilter<'r>>,
 }
 
-impl Search<'_, '_> {
-    fn run(&self) -> Result<Results> {
+impl RestSearch<'_, '_> {
+    fn run(&self) -> Result<RestSearchPage> {
         let Self { reader, criteria, form, .. } = *self;
-        let mut page = Results::new(criteria, form.format);
+        let mut page = RestSearchPage::new(criteria, form.format);
         let mut visit = |event: Option<EventView>| -> Result<ControlFlow<()>, ContributionError> {
             let has_room = event.map_or(Ok(true), |event| self.look_into(&event, &mut page))?;
             Ok(if has_room && !page.is_too_long() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
@@ -133,7 +144,7 @@ impl Search<'_, '_> {
         // Events selected by an index nearly always match, so open them directly. Otherwise check the cached index entry first.
         let is_selective = !self.query.terms.is_empty() && order.is_none();
         let accept = |handle: &ObjectHandle| criteria.accept_published(handle.object.version, handle.stored);
-        let mut look_at = |listed: &Listed<'_, '_>| -> Result<ControlFlow<()>, ContributionError> {
+        let mut look_at = |listed: &ListedEvent<'_, '_>| -> Result<ControlFlow<()>, ContributionError> {
             let published = listed.published();
             let needs_line = published.is_none() || criteria.asks_for_event_fields();
             if !published.is_none_or(accept) {
@@ -171,27 +182,31 @@ impl Search<'_, '_> {
     }
 
     /// Analysts find their organisation's drafts, as in MISP. Exports to other tools have published events only.
-    fn listing(&self) -> Listing {
-        let is_for_people = matches!(self.form.format, Format::Json | Format::Csv);
-        if is_for_people && !self.criteria.asks_for_published() { Listing::WithDrafts } else { Listing::Published }
+    fn listing(&self) -> ListingScope {
+        let is_for_people = matches!(self.form.format, ReturnFormat::Json | ReturnFormat::Csv);
+        if is_for_people && !self.criteria.asks_for_published() {
+            ListingScope::WithDrafts
+        } else {
+            ListingScope::Published
+        }
     }
 
     /// Whether the search would have a result if PAP allowed it.
     fn is_limited_by_pap(&self) -> Result<bool> {
         let mut criteria = self.criteria.clone();
         (criteria.page, criteria.order) = (Page { limit: Some(1), before: 0 }, None);
-        let probe = Search { reader: &self.reader.without_pap(), criteria: &criteria, ..*self };
+        let probe = RestSearch { reader: &self.reader.without_pap(), criteria: &criteria, ..*self };
         Ok(!probe.run()?.is_empty())
     }
 
     /// Adds an event's matches to the results; returns whether the page has room for more.
-    fn look_into(&self, event: &EventView, page: &mut Results) -> Result<bool, ContributionError> {
+    fn look_into(&self, event: &EventView, page: &mut RestSearchPage) -> Result<bool, ContributionError> {
         let Self { criteria, form, .. } = *self;
-        if form.scope == Scope::Events {
+        if form.scope == RestSearchScope::Events {
             if !self.is_found(event)? {
                 return Ok(true);
             }
-            if matches!(form.format, Format::Json | Format::Stix) {
+            if matches!(form.format, ReturnFormat::Json | ReturnFormat::Stix) {
                 return self.add_event(event, page);
             }
         }
@@ -219,16 +234,16 @@ impl Search<'_, '_> {
     }
 
     /// Adds a whole event; a large one is rendered only when it is written.
-    fn add_event(&self, event: &EventView, page: &mut Results) -> Result<bool, ContributionError> {
+    fn add_event(&self, event: &EventView, page: &mut RestSearchPage) -> Result<bool, ContributionError> {
         match (page.next_position(), event) {
-            (Position::Before, _) => Ok(true),
-            (Position::After, _) => Ok(false),
-            (Position::On, EventView::Large(_)) => {
+            (PagePosition::Before, _) => Ok(true),
+            (PagePosition::After, _) => Ok(false),
+            (PagePosition::On, EventView::Large(_)) => {
                 page.large.push((std::mem::take(&mut page.text), *event.uuid()));
                 Ok(true)
             }
             // Writing to memory cannot fail.
-            (Position::On, EventView::Small(_)) => {
+            (PagePosition::On, EventView::Small(_)) => {
                 Ok(self.write_event(event, self.sightings(event)?, &mut page.shared, &mut page.text)?.is_ok())
             }
         }
@@ -239,10 +254,10 @@ impl Search<'_, '_> {
         &self,
         event: &EventView,
         mut sightings: SightingsByAttribute,
-        shared: &mut Shared,
+        shared: &mut SharedStixObjects,
         out: &mut dyn Write,
     ) -> Result<Result<()>, StoreError> {
-        let with_related = self.form.with_related && self.form.format == Format::Json;
+        let with_related = self.form.with_related && self.form.format == ReturnFormat::Json;
         let mut related = if with_related { self.reader.related(event)? } else { RelatedEvents::default() };
         let mut failure = None;
         let change = |portion: &mut ServedEvent| {
@@ -262,14 +277,14 @@ impl Search<'_, '_> {
             self.form.detail.event(portion, self.lists);
         };
         let written = match self.form.format {
-            Format::Stix => write_stix(event, change, shared, out),
+            ReturnFormat::Stix => write_stix(event, change, shared, out),
             _ => write(event, change, &Fields::new(), out),
         };
         failure.map_or(Ok(written), Err)
     }
 
-    fn write(&self, mut page: Results, out: &mut ResponseWriter) -> Result<()> {
-        if self.form.format != Format::Stix {
+    fn write(&self, mut page: RestSearchPage, out: &mut ResponseWriter) -> Result<()> {
+        if self.form.format != ReturnFormat::Stix {
             return self.write_results(&mut page, out);
         }
         let mut bundle = BundleWriter::new(out);
@@ -277,7 +292,7 @@ impl Search<'_, '_> {
         bundle.finish(page.shared, &host(&self.reader.events.hub)).map_err(write_failed)
     }
 
-    fn write_results(&self, page: &mut Results, out: &mut dyn Write) -> Result<()> {
+    fn write_results(&self, page: &mut RestSearchPage, out: &mut dyn Write) -> Result<()> {
         out.write_all(self.form.beginning().as_bytes()).map_err(write_failed)?;
         for (before, uuid) in &page.large {
             out.write_all(before).map_err(write_failed)?;
@@ -313,7 +328,7 @@ impl Search<'_, '_> {
 fn write_stix(
     event: &EventView,
     mut change: impl FnMut(&mut ServedEvent),
-    shared: &mut Shared,
+    shared: &mut SharedStixObjects,
     out: &mut dyn Write,
 ) -> Result<()> {
     let mut separator = "";

@@ -11,7 +11,7 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::error::ApiError;
-use super::params::Params;
+use super::params::MispParams;
 use super::{Api, JsonResult, schemas};
 use crate::organisations::{host, organisation_of};
 
@@ -19,7 +19,7 @@ use crate::organisations::{host, organisation_of};
 const MISP_VERSION: &str = "2.5.1";
 
 /// Returns the compatible MISP version and the caller's permissions.
-#[utoipa::path(get, path = "/servers/getVersion", tag = "Server", responses((status = 200, description = "The version.", body = schemas::Version)))]
+#[utoipa::path(get, path = "/servers/getVersion", tag = "Server", responses((status = 200, description = "The version.", body = schemas::ServerVersionResponse)))]
 pub(super) async fn version(State(api): Api, account: Caller) -> Json<Value> {
     Json(json!({
         "version": MISP_VERSION,
@@ -37,7 +37,7 @@ pub(super) async fn version(State(api): Api, account: Caller) -> Json<Value> {
 }
 
 /// The recommended version of PyMISP.
-#[utoipa::path(get, path = "/servers/getPyMISPVersion.json", tag = "Server", responses((status = 200, description = "The version.", body = schemas::Version)))]
+#[utoipa::path(get, path = "/servers/getPyMISPVersion.json", tag = "Server", responses((status = 200, description = "The version.", body = schemas::ServerVersionResponse)))]
 pub(super) async fn client_version() -> Json<Value> {
     Json(json!({ "version": MISP_VERSION }))
 }
@@ -50,8 +50,8 @@ pub(super) async fn types() -> Json<Value> {
 }
 
 /// Echoes a text, for a server's connection test.
-#[utoipa::path(post, path = "/servers/postTest", tag = "Server", extensions(("x-only-reads" = json!(true))), request_body = schemas::Echo, responses((status = 200, description = "The request as the server received it.", body = schemas::Echoed)))]
-pub(super) async fn echo(headers: HeaderMap, params: Params) -> Json<Value> {
+#[utoipa::path(post, path = "/servers/postTest", tag = "Server", extensions(("x-only-reads" = json!(true))), request_body = schemas::EchoRequest, responses((status = 200, description = "The request as the server received it.", body = schemas::EchoResponse)))]
+pub(super) async fn echo(headers: HeaderMap, params: MispParams) -> Json<Value> {
     let header =
         |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned();
     let text = params.fields.get("testString").cloned().unwrap_or_default();
@@ -83,7 +83,7 @@ pub(super) async fn users(account: Caller) -> Json<Vec<Value>> {
 }
 
 /// The caller's role.
-#[utoipa::path(get, path = "/roles/index", tag = "Accounts", responses((status = 200, description = "The role.", body = [schemas::RoleLine])))]
+#[utoipa::path(get, path = "/roles/index", tag = "Accounts", responses((status = 200, description = "The role.", body = [schemas::RoleListItem])))]
 pub(super) async fn roles(account: Caller) -> Json<Value> {
     Json(json!([{ "Role": role(&account) }]))
 }
@@ -133,7 +133,7 @@ fn role(account: &Account) -> Value {
 }
 
 /// The hub's organisation and the caller's.
-#[utoipa::path(get, path = "/organisations/index", tag = "Accounts", responses((status = 200, description = "Organisations.", body = [schemas::OrganisationLine])))]
+#[utoipa::path(get, path = "/organisations/index", tag = "Accounts", responses((status = 200, description = "Organisations.", body = [schemas::OrganisationListItem])))]
 pub(super) async fn organisations(State(api): Api, account: Caller) -> Json<Value> {
     let own = organisation_of(&account);
     let host = host(&api.hub);
@@ -147,9 +147,9 @@ pub(super) async fn organisations(State(api): Api, account: Caller) -> Json<Valu
     path = "/organisations/view/{organisation}",
     tag = "Accounts",
     params(("organisation" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "The organisation.", body = schemas::OrganisationLine))
+    responses((status = 200, description = "The organisation.", body = schemas::OrganisationListItem))
 )]
-pub(super) async fn organisation(State(api): Api, account: Caller, params: Params) -> JsonResult {
+pub(super) async fn organisation(State(api): Api, account: Caller, params: MispParams) -> JsonResult {
     let name = EventName::parse(&params.subject);
     let found = [organisation_of(&account), host(&api.hub)]
         .into_iter()
@@ -170,6 +170,6 @@ fn organisation_line(organisation: &Organisation) -> Value {
 /// The numeric id of an account, derived from its pseudonym.
 fn user_number(account: &Account) -> String {
     let mut uuid = [0; 16];
-    uuid.iter_mut().zip(account.id.as_bytes()).for_each(|(octet, byte)| *octet = *byte);
+    uuid.iter_mut().zip(account.id.as_bytes()).for_each(|(target, byte)| *target = *byte);
     number_of(&ObjectUuid(uuid)).to_string()
 }

@@ -20,7 +20,7 @@ use crate::organisations::{host, organisation_of};
     get,
     path = "/sharing_groups/index",
     tag = "Sharing groups",
-    responses((status = 200, description = "Sharing groups.", body = schemas::Found))
+    responses((status = 200, description = "Sharing groups.", body = schemas::ResultListResponse))
 )]
 pub(super) async fn index(State(api): Api, account: Caller) -> Json<Value> {
     let groups: Vec<Value> = groups(&api, &account).values().map(|group| line(&api, &account, group)).collect();
@@ -32,7 +32,7 @@ pub(super) async fn index(State(api): Api, account: Caller) -> Json<Value> {
     get,
     path = "/sharingGroups/index",
     tag = "Sharing groups",
-    responses((status = 200, description = "Sharing groups.", body = schemas::Found))
+    responses((status = 200, description = "Sharing groups.", body = schemas::ResultListResponse))
 )]
 pub(super) async fn index_of_clients(api: Api, caller: Caller) -> Json<Value> {
     index(api, caller).await

@@ -11,18 +11,19 @@ use cresset_gateway::body::read_body;
 use cresset_gateway::limits::pad_latency;
 use cresset_gateway::{Caller, RESULT_COUNT};
 use cresset_interop::misp::server::{
-    EventName, Numbering, ServedSighting, Sighted, SightingCriteria, SightingReport, portable_uuid, pushed_sightings,
+    EventName, Numbering, ServedSighting, SightingCriteria, SightingReport, SightingReportSubject, portable_uuid,
+    pushed_sightings,
 };
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::error::{ApiError, Result};
-use super::params::Params;
+use super::params::MispParams;
 use super::read::RESPONSE_BYTES_MAX;
 use super::saving::success;
 use super::{Api, ApiState, JsonResult, schemas};
-use crate::reader::{EventReader, EventView, Reporters};
+use crate::reader::{EventReader, EventView, SightingReporterScope};
 
 /// Largest list of sightings that a server pushes at once.
 const PUSHED_BYTES_MAX: usize = 8 << 20;
@@ -37,16 +38,16 @@ const OFFERED_BYTES_MAX: usize = 1 << 20;
     path = "/sightings/add",
     tag = "Sightings",
     request_body = schemas::NewSighting,
-    responses((status = 200, description = "The sighting, the last one if there are several.", body = schemas::SightingLine))
+    responses((status = 200, description = "The sighting, the last one if there are several.", body = schemas::SightingListItem))
 )]
-pub(super) async fn add(State(api): Api, caller: Caller, params: Params) -> JsonResult {
+pub(super) async fn add(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
     let report = SightingReport::read(&params.fields, &params.subject, api.hub.now().0)?;
     let started = Instant::now();
     let added = api.read(&caller, move |reader| {
         let reader = reader.with_other_formats();
         let attributes = match &report.subject {
-            Sighted::Attribute(name) => reader.attribute(*name)?.into_iter().collect(),
-            Sighted::Values(values) => reader.attributes_with(values)?,
+            SightingReportSubject::Attribute(name) => reader.attribute(*name)?.into_iter().collect(),
+            SightingReportSubject::Values(values) => reader.attributes_with(values)?,
         };
         Ok(reader.report(&attributes, &report)?)
     });
@@ -66,9 +67,9 @@ pub(super) async fn add(State(api): Api, caller: Caller, params: Params) -> Json
     tag = "Sightings",
     params(("attribute" = String, Path, description = "UUID or number")),
     request_body = schemas::NewSighting,
-    responses((status = 200, description = "The sighting.", body = schemas::SightingLine))
+    responses((status = 200, description = "The sighting.", body = schemas::SightingListItem))
 )]
-pub(super) async fn add_to(api: Api, caller: Caller, params: Params) -> JsonResult {
+pub(super) async fn add_to(api: Api, caller: Caller, params: MispParams) -> JsonResult {
     add(api, caller, params).await
 }
 
@@ -80,7 +81,7 @@ pub(super) async fn add_to(api: Api, caller: Caller, params: Params) -> JsonResu
     params(("sighting" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The sighting was deleted.", body = Value))
 )]
-pub(super) async fn delete(State(api): Api, caller: Caller, params: Params) -> JsonResult {
+pub(super) async fn delete(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
     let none = || ApiError::not_found("Invalid sighting.");
     let name = EventName::parse(&params.subject).ok_or_else(none)?;
     api.read(&caller, move |reader| reader.remove_sighting(name)?.then_some(()).ok_or_else(none)).await?;
@@ -93,9 +94,9 @@ pub(super) async fn delete(State(api): Api, caller: Caller, params: Params) -> J
     path = "/sightings/listSightings",
     tag = "Sightings",
     request_body = schemas::SightingSubject,
-    responses((status = 200, description = "The sightings, newest first.", body = [schemas::SightingLine]))
+    responses((status = 200, description = "The sightings, newest first.", body = [schemas::SightingListItem]))
 )]
-pub(super) async fn list(State(api): Api, caller: Caller, params: Params) -> JsonResult {
+pub(super) async fn list(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
     let mut fields = params.fields;
     // This list has no time limit.
     fields.insert("last".to_owned(), 0.into());
@@ -103,7 +104,7 @@ pub(super) async fn list(State(api): Api, caller: Caller, params: Params) -> Jso
     if criteria.subjects.is_none() {
         return Err(ApiError::bad_request("Specify the event or attribute in `id`."));
     }
-    let context = Context::of(fields.get("context").and_then(Value::as_str).unwrap_or("attribute"))?;
+    let context = SightingSearchScope::of(fields.get("context").and_then(Value::as_str).unwrap_or("attribute"))?;
     Ok(Json(listed(api.events.ids.numbering(), find(api.clone(), caller, criteria, context, false).await?)))
 }
 
@@ -112,13 +113,16 @@ pub(super) async fn list(State(api): Api, caller: Caller, params: Params) -> Jso
     method(get, post),
     path = "/sightings/index",
     tag = "Sightings",
-    responses((status = 200, description = "The sightings, newest first.", body = [schemas::SightingLine]))
+    responses((status = 200, description = "The sightings, newest first.", body = [schemas::SightingListItem]))
 )]
-pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> JsonResult {
+pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
     let mut fields = params.fields;
     fields.insert("last".to_owned(), 0.into());
     let criteria = SightingCriteria::read(&fields, api.hub.now().0)?;
-    Ok(Json(listed(api.events.ids.numbering(), find(api.clone(), caller, criteria, Context::Anything, false).await?)))
+    Ok(Json(listed(
+        api.events.ids.numbering(),
+        find(api.clone(), caller, criteria, SightingSearchScope::Anything, false).await?,
+    )))
 }
 
 /// Searches sightings.
@@ -127,10 +131,14 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Js
     path = "/sightings/restSearch",
     tag = "Sightings",
     request_body = schemas::SightingFilters,
-    responses((status = 200, description = "Sightings of the last 30 days, unless `last` or `from` says otherwise.", body = schemas::Found))
+    responses((status = 200, description = "Sightings of the last 30 days, unless `last` or `from` says otherwise.", body = schemas::ResultListResponse))
 )]
-pub(super) async fn search(api: Api, caller: Caller, params: Params) -> Result<Response> {
-    let context = params.fields.get("context").and_then(Value::as_str).map_or(Ok(Context::Anything), Context::of)?;
+pub(super) async fn search(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
+    let context = params
+        .fields
+        .get("context")
+        .and_then(Value::as_str)
+        .map_or(Ok(SightingSearchScope::Anything), SightingSearchScope::of)?;
     search_in(api, caller, params, context).await
 }
 
@@ -141,20 +149,25 @@ pub(super) async fn search(api: Api, caller: Caller, params: Params) -> Result<R
     tag = "Sightings",
     params(("context" = String, Path, description = "`event` or `attribute`", example = "event")),
     request_body = schemas::SightingFilters,
-    responses((status = 200, description = "Sightings of the last 30 days, unless `last` or `from` says otherwise.", body = schemas::Found))
+    responses((status = 200, description = "Sightings of the last 30 days, unless `last` or `from` says otherwise.", body = schemas::ResultListResponse))
 )]
-pub(super) async fn search_context(api: Api, caller: Caller, params: Params) -> Result<Response> {
-    let context = Context::of(&params.subject)?;
+pub(super) async fn search_context(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
+    let context = SightingSearchScope::of(&params.subject)?;
     search_in(api, caller, params, context).await
 }
 
-async fn search_in(State(api): Api, caller: Caller, params: Params, context: Context) -> Result<Response> {
+async fn search_in(
+    State(api): Api,
+    caller: Caller,
+    params: MispParams,
+    context: SightingSearchScope,
+) -> Result<Response> {
     let criteria = SightingCriteria::read(&params.fields, api.hub.now().0)?;
     SightingCriteria::refuse_unknown(&params.fields)?;
-    if context == Context::Anything && criteria.subjects.is_some() {
+    if context == SightingSearchScope::Anything && criteria.subjects.is_some() {
         return Err(ApiError::bad_request("An `id` or `uuid` needs the context `event` or `attribute`."));
     }
-    if context != Context::Anything && criteria.subjects.is_none() {
+    if context != SightingSearchScope::Anything && criteria.subjects.is_none() {
         return Err(ApiError::bad_request("An `id` or `uuid` must be provided if the context is set."));
     }
     // Sent by servers that pull, which get no drafts.
@@ -163,8 +176,8 @@ async fn search_in(State(api): Api, caller: Caller, params: Params, context: Con
     let count = found.len();
 
     let uuid = |stored: &ObjectUuid| if is_pull { portable_uuid(stored) } else { *stored }.hyphenated();
-    let line = |found: Found| {
-        let Found { sighting, value, attribute, event } = found;
+    let line = |found: SightingWithContext| {
+        let SightingWithContext { sighting, value, attribute, event } = found;
         let mut fields = sighting.with_reporter_numbered(api.events.ids.numbering());
         let stated = [
             ("value", value),
@@ -181,13 +194,13 @@ async fn search_in(State(api): Api, caller: Caller, params: Params, context: Con
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Context {
+enum SightingSearchScope {
     Event,
     Attribute,
     Anything,
 }
 
-impl Context {
+impl SightingSearchScope {
     fn of(text: &str) -> Result<Self> {
         match text {
             "event" => Ok(Self::Event),
@@ -197,7 +210,7 @@ impl Context {
     }
 }
 
-struct Found {
+struct SightingWithContext {
     sighting: ServedSighting,
     value: Value,
     /// If requested.
@@ -206,7 +219,7 @@ struct Found {
     event: Option<Value>,
 }
 
-fn listed(numbering: &Numbering, found: Vec<Found>) -> Value {
+fn listed(numbering: &Numbering, found: Vec<SightingWithContext>) -> Value {
     found.iter().map(|found| found.sighting.listed_numbered(numbering)).collect()
 }
 
@@ -214,9 +227,9 @@ async fn find(
     api: Arc<ApiState>,
     caller: Caller,
     criteria: SightingCriteria,
-    context: Context,
+    context: SightingSearchScope,
     is_pull: bool,
-) -> Result<Vec<Found>> {
+) -> Result<Vec<SightingWithContext>> {
     let started = Instant::now();
     let found = api.read(&caller, move |reader| {
         let reader = &match criteria.subjects {
@@ -243,12 +256,12 @@ async fn find(
             if reader.is_cancelled() { Err(ApiError::too_long()) } else { Ok(()) }
         };
         match (context, &criteria.subjects) {
-            (Context::Event, Some(events)) => {
+            (SightingSearchScope::Event, Some(events)) => {
                 for name in events {
                     open(*name)?.map_or(Ok(()), |event| add(event, None))?;
                 }
             }
-            (Context::Attribute, Some(attributes)) => {
+            (SightingSearchScope::Attribute, Some(attributes)) => {
                 for name in attributes {
                     let Some(found_at) = reader.attribute(*name)? else { continue };
                     let event = open(EventName::Uuid(found_at.event))?;
@@ -277,7 +290,7 @@ fn about(
     seen: Vec<ServedSighting>,
     event: &EventView,
     criteria: &SightingCriteria,
-) -> impl Iterator<Item = Found> + use<> {
+) -> impl Iterator<Item = SightingWithContext> + use<> {
     let uuids: HashSet<String> = seen.iter().map(|seen| seen.sighting.attribute.hyphenated()).collect();
     let mut attributes = HashMap::<String, (Value, Option<Value>)>::new();
     let mut outline = None;
@@ -298,11 +311,11 @@ fn about(
     seen.into_iter().map(move |sighting| {
         let about = attributes.get(&sighting.sighting.attribute.hyphenated()).cloned();
         let (value, attribute) = about.unwrap_or_default();
-        Found { sighting, value, attribute, event: outline.clone() }
+        SightingWithContext { sighting, value, attribute, event: outline.clone() }
     })
 }
 
-impl Found {
+impl SightingWithContext {
     fn bytes(&self) -> usize {
         let length = |value: &Option<Value>| value.as_ref().map_or(0, |value| value.to_string().len());
         LINE_BYTES + self.value.as_str().map_or(0, str::len) + length(&self.attribute) + length(&self.event)
@@ -351,7 +364,7 @@ pub(super) async fn take(State(api): Api, caller: Caller, Path(event): Path<Stri
     let taken = of_event(api, caller, &event, move |reader, event| {
         let seen = pushed_sightings(*event.uuid(), &body, now);
         let seen = seen.map_err(|_| ApiError::bad_request("The body is not a list of sightings."))?;
-        Ok(reader.import_sightings(event, seen, Reporters::Any)?)
+        Ok(reader.import_sightings(event, seen, SightingReporterScope::Any)?)
     });
     Ok(Json(match taken.await? {
         0 => json!({ "saved": false, "success": "No sightings added." }),

@@ -10,11 +10,11 @@ use cresset_protocol::ids::ObjectUuid;
 use tokio::sync::Semaphore;
 
 use crate::contributions::Contributions;
-use crate::reader::Events;
+use crate::reader::MispEventService;
 
 pub(crate) struct ApiState {
     pub(crate) hub: HubInfo,
-    pub(crate) events: Arc<Events>,
+    pub(crate) events: Arc<MispEventService>,
     pub(crate) contributions: Arc<Contributions>,
     pub(crate) publisher: Arc<Publisher>,
     pub(crate) taxonomies: Vec<Taxonomy>,

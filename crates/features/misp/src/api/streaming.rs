@@ -8,8 +8,8 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::Response;
 use cresset_gateway::Caller;
-use cresset_gateway::body::{CHUNK_BYTES, Chunk, Streaming, chunked};
-use cresset_hub::access::Output;
+use cresset_gateway::body::{CHUNK_BYTES, Chunk, StreamingBodyMarker, chunked};
+use cresset_hub::access::OutputTarget;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::ApiState;
@@ -24,11 +24,11 @@ pub(super) struct ResponseWriter {
     /// Must be set before the first byte is sent.
     pub(super) headers: HeaderMap,
     written: Vec<u8>,
-    connection: Connection,
+    connection: ResponseWriterState,
     request: Weak<()>,
 }
 
-enum Connection {
+enum ResponseWriterState {
     /// Nothing is sent yet. The reader permit is released with the first byte, so that a slow client does not hold it.
     Buffering {
         begin: oneshot::Sender<Result<Response>>,
@@ -43,7 +43,7 @@ enum Connection {
 pub(super) async fn stream(
     api: Arc<ApiState>,
     caller: Caller,
-    output: Output,
+    output: OutputTarget,
     work: impl FnOnce(&EventReader<'_>, &mut ResponseWriter) -> Result<()> + Send + 'static,
 ) -> Result<Response> {
     let permit = api.events.permit().await.ok_or_else(ApiError::interrupted)?;
@@ -53,7 +53,7 @@ pub(super) async fn stream(
     let mut writer = ResponseWriter {
         headers: HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]),
         written: Vec::new(),
-        connection: Connection::Buffering { begin, _permit: permit },
+        connection: ResponseWriterState::Buffering { begin, _permit: permit },
         request: Arc::downgrade(&request),
     };
     tokio::task::spawn_blocking(move || {
@@ -72,21 +72,21 @@ impl ResponseWriter {
         if let Ok(response) = &mut response {
             *response.headers_mut() = std::mem::take(&mut self.headers);
         }
-        match std::mem::replace(&mut self.connection, Connection::Gone) {
-            Connection::Buffering { begin, .. } => begin.send(response).map_err(|_| disconnected()),
+        match std::mem::replace(&mut self.connection, ResponseWriterState::Gone) {
+            ResponseWriterState::Buffering { begin, .. } => begin.send(response).map_err(|_| disconnected()),
             _ => Err(disconnected()),
         }
     }
 
     fn send_buffered(&mut self) -> io::Result<()> {
-        if matches!(self.connection, Connection::Buffering { .. }) {
+        if matches!(self.connection, ResponseWriterState::Buffering { .. }) {
             let (chunks, receiver) = mpsc::channel(1);
             let mut response = Response::new(chunked(receiver, self.request.upgrade()));
-            response.extensions_mut().insert(Streaming);
+            response.extensions_mut().insert(StreamingBodyMarker);
             self.begin(Ok(response))?;
-            self.connection = Connection::Sending(chunks);
+            self.connection = ResponseWriterState::Sending(chunks);
         }
-        let Connection::Sending(chunks) = &self.connection else { return Err(disconnected()) };
+        let ResponseWriterState::Sending(chunks) = &self.connection else { return Err(disconnected()) };
         for chunk in std::mem::take(&mut self.written).chunks(CHUNK_BYTES) {
             chunks.blocking_send(Some(Bytes::copy_from_slice(chunk))).map_err(|_| disconnected())?;
         }
@@ -94,13 +94,13 @@ impl ResponseWriter {
     }
 
     fn finish(&mut self) -> io::Result<()> {
-        if matches!(self.connection, Connection::Buffering { .. }) {
+        if matches!(self.connection, ResponseWriterState::Buffering { .. }) {
             let body = Body::from(std::mem::take(&mut self.written));
             return self.begin(Ok(Response::new(body)));
         }
         self.send_buffered()?;
         match &self.connection {
-            Connection::Sending(chunks) => chunks.blocking_send(None).map_err(|_| disconnected()),
+            ResponseWriterState::Sending(chunks) => chunks.blocking_send(None).map_err(|_| disconnected()),
             _ => Err(disconnected()),
         }
     }
@@ -111,8 +111,11 @@ impl Write for ResponseWriter {
         // One chunk at a time, so that a long text is not copied whole.
         let text = text.get(..CHUNK_BYTES).unwrap_or(text);
         self.written.extend_from_slice(text);
-        let room =
-            if matches!(self.connection, Connection::Buffering { .. }) { BUFFERED_BYTES_MAX } else { CHUNK_BYTES };
+        let room = if matches!(self.connection, ResponseWriterState::Buffering { .. }) {
+            BUFFERED_BYTES_MAX
+        } else {
+            CHUNK_BYTES
+        };
         if self.written.len() > room {
             self.send_buffered()?;
         }

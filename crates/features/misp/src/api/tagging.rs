@@ -6,16 +6,16 @@ use std::sync::Arc;
 use axum::extract::{FromRequest, FromRequestParts, OriginalUri, Request, State};
 use cresset_gateway::Caller;
 use cresset_gateway::body::read_body;
-use cresset_interop::misp::server::{Edit, Element, ElementKind, EventName, Fields, is_true};
+use cresset_interop::misp::server::{Element, ElementEdit, ElementKind, EventName, Fields, is_true};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
 
-use super::elements::{Change, Changed, edit, shown};
+use super::elements::{EditedElement, ElementChange, edit, shown};
 use super::error::{ApiError, Result};
 use super::saving::{run_to_completion, success};
 use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::local_tags::LocalTagsError;
-use crate::reader::{EventReader, Listing};
+use crate::reader::{EventReader, ListingScope};
 
 /// Ample for a tag and a UUID.
 const BODY_BYTES_MAX: usize = 16 << 10;
@@ -26,13 +26,13 @@ const TAGGABLE: [ElementKind; 3] = [ElementKind::Event, ElementKind::Attribute, 
     post,
     path = "/tags/attachTagToObject",
     tag = "Elements",
-    request_body = schemas::Tagging,
-    responses((status = 200, description = "The tag was added to the draft, or as a local tag.", body = schemas::Done))
+    request_body = schemas::TaggingBody,
+    responses((status = 200, description = "The tag was added to the draft, or as a local tag.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn attach_tag(
     State(api): Api,
     OriginalUri(uri): OriginalUri,
-    Tagging { caller, element, tag, is_local }: Tagging,
+    TaggingRequest { caller, element, tag, is_local }: TaggingRequest,
 ) -> JsonResult {
     let work = async move {
         let name = tag.clone();
@@ -42,8 +42,8 @@ pub(super) async fn attach_tag(
         }
         let name = tag.clone();
         let attach = move |element: &Element<'_>| {
-            let change = element.change(Edit::Tag { name: &name, is_local })?;
-            Ok(if is_local { Change::Local(change) } else { Change::Merge(change) })
+            let change = element.change(ElementEdit::Tag { name: &name, is_local })?;
+            Ok(if is_local { ElementChange::Local(change) } else { ElementChange::Merge(change) })
         };
         let changed = edit(&api, writer(&caller)?, &TAGGABLE, element, attach).await?;
         let scope = if is_local { "Local" } else { "Global" };
@@ -57,13 +57,13 @@ pub(super) async fn attach_tag(
     post,
     path = "/tags/removeTagFromObject",
     tag = "Elements",
-    request_body = schemas::Tagging,
-    responses((status = 200, description = "The tag was removed from the draft or from the local tags.", body = schemas::Done))
+    request_body = schemas::TaggingBody,
+    responses((status = 200, description = "The tag was removed from the draft or from the local tags.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn remove_tag(
     State(api): Api,
     OriginalUri(uri): OriginalUri,
-    Tagging { caller, element, tag, .. }: Tagging,
+    TaggingRequest { caller, element, tag, .. }: TaggingRequest,
 ) -> JsonResult {
     let work = async move {
         let name = tag.clone();
@@ -75,7 +75,7 @@ pub(super) async fn remove_tag(
             None => {}
         }
         let name = tag.clone();
-        let remove = move |element: &Element<'_>| Ok(Change::Merge(element.change(Edit::Untag(&name))?));
+        let remove = move |element: &Element<'_>| Ok(ElementChange::Merge(element.change(ElementEdit::Untag(&name))?));
         let changed = edit(&api, writer(&caller)?, &TAGGABLE, element, remove).await?;
         let element = changed.event.as_ref().and_then(|event| event.find(changed.kind, EventName::Uuid(changed.uuid)));
         if element.is_some_and(|element| element.has_tag(&tag)) {
@@ -98,7 +98,7 @@ async fn on_event_of_others<T: Send + 'static>(
     let shared = api.clone();
     let organisation = caller.organisation.uuid;
     let work = move |reader: &EventReader<'_>| {
-        if reader.locate(Listing::Own, ElementKind::Event, name)?.is_some() {
+        if reader.locate(ListingScope::Own, ElementKind::Event, name)?.is_some() {
             return Ok(None);
         }
         let Some(event) = reader.event(name)? else { return Ok(None) };
@@ -112,14 +112,14 @@ fn writer(caller: &Caller) -> Result<&Caller> {
     if caller.may_write() { Ok(caller) } else { Err(ApiError::read_only_account()) }
 }
 
-pub(super) struct Tagging {
+pub(super) struct TaggingRequest {
     caller: Caller,
     element: EventName,
     tag: String,
     is_local: bool,
 }
 
-impl FromRequest<Arc<ApiState>> for Tagging {
+impl FromRequest<Arc<ApiState>> for TaggingRequest {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, api: &Arc<ApiState>) -> Result<Self> {
@@ -134,7 +134,7 @@ impl FromRequest<Arc<ApiState>> for Tagging {
 }
 
 /// An element as MISP names it: `Attribute(7)`.
-fn described(changed: &Changed) -> String {
+fn described(changed: &EditedElement) -> String {
     let shown = shown(changed.event.as_ref(), changed.kind, &changed.uuid);
     let name = ["id", "uuid"].into_iter().find_map(|key| shown.get(key)?.as_str());
     format!("{}({})", changed.kind.key(), name.unwrap_or_default())

@@ -7,21 +7,21 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use cresset_gateway::Caller;
-use cresset_interop::misp::server::{Selection, TagCriteria, is_true, number_of_name};
+use cresset_interop::misp::server::{IndexSelection, TagCriteria, is_true, number_of_name};
 use serde_json::{Value, json};
 
 use super::error::{ApiError, Result};
-use super::params::Params;
+use super::params::MispParams;
 use super::{Api, ApiState, JsonResult, schemas};
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Uses {
+pub(super) struct TagUsage {
     events: usize,
     attributes: usize,
 }
 
 /// Tags in use on anything visible.
-#[utoipa::path(get, path = "/tags/index", tag = "Tags", responses((status = 200, description = "Tags with their usage counts.", body = schemas::Tags)))]
+#[utoipa::path(get, path = "/tags/index", tag = "Tags", responses((status = 200, description = "Tags with their usage counts.", body = schemas::TagListResponse)))]
 pub(super) async fn index(State(api): Api, caller: Caller) -> JsonResult {
     let tags = visible(api, caller).await?;
     Ok(Json(json!({ "Tag": tags.iter().map(line).collect::<Vec<Value>>() })))
@@ -35,7 +35,7 @@ pub(super) async fn index(State(api): Api, caller: Caller) -> JsonResult {
     request_body = schemas::TagName,
     responses((status = 200, description = "Tags with their usage counts.", body = [Value]))
 )]
-pub(super) async fn search(State(api): Api, caller: Caller, params: Params) -> Result<Json<Vec<Value>>> {
+pub(super) async fn search(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<Vec<Value>>> {
     let sought = TagCriteria::read(&params.fields)?;
     let tags = visible(api, caller).await?;
     let found = tags.iter().filter(|((name, _), _)| sought.accept(name));
@@ -51,7 +51,7 @@ pub(super) async fn search(State(api): Api, caller: Caller, params: Params) -> R
     responses((status = 200, description = "The tag.", body = Value)),
     extensions(("x-only-reads" = json!(true)))
 )]
-pub(super) async fn add(params: Params) -> JsonResult {
+pub(super) async fn add(params: MispParams) -> JsonResult {
     let given = params.fields.get("Tag").and_then(Value::as_object).unwrap_or(&params.fields);
     let text = |key: &str| given.get(key).and_then(Value::as_str).filter(|text| !text.is_empty()).map(str::to_owned);
     let is_set = |key: &str| is_true(given.get(key)) || text(key).is_some_and(|text| text != "0");
@@ -64,7 +64,7 @@ pub(super) async fn add(params: Params) -> JsonResult {
         ));
     }
     let name = text("name").ok_or_else(|| ApiError::bad_request("Name the tag in `name`."))?;
-    Ok(Json(json!({ "Tag": line((&(name, text("colour").unwrap_or_default()), &Uses::default())) })))
+    Ok(Json(json!({ "Tag": line((&(name, text("colour").unwrap_or_default()), &TagUsage::default())) })))
 }
 
 /// The tags and organisations that a server's administrator can choose from for pull rules.
@@ -73,7 +73,7 @@ pub(super) async fn filtering_rules(State(api): Api, caller: Caller) -> JsonResu
     let names = api.read(&caller, |reader| {
         let mut organisations = BTreeSet::new();
         let mut tags = BTreeSet::new();
-        reader.index(&Selection::default(), &mut |_, entry| {
+        reader.index(&IndexSelection::default(), &mut |_, entry| {
             let creator = entry.fields().get("Orgc").and_then(|creator| creator.get("name")?.as_str());
             organisations.extend(creator.map(str::to_owned));
             tags.extend(entry.event_tags().chain(entry.attribute_tags().keys().cloned()).map(|(name, _)| name));
@@ -85,10 +85,10 @@ pub(super) async fn filtering_rules(State(api): Api, caller: Caller) -> JsonResu
 }
 
 /// Name and colour of each visible tag, with its uses.
-pub(super) async fn visible(api: Arc<ApiState>, caller: Caller) -> Result<BTreeMap<(String, String), Uses>> {
+pub(super) async fn visible(api: Arc<ApiState>, caller: Caller) -> Result<BTreeMap<(String, String), TagUsage>> {
     let tags = api.read(&caller, |reader| {
-        let mut tags = BTreeMap::<(String, String), Uses>::new();
-        reader.index(&Selection::default(), &mut |_, entry| {
+        let mut tags = BTreeMap::<(String, String), TagUsage>::new();
+        reader.index(&IndexSelection::default(), &mut |_, entry| {
             entry.event_tags().for_each(|tag| tags.entry(tag).or_default().events += 1);
             for (tag, count) in entry.attribute_tags() {
                 tags.entry(tag.clone()).or_default().attributes += count;
@@ -100,7 +100,7 @@ pub(super) async fn visible(api: Arc<ApiState>, caller: Caller) -> Result<BTreeM
     tags.await
 }
 
-fn line(((name, colour), uses): (&(String, String), &Uses)) -> Value {
+fn line(((name, colour), uses): (&(String, String), &TagUsage)) -> Value {
     json!({
         "id": number_of_name(name).to_string(),
         "name": name,

@@ -2,28 +2,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_hub::access::Checkpoint;
+use cresset_hub::access::ReadCheckpoint;
 use cresset_protocol::ids::ObjectUuid;
 
-use super::sync_state::Backlog;
-use super::{Connector, Result, SyncState};
-use crate::reader::Fingerprint;
+use super::sync_state::PushBacklog;
+use super::{MispConnector, Result, SyncState};
+use crate::reader::EventFingerprint;
 
 /// Maximum unfinished events carried into the next round. Beyond it, that round scans all events.
 const CARRIED_MAX: usize = 100_000;
 
-pub(super) struct Survey {
+pub(super) struct PushCandidates {
     /// Events that policy allows the server to see.
-    pub(super) shown: BTreeMap<ObjectUuid, Fingerprint>,
+    pub(super) shown: BTreeMap<ObjectUuid, EventFingerprint>,
     /// Pushed events that policy now hides and that have not been retracted.
     pub(super) hidden: Vec<ObjectUuid>,
-    checkpoint: Checkpoint,
+    checkpoint: ReadCheckpoint,
     has_offers: bool,
 }
 
-impl Survey {
+impl PushCandidates {
     /// Collects changed and unfinished events. Without `has_offers`, only previously pushed events are considered.
-    pub(super) async fn take(connector: &Connector, state: &mut SyncState, has_offers: bool) -> Result<Self> {
+    pub(super) async fn take(connector: &MispConnector, state: &mut SyncState, has_offers: bool) -> Result<Self> {
         let backlog = state.backlog.take().filter(|backlog| backlog.has_offers || !has_offers);
         let pushed = (!has_offers)
             .then(|| state.entries().filter(|(_, entry)| entry.may_be_stored()).map(|(event, _)| *event).collect());
@@ -41,12 +41,12 @@ impl Survey {
     }
 
     /// The events that the next round must examine again: all hidden ones, and visible ones that satisfy `needs_work`.
-    pub(super) fn backlog(&self, needs_work: impl Fn(&ObjectUuid, &Fingerprint) -> bool) -> Option<Backlog> {
+    pub(super) fn backlog(&self, needs_work: impl Fn(&ObjectUuid, &EventFingerprint) -> bool) -> Option<PushBacklog> {
         let shown = self.shown.iter().filter(|(event, fingerprint)| needs_work(event, fingerprint));
         let unfinished = shown.map(|(event, _)| event).chain(&self.hidden).copied();
         let unfinished: BTreeSet<_> = unfinished.take(CARRIED_MAX + 1).collect();
         let checkpoint = self.checkpoint.clone();
         let has_offers = self.has_offers;
-        (unfinished.len() <= CARRIED_MAX).then_some(Backlog { checkpoint, unfinished, has_offers })
+        (unfinished.len() <= CARRIED_MAX).then_some(PushBacklog { checkpoint, unfinished, has_offers })
     }
 }

@@ -7,18 +7,22 @@ use std::sync::Arc;
 use cresset_interop::misp::server::{CustomCluster, Organisation, Revision};
 use cresset_protocol::ids::ObjectUuid;
 
-use super::server::Server;
+use super::server::MispServerClient;
 use super::{ConnectorError, Result};
 
 /// Maximum clusters fetched per event, tagged ones first. The rest remain plain tags.
 const CLUSTERS_MAX: usize = 200;
 
 /// `None` for a cluster that MISP ships, or that the hub's user may not see.
-type Fetched = BTreeMap<ObjectUuid, Option<Arc<CustomCluster>>>;
+type FetchedClusters = BTreeMap<ObjectUuid, Option<Arc<CustomCluster>>>;
 
 /// Embeds the event's tagged custom clusters and their related clusters in its document. `creator` is the default creator.
-pub(super) async fn attach(server: &Server, mut document: Vec<u8>, creator: &Organisation) -> Result<Vec<u8>> {
-    let mut fetched = Fetched::new();
+pub(super) async fn attach(
+    server: &MispServerClient,
+    mut document: Vec<u8>,
+    creator: &Organisation,
+) -> Result<Vec<u8>> {
+    let mut fetched = FetchedClusters::new();
     loop {
         let attempt = move || {
             let (document, missing) = attach_fetched(document, &fetched);
@@ -40,7 +44,7 @@ pub(super) async fn attach(server: &Server, mut document: Vec<u8>, creator: &Org
 
 /// Embeds the fetched clusters, or returns the document unchanged with the UUIDs still to fetch. An invalid document is also
 /// returned unchanged, for the parser to reject.
-fn attach_fetched(document: Vec<u8>, fetched: &Fetched) -> (Vec<u8>, Vec<ObjectUuid>) {
+fn attach_fetched(document: Vec<u8>, fetched: &FetchedClusters) -> (Vec<u8>, Vec<ObjectUuid>) {
     let missing = RefCell::new(BTreeSet::new());
     let mut revision = Revision::default();
     let find = |name: &str| {

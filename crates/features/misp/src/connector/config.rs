@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use cresset_gateway::config::EventFormat;
-use cresset_gateway::outbound::Egress;
+use cresset_gateway::outbound::EgressSettings;
 use cresset_gateway::outbound_section;
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Deserializer};
@@ -65,7 +65,7 @@ outbound_section! {
 
 /// What a connector talks to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Kind {
+pub enum MispSourceKind {
     /// A MISP server.
     #[default]
     Server,
@@ -77,7 +77,7 @@ pub enum Kind {
 #[derive(Clone, Debug, Default)]
 pub struct ConnectorConfig {
     /// Server or feed.
-    pub kind: Kind,
+    pub kind: MispSourceKind,
     /// The connector's name in commands.
     pub name: String,
     /// The name under which its sync state is stored.
@@ -87,7 +87,7 @@ pub struct ConnectorConfig {
     /// File with the API key.
     pub key_file: Option<PathBuf>,
     /// Proxy, TLS and network settings for the connection.
-    pub egress: Egress,
+    pub egress: EgressSettings,
     /// Whether to pull and publish the source's events.
     pub pull: bool,
     /// Whether to push events to the server.
@@ -108,7 +108,7 @@ impl From<&ServerConfig> for ConnectorConfig {
             server.clone();
         let egress = server.egress();
         let id = id.unwrap_or_else(|| name.clone());
-        let kind = Kind::Server;
+        let kind = MispSourceKind::Server;
         let key_file = Some(key_file);
         Self { kind, name, id, url, key_file, egress, pull, push, withdraw, every, organisations, formats }
     }
@@ -119,7 +119,7 @@ impl From<&FeedConfig> for ConnectorConfig {
         let FeedConfig { name, id, url, key_file, every, .. } = feed.clone();
         let egress = feed.egress();
         let id = id.unwrap_or_else(|| name.clone());
-        Self { kind: Kind::Feed, name, id, url, key_file, egress, pull: true, every, ..Self::default() }
+        Self { kind: MispSourceKind::Feed, name, id, url, key_file, egress, pull: true, every, ..Self::default() }
     }
 }
 

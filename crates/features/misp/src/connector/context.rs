@@ -7,22 +7,22 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::failures::FailureCounter;
-use super::server::{Server, Version};
-use super::sync_state::Marks;
-use super::{Connector, Entry, Result, SyncState, proposals};
-use crate::reader::{EventContext, Fingerprint};
+use super::server::{MispServerCapabilities, MispServerClient};
+use super::sync_state::EventSyncProgress;
+use super::{EventSyncEntry, MispConnector, Result, SyncState, proposals};
+use crate::reader::{EventContext, EventFingerprint};
 
 /// Batch size for recording progress on events that have no context.
 const MARKED_MAX: usize = 1_000;
 
 /// Whether the server may lack some of an event's context.
-pub(super) fn is_due(entry: &Entry, fingerprint: &Fingerprint) -> bool {
+pub(super) fn is_due(entry: &EventSyncEntry, fingerprint: &EventFingerprint) -> bool {
     entry.outcome.is_on_both_sides() && entry.marks().context != digest(entry, fingerprint)
 }
 
 /// A digest of the context to push. For an event that came from the server, it covers only annotations by others.
-fn digest(entry: &Entry, fingerprint: &Fingerprint) -> u64 {
-    match entry.outcome.is_from_there() {
+fn digest(entry: &EventSyncEntry, fingerprint: &EventFingerprint) -> u64 {
+    match entry.outcome.is_from_server() {
         true => fingerprint.annotations,
         false => fingerprint.annotations ^ fingerprint.view ^ fingerprint.version,
     }
@@ -30,17 +30,17 @@ fn digest(entry: &Entry, fingerprint: &Fingerprint) -> u64 {
 
 /// Pushes the context of the events that both sides have.
 pub(super) async fn push(
-    connector: &Connector,
-    (server, version): (&Server, &Version),
+    connector: &MispConnector,
+    (server, version): (&MispServerClient, &MispServerCapabilities),
     state: &mut SyncState,
-    shown: &BTreeMap<ObjectUuid, Fingerprint>,
+    shown: &BTreeMap<ObjectUuid, EventFingerprint>,
 ) -> Result<()> {
     let mut done = Vec::new();
     let mut failures = FailureCounter::default();
     for (&event, fingerprint) in shown {
         let Some(entry) = state.get(&event).filter(|entry| is_due(entry, fingerprint)) else { continue };
-        let marks = Marks { context: digest(entry, fingerprint), ..entry.marks() };
-        let with_own = !entry.outcome.is_from_there();
+        let marks = EventSyncProgress { context: digest(entry, fingerprint), ..entry.marks() };
+        let with_own = !entry.outcome.is_from_server();
         let context = connector.read(move |reader| Ok(reader.context(&event, with_own))).await??;
         let is_empty = context.clusters.is_empty() && context.annotations.is_empty();
         match push_event_context(server, version, &event, context).await {
@@ -58,8 +58,8 @@ pub(super) async fn push(
 }
 
 async fn push_event_context(
-    server: &Server,
-    version: &Version,
+    server: &MispServerClient,
+    version: &MispServerCapabilities,
     event: &ObjectUuid,
     EventContext { clusters, annotations }: EventContext,
 ) -> Result<()> {
@@ -94,7 +94,7 @@ async fn push_event_context(
 
 /// Pushes one item and only logs a rejection, since a server rejects items that it created itself or has blocklisted.
 async fn offer(
-    server: &Server,
+    server: &MispServerClient,
     event: &ObjectUuid,
     route: &'static str,
     in_path: Option<&ObjectUuid>,

@@ -2,21 +2,21 @@
 
 use std::sync::Arc;
 
-use cresset_hub::access::Removal;
+use cresset_hub::access::RemovedVersion;
 use cresset_hub::error::ServiceError;
-use cresset_hub::subject::{Item, Needle, Recipient, Visit};
+use cresset_hub::subject::{SubjectDataItem, SubjectDataRecipient, SubjectItemVisitor, SubjectValueMatcher};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::{Connector, Entry, Kind, SyncState};
+use super::{EventSyncEntry, MispConnector, MispSourceKind, SyncState};
 
-impl Connector {
+impl MispConnector {
     /// Follows the change feed until the future is dropped.
     pub(super) async fn follow(self: Arc<Self>) {
-        let handle = |removals: &[Removal]| {
+        let handle = |removals: &[RemovedVersion]| {
             let erased = removals.iter().filter(|removal| removal.is_erased && removal.live_since.is_none());
             self.clear_details(&erased.map(|removal| removal.uuid).collect::<Vec<_>>())?;
-            if self.config.kind == Kind::Server {
+            if self.config.kind == MispSourceKind::Server {
                 self.handle.wake();
             }
             Ok(())
@@ -25,25 +25,31 @@ impl Connector {
     }
 
     /// Visits the events whose details quote a value.
-    pub(crate) fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+    pub(crate) fn search(
+        &self,
+        needle: &SubjectValueMatcher,
+        visit: SubjectItemVisitor<'_>,
+    ) -> Result<(), ServiceError> {
         // Read from the store: a run locks the copy in memory.
         let state = SyncState::open(self.stored.clone(), &self.config.id)?;
         let mut chosen = Vec::new();
         for (event, _) in state.entries().filter(|(_, entry)| needle.is_in(&entry.detail)) {
-            chosen.extend(visit(Item::new("status of connector", &self.config.name, Some(event)))?.then_some(*event));
+            chosen.extend(
+                visit(SubjectDataItem::new("status of connector", &self.config.name, Some(event)))?.then_some(*event),
+            );
         }
         self.clear_details(&chosen)
     }
 
     /// Returns this connector's server as a recipient, if the event was pushed to it.
-    pub(crate) fn as_recipient(&self, event: &ObjectUuid) -> Result<Option<Recipient>, ServiceError> {
-        let recipient = || Recipient { name: self.config.name.clone(), how: "pushed".to_owned() };
+    pub(crate) fn as_recipient(&self, event: &ObjectUuid) -> Result<Option<SubjectDataRecipient>, ServiceError> {
+        let recipient = || SubjectDataRecipient { name: self.config.name.clone(), how: "pushed".to_owned() };
         Ok(self.pushed_entry(event)?.filter(|entry| entry.marks().was_pushed).map(|_| recipient()))
     }
 
     /// The sync entry, without details, of an event that the server may have received from this hub.
-    pub(crate) fn pushed_entry(&self, event: &ObjectUuid) -> Result<Option<Entry>, StoreError> {
-        Ok(SyncState::stored_entry(&self.stored, event)?.filter(Entry::may_be_stored))
+    pub(crate) fn pushed_entry(&self, event: &ObjectUuid) -> Result<Option<EventSyncEntry>, StoreError> {
+        Ok(SyncState::stored_entry(&self.stored, event)?.filter(EventSyncEntry::may_be_stored))
     }
 
     fn clear_details(&self, events: &[ObjectUuid]) -> Result<(), ServiceError> {

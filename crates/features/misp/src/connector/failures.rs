@@ -24,11 +24,11 @@ impl FailureCounter {
 
 /// Keeps the first error of a run's independent stages, so that a stage that keeps failing does not block the others.
 #[derive(Debug, Default)]
-pub(super) struct Stages {
+pub(super) struct StageErrors {
     error: Option<ConnectorError>,
 }
 
-impl Stages {
+impl StageErrors {
     /// Returns the error immediately if the server asks for a pause; otherwise defers it to `finish`.
     pub(super) fn record(&mut self, outcome: Result<()>) -> Result<()> {
         match outcome {

@@ -2,31 +2,32 @@
 
 use axum::http::header::{AUTHORIZATION, ETAG, HeaderValue};
 use axum::http::{Method, StatusCode};
-use cresset_gateway::outbound::{OutboundError, Remote, Response};
+use cresset_gateway::outbound::{OutboundClient, OutboundError, OutboundResponse};
 use cresset_protocol::ids::ObjectUuid;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::members::read_members;
 use super::server::{
-    EVENT_BYTES_MAX, INDEX_BYTES_MAX, Index, Listed, check_status, if_found, number, read_key, unless_known,
+    EVENT_BYTES_MAX, INDEX_BYTES_MAX, RemoteEventIndex, RemoteIndexEntry, check_status, if_found, number, read_key,
+    unless_known,
 };
 use super::{ConnectorConfig, ConnectorError, Result};
 
-pub(super) struct Feed {
-    remote: Remote,
+pub(super) struct MispFeedClient {
+    remote: OutboundClient,
     key: Option<HeaderValue>,
 }
 
-impl Feed {
+impl MispFeedClient {
     /// Reads the key, if there is one. Nothing is sent yet.
     pub(super) fn connect(config: &ConnectorConfig) -> Result<Self> {
         let key = config.key_file.as_deref().map(read_key).transpose()?;
-        Ok(Self { remote: Remote::new(&config.url, &config.egress)?, key })
+        Ok(Self { remote: OutboundClient::new(&config.url, &config.egress)?, key })
     }
 
     /// Lists the feed's events; `None` if the manifest still has the `known` entity tag.
-    pub(super) async fn index(&self, known: Option<&str>) -> Result<Option<Index>> {
+    pub(super) async fn index(&self, known: Option<&str>) -> Result<Option<RemoteEventIndex>> {
         const WHAT: &str = "manifest.json";
         let response = self.fetch(WHAT, known, INDEX_BYTES_MAX).await?;
         if response.status == StatusCode::NOT_MODIFIED {
@@ -35,12 +36,12 @@ impl Feed {
         let response = check_status(WHAT, response)?;
         let etag = response.headers.get(ETAG).and_then(|etag| etag.to_str().ok()).map(str::to_owned);
         let lines = read_members(WHAT, &response.body, |uuid, line: &RawValue| Some(listed(uuid, line)))?;
-        let events: Vec<Listed> = lines.iter().flatten().copied().collect();
+        let events: Vec<RemoteIndexEntry> = lines.iter().flatten().copied().collect();
         // Invalid entries are skipped, but a document with no valid entry is not a manifest (it may be an error message).
         if events.is_empty() && !lines.is_empty() {
             return Err(ConnectorError::Unreadable(WHAT));
         }
-        Ok(Some(Index { events, etag }))
+        Ok(Some(RemoteEventIndex { events, etag }))
     }
 
     /// One event; `None` if its file is missing.
@@ -48,7 +49,12 @@ impl Feed {
         if_found("an event's file", self.fetch(&format!("{}.json", uuid.hyphenated()), None, EVENT_BYTES_MAX).await?)
     }
 
-    async fn fetch(&self, path: &str, known: Option<&str>, bytes_max: usize) -> Result<Response, OutboundError> {
+    async fn fetch(
+        &self,
+        path: &str,
+        known: Option<&str>,
+        bytes_max: usize,
+    ) -> Result<OutboundResponse, OutboundError> {
         let mut request = self.remote.request(Method::GET, path);
         if let Some(key) = &self.key {
             request = request.header(AUTHORIZATION, key.clone());
@@ -57,15 +63,15 @@ impl Feed {
     }
 }
 
-fn listed(uuid: &str, line: &RawValue) -> Option<Listed> {
+fn listed(uuid: &str, line: &RawValue) -> Option<RemoteIndexEntry> {
     // Anything but a UUID is skipped: it would become part of a path.
     let uuid = ObjectUuid::parse_hyphenated(uuid).ok()?;
-    let line: Line<'_> = serde_json::from_str(line.get()).ok()?;
-    Some(Listed { uuid, saved: number(line.timestamp)?, creator: None, sighted: 0 })
+    let line: FeedManifestEntry<'_> = serde_json::from_str(line.get()).ok()?;
+    Some(RemoteIndexEntry { uuid, saved: number(line.timestamp)?, creator: None, sighted: 0 })
 }
 
 #[derive(Deserialize)]
-struct Line<'a> {
+struct FeedManifestEntry<'a> {
     #[serde(borrow, default)]
     timestamp: Option<&'a RawValue>,
 }

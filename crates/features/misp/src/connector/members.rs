@@ -18,17 +18,17 @@ pub(super) fn read_members<'b, T: Deserialize<'b>, K>(
     keep: impl FnMut(&str, T) -> Option<K>,
 ) -> Result<Vec<K>> {
     let mut json = serde_json::Deserializer::from_slice(body);
-    let kept = json.deserialize_any(Members { keep, member: PhantomData });
+    let kept = json.deserialize_any(JsonMemberVisitor { keep, member: PhantomData });
     let kept = kept.and_then(|kept| json.end().map(|()| kept));
     kept.map_err(|_| ConnectorError::Unreadable(what))
 }
 
-struct Members<F, T> {
+struct JsonMemberVisitor<F, T> {
     keep: F,
     member: PhantomData<T>,
 }
 
-impl<'b, T: Deserialize<'b>, K, F: FnMut(&str, T) -> Option<K>> Visitor<'b> for Members<F, T> {
+impl<'b, T: Deserialize<'b>, K, F: FnMut(&str, T) -> Option<K>> Visitor<'b> for JsonMemberVisitor<F, T> {
     type Value = Vec<K>;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {

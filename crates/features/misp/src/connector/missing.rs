@@ -1,22 +1,22 @@
 //! Events that this hub published for a server, and that the server no longer lists.
 //!
 //! An event that is being edited stays shared. A deleted or unpublished event is withdrawn, unless many vanish at once: then the
-//! connector only reports them, and an operator calls [`Connector::withdraw`].
+//! connector only reports them, and an operator calls [`MispConnector::withdraw`].
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::publish::response::{EarlierVersion, PublishAnswer};
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_hub::publish::response::{EarlierVersion, PublishResponse};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::misp::server::{Contribution, Creator, forget_all};
 use cresset_protocol::ids::ObjectUuid;
 
 use super::failures::FailureCounter;
-use super::server::{Listed, Server};
-use super::source::Source;
-use super::{Connector, ConnectorError, Entry, Outcome, Result, SyncState};
+use super::server::{MispServerClient, RemoteIndexEntry};
+use super::source::PullSource;
+use super::{ConnectorError, EventSyncEntry, EventSyncOutcome, MispConnector, Result, SyncState};
 use crate::organisations::host;
 
 /// Maximum events checked per run. If more are missing, the API key has probably lost access to them.
@@ -24,27 +24,30 @@ const CHECKS_MAX: usize = 1_000;
 /// One run withdraws at most 1 % of the server's events, clamped to this range.
 const WITHDRAWALS_MAX: RangeInclusive<usize> = 10..=100;
 
-pub(super) fn record(state: &mut SyncState, listed: &[Listed]) -> Result<()> {
+pub(super) fn record(state: &mut SyncState, listed: &[RemoteIndexEntry]) -> Result<()> {
     let listed: BTreeSet<&ObjectUuid> = listed.iter().map(|event| &event.uuid).collect();
     let missing =
         state.entries().filter(|(event, entry)| entry.is_theirs && entry.outcome.is_out() && !listed.contains(event));
-    let missing =
-        missing.map(|(event, entry)| (*event, Entry { outcome: Outcome::Unlisted, ..entry.clone() })).collect();
+    let missing = missing
+        .map(|(event, entry)| (*event, EventSyncEntry { outcome: EventSyncOutcome::Unlisted, ..entry.clone() }))
+        .collect();
     state.record(missing)?;
     Ok(())
 }
 
 /// Queries the server about each missing event, and withdraws those that were deleted or unpublished.
-pub(super) async fn check(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<()> {
-    let Source::Server(server) = source else { return Ok(()) };
+pub(super) async fn check(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
+    let PullSource::Server(server) = source else { return Ok(()) };
     let waiting = record_withdrawn(connector, state)?;
     let mut gone = Vec::new();
     let mut failures = FailureCounter::default();
-    for (event, entry) in state.with(&[Outcome::Unlisted]).into_iter().take(CHECKS_MAX) {
+    for (event, entry) in state.with(&[EventSyncOutcome::Unlisted]).into_iter().take(CHECKS_MAX) {
         match fate(server, &event, &entry).await {
-            Ok(Outcome::Unlisted) if entry.is_edited => {}
-            Ok(Outcome::Unlisted) => drop(state.record(vec![(event, Entry { is_edited: true, ..entry })])?),
-            Ok(outcome) => gone.push((event, Entry { outcome, ..entry })),
+            Ok(EventSyncOutcome::Unlisted) if entry.is_edited => {}
+            Ok(EventSyncOutcome::Unlisted) => {
+                drop(state.record(vec![(event, EventSyncEntry { is_edited: true, ..entry })])?)
+            }
+            Ok(outcome) => gone.push((event, EventSyncEntry { outcome, ..entry })),
             Err(error) => {
                 failures.record_failure(error)?;
                 continue;
@@ -68,18 +71,18 @@ pub(super) async fn check(connector: &Connector, source: &Source, state: &mut Sy
             let why = if is_mass_loss { "many events vanished at once, check the key; " } else { "" };
             let detail =
                 format!("{why}the other hubs still have it: `cresset misp withdraw {name} {uuid}` empties it there");
-            Entry { detail, ..entry }
+            EventSyncEntry { detail, ..entry }
         };
         state.record(vec![(event, entry)])?;
     }
     Ok(())
 }
 
-async fn fate(server: &Server, event: &ObjectUuid, entry: &Entry) -> Result<Outcome> {
+async fn fate(server: &MispServerClient, event: &ObjectUuid, entry: &EventSyncEntry) -> Result<EventSyncOutcome> {
     Ok(match server.has(event).await? {
-        false => Outcome::Deleted,
-        true if !entry.is_edited && server.is_unpublished(event, entry.version).await? => Outcome::Unpublished,
-        true => Outcome::Unlisted,
+        false => EventSyncOutcome::Deleted,
+        true if !entry.is_edited && server.is_unpublished(event, entry.version).await? => EventSyncOutcome::Unpublished,
+        true => EventSyncOutcome::Unlisted,
     })
 }
 
@@ -92,13 +95,16 @@ fn is_mass_loss(gone: usize, listed: usize, waiting: usize) -> bool {
 }
 
 /// Records the events that an operator has withdrawn, and returns how many still await an operator.
-fn record_withdrawn(connector: &Connector, state: &mut SyncState) -> Result<usize> {
+fn record_withdrawn(connector: &MispConnector, state: &mut SyncState) -> Result<usize> {
     let mut withdrawn = Vec::new();
     let mut waiting = 0;
-    for (event, entry) in state.with(&[Outcome::Deleted, Outcome::Unpublished]) {
+    for (event, entry) in state.with(&[EventSyncOutcome::Deleted, EventSyncOutcome::Unpublished]) {
         match connector.publisher.known_versions(&event)?.last() {
             Some(newest) if !newest.is_live_local() => {
-                withdrawn.push((event, Entry { outcome: Outcome::Withdrawn, detail: String::new(), ..entry }));
+                withdrawn.push((
+                    event,
+                    EventSyncEntry { outcome: EventSyncOutcome::Withdrawn, detail: String::new(), ..entry },
+                ));
             }
             _ => waiting += 1,
         }
@@ -108,7 +114,7 @@ fn record_withdrawn(connector: &Connector, state: &mut SyncState) -> Result<usiz
 }
 
 /// Withdraws an event with class `error`, so that recipients keep a hidden copy and nothing is lost.
-async fn withdraw(connector: &Connector, event: ObjectUuid, entry: Entry) -> Result<Entry> {
+async fn withdraw(connector: &MispConnector, event: ObjectUuid, entry: EventSyncEntry) -> Result<EventSyncEntry> {
     let detail = format!("{} on the server", entry.outcome.code());
     let order = connector.order(event, &detail);
     let publisher = connector.publisher.clone();
@@ -125,12 +131,12 @@ async fn withdraw(connector: &Connector, event: ObjectUuid, entry: Entry) -> Res
     };
     let may_return = tokio::task::spawn_blocking(work).await.map_err(|_| ConnectorError::Stopped)?;
     let may_return = may_return.map_err(|error| ConnectorError::Paused(error.message))?;
-    Ok(Entry { outcome: Outcome::Withdrawn, detail, may_return, ..entry })
+    Ok(EventSyncEntry { outcome: EventSyncOutcome::Withdrawn, detail, may_return, ..entry })
 }
 
 /// Describes what happens to the `earlier` versions at other hubs when a new version has no recipients.
 pub(super) fn kept_elsewhere(
-    connector: &Connector,
+    connector: &MispConnector,
     event: &ObjectUuid,
     earlier: &[EarlierVersion],
     why: &str,
@@ -143,20 +149,29 @@ pub(super) fn kept_elsewhere(
     format!("the other hubs have an earlier version: `cresset misp withdraw {name} {uuid}` empties it there; {why}")
 }
 
-impl Connector {
-    fn order(&self, uuid: ObjectUuid, reason: &str) -> Order {
-        Order { uuid, class: Class::Error, reason: reason.to_owned(), by: format!("connector {}", self.config.name) }
+impl MispConnector {
+    fn order(&self, uuid: ObjectUuid, reason: &str) -> LocalWithdrawalRequest {
+        LocalWithdrawalRequest {
+            uuid,
+            class: Class::Error,
+            reason: reason.to_owned(),
+            by: format!("connector {}", self.config.name),
+        }
     }
 
     /// Publishes an empty last version of an event that was deleted on the server or may no longer be shared, so that every holder deletes
     /// its content, and withdraws the versions before it.
-    pub async fn withdraw(&self, event: &str) -> Result<PublishAnswer, ServiceError> {
+    pub async fn withdraw(&self, event: &str) -> Result<PublishResponse, ServiceError> {
         let invalid = |_| ServiceError::usage(format!("invalid event UUID `{event}`"));
         let uuid = ObjectUuid::parse_hyphenated(event).map_err(invalid)?;
         let mut guard = self.state.lock().await;
         let state = self.open_state(&mut guard)?;
-        let is_over = |entry: &&Entry| {
-            entry.is_theirs && matches!(entry.outcome, Outcome::Deleted | Outcome::Unpublished | Outcome::Refused)
+        let is_over = |entry: &&EventSyncEntry| {
+            entry.is_theirs
+                && matches!(
+                    entry.outcome,
+                    EventSyncOutcome::Deleted | EventSyncOutcome::Unpublished | EventSyncOutcome::Refused
+                )
         };
         let entry = state.get(&uuid).filter(is_over).cloned().ok_or_else(|| {
             let name = &self.config.name;
@@ -180,7 +195,12 @@ impl Connector {
         if report.objects.iter().all(|object| object.refused.is_none()) {
             let order = self.order(uuid, "deleted or restricted on the server");
             tokio::task::block_in_place(|| self.events.withdrawals.withdraw_up_to(&order, version))?;
-            let entry = Entry { outcome: Outcome::Withdrawn, detail: String::new(), may_return: true, ..entry };
+            let entry = EventSyncEntry {
+                outcome: EventSyncOutcome::Withdrawn,
+                detail: String::new(),
+                may_return: true,
+                ..entry
+            };
             state.record(vec![(uuid, entry)])?;
             // Keep it out of the next run's report.
             state.take_changed();

@@ -35,13 +35,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cresset_gateway::accounts::{Account, Organisation};
-use cresset_gateway::connector::{self as runner, Handle};
-use cresset_gateway::storage::{KeyValues, Storage};
+use cresset_gateway::connector::{self as runner, ConnectorHandle};
+use cresset_gateway::storage::{GatewayStorage, KeyValueStore};
 use cresset_gateway::{Caller, GatewayContext, HubInfo, TargetStatus};
-use cresset_hub::access::{self, Follower, Output};
+use cresset_hub::access::{self, Follower, OutputTarget};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::Publisher;
-use cresset_policy::Surface;
+use cresset_policy::ExportSurface;
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_provenance::StoreError;
 use tokio::sync::Mutex;
@@ -49,35 +49,35 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use self::error::Result;
-use self::rounds::Rounds;
-use self::source::Source;
+use self::rounds::ScheduledSync;
+use self::source::PullSource;
 use crate::api::ApiState;
 use crate::organisations::host;
-use crate::reader::{EventReader, Events};
+use crate::reader::{EventReader, MispEventService};
 
-pub use config::{ConnectorConfig, FeedConfig, Kind, ServerConfig};
+pub use config::{ConnectorConfig, FeedConfig, MispSourceKind, ServerConfig};
 pub use error::ConnectorError;
-pub use outcome::Outcome;
+pub use outcome::EventSyncOutcome;
 pub use report::{ConnectionTest, ConnectorInfo, ConnectorList, ConnectorStatus, EventOutcome, SyncReport};
-pub use sync_state::{Entry, Marks, SyncState};
+pub use sync_state::{EventSyncEntry, EventSyncProgress, SyncState};
 
 const EVENTS_SHOWN_MAX: usize = 1_000;
 
 /// All configured connectors, by name.
-pub struct Connectors(BTreeMap<String, Arc<Connector>>);
+pub struct MispConnectorSet(BTreeMap<String, Arc<MispConnector>>);
 
 /// Syncs with one server or feed.
-pub struct Connector {
+pub struct MispConnector {
     config: ConnectorConfig,
     hub: HubInfo,
-    events: Arc<Events>,
+    events: Arc<MispEventService>,
     publisher: Arc<Publisher>,
     /// Used to store proposals and to share the API's upload limit.
     api: Arc<ApiState>,
-    storage: Storage,
-    stored: KeyValues,
+    storage: GatewayStorage,
+    stored: KeyValueStore,
     follower: Follower,
-    handle: Handle,
+    handle: ConnectorHandle,
     /// The account under which policy filters pushed events: a system of the hub's own organisation.
     account: Arc<Account>,
     /// Loaded on first use, and locked during a run.
@@ -88,7 +88,7 @@ pub struct Connector {
 
 /// The direction of a sync run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Direction {
+pub enum SyncDirection {
     /// From the server to this hub.
     Pull,
     /// From this hub to the server.
@@ -97,8 +97,8 @@ pub enum Direction {
     Update,
 }
 
-impl Connectors {
-    pub(crate) fn new(all: impl Iterator<Item = Connector>) -> Self {
+impl MispConnectorSet {
+    pub(crate) fn new(all: impl Iterator<Item = MispConnector>) -> Self {
         Self(all.map(|connector| (connector.config.name.clone(), Arc::new(connector))).collect())
     }
 
@@ -108,13 +108,13 @@ impl Connectors {
         let mut rounds = Vec::new();
         for connector in self.0.values() {
             followers.spawn(connector.clone().follow());
-            rounds.push((connector.handle.clone(), Rounds(connector.clone())));
+            rounds.push((connector.handle.clone(), ScheduledSync(connector.clone())));
         }
         runner::run(rounds, stop).await;
         followers.shutdown().await;
     }
 
-    pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<Connector>> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<MispConnector>> {
         self.0.values()
     }
 
@@ -124,13 +124,13 @@ impl Connectors {
     }
 
     /// A connector by name.
-    pub fn find(&self, name: &str) -> Result<&Arc<Connector>, ServiceError> {
+    pub fn find(&self, name: &str) -> Result<&Arc<MispConnector>, ServiceError> {
         let unknown = || ServiceError::not_found_text(format!("unknown MISP server or feed `{name}`"));
         self.0.get(name).ok_or_else(|| unknown().hint("`cresset misp list` shows the configured names"))
     }
 }
 
-impl Connector {
+impl MispConnector {
     pub(crate) fn new(config: ConnectorConfig, context: &GatewayContext, api: &Arc<ApiState>) -> Self {
         let hub = context.hub.clone();
         let publisher = context.publisher.clone();
@@ -161,14 +161,14 @@ impl Connector {
     }
 
     /// Runs one sync. Only operator commands set `retries`, because each attempt makes the server alert its users.
-    async fn run_sync(&self, direction: Direction, retries: bool) -> SyncReport {
+    async fn run_sync(&self, direction: SyncDirection, retries: bool) -> SyncReport {
         let mut guard = self.state.lock().await;
         let (mut processed, sightings, error) = match self.open_state(&mut guard) {
             Ok(state) => {
                 let outcome = match direction {
-                    Direction::Pull => pull::run(self, state).await,
-                    Direction::Push => push::run(self, state, true, retries).await,
-                    Direction::Update => push::run(self, state, false, retries).await,
+                    SyncDirection::Pull => pull::run(self, state).await,
+                    SyncDirection::Push => push::run(self, state, true, retries).await,
+                    SyncDirection::Update => push::run(self, state, false, retries).await,
                 };
                 self.report_backlog(state);
                 (state.take_changed(), std::mem::take(&mut state.sightings), outcome.err())
@@ -181,7 +181,7 @@ impl Connector {
         let retry_after = error.as_ref().and_then(ConnectorError::retry_after);
         let (error, hint) = split_hint(error.as_ref());
         let run = SyncReport {
-            direction: if direction == Direction::Pull { "pull" } else { "push" }.to_owned(),
+            direction: if direction == SyncDirection::Pull { "pull" } else { "push" }.to_owned(),
             finished: self.hub.now().0,
             outcomes,
             events: processed,
@@ -214,9 +214,9 @@ impl Connector {
 
     /// The server's version, and warnings.
     async fn probe(&self) -> Result<(String, Vec<String>)> {
-        let server = match Source::connect(&self.config)? {
-            Source::Server(server) => server,
-            Source::Feed(feed) => {
+        let server = match PullSource::connect(&self.config)? {
+            PullSource::Server(server) => server,
+            PullSource::Feed(feed) => {
                 let events = feed.index(None).await?.map_or(0, |index| index.events.len());
                 return Ok((format!("a feed of {events} events"), Vec::new()));
             }
@@ -264,7 +264,7 @@ impl Connector {
         let caller = Caller::new(self.account.clone(), None);
         Ok(self
             .events
-            .read(caller, Output::outside(Surface::Misp, access::Marks::Exercise), work)
+            .read(caller, OutputTarget::outside(ExportSurface::Misp, access::CarriedMarkings::Exercise), work)
             .await
             .ok_or(ConnectorError::Stopped)??)
     }

@@ -3,11 +3,11 @@
 use serde_json::Value;
 
 use super::ConnectorError;
-use super::server::{Server, quote, text};
+use super::server::{MispServerClient, quote, text};
 
 /// Warnings for the operator. TLP:CLEAR may go anywhere. TLP:GREEN is stored for the server's own community, and leaves it only over
 /// internal links. Anything stricter stays with the key's organisation.
-pub(super) async fn warnings(server: &Server) -> Vec<String> {
+pub(super) async fn warnings(server: &MispServerClient) -> Vec<String> {
     match server.servers().await {
         Ok(links) => links.iter().filter_map(warning).collect(),
         Err(ConnectorError::Refused { .. }) => vec![

@@ -2,12 +2,12 @@
 
 use minicbor::{Decode, Encode};
 
-use self::Outcome::*;
+use self::EventSyncOutcome::*;
 
 /// The result of syncing one event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
-pub enum Outcome {
+pub enum EventSyncOutcome {
     /// Listed by the server, and not processed yet.
     #[default]
     #[n(0)]
@@ -71,7 +71,7 @@ pub enum Outcome {
     Unpublished,
 }
 
-impl Outcome {
+impl EventSyncOutcome {
     /// Its stable name in reports.
     pub(super) const fn code(self) -> &'static str {
         match self {
@@ -104,7 +104,7 @@ impl Outcome {
     }
 
     /// Whether the event came from the server: then it is never pushed.
-    pub(super) const fn is_from_there(self) -> bool {
+    pub(super) const fn is_from_server(self) -> bool {
         !self.was_offered()
     }
 

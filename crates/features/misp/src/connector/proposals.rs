@@ -7,10 +7,10 @@ use cresset_interop::misp::server::{Annotation, Fields, is_true};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
 
-use super::server::{PROPOSALS_PAGE, Server, text};
-use super::source::Source;
-use super::sync_state::IndexMark;
-use super::{Connector, ConnectorError, Outcome, Result, SyncState};
+use super::server::{MispServerClient, PROPOSALS_PAGE, text};
+use super::source::PullSource;
+use super::sync_state::PullCursor;
+use super::{ConnectorError, EventSyncOutcome, MispConnector, Result, SyncState};
 use crate::api::import_proposals;
 
 /// How far a first run looks back: as far as MISP's own pull.
@@ -20,8 +20,8 @@ const CLOCK_SKEW_S: u64 = 300;
 const PAGES_MAX: usize = 20;
 
 /// Shares the proposals of the server's local organisations. Others arrive through their own hubs.
-pub(super) async fn pull(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<()> {
-    let Source::Server(server) = source else { return Ok(()) };
+pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
+    let PullSource::Server(server) = source else { return Ok(()) };
     let now = connector.hub.now().0;
     let since = state.mark().proposals_since.unwrap_or(now.saturating_sub(FIRST_RUN_S));
     let mut listed = Vec::new();
@@ -59,18 +59,22 @@ pub(super) async fn pull(connector: &Connector, source: &Source, state: &mut Syn
                 import_proposals(&connector.api, &caller, event, proposals).await.map_err(ConnectorError::Paused)?;
             }
             // Keep the cursor before these proposals until their event has been published.
-            Some(Outcome::Waiting | Outcome::OnHold) => {
+            Some(EventSyncOutcome::Waiting | EventSyncOutcome::OnHold) => {
                 let oldest = proposals.iter().filter_map(timestamp).min().unwrap_or(next);
                 next = next.min(oldest.saturating_sub(1).max(now.saturating_sub(FIRST_RUN_S)));
             }
             _ => {}
         }
     }
-    Ok(state.set_mark(IndexMark { proposals_since: Some(next.max(since)), ..state.mark().clone() })?)
+    Ok(state.set_mark(PullCursor { proposals_since: Some(next.max(since)), ..state.mark().clone() })?)
 }
 
 /// The proposals that the server lacks, or still has open although they are closed, in the format of `events/pushProposals`.
-pub(super) async fn missing(server: &Server, event: &ObjectUuid, proposals: Vec<Annotation>) -> Result<Vec<Fields>> {
+pub(super) async fn missing(
+    server: &MispServerClient,
+    event: &ObjectUuid,
+    proposals: Vec<Annotation>,
+) -> Result<Vec<Fields>> {
     if proposals.is_empty() {
         return Ok(Vec::new());
     }

@@ -10,7 +10,7 @@ use cresset_hub::catalog::ownership::source_organisation;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::publish::PublishError;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::publish::response::PublishAnswer;
+use cresset_hub::publish::response::PublishResponse;
 use cresset_hub::withdrawal::Class;
 use cresset_interop::convert::is_converted_copy;
 use cresset_interop::misp::server::{Contribution, Creator, Revision, forget_deleted, is_misp_uuid, portable_uuid};
@@ -19,34 +19,40 @@ use cresset_protocol::domain;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use data_encoding::HEXLOWER;
 
-use super::failures::{FailureCounter, Stages};
-use super::server::Listed;
-use super::source::Source;
-use super::sync_state::IndexMark;
+use super::failures::{FailureCounter, StageErrors};
+use super::server::RemoteIndexEntry;
+use super::source::PullSource;
+use super::sync_state::PullCursor;
 use super::{
-    Connector, ConnectorError, Entry, Kind, Outcome, Result, SyncState, clusters, missing, proposals, reason, sightings,
+    ConnectorError, EventSyncEntry, EventSyncOutcome, MispConnector, MispSourceKind, Result, SyncState, clusters,
+    missing, proposals, reason, sightings,
 };
 use crate::api::{reasons, recipients};
 use crate::contributions::claim_of;
 use crate::organisations::host;
 
-type Resolution = (Outcome, String);
+type OutcomeWithReason = (EventSyncOutcome, String);
 
 /// Outcomes of events that were not shared.
-const UNSHARED: [Outcome; 5] =
-    [Outcome::Refused, Outcome::NotOurs, Outcome::Unreadable, Outcome::TooLarge, Outcome::Gone];
+const UNSHARED: [EventSyncOutcome; 5] = [
+    EventSyncOutcome::Refused,
+    EventSyncOutcome::NotOurs,
+    EventSyncOutcome::Unreadable,
+    EventSyncOutcome::TooLarge,
+    EventSyncOutcome::Gone,
+];
 
 /// Maximum retries of a missing or invalid feed file. A web server may serve the manifest before the file is complete.
 const FEED_ATTEMPTS_MAX: u32 = 24;
 
-pub(super) async fn run(connector: &Connector, state: &mut SyncState) -> Result<()> {
+pub(super) async fn run(connector: &MispConnector, state: &mut SyncState) -> Result<()> {
     state.is_listed = false;
     // An event fetched while this hub cannot publish would be recorded as permanently rejected.
     connector.publisher.check_ready().map_err(ConnectorError::Paused)?;
-    let source = Source::connect(&connector.config)?;
+    let source = PullSource::connect(&connector.config)?;
     list(connector, &source, state).await?;
     state.is_listed = true;
-    let mut stages = Stages::default();
+    let mut stages = StageErrors::default();
     stages.record(process_waiting(connector, &source, state).await)?;
     stages.record(missing::check(connector, &source, state).await)?;
     stages.record(sightings::pull(connector, &source, state).await)?;
@@ -54,10 +60,10 @@ pub(super) async fn run(connector: &Connector, state: &mut SyncState) -> Result<
     stages.finish()
 }
 
-async fn process_waiting(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<()> {
-    let mut due = state.with(&[Outcome::Waiting]);
-    if connector.config.kind == Kind::Feed {
-        let incomplete = state.with(&[Outcome::Gone, Outcome::Unreadable]).into_iter();
+async fn process_waiting(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
+    let mut due = state.with(&[EventSyncOutcome::Waiting]);
+    if connector.config.kind == MispSourceKind::Feed {
+        let incomplete = state.with(&[EventSyncOutcome::Gone, EventSyncOutcome::Unreadable]).into_iter();
         due.extend(incomplete.filter(|(_, entry)| entry.failures < FEED_ATTEMPTS_MAX));
         // Events that always fail end the stage, so they must come last.
         due.sort_by_key(|(_, entry)| entry.failures);
@@ -66,16 +72,21 @@ async fn process_waiting(connector: &Connector, source: &Source, state: &mut Syn
     for (event, waiting) in due {
         match process(connector, source, state, &event, &waiting).await {
             Ok((outcome, detail)) => {
-                let is_theirs = waiting.is_theirs || matches!(outcome, Outcome::Published | Outcome::OnHold);
+                let is_theirs =
+                    waiting.is_theirs || matches!(outcome, EventSyncOutcome::Published | EventSyncOutcome::OnHold);
                 let attempts = if outcome == waiting.outcome { waiting.failures.saturating_add(1) } else { 0 };
-                let entry = Entry { is_theirs, failures: attempts, ..Entry::new(waiting.version, outcome, detail) };
+                let entry = EventSyncEntry {
+                    is_theirs,
+                    failures: attempts,
+                    ..EventSyncEntry::new(waiting.version, outcome, detail)
+                };
                 state.record(vec![(event, entry)])?;
                 failures.record_success();
             }
             Err(error) => {
                 // Read again: `process` may have marked it as the server's.
                 let noted = state.get(&event).cloned().unwrap_or(waiting);
-                state.record(vec![(event, noted.failed(Outcome::Waiting, reason(&error)))])?;
+                state.record(vec![(event, noted.failed(EventSyncOutcome::Waiting, reason(&error)))])?;
                 failures.record_failure(error)?;
             }
         }
@@ -84,7 +95,7 @@ async fn process_waiting(connector: &Connector, source: &Source, state: &mut Syn
 }
 
 /// Records which events are new or changed.
-async fn list(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<()> {
+async fn list(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
     let basis = basis(connector);
     let is_same_basis = state.mark().basis == basis;
     if !is_same_basis {
@@ -102,7 +113,7 @@ async fn list(connector: &Connector, source: &Source, state: &mut SyncState) -> 
             pushed.map(|(event, _)| (portable_uuid(event), *event)).collect();
         index.events.iter_mut().for_each(|event| event.uuid = stored.get(&event.uuid).copied().unwrap_or(event.uuid));
         let local_creators = source.local_creators(&connector.config).await?;
-        let is_local = |event: &&Listed| {
+        let is_local = |event: &&RemoteIndexEntry| {
             local_creators
                 .as_ref()
                 .is_none_or(|local_creators| event.creator.is_some_and(|creator| local_creators.contains(&creator)))
@@ -110,21 +121,21 @@ async fn list(connector: &Connector, source: &Source, state: &mut SyncState) -> 
         let new = index.events.iter().filter(is_local).filter(|event| is_new(event, state));
         let new = new.map(|event| (event.uuid, waiting(event.saved, state.get(&event.uuid)))).collect();
         state.left_out = state.record(new)?;
-        if connector.config.kind == Kind::Server {
+        if connector.config.kind == MispSourceKind::Server {
             missing::record(state, &index.events)?;
             sightings::record_listed(state, &index.events)?;
         }
         // Drop the entity tag if some events did not fit into the state, so that the next run lists them again.
         let etag = index.etag.filter(|_| state.left_out == 0);
-        state.set_mark(IndexMark { etag, basis, ..state.mark().clone() })?;
+        state.set_mark(PullCursor { etag, basis, ..state.mark().clone() })?;
     }
     Ok(())
 }
 
 /// Requeues events whose hold expired during a long outage and is no longer released automatically. Holds that an operator
 /// cancelled are not retried.
-fn retry_expired_holds(connector: &Connector, state: &mut SyncState) -> Result<()> {
-    let on_hold: BTreeMap<ObjectUuid, Entry> = state.with(&[Outcome::OnHold]).into_iter().collect();
+fn retry_expired_holds(connector: &MispConnector, state: &mut SyncState) -> Result<()> {
+    let on_hold: BTreeMap<ObjectUuid, EventSyncEntry> = state.with(&[EventSyncOutcome::OnHold]).into_iter().collect();
     if on_hold.is_empty() {
         return Ok(());
     }
@@ -140,30 +151,30 @@ fn retry_expired_holds(connector: &Connector, state: &mut SyncState) -> Result<(
     Ok(())
 }
 
-fn record_ended_holds(connector: &Connector, state: &mut SyncState) -> Result<()> {
-    for (event, entry) in state.with(&[Outcome::OnHold]) {
-        if matches!(settled(connector, &event, &entry)?, Some((Outcome::Unchanged, _))) {
-            state.record(vec![(event, Entry { outcome: Outcome::Published, ..entry })])?;
+fn record_ended_holds(connector: &MispConnector, state: &mut SyncState) -> Result<()> {
+    for (event, entry) in state.with(&[EventSyncOutcome::OnHold]) {
+        if matches!(settled(connector, &event, &entry)?, Some((EventSyncOutcome::Unchanged, _))) {
+            state.record(vec![(event, EventSyncEntry { outcome: EventSyncOutcome::Published, ..entry })])?;
         }
     }
     Ok(())
 }
 
-fn waiting(version: u64, before: Option<&Entry>) -> Entry {
+fn waiting(version: u64, before: Option<&EventSyncEntry>) -> EventSyncEntry {
     let is_theirs = before.is_some_and(|before| before.is_theirs);
     let may_return = before.is_some_and(|before| before.may_return);
-    Entry { is_theirs, may_return, ..Entry::new(version, Outcome::Waiting, "") }
+    EventSyncEntry { is_theirs, may_return, ..EventSyncEntry::new(version, EventSyncOutcome::Waiting, "") }
 }
 
 /// Whether a version has not been processed yet. An event that was offered to the server is never published for it.
-fn is_new(event: &Listed, state: &SyncState) -> bool {
+fn is_new(event: &RemoteIndexEntry, state: &SyncState) -> bool {
     state.get(&event.uuid).is_none_or(|entry| {
         !entry.outcome.was_offered() && (entry.version != event.saved || entry.outcome.is_missing())
     })
 }
 
 /// A digest of the inputs other than the event that can cause a rejection: policy, membership, settings and program version.
-fn basis(connector: &Connector) -> String {
+fn basis(connector: &MispConnector) -> String {
     let rules = connector.publisher.release_rules();
     let mut pieces: Vec<&[u8]> = vec![env!("CARGO_PKG_VERSION").as_bytes()];
     pieces.extend(rules.iter().map(Vec::as_slice));
@@ -173,29 +184,29 @@ fn basis(connector: &Connector) -> String {
 
 /// Processes one event. After an error at the server or this hub, the event is retried in the next run.
 async fn process(
-    connector: &Connector,
-    source: &Source,
+    connector: &MispConnector,
+    source: &PullSource,
     state: &mut SyncState,
     event: &ObjectUuid,
-    waiting: &Entry,
-) -> Result<Resolution> {
+    waiting: &EventSyncEntry,
+) -> Result<OutcomeWithReason> {
     if let Some(resolution) = settled(connector, event, waiting)? {
         return Ok(resolution);
     }
     let document = match source.event(event).await {
         Ok(Some(document)) => document,
-        Ok(None) => return Ok((Outcome::Gone, "it is listed, but this key cannot fetch it".to_owned())),
+        Ok(None) => return Ok((EventSyncOutcome::Gone, "it is listed, but this key cannot fetch it".to_owned())),
         Err(ConnectorError::Outbound(error @ OutboundError::TooLarge(_))) => {
-            return Ok((Outcome::TooLarge, error.to_string()));
+            return Ok((EventSyncOutcome::TooLarge, error.to_string()));
         }
         Err(error) => return Err(error),
     };
     if is_converted_copy(event, &document) {
-        return Ok((Outcome::NotOurs, "a hub made it from an object of another format".to_owned()));
+        return Ok((EventSyncOutcome::NotOurs, "a hub made it from an object of another format".to_owned()));
     }
     let document = match source {
-        Source::Server(server) => clusters::attach(server, document, &host(&connector.hub)).await?,
-        Source::Feed(_) => document,
+        PullSource::Server(server) => clusters::attach(server, document, &host(&connector.hub)).await?,
+        PullSource::Feed(_) => document,
     };
     // Acquired after the download: a slow server must not keep accounts from writing.
     let _upload = connector.api.uploads.acquire().await.map_err(|_| ConnectorError::Stopped)?;
@@ -213,14 +224,14 @@ async fn process(
     let read = tokio::task::spawn_blocking(read).await.map_err(|_| ConnectorError::Stopped)?;
     let contribution = match read {
         Ok(contribution) if contribution.uuid != *event => {
-            return Ok((Outcome::Unreadable, "the server returned a different event".to_owned()));
+            return Ok((EventSyncOutcome::Unreadable, "the server returned a different event".to_owned()));
         }
-        Ok(contribution) if !contribution.is_published && connector.config.kind == Kind::Server => {
-            return Ok((Outcome::Gone, "it is not published any more".to_owned()));
+        Ok(contribution) if !contribution.is_published && connector.config.kind == MispSourceKind::Server => {
+            return Ok((EventSyncOutcome::Gone, "it is not published any more".to_owned()));
         }
         Ok(contribution) => contribution,
         Err(error) if error.is_passing() => return Err(ConnectorError::Paused(error.to_string())),
-        Err(error) => return Ok((Outcome::Unreadable, ServiceError::from(error).message)),
+        Err(error) => return Ok((EventSyncOutcome::Unreadable, ServiceError::from(error).message)),
     };
     let _lock = connector.events.contributions.try_lock(*event).ok_or(ConnectorError::Changing)?;
     // An account may have submitted it during the download.
@@ -228,7 +239,7 @@ async fn process(
         return Ok(resolution);
     }
     // Record ownership before publishing. Otherwise, after a crash, the next version would seem to change another owner's event.
-    state.record(vec![(*event, Entry { is_theirs: true, ..waiting.clone() })])?;
+    state.record(vec![(*event, EventSyncEntry { is_theirs: true, ..waiting.clone() })])?;
     let claim = claim_of(*event, organisation(connector), Some(contribution.version));
     connector.publisher.claim(&claim).map_err(|error| ConnectorError::Paused(error.message))?;
     let mut document = contribution.document;
@@ -241,11 +252,11 @@ async fn process(
     let published = connector.publisher.publish(None, document, PublishQuery::default()).await;
     let ((outcome, detail), earlier) = match &published {
         Ok(report) => (resolution(report), report.objects.first().map(|object| object.earlier.as_slice())),
-        Err(error) if error.kind == ErrorKind::Invalid => ((Outcome::Refused, error.problem().message), None),
+        Err(error) if error.kind == ErrorKind::Invalid => ((EventSyncOutcome::Refused, error.problem().message), None),
         Err(error) => return Err(ConnectorError::Paused(error.message.clone())),
     };
     let detail = match outcome {
-        Outcome::Refused if waiting.is_theirs => {
+        EventSyncOutcome::Refused if waiting.is_theirs => {
             missing::kept_elsewhere(connector, event, earlier.unwrap_or_default(), &detail)
         }
         _ => detail,
@@ -254,7 +265,11 @@ async fn process(
 }
 
 /// Determines the outcome without fetching the event, if its owner or its published versions already decide it.
-fn settled(connector: &Connector, event: &ObjectUuid, waiting: &Entry) -> Result<Option<Resolution>> {
+fn settled(
+    connector: &MispConnector,
+    event: &ObjectUuid,
+    waiting: &EventSyncEntry,
+) -> Result<Option<OutcomeWithReason>> {
     let claim = claim_of(connector.events.stored_uuid(event)?, organisation(connector), None);
     if waiting.is_theirs {
         // Releases up to 0.2.0 recorded ownership only in the connector's state.
@@ -264,7 +279,7 @@ fn settled(connector: &Connector, event: &ObjectUuid, waiting: &Entry) -> Result
     if let Some(foreign) = versions.iter().find(|known| known.origin() != connector.hub.id()) {
         let snapshot = connector.hub.membership();
         let owner = snapshot.roster.hub(&foreign.origin()).map(|hub| hub.country.to_string()).unwrap_or_default();
-        return Ok(Some((Outcome::NotOurs, format!("the hub of {owner} shares it"))));
+        return Ok(Some((EventSyncOutcome::NotOurs, format!("the hub of {owner} shares it"))));
     }
     if returning_version(connector, event, waiting)?.is_some() {
         return Ok(None);
@@ -275,22 +290,29 @@ fn settled(connector: &Connector, event: &ObjectUuid, waiting: &Entry) -> Result
             || !waiting.is_theirs
             || !connector.publisher.was_kept_local(newest)?)
     {
-        return Ok(Some((Outcome::Unchanged, String::new())));
+        return Ok(Some((EventSyncOutcome::Unchanged, String::new())));
     }
     if connector.events.contributions.is_of_others(&claim.object, &claim.organisation)? {
-        return Ok(Some((Outcome::NotOurs, "somebody else published it through this hub and owns it".to_owned())));
+        return Ok(Some((
+            EventSyncOutcome::NotOurs,
+            "somebody else published it through this hub and owns it".to_owned(),
+        )));
     }
     Ok(None)
 }
 
 /// The owner of the events that a connector publishes.
-fn organisation(connector: &Connector) -> ObjectUuid {
+fn organisation(connector: &MispConnector) -> ObjectUuid {
     source_organisation(&format!("misp/{}", connector.config.id))
 }
 
 /// The lowest version for republishing an event that the connector withdrew. MISP reuses the old timestamp, and the next number
 /// belongs to the tombstone. `None` if the event was not withdrawn, or an operator has since chosen a stricter withdrawal class.
-fn returning_version(connector: &Connector, event: &ObjectUuid, waiting: &Entry) -> Result<Option<ObjectVersion>> {
+fn returning_version(
+    connector: &MispConnector,
+    event: &ObjectUuid,
+    waiting: &EventSyncEntry,
+) -> Result<Option<ObjectVersion>> {
     if !waiting.may_return || connector.events.withdrawals.class_of(event)? != Some(Class::Error) {
         return Ok(None);
     }
@@ -299,15 +321,15 @@ fn returning_version(connector: &Connector, event: &ObjectUuid, waiting: &Entry)
 }
 
 /// Converts a publish result to an outcome, with the recipients or the reason for having none.
-fn resolution(report: &PublishAnswer) -> Resolution {
-    let Some(object) = report.objects.first() else { return (Outcome::Refused, "it is empty".to_owned()) };
+fn resolution(report: &PublishResponse) -> OutcomeWithReason {
+    let Some(object) = report.objects.first() else { return (EventSyncOutcome::Refused, "it is empty".to_owned()) };
     if let Some(reason) = &object.refused {
-        return (Outcome::Refused, reason.lines().next().unwrap_or_default().to_owned());
+        return (EventSyncOutcome::Refused, reason.lines().next().unwrap_or_default().to_owned());
     }
     let recipients = recipients(object);
     if recipients.is_empty() {
-        return (Outcome::Refused, reasons(object));
+        return (EventSyncOutcome::Refused, reasons(object));
     }
-    let outcome = if report.hold.is_some() { Outcome::OnHold } else { Outcome::Published };
+    let outcome = if report.hold.is_some() { EventSyncOutcome::OnHold } else { EventSyncOutcome::Published };
     (outcome, format!("to {}", recipients.into_iter().collect::<Vec<_>>().join(", ")))
 }

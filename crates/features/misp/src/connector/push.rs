@@ -9,35 +9,36 @@ use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_provenance::StoreError;
 use serde_json::Value;
 
-use super::backlog::Survey;
-use super::failures::{FailureCounter, Stages};
+use super::backlog::PushCandidates;
+use super::failures::{FailureCounter, StageErrors};
 use super::remote_copy::RemoteCopy;
-use super::server::Server;
-use super::sync_state::Marks;
-use super::update::{Deletion, complete, save_after};
-use super::verify::Missing;
+use super::server::MispServerClient;
+use super::sync_state::EventSyncProgress;
+use super::update::{DeletionMode, complete, save_after};
+use super::verify::MissingOnServer;
 use super::{
-    Connector, ConnectorError, Entry, Kind, Outcome, Result, SyncState, context, reason, retraction, sightings,
+    ConnectorError, EventSyncEntry, EventSyncOutcome, MispConnector, MispSourceKind, Result, SyncState, context,
+    reason, retraction, sightings,
 };
-use crate::reader::{EventReader, Fingerprint};
+use crate::reader::{EventFingerprint, EventReader};
 
 const OFFERED_MAX: usize = 1_000;
 
 /// Without `pushes`, only events that were pushed before are updated or retracted.
-pub(super) async fn run(connector: &Connector, state: &mut SyncState, pushes: bool, retries: bool) -> Result<()> {
-    if connector.config.kind == Kind::Feed {
+pub(super) async fn run(connector: &MispConnector, state: &mut SyncState, pushes: bool, retries: bool) -> Result<()> {
+    if connector.config.kind == MispSourceKind::Feed {
         return Err(ConnectorError::NoServer);
     }
     if !pushes && !state.entries().any(|(_, entry)| entry.may_be_stored()) {
         return Ok(());
     }
-    let survey = Survey::take(connector, state, pushes).await?;
+    let survey = PushCandidates::take(connector, state, pushes).await?;
     // Save the backlog first, so that anything that fails or is deferred in this round is retried in the next.
     state.backlog = survey.backlog(|event, fingerprint| match state.get(event) {
         Some(entry) if pushes || entry.marks().was_pushed => !is_settled(entry, fingerprint),
         _ => pushes,
     });
-    let Survey { shown, hidden, .. } = survey;
+    let PushCandidates { shown, hidden, .. } = survey;
     let closed = retraction::closed(connector, state, hidden).await?;
     let (updates, mut offers) = due(connector, state, &shown, retries);
     offers.retain(|_| pushes);
@@ -48,13 +49,13 @@ pub(super) async fn run(connector: &Connector, state: &mut SyncState, pushes: bo
         // Nothing has changed, so the server is not contacted.
         return Ok(());
     }
-    let server = Server::connect(&connector.config)?;
+    let server = MispServerClient::connect(&connector.config)?;
     let version = server.version().await?;
     if !version.takes_others {
         // The server would record its own organisation as the creator.
         return Err(ConnectorError::NoSync);
     }
-    let mut stages = Stages::default();
+    let mut stages = StageErrors::default();
     stages.record(retraction::run(connector, &server, state, closed).await)?;
     stages.record(push_all(connector, &server, state, updates, &mut FailureCounter::default()).await)?;
     stages.record(offer(connector, &server, state, &offers).await)?;
@@ -67,48 +68,58 @@ pub(super) async fn run(connector: &Connector, state: &mut SyncState, pushes: bo
     stages.finish()
 }
 
-async fn offer(connector: &Connector, server: &Server, state: &mut SyncState, offers: &[Visible]) -> Result<()> {
+async fn offer(
+    connector: &MispConnector,
+    server: &MispServerClient,
+    state: &mut SyncState,
+    offers: &[VisibleEvent],
+) -> Result<()> {
     let mut failures = FailureCounter::default();
     for offered in offers.chunks(OFFERED_MAX) {
         let names: Vec<(ObjectUuid, u64)> =
             offered.iter().map(|(event, fingerprint)| (*event, in_seconds(fingerprint.version))).collect();
         let wanted = server.wanted(&names).await?;
         let (wanted, known): (Vec<_>, Vec<_>) = offered.iter().copied().partition(|(event, _)| wanted.contains(event));
-        let known =
-            known.into_iter().map(|(event, fingerprint)| (event, Entry::new(fingerprint.version, Outcome::Known, "")));
+        let known = known
+            .into_iter()
+            .map(|(event, fingerprint)| (event, EventSyncEntry::new(fingerprint.version, EventSyncOutcome::Known, "")));
         state.record(known.collect())?;
         push_all(connector, server, state, wanted, &mut failures).await?;
     }
     Ok(())
 }
 
-type Visible = (ObjectUuid, Fingerprint);
+type VisibleEvent = (ObjectUuid, EventFingerprint);
 
 /// Whether the server may lack the current version of an event that it was offered.
-fn is_outdated(entry: &Entry, fingerprint: &Fingerprint, retries: bool) -> bool {
+fn is_outdated(entry: &EventSyncEntry, fingerprint: &EventFingerprint, retries: bool) -> bool {
     entry.version < fingerprint.version
-        || matches!(entry.outcome, Outcome::Failed | Outcome::StillThere | Outcome::Retracted)
-        || (retries && entry.outcome == Outcome::Incomplete)
-        || (matches!(entry.outcome, Outcome::Pushed | Outcome::Declined) && !entry.marks().is_verified)
+        || matches!(
+            entry.outcome,
+            EventSyncOutcome::Failed | EventSyncOutcome::StillThere | EventSyncOutcome::Retracted
+        )
+        || (retries && entry.outcome == EventSyncOutcome::Incomplete)
+        || (matches!(entry.outcome, EventSyncOutcome::Pushed | EventSyncOutcome::Declined)
+            && !entry.marks().is_verified)
 }
 
 /// Whether a visible event needs no further work until it changes.
-fn is_settled(entry: &Entry, fingerprint: &Fingerprint) -> bool {
+fn is_settled(entry: &EventSyncEntry, fingerprint: &EventFingerprint) -> bool {
     let marks = entry.marks();
     let is_due = is_outdated(entry, fingerprint, true) || (marks.was_pushed && marks.view != fingerprint.view);
-    (entry.outcome.is_from_there() || !is_due)
+    (entry.outcome.is_from_server() || !is_due)
         && [0, marks.told].contains(&fingerprint.sightings)
         && !context::is_due(entry, fingerprint)
 }
 
 /// Events whose copy on the server has to be checked, and events that it may lack. The server's own events are never pushed.
 fn due(
-    connector: &Connector,
+    connector: &MispConnector,
     state: &SyncState,
-    shown: &BTreeMap<ObjectUuid, Fingerprint>,
+    shown: &BTreeMap<ObjectUuid, EventFingerprint>,
     retries: bool,
-) -> (Vec<Visible>, Vec<Visible>) {
-    let may_retract = retraction::is_time(connector);
+) -> (Vec<VisibleEvent>, Vec<VisibleEvent>) {
+    let may_retract = retraction::retractions_allowed(connector);
     let mut updates = Vec::new();
     let mut offers = Vec::new();
     for (event, fingerprint) in shown {
@@ -116,7 +127,7 @@ fn due(
             offers.push((*event, *fingerprint));
             continue;
         };
-        if entry.outcome.is_from_there() {
+        if entry.outcome.is_from_server() {
             continue;
         }
         let marks = entry.marks();
@@ -127,27 +138,32 @@ fn due(
             _ => {}
         }
     }
-    let failures = |(event, _): &Visible| state.get(event).map_or(0, |entry| entry.marks().missed);
+    let failures = |(event, _): &VisibleEvent| state.get(event).map_or(0, |entry| entry.marks().missed);
     updates.sort_by_key(failures);
     offers.sort_by_key(failures);
     (updates, offers)
 }
 
 async fn push_all(
-    connector: &Connector,
-    server: &Server,
+    connector: &MispConnector,
+    server: &MispServerClient,
     state: &mut SyncState,
-    events: Vec<Visible>,
+    events: Vec<VisibleEvent>,
     failures: &mut FailureCounter,
 ) -> Result<()> {
     for (event, fingerprint) in events {
         let before = state.get(&event).cloned();
-        let mut marks = Marks { was_pushed: true, ..before.as_ref().map(Entry::marks).unwrap_or_default() };
+        let mut marks =
+            EventSyncProgress { was_pushed: true, ..before.as_ref().map(EventSyncEntry::marks).unwrap_or_default() };
         let was_pushed = before.as_ref().is_some_and(|before| before.marks().was_pushed);
         if !was_pushed {
             // Record the push first, so that a crash cannot leave an untracked copy on the server.
-            let begun = Entry::new(fingerprint.version, Outcome::Failed, "the hub stopped while pushing this event");
-            if state.record(vec![(event, Entry { marks: Some(marks), ..begun })])? > 0 {
+            let begun = EventSyncEntry::new(
+                fingerprint.version,
+                EventSyncOutcome::Failed,
+                "the hub stopped while pushing this event",
+            );
+            if state.record(vec![(event, EventSyncEntry { marks: Some(marks), ..begun })])? > 0 {
                 let server = &connector.config.name;
                 let event = event.hyphenated();
                 tracing::warn!(
@@ -160,27 +176,34 @@ async fn push_all(
         }
         match push_event(connector, server, state, event, fingerprint, before.as_ref(), &mut marks).await {
             Ok(Some(entry)) => {
-                let was_pushed = was_pushed || entry.outcome != Outcome::Declined;
-                let marks = Marks { view: fingerprint.view, was_pushed, missed: 0, is_verified: true, ..marks };
-                state.record(vec![(event, Entry { marks: Some(marks), ..entry })])?;
+                let was_pushed = was_pushed || entry.outcome != EventSyncOutcome::Declined;
+                let marks =
+                    EventSyncProgress { view: fingerprint.view, was_pushed, missed: 0, is_verified: true, ..marks };
+                state.record(vec![(event, EventSyncEntry { marks: Some(marks), ..entry })])?;
                 failures.record_success();
             }
             // Withdrawn or restricted meanwhile; the next run handles it.
             Ok(None) => {
-                let hidden =
-                    Entry::new(fingerprint.version, Outcome::Failed, "it is no longer visible to this connector");
-                state.record(vec![(event, Entry { marks: Some(marks), ..hidden })])?;
+                let hidden = EventSyncEntry::new(
+                    fingerprint.version,
+                    EventSyncOutcome::Failed,
+                    "it is no longer visible to this connector",
+                );
+                state.record(vec![(event, EventSyncEntry { marks: Some(marks), ..hidden })])?;
             }
             Err(error) => {
                 let failed = match before {
                     // Keep `StillThere` until the server confirms the removal.
-                    Some(before) if before.outcome == Outcome::StillThere => Entry { detail: reason(&error), ..before },
-                    Some(before) if before.version == fingerprint.version => {
-                        before.failed(Outcome::Failed, reason(&error))
+                    Some(before) if before.outcome == EventSyncOutcome::StillThere => {
+                        EventSyncEntry { detail: reason(&error), ..before }
                     }
-                    _ => Entry::new(fingerprint.version, Outcome::Failed, "").failed(Outcome::Failed, reason(&error)),
+                    Some(before) if before.version == fingerprint.version => {
+                        before.failed(EventSyncOutcome::Failed, reason(&error))
+                    }
+                    _ => EventSyncEntry::new(fingerprint.version, EventSyncOutcome::Failed, "")
+                        .failed(EventSyncOutcome::Failed, reason(&error)),
                 };
-                state.record(vec![(event, Entry { marks: Some(marks.missed_again()), ..failed })])?;
+                state.record(vec![(event, EventSyncEntry { marks: Some(marks.missed_again()), ..failed })])?;
                 failures.record_failure(error)?;
             }
         }
@@ -191,25 +214,27 @@ async fn push_all(
 /// Pushes one event, and deletes elements that the server is no longer allowed to have. Returns `None` if there is nothing to push.
 /// After an error, the next run retries.
 async fn push_event(
-    connector: &Connector,
-    server: &Server,
+    connector: &MispConnector,
+    server: &MispServerClient,
     state: &mut SyncState,
     event: ObjectUuid,
-    fingerprint: Fingerprint,
-    before: Option<&Entry>,
-    marks: &mut Marks,
-) -> Result<Option<Entry>> {
-    let entry = |outcome, detail: String| Ok(Some(Entry::new(fingerprint.version, outcome, detail)));
+    fingerprint: EventFingerprint,
+    before: Option<&EventSyncEntry>,
+    marks: &mut EventSyncProgress,
+) -> Result<Option<EventSyncEntry>> {
+    let entry = |outcome, detail: String| Ok(Some(EventSyncEntry::new(fingerprint.version, outcome, detail)));
     let mut left = 0;
-    for deletion in [Deletion::Emptied, Deletion::Bare] {
+    for deletion in [DeletionMode::Emptied, DeletionMode::Bare] {
         let Some(remote) = server.copy(&event).await? else {
-            let was_there = |before: &Entry| {
-                matches!(before.outcome, Outcome::Pushed | Outcome::Incomplete | Outcome::StillThere)
-                    && marks.is_verified
+            let was_there = |before: &EventSyncEntry| {
+                matches!(
+                    before.outcome,
+                    EventSyncOutcome::Pushed | EventSyncOutcome::Incomplete | EventSyncOutcome::StillThere
+                ) && marks.is_verified
             };
             if before.is_some_and(|before| was_there(before) && before.version == fingerprint.version) {
                 // Only a new version is pushed again.
-                return entry(Outcome::Declined, "it was deleted on the server".to_owned());
+                return entry(EventSyncOutcome::Declined, "it was deleted on the server".to_owned());
             }
             let read = connector
                 .read(move |reader| Ok(text(reader, event)?.map(|text| (RemoteCopy::read("events/add", &text), text))));
@@ -221,20 +246,23 @@ async fn push_event(
             if let Some(reason) = server.refusal(server.add(text).await).await? {
                 // MISP also answers with an error if it fails after it has stored the event.
                 marks.was_added = server.has(&event).await?;
-                return entry(if marks.was_added { Outcome::Incomplete } else { Outcome::Declined }, reason);
+                return entry(
+                    if marks.was_added { EventSyncOutcome::Incomplete } else { EventSyncOutcome::Declined },
+                    reason,
+                );
             }
             return Ok(Some(verified(fingerprint.version, &pushed, server.copy(&event).await?.as_ref())));
         };
         let Some(mut document) = connector.read(move |reader| document(reader, event)).await? else { return Ok(None) };
         let known = connector.read(move |reader| reader.known_elements(&event)).await?;
         let Some(fields) = document.get_mut("Event").and_then(Value::as_object_mut) else { return Ok(None) };
-        let is_stored = Missing::of(&RemoteCopy::of_pushed(fields)?, &remote).detail().is_none();
+        let is_stored = MissingOnServer::of(&RemoteCopy::of_pushed(fields)?, &remote).detail().is_none();
         let update = complete(fields, &remote, &known, deletion);
         let is_settled = is_stored && !update.differs;
         let is_to_wait =
             before.is_some_and(|before| before.version == fingerprint.version && retraction::is_to_wait(before));
         if is_settled && update.removed.is_empty() {
-            return entry(Outcome::Pushed, String::new());
+            return entry(EventSyncOutcome::Pushed, String::new());
         }
         if is_settled || (is_to_wait && !update.removed.is_empty()) {
             // Pushing it again would change nothing.
@@ -249,7 +277,7 @@ async fn push_event(
         let pushed = RemoteCopy::of_pushed(fields)?;
         drop(remote);
         match server.refusal(server.edit(&event, &document).await).await? {
-            Some(reason) if update.removed.is_empty() => return entry(Outcome::Declined, reason),
+            Some(reason) if update.removed.is_empty() => return entry(EventSyncOutcome::Declined, reason),
             Some(reason) => return Ok(Some(retraction::refused(fingerprint.version, &reason))),
             None => drop(document),
         }
@@ -259,16 +287,17 @@ async fn push_event(
             return Ok(Some(verified(fingerprint.version, &pushed, remote.as_ref())));
         }
     }
-    let before = before.cloned().unwrap_or_else(|| Entry::new(fingerprint.version, Outcome::StillThere, ""));
+    let before =
+        before.cloned().unwrap_or_else(|| EventSyncEntry::new(fingerprint.version, EventSyncOutcome::StillThere, ""));
     Ok(Some(retraction::still_there(&before, fingerprint.version, left)))
 }
 
 /// The outcome of an accepted push, determined by reading back the server's copy.
-fn verified(version: u64, pushed: &RemoteCopy, remote: Option<&RemoteCopy>) -> Entry {
+fn verified(version: u64, pushed: &RemoteCopy, remote: Option<&RemoteCopy>) -> EventSyncEntry {
     let absent = || Some("the server accepted it, but does not have it: see its audit log".to_owned());
-    match remote.map_or_else(absent, |remote| Missing::of(pushed, remote).detail()) {
-        Some(detail) => Entry::new(version, Outcome::Incomplete, detail),
-        None => Entry::new(version, Outcome::Pushed, ""),
+    match remote.map_or_else(absent, |remote| MissingOnServer::of(pushed, remote).detail()) {
+        Some(detail) => EventSyncEntry::new(version, EventSyncOutcome::Incomplete, detail),
+        None => EventSyncEntry::new(version, EventSyncOutcome::Pushed, ""),
     }
 }
 

@@ -24,7 +24,7 @@ const MEMBERS_MAX: usize = 1 << 20;
 
 /// An event, or an element of one.
 #[derive(Debug, Default, Deserialize)]
-#[serde(from = "Stated")]
+#[serde(from = "RawRemoteElement")]
 pub(super) struct RemoteCopy {
     pub(super) uuid: Option<ObjectUuid>,
     /// The element's `timestamp`.
@@ -36,11 +36,11 @@ pub(super) struct RemoteCopy {
     pub(super) has_file: bool,
     pub(super) content_hash: u64,
     /// `None` if all lists are empty, which saves memory for most attributes of a large event.
-    lists: Option<Box<Lists>>,
+    lists: Option<Box<RemoteChildren>>,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Lists {
+pub(super) struct RemoteChildren {
     /// The server's ids of the open proposals on this element.
     pub(super) proposals: Vec<u64>,
     /// Names of its tags, without local ones.
@@ -53,7 +53,7 @@ pub(super) struct Lists {
     pub(super) notes: Vec<RemoteCopy>,
 }
 
-impl Lists {
+impl RemoteChildren {
     fn is_empty(&self) -> bool {
         let elements = [&self.attributes, &self.objects, &self.reports, &self.references, &self.notes];
         self.proposals.is_empty() && self.tags.is_empty() && elements.into_iter().all(Vec::is_empty)
@@ -61,17 +61,17 @@ impl Lists {
 }
 
 impl Deref for RemoteCopy {
-    type Target = Lists;
+    type Target = RemoteChildren;
 
-    fn deref(&self) -> &Lists {
-        static EMPTY: LazyLock<Lists> = LazyLock::new(Lists::default);
+    fn deref(&self) -> &RemoteChildren {
+        static EMPTY: LazyLock<RemoteChildren> = LazyLock::new(RemoteChildren::default);
         self.lists.as_deref().unwrap_or(&EMPTY)
     }
 }
 
 /// An event as a server sends it.
 #[derive(Deserialize)]
-pub(super) struct Wrapped<T> {
+pub(super) struct EventWrapper<T> {
     #[serde(rename = "Event")]
     pub(super) event: T,
 }
@@ -82,7 +82,7 @@ impl RemoteCopy {
         if members(body) > MEMBERS_MAX {
             return Err(ConnectorError::Unreadable(what));
         }
-        let event = serde_json::from_slice::<Wrapped<Self>>(body).ok().map(|response| response.event);
+        let event = serde_json::from_slice::<EventWrapper<Self>>(body).ok().map(|response| response.event);
         // Without the UUID check, any other object would pass for an empty event.
         event.filter(|event| event.uuid.is_some()).ok_or(ConnectorError::Unreadable(what))
     }
@@ -151,7 +151,7 @@ pub(super) fn hash_fields(element: &serde_json::Map<String, Value>) -> u64 {
 /// The fields of an element that matter; all others are skipped while parsing.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Stated {
+struct RawRemoteElement {
     uuid: Scalar,
     timestamp: Scalar,
     deleted: Scalar,
@@ -203,7 +203,9 @@ fn references<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<RemoteCo
         uuid: Scalar,
         deleted: Scalar,
     }
-    let remote = |Reference { uuid, deleted }| RemoteCopy::from(Stated { uuid, deleted, ..Stated::default() });
+    let remote = |Reference { uuid, deleted }| {
+        RemoteCopy::from(RawRemoteElement { uuid, deleted, ..RawRemoteElement::default() })
+    };
     Ok(list(deserializer)?.into_iter().map(remote).collect())
 }
 
@@ -215,8 +217,8 @@ struct Tag {
     deleted: Scalar,
 }
 
-impl From<Stated> for RemoteCopy {
-    fn from(stated: Stated) -> Self {
+impl From<RawRemoteElement> for RemoteCopy {
+    fn from(stated: RawRemoteElement) -> Self {
         let is_deleted = stated.deleted.is_true();
         let content_hash = hash_content(|name| {
             let word = match name {
@@ -236,7 +238,7 @@ impl From<Stated> for RemoteCopy {
             stated.tags.into_iter().filter(|tag| !tag.local.is_true() && !tag.deleted.is_true()).map(|tag| tag.name.0);
         let open = stated.proposals.iter().filter(|proposal| !proposal.deleted.is_true());
         let emptied = [&stated.value, &stated.comment, &stated.name];
-        let lists = Lists {
+        let lists = RemoteChildren {
             proposals: open.filter_map(|proposal| proposal.id.0.parse().ok()).collect(),
             tags: tags.collect(),
             attributes: distinct(stated.attributes),

@@ -4,30 +4,30 @@
 //! A permanently unavailable event is deleted on the server. MISP never accepts a deleted event again, so an event that policy may
 //! allow again is emptied instead.
 
-use cresset_hub::access::Unavailable;
+use cresset_hub::access::Unavailability;
 use cresset_interop::misp::server::DELETED;
 use cresset_protocol::ids::ObjectUuid;
 
 use super::failures::FailureCounter;
 use super::remote_copy::{RemoteCopy, hash_content};
-use super::server::Server;
-use super::sync_state::Marks;
-use super::update::{Deletion, emptied};
-use super::{Connector, Entry, Outcome, Result, SyncState, reason};
+use super::server::MispServerClient;
+use super::sync_state::EventSyncProgress;
+use super::update::{DeletionMode, emptied};
+use super::{EventSyncEntry, EventSyncOutcome, MispConnector, Result, SyncState, reason};
 use crate::reader::KnownElements;
 
 /// Whether retractions may be sent now. A transient policy error, or the erasure of a departing hub, must not trigger them.
-pub(super) fn is_time(connector: &Connector) -> bool {
+pub(super) fn retractions_allowed(connector: &MispConnector) -> bool {
     connector.publisher.is_policy_settled()
 }
 
 /// Selects the pushed and now `hidden` events that must be retracted, with the reason for each.
 pub(super) async fn closed(
-    connector: &Connector,
+    connector: &MispConnector,
     state: &mut SyncState,
     hidden: Vec<ObjectUuid>,
-) -> Result<Vec<(ObjectUuid, Unavailable)>> {
-    if hidden.is_empty() || !is_time(connector) {
+) -> Result<Vec<(ObjectUuid, Unavailability)>> {
+    if hidden.is_empty() || !retractions_allowed(connector) {
         return Ok(Vec::new());
     }
     let closed = connector.read(move |reader| {
@@ -40,20 +40,27 @@ pub(super) async fn closed(
     let closed = closed.await?;
     // Recorded first, so that `status` shows them while the server is down.
     let noted = closed.iter().filter_map(|(event, _)| Some((*event, state.get(event)?)));
-    let noted = noted.filter(|(_, entry)| entry.outcome != Outcome::StillThere);
-    let note = |(event, entry): (ObjectUuid, &Entry)| {
-        let noted = Entry::new(entry.version, Outcome::StillThere, "it must be removed from the server");
-        (event, Entry { marks: Some(Marks { was_pushed: true, context: 0, ..entry.marks() }), ..noted })
+    let noted = noted.filter(|(_, entry)| entry.outcome != EventSyncOutcome::StillThere);
+    let note = |(event, entry): (ObjectUuid, &EventSyncEntry)| {
+        let noted =
+            EventSyncEntry::new(entry.version, EventSyncOutcome::StillThere, "it must be removed from the server");
+        (
+            event,
+            EventSyncEntry {
+                marks: Some(EventSyncProgress { was_pushed: true, context: 0, ..entry.marks() }),
+                ..noted
+            },
+        )
     };
     state.record(noted.map(note).collect())?;
     Ok(closed)
 }
 
 pub(super) async fn run(
-    connector: &Connector,
-    server: &Server,
+    connector: &MispConnector,
+    server: &MispServerClient,
     state: &mut SyncState,
-    mut events: Vec<(ObjectUuid, Unavailable)>,
+    mut events: Vec<(ObjectUuid, Unavailability)>,
 ) -> Result<()> {
     let mut failures = FailureCounter::default();
     events.sort_by_key(|(event, _)| state.get(event).map(|entry| entry.marks().missed));
@@ -61,8 +68,8 @@ pub(super) async fn run(
         let Some(before) = state.get(&event).cloned() else { continue };
         let known = match why {
             // Elements that were added on the server stay.
-            Unavailable::Temporarily => Some(connector.read(move |reader| reader.known_elements(&event)).await?),
-            Unavailable::Permanently => None,
+            Unavailability::Temporarily => Some(connector.read(move |reader| reader.known_elements(&event)).await?),
+            Unavailability::Permanently => None,
         };
         match retract(server, &event, known.as_ref(), &before).await {
             Ok(entry) => {
@@ -71,7 +78,7 @@ pub(super) async fn run(
             }
             Err(error) => {
                 let marks = Some(before.marks().missed_again());
-                state.record(vec![(event, Entry { detail: reason(&error), marks, ..before })])?;
+                state.record(vec![(event, EventSyncEntry { detail: reason(&error), marks, ..before })])?;
                 failures.record_failure(error)?;
             }
         }
@@ -80,8 +87,13 @@ pub(super) async fn run(
 }
 
 /// `known` is absent for an event that is permanently unavailable.
-async fn retract(server: &Server, event: &ObjectUuid, known: Option<&KnownElements>, before: &Entry) -> Result<Entry> {
-    let gone = || Ok(Entry::new(before.version, Outcome::Retracted, ""));
+async fn retract(
+    server: &MispServerClient,
+    event: &ObjectUuid,
+    known: Option<&KnownElements>,
+    before: &EventSyncEntry,
+) -> Result<EventSyncEntry> {
+    let gone = || Ok(EventSyncEntry::new(before.version, EventSyncOutcome::Retracted, ""));
     let was_added = before.marks().was_added;
     if known.is_none() && was_added && server.has(event).await? {
         // Delete first, because reading the copy can fail. The read then confirms the deletion.
@@ -99,7 +111,7 @@ async fn retract(server: &Server, event: &ObjectUuid, known: Option<&KnownElemen
         }
         remote = remove_proposals(server, event, &remote, is_to_go).await?.unwrap_or(remote);
     }
-    for deletion in [Deletion::Emptied, Deletion::Bare] {
+    for deletion in [DeletionMode::Emptied, DeletionMode::Bare] {
         if is_empty(&remote, is_to_go) || is_to_wait(before) {
             break;
         }
@@ -122,7 +134,7 @@ async fn retract(server: &Server, event: &ObjectUuid, known: Option<&KnownElemen
 /// Hard-deletes retracted attributes that have proposals, because proposals repeat the value and survive a soft delete. If any were
 /// deleted, returns the server's updated copy, which stays unpublished until the retraction is sent.
 pub(super) async fn remove_proposals(
-    server: &Server,
+    server: &MispServerClient,
     event: &ObjectUuid,
     remote: &RemoteCopy,
     is_to_go: &(impl Fn(&ObjectUuid) -> bool + Sync),
@@ -142,23 +154,23 @@ fn is_empty(remote: &RemoteCopy, is_to_go: &impl Fn(&ObjectUuid) -> bool) -> boo
 }
 
 /// Exponential back-off: whether to only check in this round. A server that ignores deletions alerts its users at each attempt.
-pub(super) fn is_to_wait(before: &Entry) -> bool {
-    before.outcome == Outcome::StillThere && before.failures > 1 && !before.failures.is_power_of_two()
+pub(super) fn is_to_wait(before: &EventSyncEntry) -> bool {
+    before.outcome == EventSyncOutcome::StillThere && before.failures > 1 && !before.failures.is_power_of_two()
 }
 
 /// The entry for a deletion that the server accepted but did not apply.
-pub(super) fn still_there(before: &Entry, version: u64, count: usize) -> Entry {
+pub(super) fn still_there(before: &EventSyncEntry, version: u64, count: usize) -> EventSyncEntry {
     let detail = match count {
         // Only the title is left.
         0 => "delete the event on the server by hand".to_owned(),
         1 => "1 element must be removed: delete it on the server by hand".to_owned(),
         count => format!("{count} elements must be removed: delete them on the server by hand"),
     };
-    let failures = if before.outcome == Outcome::StillThere { before.failures.saturating_add(1) } else { 1 };
-    Entry { failures, ..Entry::new(version, Outcome::StillThere, detail) }
+    let failures = if before.outcome == EventSyncOutcome::StillThere { before.failures.saturating_add(1) } else { 1 };
+    EventSyncEntry { failures, ..EventSyncEntry::new(version, EventSyncOutcome::StillThere, detail) }
 }
 
 /// The entry for a retraction that the server rejected.
-pub(super) fn refused(version: u64, reason: &str) -> Entry {
-    Entry::new(version, Outcome::StillThere, format!("delete it on the server by hand: {reason}"))
+pub(super) fn refused(version: u64, reason: &str) -> EventSyncEntry {
+    EventSyncEntry::new(version, EventSyncOutcome::StillThere, format!("delete it on the server by hand: {reason}"))
 }

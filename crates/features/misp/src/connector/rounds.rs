@@ -3,46 +3,50 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_gateway::connector::{self as runner, Failure, Handle, Progress, Schedule, Trigger};
-use cresset_gateway::{Direction as Flow, HubInfo};
+use cresset_gateway::connector::{
+    self as runner, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
+};
+use cresset_gateway::{ConnectorDirection as Flow, HubInfo};
 use cresset_protocol::diagnostic::Problem;
 
-use super::server::Server;
-use super::{Connector, ConnectorConfig, Direction, Kind, Outcome, Result, SyncReport, SyncState};
+use super::server::MispServerClient;
+use super::{
+    ConnectorConfig, EventSyncOutcome, MispConnector, MispSourceKind, Result, SyncDirection, SyncReport, SyncState,
+};
 
-pub(super) struct Rounds(pub(super) Arc<Connector>);
+pub(super) struct ScheduledSync(pub(super) Arc<MispConnector>);
 
-pub(super) fn handle(hub: &HubInfo, config: &ConnectorConfig) -> Handle {
-    let kind = if config.kind == Kind::Feed { "feed" } else { "misp" };
+pub(super) fn handle(hub: &HubInfo, config: &ConnectorConfig) -> ConnectorHandle {
+    let kind = if config.kind == MispSourceKind::Feed { "feed" } else { "misp" };
     let flow = match (config.pull, config.push) {
         (true, true) => Flow::Both,
         (true, false) => Flow::Pull,
         (false, true) => Flow::Push,
         (false, false) => Flow::Off,
     };
-    Handle::new(hub, kind, &config.name, flow, Schedule::every(config.every))
+    ConnectorHandle::new(hub, kind, &config.name, flow, ConnectorSchedule::every(config.every))
 }
 
-impl runner::Connector for Rounds {
-    async fn step(&mut self, trigger: Trigger) -> Result<Progress, Failure> {
-        if trigger == Trigger::Schedule {
-            return self.0.round().await.map(|()| Progress::Idle);
+impl runner::Connector for ScheduledSync {
+    async fn step(&mut self, trigger: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
+        if trigger == StepTrigger::Schedule {
+            return self.0.round().await.map(|()| StepProgress::Idle);
         }
         // Woken by a withdrawal. The run may never contact the server, so success says nothing about its health.
         let last = self.0.last.lock().clone();
-        let run = self.0.scheduled_sync(Direction::Update).await;
+        let run = self.0.scheduled_sync(SyncDirection::Update).await;
         if run.events.is_empty() && run.error.is_none() {
             *self.0.last.lock() = last;
         }
-        run.outcome().map(|()| Progress::Postponed(Duration::MAX))
+        run.outcome().map(|()| StepProgress::Postponed(Duration::MAX))
     }
 }
 
-impl Connector {
+impl MispConnector {
     /// Runs now, and retries events that the server stored incompletely.
-    pub async fn sync(&self, direction: Direction) -> SyncReport {
-        let is_pull = direction == Direction::Pull;
-        if !is_pull && self.config.kind == Kind::Feed {
+    pub async fn sync(&self, direction: SyncDirection) -> SyncReport {
+        let is_pull = direction == SyncDirection::Pull;
+        if !is_pull && self.config.kind == MispSourceKind::Feed {
             // Pushing to a feed is a usage error, and must not affect the feed's health.
             return self.run_sync(direction, true).await;
         }
@@ -63,20 +67,20 @@ impl Connector {
     }
 
     /// A scheduled run, which does not retry incompletely stored events.
-    pub async fn scheduled_sync(&self, direction: Direction) -> SyncReport {
+    pub async fn scheduled_sync(&self, direction: SyncDirection) -> SyncReport {
         self.run_sync(direction, false).await
     }
 
-    async fn round(&self) -> Result<(), Failure> {
-        let pulled = if self.config.pull { Some(self.scheduled_sync(Direction::Pull).await) } else { None };
+    async fn round(&self) -> Result<(), ConnectorFailure> {
+        let pulled = if self.config.pull { Some(self.scheduled_sync(SyncDirection::Pull).await) } else { None };
         let outcome = pulled.as_ref().map_or(Ok(()), SyncReport::outcome);
-        if self.config.kind == Kind::Feed || pulled.as_ref().is_some_and(|run| run.retry_after.is_some()) {
+        if self.config.kind == MispSourceKind::Feed || pulled.as_ref().is_some_and(|run| run.retry_after.is_some()) {
             return outcome;
         }
         // The server's own events must be known before anything is pushed. Retractions are sent in any case.
         let is_listed = outcome.is_ok() || self.state.lock().await.as_ref().is_some_and(|state| state.is_listed);
         let pushes = self.config.push && is_listed;
-        let run = self.scheduled_sync(if pushes { Direction::Push } else { Direction::Update }).await;
+        let run = self.scheduled_sync(if pushes { SyncDirection::Push } else { SyncDirection::Update }).await;
         if outcome.is_err() || (!pushes && run.events.is_empty() && run.error.is_none()) {
             // The pull is the more informative run for `status`.
             *self.last.lock() = pulled;
@@ -84,13 +88,13 @@ impl Connector {
         outcome.map_err(|failure| failure.with_retry_after(run.retry_after)).and(run.outcome())?;
         if pushes && !self.config.pull {
             // Otherwise a server that is down would go unnoticed until there is something to push.
-            self.ping().await.map_err(|error| Failure::new(&error).with_retry_after(error.retry_after()))?;
+            self.ping().await.map_err(|error| ConnectorFailure::new(&error).with_retry_after(error.retry_after()))?;
         }
         Ok(())
     }
 
     async fn ping(&self) -> Result<()> {
-        let server = Server::connect(&self.config)?;
+        let server = MispServerClient::connect(&self.config)?;
         server.version().await.map(drop)
     }
 
@@ -99,7 +103,9 @@ impl Connector {
         let mut waiting = 0;
         let mut failed = 0;
         for (_, entry) in state.entries() {
-            if entry.outcome == Outcome::Failed || (entry.outcome == Outcome::Waiting && self.config.pull) {
+            if entry.outcome == EventSyncOutcome::Failed
+                || (entry.outcome == EventSyncOutcome::Waiting && self.config.pull)
+            {
                 waiting += 1;
                 failed += u64::from(entry.failures > 0);
             }
@@ -120,9 +126,9 @@ impl Connector {
 }
 
 impl SyncReport {
-    fn outcome(&self) -> Result<(), Failure> {
+    fn outcome(&self) -> Result<(), ConnectorFailure> {
         let Some(error) = &self.error else { return Ok(()) };
-        Err(Failure::from(Problem { message: error.clone(), hint: self.hint.clone() })
+        Err(ConnectorFailure::from(Problem { message: error.clone(), hint: self.hint.clone() })
             .with_retry_after(self.retry_after))
     }
 }

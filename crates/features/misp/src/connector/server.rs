@@ -6,7 +6,7 @@ use std::path::Path;
 use axum::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, ETAG, HeaderValue, IF_NONE_MATCH};
 use axum::http::{Method, StatusCode};
 use cresset_gateway::connector::retry_after;
-use cresset_gateway::outbound::{OutboundError, Remote, Response};
+use cresset_gateway::outbound::{OutboundClient, OutboundError, OutboundResponse};
 use cresset_interop::misp::server::{Fields, is_true, portable_uuid};
 use cresset_protocol::ids::ObjectUuid;
 use serde::Deserialize;
@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::members::read_members;
-use super::remote_copy::{RemoteCopy, Wrapped};
+use super::remote_copy::{EventWrapper, RemoteCopy};
 use super::{ConnectorConfig, ConnectorError, Result, reason};
 
 /// Largest index: some 300,000 events.
@@ -43,14 +43,14 @@ const USER: &str = "users/view/me";
 /// Without these MISP silently drops tags, or leaves events unpublished.
 const PERMISSIONS: [&str; 5] = ["perm_add", "perm_modify", "perm_publish", "perm_tagger", "perm_tag_editor"];
 
-pub(super) struct Server {
-    remote: Remote,
+pub(super) struct MispServerClient {
+    remote: OutboundClient,
     key: HeaderValue,
 }
 
 /// A server's version, and the key's permissions there.
 #[derive(Deserialize)]
-pub(super) struct Version {
+pub(super) struct MispServerCapabilities {
     pub(super) version: String,
     /// Whether the key may push events of other organisations.
     #[serde(default, rename = "perm_sync")]
@@ -68,7 +68,7 @@ pub(super) struct Version {
 
 /// One entry of the server's event index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Listed {
+pub(super) struct RemoteIndexEntry {
     pub(super) uuid: ObjectUuid,
     /// The event's `timestamp`.
     pub(super) saved: u64,
@@ -79,27 +79,27 @@ pub(super) struct Listed {
 }
 
 /// The index of published events, with its entity tag.
-pub(super) struct Index {
-    pub(super) events: Vec<Listed>,
+pub(super) struct RemoteEventIndex {
+    pub(super) events: Vec<RemoteIndexEntry>,
     pub(super) etag: Option<String>,
 }
 
-impl Server {
+impl MispServerClient {
     /// Reads the key. Nothing is sent yet.
     pub(super) fn connect(config: &ConnectorConfig) -> Result<Self> {
         let key = config.key_file.as_deref().map(read_key).transpose()?.ok_or(ConnectorError::NoServer)?;
-        Ok(Self { remote: Remote::new(&config.url, &config.egress)?, key })
+        Ok(Self { remote: OutboundClient::new(&config.url, &config.egress)?, key })
     }
 
-    pub(super) async fn version(&self) -> Result<Version> {
+    pub(super) async fn version(&self) -> Result<MispServerCapabilities> {
         const WHAT: &str = "getVersion";
         let response = self.get(WHAT, "servers/getVersion", RESPONSE_BYTES_MAX).await?;
-        let found: Version = read(WHAT, &response)?;
-        Ok(Version { version: quote(&found.version), ..found })
+        let found: MispServerCapabilities = read(WHAT, &response)?;
+        Ok(MispServerCapabilities { version: quote(&found.version), ..found })
     }
 
     /// The published events; `None` if the index still has the `known` entity tag.
-    pub(super) async fn index(&self, known: Option<&str>) -> Result<Option<Index>> {
+    pub(super) async fn index(&self, known: Option<&str>) -> Result<Option<RemoteEventIndex>> {
         const WHAT: &str = "events/index";
         let request = self.request(Method::POST, WHAT).json(&json!({ "minimal": 1, "published": 1 }));
         let response = self.remote.send(unless_known(request, known), INDEX_BYTES_MAX).await?;
@@ -109,8 +109,8 @@ impl Server {
         let response = check_status(WHAT, response)?;
         let etag = response.headers.get(ETAG).and_then(|etag| etag.to_str().ok()).map(str::to_owned);
         // An invalid line is skipped.
-        let events = read_members(WHAT, &response.body, |_, line: Line<'_>| line.listed())?;
-        Ok(Some(Index { events, etag }))
+        let events = read_members(WHAT, &response.body, |_, line: RawIndexEntry<'_>| line.listed())?;
+        Ok(Some(RemoteEventIndex { events, etag }))
     }
 
     /// One event as the server has it; `None` if it has none for this key.
@@ -168,7 +168,7 @@ impl Server {
             timestamp: Option<&'a RawValue>,
         }
         let Some(body) = self.event(uuid).await? else { return Ok(false) };
-        Ok(serde_json::from_slice::<Wrapped<State<'_>>>(&body).is_ok_and(|Wrapped { event }| {
+        Ok(serde_json::from_slice::<EventWrapper<State<'_>>>(&body).is_ok_and(|EventWrapper { event }| {
             let is_unpublished = event.published.is_some_and(|flag| flag.get() == "false");
             (is_unpublished || number(event.published) == Some(0)) && number(event.timestamp) == Some(saved)
         }))
@@ -334,7 +334,7 @@ impl Server {
 }
 
 #[derive(Deserialize)]
-struct Line<'a> {
+struct RawIndexEntry<'a> {
     #[serde(default)]
     uuid: String,
     #[serde(borrow, default)]
@@ -344,9 +344,9 @@ struct Line<'a> {
     sighting_timestamp: Option<&'a RawValue>,
 }
 
-impl Line<'_> {
-    fn listed(&self) -> Option<Listed> {
-        Some(Listed {
+impl RawIndexEntry<'_> {
+    fn listed(&self) -> Option<RemoteIndexEntry> {
+        Some(RemoteIndexEntry {
             uuid: ObjectUuid::parse_hyphenated(&self.uuid).ok()?,
             saved: number(self.timestamp)?,
             creator: ObjectUuid::parse_hyphenated(self.orgc_uuid.as_deref()?).ok(),
@@ -416,11 +416,11 @@ pub(super) fn unless_known(request: reqwest::RequestBuilder, known: Option<&str>
 }
 
 /// The body of a response; `None` for status 404.
-pub(super) fn if_found(what: &'static str, response: Response) -> Result<Option<Vec<u8>>> {
+pub(super) fn if_found(what: &'static str, response: OutboundResponse) -> Result<Option<Vec<u8>>> {
     if response.status == StatusCode::NOT_FOUND { Ok(None) } else { Ok(Some(check_status(what, response)?.body)) }
 }
 
-pub(super) fn check_status(what: &'static str, response: Response) -> Result<Response> {
+pub(super) fn check_status(what: &'static str, response: OutboundResponse) -> Result<OutboundResponse> {
     if response.status.is_success() {
         return Ok(response);
     }
@@ -444,8 +444,11 @@ mod tests {
     use super::*;
 
     fn refusal(body: &str) -> ConnectorError {
-        let response =
-            Response { status: StatusCode::BAD_REQUEST, headers: HeaderMap::new(), body: body.as_bytes().to_vec() };
+        let response = OutboundResponse {
+            status: StatusCode::BAD_REQUEST,
+            headers: HeaderMap::new(),
+            body: body.as_bytes().to_vec(),
+        };
         check_status("x", response).unwrap_err()
     }
 

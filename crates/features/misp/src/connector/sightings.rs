@@ -12,33 +12,33 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::failures::FailureCounter;
-use super::server::{Listed, Server};
-use super::source::Source;
-use super::sync_state::Marks;
-use super::{Connector, ConnectorError, Result, SyncState};
-use crate::reader::{Fingerprint, Reporters};
+use super::server::{MispServerClient, RemoteIndexEntry};
+use super::source::PullSource;
+use super::sync_state::EventSyncProgress;
+use super::{ConnectorError, MispConnector, Result, SyncState};
+use crate::reader::{EventFingerprint, SightingReporterScope};
 
 const BATCH_MAX: usize = 1_000;
 
 /// The events with sightings to push.
 pub(super) fn news<'b>(
     state: &'b SyncState,
-    shown: &'b BTreeMap<ObjectUuid, Fingerprint>,
-) -> impl Iterator<Item = (ObjectUuid, Marks)> + 'b {
+    shown: &'b BTreeMap<ObjectUuid, EventFingerprint>,
+) -> impl Iterator<Item = (ObjectUuid, EventSyncProgress)> + 'b {
     let known = state.entries().filter(|(_, entry)| entry.outcome.is_on_both_sides());
     known.filter_map(|(event, entry)| {
         let marks = entry.marks();
         let told = shown.get(event)?.sightings;
-        (told != 0 && told != marks.told).then_some((*event, Marks { told, ..marks }))
+        (told != 0 && told != marks.told).then_some((*event, EventSyncProgress { told, ..marks }))
     })
 }
 
 /// Pushes the sightings that the server is allowed to see.
 pub(super) async fn push(
-    connector: &Connector,
-    server: &Server,
+    connector: &MispConnector,
+    server: &MispServerClient,
     state: &mut SyncState,
-    shown: &BTreeMap<ObjectUuid, Fingerprint>,
+    shown: &BTreeMap<ObjectUuid, EventFingerprint>,
 ) -> Result<()> {
     let news = Vec::from_iter(news(state, shown));
     let mut failures = FailureCounter::default();
@@ -59,7 +59,11 @@ pub(super) async fn push(
     Ok(())
 }
 
-async fn push_event_sightings(server: &Server, event: &ObjectUuid, seen: Vec<ServedSighting>) -> Result<usize> {
+async fn push_event_sightings(
+    server: &MispServerClient,
+    event: &ObjectUuid,
+    seen: Vec<ServedSighting>,
+) -> Result<usize> {
     let mut told = 0;
     for seen in seen.chunks(BATCH_MAX) {
         let uuids: Vec<String> = seen.iter().map(|seen| seen.sighting.uuid.hyphenated()).collect();
@@ -85,21 +89,21 @@ async fn push_event_sightings(server: &Server, event: &ObjectUuid, seen: Vec<Ser
 }
 
 /// Records the time of each event's last sighting, as the server's index has it.
-pub(super) fn record_listed(state: &mut SyncState, listed: &[Listed]) -> Result<()> {
+pub(super) fn record_listed(state: &mut SyncState, listed: &[RemoteIndexEntry]) -> Result<()> {
     let marks = listed.iter().filter_map(|event| {
         let marks = state.get(&event.uuid)?.marks();
-        (marks.listed != event.sighted).then_some((event.uuid, Marks { listed: event.sighted, ..marks }))
+        (marks.listed != event.sighted).then_some((event.uuid, EventSyncProgress { listed: event.sighted, ..marks }))
     });
     let marks = marks.collect();
     Ok(state.mark_events(marks)?)
 }
 
 /// Imports the server's sightings, as if it had pushed them.
-pub(super) async fn pull(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<()> {
-    let Source::Server(server) = source else { return Ok(()) };
+pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
+    let PullSource::Server(server) = source else { return Ok(()) };
     let due = state.entries().filter(|(_, entry)| entry.outcome.is_on_both_sides());
     let due = due.map(|(event, entry)| (*event, entry.marks())).filter(|(_, marks)| marks.listed != marks.heard);
-    let due: Vec<(ObjectUuid, Marks)> = due.collect();
+    let due: Vec<(ObjectUuid, EventSyncProgress)> = due.collect();
     if due.is_empty() {
         return Ok(());
     }
@@ -127,12 +131,12 @@ pub(super) async fn pull(connector: &Connector, source: &Source, state: &mut Syn
         };
         if !seen.is_empty() {
             let added = connector.read(move |reader| match reader.event(EventName::Uuid(event))? {
-                Some(event) => reader.import_sightings(&event, seen, Reporters::Local),
+                Some(event) => reader.import_sightings(&event, seen, SightingReporterScope::Local),
                 None => Ok(0),
             });
             state.sightings += added.await?;
         }
-        state.mark_events(vec![(event, Marks { heard: marks.listed, ..marks })])?;
+        state.mark_events(vec![(event, EventSyncProgress { heard: marks.listed, ..marks })])?;
         failures.record_success();
     }
     Ok(())

@@ -4,25 +4,25 @@ use std::collections::BTreeSet;
 
 use cresset_protocol::ids::ObjectUuid;
 
-use super::feed::Feed;
-use super::server::{Index, Server};
-use super::{ConnectorConfig, ConnectorError, Kind, Result};
+use super::feed::MispFeedClient;
+use super::server::{MispServerClient, RemoteEventIndex};
+use super::{ConnectorConfig, ConnectorError, MispSourceKind, Result};
 
-pub(super) enum Source {
-    Server(Server),
-    Feed(Feed),
+pub(super) enum PullSource {
+    Server(MispServerClient),
+    Feed(MispFeedClient),
 }
 
-impl Source {
+impl PullSource {
     pub(super) fn connect(config: &ConnectorConfig) -> Result<Self> {
         match config.kind {
-            Kind::Server => Server::connect(config).map(Self::Server),
-            Kind::Feed => Feed::connect(config).map(Self::Feed),
+            MispSourceKind::Server => MispServerClient::connect(config).map(Self::Server),
+            MispSourceKind::Feed => MispFeedClient::connect(config).map(Self::Feed),
         }
     }
 
     /// The published events; `None` if the index still has the `known` entity tag.
-    pub(super) async fn index(&self, known: Option<&str>) -> Result<Option<Index>> {
+    pub(super) async fn index(&self, known: Option<&str>) -> Result<Option<RemoteEventIndex>> {
         match self {
             Self::Server(server) => server.index(known).await,
             Self::Feed(feed) => feed.index(known).await,

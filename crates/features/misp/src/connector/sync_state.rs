@@ -6,15 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Not;
 
-use cresset_gateway::storage::{KeyValues, Storage};
-use cresset_hub::access::Checkpoint;
+use cresset_gateway::storage::{GatewayStorage, KeyValueStore};
+use cresset_hub::access::ReadCheckpoint;
 use cresset_hub::datasets::Dataset;
 use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use minicbor::{Decode, Encode};
 
-use super::{EventOutcome, Outcome};
+use super::{EventOutcome, EventSyncOutcome};
 
 const SHARDS: usize = 256;
 /// Events in one shard: half a million in all.
@@ -24,8 +24,8 @@ const DETAIL_BYTES_MAX: usize = 300;
 const MARK_BYTES_MAX: usize = 4_096;
 
 /// Work carried from one push round to the next. Kept in memory only, so the first round after a start scans all events.
-pub(super) struct Backlog {
-    pub(super) checkpoint: Checkpoint,
+pub(super) struct PushBacklog {
+    pub(super) checkpoint: ReadCheckpoint,
     /// Events that needed work in the last round, whether or not it succeeded.
     pub(super) unfinished: BTreeSet<ObjectUuid>,
     /// Whether it covers events that were never pushed.
@@ -35,13 +35,13 @@ pub(super) struct Backlog {
 /// The sync state of one event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Entry {
+pub struct EventSyncEntry {
     /// The event's timestamp at its source.
     #[n(0)]
     pub version: u64,
     /// The outcome for that version.
     #[n(1)]
-    pub outcome: Outcome,
+    pub outcome: EventSyncOutcome,
     /// A human-readable reason for the outcome.
     #[n(2)]
     pub detail: String,
@@ -53,7 +53,7 @@ pub struct Entry {
     pub failures: u32,
     /// Sync progress; `None` keeps what is recorded already.
     #[n(5)]
-    pub marks: Option<Marks>,
+    pub marks: Option<EventSyncProgress>,
     /// Whether the event is unlisted because it is being edited. Avoids downloading it again.
     #[cbor(n(6), skip_if = "Not::not")]
     pub is_edited: bool,
@@ -65,7 +65,7 @@ pub struct Entry {
 /// Sync progress of an event that both sides have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Marks {
+pub struct EventSyncProgress {
     /// Whether any version of the event was pushed.
     #[n(0)]
     pub was_pushed: bool,
@@ -95,7 +95,7 @@ pub struct Marks {
     pub context: u64,
 }
 
-impl Marks {
+impl EventSyncProgress {
     pub(super) fn missed_again(self) -> Self {
         Self { missed: self.missed.saturating_add(1), ..self }
     }
@@ -105,28 +105,31 @@ fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
     *number == T::default()
 }
 
-impl Entry {
+impl EventSyncEntry {
     /// Creates an entry without failures or sync progress.
-    pub fn new(version: u64, outcome: Outcome, detail: impl Into<String>) -> Self {
+    pub fn new(version: u64, outcome: EventSyncOutcome, detail: impl Into<String>) -> Self {
         Self { version, outcome, detail: detail.into(), ..Self::default() }
     }
 
-    pub(super) fn marks(&self) -> Marks {
-        self.marks.unwrap_or_else(|| Marks { was_pushed: self.outcome == Outcome::Pushed, ..Marks::default() })
+    pub(super) fn marks(&self) -> EventSyncProgress {
+        self.marks.unwrap_or_else(|| EventSyncProgress {
+            was_pushed: self.outcome == EventSyncOutcome::Pushed,
+            ..EventSyncProgress::default()
+        })
     }
 
     /// Whether the server may have stored any version from this hub. MISP can store an event and still answer with an error.
     pub(super) fn may_be_stored(&self) -> bool {
-        self.marks().was_pushed || self.outcome == Outcome::Declined
+        self.marks().was_pushed || self.outcome == EventSyncOutcome::Declined
     }
 
     /// Whether the server may still have the event from this hub.
     pub(super) fn is_retractable(&self) -> bool {
-        self.may_be_stored() && self.outcome.was_offered() && self.outcome != Outcome::Retracted
+        self.may_be_stored() && self.outcome.was_offered() && self.outcome != EventSyncOutcome::Retracted
     }
 
     /// Records a failed attempt, to be retried.
-    pub(super) fn failed(self, outcome: Outcome, why: String) -> Self {
+    pub(super) fn failed(self, outcome: EventSyncOutcome, why: String) -> Self {
         Self { outcome, detail: why, failures: self.failures.saturating_add(1), ..self }
     }
 }
@@ -134,7 +137,7 @@ impl Entry {
 /// Identifies the last index that was processed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub(super) struct IndexMark {
+pub(super) struct PullCursor {
     /// Its entity tag.
     #[n(0)]
     pub(super) etag: Option<String>,
@@ -146,19 +149,19 @@ pub(super) struct IndexMark {
     pub(super) proposals_since: Option<u64>,
 }
 
-type Shard = BTreeMap<ObjectUuid, Entry>;
+type Shard = BTreeMap<ObjectUuid, EventSyncEntry>;
 
 /// The sync state of one connector.
 pub struct SyncState {
-    stored: KeyValues,
+    stored: KeyValueStore,
     /// Indexed by the last byte of the UUID.
     shards: Vec<Shard>,
-    mark: IndexMark,
+    mark: PullCursor,
     /// Events with a new outcome since the last report.
     changed: BTreeSet<ObjectUuid>,
     /// Sightings synced since the last report.
     pub(super) sightings: usize,
-    pub(super) backlog: Option<Backlog>,
+    pub(super) backlog: Option<PushBacklog>,
     /// Whether the last pull processed the server's whole index.
     pub(super) is_listed: bool,
     /// The number of events in the last index that did not fit into the state.
@@ -167,17 +170,17 @@ pub struct SyncState {
 
 impl SyncState {
     /// Where the state of the connector with this id is stored.
-    pub fn location(storage: &Storage, id: &str) -> KeyValues {
+    pub fn location(storage: &GatewayStorage, id: &str) -> KeyValueStore {
         storage.key_values(Dataset::MispConnectors).below(id)
     }
 
     /// Loads the state. A damaged shard starts empty.
-    pub fn open(stored: KeyValues, server: &str) -> Result<Self, StoreError> {
+    pub fn open(stored: KeyValueStore, server: &str) -> Result<Self, StoreError> {
         let mark = stored.get("")?.and_then(|bytes| codec::decode(&bytes, MARK_BYTES_MAX).ok());
         let mut in_the_clear = BTreeSet::new();
         let read = |shard: usize| {
             let Some(bytes) = stored.get(&shard_name(shard))? else { return Ok(Shard::new()) };
-            let kept: Vec<(ObjectUuid, Entry)> = codec::decode(&bytes, SHARD_BYTES_MAX).unwrap_or_else(|error| {
+            let kept: Vec<(ObjectUuid, EventSyncEntry)> = codec::decode(&bytes, SHARD_BYTES_MAX).unwrap_or_else(|error| {
                 tracing::error!(server, %error, "a shard of the sync state is damaged: its events will be compared again");
                 Vec::new()
             });
@@ -209,11 +212,11 @@ impl SyncState {
         Ok(state)
     }
 
-    pub(super) fn mark(&self) -> &IndexMark {
+    pub(super) fn mark(&self) -> &PullCursor {
         &self.mark
     }
 
-    pub(super) fn set_mark(&mut self, mark: IndexMark) -> Result<(), StoreError> {
+    pub(super) fn set_mark(&mut self, mark: PullCursor) -> Result<(), StoreError> {
         if mark != self.mark {
             self.stored.set("", &codec::encode(&mark))?;
             self.mark = mark;
@@ -221,12 +224,12 @@ impl SyncState {
         Ok(())
     }
 
-    pub(super) fn get(&self, event: &ObjectUuid) -> Option<&Entry> {
+    pub(super) fn get(&self, event: &ObjectUuid) -> Option<&EventSyncEntry> {
         self.shards.get(shard_of(event))?.get(event)
     }
 
     /// Records outcomes, and returns the number of events that did not fit.
-    pub fn record(&mut self, events: Vec<(ObjectUuid, Entry)>) -> Result<usize, StoreError> {
+    pub fn record(&mut self, events: Vec<(ObjectUuid, EventSyncEntry)>) -> Result<usize, StoreError> {
         let mut touched = BTreeSet::new();
         let mut left_out = 0;
         for (event, mut entry) in events {
@@ -237,8 +240,9 @@ impl SyncState {
                 continue;
             }
             entry.detail.truncate(entry.detail.floor_char_boundary(DETAIL_BYTES_MAX));
-            entry.marks =
-                entry.marks.or_else(|| shard.get(&event).map(Entry::marks).filter(|marks| *marks != Marks::default()));
+            entry.marks = entry.marks.or_else(|| {
+                shard.get(&event).map(EventSyncEntry::marks).filter(|marks| *marks != EventSyncProgress::default())
+            });
             shard.insert(event, entry);
             touched.insert(number);
             self.changed.insert(event);
@@ -248,7 +252,7 @@ impl SyncState {
     }
 
     /// Records sync progress without changing outcomes.
-    pub(super) fn mark_events(&mut self, events: Vec<(ObjectUuid, Marks)>) -> Result<(), StoreError> {
+    pub(super) fn mark_events(&mut self, events: Vec<(ObjectUuid, EventSyncProgress)>) -> Result<(), StoreError> {
         let mut touched = BTreeSet::new();
         for (event, marks) in events {
             let number = shard_of(&event);
@@ -273,9 +277,12 @@ impl SyncState {
     }
 
     /// One event without its details, and without loading the other shards.
-    pub(super) fn stored_entry(stored: &KeyValues, event: &ObjectUuid) -> Result<Option<Entry>, StoreError> {
+    pub(super) fn stored_entry(
+        stored: &KeyValueStore,
+        event: &ObjectUuid,
+    ) -> Result<Option<EventSyncEntry>, StoreError> {
         let shard = stored.get(&shard_name(shard_of(event)))?.unwrap_or_default();
-        let entries: Vec<(ObjectUuid, Entry)> = codec::decode(&shard, SHARD_BYTES_MAX).unwrap_or_default();
+        let entries: Vec<(ObjectUuid, EventSyncEntry)> = codec::decode(&shard, SHARD_BYTES_MAX).unwrap_or_default();
         Ok(entries.into_iter().find(|(uuid, _)| uuid == event).map(|(_, entry)| entry))
     }
 
@@ -286,15 +293,17 @@ impl SyncState {
             let details = shard.iter().map(|(event, entry)| (event, &entry.detail));
             let details: Vec<_> = details.filter(|(_, detail)| !detail.is_empty()).collect();
             self.stored.encrypted().set(&shard_name(*number), &codec::encode(&details))?;
-            let kept: Vec<_> =
-                shard.iter().map(|(event, entry)| (event, Entry { detail: String::new(), ..*entry })).collect();
+            let kept: Vec<_> = shard
+                .iter()
+                .map(|(event, entry)| (event, EventSyncEntry { detail: String::new(), ..*entry }))
+                .collect();
             self.stored.set(&shard_name(*number), &codec::encode(&kept))?;
         }
         Ok(())
     }
 
     /// Events with one of these outcomes, those with the fewest failures first.
-    pub(super) fn with(&self, outcomes: &[Outcome]) -> Vec<(ObjectUuid, Entry)> {
+    pub(super) fn with(&self, outcomes: &[EventSyncOutcome]) -> Vec<(ObjectUuid, EventSyncEntry)> {
         let found = self.entries().filter(|(_, entry)| outcomes.contains(&entry.outcome));
         let mut found: Vec<_> = found.map(|(event, entry)| (*event, entry.clone())).collect();
         found.sort_by_key(|(_, entry)| entry.failures);
@@ -318,7 +327,7 @@ impl SyncState {
         entries.map(|(event, entry)| event_outcome(event, entry)).collect()
     }
 
-    pub(super) fn entries(&self) -> impl Iterator<Item = (&ObjectUuid, &Entry)> {
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&ObjectUuid, &EventSyncEntry)> {
         self.shards.iter().flatten()
     }
 }
@@ -331,7 +340,7 @@ fn shard_name(shard: usize) -> String {
     format!("/{shard:02x}")
 }
 
-fn event_outcome(event: &ObjectUuid, entry: &Entry) -> EventOutcome {
+fn event_outcome(event: &ObjectUuid, entry: &EventSyncEntry) -> EventOutcome {
     let outcome = entry.outcome.code().to_owned();
     EventOutcome { uuid: event.hyphenated(), outcome, detail: entry.detail.clone() }
 }
@@ -344,16 +353,16 @@ mod tests {
 
     use super::*;
 
-    fn storage(folder: &tempfile::TempDir) -> Storage {
-        Storage::new(Arc::new(Store::create(folder.path(), &StoreOptions::default()).unwrap()))
+    fn storage(folder: &tempfile::TempDir) -> GatewayStorage {
+        GatewayStorage::new(Arc::new(Store::create(folder.path(), &StoreOptions::default()).unwrap()))
     }
 
-    fn open(storage: &Storage, id: &str) -> SyncState {
+    fn open(storage: &GatewayStorage, id: &str) -> SyncState {
         SyncState::open(SyncState::location(storage, id), id).unwrap()
     }
 
-    fn entry(outcome: Outcome, detail: &str) -> Entry {
-        Entry::new(7, outcome, detail)
+    fn entry(outcome: EventSyncOutcome, detail: &str) -> EventSyncEntry {
+        EventSyncEntry::new(7, outcome, detail)
     }
 
     #[test]
@@ -364,7 +373,7 @@ mod tests {
         let stored = SyncState::location(&storage, "national");
         let shard = shard_name(shard_of(&event));
         // As earlier releases stored it.
-        stored.set(&shard, &codec::encode(&vec![(event, entry(Outcome::Pushed, "canary"))])).unwrap();
+        stored.set(&shard, &codec::encode(&vec![(event, entry(EventSyncOutcome::Pushed, "canary"))])).unwrap();
         drop(open(&storage, "national"));
         assert!(!stored.get(&shard).unwrap().unwrap().windows(6).any(|bytes| bytes == b"canary"));
         assert_eq!(open(&storage, "national").get(&event).unwrap().detail, "canary");
@@ -381,14 +390,16 @@ mod tests {
         let one = ObjectUuid([1; 16]);
         let two = ObjectUuid([2; 16]);
         let long = "ü".repeat(DETAIL_BYTES_MAX);
-        state.record(vec![(one, entry(Outcome::Refused, &long)), (two, entry(Outcome::Waiting, ""))]).unwrap();
-        state.set_mark(IndexMark { etag: Some("x".into()), basis: "y".into(), proposals_since: Some(5) }).unwrap();
+        state
+            .record(vec![(one, entry(EventSyncOutcome::Refused, &long)), (two, entry(EventSyncOutcome::Waiting, ""))])
+            .unwrap();
+        state.set_mark(PullCursor { etag: Some("x".into()), basis: "y".into(), proposals_since: Some(5) }).unwrap();
         assert_eq!((state.take_changed().len(), state.take_changed().len()), (2, 0));
 
         let again = open(&storage, "national");
         assert_eq!(
-            (again.mark(), again.with(&[Outcome::Waiting])),
-            (state.mark(), vec![(two, entry(Outcome::Waiting, ""))])
+            (again.mark(), again.with(&[EventSyncOutcome::Waiting])),
+            (state.mark(), vec![(two, entry(EventSyncOutcome::Waiting, ""))])
         );
         assert_eq!(again.get(&one).unwrap().detail.len(), DETAIL_BYTES_MAX);
         assert_eq!(open(&storage, "other").outcomes().len(), 0);
@@ -405,9 +416,9 @@ mod tests {
             uuid[..8].copy_from_slice(&(n as u64).to_be_bytes());
             ObjectUuid(uuid)
         };
-        let events = (0..SHARD_EVENTS_MAX + 3).map(|n| (uuid(n), entry(Outcome::Waiting, ""))).collect();
+        let events = (0..SHARD_EVENTS_MAX + 3).map(|n| (uuid(n), entry(EventSyncOutcome::Waiting, ""))).collect();
         assert_eq!(state.record(events).unwrap(), 3);
-        assert_eq!(state.record(vec![(uuid(0), entry(Outcome::Published, ""))]).unwrap(), 0);
+        assert_eq!(state.record(vec![(uuid(0), entry(EventSyncOutcome::Published, ""))]).unwrap(), 0);
     }
 
     #[test]
@@ -416,9 +427,9 @@ mod tests {
         let storage = storage(&folder);
         let mut state = open(&storage, "x");
         let [one, two] = [1, 2].map(|n| ObjectUuid([n; 16]));
-        let waiting = entry(Outcome::Waiting, "");
-        let failed = waiting.clone().failed(Outcome::Waiting, "no answer".to_owned());
+        let waiting = entry(EventSyncOutcome::Waiting, "");
+        let failed = waiting.clone().failed(EventSyncOutcome::Waiting, "no answer".to_owned());
         state.record(vec![(one, failed.clone()), (two, waiting.clone())]).unwrap();
-        assert_eq!(state.with(&[Outcome::Waiting]), [(two, waiting), (one, failed)]);
+        assert_eq!(state.with(&[EventSyncOutcome::Waiting]), [(two, waiting), (one, failed)]);
     }
 }

@@ -19,7 +19,7 @@ const OWN_ORGANISATION: &str = "0";
 
 /// How an element is deleted on a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Deletion {
+pub(super) enum DeletionMode {
     /// The element's content is also overwritten.
     Emptied,
     /// Only the flag is set: some MISP versions reject an emptied element as invalid, and leave it unchanged.
@@ -27,24 +27,29 @@ pub(super) enum Deletion {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Update {
+pub(super) struct UpdateSummary {
     pub(super) removed: BTreeSet<ObjectUuid>,
     /// Whether the server's copy differs from the update.
     pub(super) differs: bool,
 }
 
 /// Adds retractions to an outgoing event. Only `known` elements are retracted; elements added on the server are kept.
-pub(super) fn complete(event: &mut Fields, remote: &RemoteCopy, known: &KnownElements, deletion: Deletion) -> Update {
+pub(super) fn complete(
+    event: &mut Fields,
+    remote: &RemoteCopy,
+    known: &KnownElements,
+    deletion: DeletionMode,
+) -> UpdateSummary {
     let mut shown = BTreeSet::new();
     collect(event, &mut shown);
-    let mut work = Work { known, shown, deletion, removed: BTreeSet::new() };
+    let mut work = UpdateBuilder { known, shown, deletion, removed: BTreeSet::new() };
     let differs = work.compare(event, remote, UNLABELLED)
         || hash_fields(event) != remote.content_hash
         || lacks_tags(event, remote);
     // Otherwise the server rejects the update as not newer.
     save_after(event, remote.saved);
     unstamp_deleted_objects(event);
-    Update { removed: work.removed, differs }
+    UpdateSummary { removed: work.removed, differs }
 }
 
 /// Builds a version in which all elements that satisfy `is_to_go` are deleted.
@@ -52,7 +57,7 @@ pub(super) fn emptied(
     event: &ObjectUuid,
     remote: &RemoteCopy,
     is_to_go: &impl Fn(&ObjectUuid) -> bool,
-    deletion: Deletion,
+    deletion: DeletionMode,
 ) -> Value {
     let gone = |tag: &String| json!({ "name": tag, "deleted": true });
     let mut fields = Fields::new();
@@ -78,17 +83,17 @@ pub(super) fn emptied(
     json!({ "Event": fields })
 }
 
-struct Work<'a> {
+struct UpdateBuilder<'a> {
     known: &'a KnownElements,
     /// Elements that the event has now.
     shown: BTreeSet<ObjectUuid>,
-    deletion: Deletion,
+    deletion: DeletionMode,
     removed: BTreeSet<ObjectUuid>,
 }
 
-impl Work<'_> {
+impl UpdateBuilder<'_> {
     /// Adds retractions to an element and its children; returns whether the server's copy differs.
-    fn compare(&mut self, element: &mut Fields, remote: &RemoteCopy, around: Strictness) -> bool {
+    fn compare(&mut self, element: &mut Fields, remote: &RemoteCopy, around: EffectiveLabels) -> bool {
         let strictness = around.within(tags(element));
         let mut differs = drop_tags(element, remote, strictness, self.known);
         // Notes can only be deleted by hand. Listing them here gets them reported as still there.
@@ -106,7 +111,13 @@ impl Work<'_> {
         differs
     }
 
-    fn compare_list(&mut self, element: &mut Fields, list: &str, remote: &[RemoteCopy], around: Strictness) -> bool {
+    fn compare_list(
+        &mut self,
+        element: &mut Fields,
+        list: &str,
+        remote: &[RemoteCopy],
+        around: EffectiveLabels,
+    ) -> bool {
         let members = element.entry(list).or_insert_with(|| Value::Array(Vec::new()));
         let Some(members) = members.as_array_mut() else { return false };
         let places = members.iter().enumerate().filter_map(|(at, member)| Some((uuid_of(member)?, at)));
@@ -119,7 +130,7 @@ impl Work<'_> {
             if let Some(member) = member {
                 found += 1;
                 let is_other = self.compare(member, remote, around)
-                    || is_otherwise(member, remote)
+                    || differs_from_remote(member, remote)
                     || (list == "Attribute" && !remote.is_deleted && lacks_tags(member, remote));
                 if is_other {
                     if remote.has_file && member.get("value").is_some_and(|value| value == DELETED) {
@@ -169,7 +180,7 @@ fn lacks_notes(element: &Fields, remote: &RemoteCopy) -> bool {
 }
 
 /// Whether the element's content or deletion state differs from the server's copy.
-fn is_otherwise(element: &Fields, remote: &RemoteCopy) -> bool {
+fn differs_from_remote(element: &Fields, remote: &RemoteCopy) -> bool {
     match (is_true(element.get("deleted")), remote.is_deleted) {
         (false, false) => hash_fields(element) != remote.content_hash,
         // A deletion by somebody on the server is respected.
@@ -180,12 +191,12 @@ fn is_otherwise(element: &Fields, remote: &RemoteCopy) -> bool {
 }
 
 /// The retraction of an element and its attributes.
-fn deleted(list: &str, remote: &RemoteCopy, is_to_go: &dyn Fn(&ObjectUuid) -> bool, deletion: Deletion) -> Fields {
+fn deleted(list: &str, remote: &RemoteCopy, is_to_go: &dyn Fn(&ObjectUuid) -> bool, deletion: DeletionMode) -> Fields {
     let mut element = match deletion {
-        Deletion::Emptied => nothing_said(list),
-        Deletion::Bare => [("deleted".to_owned(), true.into())].into_iter().collect(),
+        DeletionMode::Emptied => nothing_said(list),
+        DeletionMode::Bare => [("deleted".to_owned(), true.into())].into_iter().collect(),
     };
-    if remote.has_file && deletion == Deletion::Emptied {
+    if remote.has_file && deletion == DeletionMode::Emptied {
         empty_file(&mut element);
     }
     element.insert("uuid".into(), remote.uuid.map(|uuid| uuid.hyphenated()).into());
@@ -226,7 +237,7 @@ fn tags(element: &Fields) -> impl Iterator<Item = &str> {
 
 /// Removes tags that the author has removed, and labels that are weaker than the element's current ones: a reader who saw both could choose
 /// the weaker.
-fn drop_tags(element: &mut Fields, remote: &RemoteCopy, strictness: Strictness, known: &KnownElements) -> bool {
+fn drop_tags(element: &mut Fields, remote: &RemoteCopy, strictness: EffectiveLabels, known: &KnownElements) -> bool {
     let was_pushed = |tag: &str| remote.uuid.is_some_and(|uuid| known.tags.contains(&(uuid, tag.to_lowercase())));
     let is_current = |tag: &str| tags(element).any(|own| own.trim().to_lowercase() == tag.trim().to_lowercase());
     let is_to_go = |tag: &&String| (strictness.is_stricter_than(tag) || was_pushed(tag)) && !is_current(tag);
@@ -244,7 +255,7 @@ fn drop_tags(element: &mut Fields, remote: &RemoteCopy, strictness: Strictness, 
 
 /// The effective labels of an element.
 #[derive(Clone, Copy, Debug)]
-struct Strictness {
+struct EffectiveLabels {
     tlp: usize,
     pap: usize,
 }
@@ -254,9 +265,9 @@ const TLP: [&[&str]; 5] =
     [&["tlp:clear", "tlp:white"], &["tlp:green"], &["tlp:amber"], &["tlp:amber+strict"], &["tlp:red"]];
 const PAP: [&[&str]; 4] = [&["pap:clear", "pap:white"], &["pap:green"], &["pap:amber"], &["pap:red"]];
 /// PAP:AMBER applies without a label.
-const UNLABELLED: Strictness = Strictness { tlp: 0, pap: 2 };
+const UNLABELLED: EffectiveLabels = EffectiveLabels { tlp: 0, pap: 2 };
 
-impl Strictness {
+impl EffectiveLabels {
     /// The labels within an element that has these tags. Its own PAP replaces the inherited one; TLP can only get stricter.
     fn within<'t>(self, tags: impl Iterator<Item = &'t str>) -> Self {
         let mut tlp = self.tlp;
@@ -297,12 +308,12 @@ mod tests {
         json!({ "uuid": uuid(number).hyphenated(), "timestamp": saved.to_string(), "name": "file", "Attribute": attributes })
     }
 
-    fn update(ours: Value, theirs: &Value, known: &[u8]) -> (Value, Update) {
+    fn update(ours: Value, theirs: &Value, known: &[u8]) -> (Value, UpdateSummary) {
         let remote = RemoteCopy::read("x", json!({ "Event": theirs }).to_string().as_bytes()).unwrap();
         let Value::Object(mut event) = ours else { panic!() };
         let known =
             KnownElements { elements: known.iter().map(|number| uuid(*number)).collect(), ..KnownElements::default() };
-        let update = complete(&mut event, &remote, &known, Deletion::Emptied);
+        let update = complete(&mut event, &remote, &known, DeletionMode::Emptied);
         (event.into(), update)
     }
 
@@ -410,7 +421,7 @@ mod tests {
             json!([object(2, 5, json!([attribute(3, 5, "secret.example", "x")]))]),
         );
         let remote = RemoteCopy::read("x", json!({ "Event": theirs }).to_string().as_bytes()).unwrap();
-        let gone = emptied(&uuid(0), &remote, &|element| *element != uuid(9), Deletion::Emptied);
+        let gone = emptied(&uuid(0), &remote, &|element| *element != uuid(9), DeletionMode::Emptied);
         assert_eq!(gone["Event"]["Attribute"].as_array().unwrap().len(), 1);
         assert!(!gone.to_string().contains("secret"), "{gone}");
         let event = &gone["Event"];

@@ -10,7 +10,7 @@ use super::remote_copy::RemoteCopy;
 use super::server::quote;
 
 #[derive(Debug, Default)]
-pub(super) struct Missing {
+pub(super) struct MissingOnServer {
     /// Elements that are absent or still in an older state.
     elements: usize,
     first_element: Option<ObjectUuid>,
@@ -18,7 +18,7 @@ pub(super) struct Missing {
     tag: Option<String>,
 }
 
-impl Missing {
+impl MissingOnServer {
     /// Compares a pushed event with the server's copy.
     pub(super) fn of(pushed: &RemoteCopy, remote: &RemoteCopy) -> Self {
         let mut missing = Self::default();
@@ -93,8 +93,8 @@ mod tests {
             RemoteCopy::of_pushed(json!({ "uuid": uuid(1), "Object": [object] }).as_object().unwrap()).unwrap()
         };
         let pushed = event(json!([{ "uuid": uuid(3), "Attribute": { "value": "a" } }]), json!([{ "uuid": uuid(4) }]));
-        assert_eq!(Missing::of(&pushed, &pushed).detail(), None);
-        let detail = Missing::of(&pushed, &event(json!([]), Value::Null)).detail().unwrap();
+        assert_eq!(MissingOnServer::of(&pushed, &pushed).detail(), None);
+        let detail = MissingOnServer::of(&pushed, &event(json!([]), Value::Null)).detail().unwrap();
         assert!(detail.contains("2 element(s)") && detail.contains(&uuid(3)), "{detail}");
     }
 }

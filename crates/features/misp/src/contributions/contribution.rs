@@ -38,7 +38,7 @@ pub struct Contribution {
     pub since: UnixSeconds,
     /// Its status.
     #[n(7)]
-    pub state: Status,
+    pub state: ContributionStatus,
     /// The newest version that its organisation has published, or is about to.
     #[n(8)]
     pub published: Option<ObjectVersion>,
@@ -59,7 +59,7 @@ pub struct Contribution {
 
 /// The status of a contribution.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub enum Status {
+pub enum ContributionStatus {
     /// The organisation is still editing the event.
     #[n(0)]
     Draft,
@@ -79,7 +79,7 @@ pub enum Status {
 
 /// A contribution in the queue. Each document gets a new number, so that an operator publishes exactly what they reviewed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub struct ContributionEntry {
     /// Its number in the queue.
     pub number: QueueNumber,
     /// The stored metadata.
@@ -118,7 +118,7 @@ impl From<ContributionError> for ServiceError {
     }
 }
 
-impl Status {
+impl ContributionStatus {
     /// Its name in responses.
     pub const fn name(&self) -> &'static str {
         match self {
@@ -138,7 +138,7 @@ impl Contribution {
 
     /// The status as JSON, shown to the owning organisation next to the event.
     pub(crate) fn status_json(&self) -> Value {
-        let reason = if let Status::Refused(reason) = &self.state { Some(reason) } else { None };
+        let reason = if let ContributionStatus::Refused(reason) = &self.state { Some(reason) } else { None };
         json!({ "state": self.state.name(), "since": self.since.0.to_string(), "reason": reason })
     }
 }

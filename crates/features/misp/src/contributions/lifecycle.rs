@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cresset_gateway::HubInfo;
 use cresset_gateway::storage::DocumentQueue;
 use cresset_hub::publish::hold::{HeldPublish, HoldError};
-use cresset_hub::publish::{Document, Publisher};
+use cresset_hub::publish::{PublishDocument, Publisher};
 use cresset_interop::Format;
 use cresset_interop::misp::MispFormat;
 use cresset_interop::misp::server::PackedEvent;
@@ -15,7 +15,9 @@ use cresset_provenance::StoreError;
 use cresset_provenance::queues::QueueNumber;
 
 use super::lock::EventLocks;
-use super::{Contribution, ContributionError, ContributionQueue, Entry, EventLock, Result, Status};
+use super::{
+    Contribution, ContributionEntry, ContributionError, ContributionQueue, ContributionStatus, EventLock, Result,
+};
 
 /// The drafts and submissions of this hub.
 pub struct Contributions {
@@ -46,11 +48,11 @@ impl Contributions {
     }
 
     /// Updates an entry whose hold has since been released or cancelled. Returns `None` if the entry no longer exists.
-    pub fn refresh(&self, entry: Entry) -> Result<Option<Entry>> {
+    pub fn refresh(&self, entry: ContributionEntry) -> Result<Option<ContributionEntry>> {
         let Contribution { event, version, published, ref state, .. } = entry.contribution;
         let awaited = match state {
-            Status::Published => None,
-            Status::OnHold => Some(version),
+            ContributionStatus::Published => None,
+            ContributionStatus::OnHold => Some(version),
             // Recover from a stop between publishing and recording it. Only the claimed version was made from this document.
             _ => published.filter(|published| *published >= version),
         };
@@ -60,17 +62,19 @@ impl Contributions {
             let closed = Contribution { version: awaited, ..entry.contribution.clone() };
             return self.queue.close_if_unchanged(&entry, closed);
         }
-        if *state == Status::OnHold && !self.holds()?.iter().any(|(_, held)| held.objects.contains(&(event, version))) {
-            return self.queue.set_status(&entry, Status::Draft, self.hub.now());
+        if *state == ContributionStatus::OnHold
+            && !self.holds()?.iter().any(|(_, held)| held.objects.contains(&(event, version)))
+        {
+            return self.queue.set_status(&entry, ContributionStatus::Draft, self.hub.now());
         }
         Ok(Some(entry))
     }
 
     /// Like `refresh`, but also handles a document lost in a restore (document keys are not backed up). The entry falls back to the
     /// published version, or is removed if there is none.
-    pub(crate) fn refresh_with_document(&self, entry: Entry) -> Result<Option<Entry>> {
+    pub(crate) fn refresh_with_document(&self, entry: ContributionEntry) -> Result<Option<ContributionEntry>> {
         let Some(entry) = self.refresh(entry)? else { return Ok(None) };
-        if entry.contribution.state == Status::Published || self.queue.document(&entry)?.is_some() {
+        if entry.contribution.state == ContributionStatus::Published || self.queue.document(&entry)?.is_some() {
             return Ok(Some(entry));
         }
         match self.published_by(&entry)? {
@@ -109,18 +113,22 @@ impl Contributions {
         &self,
         contribution: Contribution,
         is_on_hold: bool,
-        document: &Document,
-    ) -> Result<Entry> {
+        document: &PublishDocument,
+    ) -> Result<ContributionEntry> {
         match is_on_hold {
-            true => self
-                .queue
-                .save(Contribution { state: Status::OnHold, ..contribution }, Arc::unwrap_or_clone(document.bytes())),
+            true => self.queue.save(
+                Contribution { state: ContributionStatus::OnHold, ..contribution },
+                Arc::unwrap_or_clone(document.bytes()),
+            ),
             false => self.queue.close(contribution),
         }
     }
 
     /// Like [`Self::published`], but only if the entry's own organisation published the event.
-    pub(crate) fn published_by(&self, entry: &Entry) -> Result<Option<PublishedDocument<PackedEvent>>, StoreError> {
+    pub(crate) fn published_by(
+        &self,
+        entry: &ContributionEntry,
+    ) -> Result<Option<PublishedDocument<PackedEvent>>, StoreError> {
         if entry.contribution.published.is_none() {
             return Ok(None);
         }
@@ -140,7 +148,7 @@ impl Contributions {
     }
 
     /// The entry's whole document, marked as if it were released now, so that policy filters drafts like published events.
-    pub(crate) fn view(&self, entry: &Entry) -> Result<Option<VerifiedView>, StoreError> {
+    pub(crate) fn view(&self, entry: &ContributionEntry) -> Result<Option<VerifiedView>, StoreError> {
         let Some(document) = self.queue.document(entry)? else { return Ok(None) };
         let event = entry.contribution.event.hyphenated();
         let warn = |error: &_| tracing::warn!(%event, %error, "hiding a draft that can no longer be parsed");

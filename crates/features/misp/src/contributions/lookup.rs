@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use cresset_hub::review::Drafts;
+use cresset_hub::review::GatewayDrafts;
 use cresset_protocol::ids::ObjectUuid;
 
 use super::Contributions;
@@ -18,7 +18,7 @@ impl DraftLookup {
     }
 }
 
-impl Drafts for DraftLookup {
+impl GatewayDrafts for DraftLookup {
     fn may_have(&self, object: &ObjectUuid) -> bool {
         let contributions = self.0.get().and_then(Weak::upgrade);
         !contributions.is_some_and(|all| all.queue.about(object).is_ok_and(|entries| entries.is_empty()))

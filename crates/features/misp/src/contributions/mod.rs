@@ -14,7 +14,7 @@ mod removal;
 mod review;
 
 use contribution::Result;
-pub use contribution::{Contribution, ContributionError, Entry, Status};
+pub use contribution::{Contribution, ContributionEntry, ContributionError, ContributionStatus};
 pub use lifecycle::{Contributions, PublishedDocument};
 pub(crate) use lock::EventLock;
 pub use lookup::DraftLookup;

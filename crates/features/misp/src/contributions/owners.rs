@@ -1,19 +1,23 @@
 //! Contributions in the hub's register of owners.
 
-use cresset_gateway::storage::Storage;
+use cresset_gateway::storage::GatewayStorage;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
-use cresset_hub::publish::Claim;
+use cresset_hub::publish::OwnershipClaim;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
-use super::{Contribution, ContributionError, Contributions, Entry, Result, Status};
+use super::{Contribution, ContributionEntry, ContributionError, ContributionStatus, Contributions, Result};
 
 /// Set once the register has the events that were published before it existed.
 const REGISTERED: &str = "owners-registered";
 
-pub(crate) fn claim_of(event: ObjectUuid, organisation: ObjectUuid, version: Option<ObjectVersion>) -> Claim<'static> {
-    Claim { organisation, object: event, media_type: MISP_MEDIA_TYPE, version }
+pub(crate) fn claim_of(
+    event: ObjectUuid,
+    organisation: ObjectUuid,
+    version: Option<ObjectVersion>,
+) -> OwnershipClaim<'static> {
+    OwnershipClaim { organisation, object: event, media_type: MISP_MEDIA_TYPE, version }
 }
 
 impl Contributions {
@@ -24,19 +28,19 @@ impl Contributions {
     }
 
     /// Registers the owner of an event that is about to be published. Returns the previous entry, for [`Self::disclaim`].
-    pub fn claim(&self, new: &Contribution) -> Result<Option<Entry>, ServiceError> {
+    pub fn claim(&self, new: &Contribution) -> Result<Option<ContributionEntry>, ServiceError> {
         self.publisher.claim(&claim_of(new.event, new.organisation, Some(new.version)))?;
         Ok(self.queue.claim(new)?)
     }
 
     /// Reverts a claim when nothing was published.
-    pub fn disclaim(&self, claimed: &Contribution, before: Option<Entry>) -> Result<(), ServiceError> {
+    pub fn disclaim(&self, claimed: &Contribution, before: Option<ContributionEntry>) -> Result<(), ServiceError> {
         self.queue.disclaim(claimed, before)?;
         self.publisher.disclaim(&claim_of(claimed.event, claimed.organisation, None))
     }
 
     /// Migrates event owners from this queue, where releases up to 0.2.0 stored them, to the register.
-    pub fn register_owners(&self, storage: &Storage) -> Result<(), ServiceError> {
+    pub fn register_owners(&self, storage: &GatewayStorage) -> Result<(), ServiceError> {
         let marks = storage.key_values(Dataset::MispConnectors);
         if marks.get(REGISTERED)?.is_some() {
             return Ok(());
@@ -44,7 +48,7 @@ impl Contributions {
         for entry in self.queue.list(|one| one.published.is_some())? {
             let Contribution { event, organisation, published, state, .. } = entry.contribution;
             let known = self.publisher.known_versions(&event)?;
-            let is_on_hold = state == Status::OnHold;
+            let is_on_hold = state == ContributionStatus::OnHold;
             if is_on_hold || known.iter().any(|known| Some(known.version()) == published) {
                 self.publisher.adopt(&event, &organisation)?;
             }

@@ -8,7 +8,7 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 
-use super::{Contribution, ContributionError, Entry, Result, Status};
+use super::{Contribution, ContributionEntry, ContributionError, ContributionStatus, Result};
 
 /// Maximum entries. Beyond it, the least recently changed published entries are evicted and their events become read-only.
 const ENTRIES_MAX: usize = 100_000;
@@ -22,13 +22,13 @@ const ENTRY_BYTES_MAX: usize = 1 << 20;
 const TITLE_CHARS_MAX: usize = 300;
 
 /// Keyed by event and organisation, so that one organisation's draft does not reserve the UUID.
-type Index = BTreeMap<(ObjectUuid, ObjectUuid), Entry>;
+type ContributionIndex = BTreeMap<(ObjectUuid, ObjectUuid), ContributionEntry>;
 
 /// Every contribution of this hub.
 pub struct ContributionQueue {
     stored: DocumentQueue,
     /// Loaded on first use.
-    index: parking_lot::Mutex<Option<Index>>,
+    index: parking_lot::Mutex<Option<ContributionIndex>>,
 }
 
 impl ContributionQueue {
@@ -42,39 +42,40 @@ impl ContributionQueue {
         *self.index.lock() = None;
     }
 
-    pub(crate) fn find(&self, event: &ObjectUuid, organisation: &ObjectUuid) -> Result<Option<Entry>> {
+    pub(crate) fn find(&self, event: &ObjectUuid, organisation: &ObjectUuid) -> Result<Option<ContributionEntry>> {
         self.with_index(|index| Ok(index.get(&(*event, *organisation)).cloned()))
     }
 
     /// The entries of all organisations for an event.
-    pub fn about(&self, event: &ObjectUuid) -> Result<Vec<Entry>> {
+    pub fn about(&self, event: &ObjectUuid) -> Result<Vec<ContributionEntry>> {
         let all = (*event, ObjectUuid([0; 16]))..=(*event, ObjectUuid([u8::MAX; 16]));
         self.with_index(|index| Ok(index.range(all).map(|(_, entry)| entry.clone()).collect()))
     }
 
     /// The entries that may be annotation events for `event`. Can include false positives.
-    pub(crate) fn about_annotations(&self, event: &ObjectUuid) -> Result<Vec<Entry>> {
+    pub(crate) fn about_annotations(&self, event: &ObjectUuid) -> Result<Vec<ContributionEntry>> {
         let (first, last) = annotation_events(Some(event)).into_inner();
         let all = (first, ObjectUuid([0; 16]))..=(last, ObjectUuid([u8::MAX; 16]));
         self.with_index(|index| Ok(index.range(all).map(|(_, entry)| entry.clone()).collect()))
     }
 
     /// The entries that satisfy `accepts`, ordered by event.
-    pub(crate) fn list(&self, accepts: impl Fn(&Contribution) -> bool) -> Result<Vec<Entry>> {
+    pub(crate) fn list(&self, accepts: impl Fn(&Contribution) -> bool) -> Result<Vec<ContributionEntry>> {
         self.with_index(|index| Ok(index.values().filter(|entry| accepts(&entry.contribution)).cloned().collect()))
     }
 
     /// The unfiltered document of an entry; `None` if it has none, or if its key is destroyed or lost.
-    pub(crate) fn document(&self, entry: &Entry) -> Result<Option<Vec<u8>>, StoreError> {
+    pub(crate) fn document(&self, entry: &ContributionEntry) -> Result<Option<Vec<u8>>, StoreError> {
         self.stored.document(entry.number)
     }
 
     /// Saves a document in place of the previous one.
-    pub(crate) fn save(&self, contribution: Contribution, document: Vec<u8>) -> Result<Entry> {
+    pub(crate) fn save(&self, contribution: Contribution, document: Vec<u8>) -> Result<ContributionEntry> {
         let contribution = Contribution { bytes: document.len() as u64, ..with_short_title(contribution) };
         self.with_index(|index| {
             check_quota(index, &contribution)?;
-            let entry = Entry { number: self.stored.push(codec::encode(&contribution), document)?, contribution };
+            let entry =
+                ContributionEntry { number: self.stored.push(codec::encode(&contribution), document)?, contribution };
             if let Some(before) = index.insert(key(&entry.contribution), entry.clone()) {
                 // A crash before this leaves both; the newer one wins.
                 self.stored.remove(&[before.number])?;
@@ -84,20 +85,29 @@ impl ContributionQueue {
     }
 
     /// Changes the status and keeps the document. If the entry no longer equals `copy`, only returns the current entry.
-    pub(crate) fn set_status(&self, copy: &Entry, state: Status, now: UnixSeconds) -> Result<Option<Entry>> {
+    pub(crate) fn set_status(
+        &self,
+        copy: &ContributionEntry,
+        state: ContributionStatus,
+        now: UnixSeconds,
+    ) -> Result<Option<ContributionEntry>> {
         self.if_unchanged(copy, |index| {
             let contribution = Contribution { state, since: now, ..copy.contribution.clone() };
-            self.update(index, Entry { number: copy.number, contribution }).map(Some)
+            self.update(index, ContributionEntry { number: copy.number, contribution }).map(Some)
         })
     }
 
     /// Like [`Self::close`], but only if the entry still equals `copy`.
-    pub(super) fn close_if_unchanged(&self, copy: &Entry, closed: Contribution) -> Result<Option<Entry>> {
+    pub(super) fn close_if_unchanged(
+        &self,
+        copy: &ContributionEntry,
+        closed: Contribution,
+    ) -> Result<Option<ContributionEntry>> {
         self.if_unchanged(copy, |index| self.close_in(index, closed).map(Some))
     }
 
     /// Destroys an entry with its document.
-    pub(crate) fn remove(&self, copy: &Entry) -> Result<Option<Entry>> {
+    pub(crate) fn remove(&self, copy: &ContributionEntry) -> Result<Option<ContributionEntry>> {
         self.if_unchanged(copy, |index| {
             self.stored.remove(&[copy.number])?;
             index.remove(&key(&copy.contribution));
@@ -106,18 +116,18 @@ impl ContributionQueue {
     }
 
     /// Records that an event is published, and destroys its document.
-    pub(crate) fn close(&self, contribution: Contribution) -> Result<Entry> {
+    pub(crate) fn close(&self, contribution: Contribution) -> Result<ContributionEntry> {
         self.with_index(|index| self.close_in(index, contribution))
     }
 
     /// Records the owner before an event is published, in case of a crash. Returns the previous entry, for [`Self::disclaim`].
-    pub(super) fn claim(&self, new: &Contribution) -> Result<Option<Entry>> {
+    pub(super) fn claim(&self, new: &Contribution) -> Result<Option<ContributionEntry>> {
         self.with_index(|index| {
             let before = index.get(&key(new)).cloned();
             match &before {
-                Some(Entry { number, contribution }) => {
+                Some(ContributionEntry { number, contribution }) => {
                     let contribution = Contribution { published: Some(new.version), ..contribution.clone() };
-                    self.update(index, Entry { number: *number, contribution })?
+                    self.update(index, ContributionEntry { number: *number, contribution })?
                 }
                 None => self.close_in(index, new.clone())?,
             };
@@ -125,7 +135,7 @@ impl ContributionQueue {
         })
     }
 
-    pub(super) fn disclaim(&self, claimed: &Contribution, before: Option<Entry>) -> Result<()> {
+    pub(super) fn disclaim(&self, claimed: &Contribution, before: Option<ContributionEntry>) -> Result<()> {
         self.with_index(|index| match before {
             Some(before) => self.update(index, before).map(drop),
             None => Ok(self.stored.remove(index.remove(&key(claimed)).map(|claim| claim.number).as_slice())?),
@@ -134,16 +144,16 @@ impl ContributionQueue {
 
     fn if_unchanged(
         &self,
-        copy: &Entry,
-        change: impl FnOnce(&mut Index) -> Result<Option<Entry>>,
-    ) -> Result<Option<Entry>> {
+        copy: &ContributionEntry,
+        change: impl FnOnce(&mut ContributionIndex) -> Result<Option<ContributionEntry>>,
+    ) -> Result<Option<ContributionEntry>> {
         self.with_index(|index| match index.get(&key(&copy.contribution)) {
             Some(current) if current == copy => change(index),
             current => Ok(current.cloned()),
         })
     }
 
-    fn with_index<T>(&self, work: impl FnOnce(&mut Index) -> Result<T>) -> Result<T> {
+    fn with_index<T>(&self, work: impl FnOnce(&mut ContributionIndex) -> Result<T>) -> Result<T> {
         match &mut *self.index.lock() {
             Some(index) => work(index),
             unloaded => work(unloaded.insert(self.load()?)),
@@ -151,13 +161,13 @@ impl ContributionQueue {
     }
 
     /// Loads the index, skipping damaged entries.
-    fn load(&self) -> Result<Index> {
-        let mut index = Index::new();
+    fn load(&self) -> Result<ContributionIndex> {
+        let mut index = ContributionIndex::new();
         let mut outdated = Vec::new();
         for (number, bytes) in self.stored.entries()? {
             match codec::decode::<Contribution>(&bytes, ENTRY_BYTES_MAX) {
                 Ok(contribution) => {
-                    let before = index.insert(key(&contribution), Entry { number, contribution });
+                    let before = index.insert(key(&contribution), ContributionEntry { number, contribution });
                     outdated.extend(before.map(|before| before.number));
                 }
                 Err(error) => tracing::error!(number = number.0, %error, "a contribution cannot be read"),
@@ -169,16 +179,16 @@ impl ContributionQueue {
         Ok(index)
     }
 
-    fn update(&self, index: &mut Index, entry: Entry) -> Result<Entry> {
+    fn update(&self, index: &mut ContributionIndex, entry: ContributionEntry) -> Result<ContributionEntry> {
         self.stored.update(entry.number, &codec::encode(&entry.contribution))?;
         index.insert(key(&entry.contribution), entry.clone());
         Ok(entry)
     }
 
-    fn close_in(&self, index: &mut Index, contribution: Contribution) -> Result<Entry> {
+    fn close_in(&self, index: &mut ContributionIndex, contribution: Contribution) -> Result<ContributionEntry> {
         let contribution = Contribution {
             bytes: 0,
-            state: Status::Published,
+            state: ContributionStatus::Published,
             published: Some(contribution.version),
             published_authors: contribution.authors.clone(),
             ..with_short_title(contribution)
@@ -188,7 +198,7 @@ impl ContributionQueue {
             Some(before) => self.stored.close(before.number, &bytes).map(|()| before.number)?,
             None => self.stored.push_entry(&bytes)?,
         };
-        let entry = Entry { number, contribution };
+        let entry = ContributionEntry { number, contribution };
         index.insert(key(&entry.contribution), entry.clone());
         while index.len() > ENTRIES_MAX {
             let Some(oldest) = least_recently_changed(index).cloned() else { break };
@@ -203,13 +213,13 @@ fn key(contribution: &Contribution) -> (ObjectUuid, ObjectUuid) {
     (contribution.event, contribution.organisation)
 }
 
-fn check_quota(index: &Index, new: &Contribution) -> Result<()> {
-    if new.state == Status::OnHold {
+fn check_quota(index: &ContributionIndex, new: &Contribution) -> Result<()> {
+    if new.state == ContributionStatus::OnHold {
         // Exempt from quotas: the event will be released, and could not be edited without its entry.
         return Ok(());
     }
     let others = index.values().map(|entry| &entry.contribution).filter(|one| key(one) != key(new));
-    let open: Vec<&Contribution> = others.filter(|one| one.state != Status::Published).collect();
+    let open: Vec<&Contribution> = others.filter(|one| one.state != ContributionStatus::Published).collect();
     if open.iter().filter(|one| one.account == new.account).count() >= OPEN_PER_ACCOUNT_MAX {
         return Err(ContributionError::Full("this account has 1000 drafts and contributions"));
     }
@@ -226,8 +236,8 @@ fn check_quota(index: &Index, new: &Contribution) -> Result<()> {
 }
 
 /// The oldest published entry. Compares times, because an entry may keep its number when it changes.
-fn least_recently_changed(index: &Index) -> Option<&Entry> {
-    let published = index.values().filter(|entry| entry.contribution.state == Status::Published);
+fn least_recently_changed(index: &ContributionIndex) -> Option<&ContributionEntry> {
+    let published = index.values().filter(|entry| entry.contribution.state == ContributionStatus::Published);
     published.min_by_key(|entry| (entry.contribution.since, entry.number))
 }
 
@@ -253,7 +263,7 @@ mod tests {
             account: AccountId::parse(account).unwrap(),
             bytes,
             since: UnixSeconds(1),
-            state: Status::Draft,
+            state: ContributionStatus::Draft,
             published: None,
             authors: None,
             source_version: None,
@@ -262,14 +272,18 @@ mod tests {
         }
     }
 
-    fn entry(number: u64, contribution: Contribution) -> ((ObjectUuid, ObjectUuid), Entry) {
-        (key(&contribution), Entry { number: QueueNumber(number), contribution })
+    fn entry(number: u64, contribution: Contribution) -> ((ObjectUuid, ObjectUuid), ContributionEntry) {
+        (key(&contribution), ContributionEntry { number: QueueNumber(number), contribution })
     }
 
     #[test]
     fn the_least_recently_changed_published_entry_is_evicted() {
-        let all = [(1, 9, Status::Published), (2, 5, Status::Published), (3, 1, Status::Draft)];
-        let index = Index::from(all.map(|(number, since, state)| {
+        let all = [
+            (1, 9, ContributionStatus::Published),
+            (2, 5, ContributionStatus::Published),
+            (3, 1, ContributionStatus::Draft),
+        ];
+        let index = ContributionIndex::from(all.map(|(number, since, state)| {
             entry(
                 number,
                 Contribution { since: UnixSeconds(since), state, ..draft(number as usize, "0000000000000001", 0) },
@@ -282,8 +296,9 @@ mod tests {
     fn no_account_or_organisation_fills_the_queue() {
         let one = "0000000000000001";
         let other = "0000000000000002";
-        let mut index: Index = (0..OPEN_PER_ACCOUNT_MAX).map(|event| entry(1, draft(event, one, 1))).collect();
-        let is_full = |index: &Index, new: Contribution| check_quota(index, &new).is_err();
+        let mut index: ContributionIndex =
+            (0..OPEN_PER_ACCOUNT_MAX).map(|event| entry(1, draft(event, one, 1))).collect();
+        let is_full = |index: &ContributionIndex, new: Contribution| check_quota(index, &new).is_err();
         assert!(is_full(&index, draft(OPEN_PER_ACCOUNT_MAX, one, 1)));
         // A replacement needs no room, and another account has its own quota.
         assert!(!is_full(&index, draft(0, one, 1)) && !is_full(&index, draft(OPEN_PER_ACCOUNT_MAX, other, 1)));
@@ -291,9 +306,9 @@ mod tests {
         let large = draft(OPEN_PER_ACCOUNT_MAX, other, OPEN_BYTES_PER_ORGANISATION_MAX);
         assert!(is_full(&index, large.clone()));
         assert!(!is_full(&index, Contribution { organisation: ObjectUuid([2; 16]), ..large.clone() }));
-        assert!(!is_full(&index, Contribution { state: Status::OnHold, ..large }));
+        assert!(!is_full(&index, Contribution { state: ContributionStatus::OnHold, ..large }));
         // Published entries have no document.
-        index.values_mut().for_each(|entry| entry.contribution.state = Status::Published);
+        index.values_mut().for_each(|entry| entry.contribution.state = ContributionStatus::Published);
         assert!(!is_full(&index, draft(OPEN_PER_ACCOUNT_MAX, one, 1)));
     }
 }

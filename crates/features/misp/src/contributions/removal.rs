@@ -1,20 +1,20 @@
 //! Applies withdrawals and erasures to contributions.
 
-use cresset_hub::access::Removal;
+use cresset_hub::access::RemovedVersion;
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
-use super::{Contribution, Contributions, Entry, Result, Status};
+use super::{Contribution, ContributionEntry, ContributionStatus, Contributions, Result};
 
 impl Contributions {
     /// Whether an entry's organisation has published its event, and that is not withdrawn.
-    pub(crate) fn is_live(&self, entry: &Entry) -> Result<bool> {
+    pub(crate) fn is_live(&self, entry: &ContributionEntry) -> Result<bool> {
         let newest = self.publisher.known_versions(&entry.contribution.event)?.pop();
         Ok(entry.contribution.published.is_some() && newest.is_some_and(|newest| newest.is_live_local()))
     }
 
     /// The newest version of an entry's event, if its organisation has published it and it is withdrawn.
-    pub(crate) fn withdrawn_version(&self, entry: &Entry) -> Result<Option<ObjectVersion>> {
+    pub(crate) fn withdrawn_version(&self, entry: &ContributionEntry) -> Result<Option<ObjectVersion>> {
         let Contribution { event, organisation, published, .. } = &entry.contribution;
         let newest = self.publisher.known_versions(event)?.pop().filter(|newest| !newest.is_live_local());
         let is_theirs = newest.is_some() && published.is_some() && !self.is_of_others(event, organisation)?;
@@ -22,9 +22,9 @@ impl Contributions {
     }
 
     /// Destroys an entry's document and title, and cancels its hold. A published event keeps its owner. Requires the event's lock.
-    pub(crate) fn discard(&self, entry: &Entry) -> Result<()> {
+    pub(crate) fn discard(&self, entry: &ContributionEntry) -> Result<()> {
         let open = &entry.contribution;
-        if open.state == Status::OnHold {
+        if open.state == ContributionStatus::OnHold {
             self.cancel_hold(open)?;
         }
         let Some(version) = open.published else { return self.queue.remove(entry).map(drop) };
@@ -34,12 +34,12 @@ impl Contributions {
     }
 
     /// Discards the drafts and titles that are copies of a removed version. Returns the entries as they were.
-    pub(crate) fn discard_copies(&self, removal: &Removal) -> Result<Vec<Entry>, ServiceError> {
-        let is_copy = |Entry { contribution: one, .. }: &Entry| {
+    pub(crate) fn discard_copies(&self, removal: &RemovedVersion) -> Result<Vec<ContributionEntry>, ServiceError> {
+        let is_copy = |ContributionEntry { contribution: one, .. }: &ContributionEntry| {
             // A draft saved after the live version arrived is based on the live version.
             let is_older = removal.live_since.is_none_or(|live| one.since <= live);
             match one.published {
-                Some(published) if one.state == Status::Published => {
+                Some(published) if one.state == ContributionStatus::Published => {
                     published <= removal.version && !one.title.is_empty()
                 }
                 Some(published) => is_older && published <= removal.version && one.replaces < Some(published),
@@ -51,7 +51,7 @@ impl Contributions {
     }
 
     /// Gives an entry another document and a new number, unless it has changed meanwhile.
-    pub(crate) fn replace_document(&self, entry: &Entry, document: Vec<u8>) -> Result<(), ServiceError> {
+    pub(crate) fn replace_document(&self, entry: &ContributionEntry, document: Vec<u8>) -> Result<(), ServiceError> {
         let (event, busy) = (entry.contribution.event, || ServiceError::not_yet("somebody is changing this event"));
         let _lock = self.try_lock(event).ok_or_else(busy)?;
         let current = self.queue.about(&event)?.into_iter().find(|current| current.number == entry.number);
@@ -62,8 +62,8 @@ impl Contributions {
     pub(crate) fn discard_where(
         &self,
         event: &ObjectUuid,
-        is_chosen: impl Fn(&Entry) -> bool,
-    ) -> Result<Vec<Entry>, ServiceError> {
+        is_chosen: impl Fn(&ContributionEntry) -> bool,
+    ) -> Result<Vec<ContributionEntry>, ServiceError> {
         if !self.queue.about(event)?.iter().any(&is_chosen) {
             return Ok(Vec::new());
         }

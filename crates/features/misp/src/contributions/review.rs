@@ -5,11 +5,11 @@ use std::sync::Arc;
 use cresset_gateway::accounts::Accounts;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::publish::response::PublishAnswer;
+use cresset_hub::publish::response::PublishResponse;
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
 
-use super::{Contribution, Contributions, Entry, EventLock, Result, Status};
+use super::{Contribution, ContributionEntry, ContributionStatus, Contributions, EventLock, Result};
 
 /// `GET /v1/contributions`: the submissions that await an operator.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -70,10 +70,11 @@ pub struct RefuseContribution {
 
 impl Contributions {
     /// The entries that wait for an operator.
-    pub fn submitted(&self) -> Result<Vec<Entry>> {
+    pub fn submitted(&self) -> Result<Vec<ContributionEntry>> {
         let mut submitted = Vec::new();
-        for entry in self.queue.list(|one| one.state == Status::Submitted)? {
-            submitted.extend(self.refresh(entry)?.filter(|entry| entry.contribution.state == Status::Submitted));
+        for entry in self.queue.list(|one| one.state == ContributionStatus::Submitted)? {
+            submitted
+                .extend(self.refresh(entry)?.filter(|entry| entry.contribution.state == ContributionStatus::Submitted));
         }
         Ok(submitted)
     }
@@ -98,7 +99,7 @@ impl Contributions {
         operator: Option<u32>,
         id: u64,
         plan: Vec<u8>,
-    ) -> Result<(PublishAnswer, Option<ObjectUuid>), ServiceError> {
+    ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
         let query = PublishQuery { plan_bytes: Some(plan.len() as u64), ..PublishQuery::default() };
         self.publish(operator, id, query, plan).await
     }
@@ -111,7 +112,7 @@ impl Contributions {
         id: u64,
         query: PublishQuery,
         plan: Vec<u8>,
-    ) -> Result<(PublishAnswer, Option<ObjectUuid>), ServiceError> {
+    ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
         let (entry, _lock) = self.locked_submission(id)?;
         let native = self.submitted_document(&entry)?;
         let contribution = entry.contribution;
@@ -146,18 +147,18 @@ impl Contributions {
     pub fn refuse(&self, accounts: &Accounts, id: u64, reason: String) -> Result<ContributionSummary, ServiceError> {
         let (entry, _lock) = self.locked_submission(id)?;
         let summary = self.summary(accounts, &entry)?;
-        self.queue.set_status(&entry, Status::Refused(reason), self.hub.now())?;
+        self.queue.set_status(&entry, ContributionStatus::Refused(reason), self.hub.now())?;
         Ok(summary)
     }
 
-    fn submission(&self, id: u64) -> Result<Entry, ServiceError> {
+    fn submission(&self, id: u64) -> Result<ContributionEntry, ServiceError> {
         self.submitted()?.into_iter().find(|entry| entry.number.0 == id).ok_or_else(|| {
             ServiceError::not_found_text(format!("no pending contribution {id}"))
                 .hint("`cresset contribution list` shows the pending ones; a contribution gets a new number when it is edited")
         })
     }
 
-    fn locked_submission(&self, id: u64) -> Result<(Entry, EventLock), ServiceError> {
+    fn locked_submission(&self, id: u64) -> Result<(ContributionEntry, EventLock), ServiceError> {
         let lock = self.try_lock(self.submission(id)?.contribution.event).ok_or_else(|| {
             ServiceError::not_yet("its author is changing it").hint("look at `cresset contribution list` in a moment")
         })?;
@@ -165,11 +166,11 @@ impl Contributions {
         Ok((self.submission(id)?, lock))
     }
 
-    fn submitted_document(&self, entry: &Entry) -> Result<Vec<u8>, ServiceError> {
+    fn submitted_document(&self, entry: &ContributionEntry) -> Result<Vec<u8>, ServiceError> {
         self.queue.document(entry)?.ok_or_else(|| ServiceError::not_found("its document"))
     }
 
-    fn summary(&self, accounts: &Accounts, entry: &Entry) -> Result<ContributionSummary> {
+    fn summary(&self, accounts: &Accounts, entry: &ContributionEntry) -> Result<ContributionSummary> {
         let Contribution { event, version, title, organisation, account, since, .. } = &entry.contribution;
         let accounts = accounts.snapshot();
         let known = accounts.get(account);

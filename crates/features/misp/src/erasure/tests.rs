@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::fixture::{Reply, Right, TestGateway};
+use cresset_gateway::fixture::{TestGateway, TestPermission, TestResponse};
 use cresset_gateway::{GatewayContext, HubFeature};
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::review;
-use cresset_hub::subject::{EraseRequest, Erasure, FindRequest, Findings, Rest, Subjects};
-use cresset_hub::withdrawal::Selection;
+use cresset_hub::subject::{
+    DataSubjectService, ErasureReport, RemainderAction, SubjectEraseRequest, SubjectFindRequest, SubjectSearchResults,
+};
+use cresset_hub::withdrawal::DestructionScope;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_test_support::misp::{self, Role};
@@ -64,12 +66,16 @@ impl Hub {
         hub.mount(misp.clone());
         let stop = CancellationToken::new();
         tokio::spawn(misp.clone().run(stop.clone()));
-        let writer = hub.account(AccountKind::Person, &[Right::Publishes, Right::NeedToKnow]);
-        let reader = hub.account_of("CERT Beta", AccountKind::Organisation, &[Right::Publishes, Right::NeedToKnow]);
+        let writer = hub.account(AccountKind::Person, &[TestPermission::Publishes, TestPermission::NeedToKnow]);
+        let reader = hub.account_of(
+            "CERT Beta",
+            AccountKind::Organisation,
+            &[TestPermission::Publishes, TestPermission::NeedToKnow],
+        );
         Self { hub, misp, writer, reader, _running: stop.drop_guard() }
     }
 
-    async fn post(&self, key: &str, target: &str, body: Value) -> Reply {
+    async fn post(&self, key: &str, target: &str, body: Value) -> TestResponse {
         self.hub.post(key, target, "application/json", body.to_string()).await
     }
 
@@ -119,30 +125,30 @@ impl Hub {
         all
     }
 
-    fn subjects(&self) -> Subjects {
+    fn subjects(&self) -> DataSubjectService {
         self.hub.context.subjects.with_gateways(vec![self.misp.clone()])
     }
 }
 
-fn find(subjects: &Subjects, rest: &Rest) -> Findings {
+fn find(subjects: &DataSubjectService, rest: &RemainderAction) -> SubjectSearchResults {
     let mut objects = Vec::new();
     let mut from = None;
     loop {
-        let request = FindRequest { value: CANARY.to_uppercase(), rest: rest.clone(), from };
+        let request = SubjectFindRequest { value: CANARY.to_uppercase(), rest: rest.clone(), from };
         let step = block_in_place(|| subjects.find(&request)).unwrap();
         objects.extend(step.objects);
         if step.next.is_none() {
-            return Findings { objects, ..step };
+            return SubjectSearchResults { objects, ..step };
         }
         from = step.next;
     }
 }
 
-fn erase(subjects: &Subjects, rest: Rest) -> Erasure {
+fn erase(subjects: &DataSubjectService, rest: RemainderAction) -> ErasureReport {
     let found = find(subjects, &rest);
     let objects = found.objects.into_iter().map(|one| one.uuid).collect();
     let items = found.items.into_iter().collect();
-    let request = EraseRequest { value: CANARY.into(), rest, reason: "request 7".into(), objects, items };
+    let request = SubjectEraseRequest { value: CANARY.into(), rest, reason: "request 7".into(), objects, items };
     block_in_place(|| subjects.erase(&request, 1_001)).unwrap()
 }
 
@@ -211,7 +217,7 @@ async fn nothing_of_a_destroyed_event_is_left() {
     hub.done(reader, &format!("/shadowAttributes/edit/{}", uuid(11)), json!({ "comment": CANARY })).await;
     hub.done(writer, &format!("/events/edit/{}", uuid(10)), json!({ "analysis": "1" })).await;
     let subjects = hub.subjects();
-    let found = find(&subjects, &Rest::Withdraw);
+    let found = find(&subjects, &RemainderAction::Withdraw);
     let kinds: Vec<_> = found.items.iter().map(|item| item.kind.as_str()).collect();
     assert_eq!(kinds, ["review case", "sighting", "contribution", "local tag of organisation"]);
     assert_eq!(found.objects.len(), 2);
@@ -223,10 +229,11 @@ async fn nothing_of_a_destroyed_event_is_left() {
     }
     assert!(hub.view(reader, 10).await.is_some());
     assert_eq!(hub.done(writer, "/withdrawals", order("personal-data")).await["hubs"].as_array().unwrap().len(), 2);
-    block_in_place(|| hub.hub.context.withdrawals.confirm(Selection::Object(id(10)))).unwrap();
+    block_in_place(|| hub.hub.context.withdrawals.confirm(DestructionScope::Object(id(10)))).unwrap();
 
-    let is_gone = |found: Findings| found.objects.is_empty() && found.items.is_empty();
-    until(|| is_gone(find(&subjects, &Rest::Withdraw)) && hub.hub.files_containing("Canary").is_empty()).await;
+    let is_gone = |found: SubjectSearchResults| found.objects.is_empty() && found.items.is_empty();
+    until(|| is_gone(find(&subjects, &RemainderAction::Withdraw)) && hub.hub.files_containing("Canary").is_empty())
+        .await;
     assert!(!hub.responses().await.contains("Canary"));
     assert!(review::cases(&hub.hub.hub.services.review).unwrap().is_empty());
     // The server's tombstones are built from the stored outline.
@@ -248,7 +255,7 @@ async fn a_subject_is_erased_and_the_rest_is_published_again() {
     let on_hold = PublishQuery { hold_s: Some(600), ..PublishQuery::default() };
     hub.hub.publish_with(event(30).to_string(), on_hold).await.unwrap();
 
-    let found = find(&subjects, &Rest::Republish);
+    let found = find(&subjects, &RemainderAction::Republish);
     let summary = |number: usize| {
         let object = &found.objects[number];
         (object.served, object.versions.len(), object.hubs.len(), object.accounts.len(), object.obstacle.clone())
@@ -257,14 +264,19 @@ async fn a_subject_is_erased_and_the_rest_is_published_again() {
     assert!(!serde_json::to_string(&found).unwrap().contains("Canary"));
     let objects = vec![uuid(10)];
     let items = Default::default();
-    let careless =
-        EraseRequest { value: CANARY.into(), rest: Rest::Withdraw, reason: format!("for {CANARY}"), objects, items };
+    let careless = SubjectEraseRequest {
+        value: CANARY.into(),
+        rest: RemainderAction::Withdraw,
+        reason: format!("for {CANARY}"),
+        objects,
+        items,
+    };
     assert!(block_in_place(|| subjects.erase(&careless, 1_001)).is_err());
 
-    let done = erase(&subjects, Rest::Republish);
+    let done = erase(&subjects, RemainderAction::Republish);
     assert_eq!(done.objects[0].republished, Some((uuid(10), FIRST + 2)));
     assert!(hub.hub.context.publisher.held().unwrap().is_empty());
-    let found = find(&subjects, &Rest::Withdraw);
+    let found = find(&subjects, &RemainderAction::Withdraw);
     assert!(found.objects.is_empty() && found.items.is_empty(), "{found:?}");
     assert!(hub.view(&hub.writer, 20).await.unwrap().contains("Canaryson"));
     for shown in [hub.view(&hub.reader, 10).await.unwrap(), hub.pull(&hub.reader, &mut held).await] {
@@ -279,7 +291,7 @@ async fn a_value_is_corrected_unless_that_would_release_more() {
     let hub = Hub::start().await;
     let subjects = hub.subjects();
     hub.hub.publish(MISP_MEDIA_TYPE, event(10).to_string()).await;
-    let done = erase(&subjects, Rest::Replace("Zoë \"Z\" Finch".into()));
+    let done = erase(&subjects, RemainderAction::Replace("Zoë \"Z\" Finch".into()));
     assert_eq!(done.objects[0].destroyed, [FIRST].into());
     let shown = hub.view(&hub.reader, 10).await.unwrap();
     assert!(shown.contains(r#""value":"Zoë \"Z\" Finch""#) && !shown.contains(CANARY), "{shown}");
@@ -290,8 +302,13 @@ async fn a_value_is_corrected_unless_that_would_release_more() {
     hub.hub.publish(MISP_MEDIA_TYPE, red.to_string().replace(CANARY, "nobody")).await;
     let objects = vec![uuid(20)];
     let items = Default::default();
-    let request =
-        EraseRequest { value: "tlp:red".into(), rest: Rest::Replace("x".into()), reason: "y".into(), objects, items };
+    let request = SubjectEraseRequest {
+        value: "tlp:red".into(),
+        rest: RemainderAction::Replace("x".into()),
+        reason: "y".into(),
+        objects,
+        items,
+    };
     let done = block_in_place(|| subjects.erase(&request, 1_001)).unwrap().objects.remove(0);
     assert!(
         done.obstacle.is_some_and(|why| why.contains("more widely")) && !done.withdrawn && done.destroyed.is_empty()
@@ -313,8 +330,10 @@ async fn a_holder_erases_and_expires_what_it_received() {
         |number| peer.publisher.log.store().catalog.object_records(&id(number)).unwrap()[0].data_key.is_some();
     let subjects = peer.subjects.clone();
 
-    assert!(erase(&subjects, Rest::Replace("Zoë Finch".into())).objects[0].destroyed.is_empty() && is_kept(10));
-    let done = erase(&subjects, Rest::Republish).objects.remove(0);
+    assert!(
+        erase(&subjects, RemainderAction::Replace("Zoë Finch".into())).objects[0].destroyed.is_empty() && is_kept(10)
+    );
+    let done = erase(&subjects, RemainderAction::Republish).objects.remove(0);
     assert!(!done.withdrawn && done.republished.is_none() && !is_kept(10) && is_kept(20));
     hub.hub.hub.pass(3_600);
     assert!(hub.view(&hub.reader, 20).await.is_none());

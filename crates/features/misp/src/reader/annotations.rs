@@ -5,10 +5,12 @@ use std::collections::{BTreeSet, HashSet};
 use std::ops::ControlFlow;
 
 use cresset_hub::access::Query;
-use cresset_interop::misp::server::{Annotation, ElementKind, EventName, Feature, Selection, annotation_events};
+use cresset_interop::misp::server::{
+    Annotation, ElementKind, EventName, IndexFeature, IndexSelection, annotation_events,
+};
 use cresset_protocol::ids::ObjectUuid;
 
-use super::{EventReader, EventView, Listing};
+use super::{EventReader, EventView, ListingScope};
 use crate::contributions::ContributionError;
 
 /// Maximum depth of reply chains across annotation events.
@@ -18,18 +20,18 @@ impl EventReader<'_> {
     /// Visits the annotations, across all events, whose kind and UUID satisfy `is_wanted`.
     pub(crate) fn each_annotation(
         &self,
-        listing: Listing,
+        listing: ListingScope,
         is_wanted: &dyn Fn(ElementKind, &ObjectUuid) -> bool,
         visit: &mut dyn FnMut(Annotation) -> ControlFlow<()>,
     ) -> Result<(), ContributionError> {
         let kinds = ElementKind::ANALYST_DATA.into_iter().chain([ElementKind::Proposal]);
-        self.each_selected_annotation(listing, &Selection::with_kinds(kinds), is_wanted, visit)
+        self.each_selected_annotation(listing, &IndexSelection::with_kinds(kinds), is_wanted, visit)
     }
 
     fn each_selected_annotation(
         &self,
-        listing: Listing,
-        selection: &Selection,
+        listing: ListingScope,
+        selection: &IndexSelection,
         is_wanted: &dyn Fn(ElementKind, &ObjectUuid) -> bool,
         visit: &mut dyn FnMut(Annotation) -> ControlFlow<()>,
     ) -> Result<(), ContributionError> {
@@ -45,7 +47,7 @@ impl EventReader<'_> {
             })?;
         }
         for name in events.into_iter().map(EventName::Uuid) {
-            let event = if listing == Listing::Published { self.event(name)? } else { self.current(name)? };
+            let event = if listing == ListingScope::Published { self.event(name)? } else { self.current(name)? };
             let all = event.map_or(Ok(Vec::new()), |event| self.annotations(listing, &event))?;
             if all.into_iter().filter(|one| is_wanted(one.own.kind, &one.own.uuid)).try_for_each(&mut *visit).is_break()
             {
@@ -70,10 +72,10 @@ impl EventReader<'_> {
         match name {
             // A proposal's identity is derived from its content, and annotations have no registered ids.
             EventName::Uuid(_) if !is_kind(ElementKind::Proposal) => {
-                let selection = Selection::any_of([Feature::Element(name)]);
-                self.each_selected_annotation(Listing::AsAuthor, &selection, &is_wanted, &mut keep)?;
+                let selection = IndexSelection::any_of([IndexFeature::Element(name)]);
+                self.each_selected_annotation(ListingScope::AsAuthor, &selection, &is_wanted, &mut keep)?;
             }
-            _ => self.each_annotation(Listing::AsAuthor, &is_wanted, &mut keep)?,
+            _ => self.each_annotation(ListingScope::AsAuthor, &is_wanted, &mut keep)?,
         }
         Ok(found)
     }
@@ -81,7 +83,7 @@ impl EventReader<'_> {
     /// All annotations of an event, each once.
     pub(crate) fn annotations(
         &self,
-        listing: Listing,
+        listing: ListingScope,
         event: &EventView,
     ) -> Result<Vec<Annotation>, ContributionError> {
         let mut seen = HashSet::new();
@@ -94,7 +96,7 @@ impl EventReader<'_> {
     /// Annotations stored outside the event. If the event has one with the same UUID, the owner's annotation wins.
     pub(crate) fn annotations_of_others(
         &self,
-        listing: Listing,
+        listing: ListingScope,
         event: &EventView,
     ) -> Result<Vec<Annotation>, ContributionError> {
         let query = Query { uuids: annotation_events(Some(event.uuid())), ..Query::default() };

@@ -3,24 +3,24 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cresset_gateway::storage::KeyValues;
-use cresset_hub::access::{AccountId, Checkpoint};
+use cresset_gateway::storage::KeyValueStore;
+use cresset_hub::access::{AccountId, ReadCheckpoint};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use crate::local_tags::OwnTags;
+use crate::local_tags::OrganisationTags;
 
 /// Maximum cached entity tags across all accounts.
 const LISTS_MAX: u64 = 4_096;
 
 /// Entity tags of lists, keyed by account and request digest.
-pub(super) struct EtagCache(pub(super) moka::sync::Cache<(AccountId, [u8; 32]), KnownList>);
+pub(super) struct EtagCache(pub(super) moka::sync::Cache<(AccountId, [u8; 32]), CachedEtag>);
 
 #[derive(Clone)]
-pub(super) struct KnownList {
+pub(super) struct CachedEtag {
     pub(super) etag: String,
-    pub(super) checkpoint: Checkpoint,
-    pub(super) local_tags: Arc<OwnTags>,
+    pub(super) checkpoint: ReadCheckpoint,
+    pub(super) local_tags: Arc<OrganisationTags>,
 }
 
 impl Default for EtagCache {
@@ -33,7 +33,7 @@ impl Default for EtagCache {
 const CACHED_MAX: u64 = 200_000;
 
 /// For each account that pulls, the events that it has fetched and may no longer see.
-pub(super) struct RetiredCache(pub(super) moka::sync::Cache<AccountId, (Checkpoint, BTreeSet<ObjectUuid>)>);
+pub(super) struct RetiredCache(pub(super) moka::sync::Cache<AccountId, (ReadCheckpoint, BTreeSet<ObjectUuid>)>);
 
 impl Default for RetiredCache {
     fn default() -> Self {
@@ -43,29 +43,29 @@ impl Default for RetiredCache {
 }
 
 /// Identifies a served copy: the version, and a digest of its visible parts.
-pub(super) type Held = (u64, u64);
+pub(super) type ServedCopyId = (u64, u64);
 
 /// Stores outlines (the element UUIDs of served copies). `EVENT/account/ACCOUNT` lists the copies that an account may hold, and
 /// `EVENT/copy/VERSION-DIGEST` is one copy's outline.
-pub(super) struct Outlines {
-    pub(super) stored: KeyValues,
+pub(super) struct OutlineStore {
+    pub(super) stored: KeyValueStore,
     /// Held while outlines are added or removed.
     pub(super) writing: parking_lot::Mutex<()>,
 }
 
-impl Outlines {
-    pub(super) fn new(stored: KeyValues) -> Self {
+impl OutlineStore {
+    pub(super) fn new(stored: KeyValueStore) -> Self {
         Self { stored, writing: parking_lot::Mutex::default() }
     }
 
-    pub(super) fn copies(&self, row: &str) -> Result<Vec<Held>, StoreError> {
+    pub(super) fn copies(&self, row: &str) -> Result<Vec<ServedCopyId>, StoreError> {
         let bytes = self.stored.get(row)?.unwrap_or_default();
         let pairs = bytes.as_chunks::<8>().0.as_chunks::<2>().0.iter();
         Ok(pairs.map(|[version, digest]| (u64::from_be_bytes(*version), u64::from_be_bytes(*digest))).collect())
     }
 
     /// Removes the outlines in `unused` that no account still holds.
-    pub(super) fn release(&self, event: &ObjectUuid, mut unused: BTreeSet<Held>) -> Result<(), StoreError> {
+    pub(super) fn release(&self, event: &ObjectUuid, mut unused: BTreeSet<ServedCopyId>) -> Result<(), StoreError> {
         let accounts = format!("{}/account/", event.hyphenated());
         for account in self.stored.names(&accounts)? {
             for copy in self.copies(&format!("{accounts}{account}"))? {
@@ -76,6 +76,6 @@ impl Outlines {
     }
 }
 
-pub(super) fn copy_row(event: &ObjectUuid, (version, digest): &Held) -> String {
+pub(super) fn copy_row(event: &ObjectUuid, (version, digest): &ServedCopyId) -> String {
     format!("{}/copy/{version}-{digest:x}", event.hyphenated())
 }

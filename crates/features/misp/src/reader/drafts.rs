@@ -8,20 +8,20 @@ use std::ops::RangeInclusive;
 
 use cresset_hub::access::{ALL_OBJECTS, ObjectHandle};
 use cresset_interop::misp::server::{EventName, IndexEntry, ServedEvent, first_uuid};
-use cresset_policy::Surface;
+use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use serde_json::{Value, json};
 
 use super::{EventReader, EventView};
-use crate::contributions::{Contribution, ContributionError, Entry, Status};
+use crate::contributions::{Contribution, ContributionEntry, ContributionError, ContributionStatus};
 
 pub(crate) const OVERTAKEN: &str = "Somebody else published an event with this UUID, so yours cannot be shared. Delete \
                                     yours, and submit its new content under another UUID.";
 
 /// The visible drafts of the account's organisation, by event.
 #[derive(Default)]
-pub(crate) struct Drafts {
+pub(crate) struct VisibleDrafts {
     /// Index entries of the listed drafts.
     pub(crate) lines: BTreeMap<ObjectUuid, IndexEntry>,
     /// The status of drafts whose UUID somebody else has published. The published event is listed instead.
@@ -30,7 +30,7 @@ pub(crate) struct Drafts {
 
 impl EventReader<'_> {
     /// The contribution of the account's organisation to an event, visible or not.
-    pub(crate) fn own_contribution(&self, name: EventName) -> Result<Option<Entry>, ContributionError> {
+    pub(crate) fn own_contribution(&self, name: EventName) -> Result<Option<ContributionEntry>, ContributionError> {
         let contributions = self.contributions();
         let name = self.events.ids.resolve(name)?;
         let entry = match name {
@@ -45,8 +45,8 @@ impl EventReader<'_> {
     }
 
     /// All drafts of the account's organisation.
-    pub(crate) fn drafts(&self) -> Result<Drafts, ContributionError> {
-        let mut drafts = Drafts::default();
+    pub(crate) fn drafts(&self) -> Result<VisibleDrafts, ContributionError> {
+        let mut drafts = VisibleDrafts::default();
         for entry in self.open_contributions(&ALL_OBJECTS)? {
             let Some(line) = self.draft_line(&entry)? else { continue };
             match self.is_overtaken(&entry)? {
@@ -77,7 +77,7 @@ impl EventReader<'_> {
     }
 
     /// The visible part of a draft. The account that changed it last gets its status even if policy hides all of it.
-    pub(crate) fn draft(&self, entry: &Entry) -> Result<Option<EventView>, StoreError> {
+    pub(crate) fn draft(&self, entry: &ContributionEntry) -> Result<Option<EventView>, StoreError> {
         let authorised = match self.contributions().view(entry)? {
             Some(whole) => self.for_document(entry).objects.open_draft(&self.draft_handle(entry), whole)?,
             None => None,
@@ -90,7 +90,9 @@ impl EventReader<'_> {
     /// An event as the account works with it: its organisation's draft if there is one, else the published version.
     pub(crate) fn current(&self, name: EventName) -> Result<Option<EventView>, ContributionError> {
         let entry = match self.own_contribution(name)? {
-            Some(entry) if entry.contribution.state == Status::Published => return Ok(self.own_published(&entry)?),
+            Some(entry) if entry.contribution.state == ContributionStatus::Published => {
+                return Ok(self.own_published(&entry)?);
+            }
             Some(entry) => entry,
             None => return Ok(self.event(name)?),
         };
@@ -106,15 +108,15 @@ impl EventReader<'_> {
     }
 
     /// The published version of an event of the account's organisation.
-    pub(crate) fn own_published(&self, entry: &Entry) -> Result<Option<EventView>, StoreError> {
+    pub(crate) fn own_published(&self, entry: &ContributionEntry) -> Result<Option<EventView>, StoreError> {
         let handle = self.handle(&entry.contribution.event)?;
         handle.map_or(Ok(None), |handle| self.for_version(entry, &handle).content(&handle))
     }
 
     /// Whether the account saw the whole contribution. Access through a TLP:RED clearance does not count, as it can be revoked.
-    pub(crate) fn saw_all(&self, entry: &Entry) -> Result<bool, StoreError> {
+    pub(crate) fn saw_all(&self, entry: &ContributionEntry) -> Result<bool, StoreError> {
         let grant = match entry.contribution.state {
-            Status::Published => match self.handle(&entry.contribution.event)? {
+            ContributionStatus::Published => match self.handle(&entry.contribution.event)? {
                 Some(handle) if self.is_author_of_version(entry, &handle) => return Ok(true),
                 Some(handle) => self.objects.visibility(&handle)?.grant(),
                 None => None,
@@ -129,10 +131,11 @@ impl EventReader<'_> {
     }
 
     /// Whether the account sees somebody else's event in place of its organisation's draft.
-    pub(crate) fn is_overtaken(&self, entry: &Entry) -> Result<bool, StoreError> {
+    pub(crate) fn is_overtaken(&self, entry: &ContributionEntry) -> Result<bool, StoreError> {
         let Contribution { event, state, published, .. } = &entry.contribution;
         // If the organisation has published it, or is about to, the published event is its own.
-        let is_unpublished = published.is_none() && !matches!(state, Status::OnHold | Status::Published);
+        let is_unpublished =
+            published.is_none() && !matches!(state, ContributionStatus::OnHold | ContributionStatus::Published);
         Ok(is_unpublished && self.sees(event)?)
     }
 
@@ -140,10 +143,10 @@ impl EventReader<'_> {
     pub(super) fn open_contributions(
         &self,
         range: &RangeInclusive<ObjectUuid>,
-    ) -> Result<Vec<Entry>, ContributionError> {
+    ) -> Result<Vec<ContributionEntry>, ContributionError> {
         let contributions = self.contributions();
         let mut open = Vec::new();
-        let is_open = |one: &Contribution| one.state != Status::Published;
+        let is_open = |one: &Contribution| one.state != ContributionStatus::Published;
         for entry in contributions.queue.list(|one| is_open(one) && range.contains(&one.event) && self.is_own(one))? {
             open.extend(contributions.refresh(entry)?.filter(|entry| is_open(&entry.contribution)));
         }
@@ -151,7 +154,7 @@ impl EventReader<'_> {
         Ok(open)
     }
 
-    pub(super) fn draft_line(&self, entry: &Entry) -> Result<Option<IndexEntry>, StoreError> {
+    pub(super) fn draft_line(&self, entry: &ContributionEntry) -> Result<Option<IndexEntry>, StoreError> {
         let load = || self.contributions().view(entry);
         let make = |authorised| self.line(authorised);
         let line = self.for_document(entry).objects.derive_from_draft(&self.draft_handle(entry), load, make)?;
@@ -161,28 +164,28 @@ impl EventReader<'_> {
         })
     }
 
-    pub(super) fn draft_handle(&self, entry: &Entry) -> ObjectHandle {
+    pub(super) fn draft_handle(&self, entry: &ContributionEntry) -> ObjectHandle {
         let Contribution { event, version, since, .. } = entry.contribution;
         self.events.access.draft(event, version, entry.number.0, since)
     }
 
     /// A reader that gives authors full access. Use it only for this stored version of the contribution.
-    pub(super) fn for_version(&self, entry: &Entry, handle: &ObjectHandle) -> Self {
+    pub(super) fn for_version(&self, entry: &ContributionEntry, handle: &ObjectHandle) -> Self {
         Self { objects: self.objects.as_author(self.is_author_of_version(entry, handle)), ..self.clone() }
     }
 
     /// Like `for_version`, for the contribution's unpublished document.
-    fn for_document(&self, entry: &Entry) -> Self {
+    fn for_document(&self, entry: &ContributionEntry) -> Self {
         Self { objects: self.objects.as_author(self.is_author(entry)), ..self.clone() }
     }
 
     /// Whether the account is an author and reads in order to edit. Exports get no more than policy serves.
-    fn is_author(&self, entry: &Entry) -> bool {
-        self.objects.surface() == Surface::Misp && entry.contribution.authors().contains(&self.account.id)
+    fn is_author(&self, entry: &ContributionEntry) -> bool {
+        self.objects.surface() == ExportSurface::Misp && entry.contribution.authors().contains(&self.account.id)
     }
 
     /// Authorship does not extend to a later version that an operator published.
-    fn is_author_of_version(&self, entry: &Entry, handle: &ObjectHandle) -> bool {
+    fn is_author_of_version(&self, entry: &ContributionEntry, handle: &ObjectHandle) -> bool {
         handle.origin == self.events.hub.id()
             && entry.contribution.published == Some(handle.object.version)
             && self.is_author(entry)
@@ -192,13 +195,13 @@ impl EventReader<'_> {
         contribution.organisation == self.account.organisation.uuid && self.covers(&contribution.event)
     }
 
-    fn undisclosed(&self, entry: &Entry) -> Option<ServedEvent> {
+    fn undisclosed(&self, entry: &ContributionEntry) -> Option<ServedEvent> {
         let Contribution { event, version, account, .. } = entry.contribution;
         let stub = || ServedEvent::undisclosed(event, version).with_id(self.events.ids.number_of(&event));
         (account == self.account.id).then(|| stub().into_draft(entry.contribution.status_json()))
     }
 }
 
-fn overtaken_status(entry: &Entry) -> Value {
+fn overtaken_status(entry: &ContributionEntry) -> Value {
     json!({ "state": "overtaken", "since": entry.contribution.since.0.to_string(), "reason": OVERTAKEN })
 }

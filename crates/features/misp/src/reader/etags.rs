@@ -9,13 +9,13 @@ use cresset_provenance::StoreError;
 use data_encoding::HEXLOWER;
 
 use super::EventReader;
-use super::caches::KnownList;
+use super::caches::CachedEtag;
 
 /// The same length as MISP's entity tags, which are SHA-1 hashes.
 const ETAG_BYTES: usize = 20;
 
 /// A list with its entity tag, which is computed from the body so that hidden events cannot change it.
-pub(crate) struct Tagged<T> {
+pub(crate) struct ListWithEtag<T> {
     pub(crate) etag: String,
     /// `None` if the client has it already.
     pub(crate) list: Option<T>,
@@ -30,7 +30,7 @@ impl EventReader<'_> {
         request: Option<&str>,
         is_known: impl Fn(&str) -> bool,
         build: impl FnOnce() -> Result<T, E>,
-    ) -> Result<Tagged<T>, E> {
+    ) -> Result<ListWithEtag<T>, E> {
         let cache = &self.events.etags.0;
         let fetches = if self.server_formats.is_some() { self.fetch_mark()? } else { Vec::new() };
         let key = request.map(|request| (self.account.id, domain::NATIVE.digest(&[request.as_bytes(), &fetches])));
@@ -38,17 +38,18 @@ impl EventReader<'_> {
         let known = known.filter(|known| is_known(&known.etag) && known.local_tags == self.local_tags);
         let (checkpoint, changed) = self.objects.changed_since(known.as_ref().map(|known| &known.checkpoint))?;
         let tagged = match known.zip(changed) {
-            Some((known, changed)) if !self.may_notice(&changed)? => Tagged { etag: known.etag, list: None },
+            Some((known, changed)) if !self.may_notice(&changed)? => ListWithEtag { etag: known.etag, list: None },
             _ => {
                 let list = build()?;
                 let digest = domain::NATIVE.digest(&[b"index", list.as_ref().as_bytes()]);
                 let etag = format!("\"{}\"", HEXLOWER.encode(digest.get(..ETAG_BYTES).unwrap_or_default()));
-                Tagged { list: (!is_known(&etag)).then_some(list), etag }
+                ListWithEtag { list: (!is_known(&etag)).then_some(list), etag }
             }
         };
         // A cancelled scan ends early, and its list is incomplete.
         if let Some(key) = key.filter(|_| !self.is_cancelled()) {
-            cache.insert(key, KnownList { etag: tagged.etag.clone(), checkpoint, local_tags: self.local_tags.clone() });
+            cache
+                .insert(key, CachedEtag { etag: tagged.etag.clone(), checkpoint, local_tags: self.local_tags.clone() });
         }
         Ok(tagged)
     }

@@ -4,12 +4,12 @@ use std::sync::{Arc, Weak};
 
 use cresset_gateway::accounts::{Account, Accounts};
 use cresset_gateway::config::EventFormat;
-use cresset_gateway::storage::KeyValues;
+use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{Caller, GatewayContext, HubInfo};
-use cresset_hub::access::{Access, Action, Output, Reader};
-use cresset_hub::benign::Benign;
+use cresset_hub::access::{AccessAction, AccessService, OutputTarget, Reader};
+use cresset_hub::benign::BenignValueService;
 use cresset_hub::datasets::Dataset;
-use cresset_hub::sightings::Sightings;
+use cresset_hub::sightings::SightingService;
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::misp::server::{PORTABLE_PREFIX_BYTES, is_annotation_event, portable_uuid};
@@ -17,30 +17,30 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::caches::{EtagCache, Outlines, RetiredCache};
+use super::caches::{EtagCache, OutlineStore, RetiredCache};
 use crate::contributions::Contributions;
 use crate::ids::NumericIds;
-use crate::local_tags::{LocalTags, OwnTags};
+use crate::local_tags::{LocalTags, OrganisationTags};
 use crate::pushed_clusters::PushedClusters;
 
 /// The shared state from which [`EventReader`]s are created.
-pub struct Events {
+pub struct MispEventService {
     pub(crate) hub: HubInfo,
-    pub(super) access: Arc<Access>,
-    pub(super) sightings: Arc<Sightings>,
-    pub(super) benign: Arc<Benign>,
+    pub(super) access: Arc<AccessService>,
+    pub(super) sightings: Arc<SightingService>,
+    pub(super) benign: Arc<BenignValueService>,
     pub(super) accounts: Arc<Accounts>,
     pub(crate) contributions: Arc<Contributions>,
     pub(crate) local_tags: LocalTags,
     pub(crate) ids: NumericIds,
     pub(crate) clusters: PushedClusters,
     /// The versions that each account has pulled.
-    pub(super) pulled: KeyValues,
+    pub(super) pulled: KeyValueStore,
     /// What each account got with its last fetch of each event.
-    pub(super) served: KeyValues,
+    pub(super) served: KeyValueStore,
     /// The other formats that are served as events to pulling servers.
     pub(crate) pull_formats: parking_lot::RwLock<Arc<[EventFormat]>>,
-    pub(super) outlines: Outlines,
+    pub(super) outlines: OutlineStore,
     pub(crate) withdrawals: Arc<Withdrawals>,
     pub(super) retired: RetiredCache,
     pub(super) etags: EtagCache,
@@ -49,10 +49,10 @@ pub struct Events {
 /// Reads for one account, under one state of the policy. Every call blocks.
 #[derive(Clone)]
 pub struct EventReader<'a> {
-    pub(crate) events: &'a Events,
+    pub(crate) events: &'a MispEventService,
     pub(crate) account: &'a Account,
     pub(super) objects: Reader<'a>,
-    pub(super) local_tags: Arc<OwnTags>,
+    pub(super) local_tags: Arc<OrganisationTags>,
     /// Reads annotation events in place of ordinary ones: see [`Self::for_event`].
     pub(super) of_annotations: bool,
     /// When reading for a MISP server, the other formats that it receives as events.
@@ -63,7 +63,7 @@ pub struct EventReader<'a> {
     pub(super) adds_related: bool,
 }
 
-impl Events {
+impl MispEventService {
     pub(crate) fn new(context: &GatewayContext, contributions: Arc<Contributions>, local_tags: LocalTags) -> Self {
         let GatewayContext { hub, access, sightings, accounts, storage, withdrawals, .. } = context.clone();
         Self {
@@ -79,7 +79,7 @@ impl Events {
             pulled: storage.key_values(Dataset::MispPulls),
             served: storage.key_values(Dataset::MispTimestamps),
             pull_formats: parking_lot::RwLock::default(),
-            outlines: Outlines::new(storage.key_values(Dataset::MispOutlines)),
+            outlines: OutlineStore::new(storage.key_values(Dataset::MispOutlines)),
             withdrawals,
             retired: RetiredCache::default(),
             etags: EtagCache::default(),
@@ -90,7 +90,7 @@ impl Events {
     pub async fn read<T: Send + 'static>(
         self: &Arc<Self>,
         caller: Caller,
-        output: Output,
+        output: OutputTarget,
         work: impl FnOnce(&EventReader<'_>) -> T + Send + 'static,
     ) -> Option<T> {
         let permit = self.permit().await?;
@@ -110,7 +110,12 @@ impl Events {
     }
 
     /// A reader whose scans stop when `request` is dropped. Hold a [permit](Self::permit) while using it.
-    pub(crate) fn reader<'a>(&'a self, account: &'a Account, output: Output, request: Weak<()>) -> EventReader<'a> {
+    pub(crate) fn reader<'a>(
+        &'a self,
+        account: &'a Account,
+        output: OutputTarget,
+        request: Weak<()>,
+    ) -> EventReader<'a> {
         EventReader {
             events: self,
             account,
@@ -196,7 +201,7 @@ impl<'a> EventReader<'a> {
     }
 
     /// Writes what the account did to the access log.
-    pub(crate) fn record(&self, action: Action, event: &ObjectUuid) -> Result<(), StoreError> {
+    pub(crate) fn record(&self, action: AccessAction, event: &ObjectUuid) -> Result<(), StoreError> {
         self.objects.record(action, event)
     }
 

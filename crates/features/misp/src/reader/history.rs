@@ -2,18 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use cresset_hub::access::{AccountId, Grant, ObjectHandle, Visibility};
+use cresset_hub::access::{AccountId, ObjectHandle, ReadGrant, Visibility};
 use cresset_interop::misp::server::{
-    EventName, History, Outline, ServedEvent, ServedSighting, ServerContext, in_seconds,
+    EventHistory, EventName, EventOutline, ServedEvent, ServedSighting, ServerContext, in_seconds,
 };
-use cresset_policy::Surface;
+use cresset_policy::ExportSurface;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRef;
 
 use super::converted::is_converted;
-use super::timestamps::Served;
-use super::{EventReader, EventView, Events};
+use super::timestamps::EventFetchRecord;
+use super::{EventReader, EventView, MispEventService};
 use crate::organisations::host;
 
 /// Maximum units of earlier versions replayed per response: ten versions of the largest event, or thousands of a typical one.
@@ -21,7 +21,7 @@ const REPLAYED_UNITS_MAX: u64 = 4_000_000;
 /// Maximum fetched versions remembered per account and event.
 const FETCHED_MAX: usize = 256;
 
-pub(crate) struct Pulled {
+pub(crate) struct PulledEvent {
     /// The current version, or an empty stand-in if that is hidden.
     event: EventView,
     /// Whether sharing groups are described to the account.
@@ -30,12 +30,12 @@ pub(crate) struct Pulled {
     /// See [`timestamps`](super::timestamps).
     timestamp: u64,
     /// How it differs from earlier versions.
-    pub(crate) history: History,
+    pub(crate) history: EventHistory,
     /// Only set for the feed. Pulling servers request sightings separately.
     pub(crate) sightings: Vec<ServedSighting>,
 }
 
-impl Pulled {
+impl PulledEvent {
     /// Its portions, prepared for a server.
     pub(crate) fn portions(&self) -> impl Iterator<Item = Option<ServedEvent>> {
         prepared(&self.event, self.has_groups, self.is_feed).map(|portion| {
@@ -71,7 +71,7 @@ fn prepared(event: &EventView, has_groups: bool, is_feed: bool) -> impl Iterator
 
 impl EventReader<'_> {
     /// An event for a server that pulls or reads the feed; `None` if the account could see no version of it. Records that it was fetched.
-    pub(crate) fn pulled(&self, name: EventName) -> Result<Option<Pulled>, StoreError> {
+    pub(crate) fn pulled(&self, name: EventName) -> Result<Option<PulledEvent>, StoreError> {
         let uuid = match name {
             EventName::Uuid(uuid) => Some(self.events.stored_uuid(&uuid)?),
             EventName::Number(_) => self.event(name)?.map(|event| *event.uuid()),
@@ -79,7 +79,7 @@ impl EventReader<'_> {
         let Some(uuid) = uuid.filter(|uuid| self.covers(uuid)) else { return Ok(None) };
         let mut versions = self.objects.versions(&uuid)?;
         let Some(newest) = versions.last().cloned() else { return Ok(None) };
-        let is_feed = self.objects.surface() == Surface::Feed;
+        let is_feed = self.objects.surface() == ExportSurface::Feed;
         let fetched = self.fetched(&uuid)?;
         let grant = match newest.is_withdrawn {
             true if fetched.is_empty() => return Ok(None),
@@ -105,7 +105,7 @@ impl EventReader<'_> {
         }
         let previous = self.previous_fetch(&uuid, &fetched)?;
         let state = self.state(&newest, grant.as_ref())?;
-        let served = Served::next(previous, state, self.now().0, |version| history.restricts_after(version));
+        let served = EventFetchRecord::next(previous, state, self.now().0, |version| history.restricts_after(version));
         if let Some((from, timestamp)) = served.restamp {
             if versions.is_empty() {
                 history.add(served_version(&newest), false, portions());
@@ -117,10 +117,10 @@ impl EventReader<'_> {
             self.record_fetch(&newest.object, fetched);
         }
         if let Some(grant) = &grant {
-            self.record_outline(&newest, grant, || Outline::of(portions()));
+            self.record_outline(&newest, grant, || EventOutline::of(portions()));
         }
         let sightings = if is_feed && grant.is_some() { self.sightings_for_others(&uuid)? } else { Vec::new() };
-        Ok(Some(Pulled { event, has_groups, is_feed, timestamp: served.timestamp, history, sightings }))
+        Ok(Some(PulledEvent { event, has_groups, is_feed, timestamp: served.timestamp, history, sightings }))
     }
 
     /// The visible part of an event that a connector is about to push. Records its outline.
@@ -129,7 +129,7 @@ impl EventReader<'_> {
         let Some((grant, event)) = self.visibility(&handle)?.grant().zip(self.content(&handle)?) else {
             return Ok(None);
         };
-        self.record_outline(&handle, &grant, || Outline::of(prepared(&event, false, false).flatten()));
+        self.record_outline(&handle, &grant, || EventOutline::of(prepared(&event, false, false).flatten()));
         Ok(Some(event))
     }
 
@@ -140,9 +140,9 @@ impl EventReader<'_> {
         versions: &[ObjectHandle],
         fetched: &[ObjectVersion],
         with_tags: bool,
-    ) -> Result<History, StoreError> {
-        let mut history = History::default();
-        let is_feed = self.objects.surface() == Surface::Feed;
+    ) -> Result<EventHistory, StoreError> {
+        let mut history = EventHistory::default();
+        let is_feed = self.objects.surface() == ExportSurface::Feed;
         let has_withdrawn = versions.iter().any(|handle| handle.is_withdrawn);
         let outlines = if has_withdrawn { self.outlines(event)? } else { Vec::new() };
         let mut versions = replayed(versions).iter().peekable();
@@ -241,9 +241,9 @@ impl EventReader<'_> {
     /// chooses the distribution.
     ///
     /// MISP overwrites a group of the same UUID from the description, so only events from a group member may include it.
-    fn gets_groups(&self, handle: &ObjectHandle, grant: &Grant) -> bool {
+    fn gets_groups(&self, handle: &ObjectHandle, grant: &ReadGrant) -> bool {
         self.account.kind.is_own()
-            && self.objects.surface() == Surface::Misp
+            && self.objects.surface() == ExportSurface::Misp
             && !grant.is_anonymous()
             && self.objects.is_from_group_member(handle, grant)
     }
@@ -269,7 +269,7 @@ impl EventReader<'_> {
     }
 }
 
-impl Events {
+impl MispEventService {
     /// The names of the accounts whose MISP server has pulled an event.
     pub(crate) fn pulled_by(&self, event: &ObjectUuid) -> Result<Vec<String>, StoreError> {
         let accounts = self.accounts.snapshot();

@@ -6,16 +6,17 @@ use std::ops::{ControlFlow, RangeInclusive};
 
 use cresset_hub::access::{ObjectHandle, Query};
 use cresset_interop::misp::server::{
-    Element, ElementKind, EventName, Feature, IndexEntry, Order, Selection, ServedEvent, SortKey, Target,
+    AnnotationTarget, Element, ElementKind, EventName, IndexEntry, IndexFeature, IndexSelection, ResultOrder,
+    ServedEvent, SortKey,
 };
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
 use super::{EventReader, EventView};
-use crate::contributions::{ContributionError, Entry};
+use crate::contributions::{ContributionEntry, ContributionError};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Listing {
+pub(crate) enum ListingScope {
     /// Published events as policy serves them: for servers that pull, and for exports.
     Published,
     /// Like `Published`, with drafts in place of their published versions.
@@ -27,24 +28,24 @@ pub(crate) enum Listing {
 }
 
 /// A candidate for a list. A hidden event has no index entry, sort key or content.
-pub(crate) struct Listed<'l, 'a> {
+pub(crate) struct ListedEvent<'l, 'a> {
     reader: &'l EventReader<'a>,
     handle: &'l ObjectHandle,
-    draft: Option<(&'l Entry, &'l IndexEntry)>,
+    draft: Option<(&'l ContributionEntry, &'l IndexEntry)>,
     /// The event's content, if it was prefetched.
     content: Cell<Option<EventView>>,
 }
 
 /// An element with the portion of its event that holds it.
-pub(crate) struct Located {
+pub(crate) struct LocatedElement {
     pub(crate) event: ServedEvent,
     pub(crate) kind: ElementKind,
     pub(crate) uuid: ObjectUuid,
 }
 
-type Visit<'v, 'a> = &'v mut dyn FnMut(&Listed<'_, 'a>) -> Result<ControlFlow<()>, ContributionError>;
+type ListingVisitor<'v, 'a> = &'v mut dyn FnMut(&ListedEvent<'_, 'a>) -> Result<ControlFlow<()>, ContributionError>;
 
-impl Listed<'_, '_> {
+impl ListedEvent<'_, '_> {
     pub(crate) fn uuid(&self) -> &ObjectUuid {
         &self.handle.object.uuid
     }
@@ -67,7 +68,7 @@ impl Listed<'_, '_> {
     }
 
     /// The event's sort key, for an order based on event fields.
-    pub(crate) fn sort_key(&self, order: &Order) -> Result<Option<SortKey>, StoreError> {
+    pub(crate) fn sort_key(&self, order: &ResultOrder) -> Result<Option<SortKey>, StoreError> {
         match self.published().and_then(|it| order.key_of_published(&it.object.uuid, it.object.version, it.stored)) {
             Some(key) => Ok(self.reader.visibility(self.handle)?.grant().map(|_| key)),
             None => Ok(self.line()?.map(|line| order.key(line.fields(), line.fields()))),
@@ -75,12 +76,12 @@ impl Listed<'_, '_> {
     }
 }
 
-impl Located {
+impl LocatedElement {
     pub(crate) fn element(&self) -> Option<Element<'_>> {
         self.event.find(self.kind, EventName::Uuid(self.uuid))
     }
 
-    pub(crate) fn target(&self) -> Option<Target> {
+    pub(crate) fn target(&self) -> Option<AnnotationTarget> {
         Some(self.event.target(&self.element()?))
     }
 
@@ -96,27 +97,28 @@ impl<'a> EventReader<'a> {
     /// Visits the drafts in the query's range of UUIDs, in the order in which they were saved, then the published events that may match it.
     pub(crate) fn each_listed(
         &self,
-        listing: Listing,
+        listing: ListingScope,
         query: &Query,
-        visit: Visit<'_, 'a>,
+        visit: ListingVisitor<'_, 'a>,
     ) -> Result<(), ContributionError> {
         let Some(drafted) = self.visit_drafts(listing, query, visit)? else { return Ok(()) };
-        let local = (listing == Listing::Own).then(|| Query { origins: vec![self.events.hub.id()], ..query.clone() });
+        let local =
+            (listing == ListingScope::Own).then(|| Query { origins: vec![self.events.hub.id()], ..query.clone() });
         for handle in self.scan(local.as_ref().unwrap_or(query)) {
             let handle = &handle?;
             let own = match listing {
-                Listing::AsAuthor | Listing::Own if handle.origin == self.events.hub.id() => {
+                ListingScope::AsAuthor | ListingScope::Own if handle.origin == self.events.hub.id() => {
                     self.contributions().queue.find(&handle.object.uuid, &self.account.organisation.uuid)?
                 }
                 _ => None,
             };
             let own = own.filter(|entry| entry.contribution.published.is_some());
             let author = own.map(|entry| self.for_version(&entry, handle));
-            if drafted.contains(&handle.object.uuid) || (listing == Listing::Own && author.is_none()) {
+            if drafted.contains(&handle.object.uuid) || (listing == ListingScope::Own && author.is_none()) {
                 continue;
             }
             let reader = author.as_ref().unwrap_or(self);
-            if visit(&Listed { reader, handle, draft: None, content: Cell::new(None) })?.is_break() {
+            if visit(&ListedEvent { reader, handle, draft: None, content: Cell::new(None) })?.is_break() {
                 break;
             }
         }
@@ -127,30 +129,30 @@ impl<'a> EventReader<'a> {
     /// authors no extra access to published events.
     pub(crate) fn each_to_open(
         &self,
-        listing: Listing,
+        listing: ListingScope,
         query: &Query,
         accept: impl Fn(&ObjectHandle) -> bool,
         expected: usize,
-        visit: Visit<'_, 'a>,
+        visit: ListingVisitor<'_, 'a>,
     ) -> Result<(), ContributionError> {
         let Some(drafted) = self.visit_drafts(listing, query, visit)? else { return Ok(()) };
         let is_listed = |handle: &ObjectHandle| !drafted.contains(&handle.object.uuid) && accept(handle);
         let handles = self.scan(query).filter(|handle| handle.as_ref().map_or(true, is_listed));
         self.read_ahead(handles, expected, |handle, content| {
-            visit(&Listed { reader: self, handle, draft: None, content: Cell::new(content) })
+            visit(&ListedEvent { reader: self, handle, draft: None, content: Cell::new(content) })
         })
     }
 
     /// Visits a list's drafts and returns their UUIDs; `None` if the visitor stopped early.
     fn visit_drafts(
         &self,
-        listing: Listing,
+        listing: ListingScope,
         query: &Query,
-        visit: Visit<'_, 'a>,
+        visit: ListingVisitor<'_, 'a>,
     ) -> Result<Option<BTreeSet<ObjectUuid>>, ContributionError> {
         let mut drafted = BTreeSet::new();
         let mut is_done = false;
-        if listing != Listing::Published {
+        if listing != ListingScope::Published {
             self.each_draft(&query.uuids, &mut |listed| {
                 drafted.insert(*listed.uuid());
                 visit(listed).inspect(|next| is_done = next.is_break())
@@ -159,7 +161,11 @@ impl<'a> EventReader<'a> {
         Ok((!is_done).then_some(drafted))
     }
 
-    pub(crate) fn listed(&self, listing: Listing, event: ObjectUuid) -> Result<Option<EventView>, ContributionError> {
+    pub(crate) fn listed(
+        &self,
+        listing: ListingScope,
+        event: ObjectUuid,
+    ) -> Result<Option<EventView>, ContributionError> {
         let mut found = None;
         self.each_listed(listing, &Query { uuids: event..=event, ..Query::default() }, &mut |listed| {
             found = listed.open()?;
@@ -171,13 +177,13 @@ impl<'a> EventReader<'a> {
     pub(super) fn each_draft(
         &self,
         range: &RangeInclusive<ObjectUuid>,
-        visit: Visit<'_, 'a>,
+        visit: ListingVisitor<'_, 'a>,
     ) -> Result<(), ContributionError> {
         for entry in self.open_contributions(range)? {
             let Some(line) = self.draft_line(&entry)? else { continue };
             let handle = &self.draft_handle(&entry);
             let content = Cell::new(None);
-            let listed = Listed { reader: self, handle, draft: Some((&entry, &line)), content };
+            let listed = ListedEvent { reader: self, handle, draft: Some((&entry, &line)), content };
             if !self.is_overtaken(&entry)? && visit(&listed)?.is_break() {
                 break;
             }
@@ -188,21 +194,21 @@ impl<'a> EventReader<'a> {
     /// Finds an element by its own UUID or numeric id, which is how clients name it.
     pub(crate) fn locate(
         &self,
-        listing: Listing,
+        listing: ListingScope,
         kind: ElementKind,
         name: EventName,
-    ) -> Result<Option<Located>, ContributionError> {
+    ) -> Result<Option<LocatedElement>, ContributionError> {
         let name = self.events.ids.resolve(name)?;
         if kind == ElementKind::Event {
             let own = self.own_contribution(name)?;
             let is_own = own.map_or(Ok(false), |entry| self.is_overtaken(&entry).map(|is_lost| !is_lost))?;
-            let event = if is_own || listing != Listing::Own { self.current(name)? } else { None };
-            return Ok(event.and_then(|event| Located::of(&event, kind, EventName::Uuid(*event.uuid()))));
+            let event = if is_own || listing != ListingScope::Own { self.current(name)? } else { None };
+            return Ok(event.and_then(|event| LocatedElement::of(&event, kind, EventName::Uuid(*event.uuid()))));
         }
         let selection = match kind {
             // Attributes without a UUID cannot be addressed.
-            ElementKind::Attribute => Selection::any_of([Feature::Element(name)]),
-            _ => Selection::with_element(name),
+            ElementKind::Attribute => IndexSelection::any_of([IndexFeature::Element(name)]),
+            _ => IndexSelection::with_element(name),
         };
         let is_it = |other, uuid: &ObjectUuid| other == kind && name.is_of(uuid);
         let mut found = None;
@@ -212,7 +218,7 @@ impl<'a> EventReader<'a> {
                 || kind == ElementKind::Attribute
                 || listed.line()?.is_some_and(|line| line.has_element(&is_it))
             {
-                found = listed.open()?.and_then(|event| Located::of(&event, kind, name));
+                found = listed.open()?.and_then(|event| LocatedElement::of(&event, kind, name));
             }
             Ok(if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;

@@ -4,16 +4,16 @@
 
 use std::collections::BTreeSet;
 
-use cresset_hub::access::{AccountId, Grant, ObjectHandle};
-use cresset_interop::misp::server::Outline;
-use cresset_policy::Surface;
+use cresset_hub::access::{AccountId, ObjectHandle, ReadGrant};
+use cresset_interop::misp::server::EventOutline;
+use cresset_policy::ExportSurface;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 
-use super::caches::{Held, copy_row};
-use super::{EventReader, Events};
+use super::caches::{ServedCopyId, copy_row};
+use super::{EventReader, MispEventService};
 
-impl Events {
+impl MispEventService {
     /// The names of the accounts whose server has fetched an event, each with the newest version served to it.
     pub(crate) fn holders(&self, event: &ObjectUuid) -> Result<Vec<(String, ObjectVersion)>, StoreError> {
         let ids = BTreeSet::from_iter(self.outlines.stored.names(&format!("{}/account/", event.hyphenated()))?);
@@ -29,9 +29,14 @@ impl Events {
 
 impl EventReader<'_> {
     /// Records that this version is served to the account. Calls `outline` only if no identical copy is stored yet.
-    pub(super) fn record_outline(&self, handle: &ObjectHandle, grant: &Grant, outline: impl FnOnce() -> Outline) {
+    pub(super) fn record_outline(
+        &self,
+        handle: &ObjectHandle,
+        grant: &ReadGrant,
+        outline: impl FnOnce() -> EventOutline,
+    ) {
         // A feed leaves out deleted elements.
-        let copy = (handle.object.version.0, grant.digest() ^ u64::from(self.objects.surface() == Surface::Feed));
+        let copy = (handle.object.version.0, grant.digest() ^ u64::from(self.objects.surface() == ExportSurface::Feed));
         if let Err(error) = self.add_copy(&handle.object.uuid, copy, outline)
             && !self.events.outlines.stored.is_read_only()
         {
@@ -40,7 +45,12 @@ impl EventReader<'_> {
         }
     }
 
-    fn add_copy(&self, event: &ObjectUuid, copy: Held, outline: impl FnOnce() -> Outline) -> Result<(), StoreError> {
+    fn add_copy(
+        &self,
+        event: &ObjectUuid,
+        copy: ServedCopyId,
+        outline: impl FnOnce() -> EventOutline,
+    ) -> Result<(), StoreError> {
         let outlines = &self.events.outlines;
         let row = self.account_row(event);
         if outlines.copies(&row)?.contains(&copy) {
@@ -49,19 +59,20 @@ impl EventReader<'_> {
         let new = outlines.stored.get(&copy_row(event, &copy))?.is_none().then(outline);
         let versions = self.objects.versions(event)?;
         // A new version carries tombstones for earlier ones, so keep only outlines of withdrawn versions, in case this pull fails.
-        let is_needed = |(version, _): &Held| {
+        let is_needed = |(version, _): &ServedCopyId| {
             *version == copy.0 || versions.iter().any(|one| one.is_withdrawn && one.object.version.0 == *version)
         };
         let _writing = outlines.writing.lock();
         new.map_or(Ok(()), |outline| outlines.stored.set(&copy_row(event, &copy), outline.as_bytes()))?;
-        let (kept, unused): (BTreeSet<Held>, _) = outlines.copies(&row)?.into_iter().chain([copy]).partition(is_needed);
+        let (kept, unused): (BTreeSet<ServedCopyId>, _) =
+            outlines.copies(&row)?.into_iter().chain([copy]).partition(is_needed);
         let numbers = kept.into_iter().flat_map(|(version, digest)| [version, digest]);
         outlines.stored.set(&row, &numbers.flat_map(u64::to_be_bytes).collect::<Vec<u8>>())?;
         if unused.is_empty() { Ok(()) } else { outlines.release(event, unused) }
     }
 
     /// The outlines of what the account's server got of an event, by version.
-    pub(super) fn outlines(&self, event: &ObjectUuid) -> Result<Vec<(ObjectVersion, Outline)>, StoreError> {
+    pub(super) fn outlines(&self, event: &ObjectUuid) -> Result<Vec<(ObjectVersion, EventOutline)>, StoreError> {
         let outlines = &self.events.outlines;
         let mut found = Vec::<(ObjectVersion, Vec<u8>)>::new();
         for copy in outlines.copies(&self.account_row(event))? {
@@ -71,7 +82,7 @@ impl EventReader<'_> {
                 None => found.push((ObjectVersion(copy.0), bytes)),
             }
         }
-        Ok(found.into_iter().map(|(version, bytes)| (version, Outline::from_bytes(bytes))).collect())
+        Ok(found.into_iter().map(|(version, bytes)| (version, EventOutline::from_bytes(bytes))).collect())
     }
 
     fn account_row(&self, event: &ObjectUuid) -> String {

@@ -1,11 +1,12 @@
 //! Published events.
 
 use cresset_hub::access::{
-    AnchoringSummary, AuthorisedView, Found, Matcher, Memo, ObjectHandle, Query, Step, Term, Visibility,
+    AnchoringSummary, AuthorisedView, Memo, ObjectHandle, Query, ScanStep, SearchTerm, TermMatcher, ValueMatches,
+    Visibility,
 };
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::misp::server::{
-    EventName, IndexEntry, PackedEntry, Portions, Selection, ServerContext, annotation_events, first_uuid,
+    EventName, EventPortions, IndexEntry, IndexSelection, PackedEntry, ServerContext, annotation_events, first_uuid,
     portable_uuid,
 };
 use cresset_protocol::ids::ObjectUuid;
@@ -15,16 +16,16 @@ use cresset_provenance::StoreError;
 
 use super::converted::is_converted;
 use super::view::log_rebuild_error;
-use super::{EventReader, EventView, Events};
+use super::{EventReader, EventView, MispEventService};
 use crate::organisations::{host, member};
 
 /// For events with at least this many units, a brief response registers only the ids that it may show.
 const LAZY_IDS_UNITS_MIN: usize = 10_000;
 
 /// An event's cached index entry. It has no local tags, because the cache is shared between organisations.
-pub(super) struct Line(pub(super) PackedEntry);
+pub(super) struct CachedIndexEntry(pub(super) PackedEntry);
 
-impl Memo for Line {
+impl Memo for CachedIndexEntry {
     fn bytes(&self) -> usize {
         self.0.bytes()
     }
@@ -34,8 +35,8 @@ impl<'a> EventReader<'a> {
     /// Visits the index line of each visible event that may meet a selection, in the order of their UUIDs.
     pub(crate) fn index(
         &self,
-        selection: &Selection,
-        visit: &mut dyn FnMut(&ObjectHandle, IndexEntry) -> Step,
+        selection: &IndexSelection,
+        visit: &mut dyn FnMut(&ObjectHandle, IndexEntry) -> ScanStep,
     ) -> Result<(), StoreError> {
         for handle in self.scan(&self.query(selection)?) {
             let handle = handle?;
@@ -107,10 +108,10 @@ impl<'a> EventReader<'a> {
     /// [`Reader::find_with`](cresset_hub::access::Reader::find_with) on events as they are served.
     pub(crate) fn find<T>(
         &self,
-        values: &[Vec<Term>],
+        values: &[Vec<SearchTerm>],
         limit: usize,
-        look: impl Fn(&ObjectHandle, &EventView, &Matcher<'_>) -> Vec<(usize, T)>,
-    ) -> Result<Vec<Found<T>>, StoreError> {
+        look: impl Fn(&ObjectHandle, &EventView, &TermMatcher<'_>) -> Vec<(usize, T)>,
+    ) -> Result<Vec<ValueMatches<T>>, StoreError> {
         self.objects.find_with(values, limit, |shown, matcher| {
             let handle = shown.handle().clone();
             let is_served = self.covers(&handle.object.uuid) && self.is_event(&handle)?;
@@ -168,10 +169,10 @@ impl<'a> EventReader<'a> {
         Ok(Some(IndexEntry::outline(event, self.events.ids.number_of(event), handle.object.version, &creator)))
     }
 
-    pub(super) fn line(&self, authorised: AuthorisedView) -> Option<Line> {
+    pub(super) fn line(&self, authorised: AuthorisedView) -> Option<CachedIndexEntry> {
         // Index entries are cached across readers, so render them without server-specific options.
         let reader = Self { server_formats: None, ..self.clone() };
-        Some(Line(reader.render(authorised)?.index_line()?.pack()))
+        Some(CachedIndexEntry(reader.render(authorised)?.index_line()?.pack()))
     }
 
     /// Renders an authorised view as a MISP event.
@@ -204,12 +205,12 @@ impl<'a> EventReader<'a> {
         is_anonymous: bool,
         view: VerifiedView,
     ) -> Option<EventView> {
-        let Events { hub, ids, .. } = self.events;
+        let MispEventService { hub, ids, .. } = self.events;
         let ObjectHandle { object, origin, stored, .. } = *handle;
         let host = host(hub);
         let creator = member(hub, &origin).filter(|_| !is_anonymous);
         let context = ServerContext { host: &host, creator: creator.as_ref().unwrap_or(&host), published: stored };
-        let portions = Portions::new(view, context);
+        let portions = EventPortions::new(view, context);
         let portions = portions.map(|event| event.with_numbering(ids.numbering().clone()));
         portions.and_then(EventView::of).map_err(|error| log_rebuild_error(&object.uuid, error)).ok()
     }

@@ -1,15 +1,15 @@
 //! Turns the conditions of a MISP request into a query for the hub's indexes.
 
-use cresset_hub::access::{Query, Term};
-use cresset_interop::misp::server::{Criteria, EventName, Feature, Selection, first_uuid};
-use cresset_interop::words::Words;
+use cresset_hub::access::{Query, SearchTerm};
+use cresset_interop::misp::server::{EventName, IndexFeature, IndexSelection, SearchCriteria, first_uuid};
+use cresset_interop::words::NormalisedWords;
 use cresset_provenance::StoreError;
 
 use super::EventReader;
 
 impl EventReader<'_> {
     /// Builds a query that returns at least every published event whose visible parts match `selection`.
-    pub(crate) fn query(&self, selection: &Selection) -> Result<Query, StoreError> {
+    pub(crate) fn query(&self, selection: &IndexSelection) -> Result<Query, StoreError> {
         let mut terms = Vec::new();
         for features in &selection.required {
             let mut group = Vec::new();
@@ -17,10 +17,10 @@ impl EventReader<'_> {
                 self.add_terms(feature, &mut group)?;
             }
             // Local tags are not indexed, so add their events by UUID.
-            let is_wanted = |tag: &String| features.contains(&Feature::Tag(tag.to_lowercase()));
-            if features.iter().any(|feature| matches!(feature, Feature::Tag(_))) {
+            let is_wanted = |tag: &String| features.contains(&IndexFeature::Tag(tag.to_lowercase()));
+            if features.iter().any(|feature| matches!(feature, IndexFeature::Tag(_))) {
                 let tagged = self.local_tags.iter().filter(|(_, tags)| tags.iter().any(is_wanted));
-                group.extend(tagged.map(|(event, _)| Term::Element(*event)));
+                group.extend(tagged.map(|(event, _)| SearchTerm::Element(*event)));
             }
             terms.push(group);
         }
@@ -33,26 +33,26 @@ impl EventReader<'_> {
     }
 
     /// Like `query`, for all filters of a search. Text filters use the word index.
-    pub(crate) fn query_for(&self, criteria: &Criteria) -> Result<Query, StoreError> {
+    pub(crate) fn query_for(&self, criteria: &SearchCriteria) -> Result<Query, StoreError> {
         let mut query = self.query(&criteria.selection())?;
         for phrases in criteria.required_words() {
             // Local tags are not indexed, so add their events by UUID.
-            let is_wanted = |tag: &String| phrases.iter().any(|phrase| Words::of(tag).contain(phrase));
+            let is_wanted = |tag: &String| phrases.iter().any(|phrase| NormalisedWords::of(tag).contain(phrase));
             let tagged = self.local_tags.iter().filter(|(_, tags)| tags.iter().any(is_wanted));
-            let tagged = tagged.map(|(event, _)| Term::Element(*event));
-            query.terms.push(phrases.iter().cloned().map(Term::Words).chain(tagged).collect());
+            let tagged = tagged.map(|(event, _)| SearchTerm::Element(*event));
+            query.terms.push(phrases.iter().cloned().map(SearchTerm::Words).chain(tagged).collect());
         }
         Ok(query)
     }
 
-    fn add_terms(&self, feature: &Feature, terms: &mut Vec<Term>) -> Result<(), StoreError> {
+    fn add_terms(&self, feature: &IndexFeature, terms: &mut Vec<SearchTerm>) -> Result<(), StoreError> {
         match feature {
-            Feature::Value(text) => terms.push(Term::Exact(text.clone())),
-            Feature::Tag(name) => terms.push(Term::Tag(name.clone())),
-            Feature::Tlp(tlp) => terms.push(Term::Tlp(*tlp)),
-            Feature::Type(name) => terms.push(Term::Type(name.clone())),
+            IndexFeature::Value(text) => terms.push(SearchTerm::Exact(text.clone())),
+            IndexFeature::Tag(name) => terms.push(SearchTerm::Tag(name.clone())),
+            IndexFeature::Tlp(tlp) => terms.push(SearchTerm::Tlp(*tlp)),
+            IndexFeature::Type(name) => terms.push(SearchTerm::Type(name.clone())),
             // A number is a registered id, a legacy id, or both.
-            Feature::Element(name) => {
+            IndexFeature::Element(name) => {
                 terms.extend([*name, self.events.ids.resolve(*name)?].into_iter().filter_map(element))
             }
         }
@@ -60,9 +60,9 @@ impl EventReader<'_> {
     }
 }
 
-fn element(name: EventName) -> Option<Term> {
+fn element(name: EventName) -> Option<SearchTerm> {
     match name {
-        EventName::Uuid(uuid) => Some(Term::Element(uuid)),
-        EventName::Number(number) => first_uuid(number)?.0.first_chunk().copied().map(Term::ElementPrefix),
+        EventName::Uuid(uuid) => Some(SearchTerm::Element(uuid)),
+        EventName::Number(number) => first_uuid(number)?.0.first_chunk().copied().map(SearchTerm::ElementPrefix),
     }
 }

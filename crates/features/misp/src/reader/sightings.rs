@@ -3,9 +3,9 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::ControlFlow;
 
-use cresset_hub::access::{ALL_OBJECTS, ObjectHandle, Query, Term};
-use cresset_hub::detection::Detector;
-use cresset_hub::sightings::{Reporter, VisibleSighting};
+use cresset_hub::access::{ALL_OBJECTS, ObjectHandle, Query, SearchTerm};
+use cresset_hub::detection::IndicatorAssessor;
+use cresset_hub::sightings::{SightingReporter, VisibleSighting};
 use cresset_interop::misp::server::{
     ElementKind, EventName, Fields, Organisation, ServedEvent, ServedSighting, SightingReport, portable_uuid,
 };
@@ -16,7 +16,7 @@ use cresset_provenance::StoreError;
 use serde_json::Value;
 
 use super::converted::is_converted;
-use super::{EventReader, EventView, Listing};
+use super::{EventReader, EventView, ListingScope};
 use crate::contributions::ContributionError;
 use crate::ids::lowest_uuid;
 use crate::organisations::{host, hub_uuid, member};
@@ -32,7 +32,7 @@ pub(crate) struct AttributeRef {
 
 /// Whose sightings a MISP server submits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reporters {
+pub(crate) enum SightingReporterScope {
     /// Only sightings of the server's local organisations, which count as the account's own.
     Local,
     /// Also sightings relayed from other servers. Relayed false positives do not remove indicators from detection.
@@ -41,8 +41,8 @@ pub(crate) enum Reporters {
 
 impl EventReader<'_> {
     /// A detector that decides which indicators are fit for detection, based on everything visible to the account.
-    pub(crate) fn detector(&self) -> Result<Detector<'_>, StoreError> {
-        Detector::new(&self.objects, &self.events.sightings)
+    pub(crate) fn detector(&self) -> Result<IndicatorAssessor<'_>, StoreError> {
+        IndicatorAssessor::new(&self.objects, &self.events.sightings)
     }
 
     /// The published version of an event, unless it is hidden.
@@ -117,7 +117,7 @@ impl EventReader<'_> {
 
     /// A visible attribute by its UUID or numeric id.
     pub(crate) fn attribute(&self, name: EventName) -> Result<Option<AttributeRef>, ContributionError> {
-        let found = self.locate(Listing::AsAuthor, ElementKind::Attribute, name)?;
+        let found = self.locate(ListingScope::AsAuthor, ElementKind::Attribute, name)?;
         Ok(found.map(|found| AttributeRef { event: *found.event.uuid(), attribute: found.uuid }))
     }
 
@@ -126,7 +126,7 @@ impl EventReader<'_> {
         let spelled = values.iter().flat_map(|value| spellings("", value));
         let mut found: HashMap<String, BTreeSet<AttributeRef>> =
             spelled.map(|value| (value.to_lowercase(), BTreeSet::new())).collect();
-        let terms = vec![found.keys().cloned().map(Term::Exact).collect()];
+        let terms = vec![found.keys().cloned().map(SearchTerm::Exact).collect()];
         let mut add = |event: Option<EventView>| {
             for portion in event.iter().flat_map(EventView::readable) {
                 for (_, fields) in portion.attributes() {
@@ -175,7 +175,7 @@ impl EventReader<'_> {
         &self,
         event: &EventView,
         mut pushed: Vec<(Sighting, String)>,
-        reporters: Reporters,
+        reporters: SightingReporterScope,
     ) -> Result<usize, StoreError> {
         if self.handle(event.uuid())?.as_ref().is_some_and(is_converted) {
             // A converted event's attribute UUIDs exist only on servers.
@@ -188,8 +188,8 @@ impl EventReader<'_> {
             stored.get(&portable_uuid(&sighting.attribute)).map(|stored| sighting.attribute = *stored).is_some()
         });
         let added = match reporters {
-            Reporters::Local => self.events.sightings.report(self.objects.principal(), pushed)?,
-            Reporters::Any => self.events.sightings.relay(self.objects.principal(), pushed)?,
+            SightingReporterScope::Local => self.events.sightings.report(self.objects.principal(), pushed)?,
+            SightingReporterScope::Any => self.events.sightings.relay(self.objects.principal(), pushed)?,
         };
         self.events.ids.register(&added.iter().map(|one| one.sighting.uuid).collect::<Vec<_>>());
         Ok(added.len())
@@ -209,10 +209,10 @@ impl EventReader<'_> {
         let mut names = HashMap::new();
         let serve = |VisibleSighting { reported, is_attributable }| {
             let (reporter, source) = match reported.reporter {
-                Reporter::Hub { hub, is_passed_on, .. } => {
+                SightingReporter::Hub { hub, is_passed_on, .. } => {
                     (member(&self.events.hub, &hub).filter(|_| is_attributable && !is_passed_on), String::new())
                 }
-                Reporter::Account { organisation: uuid, source, .. } => {
+                SightingReporter::Account { organisation: uuid, source, .. } => {
                     match names.entry(uuid).or_insert_with(|| self.reporter_name(&uuid)).clone() {
                         Some(name) => (Some(Organisation { uuid, name }), source),
                         None => (None, String::new()),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_hub::access::{Checkpoint, Grant, ObjectHandle, Query, Unavailable, UnitHistory, Visibility};
+use cresset_hub::access::{ObjectHandle, Query, ReadCheckpoint, ReadGrant, Unavailability, UnitHistory, Visibility};
 use cresset_hub::withdrawal::Class;
 use cresset_interop::convert::is_converted_element;
 use cresset_interop::misp::server::{
@@ -12,12 +12,12 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
 use super::converted::is_converted;
-use super::{EventReader, Listing};
+use super::{EventReader, ListingScope};
 use crate::contributions::ContributionError;
 
 /// Digests that detect changes in an account's view of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Fingerprint {
+pub(crate) struct EventFingerprint {
     pub(crate) version: u64,
     /// Digest of the event's visible parts.
     pub(crate) view: u64,
@@ -63,14 +63,17 @@ impl EventReader<'_> {
     pub(crate) fn fingerprints(
         &self,
         events: Option<&BTreeSet<ObjectUuid>>,
-    ) -> Result<BTreeMap<ObjectUuid, Fingerprint>, StoreError> {
+    ) -> Result<BTreeMap<ObjectUuid, EventFingerprint>, StoreError> {
         let mut all = BTreeMap::new();
         let mut add = |handle: Result<ObjectHandle, StoreError>| {
             let handle = handle?;
             let Some(grant) = self.visibility(&handle)?.grant() else { return Ok(()) };
             let version = handle.object.version.0;
             let sightings = self.sightings_digest(&handle)?;
-            all.insert(handle.object.uuid, Fingerprint { version, view: grant.digest(), sightings, annotations: 0 });
+            all.insert(
+                handle.object.uuid,
+                EventFingerprint { version, view: grant.digest(), sightings, annotations: 0 },
+            );
             Ok::<_, StoreError>(())
         };
         let ranges = match events {
@@ -97,7 +100,7 @@ impl EventReader<'_> {
     }
 
     /// The event that a visible annotation event refers to, and the annotation event's grant.
-    fn annotated_event(&self, handle: &ObjectHandle) -> Result<Option<(ObjectUuid, Grant)>, StoreError> {
+    fn annotated_event(&self, handle: &ObjectHandle) -> Result<Option<(ObjectUuid, ReadGrant)>, StoreError> {
         let about = self.index_line(handle)?.and_then(|line| line.annotated_event());
         Ok(about.zip(self.visibility(handle)?.grant()))
     }
@@ -120,15 +123,15 @@ impl EventReader<'_> {
                 context.annotations.extend(own.filter(|one| seen.insert((one.own.kind, one.own.uuid))));
             }
         }
-        context.annotations.extend(self.annotations_of_others(Listing::Published, &event)?);
+        context.annotations.extend(self.annotations_of_others(ListingScope::Published, &event)?);
         Ok(context)
     }
 
     /// See [`Reader::changed_since`](cresset_hub::access::Reader::changed_since). A new note or proposal changes the event that it is about.
     pub(crate) fn changed_since(
         &self,
-        earlier: Option<&Checkpoint>,
-    ) -> Result<(Checkpoint, Option<BTreeSet<ObjectUuid>>), StoreError> {
+        earlier: Option<&ReadCheckpoint>,
+    ) -> Result<(ReadCheckpoint, Option<BTreeSet<ObjectUuid>>), StoreError> {
         let (checkpoint, mut changed) = self.objects.changed_since(earlier)?;
         let holders: Vec<ObjectUuid> = changed.iter().flatten().copied().filter(is_annotation_event).collect();
         for holder in holders {
@@ -141,20 +144,20 @@ impl EventReader<'_> {
 
     /// See [`Reader::unavailable`](cresset_hub::access::Reader::unavailable). An event that was withdrawn as an error or has expired is
     /// often published again, so it counts as temporarily unavailable.
-    pub(crate) fn unavailable(&self, event: &ObjectUuid) -> Result<Option<Unavailable>, StoreError> {
+    pub(crate) fn unavailable(&self, event: &ObjectUuid) -> Result<Option<Unavailability>, StoreError> {
         let why = self.objects.unavailable(event)?;
         if let (None, Some(handle)) = (why, self.handle(event)?) {
             // Policy shows it, but it has no indicator left, or its format is not served any more.
-            return Ok(matches!(self.visibility(&handle)?, Visibility::Hidden).then_some(Unavailable::Temporarily));
+            return Ok(matches!(self.visibility(&handle)?, Visibility::Hidden).then_some(Unavailability::Temporarily));
         }
-        if why != Some(Unavailable::Permanently) {
+        if why != Some(Unavailability::Permanently) {
             return Ok(why);
         }
         let may_return = match self.events.withdrawals.class_of(event)? {
             Some(class) => class == Class::Error,
             None => self.objects.versions(event)?.last().is_some_and(|newest| newest.has_expired(self.now())),
         };
-        Ok(if may_return { Some(Unavailable::Temporarily) } else { why })
+        Ok(if may_return { Some(Unavailability::Temporarily) } else { why })
     }
 
     /// Includes hidden elements: for comparing with a server's copy, never to be served.

@@ -6,15 +6,15 @@
 
 use std::collections::HashMap;
 
-use cresset_hub::access::{AccountId, Grant, ObjectHandle};
+use cresset_hub::access::{AccountId, ObjectHandle, ReadGrant};
 use cresset_interop::misp::server::in_seconds;
-use cresset_policy::Surface;
+use cresset_policy::ExportSurface;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 use minicbor::{Decode, Encode};
 
-use super::{EventReader, Events};
+use super::{EventReader, MispEventService};
 
 const PAGE: usize = 4_096;
 const ROW_BYTES_MAX: usize = 128;
@@ -24,7 +24,7 @@ const UNKNOWN_VIEW: u64 = 0;
 /// Identifies the content of an event as served to an account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub(super) struct State {
+pub(super) struct ServedContentState {
     /// The newest version, plus one if it is withdrawn.
     #[n(0)]
     pub(super) version: u64,
@@ -39,9 +39,9 @@ pub(super) struct State {
 /// An account's last fetch of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub(super) struct Served {
+pub(super) struct EventFetchRecord {
     #[n(0)]
-    pub(super) state: State,
+    pub(super) state: ServedContentState,
     /// The event's timestamp.
     #[n(1)]
     pub(super) timestamp: u64,
@@ -52,21 +52,21 @@ pub(super) struct Served {
 
 /// An account's last fetch of every event, loaded to build one list.
 #[derive(Default)]
-pub(crate) struct Fetches(HashMap<ObjectUuid, Served>);
+pub(crate) struct EventFetchRecords(HashMap<ObjectUuid, EventFetchRecord>);
 
-impl Served {
-    fn first(state: State) -> Self {
+impl EventFetchRecord {
+    fn first(state: ServedContentState) -> Self {
         Self { state, timestamp: in_seconds(state.version), restamp: None }
     }
 
     fn of_version(version: u64) -> Self {
-        Self::first(State { version, view: Some(UNKNOWN_VIEW), sightings: 0 })
+        Self::first(ServedContentState { version, view: Some(UNKNOWN_VIEW), sightings: 0 })
     }
 
     /// Computes the fetch after `previous`. `restricts_after` reports whether any version after the given one retracts something.
     pub(super) fn next(
         previous: Option<Self>,
-        state: State,
+        state: ServedContentState,
         now: u64,
         restricts_after: impl FnOnce(ObjectVersion) -> bool,
     ) -> Self {
@@ -89,13 +89,13 @@ impl Served {
     }
 }
 
-type Decoder = fn(&[u8]) -> Option<Served>;
+type EventFetchRecordDecoder = fn(&[u8]) -> Option<EventFetchRecord>;
 
 impl EventReader<'_> {
-    pub(crate) fn fetches(&self) -> Result<Fetches, StoreError> {
+    pub(crate) fn fetches(&self) -> Result<EventFetchRecords, StoreError> {
         let mut all = HashMap::new();
-        let by_version = |bytes: &[u8]| Some(Served::of_version(u64::from_be_bytes(*bytes.last_chunk()?)));
-        let tables: [(_, _, Decoder); 2] = [
+        let by_version = |bytes: &[u8]| Some(EventFetchRecord::of_version(u64::from_be_bytes(*bytes.last_chunk()?)));
+        let tables: [(_, _, EventFetchRecordDecoder); 2] = [
             (&self.events.pulled, format!("{}/", self.account.id), by_version),
             (&self.events.served, self.served_prefix(), decode),
         ];
@@ -112,17 +112,21 @@ impl EventReader<'_> {
                 }
             }
         }
-        Ok(Fetches(all))
+        Ok(EventFetchRecords(all))
     }
 
     /// The timestamp to list for an event; `None` if the account never fetched it. Detecting a retraction would require opening the
     /// event, so every change is listed as newer.
-    pub(crate) fn listed_timestamp(&self, fetches: &Fetches, event: &ObjectUuid) -> Result<Option<u64>, StoreError> {
+    pub(crate) fn listed_timestamp(
+        &self,
+        fetches: &EventFetchRecords,
+        event: &ObjectUuid,
+    ) -> Result<Option<u64>, StoreError> {
         let Some(previous) = fetches.0.get(event) else { return Ok(None) };
         let Some(newest) = self.objects.versions(event)?.pop() else { return Ok(None) };
         let grant = if newest.is_withdrawn { None } else { self.visibility(&newest)?.grant() };
         let state = self.state(&newest, grant.as_ref())?;
-        Ok(Some(Served::next(Some(*previous), state, self.now().0, |_| true).timestamp))
+        Ok(Some(EventFetchRecord::next(Some(*previous), state, self.now().0, |_| true).timestamp))
     }
 
     /// The latest timestamp with which an event was served to the account.
@@ -135,11 +139,15 @@ impl EventReader<'_> {
         Ok(self.events.served.get(&self.served_prefix())?.unwrap_or_default())
     }
 
-    pub(super) fn state(&self, newest: &ObjectHandle, grant: Option<&Grant>) -> Result<State, StoreError> {
-        let has_sightings = grant.is_some() && self.objects.surface() == Surface::Feed;
-        Ok(State {
+    pub(super) fn state(
+        &self,
+        newest: &ObjectHandle,
+        grant: Option<&ReadGrant>,
+    ) -> Result<ServedContentState, StoreError> {
+        let has_sightings = grant.is_some() && self.objects.surface() == ExportSurface::Feed;
+        Ok(ServedContentState {
             version: newest.object.version.0.saturating_add(newest.is_withdrawn.into()),
-            view: grant.map(Grant::digest),
+            view: grant.map(ReadGrant::digest),
             sightings: if has_sightings { self.sightings_digest(newest)? } else { 0 },
         })
     }
@@ -149,12 +157,17 @@ impl EventReader<'_> {
         &self,
         event: &ObjectUuid,
         fetched: &[ObjectVersion],
-    ) -> Result<Option<Served>, StoreError> {
+    ) -> Result<Option<EventFetchRecord>, StoreError> {
         let row = self.events.served.get(&(self.served_prefix() + &event.hyphenated()))?;
-        Ok(row.as_deref().and_then(decode).or_else(|| Some(Served::of_version(fetched.last()?.0))))
+        Ok(row.as_deref().and_then(decode).or_else(|| Some(EventFetchRecord::of_version(fetched.last()?.0))))
     }
 
-    pub(super) fn record_served(&self, event: &ObjectUuid, previous: Option<Served>, served: Served) {
+    pub(super) fn record_served(
+        &self,
+        event: &ObjectUuid,
+        previous: Option<EventFetchRecord>,
+        served: EventFetchRecord,
+    ) {
         if previous == Some(served) {
             return;
         }
@@ -175,11 +188,15 @@ impl EventReader<'_> {
     }
 }
 
-impl Events {
+impl MispEventService {
     /// An account's last pull of an event, and its last read of it from the feed.
-    pub(super) fn last_served(&self, account: &AccountId, event: &ObjectUuid) -> Result<Vec<Served>, StoreError> {
+    pub(super) fn last_served(
+        &self,
+        account: &AccountId,
+        event: &ObjectUuid,
+    ) -> Result<Vec<EventFetchRecord>, StoreError> {
         let mut found = Vec::new();
-        for surface in [Surface::Misp, Surface::Feed] {
+        for surface in [ExportSurface::Misp, ExportSurface::Feed] {
             found.extend(
                 self.served.get(&(prefix(account, surface) + &event.hyphenated()))?.as_deref().and_then(decode),
             );
@@ -188,11 +205,11 @@ impl Events {
     }
 }
 
-fn prefix(account: &AccountId, surface: Surface) -> String {
-    format!("{account}/{}/", if surface == Surface::Feed { "feed" } else { "pull" })
+fn prefix(account: &AccountId, surface: ExportSurface) -> String {
+    format!("{account}/{}/", if surface == ExportSurface::Feed { "feed" } else { "pull" })
 }
 
-fn decode(row: &[u8]) -> Option<Served> {
+fn decode(row: &[u8]) -> Option<EventFetchRecord> {
     codec::decode(row, ROW_BYTES_MAX).ok()
 }
 
@@ -202,28 +219,31 @@ mod tests {
 
     const NOW: u64 = 1_000;
 
-    fn state(version: u64, view: Option<u64>) -> State {
-        State { version, view, sightings: 0 }
+    fn state(version: u64, view: Option<u64>) -> ServedContentState {
+        ServedContentState { version, view, sightings: 0 }
     }
 
     #[test]
     fn only_what_takes_something_back_overrides_the_servers_copy() {
-        let first = Served::next(None, state(10, Some(7)), NOW, |_| true);
+        let first = EventFetchRecord::next(None, state(10, Some(7)), NOW, |_| true);
         let next = |previous, state, restricts| {
-            let served = Served::next(Some(previous), state, NOW, |_| restricts);
+            let served = EventFetchRecord::next(Some(previous), state, NOW, |_| restricts);
             (served.timestamp, served.restamp)
         };
         assert_eq!(next(first, first.state, true), (10, None));
-        assert_eq!(next(first, State { sightings: 3, ..first.state }, true), (11, None));
+        assert_eq!(next(first, ServedContentState { sightings: 3, ..first.state }, true), (11, None));
         assert_eq!(next(first, state(20, Some(7)), false), (20, None));
         assert_eq!(next(first, state(20, Some(7)), true), (NOW, Some((10, NOW))));
         assert_eq!(next(first, state(10, Some(8)), false), (NOW, Some((0, NOW))));
-        assert_eq!(next(Served::of_version(10), first.state, true), (10, None));
+        assert_eq!(next(EventFetchRecord::of_version(10), first.state, true), (10, None));
 
-        let emptied = Served::next(Some(first), state(11, None), NOW, |_| false);
-        assert_eq!(Served::next(Some(emptied), emptied.state, NOW + 9, |_| true), emptied);
+        let emptied = EventFetchRecord::next(Some(first), state(11, None), NOW, |_| false);
+        assert_eq!(EventFetchRecord::next(Some(emptied), emptied.state, NOW + 9, |_| true), emptied);
         assert_eq!(next(emptied, state(12, Some(7)), false), (NOW + 1, Some((0, NOW + 1))));
         assert_eq!(decode(&codec::encode(&emptied)), Some(emptied));
-        assert_eq!(decode(&codec::encode(&Served::first(state(5, None)))), Some(Served::first(state(5, None))));
+        assert_eq!(
+            decode(&codec::encode(&EventFetchRecord::first(state(5, None)))),
+            Some(EventFetchRecord::first(state(5, None)))
+        );
     }
 }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use cresset_interop::RebuildError;
-use cresset_interop::misp::server::{IndexEntry, Portions, ServedEvent};
+use cresset_interop::misp::server::{EventPortions, IndexEntry, ServedEvent};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
 
@@ -13,11 +13,11 @@ pub(crate) enum EventView {
     /// A single portion, already rebuilt.
     Small(Box<ServedEvent>),
     /// Portions that are rebuilt on each iteration.
-    Large(Box<Large>),
+    Large(Box<LargeEventView>),
 }
 
-pub(crate) struct Large {
-    portions: Portions,
+pub(crate) struct LargeEventView {
+    portions: EventPortions,
     local_tags: Vec<String>,
     /// Its status, if it is a draft.
     status: Option<Value>,
@@ -27,12 +27,13 @@ pub(crate) struct Large {
 }
 
 impl EventView {
-    pub(super) fn of(portions: Portions) -> Result<Self, RebuildError> {
+    pub(super) fn of(portions: EventPortions) -> Result<Self, RebuildError> {
         let only = if portions.is_one() { portions.iter().next().transpose()? } else { None };
         Ok(match only {
             Some(event) => Self::from(event),
             None => {
-                let large = Large { portions, local_tags: Vec::new(), status: None, own: None, is_brief: false };
+                let large =
+                    LargeEventView { portions, local_tags: Vec::new(), status: None, own: None, is_brief: false };
                 Self::Large(Box::new(large))
             }
         })
@@ -49,7 +50,7 @@ impl EventView {
     /// For a caller that needs only the event's own fields: the elements of a large event are not rebuilt.
     pub(crate) fn brief(self) -> Self {
         match self {
-            Self::Large(event) => Self::Large(Box::new(Large { is_brief: true, ..*event })),
+            Self::Large(event) => Self::Large(Box::new(LargeEventView { is_brief: true, ..*event })),
             small @ Self::Small(_) => small,
         }
     }
@@ -58,7 +59,7 @@ impl EventView {
     pub(crate) fn into_draft(self, status: Value) -> Self {
         match self {
             Self::Small(event) => event.into_draft(status).into(),
-            Self::Large(event) => Self::Large(Box::new(Large { status: Some(status), ..*event })),
+            Self::Large(event) => Self::Large(Box::new(LargeEventView { status: Some(status), ..*event })),
         }
     }
 
@@ -72,7 +73,7 @@ impl EventView {
         }
         match self {
             Self::Small(event) => event.in_place_of(own, status).into(),
-            Self::Large(event) => Self::Large(Box::new(Large { own: Some((own, status)), ..*event })),
+            Self::Large(event) => Self::Large(Box::new(LargeEventView { own: Some((own, status)), ..*event })),
         }
     }
 
@@ -83,7 +84,7 @@ impl EventView {
         }
     }
 
-    /// Its portions, as [`Portions::iter`] makes them.
+    /// Its portions, as [`EventPortions::iter`] makes them.
     pub(crate) fn portions(&self) -> impl Iterator<Item = Result<Cow<'_, ServedEvent>, RebuildError>> {
         let (small, large) = match self {
             Self::Small(event) => (Some(Ok(Cow::Borrowed(event.as_ref()))), None),
@@ -113,7 +114,7 @@ impl From<ServedEvent> for EventView {
     }
 }
 
-impl Large {
+impl LargeEventView {
     fn rebuilt(&self) -> impl Iterator<Item = Result<Cow<'_, ServedEvent>, RebuildError>> {
         let metadata = self.is_brief.then(|| self.portions.metadata());
         let all = (!self.is_brief).then(|| self.portions.iter());

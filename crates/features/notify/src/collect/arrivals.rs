@@ -9,8 +9,8 @@ use cresset_interop::alert::{ALERT_MEDIA_TYPE, MESSAGE_MEDIA_TYPE};
 
 use super::feed::{FeedPage, forget};
 use crate::channel::Channel;
-use crate::config::{ChannelConfig, Topic};
-use crate::outbox::{Item, Row, row};
+use crate::config::{ChannelConfig, NotificationTopic};
+use crate::outbox::{CollectorStateRow, OutboxItem, row};
 
 const POSITION: &str = "position/arrivals";
 /// Key for alerts that policy hid on arrival. They are rechecked, since a rule may wait for confirmations, which the feed omits.
@@ -21,8 +21,8 @@ const HIDDEN_AGE_MAX_S: u64 = 3_600;
 /// Handles one page of the feed; returns whether there are more.
 pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     let config = &channel.config;
-    let wants_alerts = config.wants(Topic::Alerts) || config.is_outside();
-    if !wants_alerts && !config.wants(Topic::Requests) {
+    let wants_alerts = config.wants(NotificationTopic::Alerts) || config.is_outside();
+    if !wants_alerts && !config.wants(NotificationTopic::Requests) {
         return forget(channel, POSITION);
     }
     let page = FeedPage::read(channel, POSITION)?;
@@ -32,7 +32,7 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     if wants_alerts {
         (items, state) = alerts(channel, of_type(ALERT_MEDIA_TYPE))?;
     }
-    if config.wants(Topic::Requests) {
+    if config.wants(NotificationTopic::Requests) {
         items.extend(messages(channel, &of_type(MESSAGE_MEDIA_TYPE).collect::<Vec<_>>())?);
     }
     page.commit(items, state)
@@ -41,7 +41,7 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
 fn alerts<'a>(
     channel: &Channel,
     stored: impl Iterator<Item = &'a ObjectHandle>,
-) -> Result<(Vec<Item>, Vec<Row>), ServiceError> {
+) -> Result<(Vec<OutboxItem>, Vec<CollectorStateRow>), ServiceError> {
     let now = channel.sources.hub.now().0;
     let before: BTreeMap<String, u64> = channel.outbox.state(HIDDEN)?.unwrap_or_default();
     let waiting = before.clone().into_iter().filter(|(_, since)| now.saturating_sub(*since) < HIDDEN_AGE_MAX_S);
@@ -67,7 +67,7 @@ fn alerts<'a>(
         };
         if is_due {
             state.push(row(reported, &entry.version));
-            items.push(Item::Alert { id, version: entry.version });
+            items.push(OutboxItem::Alert { id, version: entry.version });
         }
     }
     if hidden != before {
@@ -84,10 +84,10 @@ fn is_selected(config: &ChannelConfig, entry: &AlertEntry) -> bool {
     }
 }
 
-fn messages(channel: &Channel, stored: &[&ObjectHandle]) -> Result<Vec<Item>, ServiceError> {
+fn messages(channel: &Channel, stored: &[&ObjectHandle]) -> Result<Vec<OutboxItem>, ServiceError> {
     let Some(since) = stored.iter().map(|handle| handle.stored.0).min() else { return Ok(Vec::new()) };
     let ids: BTreeSet<String> = stored.iter().map(|handle| handle.object.uuid.hyphenated()).collect();
     let mut entries = channel.sources.messages_since(since)?;
     entries.retain(|entry| !entry.own && ids.contains(&entry.id));
-    Ok(entries.into_iter().rev().map(|entry| Item::Message { id: entry.id, stored: entry.stored }).collect())
+    Ok(entries.into_iter().rev().map(|entry| OutboxItem::Message { id: entry.id, stored: entry.stored }).collect())
 }

@@ -6,10 +6,10 @@ use cresset_hub::access::{AccountId, ObjectHandle};
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 
-use super::feed::{Embargo, FeedPage, forget};
+use super::feed::{FeedPage, PendingEmbargo, forget};
 use crate::channel::Channel;
-use crate::config::Topic;
-use crate::outbox::{Item, row};
+use crate::config::NotificationTopic;
+use crate::outbox::{OutboxItem, row};
 
 const POSITION: &str = "position/concerns";
 const LAST_ROUND: &str = "state/concerns";
@@ -22,12 +22,12 @@ const PAGES_MAX: usize = 64;
 /// The collector pauses at this backlog. It keeps its feed position, so nothing is lost.
 const BACKLOG_MAX: u64 = 200_000;
 
-struct Round<'a> {
+struct DigestRound<'a> {
     channel: &'a Channel,
     only: Option<AccountId>,
     digests: BTreeMap<AccountId, BTreeSet<ObjectUuid>>,
     pairs: usize,
-    embargoed: BTreeMap<String, Embargo<String>>,
+    embargoed: BTreeMap<String, PendingEmbargo<String>>,
 }
 
 /// Collects the changes since the last round, once the digest interval has passed. Returns whether more changes remain.
@@ -35,7 +35,7 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     let config = &channel.config;
     let outbox = &channel.outbox;
     let now = channel.sources.hub.now().0;
-    if !config.wants(Topic::Concerns) {
+    if !config.wants(NotificationTopic::Concerns) {
         return forget(channel, POSITION);
     }
     let is_early = outbox.state::<u64>(LAST_ROUND)?.is_some_and(|last| now.abs_diff(last) < config.digest_s());
@@ -44,9 +44,9 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     }
     let unknown = |id: &str| ServiceError::usage(format!("`account`: there is no account `{id}`"));
     let only = config.account.as_deref().map(|id| channel.sources.concerns.account(id).ok_or_else(|| unknown(id)));
-    let before: BTreeMap<String, Embargo<String>> = outbox.state(EMBARGOED)?.unwrap_or_default();
+    let before: BTreeMap<String, PendingEmbargo<String>> = outbox.state(EMBARGOED)?.unwrap_or_default();
     let only = only.transpose()?.map(|account| account.id);
-    let mut round = Round { channel, only, digests: BTreeMap::new(), pairs: 0, embargoed: before.clone() };
+    let mut round = DigestRound { channel, only, digests: BTreeMap::new(), pairs: 0, embargoed: before.clone() };
     for (id, embargo) in before.iter().filter(|(_, embargo)| embargo.ends <= now) {
         round.embargoed.remove(id);
         let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { continue };
@@ -66,7 +66,7 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     for (account, objects) in &round.digests {
         let objects: Vec<String> = objects.iter().map(ObjectUuid::hyphenated).collect();
         let digest =
-            |part: &[String]| Item::Digest { account: account.to_string(), objects: part.to_vec(), since: now };
+            |part: &[String]| OutboxItem::Digest { account: account.to_string(), objects: part.to_vec(), since: now };
         items.extend(objects.chunks(OBJECTS_PER_DIGEST).map(digest));
     }
     state.extend((!items.is_empty() && !page.more).then(|| row(LAST_ROUND, &now)));
@@ -74,12 +74,12 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     page.commit(items, state)
 }
 
-impl Round<'_> {
+impl DigestRound<'_> {
     /// Adds a version to the digest of each concerned account that is not yet in `told`.
     fn add(&mut self, handle: &ObjectHandle, mut told: BTreeSet<String>) -> Result<(), ServiceError> {
         let sources = &self.channel.sources;
         let uuid = handle.object.uuid;
-        let concerned = sources.concerns.news_for(handle, self.only)?;
+        let concerned = sources.concerns.accounts_to_notify(handle, self.only)?;
         let accounts = sources.concerns.accounts();
         for id in concerned {
             let has_address = self.only.is_some() || accounts.get(&id).is_some_and(|account| account.email.is_some());
@@ -89,7 +89,7 @@ impl Round<'_> {
             }
         }
         if let Some(end) = sources.access.live_version(&uuid)?.and_then(|live| live.embargo_ends) {
-            self.embargoed.insert(uuid.hyphenated(), Embargo { ends: end.0, told });
+            self.embargoed.insert(uuid.hyphenated(), PendingEmbargo { ends: end.0, told });
         }
         Ok(())
     }

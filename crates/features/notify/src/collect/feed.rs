@@ -8,13 +8,13 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use crate::channel::Channel;
-use crate::outbox::{Item, Row, row};
+use crate::outbox::{CollectorStateRow, OutboxItem, row};
 
 const PAGE: usize = 2_048;
 
 /// An object to recheck when its embargo ends, because the change feed does not report that.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Embargo<T: Ord> {
+pub(super) struct PendingEmbargo<T: Ord> {
     pub(super) ends: u64,
     /// The accounts or watched values that were already reported for parts without an embargo.
     pub(super) told: BTreeSet<T>,
@@ -52,7 +52,11 @@ impl<'a> FeedPage<'a> {
     }
 
     /// Atomically queues `items` and advances the position past this page. Returns whether the feed has more.
-    pub(super) fn commit(self, items: Vec<Item>, mut state: Vec<Row>) -> Result<bool, ServiceError> {
+    pub(super) fn commit(
+        self,
+        items: Vec<OutboxItem>,
+        mut state: Vec<CollectorStateRow>,
+    ) -> Result<bool, ServiceError> {
         if !items.is_empty() || !state.is_empty() {
             state.extend(self.next.map(|next| row(self.name, &next)));
             self.channel.outbox.push(items, state)?;

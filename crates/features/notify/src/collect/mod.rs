@@ -15,8 +15,8 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::channel::Channel;
-use crate::config::Topic;
-use crate::slot::Slot;
+use crate::config::NotificationTopic;
+use crate::slot::ChannelSlot;
 
 /// The change feed's polling interval. Alerts wake their collector at once; polling only keeps its backlog short.
 const FEED_PERIOD: Duration = Duration::from_secs(1);
@@ -24,7 +24,7 @@ const STATE_PERIOD: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 10
 const ERROR_PAUSE: Duration = Duration::from_secs(10);
 
 /// Runs the collectors of a channel until `stop` is cancelled, or until one panics, which stops the node.
-pub(crate) async fn run(slot: &Slot, stop: &CancellationToken) {
+pub(crate) async fn run(slot: &ChannelSlot, stop: &CancellationToken) {
     while run_until_replaced(slot.current(), stop).await {}
 }
 
@@ -35,7 +35,7 @@ async fn run_until_replaced(channel: Arc<Channel>, stop: &CancellationToken) -> 
     tasks.spawn(follow(channel.clone(), watched::collect));
     tasks.spawn(follow(channel.clone(), concerns::collect));
     tasks.spawn(overdue(channel.clone()));
-    for topic in [Topic::Reviews, Topic::Expiry, Topic::Peers] {
+    for topic in [NotificationTopic::Reviews, NotificationTopic::Expiry, NotificationTopic::Peers] {
         tasks.spawn(conditions(channel.clone(), topic));
     }
     // Tasks of topics that a channel does not subscribe to end at once.
@@ -75,7 +75,7 @@ async fn follow(channel: Arc<Channel>, collect: fn(&Channel) -> Result<bool, Ser
 
 async fn overdue(channel: Arc<Channel>) {
     let mut changes = channel.sources.alerts.subscribe();
-    while channel.config.wants(Topic::Overdue) {
+    while channel.config.wants(NotificationTopic::Overdue) {
         changes.mark_unchanged();
         step(&channel, |channel| states::overdue(channel).map(|()| false)).await;
         // Each check scans all alerts, so coalesce bursts of changes.
@@ -84,7 +84,7 @@ async fn overdue(channel: Arc<Channel>) {
     }
 }
 
-async fn conditions(channel: Arc<Channel>, topic: Topic) {
+async fn conditions(channel: Arc<Channel>, topic: NotificationTopic) {
     while channel.config.wants(topic) {
         step(&channel, |channel| states::conditions(channel, topic).map(|()| false)).await;
         sleep(STATE_PERIOD).await;

@@ -6,14 +6,14 @@ use cresset_hub::error::ServiceError;
 use serde::{Deserialize, Serialize};
 
 use crate::channel::Channel;
-use crate::config::Topic;
-use crate::outbox::{Item, row};
+use crate::config::NotificationTopic;
+use crate::outbox::{OutboxItem, row};
 
 /// The deadlines that have passed, each with its alert.
 const OVERDUE: &str = "state/overdue";
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct Progress {
+struct ConditionState {
     since: u64,
     is_reported: bool,
 }
@@ -31,18 +31,21 @@ pub(super) fn overdue(channel: &Channel) -> Result<(), ServiceError> {
         Some(before) => !before.contains(*one),
         None => one.0 >= Some(channel.opened_s),
     });
-    channel.outbox.push(new.map(|(_, id)| Item::Overdue { id: id.clone() }).collect(), vec![row(OVERDUE, &current)])
+    channel
+        .outbox
+        .push(new.map(|(_, id)| OutboxItem::Overdue { id: id.clone() }).collect(), vec![row(OVERDUE, &current)])
 }
 
 /// Combines conditions that become due together, so that a network outage causes one mail and not one per peer.
-pub(super) fn conditions(channel: &Channel, topic: Topic) -> Result<(), ServiceError> {
+pub(super) fn conditions(channel: &Channel, topic: NotificationTopic) -> Result<(), ServiceError> {
     let name = format!("state/{topic}");
     let now = channel.sources.hub.now().0;
-    let before: BTreeMap<String, Progress> = channel.outbox.state(&name)?.unwrap_or_default();
+    let before: BTreeMap<String, ConditionState> = channel.outbox.state(&name)?.unwrap_or_default();
     let mut after = BTreeMap::new();
     let mut keys = Vec::new();
     for condition in channel.sources.conditions.current(topic)? {
-        let mut progress = before.get(&condition.key).copied().unwrap_or(Progress { since: now, is_reported: false });
+        let mut progress =
+            before.get(&condition.key).copied().unwrap_or(ConditionState { since: now, is_reported: false });
         if !progress.is_reported && now.saturating_sub(progress.since) >= condition.after_s {
             progress.is_reported = true;
             keys.push(condition.key.clone());
@@ -52,6 +55,6 @@ pub(super) fn conditions(channel: &Channel, topic: Topic) -> Result<(), ServiceE
     if after == before {
         return Ok(());
     }
-    let item = (!keys.is_empty()).then_some(Item::Conditions { topic, keys });
+    let item = (!keys.is_empty()).then_some(OutboxItem::Conditions { topic, keys });
     channel.outbox.push(item.into_iter().collect(), vec![row(name, &after)])
 }

@@ -6,11 +6,11 @@ use cresset_hub::access::{ObjectHandle, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 
-use super::feed::{Embargo, FeedPage, forget};
+use super::feed::{FeedPage, PendingEmbargo, forget};
 use crate::channel::Channel;
-use crate::config::Topic;
-use crate::outbox::{Item, row};
-use crate::sources::Sources;
+use crate::config::NotificationTopic;
+use crate::outbox::{OutboxItem, row};
+use crate::sources::ChannelSources;
 
 const POSITION: &str = "position/watch";
 /// Objects that may show a watched value when their embargo ends.
@@ -22,7 +22,7 @@ const BACKLOG_MAX: u64 = 10_000;
 
 /// Handles one page of the feed; returns whether there are more.
 pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
-    if !channel.config.wants(Topic::Watch) {
+    if !channel.config.wants(NotificationTopic::Watch) {
         forget(channel, EMBARGOED)?;
         return forget(channel, POSITION);
     }
@@ -31,7 +31,7 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     }
     let sources = &channel.sources;
     let page = FeedPage::read(channel, POSITION)?;
-    let before: BTreeMap<String, Embargo<usize>> = channel.outbox.state(EMBARGOED)?.unwrap_or_default();
+    let before: BTreeMap<String, PendingEmbargo<usize>> = channel.outbox.state(EMBARGOED)?.unwrap_or_default();
     let mut embargoed = before.clone();
     let mut handles = Vec::new();
     if !page.stored.is_empty() {
@@ -58,17 +58,17 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
             objects.push(id);
         }
     }
-    let items = objects.chunks(OBJECTS_PER_NOTICE).map(|objects| Item::Watched { objects: objects.to_vec() });
+    let items = objects.chunks(OBJECTS_PER_NOTICE).map(|objects| OutboxItem::Watched { objects: objects.to_vec() });
     page.commit(items.collect(), Vec::from_iter((embargoed != before).then(|| row(EMBARGOED, &embargoed))))
 }
 
 /// Whether this version adds a watched value to the object, so that an event that is edited daily is reported only once. Keeps the
 /// object in `embargoed` while an embargo may hide further values.
 fn adds_watched_value(
-    sources: &Sources,
+    sources: &ChannelSources,
     reader: &Reader<'_>,
     handle: &ObjectHandle,
-    embargoed: &mut BTreeMap<String, Embargo<usize>>,
+    embargoed: &mut BTreeMap<String, PendingEmbargo<usize>>,
 ) -> Result<bool, ServiceError> {
     let watched_in = |handle: &ObjectHandle| -> Result<BTreeSet<usize>, ServiceError> {
         let object = reader.open_superseded(handle)?;
@@ -79,7 +79,7 @@ fn adds_watched_value(
     let ends = sources.access.live_version(uuid)?.and_then(|live| live.embargo_ends);
     let found = watched_in(handle)?;
     let earlier = match ends {
-        Some(ends) => embargoed.insert(uuid.hyphenated(), Embargo { ends: ends.0, told: found.clone() }),
+        Some(ends) => embargoed.insert(uuid.hyphenated(), PendingEmbargo { ends: ends.0, told: found.clone() }),
         None => embargoed.remove(&uuid.hyphenated()),
     };
     if found.is_empty() {

@@ -1,11 +1,11 @@
 //! Notices about alerts.
 
-use cresset_alerts::{Alert, AlertEntry, DutyContact, Escalation, HubName, Receipt};
+use cresset_alerts::{Alert, AlertEntry, AlertRecipientStatus, DutyContact, Escalation, HubName};
 use cresset_hub::text::time;
 use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
 
-use crate::config::{ChannelConfig, Topic};
+use crate::config::{ChannelConfig, NotificationTopic};
 use crate::notice::{Notice, inert};
 
 /// Duty contacts are personal data, intended only for the hub's own organisation.
@@ -13,7 +13,7 @@ const CONTACTS_TLP: Tlp = Tlp::Amber;
 
 /// An alert or early warning, its update or its all-clear.
 pub(super) fn arrived(config: &ChannelConfig, hub: &str, entry: &AlertEntry) -> Notice {
-    let topic = if config.is_outside() { Topic::EarlyWarning } else { Topic::Alerts };
+    let topic = if config.is_outside() { NotificationTopic::EarlyWarning } else { NotificationTopic::Alerts };
     let what = match (entry.cleared, entry.version > 1, entry.early_warning) {
         (true, ..) => "All-clear",
         (false, true, _) => "Update",
@@ -45,7 +45,7 @@ pub(super) fn arrived(config: &ChannelConfig, hub: &str, entry: &AlertEntry) -> 
 /// An alert that was not acknowledged in time, and whom to call.
 pub(super) fn overdue(config: &ChannelConfig, hub: &str, escalation: &Escalation) -> Notice {
     let Escalation { entry, missing } = escalation;
-    let mut notice = about(hub, Topic::Overdue, entry, "Alert not acknowledged in time");
+    let mut notice = about(hub, NotificationTopic::Overdue, entry, "Alert not acknowledged in time");
     match content(config, entry) {
         Some(alert) => {
             let shows_contacts = CONTACTS_TLP <= config.ceiling;
@@ -56,7 +56,7 @@ pub(super) fn overdue(config: &ChannelConfig, hub: &str, escalation: &Escalation
             notice.fact("From", country(&entry.from));
             notice.fact("Due", &entry.acknowledge_by.map(time).unwrap_or_default());
             notice.say("No acknowledgement from:");
-            let line = |receipt: &Receipt| {
+            let line = |receipt: &AlertRecipientStatus| {
                 let state = if receipt.received.is_some() || !entry.own { "" } else { ", no receipt yet" };
                 let contacts = receipt.contacts.iter().filter(|_| shows_contacts);
                 let contacts: String = contacts.map(|one| format!("\n    {}", contact(one))).collect();
@@ -80,7 +80,7 @@ pub(super) fn country(hub: &HubName) -> &str {
     if hub.country.is_empty() { "an unnamed hub" } else { &hub.country }
 }
 
-fn about(hub: &str, topic: Topic, entry: &AlertEntry, heading: &str) -> Notice {
+fn about(hub: &str, topic: NotificationTopic, entry: &AlertEntry, heading: &str) -> Notice {
     let mut notice = Notice::new(hub, topic, entry.tlp, heading);
     (notice.id, notice.is_exercise) = (Some(entry.id.clone()), entry.exercise);
     notice

@@ -1,14 +1,14 @@
 //! Composes digests of the objects that concern a constituent.
 
-use cresset_constituents::Item;
+use cresset_constituents::ConcernItem;
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
 
-use crate::config::{ChannelConfig, Topic};
+use crate::config::{ChannelConfig, NotificationTopic};
 use crate::notice::{Notice, inert};
-use crate::sources::Sources;
+use crate::sources::ChannelSources;
 
 /// Limits per object in the message text. The constituent's feed has the full lists.
 const REASONS_MAX: usize = 50;
@@ -19,13 +19,13 @@ const AGE_MAX_S: u64 = 7 * 86_400;
 /// Composes a digest with the account's access rights. An object's strictest visible unit is compared with the ceiling.
 pub(super) fn digest(
     config: &ChannelConfig,
-    sources: &Sources,
+    sources: &ChannelSources,
     (id, objects, since): (&str, &[String], u64),
 ) -> Result<Option<Notice>, ServiceError> {
     let Some(account) = sources.concerns.account(id).filter(|account| account.is_enabled()) else { return Ok(None) };
     // The configuration may have changed while the digest waited, and the destination with it.
     let to = match &config.account {
-        _ if !config.wants(Topic::Concerns) => return Ok(None),
+        _ if !config.wants(NotificationTopic::Concerns) => return Ok(None),
         Some(only) if only == id => None,
         None if account.email.is_some() => account.email.clone(),
         _ => return Ok(None),
@@ -42,8 +42,8 @@ pub(super) fn digest(
         }
     }
     items.sort_by_key(|item| item.object.stored);
-    let is_carried = |item: &&Item| item.object.label() <= config.ceiling;
-    let shown: Vec<&Item> = items.iter().filter(is_carried).collect();
+    let is_carried = |item: &&ConcernItem| item.object.label() <= config.ceiling;
+    let shown: Vec<&ConcernItem> = items.iter().filter(is_carried).collect();
     let strictest = shown.iter().map(|item| item.object.label()).max();
     let Some(tlp) = strictest.or(items.iter().map(|item| item.object.label()).max()) else { return Ok(None) };
     let heading = match items.len() {
@@ -52,7 +52,7 @@ pub(super) fn digest(
     };
     // An organisation's registered assets are not public, even if the object is.
     let mut notice =
-        Notice::new(&sources.hub.name(), Topic::Concerns, tlp.max(Tlp::Green.min(config.ceiling)), heading);
+        Notice::new(&sources.hub.name(), NotificationTopic::Concerns, tlp.max(Tlp::Green.min(config.ceiling)), heading);
     notice.is_exercise = items.iter().flat_map(|item| &item.reasons).all(|reason| reason.exercise);
     (notice.is_withheld, notice.to) = (shown.is_empty(), to);
     notice.set_title(&account.organisation.name);
@@ -65,7 +65,7 @@ pub(super) fn digest(
     Ok(Some(notice))
 }
 
-fn lines(Item { object, reasons, .. }: &Item, is_carried: bool) -> String {
+fn lines(ConcernItem { object, reasons, .. }: &ConcernItem, is_carried: bool) -> String {
     let exercise = if reasons.iter().all(|reason| reason.exercise) { ", EXERCISE" } else { "" };
     let name = format!("{} ({}{exercise})", object.uuid, object.tlp);
     if !is_carried {

@@ -10,28 +10,32 @@ use cresset_hub::text::clean;
 use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
 
-use crate::config::{ChannelConfig, Topic};
+use crate::config::{ChannelConfig, NotificationTopic};
 use crate::notice::Notice;
-use crate::outbox::Item;
-use crate::sources::Sources;
+use crate::outbox::OutboxItem;
+use crate::sources::ChannelSources;
 
 /// Returns `None` if the item's subject has since been withdrawn, hidden, superseded or resolved.
-pub(crate) fn compose(config: &ChannelConfig, sources: &Sources, item: &Item) -> Result<Option<Notice>, ServiceError> {
+pub(crate) fn compose(
+    config: &ChannelConfig,
+    sources: &ChannelSources,
+    item: &OutboxItem,
+) -> Result<Option<Notice>, ServiceError> {
     let hub = sources.hub.name();
     Ok(match item {
         // A later version has an item of its own.
-        Item::Alert { id, version } => sources
+        OutboxItem::Alert { id, version } => sources
             .alert(id)?
             .filter(|entry| entry.version == *version)
             .map(|entry| alert::arrived(config, &hub, &entry)),
-        Item::Overdue { id } => {
+        OutboxItem::Overdue { id } => {
             let escalations = sources.alerts.escalations(&sources.listing_reader())?;
             escalations.iter().find(|one| one.entry.id == *id).map(|one| alert::overdue(config, &hub, one))
         }
-        Item::Message { id, stored } => sources.message(id, *stored)?.map(|entry| message(config, &hub, &entry)),
-        Item::Watched { objects } => watched::matches(config, sources, objects)?,
-        Item::Digest { account, objects, since } => digest::digest(config, sources, (account, objects, *since))?,
-        Item::Conditions { topic, keys } => {
+        OutboxItem::Message { id, stored } => sources.message(id, *stored)?.map(|entry| message(config, &hub, &entry)),
+        OutboxItem::Watched { objects } => watched::matches(config, sources, objects)?,
+        OutboxItem::Digest { account, objects, since } => digest::digest(config, sources, (account, objects, *since))?,
+        OutboxItem::Conditions { topic, keys } => {
             let current = sources.conditions.current(*topic)?;
             let texts: Vec<String> =
                 current.iter().filter(|one| keys.contains(&one.key)).map(|one| clean(&one.text)).collect();
@@ -46,7 +50,7 @@ fn message(config: &ChannelConfig, hub: &str, entry: &MessageEntry) -> Notice {
         MessageKind::FalsePositive => "False-positive report",
         _ => "Request for information",
     };
-    let mut notice = Notice::new(hub, Topic::Requests, entry.tlp, what);
+    let mut notice = Notice::new(hub, NotificationTopic::Requests, entry.tlp, what);
     notice.id = Some(entry.id.clone());
     notice.is_exercise = entry.message.as_ref().is_some_and(|message| message.exercise);
     match entry.message.as_ref().filter(|_| entry.tlp <= config.ceiling) {
@@ -63,10 +67,10 @@ fn message(config: &ChannelConfig, hub: &str, entry: &MessageEntry) -> Notice {
     notice
 }
 
-fn conditions(config: &ChannelConfig, hub: &str, topic: Topic, texts: &[String]) -> Notice {
+fn conditions(config: &ChannelConfig, hub: &str, topic: NotificationTopic, texts: &[String]) -> Notice {
     let heading = match topic {
-        Topic::Reviews => "Reviews are overdue",
-        Topic::Expiry => "Keys or certificates expire soon",
+        NotificationTopic::Reviews => "Reviews are overdue",
+        NotificationTopic::Expiry => "Keys or certificates expire soon",
         _ => "Hubs are disconnected",
     };
     let mut notice = Notice::new(hub, topic, Tlp::Green, heading);

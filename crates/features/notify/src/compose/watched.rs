@@ -5,14 +5,14 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
 
-use crate::config::{ChannelConfig, Topic};
+use crate::config::{ChannelConfig, NotificationTopic};
 use crate::notice::{Notice, inert};
-use crate::sources::Sources;
+use crate::sources::ChannelSources;
 
 /// One notice for several objects. The strictest visible unit of each decides whether it is within the ceiling.
 pub(super) fn matches(
     config: &ChannelConfig,
-    sources: &Sources,
+    sources: &ChannelSources,
     ids: &[String],
 ) -> Result<Option<Notice>, ServiceError> {
     let reader = sources.reader();
@@ -47,7 +47,8 @@ pub(super) fn matches(
         count => format!("Watched values were reported in {count} objects"),
     };
     // The watch list is not public, even if the object is.
-    let mut notice = Notice::new(&sources.hub.name(), Topic::Watch, tlp.max(Tlp::Green.min(config.ceiling)), heading);
+    let mut notice =
+        Notice::new(&sources.hub.name(), NotificationTopic::Watch, tlp.max(Tlp::Green.min(config.ceiling)), heading);
     (notice.is_exercise, notice.is_withheld) = (are_exercises, shown.is_none());
     notice.list(&lines);
     notice.say("Read it in the console, or with: cresset show UUID");

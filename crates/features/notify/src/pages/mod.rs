@@ -12,10 +12,10 @@ use cresset_alerts::{SECTORS, Severity};
 use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::access::AccountId;
 use cresset_ui::text::{self, sector_name};
-use cresset_ui::{Fields, Form, Page, PageError, PageResult, Tone, Viewer, render, render_with};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, StatusTone, Viewer, render, render_with};
 
 use crate::channel::ChannelStatus;
-use crate::config::Topic;
+use crate::config::NotificationTopic;
 use crate::service::Notifier;
 use crate::subscription::{SubscribeError, Subscription};
 
@@ -37,7 +37,7 @@ struct ChannelPage {
     /// Whether the subscription can be edited in the console.
     is_adjustable: bool,
     watch: Vec<String>,
-    form: Fields,
+    form: FormFields,
     /// The confirmation message for the last action, or empty.
     done: &'static str,
     topics: Vec<(String, String)>,
@@ -47,7 +47,7 @@ struct ChannelPage {
 
 struct ChannelRow {
     status: ChannelStatus,
-    tone: Tone,
+    tone: StatusTone,
     state: &'static str,
     /// `None` without clearance, because it also counts notices about TLP:RED.
     backlog: Option<u64>,
@@ -72,7 +72,7 @@ async fn show(
     State(notifier): State<Arc<Notifier>>,
     viewer: Viewer,
     Path(name): Path<String>,
-    query: Fields,
+    query: FormFields,
 ) -> PageResult {
     let done = match query.text("done") {
         "save" => "The subscription is saved, and applies from now on.",
@@ -126,10 +126,10 @@ fn finish(name: &str, action: &str) -> PageResult {
 }
 
 /// Form fields are named after the configuration keys. The `watch` topic is implied by a non-empty watch list.
-fn read(form: &mut Fields) -> Subscription {
+fn read(form: &mut FormFields) -> Subscription {
     let mut topics = BTreeSet::new();
     for name in form.all("subscribe") {
-        match serde_json::from_value::<Topic>(name.as_str().into()) {
+        match serde_json::from_value::<NotificationTopic>(name.as_str().into()) {
             Ok(topic) => topics.extend([topic]),
             Err(_) => form.reject("subscribe", format!("unknown topic `{name}`")),
         }
@@ -138,25 +138,25 @@ fn read(form: &mut Fields) -> Subscription {
     let mut seen = BTreeSet::new();
     let values = form.text("watch").lines().map(str::trim).filter(|line| !line.is_empty() && seen.insert(*line));
     let watch: Vec<String> = values.map(str::to_owned).collect();
-    topics.extend((!watch.is_empty()).then_some(Topic::Watch));
+    topics.extend((!watch.is_empty()).then_some(NotificationTopic::Watch));
     Subscription { topics, severity, sectors: form.all("sectors"), watch }
 }
 
-fn filled(subscription: &Subscription) -> Fields {
-    let form = Fields::default().with("watch", subscription.watch.join("\n"));
+fn filled(subscription: &Subscription) -> FormFields {
+    let form = FormFields::default().with("watch", subscription.watch.join("\n"));
     let form = subscription.severity.iter().fold(form, |form, severity| form.with("severity", severity.name()));
     let form = subscription.topics.iter().fold(form, |form, topic| form.with("subscribe", topic.to_string()));
     subscription.sectors.iter().fold(form, |form, sector| form.with("sectors", sector))
 }
 
-fn topic_name(topic: Topic) -> String {
+fn topic_name(topic: NotificationTopic) -> String {
     match topic {
-        Topic::Overdue => "Overdue acknowledgements".to_owned(),
-        Topic::Requests => "Requests and answers".to_owned(),
-        Topic::Watch => "Watched values".to_owned(),
-        Topic::Reviews => "Overdue reviews".to_owned(),
-        Topic::Expiry => "Expiring keys and certificates".to_owned(),
-        Topic::Peers => "Disconnected hubs".to_owned(),
+        NotificationTopic::Overdue => "Overdue acknowledgements".to_owned(),
+        NotificationTopic::Requests => "Requests and answers".to_owned(),
+        NotificationTopic::Watch => "Watched values".to_owned(),
+        NotificationTopic::Reviews => "Overdue reviews".to_owned(),
+        NotificationTopic::Expiry => "Expiring keys and certificates".to_owned(),
+        NotificationTopic::Peers => "Disconnected hubs".to_owned(),
         other => text::label(other),
     }
 }
@@ -166,7 +166,7 @@ impl ChannelPage {
         let status = notifier.status().into_iter().find(|status| status.target.name == name);
         let channel = ChannelRow::new(status.ok_or_else(PageError::not_found)?, viewer);
         let subscription = notifier.subscription(name)?;
-        let topics = Topic::ADJUSTABLE.into_iter().filter(|topic| *topic != Topic::Watch);
+        let topics = NotificationTopic::ADJUSTABLE.into_iter().filter(|topic| *topic != NotificationTopic::Watch);
         let severities = Severity::ALL.iter().map(|severity| (severity.to_string(), text::label(severity)));
         Ok(Self {
             page: viewer.page(SUBSCRIPTIONS, name),
@@ -185,9 +185,9 @@ impl ChannelPage {
 impl ChannelRow {
     fn new(status: ChannelStatus, viewer: &Viewer) -> Self {
         let (tone, state) = match (&status.target.error, status.target.last_success) {
-            (Some(_), _) => (Tone::Bad, "Failing"),
-            (None, Some(_)) => (Tone::Ok, "Working"),
-            (None, None) => (Tone::Idle, "Not used yet"),
+            (Some(_), _) => (StatusTone::Bad, "Failing"),
+            (None, Some(_)) => (StatusTone::Ok, "Working"),
+            (None, None) => (StatusTone::Idle, "Not used yet"),
         };
         let severity = status.severity.map(|severity| format!("{} and above", text::label(severity)));
         let sectors = status.sectors.iter().map(sector_name);

@@ -3,20 +3,20 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use cresset_alerts::{Alerts, Severity};
-use cresset_gateway::fixture::{Right, TestGateway};
+use cresset_alerts::{AlertService, Severity};
+use cresset_gateway::fixture::{TestGateway, TestPermission};
 use cresset_hub::error::ServiceError;
 use cresset_ui::fixture::Browser;
 use serde_json::json;
 
-use crate::conditions::{Condition, Conditions};
-use crate::config::{ChannelConfig, Topic};
+use crate::conditions::{ConditionSource, HubCondition};
+use crate::config::{ChannelConfig, NotificationTopic};
 use crate::service::Notifier;
 
 struct Healthy;
 
-impl Conditions for Healthy {
-    fn current(&self, _: Topic) -> Result<Vec<Condition>, ServiceError> {
+impl ConditionSource for Healthy {
+    fn current(&self, _: NotificationTopic) -> Result<Vec<HubCondition>, ServiceError> {
         Ok(Vec::new())
     }
 }
@@ -28,7 +28,7 @@ async fn an_operator_changes_what_an_inside_channel_reports() {
         let url = "https://chat.example/hooks/unshown";
         serde_json::from_value(json!({ "name": name, "subscribe": [topic], "url": url, "key_file": "key" })).unwrap()
     };
-    let alerts = Arc::new(Alerts::new(&hub.context));
+    let alerts = Arc::new(AlertService::new(&hub.context));
     let configs = [channel("chat", "peers"), channel("network", "early-warning")];
     let notifier = Arc::new(Notifier::new(&hub.context, alerts.clone(), Arc::new(Healthy), &configs).unwrap());
     let unconfigured = Arc::new(Notifier::new(&hub.context, alerts, Arc::new(Healthy), &[]).unwrap());
@@ -39,7 +39,7 @@ async fn an_operator_changes_what_an_inside_channel_reports() {
             .text()
             .contains("No notification channels")
     );
-    let operator = Browser::for_feature(&hub, notifier.clone(), &[Right::Publishes]);
+    let operator = Browser::for_feature(&hub, notifier.clone(), &[TestPermission::Publishes]);
     let analyst = Browser::for_feature(&hub, notifier.clone(), &[]);
     let path = "/subscriptions/chat";
     let configured = notifier.subscription("chat").unwrap();
@@ -55,7 +55,10 @@ async fn an_operator_changes_what_an_inside_channel_reports() {
 
     operator.post(path, &form).await;
     let changed = notifier.subscription("chat").unwrap();
-    assert_eq!((changed.topics, changed.severity), ([Topic::Alerts, Topic::Watch].into(), Some(Severity::High)));
+    assert_eq!(
+        (changed.topics, changed.severity),
+        ([NotificationTopic::Alerts, NotificationTopic::Watch].into(), Some(Severity::High))
+    );
     assert_eq!(changed.watch, ["a.example", "<b>"]);
     for target in ["/subscriptions", path] {
         let page = analyst.get(target).await.text();

@@ -1,5 +1,5 @@
 use cresset_alerts::{EarlyWarningForm, UpdateForm};
-use cresset_hub::withdrawal::{Order, parse_class};
+use cresset_hub::withdrawal::{LocalWithdrawalRequest, parse_class};
 
 use super::*;
 
@@ -36,9 +36,9 @@ async fn filters_choose_alerts_and_a_reported_one_is_followed_to_its_end() {
     let id = running.send(AlertForm { sectors: vec!["energy".into()], ..alert("grid", "green") }).await;
     receiver.accepted(1).await;
     let milder = UpdateForm { severity: "low".into(), note: "contained".into(), ..UpdateForm::default() };
-    running.alerts.update(&Author::operator(), id, milder).await.unwrap();
+    running.alerts.update(&AlertAuthor::operator(), id, milder).await.unwrap();
     receiver.accepted(2).await;
-    running.alerts.clear(&Author::operator(), id, "over".into()).await.unwrap();
+    running.alerts.clear(&AlertAuthor::operator(), id, "over".into()).await.unwrap();
     let bodies = receiver.accepted(3).await;
     assert_eq!(titles(&bodies), ["grid"; 3]);
     assert!(text(&bodies[1]).contains("Update from AT") && text(&bodies[1]).contains("> contained"));
@@ -67,11 +67,15 @@ async fn an_outage_and_a_restart_lose_nothing() {
     running.stop().await;
     assert_eq!(hub.files_containing("canary"), Vec::<std::path::PathBuf>::new());
 
-    let order =
-        Order { uuid: withdrawn, class: parse_class("error").unwrap(), reason: "a test".into(), by: "a test".into() };
+    let order = LocalWithdrawalRequest {
+        uuid: withdrawn,
+        class: parse_class("error").unwrap(),
+        reason: "a test".into(),
+        by: "a test".into(),
+    };
     tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
-    let alerts = Arc::new(Alerts::new(&hub.context));
-    alerts.send(&Author::operator(), alert("while stopped", "green")).await.unwrap();
+    let alerts = Arc::new(AlertService::new(&hub.context));
+    alerts.send(&AlertAuthor::operator(), alert("while stopped", "green")).await.unwrap();
     drop(alerts);
     let hub = hub.restart().await;
     receiver.respond(200);
@@ -113,7 +117,7 @@ async fn an_outside_address_gets_early_warnings_only_and_delivery_is_recorded() 
     let running = Running::start(&hub.context, &settings);
     let id = running.send(alert("Outage in three countries", "amber")).await;
     let warning =
-        running.alerts.send_early_warning(&Author::operator(), id, EarlyWarningForm::default()).await.unwrap();
+        running.alerts.send_early_warning(&AlertAuthor::operator(), id, EarlyWarningForm::default()).await.unwrap();
     let full = csirts.accepted(1).await.remove(0);
     let empty = cyclone.accepted(1).await.remove(0);
     assert_eq!(
@@ -123,7 +127,7 @@ async fn an_outside_address_gets_early_warnings_only_and_delivery_is_recorded() 
     assert!(text(&full).contains("Outage in three countries") && !empty.to_string().contains("Outage"));
     eventually(|| running.notifier.targets().iter().all(|target| target.backlog == 0).then_some(())).await;
 
-    let sources = crate::sources::Sources::new(
+    let sources = crate::sources::ChannelSources::new(
         &hub.context,
         running.alerts.clone(),
         running.conditions.clone(),

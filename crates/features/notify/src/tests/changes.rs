@@ -2,14 +2,14 @@
 
 use cresset_alerts::Severity;
 use cresset_hub::access::AccountId;
-use cresset_hub::subject::{GatewayData, Needle};
+use cresset_hub::subject::{GatewayData, SubjectValueMatcher};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use serde_json::json;
 
 use super::*;
 use crate::Subscription;
 
-fn of(topics: &[Topic]) -> Subscription {
+fn of(topics: &[NotificationTopic]) -> Subscription {
     Subscription { topics: topics.iter().copied().collect(), ..Subscription::default() }
 }
 
@@ -25,7 +25,7 @@ async fn a_change_applies_at_once_survives_a_restart_and_can_be_undone() {
     let by = AccountId::of_connector("anna");
     let running = Running::start(&hub.context, &settings);
     running.send(critical("before")).await;
-    let wanted = Subscription { severity: Some(Severity::Critical), ..of(&[Topic::Alerts]) };
+    let wanted = Subscription { severity: Some(Severity::Critical), ..of(&[NotificationTopic::Alerts]) };
     running.notifier.subscribe("chat", wanted.clone(), &by).unwrap();
     running.send(alert("too low", "green")).await;
     running.send(critical("after")).await;
@@ -42,7 +42,7 @@ async fn a_change_applies_at_once_survives_a_restart_and_can_be_undone() {
     running.stop().await;
 
     let running = Running::start(&hub.context, &settings);
-    assert_eq!(running.notifier.subscription("chat").unwrap(), of(&[Topic::Peers]));
+    assert_eq!(running.notifier.subscription("chat").unwrap(), of(&[NotificationTopic::Peers]));
     assert_eq!(running.notifier.status().remove(0).changed, None);
     running.stop().await;
 }
@@ -57,21 +57,21 @@ async fn a_change_is_checked_as_the_configuration_is_and_never_leads_outside() {
     let before = running.notifier.subscription("chat").unwrap();
     for (name, subscription, reason) in [
         ("chat", of(&[]), "at least one topic"),
-        ("chat", of(&[Topic::Watch]), "list values"),
-        ("chat", Subscription { sectors: vec!["magic".into()], ..of(&[Topic::Alerts]) }, "unknown sector"),
-        ("chat", of(&[Topic::EarlyWarning]), "only the configuration file"),
-        ("network", of(&[Topic::Alerts]), "only the configuration file"),
-        ("other", of(&[Topic::Alerts]), "no [[notify]] entry"),
+        ("chat", of(&[NotificationTopic::Watch]), "list values"),
+        ("chat", Subscription { sectors: vec!["magic".into()], ..of(&[NotificationTopic::Alerts]) }, "unknown sector"),
+        ("chat", of(&[NotificationTopic::EarlyWarning]), "only the configuration file"),
+        ("network", of(&[NotificationTopic::Alerts]), "only the configuration file"),
+        ("other", of(&[NotificationTopic::Alerts]), "no [[notify]] entry"),
     ] {
         let error = running.notifier.subscribe(name, subscription, &by).unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");
     }
     assert_eq!(running.notifier.subscription("chat").unwrap(), before);
-    running.notifier.subscribe("chat", of(&[Topic::Alerts]), &by).unwrap();
+    running.notifier.subscribe("chat", of(&[NotificationTopic::Alerts]), &by).unwrap();
     running.stop().await;
 
     let running = Running::start(&hub.context, &outside("chat"));
-    assert_eq!(running.notifier.subscription("chat").unwrap(), of(&[Topic::EarlyWarning]));
+    assert_eq!(running.notifier.subscription("chat").unwrap(), of(&[NotificationTopic::EarlyWarning]));
     running.stop().await;
 }
 
@@ -82,7 +82,7 @@ async fn tags_and_topics_can_be_watched_and_are_stored_encrypted() {
     let running = Running::start(&hub.context, &receiver.channel("chat", ""));
     let watch =
         ["actor:sand worm", "tag:Ransomware", "technique:T1486", "malware:Unreported"].map(str::to_owned).into();
-    let wanted = Subscription { watch, ..of(&[Topic::Watch]) };
+    let wanted = Subscription { watch, ..of(&[NotificationTopic::Watch]) };
     running.notifier.subscribe("chat", wanted, &AccountId::of_connector("anna")).unwrap();
     let tags =
         ["tlp:green", "ransomware", r#"misp-galaxy:threat-actor="Sandworm""#].map(|name| json!({ "name": name }));
@@ -103,10 +103,13 @@ async fn an_erased_value_is_no_longer_watched() {
     let receiver = Receiver::start();
     let running = Running::start(&hub.context, &receiver.channel("chat", ""));
     let configured = running.notifier.subscription("chat").unwrap();
-    let wanted = Subscription { watch: vec!["kim@post.example".into(), "kept.example".into()], ..of(&[Topic::Watch]) };
+    let wanted = Subscription {
+        watch: vec!["kim@post.example".into(), "kept.example".into()],
+        ..of(&[NotificationTopic::Watch])
+    };
     running.notifier.subscribe("chat", wanted, &AccountId::of_connector("anna")).unwrap();
     let erase = |value| {
-        running.notifier.search(&Needle::new(value).unwrap(), &mut |_| Ok(true)).unwrap();
+        running.notifier.search(&SubjectValueMatcher::new(value).unwrap(), &mut |_| Ok(true)).unwrap();
         running.notifier.subscription("chat").unwrap()
     };
     assert_eq!(erase("kim@post.example").watch, ["kept.example"]);

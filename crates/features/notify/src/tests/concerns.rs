@@ -1,8 +1,8 @@
 //! Digests for constituents.
 
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::fixture::Right;
-use cresset_hub::state::orders::Order;
+use cresset_gateway::fixture::TestPermission;
+use cresset_hub::state::orders::OperatorDecision;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_test_support::smtp::{NEEDS, SmtpServer};
 use serde_json::json;
@@ -10,7 +10,7 @@ use serde_json::json;
 use super::*;
 
 /// Creates a constituent and returns its account id.
-fn constituent(hub: &TestGateway, name: &str, rights: &[Right]) -> String {
+fn constituent(hub: &TestGateway, name: &str, rights: &[TestPermission]) -> String {
     hub.account_of(name, AccountKind::Constituent, rights);
     hub.set_assets(name, &[&format!("{name}.example")]);
     let id = hub.context.accounts.snapshot().all().find(|account| account.organisation.name == name).unwrap().id;
@@ -35,7 +35,7 @@ async fn each_constituent_is_mailed_its_own_news_once() {
         return cresset_test_support::skip("smtp", NEEDS);
     };
     let hub = TestGateway::start().await;
-    constituent(&hub, "grid", &[Right::NeedToKnow]);
+    constituent(&hub, "grid", &[TestPermission::NeedToKnow]);
     constituent(&hub, "rail", &[]);
     let settings = format!(
         "[[notify]]\nname = 'all'\nsubscribe = ['concerns']\nto = ['duty@cert.example']\n{}",
@@ -110,7 +110,7 @@ async fn digests_wait_during_an_emergency_stop() {
     let settings = receiver.channel("grid", &format!("subscribe = ['concerns']\naccount = '{grid}'"));
     let membership = &hub.hub.services.log.membership;
     let at = hub.context.hub.now();
-    let set_stop = |order: Option<Order>| {
+    let set_stop = |order: Option<OperatorDecision>| {
         tokio::task::block_in_place(|| membership.order(at, |brake| brake.releases = order)).unwrap();
     };
     receiver.respond(503);
@@ -119,7 +119,7 @@ async fn digests_wait_during_an_emergency_stop() {
     running.until(|target| target.backlog == 1 && target.error.is_some()).await;
     running.stop().await;
 
-    set_stop(Some(Order { uid: 1_000, at, reason: "wrong marking".into() }));
+    set_stop(Some(OperatorDecision { uid: 1_000, at, reason: "wrong marking".into() }));
     receiver.respond(200);
     let running = Running::start(&hub.context, &settings);
     let is_stopped = |target: &TargetStatus| target.error.as_ref().is_some_and(|it| it.to_string().contains("stopped"));

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use axum::Router;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::post;
-use cresset_alerts::{AlertForm, Alerts, Author};
+use cresset_alerts::{AlertAuthor, AlertForm, AlertService};
 use cresset_gateway::fixture::TestGateway;
 use cresset_gateway::outbound::fixture::TestServer;
 use cresset_gateway::{GatewayContext, HubFeature, TargetStatus};
@@ -26,7 +26,7 @@ use serde_json::Value;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::{ChannelConfig, Condition, Conditions, Notifier, Topic};
+use crate::{ChannelConfig, ConditionSource, HubCondition, NotificationTopic, Notifier};
 
 const DEADLINE: Duration = Duration::from_secs(90);
 /// A pseudo-status that makes the receiver hang.
@@ -34,7 +34,7 @@ const HANG: u16 = 0;
 
 /// A running alert service and notifier.
 struct Running {
-    alerts: Arc<Alerts>,
+    alerts: Arc<AlertService>,
     notifier: Arc<Notifier>,
     conditions: Arc<Scripted>,
     stop: CancellationToken,
@@ -42,10 +42,10 @@ struct Running {
 }
 
 #[derive(Default)]
-struct Scripted(Mutex<Vec<Condition>>);
+struct Scripted(Mutex<Vec<HubCondition>>);
 
-impl Conditions for Scripted {
-    fn current(&self, _: Topic) -> Result<Vec<Condition>, ServiceError> {
+impl ConditionSource for Scripted {
+    fn current(&self, _: NotificationTopic) -> Result<Vec<HubCondition>, ServiceError> {
         Ok(self.0.lock().clone())
     }
 }
@@ -56,7 +56,7 @@ impl Running {
     }
 
     fn with_conditions(context: &GatewayContext, settings: &str, conditions: Arc<Scripted>) -> Self {
-        let alerts = Arc::new(Alerts::new(context));
+        let alerts = Arc::new(AlertService::new(context));
         let configs = parse(settings).unwrap();
         let notifier = Arc::new(Notifier::new(context, alerts.clone(), conditions.clone(), &configs).unwrap());
         let stop = CancellationToken::new();
@@ -72,7 +72,7 @@ impl Running {
     }
 
     async fn send(&self, form: AlertForm) -> ObjectUuid {
-        ObjectUuid::parse_hyphenated(&self.alerts.send(&Author::operator(), form).await.unwrap().id).unwrap()
+        ObjectUuid::parse_hyphenated(&self.alerts.send(&AlertAuthor::operator(), form).await.unwrap().id).unwrap()
     }
 
     /// Waits for a state of the first channel.

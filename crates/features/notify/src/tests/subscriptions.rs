@@ -31,7 +31,7 @@ async fn another_hubs_request_is_reported() {
     let label = "green".into();
     let text_ = "Seen at 198.51.100.7?".into();
     let form = MessageForm { kind, label, text: text_, ..MessageForm::default() };
-    Arc::new(Alerts::new(&hub.context)).send_message(&Author::operator(), form).await.unwrap();
+    Arc::new(AlertService::new(&hub.context)).send_message(&AlertAuthor::operator(), form).await.unwrap();
     tokio::task::block_in_place(|| cresset_hub::startup::fixture::replicate(&hub.hub.services, &peer));
     let body = receiver.accepted(1).await.remove(0);
     assert!(text(&body).contains("Request for information from AT"), "{body}");
@@ -73,7 +73,7 @@ async fn a_watched_value_is_reported_once_and_within_the_ceiling() {
 async fn a_condition_is_reported_once_after_it_has_lasted() {
     let hub = TestGateway::start().await;
     let receiver = Receiver::start();
-    let condition = |key: &str, after_s| Condition { key: key.into(), text: format!("{key} is away"), after_s };
+    let condition = |key: &str, after_s| HubCondition { key: key.into(), text: format!("{key} is away"), after_s };
     let conditions = Arc::new(Scripted(Mutex::new(vec![condition("EE", 0), condition("LU", 0), condition("FI", 600)])));
     let settings = receiver.channel("chat", "subscribe = ['peers']");
     let running = Running::with_conditions(&hub.context, &settings, conditions.clone());

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_gateway::outbound::{Egress, OutboundError, read_secret};
+use cresset_gateway::outbound::{EgressSettings, OutboundError, read_secret};
 use cresset_hub::text::clean;
 use lettre::address::Envelope;
 use lettre::message::Mailbox;
@@ -18,8 +18,8 @@ use lettre::{Address, Message};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
-use super::failure::Failure;
-use crate::config::{ChannelConfig, ConfigError, MailRoute, Security};
+use super::failure::NotifyDeliveryError;
+use crate::config::{ChannelConfig, ConfigError, MailRoute, SmtpSecurity};
 use crate::notice::Notice;
 
 /// For connecting, and for each reply.
@@ -29,8 +29,8 @@ const QUOTE_CHARS_MAX: usize = 200;
 
 pub(crate) struct Mailer {
     route: MailRoute,
-    egress: Egress,
-    /// `None` with [`Security::None`].
+    egress: EgressSettings,
+    /// `None` with [`SmtpSecurity::None`].
     tls: Option<TlsParameters>,
     credentials: Option<Credentials>,
 }
@@ -42,7 +42,7 @@ impl Mailer {
         let credentials =
             config.user.clone().zip(password).map(|(user, word)| Credentials::new(user, word.to_string()));
         let egress = config.egress();
-        let tls = (route.security != Security::None).then(|| tls(&egress, &route.host)).transpose();
+        let tls = (route.security != SmtpSecurity::None).then(|| tls(&egress, &route.host)).transpose();
         let tls = tls.map_err(|error| match error {
             OutboundError::Identity(..) | OutboundError::IncompleteIdentity => config.unusable("certificate", &error),
             _ => config.unusable("ca", &error),
@@ -60,12 +60,13 @@ impl Mailer {
         recipient: &str,
         delivery: &str,
         notice: &Notice,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), NotifyDeliveryError> {
         let Self { route, egress, .. } = &**self;
         let mut addresses = egress.allow_list.resolve(&route.host, route.port).await?;
-        addresses.retain(|address| route.security != Security::None || address.ip().is_loopback());
+        addresses.retain(|address| route.security != SmtpSecurity::None || address.ip().is_loopback());
         let message = self.message(recipient, delivery, notice);
-        let message = message.ok_or_else(|| Failure::Rejected(format!("cannot compose a mail to {recipient}")))?;
+        let message =
+            message.ok_or_else(|| NotifyDeliveryError::Rejected(format!("cannot compose a mail to {recipient}")))?;
         let mailer = self.clone();
         let recipient = recipient.to_owned();
         let session = tokio::task::spawn_blocking(move || {
@@ -76,17 +77,18 @@ impl Mailer {
                     connection.abort();
                     Ok(())
                 }
-                Err(error) if error.status().is_some() => {
-                    Err(Failure::Rejected(format!("the mail server rejects mail to {recipient}: {}", quote(&error))))
-                }
-                Err(error) => Err(Failure::Unavailable(format!(
+                Err(error) if error.status().is_some() => Err(NotifyDeliveryError::Rejected(format!(
+                    "the mail server rejects mail to {recipient}: {}",
+                    quote(&error)
+                ))),
+                Err(error) => Err(NotifyDeliveryError::Unavailable(format!(
                     "the connection to the mail server was interrupted: {}",
                     quote(&error)
                 ))),
             }
         });
         let outcome = tokio::time::timeout(SESSION_TIMEOUT, session).await.map_err(|_| OutboundError::Timeout)?;
-        outcome.map_err(|error| Failure::Unavailable(error.to_string()))?
+        outcome.map_err(|error| NotifyDeliveryError::Unavailable(error.to_string()))?
     }
 
     fn message(&self, recipient: &str, delivery: &str, notice: &Notice) -> Option<Message> {
@@ -111,16 +113,16 @@ impl Mailer {
     }
 
     /// Blocks. Fails if the server does not offer STARTTLS: there is no fallback to plain text.
-    fn connect(&self, addresses: &[SocketAddr]) -> Result<SmtpConnection, Failure> {
+    fn connect(&self, addresses: &[SocketAddr]) -> Result<SmtpConnection, NotifyDeliveryError> {
         let Self { route, egress, tls, credentials } = self;
         let failed = |step: &str, error: SmtpError| {
-            Failure::Unavailable(format!("{step} {}:{} failed: {}", route.host, route.port, quote(&error)))
+            NotifyDeliveryError::Unavailable(format!("{step} {}:{} failed: {}", route.host, route.port, quote(&error)))
         };
         let hello = ClientId::Domain(route.from.email.domain().to_owned());
-        let implicit = tls.as_ref().filter(|_| route.security == Security::Tls);
+        let implicit = tls.as_ref().filter(|_| route.security == SmtpSecurity::Tls);
         let mut connection = SmtpConnection::connect(addresses, Some(REPLY_TIMEOUT), &hello, implicit, None)
             .map_err(|error| failed("connecting to", error))?;
-        if let Some(tls) = tls.as_ref().filter(|_| route.security == Security::Starttls) {
+        if let Some(tls) = tls.as_ref().filter(|_| route.security == SmtpSecurity::Starttls) {
             connection.starttls(tls, &hello).map_err(|error| failed("STARTTLS with", error))?;
         }
         if tls.is_some() {
@@ -136,7 +138,7 @@ impl Mailer {
 
 /// lettre does not support a custom verifier, and its own rejects self-signed certificates. It therefore checks only the handshake
 /// signature, and [`Mailer::connect`] authenticates the server before the password or a message is sent.
-fn tls(egress: &Egress, host: &str) -> Result<TlsParameters, OutboundError> {
+fn tls(egress: &EgressSettings, host: &str) -> Result<TlsParameters, OutboundError> {
     // Reports unusable files before the first mail.
     egress.tls_config()?;
     let mut builder = TlsParameters::builder(host.to_owned())

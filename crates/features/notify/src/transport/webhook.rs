@@ -5,12 +5,12 @@ use std::time::Duration;
 use aws_lc_rs::hmac;
 use axum::http::{Method, StatusCode};
 use cresset_gateway::connector::retry_after;
-use cresset_gateway::outbound::{OutboundError, Remote, read_secret};
+use cresset_gateway::outbound::{OutboundClient, OutboundError, read_secret};
 use data_encoding::{BASE64, BASE64_NOPAD};
 use serde_json::{Value, json};
 use url::Url;
 
-use super::failure::Failure;
+use super::failure::NotifyDeliveryError;
 use crate::config::{ChannelConfig, ConfigError, KEY_COMMAND};
 use crate::notice::Notice;
 
@@ -21,7 +21,7 @@ const KEY_BYTES_MIN: usize = 16;
 const TEXT_CHARS_MAX: usize = 3_500;
 
 pub(crate) struct Webhook {
-    remote: Remote,
+    remote: OutboundClient,
     path: String,
     query: Option<String>,
     key: hmac::Key,
@@ -30,7 +30,7 @@ pub(crate) struct Webhook {
 impl Webhook {
     pub(super) fn open(config: &ChannelConfig, url: &Url) -> Result<Self, ConfigError> {
         // Errors quote the server's address, so the secret path is kept out of it.
-        let remote = Remote::with_plain_loopback(&url.origin().ascii_serialization(), &config.egress());
+        let remote = OutboundClient::with_plain_loopback(&url.origin().ascii_serialization(), &config.egress());
         let remote = remote.map_err(|error| match error {
             OutboundError::Authority(_) | OutboundError::NoAuthorities => config.unusable("ca", &error),
             OutboundError::Identity(..) | OutboundError::IncompleteIdentity => config.unusable("certificate", &error),
@@ -47,7 +47,7 @@ impl Webhook {
         Ok(Self { remote, path, query: url.query().map(str::to_owned), key })
     }
 
-    pub(super) async fn send(&self, delivery: &str, notice: &Notice) -> Result<(), Failure> {
+    pub(super) async fn send(&self, delivery: &str, notice: &Notice) -> Result<(), NotifyDeliveryError> {
         let body = body(notice).to_string();
         let now = jiff::Timestamp::now().as_second();
         let request = self
@@ -63,7 +63,9 @@ impl Webhook {
             Ok(response) => (response.status, retry_after(&response.headers)),
             // Do not quote the redirect target, which usually contains the secret path.
             Err(OutboundError::Redirect(_)) => {
-                return Err(Failure::Unavailable("the webhook redirects; put its real address in `url`".to_owned()));
+                return Err(NotifyDeliveryError::Unavailable(
+                    "the webhook redirects; put its real address in `url`".to_owned(),
+                ));
             }
             Err(error) => return Err(error.into()),
         };
@@ -74,13 +76,13 @@ impl Webhook {
             | StatusCode::FORBIDDEN
             | StatusCode::PAYLOAD_TOO_LARGE
             | StatusCode::UNPROCESSABLE_ENTITY => {
-                Err(Failure::Rejected(format!("the webhook rejects a message with {status}")))
+                Err(NotifyDeliveryError::Rejected(format!("the webhook rejects a message with {status}")))
             }
             _ => {
                 let reason = format!("the webhook responds with {status}");
                 Err(match pause {
-                    Some(pause) => Failure::Throttled(reason, pause),
-                    None => Failure::Unavailable(reason),
+                    Some(pause) => NotifyDeliveryError::Throttled(reason, pause),
+                    None => NotifyDeliveryError::Unavailable(reason),
                 })
             }
         }

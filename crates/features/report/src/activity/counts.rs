@@ -5,22 +5,22 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use cresset_gateway::HubInfo;
-use cresset_hub::access::Checkpoint;
+use cresset_hub::access::ReadCheckpoint;
 use cresset_interop::sector::Sectors;
 use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::object::marking::{Pap, Tlp};
 
-use super::fact::{DAY_S, Fact};
+use super::fact::{DAY_S, ObjectStats};
 use super::indicators::Participation;
 use super::postings::{Posting, Postings};
 use super::term::hash;
-use crate::audience::Audience;
+use crate::audience::ReportAudience;
 
 /// Days before today that are counted: a quarter, and the one before it for comparison.
 pub const HISTORY_DAYS: u64 = 182;
 
 /// A snapshot of the sharing activity that one kind of viewer may see.
-pub struct Counted {
+pub struct ActivitySnapshot {
     /// When the snapshot was computed.
     pub at: UnixSeconds,
     /// By day, oldest first. Withdrawn objects are left out.
@@ -28,19 +28,19 @@ pub struct Counted {
     /// Participation metrics of hubs and contributors.
     pub participation: Participation,
     /// The objects that are not withdrawn, in the order of their arrival.
-    pub(crate) live: Vec<Entry>,
+    pub(crate) live: Vec<CountedObject>,
     /// The withdrawn objects, in order of withdrawal.
-    pub(crate) withdrawn: Vec<Entry>,
-    /// One representative per [class](Fact::class). Queries check these instead of every object, to avoid cache misses.
-    pub(crate) classes: Vec<Arc<Fact>>,
+    pub(crate) withdrawn: Vec<CountedObject>,
+    /// One representative per [class](ObjectStats::class). Queries check these instead of every object, to avoid cache misses.
+    pub(crate) classes: Vec<Arc<ObjectStats>>,
     /// The number of live objects per day and class.
     sizes: BTreeMap<(u64, usize), u64>,
     pub(crate) postings: Postings,
-    pub(super) checkpoint: Checkpoint,
+    pub(super) checkpoint: ReadCheckpoint,
 }
 
-pub(crate) struct Entry {
-    pub(crate) fact: Arc<Fact>,
+pub(crate) struct CountedObject {
+    pub(crate) fact: Arc<ObjectStats>,
     /// The index of the object's class.
     pub(crate) class: usize,
     pub(crate) id: u64,
@@ -68,16 +68,16 @@ pub struct DailyCount {
 }
 
 /// The country of each hub in the roster.
-pub struct Countries(BTreeMap<HubId, String>);
+pub struct HubCountries(BTreeMap<HubId, String>);
 
-impl Counted {
+impl ActivitySnapshot {
     pub(super) fn of<'f>(
-        facts: impl Iterator<Item = &'f Arc<Fact>>,
+        facts: impl Iterator<Item = &'f Arc<ObjectStats>>,
         sampling: u32,
         at: UnixSeconds,
-        checkpoint: Checkpoint,
+        checkpoint: ReadCheckpoint,
     ) -> Self {
-        let mut facts: Vec<Arc<Fact>> = facts.cloned().collect();
+        let mut facts: Vec<Arc<ObjectStats>> = facts.cloned().collect();
         facts.sort_by_cached_key(|fact| fact.time);
         let participation = Participation::of(&facts, sampling, at.0 / DAY_S);
         let mut numbers = BTreeMap::new();
@@ -91,7 +91,7 @@ impl Counted {
                 classes.push(fact.clone());
                 classes.len() - 1
             });
-            let entry = Entry { fact: fact.clone(), class, id: hash(&fact.uuid) };
+            let entry = CountedObject { fact: fact.clone(), class, id: hash(&fact.uuid) };
             if fact.withdrawn.is_some() {
                 withdrawn.push(entry);
                 continue;
@@ -109,7 +109,7 @@ impl Counted {
     }
 
     /// Returns the daily counts before `end_day`, restricted to what `audience` may see, if given.
-    pub(crate) fn daily(&self, audience: Option<Audience>, end_day: u64, now: u64) -> Vec<DailyCount> {
+    pub(crate) fn daily(&self, audience: Option<ReportAudience>, end_day: u64, now: u64) -> Vec<DailyCount> {
         let mut days = BTreeMap::<_, (u64, u64)>::new();
         for (day, class, objects) in self.classes_on(0..end_day) {
             let Some(seen) = class.seen(audience, now) else { continue };
@@ -130,12 +130,12 @@ impl Counted {
     }
 
     /// Returns (day, class, object count) for the live objects that arrived within `days`.
-    pub(crate) fn classes_on(&self, days: Range<u64>) -> impl Iterator<Item = (u64, &Fact, u64)> {
+    pub(crate) fn classes_on(&self, days: Range<u64>) -> impl Iterator<Item = (u64, &ObjectStats, u64)> {
         let sizes = self.sizes.iter().filter(move |((day, _), _)| days.contains(day));
         sizes.filter_map(|(&(day, class), &objects)| Some((day, &**self.classes.get(class)?, objects)))
     }
 
-    pub(crate) fn class_of(&self, object: u32) -> Option<&Fact> {
+    pub(crate) fn class_of(&self, object: u32) -> Option<&ObjectStats> {
         class_of(&self.live, &self.classes, object)
     }
 
@@ -144,7 +144,7 @@ impl Counted {
         &self,
         postings: &[Posting],
         places: &Range<usize>,
-        audience: Option<Audience>,
+        audience: Option<ReportAudience>,
         now: u64,
     ) -> Vec<u32> {
         let counts = |posting: &&Posting| {
@@ -167,7 +167,7 @@ impl Counted {
     }
 }
 
-impl Countries {
+impl HubCountries {
     /// Builds the map from the current roster.
     pub fn of(hub: &HubInfo) -> Self {
         Self(hub.membership().roster.hubs().iter().map(|hub| (hub.id, hub.country.to_string())).collect())
@@ -179,11 +179,11 @@ impl Countries {
     }
 }
 
-fn class_of<'c>(live: &[Entry], classes: &'c [Arc<Fact>], object: u32) -> Option<&'c Fact> {
+fn class_of<'c>(live: &[CountedObject], classes: &'c [Arc<ObjectStats>], object: u32) -> Option<&'c ObjectStats> {
     classes.get(live.get(object as usize)?.class).map(Arc::as_ref)
 }
 
-fn within(entries: &[Entry], span: &Range<u64>, time: impl Fn(&Fact) -> u64) -> Range<usize> {
+fn within(entries: &[CountedObject], span: &Range<u64>, time: impl Fn(&ObjectStats) -> u64) -> Range<usize> {
     let position = |limit: u64| entries.partition_point(|entry| time(&entry.fact) < limit);
     position(span.start)..position(span.end)
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cresset_hub::access::AuthorisedView;
-use cresset_hub::sightings::{Reporter, VisibleSighting};
+use cresset_hub::sightings::{SightingReporter, VisibleSighting};
 use cresset_interop::Formats;
 use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, AlertKind};
 use cresset_interop::fields::texts;
@@ -17,8 +17,8 @@ use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::{Marking, Pap, Tlp};
 use cresset_protocol::object::schema::FieldRoles;
 
-use super::term::{Key, Term, hash};
-use crate::audience::{Audience, Label};
+use super::term::{ActivityTermKey, ObjectTerm, hash};
+use crate::audience::{ReportAudience, ReportMarking};
 
 /// Seconds of a day.
 pub const DAY_S: u64 = 86_400;
@@ -26,7 +26,7 @@ pub const DAY_S: u64 = 86_400;
 pub(crate) const REPORT_TAG: &str = "situation-report";
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Source {
+pub(crate) struct ObjectAttribution {
     /// `None` if policy withholds the origin.
     pub(crate) hub: Option<HubId>,
     /// The organisation that created the object, or empty if unknown.
@@ -35,20 +35,20 @@ pub(crate) struct Source {
 
 /// Statistics about the visible part of one object.
 #[derive(Clone)]
-pub(crate) struct Fact {
+pub(crate) struct ObjectStats {
     pub(crate) uuid: ObjectUuid,
     /// The object's version, and the digest of the access grant used to read it.
     pub(super) stamp: (ObjectVersion, u64),
     /// When its first visible version was stored here.
     pub(crate) time: UnixSeconds,
-    pub(crate) source: Arc<Source>,
+    pub(crate) source: Arc<ObjectAttribution>,
     pub(crate) format: &'static str,
     /// The label of the object as a whole.
     pub(super) tlp: Tlp,
     /// The object's units grouped by label. The container's label comes first.
-    parts: Box<[Part]>,
+    parts: Box<[LabelTotals]>,
     /// Sorted.
-    pub(super) terms: Box<[Term]>,
+    pub(super) terms: Box<[ObjectTerm]>,
     /// Whether some terms were dropped to save memory.
     pub(crate) lacks_terms: bool,
     /// Whether the object was released to every hub, or `None` if not yet known.
@@ -61,18 +61,18 @@ pub(crate) struct Fact {
     pub(super) listed: u32,
     pub(super) has_context: bool,
     pub(crate) withdrawn: Option<UnixSeconds>,
-    pub(super) delay: Option<Delay>,
+    pub(super) delay: Option<SharingDelay>,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Part {
-    label: Label,
+struct LabelTotals {
+    label: ReportMarking,
     sectors: Sectors,
     indicators: u32,
 }
 
 /// Totals for the parts of an object that an audience may see.
-pub(crate) struct Seen {
+pub(crate) struct VisibleTotals {
     pub(crate) tlp: Tlp,
     pub(crate) pap: Pap,
     pub(crate) sectors: Sectors,
@@ -82,14 +82,14 @@ pub(crate) struct Seen {
 
 /// Seconds until an object was stored here.
 #[derive(Clone, Copy)]
-pub(super) enum Delay {
+pub(super) enum SharingDelay {
     /// From the earliest time at which one of its values was seen.
     Release(u32),
     /// From the time at which the sender of an alert became aware.
     Warning(u32),
 }
 
-impl Fact {
+impl ObjectStats {
     /// Returns `None` for an object that only refers to another object.
     pub(super) fn of(
         authorised: &AuthorisedView,
@@ -118,7 +118,12 @@ impl Fact {
         for unit in units.iter() {
             let Some((number, part)) = part_of(&mut parts, &unit.marking) else { continue };
             part.sectors.add_unit(schema, &unit);
-            terms.extend(topics(schema, &unit).iter().filter_map(Key::of_topic).map(|key| Term::new(key, number)));
+            terms.extend(
+                topics(schema, &unit)
+                    .iter()
+                    .filter_map(ActivityTermKey::of_topic)
+                    .map(|key| ObjectTerm::new(key, number)),
+            );
             is_report |=
                 unit.kind == UnitKind::Tag && texts(schema, &unit, FieldRoles::LABEL).any(|tag| tag == REPORT_TAG);
         }
@@ -130,7 +135,7 @@ impl Fact {
         for indicator in indicators(schema, view) {
             let Some((number, part)) = part_of(&mut parts, &indicator.marking) else { continue };
             values.extend(indicator.observables.iter().map(|observable| hash(&observable.key())));
-            terms.extend(Key::of_indicator(&indicator).map(|(key, _)| Term::new(key, number)));
+            terms.extend(ActivityTermKey::of_indicator(&indicator).map(|(key, _)| ObjectTerm::new(key, number)));
             first_seen = first_seen.into_iter().chain(indicator.first_seen).min();
             has_context |= indicator.comment.is_some();
             if indicator.to_detect {
@@ -139,13 +144,13 @@ impl Fact {
             }
         }
         let since = |then: u64| time.0.checked_sub(then).map(|delay| u32::try_from(delay).unwrap_or(u32::MAX));
-        let warning = alert.and_then(|alert| since(alert.aware_at?)).map(Delay::Warning);
+        let warning = alert.and_then(|alert| since(alert.aware_at?)).map(SharingDelay::Warning);
         let hub = (!authorised.grant().is_anonymous() && !marking.strip_attribution).then_some(handle.origin);
         let mut fact = Self {
             uuid: handle.object.uuid,
             stamp: (handle.object.version, authorised.grant().digest()),
             time,
-            source: Arc::new(Source { hub, contributor: cresset_hub::catalog::source_name(schema, units) }),
+            source: Arc::new(ObjectAttribution { hub, contributor: cresset_hub::catalog::source_name(schema, units) }),
             format: formats.get(media_type).ok()?.name(),
             tlp: marking.tlp,
             parts: parts.into(),
@@ -157,7 +162,7 @@ impl Fact {
             listed,
             has_context,
             withdrawn: None,
-            delay: warning.or(first_seen.and_then(since).map(Delay::Release)),
+            delay: warning.or(first_seen.and_then(since).map(SharingDelay::Release)),
         };
         fact.sample(sampling);
         Some(fact)
@@ -169,24 +174,24 @@ impl Fact {
     }
 
     /// Totals for all parts that the viewer sees.
-    pub(super) fn whole(&self) -> Seen {
-        Seen { tlp: self.tlp, ..sum(self.parts.iter(), u64::MAX) }
+    pub(super) fn whole(&self) -> VisibleTotals {
+        VisibleTotals { tlp: self.tlp, ..sum(self.parts.iter(), u64::MAX) }
     }
 
     /// Totals for the parts that `audience` (by default the viewer) may see, or `None` if it may not see the object.
-    pub(crate) fn seen(&self, audience: Option<Audience>, now: u64) -> Option<Seen> {
+    pub(crate) fn seen(&self, audience: Option<ReportAudience>, now: u64) -> Option<VisibleTotals> {
         let Some(audience) = audience else { return Some(self.whole()) };
         let parts = self.parts.iter().filter(|part| audience.admits(&part.label, now));
         self.is_for(audience, now).then(|| sum(parts, now))
     }
 
     /// Whether `audience` may see `term`.
-    pub(crate) fn shows(&self, term: Term, audience: Option<Audience>, now: u64) -> bool {
+    pub(crate) fn shows(&self, term: ObjectTerm, audience: Option<ReportAudience>, now: u64) -> bool {
         audience.is_none_or(|audience| self.is_for(audience, now) && self.admits(term.part(), audience, now))
     }
 
     /// The keys of the terms that `audience` may see, in ascending order. Keys may repeat.
-    pub(crate) fn keys(&self, audience: Option<Audience>, now: u64) -> impl Iterator<Item = Key> {
+    pub(crate) fn keys(&self, audience: Option<ReportAudience>, now: u64) -> impl Iterator<Item = ActivityTermKey> {
         self.terms.iter().filter(move |term| self.shows(**term, audience, now)).map(|term| term.key())
     }
 
@@ -200,36 +205,36 @@ impl Fact {
     pub(super) fn set_sightings(&mut self, sightings: &[VisibleSighting], origin: &HubId, this_hub: &HubId) {
         let seen = sightings.iter().filter(|visible| visible.reported.sighting.kind == SightingKind::Seen);
         let consumers = seen.filter_map(|visible| match &visible.reported.reporter {
-            Reporter::Account { organisation, .. } => (origin != this_hub).then(|| hash(organisation)),
-            Reporter::Hub { hub, is_passed_on, .. } => (hub != origin || *is_passed_on).then(|| hash(hub)),
+            SightingReporter::Account { organisation, .. } => (origin != this_hub).then(|| hash(organisation)),
+            SightingReporter::Hub { hub, is_passed_on, .. } => (hub != origin || *is_passed_on).then(|| hash(hub)),
         });
         self.consumers = distinct(consumers.collect());
     }
 
-    fn is_for(&self, audience: Audience, now: u64) -> bool {
+    fn is_for(&self, audience: ReportAudience, now: u64) -> bool {
         let is_common = self.went_to_all == Some(true) && self.source.hub.is_some();
         self.admits(0, audience, now) && (is_common || !audience.is_shared)
     }
 
-    fn admits(&self, part: usize, audience: Audience, now: u64) -> bool {
+    fn admits(&self, part: usize, audience: ReportAudience, now: u64) -> bool {
         self.parts.get(part).is_some_and(|part| audience.admits(&part.label, now))
     }
 }
 
 /// Finds or adds the part for a marking, with its index. Units beyond 256 distinct labels are not counted.
-fn part_of<'p>(parts: &'p mut Vec<Part>, marking: &Marking) -> Option<(u8, &'p mut Part)> {
-    let label = Label::of(marking);
+fn part_of<'p>(parts: &'p mut Vec<LabelTotals>, marking: &Marking) -> Option<(u8, &'p mut LabelTotals)> {
+    let label = ReportMarking::of(marking);
     let position = parts.iter().position(|part| part.label == label).unwrap_or(parts.len());
     let number = u8::try_from(position).ok()?;
     if position == parts.len() {
-        parts.push(Part { label, sectors: Sectors::default(), indicators: 0 });
+        parts.push(LabelTotals { label, sectors: Sectors::default(), indicators: 0 });
     }
     Some((number, parts.get_mut(position)?))
 }
 
-fn sum<'p>(parts: impl Iterator<Item = &'p Part>, now: u64) -> Seen {
-    let nothing = Seen { tlp: Tlp::Clear, pap: Pap::Clear, sectors: Sectors::default(), indicators: 0 };
-    parts.fold(nothing, |sum, part| Seen {
+fn sum<'p>(parts: impl Iterator<Item = &'p LabelTotals>, now: u64) -> VisibleTotals {
+    let nothing = VisibleTotals { tlp: Tlp::Clear, pap: Pap::Clear, sectors: Sectors::default(), indicators: 0 };
+    parts.fold(nothing, |sum, part| VisibleTotals {
         tlp: sum.tlp.max(part.label.tlp_at(now)),
         pap: sum.pap.max(part.label.pap),
         sectors: sum.sectors.union(part.sectors),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cresset_protocol::ids::HubId;
 use cresset_protocol::object::marking::Tlp;
 
-use super::fact::{DAY_S, Delay, Fact};
+use super::fact::{DAY_S, ObjectStats, SharingDelay};
 
 /// The number of seven-day weeks that the metrics cover, ending today.
 pub const WEEKS: usize = 13;
@@ -19,16 +19,16 @@ const FAULTS_PERCENT_MAX: u64 = 10;
 #[derive(Default)]
 pub struct Participation {
     /// By hub.
-    pub hubs: BTreeMap<HubId, Indicators>,
+    pub hubs: BTreeMap<HubId, ParticipationMetrics>,
     /// By hub and the organisation's name.
-    pub contributors: BTreeMap<(HubId, String), Indicators>,
+    pub contributors: BTreeMap<(HubId, String), ParticipationMetrics>,
     /// Whether the numbers of values come from a sample.
     pub is_estimated: bool,
 }
 
 /// The metrics of one hub or contributor. Withdrawn objects are counted only in `withdrawn`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Indicators {
+pub struct ParticipationMetrics {
     /// Objects.
     pub objects: u64,
     /// Distinct values.
@@ -54,9 +54,9 @@ pub struct Indicators {
     /// Objects by label.
     pub labels: BTreeMap<Tlp, u64>,
     /// From first seen to release.
-    pub to_release: Option<Speed>,
+    pub to_release: Option<DelayPercentiles>,
     /// From awareness to warning.
-    pub to_warning: Option<Speed>,
+    pub to_warning: Option<DelayPercentiles>,
     /// Organisations that created the objects.
     pub contributors: u64,
     /// Hubs and organisations that sighted them.
@@ -65,7 +65,7 @@ pub struct Indicators {
 
 /// Delays in seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Speed {
+pub struct DelayPercentiles {
     /// The median.
     pub median: u32,
     /// The 95th percentile.
@@ -75,8 +75,8 @@ pub struct Speed {
 }
 
 #[derive(Default)]
-struct Sums<'f> {
-    indicators: Indicators,
+struct MetricsAccumulator<'f> {
+    indicators: ParticipationMetrics,
     values: HashSet<u64>,
     to_release: Vec<u32>,
     to_warning: Vec<u32>,
@@ -86,10 +86,10 @@ struct Sums<'f> {
 
 impl Participation {
     /// `facts` must be sorted by time. Facts before the first week only mark their values as already reported.
-    pub(super) fn of(facts: &[Arc<Fact>], sampling: u32, today: u64) -> Self {
+    pub(super) fn of(facts: &[Arc<ObjectStats>], sampling: u32, today: u64) -> Self {
         let mut known = HashSet::new();
-        let mut hubs = BTreeMap::<_, Sums<'_>>::new();
-        let mut contributors = BTreeMap::<_, Sums<'_>>::new();
+        let mut hubs = BTreeMap::<_, MetricsAccumulator<'_>>::new();
+        let mut contributors = BTreeMap::<_, MetricsAccumulator<'_>>::new();
         for fact in facts {
             let new =
                 fact.values.iter().filter(|value| fact.withdrawn.is_none() && known.insert(**value)).count() as u64;
@@ -110,7 +110,7 @@ impl Participation {
     }
 }
 
-impl Indicators {
+impl ParticipationMetrics {
     /// Weeks with any object.
     pub fn active_weeks(&self) -> usize {
         self.weeks.iter().filter(|objects| **objects > 0).count()
@@ -124,8 +124,8 @@ impl Indicators {
     }
 }
 
-impl<'f> Sums<'f> {
-    fn add(&mut self, fact: &'f Fact, week: usize, first_reported: u64) {
+impl<'f> MetricsAccumulator<'f> {
+    fn add(&mut self, fact: &'f ObjectStats, week: usize, first_reported: u64) {
         let sums = &mut self.indicators;
         if fact.withdrawn.is_some() {
             sums.withdrawn += 1;
@@ -148,18 +148,18 @@ impl<'f> Sums<'f> {
         self.consumers.extend(&fact.consumers);
         self.contributors.extend(Some(fact.source.contributor.as_str()).filter(|name| !name.is_empty()));
         match fact.delay {
-            Some(Delay::Release(seconds)) => self.to_release.push(seconds),
-            Some(Delay::Warning(seconds)) => self.to_warning.push(seconds),
+            Some(SharingDelay::Release(seconds)) => self.to_release.push(seconds),
+            Some(SharingDelay::Warning(seconds)) => self.to_warning.push(seconds),
             None => {}
         }
     }
 
-    fn finish(self, sampling: u32) -> Indicators {
-        Indicators {
+    fn finish(self, sampling: u32) -> ParticipationMetrics {
+        ParticipationMetrics {
             values: (self.values.len() as u64) << sampling,
             first_reported: self.indicators.first_reported << sampling,
-            to_release: Speed::of(self.to_release),
-            to_warning: Speed::of(self.to_warning),
+            to_release: DelayPercentiles::of(self.to_release),
+            to_warning: DelayPercentiles::of(self.to_warning),
             contributors: self.contributors.len() as u64,
             consumers: self.consumers.len() as u64,
             ..self.indicators
@@ -167,7 +167,7 @@ impl<'f> Sums<'f> {
     }
 }
 
-impl Speed {
+impl DelayPercentiles {
     /// Uses the nearest-rank method.
     fn of(mut delays: Vec<u32>) -> Option<Self> {
         delays.sort_unstable();

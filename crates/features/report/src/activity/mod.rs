@@ -18,15 +18,15 @@ use std::time::{Duration, Instant};
 
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Accounts;
-use cresset_hub::access::{AccountId, Marks, Output, Principal, Reader};
+use cresset_hub::access::{AccountId, CarriedMarkings, OutputTarget, Principal, Reader};
 use cresset_hub::error::ServiceError;
-use cresset_policy::{Client, ClientKind, Surface};
+use cresset_policy::{Client, ClientKind, ExportSurface};
 use parking_lot::Mutex;
 
-pub(crate) use counts::Entry;
-pub use counts::{Counted, Countries, DailyCount, HISTORY_DAYS};
+pub(crate) use counts::CountedObject;
+pub use counts::{ActivitySnapshot, DailyCount, HISTORY_DAYS, HubCountries};
 pub use fact::DAY_S;
-use tally::{Sources, Tally};
+use tally::{ActivityTally, TallySources};
 
 /// How long a page waits for the changes since the last count.
 const UPDATE_WAIT: Duration = Duration::from_millis(120);
@@ -44,29 +44,29 @@ const ROOM_PAUSE: Duration = Duration::from_millis(20);
 const IDLE_MAX: Duration = Duration::from_secs(8 * DAY_S);
 
 /// The tallies of all viewers.
-pub struct Activity {
-    sources: Sources,
+pub struct ActivityTracker {
+    sources: TallySources,
     accounts: Arc<Accounts>,
     /// Viewers with their last use time, least recently used first.
-    viewers: Mutex<Vec<(Arc<Viewer>, Instant)>>,
+    viewers: Mutex<Vec<(Arc<ViewerTally>, Instant)>>,
     /// Counting stops when this is dropped.
     alive: Arc<()>,
 }
 
-struct Viewer {
+struct ViewerTally {
     /// Constituents and other accounts with assets get their own tally, because their access depends on their assets.
     key: (Client, Option<AccountId>),
     principal: Mutex<Principal>,
-    tally: Arc<tokio::sync::Mutex<Tally>>,
+    tally: Arc<tokio::sync::Mutex<ActivityTally>>,
     /// The latest snapshot, and when it was last confirmed to be current.
-    latest: Mutex<Option<(Arc<Counted>, Instant)>>,
+    latest: Mutex<Option<(Arc<ActivitySnapshot>, Instant)>>,
 }
 
-impl Activity {
+impl ActivityTracker {
     /// Creates the service. Counting starts on first use.
     pub fn new(context: &GatewayContext) -> Self {
         Self {
-            sources: Sources::new(context),
+            sources: TallySources::new(context),
             accounts: context.accounts.clone(),
             viewers: Mutex::default(),
             alive: Arc::new(()),
@@ -74,7 +74,7 @@ impl Activity {
     }
 
     /// Returns the principal's latest snapshot, or `None` until the first count under the current policy has finished.
-    pub async fn counted(&self, principal: Principal) -> Result<Option<Arc<Counted>>, ServiceError> {
+    pub async fn counted(&self, principal: Principal) -> Result<Option<Arc<ActivitySnapshot>>, ServiceError> {
         self.counted_within(principal, UPDATE_WAIT).await
     }
 
@@ -83,7 +83,7 @@ impl Activity {
         &self,
         principal: Principal,
         wait: Duration,
-    ) -> Result<Option<Arc<Counted>>, ServiceError> {
+    ) -> Result<Option<Arc<ActivitySnapshot>>, ServiceError> {
         let deadline = tokio::time::Instant::now() + wait;
         let viewer = loop {
             match self.viewer(principal.clone()) {
@@ -136,7 +136,7 @@ impl Activity {
     }
 
     /// `None` if there is no room for another tally at the moment.
-    fn viewer(&self, principal: Principal) -> Option<Arc<Viewer>> {
+    fn viewer(&self, principal: Principal) -> Option<Arc<ViewerTally>> {
         let client = Client { cleared: false, ..principal.client };
         let is_alone = client.kind == ClientKind::Constituent || principal.assets.is_some();
         let key = (client.clone(), is_alone.then_some(principal.account));
@@ -151,14 +151,14 @@ impl Activity {
             None => {
                 if viewers.len() >= VIEWERS_MAX {
                     // Evict constituents first, and never evict staff for them. Evicting a running count would free no memory.
-                    let is_idle = |viewer: &Viewer| viewer.tally.try_lock().is_ok();
+                    let is_idle = |viewer: &ViewerTally| viewer.tally.try_lock().is_ok();
                     let constituent = viewers.iter().position(|(it, _)| it.key.1.is_some() && is_idle(it));
                     let any = || viewers.iter().position(|(it, _)| key.1.is_none() && is_idle(it));
                     let position = constituent.or_else(any)?;
                     viewers.remove(position);
                 }
                 let principal = Mutex::new(principal);
-                Arc::new(Viewer { key, principal, tally: Arc::default(), latest: Mutex::default() })
+                Arc::new(ViewerTally { key, principal, tally: Arc::default(), latest: Mutex::default() })
             }
         };
         viewers.push((viewer.clone(), Instant::now()));
@@ -166,7 +166,7 @@ impl Activity {
     }
 
     /// Once started, the update continues even if this future is dropped.
-    async fn update(&self, viewer: Arc<Viewer>) -> Result<(), ServiceError> {
+    async fn update(&self, viewer: Arc<ViewerTally>) -> Result<(), ServiceError> {
         let mut tally = viewer.tally.clone().lock_owned().await;
         self.read(viewer.clone(), move |reader, sources| {
             let counted = tally.update(reader, sources)?.map(Arc::new);
@@ -180,14 +180,22 @@ impl Activity {
 
     async fn read<T: Send + 'static>(
         &self,
-        viewer: Arc<Viewer>,
-        work: impl FnOnce(&Reader<'_>, &Sources) -> Result<T, ServiceError> + Send + 'static,
+        viewer: Arc<ViewerTally>,
+        work: impl FnOnce(&Reader<'_>, &TallySources) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
         let sources = self.sources.clone();
         let alive = Arc::downgrade(&self.alive);
         let principal = viewer.principal.lock().clone();
-        let read =
-            move || work(&sources.access.reader(principal, Output::staff(Surface::Misp, Marks::None), alive), &sources);
+        let read = move || {
+            work(
+                &sources.access.reader(
+                    principal,
+                    OutputTarget::staff(ExportSurface::Misp, CarriedMarkings::None),
+                    alive,
+                ),
+                &sources,
+            )
+        };
         tokio::task::spawn_blocking(read).await.map_err(ServiceError::internal)?
     }
 }

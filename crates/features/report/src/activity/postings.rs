@@ -4,15 +4,15 @@
 
 use std::sync::Arc;
 
-use super::fact::Fact;
-use super::term::{Key, Kind, Term};
+use super::fact::ObjectStats;
+use super::term::{ActivityTermKey, ObjectTerm, TermKeyKind};
 
 /// Terms that are sorted at a time: 64 MiB.
 const PASS_TERMS: usize = 4 << 20;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Posting {
-    pub(crate) term: Term,
+    pub(crate) term: ObjectTerm,
     /// The object's index in arrival order.
     pub(crate) object: u32,
 }
@@ -23,7 +23,7 @@ pub(crate) struct Postings(Vec<Posting>);
 impl Postings {
     /// Indexes `facts`, given in arrival order. `terms` is their total term count, and `hub` maps an object index to its hub.
     pub(super) fn of<'f, H: PartialEq>(
-        facts: impl Iterator<Item = &'f Arc<Fact>> + Clone,
+        facts: impl Iterator<Item = &'f Arc<ObjectStats>> + Clone,
         terms: usize,
         hub: impl Fn(u32) -> H,
     ) -> Self {
@@ -41,7 +41,7 @@ impl Postings {
             for equal in by_key(&sorted) {
                 let Some((first, others)) = equal.split_first() else { continue };
                 let crosses = || others.iter().any(|other| hub(other.object) != hub(first.object));
-                if first.term.key().kind() == Kind::Vulnerability || crosses() {
+                if first.term.key().kind() == TermKeyKind::Vulnerability || crosses() {
                     kept.extend_from_slice(equal);
                 }
             }
@@ -56,7 +56,7 @@ impl Postings {
     }
 
     /// Returns the postings of `key`, or `None` if the key is not indexed. Objects may still contain such a key.
-    pub(crate) fn of_key(&self, key: Key) -> Option<&[Posting]> {
+    pub(crate) fn of_key(&self, key: ActivityTermKey) -> Option<&[Posting]> {
         let start = self.0.partition_point(|it| it.term.key() < key);
         let end = self.0.partition_point(|it| it.term.key() <= key);
         self.0.get(start..end).filter(|postings| !postings.is_empty())

@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 use cresset_gateway::{GatewayContext, HubInfo};
-use cresset_hub::access::{Access, Checkpoint, Grant, ObjectHandle, Reader};
+use cresset_hub::access::{AccessService, ObjectHandle, ReadCheckpoint, ReadGrant, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::Publisher;
-use cresset_hub::sightings::Sightings;
+use cresset_hub::sightings::SightingService;
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 
-use super::counts::{Counted, HISTORY_DAYS};
-use super::fact::{DAY_S, Fact, Source};
-use super::term::{Kind, Term, hash, repeated};
+use super::counts::{ActivitySnapshot, HISTORY_DAYS};
+use super::fact::{DAY_S, ObjectAttribution, ObjectStats};
+use super::term::{ObjectTerm, TermKeyKind, hash, repeated};
 
 const FEED_PAGE: usize = 1_024;
 /// Versions of an object that are searched for the first visible one.
@@ -25,20 +25,20 @@ const VALUES_MAX: usize = 2 << 20;
 const TERMS_MAX: usize = 16 << 20;
 
 #[derive(Clone)]
-pub(super) struct Sources {
-    pub(super) access: Arc<Access>,
+pub(super) struct TallySources {
+    pub(super) access: Arc<AccessService>,
     hub: HubInfo,
-    sightings: Arc<Sightings>,
+    sightings: Arc<SightingService>,
     publisher: Arc<Publisher>,
     withdrawals: Arc<Withdrawals>,
 }
 
 #[derive(Default)]
-pub(super) struct Tally {
+pub(super) struct ActivityTally {
     /// Shared with finished snapshots.
-    facts: BTreeMap<ObjectUuid, Arc<Fact>>,
+    facts: BTreeMap<ObjectUuid, Arc<ObjectStats>>,
     /// Interned, because a million objects have only a few hundred sources.
-    sources: HashSet<Arc<Source>>,
+    sources: HashSet<Arc<ObjectAttribution>>,
     /// Objects that the local mirror of their log does not cover yet. They are reread until it does.
     unsettled: BTreeSet<ObjectUuid>,
     /// One in 2^`sampling` values is kept.
@@ -46,18 +46,18 @@ pub(super) struct Tally {
     values: usize,
     terms: usize,
     /// The checkpoint that the facts reflect, and the day of the last snapshot.
-    state: Option<(Checkpoint, u64)>,
+    state: Option<(ReadCheckpoint, u64)>,
 }
 
-struct Round<'a> {
+struct TallyUpdate<'a> {
     reader: &'a Reader<'a>,
-    sources: &'a Sources,
+    sources: &'a TallySources,
     since: UnixSeconds,
     /// Whether the roster may have changed.
     has_new_basis: bool,
 }
 
-impl Sources {
+impl TallySources {
     pub(super) fn new(context: &GatewayContext) -> Self {
         let GatewayContext { access, hub, sightings, publisher, withdrawals, .. } = context.clone();
         Self { access, hub, sightings, publisher, withdrawals }
@@ -72,9 +72,13 @@ impl Sources {
     }
 }
 
-impl Tally {
+impl ActivityTally {
     /// Applies recent changes. Returns a new snapshot unless the previous one is still current.
-    pub(super) fn update(&mut self, reader: &Reader<'_>, sources: &Sources) -> Result<Option<Counted>, ServiceError> {
+    pub(super) fn update(
+        &mut self,
+        reader: &Reader<'_>,
+        sources: &TallySources,
+    ) -> Result<Option<ActivitySnapshot>, ServiceError> {
         // Take the state, so that a failure forces a full reread.
         let (earlier, summed_on) = self.state.take().unzip();
         let (checkpoint, changed) = reader.changed_since(earlier.as_ref())?;
@@ -82,7 +86,7 @@ impl Tally {
         let today = now.0 / DAY_S;
         let since = UnixSeconds(today.saturating_sub(HISTORY_DAYS) * DAY_S);
         let has_new_basis = !earlier.is_some_and(|earlier| earlier.has_basis_of(&checkpoint));
-        let round = Round { reader, sources, since, has_new_basis };
+        let round = TallyUpdate { reader, sources, since, has_new_basis };
         let mut is_changed = summed_on != Some(today) || changed.is_none();
         let mut changed = match changed {
             Some(changed) => changed,
@@ -103,12 +107,12 @@ impl Tally {
         self.values = self.facts.values().map(|fact| fact.values.len()).sum();
         self.terms = self.facts.values().map(|fact| fact.terms.len()).sum();
         self.sources.retain(|source| Arc::strong_count(source) > 1);
-        Ok(Some(Counted::of(self.facts.values(), self.sampling, now, checkpoint)))
+        Ok(Some(ActivitySnapshot::of(self.facts.values(), self.sampling, now, checkpoint)))
     }
 
     /// Rereads one object and returns whether the tally changed.
-    fn read(&mut self, round: &Round<'_>, uuid: ObjectUuid) -> Result<bool, ServiceError> {
-        let Round { reader, sources, .. } = round;
+    fn read(&mut self, round: &TallyUpdate<'_>, uuid: ObjectUuid) -> Result<bool, ServiceError> {
+        let TallyUpdate { reader, sources, .. } = round;
         let known = self.facts.remove(&uuid);
         let counted = known.is_some();
         self.values -= known.as_ref().map_or(0, |fact| fact.values.len());
@@ -126,7 +130,9 @@ impl Tally {
                 let guard = sources.publisher.benign.guard();
                 let formats = sources.access.formats();
                 let lists = guard.warning_lists();
-                let Some(mut fact) = Fact::of(&view, time, formats, lists, self.sampling) else { return Ok(counted) };
+                let Some(mut fact) = ObjectStats::of(&view, time, formats, lists, self.sampling) else {
+                    return Ok(counted);
+                };
                 fact.source = self.sources.get(&fact.source).cloned().unwrap_or(fact.source);
                 self.sources.insert(fact.source.clone());
                 fact
@@ -141,14 +147,14 @@ impl Tally {
             self.unsettled.extend(fact.went_to_all.is_none().then_some(uuid));
         }
         // Reuse an unchanged fact. The last snapshot also holds it, so a full reread would otherwise double memory use.
-        let state = |fact: &Fact| (fact.stamp, fact.withdrawn, fact.went_to_all);
+        let state = |fact: &ObjectStats| (fact.stamp, fact.withdrawn, fact.went_to_all);
         let unchanged = known.filter(|known| state(known) == state(&fact) && known.consumers == fact.consumers);
         let is_changed = unchanged.is_none();
         self.insert(unchanged.unwrap_or_else(|| Arc::new(fact)));
         Ok(is_changed)
     }
 
-    fn insert(&mut self, fact: Arc<Fact>) {
+    fn insert(&mut self, fact: Arc<ObjectStats>) {
         self.values += fact.values.len();
         self.terms += fact.terms.len();
         self.facts.insert(fact.uuid, fact);
@@ -171,13 +177,14 @@ impl Tally {
         });
         let mut facts: Vec<_> = self.facts.values_mut().collect();
         facts.sort_by_cached_key(|fact| fact.time);
-        let is_wanted = |term: &Term| term.key().kind() != Kind::Value || shared.contains(&term.key());
+        let is_wanted = |term: &ObjectTerm| term.key().kind() != TermKeyKind::Value || shared.contains(&term.key());
         for keeps_wanted in [true, false] {
             for fact in &mut facts {
                 if self.terms <= target {
                     return;
                 }
-                let kept: Box<[Term]> = fact.terms.iter().copied().filter(|it| keeps_wanted && is_wanted(it)).collect();
+                let kept: Box<[ObjectTerm]> =
+                    fact.terms.iter().copied().filter(|it| keeps_wanted && is_wanted(it)).collect();
                 if kept.len() < fact.terms.len() {
                     self.terms -= fact.terms.len() - kept.len();
                     let fact = Arc::make_mut(fact);
@@ -189,7 +196,10 @@ impl Tally {
 }
 
 /// Returns an object's newest version if visible (even if withdrawn), and when its first visible version was stored.
-fn visible(reader: &Reader<'_>, uuid: &ObjectUuid) -> Result<Option<(ObjectHandle, Grant, UnixSeconds)>, ServiceError> {
+fn visible(
+    reader: &Reader<'_>,
+    uuid: &ObjectUuid,
+) -> Result<Option<(ObjectHandle, ReadGrant, UnixSeconds)>, ServiceError> {
     let mut versions = reader.versions(uuid)?;
     let Some(newest) = versions.pop() else { return Ok(None) };
     let Some(grant) = reader.superseded_grant(&newest)? else { return Ok(None) };
@@ -203,7 +213,7 @@ fn visible(reader: &Reader<'_>, uuid: &ObjectUuid) -> Result<Option<(ObjectHandl
     Ok(Some((newest, grant, time)))
 }
 
-fn changed_since(access: &Access, time: UnixSeconds) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+fn changed_since(access: &AccessService, time: UnixSeconds) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
     let mut objects = BTreeSet::new();
     for page in access.feed(access.cursor_at(time)?, FEED_PAGE) {
         objects.extend(page?.objects());

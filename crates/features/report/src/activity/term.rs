@@ -14,7 +14,7 @@ const CVE_NUMBER_BITS: u32 = 40;
 const PASSES: u64 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum TermKeyKind {
     Value,
     /// An actor, a malware family or a campaign.
     Topic,
@@ -23,23 +23,25 @@ pub(crate) enum Kind {
 
 /// The kind plus 54 bits: a hash, or for a vulnerability the year and number of its CVE id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Key(pub(crate) u64);
+pub(crate) struct ActivityTermKey(pub(crate) u64);
 
 /// A key, and the index of the object part that contains it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Term(u64);
+pub(crate) struct ObjectTerm(u64);
 
-impl Key {
+impl ActivityTermKey {
     /// Keys for the values that an attacker may control. Links are skipped, since citing the same page does not relate two reports.
     pub(crate) fn of_indicator(indicator: &Indicator) -> impl Iterator<Item = (Self, &Observable)> {
         let values = indicator.observables.iter().filter(|value| indicator.type_name != "link" && is_checked(value));
-        values.map(|value| (Self::new(Kind::Value, hash(value)), value))
+        values.map(|value| (Self::new(TermKeyKind::Value, hash(value)), value))
     }
 
     /// `None` for techniques and products, which unrelated campaigns share.
     pub(crate) fn of_topic(topic: &Topic) -> Option<Self> {
         match topic.kind {
-            TopicKind::Actor | TopicKind::Malware | TopicKind::Campaign => Some(Self::new(Kind::Topic, hash(topic))),
+            TopicKind::Actor | TopicKind::Malware | TopicKind::Campaign => {
+                Some(Self::new(TermKeyKind::Topic, hash(topic)))
+            }
             TopicKind::Vulnerability => Self::of_cve(&topic.name),
             TopicKind::Technique | TopicKind::Product => None,
         }
@@ -50,14 +52,14 @@ impl Key {
         let year = year.parse::<u64>().ok()?;
         let number = number.parse::<u64>().ok()?;
         let fits = year < 10_000 && number >> CVE_NUMBER_BITS == 0;
-        fits.then(|| Self::new(Kind::Vulnerability, (year << CVE_NUMBER_BITS) | number))
+        fits.then(|| Self::new(TermKeyKind::Vulnerability, (year << CVE_NUMBER_BITS) | number))
     }
 
-    pub(crate) fn kind(self) -> Kind {
+    pub(crate) fn kind(self) -> TermKeyKind {
         match self.0 >> KIND_SHIFT {
-            0 => Kind::Value,
-            1 => Kind::Topic,
-            _ => Kind::Vulnerability,
+            0 => TermKeyKind::Value,
+            1 => TermKeyKind::Topic,
+            _ => TermKeyKind::Vulnerability,
         }
     }
 
@@ -66,18 +68,18 @@ impl Key {
         format!("CVE-{}-{:04}", bits >> CVE_NUMBER_BITS, bits & ((1 << CVE_NUMBER_BITS) - 1))
     }
 
-    fn new(kind: Kind, bits: u64) -> Self {
+    fn new(kind: TermKeyKind, bits: u64) -> Self {
         Self(((kind as u64) << KIND_SHIFT) | (bits & ((1 << KIND_SHIFT) - 1)))
     }
 }
 
-impl Term {
-    pub(crate) fn new(key: Key, part: u8) -> Self {
+impl ObjectTerm {
+    pub(crate) fn new(key: ActivityTermKey, part: u8) -> Self {
         Self((key.0 << 8) | u64::from(part))
     }
 
-    pub(crate) fn key(self) -> Key {
-        Key(self.0 >> 8)
+    pub(crate) fn key(self) -> ActivityTermKey {
+        ActivityTermKey(self.0 >> 8)
     }
 
     pub(crate) fn part(self) -> usize {
@@ -86,7 +88,10 @@ impl Term {
 }
 
 /// Groups `pairs` by key and calls `visit` with each key's sorted, distinct numbers. `pairs` is called once per pass.
-fn group<I: Iterator<Item = (Key, u32)>>(pairs: impl Fn() -> I, mut visit: impl FnMut(Key, &[u32])) {
+fn group<I: Iterator<Item = (ActivityTermKey, u32)>>(
+    pairs: impl Fn() -> I,
+    mut visit: impl FnMut(ActivityTermKey, &[u32]),
+) {
     let mut sorted = Vec::new();
     let mut numbers = Vec::new();
     for pass in 0..PASSES {
@@ -104,7 +109,7 @@ fn group<I: Iterator<Item = (Key, u32)>>(pairs: impl Fn() -> I, mut visit: impl 
 }
 
 /// Returns the keys that are paired with more than one distinct number.
-pub(super) fn repeated<I: Iterator<Item = (Key, u32)>>(pairs: impl Fn() -> I) -> HashSet<Key> {
+pub(super) fn repeated<I: Iterator<Item = (ActivityTermKey, u32)>>(pairs: impl Fn() -> I) -> HashSet<ActivityTermKey> {
     let mut keys = HashSet::new();
     group(pairs, |key, numbers| keys.extend((numbers.len() > 1).then_some(key)));
     keys

@@ -1,26 +1,26 @@
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::fixture::{Right, TestGateway};
-use cresset_hub::access::{Marks, Output};
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_gateway::fixture::{TestGateway, TestPermission};
+use cresset_hub::access::{CarriedMarkings, OutputTarget};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use super::indicators::Indicators;
+use super::indicators::ParticipationMetrics;
 use super::*;
 
 struct Bench {
     hub: TestGateway,
-    activity: Arc<Activity>,
+    activity: Arc<ActivityTracker>,
     viewer: Principal,
 }
 
 impl Bench {
     async fn start() -> Self {
         let hub = TestGateway::start().await;
-        hub.account(AccountKind::Person, &[Right::Cleared]);
+        hub.account(AccountKind::Person, &[TestPermission::Cleared]);
         let viewer = hub.context.accounts.snapshot().all().next().unwrap().principal();
-        Self { activity: Arc::new(Activity::new(&hub.context)), hub, viewer }
+        Self { activity: Arc::new(ActivityTracker::new(&hub.context)), hub, viewer }
     }
 
     async fn publish(&self, number: u8, creator: &str, tags: &[&str], attributes: Vec<Value>) {
@@ -33,12 +33,12 @@ impl Bench {
         self.hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
     }
 
-    async fn counted(&self) -> Arc<Counted> {
+    async fn counted(&self) -> Arc<ActivitySnapshot> {
         self.activity.update(self.activity.viewer(self.viewer.clone()).unwrap()).await.unwrap();
         self.activity.counted(self.viewer.clone()).await.unwrap().unwrap()
     }
 
-    async fn contributor(&self, name: &str) -> Indicators {
+    async fn contributor(&self, name: &str) -> ParticipationMetrics {
         self.counted().await.participation.contributors[&(self.hub.context.hub.id(), name.to_owned())].clone()
     }
 }
@@ -71,7 +71,8 @@ async fn a_value_is_reported_first_once_and_passes_on_with_a_withdrawal() {
     assert_eq!((hub.objects, hub.values, hub.active_weeks(), hub.contributors, hub.suggested_tier()), (2, 3, 2, 2, 1));
     assert_eq!(counted.days[1].day - counted.days[0].day, 8);
 
-    let order = Order { uuid: uuid(1), class: Class::Error, reason: "wrong".into(), by: "test".into() };
+    let order =
+        LocalWithdrawalRequest { uuid: uuid(1), class: Class::Error, reason: "wrong".into(), by: "test".into() };
     tokio::task::block_in_place(|| bench.hub.context.withdrawals.withdraw(&order)).unwrap();
     let grid = bench.contributor("Grid").await;
     assert_eq!((grid.objects, grid.withdrawn, bench.contributor("Hospital").await.first_reported), (0, 1, 2));
@@ -107,11 +108,14 @@ async fn a_full_tally_keeps_the_values_that_several_hubs_report() {
         "timestamp": peer.hub.now().0.to_string(), "Attribute": [domain("common"), domain("three")],
     }});
     peer.publisher.publish(None, event.to_string().into_bytes(), Default::default()).await.unwrap();
-    let sources = Sources::new(&peer);
+    let sources = TallySources::new(&peer);
     let alive = Arc::new(());
-    let mut tally = Tally::default();
-    let reader =
-        peer.access.reader(bench.viewer.clone(), Output::staff(Surface::Misp, Marks::None), Arc::downgrade(&alive));
+    let mut tally = ActivityTally::default();
+    let reader = peer.access.reader(
+        bench.viewer.clone(),
+        OutputTarget::staff(ExportSurface::Misp, CarriedMarkings::None),
+        Arc::downgrade(&alive),
+    );
     let counted = tokio::task::block_in_place(|| {
         tally.update(&reader, &sources).unwrap();
         tally.shed_terms(2);

@@ -10,8 +10,8 @@ use axum::Router;
 pub(crate) use self::participation::PARTICIPATION;
 pub(crate) use self::report::REPORT;
 pub use self::report::ReportPlanner;
-use crate::service::Reports;
+use crate::service::ReportService;
 
-pub(crate) fn routes(reports: Arc<Reports>) -> Router {
+pub(crate) fn routes(reports: Arc<ReportService>) -> Router {
     participation::routes(reports.activity.clone()).merge(report::routes(reports))
 }

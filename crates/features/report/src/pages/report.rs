@@ -12,12 +12,12 @@ use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::access::Reader;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, file_response, render_with};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, file_response, render_with};
 
-use crate::html::Sections;
+use crate::html::ReportSections;
 use crate::model::Report;
 use crate::request::ReportRequest;
-use crate::service::{COUNT_WAIT, Reports};
+use crate::service::{COUNT_WAIT, ReportService};
 
 pub(crate) const REPORT: NavEntry = NavEntry::new(NavGroup::Watch, 70, "Report", "/report", "file-text");
 
@@ -48,33 +48,33 @@ type Planner = Extension<Arc<dyn ReportPlanner>>;
 #[template(path = "report.html")]
 struct ReportPage {
     page: Page,
-    form: Fields,
+    form: FormFields,
     periods: &'static [(&'static str, &'static str)],
     audiences: &'static [(&'static str, &'static str)],
     labels: &'static [(&'static str, &'static str)],
     may_share: bool,
     /// The report's label, period and sections. `None` while the hub is counting, or if the form has an error.
-    report: Option<(Tlp, String, Sections)>,
+    report: Option<(Tlp, String, ReportSections)>,
 }
 
-pub(crate) fn routes(reports: Arc<Reports>) -> Router {
+pub(crate) fn routes(reports: Arc<ReportService>) -> Router {
     Router::new().route("/report", get(show).post(act)).with_state(reports)
 }
 
 async fn show(
-    State(reports): State<Arc<Reports>>,
+    State(reports): State<Arc<ReportService>>,
     planner: Option<Planner>,
     viewer: Viewer,
-    query: Fields,
+    query: FormFields,
 ) -> PageResult {
     // Accept only these parameters, so that a crafted link cannot prefill the assessment.
     let form =
-        ["days", "until", "audience"].into_iter().fold(Fields::default(), |form, it| form.with(it, query.text(it)));
+        ["days", "until", "audience"].into_iter().fold(FormFields::default(), |form, it| form.with(it, query.text(it)));
     draw(&reports, planner.is_some(), &viewer, form).await
 }
 
 async fn act(
-    State(reports): State<Arc<Reports>>,
+    State(reports): State<Arc<ReportService>>,
     planner: Option<Planner>,
     viewer: Viewer,
     submitted: Form,
@@ -115,7 +115,7 @@ async fn share(
     viewer.read(move |reader| Ok(planner.plan(reader, document, report))).await
 }
 
-async fn draw(reports: &Arc<Reports>, can_release: bool, viewer: &Viewer, mut form: Fields) -> PageResult {
+async fn draw(reports: &Arc<ReportService>, can_release: bool, viewer: &Viewer, mut form: FormFields) -> PageResult {
     let mut report = None;
     if form.is_valid()
         && let request = request(&mut form)
@@ -139,7 +139,7 @@ async fn draw(reports: &Arc<Reports>, can_release: bool, viewer: &Viewer, mut fo
     render_with(page.form.status(), &page)
 }
 
-fn request(form: &mut Fields) -> ReportRequest {
+fn request(form: &mut FormFields) -> ReportRequest {
     let default = ReportRequest::default();
     let audience = form.optional("audience");
     ReportRequest {

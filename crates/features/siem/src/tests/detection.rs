@@ -116,7 +116,7 @@ async fn a_false_positive_report_removes_the_value_from_every_object_until_it_is
 async fn with_a_minimum_score_a_value_ages_out_and_a_sighting_brings_it_back() {
     let hub = start_hub().await;
     let server = MockSearch::start();
-    let mut driven = Driven::new(&hub, &SiemConfig { min_score: 70, ..server.config() });
+    let mut driven = SteppedStream::new(&hub, &SiemConfig { min_score: 70, ..server.config() });
     publish_now(&hub, 1, &["sighted.example"]).await;
     publish_now(&hub, 2, &["quiet.example", "sighted.example"]).await;
     driven.settle().await.unwrap();

@@ -8,12 +8,12 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::suite::Suite;
 
 use super::*;
-use crate::record::{Content, Record, Stamp};
+use crate::record::{DeliveryStamp, SiemIndicator, SiemRecord};
 use crate::{cef, ecs};
 
-const STAMP: Stamp = Stamp { time: 1_790_000_000, revision: 7 };
+const STAMP: DeliveryStamp = DeliveryStamp { time: 1_790_000_000, revision: 7 };
 
-fn records(type_name: &str, value: &str, comment: Option<&str>) -> Vec<Record> {
+fn records(type_name: &str, value: &str, comment: Option<&str>) -> Vec<SiemRecord> {
     let object = ObjectUuid::parse_hyphenated(&uuid(1)).unwrap();
     let mut event = event(1, 1, &[], &OPEN);
     event["Event"]["Attribute"] = json!([{ "type": type_name, "value": value }]);
@@ -26,8 +26,8 @@ fn records(type_name: &str, value: &str, comment: Option<&str>) -> Vec<Record> {
         ..indicators(&MispSchema, &view).next().unwrap()
     };
     let provider = "AT hub.at.example".into();
-    let contents = Content::of(&indicator, Tlp::AmberStrict, Some(&provider));
-    contents.zip(0..).map(|(content, slot)| Record { object, slot, content: Some(content) }).collect()
+    let contents = SiemIndicator::of(&indicator, Tlp::AmberStrict, Some(&provider));
+    contents.zip(0..).map(|(content, slot)| SiemRecord { object, slot, content: Some(content) }).collect()
 }
 
 #[test]

@@ -7,14 +7,14 @@ mod search;
 mod syslog;
 
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::connector::Handle;
+use cresset_gateway::connector::ConnectorHandle;
 use cresset_gateway::fixture::TestGateway;
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use crate::stream::Stream;
+use crate::stream::SiemStream;
 use crate::{SiemConfig, SiemError, SiemGateway, StreamStatus};
 
 const OPEN: [&str; 2] = ["tlp:green", "PAP:GREEN"];
@@ -51,18 +51,18 @@ async fn publish(hub: &TestGateway, event: Value) {
 
 fn withdraw(hub: &TestGateway, number: u8, class: Class) {
     let uuid = ObjectUuid::parse_hyphenated(&uuid(number)).unwrap();
-    let order = Order { uuid, class, reason: "a test".into(), by: "an operator".into() };
+    let order = LocalWithdrawalRequest { uuid, class, reason: "a test".into(), by: "an operator".into() };
     tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
 }
 
 /// A stream that the test drives step by step. Creating another on the same hub simulates a restart.
-struct Driven {
+struct SteppedStream {
     gateway: SiemGateway,
-    handle: Handle,
-    stream: Stream,
+    handle: ConnectorHandle,
+    stream: SiemStream,
 }
 
-impl Driven {
+impl SteppedStream {
     fn new(hub: &TestGateway, config: &SiemConfig) -> Self {
         let gateway = SiemGateway::new(&hub.context, std::slice::from_ref(config));
         let (handle, stream) = gateway.streams().remove(0);

@@ -12,10 +12,10 @@ use tokio_util::sync::CancellationToken;
 use super::mock_search::MockSearch;
 use super::*;
 
-pub(super) async fn start() -> (TestGateway, MockSearch, Driven) {
+pub(super) async fn start() -> (TestGateway, MockSearch, SteppedStream) {
     let hub = start_hub().await;
     let server = MockSearch::start();
-    let driven = Driven::new(&hub, &server.config());
+    let driven = SteppedStream::new(&hub, &server.config());
     (hub, server, driven)
 }
 
@@ -36,12 +36,12 @@ async fn only_what_the_account_may_detect_is_sent_and_only_once() {
         |number| driven.gateway.recipients(&ObjectUuid::parse_hyphenated(&uuid(number)).unwrap()).unwrap().len();
     assert_eq!((recipients(1), recipients(3)), (1, 0));
 
-    let mut restarted = Driven::new(&hub, &server.config());
+    let mut restarted = SteppedStream::new(&hub, &server.config());
     restarted.settle().await.unwrap();
     assert_eq!((server.engine.lock().received.len(), restarted.status().indicators), (2, 2));
 
     // The first event keeps its selection, so only the second is touched.
-    Driven::new(&hub, &SiemConfig { tlp: Tlp::Green, ..server.config() }).settle().await.unwrap();
+    SteppedStream::new(&hub, &SiemConfig { tlp: Tlp::Green, ..server.config() }).settle().await.unwrap();
     assert_eq!(server.values(), ["green.example"]);
     assert_eq!(server.engine.lock().received.len(), 3);
 }
@@ -66,7 +66,7 @@ async fn what_changes_during_an_outage_and_a_restart_arrives_afterwards() {
     assert!(target.backlog >= 6 && target.error.as_ref().unwrap().to_string().contains("503"), "{target:?}");
 
     server.engine.lock().is_away = false;
-    let mut driven = Driven::new(&hub, &server.config());
+    let mut driven = SteppedStream::new(&hub, &server.config());
     driven.settle().await.unwrap();
     assert_eq!(server.values(), ["kept.example", "new.example"]);
     assert!(!server.engine.lock().received.concat().contains("never"));
@@ -86,7 +86,7 @@ async fn an_unconfirmed_delivery_is_withdrawn_and_purged_too() {
 
     withdraw(&hub, 1, Class::PersonalData);
     server.engine.lock().loses_responses = false;
-    let mut driven = Driven::new(&hub, &server.config());
+    let mut driven = SteppedStream::new(&hub, &server.config());
     driven.settle().await.unwrap();
     assert!(!format!("{:?}", server.engine.lock().documents).contains("erased"));
     assert_eq!((rows().len(), server.engine.lock().merges), (1, 0));
@@ -104,7 +104,7 @@ async fn a_stricter_policy_and_a_disabled_account_withdraw_indicators() {
     driven.settle().await.unwrap();
     let policies = r#"@id("no-amber-rules") @words("no TLP:AMBER in detection")
         forbid (principal, action == Action::"export", resource) when { resource.tlp == "AMBER" };"#;
-    let proposal = national::Proposal { name: "law".into(), version: None, policies: policies.into() };
+    let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: policies.into() };
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "a test".into(), at: hub.context.hub.now() };
     tokio::task::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
     driven.settle().await.unwrap();
@@ -148,11 +148,11 @@ async fn more_objects_than_one_page_are_swept() {
     let (hub, server, mut driven) = start().await;
     driven.settle().await.unwrap();
     // Entries of objects that the store lacks, as after a repair.
-    let entry = crate::ledger::Entry { slots: 1, ..Default::default() };
+    let entry = crate::ledger::ObjectDeliveryState { slots: 1, ..Default::default() };
     let entries = (0..1_100_u128).map(|number| (ObjectUuid((u128::MAX - number).to_be_bytes()), Some(entry.clone())));
-    let ledger = crate::ledger::Ledger::new(&hub.context.storage, "soc");
+    let ledger = crate::ledger::StreamLedger::new(&hub.context.storage, "soc");
     ledger.write(&ledger.progress().unwrap(), entries).unwrap();
-    Driven::new(&hub, &server.config()).settle().await.unwrap();
+    SteppedStream::new(&hub, &server.config()).settle().await.unwrap();
     assert_eq!(server.engine.lock().documents.len(), 1_100);
     assert!(ledger.objects(&ObjectUuid([0; 16]), 1).unwrap().is_empty());
 }

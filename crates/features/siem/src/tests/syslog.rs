@@ -35,7 +35,7 @@ impl MockSyslog {
     }
 
     /// The messages that arrive while a stream settles.
-    async fn receive(&self, driven: &mut Driven) -> Vec<String> {
+    async fn receive(&self, driven: &mut SteppedStream) -> Vec<String> {
         let mut bytes = String::new();
         let serve = async {
             loop {
@@ -69,7 +69,7 @@ impl MockSyslog {
 async fn messages_are_framed_and_sent_again_after_an_early_close() {
     let hub = start_hub().await;
     let server = MockSyslog::start().await;
-    let mut driven = Driven::new(&hub, &server.config());
+    let mut driven = SteppedStream::new(&hub, &server.config());
     let mut first = event(1, 1, &["a.example", "b.example"], &OPEN);
     first["Event"]["Attribute"][0]["comment"] = json!("Grüße\n12 <0>1 forged");
     publish(&hub, first).await;
@@ -102,7 +102,7 @@ async fn no_message_exceeds_the_default_size_of_rsyslog() {
     publish(&hub, long).await;
     for (name, format) in [("json", MessageFormat::Json), ("cef", MessageFormat::Cef)] {
         let config = SiemConfig { name: name.into(), format: Some(format), ..server.config() };
-        let messages = server.receive(&mut Driven::new(&hub, &config)).await;
+        let messages = server.receive(&mut SteppedStream::new(&hub, &config)).await;
         assert!(messages.iter().all(|message| message.len() <= 8_096), "{name}");
         let copies = Vec::from_iter(messages.iter().zip(&urls).map(|(message, url)| message.matches(url).count()));
         assert_eq!(copies, [2, 1, 0], "{name}");

@@ -10,8 +10,8 @@ use axum::response::Response;
 use cresset_gateway::{Caller, HttpError};
 use serde_json::{Value, json};
 
-use super::Server;
-use super::media::{Call, Errors, respond};
+use super::TaxiiServerState;
+use super::media::{TaxiiErrorResponses, TaxiiRequest, respond};
 use crate::TAXII_MEDIA_TYPE;
 use crate::read::Collection;
 use crate::write::ENVELOPE_BYTES_MAX;
@@ -20,9 +20,14 @@ const API_ROOT: &str = "/taxii2/cti/";
 
 /// Discovery: the one API root.
 #[utoipa::path(get, path = "/taxii2/", tag = "TAXII", responses(
-    (status = 200, description = "The discovery resource.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors,
+    (status = 200, description = "The discovery resource.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses,
 ))]
-pub(super) async fn server(State(server): State<Arc<Server>>, _: Call, uri: Uri, headers: HeaderMap) -> Response {
+pub(super) async fn server(
+    State(server): State<Arc<TaxiiServerState>>,
+    _: TaxiiRequest,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Response {
     // Not every client resolves a relative URL.
     let host = headers.get(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
     let root = match host.as_ref().or(uri.authority()) {
@@ -35,9 +40,9 @@ pub(super) async fn server(State(server): State<Arc<Server>>, _: Call, uri: Uri,
 
 /// The API root and its size limit.
 #[utoipa::path(get, path = "/taxii2/cti/", tag = "TAXII", responses(
-    (status = 200, description = "The API root resource.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors,
+    (status = 200, description = "The API root resource.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses,
 ))]
-pub(super) async fn api_root(_: Call) -> Response {
+pub(super) async fn api_root(_: TaxiiRequest) -> Response {
     let title = "Shared threat intelligence";
     let root = json!({ "title": title, "versions": [TAXII_MEDIA_TYPE], "max_content_length": ENVELOPE_BYTES_MAX });
     respond(StatusCode::OK, &root)
@@ -45,9 +50,12 @@ pub(super) async fn api_root(_: Call) -> Response {
 
 /// Lists the collections: one with all visible objects, one per TLP ceiling, and one per sharing group.
 #[utoipa::path(get, path = "/taxii2/cti/collections/", tag = "TAXII", responses(
-    (status = 200, description = "The collections resource.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors,
+    (status = 200, description = "The collections resource.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses,
 ))]
-pub(super) async fn collections(State(server): State<Arc<Server>>, Call { caller, .. }: Call) -> Response {
+pub(super) async fn collections(
+    State(server): State<Arc<TaxiiServerState>>,
+    TaxiiRequest { caller, .. }: TaxiiRequest,
+) -> Response {
     let all = Collection::of(&caller, &server.hub);
     let collections: Vec<Value> = all.iter().map(|collection| resource(collection, &caller)).collect();
     respond(StatusCode::OK, &json!({ "collections": collections }))
@@ -59,9 +67,12 @@ pub(super) async fn collections(State(server): State<Arc<Server>>, Call { caller
     path = "/taxii2/cti/collections/{collection}/",
     tag = "TAXII",
     params(("collection" = String, Path, description = "The collection's id or alias.", example = "all")),
-    responses((status = 200, description = "The collection resource.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors),
+    responses((status = 200, description = "The collection resource.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn collection(State(server): State<Arc<Server>>, call: Call) -> Result<Response, HttpError> {
+pub(super) async fn collection(
+    State(server): State<Arc<TaxiiServerState>>,
+    call: TaxiiRequest,
+) -> Result<Response, HttpError> {
     Ok(respond(StatusCode::OK, &resource(&server.collection(&call.caller, &call.collection)?, &call.caller)))
 }
 

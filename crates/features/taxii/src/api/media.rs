@@ -26,7 +26,7 @@ struct ErrorMessage<'e> {
 /// The error responses of every route, for the OpenAPI description.
 #[derive(utoipa::IntoResponses)]
 #[expect(dead_code, reason = "only describes OpenAPI responses and is never constructed")]
-pub(super) enum Errors {
+pub(super) enum TaxiiErrorResponses {
     /// A parameter or the envelope is invalid.
     #[response(status = 400, content_type = "application/taxii+json;version=2.1")]
     Invalid(serde_json::Value),
@@ -49,7 +49,7 @@ pub(super) enum Errors {
 }
 
 /// An authenticated request whose `Accept` header allows TAXII 2.1.
-pub(super) struct Call {
+pub(super) struct TaxiiRequest {
     pub(super) caller: Caller,
     /// Path parameters; empty if the route has none.
     pub(super) collection: String,
@@ -57,7 +57,7 @@ pub(super) struct Call {
     pub(super) query: Option<String>,
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Call {
+impl<S: Send + Sync> FromRequestParts<S> for TaxiiRequest {
     type Rejection = HttpError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {

@@ -10,38 +10,38 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use cresset_gateway::limits::KeyedSemaphore;
 use cresset_gateway::{Caller, GatewayContext, HttpError, HubInfo, read_as};
-use cresset_hub::access::{Marks, Output, Reader};
-use cresset_policy::Surface;
+use cresset_hub::access::{CarriedMarkings, OutputTarget, Reader};
+use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
 use tokio::sync::Semaphore;
 use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
 use utoipa_axum::routes;
 
-use crate::read::{Collection, Filter, Library, Page, Session};
-use crate::write::{Statuses, Writer};
+use crate::read::{Collection, CollectionPage, StixReadSession, StixRepository, TaxiiFilter};
+use crate::write::{TaxiiStatusStore, TaxiiWriter};
 
 pub(crate) use media::ERROR_FORMAT;
 
 /// Maximum envelopes processed concurrently. Each is held entirely in memory.
 const UPLOADS_MAX: usize = 2;
 
-pub(crate) struct Server {
+pub(crate) struct TaxiiServerState {
     hub: HubInfo,
-    pub(crate) library: Arc<Library>,
-    writer: Arc<Writer>,
-    pub(crate) statuses: Statuses,
+    pub(crate) library: Arc<StixRepository>,
+    writer: Arc<TaxiiWriter>,
+    pub(crate) statuses: TaxiiStatusStore,
     uploads: Arc<Semaphore>,
     /// One transfer at a time for each organisation, so that its slow clients leave a permit for others.
     arriving: KeyedSemaphore<ObjectUuid>,
 }
 
-impl Server {
-    pub(crate) fn new(context: &GatewayContext, library: Arc<Library>, writer: Arc<Writer>) -> Self {
+impl TaxiiServerState {
+    pub(crate) fn new(context: &GatewayContext, library: Arc<StixRepository>, writer: Arc<TaxiiWriter>) -> Self {
         Self {
             hub: context.hub.clone(),
             library,
             writer,
-            statuses: Statuses::new(context),
+            statuses: TaxiiStatusStore::new(context),
             uploads: Arc::new(Semaphore::new(UPLOADS_MAX)),
             arriving: KeyedSemaphore::new(1),
         }
@@ -57,30 +57,41 @@ impl Server {
         &self,
         caller: Caller,
         collection: Collection,
-        filter: Filter,
-        make: impl FnOnce(Page) -> T + Send + 'static,
+        filter: TaxiiFilter,
+        make: impl FnOnce(CollectionPage) -> T + Send + 'static,
     ) -> Result<T, HttpError> {
         let library = self.library.clone();
         let account = caller.clone();
-        read_as(&self.library.access, caller, Output::machine(Surface::Taxii, Marks::Exercise), move |reader| {
-            let page = Session::new(&library, reader)?.page(&collection, &filter)?;
-            for &slot in &page.ahead {
-                let (library, access, account) = (library.clone(), library.access.clone(), account.clone());
-                let open = move |reader: &Reader<'_>| Ok(Session::new(&library, reader)?.read_ahead(slot)?);
-                // Errors are ignored here, and surface when a page reaches that document.
-                tokio::spawn(async move {
-                    read_as(&access, account, Output::machine(Surface::Taxii, Marks::Exercise), open).await
-                });
-            }
-            Ok(make(page))
-        })
+        read_as(
+            &self.library.access,
+            caller,
+            OutputTarget::machine(ExportSurface::Taxii, CarriedMarkings::Exercise),
+            move |reader| {
+                let page = StixReadSession::new(&library, reader)?.page(&collection, &filter)?;
+                for &slot in &page.ahead {
+                    let (library, access, account) = (library.clone(), library.access.clone(), account.clone());
+                    let open = move |reader: &Reader<'_>| Ok(StixReadSession::new(&library, reader)?.read_ahead(slot)?);
+                    // Errors are ignored here, and surface when a page reaches that document.
+                    tokio::spawn(async move {
+                        read_as(
+                            &access,
+                            account,
+                            OutputTarget::machine(ExportSurface::Taxii, CarriedMarkings::Exercise),
+                            open,
+                        )
+                        .await
+                    });
+                }
+                Ok(make(page))
+            },
+        )
         .await
     }
 }
 
 /// The specification ends every path with a slash. Some clients omit it, so each route has an undocumented alias without it.
-pub(crate) fn routes() -> OpenApiRouter<Arc<Server>> {
-    let all: [UtoipaMethodRouter<Arc<Server>>; 9] = [
+pub(crate) fn routes() -> OpenApiRouter<Arc<TaxiiServerState>> {
+    let all: [UtoipaMethodRouter<Arc<TaxiiServerState>>; 9] = [
         routes!(discovery::server),
         routes!(discovery::api_root),
         routes!(discovery::collections),

@@ -12,16 +12,16 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 use utoipa::IntoParams;
 
-use super::media::{Call, Errors, respond_with};
-use super::{Server, not_found};
-use crate::read::{Filter, Found, Page, Versions};
-use crate::time::Micros;
+use super::media::{TaxiiErrorResponses, TaxiiRequest, respond_with};
+use super::{TaxiiServerState, not_found};
+use crate::read::{CollectionPage, PagedObject, TaxiiFilter, VersionFilter};
+use crate::time::UnixMicros;
 use crate::{ADDED_FIRST, ADDED_LAST, TAXII_MEDIA_TYPE};
 
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
 #[expect(dead_code, reason = "only describes OpenAPI parameters and is never constructed")]
-pub(super) struct InCollection {
+pub(super) struct CollectionPathParams {
     /// Id or alias of the collection.
     #[param(example = "all")]
     collection: String,
@@ -30,7 +30,7 @@ pub(super) struct InCollection {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
 #[expect(dead_code, reason = "only describes OpenAPI parameters and is never constructed")]
-pub(super) struct OfObject {
+pub(super) struct ObjectPathParams {
     /// Id or alias of the collection.
     #[param(example = "all")]
     collection: String,
@@ -41,7 +41,7 @@ pub(super) struct OfObject {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
 #[expect(dead_code, reason = "only describes OpenAPI parameters and is never constructed")]
-struct Paging {
+struct TaxiiPagingParams {
     /// Only what was added after this time.
     added_after: Option<String>,
     /// Objects in a page: 1,000 by default, at most 10,000.
@@ -56,7 +56,7 @@ struct Paging {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
 #[expect(dead_code, reason = "only describes OpenAPI parameters and is never constructed")]
-pub(super) struct OfVersion {
+pub(super) struct VersionMatchParams {
     /// `last`, `first`, `all` or timestamps, comma-separated. The default is `last`, and `all` for deleting.
     #[param(rename = "match[version]")]
     version: Option<String>,
@@ -65,7 +65,7 @@ pub(super) struct OfVersion {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
 #[expect(dead_code, reason = "only describes OpenAPI parameters and is never constructed")]
-struct Matching {
+struct ObjectMatchParams {
     /// STIX ids, comma-separated.
     #[param(rename = "match[id]")]
     id: Option<String>,
@@ -83,10 +83,13 @@ struct Matching {
     get,
     path = "/taxii2/cti/collections/{collection}/objects/",
     tag = "TAXII",
-    params(InCollection, Paging, Matching, OfVersion),
-    responses((status = 200, description = "An envelope.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors),
+    params(CollectionPathParams, TaxiiPagingParams, ObjectMatchParams, VersionMatchParams),
+    responses((status = 200, description = "An envelope.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn list(State(server): State<Arc<Server>>, call: Call) -> Result<Response, HttpError> {
+pub(super) async fn list(
+    State(server): State<Arc<TaxiiServerState>>,
+    call: TaxiiRequest,
+) -> Result<Response, HttpError> {
     search(&server, call, envelope).await
 }
 
@@ -95,11 +98,14 @@ pub(super) async fn list(State(server): State<Arc<Server>>, call: Call) -> Resul
     get,
     path = "/taxii2/cti/collections/{collection}/manifest/",
     tag = "TAXII",
-    params(InCollection, Paging, Matching, OfVersion),
-    responses((status = 200, description = "A manifest.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors),
+    params(CollectionPathParams, TaxiiPagingParams, ObjectMatchParams, VersionMatchParams),
+    responses((status = 200, description = "A manifest.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn manifest(State(server): State<Arc<Server>>, call: Call) -> Result<Response, HttpError> {
-    let record = |found: Found<'_>| {
+pub(super) async fn manifest(
+    State(server): State<Arc<TaxiiServerState>>,
+    call: TaxiiRequest,
+) -> Result<Response, HttpError> {
+    let record = |found: PagedObject<'_>| {
         let id = &found.object.id;
         let added = found.added.to_string();
         let media_type = format!("application/stix+json;version={}", found.object.spec_version);
@@ -113,11 +119,14 @@ pub(super) async fn manifest(State(server): State<Arc<Server>>, call: Call) -> R
     get,
     path = "/taxii2/cti/collections/{collection}/objects/{id}/",
     tag = "TAXII",
-    params(OfObject, Paging, OfVersion),
-    responses((status = 200, description = "An envelope.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors),
+    params(ObjectPathParams, TaxiiPagingParams, VersionMatchParams),
+    responses((status = 200, description = "An envelope.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn one(State(server): State<Arc<Server>>, call: Call) -> Result<Response, HttpError> {
-    let filter = Filter::parse(call.query.as_deref(), Versions::last())?;
+pub(super) async fn one(
+    State(server): State<Arc<TaxiiServerState>>,
+    call: TaxiiRequest,
+) -> Result<Response, HttpError> {
+    let filter = TaxiiFilter::parse(call.query.as_deref(), VersionFilter::last())?;
     look_up(&server, call, filter, envelope).await
 }
 
@@ -126,12 +135,18 @@ pub(super) async fn one(State(server): State<Arc<Server>>, call: Call) -> Result
     get,
     path = "/taxii2/cti/collections/{collection}/objects/{id}/versions/",
     tag = "TAXII",
-    params(OfObject, Paging),
-    responses((status = 200, description = "A versions resource.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors),
+    params(ObjectPathParams, TaxiiPagingParams),
+    responses((status = 200, description = "A versions resource.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn versions(State(server): State<Arc<Server>>, call: Call) -> Result<Response, HttpError> {
-    let filter = Filter { versions: Versions::all(), ..Filter::parse(call.query.as_deref(), Versions::all())? };
-    let make = |page: Page| {
+pub(super) async fn versions(
+    State(server): State<Arc<TaxiiServerState>>,
+    call: TaxiiRequest,
+) -> Result<Response, HttpError> {
+    let filter = TaxiiFilter {
+        versions: VersionFilter::all(),
+        ..TaxiiFilter::parse(call.query.as_deref(), VersionFilter::all())?
+    };
+    let make = |page: CollectionPage| {
         let mut seen = HashSet::new();
         let versions = page.objects().map(|found| found.version()).filter(|version| seen.insert(version.clone()));
         respond(&page, "versions", versions.map(|version| Value::from(version).to_string()))
@@ -140,13 +155,13 @@ pub(super) async fn versions(State(server): State<Arc<Server>>, call: Call) -> R
 }
 
 async fn search(
-    server: &Server,
-    call: Call,
-    make: impl FnOnce(Page) -> Response + Send + 'static,
+    server: &TaxiiServerState,
+    call: TaxiiRequest,
+    make: impl FnOnce(CollectionPage) -> Response + Send + 'static,
 ) -> Result<Response, HttpError> {
     let started = Instant::now();
     let collection = server.collection(&call.caller, &call.collection)?;
-    let filter = Filter::parse(call.query.as_deref(), Versions::last())?;
+    let filter = TaxiiFilter::parse(call.query.as_deref(), VersionFilter::last())?;
     let response = server.read(call.caller, collection, filter, make).await;
     pad_search(started).await;
     response
@@ -154,15 +169,15 @@ async fn search(
 
 /// Looks up one object. If it exists but does not match the filter, the result is an empty page rather than 404.
 async fn look_up(
-    server: &Server,
-    call: Call,
-    filter: Filter,
-    make: impl FnOnce(Page) -> Response + Send + 'static,
+    server: &TaxiiServerState,
+    call: TaxiiRequest,
+    filter: TaxiiFilter,
+    make: impl FnOnce(CollectionPage) -> Response + Send + 'static,
 ) -> Result<Response, HttpError> {
     let started = Instant::now();
     let collection = server.collection(&call.caller, &call.collection)?;
-    let filter = Filter { ids: [call.id.clone()].into(), ..filter };
-    let make = |page: Page| (page.is_empty(), make(page));
+    let filter = TaxiiFilter { ids: [call.id.clone()].into(), ..filter };
+    let make = |page: CollectionPage| (page.is_empty(), make(page));
     let (is_empty, response) = server.read(call.caller.clone(), collection, filter, make).await?;
     if is_empty && !server.has_object(&call).await? {
         pad_latency(started).await;
@@ -171,22 +186,22 @@ async fn look_up(
     Ok(response)
 }
 
-impl Server {
+impl TaxiiServerState {
     /// Whether the caller sees any version of the object that a path names.
-    pub(super) async fn has_object(&self, call: &Call) -> Result<bool, HttpError> {
-        let any = Filter::parse(None, Versions::all())?;
-        let filter = Filter { ids: [call.id.clone()].into(), limit: 1, ..any };
+    pub(super) async fn has_object(&self, call: &TaxiiRequest) -> Result<bool, HttpError> {
+        let any = TaxiiFilter::parse(None, VersionFilter::all())?;
+        let filter = TaxiiFilter { ids: [call.id.clone()].into(), limit: 1, ..any };
         let collection = self.collection(&call.caller, &call.collection)?;
         self.read(call.caller.clone(), collection, filter, |page| !page.is_empty()).await
     }
 }
 
-fn envelope(page: Page) -> Response {
+fn envelope(page: CollectionPage) -> Response {
     respond(&page, "objects", page.objects().map(|found| &found.object.json))
 }
 
 /// Renders a page with its JSON `items` under `key`. Omits the key if there are none, since TAXII forbids empty lists.
-fn respond(page: &Page, key: &str, items: impl Iterator<Item = impl AsRef<str>>) -> Response {
+fn respond(page: &CollectionPage, key: &str, items: impl Iterator<Item = impl AsRef<str>>) -> Response {
     let mut json = match page.next {
         Some(next) => format!(r#"{{"more":true,"next":"{}""#, next.key()),
         None => r#"{"more":false"#.to_owned(),
@@ -198,8 +213,8 @@ fn respond(page: &Page, key: &str, items: impl Iterator<Item = impl AsRef<str>>)
     }
     json.push_str(if page.is_empty() { "}" } else { "]}" });
     let mut response = respond_with(StatusCode::OK, json);
-    let added = |found: Option<Found<'_>>| found.map(|found| found.added).or(page.next);
-    let header = |time: Micros| HeaderValue::try_from(time.to_string()).ok();
+    let added = |found: Option<PagedObject<'_>>| found.map(|found| found.added).or(page.next);
+    let header = |time: UnixMicros| HeaderValue::try_from(time.to_string()).ok();
     for (name, time) in [(ADDED_FIRST, added(page.objects().next())), (ADDED_LAST, added(page.objects().next_back()))] {
         if let Some(value) = time.and_then(header) {
             response.headers_mut().insert(name, value);

@@ -12,12 +12,12 @@ use cresset_gateway::limits::pad_latency;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use tokio::time::Instant;
 
-use super::media::{Call, Errors, check_content_type, respond, respond_with};
-use super::objects::{InCollection, OfObject, OfVersion};
-use super::{Server, not_found};
+use super::media::{TaxiiErrorResponses, TaxiiRequest, check_content_type, respond, respond_with};
+use super::objects::{CollectionPathParams, ObjectPathParams, VersionMatchParams};
+use super::{TaxiiServerState, not_found};
 use crate::TAXII_MEDIA_TYPE;
-use crate::read::{Filter, Versions};
-use crate::write::{ENVELOPE_BYTES_MAX, Envelope, Status};
+use crate::read::{TaxiiFilter, VersionFilter};
+use crate::write::{ENVELOPE_BYTES_MAX, Envelope, StatusResource};
 
 /// Adds up to 50,000 objects and publishes them under policy, after an operator's review unless the account may publish. Invalid
 /// objects and versions of other owners' objects are rejected individually. A new version with a stricter TLP withdraws the
@@ -26,13 +26,13 @@ use crate::write::{ENVELOPE_BYTES_MAX, Envelope, Status};
     post,
     path = "/taxii2/cti/collections/{collection}/objects/",
     tag = "TAXII",
-    params(InCollection),
+    params(CollectionPathParams),
     request_body(content = Value, content_type = "application/taxii+json;version=2.1"),
-    responses((status = 202, description = "The objects are stored, except for the failures.", content_type = TAXII_MEDIA_TYPE, body = Status), Errors),
+    responses((status = 202, description = "The objects are stored, except for the failures.", content_type = TAXII_MEDIA_TYPE, body = StatusResource), TaxiiErrorResponses),
 )]
 pub(super) async fn add(
-    State(server): State<Arc<Server>>,
-    call: Call,
+    State(server): State<Arc<TaxiiServerState>>,
+    call: TaxiiRequest,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, HttpError> {
@@ -61,9 +61,12 @@ pub(super) async fn add(
     path = "/taxii2/cti/status/{id}/",
     tag = "TAXII",
     params(("id" = String, Path, description = "Id of the status.")),
-    responses((status = 200, description = "The status resource.", content_type = TAXII_MEDIA_TYPE, body = Status), Errors),
+    responses((status = 200, description = "The status resource.", content_type = TAXII_MEDIA_TYPE, body = StatusResource), TaxiiErrorResponses),
 )]
-pub(super) async fn status(State(server): State<Arc<Server>>, call: Call) -> Result<Response, HttpError> {
+pub(super) async fn status(
+    State(server): State<Arc<TaxiiServerState>>,
+    call: TaxiiRequest,
+) -> Result<Response, HttpError> {
     blocking(move || {
         let status = call.id.parse().map_or(Ok(None), |id| server.statuses.get(call.caller.id, id))?;
         Ok(respond(StatusCode::OK, &status.ok_or_else(|| not_found("status"))?))
@@ -77,15 +80,21 @@ pub(super) async fn status(State(server): State<Arc<Server>>, call: Call) -> Res
     delete,
     path = "/taxii2/cti/collections/{collection}/objects/{id}/",
     tag = "TAXII",
-    params(OfObject, OfVersion),
-    responses((status = 200, description = "The object was withdrawn.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors),
+    params(ObjectPathParams, VersionMatchParams),
+    responses((status = 200, description = "The object was withdrawn.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn delete(State(server): State<Arc<Server>>, call: Call) -> Result<Response, HttpError> {
+pub(super) async fn delete(
+    State(server): State<Arc<TaxiiServerState>>,
+    call: TaxiiRequest,
+) -> Result<Response, HttpError> {
     check_writable(&server, &call)?;
     let started = Instant::now();
     let shared = server.clone();
     let caller = call.caller.clone();
-    let filter = Filter { ids: [call.id.clone()].into(), ..Filter::parse(call.query.as_deref(), Versions::all())? };
+    let filter = TaxiiFilter {
+        ids: [call.id.clone()].into(),
+        ..TaxiiFilter::parse(call.query.as_deref(), VersionFilter::all())?
+    };
     let conflict = |error: ServiceError| match error.kind {
         ErrorKind::Invalid => HttpError::new(StatusCode::CONFLICT, error.message),
         _ => error.into(),
@@ -108,7 +117,7 @@ async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(|error| HttpError::internal(&error))?
 }
 
-fn check_writable(server: &Server, call: &Call) -> Result<(), HttpError> {
+fn check_writable(server: &TaxiiServerState, call: &TaxiiRequest) -> Result<(), HttpError> {
     if server.collection(&call.caller, &call.collection)?.is_writable_by(&call.caller) {
         return Ok(());
     }

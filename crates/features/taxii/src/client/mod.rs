@@ -12,9 +12,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_gateway::accounts::{Account, Organisation};
-use cresset_gateway::connector::{Connector, Failure, Handle, Progress, Schedule, Trigger};
-use cresset_gateway::storage::KeyValues;
-use cresset_gateway::{Direction, GatewayContext, HubInfo};
+use cresset_gateway::connector::{
+    Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
+};
+use cresset_gateway::storage::KeyValueStore;
+use cresset_gateway::{ConnectorDirection, GatewayContext, HubInfo};
 use cresset_hub::catalog::ownership::source_organisation;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::publish::Publisher;
@@ -23,12 +25,12 @@ use cresset_provenance::StoreError;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::write::{Envelope, Receipt, Writer};
-use pass::Pass;
-use remote::{Cause, PollError, RemoteCollection, quote};
+use crate::write::{AddObjectsResult, Envelope, TaxiiWriter};
+use pass::PollCursor;
+use remote::{PollError, PollErrorKind, RemoteCollection, quote};
 
 pub use config::SourceConfig;
-pub use pass::Resume;
+pub use pass::PollResumePoint;
 
 /// Maximum pages per poll, in case a server never stops paging. The next poll continues from there.
 const PAGES_MAX: usize = 10_000;
@@ -70,7 +72,7 @@ pub struct PollState {
     pub added_after: Option<String>,
     /// Where to resume reading the objects added after `added_after`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub resume: Option<Resume>,
+    pub resume: Option<PollResumePoint>,
     /// When the last poll ended, in POSIX seconds.
     pub polled: Option<u64>,
     /// The error that ended the last poll early.
@@ -90,11 +92,11 @@ pub struct PollState {
 }
 
 impl PollState {
-    fn pass(&self) -> Pass {
-        Pass::at(self.added_after.as_deref(), self.resume.as_ref())
+    fn pass(&self) -> PollCursor {
+        PollCursor::at(self.added_after.as_deref(), self.resume.as_ref())
     }
 
-    fn count(&mut self, receipt: &Receipt) {
+    fn count(&mut self, receipt: &AddObjectsResult) {
         self.added += receipt.added.len();
         self.known += receipt.known.len();
         self.rejected += receipt.failures.len();
@@ -112,31 +114,37 @@ impl PollState {
 pub struct Poller {
     config: SourceConfig,
     hub: HubInfo,
-    writer: Arc<Writer>,
+    writer: Arc<TaxiiWriter>,
     /// Encrypted: the causes of rejections may quote objects.
-    states: KeyValues,
+    states: KeyValueStore,
     publisher: Arc<Publisher>,
-    pub(crate) handle: Handle,
+    pub(crate) handle: ConnectorHandle,
     /// Pages read before the last poll failed. Needed to make progress if a server's rate limit is lower than one batch requires.
-    interrupted: Mutex<Option<Pass>>,
+    interrupted: Mutex<Option<PollCursor>>,
 }
 
 /// Adapts a poller to the connector scheduler.
-pub(crate) struct Scheduled(pub(crate) Arc<Poller>);
+pub(crate) struct ScheduledPoller(pub(crate) Arc<Poller>);
 
-impl Connector for Scheduled {
-    async fn step(&mut self, _: Trigger) -> Result<Progress, Failure> {
+impl Connector for ScheduledPoller {
+    async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         if self.0.publisher.check_ready().is_err() {
-            return Ok(Progress::Postponed(NOT_READY_PAUSE));
+            return Ok(StepProgress::Postponed(NOT_READY_PAUSE));
         }
-        self.0.poll_once(false).await?.map(|()| Progress::Idle)
+        self.0.poll_once(false).await?.map(|()| StepProgress::Idle)
     }
 }
 
 impl Poller {
-    pub(crate) fn new(config: SourceConfig, context: &GatewayContext, writer: Arc<Writer>) -> Self {
+    pub(crate) fn new(config: SourceConfig, context: &GatewayContext, writer: Arc<TaxiiWriter>) -> Self {
         let poller = Self {
-            handle: Handle::new(&context.hub, "taxii", &config.name, Direction::Pull, Schedule::every(config.every)),
+            handle: ConnectorHandle::new(
+                &context.hub,
+                "taxii",
+                &config.name,
+                ConnectorDirection::Pull,
+                ConnectorSchedule::every(config.every),
+            ),
             config,
             hub: context.hub.clone(),
             writer,
@@ -171,7 +179,7 @@ impl Poller {
         let mut stored = Ok(());
         let work = async {
             self.poll_once(from_start).await.unwrap_or_else(|error| {
-                let failure = Failure::new(&error);
+                let failure = ConnectorFailure::new(&error);
                 stored = Err(error);
                 Err(failure)
             })
@@ -181,7 +189,7 @@ impl Poller {
         stored.and_then(|()| self.status())
     }
 
-    async fn poll_once(&self, from_start: bool) -> Result<Result<(), Failure>, StoreError> {
+    async fn poll_once(&self, from_start: bool) -> Result<Result<(), ConnectorFailure>, StoreError> {
         let mut state = self.status()?.state;
         // Take the saved pass, so that a cancelled poll restarts from the stored position.
         let mut interrupted = self.interrupted.lock().take();
@@ -200,12 +208,12 @@ impl Poller {
         self.save(&state).map(|()| outcome)
     }
 
-    async fn take_pages(&self, state: &mut PollState, mut pass: Pass) -> Result<(), PollError> {
+    async fn take_pages(&self, state: &mut PollState, mut pass: PollCursor) -> Result<(), PollError> {
         let is_resumed = pass.next.is_some();
         let mut received = 0;
         let mut fetched = self.fetch_pages(state, &mut pass, &mut received).await;
         // The `next` token may have expired, so retry without it.
-        if is_resumed && received == 0 && fetched.as_ref().is_err_and(|error| error.cause == Cause::Rejected) {
+        if is_resumed && received == 0 && fetched.as_ref().is_err_and(|error| error.cause == PollErrorKind::Rejected) {
             state.resume = None;
             pass = state.pass();
             fetched = self.fetch_pages(state, &mut pass, &mut received).await;
@@ -216,16 +224,18 @@ impl Poller {
         };
         let now = self.hub.now().0;
         let since = *state.failing_since.get_or_insert(now);
-        let is_overdue = error.cause != Cause::Throttled && now >= since.saturating_add(INCOMPLETE_WAIT_S);
+        let is_overdue = error.cause != PollErrorKind::Throttled && now >= since.saturating_add(INCOMPLETE_WAIT_S);
         // Missing pages may restrict the received objects, so wait for them, but not for ever.
         if is_overdue && received > 0 {
             self.store(state, &mut pass).await?;
         }
         let can_resume = match error.cause {
-            Cause::Throttled => true,
+            PollErrorKind::Throttled => true,
             // After a long outage, a token may point to another place in a collection that has changed.
-            Cause::Unavailable | Cause::Rejected => pass.is_repeatable() && (received > 0 || !is_overdue),
-            Cause::PositionLost => false,
+            PollErrorKind::Unavailable | PollErrorKind::Rejected => {
+                pass.is_repeatable() && (received > 0 || !is_overdue)
+            }
+            PollErrorKind::PositionLost => false,
         };
         if can_resume {
             *self.interrupted.lock() = Some(pass);
@@ -236,7 +246,12 @@ impl Poller {
     }
 
     /// Stores each full batch, and leaves the last one to the caller. `received` counts pages.
-    async fn fetch_pages(&self, state: &mut PollState, pass: &mut Pass, received: &mut usize) -> Result<(), PollError> {
+    async fn fetch_pages(
+        &self,
+        state: &mut PollState,
+        pass: &mut PollCursor,
+        received: &mut usize,
+    ) -> Result<(), PollError> {
         let remote = RemoteCollection::new(&self.config)?;
         while *received < PAGES_MAX {
             let page = remote.page(pass.after, pass.next.as_deref()).await?;
@@ -244,7 +259,7 @@ impl Poller {
             if !pass.batch.has_room_for(&page) {
                 self.store(state, pass).await?;
             }
-            if !pass.advance(page).map_err(|fault| Cause::PositionLost.error(fault))? {
+            if !pass.advance(page).map_err(|fault| PollErrorKind::PositionLost.error(fault))? {
                 return Ok(());
             }
             pass.received = self.hub.now().0;
@@ -256,11 +271,11 @@ impl Poller {
                 state.note([gap].into_iter());
             }
         }
-        Err(Cause::Unavailable.error(format!("the poll stopped after {PAGES_MAX} pages")))
+        Err(PollErrorKind::Unavailable.error(format!("the poll stopped after {PAGES_MAX} pages")))
     }
 
     /// Stores the objects of the batch as one document, and then the position.
-    async fn store(&self, state: &mut PollState, pass: &mut Pass) -> Result<(), PollError> {
+    async fn store(&self, state: &mut PollState, pass: &mut PollCursor) -> Result<(), PollError> {
         let pages = std::mem::take(&mut pass.batch).pages;
         if pages.is_empty() {
             return Ok(());
@@ -277,10 +292,10 @@ impl Poller {
             writer.add(&account, &all, label)
         };
         let receipt = tokio::task::spawn_blocking(work).await;
-        let receipt = receipt.map_err(|_| Cause::PositionLost.error("the poll was interrupted"))?;
-        state.count(&receipt.map_err(|error| Cause::PositionLost.error(quote(&error.message)))?);
+        let receipt = receipt.map_err(|_| PollErrorKind::PositionLost.error("the poll was interrupted"))?;
+        state.count(&receipt.map_err(|error| PollErrorKind::PositionLost.error(quote(&error.message)))?);
         (state.added_after, state.resume) = pass.position();
-        self.save(state).map_err(|error| Cause::PositionLost.of(&error))
+        self.save(state).map_err(|error| PollErrorKind::PositionLost.of(&error))
     }
 
     /// A system of the hub's own organisation. Each source owns its objects, so that one cannot withdraw another's.

@@ -16,7 +16,7 @@ const BATCH_BYTES_MAX: usize = 16 << 20;
 
 /// Where a poll resumes after a restart.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Resume {
+pub struct PollResumePoint {
     /// The server's token for the first page that is not stored.
     next: String,
     /// The latest `date_added` of the preceding pages.
@@ -28,13 +28,13 @@ pub struct Resume {
 
 /// Pages that are published as one document, so that a report's marking also restricts its objects on other pages.
 #[derive(Default)]
-pub(super) struct Batch {
+pub(super) struct PageBatch {
     pub(super) pages: Vec<Vec<u8>>,
     objects: usize,
     bytes: usize,
 }
 
-impl Batch {
+impl PageBatch {
     pub(super) fn has_room_for(&self, page: &RemotePage) -> bool {
         self.objects + page.objects <= BATCH_OBJECTS_MAX && self.bytes + page.body.len() <= BATCH_BYTES_MAX
     }
@@ -42,7 +42,7 @@ impl Batch {
 
 /// The request for the following page, and the pages that are not stored yet.
 #[derive(Default)]
-pub(super) struct Pass {
+pub(super) struct PollCursor {
     pub(super) after: Option<Timestamp>,
     pub(super) next: Option<String>,
     /// Whether `next` differs from page to page. Other servers use one token for a session that moves on with each request.
@@ -54,12 +54,12 @@ pub(super) struct Pass {
     pub(super) gap: Option<Timestamp>,
     /// The hash of the previous page.
     previous: Option<u64>,
-    pub(super) batch: Batch,
+    pub(super) batch: PageBatch,
 }
 
-impl Pass {
+impl PollCursor {
     /// Continues at a position that [`Self::position`] gave.
-    pub(super) fn at(added_after: Option<&str>, resume: Option<&Resume>) -> Self {
+    pub(super) fn at(added_after: Option<&str>, resume: Option<&PollResumePoint>) -> Self {
         Self {
             after: added_after.and_then(|time| time.parse().ok()),
             next: resume.map(|resume| resume.next.clone()),
@@ -71,10 +71,13 @@ impl Pass {
     }
 
     /// The position to store once the batch is stored.
-    pub(super) fn position(&self) -> (Option<String>, Option<Resume>) {
+    pub(super) fn position(&self) -> (Option<String>, Option<PollResumePoint>) {
         let text = |time: Timestamp| format!("{time:.6}");
         let next = self.next.clone().filter(|_| self.next_is_position);
-        (self.after.map(text), next.map(|next| Resume { next, latest: self.latest.map(text), received: self.received }))
+        (
+            self.after.map(text),
+            next.map(|next| PollResumePoint { next, latest: self.latest.map(text), received: self.received }),
+        )
     }
 
     /// Whether repeating the request returns the same page.

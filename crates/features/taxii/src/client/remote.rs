@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use axum::http::header::{ACCEPT, AUTHORIZATION};
 use axum::http::{HeaderValue, Method, StatusCode};
-use cresset_gateway::connector::{Failure, retry_after};
-use cresset_gateway::outbound::{Remote, Response};
+use cresset_gateway::connector::{ConnectorFailure, retry_after};
+use cresset_gateway::outbound::{OutboundClient, OutboundResponse};
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use data_encoding::BASE64;
 use jiff::Timestamp;
@@ -29,7 +29,7 @@ const CLOCK_SKEW_MAX_S: i64 = 86_400;
 
 /// The kind of a poll failure, which determines whether the poll can resume.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Cause {
+pub(super) enum PollErrorKind {
     /// The server asks for a pause, and has not processed the request.
     Throttled,
     /// The server is unreachable or denies access.
@@ -40,20 +40,20 @@ pub(super) enum Cause {
     PositionLost,
 }
 
-impl Cause {
+impl PollErrorKind {
     pub(super) fn error(self, message: impl Display) -> PollError {
         PollError { cause: self, failure: Problem::new(message).into() }
     }
 
     /// As [`Self::error`], with the hint of `error`.
     pub(super) fn of(self, error: &impl Diagnostic) -> PollError {
-        PollError { cause: self, failure: Failure::new(error) }
+        PollError { cause: self, failure: ConnectorFailure::new(error) }
     }
 }
 
 pub(super) struct PollError {
-    pub(super) cause: Cause,
-    pub(super) failure: Failure,
+    pub(super) cause: PollErrorKind,
+    pub(super) failure: ConnectorFailure,
 }
 
 pub(super) struct RemotePage {
@@ -67,14 +67,16 @@ pub(super) struct RemotePage {
 }
 
 impl RemotePage {
-    fn parse(Response { status, headers, body }: Response) -> Result<Self, PollError> {
+    fn parse(OutboundResponse { status, headers, body }: OutboundResponse) -> Result<Self, PollError> {
         let body = if status == StatusCode::NO_CONTENT { b"{}".to_vec() } else { body };
-        let envelope = Envelope::parse(&body).map_err(|error| Cause::Rejected.error(quote(&error.message)))?;
+        let envelope = Envelope::parse(&body).map_err(|error| PollErrorKind::Rejected.error(quote(&error.message)))?;
         let objects = envelope.objects.len();
         let more = envelope.more;
         let next = envelope.next.filter(|next| !next.is_empty());
         if next.as_ref().is_some_and(|next| next.len() > NEXT_BYTES_MAX) {
-            return Err(Cause::Rejected.error(format!("the server's `next` has more than {NEXT_BYTES_MAX} bytes")));
+            return Err(
+                PollErrorKind::Rejected.error(format!("the server's `next` has more than {NEXT_BYTES_MAX} bytes"))
+            );
         }
         let horizon = Timestamp::now().as_second() + CLOCK_SKEW_MAX_S;
         let time = |name: &str| {
@@ -86,7 +88,7 @@ impl RemotePage {
 }
 
 pub(super) struct RemoteCollection {
-    remote: Remote,
+    remote: OutboundClient,
     authorization: Option<HeaderValue>,
 }
 
@@ -95,8 +97,9 @@ impl RemoteCollection {
     pub(super) fn new(config: &SourceConfig) -> Result<Self, PollError> {
         let url = config.url.trim_end_matches('/').trim_end_matches("/objects");
         Ok(Self {
-            remote: Remote::new(url, &config.egress()).map_err(|error| Cause::Unavailable.of(&error))?,
-            authorization: authorization(config).map_err(|error| Cause::Unavailable.error(error))?,
+            remote: OutboundClient::new(url, &config.egress())
+                .map_err(|error| PollErrorKind::Unavailable.of(&error))?,
+            authorization: authorization(config).map_err(|error| PollErrorKind::Unavailable.error(error))?,
         })
     }
 
@@ -109,12 +112,12 @@ impl RemoteCollection {
                 request = request.header(AUTHORIZATION, value);
             }
             let response = self.remote.send(request.header(ACCEPT, TAXII_MEDIA_TYPE), ENVELOPE_BYTES_MAX).await;
-            let response = response.map_err(|error| Cause::Unavailable.of(&error))?;
+            let response = response.map_err(|error| PollErrorKind::Unavailable.of(&error))?;
             if response.status.is_success() {
                 return block_in_place(|| RemotePage::parse(response));
             }
             let error = error_of(&response);
-            let is_short = error.cause == Cause::Throttled && waits < WAITS_MAX;
+            let is_short = error.cause == PollErrorKind::Throttled && waits < WAITS_MAX;
             let Some(pause) = error.failure.retry_after.filter(|pause| is_short && *pause <= WAIT_MAX) else {
                 return Err(error);
             };
@@ -150,7 +153,7 @@ fn authorization(config: &SourceConfig) -> Result<Option<HeaderValue>, String> {
     Ok(Some(value))
 }
 
-fn error_of(response: &Response) -> PollError {
+fn error_of(response: &OutboundResponse) -> PollError {
     let error =
         serde_json::from_slice::<Value>(response.body.get(..1 << 16).unwrap_or(&response.body)).unwrap_or_default();
     let text = ["description", "title"].iter().find_map(|key| error.get(key)?.as_str());
@@ -168,14 +171,14 @@ fn error_of(response: &Response) -> PollError {
     };
     let pause = retry_after(&response.headers);
     let cause = match response.status.as_u16() {
-        429 => Cause::Throttled,
-        503 if pause.is_some() => Cause::Throttled,
-        401 | 403 | 408 | 502..=504 => Cause::Unavailable,
-        _ => Cause::Rejected,
+        429 => PollErrorKind::Throttled,
+        503 if pause.is_some() => PollErrorKind::Throttled,
+        401 | 403 | 408 | 502..=504 => PollErrorKind::Unavailable,
+        _ => PollErrorKind::Rejected,
     };
     let message = format!("the server returned {}{text}", response.status);
     let problem = Problem { message, hint: hint.map(str::to_owned) };
-    PollError { cause, failure: Failure { problem, retry_after: pause } }
+    PollError { cause, failure: ConnectorFailure { problem, retry_after: pause } }
 }
 
 /// A server's text, short and on one line.

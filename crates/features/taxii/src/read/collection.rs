@@ -11,7 +11,7 @@ use uuid::Uuid;
 const NAMESPACE: Uuid = Uuid::from_u128(0x6f1c_0a7e_52d4_4b19_9a63_c1d2_7e40_b8f5);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Scope {
+enum CollectionScope {
     All,
     UpTo(Tlp),
     Group(GroupId),
@@ -23,7 +23,7 @@ pub(crate) struct Collection {
     /// Can be used instead of the id in a URL.
     pub(crate) alias: String,
     pub(crate) title: String,
-    scope: Scope,
+    scope: CollectionScope,
 }
 
 impl Collection {
@@ -35,15 +35,20 @@ impl Collection {
             title,
             scope,
         };
-        let all = new("all".to_owned(), "Everything".to_owned(), Scope::All);
-        let ceilings = [("clear", Tlp::Clear), ("green", Tlp::Green), ("amber", Tlp::Amber)]
-            .map(|(name, tlp)| new(format!("tlp-{name}"), format!("Up to {}", tlp.label()), Scope::UpTo(tlp)));
+        let all = new("all".to_owned(), "Everything".to_owned(), CollectionScope::All);
+        let ceilings = [("clear", Tlp::Clear), ("green", Tlp::Green), ("amber", Tlp::Amber)].map(|(name, tlp)| {
+            new(format!("tlp-{name}"), format!("Up to {}", tlp.label()), CollectionScope::UpTo(tlp))
+        });
         let membership = hub.membership();
         let groups = membership.groups.values();
         let groups =
             groups.filter(|group| account.kind != ClientKind::Constituent || account.groups.contains(&group.id));
         let groups = groups.map(|group| {
-            new(format!("group-{}", group.id), format!("Sharing group {}", group.name), Scope::Group(group.id))
+            new(
+                format!("group-{}", group.id),
+                format!("Sharing group {}", group.name),
+                CollectionScope::Group(group.id),
+            )
         });
         [all].into_iter().chain(ceilings).chain(groups).collect()
     }
@@ -54,14 +59,14 @@ impl Collection {
 
     /// Only the `all` collection is writable, because markings decide in which other collections an object appears.
     pub(crate) fn is_writable_by(&self, account: &Account) -> bool {
-        self.scope == Scope::All && account.may_write()
+        self.scope == CollectionScope::All && account.may_write()
     }
 
     pub(super) fn includes(&self, marking: &Marking) -> bool {
         match self.scope {
-            Scope::All => true,
-            Scope::UpTo(ceiling) => marking.tlp <= ceiling,
-            Scope::Group(group) => marking.groups.as_ref().is_some_and(|groups| groups.contains(&group)),
+            CollectionScope::All => true,
+            CollectionScope::UpTo(ceiling) => marking.tlp <= ceiling,
+            CollectionScope::Group(group) => marking.groups.as_ref().is_some_and(|groups| groups.contains(&group)),
         }
     }
 }

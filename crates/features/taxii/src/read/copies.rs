@@ -5,17 +5,17 @@ use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cresset_hub::access::{Memo, ObjectHandle, Query, Reader, Term};
-use cresset_hub::catalog::ownership::{Owner, Seniority, content_hash};
+use cresset_hub::access::{Memo, ObjectHandle, Query, Reader, SearchTerm};
+use cresset_hub::catalog::ownership::{Owner, OwnershipResolver, content_hash};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
-use super::Library;
+use super::StixRepository;
 use super::collection::Collection;
-use super::document::{Document, Object, term_of, uuid_of};
-use super::filter::Versions;
-use super::timeline::Slot;
+use super::document::{ServedStixObject, StixDocumentView, term_of, uuid_of};
+use super::filter::VersionFilter;
+use super::timeline::TimelineSlot;
 
 /// An id that occurs in more documents than this, such as a producer's identity, is not deduplicated across documents in a list, to
 /// bound the cost. It is served once per page instead.
@@ -28,29 +28,29 @@ const OPEN_BYTES_MAX: usize = 32 << 20;
 const READ_AHEAD_UNITS: RangeInclusive<u64> = 200..=25_000;
 
 /// A document that the reader sees.
-pub(crate) struct Holder {
-    pub(super) slot: Slot,
+pub(crate) struct VisibleDocument {
+    pub(super) slot: TimelineSlot,
     pub(crate) handle: ObjectHandle,
 }
 
 /// Newest first.
-pub(super) type Holders = Vec<Rc<Holder>>;
+pub(super) type VisibleDocuments = Vec<Rc<VisibleDocument>>;
 
 /// Read state and caches for one request.
-pub(crate) struct Session<'a> {
-    pub(super) library: &'a Library,
+pub(crate) struct StixReadSession<'a> {
+    pub(super) library: &'a StixRepository,
     pub(super) reader: &'a Reader<'a>,
-    pub(super) seniority: Seniority<'a>,
+    pub(super) seniority: OwnershipResolver<'a>,
     /// Cached owners by STIX id.
     pub(super) owners: HashMap<String, Option<Owner>>,
-    known: HashMap<ObjectUuid, Option<Rc<Holder>>>,
-    open: HashMap<ObjectUuid, Arc<Document>>,
+    known: HashMap<ObjectUuid, Option<Rc<VisibleDocument>>>,
+    open: HashMap<ObjectUuid, Arc<StixDocumentView>>,
     open_bytes: usize,
 }
 
-impl<'a> Session<'a> {
+impl<'a> StixReadSession<'a> {
     /// Updates the timeline first, so that the session sees everything stored so far.
-    pub(crate) fn new(library: &'a Library, reader: &'a Reader<'a>) -> Result<Self, StoreError> {
+    pub(crate) fn new(library: &'a StixRepository, reader: &'a Reader<'a>) -> Result<Self, StoreError> {
         library.timeline.catch_up()?;
         let seniority = library.publisher.seniority();
         let owners = HashMap::new();
@@ -58,19 +58,20 @@ impl<'a> Session<'a> {
     }
 
     /// `None` if the document is hidden, or has changed since it got the slot.
-    pub(super) fn holder(&self, slot: Slot) -> Result<Option<Holder>, StoreError> {
+    pub(super) fn holder(&self, slot: TimelineSlot) -> Result<Option<VisibleDocument>, StoreError> {
         let current = self.reader.current(&slot.document)?;
         let Some(handle) = current.filter(|handle| handle.object.version == slot.version) else { return Ok(None) };
-        Ok(self.reader.visibility(&handle)?.grant().map(|_| Holder { slot, handle }))
+        Ok(self.reader.visibility(&handle)?.grant().map(|_| VisibleDocument { slot, handle }))
     }
 
     /// The visible objects of a document; `None` if it is unreadable.
-    pub(crate) fn open(&mut self, holder: &Holder) -> Result<Option<Arc<Document>>, StoreError> {
+    pub(crate) fn open(&mut self, holder: &VisibleDocument) -> Result<Option<Arc<StixDocumentView>>, StoreError> {
         if let Some(document) = self.open.get(&holder.slot.document) {
             return Ok(Some(document.clone()));
         }
         let _opening = self.library.opening.enter([holder.slot.document].into());
-        let document = self.reader.derive(&holder.handle, |shown| Document::of(&self.library.formats, shown.view()))?;
+        let document =
+            self.reader.derive(&holder.handle, |shown| StixDocumentView::of(&self.library.formats, shown.view()))?;
         if let Some(document) = &document {
             if self.open_bytes > OPEN_BYTES_MAX {
                 self.open.clear();
@@ -83,25 +84,30 @@ impl<'a> Session<'a> {
     }
 
     /// Opens a document into the hub's cache, for a page that the client has yet to ask for.
-    pub(crate) fn read_ahead(&mut self, slot: Slot) -> Result<(), StoreError> {
+    pub(crate) fn read_ahead(&mut self, slot: TimelineSlot) -> Result<(), StoreError> {
         match self.holder(slot)? {
-            Some(holder) if self.is_worth_a_thread(&holder)? => self.open(&holder).map(drop),
+            Some(holder) if self.should_prefetch(&holder)? => self.open(&holder).map(drop),
             _ => Ok(()),
         }
     }
 
     /// Whether to prefetch a document. Never for TLP:RED, because the access log must show only what was served.
-    pub(super) fn is_worth_a_thread(&self, holder: &Holder) -> Result<bool, StoreError> {
+    pub(super) fn should_prefetch(&self, holder: &VisibleDocument) -> Result<bool, StoreError> {
         if !READ_AHEAD_UNITS.contains(&holder.handle.units) || self.library.opening.is_locked(&holder.slot.document) {
             return Ok(false);
         }
         let grant = self.reader.visibility(&holder.handle)?.grant();
-        Ok(grant.is_some_and(|grant| grant.strictest_tlp() != Tlp::Red && !self.reader.is_memoised::<Document>(&grant)))
+        Ok(grant.is_some_and(|grant| {
+            grant.strictest_tlp() != Tlp::Red && !self.reader.is_memoised::<StixDocumentView>(&grant)
+        }))
     }
 
     /// For each id, the visible documents that may have it; none if there are more than [`HOLDERS_MAX`].
-    pub(crate) fn holders_each<'i>(&mut self, ids: impl Iterator<Item = &'i str>) -> Result<Vec<Holders>, StoreError> {
-        let terms: Vec<Term> = ids.map(term_of).collect();
+    pub(crate) fn holders_each<'i>(
+        &mut self,
+        ids: impl Iterator<Item = &'i str>,
+    ) -> Result<Vec<VisibleDocuments>, StoreError> {
+        let terms: Vec<SearchTerm> = ids.map(term_of).collect();
         let mut all = Vec::with_capacity(terms.len());
         for documents in self.library.access.candidates_each(&terms)? {
             all.push(self.visible(documents.filter(|found| found.len() <= HOLDERS_MAX).into_iter().flatten())?);
@@ -110,9 +116,9 @@ impl<'a> Session<'a> {
     }
 
     /// The visible documents of any format that may have an id, however many there are.
-    pub(super) fn holders(&mut self, id: &str) -> Result<Holders, StoreError> {
-        let Some(uuid) = uuid_of(id) else { return Ok(Holders::new()) };
-        let query = Query { terms: vec![vec![Term::Element(uuid)]], ..Query::default() };
+    pub(super) fn holders(&mut self, id: &str) -> Result<VisibleDocuments, StoreError> {
+        let Some(uuid) = uuid_of(id) else { return Ok(VisibleDocuments::new()) };
+        let query = Query { terms: vec![vec![SearchTerm::Element(uuid)]], ..Query::default() };
         let indexed = self.reader.scan(&query).map(|handle| handle.map(|handle| handle.object.uuid));
         let mut documents = indexed.collect::<Result<Vec<_>, _>>()?;
         let hint = self.library.hints.get(&self.library.hint_key(self.reader.principal().account, id));
@@ -120,8 +126,8 @@ impl<'a> Session<'a> {
         self.visible(documents)
     }
 
-    fn visible(&mut self, documents: impl IntoIterator<Item = ObjectUuid>) -> Result<Holders, StoreError> {
-        let mut holders = Holders::new();
+    fn visible(&mut self, documents: impl IntoIterator<Item = ObjectUuid>) -> Result<VisibleDocuments, StoreError> {
+        let mut holders = VisibleDocuments::new();
         for document in documents {
             if !self.known.contains_key(&document) {
                 let holder = self.library.timeline.slot(&document)?.map_or(Ok(None), |slot| self.holder(slot))?;
@@ -137,9 +143,9 @@ impl<'a> Session<'a> {
     /// are compared, so nobody can hide or supersede another's object by publishing its id.
     pub(super) fn is_selected(
         &mut self,
-        (holder, document, position): (&Holder, &Arc<Document>, usize),
-        others: &[Rc<Holder>],
-        versions: &Versions,
+        (holder, document, position): (&VisibleDocument, &Arc<StixDocumentView>, usize),
+        others: &[Rc<VisibleDocument>],
+        versions: &VersionFilter,
         collection: &Collection,
     ) -> Result<bool, StoreError> {
         let Some(object) = document.objects.get(position) else { return Ok(false) };
@@ -147,7 +153,8 @@ impl<'a> Session<'a> {
         let version = object.time.unwrap_or_else(|| added.timestamp());
         let Some(rivals) = self.rivals(holder, object, others)? else { return Ok(false) };
         let mut rivals = rivals.iter().map(Rc::as_ref);
-        let mut compared: Vec<&Holder> = [holder].into_iter().chain(rivals.by_ref().take(COMPARED_MAX)).collect();
+        let mut compared: Vec<&VisibleDocument> =
+            [holder].into_iter().chain(rivals.by_ref().take(COMPARED_MAX)).collect();
         compared.extend(rivals.next_back().filter(|_| versions.first));
         let mut has_older = false;
         let mut has_newer = false;
@@ -155,9 +162,11 @@ impl<'a> Session<'a> {
             let opened = if std::ptr::eq(other, holder) { Some(document.clone()) } else { self.open(other)? };
             if let Some(opened) = &opened {
                 // A copy inside a stricter report inherits that report's marking, so it does not supersede this copy.
-                let is_stricter = |copy: &Object| !std::ptr::eq(other, holder) && copy.marking.tlp > object.marking.tlp;
-                let counts =
-                    |(_, copy): &(usize, &Object)| std::ptr::eq(other, holder) || collection.includes(&copy.marking);
+                let is_stricter =
+                    |copy: &ServedStixObject| !std::ptr::eq(other, holder) && copy.marking.tlp > object.marking.tlp;
+                let counts = |(_, copy): &(usize, &ServedStixObject)| {
+                    std::ptr::eq(other, holder) || collection.includes(&copy.marking)
+                };
                 if let Some((position, copy)) = opened.with_version(&object.id, object.time).next_back().filter(counts)
                 {
                     let is_later = other.slot.added(position) > added && !is_stricter(copy);

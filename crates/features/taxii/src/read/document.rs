@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::HashSet;
 
-use cresset_hub::access::{Memo, Term};
+use cresset_hub::access::{Memo, SearchTerm};
 use cresset_interop::Formats;
 use cresset_interop::convert::{StixObject, to_stix};
 use cresset_protocol::ids::ObjectUuid;
@@ -12,7 +12,7 @@ use cresset_protocol::object::view::VerifiedView;
 use jiff::Timestamp;
 
 /// One version of a STIX object.
-pub(crate) struct Object {
+pub(crate) struct ServedStixObject {
     pub(crate) id: Box<str>,
     pub(crate) spec_version: &'static str,
     /// `modified` or else `created`, as it is written; observables have neither.
@@ -26,7 +26,7 @@ pub(crate) struct Object {
     pub(crate) json: Box<str>,
 }
 
-impl Object {
+impl ServedStixObject {
     pub(super) fn type_name(&self) -> &str {
         self.id.rsplit_once("--").map_or("", |(name, _)| name)
     }
@@ -38,26 +38,26 @@ pub(crate) fn uuid_of(id: &str) -> Option<ObjectUuid> {
 }
 
 /// The index term for finding documents that contain a STIX id.
-pub(crate) fn term_of(id: &str) -> Term {
-    Term::Element(uuid_of(id).unwrap_or(ObjectUuid([0; 16])))
+pub(crate) fn term_of(id: &str) -> SearchTerm {
+    SearchTerm::Element(uuid_of(id).unwrap_or(ObjectUuid([0; 16])))
 }
 
 /// The objects of a view. The hub caches them until the document is withdrawn.
-pub(crate) struct Document {
-    pub(crate) objects: Vec<Object>,
+pub(crate) struct StixDocumentView {
+    pub(crate) objects: Vec<ServedStixObject>,
     /// Indexes into `objects`, sorted by id, version and position.
     by_id: Vec<usize>,
     bytes: usize,
 }
 
-impl Document {
+impl StixDocumentView {
     /// `None` if the view cannot be rebuilt.
     pub(crate) fn of(formats: &Formats, view: &VerifiedView) -> Option<Self> {
         let uuid = view.share().uuid;
         let warn = |error: &_| tracing::warn!(object = %uuid.hyphenated(), %error, "cannot convert an object to STIX");
         let converted = to_stix(formats, view).inspect_err(warn).ok()?.objects;
         let indexed: HashSet<ObjectUuid> = view.units().iter().filter_map(|unit| unit.uuid).chain([uuid]).collect();
-        let object = |StixObject { id, spec_version, version, marking, json, .. }| Object {
+        let object = |StixObject { id, spec_version, version, marking, json, .. }| ServedStixObject {
             is_derived: uuid_of(&id).is_none_or(|uuid| !indexed.contains(&uuid)),
             time: version.as_deref().and_then(|version| version.parse().ok()),
             id: id.into(),
@@ -66,16 +66,16 @@ impl Document {
             marking,
             json: json.into(),
         };
-        let objects: Vec<Object> = converted.into_iter().map(object).collect();
+        let objects: Vec<ServedStixObject> = converted.into_iter().map(object).collect();
         let mut by_id: Vec<usize> = (0..objects.len()).collect();
         by_id.sort_by_key(|position| objects.get(*position).map(|object| (&object.id, object.time)));
-        let text = |one: &Object| one.id.len() + one.json.len() + one.version.as_deref().map_or(0, str::len);
-        let bytes = objects.iter().map(|one| size_of::<Object>() + size_of::<usize>() + text(one)).sum();
+        let text = |one: &ServedStixObject| one.id.len() + one.json.len() + one.version.as_deref().map_or(0, str::len);
+        let bytes = objects.iter().map(|one| size_of::<ServedStixObject>() + size_of::<usize>() + text(one)).sum();
         Some(Self { objects, by_id, bytes })
     }
 
     /// The versions of an object with their positions, oldest first.
-    pub(crate) fn with_id<'d>(&'d self, id: &'d str) -> impl DoubleEndedIterator<Item = (usize, &'d Object)> {
+    pub(crate) fn with_id<'d>(&'d self, id: &'d str) -> impl DoubleEndedIterator<Item = (usize, &'d ServedStixObject)> {
         self.at(self.range(|object| str::cmp(&object.id, id)))
     }
 
@@ -84,24 +84,24 @@ impl Document {
         &'d self,
         id: &'d str,
         time: Option<Timestamp>,
-    ) -> impl DoubleEndedIterator<Item = (usize, &'d Object)> {
+    ) -> impl DoubleEndedIterator<Item = (usize, &'d ServedStixObject)> {
         self.at(self.range(|object| (&*object.id, object.time).cmp(&(id, time))))
     }
 
     /// The positions of the objects that compare as equal.
-    fn range(&self, compare: impl Fn(&Object) -> Ordering) -> &[usize] {
+    fn range(&self, compare: impl Fn(&ServedStixObject) -> Ordering) -> &[usize] {
         let end = |order: Ordering| {
             self.by_id.partition_point(|at| self.objects.get(*at).is_some_and(|object| compare(object) <= order))
         };
         self.by_id.get(end(Ordering::Less)..end(Ordering::Equal)).unwrap_or_default()
     }
 
-    fn at<'d>(&'d self, positions: &'d [usize]) -> impl DoubleEndedIterator<Item = (usize, &'d Object)> {
+    fn at<'d>(&'d self, positions: &'d [usize]) -> impl DoubleEndedIterator<Item = (usize, &'d ServedStixObject)> {
         positions.iter().filter_map(|position| Some((*position, self.objects.get(*position)?)))
     }
 }
 
-impl Memo for Document {
+impl Memo for StixDocumentView {
     fn bytes(&self) -> usize {
         self.bytes
     }

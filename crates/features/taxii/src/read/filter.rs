@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use cresset_gateway::HttpError;
 use jiff::Timestamp;
 
-use super::document::Object;
-use super::properties::{Properties, timestamp};
-use crate::time::Micros;
+use super::document::ServedStixObject;
+use super::properties::{PropertyFilters, timestamp};
+use crate::time::UnixMicros;
 
 /// Objects in a page, unless the client asks for another number.
 const LIMIT_DEFAULT: usize = 1_000;
@@ -17,14 +17,14 @@ const VALUES_MAX: usize = 1_000;
 
 /// `match[version]`
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Versions {
+pub(crate) struct VersionFilter {
     pub(crate) all: bool,
     pub(crate) first: bool,
     pub(crate) last: bool,
     pub(crate) exact: BTreeSet<Timestamp>,
 }
 
-impl Versions {
+impl VersionFilter {
     pub(crate) fn all() -> Self {
         Self { all: true, ..Self::default() }
     }
@@ -54,24 +54,24 @@ impl Versions {
 
 /// The filters of a request. An empty set matches everything.
 #[derive(Clone, Debug)]
-pub(crate) struct Filter {
+pub(crate) struct TaxiiFilter {
     /// From `added_after` and `next`.
-    pub(crate) after: Micros,
+    pub(crate) after: UnixMicros,
     pub(crate) limit: usize,
     pub(crate) ids: BTreeSet<String>,
     pub(crate) types: BTreeSet<String>,
     pub(crate) spec_versions: BTreeSet<String>,
-    pub(crate) versions: Versions,
-    pub(crate) properties: Properties,
+    pub(crate) versions: VersionFilter,
+    pub(crate) properties: PropertyFilters,
 }
 
-impl Filter {
+impl TaxiiFilter {
     /// Reads a query string. `versions` applies unless it has `match[version]`.
-    pub(crate) fn parse(query: Option<&str>, versions: Versions) -> Result<Self, HttpError> {
-        let mut after = Micros::default();
+    pub(crate) fn parse(query: Option<&str>, versions: VersionFilter) -> Result<Self, HttpError> {
+        let mut after = UnixMicros::default();
         let mut limit = LIMIT_DEFAULT;
         let [mut ids, mut types, mut spec_versions, mut named] = <[BTreeSet<String>; 4]>::default();
-        let mut properties = Properties::default();
+        let mut properties = PropertyFilters::default();
         for (name, value) in url::form_urlencoded::parse(query.unwrap_or_default().as_bytes()) {
             let values = value.split(',').map(str::trim).filter(|value| !value.is_empty()).map(str::to_owned);
             match &*name {
@@ -80,7 +80,7 @@ impl Filter {
                 "added_after" => after = after.max(timestamp("added_after", &value)?.into()),
                 "next" => {
                     let invalid = || HttpError::bad_request("Invalid `next`: pass the value of the previous page.");
-                    after = after.max(Micros::from_key(&value).ok_or_else(invalid)?);
+                    after = after.max(UnixMicros::from_key(&value).ok_or_else(invalid)?);
                 }
                 "limit" => {
                     let invalid = || HttpError::bad_request("Invalid `limit`: expected a number above zero.");
@@ -100,12 +100,12 @@ impl Filter {
         if ids.len() + types.len() + spec_versions.len() + named.len() + properties.values > VALUES_MAX {
             return Err(HttpError::bad_request(format!("The filters have more than {VALUES_MAX} values.")));
         }
-        let versions = if named.is_empty() { versions } else { Versions::parse(&named)? };
+        let versions = if named.is_empty() { versions } else { VersionFilter::parse(&named)? };
         Ok(Self { after, limit: limit.min(LIMIT_MAX), ids, types, spec_versions, versions, properties })
     }
 
     /// Checks the conditions that do not depend on other versions of the object.
-    pub(crate) fn accepts(&self, object: &Object) -> bool {
+    pub(crate) fn accepts(&self, object: &ServedStixObject) -> bool {
         let has = |values: &BTreeSet<String>, value: &str| values.is_empty() || values.contains(value);
         has(&self.ids, &object.id)
             && has(&self.types, object.type_name())

@@ -13,25 +13,25 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{Access, AccountId};
+use cresset_hub::access::{AccessService, AccountId};
+use cresset_hub::publish::ObjectLocks;
 use cresset_hub::publish::Publisher;
-use cresset_hub::publish::UnderWay;
 use cresset_interop::Formats;
 use cresset_protocol::ids::ObjectUuid;
 
 pub(crate) use collection::Collection;
-pub(crate) use copies::Session;
-pub(crate) use document::{Document, Object, term_of, uuid_of};
-pub(crate) use filter::{Filter, Versions};
-pub(crate) use page::{Found, Page};
+pub(crate) use copies::StixReadSession;
+pub(crate) use document::{ServedStixObject, StixDocumentView, term_of, uuid_of};
+pub(crate) use filter::{TaxiiFilter, VersionFilter};
+pub(crate) use page::{CollectionPage, PagedObject};
 use timeline::Timeline;
 
 /// Maximum entries in the `hints` cache.
 const HINTS_MAX: u64 = 200_000;
 
 /// State shared by all TAXII reads.
-pub(crate) struct Library {
-    pub(crate) access: Arc<Access>,
+pub(crate) struct StixRepository {
+    pub(crate) access: Arc<AccessService>,
     pub(crate) formats: Formats,
     /// Used only for ownership. Content is read through `access`.
     publisher: Arc<Publisher>,
@@ -41,10 +41,10 @@ pub(crate) struct Library {
     hints: moka::sync::Cache<u64, ObjectUuid>,
     hasher: RandomState,
     /// Documents being opened, so that a page waits for a running prefetch instead of repeating it.
-    opening: UnderWay,
+    opening: ObjectLocks,
 }
 
-impl Library {
+impl StixRepository {
     pub(crate) fn new(context: &GatewayContext) -> Self {
         Self {
             access: context.access.clone(),
@@ -56,7 +56,7 @@ impl Library {
                 .eviction_policy(moka::policy::EvictionPolicy::lru())
                 .build(),
             hasher: RandomState::new(),
-            opening: UnderWay::default(),
+            opening: ObjectLocks::default(),
         }
     }
 

@@ -5,19 +5,20 @@ use std::rc::Rc;
 use cresset_hub::catalog::ownership::{Owner, content_hash, is_owned};
 use cresset_provenance::StoreError;
 
-use super::copies::{COMPARED_MAX, Holder, Holders, Session};
-use super::document::{Object, uuid_of};
+use super::copies::{COMPARED_MAX, StixReadSession, VisibleDocument, VisibleDocuments};
+use super::document::{ServedStixObject, uuid_of};
 
-impl Session<'_> {
+impl StixReadSession<'_> {
     /// The other documents whose versions of `object` compete with this one, newest first. Returns `None` if this version must not
     /// be served, because somebody else owns the id and has published no identical copy.
     pub(super) fn rivals(
         &mut self,
-        holder: &Holder,
-        object: &Object,
-        holders: &[Rc<Holder>],
-    ) -> Result<Option<Holders>, StoreError> {
-        let others: Holders = holders.iter().filter(|it| it.slot.document != holder.slot.document).cloned().collect();
+        holder: &VisibleDocument,
+        object: &ServedStixObject,
+        holders: &[Rc<VisibleDocument>],
+    ) -> Result<Option<VisibleDocuments>, StoreError> {
+        let others: VisibleDocuments =
+            holders.iter().filter(|it| it.slot.document != holder.slot.document).cloned().collect();
         let publisher = if others.is_empty() { None } else { self.seniority.owner(&holder.slot.document)? };
         let Some(publisher) = publisher else { return Ok(Some(others)) };
         let owner = if is_owned(&object.id, object.time) { self.owner_of(&object.id, holders)? } else { None };
@@ -28,7 +29,7 @@ impl Session<'_> {
     }
 
     /// Moves the id owner's documents to the front, so that others cannot crowd them out of a truncated list.
-    pub(super) fn owners_first(&mut self, id: &str, holders: Holders) -> Result<Holders, StoreError> {
+    pub(super) fn owners_first(&mut self, id: &str, holders: VisibleDocuments) -> Result<VisibleDocuments, StoreError> {
         let Some(owner) = self.owner_of(id, &holders)? else { return Ok(holders) };
         let (entitled, others) = self.partition(holders, |by| by.may_change(owner))?;
         Ok([entitled, others].concat())
@@ -45,7 +46,7 @@ impl Session<'_> {
         Ok(false)
     }
 
-    fn owner_of(&mut self, id: &str, holders: &[Rc<Holder>]) -> Result<Option<Owner>, StoreError> {
+    fn owner_of(&mut self, id: &str, holders: &[Rc<VisibleDocument>]) -> Result<Option<Owner>, StoreError> {
         let Some(element) = uuid_of(id).filter(|_| holders.len() > 1) else { return Ok(None) };
         if let Some(known) = self.owners.get(id) {
             return Ok(*known);
@@ -70,11 +71,11 @@ impl Session<'_> {
     /// Splits documents by whether their owner satisfies `accepts`.
     fn partition(
         &mut self,
-        holders: Holders,
+        holders: VisibleDocuments,
         accepts: impl Fn(Owner) -> bool,
-    ) -> Result<(Holders, Holders), StoreError> {
-        let mut accepted = Holders::new();
-        let mut others = Holders::new();
+    ) -> Result<(VisibleDocuments, VisibleDocuments), StoreError> {
+        let mut accepted = VisibleDocuments::new();
+        let mut others = VisibleDocuments::new();
         for holder in holders {
             match self.seniority.owner(&holder.slot.document)?.is_some_and(&accepts) {
                 true => accepted.push(holder),
@@ -84,12 +85,12 @@ impl Session<'_> {
         Ok((accepted, others))
     }
 
-    fn has_id(&mut self, holder: &Holder, id: &str) -> Result<bool, StoreError> {
+    fn has_id(&mut self, holder: &VisibleDocument, id: &str) -> Result<bool, StoreError> {
         Ok(self.open(holder)?.is_some_and(|document| document.with_id(id).next().is_some()))
     }
 
-    fn has_copy(&mut self, holders: &[Rc<Holder>], object: &Object) -> Result<bool, StoreError> {
-        let is_same = |(_, copy): (usize, &Object)| {
+    fn has_copy(&mut self, holders: &[Rc<VisibleDocument>], object: &ServedStixObject) -> Result<bool, StoreError> {
+        let is_same = |(_, copy): (usize, &ServedStixObject)| {
             copy.json == object.json || content_hash(&copy.json) == content_hash(&object.json)
         };
         for holder in holders.iter().take(COMPARED_MAX) {

@@ -5,17 +5,17 @@ use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cresset_hub::access::{Action, Query, Term};
+use cresset_hub::access::{AccessAction, Query, SearchTerm};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
 use super::collection::Collection;
-use super::copies::{COMPARED_MAX, HOLDERS_MAX, Holder, Holders, Session};
-use super::document::{Document, Object};
-use super::filter::Filter;
-use super::timeline::Slot;
-use crate::time::Micros;
+use super::copies::{COMPARED_MAX, HOLDERS_MAX, StixReadSession, VisibleDocument, VisibleDocuments};
+use super::document::{ServedStixObject, StixDocumentView};
+use super::filter::TaxiiFilter;
+use super::timeline::TimelineSlot;
+use crate::time::UnixMicros;
 
 /// A page ends with the object that takes it over this size.
 const PAGE_BYTES_MAX: usize = 16 << 20;
@@ -28,12 +28,12 @@ const READ_AHEAD_LIMIT_MIN: usize = 100;
 /// Documents to prefetch. Opening one takes about twice as long as serving it.
 const READ_AHEAD_DOCUMENTS: usize = 2;
 
-pub(crate) struct Found<'p> {
-    pub(crate) object: &'p Object,
-    pub(crate) added: Micros,
+pub(crate) struct PagedObject<'p> {
+    pub(crate) object: &'p ServedStixObject,
+    pub(crate) added: UnixMicros,
 }
 
-impl Found<'_> {
+impl PagedObject<'_> {
     /// The object's version, or its `date_added` if it has none.
     pub(crate) fn version(&self) -> String {
         self.object.version.as_deref().map_or_else(|| self.added.to_string(), str::to_owned)
@@ -42,21 +42,22 @@ impl Found<'_> {
 
 /// Objects in the order in which they were added.
 #[derive(Default)]
-pub(crate) struct Page {
-    objects: Vec<(Arc<Document>, usize, Micros)>,
+pub(crate) struct CollectionPage {
+    objects: Vec<(Arc<StixDocumentView>, usize, UnixMicros)>,
     /// The cursor for the next page, if any. It is always the `date_added` of an object visible to the reader.
-    pub(crate) next: Option<Micros>,
-    /// Documents that the next pages will need, for [`Session::read_ahead`].
-    pub(crate) ahead: Vec<Slot>,
+    pub(crate) next: Option<UnixMicros>,
+    /// Documents that the next pages will need, for [`StixReadSession::read_ahead`].
+    pub(crate) ahead: Vec<TimelineSlot>,
     /// Hashes of the objects' JSON, for deduplication: documents repeat marking definitions and identities.
     texts: HashSet<u64>,
     bytes: usize,
 }
 
-impl Page {
-    pub(crate) fn objects(&self) -> impl DoubleEndedIterator<Item = Found<'_>> {
+impl CollectionPage {
+    pub(crate) fn objects(&self) -> impl DoubleEndedIterator<Item = PagedObject<'_>> {
         let objects = self.objects.iter();
-        objects.filter_map(|(document, at, added)| Some(Found { object: document.objects.get(*at)?, added: *added }))
+        objects
+            .filter_map(|(document, at, added)| Some(PagedObject { object: document.objects.get(*at)?, added: *added }))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -64,8 +65,8 @@ impl Page {
     }
 
     /// Adds an object, unless the page has it already or is full.
-    fn push(&mut self, document: &Arc<Document>, position: usize, added: Micros, limit: usize) -> bool {
-        let Some(Object { json, .. }) = document.objects.get(position) else { return false };
+    fn push(&mut self, document: &Arc<StixDocumentView>, position: usize, added: UnixMicros, limit: usize) -> bool {
+        let Some(ServedStixObject { json, .. }) = document.objects.get(position) else { return false };
         if !self.texts.insert(self.texts.hasher().hash_one(json)) {
             return false;
         }
@@ -81,25 +82,30 @@ impl Page {
 }
 
 /// A page that is being filled.
-struct Search<'s> {
+struct CollectionPageBuilder<'s> {
     collection: &'s Collection,
-    filter: &'s Filter,
+    filter: &'s TaxiiFilter,
     /// The documents of each id, if the filter names ids.
-    by_id: HashMap<&'s str, Holders>,
-    page: Page,
+    by_id: HashMap<&'s str, VisibleDocuments>,
+    page: CollectionPage,
     began: Instant,
 }
 
-impl Session<'_> {
+impl StixReadSession<'_> {
     /// Builds a page. Its cost depends on the page size and the objects filtered out, not on the objects before the cursor.
-    pub(crate) fn page(&mut self, collection: &Collection, filter: &Filter) -> Result<Page, StoreError> {
-        let mut search =
-            Search { collection, filter, by_id: HashMap::new(), page: Page::default(), began: Instant::now() };
+    pub(crate) fn page(&mut self, collection: &Collection, filter: &TaxiiFilter) -> Result<CollectionPage, StoreError> {
+        let mut search = CollectionPageBuilder {
+            collection,
+            filter,
+            by_id: HashMap::new(),
+            page: CollectionPage::default(),
+            began: Instant::now(),
+        };
         if filter.ids.is_empty() { self.walk_timeline(&mut search) } else { self.look_up_ids(&mut search) }?;
         Ok(search.page)
     }
 
-    fn walk_timeline(&mut self, search: &mut Search<'_>) -> Result<(), StoreError> {
+    fn walk_timeline(&mut self, search: &mut CollectionPageBuilder<'_>) -> Result<(), StoreError> {
         let mut after = search.filter.after;
         loop {
             let slots = self.library.timeline.after(after)?;
@@ -117,19 +123,19 @@ impl Session<'_> {
         }
     }
 
-    fn note_ahead(&self, following: &[Slot], search: &mut Search<'_>) -> Result<(), StoreError> {
+    fn note_ahead(&self, following: &[TimelineSlot], search: &mut CollectionPageBuilder<'_>) -> Result<(), StoreError> {
         let count = if search.filter.limit >= READ_AHEAD_LIMIT_MIN { READ_AHEAD_DOCUMENTS } else { 0 };
         for slot in following.iter().take(count) {
             let Some(holder) = self.holder(*slot)? else { continue };
-            if self.is_worth_a_thread(&holder)? && self.may_have_types(&holder, search.filter)? {
+            if self.should_prefetch(&holder)? && self.may_have_types(&holder, search.filter)? {
                 search.page.ahead.push(*slot);
             }
         }
         Ok(())
     }
 
-    fn look_up_ids(&mut self, search: &mut Search<'_>) -> Result<(), StoreError> {
-        let Filter { ids, versions, after, .. } = search.filter;
+    fn look_up_ids(&mut self, search: &mut CollectionPageBuilder<'_>) -> Result<(), StoreError> {
+        let TaxiiFilter { ids, versions, after, .. } = search.filter;
         let is_history = versions.all || versions.first || !versions.exact.is_empty();
         let mut by_date = BTreeMap::new();
         for id in ids {
@@ -151,8 +157,13 @@ impl Session<'_> {
     }
 
     /// The first `COMPARED_MAX` documents that have a copy of `id` in the collection.
-    fn newest_in(&mut self, collection: &Collection, id: &str, holders: Holders) -> Result<Holders, StoreError> {
-        let mut kept = Holders::new();
+    fn newest_in(
+        &mut self,
+        collection: &Collection,
+        id: &str,
+        holders: VisibleDocuments,
+    ) -> Result<VisibleDocuments, StoreError> {
+        let mut kept = VisibleDocuments::new();
         for holder in holders {
             if kept.len() < COMPARED_MAX
                 && let Some(document) = self.open(&holder)?
@@ -165,26 +176,30 @@ impl Session<'_> {
     }
 
     /// Checks the index, to avoid opening a STIX document that has none of the requested types.
-    fn may_have_types(&self, holder: &Holder, filter: &Filter) -> Result<bool, StoreError> {
+    fn may_have_types(&self, holder: &VisibleDocument, filter: &TaxiiFilter) -> Result<bool, StoreError> {
         // Marking definitions may be added when a document is served, so the index cannot rule them out.
         if filter.types.is_empty() || !holder.slot.is_stix || filter.types.contains("marking-definition") {
             return Ok(true);
         }
-        let terms = vec![filter.types.iter().cloned().map(Term::Type).collect()];
+        let terms = vec![filter.types.iter().cloned().map(SearchTerm::Type).collect()];
         let uuid = holder.slot.document;
         Ok(self.reader.scan(&Query { terms, uuids: uuid..=uuid, ..Query::default() }).next().transpose()?.is_some())
     }
 
     /// Remembers the generated ids in a served object (its own and its references), so that the account can look them up.
-    fn remember_ids(&self, object: &Object, document: &Document, uuid: ObjectUuid) {
+    fn remember_ids(&self, object: &ServedStixObject, document: &StixDocumentView, uuid: ObjectUuid) {
         let named = object.json.split('"').filter(|text| text.contains("--")).flat_map(|id| document.with_id(id));
         for (_, derived) in named.filter(|(_, object)| object.is_derived) {
             self.library.hints.insert(self.library.hint_key(self.reader.principal().account, &derived.id), uuid);
         }
     }
 
-    fn add_document(&mut self, holder: &Holder, search: &mut Search<'_>) -> Result<(), StoreError> {
-        let Search { collection, filter, by_id, page, began } = search;
+    fn add_document(
+        &mut self,
+        holder: &VisibleDocument,
+        search: &mut CollectionPageBuilder<'_>,
+    ) -> Result<(), StoreError> {
+        let CollectionPageBuilder { collection, filter, by_id, page, began } = search;
         let Some(document) = self.open(holder)? else { return Ok(()) };
         let slot = holder.slot;
         let start = holder.slot.position_after(filter.after);
@@ -193,7 +208,7 @@ impl Session<'_> {
         let mut is_red = false;
         while page.next.is_none() {
             let room = filter.limit.saturating_sub(page.objects.len()) + 1;
-            let batch: Vec<(usize, &Object)> = wanted.by_ref().take(room.max(LOOKUPS_MIN)).collect();
+            let batch: Vec<(usize, &ServedStixObject)> = wanted.by_ref().take(room.max(LOOKUPS_MIN)).collect();
             if batch.is_empty() {
                 break;
             }
@@ -219,7 +234,7 @@ impl Session<'_> {
             }
         }
         if is_red {
-            self.reader.record(Action::Read, &slot.document)?;
+            self.reader.record(AccessAction::Read, &slot.document)?;
         }
         if page.next.is_none() && start < document.objects.len() && began.elapsed() > PAGE_TIME_MAX {
             page.next = Some(slot.added(document.objects.len() - 1));

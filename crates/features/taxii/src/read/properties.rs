@@ -9,7 +9,7 @@ use cresset_protocol::object::marking::Tlp;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::document::Object;
+use super::document::ServedStixObject;
 
 /// Properties of the object itself, with one value (tier 1) or a list (tier 2).
 const TOP_LEVEL: [&str; 32] = [
@@ -75,7 +75,7 @@ const QUOTE_CHARS_MAX: usize = 64;
 
 /// The property that a match field tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Property {
+enum MatchProperty {
     TopLevel(&'static str),
     Nested(&'static str),
     /// Every `_ref` and `_refs`, at any depth.
@@ -106,13 +106,13 @@ enum Operand {
 
 /// Property filters. An object must satisfy every condition, by matching any of the condition's values.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Properties {
-    conditions: BTreeMap<(Property, Comparison), BTreeSet<Operand>>,
+pub(crate) struct PropertyFilters {
+    conditions: BTreeMap<(MatchProperty, Comparison), BTreeSet<Operand>>,
     /// How many values the query has.
     pub(super) values: usize,
 }
 
-impl Properties {
+impl PropertyFilters {
     /// Adds `match[field]=list`. An unknown field is ignored, as the specification allows and clients of 0.2.0 expect.
     pub(super) fn add(&mut self, field: &str, list: &str) -> Result<(), HttpError> {
         let name = format!("match[{}]", field.chars().take(QUOTE_CHARS_MAX).collect::<String>());
@@ -123,13 +123,13 @@ impl Properties {
             self.values += 1;
         }
         // Also match the unsplit text: a name or pattern may contain a comma, which clients encode like a separator.
-        if matches!(property, Property::TopLevel(_) | Property::Nested(_)) {
+        if matches!(property, MatchProperty::TopLevel(_) | MatchProperty::Nested(_)) {
             wanted.insert(Operand::Text(list.to_lowercase()));
         }
         Ok(())
     }
 
-    pub(super) fn accept(&self, object: &Object) -> bool {
+    pub(super) fn accept(&self, object: &ServedStixObject) -> bool {
         let mut json = None;
         self.conditions.iter().all(|((property, comparison), wanted)| {
             let meets = |found: &Operand| match comparison {
@@ -137,7 +137,7 @@ impl Properties {
                 Comparison::AtLeast => wanted.first().is_some_and(|least| found >= least),
                 Comparison::AtMost => wanted.last().is_some_and(|most| found <= most),
             };
-            if *property == Property::Tlp {
+            if *property == MatchProperty::Tlp {
                 // The label that the hub applies: the strictest of the object's markings, inherited ones included.
                 return !object.type_name().ends_with("-definition") && meets(&Operand::Tlp(object.marking.tlp));
             }
@@ -147,25 +147,25 @@ impl Properties {
     }
 }
 
-fn condition(field: &str) -> Option<(Property, Comparison)> {
+fn condition(field: &str) -> Option<(MatchProperty, Comparison)> {
     let (name, comparison) = match field.rsplit_once('-') {
         Some((name, "gte")) => (name, Comparison::AtLeast),
         Some((name, "lte")) => (name, Comparison::AtMost),
         _ => (field, Comparison::Equal),
     };
     let find = |names: &[&'static str]| names.iter().copied().find(|known| known.eq_ignore_ascii_case(name));
-    let ordered = find(&INTEGERS).map(Property::Integer).or(find(&TIMES).map(Property::Time));
+    let ordered = find(&INTEGERS).map(MatchProperty::Integer).or(find(&TIMES).map(MatchProperty::Time));
     let property = match name {
         _ if ordered.is_some() || comparison != Comparison::Equal => ordered,
-        "relationships-all" => Some(Property::References),
-        "revoked" => Some(Property::Revoked),
-        "tlp" => Some(Property::Tlp),
-        _ => find(&TOP_LEVEL).map(Property::TopLevel).or(find(&NESTED).map(Property::Nested)),
+        "relationships-all" => Some(MatchProperty::References),
+        "revoked" => Some(MatchProperty::Revoked),
+        "tlp" => Some(MatchProperty::Tlp),
+        _ => find(&TOP_LEVEL).map(MatchProperty::TopLevel).or(find(&NESTED).map(MatchProperty::Nested)),
     };
     Some((property?, comparison))
 }
 
-impl Property {
+impl MatchProperty {
     fn parse(self, name: &str, text: &str) -> Result<Operand, HttpError> {
         let invalid = |expected: &str| HttpError::bad_request(format!("Invalid `{name}`: expected {expected}."));
         let lower = text.to_lowercase();

@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use cresset_gateway::storage::KeyValues;
+use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{GatewayContext, HubInfo};
-use cresset_hub::access::{Access, LiveVersion};
+use cresset_hub::access::{AccessService, LiveVersion};
 use cresset_hub::datasets::Dataset;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::codec;
@@ -18,7 +18,7 @@ use cresset_provenance::StoreError;
 use minicbor::{Decode, Encode};
 use parking_lot::Mutex;
 
-use crate::time::Micros;
+use crate::time::UnixMicros;
 
 /// Key prefixes: slots by end time, slots by document, documents by embargo end, and the change feed position.
 const BY_DATE: &str = "date/";
@@ -38,7 +38,7 @@ const GAP_MICROS: u64 = 256;
 /// The range of `date_added` values assigned to a document.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
 #[cbor(map)]
-pub(crate) struct Slot {
+pub(crate) struct TimelineSlot {
     #[n(0)]
     pub(super) document: ObjectUuid,
     #[n(1)]
@@ -47,44 +47,44 @@ pub(crate) struct Slot {
     #[n(2)]
     leaf: LeafIndex,
     #[n(3)]
-    first: Micros,
+    first: UnixMicros,
     #[n(4)]
-    pub(super) last: Micros,
+    pub(super) last: UnixMicros,
     /// Whether it was published as STIX, and is not converted.
     #[n(5)]
     pub(super) is_stix: bool,
 }
 
-impl Slot {
+impl TimelineSlot {
     /// The `date_added` of the object at a position among those that a reader sees. Should a conversion yield more objects than there is
     /// room for, the rest share the last microsecond.
-    pub(super) fn added(&self, position: usize) -> Micros {
+    pub(super) fn added(&self, position: usize) -> UnixMicros {
         self.first.plus(position as u64).min(self.last)
     }
 
     /// The first position that may have been added after a time.
-    pub(super) fn position_after(&self, time: Micros) -> usize {
+    pub(super) fn position_after(&self, time: UnixMicros) -> usize {
         usize::try_from(time.plus(1).0.saturating_sub(self.first.0)).unwrap_or(usize::MAX)
     }
 }
 
 #[derive(Default, Encode, Decode)]
 #[cbor(map)]
-struct Position {
+struct TimelinePosition {
     #[n(0)]
     cursor: String,
     /// The end of the newest slot.
     #[n(1)]
-    end: Micros,
+    end: UnixMicros,
 }
 
-type Changes = Vec<(String, Option<Vec<u8>>)>;
+type TimelineWrites = Vec<(String, Option<Vec<u8>>)>;
 
 /// The slots of all documents, hidden ones included.
 pub(crate) struct Timeline {
     hub: HubInfo,
-    access: Arc<Access>,
-    rows: KeyValues,
+    access: Arc<AccessService>,
+    rows: KeyValueStore,
     writing: Mutex<()>,
     random: RandomState,
 }
@@ -115,11 +115,11 @@ impl Timeline {
     /// Processes one page of changes. Returns `true` if there are more.
     pub(crate) fn advance(&self) -> Result<bool, StoreError> {
         let _writing = self.writing.lock();
-        let mut position: Position = self.row(POSITION)?.unwrap_or_default();
+        let mut position: TimelinePosition = self.row(POSITION)?.unwrap_or_default();
         let page = self.access.resume_feed(&position.cursor, CHANGES_PAGE)?.next_page()?;
         let cursor = self.access.encode_cursor(page.next)?;
         let changed = page.objects();
-        let mut changes = Changes::new();
+        let mut changes = TimelineWrites::new();
         let released = self.ended_embargoes(&mut changes)?;
         if cursor == position.cursor && changes.is_empty() {
             return Ok(false);
@@ -137,7 +137,7 @@ impl Timeline {
     }
 
     /// Documents whose embargo has ended. They get a new slot, or polling clients would never see the released objects.
-    fn ended_embargoes(&self, changes: &mut Changes) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+    fn ended_embargoes(&self, changes: &mut TimelineWrites) -> Result<BTreeSet<ObjectUuid>, StoreError> {
         let mut documents = BTreeSet::new();
         let end = format!("{:016x}", self.hub.now().0.saturating_add(1));
         // Usually nothing is due, which the first row shows.
@@ -155,8 +155,8 @@ impl Timeline {
         &self,
         document: &ObjectUuid,
         is_released: bool,
-        end: &mut Micros,
-        changes: &mut Changes,
+        end: &mut UnixMicros,
+        changes: &mut TimelineWrites,
     ) -> Result<(), StoreError> {
         let before = self.slot(document)?;
         let live = self.access.live_version(document)?;
@@ -169,8 +169,11 @@ impl Timeline {
             && slot.version < live.handle.object.version
             && self.access.added_with(&live.handle)? <= slot.version
         {
-            let row =
-                codec::encode(&Slot { version: live.handle.object.version, leaf: live.handle.object.index, ..slot });
+            let row = codec::encode(&TimelineSlot {
+                version: live.handle.object.version,
+                leaf: live.handle.object.index,
+                ..slot
+            });
             let names = [format!("{BY_DATE}{}", slot.last.key()), by_document(document)];
             changes.extend(names.map(|name| (name, Some(row.clone()))));
             return Ok(());
@@ -189,23 +192,23 @@ impl Timeline {
         Ok(())
     }
 
-    fn slot_after(&self, end: Micros, live: &LiveVersion) -> Slot {
+    fn slot_after(&self, end: UnixMicros, live: &LiveVersion) -> TimelineSlot {
         let object = live.handle.object;
         let is_stix = live.media_type == STIX_MEDIA_TYPE;
         let objects = live.handle.units.saturating_mul(if is_stix { 1 } else { CONVERTED_PER_UNIT });
         // Random gaps keep the distance between two dates from revealing the number of hidden objects between them.
         let [before, after] = [0, 1].map(|side| self.random.hash_one((end.0, side)));
-        let first = end.max(Micros::now()).plus(1 + before % GAP_MICROS);
+        let first = end.max(UnixMicros::now()).plus(1 + before % GAP_MICROS);
         let last = first.plus(objects).plus(SPARE_MICROS + after % objects.max(1));
-        Slot { document: object.uuid, version: object.version, leaf: object.index, first, last, is_stix }
+        TimelineSlot { document: object.uuid, version: object.version, leaf: object.index, first, last, is_stix }
     }
 
-    pub(super) fn slot(&self, document: &ObjectUuid) -> Result<Option<Slot>, StoreError> {
+    pub(super) fn slot(&self, document: &ObjectUuid) -> Result<Option<TimelineSlot>, StoreError> {
         self.row(&by_document(document))
     }
 
     /// The first slots that end after a time.
-    pub(super) fn after(&self, time: Micros) -> Result<Vec<Slot>, StoreError> {
+    pub(super) fn after(&self, time: UnixMicros) -> Result<Vec<TimelineSlot>, StoreError> {
         self.rows.range(BY_DATE, &time.plus(1).key(), SLOTS_PAGE)?.iter().map(|(_, row)| decode(row)).collect()
     }
 

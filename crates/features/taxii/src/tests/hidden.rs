@@ -8,7 +8,7 @@ async fn a_red_object_in_a_green_envelope_reaches_nobody() {
     let mut red = indicator(2, RED);
     red["name"] = "red-canary".into();
     bench.add(&[indicator(1, GREEN), red, indicator(3, AMBER), indicator(4, GREEN)]).await;
-    let cleared = bench.hub.account(AccountKind::Person, &[Right::NeedToKnow, Right::Cleared]);
+    let cleared = bench.hub.account(AccountKind::Person, &[TestPermission::NeedToKnow, TestPermission::Cleared]);
     for (key, sees) in [(&bench.reader, ids([1, 4])), (&bench.writer, ids([1, 3, 4])), (&cleared, ids([1, 3, 4]))] {
         assert_eq!(bench.indicators(key, "").await, sees);
         for target in ["objects/?match[version]=all", "manifest/", &format!("objects/?match[id]={}", id(2))] {
@@ -25,7 +25,7 @@ async fn a_red_object_in_a_green_envelope_reaches_nobody() {
     let peer = bench.hub.peer("EE").await;
     let router = cresset_gateway::router(&peer, None, &[Arc::new(TaxiiGateway::new(&peer, &[]))]);
     let server = cresset_gateway::outbound::fixture::TestServer::start(router);
-    let remote = cresset_gateway::outbound::Remote::new(&server.url(), &server.egress()).unwrap();
+    let remote = cresset_gateway::outbound::OutboundClient::new(&server.url(), &server.egress()).unwrap();
     let request = remote.request(axum::http::Method::GET, "taxii2/cti/collections/all/objects/");
     let page = remote.send(request.bearer_auth(&cleared), 1 << 20).await.unwrap().body;
     let mut found = column(&serde_json::from_slice::<Value>(&page).unwrap()["objects"], "id");
@@ -36,7 +36,7 @@ async fn a_red_object_in_a_green_envelope_reaches_nobody() {
 #[tokio::test(flavor = "multi_thread")]
 async fn hidden_objects_answer_like_absent_ones() {
     let bench = Bench::start().await;
-    let key = &bench.hub.account_of("Grid", AccountKind::Constituent, &[Right::Contributes]);
+    let key = &bench.hub.account_of("Grid", AccountKind::Constituent, &[TestPermission::Contributes]);
     bench.publish(1, &[indicator(1, GREEN), indicator(2, AMBER), indicator(3, GREEN)]).await;
     let before = bench.get(key, "manifest/?match[type]=indicator&limit=2").await;
     let times: Vec<jiff::Timestamp> =
@@ -69,7 +69,7 @@ async fn a_client_that_polls_gets_what_an_embargo_held_back() {
         "uuid": "5f1c2d8e-0d3c-4a3d-9f5e-000000000001", "info": "Embargoed", "timestamp": "1790000000", "published": true,
         "Tag": [{ "name": "tlp:green" }, { "name": format!("cresset:not-before=\"{ends}\"") }],
     }});
-    bench.hub.context.publisher.publish_handed_in(event.to_string().into_bytes().into()).await.unwrap();
+    bench.hub.context.publisher.publish_from_gateway(event.to_string().into_bytes().into()).await.unwrap();
     bench.add(&green([1])).await;
     assert!(!bench.get(&bench.reader, "objects/").await.to_string().contains("Embargoed"));
     let since = format!("objects/?added_after={}", bench.latest(&bench.reader).await);

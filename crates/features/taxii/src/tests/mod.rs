@@ -16,7 +16,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Request;
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::fixture::{Reply, Right, TestGateway};
+use cresset_gateway::fixture::{TestGateway, TestPermission, TestResponse};
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use serde_json::{Value, json};
 
@@ -85,7 +85,7 @@ struct Bench {
 impl Bench {
     async fn start() -> Self {
         let hub = TestGateway::start().await;
-        let writer = hub.account(AccountKind::Organisation, &[Right::NeedToKnow, Right::Publishes]);
+        let writer = hub.account(AccountKind::Organisation, &[TestPermission::NeedToKnow, TestPermission::Publishes]);
         let reader = hub.account_of("Shop", AccountKind::Constituent, &[]);
         Self { hub, writer, reader }.mounted()
     }
@@ -131,7 +131,7 @@ impl Bench {
         column(&self.get(key, &format!("objects/?match[type]=indicator&{query}")).await["objects"], "id")
     }
 
-    async fn delete(&self, key: &str, target: &str) -> Reply {
+    async fn delete(&self, key: &str, target: &str) -> TestResponse {
         let request = Request::delete(format!("{ALL}/objects/{target}")).header("authorization", key);
         self.hub.send(request.body(Body::empty()).unwrap()).await
     }

@@ -21,11 +21,15 @@ fn bundle(number: usize, objects: &[Value]) -> Vec<u8> {
 
 impl Bench {
     fn sensor(&self) -> String {
-        self.hub.account_of("Sensors", AccountKind::Organisation, &[Right::NeedToKnow, Right::Publishes])
+        self.hub.account_of(
+            "Sensors",
+            AccountKind::Organisation,
+            &[TestPermission::NeedToKnow, TestPermission::Publishes],
+        )
     }
 
     fn contributor(&self) -> String {
-        self.hub.account_of("Grid", AccountKind::Constituent, &[Right::Contributes])
+        self.hub.account_of("Grid", AccountKind::Constituent, &[TestPermission::Contributes])
     }
 
     /// The versions of an indicator that are served, which must be the same in a list and by id.

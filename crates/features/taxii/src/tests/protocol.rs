@@ -28,7 +28,7 @@ async fn errors_have_the_status_and_body_of_the_specification() {
     let hub = &bench.hub;
     let key = bench.writer.as_str();
     let objects = format!("{ALL}/objects/");
-    let check = |reply: Reply, status: u16, cause: &str| {
+    let check = |reply: TestResponse, status: u16, cause: &str| {
         let error = reply.json();
         assert_eq!((reply.status.as_u16(), &error["http_status"]), (status, &json!(status.to_string())), "{error}");
         assert_eq!(reply.header("content-type"), TAXII_MEDIA_TYPE);
@@ -66,7 +66,7 @@ async fn errors_have_the_status_and_body_of_the_specification() {
     let valid = json!({ "objects": green([1]) }).to_string();
     check(hub.post(key, &objects, "text/plain", valid.clone()).await, 415, "Content-Type");
     check(hub.post(&bench.reader, &objects, TAXII_MEDIA_TYPE, valid.clone()).await, 403, "account is read-only");
-    let read_only = hub.account(AccountKind::Person, &[Right::Publishes, Right::ReadOnly]);
+    let read_only = hub.account(AccountKind::Person, &[TestPermission::Publishes, TestPermission::ReadOnly]);
     check(hub.post(&read_only, &objects, TAXII_MEDIA_TYPE, valid.clone()).await, 403, "may not");
     check(
         hub.post(key, &objects.replace("/all/", "/tlp-green/"), TAXII_MEDIA_TYPE, valid).await,
@@ -92,7 +92,7 @@ async fn a_bundle_may_come_as_stix_or_json_and_a_path_without_its_last_slash() {
         let bundle = json!({ "type": "bundle", "objects": green([number]) }).to_string();
         assert_eq!(hub.post(&bench.writer, &objects, media_type, bundle).await.json()["success_count"], 1);
     }
-    let read_only = hub.account(AccountKind::Person, &[Right::Publishes, Right::ReadOnly]);
+    let read_only = hub.account(AccountKind::Person, &[TestPermission::Publishes, TestPermission::ReadOnly]);
     let one = format!("{objects}/{}", id(1));
     let versions = format!("{objects}/{}/versions", id(1));
     for path in ["/taxii2/cti", "/taxii2/cti/collections", ALL, objects.as_str(), one.as_str(), versions.as_str()] {

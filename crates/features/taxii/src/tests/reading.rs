@@ -4,7 +4,7 @@ use cresset_hub::startup::fixture::settled_counters;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 
 use super::*;
-use crate::time::Micros;
+use crate::time::UnixMicros;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pages_hold_every_object_once_by_next_or_by_time() {
@@ -32,7 +32,7 @@ async fn pages_hold_every_object_once_by_next_or_by_time() {
     // Dates survive a restart, and a client that polls by its own clock misses nothing.
     let bench = bench.restart().await;
     assert_eq!(bench.get(&bench.reader, "manifest/").await, manifest);
-    let now = Micros::now();
+    let now = UnixMicros::now();
     bench.add(&green([40])).await;
     assert_eq!(bench.indicators(&bench.reader, &format!("added_after={now}")).await, ids([40]));
 }

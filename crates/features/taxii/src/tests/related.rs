@@ -1,7 +1,7 @@
 //! Objects of separate requests restrict each other.
 
-use cresset_hub::access::{Marks, Output, Reader};
-use cresset_policy::Surface;
+use cresset_hub::access::{CarriedMarkings, OutputTarget, Reader};
+use cresset_policy::ExportSurface;
 
 use super::*;
 
@@ -43,7 +43,7 @@ async fn a_victim_restricts_its_sighting_in_either_order() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_approved_contribution_is_marked_among_the_stored_objects() {
     let bench = Bench::start().await;
-    let key = &bench.hub.account_of("Grid", AccountKind::Constituent, &[Right::Contributes]);
+    let key = &bench.hub.account_of("Grid", AccountKind::Constituent, &[TestPermission::Contributes]);
     bench.add_as(key, &[indicator(1, GREEN), sighting(6, VICTIM)]).await;
     bench.publish(1, &[victim()]).await;
     bench.approve().await;
@@ -67,8 +67,11 @@ async fn a_revocation_takes_the_value_out_and_serves_nothing_else_again() {
     let request = Arc::new(());
     let context = &bench.hub.context;
     let principal = context.accounts.snapshot().all().find(|account| account.publishes).unwrap().principal();
-    let reader: Reader<'_> =
-        context.access.reader(principal, Output::machine(Surface::Taxii, Marks::Exercise), Arc::downgrade(&request));
+    let reader: Reader<'_> = context.access.reader(
+        principal,
+        OutputTarget::machine(ExportSurface::Taxii, CarriedMarkings::Exercise),
+        Arc::downgrade(&request),
+    );
     let stream =
         |cursor: Option<&str>| Vec::from_iter(reader.stored_after(cursor).unwrap().unwrap().map(Result::unwrap));
     let (cursor, _) = stream(None).pop().unwrap();
@@ -121,7 +124,7 @@ async fn a_copy_in_a_stricter_report_does_not_hide_the_released_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiting_report_withdraws_no_copy_from_another_report() {
     let bench = Bench::start().await;
-    let key = &bench.hub.account_of("Grid", AccountKind::Constituent, &[Right::Contributes]);
+    let key = &bench.hub.account_of("Grid", AccountKind::Constituent, &[TestPermission::Contributes]);
     bench.add_as(key, &[green_report(1), unmarked(1)]).await;
     bench.approve().await;
     let status = bench.add_as(key, &[red_report(1), unmarked(1)]).await;

@@ -1,6 +1,6 @@
 //! What was deleted or erased does not come back with a later request.
 
-use cresset_hub::subject::{EraseRequest, Rest};
+use cresset_hub::subject::{RemainderAction, SubjectEraseRequest};
 use cresset_protocol::ids::ObjectUuid;
 use tokio::task::block_in_place;
 
@@ -11,7 +11,7 @@ async fn a_deleted_object_is_refused_alone_until_an_operator_allows_it() {
     let bench = Bench::start().await;
     let document = bench.add(&green(1..3)).await["x_cresset_object"].as_str().unwrap().to_owned();
     assert_eq!(bench.delete(&bench.writer, &format!("{}/", id(1))).await.status, 200);
-    let platform = bench.hub.account_of("Platform", AccountKind::Organisation, &[Right::Publishes]);
+    let platform = bench.hub.account_of("Platform", AccountKind::Organisation, &[TestPermission::Publishes]);
     let status = bench.add_as(&platform, &green(1..4)).await;
     assert_eq!(column(&status["failures"], "id"), ids([1]));
     let message = column(&status["failures"], "message").remove(0);
@@ -30,7 +30,8 @@ async fn an_erased_value_is_refused_under_any_id() {
     let objects = vec![bench.add(&green(1..3)).await["x_cresset_object"].as_str().unwrap().to_owned()];
     let value = "beacon1.example.org".to_owned();
     let reason = "request 7".to_owned();
-    let request = EraseRequest { value, rest: Rest::Republish, reason, objects, items: Default::default() };
+    let request =
+        SubjectEraseRequest { value, rest: RemainderAction::Republish, reason, objects, items: Default::default() };
     block_in_place(|| bench.hub.context.subjects.erase(&request, 1_001)).unwrap();
     let mut renamed = indicator(1, GREEN);
     renamed["id"] = id(9).into();
@@ -45,7 +46,8 @@ async fn what_a_refused_object_restricts_is_refused_with_it() {
     let objects = vec![bench.add(&green([1])).await["x_cresset_object"].as_str().unwrap().to_owned()];
     let value = "beacon1.example.org".to_owned();
     let reason = "request 7".to_owned();
-    let request = EraseRequest { value, rest: Rest::Republish, reason, objects, items: Default::default() };
+    let request =
+        SubjectEraseRequest { value, rest: RemainderAction::Republish, reason, objects, items: Default::default() };
     block_in_place(|| bench.hub.context.subjects.erase(&request, 1_001)).unwrap();
     let mut report = red_report(2);
     report["description"] = "Seen at beacon1.example.org".into();
@@ -61,7 +63,7 @@ async fn only_its_organisation_deletes_from_a_document_whose_owner_a_restore_has
     for rows in ["taxii/owner/", "submission-owner/"] {
         bench.hub.hub.services.store.cursors.remove_cursor(&format!("{rows}{document}")).unwrap();
     }
-    let stranger = bench.hub.account_of("Platform", AccountKind::Organisation, &[Right::Publishes]);
+    let stranger = bench.hub.account_of("Platform", AccountKind::Organisation, &[TestPermission::Publishes]);
     for (key, status) in [(&stranger, 403), (&bench.writer, 200)] {
         assert_eq!(bench.delete(key, &format!("{}/", id(1))).await.status, status);
     }

@@ -1,14 +1,14 @@
 //! Adding, review, statuses and deleting.
 
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_protocol::ids::ObjectUuid;
 
 use super::*;
 
 impl Bench {
     /// Fetches the current state of a status resource.
-    async fn status(&self, key: &str, status: &Value) -> Reply {
+    async fn status(&self, key: &str, status: &Value) -> TestResponse {
         self.hub.get(key, &format!("/taxii2/cti/status/{}/", status["id"].as_str().unwrap())).await
     }
 
@@ -38,7 +38,7 @@ async fn an_invalid_object_fails_alone_and_the_rest_survives_a_restart() {
     assert_eq!(bench.status(&bench.writer, &status).await.json(), status);
     assert_eq!(bench.status(&bench.reader, &status).await.status, 404);
     bench.hub.hub.pass(8 * 86_400);
-    crate::write::Statuses::new(&bench.hub.context).expire().unwrap();
+    crate::write::TaxiiStatusStore::new(&bench.hub.context).expire().unwrap();
     assert_eq!(bench.status(&bench.writer, &status).await.status, 404);
 }
 
@@ -87,7 +87,7 @@ async fn an_unmarked_object_stays_at_the_hub_and_its_author_is_told() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_constituent_publishes_nothing_without_an_operator() {
     let bench = Bench::start().await;
-    let key = &bench.hub.account_of("Grid", AccountKind::Constituent, &[Right::Contributes]);
+    let key = &bench.hub.account_of("Grid", AccountKind::Constituent, &[TestPermission::Contributes]);
     let refused = bench.add_as(key, &green([9])).await;
     let approved = bench.add_as(key, &green(1..3)).await;
     assert_eq!((&approved["status"], column(&approved["pendings"], "id")), (&json!("pending"), ids(1..3)));
@@ -119,7 +119,7 @@ async fn deleting_withdraws_the_document_and_keeps_its_other_objects() {
 
     assert_eq!(bench.delete(&bench.writer, &format!("{}/?match[version]=last", id(1))).await.status, 200);
     assert_eq!(bench.get(&bench.reader, &format!("objects/{}/versions/", id(1))).await["versions"], json!([day(1)]));
-    let colleague = bench.hub.account(AccountKind::Person, &[Right::Publishes]);
+    let colleague = bench.hub.account(AccountKind::Person, &[TestPermission::Publishes]);
     for (key, number, status) in [
         (&bench.reader, 1, 403),
         (&colleague, 1, 200),
@@ -136,7 +136,7 @@ async fn deleting_withdraws_the_document_and_keeps_its_other_objects() {
     let document = ObjectUuid::parse_hyphenated(first["x_cresset_object"].as_str().unwrap()).unwrap();
     assert!(matches!(
         bench.hub.hub.services.catalog.current(&document),
-        Ok(cresset_hub::catalog::Current::Withdrawn { .. })
+        Ok(cresset_hub::catalog::CurrentVersion::Withdrawn { .. })
     ));
 }
 
@@ -179,7 +179,7 @@ async fn a_known_report_restricts_a_new_object_in_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stricter_version_and_a_deletion_reach_what_waits_for_review() {
     let bench = Bench::start().await;
-    let key = &bench.hub.account_of("Grid", AccountKind::Constituent, &[Right::Contributes]);
+    let key = &bench.hub.account_of("Grid", AccountKind::Constituent, &[TestPermission::Contributes]);
     bench.add_as(key, &green(1..4)).await;
     bench.add_as(key, &[version(1, 2, AMBER)]).await;
     assert_eq!(bench.delete(key, &format!("{}/", id(2))).await.status, 200);
@@ -192,7 +192,8 @@ async fn what_an_operator_has_withdrawn_does_not_come_back_with_the_next_push() 
     let bench = Bench::start().await;
     let status = bench.add(&green([1])).await;
     let uuid = ObjectUuid::parse_hyphenated(status["x_cresset_object"].as_str().unwrap()).unwrap();
-    let order = Order { uuid, class: Class::PersonalData, reason: "a name".into(), by: "an operator".into() };
+    let order =
+        LocalWithdrawalRequest { uuid, class: Class::PersonalData, reason: "a name".into(), by: "an operator".into() };
     tokio::task::block_in_place(|| bench.hub.context.withdrawals.withdraw(&order)).unwrap();
     let status = bench.add_as(&bench.writer, &green(1..3)).await;
     assert_eq!(column(&status["failures"], "id"), ids([1]));

@@ -4,9 +4,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use cresset_gateway::accounts::Account;
-use cresset_hub::access::{Action, Marks, Output, Reader};
+use cresset_hub::access::{AccessAction, CarriedMarkings, OutputTarget, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
-use cresset_policy::Surface;
+use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::context::with_context;
-use super::envelope::{Admission, Detail, Envelope, Posted};
-use super::{Draft, Intake, Owner, Release, Writer};
-use crate::read::{Session, term_of};
-use crate::time::Micros;
+use super::envelope::{Envelope, EnvelopeValidation, ObjectStatusDetail, PostedObject};
+use super::{BundleReleaseMode, DocumentOwnerRecord, DraftBundle, IntakeSteps, TaxiiWriter};
+use crate::read::{StixReadSession, term_of};
+use crate::time::UnixMicros;
 
 /// Maximum documents searched, newest first, for an identical copy of an object.
 const COMPARED_MAX: usize = 4;
@@ -26,28 +26,28 @@ const COPIES_MAX: usize = 16;
 
 /// The result of adding an envelope.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Receipt {
+pub(crate) struct AddObjectsResult {
     /// When the request arrived.
     pub(super) requested: String,
     /// The hyphenated UUID of the document with the new objects.
     pub(super) document: Option<String>,
-    pub(crate) added: Vec<Detail>,
+    pub(crate) added: Vec<ObjectStatusDetail>,
     /// Objects that the account could read already.
-    pub(crate) known: Vec<Detail>,
-    pub(crate) failures: Vec<Detail>,
+    pub(crate) known: Vec<ObjectStatusDetail>,
+    pub(crate) failures: Vec<ObjectStatusDetail>,
     /// A warning: why no other hub receives the new objects, or why an earlier version is still served.
     pub(super) note: Option<String>,
 }
 
 /// How a posted object compares with the objects that the account can already read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Novelty {
+enum PostedObjectStatus {
     New,
     Changed,
     Known,
 }
 
-impl Writer {
+impl TaxiiWriter {
     /// Publishes an envelope's new objects, or submits them for review if the account may not publish. `label` applies to objects
     /// without a TLP. On error, nothing is stored.
     pub(crate) fn add(
@@ -55,16 +55,16 @@ impl Writer {
         by: &Account,
         envelope: &Envelope<'_>,
         label: Option<Tlp>,
-    ) -> Result<Receipt, ServiceError> {
+    ) -> Result<AddObjectsResult, ServiceError> {
         let request = Arc::new(());
         let reader = self.library.access.reader(
             by.principal(),
-            Output::machine(Surface::Taxii, Marks::Exercise),
+            OutputTarget::machine(ExportSurface::Taxii, CarriedMarkings::Exercise),
             Arc::downgrade(&request),
         );
-        let requested = Micros::now().to_string();
+        let requested = UnixMicros::now().to_string();
         let (objects, failures) = envelope.validate(&requested);
-        let mut admission = Admission { objects, failures, label };
+        let mut admission = EnvelopeValidation { objects, failures, label };
         self.note_new_ids(&mut admission.objects)?;
         self.refuse_withdrawn(&reader, &mut admission)?;
         let needs_review = self.refuse_foreign(by, &reader, &mut admission)?;
@@ -77,15 +77,15 @@ impl Writer {
         let receipt = match attempt {
             Err(error) if error.kind == ErrorKind::Invalid => {
                 admission.refuse(|_| Some(&error.message));
-                Receipt::default()
+                AddObjectsResult::default()
             }
             attempt => attempt?,
         };
-        Ok(Receipt { requested, failures: admission.failures, ..receipt })
+        Ok(AddObjectsResult { requested, failures: admission.failures, ..receipt })
     }
 
     /// Flags the ids that are not in the index. Most ids are new, and need no lookup of copies or owners.
-    fn note_new_ids(&self, objects: &mut [Posted<'_>]) -> Result<(), StoreError> {
+    fn note_new_ids(&self, objects: &mut [PostedObject<'_>]) -> Result<(), StoreError> {
         let terms = Vec::from_iter(objects.iter().map(|object| term_of(&object.detail.id)));
         for (object, documents) in objects.iter_mut().zip(self.library.access.candidates_each(&terms)?) {
             object.may_be_stored = documents.is_none_or(|documents| !documents.is_empty());
@@ -94,7 +94,7 @@ impl Writer {
     }
 
     /// Parses each object separately, because only the format's parser finds some errors and it stops at the first.
-    pub(super) fn refuse_invalid(&self, admission: &mut Admission<'_>) {
+    pub(super) fn refuse_invalid(&self, admission: &mut EnvelopeValidation<'_>) {
         let label = admission.label;
         admission.refuse(|object| {
             let parsed = self.draft(&[object.json], label).and_then(|draft| self.parse(&draft));
@@ -103,7 +103,11 @@ impl Writer {
     }
 
     /// Rejects objects that were erased or withdrawn, unless the account can still read them elsewhere.
-    fn refuse_withdrawn(&self, reader: &Reader<'_>, admission: &mut Admission<'_>) -> Result<(), ServiceError> {
+    fn refuse_withdrawn(
+        &self,
+        reader: &Reader<'_>,
+        admission: &mut EnvelopeValidation<'_>,
+    ) -> Result<(), ServiceError> {
         let mut causes = HashMap::new();
         let mut suspects = Vec::new();
         for (object, cause) in admission.objects.iter().zip(self.suppressed(&admission.objects)?) {
@@ -119,29 +123,45 @@ impl Writer {
         self.refuse_with_dependents(admission, |object| causes.get(object.json).map(String::as_str))
     }
 
-    fn add_valid(&self, by: &Account, reader: &Reader<'_>, admission: &Admission<'_>) -> Result<Receipt, ServiceError> {
+    fn add_valid(
+        &self,
+        by: &Account,
+        reader: &Reader<'_>,
+        admission: &EnvelopeValidation<'_>,
+    ) -> Result<AddObjectsResult, ServiceError> {
         let objects = admission.objects.as_slice();
         let label = admission.label;
         let novelty = self.compare(reader, objects, label.is_some())?;
-        let of_kind = |is_wanted: fn(Novelty) -> bool| {
+        let of_kind = |is_wanted: fn(PostedObjectStatus) -> bool| {
             objects.iter().zip(&novelty).filter(move |(_, novelty)| is_wanted(**novelty)).map(|(one, _)| &one.detail)
         };
-        let added: Vec<Detail> = of_kind(|novelty| novelty != Novelty::Known).cloned().collect();
-        let known = of_kind(|novelty| novelty == Novelty::Known).cloned().collect();
+        let added: Vec<ObjectStatusDetail> = of_kind(|novelty| novelty != PostedObjectStatus::Known).cloned().collect();
+        let known = of_kind(|novelty| novelty == PostedObjectStatus::Known).cloned().collect();
         if added.is_empty() {
-            return Ok(Receipt { known, ..Receipt::default() });
+            return Ok(AddObjectsResult { known, ..AddObjectsResult::default() });
         }
-        let is_new: Vec<bool> = novelty.iter().map(|novelty| *novelty != Novelty::Known).collect();
-        let intake = if label.is_some() { Intake::Full(label) } else { Intake::Numbering };
+        let is_new: Vec<bool> = novelty.iter().map(|novelty| *novelty != PostedObjectStatus::Known).collect();
+        let intake = if label.is_some() { IntakeSteps::Full(label) } else { IntakeSteps::Numbering };
         let draft = self.draft_of(&by.organisation.uuid, &with_context(objects, &is_new), intake)?;
-        let owner = Owner { organisation: by.organisation.uuid, account: by.id };
-        let kept =
-            self.store(by, owner, &draft, if by.publishes { Release::AfterHold } else { Release::AfterReview })?;
+        let owner = DocumentOwnerRecord { organisation: by.organisation.uuid, account: by.id };
+        let kept = self.store(
+            by,
+            owner,
+            &draft,
+            if by.publishes { BundleReleaseMode::AfterHold } else { BundleReleaseMode::AfterReview },
+        )?;
         tracing::info!(account = %by.id, object = %draft.uuid.hyphenated(), objects = added.len(), "added STIX objects");
-        let changed = of_kind(|novelty| novelty == Novelty::Changed).map(|detail| detail.id.as_str()).collect();
+        let changed =
+            of_kind(|novelty| novelty == PostedObjectStatus::Changed).map(|detail| detail.id.as_str()).collect();
         let note = self.finish(by, reader, &draft, &changed, &added);
         let note = note.or(kept.map(|reason| format!("Published at this hub only: {reason}.")));
-        Ok(Receipt { document: Some(draft.uuid.hyphenated()), added, known, note, ..Receipt::default() })
+        Ok(AddObjectsResult {
+            document: Some(draft.uuid.hyphenated()),
+            added,
+            known,
+            note,
+            ..AddObjectsResult::default()
+        })
     }
 
     /// The document is stored, so nothing here may fail the request. Returns a warning for its author.
@@ -149,12 +169,12 @@ impl Writer {
         &self,
         by: &Account,
         reader: &Reader<'_>,
-        draft: &Draft,
+        draft: &DraftBundle,
         changed: &BTreeSet<&str>,
-        added: &[Detail],
+        added: &[ObjectStatusDetail],
     ) -> Option<String> {
         let record = |document: &ObjectUuid| match reader.current(document)? {
-            Some(_) => reader.record(Action::Published, document),
+            Some(_) => reader.record(AccessAction::Published, document),
             None => Ok(()),
         };
         if let Err(error) = record(&draft.uuid) {
@@ -171,38 +191,41 @@ impl Writer {
     pub(super) fn unknown<'e>(
         &self,
         reader: &Reader<'_>,
-        objects: &[Posted<'e>],
+        objects: &[PostedObject<'e>],
         is_labelled: bool,
     ) -> Result<Vec<&'e str>, StoreError> {
         let novelty = objects.iter().zip(self.compare(reader, objects, is_labelled)?);
-        Ok(novelty.filter(|(_, novelty)| *novelty != Novelty::Known).map(|(object, _)| object.json).collect())
+        Ok(novelty
+            .filter(|(_, novelty)| *novelty != PostedObjectStatus::Known)
+            .map(|(object, _)| object.json)
+            .collect())
     }
 
     fn compare(
         &self,
         reader: &Reader<'_>,
-        objects: &[Posted<'_>],
+        objects: &[PostedObject<'_>],
         is_labelled: bool,
-    ) -> Result<Vec<Novelty>, StoreError> {
-        let mut session = Session::new(&self.library, reader)?;
+    ) -> Result<Vec<PostedObjectStatus>, StoreError> {
+        let mut session = StixReadSession::new(&self.library, reader)?;
         let stored = objects.iter().filter(|object| object.may_be_stored);
         let mut found = session.holders_each(stored.map(|object| object.detail.id.as_str()))?.into_iter();
         let mut all = Vec::with_capacity(objects.len());
         for object in objects {
             let holders = if object.may_be_stored { found.next().unwrap_or_default() } else { Vec::new() };
-            let mut novelty = Novelty::New;
+            let mut novelty = PostedObjectStatus::New;
             for holder in holders.iter().take(COMPARED_MAX) {
                 let Some(document) = session.open(holder)? else { continue };
-                let Detail { id, version, .. } = &object.detail;
+                let ObjectStatusDetail { id, version, .. } = &object.detail;
                 // An observable has no version, whatever it states.
                 let copies = document.with_version(id, version.parse().ok()).chain(document.with_version(id, None));
                 let mut copies = copies.take(COPIES_MAX).map(|(_, copy)| copy);
                 if copies.any(|copy| is_same(object.json, &copy.json, is_labelled || copy.marking.tlp_is_default)) {
-                    novelty = Novelty::Known;
+                    novelty = PostedObjectStatus::Known;
                     break;
                 }
                 if document.with_id(id).next().is_some() {
-                    novelty = Novelty::Changed;
+                    novelty = PostedObjectStatus::Changed;
                 }
             }
             all.push(novelty);

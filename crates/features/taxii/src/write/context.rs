@@ -4,11 +4,11 @@ use std::collections::{BTreeSet, HashMap};
 
 use serde_json::Value;
 
-use super::envelope::Posted;
+use super::envelope::PostedObject;
 
 /// The new objects, plus the known objects that restrict them and everything these refer to. A marking depends on definitions,
 /// relationship endpoints, containers and victims.
-pub(super) fn with_context<'e>(objects: &[Posted<'e>], is_new: &[bool]) -> Vec<&'e str> {
+pub(super) fn with_context<'e>(objects: &[PostedObject<'e>], is_new: &[bool]) -> Vec<&'e str> {
     let mut known = HashMap::<&str, Vec<usize>>::new();
     let mut kept = BTreeSet::new();
     let mut restrictors = HashMap::<String, Vec<usize>>::new();

@@ -4,37 +4,37 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_gateway::accounts::Account;
-use cresset_hub::access::{Marks, Output, Query, Reader, Term};
+use cresset_hub::access::{CarriedMarkings, OutputTarget, Query, Reader, SearchTerm};
 use cresset_hub::error::ServiceError;
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::stix::graph::Graph;
-use cresset_policy::Surface;
+use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::view::VerifiedView;
 use jiff::Timestamp;
 
 use super::envelope::Envelope;
-use super::pending::Queue;
-use super::{Draft, Intake, Owner, Release, Writer};
-use crate::read::{Document, Filter, Object, uuid_of};
+use super::pending::PendingLocation;
+use super::{BundleReleaseMode, DocumentOwnerRecord, DraftBundle, IntakeSteps, TaxiiWriter};
+use crate::read::{ServedStixObject, StixDocumentView, TaxiiFilter, uuid_of};
 
 /// A document of the caller's organisation, as far as the caller sees it.
-struct Own {
+struct OwnedStixDocument {
     uuid: ObjectUuid,
-    owner: Owner,
-    shown: Arc<Document>,
+    owner: DocumentOwnerRecord,
+    shown: Arc<StixDocumentView>,
     /// The document's queue and content, if it is not published yet.
-    pending: Option<(Queue, Draft)>,
+    pending: Option<(PendingLocation, DraftBundle)>,
 }
 
-impl Writer {
+impl TaxiiWriter {
     /// Deletes the versions of an object that the account's organisation has added and the filter selects; `false` if there are none.
-    pub(crate) fn delete(&self, by: &Account, filter: &Filter) -> Result<bool, ServiceError> {
+    pub(crate) fn delete(&self, by: &Account, filter: &TaxiiFilter) -> Result<bool, ServiceError> {
         let request = Arc::new(());
         let reader = self.library.access.reader(
             by.principal(),
-            Output::machine(Surface::Taxii, Marks::Exercise),
+            OutputTarget::machine(ExportSurface::Taxii, CarriedMarkings::Exercise),
             Arc::downgrade(&request),
         );
         let _deleting = self.deleting.lock();
@@ -42,7 +42,7 @@ impl Writer {
         let own = self.own_documents(by, &reader, &ids, &ids)?;
         let objects = own.iter().flat_map(|own| &own.shown.objects);
         let times: BTreeSet<_> = objects.filter(|object| filter.accepts(object)).map(|object| object.time).collect();
-        let is_deleted = |object: &Object| {
+        let is_deleted = |object: &ServedStixObject| {
             let has_older = times.first() != Some(&object.time);
             let has_newer = times.last() != Some(&object.time);
             filter.accepts(object) && object.time.is_none_or(|time| filter.versions.select(time, has_older, has_newer))
@@ -56,7 +56,7 @@ impl Writer {
         &self,
         by: &Account,
         reader: &Reader<'_>,
-        new: &Draft,
+        new: &DraftBundle,
         changed: &BTreeSet<&str>,
         added: &BTreeSet<&str>,
     ) -> Result<(), ServiceError> {
@@ -70,11 +70,11 @@ impl Writer {
         let _deleting = self.deleting.lock();
         let mut own = self.own_documents(by, reader, changed, added)?;
         own.retain(|own| own.uuid != new.uuid);
-        let has_successor = |old: &Object, test: fn(&Object, &Object) -> bool| {
+        let has_successor = |old: &ServedStixObject, test: fn(&ServedStixObject, &ServedStixObject) -> bool| {
             added.contains(&*old.id) && marked.with_id(&old.id).any(|(_, new)| new.time >= old.time && test(old, new))
         };
         let unaffected = self.unaffected_copies(new, &own)?;
-        let is_too_wide = |own: &Own, old: &Object| {
+        let is_too_wide = |own: &OwnedStixDocument, old: &ServedStixObject| {
             has_successor(old, |old, new| new.marking.tlp > old.marking.tlp)
                 && !uuid_of(&old.id).is_some_and(|id| unaffected.contains(&(own.uuid, id)))
         };
@@ -89,8 +89,8 @@ impl Writer {
     /// The (document, id) pairs of earlier copies that keep their marking, because the new copy's marking is only inherited.
     fn unaffected_copies(
         &self,
-        new: &Draft,
-        earlier: &[Own],
+        new: &DraftBundle,
+        earlier: &[OwnedStixDocument],
     ) -> Result<BTreeSet<(ObjectUuid, ObjectUuid)>, ServiceError> {
         let units = self.parse(new)?.units;
         let local = Graph::of(&units).with_label_of(&new.native).local_ids(&units);
@@ -103,7 +103,7 @@ impl Writer {
     }
 
     /// The unfiltered document. Must never be served.
-    fn whole(&self, own: &Own) -> Result<Option<VerifiedView>, ServiceError> {
+    fn whole(&self, own: &OwnedStixDocument) -> Result<Option<VerifiedView>, ServiceError> {
         match &own.pending {
             Some((_, draft)) => self.view(draft, &[]).map(Some),
             None => Ok(self.publisher.served_view(&own.uuid)?),
@@ -117,17 +117,22 @@ impl Writer {
         reader: &Reader<'_>,
         published: &BTreeSet<&str>,
         pending: &BTreeSet<&str>,
-    ) -> Result<Vec<Own>, ServiceError> {
+    ) -> Result<Vec<OwnedStixDocument>, ServiceError> {
         let mut own = Vec::new();
         for (queue, draft) in self.pending(by, pending)? {
-            let owner = Owner { organisation: by.organisation.uuid, account: by.id };
+            let owner = DocumentOwnerRecord { organisation: by.organisation.uuid, account: by.id };
             let shown = self.preview(&draft, &[])?;
-            own.push(Own { uuid: draft.uuid, owner, shown: Arc::new(shown), pending: Some((queue, draft)) });
+            own.push(OwnedStixDocument {
+                uuid: draft.uuid,
+                owner,
+                shown: Arc::new(shown),
+                pending: Some((queue, draft)),
+            });
         }
         if published.is_empty() {
             return Ok(own);
         }
-        let terms = vec![published.iter().copied().filter_map(uuid_of).map(Term::Element).collect()];
+        let terms = vec![published.iter().copied().filter_map(uuid_of).map(SearchTerm::Element).collect()];
         let format = Some(STIX_MEDIA_TYPE.to_owned());
         let origins = vec![self.publisher.me];
         for handle in reader.scan(&Query { format, origins, terms, ..Query::default() }) {
@@ -136,8 +141,8 @@ impl Writer {
             let uuid = handle.object.uuid;
             let Some(owner) = self.own_record(by, &uuid)? else { continue };
             let author = reader.as_author(owner.account == by.id);
-            let shown = author.derive(&handle, |shown| Document::of(formats, shown.view()))?;
-            own.extend(shown.map(|shown| Own { uuid, owner, shown, pending: None }));
+            let shown = author.derive(&handle, |shown| StixDocumentView::of(formats, shown.view()))?;
+            own.extend(shown.map(|shown| OwnedStixDocument { uuid, owner, shown, pending: None }));
         }
         Ok(own)
     }
@@ -146,12 +151,13 @@ impl Writer {
     fn remove(
         &self,
         by: &Account,
-        documents: &[Own],
-        is_removed: impl Fn(&Own, &Object) -> bool,
+        documents: &[OwnedStixDocument],
+        is_removed: impl Fn(&OwnedStixDocument, &ServedStixObject) -> bool,
         class: Class,
         reason: &str,
     ) -> Result<bool, ServiceError> {
-        let is_removed = |own: &Own, object: &Object| !object.is_derived && is_removed(own, object);
+        let is_removed =
+            |own: &OwnedStixDocument, object: &ServedStixObject| !object.is_derived && is_removed(own, object);
         let affected = documents.iter().filter(|own| own.shown.objects.iter().any(|object| is_removed(own, object)));
         let mut planned = Vec::new();
         let withdrawn = Vec::from_iter(affected.map(|own| own.uuid));
@@ -166,9 +172,9 @@ impl Writer {
             if let Some(remainder) = remainder {
                 // If an operator chose the original recipients, the remainder needs review again.
                 let release = match own.pending {
-                    None if by.publishes && !self.publisher.was_addressed(&own.uuid)? => Release::AtOnce,
-                    Some((Queue::Hold(_), _)) if by.publishes => Release::AfterHold,
-                    _ => Release::AfterReview,
+                    None if by.publishes && !self.publisher.was_addressed(&own.uuid)? => BundleReleaseMode::AtOnce,
+                    Some((PendingLocation::Hold(_), _)) if by.publishes => BundleReleaseMode::AfterHold,
+                    _ => BundleReleaseMode::AfterReview,
                 };
                 self.store(by, own.owner, remainder, release)?;
             }
@@ -176,7 +182,12 @@ impl Writer {
                 self.cancel(queue)?;
                 continue;
             }
-            let order = Order { uuid: own.uuid, class, reason: reason.to_owned(), by: format!("account {}", by.id) };
+            let order = LocalWithdrawalRequest {
+                uuid: own.uuid,
+                class,
+                reason: reason.to_owned(),
+                by: format!("account {}", by.id),
+            };
             self.withdrawals.withdraw(&order)?;
         }
         Ok(!planned.is_empty())
@@ -185,10 +196,10 @@ impl Writer {
     /// The document without the `removed` versions; `None` if nothing is left. `withdrawn` lists all affected documents.
     fn remainder(
         &self,
-        own: &Own,
+        own: &OwnedStixDocument,
         removed: &BTreeSet<(&str, Option<&str>)>,
         withdrawn: &[ObjectUuid],
-    ) -> Result<Option<Draft>, ServiceError> {
+    ) -> Result<Option<DraftBundle>, ServiceError> {
         #[derive(serde::Deserialize)]
         struct Name {
             id: String,
@@ -207,9 +218,9 @@ impl Writer {
         if kept.is_empty() {
             return Ok(None);
         }
-        let draft = self.draft_of(&own.owner.organisation, &kept, Intake::Full(None))?;
+        let draft = self.draft_of(&own.owner.organisation, &kept, IntakeSteps::Full(None))?;
         // Check that no marking gets weaker: relationships inherit from their endpoints, and markings need their definitions.
-        let before = Document::of(&self.library.formats, &view).ok_or_else(unreadable)?;
+        let before = StixDocumentView::of(&self.library.formats, &view).ok_or_else(unreadable)?;
         self.claim(own.owner.organisation, &draft)?;
         for object in self.preview(&draft, withdrawn)?.objects.iter().filter(|object| !object.is_derived) {
             let mut earlier = before.with_id(&object.id).filter(|(_, earlier)| earlier.version == object.version);
@@ -225,7 +236,7 @@ impl Writer {
 }
 
 /// Whether a later version of an indicator no longer says to block all that the earlier one did.
-fn is_corrected(old: &Object, new: &Object) -> bool {
+fn is_corrected(old: &ServedStixObject, new: &ServedStixObject) -> bool {
     #[derive(serde::Deserialize)]
     struct Indicator {
         pattern: String,
@@ -233,7 +244,7 @@ fn is_corrected(old: &Object, new: &Object) -> bool {
         revoked: bool,
         valid_until: Option<String>,
     }
-    let read = |object: &Object| serde_json::from_str::<Indicator>(&object.json).ok();
+    let read = |object: &ServedStixObject| serde_json::from_str::<Indicator>(&object.json).ok();
     let end = |it: &Indicator| it.valid_until.as_deref().and_then(|time| time.parse().ok()).unwrap_or(Timestamp::MAX);
     let differs = |(old, new): (Indicator, Indicator)| {
         !old.revoked && (new.revoked || new.pattern != old.pattern || end(&new) < end(&old))

@@ -16,7 +16,7 @@ const DETAIL_CHARS_MAX: usize = 300;
 /// The status of one object.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = TaxiiStatusDetail)]
-pub(crate) struct Detail {
+pub(crate) struct ObjectStatusDetail {
     /// The object's id; empty if it has none.
     pub(crate) id: String,
     /// Its `modified` or `created`, or else the time of the request.
@@ -26,32 +26,32 @@ pub(crate) struct Detail {
     pub(crate) message: Option<String>,
 }
 
-impl Detail {
+impl ObjectStatusDetail {
     pub(super) fn saying(self, message: &str) -> Self {
         Self { message: Some(shortened(message)), ..self }
     }
 }
 
 #[derive(Clone)]
-pub(super) struct Posted<'e> {
-    pub(super) detail: Detail,
+pub(super) struct PostedObject<'e> {
+    pub(super) detail: ObjectStatusDetail,
     pub(super) json: &'e str,
     /// `false` once the index has shown that no document has its id.
     pub(super) may_be_stored: bool,
 }
 
 /// The objects of an envelope while they are checked.
-pub(super) struct Admission<'e> {
+pub(super) struct EnvelopeValidation<'e> {
     /// The objects that have passed all checks so far.
-    pub(super) objects: Vec<Posted<'e>>,
-    pub(super) failures: Vec<Detail>,
+    pub(super) objects: Vec<PostedObject<'e>>,
+    pub(super) failures: Vec<ObjectStatusDetail>,
     /// The default label for objects without a TLP.
     pub(super) label: Option<Tlp>,
 }
 
-impl<'e> Admission<'e> {
+impl<'e> EnvelopeValidation<'e> {
     /// Moves the objects for which `cause` returns a reason to `failures`.
-    pub(super) fn refuse<C: AsRef<str>>(&mut self, cause: impl Fn(&Posted<'e>) -> Option<C>) {
+    pub(super) fn refuse<C: AsRef<str>>(&mut self, cause: impl Fn(&PostedObject<'e>) -> Option<C>) {
         self.objects.retain(|object| {
             let Some(cause) = cause(object) else { return true };
             self.failures.push(object.detail.clone().saying(cause.as_ref()));
@@ -82,17 +82,17 @@ impl<'e> Envelope<'e> {
     }
 
     /// Returns the valid objects and the failures. `now` is the version of objects that have none.
-    pub(super) fn validate(&self, now: &str) -> (Vec<Posted<'e>>, Vec<Detail>) {
+    pub(super) fn validate(&self, now: &str) -> (Vec<PostedObject<'e>>, Vec<ObjectStatusDetail>) {
         let mut valid = Vec::new();
         let mut failures = Vec::new();
         for (position, raw) in self.objects.iter().enumerate() {
             let parsed = json::parse(raw.get().as_bytes());
             let text = |key| Some(shortened(&parsed.as_ref().ok()?.get(key)?.text()?));
             let version = text("modified").or_else(|| text("created")).unwrap_or_else(|| now.to_owned());
-            let detail = Detail { id: text("id").unwrap_or_default(), version, message: None };
+            let detail = ObjectStatusDetail { id: text("id").unwrap_or_default(), version, message: None };
             let checked = parsed.as_ref().map_err(ToString::to_string);
             match checked.and_then(|object| stix::validate(object).map_err(|invalid| invalid.to_string())) {
-                Ok(()) => valid.push(Posted { detail, json: raw.get(), may_be_stored: true }),
+                Ok(()) => valid.push(PostedObject { detail, json: raw.get(), may_be_stored: true }),
                 Err(cause) => failures.push(detail.saying(&format!("objects[{position}]: {cause}"))),
             }
         }
@@ -120,9 +120,9 @@ fn token<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Str
 
 /// Reads at most `OBJECTS_MAX` items, since a list of digits would need eight times its size in memory. `null` is an empty list.
 fn limited<'de: 'e, 'e, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<&'e RawValue>, D::Error> {
-    struct List;
+    struct ObjectListVisitor;
 
-    impl<'de> serde::de::Visitor<'de> for List {
+    impl<'de> serde::de::Visitor<'de> for ObjectListVisitor {
         type Value = Vec<&'de RawValue>;
 
         fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -145,7 +145,7 @@ fn limited<'de: 'e, 'e, D: serde::Deserializer<'de>>(deserializer: D) -> Result<
         }
     }
 
-    deserializer.deserialize_any(List)
+    deserializer.deserialize_any(ObjectListVisitor)
 }
 
 fn shortened(text: &str) -> String {

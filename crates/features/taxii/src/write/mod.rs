@@ -14,16 +14,16 @@ use std::sync::{Arc, OnceLock};
 
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Account;
-use cresset_gateway::storage::KeyValues;
+use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::submissions::{NewSubmission, SubmissionQueue};
 use cresset_hub::access::AccountId;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::{ErrorKind, ServiceError};
-use cresset_hub::order::PublishOrder;
-use cresset_hub::publish::intake::{Options, take_in, take_in_validated};
+use cresset_hub::order::PublishParameters;
+use cresset_hub::publish::intake::{IntakeOptions, prepare_validated_bundle, take_in};
 use cresset_hub::publish::response::PublishedObject;
-use cresset_hub::publish::submit::{Request, Terms};
-use cresset_hub::publish::{Claim, Publisher};
+use cresset_hub::publish::submit::{PublishMode, ReleaseRequest};
+use cresset_hub::publish::{OwnershipClaim, Publisher};
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_interop::Warning;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
@@ -39,18 +39,18 @@ use minicbor::{Decode, Encode};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use crate::read::{Document, Library};
+use crate::read::{StixDocumentView, StixRepository};
 
-pub(crate) use add::Receipt;
+pub(crate) use add::AddObjectsResult;
 pub(crate) use envelope::{ENVELOPE_BYTES_MAX, Envelope};
-pub(crate) use status::{Status, Statuses};
+pub(crate) use status::{StatusResource, TaxiiStatusStore};
 
 const OWNER_BYTES_MAX: usize = 256;
 
 /// Who added a document. Only its organisation can delete from it.
 #[derive(Clone, Copy, Encode, Decode)]
 #[cbor(map)]
-struct Owner {
+struct DocumentOwnerRecord {
     #[n(0)]
     organisation: ObjectUuid,
     /// The author, who sees the whole document regardless of markings when deleting from it.
@@ -59,16 +59,16 @@ struct Owner {
 }
 
 /// A normalised bundle that is about to be stored.
-struct Draft {
+struct DraftBundle {
     uuid: ObjectUuid,
     native: Arc<Vec<u8>>,
-    order: PublishOrder,
+    order: PublishParameters,
     objects: usize,
 }
 
 /// Which intake steps a bundle needs.
 #[derive(Clone, Copy)]
-enum Intake {
+enum IntakeSteps {
     /// Validation, a version, and this label for objects that state no TLP.
     Full(Option<Tlp>),
     /// Only assign a version, because the objects are already validated.
@@ -78,7 +78,7 @@ enum Intake {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Release {
+enum BundleReleaseMode {
     /// By an operator.
     AfterReview,
     /// Under policy, after the configured hold window.
@@ -88,21 +88,21 @@ enum Release {
 }
 
 /// Publishes, submits and withdraws documents.
-pub(crate) struct Writer {
-    library: Arc<Library>,
+pub(crate) struct TaxiiWriter {
+    library: Arc<StixRepository>,
     publisher: Arc<Publisher>,
     submissions: Arc<SubmissionQueue>,
     withdrawals: Arc<Withdrawals>,
-    owners: KeyValues,
+    owners: KeyValueStore,
     /// Object fingerprints by document, as recorded by release 0.2.0. `destroyed` caches those of destroyed documents.
-    contents: KeyValues,
-    destroyed: OnceLock<HashSet<withdrawn::Fingerprint>>,
+    contents: KeyValueStore,
+    destroyed: OnceLock<HashSet<withdrawn::StixVersionHash>>,
     /// Serialises deletions. Two concurrent ones in a document would each republish the object that the other deletes.
     deleting: Mutex<()>,
 }
 
-impl Writer {
-    pub(crate) fn new(context: &GatewayContext, library: Arc<Library>) -> Self {
+impl TaxiiWriter {
+    pub(crate) fn new(context: &GatewayContext, library: Arc<StixRepository>) -> Self {
         Self {
             library,
             publisher: context.publisher.clone(),
@@ -115,48 +115,64 @@ impl Writer {
         }
     }
 
-    fn owner(&self, document: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
+    fn owner(&self, document: &ObjectUuid) -> Result<Option<DocumentOwnerRecord>, StoreError> {
         Ok(self.owners.get(&document.hyphenated())?.and_then(|row| codec::decode(&row, OWNER_BYTES_MAX).ok()))
     }
 
     /// The document's owner, if it is the account's organisation. After a restore loses the record, the UUID proves ownership.
-    fn own_record(&self, by: &Account, document: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
+    fn own_record(&self, by: &Account, document: &ObjectUuid) -> Result<Option<DocumentOwnerRecord>, StoreError> {
         let organisation = by.organisation.uuid;
         // The adding account is unknown after a restore, so nobody gets author access.
-        let restored = || Owner { organisation, account: AccountId::of_connector("") };
+        let restored = || DocumentOwnerRecord { organisation, account: AccountId::of_connector("") };
         let minted = || self.publisher.was_minted_for(document, &organisation).then(restored);
         Ok(self.owner(document)?.or_else(minted).filter(|owner| owner.organisation == organisation))
     }
 
     /// [`Self::draft_of`] for validated objects that are only examined.
-    fn draft(&self, objects: &[&str], label: Option<Tlp>) -> Result<Draft, ServiceError> {
-        self.draft_of(&ObjectUuid([0; 16]), objects, label.map_or(Intake::None, |label| Intake::Full(Some(label))))
+    fn draft(&self, objects: &[&str], label: Option<Tlp>) -> Result<DraftBundle, ServiceError> {
+        self.draft_of(
+            &ObjectUuid([0; 16]),
+            objects,
+            label.map_or(IntakeSteps::None, |label| IntakeSteps::Full(Some(label))),
+        )
     }
 
     /// Builds a bundle with a random id. A content-derived id would let recipients of a part confirm guesses about the rest.
-    fn draft_of(&self, organisation: &ObjectUuid, objects: &[&str], intake: Intake) -> Result<Draft, ServiceError> {
+    fn draft_of(
+        &self,
+        organisation: &ObjectUuid,
+        objects: &[&str],
+        intake: IntakeSteps,
+    ) -> Result<DraftBundle, ServiceError> {
         let id = uuid::Uuid::from_bytes(self.publisher.mint_uuid(organisation).0);
         let bundle = format!(r#"{{"type":"bundle","id":"bundle--{id}","objects":[{}]}}"#, objects.join(","));
         let uuid = ObjectUuid(id.into_bytes());
         let format = self.publisher.format(Some(STIX_MEDIA_TYPE));
         let (native, amendments) = match intake {
-            Intake::Full(label) => {
-                take_in(&self.publisher, format, bundle.into_bytes(), Options { label, ..Options::default() }, None)?
-            }
-            Intake::Numbering => (take_in_validated(&self.publisher, uuid, &bundle)?, Default::default()),
-            Intake::None => (bundle.into_bytes(), Default::default()),
+            IntakeSteps::Full(label) => take_in(
+                &self.publisher,
+                format,
+                bundle.into_bytes(),
+                IntakeOptions { label, ..IntakeOptions::default() },
+                None,
+            )?,
+            IntakeSteps::Numbering => (prepare_validated_bundle(&self.publisher, uuid, &bundle)?, Default::default()),
+            IntakeSteps::None => (bundle.into_bytes(), Default::default()),
         };
-        let order =
-            PublishOrder { media_type: Some(STIX_MEDIA_TYPE.to_owned()), amendments, ..PublishOrder::default() };
-        Ok(Draft { uuid, native: Arc::new(native), order, objects: objects.len() })
+        let order = PublishParameters {
+            media_type: Some(STIX_MEDIA_TYPE.to_owned()),
+            amendments,
+            ..PublishParameters::default()
+        };
+        Ok(DraftBundle { uuid, native: Arc::new(native), order, objects: objects.len() })
     }
 
-    fn parse(&self, draft: &Draft) -> Result<CtiObject, ServiceError> {
+    fn parse(&self, draft: &DraftBundle) -> Result<CtiObject, ServiceError> {
         Ok(self.publisher.parse_stix(&draft.native, &[])?)
     }
 
     /// A draft as it would be published after the documents in `without` are withdrawn; never to be served.
-    fn view(&self, draft: &Draft, without: &[ObjectUuid]) -> Result<VerifiedView, ServiceError> {
+    fn view(&self, draft: &DraftBundle, without: &[ObjectUuid]) -> Result<VerifiedView, ServiceError> {
         // The tree is not stored, so its seed need not be secret.
         let seed = AttributeSeed::new([0; 32]);
         let view = VerifiedView::of_own(self.publisher.parse_stix(&draft.native, without)?, Suite::Hybrid2026, seed);
@@ -164,32 +180,37 @@ impl Writer {
     }
 
     /// The objects of a draft with the markings that they would be published under; never to be served.
-    fn preview(&self, draft: &Draft, without: &[ObjectUuid]) -> Result<Document, ServiceError> {
-        let document = Document::of(&self.library.formats, &self.view(draft, without)?);
+    fn preview(&self, draft: &DraftBundle, without: &[ObjectUuid]) -> Result<StixDocumentView, ServiceError> {
+        let document = StixDocumentView::of(&self.library.formats, &self.view(draft, without)?);
         document.ok_or_else(|| ServiceError::internal("a STIX bundle cannot be rebuilt"))
     }
 
-    fn claim(&self, organisation: ObjectUuid, draft: &Draft) -> Result<(), ServiceError> {
-        self.publisher.claim(&Claim { organisation, object: draft.uuid, media_type: STIX_MEDIA_TYPE, version: None })
+    fn claim(&self, organisation: ObjectUuid, draft: &DraftBundle) -> Result<(), ServiceError> {
+        self.publisher.claim(&OwnershipClaim {
+            organisation,
+            object: draft.uuid,
+            media_type: STIX_MEDIA_TYPE,
+            version: None,
+        })
     }
 
     /// Publishes a draft, or submits it for review if it needs approval. Returns the reason if no other hub receives it.
     fn store(
         &self,
         by: &Account,
-        owner: Owner,
-        draft: &Draft,
-        release: Release,
+        owner: DocumentOwnerRecord,
+        draft: &DraftBundle,
+        release: BundleReleaseMode,
     ) -> Result<Option<String>, ServiceError> {
         // Record the owner first, so that a crash cannot leave a document without one.
         self.owners.set(&draft.uuid.hyphenated(), &codec::encode(&owner))?;
         self.claim(owner.organisation, draft)?;
-        if release != Release::AfterReview {
-            let request = Request {
+        if release != BundleReleaseMode::AfterReview {
+            let request = ReleaseRequest {
                 native: draft.native.clone().into(),
-                terms: Terms::Order(draft.order.clone()),
+                terms: PublishMode::Order(draft.order.clone()),
                 publisher: None,
-                hold_s: (release == Release::AtOnce).then_some(0),
+                hold_s: (release == BundleReleaseMode::AtOnce).then_some(0),
                 keep_at_home: true,
             };
             match Handle::current().block_on(self.publisher.release(request)) {

@@ -7,29 +7,29 @@ use cresset_hub::access::Reader;
 use cresset_hub::catalog::ownership::Owner;
 use cresset_hub::error::{ErrorKind, ServiceError};
 
-use super::Writer;
+use super::TaxiiWriter;
 use super::add::{is_definition, is_invalid};
-use super::envelope::{Admission, Posted};
-use crate::read::{Document, Session};
+use super::envelope::{EnvelopeValidation, PostedObject};
+use crate::read::{StixDocumentView, StixReadSession};
 
 const FOREIGN: &str = "this id belongs to somebody else, and only its owner may change it; send an object with a new id, or a note or an opinion";
 const DEPENDENT: &str = "it takes its marking from an object that was refused; send it again with that marking";
 /// Maximum rounds of rejecting objects whose marking depended on a rejected object. After that, all objects are rejected.
 const ROUNDS_MAX: usize = 4;
 
-impl Writer {
+impl TaxiiWriter {
     /// Rejects versions of other owners' objects. Returns whether a remaining object would replace one hidden from the account. A
     /// rejection would reveal the hidden object, so an operator must decide.
     pub(super) fn refuse_foreign<'e>(
         &self,
         by: &Account,
         reader: &Reader<'_>,
-        admission: &mut Admission<'e>,
+        admission: &mut EnvelopeValidation<'e>,
     ) -> Result<bool, ServiceError> {
         let stored = Vec::from_iter(admission.objects.iter().filter(|object| object.may_be_stored).cloned());
         let unknown = self.unknown(reader, &stored, admission.label.is_some())?;
         let replaced = self.publisher.replaced_stix(unknown, Some(Owner::Organisation(by.organisation.uuid)))?;
-        let mut session = Session::new(&self.library, reader)?;
+        let mut session = StixReadSession::new(&self.library, reader)?;
         let mut foreign = BTreeSet::new();
         let mut replaces_hidden = false;
         for one in replaced {
@@ -45,7 +45,8 @@ impl Writer {
                 replaces_hidden |= one.is_superseded;
             }
         }
-        let cause = |object: &Posted<'e>| foreign.contains(&object.detail.id.to_ascii_lowercase()).then_some(FOREIGN);
+        let cause =
+            |object: &PostedObject<'e>| foreign.contains(&object.detail.id.to_ascii_lowercase()).then_some(FOREIGN);
         self.refuse_with_dependents(admission, cause)?;
         Ok(replaces_hidden)
     }
@@ -53,8 +54,8 @@ impl Writer {
     /// Rejects the objects that have a `cause`, and any objects that would be shared more widely without them.
     pub(super) fn refuse_with_dependents<'e, 'c>(
         &self,
-        admission: &mut Admission<'e>,
-        cause: impl Fn(&Posted<'e>) -> Option<&'c str>,
+        admission: &mut EnvelopeValidation<'e>,
+        cause: impl Fn(&PostedObject<'e>) -> Option<&'c str>,
     ) -> Result<(), ServiceError> {
         let refused = admission.objects.iter().filter_map(&cause).count();
         let mut before = (1..admission.objects.len()).contains(&refused).then(|| self.marked(admission));
@@ -72,7 +73,11 @@ impl Writer {
     }
 
     /// A refused object may have restricted others, such as the relationships of a victim.
-    fn refuse_dependents(&self, before: &Document, admission: &mut Admission<'_>) -> Result<(), ServiceError> {
+    fn refuse_dependents(
+        &self,
+        before: &StixDocumentView,
+        admission: &mut EnvelopeValidation<'_>,
+    ) -> Result<(), ServiceError> {
         for _ in 0..ROUNDS_MAX {
             if admission.objects.is_empty() {
                 return Ok(());
@@ -93,7 +98,7 @@ impl Writer {
         Ok(())
     }
 
-    fn marked(&self, admission: &Admission<'_>) -> Result<Document, ServiceError> {
+    fn marked(&self, admission: &EnvelopeValidation<'_>) -> Result<StixDocumentView, ServiceError> {
         let texts: Vec<&str> = admission.objects.iter().map(|object| object.json).collect();
         self.preview(&self.draft(&texts, admission.label)?, &[])
     }

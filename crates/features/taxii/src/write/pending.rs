@@ -5,47 +5,52 @@ use std::sync::Arc;
 
 use cresset_gateway::accounts::Account;
 use cresset_hub::error::ServiceError;
-use cresset_hub::order::PublishOrder;
+use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::hold;
 use cresset_provenance::queues::QueueNumber;
 
-use super::{Draft, Writer};
+use super::{DraftBundle, TaxiiWriter};
 
 #[derive(Clone, Copy)]
-pub(super) enum Queue {
+pub(super) enum PendingLocation {
     Hold(QueueNumber),
     Review(QueueNumber),
 }
 
-impl Writer {
+impl TaxiiWriter {
     /// The account's pending documents that mention any of `ids`.
-    pub(super) fn pending(&self, by: &Account, ids: &BTreeSet<&str>) -> Result<Vec<(Queue, Draft)>, ServiceError> {
+    pub(super) fn pending(
+        &self,
+        by: &Account,
+        ids: &BTreeSet<&str>,
+    ) -> Result<Vec<(PendingLocation, DraftBundle)>, ServiceError> {
         let held = hold::list(&self.publisher)?.into_iter();
-        let held = held.filter_map(|(number, held)| Some((Queue::Hold(number), held.objects.first()?.0)));
-        let reviewed = self.submissions.waiting()?.into_iter().map(|(number, one)| (Queue::Review(number), one.object));
+        let held = held.filter_map(|(number, held)| Some((PendingLocation::Hold(number), held.objects.first()?.0)));
+        let reviewed =
+            self.submissions.waiting()?.into_iter().map(|(number, one)| (PendingLocation::Review(number), one.object));
         let mut found = Vec::new();
         for (queue, uuid) in held.chain(reviewed) {
             if self.owner(&uuid)?.is_none_or(|owner| owner.account != by.id) {
                 continue;
             }
             let native = match queue {
-                Queue::Hold(number) => hold::document(&self.publisher, number)?.unwrap_or_default(),
-                Queue::Review(number) => self.submissions.document(number)?,
+                PendingLocation::Hold(number) => hold::document(&self.publisher, number)?.unwrap_or_default(),
+                PendingLocation::Review(number) => self.submissions.document(number)?,
             };
             if String::from_utf8_lossy(&native).split('"').any(|text| ids.contains(text)) {
                 let native = Arc::new(native);
-                let order = PublishOrder::default();
-                found.push((queue, Draft { uuid, native, order, objects: 0 }));
+                let order = PublishParameters::default();
+                found.push((queue, DraftBundle { uuid, native, order, objects: 0 }));
             }
         }
         Ok(found)
     }
 
     /// Destroys a waiting document.
-    pub(super) fn cancel(&self, queue: Queue) -> Result<(), ServiceError> {
+    pub(super) fn cancel(&self, queue: PendingLocation) -> Result<(), ServiceError> {
         match queue {
-            Queue::Hold(number) => Ok(hold::undo(&self.publisher, number).map(drop)?),
-            Queue::Review(number) => self.submissions.refuse(number),
+            PendingLocation::Hold(number) => Ok(hold::undo(&self.publisher, number).map(drop)?),
+            PendingLocation::Review(number) => self.submissions.refuse(number),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! TAXII status resources. They are stored encrypted, and reflect the document's current state when read.
 
 use cresset_gateway::GatewayContext;
-use cresset_gateway::storage::KeyValues;
+use cresset_gateway::storage::KeyValueStore;
 use cresset_hub::access::AccountId;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
@@ -11,8 +11,8 @@ use serde::Serialize;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::add::Receipt;
-use super::envelope::Detail;
+use super::add::AddObjectsResult;
+use super::envelope::ObjectStatusDetail;
 
 /// How long a status is kept; the specification asks for a day.
 const KEPT_S: u64 = 7 * 86_400;
@@ -24,7 +24,7 @@ const EXPIRY_PAGE: usize = 256;
 /// The status of a request to add objects.
 #[derive(Serialize, ToSchema)]
 #[schema(as = TaxiiStatus)]
-pub(crate) struct Status {
+pub(crate) struct StatusResource {
     id: String,
     /// `pending` while objects wait for an operator or for the end of a hold window, then `complete`.
     status: &'static str,
@@ -33,32 +33,32 @@ pub(crate) struct Status {
     success_count: usize,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
-    successes: Vec<Detail>,
+    successes: Vec<ObjectStatusDetail>,
     failure_count: usize,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
-    failures: Vec<Detail>,
+    failures: Vec<ObjectStatusDetail>,
     pending_count: usize,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
-    pendings: Vec<Detail>,
+    pendings: Vec<ObjectStatusDetail>,
     /// The UUID under which the hub holds the new objects, for its commands and its log.
     #[serde(skip_serializing_if = "Option::is_none")]
     x_cresset_object: Option<String>,
 }
 
 /// The statuses of recent requests. Only the account that made a request can read its status.
-pub(crate) struct Statuses {
+pub(crate) struct TaxiiStatusStore {
     context: GatewayContext,
-    rows: KeyValues,
+    rows: KeyValueStore,
 }
 
-impl Statuses {
+impl TaxiiStatusStore {
     pub(crate) fn new(context: &GatewayContext) -> Self {
         Self { context: context.clone(), rows: context.storage.key_values(Dataset::TaxiiStatuses).encrypted() }
     }
 
-    pub(crate) fn create(&self, account: AccountId, receipt: Receipt) -> Result<Status, ServiceError> {
+    pub(crate) fn create(&self, account: AccountId, receipt: AddObjectsResult) -> Result<StatusResource, ServiceError> {
         let id = Uuid::new_v4();
         let expires = self.context.hub.now().0.saturating_add(KEPT_S);
         let row = serde_json::to_vec(&receipt).map_err(|error| ServiceError::internal(error.to_string()))?;
@@ -70,7 +70,7 @@ impl Statuses {
         self.status(id, receipt)
     }
 
-    pub(crate) fn get(&self, account: AccountId, id: Uuid) -> Result<Option<Status>, ServiceError> {
+    pub(crate) fn get(&self, account: AccountId, id: Uuid) -> Result<Option<StatusResource>, ServiceError> {
         let row = self.rows.get(&format!("{RECEIPTS}{account}/{id}"))?;
         row.and_then(|row| serde_json::from_slice(&row).ok()).map(|receipt| self.status(id, receipt)).transpose()
     }
@@ -86,8 +86,8 @@ impl Statuses {
         if changes.is_empty() { Ok(()) } else { self.rows.apply(changes) }
     }
 
-    fn status(&self, id: Uuid, receipt: Receipt) -> Result<Status, ServiceError> {
-        let Receipt { requested, document, added, known: mut successes, mut failures, note } = receipt;
+    fn status(&self, id: Uuid, receipt: AddObjectsResult) -> Result<StatusResource, ServiceError> {
+        let AddObjectsResult { requested, document, added, known: mut successes, mut failures, note } = receipt;
         let mut pendings = Vec::new();
         if let Some(uuid) = document.as_deref().and_then(|text| ObjectUuid::parse_hyphenated(text).ok()) {
             // Check the queues in the order in which a document moves through them, so that a concurrent move is not missed.
@@ -102,9 +102,11 @@ impl Statuses {
                     true => (&mut failures, Some("An operator of this hub refused or cancelled it.")),
                 }
             };
-            list.extend(added.into_iter().map(|detail| Detail { message: message.map(str::to_owned), ..detail }));
+            list.extend(
+                added.into_iter().map(|detail| ObjectStatusDetail { message: message.map(str::to_owned), ..detail }),
+            );
         }
-        Ok(Status {
+        Ok(StatusResource {
             id: id.to_string(),
             status: if pendings.is_empty() { "complete" } else { "pending" },
             request_timestamp: requested,

@@ -7,21 +7,21 @@ use cresset_interop::stix::StixFormat;
 use cresset_provenance::StoreError;
 use uuid::Uuid;
 
-use super::Writer;
+use super::TaxiiWriter;
 use super::add::is_definition;
-use super::envelope::Posted;
+use super::envelope::PostedObject;
 
 /// A hash of an object's `id` and `modified`.
-pub(super) type Fingerprint = [u8; 16];
+pub(super) type StixVersionHash = [u8; 16];
 
 const DESTROYED: &str = "this version was withdrawn; send one with a later `modified` if it is to be shared again";
 
-impl Writer {
+impl TaxiiWriter {
     /// For each object, why it must not be published again.
-    pub(super) fn suppressed(&self, objects: &[Posted<'_>]) -> Result<Vec<Option<String>>, StoreError> {
+    pub(super) fn suppressed(&self, objects: &[PostedObject<'_>]) -> Result<Vec<Option<String>>, StoreError> {
         let mut screening = self.publisher.suppressions.screening()?;
         let destroyed = self.destroyed_before()?;
-        let cause = |object: &Posted<'_>| {
+        let cause = |object: &PostedObject<'_>| {
             // Every producer uses the same definitions.
             if is_definition(&object.detail.id) {
                 return Ok(None);
@@ -38,20 +38,20 @@ impl Writer {
     }
 
     /// Fingerprints that release 0.2.0 recorded for documents since destroyed, which the suppression list cannot read.
-    fn destroyed_before(&self) -> Result<&HashSet<Fingerprint>, StoreError> {
+    fn destroyed_before(&self) -> Result<&HashSet<StixVersionHash>, StoreError> {
         if let Some(known) = self.destroyed.get() {
             return Ok(known);
         }
         let mut all = HashSet::new();
         for case in self.withdrawals.cases()?.into_iter().filter(|case| case.destroyed.is_some()) {
             let row = case.object.map_or(Ok(None), |object| self.contents.get(&object.uuid.hyphenated()))?;
-            all.extend(row.unwrap_or_default().as_chunks().0.iter().copied::<Fingerprint>());
+            all.extend(row.unwrap_or_default().as_chunks().0.iter().copied::<StixVersionHash>());
         }
         Ok(self.destroyed.get_or_init(|| all))
     }
 }
 
-fn fingerprint(json: &str) -> Fingerprint {
+fn fingerprint(json: &str) -> StixVersionHash {
     #[derive(Default, serde::Deserialize)]
     struct Name {
         id: String,

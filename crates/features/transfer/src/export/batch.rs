@@ -2,18 +2,20 @@
 
 use std::time::{Duration, Instant};
 
-use cresset_federation::{Draft, DraftError, Numbers, Withdrawal};
-use cresset_hub::access::{Access, ChangePage, Feed, Offer, Opened, TransferReader, VerifiableView};
+use cresset_federation::{DraftError, FileNumberRange, TransferDraft, Withdrawal};
+use cresset_hub::access::{
+    AccessService, ChangePage, Feed, OpenOfferOutcome, TransferOffer, TransferReader, VerifiableView,
+};
 use cresset_hub::error::ServiceError;
-use cresset_hub::log::proofs::Checkpoints;
-use cresset_hub::membership::Snapshot;
+use cresset_hub::log::proofs::CoveringCheckpoints;
+use cresset_hub::membership::MembershipSnapshot;
 use cresset_hub::withdrawal::Class;
 use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 
-use super::entry::{Entry, Retraction};
-use super::ledger::{Ledger, Positions};
+use super::entry::{ExportEntry, SentWithdrawal};
+use super::ledger::{ExportLedger, FeedPositions};
 
 /// Maximum number of objects and withdrawals per file, because the receiver holds a whole file in memory.
 const ITEMS_MAX: usize = 2_048;
@@ -28,35 +30,35 @@ const VOLATILE_SWEEP_EVERY_S: u64 = 600;
 /// Upper bound on an object's size in a file, excluding its view and its origin's share.
 const OBJECT_OVERHEAD_BYTES: usize = 2 << 10;
 
-pub(super) struct Batch<'a, 'l> {
-    pub(super) access: &'a Access,
-    pub(super) membership: &'a Snapshot,
+pub(super) struct ExportCollector<'a, 'l> {
+    pub(super) access: &'a AccessService,
+    pub(super) membership: &'a MembershipSnapshot,
     pub(super) reader: &'a TransferReader<'a>,
-    pub(super) ledger: &'a mut Ledger,
-    pub(super) checkpoints: &'a mut Checkpoints<'l>,
+    pub(super) ledger: &'a mut ExportLedger,
+    pub(super) checkpoints: &'a mut CoveringCheckpoints<'l>,
     /// Whether only withdrawals are sent.
     pub(super) is_paused: bool,
     pub(super) now: UnixSeconds,
     pub(super) started: Instant,
-    pub(super) gathered: Gathered,
+    pub(super) gathered: CollectedFile,
 }
 
 #[derive(Default)]
-pub(super) struct Gathered {
-    pub(super) draft: Draft,
+pub(super) struct CollectedFile {
+    pub(super) draft: TransferDraft,
     pub(super) objects: usize,
     pub(super) withdrawals: usize,
     /// Upper bound on the size of the objects in the file.
     pub(super) bytes: u64,
     /// The range of files whose resend this file completes.
-    pub(super) fills: Option<Numbers>,
+    pub(super) fills: Option<FileNumberRange>,
     /// Whether nothing is left for another step.
     pub(super) is_complete: bool,
     /// The error message for an object that cannot fit into any file.
     pub(super) refused: Option<String>,
 }
 
-enum Outcome {
+enum AddObjectOutcome {
     Sent,
     Withheld,
     /// The object or its inclusion proof is not available yet.
@@ -64,9 +66,9 @@ enum Outcome {
     NoRoom,
 }
 
-impl Batch<'_, '_> {
+impl ExportCollector<'_, '_> {
     /// Processes pending work, most urgent first. `sweeps` requests a full scan, unless one is running.
-    pub(super) fn gather(mut self, sweeps: bool) -> Result<Gathered, ServiceError> {
+    pub(super) fn gather(mut self, sweeps: bool) -> Result<CollectedFile, ServiceError> {
         let mut at = self.positions(sweeps)?;
         let access = self.access;
         let removals = access.resume_feed(&at.removals, REMOVALS_PAGE)?.removals();
@@ -81,16 +83,16 @@ impl Batch<'_, '_> {
             }
         }
         self.ledger.state.positions = Some(at);
-        Ok(Gathered { is_complete, ..self.gathered })
+        Ok(CollectedFile { is_complete, ..self.gathered })
     }
 
     /// A new transfer starts at the head of the feed and leaves older objects to a sweep, so that they do not delay new ones.
-    fn positions(&self, sweeps: bool) -> Result<Positions, StoreError> {
+    fn positions(&self, sweeps: bool) -> Result<FeedPositions, StoreError> {
         let mut at = match self.ledger.state.positions.clone() {
             Some(at) => at,
             None => {
                 let head = self.access.encode_cursor(self.access.feed_head()?)?;
-                Positions { changes: head.clone(), removals: head, ..Positions::default() }
+                FeedPositions { changes: head.clone(), removals: head, ..FeedPositions::default() }
             }
         };
         let every = if self.reader.is_volatile() { VOLATILE_SWEEP_EVERY_S } else { SWEEP_EVERY_S };
@@ -160,19 +162,19 @@ impl Batch<'_, '_> {
         }
         let examined = self.reader.examine(uuid, &delivered)?;
         let found =
-            examined.withdrawals.iter().map(|&(version, class)| Retraction::new(version, class, number, self.now));
+            examined.withdrawals.iter().map(|&(version, class)| SentWithdrawal::new(version, class, number, self.now));
         let found = Vec::from_iter(found);
         // The receiver applies a file's withdrawals before its objects, so a file can carry only one state per object.
         if old.file == Some(number) {
             let lacks = examined.offer.as_ref().is_some_and(|offer| old.lacks(&offer.disclosure));
             return Ok(found.iter().all(|withdrawal| old.knows(withdrawal)) && !lacks);
         }
-        let mut entry = Entry { delivered, due: examined.again_at, ..old.clone() };
+        let mut entry = ExportEntry { delivered, due: examined.again_at, ..old.clone() };
         let mut resends = self.ledger.state.resends.iter();
         if let Some(&lost) = resends.find(|it| old.file.is_some_and(|file| (it.first..=it.last).contains(&file))) {
             (entry.file, entry.is_lost) = (None, true);
             for withdrawal in old.withdrawals.iter().filter(|withdrawal| withdrawal.file >= lost.first) {
-                self.withdraw(uuid, &mut entry, Retraction { file: number, is_overtaken: false, ..*withdrawal })?;
+                self.withdraw(uuid, &mut entry, SentWithdrawal { file: number, is_overtaken: false, ..*withdrawal })?;
             }
         }
         for withdrawal in found {
@@ -189,7 +191,12 @@ impl Batch<'_, '_> {
     }
 
     /// Tries to send a view. Returns `false` if the file is full.
-    fn offer(&mut self, uuid: &ObjectUuid, entry: &mut Entry, offer: Offer) -> Result<bool, ServiceError> {
+    fn offer(
+        &mut self,
+        uuid: &ObjectUuid,
+        entry: &mut ExportEntry,
+        offer: TransferOffer,
+    ) -> Result<bool, ServiceError> {
         if self.is_paused {
             entry.due = Some(UnixSeconds(0));
             return Ok(true);
@@ -197,40 +204,42 @@ impl Batch<'_, '_> {
         let outcome = if self.membership.admits_from(&offer.handle.origin) {
             self.add(&offer)?
         } else if entry.delivered.live.as_ref().is_some_and(|live| live.version < offer.disclosure.version) {
-            Outcome::Withheld
+            AddObjectOutcome::Withheld
         } else {
             // The receiver would reject this origin. If a roster reinstates it, the resulting sweep finds the object again.
             return Ok(true);
         };
         match outcome {
-            Outcome::Sent => entry.deliver(offer.disclosure, self.number()),
-            Outcome::NotYet => entry.due = entry.due.into_iter().chain([self.reader.retry_at(&offer.handle)]).min(),
-            Outcome::NoRoom => {
+            AddObjectOutcome::Sent => entry.deliver(offer.disclosure, self.number()),
+            AddObjectOutcome::NotYet => {
+                entry.due = entry.due.into_iter().chain([self.reader.retry_at(&offer.handle)]).min()
+            }
+            AddObjectOutcome::NoRoom => {
                 entry.due = Some(UnixSeconds(0));
                 return Ok(false);
             }
             // Withdraw the receiver's outdated copy, since it cannot be replaced.
-            Outcome::Withheld => {
+            AddObjectOutcome::Withheld => {
                 if let Some(version) = entry.delivered.live.as_ref().map(|live| live.version) {
                     let class = if version < offer.disclosure.version { Class::SourceProtection } else { Class::Error };
-                    self.withdraw(uuid, entry, Retraction::new(version, class, self.number(), self.now))?;
+                    self.withdraw(uuid, entry, SentWithdrawal::new(version, class, self.number(), self.now))?;
                 }
             }
         }
         Ok(true)
     }
 
-    fn add(&mut self, offer: &Offer) -> Result<Outcome, ServiceError> {
+    fn add(&mut self, offer: &TransferOffer) -> Result<AddObjectOutcome, ServiceError> {
         let VerifiableView { share, payload, publication, .. } = match self.reader.open(offer)? {
-            Opened::View(view) => *view,
-            Opened::Withheld => return Ok(Outcome::Withheld),
-            Opened::Unreadable => return Ok(Outcome::NotYet),
+            OpenOfferOutcome::View(view) => *view,
+            OpenOfferOutcome::Withheld => return Ok(AddObjectOutcome::Withheld),
+            OpenOfferOutcome::Unreadable => return Ok(AddObjectOutcome::NotYet),
         };
         let mut origin = None;
         if let Some(published) = publication {
             origin = self.checkpoints.cover(published.log, published.index, published.opening)?;
             if origin.is_none() {
-                return Ok(Outcome::NotYet);
+                return Ok(AddObjectOutcome::NotYet);
             }
         }
         let bytes = payload.len() + origin.as_ref().map_or(0, |it| it.opening.share.len()) + OBJECT_OVERHEAD_BYTES;
@@ -238,17 +247,22 @@ impl Batch<'_, '_> {
             Ok(()) => {
                 self.gathered.objects += 1;
                 self.gathered.bytes += bytes as u64;
-                Ok(Outcome::Sent)
+                Ok(AddObjectOutcome::Sent)
             }
-            Err(DraftError::Full) => Ok(Outcome::NoRoom),
+            Err(DraftError::Full) => Ok(AddObjectOutcome::NoRoom),
             Err(error) => {
                 self.gathered.refused = Some(format!("object {}: {error}", offer.handle.object.uuid.hyphenated()));
-                Ok(Outcome::Withheld)
+                Ok(AddObjectOutcome::Withheld)
             }
         }
     }
 
-    fn withdraw(&mut self, uuid: &ObjectUuid, entry: &mut Entry, withdrawal: Retraction) -> Result<(), ServiceError> {
+    fn withdraw(
+        &mut self,
+        uuid: &ObjectUuid,
+        entry: &mut ExportEntry,
+        withdrawal: SentWithdrawal,
+    ) -> Result<(), ServiceError> {
         let item = Withdrawal::new(*uuid, withdrawal.version, withdrawal.class.0);
         self.gathered.draft.add_withdrawal(item).map_err(ServiceError::internal)?;
         self.gathered.withdrawals += 1;

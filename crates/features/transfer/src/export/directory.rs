@@ -5,26 +5,26 @@ use std::io::{self, Read, Seek};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use cresset_federation::{Receiver, file_name, partial_file_name};
+use cresset_federation::{ReceivingHub, file_name, partial_file_name};
 use cresset_protocol::diagnostic::Problem;
 use cresset_protocol::ids::HubId;
 
 const FILE_MODE: u32 = 0o640;
 
-pub(super) struct Directory<'a> {
+pub(super) struct ExportDirectory<'a> {
     pub(super) path: &'a Path,
     pub(super) sender: HubId,
-    pub(super) receiver: Receiver,
+    pub(super) receiver: ReceivingHub,
 }
 
 /// A file being written under a hidden name. It is deleted on drop unless finished.
-pub(super) struct Partial {
+pub(super) struct PartialTransferFile {
     pub(super) file: File,
     path: PathBuf,
     target: PathBuf,
 }
 
-impl Directory<'_> {
+impl ExportDirectory<'_> {
     /// Checks that the directory exists. It is never created, because it may be on an unmounted file system.
     pub(super) fn check(&self) -> Result<(), Problem> {
         let is_directory = fs::metadata(self.path).map_err(|error| self.problem(&error))?.is_dir();
@@ -42,12 +42,12 @@ impl Directory<'_> {
     }
 
     /// Creates and preallocates a file, so that a full disk is detected before a file number is used and records are logged.
-    pub(super) fn reserve(&self, number: u64, bytes: u64) -> io::Result<Partial> {
+    pub(super) fn reserve(&self, number: u64, bytes: u64) -> io::Result<PartialTransferFile> {
         self.discard(number);
         let path = self.partial_path(number);
         let file = File::options().write(true).create_new(true).mode(FILE_MODE).open(&path)?;
         let mut partial =
-            Partial { file, path, target: self.path.join(file_name(&self.sender, &self.receiver, number)) };
+            PartialTransferFile { file, path, target: self.path.join(file_name(&self.sender, &self.receiver, number)) };
         // The service's umask would lock the group out. Some network file systems have no modes.
         let _ = partial.file.set_permissions(Permissions::from_mode(FILE_MODE));
         io::copy(&mut io::repeat(0).take(bytes), &mut partial.file)?;
@@ -70,7 +70,7 @@ impl Directory<'_> {
     }
 }
 
-impl Partial {
+impl PartialTransferFile {
     /// Truncates the unused space, syncs the file and renames it to its final name. Returns its length.
     pub(super) fn finish(mut self) -> io::Result<u64> {
         let length = self.file.stream_position()?;
@@ -82,7 +82,7 @@ impl Partial {
     }
 }
 
-impl Drop for Partial {
+impl Drop for PartialTransferFile {
     fn drop(&mut self) {
         // Fails harmlessly if the file was already renamed.
         let _ = fs::remove_file(&self.path);

@@ -1,7 +1,7 @@
 //! The export ledger's entry for one object.
 
-use cresset_hub::access::{Delivered, Disclosure};
-use cresset_hub::withdrawal::{Class, asks_more};
+use cresset_hub::access::{DeliveredVersions, TransferDisclosure};
+use cresset_hub::withdrawal::{Class, is_stronger_class};
 use cresset_protocol::ids::{ObjectVersion, UnixSeconds};
 use cresset_protocol::log::private::WithdrawCode;
 use minicbor::{Decode, Encode};
@@ -9,12 +9,12 @@ use minicbor::{Decode, Encode};
 /// The views and withdrawals of one object that were sent, and any pending work.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub(super) struct Entry {
+pub(super) struct ExportEntry {
     #[n(0)]
-    pub(super) delivered: Delivered,
+    pub(super) delivered: DeliveredVersions,
     /// Sent withdrawals. No entry subsumes a later one.
     #[n(1)]
-    pub(super) withdrawals: Vec<Retraction>,
+    pub(super) withdrawals: Vec<SentWithdrawal>,
     /// The last file that mentioned the object, unless a resend has replaced that file.
     #[n(2)]
     pub(super) file: Option<u64>,
@@ -28,7 +28,7 @@ pub(super) struct Entry {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub(super) struct Retraction {
+pub(super) struct SentWithdrawal {
     /// The highest withdrawn version.
     #[n(0)]
     pub(super) version: ObjectVersion,
@@ -45,23 +45,23 @@ pub(super) struct Retraction {
     pub(super) is_overtaken: bool,
 }
 
-impl Retraction {
+impl SentWithdrawal {
     pub(super) fn new(version: ObjectVersion, class: Class, file: u64, at: UnixSeconds) -> Self {
         Self { version, class: WithdrawCode(class), file, at, is_overtaken: false }
     }
 
     fn covers(&self, other: &Self) -> bool {
-        self.version >= other.version && !asks_more(other.class.0, self.class.0)
+        self.version >= other.version && !is_stronger_class(other.class.0, self.class.0)
     }
 }
 
-impl Entry {
+impl ExportEntry {
     /// Whether an earlier withdrawal that is still in effect subsumes this one.
-    pub(super) fn knows(&self, withdrawal: &Retraction) -> bool {
+    pub(super) fn knows(&self, withdrawal: &SentWithdrawal) -> bool {
         self.withdrawals.iter().any(|known| !known.is_overtaken && known.covers(withdrawal))
     }
 
-    pub(super) fn withdraw(&mut self, withdrawal: Retraction) {
+    pub(super) fn withdraw(&mut self, withdrawal: SentWithdrawal) {
         self.withdrawals.retain(|known| !withdrawal.covers(known));
         self.withdrawals.push(withdrawal);
         self.delivered.live.take_if(|live| live.version <= withdrawal.version);
@@ -69,16 +69,16 @@ impl Entry {
     }
 
     /// Whether the receiver needs this view.
-    pub(super) fn lacks(&self, view: &Disclosure) -> bool {
+    pub(super) fn lacks(&self, view: &TransferDisclosure) -> bool {
         // The receiver treats these two classes as final, even for the parts of the version that remain after an erasure.
-        let bars = |known: &Retraction| {
+        let bars = |known: &SentWithdrawal| {
             known.version >= view.version && matches!(known.class.0, Class::PersonalData | Class::LegalOrder)
         };
-        let is_new = |live: &Disclosure| live.version <= view.version && (self.is_lost || live != view);
+        let is_new = |live: &TransferDisclosure| live.version <= view.version && (self.is_lost || live != view);
         self.delivered.live.as_ref().is_none_or(is_new) && !self.withdrawals.iter().any(bars)
     }
 
-    pub(super) fn deliver(&mut self, view: Disclosure, file: u64) {
+    pub(super) fn deliver(&mut self, view: TransferDisclosure, file: u64) {
         for known in &mut self.withdrawals {
             known.is_overtaken |= known.version >= view.version;
         }

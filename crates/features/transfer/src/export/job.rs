@@ -4,14 +4,18 @@ use std::io::BufWriter;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cresset_federation::{Closed, DraftError, Header, Link, LogState, Logged, ReceiverKey};
-use cresset_gateway::connector::{Connector, Failure, Handle, Progress, Schedule, Trigger};
-use cresset_gateway::{Direction, GatewayContext};
-use cresset_hub::access::{Marks, Output};
+use cresset_federation::{
+    ClosedTransfer, DraftError, LogState, LoggedLeaf, PartnerLinkKind, ReceiverKey, TransferHeader,
+};
+use cresset_gateway::connector::{
+    Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
+};
+use cresset_gateway::{ConnectorDirection, GatewayContext};
+use cresset_hub::access::{CarriedMarkings, OutputTarget};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::log::LocalLog;
-use cresset_hub::log::proofs::Checkpoints;
-use cresset_policy::Surface;
+use cresset_hub::log::proofs::CoveringCheckpoints;
+use cresset_policy::ExportSurface;
 use cresset_protocol::diagnostic::Problem;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, TreeSize, UnixSeconds};
 use cresset_protocol::membership::RosterChain;
@@ -19,14 +23,14 @@ use cresset_provenance::StoreError;
 use parking_lot::Mutex;
 use tokio::task::block_in_place;
 
-use super::batch::{Batch, Gathered};
+use super::batch::{CollectedFile, ExportCollector};
 use super::config::ExportConfig;
-use super::directory::{Directory, Partial};
-use super::ledger::{Ledger, SentRosters, State};
-use super::notices::Notices;
+use super::directory::{ExportDirectory, PartialTransferFile};
+use super::ledger::{ExportLedger, ExportState, SentRosters};
+use super::notices::TransferNotices;
 use super::recovery;
 use super::status::ExportStatus;
-use super::terms::{Parties, Terms};
+use super::terms::{ExportPermissions, PermissionInputs};
 use crate::import::partner_members;
 
 /// The section of the configuration, and the `kind` in status and metrics.
@@ -43,21 +47,21 @@ const ROSTER_BYTES_PER_S: u64 = 256;
 const FILE_OVERHEAD_BYTES: u64 = 1 << 20;
 const BACKLOG_MAX: usize = 10_000;
 
-pub(super) struct Job {
+pub(super) struct ExportJob {
     pub(super) config: ExportConfig,
     /// The sections that precede this one in the configuration.
     earlier: Vec<ExportConfig>,
     context: GatewayContext,
     log: Arc<LocalLog>,
-    pub(super) handle: Handle,
+    pub(super) handle: ConnectorHandle,
     /// Held while the ledger is changed.
-    memory: Mutex<Memory>,
+    memory: Mutex<TransientExportState>,
     status: Mutex<ExportStatus>,
 }
 
 /// State that need not survive a restart.
 #[derive(Default)]
-struct Memory {
+struct TransientExportState {
     /// Whether the ledger has been reconciled with this hub's log.
     is_recovered: bool,
     /// Whether a sweep has begun since start-up. One is needed because the program or its settings may have changed.
@@ -66,35 +70,35 @@ struct Memory {
     unsigned: TreeSize,
     /// The last object that could not fit into any file, since start-up or the last resend.
     refused: Option<Problem>,
-    notices: Notices,
+    notices: TransferNotices,
 }
 
-pub(super) struct Steps(pub(super) Arc<Job>);
+pub(super) struct ExportConnector(pub(super) Arc<ExportJob>);
 
-impl Connector for Steps {
-    async fn step(&mut self, _: Trigger) -> Result<Progress, Failure> {
+impl Connector for ExportConnector {
+    async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         let permit = self.0.context.access.permit().await.map_err(Problem::new)?;
         block_in_place(|| self.0.step(permit))
     }
 }
 
-struct Outgoing<'a> {
+struct OutgoingFile<'a> {
     key: &'a ReceiverKey,
-    link: Link,
+    link: PartnerLinkKind,
     chain: &'a RosterChain,
-    directory: &'a Directory<'a>,
-    checkpoints: Checkpoints<'a>,
-    gathered: Gathered,
+    directory: &'a ExportDirectory<'a>,
+    checkpoints: CoveringCheckpoints<'a>,
+    gathered: CollectedFile,
 }
 
-impl Job {
+impl ExportJob {
     pub(super) fn new(
         context: &GatewayContext,
         log: &Arc<LocalLog>,
         config: &ExportConfig,
         earlier: &[ExportConfig],
     ) -> Self {
-        let schedule = Schedule::every(POLL_S).with_retry_max(RETRY_MAX_S);
+        let schedule = ConnectorSchedule::every(POLL_S).with_retry_max(RETRY_MAX_S);
         let account = config.account.clone();
         let directory = config.directory.display().to_string();
         Self {
@@ -102,7 +106,7 @@ impl Job {
             earlier: earlier.to_vec(),
             context: context.clone(),
             log: log.clone(),
-            handle: Handle::new(&context.hub, KIND, &config.name, Direction::Push, schedule),
+            handle: ConnectorHandle::new(&context.hub, KIND, &config.name, ConnectorDirection::Push, schedule),
             memory: Mutex::default(),
             status: Mutex::new(ExportStatus { account, directory, ..ExportStatus::default() }),
         }
@@ -115,14 +119,14 @@ impl Job {
     /// Whether any version of the object was ever sent. Blocking.
     pub(super) fn has_sent(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
         let Ok(key) = self.config.key() else { return Ok(false) };
-        Ok(!Ledger::open(&self.context.storage, &key.receiver)?.entry(uuid)?.delivered.is_empty())
+        Ok(!ExportLedger::open(&self.context.storage, &key.receiver)?.entry(uuid)?.delivered.is_empty())
     }
 
     /// Stores a resend request. Blocking.
     pub(super) fn resend(&self, from: u64) -> Result<(), ServiceError> {
         let key = self.config.check(&self.earlier).map_err(|problem| ServiceError::of(ErrorKind::Invalid, &problem))?;
         let mut memory = self.memory.lock();
-        let mut ledger = Ledger::open(&self.context.storage, &key.receiver)?;
+        let mut ledger = ExportLedger::open(&self.context.storage, &key.receiver)?;
         let last = ledger.state.number;
         if !(1..=last).contains(&from) {
             let files =
@@ -139,15 +143,15 @@ impl Job {
     }
 
     /// Runs one step, holding `permit` while objects are read. Blocking.
-    pub(super) fn step<P>(&self, permit: P) -> Result<Progress, Failure> {
+    pub(super) fn step<P>(&self, permit: P) -> Result<StepProgress, ConnectorFailure> {
         let mut memory = self.memory.lock();
         let key = self.config.check(&self.earlier)?;
-        let open = || Ledger::open(&self.context.storage, &key.receiver);
+        let open = || ExportLedger::open(&self.context.storage, &key.receiver);
         let mut ledger = open()?;
         let outcome = self.advance(&mut memory, &key, &mut ledger, permit);
         let mut state = ledger.state;
         let mut backlog = 0;
-        if outcome != Ok(Progress::Idle) {
+        if outcome != Ok(StepProgress::Idle) {
             state = open()?.state;
             let cursor = state.positions.as_ref().map_or("", |at| at.changes.as_str());
             backlog = self.context.access.resume_feed(cursor, BACKLOG_MAX)?.next_page()?.objects().len();
@@ -159,11 +163,11 @@ impl Job {
 
     fn advance<P>(
         &self,
-        memory: &mut Memory,
+        memory: &mut TransientExportState,
         key: &ReceiverKey,
-        ledger: &mut Ledger,
+        ledger: &mut ExportLedger,
         permit: P,
-    ) -> Result<Progress, Failure> {
+    ) -> Result<StepProgress, ConnectorFailure> {
         let log = &*self.log;
         let access = &*self.context.access;
         // Read membership before the chain, so that a roster that reinstates an origin is sent no later than its objects.
@@ -172,7 +176,7 @@ impl Job {
         let receiver_suspension = members.suspension(&key.receiver.hub, log.now());
         let chain = log.membership.chain();
         let accounts = self.context.accounts.snapshot();
-        let parties = Parties {
+        let parties = PermissionInputs {
             config: &self.config,
             receiver: &key.receiver,
             log,
@@ -182,31 +186,35 @@ impl Job {
         };
         let terms = parties.terms(&mut ledger.state)?;
         self.show_terms(&terms, memory);
-        let directory = Directory { path: &self.config.directory, sender: log.me, receiver: key.receiver };
+        let directory = ExportDirectory { path: &self.config.directory, sender: log.me, receiver: key.receiver };
         directory.check()?;
         // Until the start-up check passes, the log may still be being recovered from other hubs.
         let writer = log.writer.status();
         if !writer.gate_open {
-            return Ok(Progress::Postponed(Duration::from_secs(POLL_S)));
+            return Ok(StepProgress::Postponed(Duration::from_secs(POLL_S)));
         }
         if writer.signed.is_some_and(|head| head.size < memory.unsigned) {
             return Err(Problem::hinted("the log is not signed at the moment", "`cresset status` shows why").into());
         }
         if !memory.is_recovered {
             memory.is_recovered = recovery::advance(ledger, log, &directory)?;
-            return Ok(Progress::More);
+            return Ok(StepProgress::More);
         }
         let request = Arc::new(());
-        let mut checkpoints = Checkpoints::new(log);
+        let mut checkpoints = CoveringCheckpoints::new(log);
         let now = log.now();
         let reader = access
-            .reader(terms.principal, Output::outside(Surface::Feed, Marks::All), Arc::downgrade(&request))
+            .reader(
+                terms.principal,
+                OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::All),
+                Arc::downgrade(&request),
+            )
             .across(terms.boundary);
-        let mut gathered = Gathered::default();
+        let mut gathered = CollectedFile::default();
         let rosters = add_rosters(&mut gathered, &chain, ledger.state.rosters, now).map_err(Problem::new)?;
         let is_paused = terms.paused.is_some();
         let started = Instant::now();
-        let batch = Batch {
+        let batch = ExportCollector {
             access,
             membership: &membership,
             reader: &reader,
@@ -223,7 +231,7 @@ impl Job {
         if let Some(refused) = &gathered.refused {
             memory.refused = Some(Problem::hinted(refused, "its owner can publish it in smaller parts"));
         }
-        let progress = if gathered.is_complete { Progress::Idle } else { Progress::More };
+        let progress = if gathered.is_complete { StepProgress::Idle } else { StepProgress::More };
         let is_silent = ledger.state.written.is_none_or(|(_, at)| now.0.abs_diff(at.0) >= HEARTBEAT_S);
         let has_rosters = ledger.state.rosters != Some(rosters);
         let has_news = has_rosters || memory.notices.are_unsent || !gathered.draft.is_empty();
@@ -231,7 +239,8 @@ impl Job {
             // Rosters are repeated for a receiver that may have missed files, and so are the notices.
             memory.notices.add_to(&mut gathered.draft, has_rosters);
             ledger.state.rosters = Some(rosters);
-            let file = Outgoing { key, link: terms.link, chain: &chain, directory: &directory, checkpoints, gathered };
+            let file =
+                OutgoingFile { key, link: terms.link, chain: &chain, directory: &directory, checkpoints, gathered };
             self.write(file, ledger, memory)?;
             memory.notices.are_unsent = false;
         }
@@ -242,13 +251,18 @@ impl Job {
 
     /// Writes one file. The ledger is first committed as if the file had been written and lost. After any failure, the number is
     /// therefore not reused, the file's objects can be withdrawn, and the next file replaces it. The caller commits the success.
-    fn write(&self, file: Outgoing<'_>, ledger: &mut Ledger, memory: &mut Memory) -> Result<(), Failure> {
-        let Outgoing { key, link, chain, directory, mut checkpoints, gathered } = file;
-        let Gathered { mut draft, objects, withdrawals, bytes, fills, .. } = gathered;
+    fn write(
+        &self,
+        file: OutgoingFile<'_>,
+        ledger: &mut ExportLedger,
+        memory: &mut TransientExportState,
+    ) -> Result<(), ConnectorFailure> {
+        let OutgoingFile { key, link, chain, directory, mut checkpoints, gathered } = file;
+        let CollectedFile { mut draft, objects, withdrawals, bytes, fills, .. } = gathered;
         let number = ledger.state.number + 1;
         let time = self.log.now();
         draft.repeat_withdrawals(ledger.repeats(time)?);
-        let header = Header { to: key, link, roster: &chain.effective(), number, time, fills };
+        let header = TransferHeader { to: key, link, roster: &chain.effective(), number, time, fills };
         let closed = draft.close(&header).map_err(Problem::new)?;
         // Padding adds less than an eighth.
         let room = bytes + bytes / 8 + FILE_OVERHEAD_BYTES;
@@ -288,11 +302,11 @@ impl Job {
 
     fn encrypt(
         &self,
-        closed: &Closed,
-        records: &[Logged],
-        checkpoints: &Checkpoints<'_>,
-        state: &State,
-        partial: &Partial,
+        closed: &ClosedTransfer,
+        records: &[LoggedLeaf],
+        checkpoints: &CoveringCheckpoints<'_>,
+        state: &ExportState,
+        partial: &PartialTransferFile,
     ) -> Result<(), DraftError> {
         let mut trees = Vec::new();
         for log in checkpoints.heads().keys() {
@@ -307,16 +321,17 @@ impl Job {
         closed.write(records, &Vec::from_iter(logs), BufWriter::new(&partial.file))
     }
 
-    fn show_terms(&self, terms: &Terms, memory: &Memory) {
+    fn show_terms(&self, terms: &ExportPermissions, memory: &TransientExportState) {
         self.handle.set_problem(terms.problem.clone().or_else(|| memory.refused.clone()));
         let mut status = self.status.lock();
         let configured = || self.config.partner.clone().unwrap_or_else(|| self.config.name.clone());
-        status.partner = (terms.link == Link::Bridge).then(|| terms.partner.clone().unwrap_or_else(configured));
+        status.partner =
+            (terms.link == PartnerLinkKind::Bridge).then(|| terms.partner.clone().unwrap_or_else(configured));
         status.ceiling = terms.boundary.ceiling().filter(|_| terms.paused.is_none()).map(|tlp| tlp.to_string());
         status.paused.clone_from(&terms.paused);
     }
 
-    fn show(&self, state: &State) {
+    fn show(&self, state: &ExportState) {
         let mut status = self.status.lock();
         let totals = state.totals;
         status.last_file = state.written.map(|(number, _)| number);
@@ -330,7 +345,7 @@ impl Job {
 
 /// Adds unsent rosters, and periodically the whole chain, because the receiver cannot verify any file without them.
 fn add_rosters(
-    gathered: &mut Gathered,
+    gathered: &mut CollectedFile,
     chain: &RosterChain,
     sent: Option<SentRosters>,
     now: UnixSeconds,

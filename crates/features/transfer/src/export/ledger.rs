@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use cresset_federation::limits::{LOG_EARLIER_MAX, REPEAT_SECONDS};
-use cresset_federation::{Numbers, Receiver, Withdrawal};
-use cresset_gateway::storage::{KeyValues, Storage};
-use cresset_hub::access::Boundary;
+use cresset_federation::{FileNumberRange, ReceivingHub, Withdrawal};
+use cresset_gateway::storage::{GatewayStorage, KeyValueStore};
+use cresset_hub::access::TransferBoundary;
 use cresset_hub::datasets::Dataset;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LeafIndex, LogId, ObjectUuid, RosterVersion, TreeSize, UnixSeconds};
@@ -13,7 +13,7 @@ use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 use cresset_provenance::{Prefetch, StoreError};
 use minicbor::{Decode, Encode};
 
-use super::entry::Entry;
+use super::entry::ExportEntry;
 
 const STATE: &str = "state";
 const OBJECT: &str = "object/";
@@ -29,7 +29,7 @@ pub(super) const REPEATS: usize = 2_048;
 /// The state of a transfer, apart from the per-object entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub(super) struct State {
+pub(super) struct ExportState {
     /// The highest file number that may have been used.
     #[n(0)]
     pub(super) number: u64,
@@ -44,16 +44,16 @@ pub(super) struct State {
     pub(super) logged: Option<(LogId, LeafIndex)>,
     /// The ranges of files being resent, sorted and disjoint.
     #[n(4)]
-    pub(super) resends: Vec<Numbers>,
+    pub(super) resends: Vec<FileNumberRange>,
     /// `None` before the first step.
     #[n(5)]
-    pub(super) positions: Option<Positions>,
+    pub(super) positions: Option<FeedPositions>,
     /// The setting that chose the account, and its id.
     #[n(6)]
     pub(super) account: Option<(String, String)>,
     /// The last link type and TLP ceiling that the roster allowed.
     #[n(7)]
-    pub(super) boundary: Option<Boundary>,
+    pub(super) boundary: Option<TransferBoundary>,
     /// `None` if the next file needs the whole chain.
     #[n(8)]
     pub(super) rosters: Option<SentRosters>,
@@ -64,7 +64,7 @@ pub(super) struct State {
     #[n(10)]
     pub(super) repeat_from: String,
     #[n(11)]
-    pub(super) totals: Totals,
+    pub(super) totals: ExportTotals,
     /// `None` unless the hub was restored.
     #[n(12)]
     pub(super) lost: Option<LostPeriod>,
@@ -89,7 +89,7 @@ impl LostPeriod {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub(super) struct Positions {
+pub(super) struct FeedPositions {
     #[n(0)]
     pub(super) changes: String,
     /// Runs ahead, so that a withdrawal does not wait behind a bulk import.
@@ -121,7 +121,7 @@ pub(super) struct SentRosters {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub(super) struct Totals {
+pub(super) struct ExportTotals {
     #[n(0)]
     pub(super) objects: u64,
     #[n(1)]
@@ -134,13 +134,13 @@ pub(super) struct Totals {
     pub(super) withdrawn: u64,
 }
 
-impl State {
+impl ExportState {
     /// Schedules a resend of all files from `first` onwards.
     pub(super) fn resend(&mut self, mut first: u64) {
         while let Some(earlier) = self.resends.pop_if(|earlier| earlier.last + 1 >= first) {
             first = first.min(earlier.first);
         }
-        self.resends.push(Numbers { first, last: self.number });
+        self.resends.push(FileNumberRange { first, last: self.number });
         self.rosters = None;
     }
 
@@ -156,19 +156,19 @@ impl State {
 }
 
 /// The stored state for one receiver, plus uncommitted changes, which are discarded on drop.
-pub(super) struct Ledger {
-    rows: KeyValues,
-    pub(super) state: State,
-    stored: State,
+pub(super) struct ExportLedger {
+    rows: KeyValueStore,
+    pub(super) state: ExportState,
+    stored: ExportState,
     changes: BTreeMap<String, Option<Vec<u8>>>,
 }
 
-impl Ledger {
+impl ExportLedger {
     /// The ledger is keyed by receiver, so renaming a section does not reset the file numbers that the receiver tracks.
-    pub(super) fn open(storage: &Storage, receiver: &Receiver) -> Result<Self, StoreError> {
+    pub(super) fn open(storage: &GatewayStorage, receiver: &ReceivingHub) -> Result<Self, StoreError> {
         let rows =
             storage.key_values(Dataset::TransferExports).below(&format!("{}/{}/", receiver.consortium, receiver.hub));
-        let state: State = rows.get(STATE)?.as_deref().map(decode).transpose()?.unwrap_or_default();
+        let state: ExportState = rows.get(STATE)?.as_deref().map(decode).transpose()?.unwrap_or_default();
         Ok(Self { rows, stored: state.clone(), state, changes: BTreeMap::new() })
     }
 
@@ -186,13 +186,13 @@ impl Ledger {
         self.rows.prefetch(objects.iter().map(|uuid| format!("{OBJECT}{uuid}")))
     }
 
-    pub(super) fn entry(&self, uuid: &ObjectUuid) -> Result<Entry, StoreError> {
+    pub(super) fn entry(&self, uuid: &ObjectUuid) -> Result<ExportEntry, StoreError> {
         let name = format!("{OBJECT}{uuid}");
         let bytes = self.changes.get(&name).cloned().map_or_else(|| self.rows.get(&name), Ok)?;
         Ok(bytes.as_deref().map(decode).transpose()?.unwrap_or_default())
     }
 
-    pub(super) fn replace(&mut self, uuid: &ObjectUuid, old: &Entry, new: &Entry) {
+    pub(super) fn replace(&mut self, uuid: &ObjectUuid, old: &ExportEntry, new: &ExportEntry) {
         if old == new {
             return;
         }
@@ -204,14 +204,14 @@ impl Ledger {
             }
         }
         self.changes.extend(after.into_iter().map(|(name, value)| (name, Some(value))));
-        self.changes.insert(format!("{OBJECT}{uuid}"), (*new != Entry::default()).then(|| codec::encode(new)));
+        self.changes.insert(format!("{OBJECT}{uuid}"), (*new != ExportEntry::default()).then(|| codec::encode(new)));
         let objects = &mut self.state.totals.objects;
-        let live = |entry: &Entry| entry.delivered.live.is_some();
+        let live = |entry: &ExportEntry| entry.delivered.live.is_some();
         *objects = (*objects + u64::from(live(new))).saturating_sub(u64::from(live(old)));
     }
 
     /// Returns up to `limit` objects whose last file is in `files`. Ignores uncommitted changes.
-    pub(super) fn named_in(&self, files: Numbers, limit: usize) -> Result<Vec<ObjectUuid>, StoreError> {
+    pub(super) fn named_in(&self, files: FileNumberRange, limit: usize) -> Result<Vec<ObjectUuid>, StoreError> {
         self.indexed(BY_FILE, files.first, files.last, limit)
     }
 
@@ -256,7 +256,7 @@ impl Ledger {
     }
 }
 
-fn index_rows(uuid: &ObjectUuid, entry: &Entry) -> BTreeMap<String, Vec<u8>> {
+fn index_rows(uuid: &ObjectUuid, entry: &ExportEntry) -> BTreeMap<String, Vec<u8>> {
     let name = |index: &str, number: u64| format!("{index}{number:016x}/{uuid}");
     let mut rows = BTreeMap::new();
     rows.extend(entry.file.map(|file| (name(BY_FILE, file), Vec::new())));

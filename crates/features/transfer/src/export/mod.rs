@@ -21,26 +21,27 @@ use std::sync::Arc;
 use cresset_gateway::{GatewayContext, HubFeature, TargetStatus, connector};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
-use cresset_hub::subject::{GatewayData, Needle, Recipient, Visit};
+use cresset_hub::subject::{GatewayData, SubjectDataRecipient, SubjectItemVisitor, SubjectValueMatcher};
 use cresset_protocol::ids::ObjectUuid;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
-use self::job::{Job, Steps};
+use self::job::{ExportConnector, ExportJob};
 pub use config::{ConfigError, ExportConfig, check_config};
 pub use job::KIND;
 pub use status::ExportStatus;
 
 /// Writes the outgoing transfers. It has no HTTPS routes and does not run on standbys.
-pub struct Exports {
-    jobs: Vec<Arc<Job>>,
+pub struct TransferExporter {
+    jobs: Vec<Arc<ExportJob>>,
 }
 
-impl Exports {
+impl TransferExporter {
     /// Nothing is written until [`HubFeature::run`]. An invalid section is reported as a failing target and never stops the hub.
     pub fn new(context: &GatewayContext, log: &Arc<LocalLog>, configs: &[ExportConfig]) -> Self {
-        let job =
-            |(position, config)| Arc::new(Job::new(context, log, config, configs.get(..position).unwrap_or_default()));
+        let job = |(position, config)| {
+            Arc::new(ExportJob::new(context, log, config, configs.get(..position).unwrap_or_default()))
+        };
         Self { jobs: configs.iter().enumerate().map(job).collect() }
     }
 
@@ -61,28 +62,31 @@ impl Exports {
     }
 }
 
-impl HubFeature for Exports {
+impl HubFeature for TransferExporter {
     fn targets(&self) -> Vec<TargetStatus> {
         self.jobs.iter().map(|job| job.handle.status()).collect()
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        let steps = self.jobs.iter().map(|job| (job.handle.clone(), Steps(job.clone())));
+        let steps = self.jobs.iter().map(|job| (job.handle.clone(), ExportConnector(job.clone())));
         Box::pin(connector::run(steps.collect(), stop))
     }
 }
 
-impl GatewayData for Exports {
+impl GatewayData for TransferExporter {
     /// The ledger has no content, and the files are encrypted to the receiver.
-    fn search(&self, _: &Needle, _: Visit<'_>) -> Result<(), ServiceError> {
+    fn search(&self, _: &SubjectValueMatcher, _: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
         Ok(())
     }
 
-    fn recipients(&self, object: &ObjectUuid) -> Result<Vec<Recipient>, ServiceError> {
+    fn recipients(&self, object: &ObjectUuid) -> Result<Vec<SubjectDataRecipient>, ServiceError> {
         let mut recipients = Vec::new();
         for job in &self.jobs {
             if job.has_sent(object)? {
-                recipients.push(Recipient { name: format!("transfer {}", job.config.name), how: "pushed".to_owned() });
+                recipients.push(SubjectDataRecipient {
+                    name: format!("transfer {}", job.config.name),
+                    how: "pushed".to_owned(),
+                });
             }
         }
         Ok(recipients)

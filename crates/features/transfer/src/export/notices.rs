@@ -1,6 +1,6 @@
 //! Extra file contents: blind withdrawals (which identify objects only by digest) after a restore, and suspensions of this hub.
 
-use cresset_federation::{BlindWithdrawal, Draft};
+use cresset_federation::{BlindWithdrawal, TransferDraft};
 use cresset_hub::log::LocalLog;
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_protocol::codec;
@@ -9,14 +9,14 @@ use cresset_protocol::limits::STATEMENT_BYTES_MAX;
 use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody};
 use cresset_provenance::StoreError;
 
-use super::ledger::Ledger;
+use super::ledger::ExportLedger;
 
 /// Blind withdrawals start this long before the lost period, because an object can be sent until its withdrawal reaches this hub.
 const WITHDRAWAL_DELAY_S: u64 = 86_400;
 
 /// The current notices. They are derived again after a restart.
 #[derive(Default)]
-pub(super) struct Notices {
+pub(super) struct TransferNotices {
     blind: Vec<BlindWithdrawal>,
     /// The revision of the hub's withdrawals that `blind` was derived from.
     revision: Option<u64>,
@@ -25,12 +25,12 @@ pub(super) struct Notices {
     pub(super) are_unsent: bool,
 }
 
-impl Notices {
+impl TransferNotices {
     pub(super) fn refresh(
         &mut self,
         log: &LocalLog,
         withdrawals: &Withdrawals,
-        ledger: &Ledger,
+        ledger: &ExportLedger,
     ) -> Result<(), StoreError> {
         let is_about_this_hub = |statement: &&SignedSuspension| {
             codec::decode::<SuspensionBody>(&statement.body, STATEMENT_BYTES_MAX).is_ok_and(|body| body.hub == log.me)
@@ -54,7 +54,7 @@ impl Notices {
     }
 
     /// Adds the notices to a file. Blind withdrawals can be numerous, so unchanged ones are added only if `repeats_all` is set.
-    pub(super) fn add_to(&self, draft: &mut Draft, repeats_all: bool) {
+    pub(super) fn add_to(&self, draft: &mut TransferDraft, repeats_all: bool) {
         draft.set_suspensions(&self.suspensions);
         if self.are_unsent || repeats_all {
             draft.set_blind_withdrawals(&self.blind);

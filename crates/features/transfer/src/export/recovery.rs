@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use cresset_federation::{Item, Receiver, TransferAudit, TransferShare};
-use cresset_hub::access::Disclosure;
+use cresset_federation::{ReceivingHub, TransferAudit, TransferItem, TransferShare};
+use cresset_hub::access::TransferDisclosure;
 use cresset_hub::log::LocalLog;
 use cresset_protocol::ids::{LeafIndex, LogId};
 use cresset_protocol::log::kinds::RecordKind;
@@ -14,14 +14,18 @@ use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::record::Opening;
 use cresset_provenance::StoreError;
 
-use super::directory::Directory;
-use super::entry::Retraction;
-use super::ledger::{Ledger, LostPeriod};
+use super::directory::ExportDirectory;
+use super::entry::SentWithdrawal;
+use super::ledger::{ExportLedger, LostPeriod};
 
 const PAGE: usize = 4_096;
 
 /// Replays the next page of leaves into the ledger, and returns whether it has caught up. The start-up check must have passed.
-pub(super) fn advance(ledger: &mut Ledger, local: &LocalLog, directory: &Directory<'_>) -> Result<bool, StoreError> {
+pub(super) fn advance(
+    ledger: &mut ExportLedger,
+    local: &LocalLog,
+    directory: &ExportDirectory<'_>,
+) -> Result<bool, StoreError> {
     let snapshot = local.membership.snapshot();
     let own = snapshot.roster.hub(&local.me).into_iter().flat_map(|hub| &hub.logs);
     let generations = Vec::from_iter(own.map(|log| log.id));
@@ -55,9 +59,9 @@ pub(super) fn advance(ledger: &mut Ledger, local: &LocalLog, directory: &Directo
 
 /// Returns the number of leaves.
 fn read_page(
-    ledger: &mut Ledger,
+    ledger: &mut ExportLedger,
     local: &LocalLog,
-    receiver: &Receiver,
+    receiver: &ReceivingHub,
     log: &LogId,
     from: LeafIndex,
 ) -> Result<usize, StoreError> {
@@ -84,16 +88,18 @@ fn transfer_share(opening: &Opening) -> Option<TransferShare> {
     is_transfer.then(|| TransferShare::decode(&opening.share).ok()).flatten()
 }
 
-fn replay(ledger: &mut Ledger, share: &TransferShare, item: &Item) -> Result<(), StoreError> {
+fn replay(ledger: &mut ExportLedger, share: &TransferShare, item: &TransferItem) -> Result<(), StoreError> {
     let uuid = match item {
-        Item::Object(object) => object.uuid,
-        Item::Withdrawal(withdrawal) => withdrawal.uuid,
+        TransferItem::Object(object) => object.uuid,
+        TransferItem::Withdrawal(withdrawal) => withdrawal.uuid,
     };
     let old = ledger.entry(&uuid)?;
     let mut new = old.clone();
     match item {
-        Item::Object(object) => new.deliver(Disclosure::unknown(object.version), share.number),
-        Item::Withdrawal(it) => new.withdraw(Retraction::new(it.version, it.class.0, share.number, share.time)),
+        TransferItem::Object(object) => new.deliver(TransferDisclosure::unknown(object.version), share.number),
+        TransferItem::Withdrawal(it) => {
+            new.withdraw(SentWithdrawal::new(it.version, it.class.0, share.number, share.time))
+        }
     }
     ledger.replace(&uuid, &old, &new);
     Ok(())

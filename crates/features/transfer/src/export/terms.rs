@@ -1,9 +1,9 @@
 //! Determines what may currently be sent, from the roster, the account and operator actions.
 
-use cresset_federation::{Link, Partner, Partners, Receiver};
+use cresset_federation::{Partner, PartnerLinkKind, Partners, ReceivingHub};
 use cresset_gateway::accounts::AccountIndex;
-use cresset_gateway::connector::{AccountPin, PinError};
-use cresset_hub::access::{AccountId, Boundary, Principal};
+use cresset_gateway::connector::{AccountPin, AccountPinError};
+use cresset_hub::access::{AccountId, Principal, TransferBoundary};
 use cresset_hub::log::LocalLog;
 use cresset_hub::text::time;
 use cresset_policy::{Client, ClientKind};
@@ -12,12 +12,12 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::membership::RosterChain;
 
 use super::config::ExportConfig;
-use super::ledger::State;
+use super::ledger::ExportState;
 
-pub(super) struct Terms {
+pub(super) struct ExportPermissions {
     pub(super) principal: Principal,
-    pub(super) boundary: Boundary,
-    pub(super) link: Link,
+    pub(super) boundary: TransferBoundary,
+    pub(super) link: PartnerLinkKind,
     /// The roster's name for the receiver's consortium.
     pub(super) partner: Option<String>,
     /// Why only withdrawals are sent, if so.
@@ -26,10 +26,10 @@ pub(super) struct Terms {
     pub(super) problem: Option<Problem>,
 }
 
-/// The inputs from which [`Terms`] are derived.
-pub(super) struct Parties<'a> {
+/// The inputs from which [`ExportPermissions`] are derived.
+pub(super) struct PermissionInputs<'a> {
     pub(super) config: &'a ExportConfig,
-    pub(super) receiver: &'a Receiver,
+    pub(super) receiver: &'a ReceivingHub,
     pub(super) log: &'a LocalLog,
     pub(super) chain: &'a RosterChain,
     pub(super) accounts: &'a AccountIndex,
@@ -37,17 +37,23 @@ pub(super) struct Parties<'a> {
     pub(super) receiver_suspension: Option<&'a str>,
 }
 
-impl Parties<'_> {
+impl PermissionInputs<'_> {
     /// Fails only if the transfer was never valid. Otherwise the last valid permissions are kept, as withdrawals must always be
     /// sent.
-    pub(super) fn terms(&self, state: &mut State) -> Result<Terms, Problem> {
+    pub(super) fn terms(&self, state: &mut ExportState) -> Result<ExportPermissions, Problem> {
         let roster = self.chain.effective();
-        let link =
-            roster.hub(&self.log.me).map(Link::of).ok_or_else(|| Problem::new("this hub is not in the roster"))?;
+        let link = roster
+            .hub(&self.log.me)
+            .map(PartnerLinkKind::of)
+            .ok_or_else(|| Problem::new("this hub is not in the roster"))?;
         let (partner, roster_problem) = match self.partner(link, state) {
             Ok(partner) => {
                 let ceiling = partner.as_ref().map_or(link.ceiling_max(), |partner| partner.ceiling);
-                let boundary = if link == Link::Bridge { Boundary::Bridge(ceiling) } else { Boundary::AirGap(ceiling) };
+                let boundary = if link == PartnerLinkKind::Bridge {
+                    TransferBoundary::Bridge(ceiling)
+                } else {
+                    TransferBoundary::AirGap(ceiling)
+                };
                 state.boundary = Some(boundary);
                 (partner, None)
             }
@@ -63,8 +69,8 @@ impl Parties<'_> {
             ended.map(|partner| format!("the agreement ended at {}", time(partner.until.0))),
             self.receiver_suspension.map(str::to_owned),
         ];
-        Ok(Terms {
-            boundary: if principal.is_some() { boundary } else { Boundary::Closed },
+        Ok(ExportPermissions {
+            boundary: if principal.is_some() { boundary } else { TransferBoundary::Closed },
             principal: principal.unwrap_or_else(nobody),
             link,
             partner: partner.map(|partner| partner.name),
@@ -75,7 +81,7 @@ impl Parties<'_> {
 
     /// Returns the partner's roster entry. Settings cannot bypass it: an entry that names this hub is required if the hub is a
     /// bridge, if the transfer used to be a bridge transfer, or if the roster lists the receiver's consortium.
-    fn partner(&self, link: Link, state: &State) -> Result<Option<Partner>, Problem> {
+    fn partner(&self, link: PartnerLinkKind, state: &ExportState) -> Result<Option<Partner>, Problem> {
         if self.receiver.consortium == self.log.consortium {
             return Err(Problem::hinted("the key belongs to a hub of this consortium", "use the receiver's key file"));
         }
@@ -86,7 +92,7 @@ impl Parties<'_> {
             )
         };
         let partners = Partners::of_chain(self.chain).map_err(invalid)?;
-        let is_needed = link == Link::Bridge || matches!(state.boundary, Some(Boundary::Bridge(_)));
+        let is_needed = link == PartnerLinkKind::Bridge || matches!(state.boundary, Some(TransferBoundary::Bridge(_)));
         let listed = partners.of_consortium(&self.receiver.consortium).map(|partner| &partner.name);
         let name = self.config.partner.as_ref().or(is_needed.then_some(&self.config.name)).or(listed);
         let Some(name) = name else { return Ok(None) };
@@ -100,10 +106,10 @@ impl Parties<'_> {
     }
 
     /// Returns no principal if the account is revoked. An unknown account name revokes nothing, because it may be a typo.
-    fn principal(&self, state: &mut State) -> Result<(Option<Principal>, Option<Problem>), Problem> {
+    fn principal(&self, state: &mut ExportState) -> Result<(Option<Principal>, Option<Problem>), Problem> {
         let pinned = state.account.clone().map(|(setting, id)| AccountPin { setting, id: Some(id) });
         let mut pin = pinned.unwrap_or_default();
-        let problem = pin.resolve(self.accounts, &self.config.account).err().as_ref().map(PinError::problem);
+        let problem = pin.resolve(self.accounts, &self.config.account).err().as_ref().map(AccountPinError::problem);
         let Some(id) = pin.id else { return Err(problem.unwrap_or_default()) };
         let account = AccountId::parse(&id).and_then(|id| self.accounts.get(&id)).filter(|it| it.is_enabled());
         state.account = Some((pin.setting, id));

@@ -6,19 +6,19 @@
 
 use std::collections::{BTreeMap, btree_map};
 
-use cresset_federation::{Barred, Transfer, Withdrawal};
+use cresset_federation::{Transfer, TransferDenial, Withdrawal};
 use cresset_gateway::HubInfo;
 use cresset_hub::error::ServiceError;
-use cresset_hub::imports::{ImportOutcome, Imports, Source};
+use cresset_hub::imports::{ImportOutcome, ImportService, ImportSource};
 use cresset_hub::withdrawal::Class;
 use cresset_protocol::ids::{GroupId, ObjectUuid};
 
 use super::blind;
-use super::entry::Entry;
-use super::history::{History, Place};
-use super::numbers::Numbering;
-use super::state::{Changes, Rows, State, history_name, push_newest};
-use super::status::{Skipped, split_hint};
+use super::entry::ImportAgreement;
+use super::history::{FilePosition, ObjectImportHistory};
+use super::numbers::FileNumbering;
+use super::state::{ImportChanges, PartnerImportState, PartnerStore, history_name, push_newest};
+use super::status::{SkippedObject, split_hint};
 
 const CHUNK: usize = 1_024;
 /// Maximum number of skipped objects in the status. The service log lists all.
@@ -26,10 +26,10 @@ const SKIPPED_MAX: usize = 100;
 
 pub(super) struct Importer<'a> {
     pub(super) hub: &'a HubInfo,
-    pub(super) imports: &'a Imports,
-    pub(super) entry: &'a Entry,
+    pub(super) imports: &'a ImportService,
+    pub(super) entry: &'a ImportAgreement,
     pub(super) amber_to: Option<&'a str>,
-    pub(super) rows: &'a Rows,
+    pub(super) rows: &'a PartnerStore,
 }
 
 impl Importer<'_> {
@@ -49,9 +49,9 @@ impl Importer<'_> {
             file.withdrawals.extend(changed.map(|share| Withdrawal::new(share.uuid, share.version, Class::Error)));
             sender.left_out_from = Some(sender.left_out_from.map_or(number, |first| first.min(number)));
         }
-        let mut changes = Changes::default();
+        let mut changes = ImportChanges::default();
         if is_needed {
-            let place = Place { sender: file.sender.hub, run: sender.numbering.run, number, time: file.time.0 };
+            let place = FilePosition { sender: file.sender.hub, run: sender.numbering.run, number, time: file.time.0 };
             changes.publications = blind::resolve(self.rows, &mut file, place)?;
             changes.histories = self.drop_overtaken(&mut file, place, &sender.numbering)?;
         }
@@ -71,12 +71,12 @@ impl Importer<'_> {
         }
 
         // Officers can lift these restrictions, so leave the file marked as missing to prompt a resend.
-        let is_temporary = |barred| matches!(barred, Barred::Ended | Barred::RosterExpired);
+        let is_temporary = |barred| matches!(barred, TransferDenial::Ended | TransferDenial::RosterExpired);
         let is_complete = !file.objects.iter().any(|object| object.barred.is_some_and(is_temporary));
         let done = self.withdraw(&file.withdrawals, &mut state).and_then(|()| self.publish(&mut file, &mut state));
         if done.is_err() {
             // Save the counters, because a retry would skip the completed work without counting it.
-            return self.rows.write(&state, Changes::default()).and(done);
+            return self.rows.write(&state, ImportChanges::default()).and(done);
         }
 
         let numbering = &mut state.senders.entry(file.sender.hub.to_string()).or_default().numbering;
@@ -88,28 +88,28 @@ impl Importer<'_> {
         }
         state.totals.files += 1;
         state.last_imported = Some(self.hub.now().0);
-        self.rows.write(&state, Changes::default())
+        self.rows.write(&state, ImportChanges::default())
     }
 
     /// Removes items that a later file has superseded, and returns the changed histories.
     fn drop_overtaken(
         &self,
         file: &mut Transfer,
-        place: Place,
-        numbering: &Numbering,
-    ) -> Result<BTreeMap<ObjectUuid, History>, ServiceError> {
+        place: FilePosition,
+        numbering: &FileNumbering,
+    ) -> Result<BTreeMap<ObjectUuid, ObjectImportHistory>, ServiceError> {
         let mut changed = BTreeMap::new();
         for withdrawals in std::mem::take(&mut file.withdrawals).chunks(CHUNK) {
             let _ahead = self.rows.values.prefetch(withdrawals.iter().map(|one| history_name(&one.uuid)));
             for withdrawal in withdrawals {
-                let add = |history: &mut History| history.add_withdrawal(place, withdrawal, numbering);
+                let add = |history: &mut ObjectImportHistory| history.add_withdrawal(place, withdrawal, numbering);
                 let last = self.change(&mut changed, withdrawal.uuid, add)?;
                 file.withdrawals.extend(last.map(|version| Withdrawal { version, ..*withdrawal }));
             }
         }
         let _ahead = self.rows.values.prefetch(file.objects.iter().map(|object| history_name(&object.share.uuid)));
         for object in std::mem::take(&mut file.objects) {
-            let add = |history: &mut History| history.add_view(place, object.share.version).then_some(());
+            let add = |history: &mut ObjectImportHistory| history.add_view(place, object.share.version).then_some(());
             if self.change(&mut changed, object.share.uuid, add)?.is_some() {
                 file.objects.push(object);
             }
@@ -120,9 +120,9 @@ impl Importer<'_> {
     /// Applies `change` to an object's history. `change` returns `None` if it made no change.
     fn change<T>(
         &self,
-        changed: &mut BTreeMap<ObjectUuid, History>,
+        changed: &mut BTreeMap<ObjectUuid, ObjectImportHistory>,
         uuid: ObjectUuid,
-        change: impl FnOnce(&mut History) -> Option<T>,
+        change: impl FnOnce(&mut ObjectImportHistory) -> Option<T>,
     ) -> Result<Option<T>, ServiceError> {
         Ok(match changed.entry(uuid) {
             btree_map::Entry::Occupied(known) => change(known.into_mut()),
@@ -138,7 +138,7 @@ impl Importer<'_> {
     }
 
     /// Tries every withdrawal, even if some fail.
-    fn withdraw(&self, withdrawals: &[Withdrawal], state: &mut State) -> Result<(), ServiceError> {
+    fn withdraw(&self, withdrawals: &[Withdrawal], state: &mut PartnerImportState) -> Result<(), ServiceError> {
         let mut outcome = Ok(());
         for Withdrawal { uuid, version, class } in withdrawals {
             match self.imports.withdraw(&self.entry.partner.consortium, uuid, *version, class.0) {
@@ -149,7 +149,7 @@ impl Importer<'_> {
         outcome
     }
 
-    fn publish(&self, file: &mut Transfer, state: &mut State) -> Result<(), ServiceError> {
+    fn publish(&self, file: &mut Transfer, state: &mut PartnerImportState) -> Result<(), ServiceError> {
         let objects = std::mem::take(&mut file.objects);
         if objects.is_empty() {
             return Ok(());
@@ -162,7 +162,8 @@ impl Importer<'_> {
         if objects.iter().any(|object| object.barred.is_none()) {
             self.imports.announce(&file.chain)?;
         }
-        let source = Source { partner: &self.entry.partner, chain: &file.chain, sender: file.sender.hub, amber_to };
+        let source =
+            ImportSource { partner: &self.entry.partner, chain: &file.chain, sender: file.sender.hub, amber_to };
         let uuids = Vec::from_iter(objects.iter().map(|object| object.share.uuid));
         let mut skipped = Vec::new();
         let mut later = None;
@@ -186,7 +187,7 @@ impl Importer<'_> {
             let uuid = uuid.hyphenated();
             tracing::warn!(partner, file = file.number, uuid, cause, "skipped an object in a transfer file");
             state.totals.skipped += 1;
-            push_newest(&mut state.skipped, Skipped { uuid, file: file.number, cause }, SKIPPED_MAX);
+            push_newest(&mut state.skipped, SkippedObject { uuid, file: file.number, cause }, SKIPPED_MAX);
         }
         Ok(())
     }

@@ -5,28 +5,30 @@ use std::collections::BTreeMap;
 use cresset_federation::{PublicationDigest, Transfer, Withdrawal};
 use cresset_hub::error::ServiceError;
 
-use super::history::{Place, Publication};
-use super::state::{Rows, publication_name};
+use super::history::{FilePosition, PublicationState};
+use super::state::{PartnerStore, publication_name};
 
 const CHUNK: usize = 1_024;
 
 /// Turns the blind withdrawals of known publications into ordinary ones, and drops the objects that a later file has withdrawn blindly.
 /// Returns the rows to store.
 pub(super) fn resolve(
-    rows: &Rows,
+    rows: &PartnerStore,
     file: &mut Transfer,
-    place: Place,
-) -> Result<BTreeMap<PublicationDigest, Publication>, ServiceError> {
+    place: FilePosition,
+) -> Result<BTreeMap<PublicationDigest, PublicationState>, ServiceError> {
     let mut changed = BTreeMap::new();
     for withdrawals in file.blind_withdrawals.chunks(CHUNK) {
         let _ahead = rows.values.prefetch(withdrawals.iter().map(|blind| publication_name(&blind.publication)));
         for blind in withdrawals {
             match rows.publication(&blind.publication)? {
-                Some(Publication::Arrived(at, uuid, version)) if !rows.history(&uuid)?.was_sent_after(at, version) => {
+                Some(PublicationState::Arrived(at, uuid, version))
+                    if !rows.history(&uuid)?.was_sent_after(at, version) =>
+                {
                     file.withdrawals.push(Withdrawal { uuid, version, class: blind.class });
                 }
                 Some(_) => {}
-                None => drop(changed.insert(blind.publication, Publication::Withdrawn(place))),
+                None => drop(changed.insert(blind.publication, PublicationState::Withdrawn(place))),
             }
         }
     }
@@ -34,9 +36,9 @@ pub(super) fn resolve(
     for object in std::mem::take(&mut file.objects) {
         let digest = object.publication();
         match rows.publication(&digest)? {
-            Some(Publication::Withdrawn(at) | Publication::Arrived(at, ..)) if at.is_after(&place) => {}
+            Some(PublicationState::Withdrawn(at) | PublicationState::Arrived(at, ..)) if at.is_after(&place) => {}
             _ => {
-                changed.insert(digest, Publication::Arrived(place, object.share.uuid, object.share.version));
+                changed.insert(digest, PublicationState::Arrived(place, object.share.uuid, object.share.version));
                 file.objects.push(object);
             }
         }

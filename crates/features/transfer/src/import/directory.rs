@@ -21,23 +21,23 @@ const BATCH: usize = 1_024;
 const WAITING_MAX: usize = 10_000;
 const PAUSE_MAX_S: u64 = 300;
 
-pub(super) struct Directory {
+pub(super) struct ImportDirectory {
     path: PathBuf,
-    waiting: BTreeMap<String, Waiting>,
+    waiting: BTreeMap<String, WaitingFile>,
 }
 
 /// Changes when a file is written to or replaced.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Stamp([i128; 4]);
+pub(super) struct FileChangeStamp([i128; 4]);
 
-impl Stamp {
+impl FileChangeStamp {
     fn of(file: &Metadata) -> Self {
         Self([file.ino().into(), file.len().into(), file.mtime().into(), file.mtime_nsec().into()])
     }
 }
 
-struct Waiting {
-    stamp: Stamp,
+struct WaitingFile {
+    stamp: FileChangeStamp,
     /// When this stamp was first seen. Uses the hub's clock, because file transfer tools preserve modification times.
     since: u64,
     due: u64,
@@ -46,23 +46,23 @@ struct Waiting {
 }
 
 #[derive(Default)]
-pub(super) struct Listing {
+pub(super) struct IncomingFiles {
     /// The first files to read now. Names sort by number.
-    pub(super) due: BTreeMap<String, Stamp>,
+    pub(super) due: BTreeMap<String, FileChangeStamp>,
     /// The total number of transfer files.
     pub(super) files: u64,
     /// The rejected files that are still present.
     pub(super) set_aside: BTreeSet<String>,
 }
 
-impl Directory {
+impl ImportDirectory {
     pub(super) fn new(path: PathBuf) -> Self {
         Self { path, waiting: BTreeMap::new() }
     }
 
     /// Lists the files, and deletes rejected files for which `is_kept` is false.
-    pub(super) fn list(&mut self, now: u64, is_kept: impl Fn(&str) -> bool) -> io::Result<Listing> {
-        let mut listing = Listing::default();
+    pub(super) fn list(&mut self, now: u64, is_kept: impl Fn(&str) -> bool) -> io::Result<IncomingFiles> {
+        let mut listing = IncomingFiles::default();
         let mut before = std::mem::take(&mut self.waiting);
         for entry in fs::read_dir(&self.path)? {
             let entry = entry?;
@@ -79,11 +79,11 @@ impl Directory {
                 }
             } else if is_file_name(&name) {
                 listing.files += 1;
-                let stamp = Stamp::of(&file);
+                let stamp = FileChangeStamp::of(&file);
                 let mut is_due = true;
                 if let Some(mut waiting) = before.remove(&name) {
                     if waiting.stamp != stamp || waiting.since > now {
-                        waiting = Waiting { stamp, since: now, due: now + 1, problem: None };
+                        waiting = WaitingFile { stamp, since: now, due: now + 1, problem: None };
                     }
                     is_due = waiting.due <= now;
                     self.waiting.insert(name.clone(), waiting);
@@ -118,7 +118,14 @@ impl Directory {
     }
 
     /// Schedules a retry. Returns `false` if the file has been unchanged for `patience` seconds, or too many files are waiting.
-    pub(super) fn wait(&mut self, name: &str, stamp: Stamp, now: u64, patience: u64, problem: Option<Problem>) -> bool {
+    pub(super) fn wait(
+        &mut self,
+        name: &str,
+        stamp: FileChangeStamp,
+        now: u64,
+        patience: u64,
+        problem: Option<Problem>,
+    ) -> bool {
         let since = match self.waiting.get(name) {
             Some(waiting) => waiting.since,
             None if self.waiting.len() < WAITING_MAX => now,
@@ -127,7 +134,7 @@ impl Directory {
         let waited = now.saturating_sub(since);
         let left = patience.checked_sub(waited).filter(|left| *left > 0);
         let due = now + waited.clamp(1, PAUSE_MAX_S).min(left.unwrap_or(PAUSE_MAX_S));
-        self.waiting.insert(name.to_owned(), Waiting { stamp, since, due, problem });
+        self.waiting.insert(name.to_owned(), WaitingFile { stamp, since, due, problem });
         left.is_some()
     }
 
@@ -156,7 +163,7 @@ mod tests {
         }
         fs::create_dir(path("7.transfer")).unwrap();
         std::os::unix::fs::symlink(path("notes.set-aside"), path("8.transfer")).unwrap();
-        let mut directory = Directory::new(folder.path().to_owned());
+        let mut directory = ImportDirectory::new(folder.path().to_owned());
         let listing = directory.list(0, |name| name.starts_with('4')).unwrap();
         assert_eq!(Vec::from_iter(listing.due.into_keys()), ["1.transfer"]);
         assert_eq!(Vec::from_iter(listing.set_aside), ["4.transfer.set-aside"]);

@@ -1,23 +1,28 @@
 //! Finds the roster entry that authorises this hub to import a partner's files (specification section 18.1).
 
 use cresset_federation::{Partner, Partners, PartnersError};
-use cresset_gateway::storage::Storage;
+use cresset_gateway::storage::GatewayStorage;
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::HubId;
 use cresset_protocol::membership::RosterChain;
 
-use super::state::Rows;
+use super::state::PartnerStore;
 
 #[derive(PartialEq, Eq)]
-pub(super) struct Entry {
+pub(super) struct ImportAgreement {
     /// The current agreement, with this hub as the local endpoint.
     pub(super) partner: Partner,
     /// Whether the roster now names another hub. This hub then accepts only withdrawals, as only it can withdraw its imports.
     pub(super) is_replaced: bool,
 }
 
-impl Entry {
-    pub(super) fn find(chain: &RosterChain, name: &str, me: HubId, storage: &Storage) -> Result<Self, ServiceError> {
+impl ImportAgreement {
+    pub(super) fn find(
+        chain: &RosterChain,
+        name: &str,
+        me: HubId,
+        storage: &GatewayStorage,
+    ) -> Result<Self, ServiceError> {
         let error = match Partners::entry_for(chain, name, &me) {
             Ok(partner) => return Ok(Self { partner, is_replaced: false }),
             Err(error) => error,
@@ -25,7 +30,7 @@ impl Entry {
         let partners = Partners::of_chain(chain).unwrap_or_default();
         match partners.named(name).filter(|_| matches!(error, PartnersError::OtherHub { .. })) {
             // A hub without earlier imports was not replaced but may be named later, so it leaves the files untouched.
-            Some(listed) if !Rows::new(storage, listed.consortium).state()?.senders.is_empty() => {
+            Some(listed) if !PartnerStore::new(storage, listed.consortium).state()?.senders.is_empty() => {
                 let partner = Partner { hub: me, ..listed.clone() };
                 partner.check(chain.effective().body()).map_err(|error| {
                     ServiceError::usage(error)

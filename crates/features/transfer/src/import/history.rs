@@ -5,14 +5,14 @@ use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::log::private::WithdrawCode;
 use minicbor::{Decode, Encode};
 
-use super::numbers::Numbering;
+use super::numbers::FileNumbering;
 
 /// Maximum number of withdrawals remembered per object: two of each class.
 const WITHDRAWALS_MAX: usize = 8;
 
 /// The position of a file in a partner's sequence of files.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
-pub(super) struct Place {
+pub(super) struct FilePosition {
     #[n(0)]
     pub(super) sender: HubId,
     #[n(1)]
@@ -23,7 +23,7 @@ pub(super) struct Place {
     pub(super) time: u64,
 }
 
-impl Place {
+impl FilePosition {
     /// Each sending hub numbers its own files, so files from different hubs are compared by time.
     pub(super) fn is_after(&self, other: &Self) -> bool {
         match self.sender == other.sender {
@@ -33,7 +33,7 @@ impl Place {
     }
 
     /// Whether all files from this one up to, but excluding, `later` were imported.
-    fn is_complete_until(&self, later: &Self, numbering: &Numbering) -> bool {
+    fn is_complete_until(&self, later: &Self, numbering: &FileNumbering) -> bool {
         let is_same_run = (self.sender, self.run) == (later.sender, later.run);
         is_same_run && self.number < later.number && !numbering.lacks(self.number..=later.number - 1)
     }
@@ -41,33 +41,33 @@ impl Place {
 
 /// The state of a publication, stored under the digest that blind withdrawals refer to.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
-pub(super) enum Publication {
+pub(super) enum PublicationState {
     /// The last file that contained the publication, and its object and version.
     #[n(0)]
-    Arrived(#[n(0)] Place, #[n(1)] ObjectUuid, #[n(2)] ObjectVersion),
+    Arrived(#[n(0)] FilePosition, #[n(1)] ObjectUuid, #[n(2)] ObjectVersion),
     /// The file that withdrew the publication before it arrived.
     #[n(1)]
-    Withdrawn(#[n(0)] Place),
+    Withdrawn(#[n(0)] FilePosition),
 }
 
 /// The newest view of an object, and its withdrawals. It holds no content.
 #[derive(Debug, Default, Encode, Decode)]
 #[cbor(map)]
-pub(super) struct History {
+pub(super) struct ObjectImportHistory {
     #[n(0)]
-    view: Option<(Place, ObjectVersion)>,
+    view: Option<(FilePosition, ObjectVersion)>,
     #[n(1)]
-    withdrawals: Vec<(Place, ObjectVersion, WithdrawCode)>,
+    withdrawals: Vec<(FilePosition, ObjectVersion, WithdrawCode)>,
 }
 
-impl History {
+impl ObjectImportHistory {
     /// Whether a later file had the same version again.
-    pub(super) fn was_sent_after(&self, place: Place, version: ObjectVersion) -> bool {
+    pub(super) fn was_sent_after(&self, place: FilePosition, version: ObjectVersion) -> bool {
         self.view.is_some_and(|(at, newest)| newest == version && at.is_after(&place))
     }
 
     /// Records a view. Returns `false` if a later file has superseded it.
-    pub(super) fn add_view(&mut self, place: Place, version: ObjectVersion) -> bool {
+    pub(super) fn add_view(&mut self, place: FilePosition, version: ObjectVersion) -> bool {
         let is_withdrawn = self.withdrawals.iter().any(|(at, last, _)| at.is_after(&place) && version <= *last);
         let is_newest = !is_withdrawn && !self.view.is_some_and(|(at, _)| at.is_after(&place));
         if is_newest {
@@ -80,9 +80,9 @@ impl History {
     /// repeats.
     pub(super) fn add_withdrawal(
         &mut self,
-        place: Place,
+        place: FilePosition,
         withdrawal: &Withdrawal,
-        numbering: &Numbering,
+        numbering: &FileNumbering,
     ) -> Option<ObjectVersion> {
         let Withdrawal { version: last, class, .. } = *withdrawal;
         let covered = self.view.filter(|(_, version)| *version <= last);
@@ -111,20 +111,20 @@ mod tests {
 
     use super::*;
 
-    fn file(number: u64) -> Place {
-        Place { sender: HubId([1; 16]), run: 0, number, time: 0 }
+    fn file(number: u64) -> FilePosition {
+        FilePosition { sender: HubId([1; 16]), run: 0, number, time: 0 }
     }
 
-    fn withdraw(history: &mut History, number: u64, version: u64, gaps: &[(u64, u64)]) -> Option<u64> {
+    fn withdraw(history: &mut ObjectImportHistory, number: u64, version: u64, gaps: &[(u64, u64)]) -> Option<u64> {
         let withdrawal = Withdrawal::new(ObjectUuid([2; 16]), ObjectVersion(version), Class::Error);
-        let mut numbering = Numbering::default();
+        let mut numbering = FileNumbering::default();
         numbering.gaps = gaps.to_vec();
         history.add_withdrawal(file(number), &withdrawal, &numbering).map(|last| last.0)
     }
 
     #[test]
     fn a_withdrawal_that_comes_first_keeps_out_its_versions_only() {
-        let mut history = History::default();
+        let mut history = ObjectImportHistory::default();
         assert_eq!(withdraw(&mut history, 6, 1, &[(1, 6)]), Some(1));
         assert!(!history.add_view(file(2), ObjectVersion(1)));
         assert!(history.add_view(file(5), ObjectVersion(2)));
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn a_late_withdrawal_spares_what_was_sent_again() {
-        let mut history = History::default();
+        let mut history = ObjectImportHistory::default();
         assert!(history.add_view(file(5), ObjectVersion(3)));
         assert_eq!(withdraw(&mut history, 4, 3, &[(4, 4)]), Some(2));
         assert_eq!(withdraw(&mut history, 6, 3, &[(6, 6)]), Some(3));
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn a_repeated_withdrawal_counts_only_after_a_gap_or_a_view() {
-        let mut history = History::default();
+        let mut history = ObjectImportHistory::default();
         assert_eq!(withdraw(&mut history, 2, 1, &[(2, 2)]), Some(1));
         assert_eq!(withdraw(&mut history, 2, 1, &[(2, 2)]), Some(1), "a file is repeated after a crash");
         assert_eq!(withdraw(&mut history, 3, 1, &[(3, 3)]), None);

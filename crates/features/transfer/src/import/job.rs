@@ -4,14 +4,16 @@ use std::io::{self, BufReader};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_federation::{Cause, FileError, Known, ReceiverKeyPair, RememberingVerifier, verify};
-use cresset_gateway::connector::{Connector, Failure, Handle, Progress, Schedule, Trigger};
-use cresset_gateway::storage::Storage;
-use cresset_gateway::{Direction, GatewayContext, HubInfo};
+use cresset_federation::{CachingVerifier, FileError, FileErrorKind, ImportContext, ReceiverKeyPair, verify};
+use cresset_gateway::connector::{
+    Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
+};
+use cresset_gateway::storage::GatewayStorage;
+use cresset_gateway::{ConnectorDirection, GatewayContext, HubInfo};
 use cresset_hub::error::ServiceError;
-use cresset_hub::imports::Imports;
+use cresset_hub::imports::ImportService;
 use cresset_hub::log::LocalLog;
-use cresset_hub::startup::Services;
+use cresset_hub::startup::HubServices;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::{RosterVersion, UnixSeconds};
 use cresset_protocol::membership::suspension::SignedSuspension;
@@ -22,11 +24,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::KIND;
 use super::apply::Importer;
-use super::directory::{Directory, EVIDENCE, SET_ASIDE, Stamp};
-use super::entry::Entry;
-use super::numbers::Numbering;
-use super::state::{Changes, Rows, SenderState, State, push_newest};
-use super::status::{Fork, ImportStatus, Missing, Refusal, Resumed};
+use super::directory::{EVIDENCE, FileChangeStamp, ImportDirectory, SET_ASIDE};
+use super::entry::ImportAgreement;
+use super::numbers::FileNumbering;
+use super::state::{ImportChanges, PartnerImportState, PartnerStore, SenderState, push_newest};
+use super::status::{ImportStatus, MissingFiles, PartnerLogFork, RejectedFile, ResumeDecision};
 use crate::config::ImportConfig;
 use crate::key::TransferKey;
 
@@ -43,53 +45,62 @@ const SET_ASIDE_MAX: usize = 100;
 /// Maximum number of remembered forks, and of waiting files in the status.
 const LISTED_MAX: usize = 20;
 
-pub(crate) struct Job {
+pub(crate) struct ImportJob {
     pub(crate) config: ImportConfig,
-    pub(crate) handle: Handle,
+    pub(crate) handle: ConnectorHandle,
     hub: HubInfo,
     log: Arc<LocalLog>,
-    imports: Arc<Imports>,
-    storage: Storage,
+    imports: Arc<ImportService>,
+    storage: GatewayStorage,
     key: Arc<TransferKey>,
-    verifier: RememberingVerifier,
+    verifier: CachingVerifier,
     started: UnixSeconds,
     /// Held during imports and operator actions.
-    work: Mutex<Work>,
+    work: Mutex<ImportWorkState>,
     /// A copy updated after each file or listing, so that status requests do not wait for an import.
     status: Mutex<ImportStatus>,
 }
 
-struct Work {
-    directory: Directory,
+struct ImportWorkState {
+    directory: ImportDirectory,
     chain: Option<RosterChain>,
     /// The local roster version, whether this hub may release, and whether the sender is suspended. A change retries blocked files.
     terms: (RosterVersion, bool, bool),
 }
 
-pub(crate) struct Polls {
-    pub(crate) job: Arc<Job>,
+pub(crate) struct ImportConnector {
+    pub(crate) job: Arc<ImportJob>,
     pub(crate) stop: CancellationToken,
 }
 
-impl Connector for Polls {
-    async fn step(&mut self, _: Trigger) -> Result<Progress, Failure> {
+impl Connector for ImportConnector {
+    async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         Ok(block_in_place(|| self.job.poll(&self.stop))?)
     }
 }
 
-impl Job {
-    pub(crate) fn new(context: &GatewayContext, hub: &Services, key: &Arc<TransferKey>, config: &ImportConfig) -> Self {
-        let schedule = Schedule::every(POLL_S).with_retry_max(RETRY_MAX_S);
-        let work = Work { directory: Directory::new(config.directory.clone()), chain: None, terms: Default::default() };
+impl ImportJob {
+    pub(crate) fn new(
+        context: &GatewayContext,
+        hub: &HubServices,
+        key: &Arc<TransferKey>,
+        config: &ImportConfig,
+    ) -> Self {
+        let schedule = ConnectorSchedule::every(POLL_S).with_retry_max(RETRY_MAX_S);
+        let work = ImportWorkState {
+            directory: ImportDirectory::new(config.directory.clone()),
+            chain: None,
+            terms: Default::default(),
+        };
         Self {
             config: config.clone(),
-            handle: Handle::new(&context.hub, KIND, &config.partner, Direction::Pull, schedule),
+            handle: ConnectorHandle::new(&context.hub, KIND, &config.partner, ConnectorDirection::Pull, schedule),
             hub: context.hub.clone(),
             log: hub.log.clone(),
             imports: hub.imports.clone(),
             storage: context.storage.clone(),
             key: key.clone(),
-            verifier: RememberingVerifier::default(),
+            verifier: CachingVerifier::default(),
             started: context.hub.now(),
             work: Mutex::new(work),
             status: Mutex::default(),
@@ -102,11 +113,11 @@ impl Job {
     }
 
     /// Imports the files that are due. It blocks.
-    pub(super) fn poll(&self, stop: &CancellationToken) -> Result<Progress, ServiceError> {
+    pub(super) fn poll(&self, stop: &CancellationToken) -> Result<StepProgress, ServiceError> {
         let mut guard = self.work.lock();
         let work = &mut *guard;
         let entry = self.entry()?;
-        let rows = Rows::new(&self.storage, entry.partner.consortium);
+        let rows = PartnerStore::new(&self.storage, entry.partner.consortium);
         let mut state = rows.state()?;
         let now = self.hub.now().0;
         let membership = self.hub.membership();
@@ -116,29 +127,29 @@ impl Job {
             work.directory.retry();
         }
 
-        let is_fresh = |refusal: &Refusal| refusal.time.is_some_and(|time| now.saturating_sub(time) < KEEP_S);
+        let is_fresh = |refusal: &RejectedFile| refusal.time.is_some_and(|time| now.saturating_sub(time) < KEEP_S);
         let is_kept = |name: &str| state.set_aside.iter().any(|refusal| refusal.file == name && is_fresh(refusal));
         let listing = work.directory.list(now, is_kept).map_err(|error| self.unusable(&error))?;
         self.handle.set_backlog(listing.files);
         if listing.set_aside.len() != state.set_aside.len() {
             state.set_aside.retain(|refusal| listing.set_aside.contains(&refusal.file));
-            rows.write(&state, Changes::default())?;
+            rows.write(&state, ImportChanges::default())?;
         }
         self.report(&rows, &state, work)?;
         self.check_not_stopped(&state)?;
         if listing.due.is_empty() {
-            return self.key.check().map(|()| Progress::Idle);
+            return self.key.check().map(|()| StepProgress::Idle);
         }
 
         let key = self.key.get()?;
         let mut backlog = listing.files;
         for (name, stamp) in listing.due {
             if stop.is_cancelled() {
-                return Ok(Progress::Postponed(Duration::from_secs(POLL_S)));
+                return Ok(StepProgress::Postponed(Duration::from_secs(POLL_S)));
             }
             // Officers may have changed the entry during a long import.
             if self.entry()? != entry {
-                return Ok(Progress::More);
+                return Ok(StepProgress::More);
             }
             let is_gone = self.take(work, &rows, &entry, &key, (&name, stamp))?;
             backlog -= u64::from(is_gone);
@@ -147,21 +158,21 @@ impl Job {
             self.report(&rows, &state, work)?;
             self.check_not_stopped(&state)?;
         }
-        Ok(if backlog < listing.files { Progress::More } else { Progress::Idle })
+        Ok(if backlog < listing.files { StepProgress::More } else { StepProgress::Idle })
     }
 
     /// Resumes the import after a fork, trusting the forked log's next checkpoint. Blocking.
     pub(crate) fn resume(&self, user: u32, reason: &str) -> Result<(), ServiceError> {
         let work = self.work.lock();
-        let rows = Rows::new(&self.storage, self.entry()?.partner.consortium);
+        let rows = PartnerStore::new(&self.storage, self.entry()?.partner.consortium);
         let mut state = rows.state()?;
         let mut heads = rows.heads()?;
         let Some(fork) = state.forks.last_mut().filter(|fork| fork.resumed.is_none()) else {
             return Err(ServiceError::usage(format!("the import from `{}` is not stopped", self.config.partner)));
         };
         heads.forget(&fork.log.parse().map_err(ServiceError::integrity)?);
-        fork.resumed = Some(Resumed { user, time: self.hub.now().0, reason: reason.to_owned() });
-        rows.write(&state, Changes { heads: Some(&heads), ..Changes::default() })?;
+        fork.resumed = Some(ResumeDecision { user, time: self.hub.now().0, reason: reason.to_owned() });
+        rows.write(&state, ImportChanges { heads: Some(&heads), ..ImportChanges::default() })?;
         tracing::warn!(partner = self.config.partner, user, reason, "an operator resumed an import after a fork");
         self.report(&rows, &state, &work)?;
         self.handle.wake();
@@ -171,7 +182,7 @@ impl Job {
     /// Imports a partner's roster file or suspension out of band, since the affected hub may not send it. Blocking.
     pub(crate) fn import_roster(&self, bytes: &[u8]) -> Result<(), ServiceError> {
         let mut work = self.work.lock();
-        let rows = Rows::new(&self.storage, self.entry()?.partner.consortium);
+        let rows = PartnerStore::new(&self.storage, self.entry()?.partner.consortium);
         let now = self.hub.now();
         let invalid = |error: &dyn std::fmt::Display| {
             ServiceError::integrity(format!("not a valid roster or suspension of `{}`: {error}", self.config.partner))
@@ -195,7 +206,7 @@ impl Job {
         members.update(&chain, statement.as_slice(), now).map_err(|error| invalid(&error))?;
         rows.set_members(&members)?;
         let state = rows.state()?;
-        rows.write(&state, Changes { chain: Some(&chain), ..Changes::default() })?;
+        rows.write(&state, ImportChanges { chain: Some(&chain), ..ImportChanges::default() })?;
         tracing::info!(partner = self.config.partner, "an operator imported a partner's roster or suspension");
         work.chain = Some(chain);
         work.directory.retry();
@@ -203,18 +214,18 @@ impl Job {
         self.report(&rows, &state, &work)
     }
 
-    fn entry(&self) -> Result<Entry, ServiceError> {
-        Entry::find(&self.log.membership.chain(), &self.config.partner, self.hub.id(), &self.storage)
+    fn entry(&self) -> Result<ImportAgreement, ServiceError> {
+        ImportAgreement::find(&self.log.membership.chain(), &self.config.partner, self.hub.id(), &self.storage)
     }
 
     /// Tries to import one file. Returns whether it has left the backlog.
     fn take(
         &self,
-        work: &mut Work,
-        rows: &Rows,
-        entry: &Entry,
+        work: &mut ImportWorkState,
+        rows: &PartnerStore,
+        entry: &ImportAgreement,
         key: &ReceiverKeyPair,
-        (name, stamp): (&str, Stamp),
+        (name, stamp): (&str, FileChangeStamp),
     ) -> Result<bool, ServiceError> {
         if work.chain.as_ref().is_none_or(|chain| chain.founding().consortium() != rows.partner) {
             work.chain = rows.chain()?;
@@ -222,7 +233,7 @@ impl Job {
         let partner = &entry.partner;
         let heads = rows.heads()?;
         let now = self.hub.now();
-        let known = Known { partner, chain: work.chain.as_ref(), heads: &heads, now, verifier: &self.verifier };
+        let known = ImportContext { partner, chain: work.chain.as_ref(), heads: &heads, now, verifier: &self.verifier };
         let opened = work.directory.open(name).map_err(FileError::Unreadable);
         let (problem, patience) = match opened.and_then(|file| verify(BufReader::new(file), key, &known)) {
             Ok(file) => {
@@ -242,18 +253,20 @@ impl Job {
                 let root = known.map(|head| head.root.to_string()).unwrap_or_default();
                 let log = log.to_string();
                 let file = format!("{name}{EVIDENCE}");
-                let fork = Fork { origin, log, size: size.0, root, file: file.clone(), time: now.0, resumed: None };
-                return self
-                    .put_away(work, rows, (name, &file), |state| push_newest(&mut state.forks, fork, LISTED_MAX));
+                let fork =
+                    PartnerLogFork { origin, log, size: size.0, root, file: file.clone(), time: now.0, resumed: None };
+                return self.record_and_rename(work, rows, (name, &file), |state| {
+                    push_newest(&mut state.forks, fork, LISTED_MAX)
+                });
             }
             // The file's number is unknown until it is verified, so the gap is not reported yet.
             Err(error @ FileError::MissingRoster(_)) => {
-                let from = rows.state()?.newest().map_or(1, Numbering::first_needed);
+                let from = rows.state()?.newest().map_or(1, FileNumbering::first_needed);
                 (Problem::hinted(error, format!("ask the sender's operator to run `{}`", self.resend(from))), KEEP_S)
             }
             Err(error) => match error.cause() {
-                Cause::Incomplete => (error.problem(), GROW_S),
-                Cause::Unreadable | Cause::MissingRoster => (error.problem(), KEEP_S),
+                FileErrorKind::Incomplete => (error.problem(), GROW_S),
+                FileErrorKind::Unreadable | FileErrorKind::MissingRoster => (error.problem(), KEEP_S),
                 _ => (error.problem(), SETTLE_S),
             },
         };
@@ -263,30 +276,31 @@ impl Job {
         let partner = partner.name.as_str();
         let file = format!("{name}{SET_ASIDE}");
         tracing::warn!(partner, file = name, cause = problem.message, "a transfer file is set aside");
-        let refusal = Refusal { file: file.clone(), time: Some(now.0), cause: problem.message, hint: problem.hint };
-        self.put_away(work, rows, (name, &file), |state| {
+        let refusal =
+            RejectedFile { file: file.clone(), time: Some(now.0), cause: problem.message, hint: problem.hint };
+        self.record_and_rename(work, rows, (name, &file), |state| {
             state.set_aside.retain(|earlier| earlier.file != file);
             push_newest(&mut state.set_aside, refusal, SET_ASIDE_MAX);
         })
     }
 
     /// Records the reason and then renames the file. After a crash in between, the file is checked again.
-    fn put_away(
+    fn record_and_rename(
         &self,
-        work: &mut Work,
-        rows: &Rows,
+        work: &mut ImportWorkState,
+        rows: &PartnerStore,
         (name, to): (&str, &str),
-        note: impl FnOnce(&mut State),
+        note: impl FnOnce(&mut PartnerImportState),
     ) -> Result<bool, ServiceError> {
         let mut state = rows.state()?;
         note(&mut state);
-        rows.write(&state, Changes::default())?;
+        rows.write(&state, ImportChanges::default())?;
         // One file that cannot be renamed must not hold up the others.
         let renamed = work.directory.rename(name, to);
         Ok(renamed.inspect_err(|error| tracing::warn!(file = name, %error, "cannot rename a transfer file")).is_ok())
     }
 
-    fn check_not_stopped(&self, state: &State) -> Result<(), ServiceError> {
+    fn check_not_stopped(&self, state: &PartnerImportState) -> Result<(), ServiceError> {
         let Some(fork) = state.forks.last().filter(|fork| fork.resumed.is_none()) else { return Ok(()) };
         let message = format!("the import is stopped: log `{}` has two histories, see `{}`", fork.origin, fork.file);
         Err(ServiceError::integrity(message).hint(format!(
@@ -305,7 +319,12 @@ impl Job {
         format!("cresset transfer resend {} --from {from}", self.hub.id())
     }
 
-    fn report(&self, rows: &Rows, state: &State, work: &Work) -> Result<(), ServiceError> {
+    fn report(
+        &self,
+        rows: &PartnerStore,
+        state: &PartnerImportState,
+        work: &ImportWorkState,
+    ) -> Result<(), ServiceError> {
         let members = rows.members()?;
         let newest = state.senders.iter().max_by_key(|(_, sender)| sender.numbering.latest);
         let paused = newest.and_then(|(hub, _)| members.suspension(&hub.parse().ok()?, self.hub.now()));
@@ -313,11 +332,11 @@ impl Job {
             let gaps = sender.numbering.gaps.clone();
             let resend = self.resend(gaps.first()?.0);
             let files = gaps.iter().map(|(first, last)| last - first + 1).sum();
-            Some(Missing { sender: sender.domain.clone(), files, gaps, resend })
+            Some(MissingFiles { sender: sender.domain.clone(), files, gaps, resend })
         };
         let waiting = |(file, problem): (&String, &Problem)| {
             let Problem { message, hint } = problem.clone();
-            Refusal { file: file.clone(), time: None, cause: message, hint }
+            RejectedFile { file: file.clone(), time: None, cause: message, hint }
         };
         let silence = self.hub.now().0.saturating_sub(state.last_imported.unwrap_or(self.started.0));
         let status = ImportStatus {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cresset_crypto::Verifier;
-use cresset_hub::membership::Block;
+use cresset_hub::membership::HubBlockReason;
 use cresset_protocol::ids::{HubId, RosterDigest, RosterVersion, UnixSeconds};
 use cresset_protocol::limits::SUSPENSION_INTERVAL_SECONDS;
 use cresset_protocol::membership::RosterChain;
@@ -18,7 +18,7 @@ pub(crate) struct PartnerMembers {
     #[n(0)]
     statements: Vec<SignedSuspension>,
     #[n(1)]
-    exclusions: Vec<Exclusion>,
+    exclusions: Vec<HubExclusion>,
     /// The newest roster from which the exclusions were derived.
     #[n(2)]
     roster: Option<(RosterVersion, RosterDigest)>,
@@ -27,7 +27,7 @@ pub(crate) struct PartnerMembers {
 /// A period in which no objects are exchanged with a hub.
 #[derive(Clone, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-struct Exclusion {
+struct HubExclusion {
     #[n(0)]
     hub: HubId,
     #[n(1)]
@@ -42,7 +42,7 @@ struct Exclusion {
 impl PartnerMembers {
     /// Returns the reason if the hub is currently excluded.
     pub(crate) fn suspension(&self, hub: &HubId, now: UnixSeconds) -> Option<&str> {
-        let applies = |it: &&Exclusion| it.hub == *hub && it.from <= now && it.until.is_none_or(|until| now < until);
+        let applies = |it: &&HubExclusion| it.hub == *hub && it.from <= now && it.until.is_none_or(|until| now < until);
         self.exclusions.iter().find(applies).map(|exclusion| exclusion.reason.as_str())
     }
 
@@ -79,17 +79,17 @@ impl PartnerMembers {
     }
 }
 
-fn exclusions(chain: &RosterChain, suspensions: &Suspensions) -> Vec<Exclusion> {
+fn exclusions(chain: &RosterChain, suspensions: &Suspensions) -> Vec<HubExclusion> {
     let roster = chain.effective();
     let disputed = chain.taken_out_by_twins();
     let mut exclusions = Vec::new();
     let mut exclude = |hub: HubId, from, until, state: String| {
         let domain = roster.hub(&hub).map_or("", |hub| hub.domain.as_str());
-        exclusions.push(Exclusion { hub, from, until, reason: format!("the partner's hub {domain} is {state}") });
+        exclusions.push(HubExclusion { hub, from, until, reason: format!("the partner's hub {domain} is {state}") });
     };
     for hub in roster.hubs() {
         let state = match hub.status {
-            HubStatus::Active if disputed.contains(&hub.id) => Block::Disputed.to_string(),
+            HubStatus::Active if disputed.contains(&hub.id) => HubBlockReason::Disputed.to_string(),
             HubStatus::Active => continue,
             HubStatus::Suspended => "suspended by the quorum of officers".to_owned(),
             _ => "no longer a member".to_owned(),
@@ -102,7 +102,7 @@ fn exclusions(chain: &RosterChain, suspensions: &Suspensions) -> Vec<Exclusion> 
     for from in starts {
         for (hub, body) in suspensions.counting(roster.active_hubs().count(), from) {
             if listed.insert((hub, body.until)) {
-                exclude(hub, from, Some(body.until), Block::Suspended(body.clone()).to_string());
+                exclude(hub, from, Some(body.until), HubBlockReason::Suspended(body.clone()).to_string());
             }
         }
     }

@@ -13,9 +13,12 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use job::{Job, Polls};
+pub(crate) use job::{ImportConnector, ImportJob};
 pub(crate) use state::partner_members;
-pub use status::{Fork, ImportStatus, Missing, Refusal, Resumed, Skipped, Totals, Trouble};
+pub use status::{
+    ImportProblemKind, ImportStatus, ImportTotals, MissingFiles, PartnerLogFork, RejectedFile, ResumeDecision,
+    SkippedObject,
+};
 
 /// The section of the configuration, and the `kind` in status and metrics.
 pub const KIND: &str = "transfer_in";

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 const GAPS_MAX: usize = 1_024;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Numbering {
+pub(super) struct FileNumbering {
     /// Incremented whenever the sender reuses a number, which happens if it loses its state.
     pub(super) run: u32,
     /// The sender's time of the first file of this run.
@@ -21,7 +21,7 @@ pub(super) struct Numbering {
     pub(super) gaps: Vec<(u64, u64)>,
 }
 
-impl Numbering {
+impl FileNumbering {
     /// Registers a file as missing until [`Self::fill`] covers its number. Returns `false` if the file is not needed.
     pub(super) fn admit(&mut self, number: u64, time: u64) -> bool {
         if time < self.began {
@@ -88,7 +88,7 @@ impl Numbering {
 mod tests {
     use super::*;
 
-    fn import(numbering: &mut Numbering, number: u64, time: u64) -> bool {
+    fn import(numbering: &mut FileNumbering, number: u64, time: u64) -> bool {
         let is_needed = numbering.admit(number, time);
         if is_needed {
             numbering.fill(number..=number);
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn gaps_close_by_late_files_and_by_a_resend() {
-        let mut numbering = Numbering::default();
+        let mut numbering = FileNumbering::default();
         assert!([3, 9, 6].into_iter().all(|number| import(&mut numbering, number, number)));
         assert_eq!(numbering.gaps, [(1, 2), (4, 5), (7, 8)]);
         assert!(!import(&mut numbering, 6, 6));
@@ -111,14 +111,14 @@ mod tests {
 
     #[test]
     fn a_file_stays_needed_until_it_is_imported() {
-        let mut numbering = Numbering::default();
+        let mut numbering = FileNumbering::default();
         assert!(numbering.admit(1, 1) && numbering.admit(2, 2) && numbering.admit(1, 1));
         assert_eq!((numbering.gaps, numbering.run), (vec![(1, 2)], 0));
     }
 
     #[test]
     fn a_sender_that_begins_again_is_not_taken_for_a_repeat() {
-        let mut numbering = Numbering::default();
+        let mut numbering = FileNumbering::default();
         assert!([1, 2, 5].into_iter().all(|number| import(&mut numbering, number, number)));
         assert!(import(&mut numbering, 1, 100) && import(&mut numbering, 2, 101));
         assert!(!import(&mut numbering, 1, 100) && !import(&mut numbering, 4, 4));
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn many_gaps_take_bounded_room_and_none_is_forgotten() {
-        let mut numbering = Numbering::default();
+        let mut numbering = FileNumbering::default();
         assert!((1..3_000).all(|half| import(&mut numbering, 2 * half, half)));
         assert_eq!(numbering.gaps.len(), GAPS_MAX);
         assert!((1..3_000).all(|half| numbering.lacks(2 * half - 1..=2 * half - 1)));

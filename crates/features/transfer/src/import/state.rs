@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use cresset_crypto::Verifier;
-use cresset_federation::{Heads, PublicationDigest};
-use cresset_gateway::storage::{KeyValues, Storage};
+use cresset_federation::{PartnerLogHeads, PublicationDigest};
+use cresset_gateway::storage::{GatewayStorage, KeyValueStore};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_protocol::codec;
@@ -14,32 +14,32 @@ use cresset_protocol::membership::chain::RosterFile;
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
-use super::history::{History, Publication};
+use super::history::{ObjectImportHistory, PublicationState};
 use super::members::PartnerMembers;
-use super::numbers::Numbering;
-use super::status::{Fork, Refusal, Skipped, Totals};
+use super::numbers::FileNumbering;
+use super::status::{ImportTotals, PartnerLogFork, RejectedFile, SkippedObject};
 
 const STATE: &str = "state";
 const HEADS: &str = "heads";
 const CHAIN: &str = "chain";
-/// Upper bound on the encoded size of a [`History`].
+/// Upper bound on the encoded size of a [`ObjectImportHistory`].
 const HISTORY_BYTES_MAX: usize = 4 << 10;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct State {
+pub(super) struct PartnerImportState {
     /// By the sender's hub id.
     pub(super) senders: BTreeMap<String, SenderState>,
     pub(super) last_imported: Option<u64>,
-    pub(super) totals: Totals,
-    pub(super) set_aside: Vec<Refusal>,
-    pub(super) skipped: Vec<Skipped>,
-    pub(super) forks: Vec<Fork>,
+    pub(super) totals: ImportTotals,
+    pub(super) set_aside: Vec<RejectedFile>,
+    pub(super) skipped: Vec<SkippedObject>,
+    pub(super) forks: Vec<PartnerLogFork>,
 }
 
-impl State {
+impl PartnerImportState {
     /// The file numbering of the most recent sender.
-    pub(super) fn newest(&self) -> Option<&Numbering> {
+    pub(super) fn newest(&self) -> Option<&FileNumbering> {
         self.senders.values().map(|sender| &sender.numbering).max_by_key(|numbering| numbering.latest)
     }
 }
@@ -47,7 +47,7 @@ impl State {
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct SenderState {
     pub(super) domain: String,
-    pub(super) numbering: Numbering,
+    pub(super) numbering: FileNumbering,
     /// The first file whose objects were skipped because this hub was replaced. They count as missing if it is reinstated.
     pub(super) left_out_from: Option<u64>,
 }
@@ -57,24 +57,24 @@ pub(super) fn push_newest<T>(list: &mut Vec<T>, entry: T, max: usize) {
     list.drain(..list.len().saturating_sub(max));
 }
 
-/// Changes that are written atomically with the [`State`].
+/// Changes that are written atomically with the [`PartnerImportState`].
 #[derive(Default)]
-pub(super) struct Changes<'a> {
-    pub(super) heads: Option<&'a Heads>,
+pub(super) struct ImportChanges<'a> {
+    pub(super) heads: Option<&'a PartnerLogHeads>,
     pub(super) chain: Option<&'a RosterChain>,
-    pub(super) publications: BTreeMap<PublicationDigest, Publication>,
-    pub(super) histories: BTreeMap<ObjectUuid, History>,
+    pub(super) publications: BTreeMap<PublicationDigest, PublicationState>,
+    pub(super) histories: BTreeMap<ObjectUuid, ObjectImportHistory>,
 }
 
-pub(super) struct Rows {
+pub(super) struct PartnerStore {
     pub(super) partner: ConsortiumId,
-    pub(super) values: KeyValues,
+    pub(super) values: KeyValueStore,
     /// One row for each partner, under a prefix of their own because they survive a restore.
-    members: KeyValues,
+    members: KeyValueStore,
 }
 
-impl Rows {
-    pub(super) fn new(storage: &Storage, partner: ConsortiumId) -> Self {
+impl PartnerStore {
+    pub(super) fn new(storage: &GatewayStorage, partner: ConsortiumId) -> Self {
         Self {
             partner,
             values: storage.key_values(Dataset::TransferImports).below(&format!("{partner}/")),
@@ -82,12 +82,16 @@ impl Rows {
         }
     }
 
-    pub(super) fn state(&self) -> Result<State, ServiceError> {
-        self.values.get(STATE)?.map_or(Ok(State::default()), |bytes| serde_json::from_slice(&bytes).map_err(damaged))
+    pub(super) fn state(&self) -> Result<PartnerImportState, ServiceError> {
+        self.values
+            .get(STATE)?
+            .map_or(Ok(PartnerImportState::default()), |bytes| serde_json::from_slice(&bytes).map_err(damaged))
     }
 
-    pub(super) fn heads(&self) -> Result<Heads, ServiceError> {
-        self.values.get(HEADS)?.map_or(Ok(Heads::default()), |bytes| Heads::from_bytes(&bytes).map_err(damaged))
+    pub(super) fn heads(&self) -> Result<PartnerLogHeads, ServiceError> {
+        self.values
+            .get(HEADS)?
+            .map_or(Ok(PartnerLogHeads::default()), |bytes| PartnerLogHeads::from_bytes(&bytes).map_err(damaged))
     }
 
     /// Loads and reverifies the partner's roster chain. Times are not rechecked, because they were checked on arrival.
@@ -107,16 +111,18 @@ impl Rows {
         Ok(self.members.set(&self.partner.to_string(), &codec::encode(members))?)
     }
 
-    pub(super) fn publication(&self, digest: &PublicationDigest) -> Result<Option<Publication>, ServiceError> {
+    pub(super) fn publication(&self, digest: &PublicationDigest) -> Result<Option<PublicationState>, ServiceError> {
         self.values.get(&publication_name(digest))?.map(|bytes| minicbor::decode(&bytes).map_err(damaged)).transpose()
     }
 
-    pub(super) fn history(&self, uuid: &ObjectUuid) -> Result<History, ServiceError> {
+    pub(super) fn history(&self, uuid: &ObjectUuid) -> Result<ObjectImportHistory, ServiceError> {
         let bytes = self.values.get(&history_name(uuid))?;
-        bytes.map_or(Ok(History::default()), |bytes| codec::decode(&bytes, HISTORY_BYTES_MAX).map_err(damaged))
+        bytes.map_or(Ok(ObjectImportHistory::default()), |bytes| {
+            codec::decode(&bytes, HISTORY_BYTES_MAX).map_err(damaged)
+        })
     }
 
-    pub(super) fn write(&self, state: &State, changes: Changes<'_>) -> Result<(), ServiceError> {
+    pub(super) fn write(&self, state: &PartnerImportState, changes: ImportChanges<'_>) -> Result<(), ServiceError> {
         let mut rows = vec![(STATE.to_owned(), serde_json::to_vec(state).map_err(ServiceError::internal)?)];
         rows.extend(changes.heads.map(|heads| (HEADS.to_owned(), heads.to_bytes())));
         rows.extend(changes.chain.map(|chain| (CHAIN.to_owned(), chain.to_file().to_bytes())));
@@ -129,8 +135,8 @@ impl Rows {
 }
 
 /// Returns the known exclusions of a partner's hubs. Empty unless this hub imports from that partner.
-pub(crate) fn partner_members(storage: &Storage, partner: ConsortiumId) -> Result<PartnerMembers, ServiceError> {
-    Rows::new(storage, partner).members()
+pub(crate) fn partner_members(storage: &GatewayStorage, partner: ConsortiumId) -> Result<PartnerMembers, ServiceError> {
+    PartnerStore::new(storage, partner).members()
 }
 
 pub(super) fn publication_name(digest: &PublicationDigest) -> String {

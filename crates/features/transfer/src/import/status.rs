@@ -19,17 +19,17 @@ pub struct ImportStatus {
     /// Whether no file has been imported within `warn_after`.
     pub silent: bool,
     /// What was imported, in total.
-    pub totals: Totals,
+    pub totals: ImportTotals,
     /// The files that are missing, for each hub that has sent some.
-    pub missing: Vec<Missing>,
+    pub missing: Vec<MissingFiles>,
     /// The first few files that await a retry.
-    pub waiting: Vec<Refusal>,
+    pub waiting: Vec<RejectedFile>,
     /// The rejected files that are still in the directory, oldest first.
-    pub set_aside: Vec<Refusal>,
+    pub set_aside: Vec<RejectedFile>,
     /// The newest objects that were not imported.
-    pub skipped: Vec<Skipped>,
+    pub skipped: Vec<SkippedObject>,
     /// The most recent log forks. The import is stopped until an operator resumes it after the last one.
-    pub forks: Vec<Fork>,
+    pub forks: Vec<PartnerLogFork>,
     /// The reason if the most recent sender's own consortium has suspended or removed it. Its objects are then not imported.
     #[serde(default)]
     pub paused: Option<String>,
@@ -37,7 +37,7 @@ pub struct ImportStatus {
 
 /// Counts since the first file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Totals {
+pub struct ImportTotals {
     /// Files, excluding duplicates.
     pub files: u64,
     /// Versions of objects.
@@ -50,7 +50,7 @@ pub struct Totals {
 
 /// Files of one sender that have not been imported.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Missing {
+pub struct MissingFiles {
     /// The sender's domain.
     pub sender: String,
     /// The number of missing files.
@@ -63,7 +63,7 @@ pub struct Missing {
 
 /// A file that was not imported.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Refusal {
+pub struct RejectedFile {
     /// The file name.
     pub file: String,
     /// When it was set aside, in POSIX seconds.
@@ -76,7 +76,7 @@ pub struct Refusal {
 
 /// An object in a valid file that was not imported.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Skipped {
+pub struct SkippedObject {
     /// The object's UUID.
     pub uuid: String,
     /// The number of its file.
@@ -85,7 +85,7 @@ pub struct Skipped {
     pub cause: String,
 }
 
-impl Skipped {
+impl SkippedObject {
     /// The cause, and what to do about it.
     pub fn cause_and_hint(&self) -> (&str, Option<&str>) {
         split_hint(&self.cause)
@@ -99,7 +99,7 @@ pub(super) fn split_hint(text: &str) -> (&str, Option<&str>) {
 
 /// A log of the partner that has signed two histories.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Fork {
+pub struct PartnerLogFork {
     /// The log's name.
     pub origin: String,
     /// The log's id.
@@ -113,12 +113,12 @@ pub struct Fork {
     /// When it was found, in POSIX seconds.
     pub time: u64,
     /// Set once an operator has resumed the import.
-    pub resumed: Option<Resumed>,
+    pub resumed: Option<ResumeDecision>,
 }
 
 /// An operator's decision to resume an import after a fork.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Resumed {
+pub struct ResumeDecision {
     /// The Unix user.
     pub user: u32,
     /// When, in POSIX seconds.
@@ -129,7 +129,7 @@ pub struct Resumed {
 
 /// The kinds of problem that an incoming transfer can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trouble {
+pub enum ImportProblemKind {
     /// A log fork has stopped the import.
     Fork,
     /// The import cannot run, or a file is blocked.
@@ -142,7 +142,7 @@ pub enum Trouble {
     Silent,
 }
 
-impl Trouble {
+impl ImportProblemKind {
     /// All kinds with their metric labels, most severe first.
     pub const ALL: [(Self, &'static str); 5] = [
         (Self::Fork, "fork"),
@@ -155,7 +155,7 @@ impl Trouble {
 
 impl ImportStatus {
     /// The fork that has stopped the import.
-    pub fn stopped_by(&self) -> Option<&Fork> {
+    pub fn stopped_by(&self) -> Option<&PartnerLogFork> {
         self.forks.last().filter(|fork| fork.resumed.is_none())
     }
 
@@ -165,21 +165,21 @@ impl ImportStatus {
     }
 
     /// Whether the transfer has this kind of problem.
-    pub fn has(&self, trouble: Trouble) -> bool {
+    pub fn has(&self, trouble: ImportProblemKind) -> bool {
         match trouble {
-            Trouble::Fork => self.stopped_by().is_some(),
-            Trouble::Failing => {
+            ImportProblemKind::Fork => self.stopped_by().is_some(),
+            ImportProblemKind::Failing => {
                 self.stopped_by().is_none() && (self.target.failing_since.is_some() || !self.waiting.is_empty())
             }
-            Trouble::SetAside => !self.set_aside.is_empty(),
-            Trouble::Missing => !self.missing.is_empty(),
-            Trouble::Silent => self.silent,
+            ImportProblemKind::SetAside => !self.set_aside.is_empty(),
+            ImportProblemKind::Missing => !self.missing.is_empty(),
+            ImportProblemKind::Silent => self.silent,
         }
     }
 
     /// The most severe problem that does not stop the import. Silence outranks rejected and missing files, which may be days old.
     pub(super) fn warning(&self) -> Option<Problem> {
-        let refusal = |what: &str, refusal: &Refusal| Problem {
+        let refusal = |what: &str, refusal: &RejectedFile| Problem {
             message: format!("`{}` {what}: {}", refusal.file, refusal.cause),
             hint: refusal.hint.clone(),
         };
@@ -188,7 +188,7 @@ impl ImportStatus {
             let hint = "check the program that moves the files, and `cresset transfer status` at the sender";
             Problem::hinted(format!("no file has arrived {since}"), hint)
         };
-        let gap = |missing: &Missing| {
+        let gap = |missing: &MissingFiles| {
             let hint = format!("ask the operator of {} to run `{}`", missing.sender, missing.resend);
             let files =
                 if missing.files == 1 { "1 file is".to_owned() } else { format!("{} files are", missing.files) };

@@ -8,15 +8,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_alerts::{AlertForm, Alerts, Author, EarlyWarningForm};
-use cresset_federation::{Head, Heads, Link, Partner, Partners, is_file_name};
+use cresset_alerts::{AlertAuthor, AlertForm, AlertService, EarlyWarningForm};
+use cresset_federation::{Partner, PartnerLinkKind, PartnerLogHead, PartnerLogHeads, Partners, is_file_name};
 use cresset_gateway::HubFeature;
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::connector::Progress;
+use cresset_gateway::connector::StepProgress;
 use cresset_gateway::fixture::TestGateway;
 use cresset_hub::error::ServiceError;
 use cresset_hub::state::orders;
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{NodeHash, ObjectUuid, UnixSeconds};
@@ -26,17 +26,17 @@ use tempfile::TempDir;
 use tokio::task::block_in_place;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::state::{Changes, Rows};
-use super::{ImportStatus, Trouble};
+use super::state::{ImportChanges, PartnerStore};
+use super::{ImportProblemKind, ImportStatus};
 use crate::export::{ExportConfig, ExportStatus};
-use crate::{ImportConfig, Transfers};
+use crate::{ImportConfig, TransferService};
 
 /// How long the agreement lasts.
 const AGREEMENT_S: u64 = 7 * 86_400;
 
 /// A file in transit.
 #[derive(Clone)]
-struct Parcel {
+struct CarriedTestFile {
     name: String,
     bytes: Vec<u8>,
 }
@@ -45,20 +45,20 @@ struct Parcel {
 struct Sender {
     running: DropGuard,
     task: tokio::task::JoinHandle<()>,
-    transfers: Arc<Transfers>,
+    transfers: Arc<TransferService>,
     hub: TestGateway,
     folder: TempDir,
 }
 
 /// The hub behind the air gap, which tests poll manually.
 struct Receiver {
-    transfers: Transfers,
+    transfers: TransferService,
     hub: TestGateway,
     folder: TempDir,
 }
 
 /// Both hubs, and the first file, which has the sender's roster.
-async fn start() -> (Sender, Receiver, Parcel) {
+async fn start() -> (Sender, Receiver, CarriedTestFile) {
     let hub = TestGateway::start().await;
     let receiver = TestGateway::start().await;
     let log = &receiver.hub.services.log;
@@ -66,7 +66,7 @@ async fn start() -> (Sender, Receiver, Parcel) {
         name: "north".into(),
         consortium: hub.hub.services.log.consortium,
         hub: log.me,
-        link: Link::AirGap,
+        link: PartnerLinkKind::AirGap,
         agreement: [1; 32],
         ceiling: Tlp::Amber,
         until: UnixSeconds(log.now().0 + AGREEMENT_S),
@@ -109,7 +109,7 @@ impl Sender {
         let directory = folder.path().to_owned();
         let config =
             ExportConfig { name: "inside".into(), account: "a client".into(), key_file, directory, partner: None };
-        let transfers = Arc::new(Transfers::new(&hub.context, &hub.hub.services, &[config], &[]));
+        let transfers = Arc::new(TransferService::new(&hub.context, &hub.hub.services, &[config], &[]));
         let task = tokio::spawn(transfers.clone().run(stop.clone()));
         Self { running: stop.drop_guard(), task, transfers, hub, folder }
     }
@@ -119,7 +119,7 @@ impl Sender {
     }
 
     /// Waits until `is_done` holds, and collects the single file that was written.
-    async fn take(&self, is_done: impl Fn(&ExportStatus) -> bool) -> Parcel {
+    async fn take(&self, is_done: impl Fn(&ExportStatus) -> bool) -> CarriedTestFile {
         for _ in 0..6_000 {
             if is_done(&self.status()) {
                 let mut names = names(&self.folder);
@@ -127,28 +127,33 @@ impl Sender {
                 let [name] = <[String; 1]>::try_from(names).unwrap();
                 let bytes = fs::read(self.folder.path().join(&name)).unwrap();
                 fs::remove_file(self.folder.path().join(&name)).unwrap();
-                return Parcel { name, bytes };
+                return CarriedTestFile { name, bytes };
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         panic!("no file is written: {:?}", self.status());
     }
 
-    async fn publish(&self, number: u8) -> Parcel {
+    async fn publish(&self, number: u8) -> CarriedTestFile {
         let before = self.status().sent;
         publish(&self.hub, number).await;
         self.take(|status| status.sent > before).await
     }
 
-    async fn withdraw(&self, number: u8) -> Parcel {
+    async fn withdraw(&self, number: u8) -> CarriedTestFile {
         let before = self.status().withdrawn;
-        let order = Order { uuid: uuid(number), class: Class::Error, reason: "wrong".into(), by: "an operator".into() };
+        let order = LocalWithdrawalRequest {
+            uuid: uuid(number),
+            class: Class::Error,
+            reason: "wrong".into(),
+            by: "an operator".into(),
+        };
         block_in_place(|| self.hub.context.withdrawals.withdraw(&order)).unwrap();
         self.take(|status| status.withdrawn > before).await
     }
 
     /// Runs the command that the receiver asks for.
-    async fn resend(&self, command: &str) -> Parcel {
+    async fn resend(&self, command: &str) -> CarriedTestFile {
         let words = Vec::from_iter(command.split_once("cresset transfer resend ").unwrap().1.split([' ', '`']));
         let before = self.status().files;
         block_in_place(|| self.transfers.resend(words[0], words[2].parse().unwrap())).unwrap();
@@ -160,7 +165,7 @@ impl Receiver {
     fn on(hub: TestGateway, folder: TempDir) -> Self {
         let directory = folder.path().to_owned();
         let config = ImportConfig { partner: "north".into(), directory, amber_to: None, warn_after: 1_800 };
-        Self { transfers: Transfers::new(&hub.context, &hub.hub.services, &[], &[config]), hub, folder }
+        Self { transfers: TransferService::new(&hub.context, &hub.hub.services, &[], &[config]), hub, folder }
     }
 
     async fn restart(self) -> Self {
@@ -173,7 +178,7 @@ impl Receiver {
     }
 
     fn try_poll(&self) -> Result<(), ServiceError> {
-        while block_in_place(|| self.transfers.imports[0].poll(&CancellationToken::new()))? == Progress::More {}
+        while block_in_place(|| self.transfers.imports[0].poll(&CancellationToken::new()))? == StepProgress::More {}
         Ok(())
     }
 
@@ -184,12 +189,12 @@ impl Receiver {
         self.transfers.status().incoming.remove(0)
     }
 
-    fn put(&self, parcel: &Parcel) {
+    fn put(&self, parcel: &CarriedTestFile) {
         fs::write(self.path(&parcel.name), &parcel.bytes).unwrap();
     }
 
     /// Each file is imported before the next one arrives.
-    fn deliver(&self, parcels: &[&Parcel]) -> ImportStatus {
+    fn deliver(&self, parcels: &[&CarriedTestFile]) -> ImportStatus {
         for parcel in parcels {
             self.put(parcel);
             self.try_poll().unwrap();
@@ -213,7 +218,8 @@ impl Receiver {
 
     fn stop_releases(&self, is_stopped: bool) {
         let log = &self.hub.hub.services.log;
-        let order = is_stopped.then(|| orders::Order { uid: 1_001, at: log.now(), reason: "a wrong label".into() });
+        let order =
+            is_stopped.then(|| orders::OperatorDecision { uid: 1_001, at: log.now(), reason: "a wrong label".into() });
         log.membership.order(log.now(), |orders| orders.releases = order).unwrap();
     }
 }
@@ -271,11 +277,12 @@ async fn damaged_and_foreign_files_are_set_aside_and_change_nothing() {
     let sound = sender.publish(1).await;
     let mut damaged = sound.clone();
     *damaged.bytes.last_mut().unwrap() ^= 1;
-    let mut oversized = Parcel { name: "large.transfer".into(), ..sound.clone() };
+    let mut oversized = CarriedTestFile { name: "large.transfer".into(), ..sound.clone() };
     oversized.bytes[36..44].fill(0xff);
     let stranger = Sender::on(TestGateway::start().await, &receiver);
-    let foreign = Parcel { name: "stranger.transfer".into(), ..stranger.take(|status| status.files == 1).await };
-    let text = Parcel { name: "text.transfer".into(), bytes: b"not a transfer file".to_vec() };
+    let foreign =
+        CarriedTestFile { name: "stranger.transfer".into(), ..stranger.take(|status| status.files == 1).await };
+    let text = CarriedTestFile { name: "text.transfer".into(), bytes: b"not a transfer file".to_vec() };
     assert!(receiver.deliver(&[&damaged, &oversized, &foreign, &text]).set_aside.is_empty(), "they may be arriving");
 
     let status = receiver.after(10);
@@ -286,7 +293,7 @@ async fn damaged_and_foreign_files_are_set_aside_and_change_nothing() {
     {
         assert!(cause.contains(expected), "{cause}");
     }
-    assert!(status.has(Trouble::SetAside) && receiver.serves().is_empty());
+    assert!(status.has(ImportProblemKind::SetAside) && receiver.serves().is_empty());
     assert_eq!((status.totals.files, status.last_file), (1, Some(1)));
 
     fs::remove_file(receiver.path("text.transfer.set-aside")).unwrap();
@@ -298,7 +305,7 @@ async fn damaged_and_foreign_files_are_set_aside_and_change_nothing() {
 async fn a_short_file_waits_while_it_grows() {
     let (sender, receiver, first) = start().await;
     for length in [0, 100, first.bytes.len() - 1] {
-        receiver.deliver(&[&Parcel { name: first.name.clone(), bytes: first.bytes[..length].to_vec() }]);
+        receiver.deliver(&[&CarriedTestFile { name: first.name.clone(), bytes: first.bytes[..length].to_vec() }]);
         assert_eq!(warning(&receiver.after(500)), "");
     }
     receiver.deliver(&[&first]);
@@ -315,11 +322,13 @@ async fn two_histories_stop_the_import_until_an_operator_resumes_it() {
     let (sender, receiver, first) = start().await;
     receiver.deliver(&[&first]);
     // Simulate that the first file came from a fork of the sender's log.
-    let rows = Rows::new(&receiver.hub.context.storage, sender.hub.hub.services.log.consortium);
-    let twin = Vec::from_iter(rows.heads().unwrap().all().iter().map(|head| Head { root: NodeHash([9; 32]), ..*head }));
-    let heads = Heads::from_bytes(&codec::encode(&twin)).unwrap();
+    let rows = PartnerStore::new(&receiver.hub.context.storage, sender.hub.hub.services.log.consortium);
+    let twin = Vec::from_iter(
+        rows.heads().unwrap().all().iter().map(|head| PartnerLogHead { root: NodeHash([9; 32]), ..*head }),
+    );
+    let heads = PartnerLogHeads::from_bytes(&codec::encode(&twin)).unwrap();
     let state = rows.state().unwrap();
-    rows.write(&state, Changes { heads: Some(&heads), ..Changes::default() }).unwrap();
+    rows.write(&state, ImportChanges { heads: Some(&heads), ..ImportChanges::default() }).unwrap();
     drop(rows);
 
     receiver.put(&sender.publish(1).await);
@@ -331,7 +340,7 @@ async fn two_histories_stop_the_import_until_an_operator_resumes_it() {
     assert!(receiver.transfers.resume("north", 1_001, " ").is_err());
     receiver.transfers.resume("north", 1_001, "they were restored").unwrap();
     let status = receiver.after(0);
-    assert_eq!((receiver.serves(), status.missing_files(), status.has(Trouble::Fork)), (vec![2], 1, false));
+    assert_eq!((receiver.serves(), status.missing_files(), status.has(ImportProblemKind::Fork)), (vec![2], 1, false));
     assert_eq!(names(&receiver.folder), [status.forks[0].file.as_str()]);
     assert!(receiver.transfers.resume("north", 1_001, "again").is_err());
 }
@@ -348,7 +357,7 @@ async fn a_uuid_that_has_an_owner_is_skipped_and_reported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_imported_alert_is_another_hubs() {
     let (sender, receiver, first) = start().await;
-    let by = Author::operator();
+    let by = AlertAuthor::operator();
     let id = uuid(1);
     let form = AlertForm {
         id: id.hyphenated(),
@@ -358,10 +367,10 @@ async fn an_imported_alert_is_another_hubs() {
         to: vec!["EE".into()],
         ..AlertForm::default()
     };
-    Arc::new(Alerts::new(&sender.hub.context)).send(&by, form).await.unwrap();
+    Arc::new(AlertService::new(&sender.hub.context)).send(&by, form).await.unwrap();
     receiver.deliver(&[&first, &sender.take(|status| status.sent == 1).await]);
 
-    let alerts = Arc::new(Alerts::new(&receiver.hub.context));
+    let alerts = Arc::new(AlertService::new(&receiver.hub.context));
     let entry = alerts.entry(&alerts.reader(&by), &id).unwrap().unwrap();
     assert_eq!((entry.own, entry.acknowledged), (false, None));
     let draft = alerts.prepare_early_warning(&by, id, EarlyWarningForm::default()).await.unwrap();

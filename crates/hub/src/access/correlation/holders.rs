@@ -4,51 +4,51 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use cresset_interop::feature::{Bearing, Feature};
+use cresset_interop::feature::{CorrelationEffect, CorrelationFeature};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
 use super::COMMON_ABOVE;
-use super::signature::{Counts, Key, Signature};
+use super::signature::{FeatureCounts, FeatureFingerprint, FeatureKey};
 use crate::access::handle::ObjectHandle;
-use crate::access::list::Listed;
+use crate::access::list::VisibleObject;
 use crate::access::reader::{AuthorisedView, Reader};
-use crate::catalog::{Query, Term};
+use crate::catalog::{Query, SearchTerm};
 
 const BATCH_MIN: usize = 8;
 const BATCH_MAX: usize = 256;
 
-pub(super) struct Holder {
-    pub(super) object: Listed,
-    pub(super) counts: Counts,
+pub(super) struct FeatureHolder {
+    pub(super) object: VisibleObject,
+    pub(super) counts: FeatureCounts,
     pub(super) is_exercise: bool,
 }
 
 /// The objects other than the subject that have one feature.
 #[derive(Clone, Default)]
-struct Tally {
+struct FeatureTally {
     others: usize,
     /// Indexes into `holders` of the objects related through this feature.
     related: Vec<usize>,
 }
 
-pub(super) struct Holders {
+pub(super) struct FeatureHolders {
     /// The number of each feature, sorted by key.
-    numbers: Vec<(Key, usize)>,
-    tallies: Vec<Tally>,
-    holders: Vec<Holder>,
+    numbers: Vec<(FeatureKey, usize)>,
+    tallies: Vec<FeatureTally>,
+    holders: Vec<FeatureHolder>,
     examined: HashSet<ObjectUuid>,
 }
 
-impl Holders {
+impl FeatureHolders {
     pub(super) fn find(
         reader: &Reader<'_>,
         subject: ObjectUuid,
-        sought: &[(Key, Feature)],
+        sought: &[(FeatureKey, CorrelationFeature)],
     ) -> Result<Self, StoreError> {
         let mut numbers = Vec::from_iter(sought.iter().enumerate().map(|(number, (key, _))| (*key, number)));
         numbers.sort_unstable();
-        let tallies = vec![Tally::default(); sought.len()];
+        let tallies = vec![FeatureTally::default(); sought.len()];
         let mut found = Self { numbers, tallies, holders: Vec::new(), examined: HashSet::from([subject]) };
 
         let catalog = &reader.access.catalog;
@@ -72,7 +72,7 @@ impl Holders {
         self.tallies.iter().map(|it| (it.others < COMMON_ABOVE).then_some((it.others + 1, it.related.as_slice())))
     }
 
-    pub(super) fn get(&self, number: usize) -> Option<&Holder> {
+    pub(super) fn get(&self, number: usize) -> Option<&FeatureHolder> {
         self.holders.get(number)
     }
 
@@ -81,7 +81,7 @@ impl Holders {
         self.tallies.get(number).map_or(0, |tally| COMMON_ABOVE.saturating_sub(tally.others))
     }
 
-    fn scan(&mut self, reader: &Reader<'_>, number: usize, term: Term) -> Result<(), StoreError> {
+    fn scan(&mut self, reader: &Reader<'_>, number: usize, term: SearchTerm) -> Result<(), StoreError> {
         let query = Query { terms: vec![vec![term]], ..Query::default() };
         let mut batch = Vec::new();
         for handle in reader.scan(&query) {
@@ -100,43 +100,44 @@ impl Holders {
     }
 
     fn examine(&mut self, reader: &Reader<'_>, handles: &[ObjectHandle]) -> Result<(), StoreError> {
-        let sign =
-            |shown: &AuthorisedView| Signature::of(reader.access.schema_of(shown.view()), shown.view(), |_, _| ());
+        let sign = |shown: &AuthorisedView| {
+            FeatureFingerprint::of(reader.access.schema_of(shown.view()), shown.view(), |_, _| ())
+        };
         for (handle, shown) in handles.iter().zip(reader.open_small(handles)?) {
             self.examined.insert(handle.object.uuid);
             if handle.is_reference() {
                 continue;
             }
             if let Some(shown) = shown {
-                self.add(Listed { handle: handle.clone(), grant: shown.grant().clone() }, &sign(&shown));
+                self.add(VisibleObject { handle: handle.clone(), grant: shown.grant().clone() }, &sign(&shown));
             } else if let Some(grant) = reader.visibility(handle)?.grant()
                 && let Some(signature) = reader.derive(handle, |shown| Some(sign(&shown)))?
             {
-                self.add(Listed { handle: handle.clone(), grant }, &signature);
+                self.add(VisibleObject { handle: handle.clone(), grant }, &signature);
             }
         }
         Ok(())
     }
 
-    fn add(&mut self, object: Listed, signature: &Signature) {
+    fn add(&mut self, object: VisibleObject, signature: &FeatureFingerprint) {
         let mut is_related = false;
         for (number, bearing) in signature.among(&self.numbers) {
             let Some(tally) = self.tallies.get_mut(number) else { continue };
             tally.others += 1;
-            if bearing == Bearing::Relates && tally.others < COMMON_ABOVE {
+            if bearing == CorrelationEffect::Relates && tally.others < COMMON_ABOVE {
                 tally.related.push(self.holders.len());
                 is_related = true;
             }
         }
         if is_related {
-            self.holders.push(Holder { object, counts: signature.counts, is_exercise: signature.is_exercise });
+            self.holders.push(FeatureHolder { object, counts: signature.counts, is_exercise: signature.is_exercise });
         }
     }
 }
 
-fn term(feature: &Feature) -> Term {
+fn term(feature: &CorrelationFeature) -> SearchTerm {
     match feature {
-        Feature::Value(value) => Term::Exact(value.to_string()),
-        Feature::Technique(topic) => Term::Topic(topic.clone()),
+        CorrelationFeature::Value(value) => SearchTerm::Exact(value.to_string()),
+        CorrelationFeature::Technique(topic) => SearchTerm::Topic(topic.clone()),
     }
 }

@@ -10,12 +10,12 @@ mod signature;
 use std::collections::{BTreeMap, HashSet};
 
 use cresset_interop::benign::Guard;
-use cresset_interop::feature::Feature;
+use cresset_interop::feature::CorrelationFeature;
 use cresset_provenance::StoreError;
 
-use self::holders::{Holder, Holders};
-use self::signature::{Counts, Key, Signature};
-use super::list::Listed;
+use self::holders::{FeatureHolder, FeatureHolders};
+use self::signature::{FeatureCounts, FeatureFingerprint, FeatureKey};
+use super::list::VisibleObject;
 use super::reader::{AuthorisedView, Reader};
 
 /// Maximum number of related objects returned.
@@ -29,7 +29,7 @@ pub const COMMON_ABOVE: usize = 50;
 #[derive(Default)]
 pub struct Correlation {
     /// The best [`RELATED_MAX`], best first.
-    pub hits: Vec<Hit>,
+    pub hits: Vec<CorrelationHit>,
     /// Total number of related objects.
     pub total: usize,
     /// Number of distinct features in the object.
@@ -45,39 +45,40 @@ pub struct Correlation {
 }
 
 /// A related object.
-pub struct Hit {
+pub struct CorrelationHit {
     /// The related object.
-    pub object: Listed,
+    pub object: VisibleObject,
     /// Above 0, and 2 for objects with the same values and techniques that no other object has.
     pub score: f64,
     /// The features that both objects have, rarest first.
-    pub shared: Vec<Shared>,
+    pub shared: Vec<SharedFeature>,
 }
 
 /// A feature of both objects.
-pub struct Shared {
+pub struct SharedFeature {
     /// The shared value or technique.
-    pub feature: Feature,
+    pub feature: CorrelationFeature,
     /// Number of visible objects with this feature, including these two.
     pub objects: usize,
 }
 
 #[derive(Default)]
-struct Selection {
-    techniques: Vec<(Key, Feature)>,
-    values: Vec<(Key, Feature)>,
-    known: HashSet<Key>,
+struct FeatureSelection {
+    techniques: Vec<(FeatureKey, CorrelationFeature)>,
+    values: Vec<(FeatureKey, CorrelationFeature)>,
+    known: HashSet<FeatureKey>,
     is_cut: bool,
 }
 
-impl Selection {
-    fn offer(&mut self, key: Key, feature: Feature, guard: &Guard) {
-        let list = if matches!(feature, Feature::Value(_)) { &mut self.values } else { &mut self.techniques };
+impl FeatureSelection {
+    fn offer(&mut self, key: FeatureKey, feature: CorrelationFeature, guard: &Guard) {
+        let list =
+            if matches!(feature, CorrelationFeature::Value(_)) { &mut self.values } else { &mut self.techniques };
         let is_full = list.len() >= FEATURES_MAX;
         if (is_full && self.is_cut) || !self.known.insert(key) {
             return;
         }
-        if matches!(&feature, Feature::Value(value) if guard.check(value).is_some()) {
+        if matches!(&feature, CorrelationFeature::Value(value) if guard.check(value).is_some()) {
             return;
         }
         self.is_cut |= is_full;
@@ -89,10 +90,10 @@ impl Reader<'_> {
     /// Finds objects of any format related to `subject`. Ignores their TLP:RED units, and relates exercises only to exercises.
     pub fn related(&self, subject: &AuthorisedView, guard: &Guard) -> Result<Correlation, StoreError> {
         let catalog = &self.access.catalog;
-        let mut selection = Selection::default();
+        let mut selection = FeatureSelection::default();
         let schema = self.access.schema_of(subject.view());
-        let own = Signature::of(schema, subject.view(), |key, feature| selection.offer(key, feature, guard));
-        let Selection { techniques, values, is_cut, .. } = selection;
+        let own = FeatureFingerprint::of(schema, subject.view(), |key, feature| selection.offer(key, feature, guard));
+        let FeatureSelection { techniques, values, is_cut, .. } = selection;
         let has_values = !catalog.is_indexing();
         let has_techniques = !self.access.is_indexing();
         let techniques = techniques.into_iter().filter(|_| has_techniques);
@@ -101,8 +102,8 @@ impl Reader<'_> {
         sought.truncate(FEATURES_MAX);
 
         let reader = self.of_all_formats().without_red();
-        let holders = Holders::find(&reader, subject.handle().object.uuid, &sought)?;
-        let mut shared = BTreeMap::<usize, Vec<(usize, &Feature)>>::new();
+        let holders = FeatureHolders::find(&reader, subject.handle().object.uuid, &sought)?;
+        let mut shared = BTreeMap::<usize, Vec<(usize, &CorrelationFeature)>>::new();
         for ((_, feature), others) in sought.iter().zip(holders.of_rare_features()) {
             let Some((objects, related)) = others else { continue };
             related.iter().for_each(|holder| shared.entry(*holder).or_default().push((objects, feature)));
@@ -112,7 +113,7 @@ impl Reader<'_> {
             Some((score(own.counts, holder.counts, &shared), holder, shared))
         });
         let mut ranked = Vec::from_iter(ranked);
-        let newest = |holder: &Holder| (holder.object.handle.stored, holder.object.handle.object.uuid);
+        let newest = |holder: &FeatureHolder| (holder.object.handle.stored, holder.object.handle.object.uuid);
         ranked.sort_by(|one, other| other.0.total_cmp(&one.0).then_with(|| newest(other.1).cmp(&newest(one.1))));
         let total = ranked.len();
         Ok(Correlation {
@@ -131,18 +132,22 @@ impl Reader<'_> {
     }
 }
 
-fn hit(score: f64, holder: &Holder, mut shared: Vec<(usize, &Feature)>) -> Hit {
+fn hit(score: f64, holder: &FeatureHolder, mut shared: Vec<(usize, &CorrelationFeature)>) -> CorrelationHit {
     shared.sort_unstable();
-    let Listed { handle, grant } = &holder.object;
-    let shared = shared.into_iter().map(|(objects, feature)| Shared { feature: feature.clone(), objects });
-    Hit { object: Listed { handle: handle.clone(), grant: grant.clone() }, score, shared: shared.collect() }
+    let VisibleObject { handle, grant } = &holder.object;
+    let shared = shared.into_iter().map(|(objects, feature)| SharedFeature { feature: feature.clone(), objects });
+    CorrelationHit {
+        object: VisibleObject { handle: handle.clone(), grant: grant.clone() },
+        score,
+        shared: shared.collect(),
+    }
 }
 
-fn score(one: Counts, other: Counts, shared: &[(usize, &Feature)]) -> f64 {
+fn score(one: FeatureCounts, other: FeatureCounts, shared: &[(usize, &CorrelationFeature)]) -> f64 {
     let mut values = 0.0_f64;
     let mut techniques = 0.0_f64;
     for (objects, feature) in shared {
-        let sum = if matches!(feature, Feature::Value(_)) { &mut values } else { &mut techniques };
+        let sum = if matches!(feature, CorrelationFeature::Value(_)) { &mut values } else { &mut techniques };
         *sum += (2.0 * COMMON_ABOVE as f64 / *objects as f64).log(COMMON_ABOVE as f64);
     }
     let mean = |one: usize, other: usize| (one as f64 * other as f64).sqrt().max(1.0);

@@ -5,7 +5,7 @@ use cresset_protocol::domain;
 use cresset_protocol::ids::ObjectVersion;
 use minicbor::{Decode, Encode};
 
-use crate::access::decision::Grant;
+use crate::access::decision::ReadGrant;
 use crate::access::handle::ObjectHandle;
 
 const VERSIONS_MAX: usize = 32;
@@ -13,7 +13,7 @@ const VERSIONS_MAX: usize = 32;
 /// Describes which parts of a version are transferred. Equal disclosures have equal content.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Disclosure {
+pub struct TransferDisclosure {
     /// The version.
     #[n(0)]
     pub version: ObjectVersion,
@@ -34,17 +34,17 @@ pub struct Disclosure {
 /// The versions of an object that have been transferred.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Delivered {
+pub struct DeliveredVersions {
     /// The most recent versions, ascending.
     #[n(0)]
     versions: Vec<ObjectVersion>,
     /// The last transferred disclosure, unless it has been withdrawn.
     #[n(1)]
-    pub live: Option<Disclosure>,
+    pub live: Option<TransferDisclosure>,
 }
 
-impl Disclosure {
-    pub(super) fn of(handle: &ObjectHandle, grant: &Grant) -> Self {
+impl TransferDisclosure {
+    pub(super) fn of(handle: &ObjectHandle, grant: &ReadGrant) -> Self {
         let bit = |duty: &Obligation| 1_u32 << (*duty as u32);
         let shown = grant.profile.summary.classes.iter().zip(&grant.verdict).filter_map(|(class, duties)| {
             Some((short(domain::NATIVE.digest(&[&class.to_bytes()])), duties.as_ref()?.iter().map(bit).sum::<u32>()))
@@ -76,9 +76,9 @@ impl Disclosure {
     }
 }
 
-impl Delivered {
+impl DeliveredVersions {
     /// Records the transfer of a version.
-    pub fn add(&mut self, disclosure: Disclosure) {
+    pub fn add(&mut self, disclosure: TransferDisclosure) {
         if let Err(position) = self.versions.binary_search(&disclosure.version) {
             self.versions.insert(position, disclosure.version);
         }

@@ -10,14 +10,14 @@ use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectStatus;
 
-use super::boundary::Boundary;
-use super::decision::{Grant, Visibility};
+use super::boundary::TransferBoundary;
+use super::decision::{ReadGrant, Visibility};
 use super::handle::ObjectHandle;
 use super::reader::Reader;
 use crate::withdrawal::Class;
 
-pub use delivered::{Delivered, Disclosure};
-pub use verifiable::{Opened, Publication, VerifiableView};
+pub use delivered::{DeliveredVersions, TransferDisclosure};
+pub use verifiable::{OpenOfferOutcome, OriginPublication, VerifiableView};
 
 /// How long after its arrival an object is re-evaluated, if policy rules depend on anchoring or the clock.
 const YOUNG_S: u64 = 3_600;
@@ -25,23 +25,23 @@ const YOUNG_S: u64 = 3_600;
 /// Reads what a principal may transfer across a boundary. Every call blocks.
 pub struct TransferReader<'a> {
     reader: Reader<'a>,
-    boundary: Boundary,
+    boundary: TransferBoundary,
 }
 
 /// The current version of an object that, judging by its summary, may be transferred.
-pub struct Offer {
+pub struct TransferOffer {
     /// The version.
     pub handle: ObjectHandle,
     /// The parts that may be transferred.
-    pub disclosure: Disclosure,
-    grant: Grant,
+    pub disclosure: TransferDisclosure,
+    grant: ReadGrant,
 }
 
 /// What to send to a receiver and what to withdraw, for one object. It also covers hidden objects, so disclose only the offer.
 #[derive(Default)]
-pub struct Examined {
+pub struct TransferAssessment {
     /// The version that may be transferred.
-    pub offer: Option<Offer>,
+    pub offer: Option<TransferOffer>,
     /// For each withdrawal class, the highest delivered version to withdraw. Includes withdrawals returned by earlier calls.
     pub withdrawals: Vec<(ObjectVersion, Class)>,
     /// When the result may change without an entry in the change feed, as at the end of an embargo.
@@ -50,7 +50,7 @@ pub struct Examined {
 
 impl<'a> Reader<'a> {
     /// Applies the limits of a transfer boundary in addition to policy.
-    pub fn across(mut self, boundary: Boundary) -> TransferReader<'a> {
+    pub fn across(mut self, boundary: TransferBoundary) -> TransferReader<'a> {
         self.decider.boundary = Some(boundary);
         TransferReader { reader: self, boundary }
     }
@@ -58,14 +58,17 @@ impl<'a> Reader<'a> {
 
 impl TransferReader<'_> {
     /// Compares an object with what has already been delivered.
-    pub fn examine(&self, uuid: &ObjectUuid, delivered: &Delivered) -> Result<Examined, StoreError> {
-        let mut examined = Examined::default();
+    pub fn examine(&self, uuid: &ObjectUuid, delivered: &DeliveredVersions) -> Result<TransferAssessment, StoreError> {
+        let mut examined = TransferAssessment::default();
         let mut is_hidden = false;
         if let Some(handle) = self.reader.current(uuid)? {
             let (visibility, again_at) = self.decide(&handle)?;
             (is_hidden, examined.again_at) = (matches!(visibility, Visibility::Hidden), again_at);
-            let offer =
-                |grant: Grant| Offer { disclosure: Disclosure::of(&handle, &grant), handle: handle.clone(), grant };
+            let offer = |grant: ReadGrant| TransferOffer {
+                disclosure: TransferDisclosure::of(&handle, &grant),
+                handle: handle.clone(),
+                grant,
+            };
             examined.offer = visibility.grant().map(offer);
         }
         examined.withdrawals = self.retractions(uuid, delivered, examined.offer.as_ref(), is_hidden)?;
@@ -77,9 +80,9 @@ impl TransferReader<'_> {
     pub fn possibly_delivered(
         &self,
         uuid: &ObjectUuid,
-        delivered: &Delivered,
+        delivered: &DeliveredVersions,
         until: UnixSeconds,
-    ) -> Result<Option<Disclosure>, StoreError> {
+    ) -> Result<Option<TransferDisclosure>, StoreError> {
         let store = &self.reader.access.log.store;
         let mut records = store.catalog.object_records(uuid)?;
         records.retain(|record| !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped));
@@ -95,8 +98,8 @@ impl TransferReader<'_> {
             }
             let handle = ObjectHandle::from(record);
             let Some(grant) = self.decide(&handle)?.0.grant() else { continue };
-            let offer = Offer { disclosure: Disclosure::of(&handle, &grant), handle, grant };
-            if matches!(self.open(&offer)?, Opened::View(_)) {
+            let offer = TransferOffer { disclosure: TransferDisclosure::of(&handle, &grant), handle, grant };
+            if matches!(self.open(&offer)?, OpenOfferOutcome::View(_)) {
                 return Ok(Some(offer.disclosure));
             }
         }

@@ -8,10 +8,10 @@ use cresset_protocol::object::cti::UnitKind;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
-use super::{Delivered, Disclosure, Offer, TransferReader};
-use crate::access::decision::{Grant, Visibility};
+use super::{DeliveredVersions, TransferDisclosure, TransferOffer, TransferReader};
+use crate::access::decision::{ReadGrant, Visibility};
 use crate::access::handle::ObjectHandle;
-use crate::withdrawal::{Case, Class};
+use crate::withdrawal::{Class, WithdrawalCase};
 
 /// Withdrawal class for data that local policy or the account now hides. The same content may be transferred again later.
 const HIDDEN: Class = Class::Error;
@@ -23,8 +23,8 @@ impl TransferReader<'_> {
     pub(super) fn retractions(
         &self,
         uuid: &ObjectUuid,
-        delivered: &Delivered,
-        offer: Option<&Offer>,
+        delivered: &DeliveredVersions,
+        offer: Option<&TransferOffer>,
         is_hidden: bool,
     ) -> Result<Vec<(ObjectVersion, Class)>, StoreError> {
         if delivered.is_empty() {
@@ -40,7 +40,7 @@ impl TransferReader<'_> {
             note(record.object.version, self.class_of(record)?);
         }
         if let Some(sent) = &delivered.live
-            && let Some(class) = self.objection(sent, &records, offer, is_hidden)?
+            && let Some(class) = self.retraction_class(sent, &records, offer, is_hidden)?
         {
             note(sent.version, class);
         }
@@ -52,16 +52,17 @@ impl TransferReader<'_> {
         let log = &self.reader.access.log;
         let has_expired = record.retain_until.is_some_and(|time| time <= log.now());
         let without_case = if has_expired || log.leaving.is_ordered() { HIDDEN } else { Class::PersonalData };
-        Ok(Case::get(&log.store, &record.object.log, record.object.index)?.map_or(without_case, |case| case.class.0))
+        Ok(WithdrawalCase::get(&log.store, &record.object.log, record.object.index)?
+            .map_or(without_case, |case| case.class.0))
     }
 
     /// The class with which to retract the last transferred version, although its owner has not withdrawn it. A version that is
     /// damaged locally, or missing after a restore, is not retracted.
-    fn objection(
+    fn retraction_class(
         &self,
-        sent: &Disclosure,
+        sent: &TransferDisclosure,
         records: &[ObjectRecord],
-        offer: Option<&Offer>,
+        offer: Option<&TransferOffer>,
         is_hidden: bool,
     ) -> Result<Option<Class>, StoreError> {
         let copies = records.iter().filter(|record| record.object.version == sent.version);
@@ -82,7 +83,7 @@ impl TransferReader<'_> {
                 Visibility::Unreadable => return Ok(None),
             },
         };
-        let now = Disclosure::of(&handle, &grant);
+        let now = TransferDisclosure::of(&handle, &grant);
         if now.redaction.is_some() && now.redaction != sent.redaction {
             return Ok(Some(Class::PersonalData));
         }
@@ -98,7 +99,12 @@ impl TransferReader<'_> {
     }
 
     /// Whether a later version still has a field that an earlier one showed, and withholds it.
-    fn withholds_more(&self, later: &Offer, earlier: &ObjectHandle, grant: &Grant) -> Result<bool, StoreError> {
+    fn withholds_more(
+        &self,
+        later: &TransferOffer,
+        earlier: &ObjectHandle,
+        grant: &ReadGrant,
+    ) -> Result<bool, StoreError> {
         if later.grant.shows_all() {
             return Ok(false);
         }
@@ -125,7 +131,7 @@ impl TransferReader<'_> {
     fn visit_fields(
         &self,
         handle: &ObjectHandle,
-        grant: &Grant,
+        grant: &ReadGrant,
         hasher: &RandomState,
         mut visit: impl FnMut(u64, bool),
     ) -> Result<(), StoreError> {

@@ -14,8 +14,8 @@ use cresset_protocol::object::view::{VerifiedView, verify};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectStatus;
 
-use super::{Offer, TransferReader};
-use crate::access::decision::{Filter, Grant};
+use super::{TransferOffer, TransferReader};
+use crate::access::decision::{FieldVisibilityFilter, ReadGrant};
 use crate::catalog::ownership::release_table;
 use crate::catalog::stored_view::{self, StoredViewError};
 
@@ -27,11 +27,11 @@ pub struct VerifiableView {
     /// The encoded view. It includes the version's seed and the native document's digest only if nothing is redacted.
     pub payload: Vec<u8>,
     /// Where its origin published this root; `None` if that is this hub.
-    pub publication: Option<Publication>,
+    pub publication: Option<OriginPublication>,
 }
 
 /// A leaf of another hub that publishes a view.
-pub struct Publication {
+pub struct OriginPublication {
     /// The log.
     pub log: LogId,
     /// The leaf.
@@ -41,7 +41,7 @@ pub struct Publication {
 }
 
 /// The result of opening an offer.
-pub enum Opened {
+pub enum OpenOfferOutcome {
     /// The view to transfer.
     View(Box<VerifiableView>),
     /// The object must not be transferred, for a reason that its summary does not show.
@@ -52,42 +52,44 @@ pub enum Opened {
 
 impl TransferReader<'_> {
     /// Opens an offer of this reader.
-    pub fn open(&self, offer: &Offer) -> Result<Opened, StoreError> {
+    pub fn open(&self, offer: &TransferOffer) -> Result<OpenOfferOutcome, StoreError> {
         match self.try_open(offer) {
             Ok(opened) => Ok(opened),
             Err(StoredViewError::Store(error)) if !error.is_of_one_payload() => Err(error),
             Err(error) => {
                 tracing::warn!(object = %offer.handle.object.uuid.hyphenated(), %error, "an object cannot be transferred");
-                Ok(Opened::Unreadable)
+                Ok(OpenOfferOutcome::Unreadable)
             }
         }
     }
 
-    fn try_open(&self, offer: &Offer) -> Result<Opened, StoredViewError> {
+    fn try_open(&self, offer: &TransferOffer) -> Result<OpenOfferOutcome, StoredViewError> {
         let access = self.reader.access;
-        let Offer { handle, grant, .. } = offer;
+        let TransferOffer { handle, grant, .. } = offer;
         let Some(stored) = access.log.store.objects.read_payload(&handle.object)? else {
-            return Ok(Opened::Unreadable);
+            return Ok(OpenOfferOutcome::Unreadable);
         };
         let (share, mut rest) = stored_view::split(stored)?;
         let mut payload = Vec::new();
         // A bridge never forwards imported objects, which prevents loops.
         if !self.boundary.is_air_gap() && (share.origin_proof.is_some() || self.is_kept_here(offer)?) {
-            return Ok(Opened::Withheld);
+            return Ok(OpenOfferOutcome::Withheld);
         }
         rest.read_to_end(&mut payload).map_err(StoreError::of_stream)?;
         let mut marking = share.marking.clone();
         if !grant.shows_all() || Some(marking.tlp) > self.boundary.ceiling() {
-            let Some(whole) = access.verified(handle)? else { return Ok(Opened::Unreadable) };
-            let Some(cut) = self.cut(whole, payload, grant) else { return Ok(Opened::Withheld) };
+            let Some(whole) = access.verified(handle)? else { return Ok(OpenOfferOutcome::Unreadable) };
+            let Some(cut) = self.cut(whole, payload, grant) else { return Ok(OpenOfferOutcome::Withheld) };
             (payload, marking) = cut;
         }
         let mut publication = None;
         if handle.origin != access.log.me {
-            let Some((tlp, found)) = self.publication(&share, &marking)? else { return Ok(Opened::Unreadable) };
+            let Some((tlp, found)) = self.publication(&share, &marking)? else {
+                return Ok(OpenOfferOutcome::Unreadable);
+            };
             // The opening would reveal a direct delivery, and that part of the object is TLP:RED.
             if tlp == Tlp::Red && !self.boundary.stays_within_organisation(&self.reader.decider.client) {
-                return Ok(Opened::Withheld);
+                return Ok(OpenOfferOutcome::Withheld);
             }
             publication = Some(found);
         }
@@ -95,11 +97,11 @@ impl TransferReader<'_> {
         let object = PublishedObject { uuid, version, object_root, padded_count, media_type };
         let mut share = PublishShare::new(suite, object, marking);
         share.origin_proof = origin_proof;
-        Ok(Opened::View(Box::new(VerifiableView { share, payload, publication })))
+        Ok(OpenOfferOutcome::View(Box::new(VerifiableView { share, payload, publication })))
     }
 
     /// Whether this hub published the object and released it to no peer, or only to explicitly named hubs.
-    fn is_kept_here(&self, offer: &Offer) -> Result<bool, StoreError> {
+    fn is_kept_here(&self, offer: &TransferOffer) -> Result<bool, StoreError> {
         let access = self.reader.access;
         let Some(record) = offer.handle.record.as_deref().filter(|record| record.origin == access.log.me) else {
             return Ok(false);
@@ -111,7 +113,7 @@ impl TransferReader<'_> {
     }
 
     /// Returns the redacted payload and its strictest marking. `None` if the result is not a valid document.
-    fn cut(&self, whole: VerifiedView, payload: Vec<u8>, grant: &Grant) -> Option<(Vec<u8>, Marking)> {
+    fn cut(&self, whole: VerifiedView, payload: Vec<u8>, grant: &ReadGrant) -> Option<(Vec<u8>, Marking)> {
         let access = self.reader.access;
         let schema = access.schema_of(&whole);
         let payload = match grant.shows_all() {
@@ -135,7 +137,11 @@ impl TransferReader<'_> {
     }
 
     /// Of a version's received views (all with one root), selects the least revealing that is at least as strict as `marking`.
-    fn publication(&self, stored: &PublishShare, marking: &Marking) -> Result<Option<(Tlp, Publication)>, StoreError> {
+    fn publication(
+        &self,
+        stored: &PublishShare,
+        marking: &Marking,
+    ) -> Result<Option<(Tlp, OriginPublication)>, StoreError> {
         let store = &self.reader.access.log.store;
         let mut found = Vec::new();
         for record in store.catalog.object_records(&stored.uuid)? {
@@ -147,7 +153,7 @@ impl TransferReader<'_> {
                 && let Ok(share) = PublishShare::from_bytes(&opening.share)
                 && share.marking.at_least_as_strict_as(marking)
             {
-                found.push((share.marking.tlp, record.units, Publication { log, index, opening }));
+                found.push((share.marking.tlp, record.units, OriginPublication { log, index, opening }));
             }
         }
         let least = found.into_iter().min_by_key(|(tlp, units, _)| (*tlp, *units));
@@ -156,7 +162,7 @@ impl TransferReader<'_> {
 }
 
 /// Replaces hidden fields, and units without a visible field, with their hashes.
-fn redact(whole: &VerifiedView, payload: Vec<u8>, stays: Filter<'_>) -> Option<Vec<u8>> {
+fn redact(whole: &VerifiedView, payload: Vec<u8>, stays: FieldVisibilityFilter<'_>) -> Option<Vec<u8>> {
     let keep = |number: usize, unit: &Unit, field: Option<&Attribute>| match field {
         Some(field) => stays(number, unit, field),
         None => unit.attributes.iter().any(|field| stays(number, unit, field)),

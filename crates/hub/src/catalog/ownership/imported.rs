@@ -8,17 +8,17 @@ use minicbor::{Decode, Encode};
 
 use crate::catalog::Catalog;
 
-/// An [`Import`] for each UUID.
+/// An [`ImportRecord`] for each UUID.
 const IMPORTS: &str = "import/object/";
 /// Key prefix for withdrawn copies whose version the partner may send again.
 const RETURNABLE: &str = "import/returnable/";
 
 /// A row to write, or to delete.
-type Row = (String, Option<Vec<u8>>);
+type RowUpdate = (String, Option<Vec<u8>>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub(crate) struct Import {
+pub(crate) struct ImportRecord {
     #[n(0)]
     pub(crate) partner: ConsortiumId,
     /// `None` if the object was recovered from another hub before the partner's roster was.
@@ -29,14 +29,14 @@ pub(crate) struct Import {
     pub(crate) root: ObjectRoot,
 }
 
-impl Import {
-    pub(crate) fn row(&self, uuid: &ObjectUuid) -> Row {
+impl ImportRecord {
+    pub(crate) fn row(&self, uuid: &ObjectUuid) -> RowUpdate {
         (format!("{IMPORTS}{uuid}"), Some(codec::encode(self)))
     }
 }
 
 /// The row that allows or forbids importing a withdrawn copy's version again.
-pub(crate) fn returnable_row(copy: &ObjectRef, is_returnable: bool) -> Row {
+pub(crate) fn returnable_row(copy: &ObjectRef, is_returnable: bool) -> RowUpdate {
     (returnable_name(copy), is_returnable.then(Vec::new))
 }
 
@@ -50,9 +50,9 @@ impl Catalog {
         Ok(self.import(uuid)?.is_some())
     }
 
-    pub(crate) fn import(&self, uuid: &ObjectUuid) -> Result<Option<Import>, StoreError> {
+    pub(crate) fn import(&self, uuid: &ObjectUuid) -> Result<Option<ImportRecord>, StoreError> {
         let Some(row) = self.store.cursors.cursor(&format!("{IMPORTS}{uuid}"))? else { return Ok(None) };
-        let import: Import = minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "import" })?;
+        let import: ImportRecord = minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "import" })?;
         Ok(self.own_copies(uuid)?.iter().any(|record| record.object_root == import.root).then_some(import))
     }
 

@@ -4,7 +4,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::versions_taken;
+use super::accepted_versions;
 use crate::catalog::Catalog;
 
 /// Key prefix for claims, by hyphenated UUID. A row holds the organisation and an optional version, which release 0.2.0 omitted.
@@ -44,7 +44,7 @@ pub(crate) struct Claimant {
 impl Catalog {
     /// The owner of a stored object, withdrawn or not, whoever may see it.
     pub fn owner(&self, object: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
-        self.owner_of_versions(&versions_taken(&self.store, object)?)
+        self.owner_of_versions(&accepted_versions(&self.store, object)?)
     }
 
     /// For whom an object is published: its owner or, before its first version is stored, whoever has claimed it.

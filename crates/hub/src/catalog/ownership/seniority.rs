@@ -9,25 +9,25 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
 use super::Owner;
-use crate::catalog::{Catalog, Term};
+use crate::catalog::{Catalog, SearchTerm};
 
 /// Maximum number of objects examined per element. Only widely shared elements, such as a producer's identity, exceed it.
 pub(super) const HOLDERS_MAX: usize = 256;
 
-pub(super) struct History {
+pub(super) struct OwnedVersions {
     pub(super) owner: Owner,
     /// Oldest first.
     pub(super) versions: Vec<ObjectRecord>,
 }
 
 /// Resolves owners and caches the results, so use one instance per request. It discloses no content.
-pub struct Seniority<'c> {
+pub struct OwnershipResolver<'c> {
     catalog: &'c Catalog,
-    histories: BTreeMap<ObjectUuid, Option<Rc<History>>>,
+    histories: BTreeMap<ObjectUuid, Option<Rc<OwnedVersions>>>,
     elements: BTreeMap<(ObjectUuid, ObjectVersion), HashSet<ObjectUuid>>,
 }
 
-impl<'c> Seniority<'c> {
+impl<'c> OwnershipResolver<'c> {
     /// Creates a resolver with an empty cache.
     pub fn new(catalog: &'c Catalog) -> Self {
         Self { catalog, histories: BTreeMap::new(), elements: BTreeMap::new() }
@@ -53,7 +53,8 @@ impl<'c> Seniority<'c> {
         if since.len() < 2 {
             return Ok(ranked);
         }
-        let indexed = self.catalog.candidates_each(&[Term::Element(*element)])?.pop().flatten().unwrap_or_default();
+        let indexed =
+            self.catalog.candidates_each(&[SearchTerm::Element(*element)])?.pop().flatten().unwrap_or_default();
         let all: BTreeSet<_> = indexed.into_iter().take(HOLDERS_MAX).chain(objects.iter().copied()).collect();
         for object in all {
             let Some(history) = self.history(&object)? else { continue };
@@ -68,12 +69,13 @@ impl<'c> Seniority<'c> {
         Ok(ranked)
     }
 
-    pub(super) fn history(&mut self, object: &ObjectUuid) -> Result<Option<Rc<History>>, StoreError> {
+    pub(super) fn history(&mut self, object: &ObjectUuid) -> Result<Option<Rc<OwnedVersions>>, StoreError> {
         if let Some(known) = self.histories.get(object) {
             return Ok(known.clone());
         }
         let versions = self.catalog.versions(object)?;
-        let history = self.catalog.owner_of_versions(&versions)?.map(|owner| Rc::new(History { owner, versions }));
+        let history =
+            self.catalog.owner_of_versions(&versions)?.map(|owner| Rc::new(OwnedVersions { owner, versions }));
         self.histories.insert(*object, history.clone());
         Ok(history)
     }

@@ -12,15 +12,15 @@ use jiff::Timestamp;
 use serde_json::{Map, Value};
 
 use super::seniority::HOLDERS_MAX;
-use super::{Owner, Seniority};
-use crate::catalog::{Catalog, Query, Term};
+use super::{Owner, OwnershipResolver};
+use crate::catalog::{Catalog, Query, SearchTerm};
 
 /// Maximum number of the owner's documents searched for an identical copy, newest first.
 const COMPARED_MAX: usize = 16;
 
 /// A stored object or STIX object of which an incoming document has a different version.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Replaced {
+pub struct ReplacedContent {
     /// Its STIX id in lower case, or the hyphenated UUID of a whole object.
     pub id: String,
     /// The stored object that contains it.
@@ -45,22 +45,22 @@ pub fn content_hash(json: &str) -> u64 {
 }
 
 /// A version of a STIX object that has an owner.
-struct Incoming<'j> {
+struct IncomingStixObject<'j> {
     id: String,
     element: ObjectUuid,
     time: Timestamp,
     json: &'j str,
 }
 
-impl<'j> Incoming<'j> {
+impl<'j> IncomingStixObject<'j> {
     fn of(json: &'j str) -> Option<Self> {
         #[derive(serde::Deserialize)]
-        struct Name {
+        struct StixVersionFields {
             id: String,
             modified: Option<String>,
             created: Option<String>,
         }
-        let Name { id, modified, created } = serde_json::from_str(json).ok()?;
+        let StixVersionFields { id, modified, created } = serde_json::from_str(json).ok()?;
         let id = id.to_ascii_lowercase();
         let time = modified.or(created)?.parse().ok()?;
         let element = ObjectUuid::parse_hyphenated(id.rsplit_once("--")?.1).ok()?;
@@ -69,14 +69,14 @@ impl<'j> Incoming<'j> {
 }
 
 /// The time and content hash of each version, by id.
-type Copies = HashMap<String, Vec<(Option<Timestamp>, u64)>>;
+type StixVersionsById = HashMap<String, Vec<(Option<Timestamp>, u64)>>;
 
 /// One comparison of a document with the store. It opens each stored object once.
-struct Comparison<'c> {
+struct StixComparison<'c> {
     catalog: &'c Catalog,
-    seniority: Seniority<'c>,
+    seniority: OwnershipResolver<'c>,
     ids: HashSet<&'c str>,
-    opened: BTreeMap<ObjectUuid, Copies>,
+    opened: BTreeMap<ObjectUuid, StixVersionsById>,
 }
 
 impl Catalog {
@@ -86,18 +86,18 @@ impl Catalog {
         &self,
         objects: impl IntoIterator<Item = &'j str>,
         except: Option<Owner>,
-    ) -> Result<Vec<Replaced>, StoreError> {
-        let objects: Vec<Incoming<'_>> = objects.into_iter().filter_map(Incoming::of).collect();
-        let terms: Vec<Term> = objects.iter().map(|object| Term::Element(object.element)).collect();
+    ) -> Result<Vec<ReplacedContent>, StoreError> {
+        let objects: Vec<IncomingStixObject<'_>> = objects.into_iter().filter_map(IncomingStixObject::of).collect();
+        let terms: Vec<SearchTerm> = objects.iter().map(|object| SearchTerm::Element(object.element)).collect();
         let ids = objects.iter().map(|object| object.id.as_str()).collect();
         let mut comparison =
-            Comparison { catalog: self, seniority: Seniority::new(self), ids, opened: BTreeMap::new() };
+            StixComparison { catalog: self, seniority: OwnershipResolver::new(self), ids, opened: BTreeMap::new() };
         let mut replaced = Vec::new();
         for (object, candidates) in objects.iter().zip(self.candidates_each(&terms)?) {
             let holders: Vec<ObjectUuid> = match candidates {
                 Some(candidates) => candidates.into_iter().take(HOLDERS_MAX).collect(),
                 None => {
-                    let query = Query { terms: vec![vec![Term::Element(object.element)]], ..Query::default() };
+                    let query = Query { terms: vec![vec![SearchTerm::Element(object.element)]], ..Query::default() };
                     let records = self.scan(&query).take(HOLDERS_MAX);
                     records.map(|record| record.map(|record| record.object.uuid)).collect::<Result<_, _>>()?
                 }
@@ -108,13 +108,13 @@ impl Catalog {
     }
 }
 
-impl Comparison<'_> {
+impl StixComparison<'_> {
     fn replaced(
         &mut self,
-        new: &Incoming<'_>,
+        new: &IncomingStixObject<'_>,
         holders: &[ObjectUuid],
         except: Option<Owner>,
-    ) -> Result<Option<Replaced>, StoreError> {
+    ) -> Result<Option<ReplacedContent>, StoreError> {
         let mut live: Vec<(ObjectRecord, Owner)> = Vec::new();
         for holder in holders {
             let Some(history) = self.seniority.history(holder)? else { continue };
@@ -138,13 +138,13 @@ impl Comparison<'_> {
                 is_superseded &= *time <= Some(new.time);
             }
         }
-        Ok(Some(Replaced { id: new.id.clone(), object, owner, is_superseded }))
+        Ok(Some(ReplacedContent { id: new.id.clone(), object, owner, is_superseded }))
     }
 
     /// The earliest live object that contains the id, and its owner.
     fn first(
         &mut self,
-        new: &Incoming<'_>,
+        new: &IncomingStixObject<'_>,
         live: &[(ObjectRecord, Owner)],
     ) -> Result<Option<(ObjectUuid, Owner)>, StoreError> {
         let objects: Vec<ObjectUuid> = live.iter().map(|(record, _)| record.object.uuid).collect();
@@ -158,8 +158,8 @@ impl Comparison<'_> {
         Ok(None)
     }
 
-    fn copies(&mut self, record: &ObjectRecord) -> Result<&Copies, StoreError> {
-        let mut copies = Copies::new();
+    fn copies(&mut self, record: &ObjectRecord) -> Result<&StixVersionsById, StoreError> {
+        let mut copies = StixVersionsById::new();
         if !self.opened.contains_key(&record.object.uuid) {
             let view = self.catalog.open_if_readable(&record.object)?;
             let converted = view.and_then(|view| to_stix(&self.catalog.formats, &view).ok()).unwrap_or_default();

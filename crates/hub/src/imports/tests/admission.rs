@@ -4,7 +4,7 @@ use cresset_protocol::membership::roster::HubStatus;
 
 use super::*;
 use crate::imports::ImportOutcome::{Published, Refused, Suppressed, Unchanged};
-use crate::withdrawal::Order;
+use crate::withdrawal::LocalWithdrawalRequest;
 
 /// The quorum suspends AT.
 fn suspend(hub: &TestHub) {
@@ -18,7 +18,7 @@ fn suspend(hub: &TestHub) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeat_changes_nothing_under_a_later_policy_or_roster() {
-    let mut world = World::new(Link::Bridge).await;
+    let mut world = World::new(PartnerLinkKind::Bridge).await;
     let view = whole(&event(1, 100, GREEN, &[GREEN, AMBER]));
     assert_eq!(world.import(view.clone()), Published);
     world.adopt(
@@ -38,7 +38,7 @@ async fn a_repeat_changes_nothing_under_a_later_policy_or_roster() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_version_is_a_correction_unless_this_hub_ordered_the_withdrawal() {
-    let world = World::new(Link::Bridge).await;
+    let world = World::new(PartnerLinkKind::Bridge).await;
     let view = |number: u8, version: u64, mailbox: &str| {
         let mut event = event(number, version, GREEN, &[GREEN, GREEN]);
         for (position, value) in ["kept@post.example", mailbox].into_iter().enumerate() {
@@ -55,7 +55,12 @@ async fn the_next_version_is_a_correction_unless_this_hub_ordered_the_withdrawal
     assert_eq!(import(200, "right@post.example"), vec![Published; 3]);
 
     world.import(green(4, 100));
-    let order = Order { uuid: id(4), class: Class::PersonalData, reason: "asked".into(), by: "an operator".into() };
+    let order = LocalWithdrawalRequest {
+        uuid: id(4),
+        class: Class::PersonalData,
+        reason: "asked".into(),
+        by: "an operator".into(),
+    };
     world.hub().withdrawals.withdraw(&order).unwrap();
     assert!(matches!(world.import(green(4, 200)), Suppressed(_)));
 }

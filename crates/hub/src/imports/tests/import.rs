@@ -1,18 +1,18 @@
 //! What an import publishes, redacts and rejects.
 
-use cresset_policy::{BundleSet, Replayed, replay};
+use cresset_policy::{BundleSet, ReplayResult, replay};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Tlp;
 
 use super::*;
 use crate::catalog::ownership::{Owner, release_table};
 use crate::imports::ImportOutcome::{Older, OtherOwner, Published, Refused, StaysHere, Unchanged};
-use crate::review::not_taken::NotTaken;
-use crate::review::{self, Case};
+use crate::review::not_taken::NotAcceptedReason;
+use crate::review::{self, ReviewQueueCase};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_view_without_its_seed_is_cut_by_the_local_policy_and_keeps_its_root() {
-    let world = World::new(Link::Bridge).await;
+    let world = World::new(PartnerLinkKind::Bridge).await;
     let mut event = event(1, 100, GREEN, &[GREEN, AMBER, "tlp:red"]);
     // The largest region of a tree comes last.
     event["Event"]["Tag"].as_array_mut().unwrap().extend((0..20).map(|n| json!({ "name": format!("topic-{n}") })));
@@ -31,7 +31,7 @@ async fn a_view_without_its_seed_is_cut_by_the_local_policy_and_keeps_its_root()
     }
     let record = world.hub().catalog.current(&id(1)).unwrap().live().unwrap();
     let table = release_table(&world.hub().catalog, &record).unwrap().unwrap();
-    assert!(matches!(replay(&table, &BundleSet::with_baseline()), Replayed::Confirmed { .. }));
+    assert!(matches!(replay(&table, &BundleSet::with_baseline()), ReplayResult::Confirmed { .. }));
     assert_eq!(world.hub().publisher.holders(&id(1), None).unwrap().get(&world.peer.log.me), Some(&Tlp::Green));
 
     assert_eq!(world.import(view), Unchanged);
@@ -40,7 +40,7 @@ async fn a_view_without_its_seed_is_cut_by_the_local_policy_and_keeps_its_root()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_has_an_outcome_for_each_object_in_order() {
-    let world = World::new(Link::Bridge).await;
+    let world = World::new(PartnerLinkKind::Bridge).await;
     let amber = || whole(&event(41, 100, AMBER, &[AMBER]));
     let mut damaged = green(42, 100);
     damaged.1.pop();
@@ -81,20 +81,20 @@ async fn what_never_crosses_a_bridge_is_refused_or_removed_and_crosses_an_air_ga
         ]
     };
 
-    let bridge = World::new(Link::Bridge).await;
+    let bridge = World::new(PartnerLinkKind::Bridge).await;
     let outcomes = bridge.take(bridge.send(views()));
     assert!(matches!(outcomes[..], [Refused(_), Refused(_), Published, Refused(_), Refused(_)]), "{outcomes:?}");
     assert_eq!(bridge.hosts(3), both(&[1]));
     assert!(!document(bridge.hub(), 3).unwrap().contains("maria"));
 
-    let air_gap = World::new(Link::AirGap).await;
+    let air_gap = World::new(PartnerLinkKind::AirGap).await;
     let outcomes = air_gap.take(air_gap.send(views()));
     assert!(matches!(outcomes[..], [StaysHere, StaysHere, Published, StaysHere, Refused(_)]), "{outcomes:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn admit_removes_units_and_a_refused_version_withdraws_the_one_before() {
-    let world = World::new(Link::Bridge).await;
+    let world = World::new(PartnerLinkKind::Bridge).await;
     world.adopt(
         r#"@id("no-amber") @words("no AMBER from Austria") forbid (principal, action == Action::"admit", resource)
         when { principal.country == "AT" && resource.tlp == "AMBER" };"#,
@@ -110,7 +110,7 @@ async fn admit_removes_units_and_a_refused_version_withdraws_the_one_before() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_uuid_has_one_owner_and_nobody_here_versions_an_imported_object() {
-    let world = World::new(Link::Bridge).await;
+    let world = World::new(PartnerLinkKind::Bridge).await;
     let hub = world.hub();
     let local = |number| event(number, 300, GREEN, &[GREEN]);
     publish(hub, &local(1)).await.unwrap();
@@ -127,5 +127,8 @@ async fn a_uuid_has_one_owner_and_nobody_here_versions_an_imported_object() {
     publish(&world.peer, &local(3)).await.unwrap();
     replicate(&world.peer, hub);
     let cases = review::cases(&hub.review).unwrap();
-    assert!(matches!(&cases[..], [(_, Case::Received(case))] if case.reason == NotTaken::OtherOwner), "{cases:?}");
+    assert!(
+        matches!(&cases[..], [(_, ReviewQueueCase::Received(case))] if case.reason == NotAcceptedReason::OtherOwner),
+        "{cases:?}"
+    );
 }

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use cresset_crypto::{EncryptionKeyPair, Verifier};
 use cresset_federation::{
-    BRIDGE_ROLE, Draft, Header, Heads, Known, Link, LogState, Partner, Partners, Receiver, ReceiverKeyPair,
+    BRIDGE_ROLE, ImportContext, LogState, Partner, PartnerLinkKind, PartnerLogHeads, Partners, ReceiverKeyPair,
+    ReceivingHub, TransferDraft, TransferHeader,
 };
 use cresset_interop::Formats;
 use cresset_protocol::ids::{RosterVersion, UnixSeconds};
@@ -22,11 +23,11 @@ use cresset_protocol::object::view::{VerifiedView, verify};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::log::proofs::Checkpoints;
+use crate::log::proofs::CoveringCheckpoints;
 use crate::log::two_person::OperatorApproval;
 use crate::policy::national;
 use crate::publish::request::PublishQuery;
-use crate::startup::Services;
+use crate::startup::HubServices;
 use crate::startup::fixture::{TestHub, view_of};
 use crate::withdrawal::tests::replicate;
 
@@ -39,7 +40,7 @@ type View = (PublishShare, Vec<u8>);
 struct World {
     north: TestHub,
     south: TestHub,
-    peer: Services,
+    peer: HubServices,
     partner: Partner,
     chain: RosterChain,
 }
@@ -77,14 +78,15 @@ fn only((mut share, payload): View, keep: impl Fn(&Unit) -> bool) -> View {
 }
 
 /// Gives AT the role for a link, and the roster these partners. Returns the file of that version.
-fn next_roster(hub: &TestHub, link: Link, partners: Vec<Partner>) -> Vec<u8> {
+fn next_roster(hub: &TestHub, link: PartnerLinkKind, partners: Vec<Partner>) -> Vec<u8> {
     let roster = hub.services.log.membership.snapshot().roster.clone();
     let mut body = RosterBody {
         version: RosterVersion(roster.version().0 + 1),
         predecessors: vec![roster.digest()],
         ..roster.body().clone()
     };
-    for entry in body.hubs.iter_mut().filter(|entry| entry.id == hub.services.log.me && link == Link::Bridge) {
+    for entry in body.hubs.iter_mut().filter(|entry| entry.id == hub.services.log.me && link == PartnerLinkKind::Bridge)
+    {
         entry.roles.insert(BRIDGE_ROLE.to_owned());
     }
     let file = hub.signed_roster_with_partners(&body, &Partners::new(partners).unwrap());
@@ -92,29 +94,29 @@ fn next_roster(hub: &TestHub, link: Link, partners: Vec<Partner>) -> Vec<u8> {
     file
 }
 
-fn served(hub: &Services, number: u8) -> Option<VerifiedView> {
+fn served(hub: &HubServices, number: u8) -> Option<VerifiedView> {
     hub.publisher.served_view(&id(number)).unwrap()
 }
 
 /// The numbers of the hosts in the served version; `None` if there is none.
-fn hosts(hub: &Services, number: u8) -> Option<Vec<u8>> {
+fn hosts(hub: &HubServices, number: u8) -> Option<Vec<u8>> {
     let text = document(hub, number)?;
     Some((1..=3).filter(|n| text.contains(&format!("host-{n}."))).collect())
 }
 
-fn document(hub: &Services, number: u8) -> Option<String> {
+fn document(hub: &HubServices, number: u8) -> Option<String> {
     Some(String::from_utf8(hub.catalog.formats.rebuild(&served(hub, number)?).unwrap()).unwrap())
 }
 
 /// What `cresset show` says after "from".
-fn from(hub: &Services, number: u8) -> String {
+fn from(hub: &HubServices, number: u8) -> String {
     let record = hub.catalog.current(&id(number)).unwrap().live().unwrap();
     let view = served(hub, number).unwrap();
     let snapshot = hub.log.membership.snapshot();
     hub.catalog.transferred(&snapshot.roster, &record.origin, view.share()).unwrap().unwrap().to_string()
 }
 
-async fn publish(hub: &Services, event: &Value) -> Result<(), ServiceError> {
+async fn publish(hub: &HubServices, event: &Value) -> Result<(), ServiceError> {
     let query = PublishQuery { hold_s: Some(0), ..PublishQuery::default() };
     hub.publisher.publish(Some(1_001), event.to_string().into_bytes(), query).await.map(drop)
 }
@@ -129,13 +131,13 @@ async fn until(condition: impl Fn() -> bool) {
 }
 
 impl World {
-    async fn new(link: Link) -> Self {
+    async fn new(link: PartnerLinkKind) -> Self {
         let world = Self::unannounced(link).await;
         world.hub().imports.announce(&world.chain).unwrap();
         world
     }
 
-    async fn unannounced(link: Link) -> Self {
+    async fn unannounced(link: PartnerLinkKind) -> Self {
         let north = TestHub::start(|_| ()).await;
         let south = TestHub::start(|_| ()).await;
         let peer = south.start_peer("EE", Formats::default()).await;
@@ -159,37 +161,43 @@ impl World {
     }
 
     /// The importer.
-    fn hub(&self) -> &Services {
+    fn hub(&self) -> &HubServices {
         &self.south.services
     }
 
     /// Writes a file of the sender's own objects, and verifies it.
-    fn send(&self, views: Vec<View>) -> Vec<Arrived> {
+    fn send(&self, views: Vec<View>) -> Vec<TransferredObject> {
         let log = &self.north.services.log;
         let roster = self.chain.effective();
-        let receiver = Receiver { consortium: self.hub().log.consortium, hub: self.hub().log.me };
+        let receiver = ReceivingHub { consortium: self.hub().log.consortium, hub: self.hub().log.me };
         let key = ReceiverKeyPair { receiver, pair: EncryptionKeyPair::generate().unwrap() };
-        let mut draft = Draft::default();
+        let mut draft = TransferDraft::default();
         views.into_iter().for_each(|(share, payload)| draft.add_object(share, payload, None).unwrap());
         let to = key.public();
         let link = self.partner.link;
         let time = log.now();
-        let closed = draft.close(&Header { to: &to, link, roster: &roster, number: 1, time, fills: None }).unwrap();
-        let mut checkpoints = Checkpoints::new(log);
+        let closed =
+            draft.close(&TransferHeader { to: &to, link, roster: &roster, number: 1, time, fills: None }).unwrap();
+        let mut checkpoints = CoveringCheckpoints::new(log);
         let records = checkpoints.log(closed.records()).unwrap();
         let note = checkpoints.heads()[&log.id].note.clone();
         let tree = log.store.logs.tree(&log.id).unwrap();
         let mut file = Vec::new();
         closed.write(&records, &[LogState { log: log.id, note, nodes: &tree, earlier: &[] }], &mut file).unwrap();
-        let heads = Heads::default();
-        let known =
-            Known { partner: &self.partner, chain: Some(&self.chain), heads: &heads, now: time, verifier: &Verifier };
+        let heads = PartnerLogHeads::default();
+        let known = ImportContext {
+            partner: &self.partner,
+            chain: Some(&self.chain),
+            heads: &heads,
+            now: time,
+            verifier: &Verifier,
+        };
         cresset_federation::verify(file.as_slice(), &key, &known).unwrap().objects
     }
 
-    fn take(&self, objects: Vec<Arrived>) -> Vec<ImportOutcome> {
+    fn take(&self, objects: Vec<TransferredObject>) -> Vec<ImportOutcome> {
         let sender = self.north.services.log.me;
-        let source = Source { partner: &self.partner, chain: &self.chain, sender, amber_to: None };
+        let source = ImportSource { partner: &self.partner, chain: &self.chain, sender, amber_to: None };
         self.hub().imports.import(&source, objects).unwrap()
     }
 
@@ -213,9 +221,13 @@ impl World {
     }
 
     fn adopt(&self, policies: &str) {
-        let proposal = national::Proposal { name: "law".into(), version: None, policies: policies.into() };
+        let proposal =
+            national::NationalPolicyProposal { name: "law".into(), version: None, policies: policies.into() };
         let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "law".into(), at: self.hub().log.now() };
-        assert!(matches!(national::adopt(&self.hub().policy, &proposal, &by), Ok(national::Ordered::Done(_))));
+        assert!(matches!(
+            national::adopt(&self.hub().policy, &proposal, &by),
+            Ok(national::PolicyChangeOutcome::Done(_))
+        ));
     }
 }
 

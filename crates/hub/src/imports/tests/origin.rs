@@ -4,25 +4,26 @@ use cresset_policy::Client;
 use cresset_policy::detectors::NationalSources;
 
 use super::*;
-use crate::access::{Access, AccountId, DefaultPap, Output, Principal};
+use crate::access::{AccessService, AccountId, DefaultPap, OutputTarget, Principal};
 use crate::catalog::ownership::release_table;
 use crate::imports::ImportOutcome::StaysHere;
-use crate::review::not_taken::NotTaken;
-use crate::review::{self, Case};
+use crate::review::not_taken::NotAcceptedReason;
+use crate::review::{self, ReviewQueueCase};
 use crate::startup::fixture::replicate_since;
 
 /// The origin in the operator's list, and in that of an account.
-fn listed(hub: &Services, number: u8) -> [Option<String>; 2] {
+fn listed(hub: &HubServices, number: u8) -> [Option<String>; 2] {
     let sources = NationalSources::default();
     let request = Arc::new(());
-    let access = Access::new(hub.log.clone(), hub.policy.clone(), hub.catalog.clone(), sources, DefaultPap::default());
+    let access =
+        AccessService::new(hub.log.clone(), hub.policy.clone(), hub.catalog.clone(), sources, DefaultPap::default());
     let principal = Principal {
         account: AccountId::generate().unwrap(),
         organisation: id(0),
         client: Client::ORGANISATION,
         assets: None,
     };
-    let reader = access.reader(principal, Output::INTERACTIVE, Arc::downgrade(&request));
+    let reader = access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request));
     let record = hub.catalog.current(&id(number)).unwrap().live().unwrap();
     let shown = reader.get(&id(number)).unwrap().unwrap();
     let for_operator = hub.catalog.imported_from(&hub.log.membership.snapshot(), &record).unwrap();
@@ -35,7 +36,7 @@ fn named(origin: &str) -> [Option<String>; 2] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_name_the_origin_of_imports_only_and_only_once_it_is_verified() {
-    let world = World::unannounced(Link::Bridge).await;
+    let world = World::unannounced(PartnerLinkKind::Bridge).await;
     let hub = world.hub();
     let peer = &world.peer;
     assert_eq!(world.import(whole(&event(1, 100, AMBER, &[AMBER]))), StaysHere);
@@ -57,7 +58,7 @@ async fn rows_name_the_origin_of_imports_only_and_only_once_it_is_verified() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_release_of_an_import_that_stays_here_has_its_origin_proof() {
-    let world = World::new(Link::Bridge).await;
+    let world = World::new(PartnerLinkKind::Bridge).await;
     assert_eq!(world.import(whole(&event(1, 100, AMBER, &[AMBER]))), StaysHere);
     let hub = world.hub();
     let record = hub.catalog.current(&id(1)).unwrap().live().unwrap();
@@ -71,7 +72,7 @@ async fn the_release_of_an_import_that_stays_here_has_its_origin_proof() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_object_waits_for_the_partners_roster_which_no_reader_sees() {
-    let world = World::unannounced(Link::Bridge).await;
+    let world = World::unannounced(PartnerLinkKind::Bridge).await;
     let hub = world.hub();
     let peer = &world.peer;
     world.import(green(1, 100));
@@ -87,10 +88,10 @@ async fn an_object_waits_for_the_partners_roster_which_no_reader_sees() {
     let sources = NationalSources::default();
     let request = Arc::new(());
     let access =
-        Access::new(peer.log.clone(), peer.policy.clone(), peer.catalog.clone(), sources, DefaultPap::default());
+        AccessService::new(peer.log.clone(), peer.policy.clone(), peer.catalog.clone(), sources, DefaultPap::default());
     let account = AccountId::generate().unwrap();
     let principal = Principal { account, organisation: id(0), client: Client::ORGANISATION, assets: None };
-    let reader = access.reader(principal, Output::INTERACTIVE, Arc::downgrade(&request));
+    let reader = access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request));
     assert!(reader.get(&partner_rosters::uuid(&hub.log.me, &world.partner.consortium)).unwrap().is_none());
     let transferred = reader.transferred(&reader.get(&id(1)).unwrap().unwrap()).unwrap().unwrap();
     assert_eq!((transferred.verified, transferred.country.as_deref()), (true, Some("AT")));
@@ -98,7 +99,7 @@ async fn an_object_waits_for_the_partners_roster_which_no_reader_sees() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rules_for_readers_go_by_the_origins_country_and_not_the_importers() {
-    let world = World::unannounced(Link::Bridge).await;
+    let world = World::unannounced(PartnerLinkKind::Bridge).await;
     let hub = world.hub();
     world.import(green(1, 100));
     publish(hub, &event(2, 100, GREEN, &[GREEN])).await.unwrap();
@@ -109,11 +110,16 @@ async fn rules_for_readers_go_by_the_origins_country_and_not_the_importers() {
     let is_shown = |number: u8| {
         let sources = NationalSources::default();
         let request = Arc::new(());
-        let access =
-            Access::new(hub.log.clone(), hub.policy.clone(), hub.catalog.clone(), sources, DefaultPap::default());
+        let access = AccessService::new(
+            hub.log.clone(),
+            hub.policy.clone(),
+            hub.catalog.clone(),
+            sources,
+            DefaultPap::default(),
+        );
         let account = AccountId::generate().unwrap();
         let principal = Principal { account, organisation: id(0), client: Client::ORGANISATION, assets: None };
-        let reader = access.reader(principal, Output::INTERACTIVE, Arc::downgrade(&request));
+        let reader = access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request));
         reader.get(&id(number)).unwrap().is_some()
     };
     // Without the partner's roster, nothing says that the origin is Austrian too.
@@ -133,7 +139,7 @@ async fn rules_for_readers_go_by_the_origins_country_and_not_the_importers() {
     assert_eq!([country(2), country(3)], [None, Some("AT".to_owned())]);
 
     // Without the partner, its objects must not turn into the importer's own.
-    let file = RosterFile::from_bytes(&next_roster(&world.south, Link::Bridge, Vec::new())).unwrap();
+    let file = RosterFile::from_bytes(&next_roster(&world.south, PartnerLinkKind::Bridge, Vec::new())).unwrap();
     world.peer.log.membership.accept(&file.rosters, hub.log.now()).unwrap();
     assert_eq!([is_shown(1), is_shown(2)], [false, true]);
     assert_eq!(country(3).as_deref(), Some("ZZ"));
@@ -142,20 +148,23 @@ async fn rules_for_readers_go_by_the_origins_country_and_not_the_importers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_object_with_the_proof_of_another_is_held() {
-    let world = World::new(Link::Bridge).await;
+    let world = World::new(PartnerLinkKind::Bridge).await;
     let mut objects = world.send(vec![green(1, 100)]);
     let object = &mut objects[0];
     (object.share, object.view) = green(2, 100);
     world.take(objects);
     world.replicate();
     let cases = review::cases(&world.peer.review).unwrap();
-    assert!(matches!(&cases[..], [(_, Case::Received(case))] if case.reason == NotTaken::Origin), "{cases:?}");
+    assert!(
+        matches!(&cases[..], [(_, ReviewQueueCase::Received(case))] if case.reason == NotAcceptedReason::Origin),
+        "{cases:?}"
+    );
     assert_eq!(hosts(&world.peer, 2), None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_origin_that_must_not_be_named_is_not() {
-    let world = World::new(Link::AirGap).await;
+    let world = World::new(PartnerLinkKind::AirGap).await;
     let mut anonymous = event(1, 100, GREEN, &[GREEN]);
     anonymous["Event"]["Tag"] = json!([{ "name": GREEN }, { "name": "tlp:ex:chr" }]);
     world.import(whole(&anonymous));
@@ -171,7 +180,7 @@ async fn a_partners_declared_sites_do_not_count_as_the_importers() {
 
     use crate::benign::declaration;
 
-    let world = World::new(Link::AirGap).await;
+    let world = World::new(PartnerLinkKind::AirGap).await;
     let object = declaration::object(declaration::new_uuid(), 100, &["bad.example".to_owned()]);
     let tree = AttributeTree::build(&object, AttributeSeed::new([7; 32])).unwrap();
     let share = PublishShare::new(Suite::Hybrid2026, PublishedObject::new(&object, &tree), object.strictest_marking());

@@ -4,8 +4,8 @@ use cresset_protocol::object::cti::PathStep;
 
 use super::*;
 use crate::imports::ImportOutcome::{Published, RetryLater, StaysHere, Suppressed, Unchanged};
-use crate::subject::{EraseRequest, Rest};
-use crate::withdrawal::{Order, Selection};
+use crate::subject::{RemainderAction, SubjectEraseRequest};
+use crate::withdrawal::{DestructionScope, LocalWithdrawalRequest};
 
 fn without_host_2(view: View) -> View {
     let is_second = |step: &PathStep| matches!(step, PathStep::Uuid(uuid) if uuid[9] == 0x52);
@@ -14,7 +14,7 @@ fn without_host_2(view: View) -> View {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hub_that_gets_nothing_of_the_next_version_stops_serving_the_earlier_one() {
-    let world = World::new(Link::Bridge).await;
+    let world = World::new(PartnerLinkKind::Bridge).await;
     world.import(green(1, 100));
     assert_eq!(world.hosts(1), both(&[1, 2]));
     assert_eq!(world.import(whole(&event(1, 200, AMBER, &[AMBER]))), StaysHere);
@@ -23,7 +23,7 @@ async fn a_hub_that_gets_nothing_of_the_next_version_stops_serving_the_earlier_o
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wider_or_narrower_view_replaces_the_stored_one_also_after_that_is_destroyed() {
-    let world = World::new(Link::Bridge).await;
+    let world = World::new(PartnerLinkKind::Bridge).await;
     let wide = green(1, 100);
     let narrow = without_host_2(green(1, 100));
     for (view, hosts) in [(&narrow, &[1][..]), (&wide, &[1, 2][..]), (&narrow, &[1][..])] {
@@ -31,7 +31,7 @@ async fn a_wider_or_narrower_view_replaces_the_stored_one_also_after_that_is_des
         assert_eq!(world.hosts(1), both(hosts));
     }
     for hub in [world.hub(), &world.peer] {
-        let cases = hub.withdrawals.confirm(Selection::Object(id(1))).unwrap();
+        let cases = hub.withdrawals.confirm(DestructionScope::Object(id(1))).unwrap();
         assert_eq!(cases.iter().filter(|case| case.destroyed.is_some()).count(), 2);
     }
     assert_eq!(world.hosts(1), both(&[1]));
@@ -42,7 +42,7 @@ async fn a_wider_or_narrower_view_replaces_the_stored_one_also_after_that_is_des
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hidden_version_comes_back_and_one_that_is_withdrawn_for_good_does_not() {
-    let world = World::new(Link::Bridge).await;
+    let world = World::new(PartnerLinkKind::Bridge).await;
     world.take(world.send(vec![green(1, 100), green(2, 100)]));
     world.replicate();
     let stranger = world.hub().imports.withdraw(&world.hub().log.consortium, &id(1), ObjectVersion(100), Class::Error);
@@ -61,7 +61,12 @@ async fn a_hidden_version_comes_back_and_one_that_is_withdrawn_for_good_does_not
     let classes = Vec::from_iter(world.peer.withdrawals.cases_of(&id(1)).unwrap().iter().map(|case| case.class.0));
     assert_eq!(classes, [Class::PersonalData; 2]);
 
-    let order = Order { uuid: id(2), class: Class::Error, reason: "wrong".to_owned(), by: "an operator".to_owned() };
+    let order = LocalWithdrawalRequest {
+        uuid: id(2),
+        class: Class::Error,
+        reason: "wrong".to_owned(),
+        by: "an operator".to_owned(),
+    };
     world.hub().withdrawals.withdraw(&order).unwrap();
     world.withdraw(2, 100, Class::Error);
     let outcomes = world.take(world.send(vec![green(1, 100), green(2, 100)]));
@@ -70,12 +75,17 @@ async fn a_hidden_version_comes_back_and_one_that_is_withdrawn_for_good_does_not
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partners_mass_withdrawal_waits_for_a_person_and_delays_no_own_erasure() {
-    let world = World::new(Link::Bridge).await;
+    let world = World::new(PartnerLinkKind::Bridge).await;
     let hub = world.hub();
     world.take(world.send((1..=11).map(|number| green(number, 100)).collect()));
     publish(hub, &event(20, 100, GREEN, &[GREEN])).await.unwrap();
     (1..=11).for_each(|number| assert!(world.withdraw(number, 100, Class::PersonalData)));
-    let order = Order { uuid: id(20), class: Class::PersonalData, reason: "asked".to_owned(), by: "a test".to_owned() };
+    let order = LocalWithdrawalRequest {
+        uuid: id(20),
+        class: Class::PersonalData,
+        reason: "asked".to_owned(),
+        by: "a test".to_owned(),
+    };
     hub.withdrawals.withdraw(&order).unwrap();
     let is_mass = |number: u8| hub.withdrawals.cases_of(&id(number)).unwrap()[0].is_mass;
     assert_eq!([is_mass(1), is_mass(11), is_mass(20)], [true, true, false]);
@@ -83,10 +93,10 @@ async fn a_partners_mass_withdrawal_waits_for_a_person_and_delays_no_own_erasure
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_emergency_stop_delays_imports_and_no_withdrawal() {
-    let world = World::new(Link::Bridge).await;
+    let world = World::new(PartnerLinkKind::Bridge).await;
     let log = &world.hub().log;
     world.import(green(1, 100));
-    let stop = crate::state::orders::Order { uid: 1_001, at: log.now(), reason: "a drill".to_owned() };
+    let stop = crate::state::orders::OperatorDecision { uid: 1_001, at: log.now(), reason: "a drill".to_owned() };
     log.membership.order(log.now(), |orders| orders.releases = Some(stop)).unwrap();
     assert!(matches!(world.import(green(2, 100)), RetryLater(_)));
     assert!(world.withdraw(1, 100, Class::Error));
@@ -96,7 +106,7 @@ async fn an_emergency_stop_delays_imports_and_no_withdrawal() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn erasure_and_retention_destroy_an_imported_object_and_publish_no_rest() {
-    let world = World::new(Link::Bridge).await;
+    let world = World::new(PartnerLinkKind::Bridge).await;
     let hub = world.hub();
     let end = jiff::Timestamp::from_second(hub.log.now().0 as i64 + 500).unwrap();
     let expiring = event(2, 100, GREEN, &[GREEN, format!("cresset:destroy-by=\"{end}\"").as_str()]);
@@ -104,9 +114,9 @@ async fn erasure_and_retention_destroy_an_imported_object_and_publish_no_rest() 
     let is_destroyed =
         |number: u8| matches!(&hub.catalog.own_copies(&id(number)).unwrap()[..], [only] if only.data_key.is_none());
 
-    let request = EraseRequest {
+    let request = SubjectEraseRequest {
         value: "host-2.evil-1.example".to_owned(),
-        rest: Rest::Republish,
+        rest: RemainderAction::Republish,
         reason: "request 7".to_owned(),
         objects: vec![id(1).hyphenated()],
         items: BTreeSet::new(),

@@ -7,14 +7,14 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::record::{Blinding, Opening};
 use cresset_protocol::log::slot::LeafRef;
-use cresset_provenance::Reception;
+use cresset_provenance::ProcessedLeaf;
 use cresset_provenance::queues::Delivery;
 use cresset_provenance::reception::ForeignEnvelope;
 use minicbor::Decoder;
 
 use super::*;
 use crate::ingest::tests::published_with;
-use crate::ingest::{Arrival, Body, Disposition, Received, take};
+use crate::ingest::{ArrivalRoute, IngestOutcome, ReceivedBody, ReceivedEnvelope, take};
 use crate::startup::fixture::TestHub;
 
 /// Adds key 99 to the map that begins at `at`.
@@ -40,32 +40,32 @@ fn new_unit_kind(_: &mut Vec<u8>, payload: &mut Vec<u8>) {
     payload[at] = 23;
 }
 
-fn mirror(ingest: &Ingest, received: &Received) {
+fn mirror(ingest: &IngestService, received: &ReceivedEnvelope) {
     let entry = Entry { leaf: received.leaf, header: Some(received.header.to_wire()), opening: None };
     ingest.store.logs.commit_mirror(&received.log, received.index, &[entry], None, &[]).unwrap();
 }
 
 /// Stores an object's leaf and envelope as a release that cannot read them would. `outcome` is its recorded rejection, if any.
-fn left_behind(ingest: &Ingest, index: u64, outcome: Option<Outcome>) -> LogId {
+fn left_behind(ingest: &IngestService, index: u64, outcome: Option<ReceiptOutcome>) -> LogId {
     let received = published_with(ingest, index, "readable", |_, _| ());
     mirror(ingest, &received);
     let log = received.log;
     let digest = received.digest();
     let target = LeafRef { log, index: received.index, leaf: received.leaf.hash() };
-    let Body::Brought(bytes) = received.body else { unreachable!() };
+    let ReceivedBody::Brought(bytes) = received.body else { unreachable!() };
     let statement =
-        |outcome| codec::encode(&Statement::Receive { target, outcome, at: ingest.log.now(), reason: None });
-    let reception = Reception {
+        |outcome| codec::encode(&SlotStatement::Receive { target, outcome, at: ingest.log.now(), reason: None });
+    let reception = ProcessedLeaf {
         envelope: Some(ForeignEnvelope { digest, bytes, expires: UnixSeconds(u64::MAX >> 1) }),
         opening: outcome.map(|_| Opening { r: Blinding::new([3; 32]), share: Vec::new(), inner_mac: [0; 32] }),
         statement: outcome.map(statement),
-        ..Reception::nothing(log, target.index)
+        ..ProcessedLeaf::nothing(log, target.index)
     };
     ingest.store.receive(vec![reception]).unwrap();
     log
 }
 
-fn is_stored(ingest: &Ingest, index: u64) -> bool {
+fn is_stored(ingest: &IngestService, index: u64) -> bool {
     let uuid = ObjectUuid::parse_hyphenated(&format!("00000000-0000-4000-8000-{index:012x}")).unwrap();
     !ingest.store.objects.object_versions(&uuid).unwrap().is_empty()
 }
@@ -97,7 +97,7 @@ async fn what_a_later_version_wrote_waits_visibly_and_is_kept_for_others() {
         mirror(ingest, &received);
         let index = received.index;
         let digest = received.digest();
-        assert_eq!(take(ingest, received).unwrap(), Disposition::Deferred, "leaf {index}");
+        assert_eq!(take(ingest, received).unwrap(), IngestOutcome::Deferred, "leaf {index}");
         assert!(ingest.store.envelopes.holds_envelope(&digest).unwrap() && !is_stored(ingest, index.0));
     }
     let wire = vec![0xa1, 0x02, 0x18, 0x63];
@@ -109,7 +109,7 @@ async fn what_a_later_version_wrote_waits_visibly_and_is_kept_for_others() {
 
     // A damaged object is still rejected.
     let damaged = published_with(ingest, 5, "damaged", |_, payload| payload.push(0));
-    assert_eq!(take(ingest, damaged).unwrap(), Disposition::Refused);
+    assert_eq!(take(ingest, damaged).unwrap(), IngestOutcome::Refused);
     // The same version still cannot read them.
     let hub = hub.restart().await;
     until(|| hub.services.ingest.store.queues.deferred_count(99).unwrap() == 5).await;
@@ -121,9 +121,10 @@ async fn a_deferred_object_is_admitted_by_the_first_start_that_can_read_it() {
     let ingest = &hub.services.ingest;
     until(|| ingest.store.cursors.cursor(REVISITED).unwrap().is_some()).await;
     let log = left_behind(ingest, 0, None);
-    defer(ingest, &log, LeafIndex(0), Retry::Inbox, "test").unwrap();
-    let delivered = Received { arrival: Arrival::Delivered, ..published_with(ingest, 1, "delivered", new_unit_kind) };
-    assert_eq!(take(ingest, delivered).unwrap(), Disposition::Deferred);
+    defer(ingest, &log, LeafIndex(0), DeferredRetry::Inbox, "test").unwrap();
+    let delivered =
+        ReceivedEnvelope { arrival: ArrivalRoute::Delivered, ..published_with(ingest, 1, "delivered", new_unit_kind) };
+    assert_eq!(take(ingest, delivered).unwrap(), IngestOutcome::Deferred);
     assert_eq!((ingest.store.queues.deferred_count(9).unwrap(), is_stored(ingest, 0)), (2, false));
 
     let hub = hub.restart().await;
@@ -138,8 +139,8 @@ async fn what_an_earlier_version_could_not_read_is_tried_again_and_what_policy_r
     let hub = TestHub::start(|_| ()).await;
     let ingest = &hub.services.ingest;
     until(|| ingest.store.cursors.cursor(REVISITED).unwrap().is_some()).await;
-    left_behind(ingest, 0, Some(Outcome::RefusedByPolicy));
-    left_behind(ingest, 1, Some(Outcome::RefusedInvalid));
+    left_behind(ingest, 0, Some(ReceiptOutcome::RefusedByPolicy));
+    left_behind(ingest, 1, Some(ReceiptOutcome::RefusedInvalid));
     // One refusal is in a slot leaf by now, the next is still queued.
     block_in_place(|| {
         crate::sync::heartbeat::HeartbeatWriter::resume(hub.services.sync.clone()).slot(ingest.log.now())
@@ -147,7 +148,7 @@ async fn what_an_earlier_version_could_not_read_is_tried_again_and_what_policy_r
     .unwrap();
     until(|| ingest.store.queues.statements(9).unwrap().is_empty() && ingest.log.writer.status().outstanding == 0)
         .await;
-    left_behind(ingest, 2, Some(Outcome::RefusedInvalid));
+    left_behind(ingest, 2, Some(ReceiptOutcome::RefusedInvalid));
     left_behind(ingest, 3, None);
     revisit(ingest).await.unwrap();
     until(|| (1..=3).all(|index| is_stored(ingest, index))).await;

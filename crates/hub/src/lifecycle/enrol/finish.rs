@@ -8,8 +8,8 @@ use cresset_network::transport::{self, judge_certificate};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
-use cresset_protocol::membership::snapshot::{Validity, VerifiedRoster};
-use cresset_protocol::membership::welcome::{CertificateDer, Welcome, WelcomeContent};
+use cresset_protocol::membership::snapshot::{RosterValidity, VerifiedRoster};
+use cresset_protocol::membership::welcome::{CertificateDer, WelcomeBundle, WelcomeContent};
 use cresset_protocol::suite::Suite;
 use cresset_token::KeyStore;
 use cresset_token::csr::HubKeyNames;
@@ -17,12 +17,12 @@ use rustls::pki_types::UnixTime;
 use tokio::sync::watch;
 
 use super::EnrolError;
-use crate::lifecycle::renewal::listing::{Holdings, LOG};
+use crate::lifecycle::renewal::listing::{HeldKeyMaterial, LOG};
 use crate::state::data_dir::{DataDir, DataDirError};
 
 /// The purpose for which a welcome bundle is loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Occasion {
+pub enum WelcomePurpose {
     /// The hub is new, or has new keys.
     Enrolment,
     /// The hub's files are lost. The bundle may be old and its log may have ended, so peers are asked for the current
@@ -36,12 +36,12 @@ pub fn finish(
     keys: &dyn KeyStore,
     bundle: &[u8],
     now: UnixSeconds,
-    occasion: Occasion,
+    occasion: WelcomePurpose,
 ) -> Result<Arc<VerifiedRoster>, EnrolError> {
     let consortium = data_dir.consortium()?;
     let manifest = data_dir.manifest()?;
     let me = manifest.value().hub;
-    let welcome = Welcome::from_bytes(bundle)?;
+    let welcome = WelcomeBundle::from_bytes(bundle)?;
     if welcome.consortium != consortium {
         return Err(EnrolError::OtherConsortium { expected: consortium, found: welcome.consortium });
     }
@@ -52,21 +52,21 @@ pub fn finish(
     let pairs = data_dir.encryption_keys(keys, &names.wrapping)?;
     let pair = pairs.iter().map(|(_, pair)| pair).find(|pair| encryption_key_id(pair.public()) == welcome.key);
     let pair = pair.ok_or(EnrolError::NoSuchKey(welcome.key))?;
-    let info = Welcome::info(Suite::Hybrid2026, &consortium, &me, &welcome.key);
+    let info = WelcomeBundle::info(Suite::Hybrid2026, &consortium, &me, &welcome.key);
     let content = WelcomeContent::from_bytes(&hpke_open(pair, &info, &[], &welcome.sealed)?)?;
 
     let arrived = RosterChain::verify_file(&consortium, &content.rosters, now, &Verifier)?;
     let chain = join(data_dir, arrived, now)?;
     let roster = chain.effective();
-    if roster.validity(now) == Validity::Expired {
+    if roster.validity(now) == RosterValidity::Expired {
         return Err(EnrolError::Expired(roster.version()));
     }
     let entry = roster.hub(&me).filter(|hub| hub.status == HubStatus::Active);
     let entry = entry.ok_or(EnrolError::NotActive(roster.version()))?;
     let encryption: Vec<_> = pairs.iter().map(|(_, pair)| pair.public().clone()).collect();
-    let holdings = Holdings { keys, manifest: &manifest, encryption: &encryption };
+    let holdings = HeldKeyMaterial { keys, manifest: &manifest, encryption: &encryption };
     let foreign = holdings.foreign(entry, now)?;
-    if let Some(what) = foreign.iter().find(|what| occasion == Occasion::Enrolment || **what != LOG) {
+    if let Some(what) = foreign.iter().find(|what| occasion == WelcomePurpose::Enrolment || **what != LOG) {
         return Err(EnrolError::Mismatch(what));
     }
     check_certificates(&roster, entry, &content.certificates, now)?;

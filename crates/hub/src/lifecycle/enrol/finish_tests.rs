@@ -7,18 +7,18 @@ use cresset_protocol::ids::{Country, HubId, RosterVersion, UnixSeconds};
 use cresset_protocol::limits::ROSTER_GRACE_SECONDS;
 use cresset_protocol::membership::chain::RosterFile;
 use cresset_protocol::membership::digest::{consortium_id, p384_spki_digest, roster_digest, roster_signing_bytes};
-use cresset_protocol::membership::enrolment::CheckedRequest;
+use cresset_protocol::membership::enrolment::CheckedEnrolment;
 use cresset_protocol::membership::roster::{
     HubEntry, HubStatus, Officer, PqCustody, RosterBody, RosterSignature, SignedRoster, VersionRange,
 };
-use cresset_protocol::membership::welcome::{CertificateDer, Welcome, WelcomeContent};
+use cresset_protocol::membership::welcome::{CertificateDer, WelcomeBundle, WelcomeContent};
 use cresset_protocol::signing::{OfficerKeys, OfficerSignatures};
 use cresset_protocol::suite::Suite;
 use cresset_token::{FileConfig, FileKeyStore, KeyName, KeyStore, KeyStoreConfig};
 
 use super::EnrolError;
-use super::finish::{Occasion, finish};
-use super::request::{Order, designation, make};
+use super::finish::{WelcomePurpose, finish};
+use super::request::{EnrolmentParams, designation, make};
 use crate::config::HubConfig;
 use crate::state::data_dir::DataDir;
 
@@ -28,18 +28,18 @@ const ROLE: &str = "officer-1";
 const LATER: UnixSeconds = UnixSeconds(NOW.0 + 3_600);
 
 /// A consortium of one officer, and a hub that has made its request.
-struct Scene {
+struct EnrolmentFixture {
     data_dir: DataDir,
     keys: FileKeyStore,
     authority: Consortium,
     officer: FileKeyStore,
     founding: RosterBody,
-    request: CheckedRequest,
+    request: CheckedEnrolment,
     _directory: tempfile::TempDir,
 }
 
 /// The parts of a welcome bundle, which a test can corrupt.
-struct Bundle {
+struct WelcomeParts {
     entry: HubEntry,
     body: RosterBody,
     certificates: Vec<Vec<u8>>,
@@ -49,7 +49,7 @@ fn name(name: &str) -> KeyName {
     KeyName::new(name).unwrap()
 }
 
-fn scene() -> Scene {
+fn scene() -> EnrolmentFixture {
     let directory = tempfile::tempdir().unwrap();
     let authority = Consortium::found(0);
     let officer = FileKeyStore::open(directory.path().join("officer")).unwrap();
@@ -86,11 +86,11 @@ fn scene() -> Scene {
     data_dir.set_consortium(&consortium_id(&codec::encode(&founding))).unwrap();
     let keys = FileKeyStore::open(directory.path().join("hub")).unwrap();
     let (_, request) = make(&data_dir, &keys, order(), NOW).unwrap();
-    Scene { data_dir, keys, authority, officer, founding, request, _directory: directory }
+    EnrolmentFixture { data_dir, keys, authority, officer, founding, request, _directory: directory }
 }
 
-fn order() -> Order {
-    Order {
+fn order() -> EnrolmentParams {
+    EnrolmentParams {
         country: Country::parse("AT").unwrap(),
         jurisdiction: Country::parse("AT").unwrap(),
         domain: DOMAIN.into(),
@@ -100,7 +100,7 @@ fn order() -> Order {
     }
 }
 
-impl Scene {
+impl EnrolmentFixture {
     fn sign(&self, body: &RosterBody) -> SignedRoster {
         let bytes = codec::encode(body);
         let consortium = consortium_id(&codec::encode(&self.founding));
@@ -112,7 +112,7 @@ impl Scene {
         SignedRoster::new(bytes, vec![RosterSignature { role: ROLE.into(), signatures }])
     }
 
-    fn bundle(&self) -> Bundle {
+    fn bundle(&self) -> WelcomeParts {
         let founding = codec::encode(&self.founding);
         let body = RosterBody {
             version: RosterVersion(1),
@@ -123,10 +123,10 @@ impl Scene {
         };
         let leaf = self.authority.issue(&hub_params(DOMAIN), self.request.body().tls_key.as_bytes());
         let certificates = [&leaf, &self.authority.issuing, &self.authority.root].map(|der| der.to_vec()).to_vec();
-        Bundle { entry: self.request.to_hub_entry(), body, certificates }
+        WelcomeParts { entry: self.request.to_hub_entry(), body, certificates }
     }
 
-    fn welcome(&self, bundle: Bundle) -> Welcome {
+    fn welcome(&self, bundle: WelcomeParts) -> WelcomeBundle {
         let body = RosterBody { hubs: vec![bundle.entry], ..bundle.body };
         let rosters = RosterFile { rosters: vec![self.sign(&self.founding), self.sign(&body)] };
         let certificates = bundle.certificates.into_iter().map(CertificateDer).collect();
@@ -136,16 +136,17 @@ impl Scene {
         let consortium = asked.consortium;
         let hub = asked.hub;
         let key = encryption_key_id(recipient);
-        let info = Welcome::info(Suite::Hybrid2026, &consortium, &hub, &key);
-        Welcome { consortium, hub, key, sealed: hpke_seal(recipient, &info, &[], &content.to_bytes()).unwrap() }
+        let info = WelcomeBundle::info(Suite::Hybrid2026, &consortium, &hub, &key);
+        WelcomeBundle { consortium, hub, key, sealed: hpke_seal(recipient, &info, &[], &content.to_bytes()).unwrap() }
     }
 
     /// Finishes with a bundle in which one thing is wrong.
-    fn refused(&self, spoil: impl FnOnce(&mut Bundle)) -> EnrolError {
+    fn refused(&self, spoil: impl FnOnce(&mut WelcomeParts)) -> EnrolError {
         let mut bundle = self.bundle();
         spoil(&mut bundle);
-        let error = finish(&self.data_dir, &self.keys, &self.welcome(bundle).to_bytes(), LATER, Occasion::Enrolment)
-            .unwrap_err();
+        let error =
+            finish(&self.data_dir, &self.keys, &self.welcome(bundle).to_bytes(), LATER, WelcomePurpose::Enrolment)
+                .unwrap_err();
         assert!(self.data_dir.certificates().is_err(), "something was stored in spite of {error}");
         error
     }
@@ -155,7 +156,7 @@ impl Scene {
 fn a_request_and_its_welcome_make_a_member() {
     let scene = scene();
     let welcome = scene.welcome(scene.bundle()).to_bytes();
-    let roster = finish(&scene.data_dir, &scene.keys, &welcome, LATER, Occasion::Enrolment).unwrap();
+    let roster = finish(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Enrolment).unwrap();
     assert_eq!((roster.version().0, roster.active_hubs().count()), (1, 1));
     assert_eq!(scene.data_dir.certificates().unwrap().chain.len(), 2);
     // The roster is unconfirmed until a majority of its hubs has reported it. The confirmation is permanent.
@@ -163,7 +164,7 @@ fn a_request_and_its_welcome_make_a_member() {
     scene.data_dir.end_first_contact().unwrap();
     // Repeating the step, as after a lost response, changes nothing.
     assert_eq!(
-        finish(&scene.data_dir, &scene.keys, &welcome, LATER, Occasion::Enrolment).unwrap().digest(),
+        finish(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Enrolment).unwrap().digest(),
         roster.digest()
     );
     assert!(!scene.data_dir.awaits_first_contact().unwrap());
@@ -177,7 +178,7 @@ fn a_second_request_uses_the_same_identity_and_keys() {
     let again = again.body();
     assert_eq!((first.hub, &first.log_manifest), (again.hub, &again.log_manifest));
     assert_eq!((&first.tls_key, &first.encryption_keys), (&again.tls_key, &again.encryption_keys));
-    let other = Order { domain: "lu.hub.example".into(), ..order() };
+    let other = EnrolmentParams { domain: "lu.hub.example".into(), ..order() };
     assert!(matches!(make(&scene.data_dir, &scene.keys, other, LATER), Err(EnrolError::OtherDomain { .. })));
     scene.keys.destroy(&name("log-p384")).unwrap();
     scene.keys.generate_p384(&name("log-p384")).unwrap();
@@ -219,8 +220,8 @@ fn a_hub_without_its_files_may_have_lost_the_keys_of_an_ended_log() {
     let scene = scene();
     let welcome = scene.welcome(scene.bundle()).to_bytes();
     scene.keys.destroy(&name("log-p384")).unwrap();
-    assert!(finish(&scene.data_dir, &scene.keys, &welcome, LATER, Occasion::Enrolment).is_err());
-    assert!(finish(&scene.data_dir, &scene.keys, &welcome, LATER, Occasion::Recovery).is_ok());
+    assert!(finish(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Enrolment).is_err());
+    assert!(finish(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Recovery).is_ok());
 }
 
 #[test]
@@ -240,7 +241,7 @@ fn an_expired_roster_is_refused() {
     let welcome = scene.welcome(bundle).to_bytes();
     // A roster is still valid during its grace period.
     let long_after = UnixSeconds(LATER.0 + 2 + ROSTER_GRACE_SECONDS);
-    let expired = finish(&scene.data_dir, &scene.keys, &welcome, long_after, Occasion::Enrolment).unwrap_err();
+    let expired = finish(&scene.data_dir, &scene.keys, &welcome, long_after, WelcomePurpose::Enrolment).unwrap_err();
     assert!(matches!(expired, EnrolError::Expired(_)), "{expired}");
 }
 
@@ -275,17 +276,17 @@ fn certificates_that_peers_would_refuse_are_refused() {
 #[test]
 fn a_welcome_for_somebody_else_is_refused() {
     let scene = scene();
-    let refused = |spoil: &dyn Fn(&mut Welcome)| {
+    let refused = |spoil: &dyn Fn(&mut WelcomeBundle)| {
         let mut welcome = scene.welcome(scene.bundle());
         spoil(&mut welcome);
-        finish(&scene.data_dir, &scene.keys, &welcome.to_bytes(), LATER, Occasion::Enrolment).unwrap_err()
+        finish(&scene.data_dir, &scene.keys, &welcome.to_bytes(), LATER, WelcomePurpose::Enrolment).unwrap_err()
     };
     assert!(matches!(refused(&|welcome| welcome.consortium.0[0] ^= 1), EnrolError::OtherConsortium { .. }));
     assert!(matches!(refused(&|welcome| welcome.hub.0[0] ^= 1), EnrolError::OtherHub { .. }));
     assert!(matches!(refused(&|welcome| welcome.key.0[0] ^= 1), EnrolError::NoSuchKey(_)));
     assert!(matches!(refused(&|welcome| *welcome.sealed.last_mut().unwrap() ^= 1), EnrolError::Hpke(_)));
     assert!(matches!(
-        finish(&scene.data_dir, &scene.keys, b"welcome", LATER, Occasion::Enrolment),
+        finish(&scene.data_dir, &scene.keys, b"welcome", LATER, WelcomePurpose::Enrolment),
         Err(EnrolError::Codec(_))
     ));
 }

@@ -6,7 +6,9 @@ use cresset_protocol::codec::Canonical;
 use cresset_protocol::ids::{Country, HubId, KeyPeriod, UnixSeconds};
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::log::manifest::LogManifest;
-use cresset_protocol::membership::enrolment::{CheckedRequest, DESIGNATION, EnrolmentBody, EnrolmentRequest, Evidence};
+use cresset_protocol::membership::enrolment::{
+    CheckedEnrolment, DESIGNATION, EnrolmentBody, EnrolmentRequest, VettingEvidence,
+};
 use cresset_protocol::membership::roster::{EncryptionKeyEntry, Endpoint};
 use cresset_protocol::signing::{EncryptionPublicKey, LogKeys};
 use cresset_token::csr::{HubKeyNames, certificate_request, prove_possession};
@@ -21,7 +23,7 @@ const FIRST_PERIOD: KeyPeriod = KeyPeriod(0);
 
 /// The operator's parameters for an enrolment request.
 #[derive(Clone, Debug)]
-pub struct Order {
+pub struct EnrolmentParams {
     /// The state that designated the hub.
     pub country: Country,
     /// The state whose law applies to it.
@@ -31,7 +33,7 @@ pub struct Order {
     /// Where other hubs reach it.
     pub endpoints: Vec<Endpoint>,
     /// The digest of the act that designates it.
-    pub designation: Evidence,
+    pub designation: VettingEvidence,
     /// The public half of its offline recovery key.
     pub recovery_key: EncryptionPublicKey,
 }
@@ -40,9 +42,9 @@ pub struct Order {
 pub fn make(
     data_dir: &DataDir,
     keys: &dyn KeyStore,
-    order: Order,
+    order: EnrolmentParams,
     now: UnixSeconds,
-) -> Result<(EnrolmentRequest, CheckedRequest), EnrolError> {
+) -> Result<(EnrolmentRequest, CheckedEnrolment), EnrolError> {
     let consortium = data_dir.consortium()?;
     let origin = Origin::new(&order.domain, FIRST_GENERATION)?;
     let names = HubKeyNames::standard()?;
@@ -85,10 +87,10 @@ pub fn make(
 }
 
 /// Builds the evidence for a designation act from the document's digest.
-pub fn designation(document: &[u8]) -> Evidence {
+pub fn designation(document: &[u8]) -> VettingEvidence {
     let mut sha256 = [0; 32];
     sha256.copy_from_slice(digest::digest(&digest::SHA256, document).as_ref());
-    Evidence { kind: DESIGNATION.to_owned(), digest: sha256 }
+    VettingEvidence { kind: DESIGNATION.to_owned(), digest: sha256 }
 }
 
 /// Parses a two-letter country code, ignoring case.
@@ -101,7 +103,7 @@ fn check_manifest(
     manifest: &Canonical<LogManifest>,
     keys: &dyn KeyStore,
     names: &HubKeyNames,
-    order: &Order,
+    order: &EnrolmentParams,
 ) -> Result<(), EnrolError> {
     let log = manifest.value();
     if log.origin.domain() != order.domain {

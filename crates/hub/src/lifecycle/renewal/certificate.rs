@@ -10,9 +10,9 @@ use rustls::pki_types::CertificateDer;
 
 use super::RenewalError;
 use super::connection_keys::identity;
-pub use super::validity::Life;
+pub use super::validity::CertificateValidity;
 use super::validity::judge;
-use crate::lifecycle::Lifecycle;
+use crate::lifecycle::LifecycleService;
 use crate::lifecycle::renewal::issuing_service::IssuerClient;
 use crate::membership::revocation;
 use crate::text::{span, time};
@@ -23,9 +23,9 @@ const DAY_S: u64 = 86_400;
 pub const WARN_SECONDS: u64 = 30 * DAY_S;
 
 /// Watches the certificate files, the roster and the clock.
-pub async fn run(lifecycle: Arc<Lifecycle>, issuer: Option<String>) {
+pub async fn run(lifecycle: Arc<LifecycleService>, issuer: Option<String>) {
     let mut changes = lifecycle.membership.changes();
-    let mut shown = Shown::default();
+    let mut shown = PresentedCertificate::default();
     let mut issuer = issuer.map(IssuerClient::new);
     loop {
         changes.borrow_and_update();
@@ -41,7 +41,7 @@ pub async fn run(lifecycle: Arc<Lifecycle>, issuer: Option<String>) {
 }
 
 #[derive(Default)]
-struct Shown {
+struct PresentedCertificate {
     /// The certificate, roster and key-change count that were last loaded. Failures are retried, since the token may recover.
     seen: Option<(Vec<u8>, RosterDigest, u64)>,
     /// The last error, so that it is logged once.
@@ -50,8 +50,8 @@ struct Shown {
     warned: u64,
 }
 
-impl Shown {
-    fn follow(&mut self, lifecycle: &Lifecycle) {
+impl PresentedCertificate {
+    fn follow(&mut self, lifecycle: &LifecycleService) {
         let fault = self.take_up(lifecycle).err().map(|error| error.to_string());
         if let Some(error) = fault.as_ref().filter(|_| fault != self.fault) {
             tracing::warn!(error, "cannot use the certificate in the data directory");
@@ -60,7 +60,7 @@ impl Shown {
         self.warn(lifecycle.log.now());
     }
 
-    fn take_up(&mut self, lifecycle: &Lifecycle) -> Result<(), RenewalError> {
+    fn take_up(&mut self, lifecycle: &LifecycleService) -> Result<(), RenewalError> {
         let certificates = lifecycle.log.data_dir.certificates()?;
         let Some(leaf) = certificates.chain.first().cloned() else { return Ok(()) };
         let roster = lifecycle.membership.snapshot().roster.digest();
@@ -73,7 +73,7 @@ impl Shown {
         lifecycle.network.present(&identity(lifecycle.me, &lifecycle.keys, chain)?)?;
         self.seen = seen;
         if self.leaf != leaf {
-            let until = Life::read(&leaf).map_or(0, |life| life.until.0);
+            let until = CertificateValidity::read(&leaf).map_or(0, |life| life.until.0);
             lifecycle.renewal.shown_until.store(until, Ordering::Relaxed);
             tracing::info!(until = time(until), "the certificate is in use");
             self.leaf = leaf;
@@ -83,7 +83,7 @@ impl Shown {
 
     /// Logs an expiry warning, at most once a day.
     fn warn(&mut self, now: UnixSeconds) {
-        let left = Life::read(&self.leaf).map(|life| life.until.0.saturating_sub(now.0));
+        let left = CertificateValidity::read(&self.leaf).map(|life| life.until.0.saturating_sub(now.0));
         if let Some(left) = left.filter(|left| *left < WARN_SECONDS && self.warned != now.0 / DAY_S) {
             self.warned = now.0 / DAY_S;
             tracing::warn!(left = span(left), "the certificate expires soon; run `cresset renew --certificate-only`");
@@ -92,18 +92,18 @@ impl Shown {
 }
 
 /// When the certificate in use expires, or 0 if there is none. It may be older than the one on disk.
-pub fn expires(lifecycle: &Lifecycle) -> UnixSeconds {
+pub fn expires(lifecycle: &LifecycleService) -> UnixSeconds {
     let shown = lifecycle.renewal.shown_until.load(Ordering::Relaxed);
     if shown != 0 {
         return UnixSeconds(shown);
     }
     let certificates = lifecycle.log.data_dir.certificates().ok();
-    let life = certificates.and_then(|certificates| Life::read(certificates.chain.first()?));
+    let life = certificates.and_then(|certificates| CertificateValidity::read(certificates.chain.first()?));
     life.map_or(UnixSeconds(0), |life| life.until)
 }
 
 /// A warning if the hub's certificate has expired, or will soon.
-pub fn expiry_warning(lifecycle: &Lifecycle, now: UnixSeconds) -> Option<String> {
+pub fn expiry_warning(lifecycle: &LifecycleService, now: UnixSeconds) -> Option<String> {
     match expires(lifecycle).0.checked_sub(now.0) {
         None => Some("the certificate has expired: connections to and from other hubs fail".to_owned()),
         Some(left) if left < WARN_SECONDS => {
@@ -114,7 +114,7 @@ pub fn expiry_warning(lifecycle: &Lifecycle, now: UnixSeconds) -> Option<String>
 }
 
 /// Warnings about revoked certificates and the revocation list.
-pub fn revocation_warnings(lifecycle: &Lifecycle, now: UnixSeconds) -> Vec<String> {
+pub fn revocation_warnings(lifecycle: &LifecycleService, now: UnixSeconds) -> Vec<String> {
     let mut warnings = Vec::new();
     let snapshot = lifecycle.membership.snapshot();
     for hub in lifecycle.membership.revocations().refused(snapshot.roster.version()) {
@@ -136,7 +136,7 @@ mod tests {
     #[test]
     fn a_certificate_is_renewed_after_60_of_its_90_days() {
         let day = |day: u64| UnixSeconds(1_800_000_000 + day * DAY_S);
-        let life = Life { from: day(0), until: day(90) };
-        assert_eq!([59, 60, 100].map(|at| life.is_to_renew(day(at))), [false, true, true]);
+        let life = CertificateValidity { from: day(0), until: day(90) };
+        assert_eq!([59, 60, 100].map(|at| life.is_renewal_due(day(at))), [false, true, true]);
     }
 }

@@ -14,33 +14,33 @@ use cresset_token::{KeyName, KeyStore, KeyStoreError};
 use rustls::pki_types::CertificateDer;
 
 use super::RenewalError;
-use crate::lifecycle::Lifecycle;
+use crate::lifecycle::LifecycleService;
 
 /// A key of this hub and its name in the key store.
-pub type Held<K> = (KeyName, K);
+pub type NamedPublicKey<K> = (KeyName, K);
 
 /// The keys that new connections use.
 pub struct ConnectionKeys {
     /// The certified key or, if the roster does not list it, one that it does.
-    pub tls: Held<P384PublicKey>,
+    pub tls: NamedPublicKey<P384PublicKey>,
     /// Whether the certificate is for that key. False after two overlapping requests, one of which retired the other's
     /// key.
     pub(crate) is_certified: bool,
     /// A newer listed key that waits for its certificate.
-    pub(crate) next_tls: Option<Held<P384PublicKey>>,
+    pub(crate) next_tls: Option<NamedPublicKey<P384PublicKey>>,
     /// The key that the roster lists.
-    pub authentication: Held<MlDsa65PublicKey>,
+    pub authentication: NamedPublicKey<MlDsa65PublicKey>,
 }
 
 impl ConnectionKeys {
     /// Compares key store, certificate and roster.
-    pub fn read(lifecycle: &Lifecycle, hub: &HubEntry) -> Result<Self, RenewalError> {
+    pub fn read(lifecycle: &LifecycleService, hub: &HubEntry) -> Result<Self, RenewalError> {
         let certificates = lifecycle.log.data_dir.certificates()?;
         let leaf = certificates.chain.first().map(|leaf| CertificateDer::from(leaf.as_slice()));
         let certified = leaf.and_then(|leaf| spki_digest(&leaf).ok());
         let held = tls_keys(&*lifecycle.keys)?;
-        let is_certified = |(_, key): &&Held<P384PublicKey>| Some(p384_spki_digest(key)) == certified;
-        let is_listed = |(_, key): &&Held<P384PublicKey>| hub.tls_keys.contains(&p384_spki_digest(key));
+        let is_certified = |(_, key): &&NamedPublicKey<P384PublicKey>| Some(p384_spki_digest(key)) == certified;
+        let is_listed = |(_, key): &&NamedPublicKey<P384PublicKey>| hub.tls_keys.contains(&p384_spki_digest(key));
         let in_use = held.iter().find(is_certified);
         let tls = in_use.filter(is_listed).or_else(|| held.iter().find(is_listed)).or(in_use);
         let tls = tls.cloned().ok_or(RenewalError::KeyMissing("the certificate's TLS key"))?;
@@ -58,17 +58,17 @@ impl ConnectionKeys {
 }
 
 /// The TLS keys in the key store.
-pub fn tls_keys(keys: &dyn KeyStore) -> Result<Vec<Held<P384PublicKey>>, KeyStoreError> {
+pub fn tls_keys(keys: &dyn KeyStore) -> Result<Vec<NamedPublicKey<P384PublicKey>>, KeyStoreError> {
     held(&HubKeyNames::standard()?.tls, |name| keys.p384(name))
 }
 
 /// The authentication keys in the key store.
-pub fn authentication_keys(keys: &dyn KeyStore) -> Result<Vec<Held<MlDsa65PublicKey>>, KeyStoreError> {
+pub fn authentication_keys(keys: &dyn KeyStore) -> Result<Vec<NamedPublicKey<MlDsa65PublicKey>>, KeyStoreError> {
     held(&HubKeyNames::standard()?.authentication, |name| keys.ml_dsa_65(name))
 }
 
 /// The name of the listed authentication key. If that is missing, the standard name, which officers will refuse.
-pub(crate) fn authentication_name(lifecycle: &Lifecycle, keys: &dyn KeyStore) -> Result<KeyName, KeyStoreError> {
+pub(crate) fn authentication_name(lifecycle: &LifecycleService, keys: &dyn KeyStore) -> Result<KeyName, KeyStoreError> {
     let snapshot = lifecycle.membership.snapshot();
     let listed = snapshot.roster.hub(&lifecycle.me).map(|hub| &hub.authentication_key);
     let held = authentication_keys(keys)?.into_iter().find(|(_, key)| Some(key) == listed);
@@ -94,7 +94,10 @@ pub fn identity(
     Ok(Identity { hub, tls, keys: keys.clone(), authentication_keys: authentication })
 }
 
-pub(super) fn next_tls_key(lifecycle: &Lifecycle, now: &ConnectionKeys) -> Result<Held<P384PublicKey>, KeyStoreError> {
+pub(super) fn next_tls_key(
+    lifecycle: &LifecycleService,
+    now: &ConnectionKeys,
+) -> Result<NamedPublicKey<P384PublicKey>, KeyStoreError> {
     if let Some(waiting) = &now.next_tls {
         return Ok(waiting.clone());
     }
@@ -106,19 +109,19 @@ pub(super) fn next_tls_key(lifecycle: &Lifecycle, now: &ConnectionKeys) -> Resul
     let is_listed = |key: &P384PublicKey| snapshot.roster.hub_by_spki(&p384_spki_digest(key)).is_some();
     let keys = &*lifecycle.keys;
     let standard = HubKeyNames::standard()?.tls;
-    let in_use = |(name, key): &Held<P384PublicKey>| *name == now.tls.0 || is_listed(key);
+    let in_use = |(name, key): &NamedPublicKey<P384PublicKey>| *name == now.tls.0 || is_listed(key);
     next(keys, &standard, tls_keys(keys)?, in_use, was_listed, |name| keys.generate_p384(name))
 }
 
 pub(super) fn next_authentication_key(
-    lifecycle: &Lifecycle,
+    lifecycle: &LifecycleService,
     now: &ConnectionKeys,
-) -> Result<Held<MlDsa65PublicKey>, KeyStoreError> {
+) -> Result<NamedPublicKey<MlDsa65PublicKey>, KeyStoreError> {
     let was_listed =
         |key: &MlDsa65PublicKey| lifecycle.membership.listed_since(|hub| hub.authentication_key == *key).is_some();
     let keys = &*lifecycle.keys;
     let standard = HubKeyNames::standard()?.authentication;
-    let in_use = |(name, _): &Held<MlDsa65PublicKey>| *name == now.authentication.0;
+    let in_use = |(name, _): &NamedPublicKey<MlDsa65PublicKey>| *name == now.authentication.0;
     next(keys, &standard, authentication_keys(keys)?, in_use, was_listed, |name| keys.generate_ml_dsa_65(name))
 }
 
@@ -126,11 +129,11 @@ pub(super) fn next_authentication_key(
 fn next<K>(
     keys: &dyn KeyStore,
     standard: &KeyName,
-    mut held: Vec<Held<K>>,
-    in_use: impl Fn(&Held<K>) -> bool,
+    mut held: Vec<NamedPublicKey<K>>,
+    in_use: impl Fn(&NamedPublicKey<K>) -> bool,
     was_listed: impl Fn(&K) -> bool,
     generate: impl Fn(&KeyName) -> Result<K, KeyStoreError>,
-) -> Result<Held<K>, KeyStoreError> {
+) -> Result<NamedPublicKey<K>, KeyStoreError> {
     if let Some(waiting) = held.iter().position(|(_, key)| !was_listed(key)) {
         return Ok(held.swap_remove(waiting));
     }
@@ -151,7 +154,7 @@ fn next<K>(
 fn held<K>(
     standard: &KeyName,
     public: impl Fn(&KeyName) -> Result<K, KeyStoreError>,
-) -> Result<Vec<Held<K>>, KeyStoreError> {
+) -> Result<Vec<NamedPublicKey<K>>, KeyStoreError> {
     let mut held = Vec::new();
     for name in places(standard)? {
         match public(&name) {
@@ -185,7 +188,8 @@ mod tests {
         // The last two that were listed are in use.
         let follow = || {
             let held = held(&first, |name| keys.p384(name)).unwrap();
-            let in_use = |(_, key): &Held<P384PublicKey>| listed.borrow().iter().rev().take(2).any(|one| one == key);
+            let in_use =
+                |(_, key): &NamedPublicKey<P384PublicKey>| listed.borrow().iter().rev().take(2).any(|one| one == key);
             let was_listed = |key: &P384PublicKey| listed.borrow().contains(key);
             next(&keys, &first, held, in_use, was_listed, |name| keys.generate_p384(name)).unwrap()
         };

@@ -11,16 +11,16 @@ use cresset_provenance::log_writer::Lane;
 use cresset_provenance::own_log::PublishKey;
 
 use super::{RenewalError, listing};
-use crate::lifecycle::Lifecycle;
+use crate::lifecycle::LifecycleService;
 use crate::log::{is_kept, mark, set_mark};
-use crate::membership::Snapshot;
+use crate::membership::MembershipSnapshot;
 
 /// Stores the number of the log-key period in use. GENESIS records the first period.
 const LOG_KEYS: &str = "key-epoch/log";
 /// Stores the number of the encryption-key period in use.
 const ENCRYPTION_KEY: &str = "key-epoch/encryption";
 
-pub(super) fn record(lifecycle: &Lifecycle, snapshot: &Snapshot) -> Result<(), RenewalError> {
+pub(super) fn record(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot) -> Result<(), RenewalError> {
     // Nothing is signed until the start-up check passes.
     if !lifecycle.log.writer.status().gate_open {
         return Ok(());
@@ -39,8 +39,8 @@ pub(super) fn record(lifecycle: &Lifecycle, snapshot: &Snapshot) -> Result<(), R
 }
 
 fn note(
-    lifecycle: &Lifecycle,
-    snapshot: &Snapshot,
+    lifecycle: &LifecycleService,
+    snapshot: &MembershipSnapshot,
     name: &str,
     number: u64,
     log_keys: Option<LogKeys>,

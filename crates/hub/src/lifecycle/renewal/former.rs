@@ -10,22 +10,22 @@ use cresset_protocol::membership::roster::HubEntry;
 
 use super::RenewalError;
 use super::connection_keys::{ConnectionKeys, authentication_keys, tls_keys};
-use crate::lifecycle::Lifecycle;
-use crate::membership::Snapshot;
+use crate::lifecycle::LifecycleService;
+use crate::membership::MembershipSnapshot;
 
 /// Destroys replaced keys. Remembers the last roster under which none was left.
 #[derive(Default)]
-pub(super) struct Former(Option<RosterDigest>);
+pub(super) struct ReplacedKeyCleaner(Option<RosterDigest>);
 
-impl Former {
+impl ReplacedKeyCleaner {
     pub(super) fn advance(
         &mut self,
-        lifecycle: &Lifecycle,
-        snapshot: &Snapshot,
+        lifecycle: &LifecycleService,
+        snapshot: &MembershipSnapshot,
         hub: &HubEntry,
     ) -> Result<(), RenewalError> {
         let digest = snapshot.roster.digest();
-        if self.0 == Some(digest) || lifecycle.membership.has_twins() {
+        if self.0 == Some(digest) || lifecycle.membership.has_roster_conflict() {
             return Ok(());
         }
         let current = ConnectionKeys::read(lifecycle, hub)?;
@@ -60,7 +60,7 @@ impl Former {
 }
 
 /// Whether every other active hub is connected and has shown a roster that lists the authentication key.
-fn is_known_everywhere(lifecycle: &Lifecycle, snapshot: &Snapshot, hub: &HubEntry) -> bool {
+fn is_known_everywhere(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot, hub: &HubEntry) -> bool {
     let since = lifecycle.membership.listed_since(|entry| entry.authentication_key == hub.authentication_key);
     let peers = lifecycle.network.peers();
     let knows = |other: &HubEntry| {

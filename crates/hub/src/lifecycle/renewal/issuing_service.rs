@@ -21,10 +21,10 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use super::connection_keys::ConnectionKeys;
-use super::validity::{Life, judge};
+use super::validity::{CertificateValidity, judge};
 use super::{RenewalError, request};
 use crate::http::exchange;
-use crate::lifecycle::Lifecycle;
+use crate::lifecycle::LifecycleService;
 use crate::membership::revocation;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -67,7 +67,7 @@ impl IssuerClient {
         Self { address, certificate: Backoff::after(Duration::ZERO), list: Backoff::after(Duration::ZERO) }
     }
 
-    pub(super) async fn poll(&mut self, lifecycle: &Lifecycle) {
+    pub(super) async fn poll(&mut self, lifecycle: &LifecycleService) {
         if self.certificate.is_due() {
             match self.renew(lifecycle).await {
                 Ok(()) => self.certificate = Backoff::after(Duration::ZERO),
@@ -89,14 +89,14 @@ impl IssuerClient {
         }
     }
 
-    async fn renew(&self, lifecycle: &Lifecycle) -> Result<(), IssuerError> {
+    async fn renew(&self, lifecycle: &LifecycleService) -> Result<(), IssuerError> {
         let Some((request, key)) = tokio::task::block_in_place(|| due(lifecycle))? else { return Ok(()) };
         let answer = self.call(Method::POST, "/v1/certificate", request.to_bytes(), CERTIFICATES_BYTES_MAX).await?;
         let certificates: Vec<CertificateDer> = codec::decode(&answer, CERTIFICATES_BYTES_MAX)?;
         tokio::task::block_in_place(|| keep(lifecycle, &certificates, key))
     }
 
-    async fn fetch_list(&self, lifecycle: &Lifecycle) -> Result<(), IssuerError> {
+    async fn fetch_list(&self, lifecycle: &LifecycleService) -> Result<(), IssuerError> {
         let list = self.call(Method::GET, "/v1/crl", Vec::new(), REVOCATION_LIST_BYTES_MAX).await?;
         tokio::task::block_in_place(|| revocation::take_in(&lifecycle.membership, &list, lifecycle.log.now()))?;
         Ok(())
@@ -118,7 +118,7 @@ impl IssuerClient {
 }
 
 /// The request and its key, if a certificate is due: after two thirds of its lifetime, or at once for a new key.
-fn due(lifecycle: &Lifecycle) -> Result<Option<(RenewalRequest, SpkiDigest)>, IssuerError> {
+fn due(lifecycle: &LifecycleService) -> Result<Option<(RenewalRequest, SpkiDigest)>, IssuerError> {
     // Keys that this hub did not request need an operator.
     if !lifecycle.renewal.foreign().is_empty() {
         return Ok(None);
@@ -127,16 +127,17 @@ fn due(lifecycle: &Lifecycle) -> Result<Option<(RenewalRequest, SpkiDigest)>, Is
     let hub = snapshot.roster.hub(&lifecycle.me).ok_or(RenewalError::NotListed)?;
     let keys = ConnectionKeys::read(lifecycle, hub)?;
     let certificates = lifecycle.log.data_dir.certificates().map_err(RenewalError::from)?;
-    let life = certificates.chain.first().and_then(|leaf| Life::read(leaf));
-    let is_due =
-        keys.next_tls.is_some() || !keys.is_certified || life.is_none_or(|life| life.is_to_renew(lifecycle.log.now()));
+    let life = certificates.chain.first().and_then(|leaf| CertificateValidity::read(leaf));
+    let is_due = keys.next_tls.is_some()
+        || !keys.is_certified
+        || life.is_none_or(|life| life.is_renewal_due(lifecycle.log.now()));
     let key = p384_spki_digest(&keys.next_tls.as_ref().unwrap_or(&keys.tls).1);
     Ok(is_due.then(|| request::certificate_for(lifecycle, &keys)).transpose()?.map(|request| (request, key)))
 }
 
 /// Stores the new certificate if peers will accept it, it is for the requested key, and it outlasts the current one. An
 /// attacker on the path could replay an old one.
-fn keep(lifecycle: &Lifecycle, certificates: &[CertificateDer], key: SpkiDigest) -> Result<(), IssuerError> {
+fn keep(lifecycle: &LifecycleService, certificates: &[CertificateDer], key: SpkiDigest) -> Result<(), IssuerError> {
     let known = lifecycle.log.data_dir.certificates().map_err(RenewalError::from)?;
     let [leaf, issuing, root] = certificates else { return Err(IssuerError::Useless) };
     if root.0 != known.root || !follows(&leaf.0, known.chain.first().map(Vec::as_slice), key) {
@@ -152,7 +153,7 @@ fn keep(lifecycle: &Lifecycle, certificates: &[CertificateDer], key: SpkiDigest)
 /// Whether `leaf` certifies `key`, and outlasts `before` if that certifies the same key. Both are in DER.
 fn follows(leaf: &[u8], before: Option<&[u8]>, key: SpkiDigest) -> bool {
     let is_for_key = |leaf: &[u8]| spki_digest(&leaf.into()).is_ok_and(|certified| certified == key);
-    let until = |leaf| Life::read(leaf).map(|life| life.until);
+    let until = |leaf| CertificateValidity::read(leaf).map(|life| life.until);
     is_for_key(leaf) && before.is_none_or(|before| !is_for_key(before) || until(leaf) > until(before))
 }
 

@@ -10,9 +10,9 @@ use cresset_token::{KeyStore, KeyStoreError};
 
 use super::RenewalError;
 use super::connection_keys::{authentication_keys, tls_keys};
-use crate::lifecycle::Lifecycle;
+use crate::lifecycle::LifecycleService;
 use crate::log::log_keys;
-use crate::membership::Snapshot;
+use crate::membership::MembershipSnapshot;
 
 /// The name of the log and its keys in the list of mismatches.
 pub const LOG: &str = "log";
@@ -20,7 +20,7 @@ pub const LOG: &str = "log";
 pub(crate) const ENCRYPTION_KEY: &str = "encryption key";
 
 /// The keys and the manifest that a hub holds.
-pub struct Holdings<'a> {
+pub struct HeldKeyMaterial<'a> {
     /// Its key store.
     pub keys: &'a dyn KeyStore,
     /// The manifest of its log.
@@ -29,7 +29,7 @@ pub struct Holdings<'a> {
     pub encryption: &'a [EncryptionPublicKey],
 }
 
-impl Holdings<'_> {
+impl HeldKeyMaterial<'_> {
     /// The current or future keys and settings in `entry` that this hub lacks. Expired keys are ignored: they may be destroyed.
     pub fn foreign(&self, entry: &HubEntry, now: UnixSeconds) -> Result<Vec<&'static str>, KeyStoreError> {
         let tls: Vec<_> = tls_keys(self.keys)?.iter().map(|(_, key)| p384_spki_digest(key)).collect();
@@ -68,14 +68,17 @@ impl Holdings<'_> {
     }
 }
 
-/// [`Holdings::foreign`] for a running node, which also checks the recovery key that it was enrolled with.
-pub(super) fn foreign_to_node(lifecycle: &Lifecycle, snapshot: &Snapshot) -> Result<Vec<&'static str>, RenewalError> {
+/// [`HeldKeyMaterial::foreign`] for a running node, which also checks the recovery key that it was enrolled with.
+pub(super) fn foreign_to_node(
+    lifecycle: &LifecycleService,
+    snapshot: &MembershipSnapshot,
+) -> Result<Vec<&'static str>, RenewalError> {
     let entry = snapshot.roster.hub(&lifecycle.me).ok_or(RenewalError::NotListed)?;
     let next = entry.current_log().map(|log| lifecycle.log.data_dir.next_manifest(&log.id)).transpose()?.flatten();
     let manifest = next.map_or_else(|| lifecycle.log.data_dir.manifest(), Ok)?;
     let held = lifecycle.membership.encryption_keys();
     let encryption: Vec<_> = held.values().map(|pair| pair.public().clone()).collect();
-    let holdings = Holdings { keys: &*lifecycle.keys, manifest: &manifest, encryption: &encryption };
+    let holdings = HeldKeyMaterial { keys: &*lifecycle.keys, manifest: &manifest, encryption: &encryption };
     let mut foreign = holdings.foreign(entry, lifecycle.log.now())?;
     let is_ours = entry.current_log().is_some_and(|log| log.id == LogManifest::log_id(&manifest));
     if !is_ours && !foreign.contains(&LOG) {

@@ -22,16 +22,16 @@ use cresset_token::KeyStoreError;
 use parking_lot::Mutex;
 use thiserror::Error;
 
-use crate::lifecycle::Lifecycle;
+use crate::lifecycle::LifecycleService;
 use crate::log::log_keys;
-use crate::membership::Snapshot;
+use crate::membership::MembershipSnapshot;
 use crate::state::data_dir::DataDirError;
 
 const LOOK_PERIOD: Duration = Duration::from_secs(5);
 
 /// State shared by the rotation task and the control API.
 #[derive(Debug, Default)]
-pub struct Renewals {
+pub struct RenewalState {
     foreign: Mutex<Vec<&'static str>>,
     /// Held while keys are generated, so that two requests do not overwrite each other's.
     making: Mutex<()>,
@@ -41,7 +41,7 @@ pub struct Renewals {
     key_changes: AtomicU64,
 }
 
-impl Renewals {
+impl RenewalState {
     /// What the roster lists for this hub that it does not hold.
     pub fn foreign(&self) -> Vec<&'static str> {
         self.foreign.lock().clone()
@@ -53,9 +53,9 @@ impl Renewals {
 }
 
 /// Watches the roster and the clock.
-pub async fn run(lifecycle: Arc<Lifecycle>) {
+pub async fn run(lifecycle: Arc<LifecycleService>) {
     let mut changes = lifecycle.membership.changes();
-    let mut retired = retire::Retired::default();
+    let mut retired = retire::ExpiredKeyCleaner::default();
     let mut told_of = None;
     loop {
         let snapshot = changes.borrow_and_update().clone();
@@ -86,7 +86,7 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
 }
 
 /// Gives the writer the roster's keys, and raises an alarm about any that are not this hub's.
-fn tell(lifecycle: &Lifecycle, snapshot: &Snapshot) -> Result<(), RenewalError> {
+fn tell(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot) -> Result<(), RenewalError> {
     if let Some((_, log)) = snapshot.roster.log(&lifecycle.log.id) {
         lifecycle.log.writer.roster_changed(log_keys::held(&*lifecycle.keys, log)?, snapshot.active().len());
     }

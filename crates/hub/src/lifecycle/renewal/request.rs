@@ -13,11 +13,11 @@ use cresset_token::{KeyName, KeyStore, KeyStoreError};
 
 use super::RenewalError;
 use super::connection_keys::{
-    ConnectionKeys, Held, authentication_keys, next_authentication_key, next_tls_key, tls_keys,
+    ConnectionKeys, NamedPublicKey, authentication_keys, next_authentication_key, next_tls_key, tls_keys,
 };
 use super::listing::keeps;
-use super::supplement::Supplement;
-use crate::lifecycle::Lifecycle;
+use super::supplement::RecoverySupplement;
+use crate::lifecycle::LifecycleService;
 use crate::log::log_keys;
 use crate::state::data_dir::wrapping_key;
 
@@ -28,7 +28,7 @@ const AHEAD_S: u64 = 366 * DAY_S;
 
 /// Which keys to renew.
 #[derive(Clone, Debug, Default)]
-pub struct Order {
+pub struct RenewalOptions {
     /// Asks for new log keys.
     pub log: bool,
     /// Asks for new encryption keys.
@@ -42,7 +42,7 @@ pub struct Order {
 }
 
 /// A renewal request for the officers, with its accompanying data.
-pub struct Renewal {
+pub struct PreparedRenewal {
     /// Bytes of the request file.
     pub request: Vec<u8>,
     /// The digest that the officers confirm over a second channel.
@@ -60,12 +60,12 @@ pub struct Renewal {
 }
 
 /// The keys that a request names. Each of them signs it.
-struct Signers<'a> {
-    tls: &'a Held<P384PublicKey>,
+struct RenewalSigningKeys<'a> {
+    tls: &'a NamedPublicKey<P384PublicKey>,
     authentication: &'a KeyName,
     log: Option<&'a (NextLogKeys, LogKeyNames)>,
-    next_tls: Option<&'a Held<P384PublicKey>>,
-    next_authentication: Option<&'a Held<MlDsa65PublicKey>>,
+    next_tls: Option<&'a NamedPublicKey<P384PublicKey>>,
+    next_authentication: Option<&'a NamedPublicKey<MlDsa65PublicKey>>,
 }
 
 /// Builds a request for a certificate only. It needs just the token, so it works after the disk is lost. If the token has two keys
@@ -83,21 +83,24 @@ pub fn certificate(
     };
     let next_tls = all_tls.get(1);
     let next_authentication = all_authentication.get(1);
-    let signers = Signers { tls, authentication, log: None, next_tls, next_authentication };
+    let signers = RenewalSigningKeys { tls, authentication, log: None, next_tls, next_authentication };
     sign(keys, consortium, hub, now, Vec::new(), &signers)
 }
 
 /// [`certificate`] for a hub that has its files: for the next TLS key if one waits, else for the one in use.
-pub(super) fn certificate_for(lifecycle: &Lifecycle, keys: &ConnectionKeys) -> Result<RenewalRequest, RenewalError> {
+pub(super) fn certificate_for(
+    lifecycle: &LifecycleService,
+    keys: &ConnectionKeys,
+) -> Result<RenewalRequest, RenewalError> {
     let tls = &keys.tls;
     let authentication = &keys.authentication.0;
     let next_tls = keys.next_tls.as_ref();
-    let signers = Signers { tls, authentication, log: None, next_tls, next_authentication: None };
+    let signers = RenewalSigningKeys { tls, authentication, log: None, next_tls, next_authentication: None };
     Ok(sign(&*lifecycle.keys, lifecycle.log.consortium, lifecycle.me, lifecycle.log.now(), Vec::new(), &signers)?)
 }
 
 /// Generates the keys and builds the request. Blocks on the token.
-pub fn make(lifecycle: &Lifecycle, order: &Order) -> Result<Renewal, RenewalError> {
+pub fn make(lifecycle: &LifecycleService, order: &RenewalOptions) -> Result<PreparedRenewal, RenewalError> {
     let _alone = lifecycle.renewal.making.lock();
     let snapshot = lifecycle.membership.snapshot();
     let hub = snapshot.roster.hub(&lifecycle.me).ok_or(RenewalError::NotListed)?;
@@ -116,7 +119,7 @@ pub fn make(lifecycle: &Lifecycle, order: &Order) -> Result<Renewal, RenewalErro
     lifecycle.renewal.note_key_change();
     let entry = |(key, pair): &(EncryptionKeyEntry, Arc<EncryptionKeyPair>)| (key.period, pair.clone());
     let pairs: Vec<_> = encryption.iter().map(entry).collect();
-    let signers = Signers {
+    let signers = RenewalSigningKeys {
         tls: &current.tls,
         authentication: &current.authentication.0,
         log: log.as_ref(),
@@ -131,10 +134,10 @@ pub fn make(lifecycle: &Lifecycle, order: &Order) -> Result<Renewal, RenewalErro
         None
     } else {
         let keys = pairs.iter().map(|(period, pair)| (*period, &**pair));
-        let sealed = Supplement::seal(lifecycle.log.consortium, lifecycle.me, &hub.recovery_key, keys)?;
-        Some(Supplement { software_keys, ..sealed }.to_bytes())
+        let sealed = RecoverySupplement::seal(lifecycle.log.consortium, lifecycle.me, &hub.recovery_key, keys)?;
+        Some(RecoverySupplement { software_keys, ..sealed }.to_bytes())
     };
-    Ok(Renewal {
+    Ok(PreparedRenewal {
         digest: request.digest(),
         request: request.to_bytes(),
         log_keys: log.is_some(),
@@ -151,9 +154,9 @@ fn sign(
     hub: HubId,
     created: UnixSeconds,
     encryption_keys: Vec<EncryptionKeyEntry>,
-    signers: &Signers<'_>,
+    signers: &RenewalSigningKeys<'_>,
 ) -> Result<RenewalRequest, KeyStoreError> {
-    let Signers { tls, authentication, log, next_tls, next_authentication } = *signers;
+    let RenewalSigningKeys { tls, authentication, log, next_tls, next_authentication } = *signers;
     let body = RenewalBody {
         consortium,
         hub,
@@ -175,7 +178,10 @@ fn sign(
 }
 
 /// The next log key pair; `None` once the log has ended.
-fn next_log_keys(lifecycle: &Lifecycle, hub: &HubEntry) -> Result<Option<(NextLogKeys, LogKeyNames)>, RenewalError> {
+fn next_log_keys(
+    lifecycle: &LifecycleService,
+    hub: &HubEntry,
+) -> Result<Option<(NextLogKeys, LogKeyNames)>, RenewalError> {
     let log = hub.current_log().filter(|log| log.keys.last().is_some_and(|period| period.until.is_none()));
     let Some((log, origin)) = log.and_then(|log| Some((log, Origin::parse(&log.origin).ok()?))) else {
         return Ok(None);
@@ -187,7 +193,7 @@ fn next_log_keys(lifecycle: &Lifecycle, hub: &HubEntry) -> Result<Option<(NextLo
 
 /// Keys for the periods that the roster lacks until a year from now.
 fn encryption_keys(
-    lifecycle: &Lifecycle,
+    lifecycle: &LifecycleService,
     hub: &HubEntry,
     at_once: bool,
 ) -> Result<Vec<(EncryptionKeyEntry, Arc<EncryptionKeyPair>)>, RenewalError> {

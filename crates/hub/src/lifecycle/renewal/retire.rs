@@ -12,30 +12,39 @@ use cresset_protocol::membership::roster::HubEntry;
 use cresset_provenance::StoreError;
 
 use super::RenewalError;
-use super::former::Former;
-use crate::lifecycle::Lifecycle;
+use super::former::ReplacedKeyCleaner;
+use crate::lifecycle::LifecycleService;
 use crate::log::log_keys;
-use crate::membership::Snapshot;
+use crate::membership::MembershipSnapshot;
 
 /// Prefix of the cursors that record when all logs were first replicated past the start of a key's successor.
 const FOLLOWED: &str = "renewal/followed";
 
 /// What this run has destroyed, to avoid repeated calls to the token.
 #[derive(Default)]
-pub(super) struct Retired {
+pub(super) struct ExpiredKeyCleaner {
     log_keys: BTreeSet<(LogId, usize)>,
-    connection_keys: Former,
+    connection_keys: ReplacedKeyCleaner,
 }
 
-impl Retired {
-    pub(super) fn advance(&mut self, lifecycle: &Lifecycle, snapshot: &Snapshot) -> Result<(), RenewalError> {
+impl ExpiredKeyCleaner {
+    pub(super) fn advance(
+        &mut self,
+        lifecycle: &LifecycleService,
+        snapshot: &MembershipSnapshot,
+    ) -> Result<(), RenewalError> {
         let Some(hub) = snapshot.roster.hub(&lifecycle.me) else { return Ok(()) };
         self.log_keys(lifecycle, snapshot, hub)?;
         encryption_keys(lifecycle, snapshot, hub)?;
         self.connection_keys.advance(lifecycle, snapshot, hub)
     }
 
-    fn log_keys(&mut self, lifecycle: &Lifecycle, snapshot: &Snapshot, hub: &HubEntry) -> Result<(), RenewalError> {
+    fn log_keys(
+        &mut self,
+        lifecycle: &LifecycleService,
+        snapshot: &MembershipSnapshot,
+        hub: &HubEntry,
+    ) -> Result<(), RenewalError> {
         let newest = lifecycle.store.logs.head(&lifecycle.log.id)?;
         // The head must be signed with the keys of its time: a hub that learns late of a change keeps using the old
         // ones.
@@ -58,7 +67,11 @@ impl Retired {
     }
 }
 
-fn encryption_keys(lifecycle: &Lifecycle, snapshot: &Snapshot, hub: &HubEntry) -> Result<(), RenewalError> {
+fn encryption_keys(
+    lifecycle: &LifecycleService,
+    snapshot: &MembershipSnapshot,
+    hub: &HubEntry,
+) -> Result<(), RenewalError> {
     let held = lifecycle.membership.encryption_keys();
     if held.keys().all(|period| !is_succeeded(hub, *period, lifecycle.log.now())) {
         return Ok(());
@@ -76,7 +89,7 @@ fn encryption_keys(lifecycle: &Lifecycle, snapshot: &Snapshot, hub: &HubEntry) -
     Ok(())
 }
 
-fn destroy(lifecycle: &Lifecycle, snapshot: &Snapshot, period: KeyPeriod) -> Result<(), RenewalError> {
+fn destroy(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot, period: KeyPeriod) -> Result<(), RenewalError> {
     // Group documents may stay encrypted to this key for the life of the roster.
     let groups: Vec<_> = snapshot.groups.values().cloned().collect();
     lifecycle.log.data_dir.set_group_documents(&*lifecycle.keys, &groups)?;
@@ -87,7 +100,7 @@ fn destroy(lifecycle: &Lifecycle, snapshot: &Snapshot, period: KeyPeriod) -> Res
 }
 
 /// The time up to which every other writing hub is replicated, by their clocks, since ours may be wrong.
-fn followed_until(lifecycle: &Lifecycle, snapshot: &Snapshot) -> Result<UnixSeconds, RenewalError> {
+fn followed_until(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot) -> Result<UnixSeconds, RenewalError> {
     let mut until = None;
     for (id, _) in snapshot.directory.logs().filter(|(id, log)| log.live && **id != lifecycle.log.id) {
         let head = match lifecycle.store.logs.head(id) {

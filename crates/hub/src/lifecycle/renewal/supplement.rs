@@ -19,7 +19,7 @@ const ROW_BYTES: usize = PERIOD_BYTES + 32;
 /// The contents of a recovery supplement file.
 #[derive(Clone, Debug, Encode, Decode)]
 #[cbor(map)]
-pub struct Supplement {
+pub struct RecoverySupplement {
     /// The consortium.
     #[n(0)]
     pub consortium: ConsortiumId,
@@ -34,7 +34,7 @@ pub struct Supplement {
     pub software_keys: Option<KeySnapshot>,
 }
 
-impl Supplement {
+impl RecoverySupplement {
     pub(crate) fn seal<'a>(
         consortium: ConsortiumId,
         hub: HubId,
@@ -84,20 +84,20 @@ mod tests {
     fn only_the_recovery_key_opens_it_and_only_for_its_hub() {
         let recovery = EncryptionKeyPair::generate().unwrap();
         let keys = [3, 4].map(|period| (KeyPeriod(period), EncryptionKeyPair::generate().unwrap()));
-        let made = Supplement::seal(
+        let made = RecoverySupplement::seal(
             ConsortiumId([1; 32]),
             HubId([2; 16]),
             recovery.public(),
             keys.iter().map(|(period, pair)| (*period, pair)),
         );
-        let read = Supplement::from_bytes(&made.unwrap().to_bytes()).unwrap();
+        let read = RecoverySupplement::from_bytes(&made.unwrap().to_bytes()).unwrap();
         let opened = read.open(&recovery).unwrap();
         let public = |keys: &[(KeyPeriod, EncryptionKeyPair)]| {
             keys.iter().map(|(period, pair)| (*period, pair.public().clone())).collect::<Vec<_>>()
         };
         assert!(public(&opened) == public(&keys));
         assert!(read.open(&keys[0].1).is_err());
-        let stolen = Supplement { hub: HubId([3; 16]), ..read };
+        let stolen = RecoverySupplement { hub: HubId([3; 16]), ..read };
         assert!(stolen.open(&recovery).is_err());
     }
 }

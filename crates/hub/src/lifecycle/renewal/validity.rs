@@ -9,17 +9,17 @@ use x509_cert::Certificate;
 use x509_cert::der::Decode;
 
 use super::RenewalError;
-use crate::lifecycle::Lifecycle;
+use crate::lifecycle::LifecycleService;
 
 /// The validity period of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Life {
+pub struct CertificateValidity {
     pub(super) from: UnixSeconds,
     /// The expiry time.
     pub until: UnixSeconds,
 }
 
-impl Life {
+impl CertificateValidity {
     /// Reads it from a DER certificate; `None` if that is invalid.
     pub fn read(certificate: &[u8]) -> Option<Self> {
         let certificate = Certificate::from_der(certificate).ok()?;
@@ -29,13 +29,13 @@ impl Life {
     }
 
     /// Whether two thirds of the validity period have passed.
-    pub(super) fn is_to_renew(&self, now: UnixSeconds) -> bool {
+    pub(super) fn is_renewal_due(&self, now: UnixSeconds) -> bool {
         now.0 >= self.from.0.saturating_add(self.until.0.saturating_sub(self.from.0) / 3 * 2)
     }
 }
 
 /// Validates a certificate of this hub as peers will.
-pub(super) fn judge(lifecycle: &Lifecycle, chain: &[CertificateDer<'_>]) -> Result<(), RenewalError> {
+pub(super) fn judge(lifecycle: &LifecycleService, chain: &[CertificateDer<'_>]) -> Result<(), RenewalError> {
     let (leaf, issuers) = chain.split_first().ok_or(RenewalError::KeyMissing("the certificate"))?;
     let now = UnixTime::since_unix_epoch(Duration::from_secs(lifecycle.log.now().0));
     Ok(judge_certificate(lifecycle.membership.transport(), leaf, issuers, now)?)

@@ -77,14 +77,14 @@ fn list<T: ToString>(items: &BTreeSet<T>) -> String {
 #[cfg(test)]
 mod tests {
     use cresset_protocol::ids::{Country, GroupId};
-    use cresset_protocol::object::marking::{Handling, Pap, Tlp};
+    use cresset_protocol::object::marking::{HandlingRules, Pap, Tlp};
 
     use super::*;
 
     const NOW: UnixSeconds = UnixSeconds(1_800_000_000);
 
-    fn green() -> Handling {
-        Handling::new(Tlp::Green)
+    fn green() -> HandlingRules {
+        HandlingRules::new(Tlp::Green)
     }
 
     fn class(marking: &Marking) -> MarkingClass {
@@ -97,17 +97,20 @@ mod tests {
         let later = Some(UnixSeconds(NOW.0 + 1));
         let estonia = || BTreeSet::from([Country::parse("EE").unwrap()]);
         for (handling, words) in [
-            (Handling::new(Tlp::Amber), "TLP:AMBER"),
-            (Handling { pap: Pap::Red, ..green() }, "PAP:RED"),
-            (Handling { exercise: true, ..green() }, "exercise:cresset"),
-            (Handling { strip_attribution: true, ..green() }, "tlp:ex:chr"),
-            (Handling { groups: Some([GroupId([1; 16])].into()), ..green() }, "the sharing group 0101"),
-            (Handling { releasable_to: Some(estonia()), ..green() }, "cresset:releasable-to=\"EE\""),
-            (Handling { not_releasable_to: estonia(), ..green() }, "cresset:not-releasable-to=\"EE\""),
-            (Handling { not_before: later, ..green() }, "cresset:not-before="),
-            (Handling { destroy_by: later, ..green() }, "cresset:destroy-by="),
-            (Handling { purposes: ["defence".to_owned()].into(), ..green() }, "cresset:purpose=\"defence\""),
-            (Handling { licences: ["internal-use".to_owned()].into(), ..green() }, "cresset:licence=\"internal-use\""),
+            (HandlingRules::new(Tlp::Amber), "TLP:AMBER"),
+            (HandlingRules { pap: Pap::Red, ..green() }, "PAP:RED"),
+            (HandlingRules { exercise: true, ..green() }, "exercise:cresset"),
+            (HandlingRules { strip_attribution: true, ..green() }, "tlp:ex:chr"),
+            (HandlingRules { groups: Some([GroupId([1; 16])].into()), ..green() }, "the sharing group 0101"),
+            (HandlingRules { releasable_to: Some(estonia()), ..green() }, "cresset:releasable-to=\"EE\""),
+            (HandlingRules { not_releasable_to: estonia(), ..green() }, "cresset:not-releasable-to=\"EE\""),
+            (HandlingRules { not_before: later, ..green() }, "cresset:not-before="),
+            (HandlingRules { destroy_by: later, ..green() }, "cresset:destroy-by="),
+            (HandlingRules { purposes: ["defence".to_owned()].into(), ..green() }, "cresset:purpose=\"defence\""),
+            (
+                HandlingRules { licences: ["internal-use".to_owned()].into(), ..green() },
+                "cresset:licence=\"internal-use\"",
+            ),
         ] {
             let input = Marking::stated(handling).unwrap();
             let found = lacking(&class(&plain), &class(&input), NOW).unwrap();
@@ -120,7 +123,7 @@ mod tests {
     #[test]
     fn a_past_embargo_and_a_copyright_notice_ask_nothing() {
         let licences = ["Copyright 2027 Ferry Labs".to_owned()].into();
-        let input = Marking::stated(Handling { not_before: Some(NOW), licences, ..green() }).unwrap();
+        let input = Marking::stated(HandlingRules { not_before: Some(NOW), licences, ..green() }).unwrap();
         assert_eq!(lacking(&class(&Marking::new(Tlp::Green)), &class(&input), NOW), None);
     }
 }

@@ -13,11 +13,11 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
-use super::error::{InputError, InputFault};
-use super::{Planned, PublishError, Publisher};
+use super::error::{InputError, InputErrorKind};
+use super::{PlannedPublish, PublishError, Publisher};
 use crate::catalog::Catalog;
-use crate::catalog::lineage::{self, Source};
-use crate::inputs::{INPUTS_MAX, Input, Inputs};
+use crate::catalog::lineage::{self, LineageSource};
+use crate::inputs::{DerivationInput, DerivationInputs, INPUTS_MAX};
 
 pub(crate) use marking::{container_class, lacking};
 pub(super) use parents::{parents_of_views, share_with};
@@ -28,22 +28,22 @@ const PREFETCHED: usize = 1_024;
 pub(crate) enum Derivation {
     None,
     /// The object is derived from these sources, and satisfies their restrictions.
-    From(Arc<BTreeSet<Source>>),
+    From(Arc<BTreeSet<LineageSource>>),
     /// The object is rejected because of an inherited input. Other objects in its document are unaffected.
     Refused(InputError),
 }
 
 /// Sources that are not withdrawn, and the markings that they require of a derived object.
 #[derive(Default)]
-struct Checked {
-    sources: BTreeSet<Source>,
+struct ValidatedSources {
+    sources: BTreeSet<LineageSource>,
     /// Each distinct marking, with the first input that has it.
     floors: BTreeMap<MarkingClass, ObjectUuid>,
 }
 
 impl Derivation {
     /// `None` unless it is a derived object that may be published.
-    pub(super) fn sources(&self) -> Option<&BTreeSet<Source>> {
+    pub(super) fn sources(&self) -> Option<&BTreeSet<LineageSource>> {
         match self {
             Self::From(sources) => Some(sources.as_ref()),
             Self::None | Self::Refused(_) => None,
@@ -58,10 +58,10 @@ impl Derivation {
     }
 }
 
-impl Checked {
-    fn add(&mut self, catalog: &Catalog, source: Source, versions: &[ObjectRecord]) -> Result<(), PublishError> {
+impl ValidatedSources {
+    fn add(&mut self, catalog: &Catalog, source: LineageSource, versions: &[ObjectRecord]) -> Result<(), PublishError> {
         if lineage::withdrawal_of(&catalog.store, &source)?.is_some() {
-            return Err(refusal(source.uuid, InputFault::Withdrawn));
+            return Err(refusal(source.uuid, InputErrorKind::Withdrawn));
         }
         // The owner may have restricted the object since that version.
         let newest = versions.last().filter(|record| record.object.version != source.version);
@@ -76,36 +76,40 @@ impl Checked {
     }
 
     /// Fails unless an object may be derived from these sources.
-    fn permit(&self, planned: &Planned, now: UnixSeconds) -> Result<(), PublishError> {
+    fn permit(&self, planned: &PlannedPublish, now: UnixSeconds) -> Result<(), PublishError> {
         let uuid = planned.plan.object;
         if self.sources.iter().any(|source| source.uuid == uuid) {
-            return Err(refusal(uuid, InputFault::Itself));
+            return Err(refusal(uuid, InputErrorKind::Itself));
         }
         let container = planned.plan.units.first().map_or(&planned.parsed.object.marking, |unit| &unit.marking);
         let own = MarkingClass::from(container);
         // The strictest TLP first, so that one correction is enough.
         match self.floors.iter().rev().find_map(|(floor, input)| Some((*input, lacking(&own, floor, now)?))) {
-            Some((input, restriction)) => Err(refusal(input, InputFault::Stricter(restriction))),
+            Some((input, restriction)) => Err(refusal(input, InputErrorKind::Stricter(restriction))),
             None => Ok(()),
         }
     }
 }
 
-fn refusal(input: ObjectUuid, fault: InputFault) -> PublishError {
+fn refusal(input: ObjectUuid, fault: InputErrorKind) -> PublishError {
     PublishError::Input(InputError { input: Some(input), fault })
 }
 
 /// Pins each unversioned input to its current version, so that a delayed publish does not pick up a later one.
-pub(super) fn pin(catalog: &Catalog, inputs: &Inputs) -> Result<Inputs, StoreError> {
-    let pinned = |input: &Input| -> Result<Input, StoreError> {
+pub(super) fn pin(catalog: &Catalog, inputs: &DerivationInputs) -> Result<DerivationInputs, StoreError> {
+    let pinned = |input: &DerivationInput| -> Result<DerivationInput, StoreError> {
         let current = if input.version.is_none() { catalog.current(&input.uuid)?.live() } else { None };
-        Ok(Input { uuid: input.uuid, version: current.map(|record| record.object.version).or(input.version) })
+        Ok(DerivationInput { uuid: input.uuid, version: current.map(|record| record.object.version).or(input.version) })
     };
     inputs.0.iter().map(pinned).collect()
 }
 
 /// Sets each plan's derivation: the named inputs or, if `named` is `None`, the inputs of the object's earlier version.
-pub(super) fn attach(service: &Publisher, plans: &mut [Planned], named: Option<&Inputs>) -> Result<(), PublishError> {
+pub(super) fn attach(
+    service: &Publisher,
+    plans: &mut [PlannedPublish],
+    named: Option<&DerivationInputs>,
+) -> Result<(), PublishError> {
     match named {
         Some(inputs) => attach_named(service, plans, inputs),
         None if lineage::is_empty(&service.store)? => Ok(()),
@@ -113,19 +117,23 @@ pub(super) fn attach(service: &Publisher, plans: &mut [Planned], named: Option<&
     }
 }
 
-fn attach_named(service: &Publisher, plans: &mut [Planned], inputs: &Inputs) -> Result<(), PublishError> {
+fn attach_named(
+    service: &Publisher,
+    plans: &mut [PlannedPublish],
+    inputs: &DerivationInputs,
+) -> Result<(), PublishError> {
     if inputs.0.len().saturating_mul(plans.len()) > INPUTS_MAX {
         return Err(PublishError::TooManyInputs { inputs: inputs.0.len(), objects: plans.len() });
     }
-    let mut checked = Checked::default();
+    let mut checked = ValidatedSources::default();
     for input in &inputs.0 {
         let versions = service.catalog.versions(&input.uuid)?;
         let read = versions.iter().rfind(|record| input.version.is_none_or(|named| named == record.object.version));
-        let read = read.ok_or_else(|| refusal(input.uuid, InputFault::Unknown))?;
+        let read = read.ok_or_else(|| refusal(input.uuid, InputErrorKind::Unknown))?;
         if versions.last().into_iter().chain([read]).any(|record| record.standing == ObjectStatus::Withdrawn) {
-            return Err(refusal(input.uuid, InputFault::Withdrawn));
+            return Err(refusal(input.uuid, InputErrorKind::Withdrawn));
         }
-        checked.add(&service.catalog, Source::of(read), &versions)?;
+        checked.add(&service.catalog, LineageSource::of(read), &versions)?;
     }
     plans.iter().try_for_each(|planned| checked.permit(planned, service.log.now()))?;
     let sources = Arc::new(checked.sources);
@@ -135,7 +143,7 @@ fn attach_named(service: &Publisher, plans: &mut [Planned], inputs: &Inputs) -> 
     Ok(())
 }
 
-fn attach_inherited(service: &Publisher, plans: &mut [Planned]) -> Result<(), PublishError> {
+fn attach_inherited(service: &Publisher, plans: &mut [PlannedPublish]) -> Result<(), PublishError> {
     for plans in plans.chunks_mut(PREFETCHED) {
         let _prefetch = lineage::prefetch(&service.store, plans.iter().map(|planned| planned.plan.object));
         for planned in plans {
@@ -149,11 +157,11 @@ fn attach_inherited(service: &Publisher, plans: &mut [Planned]) -> Result<(), Pu
 }
 
 /// Checks inherited inputs. Expired or locally erased ones are allowed, since this version may be the one that removes their data.
-fn inherited(service: &Publisher, planned: &Planned) -> Result<Derivation, PublishError> {
+fn inherited(service: &Publisher, planned: &PlannedPublish) -> Result<Derivation, PublishError> {
     let Some(sources) = lineage::inherited(&service.store, &planned.plan.object, planned.plan.version)? else {
         return Ok(Derivation::None);
     };
-    let mut checked = Checked::default();
+    let mut checked = ValidatedSources::default();
     for source in sources {
         checked.add(&service.catalog, source, &service.catalog.versions(&source.uuid)?)?;
     }
@@ -163,12 +171,12 @@ fn inherited(service: &Publisher, planned: &Planned) -> Result<Derivation, Publi
 
 /// Records an object's sources before it is logged, then fails if one has been withdrawn since planning. This order ensures that a
 /// concurrent withdrawal finds the record.
-pub(super) fn record(service: &Publisher, planned: &Planned) -> Result<(), PublishError> {
+pub(super) fn record(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
     let Some(sources) = planned.derivation.sources() else { return Ok(()) };
     lineage::record(&service.catalog, planned.plan.object, planned.plan.version, sources.clone())?;
     for source in sources {
         if lineage::withdrawal_of(&service.store, source)?.is_some() {
-            return Err(PublishError::Input(InputError { input: None, fault: InputFault::Withdrawn }));
+            return Err(PublishError::Input(InputError { input: None, fault: InputErrorKind::Withdrawn }));
         }
     }
     Ok(())
@@ -176,7 +184,7 @@ pub(super) fn record(service: &Publisher, planned: &Planned) -> Result<(), Publi
 
 /// Records the sources of a version put on hold, so that a later version released before it inherits them. The sources of earlier
 /// versions are kept until its release, because it may be cancelled.
-pub(super) fn record_on_hold(service: &Publisher, planned: &Planned) -> Result<(), StoreError> {
+pub(super) fn record_on_hold(service: &Publisher, planned: &PlannedPublish) -> Result<(), StoreError> {
     let Some(sources) = planned.derivation.sources().filter(|sources| !sources.is_empty()) else { return Ok(()) };
     let uuid = planned.plan.object;
     let version = planned.plan.version;

@@ -9,11 +9,11 @@ use cresset_protocol::object::publish_share::{ParentRef, PublishShare};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
-use crate::catalog::lineage::{self, Source};
-use crate::publish::{Planned, Publisher};
+use crate::catalog::lineage::{self, LineageSource};
+use crate::publish::{PlannedPublish, Publisher};
 
 /// An input's leaf, and the hubs known to have received it.
-struct Given {
+struct DeliveredLeaf {
     leaf: ParentRef,
     hubs: BTreeSet<HubId>,
 }
@@ -21,7 +21,7 @@ struct Given {
 /// The parents of each view, in plan order; empty if the object is not derived. Omitted inputs do not count towards the limit.
 pub(in crate::publish) fn parents_of_views(
     service: &Publisher,
-    planned: &Planned,
+    planned: &PlannedPublish,
 ) -> Result<Vec<BTreeSet<ParentRef>>, StoreError> {
     let Some(sources) = planned.derivation.sources() else { return Ok(Vec::new()) };
     let mut parents = vec![BTreeSet::<ParentRef>::new(); planned.plan.views.len()];
@@ -50,15 +50,17 @@ pub(in crate::publish) fn share_with(mut share: PublishShare, parents: Option<&B
     Some(share.to_bytes()).filter(|with| with.len() <= SHARE_BYTES_MAX).unwrap_or(without)
 }
 
-fn leaves_of(service: &Publisher, source: &Source) -> Result<Vec<Given>, StoreError> {
+fn leaves_of(service: &Publisher, source: &LineageSource) -> Result<Vec<DeliveredLeaf>, StoreError> {
     let mut leaves = Vec::new();
     for record in service.store.catalog.object_records(&source.uuid)? {
         match record.standing {
-            _ if Source::of(&record) != *source => {}
+            _ if LineageSource::of(&record) != *source => {}
             ObjectStatus::Own => {
                 for view in service.catalog.views_of(&record)? {
-                    leaves
-                        .push(Given { leaf: ParentRef { log: view.leaf.log, leaf: view.leaf.leaf }, hubs: view.hubs });
+                    leaves.push(DeliveredLeaf {
+                        leaf: ParentRef { log: view.leaf.log, leaf: view.leaf.leaf },
+                        hubs: view.hubs,
+                    });
                 }
             }
             ObjectStatus::Admitted => leaves.extend(received_leaf(service, &record)?),
@@ -69,7 +71,7 @@ fn leaves_of(service: &Publisher, source: &Source) -> Result<Vec<Given>, StoreEr
 }
 
 /// Besides its origin, only the members of its audience are known to have another hub's view.
-fn received_leaf(service: &Publisher, record: &ObjectRecord) -> Result<Option<Given>, StoreError> {
+fn received_leaf(service: &Publisher, record: &ObjectRecord) -> Result<Option<DeliveredLeaf>, StoreError> {
     let log = record.object.log;
     let entry = match service.store.logs.entry(&log, record.object.index) {
         Ok(entry) => entry,
@@ -84,5 +86,5 @@ fn received_leaf(service: &Publisher, record: &ObjectRecord) -> Result<Option<Gi
     {
         hubs.extend(lineage::members(&service.store, &log, audience)?);
     }
-    Ok(Some(Given { leaf: ParentRef { log, leaf: entry.leaf.hash() }, hubs }))
+    Ok(Some(DeliveredLeaf { leaf: ParentRef { log, leaf: entry.leaf.hash() }, hubs }))
 }

@@ -21,11 +21,11 @@ use cresset_provenance::StoreError;
 
 use crate::catalog::stored_view::{self, StoredViewError};
 use crate::catalog::views::in_planned_order;
-use crate::publish::redaction::{Redacted, has_value};
+use crate::publish::redaction::{RedactedView, has_value};
 use crate::publish::{PublishError, Publisher};
 
 /// Decides whether a view keeps a unit (given with its index) or one of its fields.
-type Keep<'k> = &'k dyn Fn(usize, &Unit, Option<&Attribute>) -> bool;
+type KeepPredicate<'k> = &'k dyn Fn(usize, &Unit, Option<&Attribute>) -> bool;
 
 /// An imported view, which this hub stores and redacts for other hubs. Its share contains the origin proof.
 pub(crate) struct ForeignView {
@@ -58,7 +58,7 @@ impl ForeignView {
         let needle = service.suppressions.erased_values();
         let formats = &service.catalog.formats;
         if has_value(formats, &self.view, &needle)
-            && let Some(rest) = Redacted::new(formats, &self.view, &self.payload, &needle)
+            && let Some(rest) = RedactedView::new(formats, &self.view, &self.payload, &needle)
         {
             return Self::read(service, self.view.share(), rest.payload);
         }
@@ -94,7 +94,7 @@ impl ForeignView {
     }
 
     /// The payload, redacted to what `keep` selects. Units are numbered as in [`Self::object`].
-    pub(in crate::publish) fn cut(&self, keep: Keep<'_>) -> Result<Cow<'_, [u8]>, ViewError> {
+    pub(in crate::publish) fn cut(&self, keep: KeepPredicate<'_>) -> Result<Cow<'_, [u8]>, ViewError> {
         let units = self.view.units();
         let container = units.iter().position(|unit| unit.kind == UnitKind::Container).unwrap_or(0);
         let planned = |stored: usize| if stored == container { 0 } else { stored + usize::from(stored < container) };

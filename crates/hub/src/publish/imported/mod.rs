@@ -8,22 +8,22 @@ mod sift;
 
 use std::sync::Arc;
 
-use cresset_federation::{Arrived, Partner};
-use cresset_interop::Parsed;
+use cresset_federation::{Partner, TransferredObject};
+use cresset_interop::ParsedObject;
 use cresset_policy::Addressing;
 use cresset_protocol::ids::{GroupId, HubId};
 use cresset_protocol::membership::RosterChain;
 
-use super::{Planned, Planner, PublishError, Publisher, returning};
-use crate::order::PublishOrder;
+use super::{PlannedPublish, Planner, PublishError, Publisher, returning};
+use crate::order::PublishParameters;
 use crate::parallel;
 
 pub(crate) use foreign::{ForeignView, includes};
-pub(crate) use sift::Refusal;
+pub(crate) use sift::ImportRejection;
 
 /// The sender of a transfer file.
 #[derive(Clone, Copy)]
-pub struct Source<'a> {
+pub struct ImportSource<'a> {
     /// This hub's roster entry for the partner.
     pub partner: &'a Partner,
     /// The partner's roster chain, including updates from this file.
@@ -70,10 +70,10 @@ impl From<PublishError> for ImportOutcome {
 /// Filters each object down to the parts that this hub accepts, preserving order.
 pub(crate) fn sift_all(
     service: &Publisher,
-    source: &Source<'_>,
-    objects: Vec<Arrived>,
-) -> Result<Vec<Result<ForeignView, Refusal>>, PublishError> {
-    let sieve = sift::Sieve::new(service, source)?;
+    source: &ImportSource<'_>,
+    objects: Vec<TransferredObject>,
+) -> Result<Vec<Result<ForeignView, ImportRejection>>, PublishError> {
+    let sieve = sift::ImportFilter::new(service, source)?;
     Ok(parallel::PUBLISH.map(objects, |arrived| sieve.sift(arrived)))
 }
 
@@ -81,20 +81,21 @@ pub(crate) fn sift_all(
 pub(crate) fn plan_all(
     service: &Publisher,
     views: Vec<ForeignView>,
-    order: &PublishOrder,
-) -> Result<Vec<Result<Planned, PublishError>>, PublishError> {
+    order: &PublishParameters,
+) -> Result<Vec<Result<PlannedPublish, PublishError>>, PublishError> {
     let snapshot = service.membership.snapshot();
     let engine = service.policy.for_release(&snapshot)?;
     let planner = Planner::new(service, &snapshot, &engine, order)?;
-    let to_nobody = PublishOrder { addressing: Addressing { only: true, ..Addressing::default() }, ..order.clone() };
-    let plan = |foreign: ForeignView| -> Result<Planned, PublishError> {
-        let parsed = Parsed { object: foreign.object(service)?, warnings: Vec::new() };
+    let to_nobody =
+        PublishParameters { addressing: Addressing { only: true, ..Addressing::default() }, ..order.clone() };
+    let plan = |foreign: ForeignView| -> Result<PlannedPublish, PublishError> {
+        let parsed = ParsedObject { object: foreign.object(service)?, warnings: Vec::new() };
         let mut planned = planner.plan(parsed, order)?;
         // Imports run unattended, so an object that needs approval stays at this hub.
         if planned.plan.audit.needs_second_person() {
             planned = planner.plan(planned.parsed, &to_nobody)?;
         }
-        Ok(Planned { foreign: Some(Arc::new(foreign)), keep_at_home: true, ..planned })
+        Ok(PlannedPublish { foreign: Some(Arc::new(foreign)), keep_at_home: true, ..planned })
     };
     Ok(parallel::PUBLISH.map(views, plan))
 }
@@ -102,8 +103,8 @@ pub(crate) fn plan_all(
 /// Notes in each plan whether its object is on the suppression list, apart from the exempt withdrawals.
 pub(crate) fn screen(
     service: &Publisher,
-    plans: &mut [Planned],
-    is_exempt: returning::MayReturn<'_>,
+    plans: &mut [PlannedPublish],
+    is_exempt: returning::SuppressionExemption<'_>,
 ) -> Result<(), PublishError> {
     returning::screen_except(service, plans, None, is_exempt)?;
     returning::note_outdated(service, plans)

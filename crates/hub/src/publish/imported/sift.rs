@@ -5,39 +5,39 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use cresset_federation::{Arrived, Barred, Link, Origin};
+use cresset_federation::{PartnerLinkKind, TransferDenial, TransferredObject, VerifiedOrigin};
 use cresset_interop::{Format, TransferScope};
 use cresset_policy::input::{Anchoring, OriginHub};
-use cresset_policy::{DecisionInput, Engine, HubPrincipal, MarkingClass, ObjectFacts, Situation};
+use cresset_policy::{DecisionContext, DecisionInput, Engine, HubPrincipal, MarkingClass, ObjectFacts};
 use cresset_protocol::ids::Country;
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
-use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Pap, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Pap, Tlp};
 
-use super::{ForeignView, Source};
-use crate::catalog::Classification;
+use super::{ForeignView, ImportSource};
+use crate::catalog::UnitClassification;
 use crate::publish::{PublishError, Publisher};
 
 /// Why an imported object is rejected entirely.
-pub(crate) enum Refusal {
+pub(crate) enum ImportRejection {
     /// This view cannot be used. Earlier views are unaffected.
     Unusable(String),
     /// This hub may not hold the object's current state, so it must also stop serving earlier versions.
     Forbidden(String),
 }
 
-fn unusable(cause: impl ToString) -> Refusal {
-    Refusal::Unusable(cause.to_string())
+fn unusable(cause: impl ToString) -> ImportRejection {
+    ImportRejection::Unusable(cause.to_string())
 }
 
-fn forbidden(cause: impl ToString) -> Refusal {
-    Refusal::Forbidden(cause.to_string())
+fn forbidden(cause: impl ToString) -> ImportRejection {
+    ImportRejection::Forbidden(cause.to_string())
 }
 
 /// Decides on the objects of one file, under one state of the policy.
-pub(super) struct Sieve<'a> {
+pub(super) struct ImportFilter<'a> {
     service: &'a Publisher,
-    source: &'a Source<'a>,
+    source: &'a ImportSource<'a>,
     /// The partner's roster.
     roster: Arc<VerifiedRoster>,
     engine: Arc<Engine>,
@@ -46,32 +46,34 @@ pub(super) struct Sieve<'a> {
 
 /// Fields of one object, by the hash of their paths.
 #[derive(Default)]
-struct Fields {
+struct FieldPathSet {
     hasher: RandomState,
     paths: HashSet<u64>,
 }
 
-impl Fields {
+impl FieldPathSet {
     fn has(&self, field: &Attribute) -> bool {
         !self.paths.is_empty() && self.paths.contains(&self.hasher.hash_one(&field.path))
     }
 }
 
-impl<'a> Sieve<'a> {
-    pub(super) fn new(service: &'a Publisher, source: &'a Source<'a>) -> Result<Self, PublishError> {
+impl<'a> ImportFilter<'a> {
+    pub(super) fn new(service: &'a Publisher, source: &'a ImportSource<'a>) -> Result<Self, PublishError> {
         let snapshot = service.membership.snapshot();
         let own_country = snapshot.roster.hub(&service.me).ok_or(PublishError::NotListed)?.country;
         let engine = service.policy.for_release(&snapshot)?;
         Ok(Self { service, source, roster: source.chain.effective(), engine, own_country })
     }
 
-    pub(super) fn sift(&self, arrived: Arrived) -> Result<ForeignView, Refusal> {
+    pub(super) fn sift(&self, arrived: TransferredObject) -> Result<ForeignView, ImportRejection> {
         let service = self.service;
         let proof = arrived.origin_proof();
-        let Arrived { share, view, origin, barred, .. } = arrived;
+        let TransferredObject { share, view, origin, barred, .. } = arrived;
         // Checking the share is enough, because no unit of a valid view is marked more strictly.
         match barred.or_else(|| self.source.partner.bars(&share.marking, service.log.now())) {
-            Some(barred @ (Barred::AboveCeiling { .. } | Barred::NamesMembers)) => return Err(forbidden(barred)),
+            Some(barred @ (TransferDenial::AboveCeiling { .. } | TransferDenial::NamesMembers)) => {
+                return Err(forbidden(barred));
+            }
             Some(barred) => return Err(unusable(barred)),
             None => {}
         }
@@ -91,10 +93,10 @@ impl<'a> Sieve<'a> {
     }
 
     fn is_bridge(&self) -> bool {
-        self.source.partner.link == Link::Bridge
+        self.source.partner.link == PartnerLinkKind::Bridge
     }
 
-    fn format(&self, media_type: &str) -> Result<&dyn Format, Refusal> {
+    fn format(&self, media_type: &str) -> Result<&dyn Format, ImportRejection> {
         let name = media_type.escape_debug();
         let format = self.service.catalog.formats.get(media_type);
         let format = format.map_err(|_| unusable(format!("unsupported media type `{name}`")))?;
@@ -106,7 +108,12 @@ impl<'a> Sieve<'a> {
     }
 
     /// Whether policy admits each unit. Fails if it rejects the container.
-    fn admitted_units(&self, format: &dyn Format, object: &CtiObject, origin: &Origin) -> Result<Vec<bool>, Refusal> {
+    fn admitted_units(
+        &self,
+        format: &dyn Format,
+        object: &CtiObject,
+        origin: &VerifiedOrigin,
+    ) -> Result<Vec<bool>, ImportRejection> {
         let hub = self
             .roster
             .hub(&origin.hub)
@@ -122,7 +129,7 @@ impl<'a> Sieve<'a> {
             pq: hub.pq,
             refused_by: BTreeSet::new(),
         };
-        let situation = Situation {
+        let situation = DecisionContext {
             owner: true,
             own_hub: Some(if self.is_bridge() { self.service.me } else { self.source.sender }),
             object: ObjectFacts {
@@ -131,11 +138,12 @@ impl<'a> Sieve<'a> {
                 logged: Some(origin.time),
                 anchoring: Some(Anchoring::Signed),
             },
-            ..Situation::new(self.service.log.now(), self.own_country)
+            ..DecisionContext::new(self.service.log.now(), self.own_country)
         };
-        let Classification { classes, container, by_unit } =
-            Classification::of(&object.units, format.schema()).ok_or_else(|| unusable("it has no container"))?;
-        let objections = Vec::from_iter(classes.into_iter().map(|class| self.objection(class, &principal, &situation)));
+        let UnitClassification { classes, container, by_unit } =
+            UnitClassification::of(&object.units, format.schema()).ok_or_else(|| unusable("it has no container"))?;
+        let objections =
+            Vec::from_iter(classes.into_iter().map(|class| self.rejection_reason(class, &principal, &situation)));
         if let Some(Some(objection)) = objections.get(container) {
             return Err(forbidden(objection));
         }
@@ -143,14 +151,19 @@ impl<'a> Sieve<'a> {
     }
 
     /// The reason to reject units of a class, if any. A rule that requires review also rejects, as there is no envelope to queue.
-    fn objection(&self, mut class: MarkingClass, origin: &HubPrincipal, situation: &Situation) -> Option<String> {
+    fn rejection_reason(
+        &self,
+        mut class: MarkingClass,
+        origin: &HubPrincipal,
+        situation: &DecisionContext,
+    ) -> Option<String> {
         let mut situation = situation.clone();
         if self.is_bridge() {
             if class.identifier_role != IdentifierRole::Attacker || class.held.is_some() {
                 return Some("only identifiers of attackers cross a bridge".to_owned());
             }
             if class.releasable_to_hubs.is_some() {
-                return Some(Barred::NamesMembers.to_string());
+                return Some(TransferDenial::NamesMembers.to_string());
             }
         } else {
             // Assume the sender's memberships: it holds the unit, so it is in the unit's groups or owns it.
@@ -167,11 +180,11 @@ impl<'a> Sieve<'a> {
     }
 
     /// The fields that this hub's detectors would mark more strictly.
-    fn detect(&self, format: &dyn Format, object: &CtiObject) -> Result<Fields, Refusal> {
+    fn detect(&self, format: &dyn Format, object: &CtiObject) -> Result<FieldPathSet, ImportRejection> {
         let mut examined = object.clone();
         self.service.detectors.examine_in(format.schema(), &mut examined).map_err(forbidden)?;
         if examined.units == object.units {
-            return Ok(Fields::default());
+            return Ok(FieldPathSet::default());
         }
         let found = self.tightened(object, &examined)?;
         if found.paths.is_empty() {
@@ -181,7 +194,7 @@ impl<'a> Sieve<'a> {
         self.tightened(object, &examined)
     }
 
-    fn tightened(&self, object: &CtiObject, examined: &CtiObject) -> Result<Fields, Refusal> {
+    fn tightened(&self, object: &CtiObject, examined: &CtiObject) -> Result<FieldPathSet, ImportRejection> {
         let hasher = RandomState::new();
         let mut stated = HashMap::new();
         let mut paths = HashSet::new();
@@ -189,7 +202,7 @@ impl<'a> Sieve<'a> {
             stated.extend(unit.attributes.iter().map(|field| (hasher.hash_one(&field.path), unit.marking.clone())));
         }
         let role = Some(IdentifierRole::Unknown);
-        let guess = Handling { identifier_role: role, pap: Pap::Clear, ..Handling::new(Tlp::Clear) };
+        let guess = HandlingRules { identifier_role: role, pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) };
         let guess = Marking::stated(guess).map_err(unusable)?;
         for unit in examined.units.iter() {
             // Across an air gap, ignore an `Unknown` role: our organisation has reviewed it, even if the object does not say so.
@@ -199,7 +212,7 @@ impl<'a> Sieve<'a> {
             let fields = unit.attributes.iter().map(|field| hasher.hash_one(&field.path));
             paths.extend(fields.filter(|path| stated.get(path).is_some_and(|stated| !is_kept(stated))));
         }
-        Ok(Fields { hasher, paths })
+        Ok(FieldPathSet { hasher, paths })
     }
 
     /// The view without rejected units, detected fields, and anything nested in a removed element.
@@ -208,8 +221,8 @@ impl<'a> Sieve<'a> {
         whole: ForeignView,
         object: &CtiObject,
         admitted: &[bool],
-        found: &Fields,
-    ) -> Result<ForeignView, Refusal> {
+        found: &FieldPathSet,
+    ) -> Result<ForeignView, ImportRejection> {
         let stays = |number: usize, unit: &Unit| {
             admitted.get(number) == Some(&true)
                 && (unit.attributes.is_empty() || unit.attributes.iter().any(|field| !found.has(field)))

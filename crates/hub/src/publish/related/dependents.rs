@@ -10,7 +10,10 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::lookup::{Age, Content, Holder, IdSet, Lookup, Visit, is_own_stix, open, with_label};
+use super::lookup::{
+    FirstStoredAt, IdSet, OpenedStixDocument, StixDocumentHandle, StixLookup, VisitControl, is_own_stix, open,
+    with_label,
+};
 use crate::catalog::ownership::Owner;
 use crate::publish::Publisher;
 
@@ -22,28 +25,28 @@ const NAMED_COPIES_MAX: usize = 16;
 const PAIRED_MAX: usize = 64;
 
 #[derive(Clone, Copy)]
-pub(crate) enum Changed<'a> {
+pub(crate) enum ChangedDocument<'a> {
     Stored(&'a ObjectRecord),
-    Planned(ObjectUuid, &'a Arc<Content>),
+    Planned(ObjectUuid, &'a Arc<OpenedStixDocument>),
 }
 
 /// The live local documents whose markings or values a version may change, except those for which `is_done` returns true.
 pub(crate) fn of(
     service: &Publisher,
-    changed: Changed<'_>,
+    changed: ChangedDocument<'_>,
     is_done: impl Fn(&ObjectUuid) -> bool,
 ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-    let mut lookup = Lookup::new(service)?;
+    let mut lookup = StixLookup::new(service)?;
     let (uuid, version, indexed) = match changed {
-        Changed::Stored(record) => {
+        ChangedDocument::Stored(record) => {
             let graph = service.catalog.take_graph(record).map(|graph| with_label(service, record, graph));
             (record.object.uuid, record.object.version, graph.transpose()?)
         }
-        Changed::Planned(uuid, _) => (uuid, ObjectVersion(u64::MAX), None),
+        ChangedDocument::Planned(uuid, _) => (uuid, ObjectVersion(u64::MAX), None),
     };
     let content = || match changed {
-        Changed::Stored(record) => open(service, record),
-        Changed::Planned(_, content) => Ok(Some(content.clone())),
+        ChangedDocument::Stored(record) => open(service, record),
+        ChangedDocument::Planned(_, content) => Ok(Some(content.clone())),
     };
     let opened = if indexed.is_none() { content()? } else { None };
     let Some(new) = indexed.as_ref().or(opened.as_ref().map(|content| &content.graph)) else {
@@ -63,11 +66,11 @@ pub(crate) fn of(
         new.versions(id).next().is_some_and(|node| !node.is_indicator())
             && (*content).as_ref().is_some_and(|content| content.graph.marks_locally(id, &content.units))
     };
-    let mut found = Found::new();
+    let mut found = LinkedDocuments::new();
     let mut counts = HashMap::<Link, usize>::new();
     lookup.each_holder(&BTreeSet::from_iter(sources.keys().copied()), &uuid, |link, holder| {
         if is_local(&link.id) && holder.has(service, IdSet::Independent, &link.id) {
-            return Visit::Next;
+            return VisitControl::Next;
         }
         let nodes = sources.get(&link).map_or(&[][..], Vec::as_slice);
         let is_own_id = nodes.iter().any(|node| node.uuid == link.id);
@@ -77,7 +80,11 @@ pub(crate) fn of(
             *counts.entry(link).or_default() +=
                 usize::from(!is_own_id && !nodes.iter().any(|node| node.may_restrict(link)));
         }
-        if counts.get(&link).is_some_and(|count| *count >= NAMED_COPIES_MAX) { Visit::Stop } else { Visit::Next }
+        if counts.get(&link).is_some_and(|count| *count >= NAMED_COPIES_MAX) {
+            VisitControl::Stop
+        } else {
+            VisitControl::Next
+        }
     })?;
     let mut affected = BTreeSet::new();
     found.retain(|document, _| !is_done(document));
@@ -94,15 +101,15 @@ pub(crate) fn of(
 }
 
 /// Documents with the links that they were found by.
-type Found = BTreeMap<ObjectUuid, (Rc<Holder>, Vec<Link>)>;
+type LinkedDocuments = BTreeMap<ObjectUuid, (Rc<StixDocumentHandle>, Vec<Link>)>;
 
-fn note(found: &mut Found, link: Link, holder: &Rc<Holder>) {
+fn note(found: &mut LinkedDocuments, link: Link, holder: &Rc<StixDocumentHandle>) {
     found.entry(holder.uuid).or_insert_with(|| (holder.clone(), Vec::new())).1.push(link);
 }
 
 /// How a STIX object compares with its owner's earlier copies, whose markings have already been propagated.
 #[derive(Clone, Copy, Default)]
-struct Known {
+struct EarlierCopyComparison {
     is_copy: bool,
     /// The previous version of the document marks it differently, and may have been its widest copy.
     is_marked_anew: bool,
@@ -112,16 +119,16 @@ struct Known {
 
 /// Compares each node with earlier copies, so that one in every document (a producer's identity) does not trigger a scan of all.
 fn known_objects(
-    lookup: &mut Lookup<'_>,
+    lookup: &mut StixLookup<'_>,
     (uuid, version): (ObjectUuid, ObjectVersion),
     new: &Graph,
-    (owner, since): (Owner, Age),
-) -> Result<Vec<Known>, StoreError> {
+    (owner, since): (Owner, FirstStoredAt),
+) -> Result<Vec<EarlierCopyComparison>, StoreError> {
     let service = lookup.service;
     let mut by_id = HashMap::<ObjectUuid, Vec<(usize, &Node)>>::new();
     new.nodes().enumerate().for_each(|(at, node)| by_id.entry(node.uuid).or_default().push((at, node)));
-    let mut known = vec![Known::default(); new.nodes().count()];
-    let mut compare = |old: &Content, id: &ObjectUuid, is_previous: bool| {
+    let mut known = vec![EarlierCopyComparison::default(); new.nodes().count()];
+    let mut compare = |old: &OpenedStixDocument, id: &ObjectUuid, is_previous: bool| {
         for (at, node) in by_id.get(id).into_iter().flatten() {
             let Some(known) = known.get_mut(*at) else { continue };
             if old.graph.versions(id).nth(PAIRED_MAX).is_some() {
@@ -139,7 +146,7 @@ fn known_objects(
     if let Some(previous) = earlier.filter(is_own_stix).map_or(Ok(None), |earlier| open(service, &earlier))? {
         by_id.keys().for_each(|id| compare(&previous, id, true));
     }
-    let mut found = Found::new();
+    let mut found = LinkedDocuments::new();
     let mut counts = HashMap::<Link, usize>::new();
     lookup.each_holder(
         &BTreeSet::from_iter(by_id.keys().copied().flat_map(Link::to_versions)),
@@ -150,7 +157,7 @@ fn known_objects(
                 note(&mut found, link, holder);
                 *count += 1;
             }
-            if *count >= COMPARED_MAX { Visit::Stop } else { Visit::Next }
+            if *count >= COMPARED_MAX { VisitControl::Stop } else { VisitControl::Next }
         },
     )?;
     for (holder, links) in found.into_values() {

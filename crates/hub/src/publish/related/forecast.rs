@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
-use cresset_interop::stix::graph::{self, Change, Graph};
+use cresset_interop::stix::graph::{self, Graph, MarkingChange};
 use cresset_protocol::ids::ObjectUuid;
 
-use super::dependents::{self, Changed};
-use super::lookup::{Content, Lookup};
+use super::dependents::{self, ChangedDocument};
+use super::lookup::{OpenedStixDocument, StixLookup};
 use super::next::{self, NextVersion};
 use crate::error::ServiceError;
 use crate::publish::response::AffectedObject;
-use crate::publish::{Planned, PublishError, Publisher, returning};
+use crate::publish::{PlannedPublish, PublishError, Publisher, returning};
 
 /// Maximum simulated changes per document. In practice a document changes once or twice.
 const CHANGES_MAX: usize = 16;
@@ -20,7 +20,7 @@ const CHANGES_MAX: usize = 16;
 pub(in crate::publish) fn forecast(
     service: &Publisher,
     native: &[u8],
-    plans: &[Planned],
+    plans: &[PlannedPublish],
 ) -> Result<Vec<Vec<AffectedObject>>, ServiceError> {
     let documents = if plans.len() > 1 { graph::documents(native).map_err(PublishError::Parse)? } else { vec![native] };
     let mut affected = vec![Vec::new(); plans.len()];
@@ -30,7 +30,7 @@ pub(in crate::publish) fn forecast(
         if returning::check(planned).is_ok() {
             let uuid = planned.plan.object;
             let content = content_of(document, planned);
-            let found = dependents::of(service, Changed::Planned(uuid, &content), |_| false)?;
+            let found = dependents::of(service, ChangedDocument::Planned(uuid, &content), |_| false)?;
             queue.extend(found.into_iter().map(|document| (document, uuid, position, 0)));
             contents.insert(uuid, content);
         }
@@ -38,7 +38,7 @@ pub(in crate::publish) fn forecast(
     if queue.is_empty() {
         return Ok(affected);
     }
-    let mut lookup = Lookup::new(service)?;
+    let mut lookup = StixLookup::new(service)?;
     contents.iter().try_for_each(|(uuid, content)| lookup.add_unstored(*uuid, content.clone()))?;
     let requested = BTreeSet::from_iter(contents.keys().copied());
     let mut results = BTreeMap::<ObjectUuid, (usize, usize, AffectedObject)>::new();
@@ -57,11 +57,14 @@ pub(in crate::publish) fn forecast(
             _ => continue,
         };
         let content = content_of(&next.native, &next.planned);
-        if contents.get(&uuid).is_some_and(|before| graph::compare(&before.units, &content.units) == Change::None) {
+        if contents
+            .get(&uuid)
+            .is_some_and(|before| graph::compare(&before.units, &content.units) == MarkingChange::None)
+        {
             continue;
         }
         clock += 1;
-        let found = dependents::of(service, Changed::Planned(uuid, &content), |_| false)?;
+        let found = dependents::of(service, ChangedDocument::Planned(uuid, &content), |_| false)?;
         queue.extend(found.into_iter().map(|document| (document, uuid, position, clock)));
         results.insert(uuid, (position, changes + 1, next.describe(service)?));
         lookup.add_unstored(uuid, content.clone())?;
@@ -75,7 +78,7 @@ pub(in crate::publish) fn forecast(
     Ok(affected)
 }
 
-fn content_of(document: &[u8], planned: &Planned) -> Arc<Content> {
+fn content_of(document: &[u8], planned: &PlannedPublish) -> Arc<OpenedStixDocument> {
     let units = planned.parsed.object.units.clone();
-    Arc::new(Content { graph: Graph::of(&units).with_label_of(document), units })
+    Arc::new(OpenedStixDocument { graph: Graph::of(&units).with_label_of(document), units })
 }

@@ -7,11 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 
-use cresset_interop::stix::graph::{Context, Graph, Link, Node, Relation, Standing, Variant};
+use cresset_interop::stix::graph::{Graph, Link, LinkVariant, MarkingContext, Node, Relation, StoredObjectTrust};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::lookup::{Age, Holder, IdSet, Lookup, Visit, open};
+use super::lookup::{FirstStoredAt, IdSet, StixDocumentHandle, StixLookup, VisitControl, open};
 use super::rows;
 use crate::catalog::ownership::Owner;
 
@@ -21,11 +21,11 @@ const COPIES_MAX: usize = 4;
 const NAMERS_MAX: usize = 16;
 
 /// Documents with the links that they were found by.
-type Found = BTreeMap<ObjectUuid, (Rc<Holder>, BTreeSet<Link>)>;
+type DependencyDocuments = BTreeMap<ObjectUuid, (Rc<StixDocumentHandle>, BTreeSet<Link>)>;
 
 /// Numbers of visited documents. Separate counts keep other owners' copies from crowding out the owner's.
 #[derive(Default)]
-struct Counts {
+struct VisitCounts {
     trusted: usize,
     foreign: usize,
     /// Documents whose marking of the id applies only to their own copy. They must not crowd out one with an explicit marking.
@@ -33,36 +33,36 @@ struct Counts {
     foreign_local: usize,
 }
 
-impl Counts {
+impl VisitCounts {
     fn greatest(&self) -> usize {
         self.trusted.max(self.foreign).max(self.trusted_local).max(self.foreign_local)
     }
 }
 
-struct Gathering<'a, 's, 'g> {
-    lookup: &'a mut Lookup<'s>,
+struct ContextCollector<'a, 's, 'g> {
+    lookup: &'a mut StixLookup<'s>,
     uuid: ObjectUuid,
     graph: &'g Graph,
     owner: Owner,
-    since: Age,
+    since: FirstStoredAt,
     /// The document that triggered the re-marking. It is included regardless of the limits.
-    cause: Option<Rc<Holder>>,
+    cause: Option<Rc<StixDocumentHandle>>,
     is_reassessed: bool,
-    context: Context<'g>,
+    context: MarkingContext<'g>,
     /// The marking definitions that the document and its context refer to.
     definitions: BTreeSet<ObjectUuid>,
 }
 
 /// The context of a document. `cause` is set if a stored one is marked again.
 pub(super) fn context<'g>(
-    lookup: &mut Lookup<'_>,
+    lookup: &mut StixLookup<'_>,
     uuid: ObjectUuid,
     graph: &'g Graph,
     cause: Option<ObjectUuid>,
     is_reassessed: bool,
-) -> Result<Context<'g>, StoreError> {
+) -> Result<MarkingContext<'g>, StoreError> {
     let service = lookup.service;
-    let mut context = Context::new(graph);
+    let mut context = MarkingContext::new(graph);
     if is_reassessed {
         context.reassess();
     }
@@ -72,16 +72,17 @@ pub(super) fn context<'g>(
     {
         // Restrictions that stem from an open review question are not carried over.
         for node in previous.graph.nodes().filter(|node| !previous.graph.holds_back(node)) {
-            context.add(node, &previous.units, Standing::Previous);
+            context.add(node, &previous.units, StoredObjectTrust::Previous);
         }
     }
     let (owner, since) = lookup.standing(&uuid)?;
     let cause = cause.filter(|cause| *cause != uuid).map_or(Ok(None), |cause| lookup.holder(&cause))?;
     let definitions = graph.nodes().flat_map(|node| &node.definitions).copied().collect();
-    let mut gathering = Gathering { lookup, uuid, graph, owner, since, cause, is_reassessed, context, definitions };
+    let mut gathering =
+        ContextCollector { lookup, uuid, graph, owner, since, cause, is_reassessed, context, definitions };
 
     let links = graph.dependencies();
-    let mut found = Found::new();
+    let mut found = DependencyDocuments::new();
     gathering.find(&links, &mut found)?;
     // A restricted version may not be the newest one.
     let versions = found.values().flat_map(|(_, links)| links).filter(|link| is_to_version(link));
@@ -91,7 +92,7 @@ pub(super) fn context<'g>(
     gathering.observe(&found)?;
     gathering.add(found)?;
 
-    let mut found = Found::new();
+    let mut found = DependencyDocuments::new();
     let links = BTreeSet::from_iter(gathering.definitions.iter().copied().flat_map(Link::to_versions));
     gathering.find(&links, &mut found)?;
     gathering.add(found)?;
@@ -103,16 +104,16 @@ pub(super) fn context<'g>(
     Ok(gathering.context)
 }
 
-impl Gathering<'_, '_, '_> {
-    fn find(&mut self, links: &BTreeSet<Link>, found: &mut Found) -> Result<(), StoreError> {
-        let mut note = |link: Link, holder: &Rc<Holder>| {
+impl ContextCollector<'_, '_, '_> {
+    fn find(&mut self, links: &BTreeSet<Link>, found: &mut DependencyDocuments) -> Result<(), StoreError> {
+        let mut note = |link: Link, holder: &Rc<StixDocumentHandle>| {
             found.entry(holder.uuid).or_insert_with(|| (holder.clone(), BTreeSet::new())).1.insert(link);
         };
         let owner = self.owner;
         let graph = self.graph;
         let is_reassessed = self.is_reassessed;
         let service = self.lookup.service;
-        let mut visit = |counts: &mut Counts, link: Link, holder: &Rc<Holder>| {
+        let mut visit = |counts: &mut VisitCounts, link: Link, holder: &Rc<StixDocumentHandle>| {
             let is_trusted = holder.owner.may_change(owner);
             let most = documents_max(&link);
             let is_in = |set| graph.may_be_tightened_by(link) && holder.has(service, set, &link.id);
@@ -122,7 +123,7 @@ impl Gathering<'_, '_, '_> {
                 && is_in(IdSet::Raised)
             {
                 note(link, holder);
-                return Visit::Next;
+                return VisitControl::Next;
             }
             let is_local = is_in(IdSet::Local);
             let count = match (is_trusted, is_local) {
@@ -136,18 +137,18 @@ impl Gathering<'_, '_, '_> {
                 note(link, holder);
             }
             if *count >= most && !is_local && (is_trusted || link.relation == Relation::Received) {
-                Visit::Stop
+                VisitControl::Stop
             } else {
-                Visit::Next
+                VisitControl::Next
             }
         };
-        let mut by_link = BTreeMap::<Link, Counts>::new();
+        let mut by_link = BTreeMap::<Link, VisitCounts>::new();
         self.lookup
             .each_holder(links, &self.uuid, |link, holder| visit(by_link.entry(link).or_default(), link, holder))?;
         // If the limit was reached, a skipped document may have different restrictions, so search each variant separately.
         by_link.retain(|link, counts| link.has_variants() && counts.greatest() >= documents_max(link));
         for link in by_link.into_keys() {
-            let mut by_variant = HashMap::<usize, Counts>::new();
+            let mut by_variant = HashMap::<usize, VisitCounts>::new();
             self.lookup.each_holder_by_variant(link, &self.uuid, |variant, holder| {
                 visit(by_variant.entry(variant).or_default(), link, holder)
             })?;
@@ -164,7 +165,7 @@ impl Gathering<'_, '_, '_> {
     }
 
     /// Records in the context how widely trusted documents have released the ids that this document leaves unmarked.
-    fn observe(&mut self, found: &Found) -> Result<(), StoreError> {
+    fn observe(&mut self, found: &DependencyDocuments) -> Result<(), StoreError> {
         for (holder, links) in found.values().filter(|(holder, _)| holder.owner.may_change(self.owner)) {
             if links.iter().any(|link| self.context.compares(*link))
                 && let Some(content) = self.lookup.open(holder)?
@@ -176,8 +177,8 @@ impl Gathering<'_, '_, '_> {
     }
 
     /// Adds the objects of the found documents to the context, opening each document once.
-    fn add(&mut self, found: Found) -> Result<(), StoreError> {
-        let mut firsts = HashMap::<ObjectUuid, (Age, Owner)>::new();
+    fn add(&mut self, found: DependencyDocuments) -> Result<(), StoreError> {
+        let mut firsts = HashMap::<ObjectUuid, (FirstStoredAt, Owner)>::new();
         for (holder, links) in found.values() {
             for link in links.iter().filter(|link| is_to_version(link)) {
                 let first = firsts.entry(link.id).or_insert((self.since, self.owner));
@@ -197,7 +198,7 @@ impl Gathering<'_, '_, '_> {
             // A report is found by each of its members.
             let mut added = HashSet::new();
             for link in links.into_iter().filter(|link| !is_to_version(link) || seen.insert(link.id)) {
-                let mut counts = HashMap::<Variant, usize>::new();
+                let mut counts = HashMap::<LinkVariant, usize>::new();
                 let is_taken = |node: &&Node| {
                     let count = counts.entry(node.variant(link)).or_default();
                     *count += 1;
@@ -208,9 +209,9 @@ impl Gathering<'_, '_, '_> {
                         continue;
                     }
                     match is_trusted {
-                        true => self.context.add_from(&content.graph, node, &content.units, Standing::Trusted),
+                        true => self.context.add_from(&content.graph, node, &content.units, StoredObjectTrust::Trusted),
                         false if !is_to_version(&link) || node.is_definition() => {
-                            self.context.add_from(&content.graph, node, &content.units, Standing::Foreign);
+                            self.context.add_from(&content.graph, node, &content.units, StoredObjectTrust::Foreign);
                         }
                         false if node.is_shared() => {}
                         false => self.context.add_outline_from(&content.graph, node, &content.units),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use cresset_interop::stix::STIX_MEDIA_TYPE;
-use cresset_interop::stix::graph::{self, Identity};
+use cresset_interop::stix::graph::{self, BundleIdentity};
 use cresset_protocol::domain;
 use cresset_protocol::ids::ObjectUuid;
 
@@ -19,7 +19,7 @@ pub(in crate::publish) fn separate_reused_ids(
     let mut contents = HashMap::new();
     let mut uuids = Vec::new();
     let mut has_changed = false;
-    for Identity { uuid, content } in graph::identities(&native).map_err(PublishError::Parse)? {
+    for BundleIdentity { uuid, content } in graph::identities(&native).map_err(PublishError::Parse)? {
         if !contents.contains_key(&uuid)
             && let Some(record) = service.catalog.current(&uuid)?.live().filter(|it| it.format == STIX_MEDIA_TYPE)
             && let Some(stored) = open(service, &record)?

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cresset_interop::stix::STIX_MEDIA_TYPE;
-use cresset_interop::stix::graph::{Graph, Link, Variant};
+use cresset_interop::stix::graph::{Graph, Link, LinkVariant};
 use cresset_policy::Overrides;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, UnixSeconds};
 use cresset_protocol::object::units::Units;
@@ -19,22 +19,24 @@ use crate::publish::Publisher;
 const CACHE_BYTES_MAX: u64 = 64 << 20;
 const ID_CACHE_BYTES_MAX: u64 = 32 << 20;
 
-pub(crate) struct Content {
+pub(crate) struct OpenedStixDocument {
     pub(crate) graph: Graph,
     pub(crate) units: Units,
 }
 
 /// Opened documents. They are reached through live records only, and dropped when anything is withdrawn or erased.
-pub(crate) struct Cache(moka::sync::Cache<ObjectRef, Arc<Content>>);
+pub(crate) struct StixDocumentCache(moka::sync::Cache<ObjectRef, Arc<OpenedStixDocument>>);
 
-impl Default for Cache {
+impl Default for StixDocumentCache {
     fn default() -> Self {
-        let bytes = |_: &ObjectRef, content: &Arc<Content>| (2 * content.units.octets()).try_into().unwrap_or(u32::MAX);
+        let bytes = |_: &ObjectRef, content: &Arc<OpenedStixDocument>| {
+            (2 * content.units.octets()).try_into().unwrap_or(u32::MAX)
+        };
         Self(moka::sync::Cache::builder().max_capacity(CACHE_BYTES_MAX).weigher(bytes).build())
     }
 }
 
-impl Cache {
+impl StixDocumentCache {
     pub(crate) fn clear(&self) {
         self.0.invalidate_all();
         self.0.run_pending_tasks();
@@ -70,24 +72,28 @@ impl IdCache {
 }
 
 /// When the first version of a document was stored.
-pub(crate) type Age = (UnixSeconds, LeafIndex);
+pub(crate) type FirstStoredAt = (UnixSeconds, LeafIndex);
 
 /// A STIX document that is live or part of the current request.
-pub(crate) struct Holder {
+pub(crate) struct StixDocumentHandle {
     pub(crate) uuid: ObjectUuid,
     pub(crate) owner: Owner,
-    pub(crate) since: Age,
-    source: Source,
+    pub(crate) since: FirstStoredAt,
+    source: StixDocumentSource,
 }
 
-impl Holder {
+impl StixDocumentHandle {
     /// Whether `set` contains `id`. `false` for an unreadable document; the caller gets the error when opening it.
     pub(crate) fn has(&self, service: &Publisher, set: IdSet, id: &ObjectUuid) -> bool {
         let record = match (&self.source, set) {
-            (Source::Stored(record), _) => record,
-            (Source::Request(content), IdSet::Independent) => return content.graph.independent_ids().contains(id),
-            (Source::Request(content), IdSet::Local) => return content.graph.marks_locally(id, &content.units),
-            (Source::Request(content), IdSet::Raised) => {
+            (StixDocumentSource::Stored(record), _) => record,
+            (StixDocumentSource::Request(content), IdSet::Independent) => {
+                return content.graph.independent_ids().contains(id);
+            }
+            (StixDocumentSource::Request(content), IdSet::Local) => {
+                return content.graph.marks_locally(id, &content.units);
+            }
+            (StixDocumentSource::Request(content), IdSet::Raised) => {
                 return content.graph.versions(id).any(|node| content.graph.is_raised(node, &content.units));
             }
         };
@@ -103,32 +109,32 @@ impl Holder {
     }
 }
 
-enum Source {
+enum StixDocumentSource {
     Stored(Box<ObjectRecord>),
-    Request(Arc<Content>),
+    Request(Arc<OpenedStixDocument>),
 }
 
 /// Shared, so that they can be visited without a copy.
-type Documents = Rc<BTreeSet<ObjectUuid>>;
+type SharedDocumentIds = Rc<BTreeSet<ObjectUuid>>;
 
 /// Looks up STIX documents, and caches the results for one request.
-pub(crate) struct Lookup<'s> {
+pub(crate) struct StixLookup<'s> {
     pub(crate) service: &'s Publisher,
-    holders: HashMap<ObjectUuid, Option<Rc<Holder>>>,
+    holders: HashMap<ObjectUuid, Option<Rc<StixDocumentHandle>>>,
     /// The links of the request's own documents.
-    unstored: HashMap<Link, Documents>,
-    unstored_variants: HashMap<Link, BTreeMap<Variant, Documents>>,
+    unstored: HashMap<Link, SharedDocumentIds>,
+    unstored_variants: HashMap<Link, BTreeMap<LinkVariant, SharedDocumentIds>>,
     /// Negative cache: a document, and the ids that no other stored document links to.
     unlinked: (Option<ObjectUuid>, HashSet<ObjectUuid>),
 }
 
-pub(crate) enum Visit {
+pub(crate) enum VisitControl {
     Next,
     /// Enough were found for this link.
     Stop,
 }
 
-impl<'s> Lookup<'s> {
+impl<'s> StixLookup<'s> {
     pub(crate) fn new(service: &'s Publisher) -> Result<Self, StoreError> {
         service.catalog.link_earlier_documents(service.log.now())?;
         let (holders, unstored, unstored_variants, unlinked) = Default::default();
@@ -141,7 +147,11 @@ impl<'s> Lookup<'s> {
     }
 
     /// Adds a document of the request, in place of any stored version.
-    pub(crate) fn add_unstored(&mut self, uuid: ObjectUuid, content: Arc<Content>) -> Result<(), StoreError> {
+    pub(crate) fn add_unstored(
+        &mut self,
+        uuid: ObjectUuid,
+        content: Arc<OpenedStixDocument>,
+    ) -> Result<(), StoreError> {
         for link in content.graph.links() {
             Rc::make_mut(self.unstored.entry(link).or_default()).insert(uuid);
             for variant in content.graph.variants(link) {
@@ -149,25 +159,33 @@ impl<'s> Lookup<'s> {
             }
         }
         let (owner, since) = self.standing(&uuid)?;
-        self.holders.insert(uuid, Some(Rc::new(Holder { uuid, owner, since, source: Source::Request(content) })));
+        self.holders.insert(
+            uuid,
+            Some(Rc::new(StixDocumentHandle { uuid, owner, since, source: StixDocumentSource::Request(content) })),
+        );
         Ok(())
     }
 
     /// The owner and age of a document. One that is not stored yet is the youngest.
-    pub(crate) fn standing(&self, uuid: &ObjectUuid) -> Result<(Owner, Age), StoreError> {
+    pub(crate) fn standing(&self, uuid: &ObjectUuid) -> Result<(Owner, FirstStoredAt), StoreError> {
         let catalog = &self.service.catalog;
         let since = catalog.versions(uuid)?.first().map(|first| (first.stored, first.object.index));
         Ok((catalog.publisher_of(uuid)?, since.unwrap_or((UnixSeconds(u64::MAX), LeafIndex(u64::MAX)))))
     }
 
-    pub(crate) fn holder(&mut self, uuid: &ObjectUuid) -> Result<Option<Rc<Holder>>, StoreError> {
+    pub(crate) fn holder(&mut self, uuid: &ObjectUuid) -> Result<Option<Rc<StixDocumentHandle>>, StoreError> {
         if let Some(known) = self.holders.get(uuid) {
             return Ok(known.clone());
         }
         let mut holder = None;
         if let Some(record) = self.service.catalog.current(uuid)?.live().filter(|it| it.format == STIX_MEDIA_TYPE) {
             let (owner, since) = self.standing(uuid)?;
-            holder = Some(Rc::new(Holder { uuid: *uuid, owner, since, source: Source::Stored(Box::new(record)) }));
+            holder = Some(Rc::new(StixDocumentHandle {
+                uuid: *uuid,
+                owner,
+                since,
+                source: StixDocumentSource::Stored(Box::new(record)),
+            }));
         }
         self.holders.insert(*uuid, holder.clone());
         Ok(holder)
@@ -178,7 +196,7 @@ impl<'s> Lookup<'s> {
         &mut self,
         links: &BTreeSet<Link>,
         except: &ObjectUuid,
-        mut visit: impl FnMut(Link, &Rc<Holder>) -> Visit,
+        mut visit: impl FnMut(Link, &Rc<StixDocumentHandle>) -> VisitControl,
     ) -> Result<(), StoreError> {
         let catalog = &self.service.catalog;
         if self.unlinked.0.replace(*except) != Some(*except) {
@@ -217,7 +235,7 @@ impl<'s> Lookup<'s> {
         &mut self,
         link: Link,
         except: &ObjectUuid,
-        mut visit: impl FnMut(usize, &Rc<Holder>) -> Visit,
+        mut visit: impl FnMut(usize, &Rc<StixDocumentHandle>) -> VisitControl,
     ) -> Result<(), StoreError> {
         let service = self.service;
         let stored = service.catalog.variants_of(link)?;
@@ -240,21 +258,21 @@ impl<'s> Lookup<'s> {
         &mut self,
         documents: impl Iterator<Item = Result<ObjectUuid, StoreError>>,
         except: &ObjectUuid,
-        mut visit: impl FnMut(&Rc<Holder>) -> Visit,
+        mut visit: impl FnMut(&Rc<StixDocumentHandle>) -> VisitControl,
     ) -> Result<(), StoreError> {
         for document in documents {
             let Some(holder) = self.holder(&document?)?.filter(|holder| holder.uuid != *except) else { continue };
-            if let Visit::Stop = visit(&holder) {
+            if let VisitControl::Stop = visit(&holder) {
                 break;
             }
         }
         Ok(())
     }
 
-    pub(crate) fn open(&self, holder: &Holder) -> Result<Option<Arc<Content>>, StoreError> {
+    pub(crate) fn open(&self, holder: &StixDocumentHandle) -> Result<Option<Arc<OpenedStixDocument>>, StoreError> {
         match &holder.source {
-            Source::Stored(record) => open(self.service, record),
-            Source::Request(content) => Ok(Some(content.clone())),
+            StixDocumentSource::Stored(record) => open(self.service, record),
+            StixDocumentSource::Request(content) => Ok(Some(content.clone())),
         }
     }
 }
@@ -263,7 +281,7 @@ pub(crate) fn is_own_stix(record: &ObjectRecord) -> bool {
     record.standing == ObjectStatus::Own && record.format == STIX_MEDIA_TYPE
 }
 
-pub(crate) fn open(service: &Publisher, record: &ObjectRecord) -> Result<Option<Arc<Content>>, StoreError> {
+pub(crate) fn open(service: &Publisher, record: &ObjectRecord) -> Result<Option<Arc<OpenedStixDocument>>, StoreError> {
     let object = record.object;
     let cache = &service.related.opened.0;
     if let Some(content) = cache.get(&object) {
@@ -271,7 +289,7 @@ pub(crate) fn open(service: &Publisher, record: &ObjectRecord) -> Result<Option<
     }
     let Some(view) = service.catalog.open_if_readable(&object)? else { return Ok(None) };
     let graph = with_label(service, record, Graph::of(view.units()))?;
-    let content = Arc::new(Content { graph, units: view.units().clone() });
+    let content = Arc::new(OpenedStixDocument { graph, units: view.units().clone() });
     cache.insert(object, content.clone());
     Ok(Some(content))
 }

@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use cresset_interop::stix::graph::{self, Graph};
 use cresset_interop::stix::{STIX_MEDIA_TYPE, StixFormat};
-use cresset_interop::{Format, ParseError, Parsed};
+use cresset_interop::{Format, ParseError, ParsedObject};
 use cresset_policy::Engine;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::CtiObject;
@@ -33,21 +33,21 @@ pub(super) use identity::separate_reused_ids;
 pub(super) use resent::renumber_resent;
 pub(super) use rows::note_self_marked;
 
-use super::{PublishError, Publisher, UnderWay, marks, matchable};
-use crate::review::Remembered;
-use lookup::{Content, Lookup};
+use super::{ObjectLocks, PublishError, Publisher, marks, matchable};
+use crate::review::RememberedAnswers;
+use lookup::{OpenedStixDocument, StixLookup};
 
 /// In-memory state for propagating markings between STIX documents.
 #[derive(Default)]
-pub(crate) struct Related {
-    pub(super) opened: lookup::Cache,
+pub(crate) struct PropagationState {
+    pub(super) opened: lookup::StixDocumentCache,
     pub(super) id_sets: lookup::IdCache,
     /// Never held during I/O: a change that reaches thousands of documents must not keep other requests waiting.
-    pub(super) progress: Mutex<progress::Progress>,
+    pub(super) progress: Mutex<progress::PropagationProgress>,
     /// Documents whose markings are being propagated. Lock this before `marking`.
-    pub(super) spreading: UnderWay,
+    pub(super) spreading: ObjectLocks,
     /// Documents that are being marked again.
-    pub(super) marking: UnderWay,
+    pub(super) marking: ObjectLocks,
 }
 
 /// Whether the documents of a format depend on each other.
@@ -86,20 +86,20 @@ pub(super) fn read(
     engine: &Engine,
     native: &[u8],
     without: &[ObjectUuid],
-) -> Result<Vec<Parsed>, PublishError> {
-    let mut lookup = Lookup::new(service)?;
+) -> Result<Vec<ParsedObject>, PublishError> {
+    let mut lookup = StixLookup::new(service)?;
     without.iter().for_each(|uuid| lookup.ignore(*uuid));
     read_among(&mut lookup, engine, native)
 }
 
-fn read_among(lookup: &mut Lookup<'_>, engine: &Engine, native: &[u8]) -> Result<Vec<Parsed>, PublishError> {
+fn read_among(lookup: &mut StixLookup<'_>, engine: &Engine, native: &[u8]) -> Result<Vec<ParsedObject>, PublishError> {
     let service = lookup.service;
     let alone = StixFormat.parse_all(native).map_err(PublishError::Parse)?;
     let has_several = alone.len() > 1;
     let documents = if has_several { graph::documents(native).map_err(PublishError::Parse)? } else { vec![native] };
-    let add = |lookup: &mut Lookup<'_>, document: &[u8], Parsed { object, .. }: &Parsed| {
+    let add = |lookup: &mut StixLookup<'_>, document: &[u8], ParsedObject { object, .. }: &ParsedObject| {
         let graph = Graph::of(&object.units).with_label_of(document);
-        lookup.add_unstored(object.uuid, Arc::new(Content { graph, units: object.units.clone() }))
+        lookup.add_unstored(object.uuid, Arc::new(OpenedStixDocument { graph, units: object.units.clone() }))
     };
     for (document, parsed) in documents.iter().zip(&alone).filter(|_| has_several) {
         add(lookup, document, parsed)?;
@@ -111,7 +111,7 @@ fn read_among(lookup: &mut Lookup<'_>, engine: &Engine, native: &[u8]) -> Result
         let is_matchable = matchable::is_marked(&parsed.object);
         let context = gather::context(lookup, parsed.object.uuid, &graph, cause, graph::is_reassessed(document))?;
         let parsed = context.parse(document, parsed).map_err(PublishError::Parse)?;
-        for (mut parsed, answers) in Remembered::beside(&service.store, vec![parsed])? {
+        for (mut parsed, answers) in RememberedAnswers::beside(&service.store, vec![parsed])? {
             marks::apply_labels(engine, &StixFormat, &answers, &mut parsed)?;
             context.examine(&mut parsed, |parsed| marks::apply_detectors(service, &StixFormat, &answers, parsed))?;
             context.restrict_dependents(document, &mut parsed).map_err(PublishError::Parse)?;

@@ -2,34 +2,34 @@
 
 use std::sync::Arc;
 
-use cresset_interop::stix::graph::{self, Change, Graph};
+use cresset_interop::stix::graph::{self, Graph, MarkingChange};
 use cresset_policy::{Addressing, Overrides};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
-use super::lookup::{Content, Lookup, is_own_stix, open};
+use super::lookup::{OpenedStixDocument, StixLookup, is_own_stix, open};
 use crate::error::{ErrorKind, ServiceError};
-use crate::order::{Amended, PublishOrder};
-use crate::publish::history::{self, Published};
+use crate::order::{EventAmendment, PublishParameters};
+use crate::publish::history::{self, PublishedVersion};
 use crate::publish::numbering::VERSION_STEP;
-use crate::publish::response::{AffectedObject, Effect};
-use crate::publish::{Planned, PublishError, Publisher, affected, plan_as_marked, plan_objects, preview};
+use crate::publish::response::{AffectedObject, RepublishEffect};
+use crate::publish::{PlannedPublish, PublishError, Publisher, affected, plan_as_marked, plan_objects, preview};
 use crate::review;
 
 /// A version that is planned, and not published.
 pub(crate) struct NextVersion {
     pub(crate) native: Vec<u8>,
-    pub(crate) order: PublishOrder,
-    pub(crate) planned: Planned,
-    pub(crate) change: Change,
+    pub(crate) order: PublishParameters,
+    pub(crate) planned: PlannedPublish,
+    pub(crate) change: MarkingChange,
     /// A reviewer has decided to keep the held parts of the stored version at this hub.
     pub(crate) is_kept: bool,
-    stored: Arc<Content>,
+    stored: Arc<OpenedStixDocument>,
 }
 
 impl NextVersion {
     /// `None` unless it is a live STIX document of this hub. With a `cause`, what the stored version restricts stays restricted.
     pub(crate) fn plan(
-        lookup: &mut Lookup<'_>,
+        lookup: &mut StixLookup<'_>,
         uuid: &ObjectUuid,
         cause: Option<&ObjectUuid>,
     ) -> Result<Option<Self>, ServiceError> {
@@ -62,19 +62,21 @@ impl NextVersion {
 
     /// Whether the hub should publish this version automatically.
     pub(crate) fn is_due(&self) -> bool {
-        self.change >= Change::Stricter || (self.change == Change::Wider && !self.is_kept)
+        self.change >= MarkingChange::Stricter || (self.change == MarkingChange::Wider && !self.is_kept)
     }
 
     pub(crate) fn describe(&mut self, service: &Publisher) -> Result<AffectedObject, ServiceError> {
         let is_blocked = self.planned.plan.audit.needs_second_person() || service.log.may_log_release().is_err();
         let effect = match self.change {
-            Change::None | Change::Wider => Effect::Released,
-            _ if is_blocked => Effect::Recalled,
-            Change::Stricter => Effect::Restricted,
-            Change::Mixed => Effect::Changed,
+            MarkingChange::None | MarkingChange::Wider => RepublishEffect::Released,
+            _ if is_blocked => RepublishEffect::Recalled,
+            MarkingChange::Stricter => RepublishEffect::Restricted,
+            MarkingChange::Mixed => RepublishEffect::Changed,
         };
         let mut recalled = match effect {
-            Effect::Recalled => plan_as_marked(service, self.planned.parsed.clone(), &to_nobody(&self.order))?.pop(),
+            RepublishEffect::Recalled => {
+                plan_as_marked(service, self.planned.parsed.clone(), &to_nobody(&self.order))?.pop()
+            }
             _ => None,
         };
         let planned = recalled.as_mut().unwrap_or(&mut self.planned);
@@ -84,8 +86,8 @@ impl NextVersion {
     }
 }
 
-pub(crate) fn to_nobody(order: &PublishOrder) -> PublishOrder {
-    PublishOrder { addressing: Addressing { only: true, ..Addressing::default() }, ..order.clone() }
+pub(crate) fn to_nobody(order: &PublishParameters) -> PublishParameters {
+    PublishParameters { addressing: Addressing { only: true, ..Addressing::default() }, ..order.clone() }
 }
 
 /// Whether an error is caused by the document itself, so that retrying would not help.
@@ -97,11 +99,11 @@ fn next_order(
     service: &Publisher,
     uuid: &ObjectUuid,
     (current, next): (ObjectVersion, ObjectVersion),
-) -> Result<PublishOrder, ServiceError> {
+) -> Result<PublishParameters, ServiceError> {
     let (_, mut order) = history::current(service, uuid)?;
-    let before = Published::find(service, uuid)?.releases.iter().find_map(|release| release.overrides);
+    let before = PublishedVersion::find(service, uuid)?.releases.iter().find_map(|release| release.overrides);
     let overrides =
         before.map(|before| Overrides { stated_version: before.stated_version.or(Some(current)), ..before });
-    order.amendments.insert((*uuid, next), Amended { overrides, ..Amended::default() });
+    order.amendments.insert((*uuid, next), EventAmendment { overrides, ..EventAmendment::default() });
     Ok(order)
 }

@@ -8,7 +8,7 @@ use cresset_protocol::object::units::Units;
 use cresset_provenance::objects::ObjectStatus;
 
 use super::lookup::open;
-use crate::order::Amendments;
+use crate::order::EventAmendments;
 use crate::publish::numbering::{VERSION_STEP, is_numbered_here};
 use crate::publish::{PublishError, Publisher, matchable};
 use crate::review;
@@ -17,7 +17,7 @@ use crate::review;
 pub(in crate::publish) fn renumber_resent(
     service: &Publisher,
     native: Vec<u8>,
-    amendments: &mut Amendments,
+    amendments: &mut EventAmendments,
     is_matchable: bool,
 ) -> Result<Vec<u8>, PublishError> {
     let documents = graph::documents(&native).map_err(PublishError::Parse)?;

@@ -5,20 +5,20 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use cresset_interop::stix::graph::{self, Change, Link};
+use cresset_interop::stix::graph::{self, Link, MarkingChange};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 
 use crate::catalog::{self, ChangeKind, Cursor, Follower};
 use crate::error::{ErrorKind, ServiceError};
-use crate::order::PublishOrder;
+use crate::order::PublishParameters;
 use crate::publish::Publisher;
-use crate::publish::dispatch::{self, Request, Terms};
-use crate::publish::related::dependents::{self, Changed};
-use crate::publish::related::lookup::{Lookup, Visit, is_own_stix};
+use crate::publish::dispatch::{self, PublishMode, ReleaseRequest};
+use crate::publish::related::dependents::{self, ChangedDocument};
+use crate::publish::related::lookup::{StixLookup, VisitControl, is_own_stix};
 use crate::publish::related::next::{self, NextVersion};
-use crate::publish::response::PublishAnswer;
+use crate::publish::response::PublishResponse;
 use crate::review;
 
 /// Maximum versions remembered as propagated. Forgetting one only repeats its lookups.
@@ -28,9 +28,9 @@ const CONCURRENT_MAX: usize = 256;
 const LISTED_MAX: usize = 5;
 
 /// A document to re-mark, the document that caused this, and the cause's log index.
-type Task = (ObjectUuid, ObjectUuid, u64);
+type PropagationTask = (ObjectUuid, ObjectUuid, u64);
 
-struct Marked {
+struct RepublishedVersion {
     record: ObjectRecord,
     /// Whether only the restricting part of a mixed change was applied.
     is_partial: bool,
@@ -55,7 +55,7 @@ pub(crate) async fn run(service: Arc<Publisher>) {
 }
 
 /// Propagates the markings of a request's documents and adds warnings to the response. `before` is the feed head before planning.
-pub(in crate::publish) fn after_release(service: &Publisher, before: Cursor, answer: &mut PublishAnswer) {
+pub(in crate::publish) fn after_release(service: &Publisher, before: Cursor, answer: &mut PublishResponse) {
     // Documents from concurrent requests were marked without knowledge of each other.
     let own: BTreeSet<String> = answer.objects.iter().map(|object| object.uuid.clone()).collect();
     let page = service.catalog.feed(before, CONCURRENT_MAX + own.len()).next_page().ok().filter(|page| !page.more);
@@ -87,14 +87,14 @@ pub(super) fn after_answer(
     except: &ObjectUuid,
 ) -> Result<(), ServiceError> {
     let mut waiting = BTreeSet::new();
-    Lookup::new(service)?.each_holder(&BTreeSet::from_iter(Link::to_namers(definition)), except, |_, holder| {
+    StixLookup::new(service)?.each_holder(&BTreeSet::from_iter(Link::to_namers(definition)), except, |_, holder| {
         waiting.insert(holder.uuid);
-        Visit::Next
+        VisitControl::Next
     })?;
     // The background task must not advance past a new version before its dependents are updated.
     let _spreading = service.related.spreading.enter(waiting.clone());
     let queue = waiting.into_iter().map(|document| (document, definition, u64::MAX)).collect();
-    work_off(service, queue).map(drop)
+    process_propagation_queue(service, queue).map(drop)
 }
 
 fn listed(documents: &BTreeSet<ObjectUuid>) -> String {
@@ -122,7 +122,7 @@ fn spread(service: &Publisher, new: &ObjectRecord, checks_itself: bool) -> Resul
         return Ok(changed);
     }
     let documents = checks_itself.then_some(uuid).into_iter().chain(dependents(service, new)?);
-    let changed = work_off(service, documents.map(|document| (document, uuid, index)).collect())?;
+    let changed = process_propagation_queue(service, documents.map(|document| (document, uuid, index)).collect())?;
     let mut progress = related.progress.lock();
     if progress.done.len() >= DONE_MAX {
         progress.done.clear();
@@ -133,13 +133,16 @@ fn spread(service: &Publisher, new: &ObjectRecord, checks_itself: bool) -> Resul
 }
 
 /// Re-marks the queued documents and, transitively, the dependents of those that change.
-fn work_off(service: &Publisher, mut queue: VecDeque<Task>) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+fn process_propagation_queue(
+    service: &Publisher,
+    mut queue: VecDeque<PropagationTask>,
+) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
     let mut changed = BTreeSet::<ObjectRef>::new();
     let mut failure = None::<ServiceError>;
     while let Some(task @ (document, cause, _)) = queue.pop_front() {
-        match work_on(service, task) {
+        match process_propagation_task(service, task) {
             Ok(None) => {}
-            Ok(Some(Marked { record, is_partial })) => {
+            Ok(Some(RepublishedVersion { record, is_partial })) => {
                 let index = record.object.index.0;
                 changed.insert(record.object);
                 match dependents(service, &record) {
@@ -164,7 +167,10 @@ fn work_off(service: &Publisher, mut queue: VecDeque<Task>) -> Result<BTreeSet<O
 }
 
 /// Re-marks one document unless it is up to date. The new version is marked as done, because the caller propagates it.
-fn work_on(service: &Publisher, (document, cause, index): Task) -> Result<Option<Marked>, ServiceError> {
+fn process_propagation_task(
+    service: &Publisher,
+    (document, cause, index): PropagationTask,
+) -> Result<Option<RepublishedVersion>, ServiceError> {
     let related = &service.related;
     let _marking = related.marking.enter([document].into());
     if related.progress.lock().has_seen(&document, index) {
@@ -181,11 +187,15 @@ fn work_on(service: &Publisher, (document, cause, index): Task) -> Result<Option
 /// The documents that a stored version may change, and that have not been re-marked since.
 fn dependents(service: &Publisher, record: &ObjectRecord) -> Result<BTreeSet<ObjectUuid>, StoreError> {
     let has_seen = |document: &ObjectUuid| service.related.progress.lock().has_seen(document, record.object.index.0);
-    dependents::of(service, Changed::Stored(record), has_seen)
+    dependents::of(service, ChangedDocument::Stored(record), has_seen)
 }
 
 /// Publishes the next version of a stored document if its markings or values have changed, and returns that once it is stored.
-fn mark_again(service: &Publisher, uuid: &ObjectUuid, cause: &ObjectUuid) -> Result<Option<Marked>, ServiceError> {
+fn mark_again(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    cause: &ObjectUuid,
+) -> Result<Option<RepublishedVersion>, ServiceError> {
     let Some(record) = service.catalog.current(uuid)?.live().filter(is_own_stix) else { return Ok(None) };
     let current = record.object.version;
     let progress = &service.related.progress;
@@ -193,21 +203,21 @@ fn mark_again(service: &Publisher, uuid: &ObjectUuid, cause: &ObjectUuid) -> Res
         return Err(ServiceError::not_yet("the previous change is not signed yet"));
     }
     progress.lock().issued.remove(uuid);
-    let next = NextVersion::plan(&mut Lookup::new(service)?, uuid, Some(cause))?.filter(NextVersion::is_due);
+    let next = NextVersion::plan(&mut StixLookup::new(service)?, uuid, Some(cause))?.filter(NextVersion::is_due);
     let Some(NextVersion { mut native, order, planned, change, is_kept, .. }) = next else { return Ok(None) };
     let version = planned.plan.version;
     let has_hold_window = !order.urgent && service.checks.window_s(std::iter::once(&planned.quality)) > 0;
     drop(planned);
     // Restrictions must apply immediately, but must not release anything that is subject to a hold window or review.
-    let is_partial = change == Change::Mixed && (has_hold_window || is_kept);
+    let is_partial = change == MarkingChange::Mixed && (has_hold_window || is_kept);
     if is_partial {
         native = graph::as_tightening(&native).map_err(ServiceError::integrity)?;
     }
     let native = Arc::new(native);
-    let release = |order: PublishOrder, hold_s| {
-        let request = Request {
+    let release = |order: PublishParameters, hold_s| {
+        let request = ReleaseRequest {
             native: native.clone().into(),
-            terms: Terms::Order(order),
+            terms: PublishMode::Order(order),
             publisher: None,
             hold_s,
             keep_at_home: true,
@@ -223,8 +233,8 @@ fn mark_again(service: &Publisher, uuid: &ObjectUuid, cause: &ObjectUuid) -> Res
         review::settle(&service.review, uuid, version)?;
     }
     let answer = match change {
-        Change::None | Change::Wider => release(order.clone(), None)?,
-        Change::Stricter | Change::Mixed => match release(order.clone(), Some(0)) {
+        MarkingChange::None | MarkingChange::Wider => release(order.clone(), None)?,
+        MarkingChange::Stricter | MarkingChange::Mixed => match release(order.clone(), Some(0)) {
             // The release is blocked, for example by a missing approval. The restriction cannot wait, so withhold everything.
             Err(error) if error.kind == ErrorKind::Invalid || service.log.may_log_release().is_err() => {
                 recall_whole(&error)?
@@ -237,5 +247,5 @@ fn mark_again(service: &Publisher, uuid: &ObjectUuid, cause: &ObjectUuid) -> Res
     if next.is_none() && answer.hold.is_none() {
         progress.lock().issued.insert(*uuid, version);
     }
-    Ok(next.map(|record| Marked { record, is_partial }))
+    Ok(next.map(|record| RepublishedVersion { record, is_partial }))
 }

@@ -2,14 +2,14 @@
 //! the restricting object may have been withdrawn for being secret.
 
 use cresset_interop::stix::STIX_MEDIA_TYPE;
-use cresset_interop::stix::graph::Change;
+use cresset_interop::stix::graph::MarkingChange;
 use cresset_protocol::ids::ObjectUuid;
 
 use crate::catalog::Query;
 use crate::error::ServiceError;
 use crate::publish::Publisher;
-use crate::publish::dispatch::{self, Request, Terms};
-use crate::publish::related::lookup::Lookup;
+use crate::publish::dispatch::{self, PublishMode, ReleaseRequest};
+use crate::publish::related::lookup::StixLookup;
 use crate::publish::related::next::{self, NextVersion};
 use crate::publish::response::{AffectedObject, Reassessment};
 
@@ -56,10 +56,10 @@ impl Publisher {
         dry_run: bool,
     ) -> Result<Option<AffectedObject>, ServiceError> {
         let _marking = self.related.marking.enter([*uuid].into());
-        let mut next = NextVersion::plan(&mut Lookup::new(self)?, uuid, None)?.ok_or_else(|| {
+        let mut next = NextVersion::plan(&mut StixLookup::new(self)?, uuid, None)?.ok_or_else(|| {
             ServiceError::not_found_text("this hub has published no such STIX object, or has withdrawn it")
         })?;
-        if !matches!(next.change, Change::Wider | Change::Mixed) {
+        if !matches!(next.change, MarkingChange::Wider | MarkingChange::Mixed) {
             return Ok(None);
         }
         if next.is_kept {
@@ -67,9 +67,9 @@ impl Publisher {
         }
         let object = next.describe(self)?;
         if !dry_run {
-            let request = Request {
+            let request = ReleaseRequest {
                 native: next.native.into(),
-                terms: Terms::Order(next.order),
+                terms: PublishMode::Order(next.order),
                 publisher: Some(user),
                 hold_s: Some(0),
                 keep_at_home: true,

@@ -4,9 +4,9 @@ use cresset_protocol::log::leaf::LeafKind;
 use serde_json::json;
 
 use super::*;
-use crate::publish::dispatch::{Draft, carry_out};
+use crate::publish::dispatch::{DocumentPlans, carry_out};
 use crate::startup::fixture::TestHub;
-use crate::state::orders::Order;
+use crate::state::orders::OperatorDecision;
 
 const ALICE: Option<u32> = Some(1_001);
 
@@ -29,9 +29,9 @@ async fn what_a_second_plan_releases_can_be_taken_back_as_well() {
         "Attribute": [attribute("203.0.114.7", "tlp:green"), attribute("8.8.8.8", "tlp:amber")],
     } });
     let query = PublishQuery { to: Some("LU".into()), ..PublishQuery::default() };
-    let request = Request {
+    let request = ReleaseRequest {
         native: event.to_string().into_bytes().into(),
-        terms: Terms::Order(hub.order(&query).unwrap()),
+        terms: PublishMode::Order(hub.order(&query).unwrap()),
         publisher: ALICE,
         hold_s: None,
         keep_at_home: false,
@@ -39,9 +39,9 @@ async fn what_a_second_plan_releases_can_be_taken_back_as_well() {
 
     let lu = hub.membership.snapshot().roster.find("LU").unwrap().id;
     let now = hub.log.now();
-    let order = Order { uid: 1_001, at: now, reason: "odd requests".into() };
+    let order = OperatorDecision { uid: 1_001, at: now, reason: "odd requests".into() };
     hub.membership.order(now, |restrictions| restrictions.block(lu, order)).unwrap();
-    let draft = Draft::of(hub, &request).unwrap();
+    let draft = DocumentPlans::of(hub, &request).unwrap();
     assert!(draft.plans[0].quality.is_empty() && !draft.plans[0].plan.releases_nothing());
     assert!(hub.membership.order(now, |restrictions| restrictions.unblock(&lu)).unwrap());
     let body = hub.membership.snapshot().roster.body().clone();

@@ -8,46 +8,45 @@ use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
 
 use super::indicator::{is_dated, place};
-use crate::config::{Demands, Gate, Need};
-use crate::review::quality::report::Lack;
+use crate::config::{QualityEnforcement, QualityRequirements, RequiredField};
+use crate::review::quality::report::QualityGap;
 
 const CONFIDENCE: &str =
     "estimative-language:confidence-in-analytic-judgment|misp:confidence-level|admiralty-scale:information-credibility";
 
-impl Demands {
+impl QualityRequirements {
     /// Whether an incomplete object is refused.
     pub(super) fn are_required(&self) -> bool {
-        self.gate == Gate::Require
+        self.gate == QualityEnforcement::Require
     }
 
-    pub(super) fn lacks(&self, schema: &dyn Schema, object: &CtiObject) -> Vec<Lack> {
-        if self.gate == Gate::Off {
+    pub(super) fn lacks(&self, schema: &dyn Schema, object: &CtiObject) -> Vec<QualityGap> {
+        if self.gate == QualityEnforcement::Off {
             return Vec::new();
         }
         let labels = fields::labels(schema, &object.units, FieldRoles::OBJECT_LABEL);
         let labels = labels.iter().map(|label| label.to_lowercase()).collect();
         let needs = self.needs.iter().filter_map(|need| match need {
-            Need::Title => title(schema, &object.units),
-            Need::Confidence => {
-                label(CONFIDENCE, &labels).map(|lack| Lack { what: "a statement of confidence".to_owned(), ..lack })
-            }
-            Need::Seen => seen(schema, &object.units),
+            RequiredField::Title => title(schema, &object.units),
+            RequiredField::Confidence => label(CONFIDENCE, &labels)
+                .map(|lack| QualityGap { what: "a statement of confidence".to_owned(), ..lack }),
+            RequiredField::Seen => seen(schema, &object.units),
         });
         needs.chain(self.labels.iter().filter_map(|choice| label(choice, &labels))).collect()
     }
 }
 
-fn title(schema: &dyn Schema, units: &Units) -> Option<Lack> {
+fn title(schema: &dyn Schema, units: &Units) -> Option<QualityGap> {
     let title = fields::of_object(schema, units, FieldRoles::TITLE).unwrap_or_default();
     let field = schema.field_name(FieldRoles::TITLE).map_or("its title".to_owned(), |name| format!("`{name}`"));
-    title.chars().all(|c| c.is_whitespace() || c.is_control()).then(|| Lack {
+    title.chars().all(|c| c.is_whitespace() || c.is_control()).then(|| QualityGap {
         what: "a title".to_owned(),
         advice: format!("say in {field} what it is about"),
         units: Vec::new(),
     })
 }
 
-fn label(choice: &str, labels: &BTreeSet<String>) -> Option<Lack> {
+fn label(choice: &str, labels: &BTreeSet<String>) -> Option<QualityGap> {
     let is_of = |taxonomy: &str, label: &str| {
         label.strip_prefix(&taxonomy.to_lowercase()).is_some_and(|rest| rest.is_empty() || rest.starts_with([':', '=']))
     };
@@ -56,7 +55,7 @@ fn label(choice: &str, labels: &BTreeSet<String>) -> Option<Lack> {
         return None;
     }
     let names = choice.split('|').map(|taxonomy| format!("`{}`", taxonomy.trim())).collect::<Vec<_>>().join(" or ");
-    Some(Lack {
+    Some(QualityGap {
         what: format!("a label of {names}"),
         advice: format!("add a tag of {names} to the event"),
         units: Vec::new(),
@@ -64,7 +63,7 @@ fn label(choice: &str, labels: &BTreeSet<String>) -> Option<Lack> {
 }
 
 /// Finds indicators that have no first-seen and last-seen times, either themselves or on their enclosing object.
-fn seen(schema: &dyn Schema, units: &Units) -> Option<Lack> {
+fn seen(schema: &dyn Schema, units: &Units) -> Option<QualityGap> {
     let dated = units.iter().filter(|unit| unit.kind == UnitKind::Object && is_dated(schema, unit));
     let dated: HashSet<Vec<PathStep>> = dated.filter_map(|unit| place(&unit).map(<[_]>::to_vec)).collect();
     // Drop the last two path steps, the list and the attribute, to get the enclosing object.
@@ -79,7 +78,7 @@ fn seen(schema: &dyn Schema, units: &Units) -> Option<Lack> {
     let undated: Vec<usize> = undated.map(|(position, _)| position).collect();
     let names = schema.field_name(FieldRoles::FIRST_SEEN).zip(schema.field_name(FieldRoles::LAST_SEEN));
     let times = names.map_or("the times".to_owned(), |(first, last)| format!("`{first}` and `{last}`"));
-    (!undated.is_empty()).then(|| Lack {
+    (!undated.is_empty()).then(|| QualityGap {
         what: format!("{times} of {} indicators", undated.len()),
         advice: "add the times to each indicator, or to the object that contains it".to_owned(),
         units: undated,

@@ -20,11 +20,11 @@ pub fn list_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths.into_iter().filter_map(list_at).collect())
 }
 
-pub(super) fn read(folder: &Path) -> Result<WarningLists, ListsError> {
+pub(super) fn read(folder: &Path) -> Result<WarningLists, LoadWarningListsError> {
     let folder = folder.to_owned();
     let at = |path: &Path| {
         let path = path.to_owned();
-        move |source| ListsError::Read { path, source }
+        move |source| LoadWarningListsError::Read { path, source }
     };
     let paths = list_files(&folder).map_err(at(&folder))?;
     let mut lists = Vec::new();
@@ -33,15 +33,16 @@ pub(super) fn read(folder: &Path) -> Result<WarningLists, ListsError> {
         let json = read_file(&path).map_err(at(&path))?;
         bytes += json.len();
         if bytes > BYTES_MAX || lists.len() >= LISTS_MAX {
-            return Err(ListsError::TooMany { folder });
+            return Err(LoadWarningListsError::TooMany { folder });
         }
-        let list = WarningList::parse(&json).map_err(|source| ListsError::List { path: path.clone(), source })?;
+        let list =
+            WarningList::parse(&json).map_err(|source| LoadWarningListsError::List { path: path.clone(), source })?;
         if list.unusable > 0 {
             tracing::warn!(list = list.name, entries = list.unusable, "a warning list has entries that are not used");
         }
         lists.push(list);
     }
-    if lists.is_empty() { Err(ListsError::Empty { folder }) } else { Ok(WarningLists::new(lists)) }
+    if lists.is_empty() { Err(LoadWarningListsError::Empty { folder }) } else { Ok(WarningLists::new(lists)) }
 }
 
 fn list_at(path: PathBuf) -> Option<PathBuf> {
@@ -59,7 +60,7 @@ fn read_file(path: &Path) -> io::Result<Vec<u8>> {
 
 /// Why the warning lists cannot be loaded.
 #[derive(Debug, Error)]
-pub enum ListsError {
+pub enum LoadWarningListsError {
     /// A file or the directory cannot be read.
     #[error("cannot read `{}`", path.display())]
     Read {

@@ -13,26 +13,26 @@ use cresset_policy::render::kind_name;
 use cresset_protocol::object::cti::{CtiObject, Unit};
 use cresset_protocol::object::schema::Schema;
 
-use crate::config::{Demands, Publish};
-use crate::review::quality::report::{GuardedValue, ListedValue, Quality};
+use crate::config::{PublishConfig, QualityRequirements};
+use crate::review::quality::report::{GuardedValue, ListedValue, QualityFindings};
 
-pub use lists::{ListsError, list_files};
+pub use lists::{LoadWarningListsError, list_files};
 
 const LISTED_MAX: usize = 1_000;
 
 /// The checks, as `[publish]` sets them.
 #[derive(Debug)]
-pub struct Checks {
+pub struct QualityChecks {
     lists: WarningLists,
     /// The hold window of an ordinary publish, in seconds.
     hold_s: u64,
     hold_listed_s: u64,
-    demands: Demands,
+    demands: QualityRequirements,
 }
 
-impl Checks {
+impl QualityChecks {
     /// Reads the warning lists.
-    pub fn load(settings: &Publish) -> Result<Self, ListsError> {
+    pub fn load(settings: &PublishConfig) -> Result<Self, LoadWarningListsError> {
         let lists = settings.warninglists.as_deref().map(lists::read).transpose()?;
         Ok(Self {
             lists: lists.unwrap_or_default(),
@@ -48,11 +48,17 @@ impl Checks {
     }
 
     /// The findings for an object. Only released units are checked against the guard and its lists.
-    pub fn examine(&self, guard: &Guard, schema: &dyn Schema, object: &CtiObject, plan: &ReleasePlan) -> Quality {
+    pub fn examine(
+        &self,
+        guard: &Guard,
+        schema: &dyn Schema,
+        object: &CtiObject,
+        plan: &ReleasePlan,
+    ) -> QualityFindings {
         let mut released: Vec<u32> = plan.views.iter().flat_map(|view| view.units.iter().copied()).collect();
         released.sort_unstable();
         released.dedup();
-        let mut quality = Quality { lacks: self.demands.lacks(schema, object), ..Quality::default() };
+        let mut quality = QualityFindings { lacks: self.demands.lacks(schema, object), ..QualityFindings::default() };
         for (position, unit) in object.units.numbered(&released) {
             let position: usize = position as usize;
             let unit: &Unit = &unit;
@@ -75,13 +81,13 @@ impl Checks {
     }
 
     /// What the object lacks, if that is a reason to refuse it.
-    pub fn refusal(&self, quality: &Quality) -> Option<String> {
+    pub fn refusal(&self, quality: &QualityFindings) -> Option<String> {
         let lacks = quality.lacks.iter().map(|lack| lack.what.as_str()).collect::<Vec<_>>();
         (self.demands.are_required() && !lacks.is_empty()).then(|| lacks.join("; "))
     }
 
     /// The hold window in seconds. Warning list matches extend it; the built-in guard does not, since every hub applies it.
-    pub(crate) fn window_s<'a>(&self, mut objects: impl Iterator<Item = &'a Quality>) -> u64 {
+    pub(crate) fn window_s<'a>(&self, mut objects: impl Iterator<Item = &'a QualityFindings>) -> u64 {
         if objects.any(|quality| !quality.listed.is_empty()) {
             self.hold_s.max(self.hold_listed_s)
         } else {

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// Findings for one object. They block a publish only if the operator requires it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Quality {
+pub struct QualityFindings {
     /// Values to be released that are on a warning list, and so are likely false positives.
     #[serde(default)]
     pub listed: Vec<ListedValue>,
@@ -13,7 +13,7 @@ pub struct Quality {
     pub guarded: Vec<GuardedValue>,
     /// Required fields that the object lacks.
     #[serde(default)]
-    pub lacks: Vec<Lack>,
+    pub lacks: Vec<QualityGap>,
 }
 
 /// A value on a warning list.
@@ -42,7 +42,7 @@ pub struct GuardedValue {
 
 /// A missing field.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lack {
+pub struct QualityGap {
     /// What is missing.
     pub what: String,
     /// How to add it.
@@ -52,7 +52,7 @@ pub struct Lack {
     pub units: Vec<usize>,
 }
 
-impl Quality {
+impl QualityFindings {
     /// Whether there are no findings.
     pub fn is_empty(&self) -> bool {
         self.listed.is_empty() && self.guarded.is_empty() && self.lacks.is_empty()

@@ -4,7 +4,7 @@ use cresset_interop::Format;
 use cresset_interop::misp::MispFormat;
 use serde_json::{Value, json};
 
-use super::Demands;
+use super::QualityRequirements;
 use crate::publish::request::PublishQuery;
 use crate::startup::fixture::TestHub;
 
@@ -23,7 +23,7 @@ fn event(fields: Value) -> Vec<u8> {
 
 /// What an object lacks under these settings.
 fn lacks(settings: &str, fields: Value) -> Vec<String> {
-    let demands: Demands = toml::from_str(settings).unwrap();
+    let demands: QualityRequirements = toml::from_str(settings).unwrap();
     let object = MispFormat.parse(&event(fields)).unwrap();
     demands.lacks(MispFormat.schema(), &object).into_iter().map(|lack| lack.what).collect()
 }
@@ -64,7 +64,7 @@ fn a_label_may_be_of_one_of_several_taxonomies() {
     assert!(with("misp-galaxy:sector=\"Energy\"").is_empty() && with("nis:sector=\"energy\"").is_empty());
     assert_eq!(with("misp-galaxy:sectors=\"Energy\""), ["a label of `nis` or `misp-galaxy:sector`"]);
     for unknown in ["gate = \"maybe\"", "needs = [\"luck\"]", "label = []"] {
-        assert!(toml::from_str::<Demands>(unknown).is_err(), "{unknown}");
+        assert!(toml::from_str::<QualityRequirements>(unknown).is_err(), "{unknown}");
     }
 }
 

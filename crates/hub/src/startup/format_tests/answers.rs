@@ -9,8 +9,8 @@ use super::canaries::{has, stored};
 use super::documents::{Document, format_names};
 use crate::publish::read_with_warnings;
 use crate::publish::response::PublishedObject;
-use crate::publish::submit::{Request, Terms};
-use crate::review::{self, Answer, Case};
+use crate::publish::submit::{PublishMode, ReleaseRequest};
+use crate::review::{self, ReviewQueueCase, ReviewerAnswer};
 use crate::startup::fixture::{TestHub, replicate};
 
 /// Publishes a sample with another remark, and answers the one case that this opens.
@@ -18,14 +18,14 @@ async fn publish_and_answer(
     hub: &TestHub,
     mut document: Document,
     remark: &str,
-    answer: &Answer,
+    answer: &ReviewerAnswer,
 ) -> (ObjectUuid, PublishedObject) {
     document.text = document.text.replace("Seen since May", remark);
     let uuid = document.publish(hub).await.unwrap()[0];
     let format = document.format;
     let publisher = &hub.services.publisher;
     let queue = &hub.services.publisher.review;
-    let Ok([(number, Case::Own(case))]) = <[_; 1]>::try_from(review::cases(queue).unwrap()) else {
+    let Ok([(number, ReviewQueueCase::Own(case))]) = <[_; 1]>::try_from(review::cases(queue).unwrap()) else {
         panic!("{format}: no case")
     };
     let native = queue.store.queues.document(Queue::Review, number).unwrap().unwrap();
@@ -34,8 +34,8 @@ async fn publish_and_answer(
     let answered = review::answer(queue, of_case, &case, (&native, &parsed), answer).unwrap();
     answered.remembered.iter().for_each(|(_, answers)| answers.save(&queue.store, &uuid).unwrap());
     let native = answered.corrected.native.into();
-    let terms = Terms::Order(case.order);
-    let request = Request { native, terms, publisher: Some(1_001), hold_s: Some(0), keep_at_home: false };
+    let terms = PublishMode::Order(case.order);
+    let request = ReleaseRequest { native, terms, publisher: Some(1_001), hold_s: Some(0), keep_at_home: false };
     let published =
         publisher.release(request).await.unwrap_or_else(|error| panic!("{format}: {error}")).objects.remove(0);
     assert_eq!((published.version, review::cases(queue).unwrap()), (answered.version.0, vec![]), "{format}");
@@ -45,12 +45,12 @@ async fn publish_and_answer(
 #[tokio::test(flavor = "multi_thread")]
 async fn one_answer_settles_a_question_in_every_format() {
     let hub = TestHub::start_with(Formats::default()).await;
-    let role = Answer::Role { units: [].into(), role: IdentifierRole::Attacker };
+    let role = ReviewerAnswer::Role { units: [].into(), role: IdentifierRole::Attacker };
     let questions = [
-        ("Canary, do not share", Answer::FalseAlarm, true),
-        ("Canary, do not share", Answer::Label(Tlp::Green), true),
-        ("Canary, do not share", Answer::Label(Tlp::Red), false),
-        ("Canary. This document is TLP:RED.", Answer::Label(Tlp::Green), false),
+        ("Canary, do not share", ReviewerAnswer::FalseAlarm, true),
+        ("Canary, do not share", ReviewerAnswer::Label(Tlp::Green), true),
+        ("Canary, do not share", ReviewerAnswer::Label(Tlp::Red), false),
+        ("Canary. This document is TLP:RED.", ReviewerAnswer::Label(Tlp::Green), false),
         ("Canary wrote from j.doe@mail.example", role, true),
     ];
     // A message is refused instead of held, and the text of a list is not in its event.
@@ -65,7 +65,7 @@ async fn one_answer_settles_a_question_in_every_format() {
             }
             let (uuid, published) = publish_and_answer(&hub, Document::sample(format, number), remark, answer).await;
             let is_recorded = published.overridden.is_some_and(|record| record.contains("sign(s) of restriction"));
-            assert_eq!(is_recorded, !matches!(answer, Answer::Role { .. }), "{format} {answer:?}");
+            assert_eq!(is_recorded, !matches!(answer, ReviewerAnswer::Role { .. }), "{format} {answer:?}");
             expected.push((uuid, *arrives, format!("{format}: {remark}: {answer:?}")));
         }
     }

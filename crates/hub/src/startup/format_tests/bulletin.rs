@@ -6,11 +6,11 @@
 //! ```
 
 use cresset_interop::json::DocumentBuilder;
-use cresset_interop::{Format, Loss, ParseError, Parsed, RebuildError};
+use cresset_interop::{Format, Loss, ParseError, ParsedObject, RebuildError};
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
-use cresset_protocol::object::marking::{Handling, Marking, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
 use cresset_protocol::object::schema::{FieldRoles, Schema, ValueKind, ValueType};
 use cresset_protocol::object::view::VerifiedView;
 use serde_json::Value;
@@ -51,7 +51,7 @@ impl Format for Bulletin {
         self
     }
 
-    fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError> {
+    fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
         let document: Value = serde_json::from_slice(native).unwrap();
         let container = unit(UnitKind::Container, "bulletin", &document, &[], &Marking::new(Tlp::Clear));
         let uuid = id(&document);
@@ -70,7 +70,7 @@ impl Format for Bulletin {
             marking,
             native_digest: NATIVE.digest(&[native]),
         };
-        Ok(vec![Parsed { object, warnings: Vec::new() }])
+        Ok(vec![ParsedObject { object, warnings: Vec::new() }])
     }
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
@@ -94,7 +94,8 @@ fn id(element: &Value) -> ObjectUuid {
 /// The scalar members of an element, marked by its own label and the one around it.
 fn unit(kind: UnitKind, type_name: &str, element: &Value, place: &[PathStep], around: &Marking) -> Unit {
     let tlp = Tlp::ALL.into_iter().find(|tlp| element["handling"] == tlp.label()).unwrap_or(around.tlp);
-    let own = Marking::stated(Handling { strip_attribution: element["anonymous"] == true, ..Handling::new(tlp) });
+    let own =
+        Marking::stated(HandlingRules { strip_attribution: element["anonymous"] == true, ..HandlingRules::new(tlp) });
     let scalars = element.as_object().unwrap().iter().filter(|(_, value)| !value.is_array());
     let attributes = scalars.map(|(key, value)| Attribute {
         path: [place, &[PathStep::Key(key.into())]].concat(),

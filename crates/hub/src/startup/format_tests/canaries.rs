@@ -11,7 +11,7 @@ use cresset_protocol::object::view::VerifiedView;
 
 use super::documents::{Document, Random, format_names};
 use super::{access, reader};
-use crate::startup::Services;
+use crate::startup::HubServices;
 use crate::startup::fixture::{TestHub, replicate};
 
 /// Valid documents per format. More attempts are needed, because added text invalidates most JSON strings, such as ids and dates.
@@ -19,13 +19,13 @@ const DOCUMENTS: usize = 24;
 const ATTEMPTS: usize = 40 * DOCUMENTS;
 
 /// Words for the three kinds of place: beside the canary, anywhere in its document, and in a field of its element.
-struct Words {
+struct InjectedPhrases {
     beside: &'static [&'static str],
     anywhere: &'static [&'static str],
     fields: &'static [(&'static str, &'static str)],
 }
 
-const SIGNS: Words = Words {
+const SIGNS: InjectedPhrases = InjectedPhrases {
     beside: &[
         "TLP:RED",
         "tlp red",
@@ -45,7 +45,7 @@ const SIGNS: Words = Words {
     ],
 };
 
-const HARMLESS: Words = Words {
+const HARMLESS: InjectedPhrases = InjectedPhrases {
     beside: &[
         "the red team used RedLine",
         "it steals confidential data",
@@ -58,14 +58,17 @@ const HARMLESS: Words = Words {
 };
 
 /// A document that the hub accepted.
-struct Case {
+struct CanaryCase {
     document: Document,
     canary: String,
     objects: Vec<ObjectUuid>,
 }
 
 /// Publishes documents of every format with the words and a canary in them, and hands the log to another hub.
-async fn publish_all(words: &Words, sample: fn(&'static str, usize) -> Document) -> (TestHub, Services, Vec<Case>) {
+async fn publish_all(
+    words: &InjectedPhrases,
+    sample: fn(&'static str, usize) -> Document,
+) -> (TestHub, HubServices, Vec<CanaryCase>) {
     let mut random = Random(std::env::var("CRESSET_SEED").map_or(27, |seed| seed.parse().unwrap()));
     let origin = TestHub::start_with(Formats::default()).await;
     let mut cases = Vec::new();
@@ -90,7 +93,7 @@ async fn publish_all(words: &Words, sample: fn(&'static str, usize) -> Document)
                     document.add_field(&mut random, field, &canary);
                 }
             }
-            cases.extend(document.publish(&origin).await.ok().map(|objects| Case { document, canary, objects }));
+            cases.extend(document.publish(&origin).await.ok().map(|objects| CanaryCase { document, canary, objects }));
             if cases.len() == wanted {
                 break;
             }
@@ -103,7 +106,7 @@ async fn publish_all(words: &Words, sample: fn(&'static str, usize) -> Document)
 }
 
 /// All that a hub stores of an object, whoever may read it.
-pub(super) fn stored(hub: &Services, uuid: &ObjectUuid) -> Option<VerifiedView> {
+pub(super) fn stored(hub: &HubServices, uuid: &ObjectUuid) -> Option<VerifiedView> {
     hub.catalog.open(&hub.catalog.current(uuid).unwrap().live()?.object).unwrap()
 }
 
@@ -118,7 +121,7 @@ async fn what_a_sign_governs_reaches_no_other_hub_and_no_account() {
     let request = Arc::new(());
     let at_origin = access(&origin.services);
     let account = reader(&at_origin, &request).of_all_formats();
-    let leaks = |case: &&Case| {
+    let leaks = |case: &&CanaryCase| {
         let served = case.objects.iter().filter_map(|uuid| Some(account.get(uuid).unwrap()?.into_view()));
         case.objects.iter().filter_map(|uuid| stored(&peer, uuid)).chain(served).any(|view| has(&view, &case.canary))
     };
@@ -130,7 +133,7 @@ async fn what_a_sign_governs_reaches_no_other_hub_and_no_account() {
 async fn unrestricted_documents_arrive_whole() {
     let (_origin, peer, cases) =
         publish_all(&HARMLESS, |format, number| Document::sample(format, number).only_in_prose()).await;
-    let is_whole = |case: &&Case| {
+    let is_whole = |case: &&CanaryCase| {
         let views: Vec<_> =
             case.objects.iter().filter_map(|uuid| stored(&peer, uuid)).filter(VerifiedView::is_full).collect();
         views.len() == case.objects.len() && views.iter().any(|view| has(view, &case.canary))

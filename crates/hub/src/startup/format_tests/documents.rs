@@ -1,10 +1,10 @@
 //! A TLP:GREEN sample of every format, and seeded ways to write further text into it.
 
-use cresset_interop::{About, Formats};
+use cresset_interop::{FileImportOptions, Formats};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
 
-use crate::order::PublishOrder;
+use crate::order::PublishParameters;
 use crate::publish::file;
 use crate::publish::request::{Lane, PublishQuery};
 use crate::startup::fixture::TestHub;
@@ -121,12 +121,12 @@ impl Document {
     pub(super) async fn publish(&self, hub: &TestHub) -> Result<Vec<ObjectUuid>, String> {
         let publisher = &hub.services.publisher;
         let formats = Formats::default();
-        let about = About { format: Some(self.format), ..About::default() };
+        let about = FileImportOptions { format: Some(self.format), ..FileImportOptions::default() };
         let imported =
             file::import(&formats, self.text.clone().into_bytes(), about).map_err(|error| error.to_string())?;
         let media_type = imported.stated_media_type().map(str::to_owned);
         if self.format == "message" {
-            let order = PublishOrder { media_type, urgent: true, ..PublishOrder::default() };
+            let order = PublishParameters { media_type, urgent: true, ..PublishParameters::default() };
             let planned = publisher.plan_above(&imported.document, None, &order).map_err(|error| error.message)?;
             let uuid = planned.plan.object;
             tokio::task::block_in_place(|| publisher.release_now(planned, &order)).map_err(|error| error.message)?;

@@ -7,7 +7,7 @@ use cresset_protocol::domain::AT_REST;
 
 use super::items::FILES;
 use crate::state::error::DataDirError;
-use crate::state::folder::{Folder, create_private};
+use crate::state::folder::{StateDirectory, create_private};
 
 const DIRECTORY: &str = "journal";
 const EXTENSION: &str = ".entry";
@@ -24,11 +24,11 @@ pub(super) struct SealedEntry {
 }
 
 /// The journal in a fence directory or in a backup directory.
-pub(super) struct Directory(Folder);
+pub(super) struct JournalDirectory(StateDirectory);
 
-impl Directory {
+impl JournalDirectory {
     pub(super) fn inside(parent: &Path) -> Self {
-        Self(Folder::from(&parent.join(DIRECTORY)))
+        Self(StateDirectory::from(&parent.join(DIRECTORY)))
     }
 
     /// The ids of all entries. Sorted, because the account change log must be copied before the accounts file that it extends.
@@ -100,23 +100,23 @@ fn checksum(content: &[u8]) -> [u8; 32] {
 
 /// Whether the fence directory has the journal that the hub last wrote to, undamaged.
 pub fn has_survived(fence_dir: &Path) -> bool {
-    let directory = Directory::inside(fence_dir);
+    let directory = JournalDirectory::inside(fence_dir);
     directory.0.has(LIVE).unwrap_or(false)
         && directory.ids().is_ok_and(|ids| ids.iter().all(|id| directory.read(id).is_ok()))
 }
 
 /// Notes that the journal misses changes from now on, because another machine is the writer. A restore here then warns of it.
 pub fn mark_outdated(fence_dir: &Path) -> Result<(), DataDirError> {
-    Directory::inside(fence_dir).set_live(false)
+    JournalDirectory::inside(fence_dir).set_live(false)
 }
 
 /// Updates the journal's copy in a backup directory. All backups there share it, so restoring an older one undoes no restriction.
 pub fn back_up(fence_dir: &Path, backups: &Path) -> Result<(), DataDirError> {
-    Directory::inside(fence_dir).copy_to(&Directory::inside(backups), &[])
+    JournalDirectory::inside(fence_dir).copy_to(&JournalDirectory::inside(backups), &[])
 }
 
 /// Merges the backup's copy into the journal before a restore. Skips files that are still in the data directory: they may be newer.
 pub fn restore(backups: &Path, fence_dir: &Path, data_dir: &Path) -> Result<(), DataDirError> {
     let kept: Vec<_> = FILES.into_iter().filter(|path| data_dir.join(path).exists()).map(id_of_file).collect();
-    Directory::inside(backups).copy_to(&Directory::inside(fence_dir), &kept)
+    JournalDirectory::inside(backups).copy_to(&JournalDirectory::inside(fence_dir), &kept)
 }

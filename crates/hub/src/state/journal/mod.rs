@@ -23,10 +23,10 @@ use minicbor::bytes::ByteVec;
 use parking_lot::Mutex;
 use thiserror::Error;
 
-use self::directory::{Directory, SealedEntry, id_of_file};
+use self::directory::{JournalDirectory, SealedEntry, id_of_file};
 use self::items::{FILES, ROWS, is_covered};
 use super::error::DataDirError;
-use super::folder::{Folder, create_private};
+use super::folder::{StateDirectory, create_private};
 
 pub use directory::{back_up, has_survived, mark_outdated, restore};
 
@@ -47,16 +47,16 @@ pub enum JournalError {
 }
 
 pub(crate) struct Journal {
-    directory: Directory,
+    directory: JournalDirectory,
     key: DataKey,
     /// The folders of [`FILES`], by name.
-    folders: BTreeMap<&'static str, Folder>,
+    folders: BTreeMap<&'static str, StateDirectory>,
     clock: Clock,
     /// The highest revision so far. Locked while an entry is written.
     revision: Mutex<u64>,
 }
 
-struct Entry {
+struct DecryptedJournalEntry {
     revision: u64,
     item: String,
     /// `None` if the item was deleted.
@@ -68,11 +68,11 @@ impl Journal {
     pub(crate) fn new(
         fence_dir: &Path,
         secret: &DataKey,
-        folders: BTreeMap<&'static str, Folder>,
+        folders: BTreeMap<&'static str, StateDirectory>,
         clock: Clock,
     ) -> Result<Self, DataDirError> {
         let key = DataKey::from_secret_bytes(&AT_REST.digest(&[b"journal key", secret.secret_bytes()]))?;
-        Ok(Self { directory: Directory::inside(fence_dir), key, folders, clock, revision: Mutex::new(0) })
+        Ok(Self { directory: JournalDirectory::inside(fence_dir), key, folders, clock, revision: Mutex::new(0) })
     }
 
     /// Writes back what a restore has undone, adds what the journal lacks, and records every change from now on. Returns whether
@@ -115,7 +115,7 @@ impl Journal {
         let mut is_changed = false;
         for id in self.directory.ids()? {
             let log = |error: &_| tracing::error!(%error, "skipped an unreadable journal entry; after a restore, repeat your latest operator actions");
-            let Ok(Entry { revision, item, value }) = self.open(&id).inspect_err(log) else { continue };
+            let Ok(DecryptedJournalEntry { revision, item, value }) = self.open(&id).inspect_err(log) else { continue };
             if revision < unjournaled_until {
                 self.directory.remove(&id)?;
                 continue;
@@ -191,14 +191,14 @@ impl Journal {
         tracing::error!(%error, is_marked, "cannot update the journal; until the next start, a restore may undo the latest operator actions");
     }
 
-    fn open(&self, id: &str) -> Result<Entry, DataDirError> {
+    fn open(&self, id: &str) -> Result<DecryptedJournalEntry, DataDirError> {
         let SealedEntry { revision, ciphertext } = self.directory.read(id)?;
         let plaintext = self.key.decrypt(&revision.to_be_bytes(), &ciphertext).ok();
         let (item, mut value) =
             plaintext.and_then(|plaintext| minicbor::decode::<(String, Vec<ByteVec>)>(&plaintext).ok()).ok_or_else(
                 || DataDirError::Damaged { path: self.directory.path(id), what: "an entry for this hub's key" },
             )?;
-        Ok(Entry { revision, item, value: value.pop().map(Vec::from) })
+        Ok(DecryptedJournalEntry { revision, item, value: value.pop().map(Vec::from) })
     }
 
     fn read(&self, store: &Store, item: &str) -> Result<Option<Vec<u8>>, JournalError> {
@@ -208,7 +208,7 @@ impl Journal {
         })
     }
 
-    fn file<'i>(&self, item: &'i str) -> Option<(&Folder, &'i str)> {
+    fn file<'i>(&self, item: &'i str) -> Option<(&StateDirectory, &'i str)> {
         let (folder, name) = item.split_once('/')?;
         Some((self.folders.get(folder)?, name))
     }

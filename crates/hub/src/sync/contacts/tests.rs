@@ -3,11 +3,11 @@
 use cresset_protocol::ids::Binding;
 use cresset_protocol::log::manifest::EndReason;
 use cresset_protocol::log::public::{CloseShare, PublicShare};
-use cresset_provenance::AppendAnswer;
+use cresset_provenance::AppendResponse;
 
 use super::*;
 use crate::startup::fixture::TestHub;
-use crate::state::orders::Order;
+use crate::state::orders::OperatorDecision;
 
 /// Replaces the card without notifying the background task, so that only the test sends it.
 fn put(sync: &Replicator, seconds: u64, card: &[u8]) {
@@ -25,7 +25,7 @@ async fn a_hub_that_releases_nothing_still_destroys_the_card_before() {
     let is_held = || sent.iter().any(|header| sync.store.envelopes.holds_envelope(header).unwrap());
     assert!(is_held());
 
-    let order = Order { uid: 1_000, at: sync.log.now(), reason: "odd traffic".into() };
+    let order = OperatorDecision { uid: 1_000, at: sync.log.now(), reason: "odd traffic".into() };
     sync.membership.order(sync.log.now(), |brake| brake.releases = Some(order)).unwrap();
     send(sync).unwrap();
     assert!(is_held(), "it is still the newest");
@@ -42,7 +42,7 @@ async fn a_try_that_fails_adds_its_own_envelopes_only() {
     put(sync, 0, b"call Alice");
     send(sync).unwrap();
     // Pretend that the other hubs have just joined, and close the log so that appends fail.
-    let nobody = Sent { to: BTreeSet::new(), ..sent(sync).unwrap() };
+    let nobody = ContactCardDeliveryState { to: BTreeSet::new(), ..sent(sync).unwrap() };
     sync.store.cursors.set_cursor(SENT, &codec::encode(&nobody)).unwrap();
     let maker = LeafMaker { consortium: &sync.log.consortium, log: &sync.log.id, time: sync.log.now(), urgent: false };
     let kind = KindTag;
@@ -50,7 +50,7 @@ async fn a_try_that_fails_adds_its_own_envelopes_only() {
     let reason = EndReason::Planned;
     let close = PublicShare::Close(CloseShare { kind, suite, reason, successor: None, destruction: None });
     let end = sync.log.writer.append_and_wait(vec![maker.public(&close, Binding([0; 32])).unwrap()], Lane::Normal);
-    assert!(matches!(end, AppendAnswer::Signed { .. } | AppendAnswer::Pending { .. }), "{end:?}");
+    assert!(matches!(end, AppendResponse::Signed { .. } | AppendResponse::Pending { .. }), "{end:?}");
 
     for tries in 1..=8 {
         assert!(send(sync).is_err());

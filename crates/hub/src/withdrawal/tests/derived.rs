@@ -12,16 +12,16 @@ use serde_json::{Value, json};
 use tokio::task::block_in_place;
 
 use super::{event, id, is_served, replicate, two_hubs, withdraw};
-use crate::access::{Access, AccountId, DefaultPap, Output, Principal, Reader};
+use crate::access::{AccessService, AccountId, DefaultPap, OutputTarget, Principal, Reader};
 use crate::error::ServiceError;
 use crate::publish::hold;
-use crate::publish::response::PublishAnswer;
-use crate::publish::submit::{Request, Terms};
+use crate::publish::response::PublishResponse;
+use crate::publish::submit::{PublishMode, ReleaseRequest};
 use crate::review;
-use crate::startup::Services;
+use crate::startup::HubServices;
 use crate::startup::fixture::TestHub;
-use crate::state::orders::Order as Stop;
-use crate::withdrawal::{Class, Selection};
+use crate::state::orders::OperatorDecision as Stop;
+use crate::withdrawal::{Class, DestructionScope};
 
 const GREEN: &str = "tlp:green";
 const AMBER: &str = "tlp:amber";
@@ -34,44 +34,44 @@ fn list(inputs: &[u8]) -> String {
     Vec::from_iter(inputs.iter().map(|number| id(*number).hyphenated())).join(",")
 }
 
-async fn send(hub: &Services, document: Vec<u8>, query: Value) -> Result<PublishAnswer, ServiceError> {
+async fn send(hub: &HubServices, document: Vec<u8>, query: Value) -> Result<PublishResponse, ServiceError> {
     hub.publisher.publish(Some(1_001), document, serde_json::from_value(query).unwrap()).await
 }
 
 /// Publishes the first version of an event; `inputs` may be empty.
-async fn share(hub: &Services, number: u8, label: &str, to: Option<&str>, inputs: &[u8]) {
+async fn share(hub: &HubServices, number: u8, label: &str, to: Option<&str>, inputs: &[u8]) {
     let inputs = (!inputs.is_empty()).then(|| list(inputs));
     send(hub, labelled(number, 100, label), json!({ "to": to, "hold_s": 0, "derived_from": inputs })).await.unwrap();
 }
 
 /// Publishes a TLP:GREEN event for each number in one document.
-async fn share_all(hub: &Services, numbers: &[u8]) {
+async fn share_all(hub: &HubServices, numbers: &[u8]) {
     let document = numbers.iter().flat_map(|number| labelled(*number, 100, GREEN)).collect();
     send(hub, document, json!({ "hold_s": 0 })).await.unwrap();
 }
 
 /// Does now what the background task would do.
-fn cascade(hub: &Services) {
+fn cascade(hub: &HubServices) {
     block_in_place(|| while hub.withdrawals.cascade().unwrap() {});
 }
 
 /// The numbers of the inputs that a hub knows of an object's current version.
-fn inputs(hub: &Services, number: u8) -> Vec<u8> {
+fn inputs(hub: &HubServices, number: u8) -> Vec<u8> {
     let record = hub.catalog.current(&id(number)).unwrap().live().unwrap();
     let named = hub.catalog.inputs(record.origin, &record.object).unwrap();
     named.iter().map(|(uuid, _)| (0..=u8::MAX).find(|number| id(*number) == *uuid).unwrap()).collect()
 }
 
 /// The parents in the share that a hub was sent, whether it can resolve them or not.
-fn parents(hub: &Services, number: u8) -> usize {
+fn parents(hub: &HubServices, number: u8) -> usize {
     hub.publisher.served_view(&id(number)).unwrap().unwrap().share().parents.as_ref().map_or(0, Vec::len)
 }
 
-fn class(hub: &Services, number: u8) -> Option<Class> {
+fn class(hub: &HubServices, number: u8) -> Option<Class> {
     hub.withdrawals.class_of(&id(number)).unwrap()
 }
 
-async fn three_hubs() -> (TestHub, Services, Services) {
+async fn three_hubs() -> (TestHub, HubServices, HubServices) {
     let (hub, ee) = two_hubs().await;
     let lu = hub.start_peer("LU", Formats::default()).await;
     (hub, ee, lu)
@@ -207,10 +207,12 @@ async fn what_waits_keeps_its_inputs_and_does_not_go_out_after_one_is_withdrawn(
         let query = json!({ "plan_bytes": plan.len(), "hold_s": 0 });
         refusals.extend(send(at, [plan, labelled(number, 100, GREEN)].concat(), query).await.err());
     }
-    let Some((_, review::Case::Own(case))) = review::cases(&at.review).unwrap().pop() else { panic!("no case") };
+    let Some((_, review::ReviewQueueCase::Own(case))) = review::cases(&at.review).unwrap().pop() else {
+        panic!("no case")
+    };
     let native = labelled(30, 200, GREEN).into();
-    let terms = Terms::Order(case.order);
-    let answered = Request { native, terms, publisher: Some(1_001), hold_s: Some(0), keep_at_home: false };
+    let terms = PublishMode::Order(case.order);
+    let answered = ReleaseRequest { native, terms, publisher: Some(1_001), hold_s: Some(0), keep_at_home: false };
     refusals.extend(at.publisher.release(answered).await.err());
 
     assert_eq!(refusals.iter().filter(|error| error.message.contains("was withdrawn")).count(), 2, "{refusals:?}");
@@ -302,7 +304,7 @@ async fn a_mass_withdrawal_is_passed_on_as_an_error_until_a_person_confirms_it()
     replicate(&ee, at);
     cascade(at);
     assert_eq!((is_served(at, 20), class(at, 20)), (false, Some(Class::Error)));
-    block_in_place(|| at.withdrawals.confirm(Selection::From(ee.log.me))).unwrap();
+    block_in_place(|| at.withdrawals.confirm(DestructionScope::From(ee.log.me))).unwrap();
     cascade(at);
     assert_eq!(class(at, 20), Some(Class::PersonalData));
 }
@@ -336,11 +338,11 @@ async fn a_reader_gets_visible_inputs_and_cannot_tell_a_hidden_one_from_an_absen
     let request = Arc::new(());
     let sources = NationalSources::default();
     let pap = DefaultPap::default();
-    let access = Access::new(at.log.clone(), at.policy.clone(), at.catalog.clone(), sources, pap);
+    let access = AccessService::new(at.log.clone(), at.policy.clone(), at.catalog.clone(), sources, pap);
     let reader_of = |kind| {
         let account = AccountId::generate().unwrap();
         let principal = Principal { account, organisation: id(0), client: Client::new(kind), assets: None };
-        access.reader(principal, Output::INTERACTIVE, Arc::downgrade(&request))
+        access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request))
     };
     let seen = |reader: &Reader<'_>, number: u8| {
         let inputs = reader.inputs(&reader.current(&id(number)).unwrap().unwrap()).unwrap();

@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::task::block_in_place;
 
 use super::{event, green, id, is_served, publish, withdraw};
-use crate::benign::Terms;
-use crate::datasets::{Dataset, Restore};
-use crate::startup::Services;
+use crate::benign::BenignEntryOptions;
+use crate::datasets::{Dataset, RestoreBehaviour};
+use crate::startup::HubServices;
 use crate::startup::fixture::TestHub;
 use crate::state::journal;
 use crate::withdrawal::Class;
@@ -34,8 +34,8 @@ async fn restore(hub: TestHub, damage: impl FnOnce(&Path)) -> TestHub {
     .await
 }
 
-fn guard(hub: &Services, value: &str) {
-    let terms = Terms { by: "a test".to_owned(), reason: "a resolver".to_owned(), lifetime_s: None };
+fn guard(hub: &HubServices, value: &str) {
+    let terms = BenignEntryOptions { by: "a test".to_owned(), reason: "a resolver".to_owned(), lifetime_s: None };
     hub.publisher.benign.add(&[value.to_owned()], false, &terms).unwrap();
 }
 
@@ -56,7 +56,7 @@ async fn a_withdrawal_that_no_peer_has_seen_is_applied_and_logged_again() {
 
     let hub = restore(hub, |_| ()).await;
     assert_eq!([1, 2, 3].map(|number| is_served(&hub.services, number)), [false, false, true]);
-    let Services { log, withdrawals, .. } = &hub.services;
+    let HubServices { log, withdrawals, .. } = &hub.services;
     log.writer.override_gate();
     let registered = async {
         while withdrawals.recalls().unwrap().len() < 2 {
@@ -136,7 +136,7 @@ async fn a_recovered_view_leads_to_all_views_of_its_release() {
 async fn the_journal_covers_every_dataset_that_is_declared_as_replayed() {
     // A transfer rebuilds its ledger from the log.
     let declarations = Dataset::ALL.iter().filter(|it| **it != Dataset::TransferExports).map(|it| it.declaration());
-    let replayed = declarations.filter(|it| it.restore == Restore::Replayed && !it.key.is_empty());
+    let replayed = declarations.filter(|it| it.restore == RestoreBehaviour::Replayed && !it.key.is_empty());
     let rows: Vec<_> = replayed.map(|it| ["", "private/"].map(|prefix| format!("{prefix}{}probe", it.key))).collect();
     let hub = TestHub::start(|_| ()).await;
     back_up(&hub);

@@ -3,16 +3,16 @@
 use cvss::v3::Metric;
 use cvss::{v2, v3, v4};
 
-use super::Report;
-use super::node::Node;
+use super::ValidationReport;
+use super::node::LocatedValue;
 
 /// A property, its metric in the vector, and its values. A value is abbreviated by its first letter unless `=` says otherwise.
-type Property = (&'static str, &'static str, &'static str);
+type CvssProperty = (&'static str, &'static str, &'static str);
 
 const IMPACT: &str = "NONE LOW HIGH";
 const REQUIREMENT: &str = "LOW MEDIUM HIGH NOT_DEFINED";
 const V2_IMPACT: &str = "NONE PARTIAL COMPLETE";
-const V2: &[Property] = &[
+const V2: &[CvssProperty] = &[
     ("accessVector", "AV", "NETWORK ADJACENT_NETWORK LOCAL"),
     ("accessComplexity", "AC", "HIGH MEDIUM LOW"),
     ("authentication", "Au", "MULTIPLE SINGLE NONE"),
@@ -25,13 +25,13 @@ const V2: &[Property] = &[
     ("collateralDamagePotential", "CDP", "NONE LOW LOW_MEDIUM=LM MEDIUM_HIGH=MH HIGH NOT_DEFINED"),
     ("targetDistribution", "TD", "NONE LOW MEDIUM HIGH NOT_DEFINED"),
 ];
-const REQUIREMENTS: &[Property] = &[
+const REQUIREMENTS: &[CvssProperty] = &[
     ("confidentialityRequirement", "CR", REQUIREMENT),
     ("integrityRequirement", "IR", REQUIREMENT),
     ("availabilityRequirement", "AR", REQUIREMENT),
 ];
 /// From version 3 on, each base metric also has a modified form.
-const V3_BASE: &[Property] = &[
+const V3_BASE: &[CvssProperty] = &[
     ("attackVector", "AV", "NETWORK ADJACENT_NETWORK LOCAL PHYSICAL"),
     ("attackComplexity", "AC", "HIGH LOW"),
     ("privilegesRequired", "PR", IMPACT),
@@ -41,12 +41,12 @@ const V3_BASE: &[Property] = &[
     ("integrityImpact", "I", IMPACT),
     ("availabilityImpact", "A", IMPACT),
 ];
-const V3: &[Property] = &[
+const V3: &[CvssProperty] = &[
     ("exploitCodeMaturity", "E", "UNPROVEN PROOF_OF_CONCEPT FUNCTIONAL HIGH NOT_DEFINED"),
     ("remediationLevel", "RL", "OFFICIAL_FIX TEMPORARY_FIX WORKAROUND UNAVAILABLE NOT_DEFINED"),
     ("reportConfidence", "RC", "UNKNOWN REASONABLE CONFIRMED NOT_DEFINED"),
 ];
-const V4_BASE: &[Property] = &[
+const V4_BASE: &[CvssProperty] = &[
     ("attackVector", "AV", "NETWORK ADJACENT LOCAL PHYSICAL"),
     ("attackComplexity", "AC", "HIGH LOW"),
     ("attackRequirements", "AT", "NONE PRESENT"),
@@ -56,7 +56,7 @@ const V4_BASE: &[Property] = &[
     ("vulnIntegrityImpact", "VI", IMPACT),
     ("vulnAvailabilityImpact", "VA", IMPACT),
 ];
-const V4: &[Property] = &[
+const V4: &[CvssProperty] = &[
     ("subConfidentialityImpact", "SC", IMPACT),
     ("subIntegrityImpact", "SI", IMPACT),
     ("subAvailabilityImpact", "SA", IMPACT),
@@ -73,7 +73,7 @@ const V4: &[Property] = &[
 ];
 
 /// `key` is `cvss_v2`, `cvss_v3` or `cvss_v4`.
-pub(super) fn check(key: &str, object: &Node<'_>, report: &mut Report) {
+pub(super) fn check(key: &str, object: &LocatedValue<'_>, report: &mut ValidationReport) {
     let vector = object.text_at("vectorString");
     let version = object.text_at("version");
     let has_prefix = vector.starts_with(&format!("CVSS:{version}/"));
@@ -116,10 +116,10 @@ pub(super) fn check(key: &str, object: &Node<'_>, report: &mut Report) {
 }
 
 fn check_property(
-    object: &Node<'_>,
+    object: &LocatedValue<'_>,
     vector: &str,
     (property, metric, values): (&str, &str, &str),
-    report: &mut Report,
+    report: &mut ValidationReport,
 ) {
     let Some(stated) = object.get(property) else { return };
     let mut values = values.split(' ').map(|value| value.split_once('=').unwrap_or((value, value.split_at(1).0)));

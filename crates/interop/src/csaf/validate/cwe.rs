@@ -1,8 +1,8 @@
 //! Test 6.1.11, in part. The CWE catalogue does not ship with the hub, and renames weaknesses between its versions, so only a name
 //! that is known to belong to another ID is refused.
 
-use super::Report;
-use super::node::Node;
+use super::ValidationReport;
+use super::node::LocatedValue;
 
 /// Weaknesses that advisories name most often.
 const COMMON: [(&str, &str); 20] = [
@@ -28,7 +28,7 @@ const COMMON: [(&str, &str); 20] = [
     ("CWE-918", "Server-Side Request Forgery (SSRF)"),
 ];
 
-pub(super) fn check(weakness: &Node<'_>, report: &mut Report) {
+pub(super) fn check(weakness: &LocatedValue<'_>, report: &mut ValidationReport) {
     if let Some((id, _)) = COMMON.iter().find(|(id, name)| weakness.is("name", name) && !weakness.is("id", id)) {
         report.add("6.1.11", weakness, format!("this name belongs to {id}"));
     }

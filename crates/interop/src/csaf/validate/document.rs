@@ -2,8 +2,8 @@
 
 use language_tags::LanguageTag;
 
-use super::node::Node;
-use super::{Report, syntax};
+use super::node::LocatedValue;
+use super::{ValidationReport, syntax};
 
 /// Categories of the profiles, without `csaf_`. CSAF 2.0 has the first four.
 const PROFILES: [&str; 7] = [
@@ -16,7 +16,7 @@ const PROFILES: [&str; 7] = [
     "withdrawn",
 ];
 
-pub(super) fn check(root: &Node<'_>, report: &mut Report) {
+pub(super) fn check(root: &LocatedValue<'_>, report: &mut ValidationReport) {
     let Some(document) = root.get("document") else { return };
     for language in [document.get("lang"), document.get("source_lang")].iter().flatten() {
         let exists = LanguageTag::parse(&language.text()).is_ok_and(|tag| tag.is_valid());
@@ -42,7 +42,7 @@ pub(super) fn check(root: &Node<'_>, report: &mut Report) {
     }
 }
 
-fn check_category(category: &Node<'_>, report: &mut Report) {
+fn check_category(category: &LocatedValue<'_>, report: &mut ValidationReport) {
     let text = category.text();
     let profiles = || PROFILES.iter().take(if report.is_2_1() { PROFILES.len() } else { 4 });
     if text.strip_prefix("csaf_").is_some_and(|name| name == "base" || profiles().any(|it| *it == name)) {
@@ -55,7 +55,7 @@ fn check_category(category: &Node<'_>, report: &mut Report) {
     report.require(!is_reserved, "6.1.26", category, "this name is reserved for a profile");
 }
 
-fn check_group(document: &Node<'_>, group: &Node<'_>, report: &mut Report) {
+fn check_group(document: &LocatedValue<'_>, group: &LocatedValue<'_>, report: &mut ValidationReport) {
     let consists_of = |digit: char| group.text_at("id").chars().all(|c| c == digit || c == '-');
     let is_public = consists_of('f');
     let is_nobody = consists_of('0');

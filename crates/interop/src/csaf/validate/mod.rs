@@ -19,7 +19,7 @@ use std::fmt;
 
 use super::CsafVersion;
 use crate::json::Value;
-use node::Node;
+use node::LocatedValue;
 pub(super) use syntax::timestamp;
 
 const VIOLATIONS_MAX: usize = 100_000;
@@ -46,19 +46,19 @@ impl fmt::Display for Violation {
     }
 }
 
-struct Report {
+struct ValidationReport {
     version: CsafVersion,
     violations: Vec<Violation>,
 }
 
-impl Report {
-    fn add(&mut self, test: &'static str, at: &Node<'_>, message: impl Into<String>) {
+impl ValidationReport {
+    fn add(&mut self, test: &'static str, at: &LocatedValue<'_>, message: impl Into<String>) {
         if self.violations.len() < VIOLATIONS_MAX {
             self.violations.push(Violation { test, pointer: at.pointer.clone(), message: message.into() });
         }
     }
 
-    fn require(&mut self, holds: bool, test: &'static str, at: &Node<'_>, message: &str) {
+    fn require(&mut self, holds: bool, test: &'static str, at: &LocatedValue<'_>, message: &str) {
         if !holds {
             self.add(test, at, message);
         }
@@ -71,11 +71,11 @@ impl Report {
 
 /// Validates a document from [`json::parse`](crate::json::parse). Returns its violations, schema violations first.
 pub fn validate(document: &Value<'_>) -> Vec<Violation> {
-    let root = Node::root(document);
+    let root = LocatedValue::root(document);
     let version = if root.is("document/csaf_version", "2.1") { CsafVersion::V2_1 } else { CsafVersion::V2_0 };
-    let mut report = Report { version, violations: Vec::new() };
+    let mut report = ValidationReport { version, violations: Vec::new() };
     structure::ROOT.check(&root, &mut report);
-    let tree = products::Tree::check(&root, &mut report);
+    let tree = products::ProductGroups::check(&root, &mut report);
     document::check(&root, &mut report);
     let released = tracking::check(&root, &mut report);
     vulnerabilities::check(&root, &tree, released, &mut report);

@@ -6,12 +6,12 @@ use crate::json::Value;
 use crate::labelling::printable;
 
 #[derive(Clone)]
-pub(super) struct Node<'a> {
+pub(super) struct LocatedValue<'a> {
     pub(super) value: &'a Value<'a>,
     pub(super) pointer: String,
 }
 
-impl<'a> Node<'a> {
+impl<'a> LocatedValue<'a> {
     pub(super) const fn root(value: &'a Value<'a>) -> Self {
         Self { value, pointer: String::new() }
     }

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::{HashMap, HashSet};
 
-use super::node::Node;
-use super::{Report, syntax};
+use super::node::LocatedValue;
+use super::{ValidationReport, syntax};
 
 /// Maximum number of product IDs that a document's groups may expand to. The cost is statements times group size.
 const EXPANSIONS_MAX: usize = 1 << 24;
@@ -37,15 +37,15 @@ const COMPONENTS: [&str; 4] = [
     "subpaths/*/next_product_reference",
 ];
 
-pub(super) type Ids<'a> = HashSet<Cow<'a, str>>;
+pub(super) type ProductIds<'a> = HashSet<Cow<'a, str>>;
 
-pub(super) struct Tree<'a> {
+pub(super) struct ProductGroups<'a> {
     groups: HashMap<Cow<'a, str>, Vec<Cow<'a, str>>>,
     expansions: Cell<usize>,
 }
 
-impl<'a> Tree<'a> {
-    pub(super) fn check(root: &Node<'a>, report: &mut Report) -> Self {
+impl<'a> ProductGroups<'a> {
+    pub(super) fn check(root: &LocatedValue<'a>, report: &mut ValidationReport) -> Self {
         let mut products = Vec::new();
         for branch in root.all("product_tree/branches/*") {
             check_branch(&branch, &mut Vec::new(), &mut products, report);
@@ -53,7 +53,7 @@ impl<'a> Tree<'a> {
         let composed = [root.all("product_tree/relationships/*"), root.all("product_tree/product_paths/*")].concat();
         products.extend(root.all("product_tree/full_product_names/*"));
         products.extend(composed.iter().filter_map(|it| it.get("full_product_name")));
-        let mut defined = Ids::new();
+        let mut defined = ProductIds::new();
         for product in &products {
             for id in product.all("product_id") {
                 report.require(defined.insert(id.text()), "6.1.2", &id, "this product ID is already defined");
@@ -65,7 +65,7 @@ impl<'a> Tree<'a> {
         let mut groups = HashMap::new();
         for group in root.all("product_tree/product_groups/*") {
             let Some(id) = group.get("group_id") else { continue };
-            let members = group.all("product_ids/*").iter().map(Node::text).collect();
+            let members = group.all("product_ids/*").iter().map(LocatedValue::text).collect();
             let is_new = groups.insert(id.text(), members).is_none();
             report.require(is_new, "6.1.5", &id, "this group ID is already defined");
         }
@@ -85,8 +85,8 @@ impl<'a> Tree<'a> {
     }
 
     /// The products that a statement names, directly or through groups.
-    pub(super) fn products_of(&self, statement: &Node<'a>) -> Ids<'a> {
-        let mut products: Ids<'a> = statement.all("product_ids/*").iter().map(Node::text).collect();
+    pub(super) fn products_of(&self, statement: &LocatedValue<'a>) -> ProductIds<'a> {
+        let mut products: ProductIds<'a> = statement.all("product_ids/*").iter().map(LocatedValue::text).collect();
         for members in statement.all("group_ids/*").iter().filter_map(|id| self.groups.get(&id.text())) {
             self.expansions.set(self.expansions.get().saturating_add(members.len()));
             if !self.is_exhausted() {
@@ -101,16 +101,16 @@ impl<'a> Tree<'a> {
     }
 }
 
-fn components<'a>(composed: &Node<'a>) -> Vec<Node<'a>> {
+fn components<'a>(composed: &LocatedValue<'a>) -> Vec<LocatedValue<'a>> {
     COMPONENTS.iter().flat_map(|path| composed.all(path)).collect()
 }
 
 /// `above` holds the categories of the ancestor branches.
 fn check_branch<'a>(
-    branch: &Node<'a>,
+    branch: &LocatedValue<'a>,
     above: &mut Vec<Cow<'a, str>>,
-    products: &mut Vec<Node<'a>>,
-    report: &mut Report,
+    products: &mut Vec<LocatedValue<'a>>,
+    report: &mut ValidationReport,
 ) {
     const RANGE_WORDS: [&str; 7] = ["after", "all", "before", "earlier", "later", "prior", "versions"];
     let category = branch.text_at("category");
@@ -141,7 +141,7 @@ fn check_branch<'a>(
 }
 
 /// The syntax of `vers:TYPE/CONSTRAINTS`, or of the constraints alone. Their order depends on the type, and is not checked.
-fn check_range(name: &Node<'_>, report: &mut Report) {
+fn check_range(name: &LocatedValue<'_>, report: &mut ValidationReport) {
     let text = name.text();
     let constraints = match text.strip_prefix("vers:").map(|rest| rest.split_once('/')) {
         Some(Some((_, "*") | ("", "all"))) => return,
@@ -160,9 +160,9 @@ fn check_range(name: &Node<'_>, report: &mut Report) {
     report.require(!is_single, "6.1.59", name, "a single version needs the category product_version");
 }
 
-fn check_helper(helper: &Node<'_>, report: &mut Report) {
+fn check_helper(helper: &LocatedValue<'_>, report: &mut ValidationReport) {
     let purls = [helper.all("purl"), helper.all("purls/*")].concat();
-    let without_qualifiers = |purl: &Node<'_>| {
+    let without_qualifiers = |purl: &LocatedValue<'_>| {
         let text = purl.text();
         let (rest, subpath) = text.split_once('#').unwrap_or((&text, ""));
         format!("{}#{subpath}", rest.split('?').next().unwrap_or_default())
@@ -195,7 +195,7 @@ fn check_helper(helper: &Node<'_>, report: &mut Report) {
 }
 
 /// Resolves composed products whose components are resolved, until only those remain that depend on a cycle.
-fn check_cycles(composed: &[Node<'_>], report: &mut Report) {
+fn check_cycles(composed: &[LocatedValue<'_>], report: &mut ValidationReport) {
     let ids: Vec<_> = composed.iter().map(|it| it.text_at("full_product_name/product_id")).collect();
     let numbers: HashMap<&str, usize> = ids.iter().map(AsRef::as_ref).zip(0..).collect();
     let mut users = HashMap::<usize, Vec<usize>>::new();

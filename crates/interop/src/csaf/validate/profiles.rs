@@ -1,15 +1,16 @@
 //! Test 6.1.27: the requirements of each profile.
 
-use super::Report;
-use super::node::Node;
-use super::products::{Ids, Tree};
+use super::ValidationReport;
+use super::node::LocatedValue;
+use super::products::{ProductGroups, ProductIds};
 
-pub(super) fn check<'a>(root: &Node<'a>, tree: &Tree<'a>, report: &mut Report) {
+pub(super) fn check<'a>(root: &LocatedValue<'a>, tree: &ProductGroups<'a>, report: &mut ValidationReport) {
     let Some(document) = root.get("document") else { return };
     let category = document.text_at("category");
     match (&*category, report.is_2_1()) {
         ("csaf_informational_advisory" | "csaf_security_incident_response", _) => {
-            let is_text = |it: &Node<'_>| matches!(&*it.text(), "description" | "details" | "general" | "summary");
+            let is_text =
+                |it: &LocatedValue<'_>| matches!(&*it.text(), "description" | "details" | "general" | "summary");
             let has_text = document.all("notes/*/category").iter().any(is_text);
             report.require(has_text, "6.1.27.1", &document, "lacks a description, details, general or summary note");
             let has_source = document.all("references/*").iter().any(|it| !it.is("category", "self"));
@@ -38,22 +39,22 @@ pub(super) fn check<'a>(root: &Node<'a>, tree: &Tree<'a>, report: &mut Report) {
     }
 }
 
-fn demand(node: &Node<'_>, path: &str, test: &'static str, report: &mut Report) {
+fn demand(node: &LocatedValue<'_>, path: &str, test: &'static str, report: &mut ValidationReport) {
     if !node.has(path) {
         report.add(test, node, format!("this profile needs `{path}`"));
     }
 }
 
-fn forbid(node: &Node<'_>, path: &str, test: &'static str, report: &mut Report) {
+fn forbid(node: &LocatedValue<'_>, path: &str, test: &'static str, report: &mut ValidationReport) {
     node.get(path).iter().for_each(|found| report.add(test, found, "this profile does not allow it"));
 }
 
-fn check_vex<'a>(vulnerability: &Node<'a>, tree: &Tree<'a>, report: &mut Report) {
+fn check_vex<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'a>, report: &mut ValidationReport) {
     const STATUSES: [&str; 4] = ["fixed", "known_affected", "known_not_affected", "under_investigation"];
     let has_status = vulnerability.get("product_status").is_some_and(|all| STATUSES.iter().any(|it| all.has(it)));
     report.require(has_status, "6.1.27.7", vulnerability, "lacks a VEX product status");
-    let mut covers = |statements: Vec<Node<'a>>, products: &str, test, message| {
-        let covered: Ids<'a> = statements.iter().flat_map(|statement| tree.products_of(statement)).collect();
+    let mut covers = |statements: Vec<LocatedValue<'a>>, products: &str, test, message| {
+        let covered: ProductIds<'a> = statements.iter().flat_map(|statement| tree.products_of(statement)).collect();
         for product in vulnerability.all(products) {
             report.require(covered.contains(&product.text()), test, &product, message);
         }
@@ -75,11 +76,11 @@ fn check_vex<'a>(vulnerability: &Node<'a>, tree: &Tree<'a>, report: &mut Report)
     }
 }
 
-fn check_ended(root: &Node<'_>, document: &Node<'_>, report: &mut Report) {
+fn check_ended(root: &LocatedValue<'_>, document: &LocatedValue<'_>, report: &mut ValidationReport) {
     forbid(root, "vulnerabilities", "6.1.27.3", report);
     forbid(root, "product_tree", "6.1.27.15", report);
     let notes = document.all("notes/*");
-    let is_description = |note: &Node<'_>| note.is("category", "description");
+    let is_description = |note: &LocatedValue<'_>| note.is("category", "description");
     report.require(notes.iter().any(is_description), "6.1.27.14", document, "lacks a description note");
     let has_history = document.all("tracking/revision_history/*").len() >= 2;
     report.require(has_history, "6.1.27.16", document, "needs two or more revisions");

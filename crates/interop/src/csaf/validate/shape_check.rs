@@ -2,17 +2,17 @@
 
 use std::collections::HashSet;
 
-use super::node::Node;
-use super::shape::{Field, Shape};
-use super::{Report, SCHEMA, structure};
+use super::node::LocatedValue;
+use super::shape::{SchemaField, SchemaShape};
+use super::{SCHEMA, ValidationReport, structure};
 use crate::json::Kind;
 
-impl Shape {
-    pub(super) fn check(self, node: &Node<'_>, report: &mut Report) {
+impl SchemaShape {
+    pub(super) fn check(self, node: &LocatedValue<'_>, report: &mut ValidationReport) {
         self.check_as(SCHEMA, node, report);
     }
 
-    fn check_as(self, test: &'static str, node: &Node<'_>, report: &mut Report) {
+    fn check_as(self, test: &'static str, node: &LocatedValue<'_>, report: &mut ValidationReport) {
         let text = node.value.text();
         match self {
             Self::Text => {
@@ -53,7 +53,7 @@ impl Shape {
         }
     }
 
-    fn check_items(self, items_min: usize, test: &'static str, list: &Node<'_>, report: &mut Report) {
+    fn check_items(self, items_min: usize, test: &'static str, list: &LocatedValue<'_>, report: &mut ValidationReport) {
         if list.items().take(items_min).count() < items_min {
             report.add(test, list, format!("must be an array of {items_min} or more items"));
         }
@@ -61,7 +61,13 @@ impl Shape {
     }
 }
 
-fn check_object(members_min: usize, fields: &[Field], test: &'static str, node: &Node<'_>, report: &mut Report) {
+fn check_object(
+    members_min: usize,
+    fields: &[SchemaField],
+    test: &'static str,
+    node: &LocatedValue<'_>,
+    report: &mut ValidationReport,
+) {
     let Kind::Object(members) = &node.value.kind else { return report.add(test, node, "must be an object") };
     let version = report.version;
     let fields = fields.iter().filter(|field| field.only_in.is_none_or(|only| only == version));

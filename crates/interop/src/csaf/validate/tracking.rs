@@ -5,18 +5,18 @@ use std::collections::HashSet;
 use jiff::Timestamp;
 use semver::{BuildMetadata, Prerelease, Version};
 
-use super::node::Node;
-use super::{Report, syntax};
+use super::node::LocatedValue;
+use super::{ValidationReport, syntax};
 
 /// Parses a version. An integer becomes the major version, and build metadata is ignored.
-fn version(node: &Node<'_>) -> Option<Version> {
+fn version(node: &LocatedValue<'_>) -> Option<Version> {
     let text = node.text();
     let version = text.parse().map(|major| Version::new(major, 0, 0)).or_else(|_| Version::parse(&text)).ok()?;
     Some(Version { build: BuildMetadata::EMPTY, ..version })
 }
 
 /// Returns the time of the newest revision, unless the document is a draft.
-pub(super) fn check(root: &Node<'_>, report: &mut Report) -> Option<Timestamp> {
+pub(super) fn check(root: &LocatedValue<'_>, report: &mut ValidationReport) -> Option<Timestamp> {
     let tracking = root.get("document/tracking")?;
     let stated = tracking.get("version")?;
     let is_draft = tracking.is("status", "draft");

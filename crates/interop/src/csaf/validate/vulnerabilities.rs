@@ -5,14 +5,14 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use jiff::Timestamp;
 
-use super::node::Node;
-use super::products::{Ids, Tree};
+use super::node::LocatedValue;
+use super::products::{ProductGroups, ProductIds};
 use super::syntax::timestamp;
-use super::{Report, cvss, cwe};
+use super::{ValidationReport, cvss, cwe};
 
 /// The groups of product statuses that exclude each other.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Status {
+enum ProductStatusGroup {
     Affected,
     NotAffected,
     Fixed,
@@ -20,7 +20,7 @@ enum Status {
     Unknown,
 }
 
-impl Status {
+impl ProductStatusGroup {
     fn of(key: &str) -> Option<Self> {
         Some(match key {
             "first_affected" | "known_affected" | "last_affected" => Self::Affected,
@@ -42,10 +42,15 @@ impl Status {
     }
 }
 
-type Statuses<'a> = HashMap<Cow<'a, str>, Status>;
+type ProductStatuses<'a> = HashMap<Cow<'a, str>, ProductStatusGroup>;
 
 /// `released` is the time of the newest revision, unless the document is a draft.
-pub(super) fn check<'a>(root: &Node<'a>, tree: &Tree<'a>, released: Option<Timestamp>, report: &mut Report) {
+pub(super) fn check<'a>(
+    root: &LocatedValue<'a>,
+    tree: &ProductGroups<'a>,
+    released: Option<Timestamp>,
+    report: &mut ValidationReport,
+) {
     let mut cves = HashSet::new();
     let vulnerabilities = root.all("vulnerabilities/*");
     let is_clear = root.is("document/distribution/tlp/label", "CLEAR");
@@ -61,7 +66,7 @@ pub(super) fn check<'a>(root: &Node<'a>, tree: &Tree<'a>, released: Option<Times
         if report.is_2_1() {
             check_remediations(vulnerability, tree, &statuses, report);
             check_times(vulnerability, released, is_clear, report);
-            let mut ids: Ids<'a> = vulnerability.all("ids/*/text").iter().map(Node::text).collect();
+            let mut ids: ProductIds<'a> = vulnerability.all("ids/*/text").iter().map(LocatedValue::text).collect();
             ids.insert(vulnerability.text_at("cve"));
             for target in vulnerability.all("metrics/*/content/ssvc_v2/target_ids/*") {
                 let id = target.text();
@@ -72,10 +77,10 @@ pub(super) fn check<'a>(root: &Node<'a>, tree: &Tree<'a>, released: Option<Times
     }
 }
 
-fn check_statuses<'a>(vulnerability: &Node<'a>, report: &mut Report) -> Statuses<'a> {
-    let mut statuses = Statuses::new();
-    for (key, list) in vulnerability.get("product_status").iter().flat_map(Node::members) {
-        let Some(status) = Status::of(key) else { continue };
+fn check_statuses<'a>(vulnerability: &LocatedValue<'a>, report: &mut ValidationReport) -> ProductStatuses<'a> {
+    let mut statuses = ProductStatuses::new();
+    for (key, list) in vulnerability.get("product_status").iter().flat_map(LocatedValue::members) {
+        let Some(status) = ProductStatusGroup::of(key) else { continue };
         for product in list.items() {
             let is_consistent = *statuses.entry(product.text()).or_insert(status) == status;
             report.require(is_consistent, "6.1.6", &product, "this product also has a contradicting status");
@@ -84,14 +89,14 @@ fn check_statuses<'a>(vulnerability: &Node<'a>, report: &mut Report) -> Statuses
     statuses
 }
 
-fn check_statements<'a>(vulnerability: &Node<'a>, tree: &Tree<'a>, report: &mut Report) {
+fn check_statements<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'a>, report: &mut ValidationReport) {
     for (test, path) in [("6.1.29", "remediations/*"), ("6.1.32", "flags/*")] {
         for statement in vulnerability.all(path) {
             let names_any = statement.has("product_ids") || statement.has("group_ids");
             report.require(names_any, test, &statement, "needs `product_ids` or `group_ids`");
         }
     }
-    let mut flagged = Ids::new();
+    let mut flagged = ProductIds::new();
     for flag in vulnerability.all("flags/*") {
         let products = tree.products_of(&flag);
         report.require(products.is_disjoint(&flagged), "6.1.33", &flag, "an earlier flag names one of its products");
@@ -105,7 +110,7 @@ fn check_statements<'a>(vulnerability: &Node<'a>, tree: &Tree<'a>, report: &mut 
     }
 }
 
-fn check_metrics(vulnerability: &Node<'_>, report: &mut Report) {
+fn check_metrics(vulnerability: &LocatedValue<'_>, report: &mut ValidationReport) {
     let mut scored = HashSet::new();
     let mut rated = HashMap::new();
     for metric in [vulnerability.all("scores/*"), vulnerability.all("metrics/*")].concat() {
@@ -129,7 +134,12 @@ fn check_metrics(vulnerability: &Node<'_>, report: &mut Report) {
     }
 }
 
-fn check_remediations<'a>(vulnerability: &Node<'a>, tree: &Tree<'a>, statuses: &Statuses<'a>, report: &mut Report) {
+fn check_remediations<'a>(
+    vulnerability: &LocatedValue<'a>,
+    tree: &ProductGroups<'a>,
+    statuses: &ProductStatuses<'a>,
+    report: &mut ValidationReport,
+) {
     const EXCLUSIVE: [&str; 2] = ["none_available", "optional_patch"];
     const FIXES: [&str; 3] = ["fix_planned", "no_fix_planned", "vendor_fix"];
     let mut categories: HashMap<Cow<'a, str>, BTreeSet<&str>> = HashMap::new();
@@ -154,7 +164,12 @@ fn check_remediations<'a>(vulnerability: &Node<'a>, tree: &Tree<'a>, statuses: &
     }
 }
 
-fn check_times(vulnerability: &Node<'_>, released: Option<Timestamp>, is_clear: bool, report: &mut Report) {
+fn check_times(
+    vulnerability: &LocatedValue<'_>,
+    released: Option<Timestamp>,
+    is_clear: bool,
+    report: &mut ValidationReport,
+) {
     let tests = [
         ("6.1.45", "disclosure_date", released.filter(|_| is_clear)),
         ("6.1.49", "metrics/*/content/ssvc_v2/timestamp", released),

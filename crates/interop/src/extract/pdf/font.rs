@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use lopdf::{Dictionary, Document, Object};
 
-use super::objects::{Objects, decode};
+use super::objects::{PdfObjects, decode};
 use super::syntax::{Lexer, Token, integer};
-use crate::extract::{Sink, Unread};
+use crate::extract::{ExtractionError, TextCollector};
 
 /// Budget charged for each entry in a font's tables.
 const ENTRY_COST: usize = 256;
@@ -21,10 +21,10 @@ const NAME_BYTES_MAX: usize = 64;
 const USUAL_WIDTH: f32 = 0.5;
 
 /// Values for ranges of codes, by the first code.
-struct Ranges<T>(BTreeMap<u32, (u32, T)>);
+struct CodeRangeMap<T>(BTreeMap<u32, (u32, T)>);
 
-impl<T> Ranges<T> {
-    fn insert(&mut self, sink: &mut Sink, first: u32, last: u32, value: T) -> Result<(), Unread> {
+impl<T> CodeRangeMap<T> {
+    fn insert(&mut self, sink: &mut TextCollector, first: u32, last: u32, value: T) -> Result<(), ExtractionError> {
         self.0.insert(first, (last, value));
         sink.spend(ENTRY_COST)
     }
@@ -39,18 +39,22 @@ impl<T> Ranges<T> {
 pub(super) struct Font {
     pub(super) code_bytes: usize,
     /// `/ToUnicode`.
-    mapped: Ranges<Vec<u16>>,
+    mapped: CodeRangeMap<Vec<u16>>,
     /// The `/Encoding` of a single-byte font.
     encoded: Vec<String>,
     /// Glyph widths as fractions of the font size.
-    widths: Ranges<f32>,
+    widths: CodeRangeMap<f32>,
     default_width: f32,
 }
 
 impl Font {
-    pub(super) fn read(sink: &mut Sink, objects: &Objects, members: &Dictionary) -> Result<Self, Unread> {
-        let mapped = Ranges(BTreeMap::new());
-        let widths = Ranges(BTreeMap::new());
+    pub(super) fn read(
+        sink: &mut TextCollector,
+        objects: &PdfObjects,
+        members: &Dictionary,
+    ) -> Result<Self, ExtractionError> {
+        let mapped = CodeRangeMap(BTreeMap::new());
+        let widths = CodeRangeMap(BTreeMap::new());
         let mut font = Self { code_bytes: 1, mapped, encoded: Vec::new(), widths, default_width: USUAL_WIDTH };
         let descendant = objects.items(members, b"DescendantFonts").first();
         match descendant.and_then(|font| objects.resolve(font).as_dict().ok()) {
@@ -82,7 +86,12 @@ impl Font {
         self.widths.get(code).map_or(self.default_width, |(width, _)| *width)
     }
 
-    fn read_simple(&mut self, sink: &mut Sink, objects: &Objects, members: &Dictionary) -> Result<(), Unread> {
+    fn read_simple(
+        &mut self,
+        sink: &mut TextCollector,
+        objects: &PdfObjects,
+        members: &Dictionary,
+    ) -> Result<(), ExtractionError> {
         let scale = objects.items(members, b"FontMatrix").first().and_then(|scale| scale.as_float().ok());
         let first = objects.get(members, b"FirstChar").and_then(integer).unwrap_or(0);
         for (code, width) in (first..=u32::from(u8::MAX)).zip(objects.items(members, b"Widths")) {
@@ -108,7 +117,12 @@ impl Font {
     }
 
     /// `/W` has entries `first [width …]` and `first last width`.
-    fn read_composite(&mut self, sink: &mut Sink, objects: &Objects, members: &Dictionary) -> Result<(), Unread> {
+    fn read_composite(
+        &mut self,
+        sink: &mut TextCollector,
+        objects: &PdfObjects,
+        members: &Dictionary,
+    ) -> Result<(), ExtractionError> {
         let width = |object: Option<&Object>| object.and_then(|it| it.as_float().ok()).unwrap_or(1000.0) / 1000.0;
         (self.code_bytes, self.default_width) = (2, width(objects.get(members, b"DW")));
         let mut items = objects.items(members, b"W").iter().map(|item| objects.resolve(item));
@@ -124,7 +138,7 @@ impl Font {
         Ok(())
     }
 
-    fn read_map(&mut self, sink: &mut Sink, map: &[u8]) -> Result<(), Unread> {
+    fn read_map(&mut self, sink: &mut TextCollector, map: &[u8]) -> Result<(), ExtractionError> {
         let mut lexer = Lexer { rest: map, values_left: MAP_VALUES_MAX };
         let mut entry = Vec::new();
         let mut length = 0;

@@ -10,9 +10,9 @@ mod syntax;
 
 use lopdf::{Object, decode_text_string};
 
-use super::xml::{self, Cells, SharedStrings};
-use super::{Place, Sink, Unread, decode_text, find};
-use objects::Objects;
+use super::xml::{self, CellHandling, SharedStrings};
+use super::{ExtractionError, TextCollector, TextLocation, decode_text, find};
+use objects::PdfObjects;
 
 /// Readers look this far for the header.
 const HEADER_BYTES_MAX: usize = 1024;
@@ -22,16 +22,16 @@ pub(crate) fn is_pdf(file: &[u8]) -> bool {
     find(start, b"%PDF-").is_some_and(|at| at == 0 || file.trim_ascii_end().ends_with(b"%%EOF"))
 }
 
-pub(super) fn read(sink: &mut Sink, file: &[u8]) -> Result<(), Unread> {
-    let objects = Objects::read(sink, file)?;
+pub(super) fn read(sink: &mut TextCollector, file: &[u8]) -> Result<(), ExtractionError> {
+    let objects = PdfObjects::read(sink, file)?;
     for object in objects.iter() {
         strings(sink, &objects, b"", object)?;
         let Object::Stream(stream) = object else { continue };
         if stream.dict.has_type(b"Metadata") {
             let bytes = objects::decode(sink, stream)?;
             let text = decode_text(&bytes).unwrap_or_default();
-            let place = Place::Property(String::new());
-            let outcome = xml::read(sink, &text, place, Cells::Read, &mut SharedStrings::default());
+            let place = TextLocation::Property(String::new());
+            let outcome = xml::read(sink, &text, place, CellHandling::Read, &mut SharedStrings::default());
             outcome.unwrap_or_else(|reason| sink.note(reason));
         } else if stream.dict.has_type(b"EmbeddedFile") {
             let bytes = objects::decode(sink, stream)?;
@@ -42,7 +42,7 @@ pub(super) fn read(sink: &mut Sink, file: &[u8]) -> Result<(), Unread> {
 }
 
 /// Emits each text string in an object as a property. Only references to strings are followed, which bounds the recursion.
-fn strings(sink: &mut Sink, objects: &Objects, key: &[u8], object: &Object) -> Result<(), Unread> {
+fn strings(sink: &mut TextCollector, objects: &PdfObjects, key: &[u8], object: &Object) -> Result<(), ExtractionError> {
     let members = match object {
         Object::Dictionary(members) => members,
         Object::Stream(stream) => &stream.dict,
@@ -55,8 +55,8 @@ fn strings(sink: &mut Sink, objects: &Objects, key: &[u8], object: &Object) -> R
             return match key {
                 // Identifiers, signatures and colour tables.
                 _ if !bytes.starts_with(b"\xfe\xff") && decode_text(bytes).is_none() => Ok(()),
-                b"Contents" | b"RC" => sink.push(Place::Comment, &text),
-                _ => sink.push(Place::Property(String::from_utf8_lossy(key).into_owned()), &text),
+                b"Contents" | b"RC" => sink.push(TextLocation::Comment, &text),
+                _ => sink.push(TextLocation::Property(String::from_utf8_lossy(key).into_owned()), &text),
             };
         }
     };
@@ -64,7 +64,7 @@ fn strings(sink: &mut Sink, objects: &Objects, key: &[u8], object: &Object) -> R
     let is_untyped =
         |file: &Object| objects.resolve(file).as_stream().is_ok_and(|it| !it.dict.has_type(b"EmbeddedFile"));
     if members.has(b"XFA") || (key == b"EF" && members.iter().any(|(_, file)| is_untyped(file))) {
-        sink.note(Unread::Embedded);
+        sink.note(ExtractionError::Embedded);
     }
     members.iter().try_for_each(|(key, value)| strings(sink, objects, key, value))
 }

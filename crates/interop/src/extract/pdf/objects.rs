@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use lopdf::{DecompressError, Dictionary, Object, Stream};
 
 use super::syntax::{Lexer, Token, integer};
-use crate::extract::{Place, Sink, Unread, find};
+use crate::extract::{ExtractionError, TextCollector, TextLocation, find};
 
 /// Maximum number of objects and nested values. A tagged report has about 2,000 per page.
 const VALUES_MAX: usize = 1_000_000;
@@ -13,20 +13,20 @@ const VALUES_MAX: usize = 1_000_000;
 const STREAM_BYTES_MAX: usize = 32 << 20;
 
 #[derive(Default)]
-pub(super) struct Objects {
+pub(super) struct PdfObjects {
     all: Vec<Object>,
     /// The position of the latest object with each number.
     latest: HashMap<u32, usize>,
 }
 
-impl Objects {
-    pub(super) fn read(sink: &mut Sink, file: &[u8]) -> Result<Self, Unread> {
+impl PdfObjects {
+    pub(super) fn read(sink: &mut TextCollector, file: &[u8]) -> Result<Self, ExtractionError> {
         let mut lexer = Lexer { rest: file, values_left: VALUES_MAX };
         let mut objects = Self::default();
         for (number, object) in scan(sink, &mut lexer)? {
             match object {
                 Object::Stream(stream) if stream.dict.has_type(b"ObjStm") => {
-                    let first = stream.dict.get(b"First").ok().and_then(integer).ok_or(Unread::Damaged)?;
+                    let first = stream.dict.get(b"First").ok().and_then(integer).ok_or(ExtractionError::Damaged)?;
                     lexer.values_left = objects.unpack(&decode(sink, &stream)?, first, lexer.values_left)?;
                 }
                 object => objects.add(number, object),
@@ -41,8 +41,8 @@ impl Objects {
     }
 
     /// Adds the objects of an object stream, and returns the remaining value budget.
-    fn unpack(&mut self, bytes: &[u8], first: usize, values_left: usize) -> Result<usize, Unread> {
-        let (index, body) = bytes.split_at_checked(first).ok_or(Unread::Damaged)?;
+    fn unpack(&mut self, bytes: &[u8], first: usize, values_left: usize) -> Result<usize, ExtractionError> {
+        let (index, body) = bytes.split_at_checked(first).ok_or(ExtractionError::Damaged)?;
         let mut index = Lexer { rest: index, values_left: 0 };
         let mut lexer = Lexer { rest: body, values_left };
         let mut next_number = || match index.token() {
@@ -52,7 +52,7 @@ impl Objects {
         while let (Some(number), Some(offset)) = (next_number(), next_number()) {
             // Offsets only grow, so no byte is read twice.
             let rest = body.get(offset as usize..).filter(|rest| rest.len() <= lexer.rest.len());
-            lexer.rest = rest.ok_or(Unread::Damaged)?;
+            lexer.rest = rest.ok_or(ExtractionError::Damaged)?;
             lexer.count_value()?;
             if let Some(Token::Value(object)) = lexer.token()? {
                 self.add(number, object);
@@ -110,13 +110,15 @@ impl Objects {
 }
 
 /// The objects outside object streams, with their numbers.
-fn scan(sink: &mut Sink, lexer: &mut Lexer<'_>) -> Result<Vec<(u32, Object)>, Unread> {
+fn scan(sink: &mut TextCollector, lexer: &mut Lexer<'_>) -> Result<Vec<(u32, Object)>, ExtractionError> {
     let mut objects = Vec::new();
     let mut numbers = [None; 2];
     let mut opened = None;
     while let Some(token) = lexer.token()? {
         match token {
-            Token::Value(Object::Dictionary(trailer)) if trailer.has(b"Encrypt") => return Err(Unread::Encrypted),
+            Token::Value(Object::Dictionary(trailer)) if trailer.has(b"Encrypt") => {
+                return Err(ExtractionError::Encrypted);
+            }
             Token::Value(value) => match opened.take() {
                 Some(number) => {
                     lexer.count_value()?;
@@ -126,19 +128,21 @@ fn scan(sink: &mut Sink, lexer: &mut Lexer<'_>) -> Result<Vec<(u32, Object)>, Un
             },
             Token::Keyword(b"obj") => opened = numbers[0],
             Token::Keyword(b"stream") => {
-                let Some((number, Object::Dictionary(members))) = objects.pop() else { return Err(Unread::Damaged) };
+                let Some((number, Object::Dictionary(members))) = objects.pop() else {
+                    return Err(ExtractionError::Damaged);
+                };
                 let content = stream_content(lexer, members.get(b"Length").ok().and_then(integer))?;
                 objects.push((number, Object::Stream(Stream::new(members, content.to_vec()))));
             }
             Token::Keyword(_) => opened = None,
-            Token::Comment(text) => sink.push(Place::Comment, std::str::from_utf8(text).unwrap_or_default())?,
+            Token::Comment(text) => sink.push(TextLocation::Comment, std::str::from_utf8(text).unwrap_or_default())?,
         }
     }
     Ok(objects)
 }
 
 /// Reads the bytes after `stream`. If the length is wrong or indirect, reads up to the next `endstream`.
-fn stream_content<'b>(lexer: &mut Lexer<'b>, length: Option<usize>) -> Result<&'b [u8], Unread> {
+fn stream_content<'b>(lexer: &mut Lexer<'b>, length: Option<usize>) -> Result<&'b [u8], ExtractionError> {
     const END: &[u8] = b"endstream";
     for line_end in [b" ", b"\r", b"\n"] {
         lexer.take(usize::from(lexer.rest.starts_with(line_end)));
@@ -146,25 +150,25 @@ fn stream_content<'b>(lexer: &mut Lexer<'b>, length: Option<usize>) -> Result<&'
     let rest = lexer.rest;
     let is_end =
         |at: &usize| (0..=2).any(|gap| rest.get(at.saturating_add(gap)..).is_some_and(|it| it.starts_with(END)));
-    let length = length.filter(is_end).or_else(|| find(rest, END)).ok_or(Unread::Damaged)?;
+    let length = length.filter(is_end).or_else(|| find(rest, END)).ok_or(ExtractionError::Damaged)?;
     Ok(lexer.take(length))
 }
 
 /// The content of a stream. One that cannot be decoded is empty, and noted as damage.
-pub(super) fn decode(sink: &mut Sink, stream: &Stream) -> Result<Vec<u8>, Unread> {
+pub(super) fn decode(sink: &mut TextCollector, stream: &Stream) -> Result<Vec<u8>, ExtractionError> {
     let limit = STREAM_BYTES_MAX.min(sink.inflated_left);
     sink.spend(stream.content.len())?;
     // Only the last filter may decompress, or the work between two filters would not be counted.
     let decoded = match stream.filters().unwrap_or_default().as_slice() {
         [] | [_] | [b"ASCII85Decode" | b"ASCIIHexDecode", _] => stream.get_plain_content_with_limit(limit),
-        _ => return Err(Unread::TooLarge),
+        _ => return Err(ExtractionError::TooLarge),
     };
     match decoded {
-        Err(lopdf::Error::Decompress(DecompressError::MemoryLimitExceeded { .. })) => Err(Unread::TooLarge),
+        Err(lopdf::Error::Decompress(DecompressError::MemoryLimitExceeded { .. })) => Err(ExtractionError::TooLarge),
         // The library gives nothing, and no error, for invalid Flate data.
         Ok(bytes) if !bytes.is_empty() || stream.content.len() < 32 => sink.spend(bytes.len()).map(|()| bytes),
         failed => {
-            sink.note(Unread::Damaged);
+            sink.note(ExtractionError::Damaged);
             sink.spend(if failed.is_err() { limit / 2 + 1 } else { 0 }).map(|()| Vec::new())
         }
     }

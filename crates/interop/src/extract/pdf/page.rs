@@ -6,9 +6,9 @@ use std::rc::Rc;
 use lopdf::{Dictionary, Object, Stream};
 
 use super::font::{Font, code_of};
-use super::objects::{Objects, decode};
+use super::objects::{PdfObjects, decode};
 use super::syntax::{Lexer, Token, is_space};
-use crate::extract::{Place, Sink, TEXT_BYTES_MAX, Unread};
+use crate::extract::{ExtractionError, TEXT_BYTES_MAX, TextCollector, TextLocation};
 
 /// Maximum depth of nested forms and of the page tree.
 const DEPTH_MAX: usize = 32;
@@ -24,12 +24,12 @@ type Matrix = [f32; 6];
 const IDENTITY: Matrix = [1.0, 0.0, 0.0, 1.0, 0.0, 0.0];
 
 #[derive(Clone, Copy, Default)]
-struct Drawn {
+struct DrawnContent {
     text: bool,
     image: bool,
 }
 
-impl std::ops::BitOrAssign for Drawn {
+impl std::ops::BitOrAssign for DrawnContent {
     fn bitor_assign(&mut self, other: Self) {
         *self = Self { text: self.text || other.text, image: self.image || other.image };
     }
@@ -37,7 +37,7 @@ impl std::ops::BitOrAssign for Drawn {
 
 /// The part of the graphics state that places text.
 #[derive(Clone)]
-struct State {
+struct GraphicsState {
     transform: Matrix,
     font: Option<Rc<Font>>,
     size: f32,
@@ -48,8 +48,8 @@ struct State {
 /// What is carried from one content stream of a page to the next.
 struct Canvas<'o> {
     resources: Option<&'o Dictionary>,
-    state: State,
-    saved: Vec<State>,
+    state: GraphicsState,
+    saved: Vec<GraphicsState>,
     line: Matrix,
     cursor: Matrix,
     depth: usize,
@@ -57,7 +57,7 @@ struct Canvas<'o> {
 
 impl<'o> Canvas<'o> {
     fn new(resources: Option<&'o Dictionary>, depth: usize) -> Self {
-        let state = State { transform: IDENTITY, font: None, size: 1.0, character_spacing: 0.0, leading: 0.0 };
+        let state = GraphicsState { transform: IDENTITY, font: None, size: 1.0, character_spacing: 0.0, leading: 0.0 };
         Self { resources, state, saved: Vec::new(), line: IDENTITY, cursor: IDENTITY, depth }
     }
 
@@ -71,12 +71,12 @@ impl<'o> Canvas<'o> {
     }
 }
 
-struct Reader<'r> {
-    sink: &'r mut Sink,
-    objects: &'r Objects,
+struct PdfPageReader<'r> {
+    sink: &'r mut TextCollector,
+    objects: &'r PdfObjects,
     /// Each font and stream is read once, however often it is used.
     fonts: HashMap<*const Dictionary, Rc<Font>>,
-    streams: HashMap<*const Stream, Drawn>,
+    streams: HashMap<*const Stream, DrawnContent>,
     /// The text of the current page.
     text: String,
     /// Where the last glyph ended.
@@ -84,11 +84,11 @@ struct Reader<'r> {
     unknown_glyphs: usize,
 }
 
-pub(super) fn read_all(sink: &mut Sink, objects: &Objects) -> Result<(), Unread> {
+pub(super) fn read_all(sink: &mut TextCollector, objects: &PdfObjects) -> Result<(), ExtractionError> {
     let fonts = HashMap::new();
     let streams = HashMap::new();
     let text = String::new();
-    let mut reader = Reader { sink, objects, fonts, streams, text, end: (0.0, 0.0), unknown_glyphs: 0 };
+    let mut reader = PdfPageReader { sink, objects, fonts, streams, text, end: (0.0, 0.0), unknown_glyphs: 0 };
     let mut has_text = false;
     let mut resources = None;
     let current = objects.current_pages();
@@ -104,11 +104,11 @@ pub(super) fn read_all(sink: &mut Sink, objects: &Objects) -> Result<(), Unread>
             reader.sink.mark_body(first_piece);
         }
         if drawn.image && !drawn.text {
-            reader.sink.note(Unread::Image);
+            reader.sink.note(ExtractionError::Image);
         }
     }
     if !has_text {
-        reader.sink.note(Unread::Image);
+        reader.sink.note(ExtractionError::Image);
     }
     // Stamps, form fields, patterns, and the pages of earlier revisions.
     for object in objects.iter() {
@@ -119,8 +119,10 @@ pub(super) fn read_all(sink: &mut Sink, objects: &Objects) -> Result<(), Unread>
             // The stream may not be page content (a colour table, say), so only size errors count.
             let before = reader.sink.found.unread;
             match reader.page(std::slice::from_ref(object), resources) {
-                Err(Unread::TooLarge) if reader.sink.inflated_left == 0 => return Err(Unread::TooLarge),
-                Err(Unread::TooLarge) => reader.sink.note(Unread::TooLarge),
+                Err(ExtractionError::TooLarge) if reader.sink.inflated_left == 0 => {
+                    return Err(ExtractionError::TooLarge);
+                }
+                Err(ExtractionError::TooLarge) => reader.sink.note(ExtractionError::TooLarge),
                 _ => reader.sink.found.unread = before,
             }
         }
@@ -128,31 +130,35 @@ pub(super) fn read_all(sink: &mut Sink, objects: &Objects) -> Result<(), Unread>
     Ok(())
 }
 
-impl<'r> Reader<'r> {
-    fn page(&mut self, contents: &'r [Object], resources: Option<&'r Dictionary>) -> Result<Drawn, Unread> {
+impl<'r> PdfPageReader<'r> {
+    fn page(
+        &mut self,
+        contents: &'r [Object],
+        resources: Option<&'r Dictionary>,
+    ) -> Result<DrawnContent, ExtractionError> {
         let objects = self.objects;
         let mut canvas = Canvas::new(resources, 0);
-        let mut drawn = Drawn::default();
+        let mut drawn = DrawnContent::default();
         let outcome = contents.iter().try_for_each(|content| {
             self.sink.spend(VISIT_COST)?;
-            let Object::Stream(stream) = objects.resolve(content) else { return Err(Unread::Damaged) };
+            let Object::Stream(stream) = objects.resolve(content) else { return Err(ExtractionError::Damaged) };
             drawn |= self.stream(stream, &mut canvas)?;
             Ok(())
         });
-        self.sink.push(Place::Body, std::mem::take(&mut self.text).trim_start())?;
+        self.sink.push(TextLocation::Body, std::mem::take(&mut self.text).trim_start())?;
         match outcome {
-            Err(Unread::Damaged) => self.sink.note(Unread::Damaged),
+            Err(ExtractionError::Damaged) => self.sink.note(ExtractionError::Damaged),
             outcome => outcome?,
         }
         Ok(drawn)
     }
 
-    fn stream(&mut self, stream: &'r Stream, canvas: &mut Canvas<'r>) -> Result<Drawn, Unread> {
+    fn stream(&mut self, stream: &'r Stream, canvas: &mut Canvas<'r>) -> Result<DrawnContent, ExtractionError> {
         let key = std::ptr::from_ref(stream);
         if let Some(drawn) = self.streams.get(&key) {
             return Ok(*drawn);
         }
-        let mut drawn = Drawn::default();
+        let mut drawn = DrawnContent::default();
         self.streams.insert(key, drawn);
         let content = decode(self.sink, stream)?;
         let mut lexer = Lexer { rest: &content, values_left: OPERAND_VALUES_MAX };
@@ -177,7 +183,12 @@ impl<'r> Reader<'r> {
         Ok(drawn)
     }
 
-    fn operate(&mut self, operator: &[u8], operands: &[Object], canvas: &mut Canvas<'r>) -> Result<Drawn, Unread> {
+    fn operate(
+        &mut self,
+        operator: &[u8],
+        operands: &[Object],
+        canvas: &mut Canvas<'r>,
+    ) -> Result<DrawnContent, ExtractionError> {
         let number = |at: usize| operands.get(at).and_then(|operand| operand.as_float().ok()).unwrap_or(0.0);
         let objects = self.objects;
         let resources = canvas.resources;
@@ -210,20 +221,20 @@ impl<'r> Reader<'r> {
                 return self.show(items, canvas);
             }
             b"Do" => match named(b"XObject") {
-                Some(Object::Stream(_)) if canvas.depth == DEPTH_MAX => return Err(Unread::TooLarge),
+                Some(Object::Stream(_)) if canvas.depth == DEPTH_MAX => return Err(ExtractionError::TooLarge),
                 Some(Object::Stream(form)) if form.dict.has(b"BBox") => {
                     let resources = objects.dictionary(&form.dict, b"Resources").or(resources);
                     let mut inner = Canvas { state: canvas.state.clone(), ..Canvas::new(resources, canvas.depth + 1) };
                     return self.stream(form, &mut inner);
                 }
-                _ => return Ok(Drawn { text: false, image: true }),
+                _ => return Ok(DrawnContent { text: false, image: true }),
             },
             _ => {}
         }
-        Ok(Drawn::default())
+        Ok(DrawnContent::default())
     }
 
-    fn font(&mut self, members: &Dictionary) -> Result<Rc<Font>, Unread> {
+    fn font(&mut self, members: &Dictionary) -> Result<Rc<Font>, ExtractionError> {
         let key = std::ptr::from_ref(members);
         if let Some(font) = self.fonts.get(&key) {
             return Ok(font.clone());
@@ -234,8 +245,8 @@ impl<'r> Reader<'r> {
     }
 
     /// Draws strings, between which numbers move the cursor back.
-    fn show(&mut self, items: &[Object], canvas: &mut Canvas<'_>) -> Result<Drawn, Unread> {
-        let State { font, size, character_spacing, transform, .. } = canvas.state.clone();
+    fn show(&mut self, items: &[Object], canvas: &mut Canvas<'_>) -> Result<DrawnContent, ExtractionError> {
+        let GraphicsState { font, size, character_spacing, transform, .. } = canvas.state.clone();
         let before = self.text.len();
         for item in items {
             let Object::String(codes, _) = item else {
@@ -243,24 +254,24 @@ impl<'r> Reader<'r> {
                 continue;
             };
             let Some(font) = &font else {
-                self.sink.note(Unread::Font);
+                self.sink.note(ExtractionError::Font);
                 break;
             };
             self.text.extend(separator(self.end, multiply(canvas.cursor, transform), size));
             for code in codes.chunks(font.code_bytes).map(code_of) {
                 self.unknown_glyphs = if font.write(code, &mut self.text) { 0 } else { self.unknown_glyphs + 1 };
                 if self.unknown_glyphs == UNKNOWN_GLYPHS_MAX {
-                    self.sink.note(Unread::Font);
+                    self.sink.note(ExtractionError::Font);
                 }
                 if self.text.len() > TEXT_BYTES_MAX {
-                    return Err(Unread::TooLarge);
+                    return Err(ExtractionError::TooLarge);
                 }
                 canvas.advance(font.width(code) * size + character_spacing);
             }
             let [.., x, y] = multiply(canvas.cursor, transform);
             self.end = (x, y);
         }
-        Ok(Drawn { text: self.text.get(before..).is_some_and(|text| !text.trim().is_empty()), image: false })
+        Ok(DrawnContent { text: self.text.get(before..).is_some_and(|text| !text.trim().is_empty()), image: false })
     }
 }
 

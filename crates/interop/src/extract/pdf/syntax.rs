@@ -2,7 +2,7 @@
 
 use lopdf::Object;
 
-use crate::extract::Unread;
+use crate::extract::ExtractionError;
 
 /// Maximum nesting of arrays and dictionaries.
 const DEPTH_MAX: usize = 32;
@@ -21,12 +21,12 @@ pub(super) struct Lexer<'b> {
 }
 
 impl<'b> Lexer<'b> {
-    pub(super) fn token(&mut self) -> Result<Option<Token<'b>>, Unread> {
+    pub(super) fn token(&mut self) -> Result<Option<Token<'b>>, ExtractionError> {
         self.token_at(0)
     }
 
-    pub(super) fn count_value(&mut self) -> Result<(), Unread> {
-        self.values_left = self.values_left.checked_sub(1).ok_or(Unread::TooLarge)?;
+    pub(super) fn count_value(&mut self) -> Result<(), ExtractionError> {
+        self.values_left = self.values_left.checked_sub(1).ok_or(ExtractionError::TooLarge)?;
         Ok(())
     }
 
@@ -40,7 +40,7 @@ impl<'b> Lexer<'b> {
         self.take(self.rest.iter().take_while(|byte| is_part(**byte)).count())
     }
 
-    fn token_at(&mut self, depth: usize) -> Result<Option<Token<'b>>, Unread> {
+    fn token_at(&mut self, depth: usize) -> Result<Option<Token<'b>>, ExtractionError> {
         self.take_while(is_space);
         let word = self.take_while(is_regular);
         if !word.is_empty() {
@@ -73,19 +73,22 @@ impl<'b> Lexer<'b> {
         Ok(Some(Token::Value(value)))
     }
 
-    fn items(&mut self, end: &[u8], depth: usize) -> Result<Vec<Object>, Unread> {
+    fn items(&mut self, end: &[u8], depth: usize) -> Result<Vec<Object>, ExtractionError> {
         if depth == DEPTH_MAX {
-            return Err(Unread::TooLarge);
+            return Err(ExtractionError::TooLarge);
         }
         let mut items = Vec::new();
         loop {
-            let item = match self.token_at(depth + 1)?.ok_or(Unread::Damaged)? {
+            let item = match self.token_at(depth + 1)?.ok_or(ExtractionError::Damaged)? {
                 Token::Keyword(word) if word == end => break,
-                Token::Keyword(b"endobj") => return Err(Unread::Damaged),
+                Token::Keyword(b"endobj") => return Err(ExtractionError::Damaged),
                 Token::Keyword(b"R") => {
                     let _generation = items.pop();
                     let number = items.pop();
-                    items.push(Object::Reference((number.as_ref().and_then(integer).ok_or(Unread::Damaged)?, 0)));
+                    items.push(Object::Reference((
+                        number.as_ref().and_then(integer).ok_or(ExtractionError::Damaged)?,
+                        0,
+                    )));
                     continue;
                 }
                 // Booleans are irrelevant to text extraction.
@@ -101,11 +104,11 @@ impl<'b> Lexer<'b> {
     }
 
     /// A string after its opening parenthesis.
-    fn literal(&mut self) -> Result<Vec<u8>, Unread> {
+    fn literal(&mut self) -> Result<Vec<u8>, ExtractionError> {
         let mut bytes = Vec::new();
         let mut open = 0usize;
         loop {
-            let byte = *self.take(1).first().ok_or(Unread::Damaged)?;
+            let byte = *self.take(1).first().ok_or(ExtractionError::Damaged)?;
             match byte {
                 b')' if open == 0 => return Ok(bytes),
                 b')' => open -= 1,

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use ipnet::IpNet;
 
-use super::regex::{self, Refusal};
+use super::regex::{self, SigmaRegexError};
 use super::require::{ensure, is_among, required};
 use super::{condition, invalid};
-use crate::files::part::Fault;
-use crate::files::yaml::{Node, Type, Value};
+use crate::files::part::RuleFileError;
+use crate::files::yaml::{YamlNode, YamlScalarType, YamlValue};
 use crate::labelling::printable;
 
 const SELECTIONS_MAX: usize = 1_000;
@@ -31,13 +31,13 @@ enum Operand {
 }
 
 /// Whether a rule's condition ends with an aggregation of Sigma 1, such as `| count() > 5`.
-pub(super) fn has_aggregation(root: &Node) -> bool {
+pub(super) fn has_aggregation(root: &YamlNode) -> bool {
     let conditions = root.get("detection").and_then(|section| section.get("condition"));
-    conditions.into_iter().flat_map(Node::items).filter_map(Node::text).any(|text| text.contains('|'))
+    conditions.into_iter().flat_map(YamlNode::items).filter_map(YamlNode::text).any(|text| text.contains('|'))
 }
 
 /// Checks the selections and the condition in `detection` or `filter`.
-pub(super) fn check(section: &Node, is_filter: bool) -> Result<(), Fault> {
+pub(super) fn check(section: &YamlNode, is_filter: bool) -> Result<(), RuleFileError> {
     let reserved: &[&str] = if is_filter { &["condition", "rules"] } else { &["condition"] };
     let mut names = BTreeSet::new();
     for (name, (key, value)) in section.distinct_members().into_iter().filter(|(name, _)| !reserved.contains(name)) {
@@ -55,7 +55,7 @@ pub(super) fn check(section: &Node, is_filter: bool) -> Result<(), Fault> {
         selection(value)?;
     }
     let conditions = required(section, "condition")?;
-    let texts = || conditions.items().iter().filter_map(Node::text);
+    let texts = || conditions.items().iter().filter_map(YamlNode::text);
     let cause = format!("`condition` must have 1 to {} bytes", condition::BYTES_MAX);
     ensure((1..=condition::BYTES_MAX).contains(&texts().map(str::len).sum()), conditions, &cause)?;
     let patterns = texts().flat_map(condition::words).filter(|word| *word == "of").count();
@@ -69,18 +69,18 @@ pub(super) fn check(section: &Node, is_filter: bool) -> Result<(), Fault> {
     })
 }
 
-fn selection(node: &Node) -> Result<(), Fault> {
+fn selection(node: &YamlNode) -> Result<(), RuleFileError> {
     match &node.value {
-        Value::List(items) if !items.is_empty() => items.iter().try_for_each(selection),
-        Value::Map(fields) if !fields.is_empty() => {
+        YamlValue::List(items) if !items.is_empty() => items.iter().try_for_each(selection),
+        YamlValue::Map(fields) if !fields.is_empty() => {
             node.distinct_members().into_values().try_for_each(|(key, values)| field(key, values))
         }
-        Value::Scalar(..) => operand(node).map(drop),
+        YamlValue::Scalar(..) => operand(node).map(drop),
         _ => Err(invalid(node.at, "the selection is empty")),
     }
 }
 
-fn field(key: &Node, values: &Node) -> Result<(), Fault> {
+fn field(key: &YamlNode, values: &YamlNode) -> Result<(), RuleFileError> {
     ensure(key.is_string(), key, "the name of a field must be text")?;
     let modifiers: Vec<&str> = key.text().unwrap_or_default().split('|').skip(1).collect();
     ensure(modifiers.len() <= MODIFIERS_MAX, key, &format!("a field has more than {MODIFIERS_MAX} modifiers"))?;
@@ -106,20 +106,22 @@ fn field(key: &Node, values: &Node) -> Result<(), Fault> {
     Ok(())
 }
 
-fn operand(value: &Node) -> Result<Operand, Fault> {
+fn operand(value: &YamlNode) -> Result<Operand, RuleFileError> {
     match value.value {
-        Value::Null => Ok(Operand::Other),
-        Value::Scalar(_, Type::String | Type::Merge) => Ok(Operand::Text),
-        Value::Scalar(_, Type::Number) if value.is_finite_number() => Ok(Operand::Number),
-        Value::Scalar(_, Type::Number) => Err(invalid(value.at, "the number is not finite; put it in quotes")),
-        Value::Scalar(_, Type::Boolean) => Ok(Operand::Boolean),
-        Value::Scalar(_, Type::Date) => Err(invalid(value.at, "a date needs quotes")),
-        Value::List(_) | Value::Map(_) => Err(invalid(value.at, "expected a value or a list of values")),
+        YamlValue::Null => Ok(Operand::Other),
+        YamlValue::Scalar(_, YamlScalarType::String | YamlScalarType::Merge) => Ok(Operand::Text),
+        YamlValue::Scalar(_, YamlScalarType::Number) if value.is_finite_number() => Ok(Operand::Number),
+        YamlValue::Scalar(_, YamlScalarType::Number) => {
+            Err(invalid(value.at, "the number is not finite; put it in quotes"))
+        }
+        YamlValue::Scalar(_, YamlScalarType::Boolean) => Ok(Operand::Boolean),
+        YamlValue::Scalar(_, YamlScalarType::Date) => Err(invalid(value.at, "a date needs quotes")),
+        YamlValue::List(_) | YamlValue::Map(_) => Err(invalid(value.at, "expected a value or a list of values")),
     }
 }
 
 /// Returns the operand type after applying a modifier.
-fn apply(modifier: &str, operand: Operand, value: &Node) -> Result<Operand, Fault> {
+fn apply(modifier: &str, operand: Operand, value: &YamlNode) -> Result<Operand, RuleFileError> {
     use Operand::{Boolean, Expression, Field, Number, Other, Text};
     let text = value.text().unwrap_or_default();
     let needs = |needed: &str| invalid(value.at, &format!("`{modifier}` needs {needed}"));
@@ -143,8 +145,8 @@ fn apply(modifier: &str, operand: Operand, value: &Node) -> Result<Operand, Faul
         ("exists", _) => "true or false",
         ("re", Text) => {
             return regex::check(text).map(|()| Expression).map_err(|refusal| match refusal {
-                Refusal::Invalid(cause) => needs(&format!("a regular expression: {cause}")),
-                Refusal::Dialect(cause) => {
+                SigmaRegexError::Invalid(cause) => needs(&format!("a regular expression: {cause}")),
+                SigmaRegexError::Dialect(cause) => {
                     needs(&format!("an expression that all pySigma versions accept: {cause}")).minor()
                 }
             });

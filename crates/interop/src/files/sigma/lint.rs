@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::require::{ensure, is_among, required};
 use super::{condition, detection, invalid};
-use crate::files::part::Fault;
-use crate::files::yaml::{Node, Type, Value};
+use crate::files::part::RuleFileError;
+use crate::files::yaml::{YamlNode, YamlScalarType, YamlValue};
 
 const TITLE_CHARS_MAX: usize = 256;
 const LEVELS: &str = "informational low medium high critical";
@@ -16,10 +16,10 @@ const CORRELATIONS: &str =
 const COMPARISONS: &str = "gt gte lt lte eq neq";
 
 /// Checks the basic structure of a document, before templates are applied.
-pub(super) fn document(root: &Node) -> Result<(), Fault> {
-    ensure(matches!(root.value, Value::Map(_)), root, "expected `title:` and the other keys of a rule")?;
+pub(super) fn document(root: &YamlNode) -> Result<(), RuleFileError> {
+    ensure(matches!(root.value, YamlValue::Map(_)), root, "expected `title:` and the other keys of a rule")?;
     for (key, value) in root.members().iter().filter(|(key, _)| matches!(key.text(), Some("correlation" | "filter"))) {
-        ensure(matches!(value.value, Value::Map(_)), key, "`correlation` and `filter` must have keys below them")?;
+        ensure(matches!(value.value, YamlValue::Map(_)), key, "`correlation` and `filter` must have keys below them")?;
     }
     // pySigma would silently drop the first rule.
     match root.members().iter().filter(|(key, _)| key.text() == Some("title")).nth(1) {
@@ -28,7 +28,7 @@ pub(super) fn document(root: &Node) -> Result<(), Fault> {
     }
 }
 
-pub(super) fn rule(root: &Node) -> Result<(), Fault> {
+pub(super) fn rule(root: &YamlNode) -> Result<(), RuleFileError> {
     metadata(root)?;
     if let Some(section) = root.get("correlation") {
         return correlation(section);
@@ -48,7 +48,7 @@ pub(super) fn rule(root: &Node) -> Result<(), Fault> {
     detection::check(filter, true)
 }
 
-fn one_of(node: &Node, key: &str, words: &str) -> Result<(), Fault> {
+fn one_of(node: &YamlNode, key: &str, words: &str) -> Result<(), RuleFileError> {
     let is_known = node.text().is_some_and(|text| is_among(&text.to_ascii_lowercase(), words));
     ensure(is_known, node, &format!("`{key}` must be one of {}", words.replace(' ', ", ")))
 }
@@ -58,28 +58,28 @@ pub(super) fn uuid(text: &str) -> Option<uuid::Uuid> {
     uuid::Uuid::try_parse(text).or_else(|_| uuid::Uuid::try_parse(&text.replace('-', ""))).ok()
 }
 
-fn id(node: &Node) -> Result<(), Fault> {
+fn id(node: &YamlNode) -> Result<(), RuleFileError> {
     ensure(node.is_string() && node.text().and_then(uuid).is_some(), node, "`id` must be a UUID")
 }
 
-fn is_date(node: &Node) -> bool {
+fn is_date(node: &YamlNode) -> bool {
     let text = node.text().unwrap_or_default();
     let format = if text.len() == 10 && text.contains('-') { "%Y-%m-%d" } else { "%Y/%m/%d" };
     let is_plain = text.chars().all(|c| c.is_ascii_digit() || "-/".contains(c));
     let date = jiff::civil::Date::strptime(format, text);
-    node.is(Type::Date) || (is_plain && date.is_ok_and(|date| (1000..4000).contains(&date.year())))
+    node.is(YamlScalarType::Date) || (is_plain && date.is_ok_and(|date| (1000..4000).contains(&date.year())))
 }
 
-fn metadata(root: &Node) -> Result<(), Fault> {
+fn metadata(root: &YamlNode) -> Result<(), RuleFileError> {
     let title = required(root, "title")?;
     let fits = title.text().is_none_or(|text| text.chars().count() <= TITLE_CHARS_MAX);
     ensure(fits, title, &format!("`title` has more than {TITLE_CHARS_MAX} characters"))?;
     for (key, (_, value)) in root.distinct_members() {
-        if matches!(value.value, Value::Null) {
+        if matches!(value.value, YamlValue::Null) {
             continue;
         }
         if is_among(key, "references tags fields falsepositives scope related") {
-            ensure(matches!(value.value, Value::List(_)), value, &format!("`{key}` must be a list"))?;
+            ensure(matches!(value.value, YamlValue::List(_)), value, &format!("`{key}` must be a list"))?;
         }
         match key {
             "taxonomy" if value.text() == Some("") => return Err(invalid(value.at, "`taxonomy` is empty")),
@@ -104,7 +104,7 @@ fn metadata(root: &Node) -> Result<(), Fault> {
     Ok(())
 }
 
-fn correlation(section: &Node) -> Result<(), Fault> {
+fn correlation(section: &YamlNode) -> Result<(), RuleFileError> {
     let kind = required(section, "type")?;
     one_of(kind, "type", CORRELATIONS)?;
     let kind = kind.text().unwrap_or_default().to_ascii_lowercase();
@@ -112,13 +112,15 @@ fn correlation(section: &Node) -> Result<(), Fault> {
     let count = span.text().and_then(|text| text.strip_suffix(['s', 'm', 'h', 'd', 'w', 'M', 'y']));
     let is_span = count.is_some_and(|count| !count.starts_with('+') && count.parse::<u32>().is_ok_and(|it| it > 0));
     ensure(is_span, span, "`timespan` must be like `90s`, `5m` or `1d`")?;
-    let optional = |key: &str, is_valid: fn(&Node) -> bool, shape: &str| {
+    let optional = |key: &str, is_valid: fn(&YamlNode) -> bool, shape: &str| {
         section.get(key).map_or(Ok(()), |node| ensure(is_valid(node), node, &format!("`{key}` must be {shape}")))
     };
-    optional("generate", |node| node.is(Type::Boolean), "true or false")?;
-    optional("group-by", |node| node.is_string() || matches!(node.value, Value::List(_)), "a list of fields")?;
-    let is_maps = |node: &Node| {
-        std::iter::once(node).chain(node.members().iter().map(|(_, it)| it)).all(|it| matches!(it.value, Value::Map(_)))
+    optional("generate", |node| node.is(YamlScalarType::Boolean), "true or false")?;
+    optional("group-by", |node| node.is_string() || matches!(node.value, YamlValue::List(_)), "a list of fields")?;
+    let is_maps = |node: &YamlNode| {
+        std::iter::once(node)
+            .chain(node.members().iter().map(|(_, it)| it))
+            .all(|it| matches!(it.value, YamlValue::Map(_)))
     };
     optional("aliases", is_maps, "a map of rules and fields for each alias")?;
     match section.get("condition") {
@@ -129,20 +131,21 @@ fn correlation(section: &Node) -> Result<(), Fault> {
 }
 
 /// A condition such as `a and not b`, which must name the same rules as `rules` does.
-fn expression(node: &Node, rules: Option<&Node>) -> Result<(), Fault> {
+fn expression(node: &YamlNode, rules: Option<&YamlNode>) -> Result<(), RuleFileError> {
     let text = node.text().unwrap_or_default();
     let named: BTreeSet<&str> = condition::words(text).filter(|word| condition::is_operand(word)).collect();
     let is_plain = |name: &&str| !name.contains('-') && !name.starts_with(|first: char| first.is_ascii_digit());
     ensure(named.iter().all(is_plain), node, "`condition` must refer to rules by their `name`")?;
     condition::check(text, &named).map_err(|cause| invalid(node.at, &cause))?;
-    let listed: BTreeSet<&str> = rules.into_iter().flat_map(Node::items).filter_map(Node::text).collect();
+    let listed: BTreeSet<&str> = rules.into_iter().flat_map(YamlNode::items).filter_map(YamlNode::text).collect();
     ensure(listed.is_empty() || listed == named, node, "`condition` and `rules` must name the same rules")
 }
 
-fn threshold(node: &Node, kind: &str) -> Result<(), Fault> {
+fn threshold(node: &YamlNode, kind: &str) -> Result<(), RuleFileError> {
     let members = node.distinct_members();
     let others = members.iter().filter(|(key, _)| !is_among(key, "field percentile")).collect::<Vec<_>>();
-    let is_count = |count: &Node| count.is_finite_number() || count.text().is_some_and(|it| it.parse::<i64>().is_ok());
+    let is_count =
+        |count: &YamlNode| count.is_finite_number() || count.text().is_some_and(|it| it.parse::<i64>().is_ok());
     let compares = matches!(others.as_slice(), [(key, (_, count))] if is_among(key, COMPARISONS) && is_count(count));
     ensure(compares, node, "`condition` must make one comparison with a number, as in `gte: 10`")?;
     members.get("percentile").map_or(Ok(()), |(_, it)| ensure(is_count(it), it, "`percentile` must be a number"))?;

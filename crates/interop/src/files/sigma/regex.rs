@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::iter::Peekable;
 use std::str::Chars;
 
-use Refusal::{Dialect, Invalid};
+use SigmaRegexError::{Dialect, Invalid};
 
 /// Maximum group nesting. Python's parser is recursive.
 const NESTING_MAX: usize = 100;
@@ -17,10 +17,10 @@ const SIZE_MAX: u64 = 100_000;
 const CLASS_SIZE: u64 = 8;
 const POSIX_CLASSES: &str = "alnum alpha ascii blank cntrl digit graph lower print punct space upper word xdigit";
 
-type Rest<'t> = Peekable<Chars<'t>>;
+type RemainingChars<'t> = Peekable<Chars<'t>>;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Refusal {
+pub(super) enum SigmaRegexError {
     /// A mistake in any dialect.
     Invalid(&'static str),
     /// Something that another tool may accept.
@@ -29,9 +29,9 @@ pub(super) enum Refusal {
 
 /// What precedes a quantifier.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Previous {
+enum PreviousToken {
     Nothing,
-    Item(Cost),
+    Item(RegexCost),
     Quantifier,
     /// A quantifier with `?` after it.
     Lazy,
@@ -39,71 +39,71 @@ enum Previous {
 
 /// The expanded size of an item or open group, and the largest product of its repetition counts.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-struct Cost {
+struct RegexCost {
     size: u64,
     product: u64,
 }
 
-impl Cost {
+impl RegexCost {
     fn add(&mut self, other: Self) {
         (self.size, self.product) = (self.size.saturating_add(other.size), self.product.max(other.product));
     }
 }
 
-pub(super) fn check(pattern: &str) -> Result<(), Refusal> {
+pub(super) fn check(pattern: &str) -> Result<(), SigmaRegexError> {
     let mut rest = pattern.chars().peekable();
-    let mut previous = Previous::Nothing;
+    let mut previous = PreviousToken::Nothing;
     let mut is_start = true;
-    let mut outer = Vec::<Cost>::new();
-    let mut cost = Cost::default();
+    let mut outer = Vec::<RegexCost>::new();
+    let mut cost = RegexCost::default();
     let mut names = BTreeSet::new();
-    let item = |size: u64| Previous::Item(Cost { size, product: 1 });
+    let item = |size: u64| PreviousToken::Item(RegexCost { size, product: 1 });
     while let Some(character) = rest.next() {
         previous = match character {
-            '?' if previous == Previous::Quantifier => Previous::Lazy,
-            '+' if previous == Previous::Quantifier => return Err(Dialect("RE2 has no possessive quantifier")),
+            '?' if previous == PreviousToken::Quantifier => PreviousToken::Lazy,
+            '+' if previous == PreviousToken::Quantifier => return Err(Dialect("RE2 has no possessive quantifier")),
             '*' | '+' | '?' | '{' => match (if character == '{' { count(&mut rest)? } else { Some(1) }, previous) {
                 (None, _) => item(1),
-                (Some(times), Previous::Item(once)) => {
+                (Some(times), PreviousToken::Item(once)) => {
                     let size = once.size.saturating_mul(times - 1);
                     let product = once.product.max(1).saturating_mul(times);
-                    cost.add(Cost { size, product });
-                    Previous::Quantifier
+                    cost.add(RegexCost { size, product });
+                    PreviousToken::Quantifier
                 }
                 (Some(_), _) => return Err(Invalid("a quantifier has nothing to repeat")),
             },
-            '\\' if rest.next_if(|next| "AbB".contains(*next)).is_some() => Previous::Nothing,
+            '\\' if rest.next_if(|next| "AbB".contains(*next)).is_some() => PreviousToken::Nothing,
             '\\' => item(escape(&mut rest)?.map_or(CLASS_SIZE, |_| 1)),
             '[' => class(&mut rest).map(|()| item(CLASS_SIZE))?,
             '(' => match opens_group(&mut rest, &mut names)? {
                 true if outer.len() == NESTING_MAX => return Err(Invalid("its groups are nested too deeply")),
                 true => {
                     outer.push(std::mem::take(&mut cost));
-                    Previous::Nothing
+                    PreviousToken::Nothing
                 }
                 false if is_start => continue,
                 false => return Err(Dialect("flags such as `(?i)` must come first")),
             },
-            ')' => Previous::Item(std::mem::replace(&mut cost, outer.pop().ok_or(Invalid("a `)` has no `(`"))?)),
-            '|' | '^' | '$' => Previous::Nothing,
+            ')' => PreviousToken::Item(std::mem::replace(&mut cost, outer.pop().ok_or(Invalid("a `)` has no `(`"))?)),
+            '|' | '^' | '$' => PreviousToken::Nothing,
             '.' => item(CLASS_SIZE),
             _ => item(1),
         };
-        if let Previous::Item(once) = previous {
+        if let PreviousToken::Item(once) = previous {
             cost.add(once);
         }
         is_start = false;
     }
     match cost {
         _ if !outer.is_empty() => Err(Invalid("a `(` is not closed")),
-        Cost { product, .. } if product > COUNT_MAX => Err(Dialect("RE2 repeats at most 1000 times")),
-        Cost { size, .. } if size > SIZE_MAX => Err(Dialect("it is too large for RE2")),
+        RegexCost { product, .. } if product > COUNT_MAX => Err(Dialect("RE2 repeats at most 1000 times")),
+        RegexCost { size, .. } if size > SIZE_MAX => Err(Dialect("it is too large for RE2")),
         _ => Ok(()),
     }
 }
 
 /// Parses a repetition after `{`. Returns its largest bound (at least 1), or `None` if the brace is a literal.
-fn count(rest: &mut Rest<'_>) -> Result<Option<u64>, Refusal> {
+fn count(rest: &mut RemainingChars<'_>) -> Result<Option<u64>, SigmaRegexError> {
     let mut ahead = rest.clone();
     let bounds: String = std::iter::from_fn(|| ahead.next_if(|c| c.is_ascii_digit() || *c == ',')).collect();
     if bounds.is_empty() || bounds.matches(',').count() > 1 || ahead.next() != Some('}') {
@@ -118,7 +118,7 @@ fn count(rest: &mut Rest<'_>) -> Result<Option<u64>, Refusal> {
 }
 
 /// After `(`: whether it opens a group, or else sets flags for the whole expression.
-fn opens_group(rest: &mut Rest<'_>, names: &mut BTreeSet<String>) -> Result<bool, Refusal> {
+fn opens_group(rest: &mut RemainingChars<'_>, names: &mut BTreeSet<String>) -> Result<bool, SigmaRegexError> {
     if rest.next_if_eq(&'?').is_none() {
         return Ok(true);
     }
@@ -147,7 +147,7 @@ fn opens_group(rest: &mut Rest<'_>, names: &mut BTreeSet<String>) -> Result<bool
 }
 
 /// After `\`: the code of its character, or `None` for a class such as `\d`.
-fn escape(rest: &mut Rest<'_>) -> Result<Option<u32>, Refusal> {
+fn escape(rest: &mut RemainingChars<'_>) -> Result<Option<u32>, SigmaRegexError> {
     let code = match rest.next().ok_or(Invalid("it ends with `\\`"))? {
         'd' | 'D' | 's' | 'S' | 'w' | 'W' => return Ok(None),
         'x' if rest.peek() != Some(&'{') => (0..2)
@@ -177,7 +177,7 @@ fn escape(rest: &mut Rest<'_>) -> Result<Option<u32>, Refusal> {
 }
 
 /// Parses a character class after `[`.
-fn class(rest: &mut Rest<'_>) -> Result<(), Refusal> {
+fn class(rest: &mut RemainingChars<'_>) -> Result<(), SigmaRegexError> {
     rest.next_if_eq(&'^');
     loop {
         let first = member(rest)?;
@@ -195,7 +195,7 @@ fn class(rest: &mut Rest<'_>) -> Result<(), Refusal> {
 }
 
 /// The code of the next character in a class, or `None` for a class such as `\d` or `[:digit:]`.
-fn member(rest: &mut Rest<'_>) -> Result<Option<u32>, Refusal> {
+fn member(rest: &mut RemainingChars<'_>) -> Result<Option<u32>, SigmaRegexError> {
     match rest.next().ok_or(Invalid("a `[` is not closed"))? {
         '\\' => escape(rest),
         '[' if rest.next_if_eq(&':').is_some() => {

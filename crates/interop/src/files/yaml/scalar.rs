@@ -22,7 +22,7 @@ static TIMESTAMP: LazyLock<Option<Regex>> = LazyLock::new(|| {
 });
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::files) enum Type {
+pub(in crate::files) enum YamlScalarType {
     String,
     Number,
     Boolean,
@@ -32,25 +32,25 @@ pub(in crate::files) enum Type {
 }
 
 /// Returns `None` for null. Fails if the scalar looks like a number or date that Python cannot construct.
-pub(super) fn type_of(text: &str) -> Result<Option<Type>, &'static str> {
+pub(super) fn type_of(text: &str) -> Result<Option<YamlScalarType>, &'static str> {
     let may_be_typed = text.starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first));
     Ok(Some(match text {
         "" | "~" | "null" | "Null" | "NULL" => return Ok(None),
         "=" => return Err("`=` needs quotes"),
-        "<<" => Type::Merge,
-        _ if text.len() <= 5 && BOOLEANS.split(' ').any(|word| word == text) => Type::Boolean,
-        _ if !may_be_typed => Type::String,
+        "<<" => YamlScalarType::Merge,
+        _ if text.len() <= 5 && BOOLEANS.split(' ').any(|word| word == text) => YamlScalarType::Boolean,
+        _ if !may_be_typed => YamlScalarType::String,
         _ if NUMBER.as_ref().is_some_and(|number| number.is_match(text)) => {
             let lacks_digits = ["0x", "0b"].contains(&text.trim_matches(['+', '-', '_']));
             if lacks_digits || text.len() > DIGITS_MAX {
                 return Err("invalid number; put it in quotes");
             }
-            Type::Number
+            YamlScalarType::Number
         }
         _ => match is_real_time(text) {
-            Some(true) => Type::Date,
+            Some(true) => YamlScalarType::Date,
             Some(false) => return Err("invalid date"),
-            None => Type::String,
+            None => YamlScalarType::String,
         },
     }))
 }

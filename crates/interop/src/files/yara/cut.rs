@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use super::tokens::{Kind, Token, tokens};
-use crate::files::part::Fault;
+use super::tokens::{Token, YaraTokenKind, tokens};
+use crate::files::part::RuleFileError;
 
 /// Maximum operator chain length. The parser builds a chain iteratively, but its tree is dropped recursively.
 const CHAIN_MAX: usize = 4_000;
@@ -15,7 +15,7 @@ const OPERATOR_ENDINGS: [&str; 10] =
     ["not", "defined", "ontains", "with", "equals", "matches", "at", "in", "of", "for"];
 
 /// The source range of a rule, a directive or unrecognised code.
-pub(super) struct Extent<'t> {
+pub(super) struct ItemExtent<'t> {
     pub(super) code: Range<usize>,
     /// What follows the keyword `rule`.
     pub(super) name: Option<Token<'t>>,
@@ -25,13 +25,13 @@ pub(super) struct Extent<'t> {
     pub(super) is_closed: bool,
 }
 
-pub(super) fn next_item(text: &str, at: usize) -> Option<Extent<'_>> {
+pub(super) fn next_item(text: &str, at: usize) -> Option<ItemExtent<'_>> {
     let mut code = tokens(text, at).filter(Token::is_code);
     let first = code.clone().next()?;
-    let mut extent = Extent { code: first.range(), name: None, global: None, is_directive: false, is_closed: true };
+    let mut extent = ItemExtent { code: first.range(), name: None, global: None, is_directive: false, is_closed: true };
     if ["import", "include"].contains(&first.text) {
         let end = code.nth(1).unwrap_or(first).range().end;
-        return Some(Extent { code: first.start..end, is_directive: true, ..extent });
+        return Some(ItemExtent { code: first.start..end, is_directive: true, ..extent });
     }
     let mut depth = 0usize;
     let mut has_begun = false;
@@ -41,7 +41,7 @@ pub(super) fn next_item(text: &str, at: usize) -> Option<Extent<'_>> {
             "rule" if !has_begun => extent.name = code.clone().next(),
             "rule" if begins_rule(code.clone()) => break,
             "{" => depth += 1,
-            "}" if depth <= 1 => return Some(Extent { code: first.start..token.range().end, ..extent }),
+            "}" if depth <= 1 => return Some(ItemExtent { code: first.start..token.range().end, ..extent }),
             "}" => depth -= 1,
             _ => {}
         }
@@ -50,18 +50,18 @@ pub(super) fn next_item(text: &str, at: usize) -> Option<Extent<'_>> {
             (extent.code.end, has_begun) = (token.range().end, true);
         }
     }
-    Some(Extent { is_closed: false, ..extent })
+    Some(ItemExtent { is_closed: false, ..extent })
 }
 
 /// Whether the code after a word `rule` is a name, and then tags or a body.
 fn begins_rule<'t>(mut code: impl Iterator<Item = Token<'t>>) -> bool {
-    code.next().is_some_and(|name| name.kind == Kind::Word)
+    code.next().is_some_and(|name| name.kind == YaraTokenKind::Word)
         && code.next().is_some_and(|it| ["{", ":"].contains(&it.text))
 }
 
 /// An open bracket.
 #[derive(Default)]
-struct Level {
+struct BracketLevel {
     is_range: bool,
     /// The operator count and deepest bracket of the current operand of `and`, `or` or a comma.
     operators: usize,
@@ -70,23 +70,23 @@ struct Level {
     deepest: usize,
 }
 
-impl Level {
+impl BracketLevel {
     fn depth(&self) -> usize {
         self.deepest.max(self.operators + self.inner)
     }
 }
 
 /// Bounds the depth of the tree that the parser would build for a condition.
-pub(super) fn check_condition(condition: &[Token<'_>]) -> Result<(), Fault> {
-    let mut outer = Vec::<Level>::new();
-    let mut level = Level::default();
+pub(super) fn check_condition(condition: &[Token<'_>]) -> Result<(), RuleFileError> {
+    let mut outer = Vec::<BracketLevel>::new();
+    let mut level = BracketLevel::default();
     let mut previous = None::<&Token<'_>>;
     for token in condition {
-        let refuse = |cause: String| Err(Fault::new(token.start, cause, "split the rule"));
+        let refuse = |cause: String| Err(RuleFileError::new(token.start, cause, "split the rule"));
         match token.text {
             "(" | "[" => {
                 let is_range = previous.is_some_and(|word| word.text == "in");
-                outer.push(std::mem::replace(&mut level, Level { is_range, ..Level::default() }));
+                outer.push(std::mem::replace(&mut level, BracketLevel { is_range, ..BracketLevel::default() }));
                 if outer.len() > usize::from(NESTING_MAX) {
                     return refuse(format!("the condition has more than {NESTING_MAX} nested brackets"));
                 }
@@ -101,7 +101,7 @@ pub(super) fn check_condition(condition: &[Token<'_>]) -> Result<(), Fault> {
             }
             // After an operator, the parser treats `and` and `or` as names.
             "and" | "or" | "," if token.text == "," || previous.is_some_and(ends_operand) => {
-                level = Level { is_range: level.is_range, deepest: level.depth(), ..Level::default() };
+                level = BracketLevel { is_range: level.is_range, deepest: level.depth(), ..BracketLevel::default() };
             }
             _ => level.operators += usize::from(!ends_operand(token) && ![".", "}"].contains(&token.text)),
         }
@@ -115,8 +115,8 @@ pub(super) fn check_condition(condition: &[Token<'_>]) -> Result<(), Fault> {
 
 fn ends_operand(token: &Token<'_>) -> bool {
     match token.kind {
-        Kind::Mark => [")", "]"].contains(&token.text),
-        Kind::Word => !OPERATOR_ENDINGS.iter().any(|ending| token.text.ends_with(ending)),
+        YaraTokenKind::Mark => [")", "]"].contains(&token.text),
+        YaraTokenKind::Word => !OPERATOR_ENDINGS.iter().any(|ending| token.text.ends_with(ending)),
         _ => true,
     }
 }

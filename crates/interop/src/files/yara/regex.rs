@@ -5,7 +5,7 @@ use regex_syntax::ast::parse::ParserBuilder;
 use regex_syntax::hir::translate::TranslatorBuilder;
 
 use super::refusal::{ensure, refusal};
-use crate::files::part::Fault;
+use crate::files::part::RuleFileError;
 
 /// The longest jump in YARA's regular expression bytecode.
 pub(super) const CODE_BYTES_MAX: usize = 32_000;
@@ -17,7 +17,7 @@ const EXPANDED_MAX: usize = 200_000;
 
 /// The compiled size of a regular expression or hex string.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Size {
+pub(super) struct CompiledSize {
     /// Bytes of YARA's code, and of the longest part of it that a jump spans.
     code: usize,
     jump: usize,
@@ -25,7 +25,7 @@ pub(super) struct Size {
     expanded: usize,
 }
 
-impl Size {
+impl CompiledSize {
     pub(super) const fn of_item(code: usize) -> Self {
         Self { code, jump: 0, branches: 0, expanded: 1 }
     }
@@ -77,7 +77,7 @@ impl Size {
         }
     }
 
-    pub(super) fn check(self, at: usize) -> Result<(), Fault> {
+    pub(super) fn check(self, at: usize) -> Result<(), RuleFileError> {
         if self.branches > BRANCHES_MAX {
             let cause = format!("YARA allows at most {BRANCHES_MAX} alternatives and repetitions in a pattern");
             return Err(refusal(at, cause));
@@ -87,7 +87,7 @@ impl Size {
 }
 
 /// Checks an expression in a condition. `source` is the text of the rule.
-pub(super) fn check(regex: &Regex, source: &str) -> Result<(), Fault> {
+pub(super) fn check(regex: &Regex, source: &str) -> Result<(), RuleFileError> {
     let at = regex.span.start;
     let literal = source.get(regex.span.clone()).unwrap_or_default();
     let pattern = literal.get(1..literal.rfind('/').unwrap_or(0)).unwrap_or_default();
@@ -113,13 +113,13 @@ pub(super) fn check(regex: &Regex, source: &str) -> Result<(), Fault> {
     if any(&regex.ast, &is_large) {
         return Err(refusal(at, format!("YARA counts repetitions only up to {COUNT_MAX}")));
     }
-    let has_open_start = regex.dot_all && start(&regex.ast) == Start::AnyLength;
+    let has_open_start = regex.dot_all && start(&regex.ast) == PatternStart::AnyLength;
     ensure(!has_open_start, at, "YARA-X rejects an expression that begins with any number of any bytes")?;
-    Size::of(&regex.ast).check(at)
+    CompiledSize::of(&regex.ast).check(at)
 }
 
 /// Checks an expression among the strings of a rule.
-pub(super) fn check_string(regex: &Regex, source: &str) -> Result<(), Fault> {
+pub(super) fn check_string(regex: &Regex, source: &str) -> Result<(), RuleFileError> {
     check(regex, source)?;
     let has = |wanted: bool| {
         any(&regex.ast, &|node: &Node| matches!(node, Node::Repetition { greedy, .. } if *greedy == wanted))
@@ -163,23 +163,23 @@ fn matches_empty(node: &Node) -> bool {
 
 /// What an expression can begin with.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Start {
+enum PatternStart {
     Particular,
     AnyByte,
     AnyLength,
 }
 
-fn start(node: &Node) -> Start {
+fn start(node: &Node) -> PatternStart {
     let widest = match node {
-        Node::Dot => Some(Start::AnyByte),
+        Node::Dot => Some(PatternStart::AnyByte),
         Node::Group(inner) => Some(start(inner)),
-        Node::Concat(nodes) => nodes.iter().map(start).take_while(|it| *it != Start::Particular).max(),
+        Node::Concat(nodes) => nodes.iter().map(start).take_while(|it| *it != PatternStart::Particular).max(),
         Node::Alternation(nodes) => nodes.iter().map(start).max(),
         Node::Repetition { node, kind, .. } => Some(match start(node) {
-            Start::AnyByte if bounds(kind).1.is_none() => Start::AnyLength,
+            PatternStart::AnyByte if bounds(kind).1.is_none() => PatternStart::AnyLength,
             other => other,
         }),
         _ => None,
     };
-    widest.unwrap_or(Start::Particular)
+    widest.unwrap_or(PatternStart::Particular)
 }

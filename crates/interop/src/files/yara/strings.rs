@@ -6,14 +6,14 @@ use boreal_parser::hex_string::Token as HexToken;
 use boreal_parser::rule::{VariableDeclaration, VariableDeclarationValue, VariableModifiers};
 
 use super::refusal::{ensure, refusal};
-use super::regex::{self, CODE_BYTES_MAX, Size};
+use super::regex::{self, CODE_BYTES_MAX, CompiledSize};
 use super::tokens::{Token, tokens};
-use crate::files::part::Fault;
+use crate::files::part::RuleFileError;
 
 /// YARA's default limit on the strings of a rule.
 const STRINGS_MAX: usize = 10_000;
 
-pub(super) fn check(strings: &[VariableDeclaration], source: &str) -> Result<(), Fault> {
+pub(super) fn check(strings: &[VariableDeclaration], source: &str) -> Result<(), RuleFileError> {
     if strings.len() > STRINGS_MAX {
         return Err(refusal(0, format!("the rule has more than {STRINGS_MAX} strings")));
     }
@@ -30,7 +30,7 @@ pub(super) fn check(strings: &[VariableDeclaration], source: &str) -> Result<(),
     })
 }
 
-fn text(length: usize, modifiers: &VariableModifiers, at: usize) -> Result<(), Fault> {
+fn text(length: usize, modifiers: &VariableModifiers, at: usize) -> Result<(), RuleFileError> {
     ensure(length > 0, at, "the string is empty")?;
     let Some(base64) = &modifiers.base64 else { return Ok(()) };
     ensure(length >= 3, at, "YARA-X needs at least 3 bytes for `base64`")?;
@@ -68,12 +68,12 @@ fn is_jump_at_edge(first: &str, second: &str) -> bool {
     matches!((first, second), ("{" | "(" | "|", "[") | ("]", "}" | ")" | "|"))
 }
 
-fn hex_size(hex: &[HexToken]) -> Size {
+fn hex_size(hex: &[HexToken]) -> CompiledSize {
     let size = |token: &HexToken| match token {
-        HexToken::Byte(_) | HexToken::NotByte(_) => Size::of_item(2),
-        HexToken::MaskedByte(..) | HexToken::NotMaskedByte(..) => Size::of_item(3),
-        HexToken::Jump(_) => Size::of_item(5),
-        HexToken::Alternatives(all) => Size::of_alternatives(all.iter().map(|one| hex_size(one))),
+        HexToken::Byte(_) | HexToken::NotByte(_) => CompiledSize::of_item(2),
+        HexToken::MaskedByte(..) | HexToken::NotMaskedByte(..) => CompiledSize::of_item(3),
+        HexToken::Jump(_) => CompiledSize::of_item(5),
+        HexToken::Alternatives(all) => CompiledSize::of_alternatives(all.iter().map(|one| hex_size(one))),
     };
-    hex.iter().map(size).fold(Size::default(), Size::then)
+    hex.iter().map(size).fold(CompiledSize::default(), CompiledSize::then)
 }

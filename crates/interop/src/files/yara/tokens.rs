@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum YaraTokenKind {
     Space,
     Comment,
     /// A keyword, a name or a number.
@@ -17,7 +17,7 @@ pub(super) enum Kind {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Token<'t> {
-    pub(super) kind: Kind,
+    pub(super) kind: YaraTokenKind,
     pub(super) text: &'t str,
     pub(super) start: usize,
 }
@@ -28,7 +28,7 @@ impl Token<'_> {
     }
 
     pub(super) fn is_code(&self) -> bool {
-        !matches!(self.kind, Kind::Space | Kind::Comment)
+        !matches!(self.kind, YaraTokenKind::Space | YaraTokenKind::Comment)
     }
 }
 
@@ -43,26 +43,26 @@ pub(super) fn tokens(text: &str, mut start: usize) -> impl Iterator<Item = Token
     })
 }
 
-fn next(rest: &str) -> Option<(Kind, usize)> {
+fn next(rest: &str) -> Option<(YaraTokenKind, usize)> {
     let run = |from: usize, is_part: fn(&u8) -> bool| from + rest.bytes().skip(from).take_while(is_part).count();
     let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
     Some(match rest.as_bytes() {
         [] => return None,
-        [b'/', b'/', ..] => (Kind::Comment, run(2, |byte| !b"\r\n".contains(byte))),
-        [b'/', b'*', ..] => (Kind::Comment, rest.get(2..)?.find("*/").map_or(rest.len(), |end| end + 4)),
-        [b'"', ..] => (Kind::Literal, quoted(rest, b'"')),
+        [b'/', b'/', ..] => (YaraTokenKind::Comment, run(2, |byte| !b"\r\n".contains(byte))),
+        [b'/', b'*', ..] => (YaraTokenKind::Comment, rest.get(2..)?.find("*/").map_or(rest.len(), |end| end + 4)),
+        [b'"', ..] => (YaraTokenKind::Literal, quoted(rest, b'"')),
         // YARA divides with a backslash, so any other slash begins a regular expression.
-        [b'/', ..] => (Kind::Literal, run(quoted(rest, b'/'), |flag| b"is".contains(flag))),
-        [b'!', b'=', ..] => (Kind::Mark, 2),
-        [b'.', b'.', ..] => (Kind::Mark, 2),
+        [b'/', ..] => (YaraTokenKind::Literal, run(quoted(rest, b'/'), |flag| b"is".contains(flag))),
+        [b'!', b'=', ..] => (YaraTokenKind::Mark, 2),
+        [b'.', b'.', ..] => (YaraTokenKind::Mark, 2),
         [b'$', ..] => {
             let name = run(1, is_word);
-            (Kind::Pattern, name + usize::from(rest.as_bytes().get(name) == Some(&b'*')))
+            (YaraTokenKind::Pattern, name + usize::from(rest.as_bytes().get(name) == Some(&b'*')))
         }
-        [b'#' | b'@' | b'!', ..] => (Kind::Pattern, run(1, is_word)),
-        [first, ..] if is_word(first) => (Kind::Word, run(1, is_word)),
-        [first, ..] if first.is_ascii_whitespace() => (Kind::Space, run(1, u8::is_ascii_whitespace)),
-        _ => (Kind::Mark, rest.chars().next()?.len_utf8()),
+        [b'#' | b'@' | b'!', ..] => (YaraTokenKind::Pattern, run(1, is_word)),
+        [first, ..] if is_word(first) => (YaraTokenKind::Word, run(1, is_word)),
+        [first, ..] if first.is_ascii_whitespace() => (YaraTokenKind::Space, run(1, u8::is_ascii_whitespace)),
+        _ => (YaraTokenKind::Mark, rest.chars().next()?.len_utf8()),
     })
 }
 

@@ -6,7 +6,7 @@ use boreal_parser::expression::{
 
 use super::refusal::{ensure, refusal};
 use super::{modules, regex, words};
-use crate::files::part::Fault;
+use crate::files::part::RuleFileError;
 use crate::labelling::printable;
 
 /// Maximum operator depth. YARA-X's parser fails before 1,000.
@@ -15,7 +15,7 @@ const DEPTH_MAX: usize = 400;
 const LOOPS_MAX: usize = 4;
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Type {
+pub(super) enum YaraType {
     /// An integer, with its value if constant.
     Integer(Option<i64>),
     Float,
@@ -32,7 +32,7 @@ pub(super) enum Type {
     Unknown,
 }
 
-impl Type {
+impl YaraType {
     fn named(name: &str) -> Self {
         match name {
             "integer" => Self::Integer(None),
@@ -84,15 +84,15 @@ impl Type {
 pub(super) fn check(
     condition: &Expression,
     source: &str,
-    resolve: &dyn Fn(usize, &str) -> Option<Type>,
-) -> Result<(), Fault> {
-    Checker { source, resolve, locals: Vec::new(), loops: 0, has_string: false, depth: 0 }.truth(condition)
+    resolve: &dyn Fn(usize, &str) -> Option<YaraType>,
+) -> Result<(), RuleFileError> {
+    TypeChecker { source, resolve, locals: Vec::new(), loops: 0, has_string: false, depth: 0 }.truth(condition)
 }
 
-struct Checker<'r> {
+struct TypeChecker<'r> {
     source: &'r str,
-    resolve: &'r dyn Fn(usize, &str) -> Option<Type>,
-    locals: Vec<(String, Type)>,
+    resolve: &'r dyn Fn(usize, &str) -> Option<YaraType>,
+    locals: Vec<(String, YaraType)>,
     loops: usize,
     /// Whether a bare `$` is in scope, as it is in a loop over strings.
     has_string: bool,
@@ -128,24 +128,26 @@ fn operands(expression: &Expression) -> Option<(&Expression, Option<&Expression>
 }
 
 /// The type of an operator's result; `None` if it does not take these operands. A unary operator gets its operand twice.
-fn result(operator: &ExpressionKind, left: &Type, right: &Type) -> Option<Type> {
+fn result(operator: &ExpressionKind, left: &YaraType, right: &YaraType) -> Option<YaraType> {
     use ExpressionKind as E;
     let are_numbers = left.is_number() && right.is_number();
     let are_texts = left.is_text() && right.is_text();
-    let has = |wanted: &Type| left == wanted || right == wanted;
-    let is_whole = |it: &Type| matches!(it, Type::Integer(_) | Type::Flag | Type::Unknown);
+    let has = |wanted: &YaraType| left == wanted || right == wanted;
+    let is_whole = |it: &YaraType| matches!(it, YaraType::Integer(_) | YaraType::Flag | YaraType::Unknown);
     let is_test = match operator {
         E::Not(_) | E::Defined(_) => is_truth(left),
         E::Eq(..) => are_numbers || are_texts || (is_whole(left) && is_whole(right)),
         E::NotEq(..) | E::Cmp { .. } => are_numbers || are_texts,
         E::Matches(..) | E::IEquals(..) | E::Contains { .. } | E::StartsWith { .. } | E::EndsWith { .. } => are_texts,
         _ if !are_numbers => return None,
-        E::Neg(_) | E::Add(..) | E::Sub(..) | E::Mul(..) | E::Div(..) if has(&Type::Float) => return Some(Type::Float),
-        _ if has(&Type::Float) => return None,
-        _ if has(&Type::Unknown) => return Some(Type::Unknown),
-        _ => return Some(Type::Integer(None)),
+        E::Neg(_) | E::Add(..) | E::Sub(..) | E::Mul(..) | E::Div(..) if has(&YaraType::Float) => {
+            return Some(YaraType::Float);
+        }
+        _ if has(&YaraType::Float) => return None,
+        _ if has(&YaraType::Unknown) => return Some(YaraType::Unknown),
+        _ => return Some(YaraType::Integer(None)),
     };
-    is_test.then_some(Type::Boolean)
+    is_test.then_some(YaraType::Boolean)
 }
 
 /// Folds integer constants. Both compilers do so too, and reject a rule if it fails.
@@ -175,17 +177,17 @@ fn fold(operator: &ExpressionKind, left: Option<i64>, right: Option<i64>) -> Res
     value.map(Some).ok_or("integer overflow")
 }
 
-const fn is_truth(found: &Type) -> bool {
-    !matches!(found, Type::Regex | Type::Member(_))
+const fn is_truth(found: &YaraType) -> bool {
+    !matches!(found, YaraType::Regex | YaraType::Member(_))
 }
 
-fn mismatch(expression: &Expression, wanted: &str, found: &Type) -> Fault {
+fn mismatch(expression: &Expression, wanted: &str, found: &YaraType) -> RuleFileError {
     refusal(expression.span.start, format!("expected {wanted}, not {}", found.describe()))
 }
 
-impl Checker<'_> {
+impl TypeChecker<'_> {
     /// Walks left operands iteratively, because a long operator chain would overflow the stack.
-    fn expression(&mut self, mut first: &Expression) -> Result<Type, Fault> {
+    fn expression(&mut self, mut first: &Expression) -> Result<YaraType, RuleFileError> {
         let mut chain = Vec::new();
         let outer = self.depth;
         while let Some((left, right)) = operands(first) {
@@ -205,50 +207,55 @@ impl Checker<'_> {
         Ok(left)
     }
 
-    fn apply(&self, operator: &Expression, left: &Type, right: Option<&Type>) -> Result<Type, Fault> {
+    fn apply(
+        &self,
+        operator: &Expression,
+        left: &YaraType,
+        right: Option<&YaraType>,
+    ) -> Result<YaraType, RuleFileError> {
         let at = operator.span.start;
         let kind = &operator.expr;
         if let ExpressionKind::Matches(_, pattern) = kind {
             regex::check(pattern, self.source)?;
         }
         match (result(kind, left, right.unwrap_or(left)), left, right.unwrap_or(left)) {
-            (Some(Type::Integer(_)), Type::Integer(left), Type::Integer(right)) => {
-                fold(kind, *left, *right).map(Type::Integer).map_err(|cause| refusal(at, cause))
+            (Some(YaraType::Integer(_)), YaraType::Integer(left), YaraType::Integer(right)) => {
+                fold(kind, *left, *right).map(YaraType::Integer).map_err(|cause| refusal(at, cause))
             }
             (Some(found), ..) => Ok(found),
             (None, ..) => {
-                let types: Vec<String> = std::iter::once(left).chain(right).map(Type::describe).collect();
+                let types: Vec<String> = std::iter::once(left).chain(right).map(YaraType::describe).collect();
                 Err(refusal(at, format!("the operator does not take {}", types.join(" and "))))
             }
         }
     }
 
-    fn operand(&mut self, expression: &Expression) -> Result<Type, Fault> {
+    fn operand(&mut self, expression: &Expression) -> Result<YaraType, RuleFileError> {
         use ExpressionKind as E;
         let at = expression.span.start;
         match &expression.expr {
-            E::Integer(value) => Ok(Type::Integer(Some(*value))),
-            E::Double(_) => Ok(Type::Float),
-            E::Bytes(_) => Ok(Type::Text),
-            E::Regex(pattern) => regex::check(pattern, self.source).map(|()| Type::Regex),
+            E::Integer(value) => Ok(YaraType::Integer(Some(*value))),
+            E::Double(_) => Ok(YaraType::Float),
+            E::Bytes(_) => Ok(YaraType::Text),
+            E::Regex(pattern) => regex::check(pattern, self.source).map(|()| YaraType::Regex),
             E::Identifier(identifier) => self.identifier(identifier),
             E::Entrypoint => Err(refusal(at, "YARA-X has no `entrypoint`; use `pe.entry_point` or `elf.entry_point`")),
-            E::Filesize => Ok(Type::Integer(None)),
-            E::ReadInteger { addr, .. } => self.integer(addr, i64::MIN).map(|_| Type::Integer(None)),
-            E::Count(name) => self.string(at, name).map(|()| Type::Integer(None)),
+            E::Filesize => Ok(YaraType::Integer(None)),
+            E::ReadInteger { addr, .. } => self.integer(addr, i64::MIN).map(|_| YaraType::Integer(None)),
+            E::Count(name) => self.string(at, name).map(|()| YaraType::Integer(None)),
             E::CountInRange { variable_name, from, to, .. } => {
                 self.string(at, variable_name)?;
-                self.range(from, to).map(|()| Type::Integer(None))
+                self.range(from, to).map(|()| YaraType::Integer(None))
             }
             E::Offset { variable_name, occurence_number } | E::Length { variable_name, occurence_number } => {
                 self.string(at, variable_name)?;
-                self.integer(occurence_number, 1).map(|_| Type::Integer(None))
+                self.integer(occurence_number, 1).map(|_| YaraType::Integer(None))
             }
-            test => self.test(at, test).map(|()| Type::Boolean),
+            test => self.test(at, test).map(|()| YaraType::Boolean),
         }
     }
 
-    fn test(&mut self, at: usize, test: &ExpressionKind) -> Result<(), Fault> {
+    fn test(&mut self, at: usize, test: &ExpressionKind) -> Result<(), RuleFileError> {
         use ExpressionKind as E;
         match test {
             E::And(operands) | E::Or(operands) => operands.iter().try_for_each(|operand| self.truth(operand)),
@@ -295,7 +302,7 @@ impl Checker<'_> {
             E::ForRules { selection, set } => {
                 self.quantity(selection, true)?;
                 set.elements.iter().try_for_each(|rule| {
-                    let is_rule = (self.resolve)(rule.span.start, "") == Some(Type::Rule);
+                    let is_rule = (self.resolve)(rule.span.start, "") == Some(YaraType::Rule);
                     ensure(is_rule, rule.span.start, "`of` names no earlier rule of the file")
                 })
             }
@@ -303,40 +310,45 @@ impl Checker<'_> {
         }
     }
 
-    fn truth(&mut self, expression: &Expression) -> Result<(), Fault> {
+    fn truth(&mut self, expression: &Expression) -> Result<(), RuleFileError> {
         let found = self.expression(expression)?;
         if is_truth(&found) { Ok(()) } else { Err(mismatch(expression, "a truth value", &found)) }
     }
 
     /// The value of an integer, if it is constant.
-    fn integer(&mut self, expression: &Expression, least: i64) -> Result<Option<i64>, Fault> {
+    fn integer(&mut self, expression: &Expression, least: i64) -> Result<Option<i64>, RuleFileError> {
         match self.expression(expression)? {
-            Type::Integer(Some(value)) if value < least => {
+            YaraType::Integer(Some(value)) if value < least => {
                 Err(refusal(expression.span.start, format!("the number must be at least {least}")))
             }
-            Type::Integer(value) => Ok(value),
-            Type::Unknown => Ok(None),
+            YaraType::Integer(value) => Ok(value),
+            YaraType::Unknown => Ok(None),
             other => Err(mismatch(expression, "an integer", &other)),
         }
     }
 
-    fn range(&mut self, from: &Expression, to: &Expression) -> Result<(), Fault> {
+    fn range(&mut self, from: &Expression, to: &Expression) -> Result<(), RuleFileError> {
         let bounds = self.integer(from, 0)?.zip(self.integer(to, 0)?);
         ensure(bounds.is_none_or(|(from, to)| from <= to), from.span.start, "the range ends before it begins")
     }
 
-    fn string(&self, at: usize, name: &str) -> Result<(), Fault> {
+    fn string(&self, at: usize, name: &str) -> Result<(), RuleFileError> {
         ensure(self.has_string || !name.is_empty(), at, "a string without a name is used outside `for` and `of`")
     }
 
-    fn strings(&mut self, selection: &ForSelection, set: &VariableSet, may_be_percent: bool) -> Result<(), Fault> {
+    fn strings(
+        &mut self,
+        selection: &ForSelection,
+        set: &VariableSet,
+        may_be_percent: bool,
+    ) -> Result<(), RuleFileError> {
         match set.elements.iter().find(|element| element.name.is_empty() && !element.is_wildcard) {
             Some(element) => Err(refusal(element.span.start, "`$` names no string")),
             None => self.quantity(selection, may_be_percent),
         }
     }
 
-    fn quantity(&mut self, selection: &ForSelection, may_be_percent: bool) -> Result<(), Fault> {
+    fn quantity(&mut self, selection: &ForSelection, may_be_percent: bool) -> Result<(), RuleFileError> {
         let ForSelection::Expr { expr, as_percent } = selection else { return Ok(()) };
         let value = self.integer(expr, i64::from(*as_percent))?;
         let at = expr.span.start;
@@ -344,7 +356,7 @@ impl Checker<'_> {
         ensure(!as_percent || value.is_none_or(|percent| percent <= 100), at, "the percentage is above 100")
     }
 
-    fn body(&mut self, body: &Expression) -> Result<(), Fault> {
+    fn body(&mut self, body: &Expression) -> Result<(), RuleFileError> {
         self.loops += 1;
         if self.loops > LOOPS_MAX {
             return Err(refusal(body.span.start, format!("more than {LOOPS_MAX} loops are nested")));
@@ -355,27 +367,29 @@ impl Checker<'_> {
     }
 
     /// The types of a loop's variables. An unknown collection is assumed to be an array.
-    fn items(&mut self, iterator: &ForIterator) -> Result<Vec<Type>, Fault> {
+    fn items(&mut self, iterator: &ForIterator) -> Result<Vec<YaraType>, RuleFileError> {
         match iterator {
-            ForIterator::Range { from, to } => self.range(from, to).map(|()| vec![Type::Integer(None)]),
+            ForIterator::Range { from, to } => self.range(from, to).map(|()| vec![YaraType::Integer(None)]),
             ForIterator::List(items) => {
-                let mut common = Type::Unknown;
+                let mut common = YaraType::Unknown;
                 for item in items {
                     common = match (self.expression(item)?, common) {
-                        (Type::Integer(_), Type::Integer(_) | Type::Unknown) => Type::Integer(None),
-                        (Type::Text, Type::Text | Type::Unknown) => Type::Text,
-                        (Type::Unknown, common) => common,
+                        (YaraType::Integer(_), YaraType::Integer(_) | YaraType::Unknown) => YaraType::Integer(None),
+                        (YaraType::Text, YaraType::Text | YaraType::Unknown) => YaraType::Text,
+                        (YaraType::Unknown, common) => common,
                         (other, _) => return Err(mismatch(item, "only integers or only strings", &other)),
                     };
                 }
                 Ok(vec![common])
             }
             ForIterator::Identifier(identifier) => match self.identifier(identifier)? {
-                Type::Member(path) if modules::exists(&format!("{path}[]")) => Ok(vec![Type::of_member(path + "[]")]),
-                Type::Member(path) if modules::exists(&format!("{path}{{}}")) => {
-                    Ok(vec![Type::Text, Type::of_member(path + "{}")])
+                YaraType::Member(path) if modules::exists(&format!("{path}[]")) => {
+                    Ok(vec![YaraType::of_member(path + "[]")])
                 }
-                Type::Unknown => Ok(vec![Type::Unknown]),
+                YaraType::Member(path) if modules::exists(&format!("{path}{{}}")) => {
+                    Ok(vec![YaraType::Text, YaraType::of_member(path + "{}")])
+                }
+                YaraType::Unknown => Ok(vec![YaraType::Unknown]),
                 other => {
                     Err(refusal(identifier.name_span.start, format!("a loop cannot run over {}", other.describe())))
                 }
@@ -383,7 +397,7 @@ impl Checker<'_> {
         }
     }
 
-    fn identifier(&mut self, identifier: &Identifier) -> Result<Type, Fault> {
+    fn identifier(&mut self, identifier: &Identifier) -> Result<YaraType, RuleFileError> {
         // The parser saw the name with its underscores masked.
         let at = identifier.name_span.start;
         let name = self.source.get(identifier.name_span.clone()).unwrap_or_default();
@@ -397,24 +411,29 @@ impl Checker<'_> {
     }
 
     /// The type of a field, an element or a call.
-    fn step(&mut self, owner: Type, operation: &IdentifierOperationType, at: usize) -> Result<Type, Fault> {
+    fn step(
+        &mut self,
+        owner: YaraType,
+        operation: &IdentifierOperationType,
+        at: usize,
+    ) -> Result<YaraType, RuleFileError> {
         use IdentifierOperationType::{FunctionCall, Subfield, Subscript};
         let has = |path: &str, rest: &str| modules::exists(&format!("{path}{rest}"));
         match (operation, owner) {
-            (Subfield(_), Type::Unknown) => Ok(Type::Unknown),
-            (Subfield(name), Type::Member(path)) if has(&path, &format!(".{name}")) => {
-                Ok(Type::of_member(format!("{path}.{name}")))
+            (Subfield(_), YaraType::Unknown) => Ok(YaraType::Unknown),
+            (Subfield(name), YaraType::Member(path)) if has(&path, &format!(".{name}")) => {
+                Ok(YaraType::of_member(format!("{path}.{name}")))
             }
             (Subfield(name), other) => {
                 let cause = format!("{} has no field `{}` in both YARA and YARA-X", other.describe(), printable(name));
                 Err(refusal(at, cause))
             }
-            (Subscript(index), Type::Unknown) => self.truth(index).map(|()| Type::Unknown),
-            (Subscript(index), Type::Member(path)) if has(&path, "[]") => {
-                self.integer(index, 0).map(|_| Type::of_member(path + "[]"))
+            (Subscript(index), YaraType::Unknown) => self.truth(index).map(|()| YaraType::Unknown),
+            (Subscript(index), YaraType::Member(path)) if has(&path, "[]") => {
+                self.integer(index, 0).map(|_| YaraType::of_member(path + "[]"))
             }
-            (Subscript(key), Type::Member(path)) if has(&path, "{}") => match self.expression(key)? {
-                Type::Text | Type::Unknown => Ok(Type::of_member(path + "{}")),
+            (Subscript(key), YaraType::Member(path)) if has(&path, "{}") => match self.expression(key)? {
+                YaraType::Text | YaraType::Unknown => Ok(YaraType::of_member(path + "{}")),
                 other => Err(mismatch(key, "a string", &other)),
             },
             (Subscript(_), other) => Err(refusal(at, format!("{} has no elements", other.describe()))),
@@ -428,12 +447,12 @@ impl Checker<'_> {
     }
 }
 
-fn call(function: &Type, arguments: &[Type]) -> Option<Type> {
-    let Type::Member(path) = function else { return (*function == Type::Unknown).then_some(Type::Unknown) };
+fn call(function: &YaraType, arguments: &[YaraType]) -> Option<YaraType> {
+    let YaraType::Member(path) = function else { return (*function == YaraType::Unknown).then_some(YaraType::Unknown) };
     let takes = |letters: &str| {
         letters.len() == arguments.len() && arguments.iter().zip(letters.chars()).all(|(it, letter)| it.fits(letter))
     };
     let prefix = format!("{path}(");
     let signature = modules::below(&prefix).find(|(rest, _)| takes(rest.trim_end_matches(')')));
-    signature.map(|(_, type_name)| Type::named(type_name))
+    signature.map(|(_, type_name)| YaraType::named(type_name))
 }

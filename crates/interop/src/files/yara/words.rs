@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use boreal_parser::rule::Rule;
 
 use super::refusal::{ensure, refusal};
-use super::tokens::{Kind, Token};
-use crate::files::part::Fault;
+use super::tokens::{Token, YaraTokenKind};
+use crate::files::part::RuleFileError;
 use crate::labelling::printable;
 
 /// YARA's limit on a name. Rule sets repeat a name for each wildcard that matches it.
@@ -25,7 +25,7 @@ pub(super) fn is_keyword(word: &str) -> bool {
 }
 
 /// `code` are the tokens of the rule, which begins at `start`.
-pub(super) fn check(rule: &Rule, code: &[Token<'_>], start: usize) -> Result<(), Fault> {
+pub(super) fn check(rule: &Rule, code: &[Token<'_>], start: usize) -> Result<(), RuleFileError> {
     let mut modifiers = code.iter().take_while(|token| token.text != "rule").map(|token| token.text);
     let mut seen = BTreeSet::new();
     ensure(modifiers.all(|modifier| seen.insert(modifier)), 0, "`private` or `global` appears twice")?;
@@ -38,13 +38,14 @@ pub(super) fn check(rule: &Rule, code: &[Token<'_>], start: usize) -> Result<(),
             return Err(refusal(rule.name_span.start, cause));
         }
     }
-    for (position, token) in code.iter().enumerate().filter(|(_, token)| token.kind == Kind::Literal) {
+    for (position, token) in code.iter().enumerate().filter(|(_, token)| token.kind == YaraTokenKind::Literal) {
         let at = token.start - start;
         let is_regex = token.text.starts_with('/');
         if length(token.text, is_regex) > LITERAL_BYTES_MAX {
             return Err(refusal(at, format!("YARA reads at most {LITERAL_BYTES_MAX} bytes of a string or expression")));
         }
-        let next = code.get(position + 1).filter(|next| next.kind == Kind::Word && next.start == token.range().end);
+        let next =
+            code.get(position + 1).filter(|next| next.kind == YaraTokenKind::Word && next.start == token.range().end);
         ensure(!is_regex || next.is_none(), at, "a regular expression needs a space after it")?;
         let before = code.get(position.wrapping_sub(2)..position).unwrap_or_default();
         let is_alphabet =

@@ -8,12 +8,12 @@ use crate::json::{each_member, generalised_losses, parse_large, rebuild};
 /// Every object with a `tlp` is a unit, and so is the text `secret`.
 fn units_of(document: &serde_json::Value) -> Units {
     let text = document.to_string();
-    let container = Part::new(UnitKind::Container, "test", Marking::new(Tlp::Green));
+    let container = UnitSpec::new(UnitKind::Container, "test", Marking::new(Tlp::Green));
     let rule = |_: &[Step<'_>], value: &Value<'_>| {
         let label = value.get("tlp").and_then(Value::text);
         let tlp = Tlp::ALL.into_iter().find(|tlp| label.as_deref() == Some(tlp.label()));
         let tlp = tlp.or((value.raw == "\"secret\"").then_some(Tlp::Red));
-        let derived = value.get("pattern").map(|pattern| Derived {
+        let derived = value.get("pattern").map(|pattern| DerivedUnit {
             kind: UnitKind::Attribute,
             type_name: "domain".to_owned(),
             uuid: None,
@@ -21,7 +21,7 @@ fn units_of(document: &serde_json::Value) -> Units {
             fields: vec![("value", pattern.raw.to_owned())],
         });
         let derived = Vec::from_iter(derived);
-        Ok(tlp.map(|tlp| Part { derived, ..Part::new(UnitKind::Object, "part", Marking::new(tlp)) }))
+        Ok(tlp.map(|tlp| UnitSpec { derived, ..UnitSpec::new(UnitKind::Object, "part", Marking::new(tlp)) }))
     };
     cut(&parse_large(text.as_bytes()).unwrap(), container, rule).unwrap()
 }
@@ -96,7 +96,7 @@ fn a_generalised_value_is_left_out_and_reported() {
 #[test]
 fn a_unit_with_too_many_fields_is_refused() {
     let text = json!(vec![0; UNIT_ATTRIBUTES_MAX + 1]).to_string();
-    let container = Part::new(UnitKind::Container, "test", Marking::unlabelled());
+    let container = UnitSpec::new(UnitKind::Container, "test", Marking::unlabelled());
     let refused = cut(&parse_large(text.as_bytes()).unwrap(), container, |_, _| Ok(None));
     assert_eq!(refused.err(), Some(ParseError::Overfull));
 }

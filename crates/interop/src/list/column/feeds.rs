@@ -1,7 +1,7 @@
 //! Recognises abuse reports and public feeds, and the columns that are typical of them.
 
-use super::{Column, Meaning, SCAN_HEADERS, SOURCES, cells, most};
-use crate::list::hint::{self, Hint, has_any};
+use super::{Column, ColumnMeaning, SCAN_HEADERS, SOURCES, cells, most};
+use crate::list::hint::{self, TypeHint, has_any};
 use crate::list::{category, cell, date, handling, links};
 
 /// Dates under these headers are not sightings.
@@ -23,7 +23,7 @@ pub(in crate::list) fn is_abuse_report(columns: &[Column], sample: &[Vec<String>
     };
     let is_bulk = has_cells(&|cell| cell.parse::<u32>().is_ok()) && has_cells(&is_as_name);
     let has_as_numbers = is_bulk || columns.iter().any(Column::is_as_number) || has_cells(&is_as_number);
-    let networks = || columns.iter().filter(|column| column.is_network() || column.meaning == Meaning::Victim);
+    let networks = || columns.iter().filter(|column| column.is_network() || column.meaning == ColumnMeaning::Victim);
     let is_sinkhole_log = has_header("malware botnet family")
         && networks().any(Column::is_destination)
         && networks().any(|column| !column.is_destination());
@@ -43,15 +43,16 @@ pub(in crate::list) fn is_abuse_report(columns: &[Column], sample: &[Vec<String>
 /// Finds categories and dates under other headers, or under none.
 pub(super) fn find_categories_and_dates(columns: &mut [Column], sample: &[Vec<String>]) {
     let has_category = columns.iter().any(|column| column.is_category);
-    let has_date =
-        columns.iter().any(|it| matches!(it.meaning, Meaning::Date | Meaning::FirstSeen | Meaning::LastSeen));
+    let has_date = columns
+        .iter()
+        .any(|it| matches!(it.meaning, ColumnMeaning::Date | ColumnMeaning::FirstSeen | ColumnMeaning::LastSeen));
     for (at, column) in columns.iter_mut().enumerate() {
         let is_unknown = column.decided_by == "unknown";
         let is_category = |cell: &str| category::read(cell).is_some() && !cell::is_values(cell);
         if column.is_label_field {
             column.is_category = handling::may_classify_threats(&column.words)
                 && cells(sample, at).any(|cell| handling::is_threat(cell));
-        } else if !has_category && (is_unknown || column.meaning == Meaning::Type) {
+        } else if !has_category && (is_unknown || column.meaning == ColumnMeaning::Type) {
             // A `source` or `feed` called "honeypot" says who saw the host.
             let is_origin = has_any(&column.words, "source feed origin sensor");
             column.is_category =
@@ -60,7 +61,7 @@ pub(super) fn find_categories_and_dates(columns: &mut [Column], sample: &[Vec<St
         // `Data` is the date in several languages.
         let may_be_date = (is_unknown || column.words == ["data"]) && !has_date && !has_any(&column.words, OTHER_DATES);
         if may_be_date && most(sample, at, &|cell| date::recognise(cell).is_some()) {
-            column.set(Meaning::Date, "content");
+            column.set(ColumnMeaning::Date, "content");
         }
     }
 }
@@ -80,29 +81,29 @@ pub(super) fn find_networks_and_contacts(columns: &mut [Column], sample: &[Vec<S
             && has_addresses(at)
             && has_addresses(at + 1)
         {
-            start.set(Meaning::Values(Hint::Address), "content");
-            end.set(Meaning::RangeEnd, "content");
+            start.set(ColumnMeaning::Values(TypeHint::Address), "content");
+            end.set(ColumnMeaning::RangeEnd, "content");
         }
     }
     let is_network = |it: &Column| {
-        it.meaning == Meaning::RangeEnd
+        it.meaning == ColumnMeaning::RangeEnd
             || it.is_as_number()
             || has_any(&it.words, "cidr netblock network prefix subnet")
     };
     let lists_networks = columns.iter().any(is_network);
     for (at, column) in columns.iter_mut().enumerate().filter(|(_, column)| !column.is_hostile) {
         let describes = match column.meaning {
-            Meaning::Values(Hint::Address) => {
+            ColumnMeaning::Values(TypeHint::Address) => {
                 most(sample, at, &|cell| cell.trim_start_matches('/').parse::<u8>().is_ok())
             }
-            Meaning::Values(Hint::Mailbox) if lists_networks && column.words == ["email"] => true,
-            Meaning::Values(Hint::Mailbox) | Meaning::Ignore => {
+            ColumnMeaning::Values(TypeHint::Mailbox) if lists_networks && column.words == ["email"] => true,
+            ColumnMeaning::Values(TypeHint::Mailbox) | ColumnMeaning::Ignore => {
                 !has_any(&column.words, SOURCES) && most(sample, at, &links::is_abuse_contact)
             }
             _ => false,
         };
         if describes {
-            column.set(Meaning::Ignore, "content");
+            column.set(ColumnMeaning::Ignore, "content");
         }
     }
 }

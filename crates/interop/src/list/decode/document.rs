@@ -1,13 +1,13 @@
 //! The decoders' output, which the list reader consumes.
 
-use crate::extract::{Piece, Place, tsv_cell};
+use crate::extract::{TextFragment, TextLocation, tsv_cell};
 use crate::intake::IntakeError;
 use crate::list::LIST_BYTES_MAX;
 use crate::list::workbook::Sheet;
 
 /// The type of a decoded file, which affects how its labels and lines are interpreted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum ListFileKind {
     #[default]
     Text,
     Pdf,
@@ -19,8 +19,8 @@ pub(crate) enum Kind {
 
 /// A decoded file. Its labels govern the files in it.
 #[derive(Default)]
-pub(in crate::list) struct Document {
-    pub(in crate::list) kind: Kind,
+pub(in crate::list) struct DecodedFile {
+    pub(in crate::list) kind: ListFileKind,
     /// The file's name within its mail or archive.
     pub(in crate::list) name: String,
     /// The subject of a mail.
@@ -28,13 +28,13 @@ pub(in crate::list) struct Document {
     /// The texts that values are read from, with tables as tab-separated lines.
     pub(in crate::list) sheets: Vec<Sheet>,
     /// The texts that are read only for signs of restriction.
-    pub(in crate::list) metadata: Vec<Piece>,
+    pub(in crate::list) metadata: Vec<TextFragment>,
     /// Attachments, forwarded messages, or the members of an archive.
     pub(in crate::list) children: Vec<Self>,
 }
 
-impl Document {
-    pub(super) fn new(kind: Kind) -> Self {
+impl DecodedFile {
+    pub(super) fn new(kind: ListFileKind) -> Self {
         Self { kind, ..Self::default() }
     }
 
@@ -43,20 +43,20 @@ impl Document {
     }
 
     pub(super) fn add_hidden(&mut self, text: String) {
-        self.metadata.extend((!text.trim().is_empty()).then_some(Piece { place: Place::Comment, text }));
+        self.metadata.extend((!text.trim().is_empty()).then_some(TextFragment { place: TextLocation::Comment, text }));
     }
 }
 
 /// The records of a structured format as a table.
-pub(super) struct Records<const COLUMNS: usize> {
+pub(super) struct RecordTable<const COLUMNS: usize> {
     text: String,
     /// Texts outside the table.
-    pub(super) metadata: Vec<Piece>,
+    pub(super) metadata: Vec<TextFragment>,
     /// Notes for the publisher on what was omitted.
     pub(super) notes: Vec<String>,
 }
 
-impl<const COLUMNS: usize> Records<COLUMNS> {
+impl<const COLUMNS: usize> RecordTable<COLUMNS> {
     pub(super) fn new(header: [&str; COLUMNS]) -> Self {
         Self { text: header.join("\t"), metadata: Vec::new(), notes: Vec::new() }
     }
@@ -70,9 +70,9 @@ impl<const COLUMNS: usize> Records<COLUMNS> {
         self.notes.extend((count > 0).then(|| format!("{what}: {count}")));
     }
 
-    pub(super) fn finish(self, notes: &mut Vec<String>) -> Document {
+    pub(super) fn finish(self, notes: &mut Vec<String>) -> DecodedFile {
         notes.extend(self.notes);
-        let mut document = Document { metadata: self.metadata, ..Document::new(Kind::Records) };
+        let mut document = DecodedFile { metadata: self.metadata, ..DecodedFile::new(ListFileKind::Records) };
         document.add_text("", self.text);
         document
     }

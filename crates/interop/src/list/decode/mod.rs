@@ -11,15 +11,16 @@ mod thread;
 mod word;
 mod xml;
 
-pub(super) use document::Document;
-pub(crate) use document::Kind;
+pub(super) use document::DecodedFile;
+pub(crate) use document::ListFileKind;
 
 use super::cell::short;
 use super::labels::sign_in_other_code_page;
 use super::{LIST_BYTES_MAX, workbook};
-use crate::extract::mail::{self, Role};
+use crate::extract::mail::{self, MimePartRole};
 use crate::extract::{
-    self, Archive, CodePage, INFLATED_BYTES_MAX, LegacyText, Piece, Place, Unread, html, is_pdf, is_zip,
+    self, Archive, CodePage, ExtractionError, INFLATED_BYTES_MAX, LegacyText, TextFragment, TextLocation, html, is_pdf,
+    is_zip,
 };
 use crate::intake::{self, IntakeError, is_markup};
 use document::too_much_text;
@@ -74,7 +75,7 @@ impl Decoder {
     }
 
     /// `declared` is the code page that a mail states for the file.
-    pub(super) fn file(&mut self, file: &[u8], declared: Option<CodePage>) -> Result<Document, IntakeError> {
+    pub(super) fn file(&mut self, file: &[u8], declared: Option<CodePage>) -> Result<DecodedFile, IntakeError> {
         let document = if is_zip(file) {
             self.package(file)?
         } else if mail::is_mail(file) {
@@ -87,7 +88,7 @@ impl Decoder {
         self.counted(document)
     }
 
-    fn counted(&mut self, document: Document) -> Result<Document, IntakeError> {
+    fn counted(&mut self, document: DecodedFile) -> Result<DecodedFile, IntakeError> {
         self.text_bytes += document.sheets.iter().map(|sheet| sheet.text.len()).sum::<usize>();
         self.text_bytes += document.metadata.iter().map(|piece| piece.text.len()).sum::<usize>();
         self.check_limits().map(|()| document)
@@ -104,7 +105,7 @@ impl Decoder {
     }
 
     /// Decodes a nested file. A failure holds the list for review, unless a limit of the outer file is exceeded.
-    fn child(&mut self, name: &str, file: Vec<u8>, declared: Option<CodePage>) -> Result<Document, IntakeError> {
+    fn child(&mut self, name: &str, file: Vec<u8>, declared: Option<CodePage>) -> Result<DecodedFile, IntakeError> {
         self.files += 1;
         self.depth += 1;
         let decoded = self.unpack(file).and_then(|file| self.file(&file, declared));
@@ -112,13 +113,13 @@ impl Decoder {
         self.check_limits()?;
         let mut document = decoded.unwrap_or_else(|error| {
             self.hold_part(name, &error);
-            Document::default()
+            DecodedFile::default()
         });
         if RULE_ENDINGS.iter().any(|ending| name.to_ascii_lowercase().ends_with(ending)) {
             self.notes.push(format!("`{}` is read only for labels; {BY_ITSELF}", short(name)));
             std::mem::take(&mut document.sheets).into_iter().for_each(|sheet| document.add_hidden(sheet.text));
         }
-        Ok(Document { name: name.to_owned(), ..document })
+        Ok(DecodedFile { name: name.to_owned(), ..document })
     }
 
     fn unpack(&mut self, file: Vec<u8>) -> Result<Vec<u8>, IntakeError> {
@@ -144,9 +145,9 @@ impl Decoder {
         self.holds.push(format!("`{}` cannot be read ({cause})", short(name)));
     }
 
-    fn text_file(&mut self, file: &[u8], declared: Option<CodePage>) -> Result<Document, IntakeError> {
+    fn text_file(&mut self, file: &[u8], declared: Option<CodePage>) -> Result<DecodedFile, IntakeError> {
         let text = self.text(file, declared.or_else(|| xml::declared_code_page(file)));
-        let mut document = Document::default();
+        let mut document = DecodedFile::default();
         if n6::is_n6(text.as_bytes()) {
             return Ok(n6::read(text.as_bytes())?.finish(&mut self.notes));
         } else if has_records(text.as_bytes()) {
@@ -174,8 +175,8 @@ impl Decoder {
     }
 
     fn hold_if_encoded(&mut self, text: &str) {
-        let reason =
-            extract::encoded_content(text).or(extract::declares_quoted_printable(text).then_some(Unread::Embedded));
+        let reason = extract::encoded_content(text)
+            .or(extract::declares_quoted_printable(text).then_some(ExtractionError::Embedded));
         self.holds.extend(reason.map(|reason| format!("a part of the text cannot be decoded ({reason})")));
         if PASTED_RECORDS.iter().any(|marker| text.contains(marker)) {
             self.holds.push("the text has n6, STIX or OpenIOC pasted into it, whose markings are not read".to_owned());
@@ -205,7 +206,7 @@ impl Decoder {
     }
 
     fn detect(&mut self, legacy: &LegacyText<'_>) -> CodePage {
-        let extract::Detection { code_page, rival } = legacy.detect();
+        let extract::CodePageGuess { code_page, rival } = legacy.detect();
         self.notes
             .push(format!("the file is not UTF-8 and was read as {code_page}; `--encoding` names another code page"));
         if let Some(rival) = rival {
@@ -217,7 +218,7 @@ impl Decoder {
         code_page
     }
 
-    fn package(&mut self, file: &[u8]) -> Result<Document, IntakeError> {
+    fn package(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
         let is_workbook = workbook::is_workbook(file);
         let what = if is_workbook { "spreadsheet" } else { "ZIP archive or office document" };
         let mut archive = Archive::open(file).map_err(|reason| unreadable(what, reason))?;
@@ -230,15 +231,19 @@ impl Decoder {
             word::read(&root, metadata).map_err(|reason| unreadable("Word document", reason))
         } else if is_workbook {
             let workbook = workbook::read_within(file, &mut self.inflated_left)?;
-            Ok(Document { sheets: workbook.sheets, metadata: workbook.outside_cells, ..Document::new(Kind::Workbook) })
+            Ok(DecodedFile {
+                sheets: workbook.sheets,
+                metadata: workbook.outside_cells,
+                ..DecodedFile::new(ListFileKind::Workbook)
+            })
         } else {
             let hint = "save it as .docx, .xlsx, .ods or PDF; `--format file` shares it unchanged as a signed file";
             Err(IntakeError::new("it is an office document of a kind that is not read for indicators", hint))
         }
     }
 
-    fn archive(&mut self, archive: &mut Archive<'_>) -> Result<Document, IntakeError> {
-        let mut document = Document::default();
+    fn archive(&mut self, archive: &mut Archive<'_>) -> Result<DecodedFile, IntakeError> {
+        let mut document = DecodedFile::default();
         document.add_hidden(self.text(archive.comments().trim_ascii(), None));
         for (index, name) in archive.names.clone().iter().enumerate() {
             // Names are not shared, but are scanned for signs of restriction.
@@ -249,7 +254,7 @@ impl Decoder {
             }
             let file = match archive.inflate(index, &mut self.inflated_left) {
                 Ok(file) if file.len() <= LIST_BYTES_MAX => file,
-                Ok(_) | Err(Unread::TooLarge) => return Err(too_much_text()),
+                Ok(_) | Err(ExtractionError::TooLarge) => return Err(too_much_text()),
                 Err(reason) => return Err(unreadable("ZIP archive", reason)),
             };
             document.children.push(self.child(&name, file, None)?);
@@ -257,15 +262,15 @@ impl Decoder {
         Ok(document)
     }
 
-    fn extracted(&mut self, what: &str, file: &[u8]) -> Result<extract::Content, IntakeError> {
+    fn extracted(&mut self, what: &str, file: &[u8]) -> Result<extract::DocumentText, IntakeError> {
         let content = extract::content(file, &mut self.inflated_left).map_err(|reason| unreadable(what, reason))?;
         self.holds.extend(content.unread.map(|reason| format!("a part of the {what} cannot be read ({reason})")));
         Ok(content)
     }
 
-    fn pdf(&mut self, file: &[u8]) -> Result<Document, IntakeError> {
+    fn pdf(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
         if !pdf::is_complete(file) {
-            return Err(unreadable("PDF document", Unread::Damaged));
+            return Err(unreadable("PDF document", ExtractionError::Damaged));
         }
         let content = self.extracted("PDF document", file)?;
         let text = pdf::join_wrapped_values(&content.body.join("\n"));
@@ -275,12 +280,12 @@ impl Decoder {
                 short(&row.replace('\t', " "))
             )
         }));
-        let mut document = Document { metadata: content.other, ..Document::new(Kind::Pdf) };
+        let mut document = DecodedFile { metadata: content.other, ..DecodedFile::new(ListFileKind::Pdf) };
         document.add_text("", text);
         Ok(document)
     }
 
-    fn mailbox(&mut self, file: &[u8]) -> Result<Document, IntakeError> {
+    fn mailbox(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
         let messages = mail::messages(file).map_err(|reason| unreadable("mail", reason))?;
         if let [message] = messages.as_slice() {
             return self.mail(message);
@@ -288,21 +293,23 @@ impl Decoder {
         let child =
             |(number, message): (usize, &[u8])| self.child(&format!("message {number}"), message.to_vec(), None);
         let children = (1..).zip(messages).map(child).collect::<Result<_, _>>()?;
-        Ok(Document { children, ..Document::new(Kind::Mail) })
+        Ok(DecodedFile { children, ..DecodedFile::new(ListFileKind::Mail) })
     }
 
-    fn mail(&mut self, file: &[u8]) -> Result<Document, IntakeError> {
+    fn mail(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
         let mail = mail::read(file).map_err(|reason| unreadable("mail", reason))?;
-        let mut document = Document { metadata: mail.headers, ..Document::new(Kind::Mail) };
+        let mut document = DecodedFile { metadata: mail.headers, ..DecodedFile::new(ListFileKind::Mail) };
         document.subject = mail.subject;
         let mut body = String::new();
         for (number, part) in (1..).zip(mail.parts) {
             let name = part.file_name.unwrap_or_else(|| format!("part {number}"));
             match (part.content, part.role) {
                 (Err(reason), _) => self.hold_part(&name, &reason),
-                (Ok(file), Role::Attachment) => document.children.push(self.child(&name, file, part.code_page)?),
+                (Ok(file), MimePartRole::Attachment) => {
+                    document.children.push(self.child(&name, file, part.code_page)?)
+                }
                 (Ok(bytes), _) if bytes.contains(&0) || extract::decode_text(&bytes).is_none() => {
-                    self.hold_part(&name, &Unread::Binary)
+                    self.hold_part(&name, &ExtractionError::Binary)
                 }
                 (Ok(bytes), role) => {
                     let mut text = self.text(&bytes, part.code_page);
@@ -314,8 +321,8 @@ impl Decoder {
                     }
                     self.hold_if_encoded(&text);
                     match role {
-                        Role::Body => body.extend([&text, "\n"]),
-                        _ => document.metadata.push(Piece { place: Place::Body, text }),
+                        MimePartRole::Body => body.extend([&text, "\n"]),
+                        _ => document.metadata.push(TextFragment { place: TextLocation::Body, text }),
                     }
                 }
             }
@@ -327,7 +334,7 @@ impl Decoder {
                 continue;
             }
             let name = format!("quoted message {number}");
-            let mut quoted = Document { name, subject: message.subject, ..Document::new(Kind::Mail) };
+            let mut quoted = DecodedFile { name, subject: message.subject, ..DecodedFile::new(ListFileKind::Mail) };
             quoted.add_text("", message.text);
             self.files += 1;
             document.children.push(self.counted(quoted)?);
@@ -336,11 +343,11 @@ impl Decoder {
     }
 }
 
-fn unreadable(what: &str, reason: Unread) -> IntakeError {
+fn unreadable(what: &str, reason: ExtractionError) -> IntakeError {
     let hint = match reason {
-        Unread::Encrypted => "decrypt it, and publish the result",
-        Unread::TooLarge => "publish it in parts",
-        Unread::Compression => "unpack it and publish the files",
+        ExtractionError::Encrypted => "decrypt it, and publish the result",
+        ExtractionError::TooLarge => "publish it in parts",
+        ExtractionError::Compression => "unpack it and publish the files",
         _ => "check that it was saved or copied whole; `--format file --not-inspected` shares it unchanged",
     };
     IntakeError::new(format!("the {what} cannot be read: {reason}"), hint)

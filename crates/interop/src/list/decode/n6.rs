@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::document::Records;
-use crate::extract::Piece;
-use crate::intake::{IntakeError, Sample};
+use super::document::RecordTable;
+use crate::extract::TextFragment;
+use crate::intake::{FileSample, IntakeError};
 use crate::json::{self, Kind, Value};
 
 const HEADER: [&str; 13] = [
@@ -28,7 +28,7 @@ const TECHNICAL: [&str; 9] = ["id", "rid", "replaces", "modified", "until", "add
 const OTHER_VALUES_MAX: usize = 1_000_000;
 
 pub(super) fn is_n6(text: &[u8]) -> bool {
-    matches!(text.trim_ascii_start().first(), Some(b'[' | b'{')) && Sample::of(text).object().is_some_and(is_event)
+    matches!(text.trim_ascii_start().first(), Some(b'[' | b'{')) && FileSample::of(text).object().is_some_and(is_event)
 }
 
 fn is_event(value: &Value<'_>) -> bool {
@@ -37,9 +37,9 @@ fn is_event(value: &Value<'_>) -> bool {
         && (has("restriction") || has("source") && has("confidence") && has("time"))
 }
 
-pub(super) fn read(text: &[u8]) -> Result<Records<13>, IntakeError> {
+pub(super) fn read(text: &[u8]) -> Result<RecordTable<13>, IntakeError> {
     let invalid = |error| IntakeError::of_json(text, error);
-    let mut records = Records::new(HEADER);
+    let mut records = RecordTable::new(HEADER);
     let mut others = BTreeSet::new();
     let mut number = 0;
     let mut add = |event: &Value<'_>| {
@@ -63,7 +63,7 @@ pub(super) fn read(text: &[u8]) -> Result<Records<13>, IntakeError> {
         let value = value.map_err(invalid)?;
         if value.is_array() { value.members().try_for_each(|event| add(&event))? } else { add(&value)? }
     }
-    records.metadata.extend(others.iter().map(|(key, value)| Piece::property(key, value)));
+    records.metadata.extend(others.iter().map(|(key, value)| TextFragment::property(key, value)));
     Ok(records)
 }
 

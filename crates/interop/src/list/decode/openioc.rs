@@ -1,8 +1,8 @@
 //! The plain indicators of OpenIOC 1.0 and 1.1: terms that are enough for a match by themselves.
 
-use super::document::Records;
-use super::xml::Element;
-use crate::extract::Piece;
+use super::document::RecordTable;
+use super::xml::XmlElement;
+use crate::extract::TextFragment;
 use crate::intake::IntakeError;
 use crate::list::hint::is_in;
 
@@ -25,8 +25,8 @@ const TYPES: [(&str, &str); 7] = [
     ("user-agent", "network/useragent"),
 ];
 
-pub(super) fn read(root: &Element) -> Result<Records<5>, IntakeError> {
-    let mut records = Records::new(["type", "value", "comment", "time", "to_ids"]);
+pub(super) fn read(root: &XmlElement) -> Result<RecordTable<5>, IntakeError> {
+    let mut records = RecordTable::new(["type", "value", "comment", "time", "to_ids"]);
     let time = root.attribute("last-modified").unwrap_or_default();
     let mut terms = Vec::new();
     for definition in root.children_named("definition").chain(root.children_named("criteria")) {
@@ -53,16 +53,16 @@ pub(super) fn read(root: &Element) -> Result<Records<5>, IntakeError> {
     }
     records.note_count("OpenIOC terms that are not plain indicators, and not shared", left_out);
     records.note_count("OpenIOC terms with `contains`, which are not for detection", substrings);
-    records.metadata.extend(root.attributes.iter().map(|(name, value)| Piece::property(name, value)));
+    records.metadata.extend(root.attributes.iter().map(|(name, value)| TextFragment::property(name, value)));
     for element in root.descendants().filter(|element| element.name != "Content") {
         let name = element.attribute("rel").or_else(|| element.attribute("name")).unwrap_or(&element.name);
         let text = if element.name == "param" { element.text_at("value") } else { element.text.trim() };
-        records.metadata.extend((!text.is_empty()).then(|| Piece::property(name, text)));
+        records.metadata.extend((!text.is_empty()).then(|| TextFragment::property(name, text)));
     }
     Ok(records)
 }
 
-fn sufficient_terms<'e>(parent: &'e Element, terms: &mut Vec<&'e Element>) {
+fn sufficient_terms<'e>(parent: &'e XmlElement, terms: &mut Vec<&'e XmlElement>) {
     for child in parent.children.iter().filter(|child| !child.is_set("negate")) {
         let is = |operator| child.attribute("operator").is_some_and(|it| it.eq_ignore_ascii_case(operator));
         match child.name.as_str() {

@@ -1,9 +1,9 @@
 //! Repairs what page layout does to a list. A PDF does not say which lines are wrapped, or which cells are empty.
 
 use crate::list::cell;
-use crate::list::column::Meaning;
-use crate::list::entry::Entry;
-use crate::list::hint::Hint;
+use crate::list::column::ColumnMeaning;
+use crate::list::entry::TypedListValue;
+use crate::list::hint::TypeHint;
 
 /// Readers look this far for the end-of-file marker.
 const TRAILER_BYTES_MAX: usize = 1024;
@@ -56,14 +56,14 @@ pub(super) fn join_wrapped_values(text: &str) -> String {
 
 /// A name in a sentence is not an indicator just because a line happens to begin with it.
 fn continues_sentence(line: &str, next: &str) -> bool {
-    let is_prose = line.split(' ').count() >= PROSE_WORDS_MIN && cell::leading(line, Hint::Any).entries.is_empty();
+    let is_prose = line.split(' ').count() >= PROSE_WORDS_MIN && cell::leading(line, TypeHint::Any).entries.is_empty();
     is_prose
         && !line.contains('\t')
         && !next.contains('\t')
         && line.ends_with(|c: char| c.is_alphabetic() || c == ',')
         && next.starts_with(char::is_lowercase)
         && (next.contains(' ') || next.ends_with('.'))
-        && !cell::leading(next, Hint::Any).entries.first().is_some_and(Entry::is_evident)
+        && !cell::leading(next, TypeHint::Any).entries.first().is_some_and(TypedListValue::is_evident)
 }
 
 /// The number of following lines that complete a hash.
@@ -113,7 +113,7 @@ fn address_lines<'t>(start: &'t str, following: impl Iterator<Item = &'t str>) -
             let has_url_syntax = word.contains(['/', '=', '&', '?', '%', '.']) && word.contains(char::is_alphabetic);
             (has_url_syntax || word.starts_with(char::is_lowercase))
                 && !word.ends_with(':')
-                && !Entry::of(word, Hint::Any).is_some_and(|entry| entry.is_for_detection())
+                && !TypedListValue::of(word, TypeHint::Any).is_some_and(|entry| entry.is_for_detection())
         };
         is_cut || is_url && before.len() >= 2 * WRAPPED_BYTES_MIN && word == next && is_path()
     };
@@ -125,10 +125,10 @@ pub(super) fn misaligned_row(text: &str) -> Option<&str> {
     let mut width = None;
     text.lines().find(|line| {
         let cells = || line.split('\t').map(str::trim);
-        let has_value = || cells().any(|cell| !cell::leading(cell, Hint::Any).entries.is_empty());
-        let meanings = || cells().filter_map(Meaning::of);
+        let has_value = || cells().any(|cell| !cell::leading(cell, TypeHint::Any).entries.is_empty());
+        let meanings = || cells().filter_map(ColumnMeaning::of);
         if line.contains('\t') && !has_value() {
-            if meanings().any(|meaning| matches!(meaning, Meaning::Victim | Meaning::Label)) {
+            if meanings().any(|meaning| matches!(meaning, ColumnMeaning::Victim | ColumnMeaning::Label)) {
                 width = Some(cells().count());
             } else if meanings().nth(1).is_some() {
                 width = None;

@@ -4,9 +4,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::document::Records;
-use super::xml::Element;
-use crate::extract::{Piece, Place};
+use super::document::RecordTable;
+use super::xml::XmlElement;
+use crate::extract::{TextFragment, TextLocation};
 use crate::intake::IntakeError;
 use crate::list::cell::short;
 use crate::signs;
@@ -34,9 +34,9 @@ const FIELDS: [(&str, &str, &str); 14] = [
 ];
 
 /// Adds a reason to `holds` for a marking that is not TLP.
-pub(super) fn read(root: &Element, holds: &mut Vec<String>) -> Result<Records<7>, IntakeError> {
-    let mut package = Package {
-        records: Records::new(["type", "value", "comment", "tlp", "time", "valid_until", "to_ids"]),
+pub(super) fn read(root: &XmlElement, holds: &mut Vec<String>) -> Result<RecordTable<7>, IntakeError> {
+    let mut package = Stix1PackageReader {
+        records: RecordTable::new(["type", "value", "comment", "tlp", "time", "valid_until", "to_ids"]),
         by_id: root.descendants().filter_map(|element| Some((element.attribute("id")?, element))).collect(),
         operands: HashSet::new(),
         holds,
@@ -51,26 +51,26 @@ pub(super) fn read(root: &Element, holds: &mut Vec<String>) -> Result<Records<7>
     Ok(package.records)
 }
 
-struct Package<'e> {
-    records: Records<7>,
-    by_id: HashMap<&'e str, &'e Element>,
+struct Stix1PackageReader<'e> {
+    records: RecordTable<7>,
+    by_id: HashMap<&'e str, &'e XmlElement>,
     /// Elements that are negated, or only a part of a composite indicator.
-    operands: HashSet<*const Element>,
+    operands: HashSet<*const XmlElement>,
     holds: &'e mut Vec<String>,
     visited_bytes: usize,
     /// The objects from which a value was extracted.
-    used: HashSet<*const Element>,
+    used: HashSet<*const XmlElement>,
 }
 
-impl<'e> Package<'e> {
-    fn referenced(&self, element: &Element) -> Option<&'e Element> {
+impl<'e> Stix1PackageReader<'e> {
+    fn referenced(&self, element: &XmlElement) -> Option<&'e XmlElement> {
         self.by_id.get(element.attribute("idref")?).copied()
     }
 
-    fn find_operands(&mut self, root: &'e Element) {
-        let is_expression = |element: &Element| element.name == "Composite_Indicator_Expression";
-        let is_indicator = |element: &Element| element.name == "Indicator";
-        let mut pending: Vec<&Element> = root
+    fn find_operands(&mut self, root: &'e XmlElement) {
+        let is_expression = |element: &XmlElement| element.name == "Composite_Indicator_Expression";
+        let is_indicator = |element: &XmlElement| element.name == "Indicator";
+        let mut pending: Vec<&XmlElement> = root
             .descendants()
             .filter(|it| is_expression(it) && !is_disjunction(it) || is_indicator(it) && it.is_set("negate"))
             .collect();
@@ -83,11 +83,11 @@ impl<'e> Package<'e> {
     }
 
     /// `inherited` is the label of the elements around this one.
-    fn walk(&mut self, element: &'e Element, inherited: Option<Tlp>) -> Result<(), IntakeError> {
+    fn walk(&mut self, element: &'e XmlElement, inherited: Option<Tlp>) -> Result<(), IntakeError> {
         let text = element.text.trim();
-        self.records.metadata.extend((!text.is_empty()).then(|| Piece::property(&element.name, text)));
+        self.records.metadata.extend((!text.is_empty()).then(|| TextFragment::property(&element.name, text)));
         let header = element.children_named("STIX_Header").flat_map(|header| &header.children);
-        let children: Vec<&Element> =
+        let children: Vec<&XmlElement> =
             header.chain(element.children.iter().filter(|it| it.name != "STIX_Header")).collect();
         let is_self_contained = element.name == "Indicator"
             && element.attribute("idref").is_none()
@@ -102,7 +102,9 @@ impl<'e> Package<'e> {
                 || selects(path, "//node()");
             label = label.max(covers_element.then_some(colour));
             if covers_element && element.name == ROOT {
-                self.records.metadata.push(Piece { place: Place::Margin, text: colour.label().to_owned() });
+                self.records
+                    .metadata
+                    .push(TextFragment { place: TextLocation::Margin, text: colour.label().to_owned() });
             } else if !(is_local && is_self_contained) {
                 self.restrict_package(Some(colour));
             }
@@ -126,17 +128,17 @@ impl<'e> Package<'e> {
     }
 
     fn restrict_package(&mut self, colour: Option<Tlp>) {
-        self.records.metadata.extend(colour.map(|colour| Piece::property("TLP", colour.label())));
+        self.records.metadata.extend(colour.map(|colour| TextFragment::property("TLP", colour.label())));
     }
 
-    fn colour(&mut self, marking: &Element) -> Option<Tlp> {
+    fn colour(&mut self, marking: &XmlElement) -> Option<Tlp> {
         if marking.find("Marking_Structure").is_none() {
             return self.structure_colour(marking);
         }
         marking.children_named("Marking_Structure").filter_map(|structure| self.structure_colour(structure)).max()
     }
 
-    fn structure_colour(&mut self, structure: &Element) -> Option<Tlp> {
+    fn structure_colour(&mut self, structure: &XmlElement) -> Option<Tlp> {
         let stated = structure.descendants().find_map(|element| element.attribute("color"));
         let text = structure.descendants().flat_map(|it| it.text.split_whitespace()).collect::<Vec<_>>().join(" ");
         let colour = signs::colour(stated.unwrap_or(&text));
@@ -148,12 +150,12 @@ impl<'e> Package<'e> {
             };
             self.holds
                 .push(format!("the STIX marking `{}` is not a TLP label", short(shown.unwrap_or(&structure.name))));
-            self.records.metadata.push(Piece::property("statement", &text));
+            self.records.metadata.push(TextFragment::property("statement", &text));
         }
         colour
     }
 
-    fn indicator(&mut self, indicator: &'e Element, label: Option<Tlp>) -> Result<(), IntakeError> {
+    fn indicator(&mut self, indicator: &'e XmlElement, label: Option<Tlp>) -> Result<(), IntakeError> {
         // MISP writes the confidence `None` for an attribute that is not for detection.
         let is_context = indicator.text_at("Confidence/Value") == "None"
             || indicator.children_named("Type").any(|kind| kind.text.trim().eq_ignore_ascii_case("benign"));
@@ -162,7 +164,7 @@ impl<'e> Package<'e> {
         let title = indicator.text_at("Title");
         let time = indicator.attribute("timestamp").unwrap_or_default();
         let valid_until = indicator.text_at("Valid_Time_Position/End_Time");
-        let mut pending: Vec<&Element> = indicator.children_named("Observable").collect();
+        let mut pending: Vec<&XmlElement> = indicator.children_named("Observable").collect();
         let mut seen = HashSet::new();
         while let Some(element) = pending.pop() {
             if !seen.insert(std::ptr::from_ref(element)) {
@@ -188,9 +190,9 @@ impl<'e> Package<'e> {
         Ok(())
     }
 
-    fn visit(&mut self, element: &Element) -> Result<(), IntakeError> {
+    fn visit(&mut self, element: &XmlElement) -> Result<(), IntakeError> {
         let attributes: usize = element.attributes.iter().map(|(name, value)| name.len() + value.len()).sum();
-        self.visited_bytes += size_of::<Element>() + element.text.len() + attributes;
+        self.visited_bytes += size_of::<XmlElement>() + element.text.len() + attributes;
         if self.visited_bytes > VISITED_BYTES_MAX {
             let cause = format!("its references expand to more than {} MiB", VISITED_BYTES_MAX >> 20);
             return Err(IntakeError::new(cause, "publish it in parts"));
@@ -206,16 +208,16 @@ fn selects(path: &str, nodes: &str) -> bool {
     alternatives.next() == Some(nodes) && alternatives.all(is_attributes)
 }
 
-fn is_disjunction(composition: &Element) -> bool {
+fn is_disjunction(composition: &XmlElement) -> bool {
     let is = |operator| composition.attribute("operator").is_some_and(|it| it.eq_ignore_ascii_case(operator));
     is("OR") || is("AND") && composition.children.len() == 1
 }
 
 /// All fields of an object must match, so a field counts only if it is alone, or a hash that identifies the file.
-fn sufficient_fields(object: &Element) -> Vec<(&'static str, &Element)> {
+fn sufficient_fields(object: &XmlElement) -> Vec<(&'static str, &XmlElement)> {
     let is_type = |name: &str| object.attributes.iter().any(|(key, value)| key == "type" && value.ends_with(name));
     if let Some(hashes) = object.find("Hashes").filter(|_| is_type("FileObjectType")) {
-        let is_of_file = |hash: &&Element| {
+        let is_of_file = |hash: &&XmlElement| {
             let algorithm = hash.text_at("Type").to_ascii_uppercase();
             ["", "MD5", "SSDEEP"].contains(&algorithm.as_str()) || algorithm.starts_with("SHA")
         };
@@ -236,7 +238,7 @@ fn sufficient_fields(object: &Element) -> Vec<(&'static str, &Element)> {
 }
 
 /// The values of which a field must equal one.
-fn exact_values(field: &Element) -> impl Iterator<Item = &str> {
+fn exact_values(field: &XmlElement) -> impl Iterator<Item = &str> {
     let delimiter = field.attribute("delimiter").filter(|it| !it.is_empty()).unwrap_or("##comma##");
     let is_any = match field.attribute("apply_condition") {
         None | Some("ANY") => true,

@@ -1,6 +1,6 @@
 //! Splits the body of a mail into its own text and the messages that it quotes or forwards, each of which has its own signature.
 
-use crate::extract::{Piece, Place};
+use crate::extract::{TextFragment, TextLocation};
 use crate::list::hint::is_in;
 
 /// The headers of a quoted message, as mail programs translate them.
@@ -11,16 +11,16 @@ const OTHERS: &str = "to cc bcc reply-to sender date sent an kopie gesendet datu
                       aan verzonden do dw wysłano komu odesláno til sendt till skickat vastaanottaja lähetetty címzett до προς";
 
 #[derive(Default)]
-pub(super) struct Message {
+pub(super) struct ThreadMessage {
     pub(super) subject: String,
-    pub(super) headers: Vec<Piece>,
+    pub(super) headers: Vec<TextFragment>,
     pub(super) text: String,
 }
 
 /// The sender's own text, and then each quoted message.
-pub(super) fn messages(body: &str) -> impl Iterator<Item = Message> {
+pub(super) fn messages(body: &str) -> impl Iterator<Item = ThreadMessage> {
     let mut lines = body.lines().map(unquoted).peekable();
-    let mut next = Some(Message::default());
+    let mut next = Some(ThreadMessage::default());
     std::iter::from_fn(move || {
         let mut message = next.take()?;
         while let Some(line) = lines.next() {
@@ -30,7 +30,7 @@ pub(super) fn messages(body: &str) -> impl Iterator<Item = Message> {
                 message.text.extend([line, "\n"]);
                 continue;
             }
-            let quoted = next.insert(Message::default());
+            let quoted = next.insert(ThreadMessage::default());
             let further = |previous: &&str| {
                 let is_wrapped = previous.trim_end().ends_with([',', ';', '<']);
                 lines.next_if(|line| header(line).is_some() || is_wrapped && line.contains('@'))
@@ -40,9 +40,9 @@ pub(super) fn messages(body: &str) -> impl Iterator<Item = Message> {
                 if is_in(SUBJECT, &name) {
                     value.clone_into(&mut quoted.subject);
                     // Also scan the subject as prose, where a label can only tighten the marking.
-                    quoted.headers.push(Piece { place: Place::Comment, text: value.to_owned() });
+                    quoted.headers.push(TextFragment { place: TextLocation::Comment, text: value.to_owned() });
                 }
-                quoted.headers.push(Piece::property("quoted header", value));
+                quoted.headers.push(TextFragment::property("quoted header", value));
             }
             break;
         }

@@ -1,29 +1,29 @@
 //! The body of a Word document as it is shown. Deleted, hidden and struck text is read only for labels.
 
-use super::document::Document;
-use super::xml::Element;
-use crate::extract::{Grid, Piece, Span, Unread};
+use super::document::DecodedFile;
+use super::xml::XmlElement;
+use crate::extract::{CellSpan, ExtractionError, TableTextWriter, TextFragment};
 
 /// `metadata` has the texts of the document's other parts.
-pub(super) fn read(root: &Element, metadata: Vec<Piece>) -> Result<Document, Unread> {
-    let mut body = Body::default();
+pub(super) fn read(root: &XmlElement, metadata: Vec<TextFragment>) -> Result<DecodedFile, ExtractionError> {
+    let mut body = WordBody::default();
     body.element(root)?;
-    let mut document = Document { metadata, ..Document::default() };
+    let mut document = DecodedFile { metadata, ..DecodedFile::default() };
     document.add_text("", body.grid.finish()?);
-    document.metadata.push(Piece::property("field codes", &body.field_codes));
+    document.metadata.push(TextFragment::property("field codes", &body.field_codes));
     document.add_hidden(body.hidden);
     Ok(document)
 }
 
 #[derive(Default)]
-struct Body {
-    grid: Grid,
+struct WordBody {
+    grid: TableTextWriter,
     hidden: String,
     field_codes: String,
 }
 
-impl Body {
-    fn element(&mut self, element: &Element) -> Result<(), Unread> {
+impl WordBody {
+    fn element(&mut self, element: &XmlElement) -> Result<(), ExtractionError> {
         let number = |path| element.find(path)?.attribute("val")?.parse::<usize>().ok();
         let is_on = |path| element.find(path).is_some_and(|flag| flag.attribute("val").is_none() || flag.is_set("val"));
         match element.name.as_str() {
@@ -48,14 +48,14 @@ impl Body {
             }
             "tr" => {
                 if let Some(columns @ 1..) = number("trPr/gridBefore") {
-                    self.grid.begin_cell(Span { columns, ..Span::default() })?;
+                    self.grid.begin_cell(CellSpan { columns, ..CellSpan::default() })?;
                 }
                 self.children(element)?;
                 self.grid.end_row()?;
             }
             "tc" => {
                 let continues = element.find("tcPr/vMerge").is_some_and(|it| it.attribute("val") != Some("restart"));
-                self.grid.begin_cell(Span { columns: number("tcPr/gridSpan").unwrap_or(1), rows: 1, continues })?;
+                self.grid.begin_cell(CellSpan { columns: number("tcPr/gridSpan").unwrap_or(1), rows: 1, continues })?;
                 self.children(element)?;
             }
             _ => self.children(element)?,
@@ -63,11 +63,11 @@ impl Body {
         Ok(())
     }
 
-    fn children(&mut self, element: &Element) -> Result<(), Unread> {
+    fn children(&mut self, element: &XmlElement) -> Result<(), ExtractionError> {
         element.children.iter().try_for_each(|child| self.element(child))
     }
 
-    fn hide(&mut self, element: &Element) {
+    fn hide(&mut self, element: &XmlElement) {
         for inner in element.descendants() {
             match inner.name.as_str() {
                 "t" | "delText" => self.hidden.push_str(&inner.text),

@@ -16,14 +16,14 @@ const PROLOG_BYTES_MAX: usize = 64 << 10;
 const COMMENT: &str = "#comment";
 
 #[derive(Default)]
-pub(super) struct Element {
+pub(super) struct XmlElement {
     pub(super) name: String,
     pub(super) attributes: Vec<(String, String)>,
     pub(super) text: String,
     pub(super) children: Vec<Self>,
 }
 
-impl Element {
+impl XmlElement {
     pub(super) fn attribute(&self, name: &str) -> Option<&str> {
         self.attributes.iter().find(|(key, _)| key == name).map(|(_, value)| value.trim())
     }
@@ -72,7 +72,7 @@ pub(super) fn declared_code_page(file: &[u8]) -> Option<CodePage> {
     value.split(['"', '\'']).nth(1)?.parse().ok()
 }
 
-pub(super) fn parse(xml: &str) -> Result<Element, IntakeError> {
+pub(super) fn parse(xml: &str) -> Result<XmlElement, IntakeError> {
     let mut reader = Reader::from_str(xml);
     reader.config_mut().expand_empty_elements = true;
     tree(&mut reader).map_err(|fault| {
@@ -83,17 +83,17 @@ pub(super) fn parse(xml: &str) -> Result<Element, IntakeError> {
     })
 }
 
-fn tree(reader: &mut Reader<&[u8]>) -> Result<Element, String> {
+fn tree(reader: &mut Reader<&[u8]>) -> Result<XmlElement, String> {
     let mut ancestors = Vec::new();
-    let mut current = Element::default();
-    let mut comments = Element { name: COMMENT.to_owned(), ..Element::default() };
+    let mut current = XmlElement::default();
+    let mut comments = XmlElement { name: COMMENT.to_owned(), ..XmlElement::default() };
     let mut nodes = 0;
     loop {
         match reader.read_event().map_err(|error| error.to_string())? {
             Event::Start(start) => {
                 let owned = attributes(&start).take(NODES_MAX).map(|(key, value)| (key.to_owned(), value.into_owned()));
                 let name = start.local_name().into_inner().to_owned();
-                let element = Element { name, attributes: owned.collect(), ..Element::default() };
+                let element = XmlElement { name, attributes: owned.collect(), ..XmlElement::default() };
                 nodes += 1 + element.attributes.len();
                 if nodes > NODES_MAX || ancestors.len() == DEPTH_MAX {
                     return Err(format!("it has more than {NODES_MAX} elements and attributes, or {DEPTH_MAX} levels"));
@@ -120,7 +120,8 @@ fn tree(reader: &mut Reader<&[u8]>) -> Result<Element, String> {
             Event::Empty(_) | Event::Decl(_) | Event::DocType(_) => {}
         }
     }
-    let [mut root] = <[Element; 1]>::try_from(current.children).map_err(|_| "it must have exactly one root element")?;
+    let [mut root] =
+        <[XmlElement; 1]>::try_from(current.children).map_err(|_| "it must have exactly one root element")?;
     comments.text.push_str(&current.text);
     root.children.push(comments);
     Ok(root)

@@ -8,7 +8,7 @@ fn encoded(code_page: &str, text: &str) -> Vec<u8> {
     bytes.into_owned()
 }
 
-fn read_as(file: &[u8], encoding: Option<&str>) -> Result<Listed, IntakeError> {
+fn read_as(file: &[u8], encoding: Option<&str>) -> Result<RenderedList, IntakeError> {
     import_with(file, &ListOptions::parse(std::iter::empty(), encoding)?)
 }
 

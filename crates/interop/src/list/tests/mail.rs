@@ -132,7 +132,7 @@ fn a_damaged_encrypted_or_oversized_mail_is_refused() {
 fn the_cost_of_a_mail_is_linear() {
     for unit in ["&", "<", "<a alt ", "<style>", "<tr><td rowspan=9>a<td>b", "From: a<br>"] {
         let mail = |bytes: usize| format!("{HEAD}Content-Type: text/html\n\n{}", unit.repeat(bytes / unit.len()));
-        assert_linear(unit, 1 << 14, |bytes| drop(read(mail(bytes).as_bytes(), Options::default())));
+        assert_linear(unit, 1 << 14, |bytes| drop(read(mail(bytes).as_bytes(), ListReadOptions::default())));
     }
 }
 

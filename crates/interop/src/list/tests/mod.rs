@@ -12,25 +12,26 @@ use cresset_test_support::growth::assert_linear;
 use serde_json::Value;
 
 use super::*;
-use crate::{About, Formats, ListOptions};
+use crate::{FileImportOptions, Formats, ListOptions};
 
 #[derive(Debug)]
-struct Listed {
+struct RenderedList {
     /// The event's tags.
     tags: String,
     /// `type value tags (comment)`, with `~` before a value that is not for detection.
     attributes: Vec<String>,
     notes: Vec<String>,
-    layout: Layout,
+    layout: ListLayout,
 }
 
-fn import(file: &[u8], columns: &[&str]) -> Result<Listed, IntakeError> {
+fn import(file: &[u8], columns: &[&str]) -> Result<RenderedList, IntakeError> {
     import_with(file, &ListOptions::parse(columns.iter().copied(), None)?)
 }
 
-fn import_with(file: &[u8], options: &ListOptions) -> Result<Listed, IntakeError> {
+fn import_with(file: &[u8], options: &ListOptions) -> Result<RenderedList, IntakeError> {
     let formats = Formats::default();
-    let (imported, layout) = formats.import_with_options(file.to_vec(), About::default(), options, 1 << 20)?;
+    let (imported, layout) =
+        formats.import_with_options(file.to_vec(), FileImportOptions::default(), options, 1 << 20)?;
     let event = &serde_json::from_slice::<Value>(&imported.document).unwrap()["Event"];
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     let tags =
@@ -50,11 +51,11 @@ fn import_with(file: &[u8], options: &ListOptions) -> Result<Listed, IntakeError
     });
     let notes = imported.notes;
     let layout = layout.unwrap();
-    Ok(Listed { tags: tags(event).join(" "), attributes: attributes.collect(), notes, layout })
+    Ok(RenderedList { tags: tags(event).join(" "), attributes: attributes.collect(), notes, layout })
 }
 
 fn listed(file: &[u8]) -> (String, Vec<String>, Vec<String>) {
-    let Listed { tags, attributes, notes, .. } = import(file, &[]).unwrap();
+    let RenderedList { tags, attributes, notes, .. } = import(file, &[]).unwrap();
     (tags, attributes, notes)
 }
 
@@ -76,7 +77,7 @@ fn check(cases: &[(&str, &str)]) {
 }
 
 fn refusal(file: &[u8]) -> String {
-    Formats::default().import(file.to_vec(), About::default(), 1 << 20).err().unwrap().to_string()
+    Formats::default().import(file.to_vec(), FileImportOptions::default(), 1 << 20).err().unwrap().to_string()
 }
 
 #[test]
@@ -186,7 +187,7 @@ fn a_damaged_list_gives_an_event_or_an_error() {
     let list = "T, TLP:GREEN;;\nvalue;type;tlp\n\"a[.]example\";domain;red\n192.0.2.1:80;ü;\n".as_bytes();
     for cut in 0..list.len() {
         for damaged in [list[..cut].to_vec(), list[cut..].to_vec(), [&list[..cut], b"\"", &list[cut..]].concat()] {
-            if let Ok(list) = read(&damaged, Options { title: "damaged", ..Options::default() }) {
+            if let Ok(list) = read(&damaged, ListReadOptions { title: "damaged", ..ListReadOptions::default() }) {
                 assert_eq!(crate::misp::intake::check(&list.event), Ok(1));
             }
         }
@@ -252,7 +253,7 @@ mod slow {
             " - ",
         ] {
             let list = |bytes: usize| format!("value,comment\n{}", unit.repeat(bytes / unit.len()));
-            assert_linear(unit, 1 << 16, |bytes| drop(read(list(bytes).as_bytes(), Options::default())));
+            assert_linear(unit, 1 << 16, |bytes| drop(read(list(bytes).as_bytes(), ListReadOptions::default())));
         }
     }
 }

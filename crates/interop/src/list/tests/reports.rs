@@ -3,7 +3,7 @@
 use cresset_protocol::object::marking::IdentifierRole;
 
 use super::*;
-use crate::intake::Context;
+use crate::intake::IntakeContext;
 
 #[test]
 fn a_category_says_who_is_a_victim() {
@@ -48,8 +48,9 @@ fn a_report_that_does_not_say_whose_hosts_it_lists_asks() {
         "category\tip\tfqdn\nnovel\t198.51.100.1\t\n",
         "ip,malware,dst_ip\n198.51.100.1,heron,192.0.2.1\n",
     ] {
-        let imported = formats.import(list.into(), About::default(), 1 << 20).unwrap();
-        let event = imported.format.normalise(imported.document, &Context { secret: &[0; 32], groups: &[] }).unwrap();
+        let imported = formats.import(list.into(), FileImportOptions::default(), 1 << 20).unwrap();
+        let event =
+            imported.format.normalise(imported.document, &IntakeContext { secret: &[0; 32], groups: &[] }).unwrap();
         let object = imported.format.parse(&event.document).unwrap();
         let address = object.units.iter().find(|unit| unit.type_name == "ip-dst").unwrap();
         assert_eq!(address.marking.identifier_role, Some(IdentifierRole::Unknown), "{list}");
@@ -76,7 +77,7 @@ fn the_only_date_of_a_value_is_its_age() {
         "a.example\n\nStand: 04.03.2019\n",
         "# Generated 2026-01-01\ndomain,timestamp\na.example,1551657600\n",
     ] {
-        let Listed { attributes, layout, .. } = import(list.as_bytes(), &[]).unwrap();
+        let RenderedList { attributes, layout, .. } = import(list.as_bytes(), &[]).unwrap();
         assert!(attributes[0].contains("last_seen=2019-03-04T00:00:00Z"), "{list}: {attributes:?}");
         assert_eq!((layout.undated, layout.unread), (0, vec![]), "{list}");
     }
@@ -86,7 +87,7 @@ fn the_only_date_of_a_value_is_its_age() {
 
 #[test]
 fn the_publisher_dates_only_values_without_a_date() {
-    let list = read(b"domain,date\na.example,2019-03-04\nb.example,\n", Options::default()).unwrap();
+    let list = read(b"domain,date\na.example,2019-03-04\nb.example,\n", ListReadOptions::default()).unwrap();
     assert_eq!(list.layout.undated, 1);
     let dated: Value = serde_json::from_slice(&date_list(&list.event, "2020-05-06".parse().unwrap()).unwrap()).unwrap();
     let seen = [0, 1].map(|at| dated["Event"]["Attribute"][at]["last_seen"].as_str().unwrap());

@@ -3,7 +3,7 @@
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 
 use super::*;
-use crate::intake::Context;
+use crate::intake::IntakeContext;
 
 #[test]
 fn a_stray_quotation_mark_is_refused_with_its_line() {
@@ -49,7 +49,7 @@ fn a_label_restricts_all_that_it_could_govern() {
 
 #[test]
 fn a_file_name_restricts_although_it_is_not_the_title() {
-    let about = About { title: Some("Wave"), file_name: Some("wave_TLP_RED.txt"), format: None };
+    let about = FileImportOptions { title: Some("Wave"), file_name: Some("wave_TLP_RED.txt"), format: None };
     let event = Formats::default().import(b"a.example\n".to_vec(), about, 1 << 20).unwrap().document;
     assert!(String::from_utf8(event).unwrap().contains(r#""Tag":[{"name":"tlp:red"}]"#));
 }
@@ -141,8 +141,8 @@ fn a_choice_of_column_overrides_no_sign() {
 fn the_tags_of_a_list_hold_nothing_that_is_clear() {
     let list = b"# TLP:CLEAR\ntype,value,Sharing\ndomain,a.example,Green\nemail,x@b.example,\n";
     let formats = Formats::default();
-    let imported = formats.import(list.to_vec(), About::default(), 1 << 20).unwrap();
-    let event = imported.format.normalise(imported.document, &Context { secret: &[0; 32], groups: &[] }).unwrap();
+    let imported = formats.import(list.to_vec(), FileImportOptions::default(), 1 << 20).unwrap();
+    let event = imported.format.normalise(imported.document, &IntakeContext { secret: &[0; 32], groups: &[] }).unwrap();
     let object = imported.format.parse(&event.document).unwrap();
     let marking = |name: &str| object.units.iter().find(|unit| unit.type_name == name).unwrap().marking.clone();
     assert_eq!((marking("domain").tlp, marking("domain").held), (Tlp::Green, None));
@@ -178,7 +178,7 @@ fn the_last_word_of_a_file_name_says_what_its_values_are() {
         ("samples-signed-with-certificates.txt", digest, "sha1"),
     ] {
         let formats = Formats::default();
-        let about = About { file_name: Some(name), ..About::default() };
+        let about = FileImportOptions { file_name: Some(name), ..FileImportOptions::default() };
         let imported = formats.import(format!("{value}\n").into_bytes(), about, 1 << 20).unwrap();
         let event: Value = serde_json::from_slice(&imported.document).unwrap();
         assert_eq!(event["Event"]["Attribute"][0]["type"], expected, "{name}");

@@ -78,7 +78,7 @@ fn all_sheets_are_read() {
         (r#"name="TLP AMBER""#, rows("b.example")),
         (r#"name="More""#, rows("c.example")),
     ];
-    let Listed { tags, attributes, layout, .. } = import(&xlsx(&sheets, &[]), &[]).unwrap();
+    let RenderedList { tags, attributes, layout, .. } = import(&xlsx(&sheets, &[]), &[]).unwrap();
     let expected = [
         "domain a.zip",
         "ip-dst 203.0.113.1 tlp:red",

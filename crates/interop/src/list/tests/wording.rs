@@ -3,7 +3,7 @@
 use super::*;
 use crate::signs::in_text;
 
-fn above_values(line: &str) -> Listed {
+fn above_values(line: &str) -> RenderedList {
     import(format!("{line}\na[.]example\nb[.]example\n").as_bytes(), &[]).unwrap()
 }
 
@@ -65,7 +65,7 @@ fn other_prose_is_reported_legibly() {
         "IOC 请勿转发",
     ];
     assert_all(&lines, |line| {
-        let Listed { layout, notes, .. } = above_values(line);
+        let RenderedList { layout, notes, .. } = above_values(line);
         layout.unread.iter().map(|it| &it.text).eq([line]) && notes.iter().any(|note| note.contains(line))
     });
     assert_eq!(above_values("bell\u{7} \u{202e}back").layout.unread[0].text, "bell\\u{7} \\u{202e}back");

@@ -10,7 +10,7 @@ use calamine::{Data, Ods, Reader, SheetType, SheetVisible, Xlsx};
 use super::LIST_BYTES_MAX;
 use super::reader::{LINES_MAX, too_many_lines};
 use super::record::COLUMNS_MAX;
-use crate::extract::{self, Piece};
+use crate::extract::{self, TextFragment};
 use crate::intake::IntakeError;
 use crate::labelling::printable;
 use scan::HiddenRows;
@@ -25,7 +25,7 @@ const AS_CSV: &str = "save the indicators as CSV and publish that";
 pub(super) struct Workbook {
     pub(super) sheets: Vec<Sheet>,
     /// Page headers and footers, comments, text boxes and properties.
-    pub(super) outside_cells: Vec<Piece>,
+    pub(super) outside_cells: Vec<TextFragment>,
 }
 
 pub(super) struct Sheet {
@@ -57,13 +57,13 @@ pub(super) fn read(file: &[u8]) -> Result<Workbook, IntakeError> {
 pub(super) fn read_within(file: &[u8], inflated_left: &mut usize) -> Result<Workbook, IntakeError> {
     // This also bounds what the file unpacks to.
     let outside_cells = extract::outside_cells_within(file, inflated_left).map_err(unreadable)?;
-    let mut budget = Budget { cells: CELLS_MAX, bytes: LIST_BYTES_MAX, lines: LINES_MAX };
+    let mut budget = WorkbookBudget { cells: CELLS_MAX, bytes: LIST_BYTES_MAX, lines: LINES_MAX };
     let sheets =
         if is_open_document(file) { open_document(file, &mut budget) } else { office_open_xml(file, &mut budget) };
     Ok(Workbook { sheets: sheets?, outside_cells })
 }
 
-fn office_open_xml(file: &[u8], budget: &mut Budget) -> Result<Vec<Sheet>, IntakeError> {
+fn office_open_xml(file: &[u8], budget: &mut WorkbookBudget) -> Result<Vec<Sheet>, IntakeError> {
     let mut hidden = scan::office_open_xml(file)?;
     let mut workbook = Xlsx::new(Cursor::new(file)).map_err(unreadable)?;
     let mut sheets = Vec::new();
@@ -79,7 +79,7 @@ fn office_open_xml(file: &[u8], budget: &mut Budget) -> Result<Vec<Sheet>, Intak
     Ok(sheets)
 }
 
-fn open_document(file: &[u8], budget: &mut Budget) -> Result<Vec<Sheet>, IntakeError> {
+fn open_document(file: &[u8], budget: &mut WorkbookBudget) -> Result<Vec<Sheet>, IntakeError> {
     let mut hidden = scan::open_document(file)?;
     let mut workbook = Ods::new(Cursor::new(file)).map_err(unreadable)?;
     let mut sheets = Vec::new();
@@ -110,13 +110,13 @@ fn listed(sheets: &[calamine::Sheet]) -> Result<Vec<calamine::Sheet>, IntakeErro
 type Cell = ((u32, u32), String);
 
 /// What is left of the limits for all sheets together.
-struct Budget {
+struct WorkbookBudget {
     cells: usize,
     bytes: usize,
     lines: usize,
 }
 
-impl Budget {
+impl WorkbookBudget {
     fn spend_bytes(&mut self, bytes: usize) -> Result<(), IntakeError> {
         self.bytes = self.bytes.checked_sub(bytes).ok_or_else(too_much_text)?;
         Ok(())

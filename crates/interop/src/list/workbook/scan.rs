@@ -127,7 +127,7 @@ pub(super) fn office_open_xml(file: &[u8]) -> Result<HashMap<String, HiddenRows>
 /// The hidden rows of each sheet of an `.ods` file. The library expands repeated rows and cells, so they are counted first.
 pub(super) fn open_document(file: &[u8]) -> Result<HashMap<String, HiddenRows>, IntakeError> {
     let mut package = ZipArchive::new(Cursor::new(file)).map_err(unreadable)?;
-    let mut content = Content::default();
+    let mut content = OdsSizeScanner::default();
     for (index, _) in part_names(&package).iter().enumerate().filter(|(_, name)| *name == "content.xml") {
         each_event(&mut package, index, &mut |event| content.visit(&event))?;
     }
@@ -136,7 +136,7 @@ pub(super) fn open_document(file: &[u8]) -> Result<HashMap<String, HiddenRows>, 
 
 /// The size of the tables in `content.xml`, with repetitions expanded.
 #[derive(Default)]
-struct Content {
+struct OdsSizeScanner {
     hidden: HashMap<String, HiddenRows>,
     sheet: Option<String>,
     /// The rows of the sheet so far, and the last row and column with a value.
@@ -154,7 +154,7 @@ struct Content {
     bytes: usize,
 }
 
-impl Content {
+impl OdsSizeScanner {
     fn visit(&mut self, event: &Event<'_>) -> Result<(), IntakeError> {
         match event {
             Event::Start(element) => self.start(element)?,

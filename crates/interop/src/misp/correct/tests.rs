@@ -52,7 +52,7 @@ fn a_colour_does_not_answer_for_an_iep_policy() {
 #[test]
 fn what_is_stated_is_never_overruled() {
     let label = |tags: &str| correct(event(tags).as_bytes(), &Correction::Label(Tlp::Clear)).unwrap_err();
-    assert_eq!(label(r#""Tag":[{"name":"tlp:red"}],"#), CorrectError::Labelled);
+    assert_eq!(label(r#""Tag":[{"name":"tlp:red"}],"#), CorrectionError::Labelled);
     let two = label(r#""Tag":[{"name":"tlp:gren"},{"name":"tlp:purple"}],"#);
     assert!(two.to_string().contains("`tlp:gren`, `tlp:purple`"), "{two}");
 }
@@ -70,9 +70,9 @@ fn an_attribute_is_said_to_be_the_attackers() {
         markings(&say(IdentifierRole::Victim).unwrap().native).1[1].identifier_role,
         Some(IdentifierRole::Victim)
     );
-    assert_eq!(say(IdentifierRole::Unknown), Err(CorrectError::NoRole));
+    assert_eq!(say(IdentifierRole::Unknown), Err(CorrectionError::NoRole));
     let nobody = Correction::Role { elements: BTreeSet::from([ObjectUuid([1; 16])]), role: IdentifierRole::Attacker };
-    assert_eq!(correct(native.as_bytes(), &nobody), Err(CorrectError::NoElement));
+    assert_eq!(correct(native.as_bytes(), &nobody), Err(CorrectionError::NoElement));
 }
 
 /// A role on the event covers its own texts, such as the title.
@@ -89,5 +89,5 @@ fn the_event_takes_an_answer_too_and_one_new_version() {
 #[test]
 fn nothing_follows_an_event_without_version() {
     let native = event("").replace(r#""timestamp":"1790000000","#, "");
-    assert_eq!(correct(native.as_bytes(), &Correction::Label(Tlp::Green)), Err(CorrectError::NoVersion));
+    assert_eq!(correct(native.as_bytes(), &Correction::Label(Tlp::Green)), Err(CorrectionError::NoVersion));
 }

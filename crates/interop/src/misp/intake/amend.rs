@@ -5,10 +5,10 @@ use cresset_protocol::object::marking::Tlp;
 use super::events::each_event;
 use super::identity::content_digest;
 use super::scalars::{seconds, uuid, whole_number};
-use super::splice::Splice;
+use super::splice::EditCollector;
 use super::{Amendment, EventSummary, IntakeError, StatedLabel};
 use crate::json::{Kind, Value};
-use crate::labelling::Stated;
+use crate::labelling::StatedHandling;
 use crate::misp::{WRAPPER, labels};
 use crate::signs;
 
@@ -16,7 +16,7 @@ const ELEMENT_LISTS: [&str; 3] = ["Attribute", "Object", "EventReport"];
 
 impl EventSummary {
     fn of(event: &Value<'_>) -> Self {
-        let stated = labels::of(event, "event", &Stated::default(), &mut Vec::new());
+        let stated = labels::of(event, "event", &StatedHandling::default(), &mut Vec::new());
         let label = match stated.ok().filter(|stated| stated.held.is_none()).map(|stated| stated.tlp) {
             None => StatedLabel::Unreadable,
             Some(Some(tlp)) => StatedLabel::Tag(tlp),
@@ -46,7 +46,7 @@ pub fn summarise(document: &[u8]) -> Result<Vec<EventSummary>, IntakeError> {
 /// # Errors
 /// See [`normalise`](super::normalise).
 pub fn amend(mut document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
-    let mut splice = Splice::new(&document);
+    let mut splice = EditCollector::new(&document);
     let mut amendments = amendments.iter();
     each_event(&document, &mut |event| {
         if let Some(amendment) = amendments.next() {
@@ -58,7 +58,7 @@ pub fn amend(mut document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>,
     Ok(document)
 }
 
-fn amend_event(event: &Value<'_>, amendment: &Amendment, splice: &mut Splice<'_>) {
+fn amend_event(event: &Value<'_>, amendment: &Amendment, splice: &mut EditCollector<'_>) {
     let Kind::Object(fields) = &event.kind else { return };
     let summary = EventSummary::of(event);
     let label = amendment.label.filter(|label| summary.takes_label(*label));
@@ -85,7 +85,7 @@ fn amend_event(event: &Value<'_>, amendment: &Amendment, splice: &mut Splice<'_>
 }
 
 /// Sets members with distribution `repeated` to "inherit". Older MISP versions copy the event's level to each member.
-fn inherit(key: &str, list: &Value<'_>, repeated: u8, splice: &mut Splice<'_>) {
+fn inherit(key: &str, list: &Value<'_>, repeated: u8, splice: &mut EditCollector<'_>) {
     if !ELEMENT_LISTS.contains(&key) {
         return;
     }

@@ -1,7 +1,7 @@
 //! Errors for files that are invalid JSON, with hints for people who export from MISP.
 
 use crate::intake::IntakeError;
-use crate::json::{JsonError, JsonFault};
+use crate::json::{JsonError, JsonErrorKind};
 
 pub(super) const EXPORT_HINT: &str = "export the whole event from MISP (Download as > MISP JSON) and publish that";
 
@@ -11,22 +11,24 @@ impl IntakeError {
         let before = text.get(..error.offset).unwrap_or_default().trim_ascii_end();
         let found = rest.utf8_chunks().next().and_then(|chunk| chunk.valid().chars().next());
         let hint = match (error.fault, found) {
-            (JsonFault::End, _) => "the file is cut off; export or copy it again",
-            (JsonFault::Utf8, _) => {
+            (JsonErrorKind::End, _) => "the file is cut off; export or copy it again",
+            (JsonErrorKind::Utf8, _) => {
                 "save the file as UTF-8; `iconv -f windows-1252 -t utf-8` converts the usual Windows encoding"
             }
-            (JsonFault::Unexpected, Some('}' | ']')) if before.ends_with(b",") => "remove the comma before it",
-            (JsonFault::Unexpected, Some('/' | '#')) => "JSON has no comments; remove it",
-            (JsonFault::Unexpected, Some('\'' | '\u{201c}' | '\u{201d}')) => "JSON allows only straight double quotes",
-            (JsonFault::Unexpected, _) if before.is_empty() => EXPORT_HINT,
-            (JsonFault::Control, _) => "close the string, or write a line break in it as \\n and a tab as \\t",
-            (JsonFault::Escape, _) => "write a backslash in a string as \\\\",
-            (JsonFault::DuplicateKey, _) => "keep one of the two; they could carry different labels",
-            (JsonFault::TooLarge | JsonFault::Count | JsonFault::Keys, _) => "publish it in parts",
+            (JsonErrorKind::Unexpected, Some('}' | ']')) if before.ends_with(b",") => "remove the comma before it",
+            (JsonErrorKind::Unexpected, Some('/' | '#')) => "JSON has no comments; remove it",
+            (JsonErrorKind::Unexpected, Some('\'' | '\u{201c}' | '\u{201d}')) => {
+                "JSON allows only straight double quotes"
+            }
+            (JsonErrorKind::Unexpected, _) if before.is_empty() => EXPORT_HINT,
+            (JsonErrorKind::Control, _) => "close the string, or write a line break in it as \\n and a tab as \\t",
+            (JsonErrorKind::Escape, _) => "write a backslash in a string as \\\\",
+            (JsonErrorKind::DuplicateKey, _) => "keep one of the two; they could carry different labels",
+            (JsonErrorKind::TooLarge | JsonErrorKind::Count | JsonErrorKind::Keys, _) => "publish it in parts",
             _ => "correct the file there, or export it again",
         };
         let cause = match (error.fault, found) {
-            (JsonFault::Unexpected, Some(found)) => format!("invalid JSON: unexpected `{}`", found.escape_debug()),
+            (JsonErrorKind::Unexpected, Some(found)) => format!("invalid JSON: unexpected `{}`", found.escape_debug()),
             (fault, _) => format!("invalid JSON: {fault}"),
         };
         Self::new(cause, hint).at(text, error.offset)

@@ -2,9 +2,9 @@
 
 use cresset_protocol::ids::ObjectUuid;
 
-use super::identity::Identities;
+use super::identity::UuidDeriver;
 use super::scalars::{self, is_blank};
-use super::splice::Splice;
+use super::splice::EditCollector;
 use crate::json::{Kind, Value};
 use crate::misp::labels::TAG_KEYS;
 use crate::misp::types::default_category;
@@ -34,7 +34,7 @@ const WHOLE_NUMBER_TYPES: [&str; 6] = ["port", "AS", "counter", "integer", "size
 
 /// Whether a document is a complete event or a partial update.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Scope {
+pub(super) enum NormaliseScope {
     /// A complete event, whose missing fields can be filled in.
     Whole,
     /// A partial update.
@@ -42,14 +42,14 @@ pub(super) enum Scope {
 }
 
 pub(super) struct Normaliser<'n, 'a> {
-    splice: &'n mut Splice<'a>,
-    scope: Scope,
-    identities: Option<Identities<'n>>,
+    splice: &'n mut EditCollector<'a>,
+    scope: NormaliseScope,
+    identities: Option<UuidDeriver<'n>>,
 }
 
 impl<'n, 'a> Normaliser<'n, 'a> {
-    pub(super) fn new(splice: &'n mut Splice<'a>, scope: Scope, secret: Option<&'n [u8; 32]>) -> Self {
-        Self { splice, scope, identities: secret.map(Identities::new) }
+    pub(super) fn new(splice: &'n mut EditCollector<'a>, scope: NormaliseScope, secret: Option<&'n [u8; 32]>) -> Self {
+        Self { splice, scope, identities: secret.map(UuidDeriver::new) }
     }
 
     pub(super) fn event(&mut self, event: &Value<'_>) {
@@ -62,7 +62,7 @@ impl<'n, 'a> Normaliser<'n, 'a> {
         let needs_uuid = IDENTIFIED.contains(&list) && is_blank(element.get("uuid"));
         let identities = self.identities.as_mut().filter(|_| needs_uuid);
         let made = identities.map(|identities| identities.of_element(parent, list, element));
-        let needs_category = self.scope == Scope::Whole
+        let needs_category = self.scope == NormaliseScope::Whole
             && matches!(list, "Attribute" | "ShadowAttribute")
             && is_blank(element.get("category"));
         let type_name = element.get("type").filter(|_| needs_category).and_then(Value::text);
@@ -87,7 +87,7 @@ impl<'n, 'a> Normaliser<'n, 'a> {
             let is_list = IDENTIFIED.contains(&key) || OTHER_LISTS.contains(&key);
             match completed.iter().find(|(name, _)| *name == key) {
                 Some((_, Some(text))) => self.text(value, text),
-                _ if value.raw == "null" && self.scope == Scope::Change => {}
+                _ if value.raw == "null" && self.scope == NormaliseScope::Change => {}
                 _ if value.raw == "null" && (is_list || TAG_KEYS.contains(&key)) => {
                     self.splice.replace(value.raw, "[]")
                 }

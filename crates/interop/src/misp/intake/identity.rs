@@ -10,13 +10,13 @@ use crate::json::Value;
 /// Fields that distinguish an element from its siblings, and do not change when it gets a comment or label.
 const IDENTIFYING: [&str; 6] = ["type", "value", "object_relation", "name", "referenced_uuid", "relationship_type"];
 
-pub(super) struct Identities<'s> {
+pub(super) struct UuidDeriver<'s> {
     secret: &'s [u8; 32],
     /// How often each UUID was derived, so that identical siblings get distinct UUIDs.
     seen: BTreeMap<ObjectUuid, u32>,
 }
 
-impl<'s> Identities<'s> {
+impl<'s> UuidDeriver<'s> {
     pub(super) fn new(secret: &'s [u8; 32]) -> Self {
         Self { secret, seen: BTreeMap::new() }
     }

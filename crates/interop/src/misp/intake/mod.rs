@@ -14,14 +14,18 @@ mod splice;
 #[cfg(test)]
 mod tests;
 
-pub use crate::intake::{Amendment, IntakeError, Normalised, Position, StatedLabel, Summary as EventSummary, decode};
+pub use crate::intake::{
+    Amendment, IntakeError, IntakeSummary as EventSummary, NormalisedDocument, Position, StatedLabel, decode,
+};
 pub use amend::{amend, summarise};
 
 use crate::json;
 use crate::misp::WRAPPER;
 use events::each_event;
-use fields::{Normaliser, Scope};
-use splice::Splice;
+use fields::{NormaliseScope, Normaliser};
+use splice::EditCollector;
+
+pub use self::NormalisedDocument as Normalised; // former name
 
 /// Counts the events of a decoded file without changing it.
 ///
@@ -43,15 +47,15 @@ pub fn check(text: &[u8]) -> Result<usize, IntakeError> {
 ///
 /// # Errors
 /// Invalid JSON, and JSON that holds anything but whole events.
-pub fn normalise(mut text: Vec<u8>, secret: Option<&[u8; 32]>) -> Result<Normalised, IntakeError> {
-    let mut splice = Splice::new(&text);
+pub fn normalise(mut text: Vec<u8>, secret: Option<&[u8; 32]>) -> Result<NormalisedDocument, IntakeError> {
+    let mut splice = EditCollector::new(&text);
     let mut count = 0usize;
     let mut lacks_timestamp = false;
     each_event(&text, &mut |document| {
         splice.drop_until(document.raw, if count == 0 { "" } else { "," });
         let event = document.get(WRAPPER).unwrap_or(document);
         lacks_timestamp |= scalars::is_blank(event.get("timestamp"));
-        Normaliser::new(&mut splice, Scope::Whole, secret).event(event);
+        Normaliser::new(&mut splice, NormaliseScope::Whole, secret).event(event);
         splice.keep_through(document.raw);
         count += 1;
         Ok(())
@@ -62,7 +66,7 @@ pub fn normalise(mut text: Vec<u8>, secret: Option<&[u8; 32]>) -> Result<Normali
         text.insert(0, b'[');
         text.push(b']');
     }
-    Ok(Normalised { document: text, lacks_timestamp })
+    Ok(NormalisedDocument { document: text, lacks_timestamp })
 }
 
 /// Normalises a partial update of an event. Omitted and `null` fields are not filled in, because the event may have them.
@@ -70,9 +74,9 @@ pub fn normalise(mut text: Vec<u8>, secret: Option<&[u8; 32]>) -> Result<Normali
 /// # Errors
 /// Invalid JSON.
 pub fn normalise_change(mut text: Vec<u8>) -> Result<Vec<u8>, IntakeError> {
-    let mut splice = Splice::new(&text);
+    let mut splice = EditCollector::new(&text);
     let change = json::parse_large(&text).map_err(|error| IntakeError::of_json(&text, error))?;
-    Normaliser::new(&mut splice, Scope::Change, None).event(change.get(WRAPPER).unwrap_or(&change));
+    Normaliser::new(&mut splice, NormaliseScope::Change, None).event(change.get(WRAPPER).unwrap_or(&change));
     splice.finish().apply(&mut text);
     Ok(text)
 }

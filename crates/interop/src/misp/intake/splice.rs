@@ -3,31 +3,31 @@
 use crate::json::offset_in;
 
 /// Collects edits, which must be added in document order.
-pub(super) struct Splice<'a> {
+pub(super) struct EditCollector<'a> {
     text: &'a [u8],
     /// The offset up to which the text has been processed.
     done: usize,
-    edits: Edits,
+    edits: PendingEdits,
 }
 
 /// Edits that no longer borrow their text.
 #[derive(Default)]
-pub(super) struct Edits {
-    list: Vec<Edit>,
+pub(super) struct PendingEdits {
+    list: Vec<SpliceEdit>,
     /// All inserted text in one buffer, because an event can have a million edits.
     inserted: String,
 }
 
-struct Edit {
+struct SpliceEdit {
     start: usize,
     removed: u32,
     inserted: u32,
 }
 
-impl<'a> Splice<'a> {
+impl<'a> EditCollector<'a> {
     /// The text must be shorter than 4 GiB, which the parser's size limit guarantees.
     pub(super) fn new(text: &'a [u8]) -> Self {
-        Self { text, done: 0, edits: Edits::default() }
+        Self { text, done: 0, edits: PendingEdits::default() }
     }
 
     pub(super) fn replace(&mut self, token: &str, with: &str) {
@@ -53,7 +53,7 @@ impl<'a> Splice<'a> {
         self.push(self.done, self.text.len() - self.done, "");
     }
 
-    pub(super) fn finish(self) -> Edits {
+    pub(super) fn finish(self) -> PendingEdits {
         self.edits
     }
 
@@ -61,13 +61,13 @@ impl<'a> Splice<'a> {
         debug_assert!(start >= self.done, "edits come in document order");
         self.done = start + removed;
         if removed > 0 || !with.is_empty() {
-            self.edits.list.push(Edit { start, removed: removed as u32, inserted: with.len() as u32 });
+            self.edits.list.push(SpliceEdit { start, removed: removed as u32, inserted: with.len() as u32 });
             self.edits.inserted.push_str(with);
         }
     }
 }
 
-impl Edits {
+impl PendingEdits {
     pub(super) fn apply(self, text: &mut Vec<u8>) {
         if self.list.is_empty() {
             return;

@@ -24,7 +24,7 @@ pub(super) use incoming::{creator, raise_distribution};
 
 /// An element that can be annotated.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Target {
+pub struct AnnotationTarget {
     /// The kind of element.
     pub kind: ElementKind,
     /// The element's UUID.
@@ -36,7 +36,7 @@ pub struct Target {
     pub(super) labels: ElementLabels,
 }
 
-impl Target {
+impl AnnotationTarget {
     /// Copies this target's labels to `fields`, unless their future parent `around` is already at least as strict.
     pub fn restrict(&self, fields: &mut Fields, around: Option<&Self>) {
         if around.is_some_and(|around| around.labels.covers(&self.labels)) {
@@ -57,7 +57,7 @@ impl Target {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Annotation {
     /// The annotation as a target for replies.
-    pub own: Target,
+    pub own: AnnotationTarget,
     /// The UUID of the annotated element.
     pub subject: ObjectUuid,
     /// All fields that a MISP server needs to store the annotation.
@@ -135,10 +135,10 @@ fn set(fields: &mut Fields, stated: Value, defaults: Value) {
 
 impl ServedEvent {
     /// The annotation target for one of this event's elements.
-    pub fn target(&self, element: &Element<'_>) -> Target {
+    pub fn target(&self, element: &Element<'_>) -> AnnotationTarget {
         let (kind, uuid) = element.path.last().copied().unwrap_or((ElementKind::Event, self.uuid));
         let event = annotated_event(&self.uuid, &self.fields).unwrap_or(self.uuid);
-        Target { kind, uuid, event, holder: self.uuid, labels: self.labels_of(element).clone() }
+        AnnotationTarget { kind, uuid, event, holder: self.uuid, labels: self.labels_of(element).clone() }
     }
 
     pub(super) fn labels_of(&self, element: &Element<'_>) -> &ElementLabels {
@@ -244,7 +244,7 @@ impl ServedEvent {
 /// Title and document of a new, empty annotation event.
 pub fn new_annotation_event(
     uuid: &ObjectUuid,
-    about: &Target,
+    about: &AnnotationTarget,
     organisation: &Organisation,
     now: UnixSeconds,
 ) -> (String, Vec<u8>) {

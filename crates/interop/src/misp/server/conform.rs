@@ -11,14 +11,14 @@ use serde_json::{Value, json};
 
 use super::{Fields, is_true, members_mut, moment};
 use crate::misp::types::{default_category, is_category};
-use schema::{Kind, Rule};
+use schema::{FieldRule, RecordSchema};
 
 /// Field of an element that holds its replaced values by key.
 pub(super) const ORIGINAL: &str = "x_original";
 
 pub(super) fn conform(event: &mut Fields) {
     let timestamp = event.get("timestamp").and_then(moment::timestamp).unwrap_or_default();
-    repair(event, Kind::Event, timestamp);
+    repair(event, RecordSchema::Event, timestamp);
     // Deleting an object deletes its attributes, as in MISP. Every reader then has one flag to look at.
     for object in members_mut(event, "Object").filter(|object| is_true(object.get("deleted"))) {
         members_mut(object, "Attribute").for_each(|attribute| drop(attribute.insert("deleted".into(), true.into())));
@@ -40,19 +40,19 @@ pub(super) fn conform_tags(element: &mut Fields) {
                 .for_each(|tag| drop(tag.insert("local".into(), true.into())));
         }
     }
-    repair_list(element, "Tag", Kind::Tag, 0);
+    repair_list(element, "Tag", RecordSchema::Tag, 0);
 }
 
 /// Repairs an element. Returns `false` if a required field has no default. `timestamp` is the event's.
-fn repair(element: &mut Fields, kind: Kind, timestamp: u64) -> bool {
+fn repair(element: &mut Fields, kind: RecordSchema, timestamp: u64) -> bool {
     let reserved: Vec<String> = element.keys().filter(|key| kind.is_reserved(key)).cloned().collect();
     reserved.iter().for_each(|key| replace(element, key, None));
     let mut is_usable = true;
     for (key, rule) in kind.rules() {
         match *rule {
-            Rule::List(Kind::Tag) => conform_tags(element),
-            Rule::List(kind) => repair_list(element, key, kind, timestamp),
-            Rule::One(kind) => match element.get_mut(key) {
+            FieldRule::List(RecordSchema::Tag) => conform_tags(element),
+            FieldRule::List(kind) => repair_list(element, key, kind, timestamp),
+            FieldRule::One(kind) => match element.get_mut(key) {
                 None => {}
                 Some(Value::Object(inner)) => is_usable &= repair(inner, kind, timestamp),
                 Some(_) => replace(element, key, None),
@@ -61,18 +61,18 @@ fn repair(element: &mut Fields, kind: Kind, timestamp: u64) -> bool {
         }
     }
     match kind {
-        Kind::Attribute => repair_type(element),
+        RecordSchema::Attribute => repair_type(element),
         // A relation needs its cluster's UUID as its source.
-        Kind::Cluster if element.get("uuid").is_none_or(|uuid| uuid == "") => {
+        RecordSchema::Cluster if element.get("uuid").is_none_or(|uuid| uuid == "") => {
             replace(element, "GalaxyClusterRelation", None);
         }
-        Kind::RelatedEvent => is_usable &= element.contains_key("Event"),
+        RecordSchema::RelatedEvent => is_usable &= element.contains_key("Event"),
         _ => {}
     }
     is_usable
 }
 
-fn repair_list(element: &mut Fields, key: &str, kind: Kind, timestamp: u64) {
+fn repair_list(element: &mut Fields, key: &str, kind: RecordSchema, timestamp: u64) {
     let Some(list) = element.get_mut(key) else { return };
     let Value::Array(members) = list else { return replace(element, key, Some(json!([]))) };
     let is_unusable =
@@ -83,7 +83,7 @@ fn repair_list(element: &mut Fields, key: &str, kind: Kind, timestamp: u64) {
     }
 }
 
-enum Outcome {
+enum FieldRepair {
     Valid,
     /// The same meaning in MISP's spelling.
     Converted(Value),
@@ -93,65 +93,68 @@ enum Outcome {
     Unusable,
 }
 
-fn repair_field(element: &mut Fields, key: &str, rule: Rule, timestamp: u64) -> bool {
+fn repair_field(element: &mut Fields, key: &str, rule: FieldRule, timestamp: u64) -> bool {
     let outcome = match (element.get(key), rule) {
-        (None, Rule::Text(_) | Rule::Name | Rule::Required | Rule::Score | Rule::RequiredModel) => {
-            check(&Value::Null, rule, timestamp)
-        }
-        (None, _) => Outcome::Valid,
+        (
+            None,
+            FieldRule::Text(_) | FieldRule::Name | FieldRule::Required | FieldRule::Score | FieldRule::RequiredModel,
+        ) => check(&Value::Null, rule, timestamp),
+        (None, _) => FieldRepair::Valid,
         (Some(value), _) => check(value, rule, timestamp),
     };
     match outcome {
-        Outcome::Valid => {}
-        Outcome::Converted(value) => drop(element.insert(key.to_owned(), value)),
-        Outcome::Replaced(value) => replace(element, key, value),
-        Outcome::Unusable => return false,
+        FieldRepair::Valid => {}
+        FieldRepair::Converted(value) => drop(element.insert(key.to_owned(), value)),
+        FieldRepair::Replaced(value) => replace(element, key, value),
+        FieldRepair::Unusable => return false,
     }
     true
 }
 
-fn check(value: &Value, rule: Rule, timestamp: u64) -> Outcome {
+fn check(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair {
     let text = value.as_str();
     let spelled = |canonical: String| match text == Some(canonical.as_str()) {
-        true => Outcome::Valid,
-        false => Outcome::Converted(canonical.into()),
+        true => FieldRepair::Valid,
+        false => FieldRepair::Converted(canonical.into()),
     };
-    let replaced = |text: &str| Outcome::Replaced(Some(text.into()));
-    let valid_or = |is_valid: bool, otherwise: Outcome| if is_valid { Outcome::Valid } else { otherwise };
-    let as_text = |otherwise: Outcome| match value {
-        Value::String(_) => Outcome::Valid,
-        Value::Number(_) | Value::Bool(_) => Outcome::Converted(value.to_string().into()),
+    let replaced = |text: &str| FieldRepair::Replaced(Some(text.into()));
+    let valid_or = |is_valid: bool, otherwise: FieldRepair| if is_valid { FieldRepair::Valid } else { otherwise };
+    let as_text = |otherwise: FieldRepair| match value {
+        Value::String(_) => FieldRepair::Valid,
+        Value::Number(_) | Value::Bool(_) => FieldRepair::Converted(value.to_string().into()),
         _ => otherwise,
     };
     match rule {
-        Rule::Text(default) => as_text(replaced(default)),
-        Rule::OptionalText => valid_or(value.is_null(), as_text(Outcome::Replaced(Some(Value::Null)))),
-        Rule::Required => as_text(Outcome::Unusable),
-        Rule::Name => valid_or(text.is_some_and(is_template_name), replaced("unknown")),
-        Rule::Flag => valid_or(value.is_boolean(), Outcome::Converted(is_true(Some(value)).into())),
-        Rule::Integer => valid_or(value.is_null() || integer(value).is_some(), Outcome::Replaced(None)),
-        Rule::Level { min, max, default } => match integer(value).filter(|level| (min..=max).contains(level)) {
+        FieldRule::Text(default) => as_text(replaced(default)),
+        FieldRule::OptionalText => valid_or(value.is_null(), as_text(FieldRepair::Replaced(Some(Value::Null)))),
+        FieldRule::Required => as_text(FieldRepair::Unusable),
+        FieldRule::Name => valid_or(text.is_some_and(is_template_name), replaced("unknown")),
+        FieldRule::Flag => valid_or(value.is_boolean(), FieldRepair::Converted(is_true(Some(value)).into())),
+        FieldRule::Integer => valid_or(value.is_null() || integer(value).is_some(), FieldRepair::Replaced(None)),
+        FieldRule::Level { min, max, default } => match integer(value).filter(|level| (min..=max).contains(level)) {
             Some(level) => spelled(level.to_string()),
             None => replaced(default),
         },
-        Rule::Score => valid_or(integer(value).is_some_and(|score| score <= 100), Outcome::Unusable),
-        Rule::Timestamp => match moment::timestamp(value) {
+        FieldRule::Score => valid_or(integer(value).is_some_and(|score| score <= 100), FieldRepair::Unusable),
+        FieldRule::Timestamp => match moment::timestamp(value) {
             Some(seconds) => spelled(seconds.to_string()),
             None => replaced(&timestamp.to_string()),
         },
-        Rule::Date => match text.and_then(|text| text.get(..10)).filter(|day| moment::is_iso(day)) {
+        FieldRule::Date => match text.and_then(|text| text.get(..10)).filter(|day| moment::is_iso(day)) {
             Some(day) => spelled(day.to_owned()),
             None => replaced(&moment::date_of(timestamp)),
         },
-        Rule::Seen if value.is_null() || text.is_some_and(moment::is_iso) => Outcome::Valid,
-        Rule::Seen => Outcome::Replaced(Some(moment::timestamp(value).map(moment::iso).into())),
-        Rule::LocalTime if value.is_null() || text.is_some_and(moment::is_local_time) => Outcome::Valid,
-        Rule::LocalTime => Outcome::Replaced(moment::timestamp(value).map(|time| moment::local_time(time).into())),
-        Rule::Base64 => valid_or(value.is_null() || text.is_some_and(is_base64), Outcome::Replaced(None)),
-        Rule::Model => valid_or(text.is_some_and(schema::is_model), Outcome::Replaced(None)),
-        Rule::RequiredModel => valid_or(text.is_some_and(schema::is_model), Outcome::Unusable),
-        Rule::NotNull => valid_or(!value.is_null(), Outcome::Replaced(None)),
-        Rule::List(_) | Rule::One(_) => Outcome::Valid,
+        FieldRule::Seen if value.is_null() || text.is_some_and(moment::is_iso) => FieldRepair::Valid,
+        FieldRule::Seen => FieldRepair::Replaced(Some(moment::timestamp(value).map(moment::iso).into())),
+        FieldRule::LocalTime if value.is_null() || text.is_some_and(moment::is_local_time) => FieldRepair::Valid,
+        FieldRule::LocalTime => {
+            FieldRepair::Replaced(moment::timestamp(value).map(|time| moment::local_time(time).into()))
+        }
+        FieldRule::Base64 => valid_or(value.is_null() || text.is_some_and(is_base64), FieldRepair::Replaced(None)),
+        FieldRule::Model => valid_or(text.is_some_and(schema::is_model), FieldRepair::Replaced(None)),
+        FieldRule::RequiredModel => valid_or(text.is_some_and(schema::is_model), FieldRepair::Unusable),
+        FieldRule::NotNull => valid_or(!value.is_null(), FieldRepair::Replaced(None)),
+        FieldRule::List(_) | FieldRule::One(_) => FieldRepair::Valid,
     }
 }
 

@@ -7,9 +7,9 @@ use serde_json::json;
 
 use super::Organisation;
 use super::draft::STANDING;
-use super::newcomers::Newcomers;
+use super::newcomers::NewElementWriter;
 use super::number::new_uuid;
-use super::tokens::Tokens;
+use super::tokens::RawJsonWriter;
 use super::values::{event_of, time_of};
 use crate::format::ParseError;
 use crate::json::{Kind, Value, parse_large};
@@ -68,8 +68,8 @@ impl Contribution {
         };
         let creator = creator.map(|creator| json!({ "name": creator.name, "uuid": creator.uuid.hyphenated() }));
 
-        let mut out = Tokens::event();
-        let mut newcomers = Newcomers::new(spare, saved);
+        let mut out = RawJsonWriter::event();
+        let mut newcomers = NewElementWriter::new(spare, saved);
         out.text("uuid", &uuid.hyphenated());
         out.text("timestamp", &saved.to_string());
         // Readers receive the event only after the hub has published it.

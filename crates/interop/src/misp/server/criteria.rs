@@ -10,19 +10,19 @@ mod words;
 use serde_json::Value;
 
 use super::fields::uuid_of;
-use super::terms::{CriteriaError, Match, Terms};
+use super::terms::{CriteriaError, FilterTerms, TermMatchMode};
 use super::{Fields, IndexEntry, ServedEvent, is_true, legacy_number_of, members, members_mut, retain, text};
 use attributes::{AttributeCriteria, tag_names};
-use parameters::{Flag, Span, UNSUPPORTED, is_on, terms};
+use parameters::{FlagFilter, TimeFilter, UNSUPPORTED, is_on, terms};
 
-pub use order::{Order, SortKey};
+pub use order::{ResultOrder, SortKey};
 pub use parameters::refuse_unknown;
-pub use selection::{Feature, Selection};
+pub use selection::{IndexFeature, IndexSelection};
 pub use sightings::SightingCriteria;
 
 /// The kind of result that a search returns. The `timestamp` and `uuid` filters apply to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub enum RestSearchScope {
     /// Whole events.
     Events,
     /// Single attributes.
@@ -33,7 +33,7 @@ pub enum Scope {
 
 /// The filters, order and page of a search.
 #[derive(Clone, Debug)]
-pub struct Criteria {
+pub struct SearchCriteria {
     event: EventCriteria,
     attribute: AttributeCriteria,
     /// Leave out attributes and objects.
@@ -41,29 +41,29 @@ pub struct Criteria {
     /// The page of results to return.
     pub page: Page,
     /// `None` leaves the results in the order of their events' UUIDs.
-    pub order: Option<Order>,
+    pub order: Option<ResultOrder>,
 }
 
 #[derive(Clone, Debug)]
 struct EventCriteria {
-    id: Option<Terms>,
-    uuid: Option<Terms>,
-    extends: Option<Terms>,
-    organisation: Option<Terms>,
+    id: Option<FilterTerms>,
+    uuid: Option<FilterTerms>,
+    extends: Option<FilterTerms>,
+    organisation: Option<FilterTerms>,
     /// Matches the event's own tags.
-    tags: Option<Terms>,
+    tags: Option<FilterTerms>,
     /// Matches the combined tags of the event and its attributes.
-    all_tags: Option<Terms>,
+    all_tags: Option<FilterTerms>,
     /// An event with one of these tags is excluded. An attribute with one is removed from its event.
-    excluded_tags: Option<Terms>,
-    title: Option<Terms>,
-    threat_level: Option<Terms>,
-    analysis: Option<Terms>,
-    distribution: Option<Terms>,
-    published: Option<Flag>,
-    timestamp: Span,
-    publish_timestamp: Span,
-    date: Span,
+    excluded_tags: Option<FilterTerms>,
+    title: Option<FilterTerms>,
+    threat_level: Option<FilterTerms>,
+    analysis: Option<FilterTerms>,
+    distribution: Option<FilterTerms>,
+    published: Option<FlagFilter>,
+    timestamp: TimeFilter,
+    publish_timestamp: TimeFilter,
+    date: TimeFilter,
 }
 
 /// A page of search results.
@@ -95,14 +95,14 @@ impl Page {
 /// Index parameters that are not filters. A MISP server sends the last two with its pull rules, and applies them itself.
 const INDEX_OPTIONS: [&str; 6] = ["minimal", "sort", "direction", "desc", "type_attribute", "type_object"];
 
-impl Criteria {
+impl SearchCriteria {
     /// Reads the filters of `restSearch`. Spans such as `7d` are relative to `now`. See [`refuse_unknown`] for other parameters.
     ///
     /// # Errors
     /// A filter is invalid or unsupported.
-    pub fn read(asked: &Fields, scope: Scope, now: u64) -> Result<Self, CriteriaError> {
-        let mut criteria = Self::read_with(asked, scope, Match::Observable, now)?;
-        if let Some((demanding, excluding)) = criteria.event.all_tags.take().map(Terms::split) {
+    pub fn read(asked: &Fields, scope: RestSearchScope, now: u64) -> Result<Self, CriteriaError> {
+        let mut criteria = Self::read_with(asked, scope, TermMatchMode::Observable, now)?;
+        if let Some((demanding, excluding)) = criteria.event.all_tags.take().map(FilterTerms::split) {
             (criteria.event.all_tags, criteria.event.excluded_tags) = (Some(demanding), excluding);
         }
         Ok(criteria)
@@ -115,17 +115,22 @@ impl Criteria {
     /// A parameter is invalid or unknown.
     pub fn read_index(asked: &Fields, now: u64) -> Result<Self, CriteriaError> {
         let asked = parameters::of_index(asked);
-        let criteria = Self::read_with(&asked, Scope::Events, Match::ObservableOrPart, now)?;
+        let criteria = Self::read_with(&asked, RestSearchScope::Events, TermMatchMode::ObservableOrPart, now)?;
         refuse_unknown(&asked, &INDEX_OPTIONS).map(|()| criteria)
     }
 
-    fn read_with(asked: &Fields, scope: Scope, values: Match, now: u64) -> Result<Self, CriteriaError> {
+    fn read_with(
+        asked: &Fields,
+        scope: RestSearchScope,
+        values: TermMatchMode,
+        now: u64,
+    ) -> Result<Self, CriteriaError> {
         if let Some(field) = UNSUPPORTED.into_iter().find(|field| asked.get(*field).is_some_and(is_on)) {
             return Err(CriteriaError::Unsupported(field));
         }
-        let whole = |names: &[&str]| terms(asked, names, Match::Whole);
-        let span = |names: &[&str]| Span::read(asked, names, now);
-        let of_events = scope == Scope::Events;
+        let whole = |names: &[&str]| terms(asked, names, TermMatchMode::Whole);
+        let span = |names: &[&str]| TimeFilter::read(asked, names, now);
+        let of_events = scope == RestSearchScope::Events;
         let mut attribute = AttributeCriteria::read(asked, scope, values, now)?;
         let event = EventCriteria {
             id: whole(&["eventid", "event_id"])?,
@@ -135,25 +140,25 @@ impl Criteria {
             tags: whole(&["event_tags"])?,
             all_tags: attribute.tags.take_if(|_| of_events),
             excluded_tags: None,
-            title: terms(asked, &["eventinfo"], Match::Part)?,
+            title: terms(asked, &["eventinfo"], TermMatchMode::Part)?,
             threat_level: whole(&["threatlevel", "threat_level_id"])?,
             analysis: whole(&["analysis"])?,
             distribution: whole(&["distribution"])?,
-            published: Flag::read(asked, "published")?,
+            published: FlagFilter::read(asked, "published")?,
             timestamp: span(if of_events { &["event_timestamp", "timestamp"] } else { &["event_timestamp"] })?,
             publish_timestamp: span(&["publish_timestamp", "last"])?,
             date: span(&["from", "datefrom", "date"])?.and(span(&["to", "dateuntil"])?.ending()).in_days(),
         };
         let metadata = is_true(asked.get("metadata"));
         let page = parameters::page(asked)?;
-        Ok(Self { event, attribute, metadata, page, order: Order::read(asked, scope)? })
+        Ok(Self { event, attribute, metadata, page, order: ResultOrder::read(asked, scope)? })
     }
 
     /// Applies the defaults for block lists and rule sets: only `to_ids` attributes of published events.
     #[must_use]
     pub fn for_detection(mut self) -> Self {
-        self.attribute.to_ids.get_or_insert(Flag::On);
-        self.event.published.get_or_insert(Flag::On);
+        self.attribute.to_ids.get_or_insert(FlagFilter::On);
+        self.event.published.get_or_insert(FlagFilter::On);
         self
     }
 
@@ -177,14 +182,15 @@ impl Criteria {
         let fields = entry.fields();
         let event = &self.event;
         let text = |key: &str| text(fields, key);
-        let is_named = |terms: &Option<Terms>, element: Option<&Fields>| {
+        let is_named = |terms: &Option<FilterTerms>, element: Option<&Fields>| {
             terms.as_ref().is_none_or(|terms| {
                 let legacy_id = element.and_then(uuid_of).map(|uuid| legacy_number_of(&uuid).to_string());
                 let names = ["id", "uuid", "name"].into_iter().filter_map(|key| element?.get(key)?.as_str());
                 terms.accept(names.chain(legacy_id.as_deref()))
             })
         };
-        let has_tags = |terms: &Option<Terms>| terms.as_ref().is_none_or(|terms| terms.accept_tags(tag_names(fields)));
+        let has_tags =
+            |terms: &Option<FilterTerms>| terms.as_ref().is_none_or(|terms| terms.accept_tags(tag_names(fields)));
         let attribute_tags = entry.attribute_tags().keys().map(|(name, _)| name.as_str());
         is_named(&event.id, Some(fields))
             && is_named(&event.organisation, fields.get("Orgc").and_then(Value::as_object))
@@ -256,13 +262,13 @@ impl Criteria {
     }
 }
 
-fn accept<const N: usize>(terms: &Option<Terms>, values: [&str; N]) -> bool {
+fn accept<const N: usize>(terms: &Option<FilterTerms>, values: [&str; N]) -> bool {
     terms.as_ref().is_none_or(|terms| terms.accept(values.into_iter()))
 }
 
 /// A search for tags by name.
 #[derive(Clone, Debug)]
-pub struct TagCriteria(Terms);
+pub struct TagCriteria(FilterTerms);
 
 impl TagCriteria {
     /// Reads `tagname`, in which `%` is a wildcard.
@@ -270,7 +276,7 @@ impl TagCriteria {
     /// # Errors
     /// No name, or too many.
     pub fn read(asked: &Fields) -> Result<Self, CriteriaError> {
-        terms(asked, &["tagname", "tag", "name"], Match::Whole)?.map(Self).ok_or(CriteriaError::NoName)
+        terms(asked, &["tagname", "tag", "name"], TermMatchMode::Whole)?.map(Self).ok_or(CriteriaError::NoName)
     }
 
     /// Whether a tag name matches.

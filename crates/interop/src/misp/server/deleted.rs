@@ -8,7 +8,7 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::json;
 
 use super::Fields;
-use super::tokens::Tokens;
+use super::tokens::RawJsonWriter;
 use super::values::event_of;
 use crate::format::ParseError;
 use crate::json::{Kind, Value, parse_large};
@@ -35,7 +35,7 @@ const EVENT: [&str; 6] = ["uuid", "Orgc", "date", "analysis", "threat_level_id",
 
 /// How to treat the children of an event or object.
 #[derive(Clone, Copy)]
-enum Content<'a> {
+enum ChildDeletion<'a> {
     /// Keep those not marked as deleted, but remove embedded copies of the elements with these UUIDs.
     Stays(&'a BTreeSet<ObjectUuid>),
     /// They were deleted with their parent.
@@ -81,8 +81,8 @@ pub fn forget_deleted(document: Vec<u8>) -> Result<Vec<u8>, ParseError> {
     }
     let mut gone = BTreeSet::new();
     add_gone(event, &mut gone);
-    let mut out = Tokens::event();
-    event.fields().for_each(|(key, value)| write_field(key, value, Content::Stays(&gone), &mut out));
+    let mut out = RawJsonWriter::event();
+    event.fields().for_each(|(key, value)| write_field(key, value, ChildDeletion::Stays(&gone), &mut out));
     Ok(out.end_event().finish_in(document))
 }
 
@@ -93,11 +93,11 @@ pub fn forget_deleted(document: Vec<u8>) -> Result<Vec<u8>, ParseError> {
 pub fn forget_all(document: &[u8], now: UnixSeconds) -> Result<Vec<u8>, ParseError> {
     let parsed = parse_large(document)?;
     let event = event_of(single(&parsed)?);
-    let mut out = Tokens::event();
+    let mut out = RawJsonWriter::event();
     out.text("info", DELETED);
     out.text("timestamp", &now.to_string());
     let kept = event.fields().filter(|(key, _)| EVENT.contains(key) || is_label(key) || DELETABLE.contains(key));
-    kept.for_each(|(key, value)| write_field(key, value, Content::GoesAt(now), &mut out));
+    kept.for_each(|(key, value)| write_field(key, value, ChildDeletion::GoesAt(now), &mut out));
     Ok(out.end_event().finish())
 }
 
@@ -119,7 +119,7 @@ fn add_gone(element: &Value<'_>, gone: &mut BTreeSet<ObjectUuid>) {
     }
 }
 
-fn write_field(key: &str, value: &Value<'_>, content: Content<'_>, out: &mut Tokens) {
+fn write_field(key: &str, value: &Value<'_>, content: ChildDeletion<'_>, out: &mut RawJsonWriter) {
     out.key(key);
     match value.kind {
         Kind::Array(_) | Kind::Long(_) if DELETABLE.contains(&key) || REFERRING.contains(&key) => {
@@ -131,20 +131,22 @@ fn write_field(key: &str, value: &Value<'_>, content: Content<'_>, out: &mut Tok
     }
 }
 
-fn write_member(list: &str, member: &Value<'_>, around: Content<'_>, out: &mut Tokens) {
+fn write_member(list: &str, member: &Value<'_>, around: ChildDeletion<'_>, out: &mut RawJsonWriter) {
     let (content, has_copy) = match around {
-        Content::Stays(_) if DELETABLE.contains(&list) && is_true(member.get("deleted")) => (Content::Gone, false),
-        Content::Stays(_) if !matches!(member.kind, Kind::Object(_)) => return out.value(member.raw),
-        Content::Stays(gone) => (around, copied_in(member).any(|uuid| gone.contains(&uuid))),
+        ChildDeletion::Stays(_) if DELETABLE.contains(&list) && is_true(member.get("deleted")) => {
+            (ChildDeletion::Gone, false)
+        }
+        ChildDeletion::Stays(_) if !matches!(member.kind, Kind::Object(_)) => return out.value(member.raw),
+        ChildDeletion::Stays(gone) => (around, copied_in(member).any(|uuid| gone.contains(&uuid))),
         _ => (around, false),
     };
-    let is_gone = !matches!(content, Content::Stays(_));
+    let is_gone = !matches!(content, ChildDeletion::Stays(_));
     let is_of_template = |key: &str| list == "Object" && (key == "Attribute" || TEMPLATE.contains(&key));
     let remains = |key: &str| !is_gone || IDENTITY.contains(&key) || is_label(key) || is_of_template(key);
     out.open('{');
     for (key, value) in member.fields().filter(|(key, _)| remains(key)) {
         match content {
-            Content::GoesAt(now) if key == "timestamp" => {
+            ChildDeletion::GoesAt(now) if key == "timestamp" => {
                 let saved = value.text_or_number().and_then(|text| text.parse::<u64>().ok()).unwrap_or_default();
                 out.text(key, &now.0.max(saved.saturating_add(1)).to_string());
             }

@@ -7,7 +7,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::Units;
 use serde_json::Value;
 
-use super::markings::Markings;
+use super::markings::EventLabels;
 use super::{Fields, IndexEntry, Numbering, ServedEvent, TITLE_MISSING, add_lists, number_of};
 use crate::moment::date_of;
 
@@ -28,7 +28,7 @@ impl ServedEvent {
         ];
         let mut fields: Fields = stated.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect();
         add_lists(&mut fields);
-        let markings = Arc::new(Markings::of(&Units::default(), &Marking::new(Tlp::Red)));
+        let markings = Arc::new(EventLabels::of(&Units::default(), &Marking::new(Tlp::Red)));
         Self { uuid, fields, markings, groups: Default::default(), numbering: Numbering::default() }
     }
 

@@ -3,8 +3,8 @@
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
 use super::fields::uuid_of as uuid_of_fields;
-use super::newcomers::Newcomers;
-use super::tokens::Tokens;
+use super::newcomers::NewElementWriter;
+use super::tokens::RawJsonWriter;
 use super::tree::Element;
 use super::values::uuid_of;
 use super::{ElementKind, EventName, ServedEvent, members};
@@ -37,14 +37,14 @@ impl ElementList {
 
 /// New elements of an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Addition {
+pub struct ElementAddition {
     /// Their UUIDs, in their order.
     pub uuids: Vec<ObjectUuid>,
     /// The event update that adds them.
     pub change: Vec<u8>,
 }
 
-impl Addition {
+impl ElementAddition {
     /// Reads one element or a list of them, wrapped or not.
     ///
     /// # Errors
@@ -53,10 +53,10 @@ impl Addition {
         Self::of_kind(body, list.kind(), spare, now)
     }
 
-    /// Like [`Addition::read`], but also supports reports.
+    /// Like [`ElementAddition::read`], but also supports reports.
     ///
     /// # Errors
-    /// As [`Addition::read`].
+    /// As [`ElementAddition::read`].
     pub fn of_kind(body: &[u8], list: ElementKind, spare: ObjectUuid, now: UnixSeconds) -> Result<Self, ParseError> {
         let body = parse(body)?;
         let unwrapped = body.get(list.key()).filter(|_| list != ElementKind::Object || is_alone(&body));
@@ -65,8 +65,8 @@ impl Addition {
         if elements.is_empty() || elements.iter().any(|element| !matches!(element.kind, Kind::Object(_))) {
             return Err(not_misp("expected an element or a list of elements"));
         }
-        let mut out = Tokens::event();
-        let mut newcomers = Newcomers::new(spare, now.0);
+        let mut out = RawJsonWriter::event();
+        let mut newcomers = NewElementWriter::new(spare, now.0);
         out.key(list.key());
         out.open('[');
         elements.iter().for_each(|element| newcomers.write(element, &mut out));
@@ -86,7 +86,7 @@ fn is_alone(body: &Value<'_>) -> bool {
 
 /// An edit to an element.
 #[derive(Clone, Copy, Debug)]
-pub enum Edit<'e> {
+pub enum ElementEdit<'e> {
     /// Sets the fields given in this JSON object.
     Fields(&'e [u8]),
     /// Marks the element as deleted, so that recipients delete it too.
@@ -140,8 +140,8 @@ impl Element<'_> {
     ///
     /// # Errors
     /// The new fields are not a strict JSON object.
-    pub fn change(&self, edit: Edit<'_>) -> Result<Vec<u8>, ParseError> {
-        let mut out = Tokens::event();
+    pub fn change(&self, edit: ElementEdit<'_>) -> Result<Vec<u8>, ParseError> {
+        let mut out = RawJsonWriter::event();
         for (list, uuid) in &self.path {
             out.key(list.key());
             out.open('[');
@@ -154,7 +154,7 @@ impl Element<'_> {
             }
         }
         match edit {
-            Edit::Fields(body) => {
+            ElementEdit::Fields(body) => {
                 let fields = parse(body)?;
                 if !matches!(fields.kind, Kind::Object(_)) {
                     return Err(not_misp("the change of an element is not an object"));
@@ -165,9 +165,9 @@ impl Element<'_> {
                     out.field(key, value.raw);
                 }
             }
-            Edit::Delete => out.field("deleted", "true"),
-            Edit::Tag { name, is_local } => write_tag(&mut out, name, ("local", is_local)),
-            Edit::Untag(name) => write_tag(&mut out, name, ("deleted", true)),
+            ElementEdit::Delete => out.field("deleted", "true"),
+            ElementEdit::Tag { name, is_local } => write_tag(&mut out, name, ("local", is_local)),
+            ElementEdit::Untag(name) => write_tag(&mut out, name, ("deleted", true)),
         }
         for _ in &self.path {
             out.close('}');
@@ -177,7 +177,7 @@ impl Element<'_> {
     }
 }
 
-fn write_tag(out: &mut Tokens, name: &str, (flag, is_set): (&str, bool)) {
+fn write_tag(out: &mut RawJsonWriter, name: &str, (flag, is_set): (&str, bool)) {
     out.key("Tag");
     out.open('[');
     out.open('{');

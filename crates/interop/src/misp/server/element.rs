@@ -5,13 +5,13 @@ use serde_json::{Value, json};
 
 use super::conform::conform_tags;
 use super::fields::uuid_of;
-use super::markings::{ElementLabels, Markings};
+use super::markings::{ElementLabels, EventLabels};
 use super::number::{Numbering, derived_uuid, number_of_name};
 use super::{Fields, members_mut};
 
 /// The context that an element inherits from its event and object.
 #[derive(Clone)]
-pub(super) struct Around<'m> {
+pub(super) struct ElementContext<'m> {
     pub(super) event: ObjectUuid,
     pub(super) event_id: u64,
     pub(super) object: Option<ObjectUuid>,
@@ -21,7 +21,7 @@ pub(super) struct Around<'m> {
     pub(super) numbering: &'m Numbering,
 }
 
-pub(super) fn complete_attribute(attribute: &mut Fields, around: &Around<'_>, markings: &Markings) {
+pub(super) fn complete_attribute(attribute: &mut Fields, around: &ElementContext<'_>, markings: &EventLabels) {
     complete(attribute, around, markings);
     let object = around.object.map_or(0, |object| around.numbering.number_of(&object));
     attribute.insert("object_id".into(), object.to_string().into());
@@ -32,8 +32,8 @@ pub(super) fn complete_attribute(attribute: &mut Fields, around: &Around<'_>, ma
 /// Completes an object. Returns its UUID and labels, for use by its children.
 pub(super) fn complete_object<'m>(
     object: &mut Fields,
-    around: &Around<'_>,
-    markings: &'m Markings,
+    around: &ElementContext<'_>,
+    markings: &'m EventLabels,
 ) -> (ObjectUuid, &'m ElementLabels) {
     let (uuid, labels) = complete(object, around, markings);
     set_defaults(object, ["Attribute", "ObjectReference"].map(|list| (list, Value::Array(Vec::new()))));
@@ -48,7 +48,11 @@ pub(super) fn complete_object<'m>(
     (uuid, labels)
 }
 
-fn complete<'m>(element: &mut Fields, around: &Around<'_>, markings: &'m Markings) -> (ObjectUuid, &'m ElementLabels) {
+fn complete<'m>(
+    element: &mut Fields,
+    around: &ElementContext<'_>,
+    markings: &'m EventLabels,
+) -> (ObjectUuid, &'m ElementLabels) {
     let own = uuid_of(element);
     let labels = markings.element(own.as_ref());
     let uuid = own.unwrap_or_else(|| {

@@ -7,14 +7,14 @@ use serde_json::Value;
 
 use super::element::{label, set_defaults};
 use super::fields::uuid_of;
-use super::markings::{ElementLabels, Markings};
+use super::markings::{ElementLabels, EventLabels};
 use super::number::derived_uuid;
 use super::portable::{make_portable, portable_uuid};
 use super::{DELETABLE, Fields, ServedEvent, is_true, members, members_mut, retain, text};
 use crate::misp::Distribution;
 
 /// MISP's descriptions of the sharing groups that an event names, by the UUIDs that MISP has for them.
-pub(super) type Groups = BTreeMap<GroupId, Value>;
+pub(super) type GroupDescriptions = BTreeMap<GroupId, Value>;
 
 impl ServedEvent {
     /// Prepares the event for a MISP server. Call it last: elements may have other UUIDs afterwards.
@@ -58,7 +58,7 @@ impl ServedEvent {
         if self.groups.is_empty() {
             return;
         }
-        let restore = Restore { groups: &self.groups, markings: &self.markings };
+        let restore = GroupRestorer { groups: &self.groups, markings: &self.markings };
         let group = restore.group_of(self.markings.container());
         if let Some(group) = group {
             restore.set(&mut self.fields, group);
@@ -90,7 +90,7 @@ fn complete_template(object: &mut Fields) {
     );
 }
 
-pub(super) fn collect_groups(element: &Fields, groups: &mut Groups) {
+pub(super) fn collect_groups(element: &Fields, groups: &mut GroupDescriptions) {
     if let Some(group) = element.get("SharingGroup").filter(|group| group.get("name").is_some())
         && let Some(uuid) = group.as_object().and_then(uuid_of)
     {
@@ -99,12 +99,12 @@ pub(super) fn collect_groups(element: &Fields, groups: &mut Groups) {
     DELETABLE.iter().flat_map(|list| members(element, list)).for_each(|member| collect_groups(member, groups));
 }
 
-struct Restore<'r> {
-    groups: &'r Groups,
-    markings: &'r Markings,
+struct GroupRestorer<'r> {
+    groups: &'r GroupDescriptions,
+    markings: &'r EventLabels,
 }
 
-impl Restore<'_> {
+impl GroupRestorer<'_> {
     /// The sharing group for these labels, if the event describes it.
     fn group_of(&self, labels: &ElementLabels) -> Option<GroupId> {
         let mapped = labels.group().map(|group| GroupId(portable_uuid(&ObjectUuid(group.0)).0));

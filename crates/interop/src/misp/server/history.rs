@@ -16,7 +16,7 @@ use super::deleted::{DELETED, TEMPLATE, empty_file, has_file, nothing_said};
 use super::element::append;
 use super::fields::{timestamp_of, uuid_of};
 use super::for_server::unstamp_attributes;
-use super::outline::{IN_OBJECT, Outline, Outlined};
+use super::outline::{EventOutline, IN_OBJECT, OutlineElement};
 use super::tree::plain;
 use super::{DELETABLE, DocumentWriter, Fields, ServedEvent, is_true, members, members_mut};
 use crate::misp::portions::CONTENT;
@@ -29,8 +29,8 @@ type Tags = Vec<Arc<str>>;
 
 /// Everything that one reader could see in the versions of one event.
 #[derive(Debug, Default)]
-pub struct History {
-    elements: HashMap<ObjectUuid, Element>,
+pub struct EventHistory {
+    elements: HashMap<ObjectUuid, ElementHistory>,
     /// Elements that the last version lacks, by the object that they were in.
     removed: BTreeMap<Option<ObjectUuid>, BTreeSet<ObjectUuid>>,
     event_tags: Tags,
@@ -46,7 +46,7 @@ pub struct History {
 }
 
 #[derive(Debug)]
-struct Element {
+struct ElementHistory {
     list: &'static str,
     parent: Option<ObjectUuid>,
     /// The timestamp to serve.
@@ -68,7 +68,7 @@ struct Element {
     template: Option<Box<Fields>>,
 }
 
-impl History {
+impl EventHistory {
     /// Adds the next version, [prepared for a server](ServedEvent::prepare_for_server); no portions if the reader sees nothing of it.
     ///
     /// Tags are removed later only if the version `was_fetched` by this reader: a MISP that stores an event for the first time attaches
@@ -92,14 +92,14 @@ impl History {
     }
 
     /// Adds a withdrawn version, of which only the outline remains. MISP fills in a known object from its own copy.
-    pub fn add_outline(&mut self, version: ObjectVersion, outline: &Outline) {
+    pub fn add_outline(&mut self, version: ObjectVersion, outline: &EventOutline) {
         self.versions += 1;
         let mut object = None;
-        for Outlined { uuid, list, is_inner, has_file, timestamp } in outline.elements() {
+        for OutlineElement { uuid, list, is_inner, has_file, timestamp } in outline.elements() {
             let parent = object.filter(|_| is_inner);
             object = parent.or(Some(uuid));
             let before = self.elements.get(&uuid);
-            let element = Element {
+            let element = ElementHistory {
                 list,
                 parent,
                 timestamp: before.map_or(timestamp, |before| timestamp.max(before.timestamp.saturating_add(1))),
@@ -194,7 +194,7 @@ impl History {
         fields.hash(&mut hasher);
         let content = Some(hasher.finish());
         let stated = timestamp_of(fields);
-        let element = self.elements.entry(uuid).or_insert_with(|| Element {
+        let element = self.elements.entry(uuid).or_insert_with(|| ElementHistory {
             list,
             parent,
             timestamp: stated,
@@ -239,7 +239,7 @@ impl History {
         self.add_removals(uuid, element, fields);
     }
 
-    fn add_removals(&self, uuid: &ObjectUuid, element: &Element, fields: &mut Fields) {
+    fn add_removals(&self, uuid: &ObjectUuid, element: &ElementHistory, fields: &mut Fields) {
         remove_tags(fields, &element.tags);
         if element.has_file && is_true(fields.get("deleted")) && plain(fields.get("value")) == DELETED {
             empty_file(fields);
@@ -267,7 +267,7 @@ impl History {
         removed.filter(move |(_, element)| element.list == list).map(|(uuid, element)| self.tombstone(uuid, element))
     }
 
-    fn tombstone(&self, uuid: &ObjectUuid, element: &Element) -> Value {
+    fn tombstone(&self, uuid: &ObjectUuid, element: &ElementHistory) -> Value {
         let mut fields = nothing_said(element.list);
         fields.extend(element.template.iter().flat_map(|template| template.as_ref().clone()));
         fields.insert("uuid".into(), uuid.hyphenated().into());
@@ -327,7 +327,7 @@ mod tests {
 
     /// Serves the last of these versions, which are saved at 10, 20 and so on.
     fn served(was_fetched: bool, versions: &[Value]) -> Value {
-        let mut history = History::default();
+        let mut history = EventHistory::default();
         let mut last = None;
         for (time, fields) in (10..).step_by(10).zip(versions) {
             let mut event = json!({ "uuid": uuid(1), "timestamp": time.to_string(), "info": "x", "Tag": [{ "name": "tlp:green" }] });

@@ -120,7 +120,7 @@ impl IndexEntry {
         Self { event: fields.into_iter().map(|(key, value)| (key.to_owned(), value)).collect(), ..Self::default() }
     }
 
-    /// The event fields that [`super::Criteria`] filters on.
+    /// The event fields that [`super::SearchCriteria`] filters on.
     pub fn fields(&self) -> &Fields {
         &self.event
     }

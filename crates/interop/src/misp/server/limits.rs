@@ -5,11 +5,11 @@ use serde_json::Value;
 
 use super::Fields;
 use super::fields::uuid_of;
-use super::markings::Markings;
+use super::markings::EventLabels;
 use crate::misp::Distribution;
 
 /// Sets the distribution from the marking, on elements that have one or are stricter than their event.
-pub(super) fn limit(fields: &mut Fields, markings: &Markings) {
+pub(super) fn limit(fields: &mut Fields, markings: &EventLabels) {
     for (key, value) in fields.iter_mut() {
         match value {
             Value::Array(members) => {
@@ -31,7 +31,7 @@ pub(super) fn limit(fields: &mut Fields, markings: &Markings) {
     }
 }
 
-fn limit_one(element: &mut Fields, markings: &Markings) {
+fn limit_one(element: &mut Fields, markings: &EventLabels) {
     let labels = uuid_of(element).and_then(|uuid| markings.of_other(&uuid));
     // Without a level MISP would apply its own default.
     let is_stricter = || labels.is_some_and(|labels| labels.level() < markings.container().level());

@@ -11,7 +11,7 @@ use super::fields::uuid_of;
 use super::restricted_parts::restrict_by_parts;
 use super::{Fields, ServedEvent};
 use crate::labelling::condition_tags;
-use crate::misp::{Distribution, Receiver, write_labels};
+use crate::misp::{Distribution, MispReceiver, write_labels};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ElementLabels {
@@ -23,7 +23,7 @@ pub(super) struct ElementLabels {
 
 impl ElementLabels {
     fn of(marking: &Marking) -> Self {
-        let labels = write_labels(marking, Receiver::Pulls).labels;
+        let labels = write_labels(marking, MispReceiver::Pulls).labels;
         Self { tags: labels.tags, distribution: labels.distribution, marking: marking.clone() }
     }
 
@@ -61,7 +61,7 @@ impl ElementLabels {
 
 /// The labels of all elements; most have one of a few markings.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Markings {
+pub(super) struct EventLabels {
     container: ElementLabels,
     /// The labels for elements without a UUID: the strictest among them.
     nameless: ElementLabels,
@@ -71,7 +71,7 @@ pub(super) struct Markings {
     others: HashMap<ObjectUuid, usize>,
 }
 
-impl Markings {
+impl EventLabels {
     /// `strictest` is used as the event's marking if the units have no container.
     pub(super) fn of(units: &Units, strictest: &Marking) -> Self {
         let container = units.iter().find(|unit| unit.kind == UnitKind::Container);

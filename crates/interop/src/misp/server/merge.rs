@@ -15,11 +15,11 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use serde_json::Value as Json;
 use thiserror::Error;
 
-use change::{Shown, changed_tags, is_change};
+use change::{SenderView, changed_tags, is_change};
 
-use super::newcomers::{Newcomers, holds_elements};
-use super::packed::{LISTS, PackedEvent, PackedShown, reparse};
-use super::tokens::Tokens;
+use super::newcomers::{NewElementWriter, holds_elements};
+use super::packed::{LISTS, PackedEvent, PackedServedEvent, reparse};
+use super::tokens::RawJsonWriter;
 use super::values::{time_of, uuid_of};
 use super::{Fields, ServedEvent, members};
 use crate::format::ParseError;
@@ -31,7 +31,7 @@ use crate::misp::{WRAPPER, not_misp};
 /// The sender of an update, with the event as that sender sees it. Updating a hidden element replaces its whole content, so that
 /// none is revealed, and keeps its labels.
 #[derive(Clone, Copy, Debug)]
-pub enum Sender<'s> {
+pub enum UpdateSender<'s> {
     /// A server with its own copy. Its elements and tags replace the stored ones, unless those are newer.
     Server(&'s ServedEvent),
     /// A client that edits the served event. Values sent back unchanged are ignored.
@@ -40,7 +40,7 @@ pub enum Sender<'s> {
 
 /// The values that this server supplies for an update.
 #[derive(Clone, Copy, Debug)]
-pub struct Stamp {
+pub struct MergeContext {
     /// The current time.
     pub now: UnixSeconds,
     /// The newest version that others may have. The merged version will be higher.
@@ -51,7 +51,7 @@ pub struct Stamp {
 
 /// The result of merging an update into an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Merged {
+pub struct MergedEvent {
     /// Its version.
     pub version: ObjectVersion,
     /// Its title.
@@ -66,9 +66,14 @@ pub struct Merged {
 ///
 /// # Errors
 /// [`MergeError::Unreadable`] for anything but strict JSON of that form, [`MergeError::NotNewer`] for a change that is older than the event.
-pub fn merge(document: &[u8], change: &[u8], sender: Sender<'_>, stamp: Stamp) -> Result<Merged, MergeError> {
+pub fn merge(
+    document: &[u8],
+    change: &[u8],
+    sender: UpdateSender<'_>,
+    stamp: MergeContext,
+) -> Result<MergedEvent, MergeError> {
     let (merged, out) = merge_into_tokens(document, change, sender, None, stamp)?;
-    Ok(Merged { document: out.finish(), ..merged })
+    Ok(MergedEvent { document: out.finish(), ..merged })
 }
 
 /// [`merge`] for events of any size. `is_push` is set if the sender is a server. The result reuses the buffer of `change`.
@@ -78,23 +83,24 @@ pub fn merge(document: &[u8], change: &[u8], sender: Sender<'_>, stamp: Stamp) -
 pub fn merge_packed(
     stored: &PackedEvent,
     change: Vec<u8>,
-    shown: &PackedShown,
+    shown: &PackedServedEvent,
     is_push: bool,
-    stamp: Stamp,
-) -> Result<Merged, MergeError> {
-    let sender = if is_push { Sender::Server(shown.outline()) } else { Sender::Client(shown.outline()) };
-    let (merged, out) = merge_into_tokens(stored.outline(), &change, sender, Some(Packed { stored, shown }), stamp)?;
-    Ok(Merged { document: out.finish_in(change), ..merged })
+    stamp: MergeContext,
+) -> Result<MergedEvent, MergeError> {
+    let sender = if is_push { UpdateSender::Server(shown.outline()) } else { UpdateSender::Client(shown.outline()) };
+    let (merged, out) =
+        merge_into_tokens(stored.outline(), &change, sender, Some(PackedMembers { stored, shown }), stamp)?;
+    Ok(MergedEvent { document: out.finish_in(change), ..merged })
 }
 
-/// Returns the unfinished document separately, leaving `Merged::document` empty.
+/// Returns the unfinished document separately, leaving `MergedEvent::document` empty.
 fn merge_into_tokens(
     document: &[u8],
     change: &[u8],
-    sender: Sender<'_>,
-    packed: Option<Packed<'_>>,
-    stamp: Stamp,
-) -> Result<(Merged, Tokens), MergeError> {
+    sender: UpdateSender<'_>,
+    packed: Option<PackedMembers<'_>>,
+    stamp: MergeContext,
+) -> Result<(MergedEvent, RawJsonWriter), MergeError> {
     let document = parse(document).map_err(ParseError::from)?;
     let change = parse_large(change).map_err(ParseError::from)?;
     let old = event_of(&document)?;
@@ -103,21 +109,27 @@ fn merge_into_tokens(
     if sent.is_some_and(|sent| sent <= time_of(old).unwrap_or(0)) {
         return Err(MergeError::NotNewer);
     }
-    let (Sender::Server(event) | Sender::Client(event)) = sender;
-    let shown = Shown { fields: event.fields(), is_to_server: matches!(sender, Sender::Server(_)) };
+    let (UpdateSender::Server(event) | UpdateSender::Client(event)) = sender;
+    let shown = SenderView { fields: event.fields(), is_to_server: matches!(sender, UpdateSender::Server(_)) };
     let now = match sender {
         // Use the server's timestamp, because its next push is compared with this version.
-        Sender::Server(_) => sent.map_or(stamp.now.0, |sent| sent.min(stamp.now.0)),
-        Sender::Client(_) => stamp.now.0,
+        UpdateSender::Server(_) => sent.map_or(stamp.now.0, |sent| sent.min(stamp.now.0)),
+        UpdateSender::Client(_) => stamp.now.0,
     };
     let version = stamp.after.map_or(now, |after| now.max(after.0.saturating_add(1)));
-    let mut merge =
-        Merge { now: stamp.now.0, newcomers: Newcomers::new(stamp.spare, stamp.now.0), out: Tokens::event() };
-    merge.fields(Pair { old, new, shown }, Some(version), packed);
+    let mut merge = EventMerger {
+        now: stamp.now.0,
+        newcomers: NewElementWriter::new(stamp.spare, stamp.now.0),
+        out: RawJsonWriter::event(),
+    };
+    merge.fields(ElementVersions { old, new, shown }, Some(version), packed);
     let title = new.get("info").filter(|title| is_change("info", title, shown)).or_else(|| old.get("info"));
     let title = title.and_then(Value::text).unwrap_or_default().into_owned();
     let is_published = is_true(new.get("published"));
-    Ok((Merged { version: ObjectVersion(version), title, is_published, document: Vec::new() }, merge.out.end_event()))
+    Ok((
+        MergedEvent { version: ObjectVersion(version), title, is_published, document: Vec::new() },
+        merge.out.end_event(),
+    ))
 }
 
 /// An event in which only the lists of attributes and objects may be left unparsed.
@@ -147,29 +159,29 @@ pub enum MergeError {
 
 /// The stored, incoming and served versions of an element.
 #[derive(Clone, Copy)]
-struct Pair<'p, 'a> {
+struct ElementVersions<'p, 'a> {
     old: &'p Value<'a>,
     new: &'p Value<'a>,
-    shown: Shown<'p>,
+    shown: SenderView<'p>,
 }
 
-/// Members of the event's lists that are missing from its [`Pair`].
+/// Members of the event's lists that are missing from its [`ElementVersions`].
 #[derive(Clone, Copy)]
-struct Packed<'p> {
+struct PackedMembers<'p> {
     stored: &'p PackedEvent,
-    shown: &'p PackedShown,
+    shown: &'p PackedServedEvent,
 }
 
-struct Merge {
+struct EventMerger {
     now: u64,
-    newcomers: Newcomers,
-    out: Tokens,
+    newcomers: NewElementWriter,
+    out: RawJsonWriter,
 }
 
-impl Merge {
+impl EventMerger {
     /// Merges an element's fields. If `time` is `None`, only its child elements are updated.
-    fn fields(&mut self, pair: Pair<'_, '_>, time: Option<u64>, packed: Option<Packed<'_>>) {
-        let Pair { old, new, shown } = pair;
+    fn fields(&mut self, pair: ElementVersions<'_, '_>, time: Option<u64>, packed: Option<PackedMembers<'_>>) {
+        let ElementVersions { old, new, shown } = pair;
         if let Some(time) = time {
             self.out.text("timestamp", &time.to_string());
         }
@@ -206,8 +218,8 @@ impl Merge {
         key: &str,
         old: Option<&Value<'_>>,
         new: Option<&Value<'_>>,
-        shown: Shown<'_>,
-        packed: Option<Packed<'_>>,
+        shown: SenderView<'_>,
+        packed: Option<PackedMembers<'_>>,
     ) {
         let new = new.filter(|new| new.is_array());
         let (Some(new), true) = (new, old.is_none_or(|old| old.as_slice().is_some())) else {
@@ -247,9 +259,11 @@ impl Merge {
                 return;
             };
             match as_shown(&uuid) {
-                Some(fields) => {
-                    self.element(Pair { old: element, new: &change, shown: Shown { fields: &fields, ..shown } })
-                }
+                Some(fields) => self.element(ElementVersions {
+                    old: element,
+                    new: &change,
+                    shown: SenderView { fields: &fields, ..shown },
+                }),
                 // The author changed the hidden element on their server, perhaps to relax a label, so replace it entirely.
                 None if shown.is_to_server && time_of(&change) > time_of(element) => {
                     self.newcomers.write(&change, &mut self.out);
@@ -269,7 +283,7 @@ impl Merge {
         self.out.close(']');
     }
 
-    fn unchanged(&mut self, key: &str, old: Option<&Value<'_>>, packed: Option<Packed<'_>>) {
+    fn unchanged(&mut self, key: &str, old: Option<&Value<'_>>, packed: Option<PackedMembers<'_>>) {
         let Some(old) = old else { return };
         self.out.key(key);
         let Some(packed) = packed.filter(|packed| packed.stored.has_members(key)) else {
@@ -280,8 +294,8 @@ impl Merge {
         self.out.close(']');
     }
 
-    fn element(&mut self, pair: Pair<'_, '_>) {
-        let Pair { old, new, shown } = pair;
+    fn element(&mut self, pair: ElementVersions<'_, '_>) {
+        let ElementVersions { old, new, shown } = pair;
         let shown_time = shown.fields.get("timestamp").and_then(Json::as_str).and_then(|time| time.parse().ok());
         let known = time_of(old).max(shown_time).unwrap_or(0);
         let time = match time_of(new) {
@@ -300,7 +314,7 @@ impl Merge {
     }
 
     /// Merges a tag list. Clients add tags and remove them explicitly, while a server's list replaces the stored one.
-    fn tags(&mut self, key: &str, old: Option<&Value<'_>>, new: Option<&Value<'_>>, shown: Shown<'_>) {
+    fn tags(&mut self, key: &str, old: Option<&Value<'_>>, new: Option<&Value<'_>>, shown: SenderView<'_>) {
         let whole = match (old, new, shown.is_to_server) {
             (_, Some(new), true) => Some(new),
             (old, None, _) => old,

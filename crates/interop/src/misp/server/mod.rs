@@ -56,45 +56,54 @@ use serde_json::{Map, Value};
 use crate::format::RebuildError;
 use crate::misp::portions::CONTENT;
 use crate::moment;
-use element::{Around, set_defaults};
-use markings::Markings;
+use element::{ElementContext, set_defaults};
+use markings::EventLabels;
 
 pub use crate::moment::in_seconds;
 pub use annotation_event::{annotation_event_uuid, annotation_events, is_annotation_event};
-pub use annotations::{Annotation, AnnotationError, Annotator, NewAnnotation, Target, new_annotation_event};
+pub use annotations::{Annotation, AnnotationError, AnnotationTarget, Annotator, NewAnnotation, new_annotation_event};
 pub use clusters::{ClusterError, CustomCluster, PushedClusters};
 pub use contribution::{Contribution, Creator};
 pub use criteria::{
-    Criteria, Feature, Order, Page, Scope, Selection, SightingCriteria, SortKey, TagCriteria, refuse_unknown,
+    IndexFeature, IndexSelection, Page, RestSearchScope, ResultOrder, SearchCriteria, SightingCriteria, SortKey,
+    TagCriteria, refuse_unknown,
 };
 pub use deleted::{DELETABLE, DELETED, empty_file, forget_all, forget_deleted, has_file, nothing_said};
 pub use distribution::lower_distribution;
 pub use document::DocumentWriter;
-pub use edits::{Addition, Edit, ElementList};
+pub use edits::{ElementAddition, ElementEdit, ElementList};
 pub use event_name::EventName;
 pub use fields::is_true;
 pub use for_server::unstamp_deleted_objects;
 pub(crate) use freetext::indicator;
 pub use freetext::{Indicator, indicators};
 pub use galaxies::Galaxies;
-pub use history::History;
+pub use history::EventHistory;
 pub use index::{IndexEntry, PackedEntry};
-pub use merge::{MergeError, Merged, Sender, Stamp, merge, merge_packed};
+pub use merge::{MergeContext, MergeError, MergedEvent, UpdateSender, merge, merge_packed};
 pub use number::{Numbering, candidate_number, first_uuid, legacy_number_of, number_of, number_of_name};
-pub use outline::Outline;
+pub use outline::EventOutline;
 pub use own_notes::{is_local, is_unexported};
-pub use packed::{PackedEvent, PackedShown};
+pub use packed::{PackedEvent, PackedServedEvent};
 pub use portable::{PORTABLE_PREFIX_BYTES, is_misp_uuid, portable_uuid};
-pub use portions::Portions;
+pub use portions::EventPortions;
 pub use pushed::{has_push_mark, restore_pushed_distribution};
 pub use revision::{Revision, stated_version};
-pub use sighting::{ServedSighting, Sighted, SightingReport, SightingsByAttribute, pushed_sightings};
+pub use sighting::{ServedSighting, SightingReport, SightingReportSubject, SightingsByAttribute, pushed_sightings};
 pub(crate) use suricata::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, has_rules, rules_for_value};
 pub use suricata::{RULES_HEADING, suricata_rules};
-pub use table::Table;
+pub use table::CsvColumns;
 pub use taxonomy::{Taxonomy, TaxonomyError};
 pub use terms::CriteriaError;
 pub use tree::{Element, ElementKind};
+
+pub use self::{
+    AnnotationTarget as Target, CsvColumns as Table, ElementAddition as Addition, ElementEdit as Edit,
+    EventHistory as History, EventOutline as Outline, EventPortions as Portions, IndexFeature as Feature,
+    IndexSelection as Selection, MergeContext as Stamp, MergedEvent as Merged, PackedServedEvent as PackedShown,
+    RestSearchScope as Scope, ResultOrder as Order, SearchCriteria as Criteria, SightingReportSubject as Sighted,
+    UpdateSender as Sender,
+}; // former names
 
 /// A JSON object.
 pub type Fields = Map<String, Value>;
@@ -128,8 +137,8 @@ pub type Shelf<'a> = ServerContext<'a>;
 pub struct ServedEvent {
     uuid: ObjectUuid,
     fields: Fields,
-    markings: Arc<Markings>,
-    groups: for_server::Groups,
+    markings: Arc<EventLabels>,
+    groups: for_server::GroupDescriptions,
     numbering: Numbering,
 }
 
@@ -139,12 +148,12 @@ impl ServedEvent {
     fn completed(
         share: &PublishShare,
         document: &[u8],
-        markings: Arc<Markings>,
+        markings: Arc<EventLabels>,
         context: ServerContext<'_>,
         numbering: Numbering,
     ) -> Result<Self, RebuildError> {
         let fields = event_fields(document)?;
-        let mut groups = for_server::Groups::new();
+        let mut groups = for_server::GroupDescriptions::new();
         for_server::collect_groups(&fields, &mut groups);
         let mut event = Self { uuid: share.uuid, fields, markings: markings.clone(), groups, numbering };
         event.complete(context, share.version, &markings);
@@ -212,7 +221,7 @@ impl ServedEvent {
         );
     }
 
-    fn complete(&mut self, context: ServerContext<'_>, version: ObjectVersion, markings: &Markings) {
+    fn complete(&mut self, context: ServerContext<'_>, version: ObjectVersion, markings: &EventLabels) {
         let mut host = organisation(context.host);
         let fields = &mut self.fields;
         let mut creator = match fields.remove("Orgc") {
@@ -256,18 +265,18 @@ impl ServedEvent {
         element::label(fields, markings.container(), None);
     }
 
-    fn complete_elements(&mut self, markings: &Markings) {
+    fn complete_elements(&mut self, markings: &EventLabels) {
         let timestamp = self.fields.get("timestamp").cloned().unwrap_or_default();
         let numbering = &self.numbering;
         let labels = markings.container();
         let event_id = numbering.number_of(&self.uuid);
-        let around = Around { event: self.uuid, event_id, object: None, timestamp, labels, numbering };
+        let around = ElementContext { event: self.uuid, event_id, object: None, timestamp, labels, numbering };
         for attribute in members_mut(&mut self.fields, "Attribute") {
             element::complete_attribute(attribute, &around, markings);
         }
         for object in members_mut(&mut self.fields, "Object") {
             let (uuid, labels) = element::complete_object(object, &around, markings);
-            let inside = Around { object: Some(uuid), labels, ..around.clone() };
+            let inside = ElementContext { object: Some(uuid), labels, ..around.clone() };
             for attribute in members_mut(object, "Attribute") {
                 element::complete_attribute(attribute, &inside, markings);
             }

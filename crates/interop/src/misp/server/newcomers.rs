@@ -3,7 +3,7 @@
 use cresset_protocol::ids::ObjectUuid;
 
 use super::number::new_uuid;
-use super::tokens::Tokens;
+use super::tokens::RawJsonWriter;
 use crate::json::{Kind, Value};
 
 /// Lists whose members are found by their UUIDs.
@@ -13,20 +13,20 @@ pub(super) fn holds_elements(key: &str) -> bool {
     ELEMENTS.contains(&key)
 }
 
-pub(super) struct Newcomers {
+pub(super) struct NewElementWriter {
     /// A random seed from which new UUIDs are derived.
     spare: ObjectUuid,
     made: u32,
     saved: u64,
 }
 
-impl Newcomers {
+impl NewElementWriter {
     pub(super) fn new(spare: ObjectUuid, saved: u64) -> Self {
         Self { spare, made: 0, saved }
     }
 
     /// Writes a field: a list of elements with each of them completed, anything else as it is.
-    pub(super) fn write_field(&mut self, key: &str, value: &Value<'_>, out: &mut Tokens) {
+    pub(super) fn write_field(&mut self, key: &str, value: &Value<'_>, out: &mut RawJsonWriter) {
         out.key(key);
         match &value.kind {
             Kind::Array(_) | Kind::Long(_) if holds_elements(key) => {
@@ -38,7 +38,7 @@ impl Newcomers {
         }
     }
 
-    pub(super) fn write(&mut self, element: &Value<'_>, out: &mut Tokens) {
+    pub(super) fn write(&mut self, element: &Value<'_>, out: &mut RawJsonWriter) {
         let Kind::Object(fields) = &element.kind else {
             // Not an element. It is held for review when the event is parsed.
             return out.value(element.raw);

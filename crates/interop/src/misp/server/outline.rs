@@ -21,10 +21,10 @@ pub(super) const IN_OBJECT: [&str; 2] = ["Attribute", "ObjectReference"];
 
 /// The kind, UUID and timestamp of each element of an event, and none of its content.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Outline(Vec<u8>);
+pub struct EventOutline(Vec<u8>);
 
-/// One element of an [`Outline`].
-pub(super) struct Outlined {
+/// One element of an [`EventOutline`].
+pub(super) struct OutlineElement {
     pub(super) uuid: ObjectUuid,
     pub(super) list: &'static str,
     pub(super) is_inner: bool,
@@ -32,7 +32,7 @@ pub(super) struct Outlined {
     pub(super) timestamp: u64,
 }
 
-impl Outline {
+impl EventOutline {
     /// The outline of an event whose portions are [prepared for a server](ServedEvent::prepare_for_server).
     pub fn of(portions: impl Iterator<Item = ServedEvent>) -> Self {
         let mut outline = Self::default();
@@ -72,9 +72,9 @@ impl Outline {
         }
     }
 
-    pub(super) fn elements(&self) -> impl Iterator<Item = Outlined> {
+    pub(super) fn elements(&self) -> impl Iterator<Item = OutlineElement> {
         self.0.as_chunks::<ELEMENT_BYTES>().0.iter().filter_map(|[number, rest @ ..]| {
-            Some(Outlined {
+            Some(OutlineElement {
                 uuid: ObjectUuid(*rest.first_chunk()?),
                 list: LISTS.get(usize::from(number & !(INNER | FILE)))?,
                 is_inner: number & INNER != 0,

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{Fields, ServedEvent, is_true};
-use crate::misp::schema::is_for_own_people;
+use crate::misp::schema::is_server_local_field;
 
 /// Lists whose members have their own `local` flag.
 const LABELS: [&str; 5] = ["Tag", "EventTag", "AttributeTag", "Galaxy", "GalaxyCluster"];
@@ -18,10 +18,10 @@ impl ServedEvent {
 
 fn leave_out(fields: &mut Fields) {
     // Keep the lists, because clients expect some of them even if empty.
-    fields.retain(|key, value| !is_for_own_people(key) || value.is_array());
+    fields.retain(|key, value| !is_server_local_field(key) || value.is_array());
     for (key, value) in fields.iter_mut() {
         match value {
-            Value::Array(members) if is_for_own_people(key) => members.clear(),
+            Value::Array(members) if is_server_local_field(key) => members.clear(),
             Value::Array(members) => {
                 if LABELS.contains(&key.as_str()) {
                     members.retain(|label| !is_unexported(label));

@@ -10,12 +10,12 @@ use cresset_protocol::object::view::VerifiedView;
 use lz4_flex::block::{compress_prepend_size, decompress_size_prepended};
 
 use super::revision::Revision;
-use super::tokens::Tokens;
+use super::tokens::RawJsonWriter;
 use super::values::event_of;
 use super::{ElementKind, Fields, ServedEvent};
 use crate::format::{Format, ParseError, RebuildError};
 use crate::json::{Value, parse, parse_large};
-use crate::misp::portions::{CONTENT, Plan};
+use crate::misp::portions::{CONTENT, PortionPlan};
 use crate::misp::{MispFormat, check_format};
 
 /// The lists of an event that are packed.
@@ -29,7 +29,7 @@ const PACKED_BYTES_MIN: usize = 1 << 20;
 pub struct PackedEvent {
     /// The document without the members that are in `lists`.
     outline: Vec<u8>,
-    lists: Arc<[Runs; LISTS.len()]>,
+    lists: Arc<[CompressedStrings; LISTS.len()]>,
 }
 
 impl From<Vec<u8>> for PackedEvent {
@@ -45,14 +45,14 @@ impl PackedEvent {
     /// As [`Format::rebuild`].
     pub fn of_view(view: &VerifiedView) -> Result<Self, RebuildError> {
         check_format(view)?;
-        Self::planned(view, &Plan::of(view)?)
+        Self::planned(view, &PortionPlan::of(view)?)
     }
 
-    pub(super) fn planned(view: &VerifiedView, plan: &Plan) -> Result<Self, RebuildError> {
+    pub(super) fn planned(view: &VerifiedView, plan: &PortionPlan) -> Result<Self, RebuildError> {
         if plan.len() == 1 {
             return MispFormat.rebuild(view).map(Self::from);
         }
-        let mut packer = Packer::default();
+        let mut packer = EventPacker::default();
         for portion in 0..plan.len() {
             let document = plan.document(view, portion)?.finish().unwrap_or_else(|| b"{}".to_vec());
             packer.add(&parse_large(&document).map_err(|_| RebuildError::Overfull)?);
@@ -68,7 +68,7 @@ impl PackedEvent {
         if self.is_packed() || self.outline.len() < PACKED_BYTES_MIN {
             return Ok(self);
         }
-        let mut packer = Packer::default();
+        let mut packer = EventPacker::default();
         packer.add(&parse_large(&self.outline)?);
         Ok(packer.finish())
     }
@@ -110,7 +110,7 @@ impl PackedEvent {
         (0..runs.len()).for_each(|number| runs.with(number, &mut *visit));
     }
 
-    fn members(&self, list: &str) -> Option<&Runs> {
+    fn members(&self, list: &str) -> Option<&CompressedStrings> {
         self.lists.get(place_of(list)?)
     }
 
@@ -123,7 +123,7 @@ impl PackedEvent {
             return Cow::Borrowed(&self.outline);
         }
         let outline = parse_large(&self.outline).expect("an outline is made of parsed tokens");
-        let mut out = Tokens::event();
+        let mut out = RawJsonWriter::event();
         for (key, value) in event_of(&outline).fields() {
             out.key(key);
             if self.has_members(key) {
@@ -144,17 +144,17 @@ impl PackedEvent {
 
 /// Builds a `PackedEvent` from portions, each of which repeats the event-level fields.
 #[derive(Default)]
-struct Packer {
+struct EventPacker {
     /// The event-level fields, taken from the first portion.
-    own: Option<Tokens>,
+    own: Option<RawJsonWriter>,
     /// The content lists seen so far, with their uncompressed members.
     content: BTreeMap<&'static str, Vec<String>>,
-    lists: [Runs; LISTS.len()],
+    lists: [CompressedStrings; LISTS.len()],
 }
 
-impl Packer {
+impl EventPacker {
     fn add(&mut self, document: &Value<'_>) {
-        let mut own = self.own.is_none().then(Tokens::event);
+        let mut own = self.own.is_none().then(RawJsonWriter::event);
         for (key, value) in event_of(document).fields() {
             if let Some(list) = CONTENT.into_iter().find(|list| value.is_array() && *list == key) {
                 self.add_members(list, value);
@@ -177,7 +177,7 @@ impl Packer {
     }
 
     fn finish(self) -> PackedEvent {
-        let mut out = self.own.unwrap_or_else(Tokens::event);
+        let mut out = self.own.unwrap_or_else(RawJsonWriter::event);
         for (list, members) in self.content {
             out.field(list, &format!("[{}]", members.join(",")));
         }
@@ -187,20 +187,20 @@ impl Packer {
 
 /// An event as served to one caller. Attributes and objects after the first portion are compressed.
 #[derive(Debug)]
-pub struct PackedShown {
+pub struct PackedServedEvent {
     first: ServedEvent,
-    members: Runs,
+    members: CompressedStrings,
     /// Indices into `members`, by list and UUID.
     numbers: HashMap<(usize, ObjectUuid), usize>,
 }
 
-impl PackedShown {
+impl PackedServedEvent {
     /// Packs the portions of an event; `None` if there are none.
     ///
     /// # Errors
     /// The first error in `portions`.
     pub fn of<E>(portions: impl IntoIterator<Item = Result<ServedEvent, E>>) -> Result<Option<Self>, E> {
-        let mut members = Runs::default();
+        let mut members = CompressedStrings::default();
         let mut numbers = HashMap::new();
         let without_members = portions.into_iter().enumerate().map(|(portion, event)| {
             let mut event = event?;
@@ -241,7 +241,7 @@ impl PackedShown {
 
 /// A list of strings, compressed in blocks (runs).
 #[derive(Debug, Default)]
-struct Runs {
+struct CompressedStrings {
     compressed: Vec<Box<[u8]>>,
     /// The run that is being filled.
     last: String,
@@ -251,7 +251,7 @@ struct Runs {
     unpacked: Mutex<Option<(usize, String)>>,
 }
 
-impl Runs {
+impl CompressedStrings {
     fn len(&self) -> usize {
         self.places.len()
     }

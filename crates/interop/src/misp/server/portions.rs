@@ -7,10 +7,10 @@ use cresset_protocol::object::cti::{Attribute, PathStep, UnitKind};
 use cresset_protocol::object::view::VerifiedView;
 use serde_json::Value;
 
-use super::markings::Markings;
+use super::markings::EventLabels;
 use super::{Numbering, Organisation, ServedEvent, ServerContext, is_true};
 use crate::format::RebuildError;
-use crate::misp::portions::{CONTENT, Plan};
+use crate::misp::portions::{CONTENT, PortionPlan};
 use crate::misp::{WRAPPER, check_format};
 
 /// Builds a served event one portion at a time.
@@ -18,17 +18,17 @@ use crate::misp::{WRAPPER, check_format};
 /// Each portion has the event's own fields and labels, and a part of its elements, complete as in the whole event. A small event is one
 /// portion. Attributes come first, then objects, then all else.
 #[derive(Clone, Debug)]
-pub struct Portions {
+pub struct EventPortions {
     view: VerifiedView,
-    plan: Plan,
-    markings: Arc<Markings>,
+    plan: PortionPlan,
+    markings: Arc<EventLabels>,
     host: Organisation,
     creator: Organisation,
     published: UnixSeconds,
     numbering: Numbering,
 }
 
-impl Portions {
+impl EventPortions {
     /// Plans the portions for a view of an event.
     ///
     /// # Errors
@@ -36,15 +36,19 @@ impl Portions {
     /// is built.
     pub fn new(view: VerifiedView, context: ServerContext<'_>) -> Result<Self, RebuildError> {
         check_format(&view)?;
-        let plan = Plan::of(&view)?;
+        let plan = PortionPlan::of(&view)?;
         Self::planned(view, plan, context)
     }
 
-    pub(super) fn planned(view: VerifiedView, plan: Plan, context: ServerContext<'_>) -> Result<Self, RebuildError> {
+    pub(super) fn planned(
+        view: VerifiedView,
+        plan: PortionPlan,
+        context: ServerContext<'_>,
+    ) -> Result<Self, RebuildError> {
         if plan.has_strange_number {
             return Err(RebuildError::Number);
         }
-        let markings = Arc::new(Markings::of(view.units(), &view.share().marking));
+        let markings = Arc::new(EventLabels::of(view.units(), &view.share().marking));
         let ServerContext { host, creator, published } = context;
         let numbering = Numbering::default();
         Ok(Self { view, plan, markings, host: host.clone(), creator: creator.clone(), published, numbering })

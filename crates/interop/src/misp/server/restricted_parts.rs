@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
-use cresset_protocol::object::marking::{Handling, Marking, Pap, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 use cresset_protocol::object::units::Units;
 
 /// Tightens the markings of elements by those of their parts, and returns the event's.
@@ -73,7 +73,7 @@ fn owner(unit: &Unit) -> Option<&PathStep> {
 fn disclosure(marking: &Marking) -> Marking {
     // Written as a label, "no group" would be TLP:RED.
     let is_own = marking.groups.as_ref().is_some_and(|groups| groups.is_empty());
-    let handling = Handling {
+    let handling = HandlingRules {
         pap: Pap::Clear,
         groups: marking.groups.clone().filter(|_| !is_own),
         releasable_to: marking.releasable_to.clone(),
@@ -83,7 +83,7 @@ fn disclosure(marking: &Marking) -> Marking {
         not_before: marking.not_before,
         identifier_role: marking.identifier_role,
         tlp_is_default: marking.tlp_is_default,
-        ..Handling::new(if is_own { marking.tlp.max(Tlp::AmberStrict) } else { marking.tlp })
+        ..HandlingRules::new(if is_own { marking.tlp.max(Tlp::AmberStrict) } else { marking.tlp })
     };
     Marking::stated(handling).unwrap_or_else(|_| marking.clone())
 }

@@ -5,25 +5,25 @@ use std::collections::{HashMap, HashSet};
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
-use super::tokens::Tokens;
+use super::tokens::RawJsonWriter;
 use super::values::{event_of, time_of, uuid_of};
 use super::{ElementKind, Fields};
 use crate::format::ParseError;
 use crate::json::{Value, parse_large};
 use crate::misp::WRAPPER;
 
-type Key = (ElementKind, ObjectUuid);
+type ElementKey = (ElementKind, ObjectUuid);
 
 /// A document has one event, whatever its UUID.
-const EVENT: Key = (ElementKind::Event, ObjectUuid([0; 16]));
+const EVENT: ElementKey = (ElementKind::Event, ObjectUuid([0; 16]));
 
 /// Changes that are applied together, in one pass over the document.
 #[derive(Clone, Debug, Default)]
 pub struct Revision {
-    updated: HashMap<Key, Fields>,
+    updated: HashMap<ElementKey, Fields>,
     /// New elements as JSON text, by parent.
-    added: HashMap<Key, Vec<(Key, String)>>,
-    removed: HashSet<Key>,
+    added: HashMap<ElementKey, Vec<(ElementKey, String)>>,
+    removed: HashSet<ElementKey>,
 }
 
 impl Revision {
@@ -90,7 +90,7 @@ impl Revision {
     /// A document that is not strict JSON.
     pub fn apply(&self, document: &[u8]) -> Result<Vec<u8>, ParseError> {
         let document = parse_large(document)?;
-        let mut out = Tokens::default();
+        let mut out = RawJsonWriter::default();
         out.open('{');
         out.key(WRAPPER);
         self.write_element(EVENT, event_of(&document), &mut out);
@@ -98,7 +98,7 @@ impl Revision {
         Ok(out.finish())
     }
 
-    fn write_element(&self, key: Key, element: &Value<'_>, out: &mut Tokens) {
+    fn write_element(&self, key: ElementKey, element: &Value<'_>, out: &mut RawJsonWriter) {
         let updated = self.updated.get(&key);
         let added = self.added.get(&key).map(Vec::as_slice).unwrap_or_default();
         let is_updated = |name: &str| updated.is_some_and(|fields| fields.contains_key(name));
@@ -125,9 +125,15 @@ impl Revision {
         out.close('}');
     }
 
-    fn write_list(&self, kind: ElementKind, list: Option<&Value<'_>>, added: &[(Key, String)], out: &mut Tokens) {
+    fn write_list(
+        &self,
+        kind: ElementKind,
+        list: Option<&Value<'_>>,
+        added: &[(ElementKey, String)],
+        out: &mut RawJsonWriter,
+    ) {
         let added = added.iter().filter(|((new, _), _)| *new == kind);
-        let mut missing: HashSet<Key> = added.clone().map(|(key, _)| *key).collect();
+        let mut missing: HashSet<ElementKey> = added.clone().map(|(key, _)| *key).collect();
         out.open('[');
         for member in list.into_iter().flat_map(Value::members) {
             match identity(kind, &member) {
@@ -150,8 +156,8 @@ pub fn stated_version(document: &[u8]) -> Option<ObjectVersion> {
 }
 
 /// Visits each element below an event with its parent's key and its own, parents first.
-pub(super) fn each_element(event: &Value<'_>, visit: &mut dyn FnMut(Key, Key, &Value<'_>)) {
-    fn below(parent: Key, element: &Value<'_>, visit: &mut dyn FnMut(Key, Key, &Value<'_>)) {
+pub(super) fn each_element(event: &Value<'_>, visit: &mut dyn FnMut(ElementKey, ElementKey, &Value<'_>)) {
+    fn below(parent: ElementKey, element: &Value<'_>, visit: &mut dyn FnMut(ElementKey, ElementKey, &Value<'_>)) {
         for &kind in parent.0.children() {
             for member in element.get(kind.key()).into_iter().flat_map(Value::members) {
                 if let Some(key) = identity(kind, &member) {
@@ -169,11 +175,11 @@ pub(super) fn mentions(document: &[u8], text: &str) -> bool {
     std::str::from_utf8(document).is_ok_and(|document| document.contains(text))
 }
 
-fn key(kind: ElementKind, uuid: ObjectUuid) -> Key {
+fn key(kind: ElementKind, uuid: ObjectUuid) -> ElementKey {
     if kind == ElementKind::Event { EVENT } else { (kind, uuid) }
 }
 
-fn identity(kind: ElementKind, element: &Value<'_>) -> Option<Key> {
+fn identity(kind: ElementKind, element: &Value<'_>) -> Option<ElementKey> {
     let uuid = match kind {
         ElementKind::Proposal => kind.identity(&serde_json::from_str(element.raw).ok()?),
         _ => uuid_of(element),

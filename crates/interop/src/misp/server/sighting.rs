@@ -21,7 +21,7 @@ const VALUES_MAX: usize = 100;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SightingReport {
     /// The attribute or values that were seen.
-    pub subject: Sighted,
+    pub subject: SightingReportSubject,
     /// The time of the sighting.
     pub seen: UnixSeconds,
     /// The type of sighting.
@@ -32,7 +32,7 @@ pub struct SightingReport {
 
 /// The subject of a sighting report.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Sighted {
+pub enum SightingReportSubject {
     /// One attribute.
     Attribute(EventName),
     /// Every attribute with one of these values.
@@ -59,9 +59,9 @@ impl SightingReport {
         }
         let named = [attribute.to_owned(), text("uuid"), text("id")].into_iter().find(|name| !name.is_empty());
         let subject = match named {
-            Some(name) => Sighted::Attribute(EventName::parse(&name).ok_or(CriteriaError::Number("id"))?),
+            Some(name) => SightingReportSubject::Attribute(EventName::parse(&name).ok_or(CriteriaError::Number("id"))?),
             None if values.is_empty() => return Err(CriteriaError::NoSubject),
-            None => Sighted::Values(values),
+            None => SightingReportSubject::Values(values),
         };
         let seen = match (text("date"), text("time"), asked.get("timestamp")) {
             (date, time, _) if !date.is_empty() && !time.is_empty() => moment::day_and_time(&date, &time),
@@ -94,10 +94,10 @@ fn source_of(text: &str) -> String {
 pub fn pushed_sightings(event: ObjectUuid, body: &[u8], now: u64) -> serde_json::Result<Vec<(Sighting, String)>> {
     // Deserialise into structs, so that other input fails before it uses much memory.
     let pushed = match body.trim_ascii_start().first() {
-        Some(b'{') => serde_json::from_slice::<Wrapped>(body)?.sightings,
-        _ => serde_json::from_slice::<Vec<Pushed>>(body)?,
+        Some(b'{') => serde_json::from_slice::<PushedSightingList>(body)?.sightings,
+        _ => serde_json::from_slice::<Vec<PushedSightingFields>>(body)?,
     };
-    let sighting = |pushed: Pushed| {
+    let sighting = |pushed: PushedSightingFields| {
         let kind = kind_of(&pushed.kind.0)?;
         let sighting = Sighting {
             uuid: ObjectUuid::parse_hyphenated(&pushed.uuid.0).ok()?,
@@ -112,47 +112,47 @@ pub fn pushed_sightings(event: ObjectUuid, body: &[u8], now: u64) -> serde_json:
 }
 
 #[derive(Deserialize)]
-struct Wrapped {
+struct PushedSightingList {
     #[serde(rename = "Sighting")]
-    sightings: Vec<Pushed>,
+    sightings: Vec<PushedSightingFields>,
 }
 
 #[derive(Deserialize)]
-struct Pushed {
-    uuid: Text,
-    attribute_uuid: Text,
-    date_sighting: Text,
+struct PushedSightingFields {
+    uuid: StringOrNumber,
+    attribute_uuid: StringOrNumber,
+    date_sighting: StringOrNumber,
     #[serde(default, rename = "type")]
-    kind: Text,
+    kind: StringOrNumber,
     #[serde(default)]
-    source: Text,
+    source: StringOrNumber,
 }
 
 /// A field that MISP writes as either a string or a number.
 #[derive(Default)]
-struct Text(String);
+struct StringOrNumber(String);
 
-impl<'de> Deserialize<'de> for Text {
+impl<'de> Deserialize<'de> for StringOrNumber {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Reader;
 
         impl Visitor<'_> for Reader {
-            type Value = Text;
+            type Value = StringOrNumber;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("a string or a number")
             }
 
-            fn visit_str<E: de::Error>(self, text: &str) -> Result<Text, E> {
-                Ok(Text(text.to_owned()))
+            fn visit_str<E: de::Error>(self, text: &str) -> Result<StringOrNumber, E> {
+                Ok(StringOrNumber(text.to_owned()))
             }
 
-            fn visit_u64<E: de::Error>(self, number: u64) -> Result<Text, E> {
-                Ok(Text(number.to_string()))
+            fn visit_u64<E: de::Error>(self, number: u64) -> Result<StringOrNumber, E> {
+                Ok(StringOrNumber(number.to_string()))
             }
 
-            fn visit_unit<E: de::Error>(self) -> Result<Text, E> {
-                Ok(Text::default())
+            fn visit_unit<E: de::Error>(self) -> Result<StringOrNumber, E> {
+                Ok(StringOrNumber::default())
             }
         }
 
@@ -267,20 +267,20 @@ mod tests {
 
     #[test]
     fn reports_are_read_in_each_form_that_clients_send() {
-        let uuid = Sighted::Attribute(EventName::parse(UUID).unwrap());
+        let uuid = SightingReportSubject::Attribute(EventName::parse(UUID).unwrap());
         let by_value = read(json!({"value": "198.51.100.7", "source": " interop ", "type": "1"}), "").unwrap();
-        assert_eq!(by_value.subject, Sighted::Values(vec!["198.51.100.7".to_owned()]));
+        assert_eq!(by_value.subject, SightingReportSubject::Values(vec!["198.51.100.7".to_owned()]));
         assert_eq!(
             (by_value.source.as_str(), by_value.kind, by_value.seen.0),
             ("interop", SightingKind::FalsePositive, NOW)
         );
         assert_eq!(
             read(json!({"values": ["a", "b"]}), "").unwrap().subject,
-            Sighted::Values(vec!["a".into(), "b".into()])
+            SightingReportSubject::Values(vec!["a".into(), "b".into()])
         );
         assert_eq!(read(json!({}), UUID).unwrap().subject, uuid);
         assert_eq!(read(json!({"Sighting": {"uuid": UUID, "value": "x"}}), "").unwrap().subject, uuid);
-        assert_eq!(read(json!({"id": 7}), "").unwrap().subject, Sighted::Attribute(EventName::Number(7)));
+        assert_eq!(read(json!({"id": 7}), "").unwrap().subject, SightingReportSubject::Attribute(EventName::Number(7)));
         assert_eq!(read(json!({"id": 7, "date": "2026-11-20", "time": "01:02:03"}), "").unwrap().seen.0, 1_795_136_523);
         assert_eq!(read(json!({"id": 7, "timestamp": "1795302000"}), "").unwrap().seen.0, 1_795_302_000);
         // A future time is clamped to now.

@@ -64,11 +64,11 @@ pub(crate) fn rules_for_value(type_name: &str, value: &str) -> Option<String> {
     Some(write_rules(signatures, "Cresset", value, "", &id))
 }
 
-fn write_rules(signatures: Vec<Signature>, source: &str, value: &str, details: &str, id: &ObjectUuid) -> String {
+fn write_rules(signatures: Vec<RuleSignature>, source: &str, value: &str, details: &str, id: &ObjectUuid) -> String {
     let shown = shown(value);
     let (group, first) = identity(id);
     let mut rules = String::new();
-    for (sid, Signature { traffic, what, options }) in (first..).zip(signatures) {
+    for (sid, RuleSignature { traffic, what, options }) in (first..).zip(signatures) {
         // Writing to a string cannot fail.
         let _ = writeln!(
             rules,
@@ -78,7 +78,7 @@ fn write_rules(signatures: Vec<Signature>, source: &str, value: &str, details: &
     rules
 }
 
-struct Signature {
+struct RuleSignature {
     /// Protocol, addresses and ports.
     traffic: String,
     /// The description in the rule's message.
@@ -87,7 +87,7 @@ struct Signature {
     options: String,
 }
 
-impl Signature {
+impl RuleSignature {
     fn new(traffic: impl Into<String>, what: &'static str, options: impl Into<String>) -> Self {
         Self { traffic: traffic.into(), what, options: options.into() }
     }
@@ -97,50 +97,54 @@ impl Signature {
     }
 }
 
-fn signatures(type_name: &str, value: &str) -> Option<Vec<Signature>> {
+fn signatures(type_name: &str, value: &str) -> Option<Vec<RuleSignature>> {
     let pair = || value.split_once('|');
     Some(match type_name {
         "ip-dst" => vec![to_address(value, "any")?],
         "ip-src" => vec![from_address(value, "any")?],
         "ip-dst|port" => vec![to_address(pair()?.0, &port(pair()?.1)?)?],
         "ip-src|port" => vec![from_address(pair()?.0, &port(pair()?.1)?)?],
-        "domain" | "hostname" if value.starts_with("*.") => name(value.get(2..)?, Names::AndBelow)?,
-        "domain" => name(value, Names::AndBelow)?,
-        "hostname" => name(value, Names::Alone)?,
-        "hostname|port" => name(pair()?.0, Names::Alone)?,
+        "domain" | "hostname" if value.starts_with("*.") => name(value.get(2..)?, SubdomainMatch::AndBelow)?,
+        "domain" => name(value, SubdomainMatch::AndBelow)?,
+        "hostname" => name(value, SubdomainMatch::Alone)?,
+        "hostname|port" => name(pair()?.0, SubdomainMatch::Alone)?,
         "domain|ip" => {
             let (domain, address) = pair()?;
-            let mut all = name(domain, Names::AndBelow)?;
+            let mut all = name(domain, SubdomainMatch::AndBelow)?;
             all.extend(to_address(address, "any"));
             all
         }
         "url" => url(value)?,
         "user-agent" => {
-            vec![Signature::outgoing("http", "user agent", format!("http.user_agent; {}", whole(value, Case::Exact)?))]
+            vec![RuleSignature::outgoing(
+                "http",
+                "user agent",
+                format!("http.user_agent; {}", whole(value, CaseMatch::Exact)?),
+            )]
         }
         "ja3-fingerprint-md5" => {
             let is_digest = value.len() == 32 && value.bytes().all(|byte| byte.is_ascii_hexdigit());
             let content = content(value.to_ascii_lowercase().as_bytes())?;
-            is_digest.then(|| vec![Signature::outgoing("tls", "JA3", format!("ja3.hash; {content}"))])?
+            is_digest.then(|| vec![RuleSignature::outgoing("tls", "JA3", format!("ja3.hash; {content}"))])?
         }
         "filename" | "email-attachment" => {
-            let options = format!("file.name; {}", whole(value, Case::Any)?);
-            let mail = Signature::new("smtp any any -> any any", "attachment", options.clone());
-            let web = Signature::new("http any any -> any any", "file", options);
+            let options = format!("file.name; {}", whole(value, CaseMatch::Any)?);
+            let mail = RuleSignature::new("smtp any any -> any any", "attachment", options.clone());
+            let web = RuleSignature::new("http any any -> any any", "file", options);
             if type_name == "filename" { vec![web, mail] } else { vec![mail] }
         }
         _ => return None,
     })
 }
 
-fn to_address(value: &str, port: &str) -> Option<Signature> {
+fn to_address(value: &str, port: &str) -> Option<RuleSignature> {
     let traffic = format!("ip $HOME_NET any -> {} {port}", network(value)?);
-    Some(Signature::new(traffic, "outgoing to", ""))
+    Some(RuleSignature::new(traffic, "outgoing to", ""))
 }
 
-fn from_address(value: &str, port: &str) -> Option<Signature> {
+fn from_address(value: &str, port: &str) -> Option<RuleSignature> {
     let traffic = format!("ip {} {port} -> $HOME_NET any", network(value)?);
-    Some(Signature::new(traffic, "incoming from", ""))
+    Some(RuleSignature::new(traffic, "incoming from", ""))
 }
 
 /// The shortest IPv4 and IPv6 prefixes that get rules. Wider networks would match too many unrelated hosts.
@@ -165,27 +169,27 @@ fn port(value: &str) -> Option<String> {
 
 /// Whether subdomains also match.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Names {
+enum SubdomainMatch {
     Alone,
     AndBelow,
 }
 
 /// Signatures for a name in DNS queries, TLS SNI and the HTTP `Host` header.
-fn name(value: &str, names: Names) -> Option<Vec<Signature>> {
+fn name(value: &str, names: SubdomainMatch) -> Option<Vec<RuleSignature>> {
     let name = host_name(value)?;
-    let look = |buffer: &str, case: Case| {
+    let look = |buffer: &str, case: CaseMatch| {
         Some(match names {
-            Names::Alone => format!("{buffer}; {}", whole(&name, case)?),
-            Names::AndBelow => {
+            SubdomainMatch::Alone => format!("{buffer}; {}", whole(&name, case)?),
+            SubdomainMatch::AndBelow => {
                 format!("{buffer}; dotprefix; {}{}endswith; ", content(format!(".{name}").as_bytes())?, case.option())
             }
         })
     };
     Some(vec![
-        Signature::new("dns any any -> any any", "question for", look("dns.query", Case::Any)?),
-        Signature::outgoing("tls", "TLS to", look("tls.sni", Case::Any)?),
+        RuleSignature::new("dns any any -> any any", "question for", look("dns.query", CaseMatch::Any)?),
+        RuleSignature::outgoing("tls", "TLS to", look("tls.sni", CaseMatch::Any)?),
         // Suricata lower-cases `http.host` itself, and rejects `nocase` for it.
-        Signature::outgoing("http", "HTTP to", look("http.host", Case::Exact)?),
+        RuleSignature::outgoing("http", "HTTP to", look("http.host", CaseMatch::Exact)?),
     ])
 }
 
@@ -199,7 +203,7 @@ fn host_name(value: &str) -> Option<String> {
     (is_name && name.parse::<IpAddr>().is_err()).then_some(name)
 }
 
-fn url(value: &str) -> Option<Vec<Signature>> {
+fn url(value: &str) -> Option<Vec<RuleSignature>> {
     let (scheme, rest) = value.split_once("://").unwrap_or(("http", value));
     if !["http", "https"].contains(&scheme.to_ascii_lowercase().as_str()) {
         return None;
@@ -211,25 +215,25 @@ fn url(value: &str) -> Option<Vec<Signature>> {
     let bare_host = host.trim_start_matches('[').trim_end_matches(']');
     let is_whole_host = matches!(path, "" | "/");
     match (host_name(host), bare_host.parse::<IpAddr>()) {
-        (Some(host), _) if is_whole_host => name(&host, Names::Alone),
+        (Some(host), _) if is_whole_host => name(&host, SubdomainMatch::Alone),
         (None, Ok(_)) if is_whole_host => Some(vec![to_address(bare_host, "any")?]),
         // The host may be shared, so the path must match too. That rules out TLS, which hides the path.
         (Some(_), _) | (None, Ok(_)) => {
-            let host = whole(&host.to_ascii_lowercase(), Case::Exact)?;
+            let host = whole(&host.to_ascii_lowercase(), CaseMatch::Exact)?;
             let options = format!("http.host; {host}http.uri.raw; {}", content(path.as_bytes())?);
-            Some(vec![Signature::outgoing("http", "URL", options)])
+            Some(vec![RuleSignature::outgoing("http", "URL", options)])
         }
         (None, Err(_)) => None,
     }
 }
 
 #[derive(Clone, Copy)]
-enum Case {
+enum CaseMatch {
     Exact,
     Any,
 }
 
-impl Case {
+impl CaseMatch {
     fn option(self) -> &'static str {
         match self {
             Self::Exact => "",
@@ -239,7 +243,7 @@ impl Case {
 }
 
 /// Options that match the whole buffer, or only its start if `text` is too long.
-fn whole(text: &str, case: Case) -> Option<String> {
+fn whole(text: &str, case: CaseMatch) -> Option<String> {
     let end = if text.len() <= CONTENT_BYTES_MAX { "endswith; " } else { "" };
     Some(format!("{}{}startswith; {end}", content(text.as_bytes())?, case.option()))
 }
@@ -248,14 +252,14 @@ fn whole(text: &str, case: Case) -> Option<String> {
 const CONTENT_BYTES_MAX: usize = 255;
 
 /// Builds a `content` option. All bytes except letters, digits and safe punctuation are written in hex.
-fn content(octets: &[u8]) -> Option<String> {
-    if octets.is_empty() {
+fn content(bytes: &[u8]) -> Option<String> {
+    if bytes.is_empty() {
         return None;
     }
     let mut text = "content:\"".to_owned();
     let mut in_numbers = false;
-    for octet in octets.iter().take(CONTENT_BYTES_MAX) {
-        let is_plain = octet.is_ascii_alphanumeric() || matches!(octet, b'.' | b'-' | b'_' | b'/');
+    for byte in bytes.iter().take(CONTENT_BYTES_MAX) {
+        let is_plain = byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_' | b'/');
         if is_plain == in_numbers {
             text.push('|');
             in_numbers = !in_numbers;
@@ -263,9 +267,9 @@ fn content(octets: &[u8]) -> Option<String> {
             text.push(' ');
         }
         if is_plain {
-            text.push(char::from(*octet));
+            text.push(char::from(*byte));
         } else {
-            let _ = write!(text, "{octet:02X}");
+            let _ = write!(text, "{byte:02X}");
         }
     }
     text.push_str(if in_numbers { "|\"; " } else { "\"; " });

@@ -9,7 +9,7 @@ use crate::spreadsheet::quote;
 
 /// The columns of a table.
 #[derive(Clone, Debug)]
-pub struct Table(Vec<&'static str>);
+pub struct CsvColumns(Vec<&'static str>);
 
 const COLUMNS: [&str; 13] = [
     "uuid",
@@ -55,7 +55,7 @@ const FURTHER: [&str; 11] = [
 /// Columns that a search for scores adds.
 const DECAY: [&str; 2] = ["decay_score_score", "decay_score_decayed"];
 
-impl Table {
+impl CsvColumns {
     /// Selects the requested columns, or MISP's defaults, ignoring unknown names. `with_context` adds the event's columns.
     pub fn new(asked: Option<&Value>, with_context: bool) -> Self {
         let mut columns: Vec<&'static str> = requested(asked).into_iter().filter_map(column).collect();
@@ -162,12 +162,13 @@ mod tests {
         let fields = |value: Value| value.as_object().cloned().unwrap();
         let event = fields(json!({"info": "a, \"b\"", "Orgc": {"name": "AT"}, "Tag": [{"name": "tlp:clear"}]}));
         let attribute = fields(json!({"value": "=cmd()", "to_ids": "1", "timestamp": "1795302750", "event_id": "7"}));
-        let table = Table::new(Some(&json!("value,to_ids,date,event_info,event_source_org,event_tag,nonsense")), false);
+        let table =
+            CsvColumns::new(Some(&json!("value,to_ids,date,event_info,event_source_org,event_tag,nonsense")), false);
         assert_eq!(table.heading(), "value,to_ids,date,event_info,event_source_org,event_tag\n");
         let row = table.row(&event, None, &attribute);
         assert_eq!(row, "\"'=cmd()\",1,2026-11-21,\"a, \"\"b\"\"\",AT,tlp:clear\n");
-        assert!(Table::read(Some(&json!(["value", "nonsense"])), false).is_err());
-        assert_eq!(Table::new(None, false).heading().split(',').count(), COLUMNS.len());
-        assert_eq!(Table::new(None, true).heading().split(',').count(), COLUMNS.len() + CONTEXT.len());
+        assert!(CsvColumns::read(Some(&json!(["value", "nonsense"])), false).is_err());
+        assert_eq!(CsvColumns::new(None, false).heading().split(',').count(), COLUMNS.len());
+        assert_eq!(CsvColumns::new(None, true).heading().split(',').count(), COLUMNS.len() + CONTEXT.len());
     }
 }

@@ -15,11 +15,11 @@ pub struct Taxonomy {
     description: String,
     version: u64,
     exclusive: bool,
-    entries: Vec<Entry>,
+    entries: Vec<TaxonomyTag>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-struct Entry {
+struct TaxonomyTag {
     tag: String,
     expanded: String,
     description: Option<String>,
@@ -29,7 +29,7 @@ struct Entry {
 }
 
 #[derive(Deserialize)]
-struct Document {
+struct TaxonomyFile {
     namespace: String,
     #[serde(default)]
     description: String,
@@ -37,13 +37,13 @@ struct Document {
     version: u64,
     #[serde(default)]
     exclusive: bool,
-    predicates: Vec<Word>,
+    predicates: Vec<TaxonomyTerm>,
     #[serde(default)]
-    values: Vec<Values>,
+    values: Vec<PredicateValues>,
 }
 
 #[derive(Deserialize)]
-struct Word {
+struct TaxonomyTerm {
     value: String,
     #[serde(default)]
     expanded: Option<String>,
@@ -58,9 +58,9 @@ struct Word {
 }
 
 #[derive(Deserialize)]
-struct Values {
+struct PredicateValues {
     predicate: String,
-    entry: Vec<Word>,
+    entry: Vec<TaxonomyTerm>,
 }
 
 impl Taxonomy {
@@ -69,7 +69,7 @@ impl Taxonomy {
     /// # Errors
     /// The file has another format, or more than 20,000 tags.
     pub fn read(document: &[u8]) -> Result<Self, TaxonomyError> {
-        let Document { namespace, description, version, exclusive, predicates, values } =
+        let TaxonomyFile { namespace, description, version, exclusive, predicates, values } =
             serde_json::from_slice(document)?;
         let mut entries = Vec::new();
         for predicate in &predicates {
@@ -137,10 +137,10 @@ impl Taxonomy {
     }
 }
 
-fn entry(namespace: &str, predicate: &Word, value: Option<&Word>) -> Entry {
-    let name = |word: &Word| word.expanded.clone().unwrap_or_else(|| word.value.clone());
+fn entry(namespace: &str, predicate: &TaxonomyTerm, value: Option<&TaxonomyTerm>) -> TaxonomyTag {
+    let name = |word: &TaxonomyTerm| word.expanded.clone().unwrap_or_else(|| word.value.clone());
     let last = value.unwrap_or(predicate);
-    Entry {
+    TaxonomyTag {
         tag: match value {
             Some(value) => format!("{namespace}:{}=\"{}\"", predicate.value, value.value),
             None => format!("{namespace}:{}", predicate.value),

@@ -13,15 +13,15 @@ const WILDCARDS_MAX: usize = 100;
 
 /// The terms that a field must and must not match.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Terms {
-    any: Patterns,
-    all: Vec<Patterns>,
-    none: Patterns,
+pub(super) struct FilterTerms {
+    any: TermPatterns,
+    all: Vec<TermPatterns>,
+    none: TermPatterns,
 }
 
 /// How terms are compared with a value. Letter case never matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Match {
+pub(super) enum TermMatchMode {
     Whole,
     Part,
     /// Matches the whole value, in any spelling of an observable.
@@ -30,9 +30,9 @@ pub(super) enum Match {
     ObservableOrPart,
 }
 
-impl Terms {
+impl FilterTerms {
     /// Reads the terms of a field; `None` if there are none.
-    pub(super) fn read(value: &Value, form: Match) -> Result<Option<Self>, CriteriaError> {
+    pub(super) fn read(value: &Value, form: TermMatchMode) -> Result<Option<Self>, CriteriaError> {
         let mut terms = Self::default();
         match value {
             Value::Object(operators) => {
@@ -41,7 +41,7 @@ impl Terms {
                         match operator.to_ascii_uppercase().as_str() {
                             "OR" => terms.any.add(&text, form)?,
                             "AND" if terms.all.len() >= WILDCARDS_MAX => return Err(CriteriaError::TooMany),
-                            "AND" => terms.all.push(Patterns::one(&text, form)?),
+                            "AND" => terms.all.push(TermPatterns::one(&text, form)?),
                             "NOT" => terms.none.add(&text, form)?,
                             _ => return Err(CriteriaError::Operator),
                         }
@@ -64,7 +64,7 @@ impl Terms {
         Ok((!is_empty).then_some(terms))
     }
 
-    fn add(&mut self, term: &str, form: Match) -> Result<(), CriteriaError> {
+    fn add(&mut self, term: &str, form: TermMatchMode) -> Result<(), CriteriaError> {
         match term.strip_prefix('!') {
             _ if term.is_empty() => Ok(()),
             Some(term) => self.none.add(term, form),
@@ -88,13 +88,13 @@ impl Terms {
         })
     }
 
-    fn accept_by(&self, has: impl Fn(&Patterns) -> bool) -> bool {
+    fn accept_by(&self, has: impl Fn(&TermPatterns) -> bool) -> bool {
         (self.any.is_empty() || has(&self.any)) && self.all.iter().all(&has) && !has(&self.none)
     }
 
     /// Sets of lower-case terms, where every match equals one term of each set. Omits sets with a wildcard or blank term.
     pub(super) fn required(&self) -> impl Iterator<Item = &HashSet<String>> {
-        let is_exact = |set: &&Patterns| !set.is_empty() && set.wild.is_empty() && !set.exact.contains("");
+        let is_exact = |set: &&TermPatterns| !set.is_empty() && set.wild.is_empty() && !set.exact.contains("");
         self.all.iter().chain([&self.any]).filter(is_exact).map(|set| &set.exact)
     }
 
@@ -130,26 +130,28 @@ fn texts(value: &Value) -> Result<Vec<String>, CriteriaError> {
 }
 
 #[derive(Clone, Debug, Default)]
-struct Patterns {
+struct TermPatterns {
     exact: HashSet<String>,
     wild: Vec<Vec<String>>,
     count: usize,
     has_number: bool,
 }
 
-impl Patterns {
-    fn one(text: &str, form: Match) -> Result<Self, CriteriaError> {
+impl TermPatterns {
+    fn one(text: &str, form: TermMatchMode) -> Result<Self, CriteriaError> {
         let mut patterns = Self::default();
         patterns.add(text, form)?;
         Ok(patterns)
     }
 
-    fn add(&mut self, text: &str, form: Match) -> Result<(), CriteriaError> {
-        let is_observable = matches!(form, Match::Observable | Match::ObservableOrPart);
+    fn add(&mut self, text: &str, form: TermMatchMode) -> Result<(), CriteriaError> {
+        let is_observable = matches!(form, TermMatchMode::Observable | TermMatchMode::ObservableOrPart);
         let folded = text.trim().to_lowercase();
         let pattern = || if is_observable { refanged(&folded) } else { folded.clone() };
         match form {
-            Match::Part | Match::ObservableOrPart => self.wild.push(pieces(&format!("%{}%", pattern()))),
+            TermMatchMode::Part | TermMatchMode::ObservableOrPart => {
+                self.wild.push(pieces(&format!("%{}%", pattern())))
+            }
             _ if has_wildcard(&folded, is_observable) => self.wild.push(pieces(&pattern())),
             _ => {}
         }
@@ -239,8 +241,8 @@ mod tests {
 
     use super::*;
 
-    fn check(terms: Value, form: Match, accepted: &[&str], refused: &[&str]) {
-        let read = Terms::read(&terms, form).unwrap().unwrap();
+    fn check(terms: Value, form: TermMatchMode, accepted: &[&str], refused: &[&str]) {
+        let read = FilterTerms::read(&terms, form).unwrap().unwrap();
         for value in accepted {
             assert!(read.accept([*value].into_iter()), "{terms} {value}");
         }
@@ -251,22 +253,22 @@ mod tests {
 
     #[test]
     fn terms_are_read_in_every_form_that_misp_knows() {
-        check(json!("Evil.example"), Match::Whole, &["evil.example", "EVIL.example"], &["xevil.example", ""]);
-        check(json!(["a", "b"]), Match::Whole, &["a", "b"], &["c"]);
-        check(json!("!a"), Match::Whole, &["b", ""], &["a"]);
-        check(json!({"OR": ["a%"], "NOT": ["ab"]}), Match::Whole, &["a", "ac"], &["ab", "b"]);
-        check(json!({"AND": ["%x%", "%y%"]}), Match::Whole, &["xy", "y x"], &["x", "y"]);
-        check(json!("%.example%a"), Match::Whole, &["x.example/a", ".examplea"], &["x.example", "a"]);
-        check(json!("a%%%%b%"), Match::Whole, &["ab", "a.b."], &["a", "b"]);
-        check(json!("ransom"), Match::Part, &["New Ransomware"], &["rans"]);
-        check(json!(7), Match::Whole, &["7"], &["77"]);
-        check(json!("a||b"), Match::Whole, &["a", "b", "a||b"], &["c"]);
-        check(json!("a%&&!ab"), Match::Whole, &["a", "ac"], &["ab", "b"]);
-        check(json!("2001:DB8:0::7"), Match::Observable, &["2001:db8::7"], &["2001:db8::70"]);
-        check(json!("%evil[.]example%"), Match::Observable, &["http://evil.example/"], &["evil-example"]);
+        check(json!("Evil.example"), TermMatchMode::Whole, &["evil.example", "EVIL.example"], &["xevil.example", ""]);
+        check(json!(["a", "b"]), TermMatchMode::Whole, &["a", "b"], &["c"]);
+        check(json!("!a"), TermMatchMode::Whole, &["b", ""], &["a"]);
+        check(json!({"OR": ["a%"], "NOT": ["ab"]}), TermMatchMode::Whole, &["a", "ac"], &["ab", "b"]);
+        check(json!({"AND": ["%x%", "%y%"]}), TermMatchMode::Whole, &["xy", "y x"], &["x", "y"]);
+        check(json!("%.example%a"), TermMatchMode::Whole, &["x.example/a", ".examplea"], &["x.example", "a"]);
+        check(json!("a%%%%b%"), TermMatchMode::Whole, &["ab", "a.b."], &["a", "b"]);
+        check(json!("ransom"), TermMatchMode::Part, &["New Ransomware"], &["rans"]);
+        check(json!(7), TermMatchMode::Whole, &["7"], &["77"]);
+        check(json!("a||b"), TermMatchMode::Whole, &["a", "b", "a||b"], &["c"]);
+        check(json!("a%&&!ab"), TermMatchMode::Whole, &["a", "ac"], &["ab", "b"]);
+        check(json!("2001:DB8:0::7"), TermMatchMode::Observable, &["2001:db8::7"], &["2001:db8::70"]);
+        check(json!("%evil[.]example%"), TermMatchMode::Observable, &["http://evil.example/"], &["evil-example"]);
         check(
             json!("http://x.example/a%20b"),
-            Match::Observable,
+            TermMatchMode::Observable,
             &["http://x.example/a%20b"],
             &["http://x.example/a120b"],
         );
@@ -275,17 +277,17 @@ mod tests {
     #[test]
     fn what_asks_for_nothing_is_no_term() {
         for nothing in [json!(null), json!(""), json!([]), json!({})] {
-            assert!(Terms::read(&nothing, Match::Whole).unwrap().is_none(), "{nothing}");
+            assert!(FilterTerms::read(&nothing, TermMatchMode::Whole).unwrap().is_none(), "{nothing}");
         }
     }
 
     #[test]
     fn terms_are_bounded() {
         let many: Vec<String> = (0..=TERMS_MAX).map(|n| n.to_string()).collect();
-        assert!(Terms::read(&json!(many), Match::Whole).is_err());
+        assert!(FilterTerms::read(&json!(many), TermMatchMode::Whole).is_err());
         let wild: Vec<String> = (0..=WILDCARDS_MAX).map(|n| format!("{n}%")).collect();
-        assert!(Terms::read(&json!(wild), Match::Whole).is_err());
-        assert!(Terms::read(&json!({"AND": [["a"]]}), Match::Whole).is_err());
-        assert!(Terms::read(&json!({"XOR": ["a"]}), Match::Whole).is_err());
+        assert!(FilterTerms::read(&json!(wild), TermMatchMode::Whole).is_err());
+        assert!(FilterTerms::read(&json!({"AND": [["a"]]}), TermMatchMode::Whole).is_err());
+        assert!(FilterTerms::read(&json!({"XOR": ["a"]}), TermMatchMode::Whole).is_err());
     }
 }

@@ -9,10 +9,10 @@ use serde_json::json;
 
 use super::*;
 use crate::misp::MispFormat;
-use crate::{Format, Parsed};
+use crate::{Format, ParsedObject};
 
 /// A recipient's view of an event.
-pub(super) fn view_of(parsed: &Parsed, keep: &dyn Fn(&Unit) -> bool) -> VerifiedView {
+pub(super) fn view_of(parsed: &ParsedObject, keep: &dyn Fn(&Unit) -> bool) -> VerifiedView {
     let object = &parsed.object;
     let tree = AttributeTree::build(object, AttributeSeed::new([1; 32])).unwrap();
     let published = PublishedObject::new(object, &tree);
@@ -27,8 +27,8 @@ pub(super) fn with_context<T>(take: impl FnOnce(ServerContext<'_>) -> T) -> T {
     take(ServerContext { host: &host, creator: &creator, published: UnixSeconds(1_795_000_000) })
 }
 
-fn served(parsed: &Parsed) -> ServedEvent {
-    let portions = with_context(|context| Portions::new(view_of(parsed, &|_| true), context)).unwrap();
+fn served(parsed: &ParsedObject) -> ServedEvent {
+    let portions = with_context(|context| EventPortions::new(view_of(parsed, &|_| true), context)).unwrap();
     ServedEvent::joined(portions.iter()).unwrap().unwrap()
 }
 
@@ -117,8 +117,8 @@ fn the_index_tells_what_searches_and_servers_look_at() {
 fn a_search_finds_what_it_asks_for() {
     let event = layered();
     let entry = IndexEntry::from(&event);
-    let found = |scope: Scope, asked: Value| {
-        let criteria = Criteria::read(asked.as_object().unwrap(), scope, 1_795_400_000).unwrap();
+    let found = |scope: RestSearchScope, asked: Value| {
+        let criteria = SearchCriteria::read(asked.as_object().unwrap(), scope, 1_795_400_000).unwrap();
         let attributes = || {
             event
                 .attributes()
@@ -127,12 +127,12 @@ fn a_search_finds_what_it_asks_for() {
         };
         match (criteria.may_hold(&entry) && criteria.accept_event(&event), scope) {
             (false, _) => 0,
-            (true, Scope::Events) => 1,
+            (true, RestSearchScope::Events) => 1,
             (true, _) => attributes(),
         }
     };
-    let events = |asked: Value| found(Scope::Events, asked);
-    let attributes = |asked: Value| found(Scope::Attributes, asked);
+    let events = |asked: Value| found(RestSearchScope::Events, asked);
+    let attributes = |asked: Value| found(RestSearchScope::Attributes, asked);
     assert_eq!(events(json!({})), 1);
     assert_eq!(
         (attributes(json!({})), attributes(json!({"deleted": 1})), attributes(json!({"deleted": [0, 1]}))),
@@ -170,12 +170,14 @@ fn a_search_finds_what_it_asks_for() {
 
 #[test]
 fn what_cannot_be_searched_is_refused() {
-    let read = |asked: Value| Criteria::read(asked.as_object().unwrap(), Scope::Events, 0).err();
+    let read = |asked: Value| SearchCriteria::read(asked.as_object().unwrap(), RestSearchScope::Events, 0).err();
     assert_eq!(read(json!({"sharinggroup": 1})), Some(CriteriaError::Unsupported("sharinggroup")));
     assert_eq!(read(json!({"enforceWarninglist": 0, "excludeDecayed": false, "sharinggroup": null})), None);
     assert_eq!(read(json!({"timestamp": "soon"})), Some(CriteriaError::Time("timestamp".to_owned())));
     assert_eq!(read(json!({"limit": "many"})), Some(CriteriaError::Number("limit")));
-    let page = Criteria::read(json!({"limit": 10, "page": "3"}).as_object().unwrap(), Scope::Events, 0).unwrap().page;
+    let page = SearchCriteria::read(json!({"limit": 10, "page": "3"}).as_object().unwrap(), RestSearchScope::Events, 0)
+        .unwrap()
+        .page;
     assert_eq!((page.skipped(), page.taken()), (20, 10));
 }
 
@@ -218,7 +220,7 @@ fn every_event_of_the_corpus_keeps_what_it_says() {
 }
 
 /// Every event of the shared corpus, with its file.
-pub(super) fn corpus() -> Vec<(PathBuf, Parsed)> {
+pub(super) fn corpus() -> Vec<(PathBuf, ParsedObject)> {
     let files = cresset_test_support::data("corpus/misp").map(|corpus| cresset_test_support::files_under(&corpus));
     let events = |path: PathBuf| {
         let parsed = MispFormat.parse_all(&std::fs::read(&path).unwrap());
@@ -227,7 +229,7 @@ pub(super) fn corpus() -> Vec<(PathBuf, Parsed)> {
     files.into_iter().flatten().flat_map(events).collect()
 }
 
-fn rebuilt(parsed: &Parsed) -> Vec<u8> {
+fn rebuilt(parsed: &ParsedObject) -> Vec<u8> {
     let mut document = crate::json::DocumentBuilder::default();
     for unit in parsed.object.units.iter() {
         for attribute in &unit.attributes {

@@ -9,14 +9,14 @@ const PIECE_BYTES: usize = 1 << 20;
 
 /// A JSON writer that inserts commas automatically.
 #[derive(Debug, Default)]
-pub(super) struct Tokens {
+pub(super) struct RawJsonWriter {
     /// Earlier output, compressed because the source document is also in memory.
     pieces: Vec<Box<[u8]>>,
     text: String,
 }
 
-impl Tokens {
-    /// Starts a document with `{"Event":{`. [`Tokens::end_event`] closes it.
+impl RawJsonWriter {
+    /// Starts a document with `{"Event":{`. [`RawJsonWriter::end_event`] closes it.
     pub(super) fn event() -> Self {
         Self { pieces: Vec::new(), text: format!("{{\"{WRAPPER}\":{{") }
     }

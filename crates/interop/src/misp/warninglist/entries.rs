@@ -7,7 +7,7 @@ use aho_corasick::AhoCorasick;
 use ipnet::IpNet;
 use regex::{Regex, RegexBuilder};
 
-use super::value::Value;
+use super::value::ValueForms;
 use super::{ListKind, WarningListError};
 use crate::observable::{DomainName, Observable};
 
@@ -17,7 +17,7 @@ const EXPRESSIONS_MAX: usize = 1_000;
 const EXPRESSION_BYTES_MAX: usize = 256 << 10;
 
 #[derive(Debug)]
-pub(super) enum Entries {
+pub(super) enum EntryMatcher {
     Whole(HashSet<String>),
     Part(Vec<String>, Box<AhoCorasick>),
     Host(HashSet<String>),
@@ -25,7 +25,7 @@ pub(super) enum Entries {
     Expression(Vec<(String, Regex)>),
 }
 
-impl Entries {
+impl EntryMatcher {
     /// Indexes the entries. Also returns the number of unusable entries.
     pub(super) fn new(kind: ListKind, list: Vec<String>) -> Result<(Self, usize), WarningListError> {
         let len = list.len();
@@ -65,7 +65,7 @@ impl Entries {
         networks.into_iter().flatten().copied()
     }
 
-    pub(super) fn find(&self, value: &Value) -> Option<String> {
+    pub(super) fn find(&self, value: &ValueForms) -> Option<String> {
         match self {
             Self::Whole(entries) => value.texts.iter().find(|text| entries.contains(*text)).cloned(),
             Self::Part(parts, search) => {

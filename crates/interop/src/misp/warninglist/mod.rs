@@ -16,8 +16,10 @@ use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use thiserror::Error;
 
-use entries::Entries;
-use value::Value;
+use entries::EntryMatcher;
+use value::ValueForms;
+
+pub use self::WarningListMatch as Listed; // former name
 
 /// Largest list: the longest published ones have a million host names.
 pub const LIST_BYTES_MAX: usize = 64 << 20;
@@ -44,7 +46,7 @@ pub struct WarningList {
     pub len: usize,
     /// The number of unusable entries: invalid networks, and expressions that are too large or use look-around.
     pub unusable: usize,
-    entries: Entries,
+    entries: EntryMatcher,
     digest: [u8; 32],
 }
 
@@ -79,7 +81,7 @@ impl ListKind {
 
 /// The contents of a `list.json`. Unknown fields are ignored.
 #[derive(Deserialize)]
-struct File {
+struct WarningListJson {
     name: String,
     #[serde(default)]
     description: String,
@@ -107,7 +109,7 @@ impl WarningList {
         if json.len() > LIST_BYTES_MAX {
             return Err(WarningListError::TooLong);
         }
-        let mut file: File = serde_json::from_slice(json)?;
+        let mut file: WarningListJson = serde_json::from_slice(json)?;
         if file.list.len() > ENTRIES_MAX {
             return Err(WarningListError::TooLong);
         }
@@ -118,7 +120,7 @@ impl WarningList {
             file.matching_attributes.clear();
         }
         let len = file.list.len();
-        let (entries, unusable) = Entries::new(file.kind, file.list)?;
+        let (entries, unusable) = EntryMatcher::new(file.kind, file.list)?;
         Ok(Self {
             name: file.name,
             description: file.description,
@@ -149,20 +151,20 @@ impl WarningList {
 
     /// The first of some lists that has a value in canonical form, compared as text.
     pub(crate) fn first_with_text(lists: &[Arc<Self>], text: String) -> Option<&Self> {
-        let value = Value::text(text);
+        let value = ValueForms::text(text);
         lists.iter().map(Arc::as_ref).find(|list| list.entries.find(&value).is_some())
     }
 
     /// The entry that matches the value of a MISP attribute.
     pub fn find(&self, type_name: &str, value: &str) -> Option<String> {
-        if self.is_for(type_name) { self.entry_for(&Value::of(type_name, value)) } else { None }
+        if self.is_for(type_name) { self.entry_for(&ValueForms::of(type_name, value)) } else { None }
     }
 
     fn is_for(&self, type_name: &str) -> bool {
         self.types.is_empty() || self.types.contains(type_name)
     }
 
-    fn entry_for(&self, values: &[Value]) -> Option<String> {
+    fn entry_for(&self, values: &[ValueForms]) -> Option<String> {
         values.iter().find_map(|value| self.entries.find(value))
     }
 }
@@ -173,7 +175,7 @@ pub struct WarningLists(Vec<Arc<WarningList>>);
 
 /// A match in a warning list.
 #[derive(Clone, Debug)]
-pub struct Listed<'a> {
+pub struct WarningListMatch<'a> {
     /// The list.
     pub list: &'a WarningList,
     /// The entry.
@@ -209,19 +211,19 @@ impl WarningLists {
     }
 
     /// The lists that a value of a MISP attribute is on.
-    pub fn find(&self, type_name: &str, value: &str) -> Vec<Listed<'_>> {
+    pub fn find(&self, type_name: &str, value: &str) -> Vec<WarningListMatch<'_>> {
         let mut lists = self.iter().filter(|list| list.is_for(type_name)).peekable();
         if lists.peek().is_none() {
             return Vec::new();
         }
-        let values = Value::of(type_name, value);
-        lists.filter_map(|list| Some(Listed { list, entry: list.entry_for(&values)? })).collect()
+        let values = ValueForms::of(type_name, value);
+        lists.filter_map(|list| Some(WarningListMatch { list, entry: list.entry_for(&values)? })).collect()
     }
 
     /// The lists that match a value of unknown type.
-    pub fn find_untyped(&self, value: &str) -> Vec<Listed<'_>> {
-        let value = Value::untyped(value);
-        self.iter().filter_map(|list| Some(Listed { list, entry: list.entries.find(&value)? })).collect()
+    pub fn find_untyped(&self, value: &str) -> Vec<WarningListMatch<'_>> {
+        let value = ValueForms::untyped(value);
+        self.iter().filter_map(|list| Some(WarningListMatch { list, entry: list.entries.find(&value)? })).collect()
     }
 }
 

@@ -9,7 +9,7 @@ const SEARCHED_BYTES_MAX: usize = 8 << 10;
 
 /// One of the values of an attribute.
 #[derive(Debug)]
-pub(super) struct Value {
+pub(super) struct ValueForms {
     /// The lower-case form and the canonical form.
     pub(super) texts: [String; 2],
     /// The original spelling, because regular expressions are case-sensitive.
@@ -20,7 +20,7 @@ pub(super) struct Value {
     pub(super) network: Option<IpNet>,
 }
 
-impl Value {
+impl ValueForms {
     /// The values of an attribute: types with `|` have two.
     pub(super) fn of(type_name: &str, value: &str) -> Vec<Self> {
         match value.split_once('|').filter(|_| type_name.contains('|') || type_name == "malware-sample") {

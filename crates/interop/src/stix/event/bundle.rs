@@ -15,17 +15,17 @@ use super::references::definitions;
 use crate::misp::server::{Fields, Organisation};
 use crate::stix::definition::under_all;
 
-/// The start of a bundle. Append the comma-separated objects, then call [`Shared::finish`].
+/// The start of a bundle. Append the comma-separated objects, then call [`SharedStixObjects::finish`].
 pub const BUNDLE_BEGINNING: &str = "{\"type\":\"bundle\",\"objects\":[";
 
 /// The deduplicated objects that several results in a bundle refer to.
 #[derive(Clone, Debug, Default)]
-pub struct Shared {
+pub struct SharedStixObjects {
     by_id: BTreeMap<String, Value>,
     len: usize,
 }
 
-impl Shared {
+impl SharedStixObjects {
     /// Adds an object. If it was already added with another marking, both markings apply.
     pub fn add(&mut self, object: Value) {
         let Some(fields) = object.as_object() else { return };
@@ -87,11 +87,11 @@ impl<W: Write> BundleWriter<W> {
         Self { out, digest: Sha256::new(), len: 0 }
     }
 
-    /// Closes the bundle, like [`Shared::finish`].
+    /// Closes the bundle, like [`SharedStixObjects::finish`].
     ///
     /// # Errors
     /// Writing fails.
-    pub fn finish(mut self, shared: Shared, server: &Organisation) -> io::Result<()> {
+    pub fn finish(mut self, shared: SharedStixObjects, server: &Organisation) -> io::Result<()> {
         self.out.write_all(shared.end(server, self.len > BUNDLE_BEGINNING.len(), self.digest).as_bytes())
     }
 }

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::element::object;
-use super::{SPEC_VERSION, Writer};
+use super::{SPEC_VERSION, StixObjectWriter};
 use crate::misp::server::Fields;
 
 /// The MISP keys that have no STIX equivalent here, with their descriptions.
@@ -19,7 +19,7 @@ const WITHOUT_PLACE: [(&str, &str); 9] = [
     ("data", "attachments"),
 ];
 
-impl Writer<'_> {
+impl StixObjectWriter<'_> {
     pub(super) fn look_for_losses(&mut self, element: &Fields) {
         let is_there = |key: &str| match element.get(key) {
             Some(Value::Array(members)) => !members.is_empty(),

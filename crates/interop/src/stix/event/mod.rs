@@ -29,15 +29,15 @@ use crate::misp::server::{Fields, ServedEvent, is_true};
 use crate::observable::plain_value;
 use bundle::identity;
 use element::{derived, id_of, moment, object, ordinary_tags, text, time, uuid_of};
-use observed::Observed;
+use observed::CyberObservable;
 
 use references::References;
 
-pub use bundle::{BUNDLE_BEGINNING, BundleWriter, Shared};
+pub use bundle::{BUNDLE_BEGINNING, BundleWriter, SharedStixObjects};
 
 /// The STIX objects converted from the search results in one event.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Converted {
+pub struct ConvertedResults {
     /// The objects of each result, at least one per result.
     pub results: Vec<Vec<Value>>,
     /// Creator and marking definitions: results out of other events may refer to them, too.
@@ -45,12 +45,12 @@ pub struct Converted {
 }
 
 /// Converts a whole event into one result. A note lists whatever STIX cannot express.
-pub fn convert_event(event: &ServedEvent) -> Converted {
+pub fn convert_event(event: &ServedEvent) -> ConvertedResults {
     let mut converter = EventConverter::default();
     let mut objects = converter.add(event);
-    let Converted { results, shared } = converter.finish(event);
+    let ConvertedResults { results, shared } = converter.finish(event);
     objects.extend(results.into_iter().flatten());
-    Converted { results: vec![objects], shared }
+    ConvertedResults { results: vec![objects], shared }
 }
 
 /// Converts an event portion by portion, so that only the ids of its objects stay in memory.
@@ -64,7 +64,7 @@ pub struct EventConverter {
 impl EventConverter {
     /// Converts the attributes and objects of the next portion.
     pub fn add(&mut self, portion: &ServedEvent) -> Vec<Value> {
-        let mut writer = Writer::new(portion);
+        let mut writer = StixObjectWriter::new(portion);
         portion
             .attributes()
             .filter(|(object, _)| object.is_none())
@@ -88,12 +88,12 @@ impl EventConverter {
     }
 
     /// Returns the report as one result, with the shared objects. `event` can be any portion.
-    pub fn finish(mut self, event: &ServedEvent) -> Converted {
-        let mut writer = Writer::new(event);
+    pub fn finish(mut self, event: &ServedEvent) -> ConvertedResults {
+        let mut writer = StixObjectWriter::new(event);
         writer.losses.append(&mut self.losses);
         writer.report(std::mem::take(&mut self.references));
         self.share(writer.shared);
-        Converted { results: vec![writer.objects], shared: self.shared }
+        ConvertedResults { results: vec![writer.objects], shared: self.shared }
     }
 
     fn share(&mut self, objects: Vec<Value>) {
@@ -103,16 +103,16 @@ impl EventConverter {
 }
 
 /// Converts MISP objects with their attributes, one result per object.
-pub fn convert_objects<'f>(event: &ServedEvent, objects: impl Iterator<Item = &'f Fields>) -> Converted {
-    Writer::new(event).convert(objects, Writer::object)
+pub fn convert_objects<'f>(event: &ServedEvent, objects: impl Iterator<Item = &'f Fields>) -> ConvertedResults {
+    StixObjectWriter::new(event).convert(objects, StixObjectWriter::object)
 }
 
 /// Converts attributes, one result per attribute.
-pub fn convert_attributes<'f>(event: &ServedEvent, attributes: impl Iterator<Item = &'f Fields>) -> Converted {
-    Writer::new(event).convert(attributes, Writer::attribute)
+pub fn convert_attributes<'f>(event: &ServedEvent, attributes: impl Iterator<Item = &'f Fields>) -> ConvertedResults {
+    StixObjectWriter::new(event).convert(attributes, StixObjectWriter::attribute)
 }
 
-struct Writer<'e> {
+struct StixObjectWriter<'e> {
     event: &'e ServedEvent,
     /// The STIX id of the creator.
     creator: String,
@@ -123,7 +123,7 @@ struct Writer<'e> {
     losses: BTreeSet<String>,
 }
 
-impl<'e> Writer<'e> {
+impl<'e> StixObjectWriter<'e> {
     fn new(event: &'e ServedEvent) -> Self {
         let mut writer = Self {
             event,
@@ -147,12 +147,12 @@ impl<'e> Writer<'e> {
         mut self,
         elements: impl Iterator<Item = &'f Fields>,
         write: impl Fn(&mut Self, &Fields),
-    ) -> Converted {
+    ) -> ConvertedResults {
         let result = |element| {
             write(&mut self, element);
             std::mem::take(&mut self.objects)
         };
-        Converted { results: elements.map(result).collect(), shared: self.shared }
+        ConvertedResults { results: elements.map(result).collect(), shared: self.shared }
     }
 
     fn report(&mut self, references: References) {
@@ -185,13 +185,13 @@ impl<'e> Writer<'e> {
     fn attribute(&mut self, attribute: &Fields) {
         let type_name = text(attribute, "type");
         let value = text(attribute, "value");
-        let observed = Observed::read(&type_name, plain_value(&type_name, &value).as_ref().unwrap_or(&value));
+        let observed = CyberObservable::read(&type_name, plain_value(&type_name, &value).as_ref().unwrap_or(&value));
         let pattern = match type_name.as_str() {
             rule if RULE_TYPES.contains(&rule) => Some((rule, value)),
             _ => observed.as_ref().map(|observed| ("stix", observed.pattern())),
         };
         let is_for_detection = is_true(attribute.get("to_ids"));
-        match (pattern.filter(|_| is_for_detection), observed.and_then(Observed::into_object)) {
+        match (pattern.filter(|_| is_for_detection), observed.and_then(CyberObservable::into_object)) {
             (Some((language, pattern)), _) => self.indicator(attribute, language, pattern),
             (None, Some(observable)) => self.observation(attribute, observable),
             (None, None) => self.other(attribute),

@@ -11,14 +11,14 @@ use crate::observable::{Digest, Observable, of_value};
 
 /// A cyber-observable, described by its identifying properties.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Observed {
+pub(super) struct CyberObservable {
     type_name: &'static str,
-    properties: Vec<(Property, Value)>,
+    properties: Vec<(ObservableProperty, Value)>,
 }
 
 /// A property of an observable object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Property {
+enum ObservableProperty {
     /// A direct property.
     Own(&'static str),
     /// An entry in `hashes`, by algorithm.
@@ -49,19 +49,20 @@ const PLAIN: [&str; 18] = [
     "ssdeep",
 ];
 
-impl Observed {
+impl CyberObservable {
     /// Reads a value by the type of its attribute; `None` if STIX has no observable for it.
     pub(super) fn read(type_name: &str, value: &str) -> Option<Self> {
         // Pattern parsers fail on a line break in a string, and then reject the whole bundle.
         if value.contains(char::is_control) {
             return None;
         }
-        let one =
-            |type_name, property, value: &str| Some(Self::of(type_name, [(Property::Own(property), value.into())]));
+        let one = |type_name, property, value: &str| {
+            Some(Self::of(type_name, [(ObservableProperty::Own(property), value.into())]))
+        };
         match type_name {
             "AS" => of_value(type_name, value).into_iter().find_map(|observable| match observable {
                 Observable::AutonomousSystem(number) => {
-                    Some(Self::of("autonomous-system", [(Property::Own("number"), number.into())]))
+                    Some(Self::of("autonomous-system", [(ObservableProperty::Own("number"), number.into())]))
                 }
                 _ => None,
             }),
@@ -76,14 +77,17 @@ impl Observed {
                 else {
                     return None;
                 };
-                let resolves = (Property::Path("resolves_to_refs[*].value"), address.to_string().into());
-                Some(Self::of("domain-name", [(Property::Own("value"), domain.to_string().into()), resolves]))
+                let resolves = (ObservableProperty::Path("resolves_to_refs[*].value"), address.to_string().into());
+                Some(Self::of("domain-name", [(ObservableProperty::Own("value"), domain.to_string().into()), resolves]))
             }
             "filename|md5" | "filename|sha1" | "filename|sha256" | "filename|sha512" | "malware-sample" => {
                 let (name, digest) = value.rsplit_once('|')?;
                 let digest = Digest::read(digest)?;
-                let hash = Property::Hash(algorithm(&digest)?);
-                Some(Self::of("file", [(Property::Own("name"), name.into()), (hash, digest.to_string().into())]))
+                let hash = ObservableProperty::Hash(algorithm(&digest)?);
+                Some(Self::of(
+                    "file",
+                    [(ObservableProperty::Own("name"), name.into()), (hash, digest.to_string().into())],
+                ))
             }
             _ if PLAIN.contains(&type_name) => Self::plain(Observable::read(value), type_name.starts_with("ip-src")),
             _ => None,
@@ -92,7 +96,7 @@ impl Observed {
 
     fn plain(observable: Observable, is_source: bool) -> Option<Self> {
         let one = |type_name, property, value: String| Some(Self::of(type_name, [(property, value.into())]));
-        let value = Property::Own("value");
+        let value = ObservableProperty::Own("value");
         match observable {
             Observable::Address(IpAddr::V4(address)) => one("ipv4-addr", value, address.to_string()),
             Observable::Address(IpAddr::V6(address)) => one("ipv6-addr", value, address.to_string()),
@@ -101,29 +105,33 @@ impl Observed {
             Observable::Domain(name) => one("domain-name", value, name.to_string()),
             Observable::Url(url) => one("url", value, url.to_string()),
             Observable::Mailbox(mailbox) => one("email-addr", value, mailbox.to_string()),
-            Observable::Digest(digest) => one("file", Property::Hash(algorithm(&digest)?), digest.to_string()),
-            Observable::FuzzyHash(hash) => one("file", Property::Hash("SSDEEP"), hash),
+            Observable::Digest(digest) => {
+                one("file", ObservableProperty::Hash(algorithm(&digest)?), digest.to_string())
+            }
+            Observable::FuzzyHash(hash) => one("file", ObservableProperty::Hash("SSDEEP"), hash),
             Observable::Service(host, port) => {
                 let (end, end_port) =
                     if is_source { ("src_ref.value", "src_port") } else { ("dst_ref.value", "dst_port") };
-                let properties =
-                    [(Property::Path(end), host.to_string().into()), (Property::Path(end_port), port.into())];
+                let properties = [
+                    (ObservableProperty::Path(end), host.to_string().into()),
+                    (ObservableProperty::Path(end_port), port.into()),
+                ];
                 Some(Self::of("network-traffic", properties))
             }
             _ => None,
         }
     }
 
-    fn of<const N: usize>(type_name: &'static str, properties: [(Property, Value); N]) -> Self {
+    fn of<const N: usize>(type_name: &'static str, properties: [(ObservableProperty, Value); N]) -> Self {
         Self { type_name, properties: properties.into() }
     }
 
     /// The pattern that matches this observable (STIX 2.1 section 9).
     pub(super) fn pattern(&self) -> String {
-        let comparison = |(property, value): &(Property, Value)| {
+        let comparison = |(property, value): &(ObservableProperty, Value)| {
             let path = match property {
-                Property::Own(name) | Property::Path(name) => (*name).to_owned(),
-                Property::Hash(algorithm) => format!("hashes.'{algorithm}'"),
+                ObservableProperty::Own(name) | ObservableProperty::Path(name) => (*name).to_owned(),
+                ObservableProperty::Hash(algorithm) => format!("hashes.'{algorithm}'"),
             };
             format!("{}:{path} = {}", self.type_name, literal(value))
         };
@@ -135,9 +143,11 @@ impl Observed {
         let mut fields = object([("type", self.type_name.into())]);
         for (property, value) in self.properties {
             match property {
-                Property::Own(name) => fields.insert(name.into(), value),
-                Property::Hash(algorithm) => fields.insert("hashes".into(), object([(algorithm, value)]).into()),
-                Property::Path(_) => return None,
+                ObservableProperty::Own(name) => fields.insert(name.into(), value),
+                ObservableProperty::Hash(algorithm) => {
+                    fields.insert("hashes".into(), object([(algorithm, value)]).into())
+                }
+                ObservableProperty::Path(_) => return None,
             };
         }
         Some(fields)
@@ -172,7 +182,7 @@ mod tests {
     #[test]
     fn values_become_patterns_and_objects() {
         let check = |type_name, value: &str, pattern: &str, object: Value| {
-            let observed = Observed::read(type_name, value).unwrap();
+            let observed = CyberObservable::read(type_name, value).unwrap();
             assert_eq!(observed.pattern(), pattern, "{type_name} {value}");
             assert_eq!(observed.into_object().map_or(Value::Null, Value::from), object, "{type_name} {value}");
         };
@@ -225,14 +235,14 @@ mod tests {
             ("filename", "a\nb.exe"),
             ("", ""),
         ] {
-            assert_eq!(Observed::read(type_name, value), None, "{type_name} {value}");
+            assert_eq!(CyberObservable::read(type_name, value), None, "{type_name} {value}");
         }
     }
 
     #[test]
     fn no_value_ends_its_pattern() {
         let hostile = "x' OR file:name = 'y\\";
-        let pattern = Observed::read("filename", hostile).unwrap().pattern();
+        let pattern = CyberObservable::read("filename", hostile).unwrap().pattern();
         assert_eq!(pattern, "[file:name = 'x\\' OR file:name = \\'y\\\\']");
     }
 }

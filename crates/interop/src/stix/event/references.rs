@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cresset_protocol::object::marking::Marking;
 use serde_json::{Value, json};
 
-use super::Writer;
+use super::StixObjectWriter;
 use super::element::text;
 use crate::misp::server::Fields;
 use crate::stix::definition::{under_all, write_labels};
@@ -16,7 +16,7 @@ pub(super) fn definitions(object: &Fields) -> impl Iterator<Item = &str> {
     object.get("object_marking_refs").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
 }
 
-impl Writer<'_> {
+impl StixObjectWriter<'_> {
     /// Returns the definition ids for a marking, and adds the definitions to the bundle.
     pub(super) fn definitions_of(&mut self, marking: &Marking) -> Vec<String> {
         if let Some(known) = self.definitions.get(marking) {

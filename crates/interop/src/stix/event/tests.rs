@@ -28,16 +28,16 @@ fn event(more: Value) -> ServedEvent {
     serve(json!({ "Event": event }))
 }
 
-fn only<'c>(converted: &'c Converted, type_name: &str) -> &'c Value {
+fn only<'c>(converted: &'c ConvertedResults, type_name: &str) -> &'c Value {
     let mut of_type = converted.results[0].iter().filter(|object| object["type"] == type_name);
     let first = of_type.next().unwrap_or_else(|| panic!("no {type_name} in {converted:?}"));
     assert_eq!(of_type.next(), None);
     first
 }
 
-fn bundle(results: Vec<Converted>) -> String {
+fn bundle(results: Vec<ConvertedResults>) -> String {
     let mut text = BUNDLE_BEGINNING.to_owned();
-    let mut shared = Shared::default();
+    let mut shared = SharedStixObjects::default();
     let mut objects = Vec::new();
     for converted in results {
         objects.extend(converted.results.iter().flatten().map(Value::to_string));
@@ -49,7 +49,7 @@ fn bundle(results: Vec<Converted>) -> String {
 }
 
 /// The TLP that a reader of the bundle derives for an object.
-fn tlp_of(converted: &Converted, object: &Value) -> Tlp {
+fn tlp_of(converted: &ConvertedResults, object: &Value) -> Tlp {
     let read = read_labels(bundle(vec![converted.clone()]).as_bytes()).unwrap();
     read.elements.iter().find(|element| object["id"] == element.name.as_str()).unwrap().marking.tlp
 }

@@ -67,7 +67,11 @@ fn check(objects: &[Value], label: Option<Tlp>, expected: &[u8]) {
     };
     let alone = |native: &Vec<u8>| {
         let objects = natives.iter().filter(|other| *other != native).map(as_stored).collect();
-        shared(&StixFormat.parse_with(native, &Stored { objects, ..Stored::default() }).unwrap()[0].object)
+        shared(
+            &StixFormat.parse_with(native, &StoredDependencies { objects, ..StoredDependencies::default() }).unwrap()
+                [0]
+            .object,
+        )
     };
     let mut found = Vec::from_iter(natives.iter().flat_map(alone));
     found.sort_unstable();
@@ -89,7 +93,7 @@ fn a_translation_has_the_marking_of_what_it_translates() {
 fn a_label_does_not_lift_what_only_restricted_objects_name() {
     let seen = [domain(1, None), identity(2, None), sighting(3, RED, 1, 2)];
     check(&seen, GREEN, &[1]);
-    let Parsed { object: parsed, warnings } = StixFormat.parse_one(&taken_in(&seen, GREEN)).unwrap();
+    let ParsedObject { object: parsed, warnings } = StixFormat.parse_one(&taken_in(&seen, GREEN)).unwrap();
     assert_eq!(warnings, [Warning::NamedByRestricted { place: id("identity", 2), floor: Tlp::Red }]);
     assert!(!format!("{:?}", Vec::from_iter(up_to(&parsed, Tlp::Amber).units().iter())).contains("Organisation"));
 
@@ -216,13 +220,13 @@ fn one_answer_settles_a_definition_that_is_missing_or_unknown() {
     let native = taken_in(&[under(1, 8), under(2, 9), unknown, tool(3, RED)], None);
     assert_eq!(marking_of(&StixFormat.parse(&native).unwrap(), "tool", 1).held, Some(HeldReason::UnknownLabel));
     let answered = StixFormat.correct(&native, &Correction::Label(Tlp::Clear)).unwrap().native;
-    let Parsed { object: settled, warnings } = StixFormat.parse_one(&answered).unwrap();
+    let ParsedObject { object: settled, warnings } = StixFormat.parse_one(&answered).unwrap();
     assert_eq!((shared(&settled), marking_of(&settled, "tool", 1).tlp), (vec![1, 2], Tlp::Green));
     assert!(
         !warnings.iter().any(|it| matches!(it, Warning::MissingDefinition { .. } | Warning::UnknownDefinition { .. }))
     );
 
-    let stored = Stored { answers: answers_in(&answered), ..Stored::default() };
+    let stored = StoredDependencies { answers: answers_in(&answered), ..StoredDependencies::default() };
     assert_eq!(shared(&StixFormat.parse_with(&taken_in(&[under(4, 8)], None), &stored).unwrap()[0].object), [4]);
     // Review decisions in a submitted header are ignored.
     assert_eq!(answers_in(&normalised(&answered).unwrap().document).len(), 0);
@@ -239,7 +243,7 @@ fn what_is_restricted_after_parsing_reaches_its_unlabelled_members() {
                 unit.marking = Marking::held(HeldReason::UnknownLabel);
             }
         });
-        StixFormat.restrict_with(&native, &Stored::default(), &mut parsed).unwrap();
+        StixFormat.restrict_with(&native, &StoredDependencies::default(), &mut parsed).unwrap();
         assert_eq!(shared(&parsed[0].object), [2]);
         assert!(!rebuilt(&up_to(&parsed[0].object, Tlp::Green)).to_string().contains("host1"));
     }
@@ -253,7 +257,7 @@ fn the_floor_of_a_stored_object_restricts_a_whole_document() {
         has_publisher_label: false,
         is_foreign: false,
     };
-    let stored = Stored { objects: vec![victim], ..Stored::default() };
+    let stored = StoredDependencies { objects: vec![victim], ..StoredDependencies::default() };
     let object = StixFormat.parse_with(&taken_in(&[sighting(3, GREEN, 1, 2)], None), &stored).unwrap().remove(0).object;
     assert!(object.units.iter().map(|unit| unit.marking.tlp).chain([object.marking.tlp]).all(|tlp| tlp == Tlp::Red));
 }
@@ -263,7 +267,7 @@ fn an_object_of_somebody_else_only_restricts() {
     let beside = |own: &[Value], label, foreign: Value| {
         let foreign =
             StoredObject { json: foreign.to_string(), floor: None, has_publisher_label: false, is_foreign: true };
-        let stored = Stored { objects: vec![foreign], ..Stored::default() };
+        let stored = StoredDependencies { objects: vec![foreign], ..StoredDependencies::default() };
         shared(&StixFormat.parse_with(&taken_in(own, label), &stored).unwrap()[0].object)
     };
     let listing = |tlp| report(9, tlp, &[id("indicator", 1)]);

@@ -55,8 +55,8 @@ pub(crate) fn bundle(objects: &[Value]) -> Value {
     json!({ "type": "bundle", "id": id("bundle", 0), "objects": objects })
 }
 
-pub(in crate::stix) fn normalised(text: &[u8]) -> Result<Normalised, IntakeError> {
-    StixFormat.normalise(text.to_vec(), &Context { secret: &[7; 32], groups: &[] })
+pub(in crate::stix) fn normalised(text: &[u8]) -> Result<NormalisedDocument, IntakeError> {
+    StixFormat.normalise(text.to_vec(), &IntakeContext { secret: &[7; 32], groups: &[] })
 }
 
 pub(crate) fn parsed(document: &Value) -> CtiObject {
@@ -266,7 +266,7 @@ fn an_invalid_object_is_skipped_and_named_unless_it_could_restrict_others() {
     let file = |broken: Value| format!("[{},\n{broken},\nnull,\n{}]", tool(1, GREEN), tool(3, None));
     let native = normalised(file(broken(GREEN)).as_bytes()).unwrap().document;
     assert_eq!(normalised(&native).unwrap().document, native);
-    let Parsed { object: valid, warnings } = StixFormat.parse_one(&native).unwrap();
+    let ParsedObject { object: valid, warnings } = StixFormat.parse_one(&native).unwrap();
     let first =
         format!("invalid STIX object 2 ({}): required property `published` is missing (line 2)", id("report", 2));
     let second = "invalid STIX object 3: not a JSON object (line 3)".to_owned();
@@ -299,7 +299,8 @@ fn times_with_an_offset_are_written_in_utc() {
 fn a_bundle_behind_a_comment_or_in_a_code_fence_is_not_read_as_a_list() {
     for file in [format!("// exported\n{SAMPLE}"), format!("```json\n{SAMPLE}```\n")] {
         let formats = crate::Formats::default();
-        let error = formats.import(file.into_bytes(), crate::About::default(), usize::MAX).map(drop).unwrap_err();
+        let error =
+            formats.import(file.into_bytes(), crate::FileImportOptions::default(), usize::MAX).map(drop).unwrap_err();
         assert_eq!(error.to_string(), "unexpected text before a JSON document of the format `stix` (line 2, column 1)");
     }
 }
@@ -448,11 +449,11 @@ fn each_valid_file_of_the_corpus_comes_out_equal_and_is_not_held_for_a_well_know
                 continue;
             }
         };
-        let [Parsed { object, warnings }] = &StixFormat.parse_all(&native).unwrap()[..] else { panic!("{name}") };
+        let [ParsedObject { object, warnings }] = &StixFormat.parse_all(&native).unwrap()[..] else { panic!("{name}") };
         // One example refers to a definition that does not exist: its id is that of TLP:RED with another last digit.
         let is_mistyped = String::from_utf8_lossy(&text).contains("7d15ca92d5ec");
         assert_eq!(object.units.markings().any(|it| it.held.is_some()), is_mistyped, "{name}: {warnings:?}");
-        assert!(StixFormat.recognises(&Sample::of(&text)), "{name}");
+        assert!(StixFormat.recognises(&FileSample::of(&text)), "{name}");
         // Hashing the large ones takes most of a minute without optimisation.
         if text.len() < 100_000 {
             let view = up_to(object, Tlp::Red);

@@ -1,10 +1,10 @@
 //! Groups markings by how much they restrict, for the index of STIX ids.
 
-use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Pap, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Pap, Tlp};
 
 /// The coarse class of a marking in the index. A merged marking has the greatest class of its inputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Class {
+pub enum IndexedMarkingClass {
     /// A stated TLP and nothing else.
     Plain(Tlp),
     /// A stated TLP with further limits, such as a sharing group, terms of use or a victim.
@@ -13,7 +13,7 @@ pub enum Class {
     Open,
 }
 
-impl Class {
+impl IndexedMarkingClass {
     /// The class of a marking.
     pub fn of(marking: &Marking) -> Self {
         let role = marking.identifier_role;
@@ -22,7 +22,7 @@ impl Class {
         }
         let pap = marking.pap.min(Pap::Amber);
         let identifier_role = role.min(Some(IdentifierRole::Attacker));
-        let is_plain = **marking == Handling { pap, identifier_role, ..Handling::new(marking.tlp) };
+        let is_plain = **marking == HandlingRules { pap, identifier_role, ..HandlingRules::new(marking.tlp) };
         if is_plain { Self::Plain(marking.tlp) } else { Self::Limited }
     }
 

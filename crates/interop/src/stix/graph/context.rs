@@ -9,20 +9,20 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::{UnitRef, Units};
 
 use super::node::{digest_of, is_value, json_of, stated};
-use super::scope::{Ignored, Scope};
-use super::{Class, Graph, Link, Node};
+use super::scope::{IgnoredParts, InheritanceScope};
+use super::{Graph, IndexedMarkingClass, Link, Node};
 use crate::fields::text;
-use crate::format::{ParseError, Parsed, Warning};
+use crate::format::{ParseError, ParsedObject, Warning};
 use crate::stix::definition::id_of_colour;
 use crate::stix::document::header_of;
 use crate::stix::lattice::{restriction, strictest};
 use crate::stix::units::REFERENCE;
 use crate::stix::validate::split_id;
-use crate::stix::{StixFormat, Stored, StoredObject, references, skipped};
+use crate::stix::{StixFormat, StoredDependencies, StoredObject, references, skipped};
 
 /// How a stored object may affect a document's markings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum StoredObjectTrust {
     /// Its owner may change the document, so it is treated like one of the document's objects.
     Trusted,
     /// It has another owner. It can only restrict, and its values are not compared with the document's.
@@ -33,10 +33,10 @@ pub enum Standing {
 }
 
 /// The stored objects that a document depends on.
-pub struct Context<'g> {
+pub struct MarkingContext<'g> {
     own: &'g Graph,
-    stored: Stored,
-    scope: Scope<'g>,
+    stored: StoredDependencies,
+    scope: InheritanceScope<'g>,
     /// The digest, marking and ignored references of each object in `stored`, for deduplication.
     seen: HashSet<(u64, Option<Marking>, BTreeSet<ObjectUuid>)>,
     /// The units of restricted objects, whose values the document must not repeat.
@@ -47,11 +47,19 @@ pub struct Context<'g> {
     corrected: HashSet<u64>,
 }
 
-impl<'g> Context<'g> {
+impl<'g> MarkingContext<'g> {
     /// An empty context for a document that was parsed by itself.
     pub fn new(own: &'g Graph) -> Self {
         let (seen, parts, corrected) = Default::default();
-        Self { own, stored: Stored::default(), scope: Scope::new(own), seen, restricted: Vec::new(), parts, corrected }
+        Self {
+            own,
+            stored: StoredDependencies::default(),
+            scope: InheritanceScope::new(own),
+            seen,
+            restricted: Vec::new(),
+            parts,
+            corrected,
+        }
     }
 
     /// Adds a reviewer's answer about a marking definition.
@@ -78,10 +86,10 @@ impl<'g> Context<'g> {
     }
 
     /// Adds an object from another document, ignoring markings and references that apply only within that document.
-    pub fn add_from(&mut self, graph: &Graph, node: &Node, units: &Units, standing: Standing) {
+    pub fn add_from(&mut self, graph: &Graph, node: &Node, units: &Units, standing: StoredObjectTrust) {
         match self.scope.ignored(graph, node, units) {
             Some(ignored) => self.add_without(node, units, standing, ignored),
-            None if standing == Standing::Trusted => self.add_corrections(node),
+            None if standing == StoredObjectTrust::Trusted => self.add_corrections(node),
             None => {}
         }
     }
@@ -94,8 +102,8 @@ impl<'g> Context<'g> {
     }
 
     /// Adds a stored object with its full stored marking. `units` are those of its document.
-    pub fn add(&mut self, node: &Node, units: &Units, standing: Standing) {
-        self.add_without(node, units, standing, Ignored::default());
+    pub fn add(&mut self, node: &Node, units: &Units, standing: StoredObjectTrust) {
+        self.add_without(node, units, standing, IgnoredParts::default());
     }
 
     fn add_corrections(&mut self, node: &Node) {
@@ -103,27 +111,32 @@ impl<'g> Context<'g> {
         self.corrected.extend(corrected.map(|version| version.digest));
     }
 
-    fn add_without(&mut self, node: &Node, units: &Units, standing: Standing, ignored: Ignored) {
+    fn add_without(&mut self, node: &Node, units: &Units, standing: StoredObjectTrust, ignored: IgnoredParts) {
         let own = self.own;
-        let class = Class::of(&node.marking);
+        let class = IndexedMarkingClass::of(&node.marking);
         let earlier = || own.versions(&node.uuid).filter(|version| version.modified <= node.modified);
         let is_version = own.versions(&node.uuid).next().is_some();
         let is_superseded = is_version && earlier().next().is_none();
         let units_of_node = || units.at(node.units.iter().copied()).map(UnitRef::into_owned);
-        if is_version && !is_superseded && !node.is_definition() && standing != Standing::Foreign && !ignored.marking {
+        if is_version
+            && !is_superseded
+            && !node.is_definition()
+            && standing != StoredObjectTrust::Foreign
+            && !ignored.marking
+        {
             self.add_parts(node, units_of_node(), standing);
         }
         let counts = match standing {
-            Standing::Trusted => {
+            StoredObjectTrust::Trusted => {
                 self.add_corrections(node);
                 true
             }
-            Standing::Foreign => node.is_definition() || node.restricts_others() || node.victim.is_some(),
-            Standing::Previous => {
+            StoredObjectTrust::Foreign => node.is_definition() || node.restricts_others() || node.victim.is_some(),
+            StoredObjectTrust::Previous => {
                 // If a document has identical copies, only the last has value units.
                 self.corrected.remove(&node.digest);
                 self.corrected.extend((node.is_indicator() && !node.has_values).then_some(node.digest));
-                node.restricts_others() && class != Class::Open
+                node.restricts_others() && class != IndexedMarkingClass::Open
             }
         };
         // A pending review propagates only to dependents. Otherwise two objects would hold each other forever.
@@ -131,12 +144,13 @@ impl<'g> Context<'g> {
             true => earlier().any(|version| version.modified < node.modified),
             false => own.namers.contains_key(&node.uuid),
         };
-        let floor = Some(node.marking.clone())
-            .filter(|_| !ignored.marking && !node.is_definition() && (class != Class::Open || is_upstream));
+        let floor = Some(node.marking.clone()).filter(|_| {
+            !ignored.marking && !node.is_definition() && (class != IndexedMarkingClass::Open || is_upstream)
+        });
         if !counts || !self.seen.insert((node.digest, floor.clone(), ignored.references.clone())) {
             return;
         }
-        if standing == Standing::Trusted && floor.is_some() && !is_superseded && node.class().is_restricted() {
+        if standing == StoredObjectTrust::Trusted && floor.is_some() && !is_superseded && node.class().is_restricted() {
             let has_values = |unit: &Unit| unit.kind != UnitKind::Tag && unit.type_name != REFERENCE;
             self.restricted.extend(units_of_node().filter(has_values));
         }
@@ -145,7 +159,7 @@ impl<'g> Context<'g> {
                 json,
                 floor,
                 has_publisher_label: node.has_publisher_label,
-                is_foreign: standing == Standing::Foreign,
+                is_foreign: standing == StoredObjectTrust::Foreign,
             }),
             None => self.add_outline(node),
         }
@@ -167,10 +181,13 @@ impl<'g> Context<'g> {
         self.stored.objects.push(StoredObject { json, floor, has_publisher_label: false, is_foreign: false });
     }
 
-    fn add_parts(&mut self, node: &Node, units: impl Iterator<Item = Unit>, standing: Standing) {
-        let counts = |unit: &Unit| standing == Standing::Previous || unit.type_name != REFERENCE;
-        for unit in
-            units.filter(|unit| unit.marking != node.marking && Class::of(&unit.marking) != Class::Open).filter(counts)
+    fn add_parts(&mut self, node: &Node, units: impl Iterator<Item = Unit>, standing: StoredObjectTrust) {
+        let counts = |unit: &Unit| standing == StoredObjectTrust::Previous || unit.type_name != REFERENCE;
+        for unit in units
+            .filter(|unit| {
+                unit.marking != node.marking && IndexedMarkingClass::of(&unit.marking) != IndexedMarkingClass::Open
+            })
+            .filter(counts)
         {
             for field in stated(&unit) {
                 let known = self.parts.entry((node.uuid, digest_of(field))).or_insert_with(|| unit.marking.clone());
@@ -183,8 +200,8 @@ impl<'g> Context<'g> {
     ///
     /// # Errors
     /// As [`Format::parse_all`](crate::Format::parse_all).
-    pub fn parse(&self, document: &[u8], alone: Parsed) -> Result<Parsed, ParseError> {
-        if self.stored == Stored::default() && self.corrected.is_empty() {
+    pub fn parse(&self, document: &[u8], alone: ParsedObject) -> Result<ParsedObject, ParseError> {
+        if self.stored == StoredDependencies::default() && self.corrected.is_empty() {
             return Ok(alone);
         }
         drop(alone);
@@ -212,7 +229,11 @@ impl<'g> Context<'g> {
     ///
     /// # Errors
     /// Any error from `examine`.
-    pub fn examine<E>(&self, parsed: &mut Parsed, examine: impl FnOnce(&mut Parsed) -> Result<(), E>) -> Result<(), E> {
+    pub fn examine<E>(
+        &self,
+        parsed: &mut ParsedObject,
+        examine: impl FnOnce(&mut ParsedObject) -> Result<(), E>,
+    ) -> Result<(), E> {
         if self.restricted.is_empty() {
             return examine(parsed);
         }
@@ -249,7 +270,7 @@ impl<'g> Context<'g> {
     ///
     /// # Errors
     /// Markings that grow beyond their limits.
-    pub fn restrict_dependents(&self, document: &[u8], parsed: &mut Parsed) -> Result<(), ParseError> {
+    pub fn restrict_dependents(&self, document: &[u8], parsed: &mut ParsedObject) -> Result<(), ParseError> {
         if !self.parts.is_empty() {
             let graph = Graph::of(&parsed.object.units);
             parsed.object.units.change(|unit| {

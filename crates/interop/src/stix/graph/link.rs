@@ -1,15 +1,15 @@
 //! The keys of the index of STIX ids, and the ones to look up for a document.
 //!
 //! A key includes a coarse class of the marking. Most related objects are marked alike and cannot affect each other, so they are
-//! never loaded. Markings within a restricted class can still differ, so the index also stores each [`Variant`].
+//! never loaded. Markings within a restricted class can still differ, so the index also stores each [`LinkVariant`].
 
 use std::collections::BTreeSet;
 
 use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Tlp};
 
-use super::class::Class;
+use super::class::IndexedMarkingClass;
 use super::{Graph, Node};
 use crate::stix::lattice::{restriction, with, with_fixed_deadline};
 
@@ -17,11 +17,11 @@ use crate::stix::lattice::{restriction, with, with_fixed_deadline};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Relation {
     /// The document has a version of the object, in this class.
-    Has(Class),
+    Has(IndexedMarkingClass),
     /// The document refers to the object from a unit of this class.
-    Names(Class),
+    Names(IndexedMarkingClass),
     /// An object of this class contains the object or identifies it as a victim.
-    Governs(Class),
+    Governs(IndexedMarkingClass),
     /// The document identifies the object as a victim. A separate key keeps this from being lost among containing reports.
     Targets,
     /// The document is from another hub, and has a restricted version of the object.
@@ -52,9 +52,9 @@ pub struct Link {
 
 /// The markings behind a link: the object's own, and that of the part containing the id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Variant([Marking; 2]);
+pub struct LinkVariant([Marking; 2]);
 
-impl Variant {
+impl LinkVariant {
     /// Equal variants have equal bytes. The index stores a keyed hash of them.
     pub fn to_bytes(&self) -> Vec<u8> {
         self.0.iter().flat_map(codec::encode).collect()
@@ -73,12 +73,12 @@ impl Link {
 
     /// The links to all versions of an object.
     pub fn to_versions(id: ObjectUuid) -> impl Iterator<Item = Self> {
-        Class::all().map(move |class| Self { id, relation: Relation::Has(class) })
+        IndexedMarkingClass::all().map(move |class| Self { id, relation: Relation::Has(class) })
     }
 
     /// The links to all objects that refer to an object.
     pub fn to_namers(id: ObjectUuid) -> impl Iterator<Item = Self> {
-        Class::all().map(move |class| Self { id, relation: Relation::Names(class) })
+        IndexedMarkingClass::all().map(move |class| Self { id, relation: Relation::Names(class) })
     }
 }
 
@@ -90,7 +90,7 @@ impl Graph {
             let mut add = |id: &ObjectUuid, relation| links.insert(Link { id: *id, relation });
             add(&node.uuid, Relation::Has(node.class()));
             for (id, marking) in &node.names {
-                add(id, Relation::Names(Class::of(marking)));
+                add(id, Relation::Names(IndexedMarkingClass::of(marking)));
             }
             for id in &node.definitions {
                 add(id, Relation::Names(node.class()));
@@ -112,7 +112,7 @@ impl Graph {
     }
 
     /// The variants in which the document has one of its links.
-    pub fn variants(&self, link: Link) -> BTreeSet<Variant> {
+    pub fn variants(&self, link: Link) -> BTreeSet<LinkVariant> {
         if !link.has_variants() {
             return BTreeSet::new();
         }
@@ -123,8 +123,8 @@ impl Graph {
     pub fn may_be_tightened_by(&self, link: Link) -> bool {
         match link.relation {
             Relation::Has(class) | Relation::Names(class) | Relation::Governs(class) => {
-                let own = self.versions(&link.id).map(|node| Class::of(&node.marking)).min();
-                class.may_tighten(own.unwrap_or(Class::Plain(Tlp::Clear)))
+                let own = self.versions(&link.id).map(|node| IndexedMarkingClass::of(&node.marking)).min();
+                class.may_tighten(own.unwrap_or(IndexedMarkingClass::Plain(Tlp::Clear)))
             }
             Relation::Received => true,
             Relation::Targets => false,
@@ -139,11 +139,13 @@ impl Graph {
             if node.is_definition() {
                 continue;
             }
-            let governors = Class::all().map(Relation::Governs).chain([Relation::Targets]);
+            let governors = IndexedMarkingClass::all().map(Relation::Governs).chain([Relation::Targets]);
             links.extend(governors.map(|relation| Link { id: node.uuid, relation }));
             links.extend(Link::to_namers(node.uuid).filter(|_| node.follows_others()));
             for (id, marking) in node.names.iter().filter(|(id, _)| !self.versions.contains_key(*id)) {
-                let stricter = Class::all().filter(|class| class.may_tighten(Class::of(marking))).map(Relation::Has);
+                let stricter = IndexedMarkingClass::all()
+                    .filter(|class| class.may_tighten(IndexedMarkingClass::of(marking)))
+                    .map(Relation::Has);
                 links.extend(stricter.chain([Relation::Received]).map(|relation| Link { id: *id, relation }));
             }
         }
@@ -153,8 +155,8 @@ impl Graph {
 
 impl Node {
     /// This object's variant of `link`.
-    pub fn variant(&self, link: Link) -> Variant {
-        Variant([&self.marking, self.names.get(&link.id).unwrap_or(&self.strictest)].map(with_fixed_deadline))
+    pub fn variant(&self, link: Link) -> LinkVariant {
+        LinkVariant([&self.marking, self.names.get(&link.id).unwrap_or(&self.strictest)].map(with_fixed_deadline))
     }
 
     /// The links to stored objects whose markings may depend on this one. Omits referring objects if `is_marking_known`.
@@ -162,12 +164,14 @@ impl Node {
         if self.is_definition() {
             return Link::to_namers(self.uuid).collect();
         }
-        let class = Class::of(&self.marking);
+        let class = IndexedMarkingClass::of(&self.marking);
         let mut links = Vec::from_iter(Link::to_versions(self.uuid));
-        if !self.is_indicator() && self.strictest == self.marking && class < Class::Limited {
+        if !self.is_indicator() && self.strictest == self.marking && class < IndexedMarkingClass::Limited {
             links.retain(|link| link.relation != Relation::Has(class));
         }
-        let weaker = || Class::all().filter(|other| *other == Class::Open || class.may_tighten(*other));
+        let weaker = || {
+            IndexedMarkingClass::all().filter(|other| *other == IndexedMarkingClass::Open || class.may_tighten(*other))
+        };
         if !is_marking_known {
             links.extend(weaker().map(|other| Link { id: self.uuid, relation: Relation::Names(other) }));
         }
@@ -184,12 +188,12 @@ impl Node {
     /// Whether this object may restrict referenced objects that have `link`, beyond adding terms of use.
     pub fn may_restrict(&self, link: Link) -> bool {
         restriction(&self.marking).is_some()
-            || matches!(link.relation, Relation::Has(Class::Plain(tlp)) if tlp < self.marking.tlp)
+            || matches!(link.relation, Relation::Has(IndexedMarkingClass::Plain(tlp)) if tlp < self.marking.tlp)
     }
 
     /// Whether this object may change the marking or the values of one that [`Node::dependents`] found.
     pub fn may_change(&self, other: &Self) -> bool {
-        let is_open = |marking: &Marking| Class::of(marking) == Class::Open;
+        let is_open = |marking: &Marking| IndexedMarkingClass::of(marking) == IndexedMarkingClass::Open;
         let differs =
             |own: &Marking, theirs: &Marking| !theirs.at_least_as_strict_as(own) || (is_open(theirs) && !is_open(own));
         if self.is_definition() {
@@ -206,7 +210,7 @@ impl Node {
             self.victim == Some(other.uuid) && other.marking.identifier_role != Some(IdentifierRole::Victim);
         let follows = self.names.contains_key(&other.uuid) && other.follows_others();
         // Only containers propagate terms of use. Otherwise each relationship to ATT&CK would affect the other end's documents.
-        let terms = || Handling { licences: self.marking.licences.clone(), ..Handling::new(Tlp::Clear) };
+        let terms = || HandlingRules { licences: self.marking.licences.clone(), ..HandlingRules::new(Tlp::Clear) };
         let theirs =
             || if self.governs.contains(&other.uuid) { other.marking.clone() } else { with(&other.marking, terms()) };
         is_named || is_new_victim || (follows && (is_open(&other.marking) || differs(&self.marking, &theirs())))
@@ -222,7 +226,8 @@ mod tests {
         let mut named = Node::new(Marking::new(Tlp::Green));
         named.uuid = ObjectUuid([1; 16]);
         let namer = |tlp, is_container: bool| {
-            let terms = Handling { licences: ["Copyright Ferry Labs".to_owned()].into(), ..Handling::new(tlp) };
+            let terms =
+                HandlingRules { licences: ["Copyright Ferry Labs".to_owned()].into(), ..HandlingRules::new(tlp) };
             let mut node = Node::new(Marking::stated(terms).unwrap());
             node.names.insert(named.uuid, node.marking.clone());
             node.governs.extend(is_container.then_some(named.uuid));

@@ -1,7 +1,7 @@
 //! The objects of a document as nodes of a graph that spans documents (`protocol-spec/04-object.md`, 4.11).
 //!
 //! A [`Graph`] is read from units, so a stored document and a new one look alike. It gives the [`Link`]s under which the document is
-//! indexed, and those under which its neighbours are found. The neighbours form a [`Context`], in which the document is parsed.
+//! indexed, and those under which its neighbours are found. The neighbours form a [`MarkingContext`], in which the document is parsed.
 
 mod class;
 mod context;
@@ -20,19 +20,24 @@ use cresset_protocol::object::cti::{PathStep, Unit};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::Units;
 
-pub use class::Class;
-pub use context::{Context, Standing};
+pub use class::IndexedMarkingClass;
+pub use context::{MarkingContext, StoredObjectTrust};
 pub use floors::keep_markings;
-pub use link::{Link, Relation, Variant};
+pub use link::{Link, LinkVariant, Relation};
 pub use node::Node;
 pub use restate::{
-    Identity, as_tightening, documents, identities, is_reassessed, is_tightening, may_have_label, reassessed, renamed,
-    renumbered, restated, restated_for, self_marked, uuid_and_version, without_inherited,
+    BundleIdentity, as_tightening, documents, identities, is_reassessed, is_tightening, may_have_label, reassessed,
+    renamed, renumbered, restated, restated_for, self_marked, uuid_and_version, without_inherited,
 };
 
 use super::document::{LABELLED, OBJECTS, header_of, strings};
 use super::lattice::with_fixed_deadline;
 use crate::json::keys;
+
+pub use self::{
+    BundleIdentity as Identity, IndexedMarkingClass as Class, LinkVariant as Variant, MarkingChange as Change,
+    MarkingContext as Context, StoredObjectTrust as Standing,
+}; // former names
 
 /// The STIX objects of one document.
 #[derive(Default)]
@@ -44,12 +49,12 @@ pub struct Graph {
     versions: HashMap<ObjectUuid, Vec<usize>>,
     namers: HashMap<ObjectUuid, Vec<usize>>,
     has_bundle_marking: bool,
-    roles: OnceLock<scope::Roles>,
+    roles: OnceLock<scope::ReferenceRoles>,
 }
 
 /// How a document's markings changed when it was re-marked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Change {
+pub enum MarkingChange {
     /// No change.
     None,
     /// Some markings were relaxed, and none tightened.
@@ -120,7 +125,7 @@ impl Graph {
             if matches!(link.relation, Relation::Has(_) | Relation::Received) { &self.versions } else { &self.namers };
         self.at(by_id.get(&link.id)).filter(move |node| match link.relation {
             Relation::Names(class) => {
-                node.names.get(&link.id).is_some_and(|marking| Class::of(marking) == class)
+                node.names.get(&link.id).is_some_and(|marking| IndexedMarkingClass::of(marking) == class)
                     || (node.class() == class && node.definitions.contains(&link.id))
             }
             Relation::Governs(class) => node.class() == class && node.governs.contains(&link.id),
@@ -162,22 +167,25 @@ impl Graph {
 }
 
 /// Compares two markings of the same content, however they are cut into units.
-pub fn compare(before: &Units, after: &Units) -> Change {
+pub fn compare(before: &Units, after: &Units) -> MarkingChange {
     let before = markings_by_field(before);
     let after = markings_by_field(after);
     let of_field = |(field, old): (&(u64, u64), &Marking)| match after.get(field) {
-        Some(new) if new == old => Change::None,
+        Some(new) if new == old => MarkingChange::None,
         // An explicit label that replaces a default or a pending review counts as a relaxation.
-        Some(new) if old.at_least_as_strict_as(new) || Class::of(old) == Class::Open && new.tlp <= old.tlp => {
-            Change::Wider
+        Some(new)
+            if old.at_least_as_strict_as(new)
+                || IndexedMarkingClass::of(old) == IndexedMarkingClass::Open && new.tlp <= old.tlp =>
+        {
+            MarkingChange::Wider
         }
-        _ => Change::Stricter,
+        _ => MarkingChange::Stricter,
     };
     let changes = BTreeSet::from_iter(before.iter().map(of_field));
-    if changes.contains(&Change::Wider) && changes.contains(&Change::Stricter) {
-        return Change::Mixed;
+    if changes.contains(&MarkingChange::Wider) && changes.contains(&MarkingChange::Stricter) {
+        return MarkingChange::Mixed;
     }
-    changes.last().copied().unwrap_or(Change::None)
+    changes.last().copied().unwrap_or(MarkingChange::None)
 }
 
 /// Whether two copies have the same units under the same markings, apart from destroy-by times.

@@ -10,7 +10,7 @@ use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use jiff::Timestamp;
 
-use super::Class;
+use super::IndexedMarkingClass;
 use crate::fields::text;
 use crate::json::{self, is_derived, keys};
 use crate::stix::definition::id_of_colour;
@@ -29,7 +29,7 @@ const KNOWLEDGE_TYPES: [&str; 6] = ["campaign", "course-of-action", "intrusion-s
 
 /// The explicit marking in an object's text, excluding terms of use and the publisher's label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Statement {
+pub(super) enum ExplicitMarking {
     Nothing,
     /// A TLP for the whole object, and nothing else.
     Tlp(Tlp),
@@ -65,7 +65,7 @@ pub struct Node {
     pub(super) last_colour: Option<Tlp>,
     pub(super) has_publisher_label: bool,
     /// Read on demand.
-    pub(super) statement: OnceLock<Statement>,
+    pub(super) statement: OnceLock<ExplicitMarking>,
     /// Whether it is a sector, a country or a region.
     is_category: bool,
     has_colour: bool,
@@ -202,8 +202,8 @@ impl Node {
         self.digest == other.digest && (self.is_definition() || is_marked_alike)
     }
 
-    pub(super) fn class(&self) -> Class {
-        Class::of(&self.strictest)
+    pub(super) fn class(&self) -> IndexedMarkingClass {
+        IndexedMarkingClass::of(&self.strictest)
     }
 
     /// Whether its producer has given it a standard TLP marking.
@@ -230,12 +230,12 @@ impl Node {
 
     /// Whether its marking depends on the objects that name it.
     pub(super) fn follows_others(&self) -> bool {
-        !self.states_colour() || Class::of(&self.marking) == Class::Open
+        !self.states_colour() || IndexedMarkingClass::of(&self.marking) == IndexedMarkingClass::Open
     }
 
     /// Whether it is explicitly restricted, rather than just unlabelled.
     pub(super) fn restricts_others(&self) -> bool {
-        !self.is_definition() && !self.marking.tlp_is_default && Class::of(&self.marking).is_restricted()
+        !self.is_definition() && !self.marking.tlp_is_default && IndexedMarkingClass::of(&self.marking).is_restricted()
     }
 
     /// Whether this is a later version that revokes `earlier`, changes its pattern or shortens its validity.

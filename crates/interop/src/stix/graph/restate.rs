@@ -9,7 +9,7 @@ use super::Graph;
 use crate::format::{Format, ParseError, RebuildError};
 use crate::json;
 use crate::json::quoted;
-use crate::stix::document::{Document, Edited, Header, LABELLED, header_of, strings};
+use crate::stix::document::{DocumentHeader, LABELLED, ObjectEditor, StixDocument, header_of, strings};
 use crate::stix::intake::NO_SECRET;
 use crate::stix::validate::{split_id, text};
 use crate::stix::{StixFormat, colour_of};
@@ -22,7 +22,7 @@ const TIGHTENING: &str = "tightening";
 const REASSESSED: &str = "reassessed";
 
 /// Distinguishes a new version of a bundle from an unrelated bundle with the same id.
-pub struct Identity {
+pub struct BundleIdentity {
     /// The document's UUID.
     pub uuid: ObjectUuid,
     /// As [`Graph::content_ids`].
@@ -41,14 +41,14 @@ pub fn documents(native: &[u8]) -> Result<Vec<&[u8]>, ParseError> {
 ///
 /// # Errors
 /// Not STIX.
-pub fn identities(native: &[u8]) -> Result<Vec<Identity>, ParseError> {
+pub fn identities(native: &[u8]) -> Result<Vec<BundleIdentity>, ParseError> {
     let mut all = Vec::new();
     for value in json::parse_sequence(native)? {
         let value = value?;
-        let document = Document::of(&value)?;
+        let document = StixDocument::of(&value)?;
         let ids = document.objects().filter_map(|object| text(&object, "id")).filter(|id| is_content(id));
         let content = ids.filter_map(|id| Some(split_id(&id)?.1)).collect();
-        all.push(Identity { uuid: document.header(NO_SECRET).uuid, content });
+        all.push(BundleIdentity { uuid: document.header(NO_SECRET).uuid, content });
     }
     Ok(all)
 }
@@ -61,8 +61,8 @@ pub fn renamed(native: &[u8], uuids: &[ObjectUuid]) -> Result<Vec<u8>, ParseErro
     let mut out = Vec::with_capacity(native.len());
     for (value, uuid) in json::parse_sequence(native)?.zip(uuids) {
         let value = value?;
-        let document = Document::of(&value)?;
-        Header { uuid: *uuid, ..document.header(NO_SECRET) }.write(&mut out, document.content.raw);
+        let document = StixDocument::of(&value)?;
+        DocumentHeader { uuid: *uuid, ..document.header(NO_SECRET) }.write(&mut out, document.content.raw);
     }
     Ok(out)
 }
@@ -100,10 +100,10 @@ fn next_version(
     other: Vec<(String, String)>,
 ) -> Result<Vec<u8>, RebuildError> {
     let content = String::from_utf8(StixFormat.rebuild(view)?).map_err(|_| RebuildError::Conflict)?;
-    let header = Header {
+    let header = DocumentHeader {
         labelled: graph.nodes.iter().filter(|node| node.has_publisher_label).map(|node| node.id.clone()).collect(),
         other,
-        ..Header::new(view.share().uuid, Some(version.0))
+        ..DocumentHeader::new(view.share().uuid, Some(version.0))
     };
     let mut out = Vec::with_capacity(content.len() + 256);
     header.write(&mut out, &content);
@@ -120,14 +120,14 @@ pub fn without_inherited(document: &[u8], inherits: impl Fn(&ObjectUuid) -> bool
         split_id(&text(object, "id")?).filter(|(_, id)| inherits(id))?;
         let mut kept = strings(object, "object_marking_refs");
         kept.retain(|id| colour_of(id).is_none());
-        let mut edited = Edited::of(object);
+        let mut edited = ObjectEditor::of(object);
         match kept.is_empty() {
             true => edited.remove("object_marking_refs"),
             false => edited.set("object_marking_refs", serde_json::json!(kept).to_string()),
         }
         Some(edited.finish())
     };
-    Ok(Document::of(&value)?.rewritten(edit, None).into_bytes())
+    Ok(StixDocument::of(&value)?.rewritten(edit, None).into_bytes())
 }
 
 /// The cause that [`restated`] wrote into a document.
@@ -158,7 +158,7 @@ pub fn uuid_and_version(document: &[u8]) -> Option<(ObjectUuid, ObjectVersion)> 
     });
     stated.or_else(|| {
         let value = json::parse_large(document).ok()?;
-        let document = Document::of(&value).ok()?;
+        let document = StixDocument::of(&value).ok()?;
         Some((document.uuid(NO_SECRET), ObjectVersion(document.version()?)))
     })
 }
@@ -175,10 +175,10 @@ pub fn renumbered(document: &[u8], version: ObjectVersion, is_restated: bool) ->
     })
 }
 
-fn with_header(document: &[u8], change: impl FnOnce(&mut Header)) -> Result<Vec<u8>, ParseError> {
+fn with_header(document: &[u8], change: impl FnOnce(&mut DocumentHeader)) -> Result<Vec<u8>, ParseError> {
     let value = json::parse_large(document)?;
     let mut out = Vec::with_capacity(document.len() + 128);
-    let document = Document::of(&value)?;
+    let document = StixDocument::of(&value)?;
     let mut header = document.header(NO_SECRET);
     change(&mut header);
     header.write(&mut out, document.content.raw);
@@ -194,7 +194,7 @@ pub fn may_have_label(native: &[u8]) -> bool {
 /// document's UUID and version with their positions; `None` if there are none.
 pub fn self_marked(document: &[u8]) -> Option<(ObjectUuid, ObjectVersion, BTreeSet<u32>)> {
     let value = json::parse_large(document).ok()?;
-    let document = Document::of(&value).ok()?;
+    let document = StixDocument::of(&value).ok()?;
     let header = Some(document.header(NO_SECRET)).filter(|header| !header.labelled.is_empty())?;
     let mut labels = BTreeSet::new();
     let mut others = Vec::new();

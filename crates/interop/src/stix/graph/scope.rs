@@ -7,12 +7,12 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::Units;
 
-use super::node::Statement;
-use super::{Class, Graph, Link, Node, Relation};
+use super::node::ExplicitMarking;
+use super::{Graph, IndexedMarkingClass, Link, Node, Relation};
 
 /// The roles in which a document refers to ids, whether or not it contains their objects.
 #[derive(Default)]
-pub(super) struct Roles {
+pub(super) struct ReferenceRoles {
     /// The members and authors of its reports, and what those contain.
     reported: HashSet<ObjectUuid>,
     creators: HashSet<ObjectUuid>,
@@ -23,7 +23,7 @@ pub(super) struct Roles {
     independent: HashSet<ObjectUuid>,
 }
 
-impl Roles {
+impl ReferenceRoles {
     fn of(graph: &Graph) -> Self {
         let mut roles = Self::default();
         for node in graph.nodes() {
@@ -80,7 +80,7 @@ impl Graph {
     /// Whether an object is stored under a stricter TLP than it states.
     pub fn is_raised(&self, node: &Node, units: &Units) -> bool {
         node.last_colour.unwrap_or(Tlp::Clear) < node.marking.tlp
-            && matches!(self.statement(node, units), Statement::Tlp(stated) if stated < node.marking.tlp)
+            && matches!(self.statement(node, units), ExplicitMarking::Tlp(stated) if stated < node.marking.tlp)
     }
 
     /// Whether unrelated documents are expected to repeat an object.
@@ -88,30 +88,30 @@ impl Graph {
         node.is_knowledge() || self.roles().creators.contains(&node.uuid)
     }
 
-    fn roles(&self) -> &Roles {
-        self.roles.get_or_init(|| Roles::of(self))
+    fn roles(&self) -> &ReferenceRoles {
+        self.roles.get_or_init(|| ReferenceRoles::of(self))
     }
 }
 
 /// Decides which markings and references of stored objects apply to a document.
-pub(super) struct Scope<'g> {
+pub(super) struct InheritanceScope<'g> {
     own: &'g Graph,
     /// For ids that the document does not mark independently, the least restrictive marking released by another document.
     widest: HashMap<ObjectUuid, Marking>,
-    /// See [`Context::reassess`](super::Context::reassess).
+    /// See [`MarkingContext::reassess`](super::MarkingContext::reassess).
     pub(super) is_reassessing: bool,
 }
 
 /// The parts of a stored object to ignore.
 #[derive(Default)]
-pub(super) struct Ignored {
+pub(super) struct IgnoredParts {
     /// Ignore its stored marking. The marking in its text still applies.
     pub(super) marking: bool,
     /// Ignore its references to these ids.
     pub(super) references: BTreeSet<ObjectUuid>,
 }
 
-impl<'g> Scope<'g> {
+impl<'g> InheritanceScope<'g> {
     pub(super) fn new(own: &'g Graph) -> Self {
         Self { own, widest: HashMap::new(), is_reassessing: false }
     }
@@ -133,10 +133,10 @@ impl<'g> Scope<'g> {
         let own = self.own.versions(&link.id).next();
         let releases = |node: &&Node| {
             own.is_none_or(|own| node.is_report() && (own.is_knowledge() || node.creator == Some(link.id)))
-                && Class::of(&node.marking) != Class::Open
+                && IndexedMarkingClass::of(&node.marking) != IndexedMarkingClass::Open
                 && node.marking.groups.is_none()
         };
-        let rank = |marking: &Marking| (marking.tlp, Class::of(marking));
+        let rank = |marking: &Marking| (marking.tlp, IndexedMarkingClass::of(marking));
         for node in graph.linked(link).filter(releases) {
             if self.widest.get(&link.id).is_none_or(|widest| rank(&node.marking) < rank(widest)) {
                 self.widest.insert(link.id, node.marking.clone());
@@ -145,7 +145,7 @@ impl<'g> Scope<'g> {
     }
 
     /// The parts of a stored object to ignore; `None` to ignore the whole object.
-    pub(super) fn ignored(&self, graph: &Graph, node: &Node, units: &Units) -> Option<Ignored> {
+    pub(super) fn ignored(&self, graph: &Graph, node: &Node, units: &Units) -> Option<IgnoredParts> {
         if self.ignores_copy(graph, node, units) {
             return None;
         }
@@ -156,14 +156,14 @@ impl<'g> Scope<'g> {
             let marking = (is_independent
                 || (self.is_reassessing && !graph.has_bundle_marking && !node.is_definition()))
                 && graph.is_raised(node, units);
-            return Some(Ignored { marking, ..Ignored::default() });
+            return Some(IgnoredParts { marking, ..IgnoredParts::default() });
         }
         let references =
             BTreeSet::from_iter(node.names.keys().copied().filter(|id| self.ignores_reference(graph, node, id)));
         let is_related = node.is_definition()
             || self.own.namers.contains_key(&node.uuid)
             || node.names.keys().any(|id| self.own.versions.contains_key(id) && !references.contains(id));
-        (is_related || references.is_empty()).then_some(Ignored { marking: false, references })
+        (is_related || references.is_empty()).then_some(IgnoredParts { marking: false, references })
     }
 
     /// Whether a stored copy's marking is only inherited, and the document has a better source for it.

@@ -7,30 +7,30 @@ use cresset_protocol::object::cti::{CtiObject, ObjectKind, Unit};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
 use cresset_protocol::object::units::{UnitRef, Units};
 
-use super::node::{Statement, json_of};
+use super::node::{ExplicitMarking, json_of};
 use super::{Graph, Node};
-use crate::format::{Parsed, Warning};
-use crate::labelling::Stated;
-use crate::stix::document::{Edited, strings};
-use crate::stix::meanings::Definitions;
+use crate::format::{ParsedObject, Warning};
+use crate::labelling::StatedHandling;
+use crate::stix::document::{ObjectEditor, strings};
+use crate::stix::meanings::MarkingDefinitions;
 use crate::stix::object_markings::ObjectMarkings;
 use crate::stix::survey::stated_role;
 use crate::stix::validate::split_id;
 use crate::stix::{STIX_MEDIA_TYPE, StixFormat};
 use crate::{json, signs};
 
-impl Statement {
-    fn of(mut stated: Stated) -> Self {
+impl ExplicitMarking {
+    fn of(mut stated: StatedHandling) -> Self {
         let tlp = stated.tlp.take();
         stated.terms.clear();
         stated.pap = stated.pap.filter(|pap| *pap >= Pap::Amber);
-        if stated == Stated::default() { tlp.map_or(Self::Nothing, Self::Tlp) } else { Self::Other }
+        if stated == StatedHandling::default() { tlp.map_or(Self::Nothing, Self::Tlp) } else { Self::Other }
     }
 }
 
 impl Graph {
-    pub(super) fn statement(&self, node: &Node, units: &Units) -> Statement {
-        *node.statement.get_or_init(|| self.read_statement(node, units).unwrap_or(Statement::Other))
+    pub(super) fn statement(&self, node: &Node, units: &Units) -> ExplicitMarking {
+        *node.statement.get_or_init(|| self.read_statement(node, units).unwrap_or(ExplicitMarking::Other))
     }
 
     /// Whether a copy has all of its marking from other objects or from the publisher.
@@ -43,20 +43,20 @@ impl Graph {
             && !node.states_colour()
             && !is_marked_by_bundle
             && !is_victim
-            && self.statement(node, units) == Statement::Nothing
+            && self.statement(node, units) == ExplicitMarking::Nothing
     }
 
-    fn read_statement(&self, node: &Node, units: &Units) -> Option<Statement> {
+    fn read_statement(&self, node: &Node, units: &Units) -> Option<ExplicitMarking> {
         let own = Vec::from_iter(units.at(node.units.iter().copied()).map(UnitRef::into_owned));
         let text = json_of(own.iter().cloned())?;
         let object = json::parse_large(text.as_bytes()).ok()?;
-        let mut definitions = Definitions::default();
+        let mut definitions = MarkingDefinitions::default();
         if node.is_definition() {
             definitions.add(&object, &mut Vec::new());
-            return Some(Statement::of(definitions.resolve(&node.id, &mut Vec::new())));
+            return Some(ExplicitMarking::of(definitions.resolve(&node.id, &mut Vec::new())));
         }
         let mut references = strings(&object, "object_marking_refs");
-        let mut edited = Edited::of(&object);
+        let mut edited = ObjectEditor::of(&object);
         if !references.is_empty() {
             references.truncate(references.len() - usize::from(node.has_publisher_label));
             references.retain(|id| !split_id(id).is_some_and(|(_, uuid)| self.defines_only_terms(&uuid, units)));
@@ -66,19 +66,17 @@ impl Graph {
         let object = json::parse_large(edited.as_bytes()).ok()?;
         let markings = ObjectMarkings::of(&object, "", &mut definitions, &mut Vec::new());
         let tlp = markings.whole.tlp.unwrap_or(Tlp::Clear);
-        let states_more = markings
-            .parts
-            .into_values()
-            .any(|part| !matches!(Statement::of(part), Statement::Nothing | Statement::Tlp(Tlp::Clear)))
-            || stated_role(&object) > Some(IdentifierRole::Attacker)
+        let states_more = markings.parts.into_values().any(|part| {
+            !matches!(ExplicitMarking::of(part), ExplicitMarking::Nothing | ExplicitMarking::Tlp(Tlp::Clear))
+        }) || stated_role(&object) > Some(IdentifierRole::Attacker)
             || has_sign(units.first()?.into_owned(), own, tlp)?;
-        Some(if states_more { Statement::Other } else { Statement::of(markings.whole) })
+        Some(if states_more { ExplicitMarking::Other } else { ExplicitMarking::of(markings.whole) })
     }
 
     fn defines_only_terms(&self, id: &ObjectUuid, units: &Units) -> bool {
         let mut versions = self.versions(id);
         let only = versions.next().filter(|node| node.is_definition() && versions.next().is_none());
-        only.is_some_and(|node| self.statement(node, units) == Statement::Nothing)
+        only.is_some_and(|node| self.statement(node, units) == ExplicitMarking::Nothing)
     }
 }
 
@@ -96,7 +94,7 @@ fn has_sign(container: Unit, units: Vec<Unit>, tlp: Tlp) -> Option<bool> {
         marking,
         native_digest: [0; 32],
     };
-    let mut parsed = Parsed { object, warnings: Vec::new() };
+    let mut parsed = ParsedObject { object, warnings: Vec::new() };
     signs::restrict(&StixFormat, &mut parsed, &BTreeMap::new()).ok()?;
     Some(parsed.warnings.iter().any(|warning| matches!(warning, Warning::Sign { .. })))
 }

@@ -12,7 +12,7 @@ use std::io::{self, Write};
 use cresset_hub::text::clean;
 use serde::Serialize;
 
-use crate::command_error::Outcome;
+use crate::command_error::CommandResult;
 use crate::exit_code::ExitCode;
 
 /// Text is laid out for terminals of this many columns.
@@ -27,7 +27,7 @@ pub struct Output {
 
 impl Output {
     /// Prints the result of a successful command.
-    pub fn finish<T: Serialize>(self, answer: &T, text: impl FnOnce(&T) -> String) -> Outcome {
+    pub fn finish<T: Serialize>(self, answer: &T, text: impl FnOnce(&T) -> String) -> CommandResult {
         self.print(answer, text);
         Ok(ExitCode::Ok)
     }

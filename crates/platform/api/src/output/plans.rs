@@ -4,10 +4,10 @@ use cresset_hub::text::time;
 
 use super::publish;
 use super::table::Table;
-use crate::plans::PlanAnswer;
+use crate::plans::PlanResponse;
 
 /// Renders a plan's status and what it would release.
-pub fn plan(answer: &PlanAnswer) -> String {
+pub fn plan(answer: &PlanResponse) -> String {
     let mut facts = Table::new(0);
     facts.row(["plan", &answer.digest]);
     facts.row(["made", &format!("{} under roster version {}", time(answer.made), answer.roster_version)]);

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use cresset_hub::publish::response::{
-    Carrier, HoldAnswer, HubRelease, LeafPosition, LeafState, PublishAnswer, PublishedObject, UnitLabel,
+    DeliveryMethod, HoldResponse, HubRelease, LeafPosition, LeafState, PublishResponse, PublishedObject, UnitLabel,
 };
 use cresset_hub::text::{clean, span, time};
-use cresset_interop::Layout;
+use cresset_interop::ListLayout;
 use serde::Serialize;
 
 use super::table::{Table, ranges};
@@ -27,7 +27,7 @@ pub struct FileOutcome {
     objects: Vec<String>,
     /// In a dry run: how each column and line of a list was interpreted.
     #[serde(skip_serializing_if = "Option::is_none")]
-    layout: Option<Layout>,
+    layout: Option<ListLayout>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -39,7 +39,7 @@ impl FileOutcome {
         Self { path: path.display().to_string(), format: Some(format), objects, ..Self::default() }
     }
 
-    pub fn with_layout(self, layout: Option<Layout>) -> Self {
+    pub fn with_layout(self, layout: Option<ListLayout>) -> Self {
         Self { layout, ..self }
     }
 
@@ -57,12 +57,12 @@ impl FileOutcome {
 }
 
 /// Renders a publish response.
-pub fn text(answer: &PublishAnswer) -> String {
+pub fn text(answer: &PublishResponse) -> String {
     with_files(answer, &[])
 }
 
 /// Renders a publish response, followed by a line per file with failed files last.
-pub fn with_files(answer: &PublishAnswer, files: &[FileOutcome]) -> String {
+pub fn with_files(answer: &PublishResponse, files: &[FileOutcome]) -> String {
     let mut out = answer.objects.iter().map(object).collect::<Vec<_>>().join("\n");
     out.push_str(if files.is_empty() || out.is_empty() { "" } else { "\n" });
     for file in files.iter().filter(|file| file.error.is_none()) {
@@ -80,7 +80,7 @@ pub fn with_files(answer: &PublishAnswer, files: &[FileOutcome]) -> String {
     out + &answer.hold.as_ref().map(on_hold).unwrap_or_default()
 }
 
-fn layout(layout: &Layout) -> String {
+fn layout(layout: &ListLayout) -> String {
     let section = |title: &str, rows: Vec<(String, String)>| {
         let mut table = Table::new(4);
         rows.iter().for_each(|(name, fate)| table.row([name, fate]));
@@ -108,7 +108,7 @@ fn totals(objects: &[PublishedObject], noun: &str) -> String {
 }
 
 /// A hub's released units, withheld units with their rules, and delivery method. Hubs are grouped by this.
-type Fate<'a> = (Vec<&'a UnitLabel>, Vec<(&'a UnitLabel, &'a str)>, Carrier);
+type HubReleaseSummary<'a> = (Vec<&'a UnitLabel>, Vec<(&'a UnitLabel, &'a str)>, DeliveryMethod);
 
 /// Renders the result for one object.
 pub fn object(object: &PublishedObject) -> String {
@@ -196,12 +196,12 @@ fn questions(object: &PublishedObject) -> String {
 }
 
 /// Groups hubs with identical results, keeping their order.
-fn blocks(hubs: &[HubRelease]) -> Vec<(Vec<&HubRelease>, Fate<'_>)> {
-    let mut blocks: Vec<(Vec<&HubRelease>, Fate<'_>)> = Vec::new();
+fn blocks(hubs: &[HubRelease]) -> Vec<(Vec<&HubRelease>, HubReleaseSummary<'_>)> {
+    let mut blocks: Vec<(Vec<&HubRelease>, HubReleaseSummary<'_>)> = Vec::new();
     for hub in hubs {
         let released: Vec<_> = hub.released.iter().collect();
         let held: Vec<_> = hub.held.iter().map(|held| (&held.unit, held.rule.as_str())).collect();
-        let key = |(released, held, carrier): &Fate<'_>| {
+        let key = |(released, held, carrier): &HubReleaseSummary<'_>| {
             let positions: Vec<usize> = released.iter().map(|unit| unit.position).collect();
             let held: Vec<(usize, String)> =
                 held.iter().map(|(unit, rule)| (unit.position, (*rule).to_owned())).collect();
@@ -217,11 +217,11 @@ fn blocks(hubs: &[HubRelease]) -> Vec<(Vec<&HubRelease>, Fate<'_>)> {
     blocks
 }
 
-fn heading(hubs: &[&HubRelease], released: usize, units: usize, carrier: Carrier) -> String {
+fn heading(hubs: &[&HubRelease], released: usize, units: usize, carrier: DeliveryMethod) -> String {
     let how = match carrier {
-        Carrier::Audience => "for its audience",
-        Carrier::Direct => "by direct delivery",
-        Carrier::Nothing => "nothing goes",
+        DeliveryMethod::Audience => "for its audience",
+        DeliveryMethod::Direct => "by direct delivery",
+        DeliveryMethod::Nothing => "nothing goes",
     };
     // Show up to three hubs with their domains, and more by country only.
     let names: Vec<String> = match hubs {
@@ -295,7 +295,7 @@ pub fn leaf(position: &LeafPosition) -> String {
 
 /// The exit code of a publish. In order of precedence: an object was rejected, nothing was released, something is unsigned or on
 /// hold.
-pub fn exit_code(answer: &PublishAnswer) -> ExitCode {
+pub fn exit_code(answer: &PublishResponse) -> ExitCode {
     if answer.objects.iter().any(|object| object.refused.is_some()) {
         return ExitCode::Failure;
     }
@@ -306,7 +306,7 @@ pub fn exit_code(answer: &PublishAnswer) -> ExitCode {
 }
 
 /// Whether anything is on hold or not signed yet.
-pub fn progress(answer: &PublishAnswer) -> ExitCode {
+pub fn progress(answer: &PublishResponse) -> ExitCode {
     if answer.hold.is_some() {
         return ExitCode::Pending;
     }
@@ -316,7 +316,7 @@ pub fn progress(answer: &PublishAnswer) -> ExitCode {
 }
 
 /// The notice for a publish that is on hold.
-pub fn on_hold(hold: &HoldAnswer) -> String {
+pub fn on_hold(hold: &HoldResponse) -> String {
     let window = span(hold.due.saturating_sub(hold.since));
     format!(
         "\nON HOLD: this goes out in {window}, at {}, unless something changes.\n`cresset publish undo {}` cancels it until then.\n",
@@ -329,7 +329,7 @@ pub fn on_hold(hold: &HoldAnswer) -> String {
 mod tests {
     use super::*;
     use cresset_hub::publish::response::LeafState;
-    use cresset_hub::publish::response::{HeldUnit, PublishedView, RuleWords, UnclearUnits};
+    use cresset_hub::publish::response::{HeldUnit, PublishedView, RuleDescription, UnclearUnits};
 
     fn unit(position: usize, label: &str, tlp: &str) -> UnitLabel {
         UnitLabel { position, label: label.into(), tlp: tlp.into() }
@@ -350,11 +350,11 @@ mod tests {
                 .iter()
                 .map(|(unit, rule)| HeldUnit { unit: unit.clone(), rule: (*rule).into(), words: words(rule).into() })
                 .collect(),
-            carrier: if released.is_empty() { Carrier::Nothing } else { Carrier::Audience },
+            carrier: if released.is_empty() { DeliveryMethod::Nothing } else { DeliveryMethod::Audience },
         }
     }
 
-    fn answer() -> PublishAnswer {
+    fn answer() -> PublishResponse {
         let green: Vec<_> = (0..6).map(|position| unit(position, "attribute ip-dst", "GREEN")).collect();
         let red = (unit(6, "attribute email-src", "RED"), "release.red-named");
         let strict = (unit(7, "object file", "AMBER+STRICT"), "release.amber-strict");
@@ -389,7 +389,7 @@ mod tests {
                 words: "nobody said whose it is".into(),
                 units: vec![6],
             }],
-            second_person: vec![RuleWords { rule: "four-eyes".into(), words: "two people for victims".into() }],
+            second_person: vec![RuleDescription { rule: "four-eyes".into(), words: "two people for victims".into() }],
             quality: Default::default(),
             warnings: vec!["attribute #3 has no marking of its own; it takes the event's".into()],
             overridden: None,
@@ -398,7 +398,7 @@ mod tests {
             affected: Vec::new(),
             inputs: None,
         };
-        PublishAnswer { objects: vec![object], plan: None, hold: None }
+        PublishResponse { objects: vec![object], plan: None, hold: None }
     }
 
     #[test]

@@ -1,13 +1,13 @@
 //! Text output of an object's quality findings.
 
-use cresset_hub::review::quality::report::Quality;
+use cresset_hub::review::quality::report::QualityFindings;
 
 use super::table::{Table, ranges};
 
 /// Maximum number of benign values to print; `--json` has more.
 const GUARDED_SHOWN_MAX: usize = 50;
 
-pub(super) fn text(quality: &Quality) -> String {
+pub(super) fn text(quality: &QualityFindings) -> String {
     let mut on_lists = Table::new(4);
     let mut benign = Table::new(4);
     let mut lacks = Table::new(4);
@@ -31,7 +31,7 @@ pub(super) fn text(quality: &Quality) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cresset_hub::review::quality::report::{GuardedValue, Lack, ListedValue};
+    use cresset_hub::review::quality::report::{GuardedValue, ListedValue, QualityGap};
 
     #[test]
     fn each_list_and_each_lack_has_a_line() {
@@ -41,12 +41,12 @@ mod tests {
             list: "Public resolvers".into(),
             entry: "8.8.8.8/32".into(),
         };
-        let lack = Lack { what: "a title".into(), advice: "set `info`".into(), units: vec![1, 2] };
+        let lack = QualityGap { what: "a title".into(), advice: "set `info`".into(), units: vec![1, 2] };
         let guarded = GuardedValue { position: 4, value: "co.uk".into(), reason: "a public suffix".into() };
-        let text = text(&Quality { listed: vec![listed], guarded: vec![guarded], lacks: vec![lack] });
+        let text = text(&QualityFindings { listed: vec![listed], guarded: vec![guarded], lacks: vec![lack] });
         assert!(text.contains("#4  co.uk  a public suffix"), "{text}");
         assert!(text.contains("#3  attribute ip-dst  Public resolvers: 8.8.8.8/32"), "{text}");
         assert!(text.contains("a title  set `info` (#1-2)"), "{text}");
-        assert!(super::text(&Quality::default()).is_empty());
+        assert!(super::text(&QualityFindings::default()).is_empty());
     }
 }

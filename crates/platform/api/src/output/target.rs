@@ -1,6 +1,6 @@
 //! The health of a connector as text.
 
-use cresset_gateway::{Direction, TargetStatus};
+use cresset_gateway::{ConnectorDirection, TargetStatus};
 use cresset_hub::text::time;
 use cresset_protocol::diagnostic::Problem;
 
@@ -11,7 +11,7 @@ pub fn target(target: &TargetStatus) -> String {
         (Some(_), None) => "FAILING, ".to_owned(),
         (None, _) => String::new(),
     };
-    let never = if target.direction == Direction::Push { "nothing delivered yet" } else { "no success yet" };
+    let never = if target.direction == ConnectorDirection::Push { "nothing delivered yet" } else { "no success yet" };
     let last = target.last_success.map_or_else(|| never.to_owned(), |at| format!("last success {}", time(at)));
     format!("{state}{} waiting, {last}", target.backlog)
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_hub::access::AccountId;
-use cresset_hub::membership::Snapshot;
+use cresset_hub::membership::MembershipSnapshot;
 use cresset_interop::observable::Mailbox;
 use cresset_network::transport::spki_digest;
 use cresset_policy::ClientKind;
@@ -254,7 +254,7 @@ pub(super) fn account_kind(kind: ClientKind) -> AccountKind {
     }
 }
 
-pub(super) fn summary(account: &Account, snapshot: &Snapshot) -> AccountSummary {
+pub(super) fn summary(account: &Account, snapshot: &MembershipSnapshot) -> AccountSummary {
     let group = |id: &GroupId| snapshot.groups.get(id).map_or_else(|| id.to_string(), |group| group.name.clone());
     let organisation = &account.organisation;
     AccountSummary {

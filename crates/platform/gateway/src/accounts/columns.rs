@@ -9,7 +9,7 @@ use super::admin::summary;
 use super::{AccountAdmin, AccountKind, AccountQuery, AccountSummary, AssetLists};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Column {
+pub(super) enum AccountCsvColumn {
     Id,
     Name,
     Organisation,
@@ -27,26 +27,26 @@ pub(super) enum Column {
 }
 
 /// Every column with its heading, in the order of an export.
-pub(super) const COLUMNS: [(Column, &str); 16] = [
-    (Column::Id, "id"),
-    (Column::Name, "name"),
-    (Column::Organisation, "organisation"),
-    (Column::OrganisationUuid, "organisation_uuid"),
-    (Column::Sector, "sector"),
-    (Column::PublicBody, "public_body"),
-    (Column::NeedToKnow, "need_to_know"),
-    (Column::Groups, "groups"),
-    (Column::Contributes, "contributes"),
-    (Column::Administers, "administers"),
-    (Column::Subject, "subject"),
-    (Column::Email, "email"),
-    (Column::Disabled, "disabled"),
-    (Column::Assets(AssetKind::Network), "networks"),
-    (Column::Assets(AssetKind::Domain), "domains"),
-    (Column::Assets(AssetKind::Product), "products"),
+pub(super) const COLUMNS: [(AccountCsvColumn, &str); 16] = [
+    (AccountCsvColumn::Id, "id"),
+    (AccountCsvColumn::Name, "name"),
+    (AccountCsvColumn::Organisation, "organisation"),
+    (AccountCsvColumn::OrganisationUuid, "organisation_uuid"),
+    (AccountCsvColumn::Sector, "sector"),
+    (AccountCsvColumn::PublicBody, "public_body"),
+    (AccountCsvColumn::NeedToKnow, "need_to_know"),
+    (AccountCsvColumn::Groups, "groups"),
+    (AccountCsvColumn::Contributes, "contributes"),
+    (AccountCsvColumn::Administers, "administers"),
+    (AccountCsvColumn::Subject, "subject"),
+    (AccountCsvColumn::Email, "email"),
+    (AccountCsvColumn::Disabled, "disabled"),
+    (AccountCsvColumn::Assets(AssetKind::Network), "networks"),
+    (AccountCsvColumn::Assets(AssetKind::Domain), "domains"),
+    (AccountCsvColumn::Assets(AssetKind::Product), "products"),
 ];
 
-impl Column {
+impl AccountCsvColumn {
     /// Letter case, spaces and punctuation do not matter.
     pub(super) fn of_heading(heading: &str) -> Option<Self> {
         let key = heading_key(heading).replace("organization", "organisation");

@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_hub::access::AccountId;
-use cresset_hub::membership::Snapshot;
+use cresset_hub::membership::MembershipSnapshot;
 use cresset_policy::ClientKind;
 
 use super::admin::{account_id, new_key, replace_keys, scope, summary};
 use super::{
-    Account, AccountAdmin, AccountError, AccountList, AccountPage, AccountSummary, Accounts, ColleagueRequest,
+    Account, AccountAdmin, AccountError, AccountList, AccountPage, AccountSummary, Accounts, DelegatedAccountRequest,
     KeyRequest,
 };
 
@@ -45,7 +45,7 @@ impl AccountAdmin {
     pub(crate) fn add_colleague(
         &self,
         administrator: &Account,
-        request: ColleagueRequest,
+        request: DelegatedAccountRequest,
     ) -> Result<AccountList, AccountError> {
         let now = self.hub.now();
         let accounts = self.accounts.snapshot();
@@ -135,7 +135,7 @@ fn paged(all: Vec<&Arc<Account>>, page: AccountPage, summarise: impl Fn(&Account
 }
 
 /// Leaves out the sharing groups that the administrator is not in.
-fn summary_for(account: &Account, administrator: &Account, snapshot: &Snapshot) -> AccountSummary {
+fn summary_for(account: &Account, administrator: &Account, snapshot: &MembershipSnapshot) -> AccountSummary {
     let groups = account.groups.intersection(&administrator.groups).copied().collect();
     summary(&Account { groups, ..account.clone() }, snapshot)
 }

@@ -13,13 +13,13 @@ const ACCOUNTS_MAX: usize = 100_000;
 const ASSETS_MAX: usize = 20_000;
 
 /// A working copy of the accounts with uncommitted changes.
-pub(super) struct Edit {
+pub(super) struct AccountTransaction {
     index: AccountIndex,
-    changed: Changed,
+    changed: AccountChangeSet,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Changed {
+pub(super) struct AccountChangeSet {
     pub(super) accounts: BTreeSet<AccountId>,
     /// Organisations whose assets changed.
     pub(super) organisations: BTreeSet<ObjectUuid>,
@@ -27,15 +27,15 @@ pub(super) struct Changed {
     pub(super) erases: bool,
 }
 
-impl Changed {
+impl AccountChangeSet {
     pub(super) fn count(&self) -> usize {
         self.accounts.len() + self.organisations.len()
     }
 }
 
-impl Edit {
+impl AccountTransaction {
     pub(super) fn new(index: &AccountIndex) -> Self {
-        Self { index: index.clone(), changed: Changed::default() }
+        Self { index: index.clone(), changed: AccountChangeSet::default() }
     }
 
     pub(super) fn index(&self) -> &AccountIndex {
@@ -86,7 +86,7 @@ impl Edit {
         Ok(())
     }
 
-    pub(super) fn finish(self) -> (AccountIndex, Changed) {
+    pub(super) fn finish(self) -> (AccountIndex, AccountChangeSet) {
         (self.index, self.changed)
     }
 }

@@ -7,14 +7,14 @@
 use std::sync::Arc;
 
 use cresset_hub::state::data_dir::DataDirError;
-use cresset_hub::state::folder::Folder;
+use cresset_hub::state::folder::StateDirectory;
 use cresset_interop::assets::{Asset, Assets};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::{codec, domain};
 use cresset_provenance::postgres::FILE_BYTES_MAX;
 use minicbor::{Decode, Encode};
 
-use super::edit::Changed;
+use super::edit::AccountChangeSet;
 use super::{Account, AccountError, AccountIndex, AssetLists};
 
 const ALL: &str = "accounts.cbor";
@@ -28,7 +28,7 @@ const ARRAY: u8 = 4;
 /// The content of either file. A hub without assets stores all its accounts as a plain array.
 #[derive(Default, Encode, Decode)]
 #[cbor(map)]
-struct Records {
+struct AccountFileContent {
     #[n(0)]
     accounts: Vec<Account>,
     /// Keyed by organisation UUID.
@@ -41,7 +41,7 @@ struct Records {
 
 /// The content of the snapshot file.
 #[derive(Debug)]
-struct Base {
+struct AccountFileSnapshot {
     digest: [u8; 32],
     bytes: usize,
     index: Arc<AccountIndex>,
@@ -50,16 +50,16 @@ struct Base {
 /// The files as this process last read or wrote them.
 #[derive(Debug)]
 pub(super) struct AccountFiles {
-    folder: Folder,
+    folder: StateDirectory,
     /// `None` if there is no file, or after a failed write.
-    base: Option<Base>,
+    base: Option<AccountFileSnapshot>,
     /// The accounts and organisations in the changes file.
-    changed: Changed,
+    changed: AccountChangeSet,
 }
 
 impl AccountFiles {
-    pub(super) fn new(folder: Folder) -> Self {
-        Self { folder, base: None, changed: Changed::default() }
+    pub(super) fn new(folder: StateDirectory) -> Self {
+        Self { folder, base: None, changed: AccountChangeSet::default() }
     }
 
     /// Loads the accounts; missing files mean none. The snapshot is decoded again only if its digest has changed.
@@ -67,7 +67,7 @@ impl AccountFiles {
         // Read the changes first: if the snapshot is replaced in between, the new one already includes them.
         let changes = self.folder.read_optional(CHANGES, FILE_BYTES_MAX)?;
         let all = self.folder.read_optional(ALL, FILE_BYTES_MAX)?;
-        self.changed = Changed::default();
+        self.changed = AccountChangeSet::default();
         let Some(all) = all else {
             self.base = None;
             return Ok(Arc::default());
@@ -77,7 +77,7 @@ impl AccountFiles {
             Some(base) => base.index,
             None => self.applied(ALL, self.decode(ALL, &all)?, AccountIndex::default())?,
         };
-        self.base = Some(Base { digest, bytes: all.len(), index: index.clone() });
+        self.base = Some(AccountFileSnapshot { digest, bytes: all.len(), index: index.clone() });
         let changes = changes.map(|bytes| self.decode(CHANGES, &bytes)).transpose()?;
         let Some(changes) = changes.filter(|changes| changes.base == digest) else { return Ok(index) };
         self.changed.accounts.extend(changes.accounts.iter().map(|account| account.id));
@@ -86,14 +86,18 @@ impl AccountFiles {
     }
 
     /// Stores a state that differs by `changed` from the one that was last read or written.
-    pub(super) fn write(&mut self, index: &Arc<AccountIndex>, mut changed: Changed) -> Result<(), AccountError> {
+    pub(super) fn write(
+        &mut self,
+        index: &Arc<AccountIndex>,
+        mut changed: AccountChangeSet,
+    ) -> Result<(), AccountError> {
         changed.accounts.extend(&self.changed.accounts);
         changed.organisations.extend(&self.changed.organisations);
         let is_few = !changed.erases && changed.count() * ACCOUNTS_PER_CHANGE <= index.count();
         // `take` clears the base, so that after a failed write the next one rewrites the whole snapshot.
         if let Some(base) = self.base.take().filter(|_| is_few) {
             let accounts = changed.accounts.iter().filter_map(|id| index.get(id));
-            let mut records = Records::of(index, accounts, changed.organisations.iter());
+            let mut records = AccountFileContent::of(index, accounts, changed.organisations.iter());
             records.base = base.digest.to_vec();
             let bytes = codec::encode(&records);
             // Limit the combined size, so that the full snapshot that a removal requires always fits.
@@ -107,7 +111,8 @@ impl AccountFiles {
     }
 
     fn write_all(&mut self, index: &Arc<AccountIndex>) -> Result<(), AccountError> {
-        let records = Records::of(index, index.all(), index.all_assets().map(|(organisation, _)| organisation));
+        let records =
+            AccountFileContent::of(index, index.all(), index.all_assets().map(|(organisation, _)| organisation));
         let bytes = if records.assets.is_empty() { codec::encode(&records.accounts) } else { codec::encode(&records) };
         if bytes.len() > FILE_BYTES_MAX || codec::check_canonical(&bytes).is_err() {
             return Err(AccountError::invalid(format!(
@@ -118,18 +123,17 @@ impl AccountFiles {
         self.folder.write(ALL, &bytes)?;
         // Empty the file instead of deleting it, because a running backup may already have listed it.
         if self.folder.has(CHANGES)? {
-            self.folder.write(CHANGES, &codec::encode(&Records::default()))?;
+            self.folder.write(CHANGES, &codec::encode(&AccountFileContent::default()))?;
         }
-        self.base = Some(Base { digest: digest_of(&bytes), bytes: bytes.len(), index: index.clone() });
-        self.changed = Changed::default();
+        self.base = Some(AccountFileSnapshot { digest: digest_of(&bytes), bytes: bytes.len(), index: index.clone() });
+        self.changed = AccountChangeSet::default();
         Ok(())
     }
 
-    fn decode(&self, name: &str, bytes: &[u8]) -> Result<Records, DataDirError> {
+    fn decode(&self, name: &str, bytes: &[u8]) -> Result<AccountFileContent, DataDirError> {
         let records = match bytes.first().map(|head| head >> 5) {
-            Some(ARRAY) => {
-                codec::decode(bytes, FILE_BYTES_MAX).map(|accounts| Records { accounts, ..Records::default() })
-            }
+            Some(ARRAY) => codec::decode(bytes, FILE_BYTES_MAX)
+                .map(|accounts| AccountFileContent { accounts, ..AccountFileContent::default() }),
             _ => codec::decode(bytes, FILE_BYTES_MAX),
         };
         records.map_err(|_| self.damaged(name))
@@ -138,7 +142,7 @@ impl AccountFiles {
     fn applied(
         &self,
         name: &str,
-        records: Records,
+        records: AccountFileContent,
         mut index: AccountIndex,
     ) -> Result<Arc<AccountIndex>, DataDirError> {
         for (organisation, lists) in records.assets {
@@ -154,7 +158,7 @@ impl AccountFiles {
     }
 }
 
-impl Records {
+impl AccountFileContent {
     fn of<'a>(
         index: &AccountIndex,
         accounts: impl Iterator<Item = &'a Arc<Account>>,

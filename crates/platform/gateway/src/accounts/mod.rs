@@ -34,4 +34,4 @@ pub use listing::AccountQuery;
 pub use registry::Accounts;
 pub use revocations::learn_revocations;
 pub use types::{AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary};
-pub(crate) use types::{AccountPage, ColleagueRequest, KeyRequest};
+pub(crate) use types::{AccountPage, DelegatedAccountRequest, KeyRequest};

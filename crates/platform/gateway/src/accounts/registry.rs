@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use cresset_hub::access::AccountId;
 use cresset_hub::state::data_dir;
-use cresset_hub::state::folder::Folder;
+use cresset_hub::state::folder::StateDirectory;
 use parking_lot::{Mutex, RwLock};
 
-use super::edit::Edit;
+use super::edit::AccountTransaction;
 use super::files::AccountFiles;
 use super::revocations::RevocationFiles;
 use super::{Account, AccountError, AccountIndex};
@@ -23,8 +23,8 @@ pub struct Accounts {
 
 impl Accounts {
     /// Reads the files in a directory, which is created if it is missing. Missing files mean no accounts.
-    pub fn open(folder: impl Into<Folder>) -> Result<Self, AccountError> {
-        let folder: Folder = folder.into();
+    pub fn open(folder: impl Into<StateDirectory>) -> Result<Self, AccountError> {
+        let folder: StateDirectory = folder.into();
         data_dir::create_private(folder.directory())?;
         let mut files = AccountFiles::new(folder);
         Ok(Self { index: RwLock::new(files.read()?), files: Mutex::new(files), revocations: None })
@@ -32,7 +32,10 @@ impl Accounts {
 
     /// Like [`Accounts::open`], for the process that changes accounts. It records revoked accounts and keys, with a copy in
     /// `local`, a directory that restores do not touch. Anything that a restore has revived is revoked again.
-    pub fn open_as_writer(folder: impl Into<Folder>, local: impl Into<Folder>) -> Result<Self, AccountError> {
+    pub fn open_as_writer(
+        folder: impl Into<StateDirectory>,
+        local: impl Into<StateDirectory>,
+    ) -> Result<Self, AccountError> {
         let files = RevocationFiles { accounts: folder.into(), local: local.into() };
         let accounts = Self::open(files.accounts.clone())?;
         let mut revocations = files.read()?;
@@ -94,11 +97,11 @@ impl Accounts {
     /// Makes all changes or none. Writes the files first, so that no change takes effect without being durable.
     pub(super) fn write<T>(
         &self,
-        change: impl FnOnce(&mut Edit) -> Result<T, AccountError>,
+        change: impl FnOnce(&mut AccountTransaction) -> Result<T, AccountError>,
     ) -> Result<T, AccountError> {
         let mut files = self.files.lock();
         let before = self.snapshot();
-        let mut edit = Edit::new(&before);
+        let mut edit = AccountTransaction::new(&before);
         let outcome = change(&mut edit)?;
         let (after, changed) = edit.finish();
         if changed.count() == 0 {
@@ -124,7 +127,7 @@ impl Accounts {
     }
 }
 
-fn put(edit: &mut Edit, account: Account) -> Result<Account, AccountError> {
+fn put(edit: &mut AccountTransaction, account: Account) -> Result<Account, AccountError> {
     let id = account.id;
     edit.put(account)?;
     edit.index().get(&id).map(|stored| Account::clone(stored)).ok_or(AccountError::NotFound)

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use cresset_hub::access::AccountId;
 use cresset_hub::state::data_dir::{self, DataDirError};
-use cresset_hub::state::folder::Folder;
+use cresset_hub::state::folder::StateDirectory;
 use cresset_protocol::codec;
 use cresset_protocol::ids::UnixSeconds;
 use minicbor::{Decode, Encode};
@@ -20,14 +20,14 @@ const COPY: &str = "revoked-accounts.copy";
 const FILE_BYTES_MAX: usize = 64 << 20;
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Revocations(BTreeMap<AccountId, Revoked>);
+pub(super) struct AccountRevocationList(BTreeMap<AccountId, AccountRevocation>);
 
 /// Stored as a list, because our deterministic CBOR allows only integer map keys.
-type Stored = Vec<(AccountId, Revoked)>;
+type StoredAccountRevocations = Vec<(AccountId, AccountRevocation)>;
 
 #[derive(Clone, Debug, Default, PartialEq, Encode, Decode)]
 #[cbor(map)]
-struct Revoked {
+struct AccountRevocation {
     /// Counts the changes of `disabled`, so that an outdated list does not disable an account that was enabled again.
     #[n(0)]
     changes: u64,
@@ -43,16 +43,16 @@ struct Revoked {
 /// The locations of the revocation list and its copy.
 #[derive(Debug)]
 pub(super) struct RevocationFiles {
-    pub(super) accounts: Folder,
-    pub(super) local: Folder,
+    pub(super) accounts: StateDirectory,
+    pub(super) local: StateDirectory,
 }
 
-impl Revocations {
+impl AccountRevocationList {
     /// Records any revocations caused by a change. `after` is `None` if the account was removed.
     pub(super) fn record(&mut self, before: &Account, after: Option<&Account>) {
         let mut entry = self.0.remove(&before.id).unwrap_or_default();
         match after {
-            None => entry = Revoked { removed: true, ..Revoked::default() },
+            None => entry = AccountRevocation { removed: true, ..AccountRevocation::default() },
             Some(after) => {
                 if entry.disabled != after.disabled {
                     (entry.changes, entry.disabled) = (entry.changes.saturating_add(1), after.disabled);
@@ -66,7 +66,7 @@ impl Revocations {
                 }
             }
         }
-        if entry != Revoked::default() {
+        if entry != AccountRevocation::default() {
             self.0.insert(before.id, entry);
         }
     }
@@ -92,26 +92,26 @@ impl Revocations {
         self
     }
 
-    fn read(folder: &Folder, name: &str) -> Result<Self, DataDirError> {
+    fn read(folder: &StateDirectory, name: &str) -> Result<Self, DataDirError> {
         match folder.read(name, FILE_BYTES_MAX) {
             Err(DataDirError::Missing { .. }) => Ok(Self::default()),
-            bytes => codec::decode::<Stored>(&bytes?, FILE_BYTES_MAX)
+            bytes => codec::decode::<StoredAccountRevocations>(&bytes?, FILE_BYTES_MAX)
                 .map(|stored| Self(stored.into_iter().collect()))
                 .map_err(|_| DataDirError::Damaged { path: folder.path(name), what: "a list of revoked accounts" }),
         }
     }
 
     /// Writes nothing if the file is up to date: a hub must start on a full disk.
-    fn write(&self, folder: &Folder, name: &str) -> Result<(), DataDirError> {
+    fn write(&self, folder: &StateDirectory, name: &str) -> Result<(), DataDirError> {
         if Self::read(folder, name).is_ok_and(|stored| stored == *self) {
             return Ok(());
         }
         data_dir::create_private(folder.directory())?;
-        folder.write(name, &codec::encode(&self.0.clone().into_iter().collect::<Stored>()))
+        folder.write(name, &codec::encode(&self.0.clone().into_iter().collect::<StoredAccountRevocations>()))
     }
 }
 
-impl Revoked {
+impl AccountRevocation {
     fn end_key(&mut self, digest: KeyDigest, end: UnixSeconds) {
         match self.keys.iter_mut().find(|(known, _)| *known == digest) {
             Some((_, known)) => *known = end.min(*known),
@@ -122,16 +122,16 @@ impl Revoked {
 
 impl RevocationFiles {
     /// Merges both lists. A damaged local copy must not stop the hub or prevent disabling an account.
-    pub(super) fn read(&self) -> Result<Revocations, DataDirError> {
-        let local = Revocations::read(&self.local, COPY).unwrap_or_else(|error| {
+    pub(super) fn read(&self) -> Result<AccountRevocationList, DataDirError> {
+        let local = AccountRevocationList::read(&self.local, COPY).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read the copy of the list of revoked accounts; after a restore, check the accounts");
-            Revocations::default()
+            AccountRevocationList::default()
         });
-        Ok(Revocations::read(&self.accounts, FILE)?.merge(local))
+        Ok(AccountRevocationList::read(&self.accounts, FILE)?.merge(local))
     }
 
     /// A failure of the local copy does not keep an account from being disabled.
-    pub(super) fn write(&self, revocations: &Revocations) -> Result<(), DataDirError> {
+    pub(super) fn write(&self, revocations: &AccountRevocationList) -> Result<(), DataDirError> {
         revocations.write(&self.accounts, FILE)?;
         if let Err(error) = revocations.write(&self.local, COPY) {
             tracing::warn!(%error, "cannot copy the list of revoked accounts; a restore could enable them again");
@@ -141,8 +141,8 @@ impl RevocationFiles {
 }
 
 /// Merges a backup's list of revoked accounts and keys into this machine's list in `local`.
-pub fn learn_revocations(backup: &Folder, local: &Folder) -> Result<(), DataDirError> {
-    Revocations::read(local, COPY)?.merge(Revocations::read(backup, FILE)?).write(local, COPY)
+pub fn learn_revocations(backup: &StateDirectory, local: &StateDirectory) -> Result<(), DataDirError> {
+    AccountRevocationList::read(local, COPY)?.merge(AccountRevocationList::read(backup, FILE)?).write(local, COPY)
 }
 
 #[cfg(test)]
@@ -200,7 +200,7 @@ mod tests {
         };
         assert_eq!(working_after_restore("fence"), [false, false, false, true]);
         assert_eq!(working_after_restore("new-machine"), [true; 4]);
-        learn_revocations(&Folder::from(&newer), &Folder::from(&root.join("new-machine"))).unwrap();
+        learn_revocations(&StateDirectory::from(&newer), &StateDirectory::from(&root.join("new-machine"))).unwrap();
         assert_eq!(working_after_restore("new-machine"), [false, false, false, true]);
     }
 
@@ -208,11 +208,11 @@ mod tests {
     fn a_damaged_local_copy_is_replaced() {
         let root = tempfile::tempdir().unwrap();
         let id = add(&open(root.path(), "fence"), "sensor").id;
-        let local = Folder::from(&root.path().join("fence"));
+        let local = StateDirectory::from(&root.path().join("fence"));
         data_dir::create_private(local.directory()).unwrap();
         local.write(COPY, b"damaged").unwrap();
         open(root.path(), "fence").change(&id, |account| account.disabled = Some(NOW)).unwrap();
-        assert_eq!(Revocations::read(&local, COPY).unwrap().0[&id].disabled, Some(NOW));
+        assert_eq!(AccountRevocationList::read(&local, COPY).unwrap().0[&id].disabled, Some(NOW));
     }
 
     #[test]

@@ -123,7 +123,7 @@ pub enum AccountRequest {
 #[derive(Clone, Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = ColleagueOrder)]
-pub(crate) struct ColleagueRequest {
+pub(crate) struct DelegatedAccountRequest {
     /// Name of the person or system.
     pub(crate) name: String,
     /// Has a need to know of TLP:AMBER.

@@ -29,9 +29,9 @@ pub fn chunked<K: Send + 'static>(chunks: mpsc::Receiver<Chunk>, kept: K) -> Bod
 
 /// Response extension that marks a body which is still being written.
 #[derive(Clone, Copy, Debug)]
-pub struct Streaming;
+pub struct StreamingBodyMarker;
 
 /// Response extension for a body that is rendered lazily from memory or a file, and never writes to the store. The value is the
 /// number of bytes that the body keeps in memory.
 #[derive(Clone, Copy, Debug)]
-pub struct RenderedOnDemand(pub usize);
+pub struct LazyBodyMarker(pub usize);

@@ -23,7 +23,7 @@ pub struct AccountPin {
 /// Why an `account` setting selects no account.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{}", self.problem())]
-pub enum PinError {
+pub enum AccountPinError {
     /// Nothing matches.
     Unknown(String),
     /// Several accounts match, and none of them is pinned.
@@ -32,7 +32,7 @@ pub enum PinError {
     Removed(String),
 }
 
-impl Diagnostic for PinError {
+impl Diagnostic for AccountPinError {
     fn problem(&self) -> Problem {
         match self {
             Self::Unknown(name) => Problem::hinted(
@@ -53,18 +53,18 @@ impl Diagnostic for PinError {
 
 impl AccountPin {
     /// Resolves `setting`, a name or id, and pins the result. The caller must check that the account is enabled.
-    pub fn resolve(&mut self, accounts: &AccountIndex, setting: &str) -> Result<Arc<Account>, PinError> {
+    pub fn resolve(&mut self, accounts: &AccountIndex, setting: &str) -> Result<Arc<Account>, AccountPinError> {
         let pinned = self.id.as_deref().and_then(AccountId::parse).and_then(|id| accounts.get(&id));
         if self.id.is_some() && !setting.is_empty() && self.setting == setting {
-            return pinned.cloned().ok_or_else(|| PinError::Removed(setting.to_owned()));
+            return pinned.cloned().ok_or_else(|| AccountPinError::Removed(setting.to_owned()));
         }
         let id = AccountId::parse(setting);
         let is_named = |account: &Account| account.name == setting || Some(account.id) == id;
         let named: Vec<&Arc<Account>> = accounts.all().filter(|account| is_named(account)).collect();
         let account = match (pinned.filter(|account| is_named(account)), named.as_slice()) {
             (Some(account), _) | (None, &[account]) => Arc::clone(account),
-            (None, []) => return Err(PinError::Unknown(setting.to_owned())),
-            (None, _) => return Err(PinError::Ambiguous(setting.to_owned())),
+            (None, []) => return Err(AccountPinError::Unknown(setting.to_owned())),
+            (None, _) => return Err(AccountPinError::Ambiguous(setting.to_owned())),
         };
         *self = Self { setting: setting.to_owned(), id: Some(account.id.to_string()) };
         Ok(account)

@@ -13,14 +13,14 @@ pub const RETRY_AFTER_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// Why a step failed. `?` converts any [`Diagnostic`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
+pub struct ConnectorFailure {
     /// Shown to operators, so it must contain no shared content or secrets.
     pub problem: Problem,
     /// How long the peer asks not to be contacted.
     pub retry_after: Option<Duration>,
 }
 
-impl Failure {
+impl ConnectorFailure {
     /// A failure that is retried with the usual back-off.
     pub fn new(cause: &impl Diagnostic) -> Self {
         Self { problem: cause.problem(), retry_after: None }
@@ -37,13 +37,13 @@ impl Failure {
     }
 }
 
-impl Display for Failure {
+impl Display for ConnectorFailure {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.problem.fmt(formatter)
     }
 }
 
-impl<E: Diagnostic> From<E> for Failure {
+impl<E: Diagnostic> From<E> for ConnectorFailure {
     fn from(error: E) -> Self {
         Self::new(&error)
     }

@@ -8,45 +8,55 @@ use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, MutexGuard, Notify};
 use tokio::time::Instant;
 
-use super::failure::Failure;
-use super::schedule::{Progress, Schedule, Timer, Trigger};
+use super::failure::ConnectorFailure;
+use super::schedule::{ConnectorSchedule, ConnectorTimer, StepProgress, StepTrigger};
 use crate::hub_info::HubInfo;
-use crate::targets::{Direction, TargetStatus};
+use crate::targets::{ConnectorDirection, TargetStatus};
 
 /// The health and the controls of one connector. Clones share them.
 #[derive(Clone)]
-pub struct Handle(Arc<Shared>);
+pub struct ConnectorHandle(Arc<ConnectorHandleInner>);
 
-struct Shared {
+struct ConnectorHandleInner {
     clock: Clock,
     is_manual: bool,
-    state: Mutex<State>,
+    state: Mutex<ConnectorRunState>,
     /// Held during a step or a command.
     turn: AsyncMutex<()>,
     /// Notified when the next step may have become due earlier.
     rescheduled: Notify,
 }
 
-struct State {
-    timer: Timer,
+struct ConnectorRunState {
+    timer: ConnectorTimer,
     /// `status.error` is the error of the last step or command.
     status: TargetStatus,
     problem: Option<Problem>,
 }
 
-impl Handle {
+impl ConnectorHandle {
     /// `kind` is the connector's section of the configuration, and `name` its name there.
-    pub fn new(hub: &HubInfo, kind: &str, name: &str, direction: Direction, schedule: Schedule) -> Self {
+    pub fn new(
+        hub: &HubInfo,
+        kind: &str,
+        name: &str,
+        direction: ConnectorDirection,
+        schedule: ConnectorSchedule,
+    ) -> Self {
         let status =
             TargetStatus { kind: kind.to_owned(), name: name.to_owned(), direction, ..TargetStatus::default() };
         Self::with_clock(hub.clock(), status, schedule)
     }
 
-    pub(super) fn with_clock(clock: Clock, status: TargetStatus, schedule: Schedule) -> Self {
-        Self(Arc::new(Shared {
+    pub(super) fn with_clock(clock: Clock, status: TargetStatus, schedule: ConnectorSchedule) -> Self {
+        Self(Arc::new(ConnectorHandleInner {
             clock,
             is_manual: schedule.is_manual(),
-            state: Mutex::new(State { timer: Timer::new(schedule, Instant::now()), status, problem: None }),
+            state: Mutex::new(ConnectorRunState {
+                timer: ConnectorTimer::new(schedule, Instant::now()),
+                status,
+                problem: None,
+            }),
             turn: AsyncMutex::new(()),
             rescheduled: Notify::new(),
         }))
@@ -87,7 +97,10 @@ impl Handle {
 
     /// Runs an operator's command between two steps, whatever the schedule says, and records its outcome in the health. It also works
     /// without [`run`](super::run). A step must not call it.
-    pub async fn run_now<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    pub async fn run_now<T>(
+        &self,
+        work: impl Future<Output = Result<T, ConnectorFailure>>,
+    ) -> Result<T, ConnectorFailure> {
         let _turn = self.turn().await;
         let outcome = work.await;
         let mut state = self.0.state.lock();
@@ -108,7 +121,7 @@ impl Handle {
         self.0.turn.lock().await
     }
 
-    pub(super) fn take_trigger(&self) -> Option<Trigger> {
+    pub(super) fn take_trigger(&self) -> Option<StepTrigger> {
         self.0.state.lock().timer.take(Instant::now())
     }
 
@@ -118,21 +131,21 @@ impl Handle {
         let _ = tokio::time::timeout_at(next, self.0.rescheduled.notified()).await;
     }
 
-    pub(super) fn record_step(&self, trigger: Trigger, outcome: Result<Progress, Failure>) {
+    pub(super) fn record_step(&self, trigger: StepTrigger, outcome: Result<StepProgress, ConnectorFailure>) {
         let mut state = self.0.state.lock();
         match &outcome {
             Ok(progress) => state.timer.step_ended(trigger, *progress, Instant::now()),
             Err(failure) => state.timer.step_failed(trigger, failure.retry_after, Instant::now()),
         }
-        if !matches!(outcome, Ok(Progress::Postponed(_))) {
+        if !matches!(outcome, Ok(StepProgress::Postponed(_))) {
             state.record(outcome.as_ref().err(), (self.0.clock)().0);
         }
     }
 }
 
-impl State {
+impl ConnectorRunState {
     /// Updates the status. Logs only changes, so that an outage produces one log line.
-    fn record(&mut self, failure: Option<&Failure>, now: u64) {
+    fn record(&mut self, failure: Option<&ConnectorFailure>, now: u64) {
         let status = &mut self.status;
         let error = failure.map(|failure| failure.problem.clone());
         if error != status.error {

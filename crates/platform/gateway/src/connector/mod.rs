@@ -1,7 +1,7 @@
 //! Runs the connectors: the background work that pulls from or delivers to a system outside the consortium.
 //!
 //! A [`Connector`] implements one step. The runner schedules the steps and tracks their health for status, console and metrics. A
-//! gateway creates a [`Handle`] for each connector, reports [`Handle::status`] in
+//! gateway creates a [`ConnectorHandle`] for each connector, reports [`ConnectorHandle::status`] in
 //! [`HubFeature::targets`](crate::HubFeature::targets), and calls [`run`].
 
 mod account;
@@ -18,10 +18,10 @@ use futures::FutureExt;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-pub use account::{AccountPin, PinError};
-pub use failure::{Failure, RETRY_AFTER_MAX, retry_after};
-pub use handle::Handle;
-pub use schedule::{Progress, Schedule, Trigger};
+pub use account::{AccountPin, AccountPinError};
+pub use failure::{ConnectorFailure, RETRY_AFTER_MAX, retry_after};
+pub use handle::ConnectorHandle;
+pub use schedule::{ConnectorSchedule, StepProgress, StepTrigger};
 
 /// How often the backlog of a failing connector is counted.
 const BACKLOG_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,8 +30,8 @@ const BACKLOG_INTERVAL: Duration = Duration::from_secs(1);
 pub trait Connector: Send + 'static {
     /// Does one bounded piece of work, and stores its position after the work is durable. The future may be dropped at any `await`.
     ///
-    /// An error in a single item is not a [`Failure`]: continue with the others, and report it with [`Handle::set_problem`].
-    fn step(&mut self, trigger: Trigger) -> impl Future<Output = Result<Progress, Failure>> + Send;
+    /// An error in a single item is not a [`ConnectorFailure`]: continue with the others, and report it with [`ConnectorHandle::set_problem`].
+    fn step(&mut self, trigger: StepTrigger) -> impl Future<Output = Result<StepProgress, ConnectorFailure>> + Send;
 
     /// Called every second during a back-off, for a connector whose backlog grows meanwhile. It must not contact the peer.
     fn refresh_backlog(&mut self) {}
@@ -40,7 +40,7 @@ pub trait Connector: Send + 'static {
 /// Runs each connector on a task of its own until `stop` is cancelled, and returns when all have ended.
 ///
 /// Shutdown waits for a step inside `block_in_place`, so a long-running step must check `stop` itself.
-pub async fn run<C: Connector>(connectors: Vec<(Handle, C)>, stop: CancellationToken) {
+pub async fn run<C: Connector>(connectors: Vec<(ConnectorHandle, C)>, stop: CancellationToken) {
     let mut tasks = JoinSet::new();
     for (handle, connector) in connectors.into_iter().filter(|(handle, _)| !handle.is_manual()) {
         tasks.spawn(drive(handle, connector));
@@ -49,13 +49,13 @@ pub async fn run<C: Connector>(connectors: Vec<(Handle, C)>, stop: CancellationT
     tasks.shutdown().await;
 }
 
-async fn drive<C: Connector>(handle: Handle, mut connector: C) {
+async fn drive<C: Connector>(handle: ConnectorHandle, mut connector: C) {
     loop {
         let turn = handle.turn().await;
         if let Some(trigger) = handle.take_trigger() {
             // A panic on one peer's data must neither stop the hub nor end this connector unnoticed.
             let outcome = AssertUnwindSafe(connector.step(trigger)).catch_unwind().await;
-            handle.record_step(trigger, outcome.unwrap_or_else(|_| Err(Failure::panic())));
+            handle.record_step(trigger, outcome.unwrap_or_else(|_| Err(ConnectorFailure::panic())));
             drop(turn);
             // Yield, so that the task can be aborted even if its steps never await.
             tokio::task::yield_now().await;

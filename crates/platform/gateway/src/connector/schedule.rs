@@ -16,23 +16,23 @@ const PAUSE_MAX: Duration = Duration::from_secs(366 * 86_400);
 
 /// How often a connector runs.
 #[derive(Clone, Copy, Debug)]
-pub struct Schedule {
+pub struct ConnectorSchedule {
     every: Duration,
     retry_max: Duration,
 }
 
 /// Why a step is taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trigger {
+pub enum StepTrigger {
     /// The hub has started, or the interval or a back-off is over.
     Schedule,
-    /// [`Handle::wake`](super::Handle::wake) was called. The step does not postpone the next scheduled one.
+    /// [`ConnectorHandle::wake`](super::ConnectorHandle::wake) was called. The step does not postpone the next scheduled one.
     Wake,
 }
 
 /// What a step achieved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Progress {
+pub enum StepProgress {
     /// The step succeeded and more work remains, so the next step runs immediately.
     More,
     /// The step succeeded and no work remains.
@@ -41,7 +41,7 @@ pub enum Progress {
     Postponed(Duration),
 }
 
-impl Schedule {
+impl ConnectorSchedule {
     /// Runs at start-up and then this many seconds after each run; 0 means only on command. After a failure, the delay doubles from
     /// one second up to a minute, or up to the interval if that is shorter.
     pub fn every(seconds: u64) -> Self {
@@ -60,8 +60,8 @@ impl Schedule {
     }
 }
 
-pub(super) struct Timer {
-    schedule: Schedule,
+pub(super) struct ConnectorTimer {
+    schedule: ConnectorSchedule,
     due: Instant,
     /// No step begins earlier, whatever triggers it.
     not_before: Instant,
@@ -70,8 +70,8 @@ pub(super) struct Timer {
     backoff: Option<ExponentialBackoff>,
 }
 
-impl Timer {
-    pub(super) fn new(schedule: Schedule, now: Instant) -> Self {
+impl ConnectorTimer {
+    pub(super) fn new(schedule: ConnectorSchedule, now: Instant) -> Self {
         Self { schedule, due: now, not_before: now, is_woken: false, backoff: None }
     }
 
@@ -84,34 +84,34 @@ impl Timer {
     }
 
     /// Returns and consumes the trigger if a step is due.
-    pub(super) fn take(&mut self, now: Instant) -> Option<Trigger> {
+    pub(super) fn take(&mut self, now: Instant) -> Option<StepTrigger> {
         if now < self.next() {
             return None;
         }
         self.is_woken = false;
-        Some(if now < self.due { Trigger::Wake } else { Trigger::Schedule })
+        Some(if now < self.due { StepTrigger::Wake } else { StepTrigger::Schedule })
     }
 
-    pub(super) fn step_ended(&mut self, trigger: Trigger, progress: Progress, now: Instant) {
+    pub(super) fn step_ended(&mut self, trigger: StepTrigger, progress: StepProgress, now: Instant) {
         match (progress, trigger) {
-            (Progress::More, Trigger::Schedule) => self.due = now,
-            (Progress::More, Trigger::Wake) => self.is_woken = true,
-            (Progress::Idle, Trigger::Schedule) => self.due = now + self.schedule.every,
-            (Progress::Idle, Trigger::Wake) => {}
-            (Progress::Postponed(pause), Trigger::Schedule) => self.due = now + pause.min(PAUSE_MAX),
-            (Progress::Postponed(pause), Trigger::Wake) => self.due = self.due.min(now + pause.min(PAUSE_MAX)),
+            (StepProgress::More, StepTrigger::Schedule) => self.due = now,
+            (StepProgress::More, StepTrigger::Wake) => self.is_woken = true,
+            (StepProgress::Idle, StepTrigger::Schedule) => self.due = now + self.schedule.every,
+            (StepProgress::Idle, StepTrigger::Wake) => {}
+            (StepProgress::Postponed(pause), StepTrigger::Schedule) => self.due = now + pause.min(PAUSE_MAX),
+            (StepProgress::Postponed(pause), StepTrigger::Wake) => self.due = self.due.min(now + pause.min(PAUSE_MAX)),
         }
-        if !matches!(progress, Progress::Postponed(_)) {
+        if !matches!(progress, StepProgress::Postponed(_)) {
             self.backoff = None;
         }
     }
 
-    pub(super) fn step_failed(&mut self, trigger: Trigger, retry_after: Option<Duration>, now: Instant) {
+    pub(super) fn step_failed(&mut self, trigger: StepTrigger, retry_after: Option<Duration>, now: Instant) {
         let retry_max = self.schedule.retry_max;
         let pauses = ExponentialBuilder::default().with_min_delay(RETRY_MIN).with_max_delay(retry_max);
         let backoff = self.backoff.get_or_insert_with(|| pauses.without_max_times().build());
         let retry = now + backoff.next().unwrap_or(retry_max);
-        self.due = if trigger == Trigger::Wake { self.due.min(retry) } else { retry };
+        self.due = if trigger == StepTrigger::Wake { self.due.min(retry) } else { retry };
         self.hold(retry_after, now);
     }
 

@@ -8,8 +8,11 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::schedule::Timer;
-use super::{Connector, Failure, Handle, Progress, RETRY_AFTER_MAX, Schedule, Trigger, retry_after, run};
+use super::schedule::ConnectorTimer;
+use super::{
+    Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, RETRY_AFTER_MAX, StepProgress, StepTrigger,
+    retry_after, run,
+};
 use crate::TargetStatus;
 
 const fn seconds(count: u64) -> Duration {
@@ -17,11 +20,11 @@ const fn seconds(count: u64) -> Duration {
 }
 
 /// The pauses after `count` failures in a row, in seconds.
-fn pauses(timer: &mut Timer, now: &mut Instant, count: usize) -> Vec<u64> {
+fn pauses(timer: &mut ConnectorTimer, now: &mut Instant, count: usize) -> Vec<u64> {
     let mut pauses = Vec::new();
     for _ in 0..count {
-        assert_eq!(timer.take(*now), Some(Trigger::Schedule));
-        timer.step_failed(Trigger::Schedule, None, *now);
+        assert_eq!(timer.take(*now), Some(StepTrigger::Schedule));
+        timer.step_failed(StepTrigger::Schedule, None, *now);
         pauses.push((timer.next() - *now).as_secs());
         *now = timer.next();
     }
@@ -31,55 +34,58 @@ fn pauses(timer: &mut Timer, now: &mut Instant, count: usize) -> Vec<u64> {
 #[test]
 fn the_pause_doubles_up_to_its_limit_and_a_success_resets_it() {
     let mut now = Instant::now();
-    let mut timer = Timer::new(Schedule::every(3_600), now);
+    let mut timer = ConnectorTimer::new(ConnectorSchedule::every(3_600), now);
     assert_eq!(pauses(&mut timer, &mut now, 8), [1, 2, 4, 8, 16, 32, 60, 60]);
-    timer.step_ended(Trigger::Schedule, Progress::Idle, now);
+    timer.step_ended(StepTrigger::Schedule, StepProgress::Idle, now);
     assert_eq!(timer.take(now + seconds(3_599)), None);
     now += seconds(3_600);
     assert_eq!(pauses(&mut timer, &mut now, 2), [1, 2]);
-    assert_eq!(pauses(&mut Timer::new(Schedule::every(3), now), &mut now, 4), [1, 2, 3, 3]);
-    assert_eq!(pauses(&mut Timer::new(Schedule::every(1).with_retry_max(5), now), &mut now, 4), [1, 2, 4, 5]);
+    assert_eq!(pauses(&mut ConnectorTimer::new(ConnectorSchedule::every(3), now), &mut now, 4), [1, 2, 3, 3]);
+    assert_eq!(
+        pauses(&mut ConnectorTimer::new(ConnectorSchedule::every(1).with_retry_max(5), now), &mut now, 4),
+        [1, 2, 4, 5]
+    );
 }
 
 #[test]
 fn a_wake_up_ends_a_back_off_but_not_retry_after() {
     let mut now = Instant::now();
-    let mut timer = Timer::new(Schedule::every(3_600), now);
+    let mut timer = ConnectorTimer::new(ConnectorSchedule::every(3_600), now);
     pauses(&mut timer, &mut now, 6);
-    timer.step_failed(Trigger::Schedule, None, now);
+    timer.step_failed(StepTrigger::Schedule, None, now);
     timer.wake();
-    assert_eq!((timer.take(now), timer.take(now + seconds(1))), (None, Some(Trigger::Wake)));
-    timer.step_failed(Trigger::Wake, Some(seconds(7_200)), now);
+    assert_eq!((timer.take(now), timer.take(now + seconds(1))), (None, Some(StepTrigger::Wake)));
+    timer.step_failed(StepTrigger::Wake, Some(seconds(7_200)), now);
     timer.wake();
     assert_eq!(timer.next(), now + seconds(7_200));
     timer.command_succeeded(now);
-    assert_eq!(timer.take(now), Some(Trigger::Wake));
+    assert_eq!(timer.take(now), Some(StepTrigger::Wake));
 }
 
 #[test]
 fn wake_ups_do_not_postpone_the_schedule() {
     let now = Instant::now();
-    let mut timer = Timer::new(Schedule::every(60), now);
-    timer.step_ended(Trigger::Schedule, Progress::Idle, now);
+    let mut timer = ConnectorTimer::new(ConnectorSchedule::every(60), now);
+    timer.step_ended(StepTrigger::Schedule, StepProgress::Idle, now);
     timer.wake();
     let later = now + seconds(59);
-    assert_eq!(timer.take(later), Some(Trigger::Wake));
-    timer.step_ended(Trigger::Wake, Progress::More, later);
-    assert_eq!(timer.take(later), Some(Trigger::Wake));
-    timer.step_ended(Trigger::Wake, Progress::Postponed(Duration::MAX), later);
-    timer.step_ended(Trigger::Wake, Progress::Idle, later);
-    assert_eq!((timer.take(later), timer.take(now + seconds(60))), (None, Some(Trigger::Schedule)));
+    assert_eq!(timer.take(later), Some(StepTrigger::Wake));
+    timer.step_ended(StepTrigger::Wake, StepProgress::More, later);
+    assert_eq!(timer.take(later), Some(StepTrigger::Wake));
+    timer.step_ended(StepTrigger::Wake, StepProgress::Postponed(Duration::MAX), later);
+    timer.step_ended(StepTrigger::Wake, StepProgress::Idle, later);
+    assert_eq!((timer.take(later), timer.take(now + seconds(60))), (None, Some(StepTrigger::Schedule)));
 }
 
 #[test]
 fn failing_wake_ups_do_not_postpone_the_schedule() {
     let now = Instant::now();
-    let mut timer = Timer::new(Schedule::every(3_600), now);
-    timer.step_ended(Trigger::Schedule, Progress::Idle, now);
-    timer.step_failed(Trigger::Wake, None, now);
-    timer.step_failed(Trigger::Wake, None, now);
+    let mut timer = ConnectorTimer::new(ConnectorSchedule::every(3_600), now);
+    timer.step_ended(StepTrigger::Schedule, StepProgress::Idle, now);
+    timer.step_failed(StepTrigger::Wake, None, now);
+    timer.step_failed(StepTrigger::Wake, None, now);
     timer.wake();
-    assert_eq!(timer.take(now + seconds(1)), Some(Trigger::Schedule));
+    assert_eq!(timer.take(now + seconds(1)), Some(StepTrigger::Schedule));
 }
 
 #[test]
@@ -95,19 +101,23 @@ fn retry_after_is_read_as_seconds_or_date_and_limited() {
     assert_eq!([read(""), read("-1"), read("soon"), retry_after(&HeaderMap::new())], [None; 4]);
 }
 
-fn handle(every: u64) -> Handle {
-    Handle::with_clock(Arc::new(|| UnixSeconds(1_000)), TargetStatus::default(), Schedule::every(every))
+fn handle(every: u64) -> ConnectorHandle {
+    ConnectorHandle::with_clock(
+        Arc::new(|| UnixSeconds(1_000)),
+        TargetStatus::default(),
+        ConnectorSchedule::every(every),
+    )
 }
 
 /// Reports the health at the start of each step, and panics where the script has `None`.
 struct Scripted {
-    handle: Handle,
-    script: std::vec::IntoIter<Option<Result<Progress, Failure>>>,
+    handle: ConnectorHandle,
+    script: std::vec::IntoIter<Option<Result<StepProgress, ConnectorFailure>>>,
     seen: mpsc::UnboundedSender<TargetStatus>,
 }
 
 impl Connector for Scripted {
-    async fn step(&mut self, _: Trigger) -> Result<Progress, Failure> {
+    async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         self.seen.send(self.handle.status()).unwrap();
         match self.script.next() {
             Some(outcome) => outcome.expect("a scripted panic"),
@@ -119,10 +129,11 @@ impl Connector for Scripted {
 #[tokio::test]
 async fn failures_and_panics_show_in_the_health_until_a_success() {
     let (seen, mut reports) = mpsc::unbounded_channel();
-    let postponed = Some(Ok(Progress::Postponed(Duration::ZERO)));
-    let script = vec![Some(Err(Problem::new("refused").into())), postponed, None, Some(Ok(Progress::More))];
-    let scripted =
-        |handle: Handle| (handle.clone(), Scripted { handle, script: script.clone().into_iter(), seen: seen.clone() });
+    let postponed = Some(Ok(StepProgress::Postponed(Duration::ZERO)));
+    let script = vec![Some(Err(Problem::new("refused").into())), postponed, None, Some(Ok(StepProgress::More))];
+    let scripted = |handle: ConnectorHandle| {
+        (handle.clone(), Scripted { handle, script: script.clone().into_iter(), seen: seen.clone() })
+    };
     let stop = CancellationToken::new();
     let manual = handle(0);
     let running = tokio::spawn(run(vec![scripted(handle(1)), scripted(manual.clone())], stop.clone()));

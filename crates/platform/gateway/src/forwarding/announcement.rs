@@ -14,7 +14,7 @@ use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
 use crate::listener::Listener;
-use crate::storage::{KeyValues, Storage};
+use crate::storage::{GatewayStorage, KeyValueStore};
 
 const SECRET: HeaderName = HeaderName::from_static("cresset-gateway-secret");
 const CLIENT_ADDRESS: HeaderName = HeaderName::from_static("cresset-client-address");
@@ -22,7 +22,7 @@ const CLIENT_CERTIFICATE: HeaderName = HeaderName::from_static("cresset-client-c
 
 /// How one listener of the writer is reached.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Announcement {
+pub(super) struct WriterAnnouncement {
     /// `https://HOST:PORT`
     pub(super) url: String,
     /// The listener's certificate in DER, which is pinned.
@@ -32,14 +32,14 @@ pub(super) struct Announcement {
 
 /// Announces to gateway processes that the listener `name` is at `host`, and makes it accept forwarded requests. A listener without
 /// TLS is not announced. This call blocks.
-pub fn announce(storage: &Storage, name: &str, host: &str, listener: Listener) -> Result<Listener, StoreError> {
+pub fn announce(storage: &GatewayStorage, name: &str, host: &str, listener: Listener) -> Result<Listener, StoreError> {
     if listener.certificate().is_empty() {
         return announcements(storage).apply([(name.to_owned(), None)]).map(|()| listener);
     }
     let mut secret = [0; 32];
     aws_lc_rs::rand::fill(&mut secret).map_err(|_| StoreError::Inconsistent { what: "random source" })?;
     let host = if host.parse::<Ipv6Addr>().is_ok() { format!("[{host}]") } else { host.to_owned() };
-    let announcement = Announcement {
+    let announcement = WriterAnnouncement {
         url: format!("https://{host}:{}", listener.address().port()),
         certificate: listener.certificate().to_vec(),
         secret: BASE64.encode(&secret),
@@ -48,11 +48,11 @@ pub fn announce(storage: &Storage, name: &str, host: &str, listener: Listener) -
     Ok(listener.wrapping(|routes| routes.layer(map_request_with_state(Arc::new(announcement), restore_client))))
 }
 
-pub(super) fn announcements(storage: &Storage) -> KeyValues {
+pub(super) fn announcements(storage: &GatewayStorage) -> KeyValueStore {
     storage.key_values(Dataset::WriterAddresses).encrypted()
 }
 
-impl Announcement {
+impl WriterAnnouncement {
     /// Sets the headers with the secret and the client's address and certificate, overwriting any that the client sent.
     pub(super) fn describe_client(&self, request: &Request, headers: &mut HeaderMap) {
         let address = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|address| address.0.to_string());
@@ -69,7 +69,7 @@ impl Announcement {
     }
 }
 
-async fn restore_client(State(announcement): State<Arc<Announcement>>, mut request: Request) -> Request {
+async fn restore_client(State(announcement): State<Arc<WriterAnnouncement>>, mut request: Request) -> Request {
     let [secret, address, certificate] =
         [SECRET, CLIENT_ADDRESS, CLIENT_CERTIFICATE].map(|name| request.headers_mut().remove(name));
     if secret.is_none_or(|secret| verify_slices_are_equal(secret.as_bytes(), announcement.secret.as_bytes()).is_err()) {

@@ -12,5 +12,5 @@ mod tests;
 mod writer;
 
 pub use announcement::announce;
-pub use routing::{View, forward_all, forward_writes};
-pub use writer::Writer;
+pub use routing::{ReadOnlyDatabaseView, forward_all, forward_writes};
+pub use writer::WriterClient;

@@ -11,10 +11,10 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use cresset_policy::ClientKind;
 
-use super::writer::{Writer, no_writer};
+use super::writer::{WriterClient, no_writer};
 use crate::accounts::KeyScope;
 use crate::auth::{RouteScopes, close_connection};
-use crate::body::{Streaming, read_body};
+use crate::body::{StreamingBodyMarker, read_body};
 use crate::error::{ErrorFormats, HttpError};
 use crate::feature::HubFeature;
 
@@ -28,7 +28,7 @@ const LIVE: &str = "/health/live";
 const ATTACHMENTS: &str = "/attachments";
 
 /// A gateway process's read-only view of the database.
-pub trait View: Send + Sync {
+pub trait ReadOnlyDatabaseView: Send + Sync {
     /// Whether the view is recent enough to serve requests.
     fn is_current(&self) -> bool;
 
@@ -39,9 +39,9 @@ pub trait View: Send + Sync {
     fn catch_up(&self);
 }
 
-struct Routing {
-    view: Arc<dyn View>,
-    writer: Writer,
+struct ForwardingState {
+    view: Arc<dyn ReadOnlyDatabaseView>,
+    writer: WriterClient,
     scopes: RouteScopes,
     errors: ErrorFormats,
 }
@@ -51,23 +51,23 @@ pub fn forward_writes(
     routes: Router,
     scopes: RouteScopes,
     gateways: &[Arc<dyn HubFeature>],
-    view: Arc<dyn View>,
-    writer: Writer,
+    view: Arc<dyn ReadOnlyDatabaseView>,
+    writer: WriterClient,
 ) -> Router {
     let errors = ErrorFormats(gateways.iter().filter_map(|gateway| gateway.error_format()).collect());
-    routes.layer(from_fn_with_state(Arc::new(Routing { view, writer, scopes, errors }), route))
+    routes.layer(from_fn_with_state(Arc::new(ForwardingState { view, writer, scopes, errors }), route))
 }
 
 /// Passes every request to the writer.
-pub fn forward_all(writer: Writer) -> Router {
-    async fn forward(State(writer): State<Arc<Writer>>, request: Request) -> Response {
+pub fn forward_all(writer: WriterClient) -> Router {
+    async fn forward(State(writer): State<Arc<WriterClient>>, request: Request) -> Response {
         let path = request.uri().path().to_owned();
         or_error(writer.send(request).await, &ErrorFormats(Arc::new([])), &path).await
     }
     Router::new().fallback(forward).with_state(Arc::new(writer))
 }
 
-async fn route(State(routing): State<Arc<Routing>>, request: Request, next: Next) -> Response {
+async fn route(State(routing): State<Arc<ForwardingState>>, request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
     let response = match request.extensions().get::<MatchedPath>().map(MatchedPath::as_str) {
         _ if path.starts_with(ATTACHMENTS) => routing.write(request).await,
@@ -80,7 +80,7 @@ async fn route(State(routing): State<Arc<Routing>>, request: Request, next: Next
     or_error(response, &routing.errors, &path).await
 }
 
-impl Routing {
+impl ForwardingState {
     async fn write(&self, request: Request) -> Result<Response, HttpError> {
         let response = self.writer.send(request).await?;
         if response.status().is_success() {
@@ -104,7 +104,7 @@ impl Routing {
         let refused = self.view.refused_writes();
         let local = next.run(request()).await;
         // A streaming response may still need to write later.
-        let is_streaming = local.extensions().get::<Streaming>().is_some();
+        let is_streaming = local.extensions().get::<StreamingBodyMarker>().is_some();
         // The count includes concurrent requests, so we may forward unnecessarily, which only costs time.
         if !is_streaming && self.view.refused_writes() == refused {
             return Ok(local);

@@ -30,7 +30,7 @@ struct TestView {
     caught_up: AtomicU64,
 }
 
-impl View for TestView {
+impl ReadOnlyDatabaseView for TestView {
     fn is_current(&self) -> bool {
         !self.is_behind.load(Ordering::SeqCst)
     }
@@ -87,7 +87,7 @@ impl Pair {
         for path in READS {
             description.paths.add_path_operation(path, vec![HttpMethod::Get], Operation::new());
         }
-        let client = Writer::new(&storage, "national");
+        let client = WriterClient::new(&storage, "national");
         let gateway = forward_writes(routes, RouteScopes::of(&description), &[], view.clone(), client);
         Self { view, gateway, direct, handle, serving, _hub: hub }
     }

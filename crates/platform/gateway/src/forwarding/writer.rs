@@ -11,12 +11,12 @@ use parking_lot::Mutex;
 use reqwest::Client;
 use reqwest::redirect::Policy;
 
-use super::announcement::{Announcement, announcements};
+use super::announcement::{WriterAnnouncement, announcements};
 use crate::body::is_upload;
 use crate::error::HttpError;
 use crate::listener::HEADERS_TIMEOUT;
 use crate::outbound::pinned_tls;
-use crate::storage::{KeyValues, Storage};
+use crate::storage::{GatewayStorage, KeyValueStore};
 
 /// Includes the TLS handshake, which a paused writer never finishes.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -28,23 +28,23 @@ const IDLE_CONNECTIONS_MAX: usize = 8;
 const HOP_BY_HOP: [&str; 6] = ["connection", "expect", "keep-alive", "te", "transfer-encoding", "upgrade"];
 
 /// An HTTPS client for one listener of the current writer process.
-pub struct Writer {
-    announcements: KeyValues,
+pub struct WriterClient {
+    announcements: KeyValueStore,
     name: &'static str,
-    current: Mutex<Option<Arc<Connection>>>,
+    current: Mutex<Option<Arc<WriterHttpConnection>>>,
 }
 
-struct Connection {
+struct WriterHttpConnection {
     row: Vec<u8>,
-    announcement: Announcement,
+    announcement: WriterAnnouncement,
     client: Client,
     /// A client without [`READ_TIMEOUT`], which would include the upload time. The writer aborts stalled uploads.
     uploader: Client,
 }
 
-impl Writer {
+impl WriterClient {
     /// Creates a client for the listener that the writer announces as `name`.
-    pub fn new(storage: &Storage, name: &'static str) -> Self {
+    pub fn new(storage: &GatewayStorage, name: &'static str) -> Self {
         Self { announcements: announcements(storage), name, current: Mutex::default() }
     }
 
@@ -77,7 +77,7 @@ impl Writer {
         Ok(response)
     }
 
-    fn connection(&self) -> Result<Arc<Connection>, HttpError> {
+    fn connection(&self) -> Result<Arc<WriterHttpConnection>, HttpError> {
         let row = self.announcements.get(self.name).map_err(|error| {
             tracing::warn!(%error, "cannot look up the writer");
             no_writer()
@@ -87,7 +87,8 @@ impl Writer {
         if let Some(connection) = current.as_ref().filter(|connection| connection.row == row) {
             return Ok(connection.clone());
         }
-        let announcement: Announcement = serde_json::from_slice(&row).map_err(|error| HttpError::internal(&error))?;
+        let announcement: WriterAnnouncement =
+            serde_json::from_slice(&row).map_err(|error| HttpError::internal(&error))?;
         let builder = || {
             let tls = pinned_tls(&announcement.certificate).map_err(|error| HttpError::internal(&error))?;
             let builder = Client::builder()
@@ -103,7 +104,7 @@ impl Writer {
         };
         let client = builder()?.read_timeout(READ_TIMEOUT).build().map_err(|error| HttpError::internal(&error))?;
         let uploader = builder()?.build().map_err(|error| HttpError::internal(&error))?;
-        Ok(current.insert(Arc::new(Connection { row, announcement, client, uploader })).clone())
+        Ok(current.insert(Arc::new(WriterHttpConnection { row, announcement, client, uploader })).clone())
     }
 }
 

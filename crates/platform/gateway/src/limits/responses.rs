@@ -13,7 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, timeout};
 
 use super::KeyedSemaphore;
-use crate::body::{CHUNK_BYTES, Chunk, MinThroughput, RenderedOnDemand, Streaming, chunked};
+use crate::body::{CHUNK_BYTES, Chunk, LazyBodyMarker, MinThroughput, StreamingBodyMarker, chunked};
 use crate::caller::Caller;
 
 /// Maximum number of unread bytes across all responses.
@@ -48,8 +48,8 @@ impl ResponseLimit {
         let throughput = self.throughput;
         let pause_max = self.pause_max;
         let (connection, chunks) = mpsc::channel(1);
-        let on_demand = parts.extensions.get::<RenderedOnDemand>().map(|memory| memory.0);
-        let streamed = on_demand.or(parts.extensions.get::<Streaming>().map(|_| STREAMING_BYTES));
+        let on_demand = parts.extensions.get::<LazyBodyMarker>().map(|memory| memory.0);
+        let streamed = on_demand.or(parts.extensions.get::<StreamingBodyMarker>().map(|_| STREAMING_BYTES));
         // Sent from a task of its own: a body is not polled while the connection waits for its client, so it could not time out.
         if let Some(bytes) = streamed.filter(|_| !content.is_end_stream()) {
             let kept = (self.reserve(bytes, &caller)?, caller);
@@ -197,7 +197,7 @@ mod tests {
     fn streaming() -> (mpsc::Sender<Chunk>, Response) {
         let (writer, chunks) = mpsc::channel(1);
         let mut response = Response::new(chunked(chunks, ()));
-        response.extensions_mut().insert(Streaming);
+        response.extensions_mut().insert(StreamingBodyMarker);
         (writer, response)
     }
 

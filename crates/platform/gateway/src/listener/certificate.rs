@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cresset_hub::state::data_dir::{self, DataDirError};
-use cresset_hub::state::folder::Folder;
+use cresset_hub::state::folder::StateDirectory;
 use cresset_protocol::ids::UnixSeconds;
 use rcgen::{CertificateParams, DnType, KeyPair, PKCS_ECDSA_P384_SHA384, date_time_ymd};
 use rustls::pki_types::pem::PemObject;
@@ -20,18 +20,18 @@ const PEM_BYTES_MAX: usize = 1 << 20;
 const SELF_SIGNED_LIFE_S: u64 = 5 * 365 * 86_400;
 
 /// Certificate chain, leaf first, and the leaf's key.
-pub(super) struct Identity {
+pub(super) struct ServerTlsIdentity {
     pub(super) chain: Vec<CertificateDer<'static>>,
     pub(super) key: PrivateKeyDer<'static>,
 }
 
-impl Identity {
+impl ServerTlsIdentity {
     pub(super) fn read(certificate: &Path, key: &Path) -> Result<Self, ListenerError> {
         Self::parse((certificate, &read(certificate)?), (key, &read(key)?))
     }
 
     /// Reads the self-signed certificate, or generates it.
-    pub(super) fn own(folder: &Folder, domain: &str, now: UnixSeconds) -> Result<Self, ListenerError> {
+    pub(super) fn own(folder: &StateDirectory, domain: &str, now: UnixSeconds) -> Result<Self, ListenerError> {
         let copy = self_signed_path(folder.directory());
         // The certificate is written last: if it exists, so does the key.
         let key = match (folder.has(CERTIFICATE)?, folder.read_secret(KEY, PEM_BYTES_MAX)?) {
@@ -114,7 +114,8 @@ mod tests {
     #[test]
     fn the_self_signed_certificate_is_generated_once() {
         let directory = tempfile::tempdir().unwrap();
-        let make = || Identity::own(&directory.path().into(), "at.hub.example", UnixSeconds(1_790_000_000)).unwrap();
+        let make =
+            || ServerTlsIdentity::own(&directory.path().into(), "at.hub.example", UnixSeconds(1_790_000_000)).unwrap();
         let first = make();
         assert_eq!(first.chain, make().chain);
         webpki::EndEntityCert::try_from(&first.chain[0]).unwrap();

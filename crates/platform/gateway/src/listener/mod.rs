@@ -12,14 +12,14 @@ use std::time::Duration;
 use axum::Router;
 use axum_server::Handle;
 use axum_server::tls_rustls::{RustlsAcceptor, RustlsConfig};
-use cresset_hub::state::folder::Folder;
+use cresset_hub::state::folder::StateDirectory;
 use cresset_protocol::ids::UnixSeconds;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{default_provider, kx_group};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig, version};
 
-use self::certificate::Identity;
+use self::certificate::ServerTlsIdentity;
 use crate::config::GatewayConfig;
 use crate::limits::ConnectionLimit;
 
@@ -48,14 +48,14 @@ impl Listener {
     /// Binds the configured address; `None` if there is none.
     pub fn open(
         config: &GatewayConfig,
-        folder: impl Into<Folder>,
+        folder: impl Into<StateDirectory>,
         domain: &str,
         now: UnixSeconds,
     ) -> Result<Option<Self>, ListenerError> {
         let Some(address) = config.listen else { return Ok(None) };
         let identity = match (&config.certificate, &config.key) {
-            (Some(certificate), Some(key)) => Identity::read(certificate, key)?,
-            (None, None) => Identity::own(&folder.into(), domain, now)?,
+            (Some(certificate), Some(key)) => ServerTlsIdentity::read(certificate, key)?,
+            (None, None) => ServerTlsIdentity::own(&folder.into(), domain, now)?,
             _ => return Err(ListenerError::IncompleteIdentity),
         };
         let certificate = identity.chain.first().map(|leaf| leaf.to_vec()).unwrap_or_default();
@@ -106,7 +106,7 @@ impl Listener {
     }
 }
 
-fn tls(identity: Identity, client_authorities: Option<&Path>) -> Result<ServerConfig, ListenerError> {
+fn tls(identity: ServerTlsIdentity, client_authorities: Option<&Path>) -> Result<ServerConfig, ListenerError> {
     let provider = Arc::new(provider());
     let builder = ServerConfig::builder_with_provider(provider.clone()).with_protocol_versions(&[&version::TLS13])?;
     let builder = match client_authorities {

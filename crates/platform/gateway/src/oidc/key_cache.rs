@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::OidcError;
 use super::key_set::KeySet;
-use crate::outbound::{OutboundError, Remote};
+use crate::outbound::{OutboundClient, OutboundError};
 
 pub(super) const KEYS_BYTES_MAX: usize = 1 << 20;
 /// Age at which the keys are fetched again, so that a revoked key stops working.
@@ -22,33 +22,33 @@ pub(super) const STALE_MAX: Duration = Duration::from_secs(24 * 3_600);
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) enum Source {
+pub(super) enum JwksSource {
     File(PathBuf),
-    Server { remote: Remote, path: String, query: Option<String> },
+    Server { remote: OutboundClient, path: String, query: Option<String> },
 }
 
 pub(super) struct KeyCache {
-    source: Source,
+    source: JwksSource,
     keys: RwLock<Arc<KeySet>>,
     /// Locked during a fetch.
-    refresh: Arc<Mutex<Refresh>>,
+    refresh: Arc<Mutex<JwksRefreshTimes>>,
 }
 
 /// When the last fetch succeeded, and when one was last tried.
 #[derive(Clone, Copy, Default)]
-struct Refresh {
+struct JwksRefreshTimes {
     done: Option<Instant>,
     tried: Option<Instant>,
 }
 
 impl KeyCache {
     /// Reads the keys if they are in a file; a server is asked on first use, so it may be down at the start.
-    pub(super) fn open(source: Source) -> Result<Self, OidcError> {
+    pub(super) fn open(source: JwksSource) -> Result<Self, OidcError> {
         let (keys, done) = match &source {
-            Source::File(path) => (read_file(path)?, Some(Instant::now())),
-            Source::Server { .. } => (KeySet::default(), None),
+            JwksSource::File(path) => (read_file(path)?, Some(Instant::now())),
+            JwksSource::Server { .. } => (KeySet::default(), None),
         };
-        let refresh = Mutex::new(Refresh { done, tried: None });
+        let refresh = Mutex::new(JwksRefreshTimes { done, tried: None });
         Ok(Self { source, keys: RwLock::new(Arc::new(keys)), refresh: Arc::new(refresh) })
     }
 
@@ -95,14 +95,14 @@ impl KeyCache {
     #[cfg(test)]
     pub(super) fn advance(&self, span: Duration) {
         let mut refresh = self.refresh.try_lock().unwrap();
-        let Refresh { done, tried } = *refresh;
-        *refresh = Refresh { done: done.map(|done| done - span), tried: tried.map(|tried| tried - span) };
+        let JwksRefreshTimes { done, tried } = *refresh;
+        *refresh = JwksRefreshTimes { done: done.map(|done| done - span), tried: tried.map(|tried| tried - span) };
     }
 
     pub(super) async fn read(&self) -> Result<KeySet, OidcError> {
         match &self.source {
-            Source::File(path) => read_file(path),
-            Source::Server { remote, path, query } => {
+            JwksSource::File(path) => read_file(path),
+            JwksSource::Server { remote, path, query } => {
                 let request = remote.request_with_query(Method::GET, path, query.as_deref());
                 let response = timeout(FETCH_TIMEOUT, remote.send(request, KEYS_BYTES_MAX)).await;
                 let response = response.map_err(|_| OutboundError::Timeout)??;

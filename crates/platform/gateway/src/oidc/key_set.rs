@@ -8,30 +8,30 @@ use serde_json::Value;
 const KEYS_MAX: usize = 100;
 
 #[derive(Default)]
-pub(super) struct KeySet(Vec<SigningKey>);
+pub(super) struct KeySet(Vec<JwtVerificationKey>);
 
-pub(super) struct SigningKey {
+pub(super) struct JwtVerificationKey {
     name: Option<String>,
     pub(super) algorithm: Algorithm,
     pub(super) key: DecodingKey,
 }
 
 #[derive(Deserialize)]
-struct Document {
+struct JwksDocument {
     keys: Vec<Value>,
 }
 
 impl KeySet {
     /// Skips keys of other types and purposes; `None` if none is left.
     pub(super) fn parse(document: &[u8]) -> Option<Self> {
-        let document: Document = serde_json::from_slice(document).ok()?;
-        let parse = |key: Value| SigningKey::new(&serde_json::from_value(key).ok()?);
-        let keys: Vec<SigningKey> = document.keys.into_iter().take(KEYS_MAX).filter_map(parse).collect();
+        let document: JwksDocument = serde_json::from_slice(document).ok()?;
+        let parse = |key: Value| JwtVerificationKey::new(&serde_json::from_value(key).ok()?);
+        let keys: Vec<JwtVerificationKey> = document.keys.into_iter().take(KEYS_MAX).filter_map(parse).collect();
         (!keys.is_empty()).then_some(Self(keys))
     }
 
     /// The key with this id; without an id, the only key.
-    pub(super) fn find(&self, name: Option<&str>) -> Option<&SigningKey> {
+    pub(super) fn find(&self, name: Option<&str>) -> Option<&JwtVerificationKey> {
         match (name, self.0.as_slice()) {
             (Some(name), keys) => keys.iter().find(|key| key.name.as_deref() == Some(name)),
             (None, [only]) => Some(only),
@@ -44,7 +44,7 @@ impl KeySet {
     }
 }
 
-impl SigningKey {
+impl JwtVerificationKey {
     fn new(key: &Jwk) -> Option<Self> {
         if !matches!(key.common.public_key_use, None | Some(PublicKeyUse::Signature)) {
             return None;

@@ -14,9 +14,9 @@ use reqwest::StatusCode;
 use serde_json::{Map, Value};
 use thiserror::Error;
 
-use self::key_cache::{KeyCache, Source};
+use self::key_cache::{JwksSource, KeyCache};
 use crate::config::OidcConfig;
-use crate::outbound::{Egress, OutboundError, Remote};
+use crate::outbound::{EgressSettings, OutboundClient, OutboundError};
 
 const TOKEN_BYTES_MAX: usize = 16 << 10;
 /// Tolerated clock skew.
@@ -35,14 +35,14 @@ impl TokenVerifier {
     /// Reads the keys if they are in a file; a server is asked on first use.
     pub fn open(settings: &OidcConfig) -> Result<Self, OidcError> {
         let source = match (&settings.keys, &settings.keys_url) {
-            (Some(path), None) => Source::File(path.clone()),
+            (Some(path), None) => JwksSource::File(path.clone()),
             (None, Some(url)) => {
                 let (location, query) =
                     url.split_once('?').map_or((url.as_str(), None), |(location, query)| (location, Some(query)));
                 let (server, path) = split(location).ok_or_else(|| OidcError::Address(url.clone()))?;
-                let egress = Egress::new(settings.ca.as_deref(), &settings.networks, settings.proxy.as_deref());
-                Source::Server {
-                    remote: Remote::new(server, &egress)?,
+                let egress = EgressSettings::new(settings.ca.as_deref(), &settings.networks, settings.proxy.as_deref());
+                JwksSource::Server {
+                    remote: OutboundClient::new(server, &egress)?,
                     path: path.to_owned(),
                     query: query.map(str::to_owned),
                 }

@@ -142,7 +142,7 @@ async fn a_disconnect_does_not_cancel_the_key_fetch() {
         keys
     };
     let server = TestServer::start(Router::new().route("/keys", get(serve)));
-    let Egress { ca, allow_list: AllowList(networks), .. } = server.egress();
+    let EgressSettings { ca, allow_list: AllowList(networks), .. } = server.egress();
     let keys_url = Some(format!("{}/keys", server.url()));
     let tokens = TokenVerifier::open(&OidcConfig { keys: None, keys_url, ca, networks, ..settings() }).unwrap();
 

@@ -84,13 +84,13 @@ impl AllowList {
 }
 
 /// Filters addresses while connecting, so that DNS rebinding cannot bypass the check.
-pub(super) struct Resolver {
+pub(super) struct AllowListResolver {
     pub(super) allow_list: Arc<AllowList>,
     /// The operator's proxy, which may be at any address.
     pub(super) proxy: Option<String>,
 }
 
-impl Resolve for Resolver {
+impl Resolve for AllowListResolver {
     fn resolve(&self, name: Name) -> Resolving {
         let allow_list = self.allow_list.clone();
         let is_proxy = self.proxy.as_deref() == Some(name.as_str());

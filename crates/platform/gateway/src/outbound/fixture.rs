@@ -13,7 +13,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use tokio::task::JoinHandle;
 
-use super::{AllowList, Egress};
+use super::{AllowList, EgressSettings};
 
 /// A running server; it ends with the test.
 pub struct TestServer {
@@ -80,11 +80,17 @@ impl TestServer {
     }
 
     /// Settings that pin its certificate and allow loopback.
-    pub fn egress(&self) -> Egress {
+    pub fn egress(&self) -> EgressSettings {
         let allow_list = AllowList(vec!["127.0.0.0/8".parse().unwrap()]);
         let [certificate, key] =
             ["client.pem", "client.key"].map(|name| self.is_closed.then(|| self.folder.path().join(name)));
-        Egress { ca: Some(self.folder.path().join("ca.pem")), certificate, key, allow_list, ..Egress::default() }
+        EgressSettings {
+            ca: Some(self.folder.path().join("ca.pem")),
+            certificate,
+            key,
+            allow_list,
+            ..EgressSettings::default()
+        }
     }
 }
 

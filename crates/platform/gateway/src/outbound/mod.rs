@@ -1,7 +1,7 @@
 //! Requests and connections to servers outside the consortium. All of them go through this module.
 //!
-//! URLs and DNS responses are untrusted, so a [`Remote`] guards against server-side request forgery: it is bound to one server,
-//! uses HTTPS (but see [`Remote::for_signed_responses`]), checks the [`AllowList`] when it connects, and follows no redirects.
+//! URLs and DNS responses are untrusted, so a [`OutboundClient`] guards against server-side request forgery: it is bound to one server,
+//! uses HTTPS (but see [`OutboundClient::for_signed_responses`]), checks the [`AllowList`] when it connects, and follows no redirects.
 //! Credentials for one host therefore cannot reach another.
 
 mod allow_list;
@@ -42,7 +42,7 @@ const QUOTE_CHARS_MAX: usize = 200;
 
 /// TLS, proxy and allow-list settings for connecting to a server.
 #[derive(Clone, Debug, Default)]
-pub struct Egress {
+pub struct EgressSettings {
     /// The server's certificate or CA in PEM; the system's CAs if absent.
     pub ca: Option<PathBuf>,
     /// Whether the system's authorities are trusted besides `ca`.
@@ -57,7 +57,7 @@ pub struct Egress {
     pub proxy: Option<String>,
 }
 
-impl Egress {
+impl EgressSettings {
     /// Creates settings without a client certificate. Connectors use [`outbound_section!`](crate::outbound_section) instead.
     pub fn new(ca: Option<&Path>, networks: &[IpNet], proxy: Option<&str>) -> Self {
         let ca = ca.map(Path::to_owned);
@@ -68,7 +68,7 @@ impl Egress {
 
 /// A client for one server.
 #[derive(Clone, Debug)]
-pub struct Remote {
+pub struct OutboundClient {
     base: Url,
     allow_list: Arc<AllowList>,
     is_proxied: bool,
@@ -78,7 +78,7 @@ pub struct Remote {
 
 /// A complete response.
 #[derive(Clone, Debug)]
-pub struct Response {
+pub struct OutboundResponse {
     /// Its status.
     pub status: StatusCode,
     /// Its headers.
@@ -87,7 +87,7 @@ pub struct Response {
     pub body: Vec<u8>,
 }
 
-impl Response {
+impl OutboundResponse {
     /// The `Location` of a redirect; empty if it names none.
     pub fn redirect(&self) -> Option<&str> {
         let target = self.headers.get(LOCATION).and_then(|target| target.to_str().ok());
@@ -99,26 +99,26 @@ fn is_redirect(status: StatusCode) -> bool {
     status.is_redirection() && status != StatusCode::NOT_MODIFIED
 }
 
-impl Remote {
+impl OutboundClient {
     /// Validates the URL and the settings. Nothing is sent yet.
-    pub fn new(address: &str, egress: &Egress) -> Result<Self, OutboundError> {
+    pub fn new(address: &str, egress: &EgressSettings) -> Result<Self, OutboundError> {
         Self::with_schemes(address, egress, &["https"])
     }
 
-    /// As [`Remote::new`], but the URL may be plain HTTP. Only for requests that hold no secret and whose responses the caller verifies by
+    /// As [`OutboundClient::new`], but the URL may be plain HTTP. Only for requests that hold no secret and whose responses the caller verifies by
     /// their signature: most time-stamp authorities offer nothing else.
-    pub fn for_signed_responses(address: &str, egress: &Egress) -> Result<Self, OutboundError> {
+    pub fn for_signed_responses(address: &str, egress: &EgressSettings) -> Result<Self, OutboundError> {
         Self::with_schemes(address, egress, &["https", "http"])
     }
 
-    /// As [`Remote::new`], but the URL may be plain HTTP if the server is on this machine and no proxy is in between.
-    pub fn with_plain_loopback(address: &str, egress: &Egress) -> Result<Self, OutboundError> {
+    /// As [`OutboundClient::new`], but the URL may be plain HTTP if the server is on this machine and no proxy is in between.
+    pub fn with_plain_loopback(address: &str, egress: &EgressSettings) -> Result<Self, OutboundError> {
         let is_local = Url::parse(address).is_ok_and(|url| url.host_str().is_some_and(is_loopback));
         let schemes: &[&str] = if is_local && egress.proxy.is_none() { &["https", "http"] } else { &["https"] };
         Self::with_schemes(address, egress, schemes)
     }
 
-    fn with_schemes(address: &str, egress: &Egress, schemes: &[&str]) -> Result<Self, OutboundError> {
+    fn with_schemes(address: &str, egress: &EgressSettings, schemes: &[&str]) -> Result<Self, OutboundError> {
         let unusable = || OutboundError::Address(redacted(address));
         let base = Url::parse(address).map_err(|_| unusable())?;
         let has_user = !base.username().is_empty() || base.password().is_some();
@@ -138,7 +138,7 @@ impl Remote {
             .referer(false)
             // Proxy variables of the environment are ignored.
             .no_proxy()
-            .dns_resolver(Arc::new(allow_list::Resolver { allow_list: allow_list.clone(), proxy: proxy_host }))
+            .dns_resolver(Arc::new(allow_list::AllowListResolver { allow_list: allow_list.clone(), proxy: proxy_host }))
             .user_agent(USER_AGENT)
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(RESPONSE_TIMEOUT);
@@ -169,7 +169,7 @@ impl Remote {
     }
 
     /// Sends a request and reads a response of at most `bytes_max` after decompression.
-    pub async fn send(&self, request: RequestBuilder, bytes_max: usize) -> Result<Response, OutboundError> {
+    pub async fn send(&self, request: RequestBuilder, bytes_max: usize) -> Result<OutboundResponse, OutboundError> {
         let response = self.send_allowing_redirect(request, bytes_max).await?;
         match response.redirect() {
             Some(target) => Err(OutboundError::Redirect(redacted(target).chars().take(QUOTE_CHARS_MAX).collect())),
@@ -177,12 +177,12 @@ impl Remote {
         }
     }
 
-    /// As [`Remote::send`], but a redirect is a response, without its body. The caller follows it with a `Remote` for the target.
+    /// As [`OutboundClient::send`], but a redirect is a response, without its body. The caller follows it with a `OutboundClient` for the target.
     pub async fn send_allowing_redirect(
         &self,
         request: RequestBuilder,
         bytes_max: usize,
-    ) -> Result<Response, OutboundError> {
+    ) -> Result<OutboundResponse, OutboundError> {
         if self.is_proxied {
             // The proxy resolves names itself, so check beforehand what can be checked here.
             self.allow_list.check_name(&self.base).await?;
@@ -191,7 +191,7 @@ impl Remote {
         let status = response.status();
         let headers = response.headers().clone();
         if is_redirect(status) {
-            return Ok(Response { status, headers, body: Vec::new() });
+            return Ok(OutboundResponse { status, headers, body: Vec::new() });
         }
         if response.content_length().is_some_and(|length| length > bytes_max as u64) {
             return Err(OutboundError::TooLarge(bytes_max));
@@ -203,7 +203,7 @@ impl Remote {
             let Some(chunk) = chunk.map_err(OutboundError::of)? else { break };
             body.write_all(&chunk).map_err(|_| OutboundError::TooLarge(bytes_max))?;
         }
-        Ok(Response { status, headers, body: body.finish() })
+        Ok(OutboundResponse { status, headers, body: body.finish() })
     }
 }
 

@@ -29,8 +29,8 @@ macro_rules! outbound_section {
 
         impl $name {
             /// How the server is reached.
-            $visibility fn egress(&self) -> $crate::outbound::Egress {
-                $crate::outbound::Egress {
+            $visibility fn egress(&self) -> $crate::outbound::EgressSettings {
+                $crate::outbound::EgressSettings {
                     ca: self.ca.clone(),
                     adds_system_authorities: false,
                     certificate: self.certificate.clone(),

@@ -9,7 +9,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use super::{AllowList, CONNECT_TIMEOUT, Egress, OutboundError};
+use super::{AllowList, CONNECT_TIMEOUT, EgressSettings, OutboundError};
 
 /// An established TLS connection.
 pub type TlsStream = tokio_rustls::client::TlsStream<TcpStream>;
@@ -25,7 +25,7 @@ pub struct TlsEndpoint {
 
 impl TlsEndpoint {
     /// Validates the host (a name or an IP address) and the settings. Nothing is sent yet.
-    pub fn new(host: &str, port: u16, egress: &Egress) -> Result<Self, OutboundError> {
+    pub fn new(host: &str, port: u16, egress: &EgressSettings) -> Result<Self, OutboundError> {
         let tls = egress.tls_config()?;
         if egress.proxy.is_some() {
             return Err(OutboundError::ProxyUnsupported);
@@ -93,7 +93,7 @@ mod tests {
     async fn a_stream_reaches_only_an_allowed_and_authenticated_server() {
         let server = TestServer::start(Router::new());
         let other = TestServer::start(Router::new());
-        let endpoint = |host, egress: &Egress| TlsEndpoint::new(host, server.address.port(), egress);
+        let endpoint = |host, egress: &EgressSettings| TlsEndpoint::new(host, server.address.port(), egress);
 
         let mut stream = endpoint("localhost", &server.egress()).unwrap().connect().await.unwrap();
         stream.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
@@ -103,11 +103,11 @@ mod tests {
 
         let impostor = endpoint("127.0.0.1", &other.egress()).unwrap().connect().await;
         assert!(matches!(impostor, Err(OutboundError::Connection(_))));
-        let closed = Egress { allow_list: AllowList::default(), ..server.egress() };
+        let closed = EgressSettings { allow_list: AllowList::default(), ..server.egress() };
         assert!(matches!(endpoint("localhost", &closed).unwrap().connect().await, Err(OutboundError::Blocked(_))));
         assert!(matches!(endpoint("[::1]", &closed), Err(OutboundError::Blocked(_))));
         assert!(matches!(endpoint("two words", &closed), Err(OutboundError::Host(_))));
-        let proxied = Egress { proxy: Some("http://proxy.example".into()), ..server.egress() };
+        let proxied = EgressSettings { proxy: Some("http://proxy.example".into()), ..server.egress() };
         assert!(matches!(endpoint("localhost", &proxied), Err(OutboundError::ProxyUnsupported)));
     }
 }

@@ -19,15 +19,15 @@ use super::*;
 
 const LIMIT: usize = 1 << 20;
 
-async fn call(address: &str, egress: &Egress, path: &str) -> Result<Response, OutboundError> {
-    let remote = Remote::new(address, egress)?;
+async fn call(address: &str, egress: &EgressSettings, path: &str) -> Result<OutboundResponse, OutboundError> {
+    let remote = OutboundClient::new(address, egress)?;
     let request = remote.request(Method::GET, path).timeout(Duration::from_secs(5));
     remote.send(request.header(AUTHORIZATION, "secret"), LIMIT).await
 }
 
 /// The guard's decision about a server, made without connecting: a broken guard must fail the test, not dial the address.
-async fn decision(address: &str, egress: &Egress) -> Result<(), OutboundError> {
-    let remote = Remote::new(address, egress)?;
+async fn decision(address: &str, egress: &EgressSettings) -> Result<(), OutboundError> {
+    let remote = OutboundClient::new(address, egress)?;
     remote.allow_list.check_name(&remote.base).await
 }
 
@@ -98,7 +98,7 @@ async fn every_spelling_of_a_blocked_address_is_rejected() {
     ];
     assert!(hosts.len() >= 57);
     for host in hosts {
-        let outcome = decision(&format!("https://{host}"), &Egress::default()).await;
+        let outcome = decision(&format!("https://{host}"), &EgressSettings::default()).await;
         assert!(matches!(outcome, Err(OutboundError::Blocked(_))), "{host}: {outcome:?}");
     }
     for address in [
@@ -116,7 +116,7 @@ async fn every_spelling_of_a_blocked_address_is_rejected() {
         "https://256.1.1.1",
         "https://1.1.1.1:99999",
     ] {
-        let refused = Remote::new(address, &Egress::default()).map(drop);
+        let refused = OutboundClient::new(address, &EgressSettings::default()).map(drop);
         assert!(matches!(refused, Err(OutboundError::Address(_))), "{address}: {refused:?}");
     }
 }
@@ -128,7 +128,7 @@ async fn a_name_of_a_blocked_address_is_not_connected_to() {
     canary.set_nonblocking(true).unwrap();
     let port = canary.local_addr().unwrap().port();
     for host in ["localhost", "127.0.0.1"] {
-        let outcome = call(&format!("https://{host}:{port}"), &Egress::default(), "x").await;
+        let outcome = call(&format!("https://{host}:{port}"), &EgressSettings::default(), "x").await;
         assert!(matches!(outcome, Err(OutboundError::Blocked(_))), "{host}: {outcome:?}");
     }
     assert_eq!(canary.accept().map(drop).unwrap_err().kind(), ErrorKind::WouldBlock, "the canary heard something");
@@ -137,7 +137,7 @@ async fn a_name_of_a_blocked_address_is_not_connected_to() {
 #[tokio::test]
 async fn a_path_cannot_lead_to_another_host() {
     let server = TestServer::start(Router::new());
-    let remote = Remote::new(&format!("{}/below/", server.url()), &server.egress()).unwrap();
+    let remote = OutboundClient::new(&format!("{}/below/", server.url()), &server.egress()).unwrap();
     for path in ["//192.0.2.1/x", "../../x", "https://192.0.2.1/x", "\\\\192.0.2.1\\x", "@192.0.2.1", "x?y#z"] {
         let request = remote.request(Method::GET, path).build().unwrap();
         assert_eq!(request.url().origin(), remote.base.origin(), "{path}");
@@ -169,12 +169,18 @@ async fn redirects_are_not_followed_and_keys_stay_where_they_belong() {
 async fn errors_quote_no_password_or_token_of_a_url() {
     let moved = || async { (Status::FOUND, [("location", "/login?token=secret&next=https://misp.example")]) };
     let server = TestServer::start(Router::new().route("/x", get(moved)));
-    let proxied = Egress { proxy: Some("socks5://hub:secret@proxy.example".into()), ..server.egress() };
+    let proxied = EgressSettings { proxy: Some("socks5://hub:secret@proxy.example".into()), ..server.egress() };
     let errors = [
-        (Remote::new("https://hub:secret@misp.example/a", &server.egress()).map(drop), "`https://...@misp.example/a`"),
-        (Remote::new("https://misp.example/?key=secret", &server.egress()).map(drop), "`https://misp.example/?...`"),
-        (Remote::new("https://hub:secret?secret@misp.example", &server.egress()).map(drop), "`https://"),
-        (Remote::new(&server.url(), &proxied).map(drop), "`socks5://...@proxy.example`"),
+        (
+            OutboundClient::new("https://hub:secret@misp.example/a", &server.egress()).map(drop),
+            "`https://...@misp.example/a`",
+        ),
+        (
+            OutboundClient::new("https://misp.example/?key=secret", &server.egress()).map(drop),
+            "`https://misp.example/?...`",
+        ),
+        (OutboundClient::new("https://hub:secret?secret@misp.example", &server.egress()).map(drop), "`https://"),
+        (OutboundClient::new(&server.url(), &proxied).map(drop), "`socks5://...@proxy.example`"),
         (call(&server.url(), &server.egress(), "x").await.map(drop), "`/login?...`"),
     ];
     for (outcome, expected) in errors {
@@ -219,7 +225,7 @@ async fn responses_are_limited_in_size() {
         assert!(matches!(outcome, Err(OutboundError::TooLarge(LIMIT))), "{path}");
     }
     assert_eq!(call(&server.url(), &server.egress(), "fits").await.unwrap().body.len(), LIMIT);
-    let remote = Remote::new(&server.url(), &server.egress()).unwrap();
+    let remote = OutboundClient::new(&server.url(), &server.egress()).unwrap();
     for path in ["silent", "dripping"] {
         let outcome = remote.send(remote.request(Method::GET, path).timeout(Duration::from_millis(300)), LIMIT).await;
         assert!(matches!(outcome, Err(OutboundError::Timeout)), "{path}: {outcome:?}");
@@ -233,7 +239,8 @@ async fn the_idle_timeout_begins_with_the_body() {
     let working = || async { tokio::time::sleep(4 * PAUSE_MAX).await };
     let stalled = || async { Body::from_stream(futures::stream::pending::<Result<Bytes, Infallible>>()) };
     let server = TestServer::start(Router::new().route("/working", get(working)).route("/stalled", get(stalled)));
-    let remote = Remote { idle_timeout: PAUSE_MAX, ..Remote::new(&server.url(), &server.egress()).unwrap() };
+    let remote =
+        OutboundClient { idle_timeout: PAUSE_MAX, ..OutboundClient::new(&server.url(), &server.egress()).unwrap() };
     assert!(remote.send(remote.request(Method::GET, "working"), LIMIT).await.is_ok());
     assert!(matches!(remote.send(remote.request(Method::GET, "stalled"), LIMIT).await, Err(OutboundError::Timeout)));
 }
@@ -245,11 +252,11 @@ async fn a_server_is_known_by_its_certificate() {
     let other = TestServer::start(Router::new());
     assert_eq!(call(&server.url(), &server.egress(), "x").await.unwrap().body, b"true");
     for ca in [other.egress().ca, None] {
-        let outcome = call(&server.url(), &Egress { ca, ..server.egress() }, "x").await;
+        let outcome = call(&server.url(), &EgressSettings { ca, ..server.egress() }, "x").await;
         assert!(matches!(outcome, Err(OutboundError::Connection(_))), "{outcome:?}");
     }
-    let missing = Egress { ca: Some("/nowhere".into()), ..server.egress() };
-    assert!(matches!(Remote::new(&server.url(), &missing).map(drop), Err(OutboundError::Authority(_))));
+    let missing = EgressSettings { ca: Some("/nowhere".into()), ..server.egress() };
+    assert!(matches!(OutboundClient::new(&server.url(), &missing).map(drop), Err(OutboundError::Authority(_))));
 }
 
 /// Blocked addresses must be rejected before the proxy is contacted. Proxy and target are this test's listeners.
@@ -259,7 +266,8 @@ async fn a_proxy_is_asked_for_allowed_addresses_only() {
     let target = TcpListener::bind("127.0.0.1:0").unwrap();
     proxy.set_nonblocking(true).unwrap();
     let port = target.local_addr().unwrap().port();
-    let egress = Egress { proxy: Some(format!("http://{}", proxy.local_addr().unwrap())), ..Egress::default() };
+    let egress =
+        EgressSettings { proxy: Some(format!("http://{}", proxy.local_addr().unwrap())), ..EgressSettings::default() };
     for address in ["https://169.254.169.254", "https://[::1]"] {
         assert!(matches!(decision(address, &egress).await, Err(OutboundError::Blocked(_))), "{address}");
     }
@@ -267,7 +275,7 @@ async fn a_proxy_is_asked_for_allowed_addresses_only() {
     assert!(matches!(outcome, Err(OutboundError::Blocked(_))), "{outcome:?}");
     assert_eq!(proxy.accept().map(drop).unwrap_err().kind(), ErrorKind::WouldBlock);
 
-    let egress = Egress { allow_list: AllowList(vec!["127.0.0.1/32".parse().unwrap()]), ..egress };
+    let egress = EgressSettings { allow_list: AllowList(vec!["127.0.0.1/32".parse().unwrap()]), ..egress };
     let address = format!("https://127.0.0.1:{port}");
     let heard = async {
         let proxy = tokio::net::TcpListener::from_std(proxy).unwrap();
@@ -279,7 +287,7 @@ async fn a_proxy_is_asked_for_allowed_addresses_only() {
     let (outcome, heard) = tokio::join!(call(&address, &egress, "x"), heard);
     assert!(outcome.is_err());
     assert_eq!(&heard, b"CONNECT 127.0.0.1");
-    let invalid = Remote::new(&address, &Egress { proxy: Some("x".into()), ..egress });
+    let invalid = OutboundClient::new(&address, &EgressSettings { proxy: Some("x".into()), ..egress });
     assert!(matches!(invalid, Err(OutboundError::Proxy(_))));
 }
 
@@ -290,11 +298,11 @@ async fn a_closed_server_admits_only_its_client_certificate() {
     let other = TestServer::start_closed(routes());
     assert_eq!(call(&server.url(), &server.egress(), "x").await.unwrap().body, b"members only");
 
-    let anonymous = Egress { certificate: None, key: None, ..server.egress() };
-    for egress in [anonymous, Egress { ca: server.egress().ca, ..other.egress() }] {
+    let anonymous = EgressSettings { certificate: None, key: None, ..server.egress() };
+    for egress in [anonymous, EgressSettings { ca: server.egress().ca, ..other.egress() }] {
         assert!(matches!(call(&server.url(), &egress, "x").await, Err(OutboundError::Connection(_))));
     }
-    let with_key = |key| Remote::new(&server.url(), &Egress { key, ..server.egress() });
+    let with_key = |key| OutboundClient::new(&server.url(), &EgressSettings { key, ..server.egress() });
     assert!(matches!(with_key(None), Err(OutboundError::IncompleteIdentity)));
     assert!(matches!(with_key(other.egress().key), Err(OutboundError::Identity(..))));
 }

@@ -11,9 +11,9 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{CertificateError, ClientConfig, ConfigBuilder, Error};
 
-use super::{Egress, OutboundError, system_authorities};
+use super::{EgressSettings, OutboundError, system_authorities};
 
-impl Egress {
+impl EgressSettings {
     /// The TLS settings, also for a client library that makes its own connections to addresses from
     /// [`AllowList::resolve`](super::AllowList::resolve).
     pub fn tls_config(&self) -> Result<ClientConfig, OutboundError> {

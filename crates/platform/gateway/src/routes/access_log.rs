@@ -12,7 +12,7 @@ use cresset_policy::ClientKind;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::BuiltIn;
+use super::BuiltInRouteState;
 use crate::caller::Caller;
 use crate::error::HttpError;
 
@@ -21,7 +21,7 @@ const ENTRIES_MAX: usize = 1_000;
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(super) struct Since {
+pub(super) struct AccessLogParams {
     /// Number of the first entry; `next` of the previous response.
     #[serde(default)]
     #[param(required = false)]
@@ -57,18 +57,18 @@ struct AccessEntry {
     get,
     path = "/access-log",
     tag = "Records",
-    params(Since),
+    params(AccessLogParams),
     responses((status = 200, description = "A thousand entries at most.", body = AccessLog))
 )]
 pub(super) async fn list(
-    State(state): State<Arc<BuiltIn>>,
+    State(state): State<Arc<BuiltInRouteState>>,
     caller: Caller,
-    since: Result<Query<Since>, QueryRejection>,
+    since: Result<Query<AccessLogParams>, QueryRejection>,
 ) -> Result<Json<AccessLog>, HttpError> {
     if caller.kind != ClientKind::Auditor {
         return Err(HttpError::new(StatusCode::FORBIDDEN, "The access log is for auditors."));
     }
-    let Query(Since { from }) = since.map_err(|rejection| HttpError::bad_request(rejection.body_text()))?;
+    let Query(AccessLogParams { from }) = since.map_err(|rejection| HttpError::bad_request(rejection.body_text()))?;
     let rows = state.context.access.records(from, ENTRIES_MAX)?;
     let next = rows.last().map_or(from, |(number, _)| number.saturating_add(1));
     let entry = |(number, record): (u64, Option<AccessRecord>)| {

@@ -10,9 +10,9 @@ use cresset_hub::error::ServiceError;
 use cresset_policy::ClientKind;
 use governor::Quota;
 
-use super::BuiltIn;
+use super::BuiltInRouteState;
 use crate::accounts::{
-    Account, AccountAdmin, AccountError, AccountList, AccountPage, AssetLists, ColleagueRequest, KeyRequest,
+    Account, AccountAdmin, AccountError, AccountList, AccountPage, AssetLists, DelegatedAccountRequest, KeyRequest,
 };
 use crate::caller::Caller;
 use crate::error::HttpError;
@@ -28,7 +28,7 @@ pub(super) const CHANGES: Quota = quota(1, ACCOUNT_CHANGES_BURST);
     responses((status = 200, description = "Accounts by id; with `offset` or `limit` also their `total`.", body = AccountList))
 )]
 pub(super) async fn list(
-    State(state): State<Arc<BuiltIn>>,
+    State(state): State<Arc<BuiltInRouteState>>,
     caller: Caller,
     page: Result<Query<AccountPage>, QueryRejection>,
 ) -> Result<Json<AccountList>, HttpError> {
@@ -51,13 +51,13 @@ pub(super) async fn assets(caller: Caller) -> Json<AssetLists> {
 
 /// Adds an account to the caller's organisation, with a subset of the caller's rights.
 #[utoipa::path(
-    post, path = "/accounts", tag = "Accounts", request_body = ColleagueRequest,
+    post, path = "/accounts", tag = "Accounts", request_body = DelegatedAccountRequest,
     responses((status = 200, description = "The account and its key, which is shown only once.", body = AccountList))
 )]
 pub(super) async fn add(
-    State(state): State<Arc<BuiltIn>>,
+    State(state): State<Arc<BuiltInRouteState>>,
     caller: Caller,
-    request: Result<Json<ColleagueRequest>, JsonRejection>,
+    request: Result<Json<DelegatedAccountRequest>, JsonRejection>,
 ) -> Result<Json<AccountList>, HttpError> {
     let request = parsed(request)?;
     change(state, caller, move |admin, caller| admin.add_colleague(caller, request)).await
@@ -70,7 +70,7 @@ pub(super) async fn add(
     responses((status = 200, description = "The account and its new key, which is shown only once.", body = AccountList))
 )]
 pub(super) async fn key(
-    State(state): State<Arc<BuiltIn>>,
+    State(state): State<Arc<BuiltInRouteState>>,
     caller: Caller,
     Path(account): Path<String>,
     request: Result<Json<KeyRequest>, JsonRejection>,
@@ -86,7 +86,7 @@ pub(super) async fn key(
     responses((status = 200, description = "The account.", body = AccountList))
 )]
 pub(super) async fn disable(
-    State(state): State<Arc<BuiltIn>>,
+    State(state): State<Arc<BuiltInRouteState>>,
     caller: Caller,
     Path(account): Path<String>,
 ) -> Result<Json<AccountList>, HttpError> {
@@ -95,7 +95,7 @@ pub(super) async fn disable(
 
 /// Runs a change on a blocking thread, because it is written to disk.
 async fn change(
-    state: Arc<BuiltIn>,
+    state: Arc<BuiltInRouteState>,
     caller: Caller,
     apply: impl FnOnce(&AccountAdmin, &Account) -> Result<AccountList, AccountError> + Send + 'static,
 ) -> Result<Json<AccountList>, HttpError> {

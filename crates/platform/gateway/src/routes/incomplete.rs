@@ -8,7 +8,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
-use cresset_hub::access::Access;
+use cresset_hub::access::AccessService;
 
 use crate::error::HttpError;
 
@@ -18,7 +18,11 @@ const INCOMPLETE: HeaderName = HeaderName::from_static("x-cresset-incomplete");
 const MESSAGE: &str = "This server cannot read some of the events that it stores, so results may be missing. Its operator has to restore them.";
 
 /// Adds a header to every response. Most clients ignore it, so a search without any result fails instead of being empty.
-pub(crate) async fn flag_incomplete(State(access): State<Arc<Access>>, request: Request, next: Next) -> Response {
+pub(crate) async fn flag_incomplete(
+    State(access): State<Arc<AccessService>>,
+    request: Request,
+    next: Next,
+) -> Response {
     let path = request.uri().path().to_owned();
     let mut response = next.run(request).await;
     if !access.is_incomplete() {

@@ -11,7 +11,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use cresset_hub::access::Access;
+use cresset_hub::access::AccessService;
 use cresset_protocol::ids::ObjectUuid;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
@@ -26,7 +26,7 @@ pub use accounts::ACCOUNT_CHANGES_BURST;
 pub use incomplete::RESULT_COUNT;
 pub(crate) use incomplete::flag_incomplete;
 
-pub(crate) struct BuiltIn {
+pub(crate) struct BuiltInRouteState {
     admin: AccountAdmin,
     /// Rate limit per organisation, because each change is written to disk immediately.
     account_changes: RateLimit<ObjectUuid>,
@@ -35,7 +35,7 @@ pub(crate) struct BuiltIn {
     description: OpenApi,
 }
 
-impl BuiltIn {
+impl BuiltInRouteState {
     pub(crate) fn new(context: &GatewayContext, gateways: Vec<Arc<dyn HubFeature>>, description: OpenApi) -> Self {
         let admin = AccountAdmin::new(context.accounts.clone(), context.hub.clone());
         let account_changes = RateLimit::new(accounts::CHANGES);
@@ -43,11 +43,11 @@ impl BuiltIn {
     }
 }
 
-pub(crate) fn public() -> OpenApiRouter<Arc<Access>> {
+pub(crate) fn public() -> OpenApiRouter<Arc<AccessService>> {
     OpenApiRouter::new().routes(routes!(live)).routes(routes!(ready))
 }
 
-pub(crate) fn authenticated() -> OpenApiRouter<Arc<BuiltIn>> {
+pub(crate) fn authenticated() -> OpenApiRouter<Arc<BuiltInRouteState>> {
     OpenApiRouter::new()
         .routes(routes!(accounts::list, accounts::add))
         .routes(routes!(accounts::assets))
@@ -66,12 +66,12 @@ async fn live() -> &'static str {
 
 /// For load balancers: whether the store can be read.
 #[utoipa::path(get, path = "/health/ready", tag = "Server", security(()), responses((status = 200, description = "The store is readable.", body = String), (status = 503, description = "The store cannot be read.")))]
-async fn ready(State(access): State<Arc<Access>>) -> Result<&'static str, StatusCode> {
+async fn ready(State(access): State<Arc<AccessService>>) -> Result<&'static str, StatusCode> {
     access.is_ready().then_some("ready\n").ok_or(StatusCode::SERVICE_UNAVAILABLE)
 }
 
 /// Returns this OpenAPI description.
 #[utoipa::path(get, path = "/openapi.json", tag = "Server", responses((status = 200, description = "OpenAPI 3.1.", body = Value)))]
-async fn description(State(state): State<Arc<BuiltIn>>) -> Response {
+async fn description(State(state): State<Arc<BuiltInRouteState>>) -> Response {
     Json(&state.description).into_response()
 }

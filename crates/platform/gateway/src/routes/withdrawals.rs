@@ -7,13 +7,13 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
 use cresset_hub::catalog::ownership::Owner;
-use cresset_hub::withdrawal::{Order, class_name, parse_class};
+use cresset_hub::withdrawal::{LocalWithdrawalRequest, class_name, parse_class};
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
-use super::BuiltIn;
+use super::BuiltInRouteState;
 use crate::caller::Caller;
 use crate::error::HttpError;
 use crate::limits::pad_latency;
@@ -56,7 +56,7 @@ pub(super) struct Withdrawal {
     responses((status = 200, description = "It is withdrawn. Repeating the request changes nothing.", body = Withdrawal))
 )]
 pub(super) async fn add(
-    State(state): State<Arc<BuiltIn>>,
+    State(state): State<Arc<BuiltInRouteState>>,
     caller: Caller,
     body: Body,
 ) -> Result<Json<Withdrawal>, HttpError> {
@@ -72,7 +72,7 @@ pub(super) async fn add(
         .map_err(|error| HttpError::bad_request(format!("Send `uuid`, `class` and `reason` as JSON: {error}.")))?;
     let uuid = ObjectUuid::parse_hyphenated(&uuid).map_err(|_| HttpError::bad_request("Invalid UUID."))?;
     let class = parse_class(&class).map_err(HttpError::bad_request)?;
-    let order = Order { uuid, class, reason, by: format!("account {}", caller.id) };
+    let order = LocalWithdrawalRequest { uuid, class, reason, by: format!("account {}", caller.id) };
     let permit = state.context.access.permit().await.map_err(|error| HttpError::internal(&error))?;
     let withdraw = move || {
         let GatewayContext { hub, publisher, withdrawals, .. } = &state.context;

@@ -3,7 +3,7 @@
 use askama::Template;
 use askama::filters::HtmlSafe;
 
-/// Height of the plot area of [`Columns`], in pixels.
+/// Height of the plot area of [`ColumnChart`], in pixels.
 const PLOT_HEIGHT: f64 = 140.0;
 const PLOT_TOP: f64 = 18.0;
 /// Maximum number of x-axis labels; more would overlap at a width of 320 pixels.
@@ -12,7 +12,7 @@ const AXIS_LABELS_MAX: usize = 5;
 /// Values over time as stacked columns, with a legend and the same figures as a table.
 #[derive(Clone, Debug, Template)]
 #[template(path = "ui/columns.html")]
-pub struct Columns {
+pub struct ColumnChart {
     title: String,
     labels: Vec<String>,
     /// The link target of each column; empty if there are no links.
@@ -28,7 +28,7 @@ struct Series {
     suffix: String,
 }
 
-struct Segment<'a> {
+struct ColumnSegment<'a> {
     x: String,
     y: String,
     height: String,
@@ -38,9 +38,9 @@ struct Segment<'a> {
 }
 
 /// A table value and its link target.
-type Cell = (u64, Option<String>);
+type ChartTableCell = (u64, Option<String>);
 
-impl Columns {
+impl ColumnChart {
     /// A chart with one column for each label.
     pub fn new(title: impl Into<String>, labels: impl IntoIterator<Item = String>) -> Self {
         Self { title: title.into(), labels: labels.into_iter().collect(), links: Vec::new(), series: Vec::new() }
@@ -104,7 +104,7 @@ impl Columns {
         format!("{:.2}%", self.slot(0).1 * 0.72)
     }
 
-    fn segments(&self) -> Vec<Segment<'_>> {
+    fn segments(&self) -> Vec<ColumnSegment<'_>> {
         let mut segments = Vec::new();
         let scale = PLOT_HEIGHT / self.top() as f64;
         for (column, label) in self.labels.iter().enumerate() {
@@ -113,7 +113,7 @@ impl Columns {
             for (series, value) in self.series.iter().zip(self.values(column)).filter(|(_, value)| *value > 0) {
                 let height = value as f64 * scale;
                 y -= height;
-                segments.push(Segment {
+                segments.push(ColumnSegment {
                     x: format!("{:.2}%", left + width * 0.14),
                     y: format!("{y:.1}"),
                     height: format!("{height:.1}"),
@@ -137,7 +137,7 @@ impl Columns {
         self.links.get(column).map(|link| format!("{link}{}", series.suffix))
     }
 
-    fn rows(&self) -> Vec<(&str, Option<&String>, Vec<Cell>)> {
+    fn rows(&self) -> Vec<(&str, Option<&String>, Vec<ChartTableCell>)> {
         let cells = |column: usize| {
             let values = self.series.iter().zip(self.values(column));
             values.map(|(series, value)| (value, self.link(column, series).filter(|_| value > 0))).collect()
@@ -150,7 +150,7 @@ impl Columns {
 /// Named values as a table with a bar in each row.
 #[derive(Clone, Debug, Template)]
 #[template(path = "ui/bars.html")]
-pub struct Bars {
+pub struct BarChartTable {
     name: String,
     unit: String,
     rows: Vec<Bar>,
@@ -164,7 +164,7 @@ struct Bar {
     link: Option<String>,
 }
 
-impl Bars {
+impl BarChartTable {
     /// Creates a table with two column headings, such as "Sector" and "Objects".
     pub fn new(name: impl Into<String>, unit: impl Into<String>) -> Self {
         Self { name: name.into(), unit: unit.into(), rows: Vec::new() }
@@ -217,8 +217,8 @@ impl Sparkline {
     }
 }
 
-impl HtmlSafe for Columns {}
-impl HtmlSafe for Bars {}
+impl HtmlSafe for ColumnChart {}
+impl HtmlSafe for BarChartTable {}
 impl HtmlSafe for Sparkline {}
 
 #[cfg(test)]
@@ -227,13 +227,13 @@ mod tests {
 
     #[test]
     fn the_scale_is_round_and_holds_the_highest_stack() {
-        let top = |a, b| Columns::new("", ["x".to_owned()]).series("a", [a]).series("b", [b]).top();
+        let top = |a, b| ColumnChart::new("", ["x".to_owned()]).series("a", [a]).series("b", [b]).top();
         assert_eq!([top(0, 0), top(1, 2), top(20, 9), top(500, 401)], [2, 4, 30, 1_000]);
     }
 
     #[test]
     fn labels_stay_text() {
-        let html = Columns::new("<t>", ["<l>".to_owned()]).series("<s>", [1]).to_string();
+        let html = ColumnChart::new("<t>", ["<l>".to_owned()]).series("<s>", [1]).to_string();
         assert!(["<t>", "<l>", "<s>"].iter().all(|markup| !html.contains(markup)), "{html}");
     }
 }

@@ -16,7 +16,7 @@ const ZOOMED_SIZE: (f64, f64) = (400.0, 250.0);
 
 /// A status colour. It displays as the CSS class used by the stylesheet and `ui::status`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Tone {
+pub enum StatusTone {
     /// Finished or unknown.
     Idle,
     /// Healthy.
@@ -29,7 +29,7 @@ pub enum Tone {
     Bad,
 }
 
-impl fmt::Display for Tone {
+impl fmt::Display for StatusTone {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Idle => "idle",
@@ -43,14 +43,14 @@ impl fmt::Display for Tone {
 
 /// The colour of a country.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shade {
+pub enum CountryShade {
     /// An amount, from 1 (little) to 4 (most).
     Level(u8),
     /// A status colour.
-    Tone(Tone),
+    Tone(StatusTone),
 }
 
-impl Shade {
+impl CountryShade {
     /// The level of a value among values up to `highest`.
     pub fn of(value: u64, highest: u64) -> Self {
         Self::Level(value.saturating_mul(4).div_ceil(highest.max(1)).clamp(1, 4) as u8)
@@ -60,30 +60,30 @@ impl Shade {
 /// An SVG map of Europe.
 #[derive(Clone, Debug, Template)]
 #[template(path = "ui/map.html")]
-pub struct Map {
+pub struct EuropeMap {
     title: String,
     /// The last position that was marked.
     focus: (f64, f64),
     is_zoomed: bool,
-    shades: BTreeMap<String, (Shade, String)>,
+    shades: BTreeMap<String, (CountryShade, String)>,
     /// Link targets by country code.
     links: BTreeMap<String, String>,
-    areas: Vec<Mark>,
+    areas: Vec<MapMarker>,
     /// Markers, each with an optional link as `(name, target)`.
-    points: Vec<(Mark, Option<(String, String)>)>,
-    badges: Vec<(Mark, usize, String)>,
+    points: Vec<(MapMarker, Option<(String, String)>)>,
+    badges: Vec<(MapMarker, usize, String)>,
     legend: Vec<(String, String)>,
 }
 
 #[derive(Clone, Debug)]
-struct Mark {
+struct MapMarker {
     /// A path for an area, a position for a point, a transformation for a badge.
     geometry: String,
-    tone: Tone,
+    tone: StatusTone,
     title: String,
 }
 
-struct Country<'a> {
+struct CountryShape<'a> {
     code: &'static str,
     centre: &'static str,
     is_small: bool,
@@ -93,7 +93,7 @@ struct Country<'a> {
     link: Option<&'a str>,
 }
 
-impl Map {
+impl EuropeMap {
     /// An empty map; the title is for screen readers.
     pub fn new(title: impl Into<String>) -> Self {
         let (areas, points, badges, legend) = Default::default();
@@ -111,7 +111,7 @@ impl Map {
     }
 
     /// Colours a country, by its ISO 3166 code, and labels it. The title shows on hover.
-    pub fn shade(&mut self, code: &str, shade: Shade, title: impl Into<String>) {
+    pub fn shade(&mut self, code: &str, shade: CountryShade, title: impl Into<String>) {
         self.shades.insert(code.to_owned(), (shade, title.into()));
     }
 
@@ -121,24 +121,24 @@ impl Map {
     }
 
     /// Adds a legend entry.
-    pub fn legend(&mut self, shade: Shade, meaning: impl Into<String>) {
+    pub fn legend(&mut self, shade: CountryShade, meaning: impl Into<String>) {
         self.legend.push((class(shade), meaning.into()));
     }
 
     /// Adds a linked count to a country. Call `shade` first, so that the badge is placed beside the country's label.
-    pub fn badge(&mut self, code: &str, count: usize, tone: Tone, title: impl Into<String>, link: String) {
+    pub fn badge(&mut self, code: &str, count: usize, tone: StatusTone, title: impl Into<String>, link: String) {
         let centre = self.countries().iter().find(|country| country.code == code).map(|country| country.centre);
         let offset = if self.shades.contains_key(code) { " translate(29,-9)" } else { "" };
-        let mark = |centre| Mark { geometry: format!("translate({centre}){offset}"), tone, title: title.into() };
+        let mark = |centre| MapMarker { geometry: format!("translate({centre}){offset}"), tone, title: title.into() };
         self.badges.extend(centre.map(|centre| (mark(centre), count, link)));
     }
 
     /// Marks a position, given as longitude and latitude; `false` if it is outside the map.
-    pub fn point(&mut self, [longitude, latitude]: [f64; 2], tone: Tone, title: impl Into<String>) -> bool {
+    pub fn point(&mut self, [longitude, latitude]: [f64; 2], tone: StatusTone, title: impl Into<String>) -> bool {
         let (x, y) = project(longitude, latitude);
         if is_inside((x, y)) {
             self.focus = (x, y);
-            self.points.push((Mark { geometry: format!("{x:.0},{y:.0}"), tone, title: title.into() }, None));
+            self.points.push((MapMarker { geometry: format!("{x:.0},{y:.0}"), tone, title: title.into() }, None));
         }
         is_inside((x, y))
     }
@@ -151,7 +151,7 @@ impl Map {
     }
 
     /// Draws a position, line or area with a marker in its middle; `false` if that is outside the map.
-    pub fn geometry(&mut self, geometry: &Geometry, tone: Tone, title: &str) -> bool {
+    pub fn geometry(&mut self, geometry: &Geometry, tone: StatusTone, title: &str) -> bool {
         let outline = geometry.outline();
         if outline.len() > 1 {
             self.outline(&outline.into_iter().map(<[f64; 2]>::from).collect::<Vec<_>>(), tone, title);
@@ -160,11 +160,11 @@ impl Map {
     }
 
     /// Draws a line, or an area if it ends where it begins.
-    pub fn outline(&mut self, positions: &[[f64; 2]], tone: Tone, title: impl Into<String>) {
+    pub fn outline(&mut self, positions: &[[f64; 2]], tone: StatusTone, title: impl Into<String>) {
         let projected = positions.iter().map(|[longitude, latitude]| project(*longitude, *latitude));
         let path: String = projected.map(|(x, y)| format!("{x:.1},{y:.1} ")).collect();
         let end = if positions.first() == positions.last() { "z" } else { "" };
-        self.areas.extend((!path.is_empty()).then(|| Mark {
+        self.areas.extend((!path.is_empty()).then(|| MapMarker {
             geometry: format!("M{path}{end}"),
             tone,
             title: title.into(),
@@ -191,7 +191,7 @@ impl Map {
         format!("{left:.0} {top:.0} {width} {height}")
     }
 
-    fn countries(&self) -> Vec<Country<'_>> {
+    fn countries(&self) -> Vec<CountryShape<'_>> {
         let country = |line: &'static str| {
             let mut columns = line.splitn(4, ' ');
             let code = columns.next()?;
@@ -203,17 +203,17 @@ impl Map {
             let class = shade.map_or_else(|| plain.to_owned(), |(shade, _)| class(*shade));
             let title = shade.map(|(_, title)| title.as_str());
             let link = self.links.get(code).map(String::as_str);
-            Some(Country { code, centre, is_small: size == "small", outline, class, title, link })
+            Some(CountryShape { code, centre, is_small: size == "small", outline, class, title, link })
         };
         COUNTRIES.lines().filter(|line| !line.starts_with('#')).filter_map(country).collect()
     }
 }
 
-fn class(shade: Shade) -> String {
+fn class(shade: CountryShade) -> String {
     match shade {
-        Shade::Level(level) => format!("level{level}"),
-        Shade::Tone(tone) => tone.to_string(),
+        CountryShade::Level(level) => format!("level{level}"),
+        CountryShade::Tone(tone) => tone.to_string(),
     }
 }
 
-impl HtmlSafe for Map {}
+impl HtmlSafe for EuropeMap {}

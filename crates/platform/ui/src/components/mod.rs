@@ -5,6 +5,6 @@ mod map;
 mod pager;
 mod projection;
 
-pub use chart::{Bars, Columns, Sparkline};
-pub use map::{Map, Shade, Tone};
+pub use chart::{BarChartTable, ColumnChart, Sparkline};
+pub use map::{CountryShade, EuropeMap, StatusTone};
 pub use pager::Pager;

@@ -24,7 +24,7 @@ const BOUNDARY_BYTES_MAX: usize = 70;
 ///
 /// As an extractor, it parses the query string.
 #[derive(Clone, Debug, Default)]
-pub struct Fields {
+pub struct FormFields {
     values: Vec<(String, String)>,
     errors: Vec<(String, String)>,
 }
@@ -33,7 +33,7 @@ pub struct Fields {
 #[derive(Debug)]
 pub struct Form {
     /// Its text fields.
-    pub fields: Fields,
+    pub fields: FormFields,
     /// The files that were chosen.
     pub files: Vec<Upload>,
 }
@@ -49,7 +49,7 @@ pub struct Upload {
     pub bytes: Vec<u8>,
 }
 
-impl Fields {
+impl FormFields {
     /// Reads URL-encoded pairs.
     pub fn decode(encoded: &[u8]) -> Self {
         Self { values: form_urlencoded::parse(encoded).into_owned().take(FIELDS_MAX).collect(), errors: Vec::new() }
@@ -144,7 +144,7 @@ impl Fields {
     }
 }
 
-impl<S: Sync> FromRequestParts<S> for Fields {
+impl<S: Sync> FromRequestParts<S> for FormFields {
     type Rejection = PageError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, PageError> {
@@ -167,7 +167,7 @@ impl<S: Sync> FromRequest<S> for Form {
             Some(content_type) => Self::from_multipart(content_type, body)
                 .await
                 .ok_or_else(|| PageError::bad_request("The form is malformed."))?,
-            None => Self { fields: Fields::decode(&body), files: Vec::new() },
+            None => Self { fields: FormFields::decode(&body), files: Vec::new() },
         };
         if !viewer.session.derives(FORM_TOKEN, form.fields.raw("token")) {
             return Err(PageError::forbidden("The form belongs to another session. Nothing was changed.")
@@ -187,7 +187,7 @@ impl Form {
         request.headers_mut().insert(header::CONTENT_TYPE, content_type.parse().ok()?);
         DefaultBodyLimit::max(FORM_BYTES_MAX).apply(&mut request);
         let mut parts = <Multipart as FromRequest<()>>::from_request(request, &()).await.ok()?;
-        let mut form = Self { fields: Fields::default(), files: Vec::new() };
+        let mut form = Self { fields: FormFields::default(), files: Vec::new() };
         // One extra iteration is needed to detect the end of the body.
         for _ in 0..=FIELDS_MAX {
             let Some(part) = parts.next_field().await.ok()? else { return Some(form) };

@@ -17,8 +17,8 @@ use super::error::{PageError, PageResult};
 use super::form::Form;
 use super::page::{Page, render_with};
 use super::role::Role;
-use super::sessions::Purpose;
-use super::site::Site;
+use super::sessions::SecretPurpose;
+use super::site::ConsoleSite;
 use super::viewer::Viewer;
 
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
@@ -44,7 +44,7 @@ struct ErrorPage<'a> {
 }
 
 /// Mounts `pages` behind the session guard, and `public` and the static files outside it. Every response gets the security headers.
-pub fn router(site: &Arc<Site>, pages: Router, public: Router) -> Router {
+pub fn router(site: &Arc<ConsoleSite>, pages: Router, public: Router) -> Router {
     pages
         .route("/signout", post(sign_out))
         .fallback(async || PageError::not_found())
@@ -57,7 +57,7 @@ pub fn router(site: &Arc<Site>, pages: Router, public: Router) -> Router {
 }
 
 /// Middleware that adds the [`Viewer`] to a request, renders errors, and logs the request.
-async fn require_session(State(site): State<Arc<Site>>, mut request: Request, next: Next) -> Response {
+async fn require_session(State(site): State<Arc<ConsoleSite>>, mut request: Request, next: Next) -> Response {
     let started = Instant::now();
     let Some(session) = site.session(request.headers()) else { return to_sign_in(&request) };
     let viewer = match Viewer::of(site, session).await {
@@ -96,7 +96,7 @@ async fn secure(mut response: Response) -> Response {
 async fn sign_out(viewer: Viewer, _: Form) -> PageResult {
     let site = viewer.site.clone();
     let session = viewer.session.clone();
-    viewer.blocking(move || Ok(site.sessions.end(Purpose::Session, &session)?)).await?;
+    viewer.blocking(move || Ok(site.sessions.end(SecretPurpose::Session, &session)?)).await?;
     Ok(([viewer.site.set_cookie("session", "")], Redirect::to("/signin")).into_response())
 }
 

@@ -13,13 +13,13 @@ mod site;
 mod viewer;
 
 pub use error::{PageError, PageResult};
-pub use form::{Fields, Form, Upload};
+pub use form::{Form, FormFields, Upload};
 pub use guard::router;
 pub use http::{CSV, file_response, object_id};
 pub use layout::Layout;
 pub use page::{Page, render, render_with};
-pub use pivot::{Pivot, Pivots};
+pub use pivot::{Pivot, PivotLinkCodec};
 pub use role::Role;
-pub use sessions::{Purpose, Secret, Sessions};
-pub use site::Site;
+pub use sessions::{SecretPurpose, SessionSecret, Sessions};
+pub use site::ConsoleSite;
 pub use viewer::Viewer;

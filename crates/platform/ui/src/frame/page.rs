@@ -9,7 +9,7 @@ use cresset_gateway::{NavEntry, NavGroup};
 
 use super::error::PageError;
 use super::layout::Layout;
-use super::pivot::{Pivot, Pivots};
+use super::pivot::{Pivot, PivotLinkCodec};
 use super::role::Role;
 
 /// The label under which a session's form token is derived.
@@ -37,7 +37,7 @@ pub struct Page {
     /// The navigation and the static files.
     pub layout: Arc<Layout>,
     pub(crate) nav: Option<NavEntry>,
-    pub(crate) pivots: Pivots,
+    pub(crate) pivots: PivotLinkCodec,
 }
 
 impl Page {
@@ -87,7 +87,7 @@ pub fn render(template: &impl Template) -> Result<Response, PageError> {
     render_with(StatusCode::OK, template)
 }
 
-/// A page with another status, such as [`Fields::status`](crate::Fields::status).
+/// A page with another status, such as [`FormFields::status`](crate::FormFields::status).
 pub fn render_with(status: StatusCode, template: &impl Template) -> Result<Response, PageError> {
     let html = template.render().map_err(|error| PageError::internal(&error))?;
     Ok((status, Html(reveal_overrides(html))).into_response())

@@ -30,9 +30,9 @@ pub enum Pivot {
 
 /// Encrypts and decrypts a hub's pivot links. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Pivots(Option<Arc<LessSafeKey>>);
+pub struct PivotLinkCodec(Option<Arc<LessSafeKey>>);
 
-impl Pivots {
+impl PivotLinkCodec {
     /// Loads the hub's key, generating it on first use. If it cannot be stored, links work only until the process exits.
     pub(super) fn open(context: &GatewayContext) -> Self {
         let values = context.storage.key_values(Dataset::ConsoleLinks).encrypted();
@@ -99,8 +99,8 @@ mod tests {
 
     #[test]
     fn a_link_is_stable_and_only_its_hub_reads_it() {
-        let ours = Pivots::with_secret(&[1; 32]);
-        let theirs = Pivots::with_secret(&[2; 32]);
+        let ours = PivotLinkCodec::with_secret(&[1; 32]);
+        let theirs = PivotLinkCodec::with_secret(&[2; 32]);
         for pivot in [Pivot::Value("203.0.113.7".into()), Pivot::Tag("é".into()), Pivot::Topic("actor:APT28".into())] {
             let url = ours.url(&pivot);
             assert_eq!(url, ours.url(&pivot));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cresset_gateway::accounts::{Account, Accounts};
-use cresset_gateway::storage::KeyValues;
+use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::AccountId;
 use cresset_hub::datasets::Dataset;
@@ -21,14 +21,14 @@ const PER_ACCOUNT_MAX: usize = 32;
 
 /// What a secret is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Purpose {
+pub enum SecretPurpose {
     /// A one-time sign-in link.
     Link,
     /// A session cookie.
     Session,
 }
 
-impl Purpose {
+impl SecretPurpose {
     /// The secret's lifetime in seconds. A session covers a long work shift.
     pub const fn lifetime_s(self) -> u64 {
         match self {
@@ -47,9 +47,9 @@ impl Purpose {
 
 /// 256 random bits.
 #[derive(Clone)]
-pub struct Secret([u8; 32]);
+pub struct SessionSecret([u8; 32]);
 
-impl Secret {
+impl SessionSecret {
     /// Generates a random secret.
     pub fn generate() -> Result<Self, ServiceError> {
         cresset_crypto::random_bytes().map(Self).map_err(ServiceError::internal)
@@ -77,7 +77,7 @@ impl Secret {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Entry {
+struct StoredConsoleSession {
     account: String,
     expires: u64,
     /// Defaults to `Link` for sessions stored by earlier releases.
@@ -87,7 +87,7 @@ struct Entry {
 
 /// All sessions and links of a hub. Every call blocks.
 pub struct Sessions {
-    entries: KeyValues,
+    entries: KeyValueStore,
     accounts: Arc<Accounts>,
     hub: HubInfo,
     /// Two requests must not both redeem a link.
@@ -102,18 +102,25 @@ impl Sessions {
     }
 
     /// A new secret for an account.
-    pub fn issue(&self, purpose: Purpose, account: &AccountId, method: SignInMethod) -> Result<Secret, ServiceError> {
-        let secret = Secret::generate()?;
+    pub fn issue(
+        &self,
+        purpose: SecretPurpose,
+        account: &AccountId,
+        method: SignInMethod,
+    ) -> Result<SessionSecret, ServiceError> {
+        let secret = SessionSecret::generate()?;
         let account = account.to_string();
         let stored = self.entries.range(purpose.prefix(), "", ENTRIES_MAX)?;
         let own = |(name, bytes): (String, Vec<u8>)| {
-            let entry = serde_json::from_slice::<Entry>(&bytes).ok().filter(|entry| entry.account == account)?;
+            let entry =
+                serde_json::from_slice::<StoredConsoleSession>(&bytes).ok().filter(|entry| entry.account == account)?;
             Some((entry.expires, format!("{}{name}", purpose.prefix())))
         };
         let mut earlier: Vec<_> = stored.into_iter().filter_map(own).collect();
         earlier.sort_unstable();
         let ended = earlier.into_iter().rev().skip(PER_ACCOUNT_MAX - 1).map(|(_, name)| (name, None));
-        let entry = Entry { account, method, expires: self.hub.now().0.saturating_add(purpose.lifetime_s()) };
+        let entry =
+            StoredConsoleSession { account, method, expires: self.hub.now().0.saturating_add(purpose.lifetime_s()) };
         self.entries.apply(ended.chain([(name(purpose, &secret), serde_json::to_vec(&entry).ok())]))?;
         Ok(secret)
     }
@@ -121,8 +128,8 @@ impl Sessions {
     /// The enabled account of an unexpired secret, and how it signed in.
     pub fn account(
         &self,
-        purpose: Purpose,
-        secret: &Secret,
+        purpose: SecretPurpose,
+        secret: &SessionSecret,
     ) -> Result<Option<(Arc<Account>, SignInMethod)>, ServiceError> {
         let Some(stored) = self.entries.get(&name(purpose, secret))? else { return Ok(None) };
         let account = self.valid(&stored);
@@ -133,14 +140,14 @@ impl Sessions {
     }
 
     /// Consumes a one-time link, and returns its account.
-    pub fn redeem(&self, link: &Secret) -> Result<Option<Arc<Account>>, ServiceError> {
+    pub fn redeem(&self, link: &SessionSecret) -> Result<Option<Arc<Account>>, ServiceError> {
         let _guard = self.redeeming.lock();
-        let Some((account, _)) = self.account(Purpose::Link, link)? else { return Ok(None) };
-        self.end(Purpose::Link, link)?;
+        let Some((account, _)) = self.account(SecretPurpose::Link, link)? else { return Ok(None) };
+        self.end(SecretPurpose::Link, link)?;
         Ok(Some(account))
     }
 
-    pub(super) fn end(&self, purpose: Purpose, secret: &Secret) -> Result<(), ServiceError> {
+    pub(super) fn end(&self, purpose: SecretPurpose, secret: &SessionSecret) -> Result<(), ServiceError> {
         Ok(self.entries.apply([(name(purpose, secret), None)])?)
     }
 
@@ -156,12 +163,14 @@ impl Sessions {
     }
 
     fn valid(&self, stored: &[u8]) -> Option<(Arc<Account>, SignInMethod)> {
-        let entry = serde_json::from_slice::<Entry>(stored).ok().filter(|entry| self.hub.now().0 < entry.expires)?;
+        let entry = serde_json::from_slice::<StoredConsoleSession>(stored)
+            .ok()
+            .filter(|entry| self.hub.now().0 < entry.expires)?;
         let account = self.accounts.snapshot().get(&AccountId::parse(&entry.account)?)?.clone();
         account.is_enabled().then_some((account, entry.method))
     }
 }
 
-fn name(purpose: Purpose, secret: &Secret) -> String {
+fn name(purpose: SecretPurpose, secret: &SessionSecret) -> String {
     format!("{}{}", purpose.prefix(), secret.derive("stored"))
 }

@@ -7,30 +7,30 @@ use cresset_gateway::GatewayContext;
 use data_encoding::HEXLOWER;
 
 use super::layout::Layout;
-use super::pivot::Pivots;
-use super::sessions::{Secret, Sessions};
+use super::pivot::PivotLinkCodec;
+use super::sessions::{SessionSecret, Sessions};
 
 /// State shared by all requests to a console.
-pub struct Site {
+pub struct ConsoleSite {
     /// The hub's services.
     pub context: GatewayContext,
     /// Sessions and sign-in links.
     pub sessions: Sessions,
     /// Encrypts the links to values, tags and topics.
-    pub pivots: Pivots,
+    pub pivots: PivotLinkCodec,
     /// The navigation and the static files.
     pub layout: Arc<Layout>,
     /// The console's public origin, needed if a proxy rewrites the `Host` header.
     origin: Option<String>,
 }
 
-impl Site {
+impl ConsoleSite {
     /// `origin` is the public URL of the console.
     pub fn new(context: &GatewayContext, origin: Option<String>, layout: Layout) -> Self {
         Self {
             context: context.clone(),
             sessions: Sessions::new(context),
-            pivots: Pivots::open(context),
+            pivots: PivotLinkCodec::open(context),
             layout: Arc::new(layout),
             origin,
         }
@@ -56,8 +56,8 @@ impl Site {
         (header::SET_COOKIE, format!("{name}={value}; Path=/; Secure; HttpOnly; SameSite=Lax{removal}"))
     }
 
-    pub(super) fn session(&self, headers: &HeaderMap) -> Option<Secret> {
-        Secret::parse(self.cookie(headers, "session")?)
+    pub(super) fn session(&self, headers: &HeaderMap) -> Option<SessionSecret> {
+        SessionSecret::parse(self.cookie(headers, "session")?)
     }
 
     /// Whether a request was made by one of our own pages.

@@ -6,15 +6,15 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use cresset_gateway::accounts::Account;
 use cresset_gateway::{Caller, GatewayContext, NavEntry, read_as};
-use cresset_hub::access::{Output, Reader};
+use cresset_hub::access::{OutputTarget, Reader};
 use cresset_hub::log::two_person::SignInMethod;
 
 use super::error::PageError;
 use super::page::{FORM_TOKEN, Page};
-use super::pivot::Pivots;
+use super::pivot::PivotLinkCodec;
 use super::role::Role;
-use super::sessions::{Purpose, Secret};
-use super::site::Site;
+use super::sessions::{SecretPurpose, SessionSecret};
+use super::site::ConsoleSite;
 
 /// The signed-in user, as an extractor for handlers. Auditors can reach only `/log` and the paths below it.
 #[derive(Clone)]
@@ -25,8 +25,8 @@ pub struct Viewer {
     pub role: Role,
     /// How it signed in.
     pub method: SignInMethod,
-    pub(crate) site: Arc<Site>,
-    pub(crate) session: Secret,
+    pub(crate) site: Arc<ConsoleSite>,
+    pub(crate) session: SessionSecret,
 }
 
 impl Viewer {
@@ -58,7 +58,7 @@ impl Viewer {
     }
 
     /// The link builder, for code that has no [`Page`] yet.
-    pub fn pivots(&self) -> &Pivots {
+    pub fn pivots(&self) -> &PivotLinkCodec {
         &self.site.pivots
     }
 
@@ -82,13 +82,13 @@ impl Viewer {
         &self,
         work: impl FnOnce(&Reader<'_>) -> Result<T, PageError> + Send + 'static,
     ) -> Result<T, PageError> {
-        self.read_for(Output::INTERACTIVE, work).await
+        self.read_for(OutputTarget::INTERACTIVE, work).await
     }
 
     /// Like `read`, for another kind of output, to which different policy rules may apply.
     pub async fn read_for<T: Send + 'static>(
         &self,
-        output: Output,
+        output: OutputTarget,
         work: impl FnOnce(&Reader<'_>) -> Result<T, PageError> + Send + 'static,
     ) -> Result<T, PageError> {
         let caller = Caller::new(self.account.clone(), None);
@@ -100,9 +100,11 @@ impl Viewer {
         Self::of(self.site.clone(), self.session.clone()).await
     }
 
-    pub(super) async fn of(site: Arc<Site>, session: Secret) -> Result<Option<Self>, PageError> {
+    pub(super) async fn of(site: Arc<ConsoleSite>, session: SessionSecret) -> Result<Option<Self>, PageError> {
         let look_up = move || {
-            let Some((account, method)) = site.sessions.account(Purpose::Session, &session)? else { return Ok(None) };
+            let Some((account, method)) = site.sessions.account(SecretPurpose::Session, &session)? else {
+                return Ok(None);
+            };
             Ok(Role::of(&account).map(|role| Self { account, role, method, site, session }))
         };
         tokio::task::spawn_blocking(look_up).await?

@@ -6,7 +6,7 @@ use cresset_protocol::ids::{Country, GroupId, HubId, UnixSeconds};
 use cresset_protocol::membership::roster::{HubStatus, PqCustody};
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Pap, Tlp};
 
-use crate::input::{DecisionInput, Findings, HubPrincipal, Lane, MarkingClass, Situation};
+use crate::input::{DecisionContext, DecisionInput, DetectorFindings, HubPrincipal, Lane, MarkingClass};
 
 pub(super) fn case(seed: u64) -> DecisionInput {
     let mut dice = Dice(seed);
@@ -37,7 +37,7 @@ pub(super) fn case(seed: u64) -> DecisionInput {
             [HeldReason::UnknownLabel, HeldReason::LookAlikeLabel, HeldReason::Classified, HeldReason::UnknownRole]
                 [d.below(4) as usize]
         }),
-        findings: Findings::default(),
+        findings: DetectorFindings::default(),
     };
     let status = [HubStatus::Suspended, HubStatus::Removed, HubStatus::Left, HubStatus::Active];
     let hub = HubPrincipal {
@@ -54,12 +54,12 @@ pub(super) fn case(seed: u64) -> DecisionInput {
     // A group either counts a hub among its members or refuses it.
     let refused_by = dice.groups().difference(&hub.groups).copied().collect();
     let hub = HubPrincipal { refused_by, ..hub };
-    let situation = Situation {
+    let situation = DecisionContext {
         lane: [Lane::Normal, Lane::Urgent][dice.below(2) as usize],
         only: dice.below(4) == 0,
         addressed_groups: dice.groups(),
         exercise: dice.below(3) == 0,
-        ..Situation::new(now, dice.country())
+        ..DecisionContext::new(now, dice.country())
     };
     DecisionInput::release(marking, hub, situation)
 }

@@ -40,7 +40,7 @@ fn what_may_not_be_served_is_not_exported_or_learnt_either() {
         let client = Client { cleared: seed % 3 == 0, ..Client::new(kinds[seed as usize % 4]) };
         let marking = case.marking;
         let situation = case.situation;
-        let surface = Surface::ALL[seed as usize % Surface::ALL.len()];
+        let surface = ExportSurface::ALL[seed as usize % ExportSurface::ALL.len()];
         let export = DecisionInput::export(marking.clone(), client.clone(), surface, situation.clone());
         let train = DecisionInput::train(marking.clone(), client.clone(), situation.clone());
         let served = engine.decide(&DecisionInput::serve(marking, client, situation));
@@ -56,21 +56,21 @@ fn what_may_not_be_served_is_not_exported_or_learnt_either() {
 fn pap_and_role_decide_what_machines_may_act_on() {
     let engine = Engine::baseline().unwrap();
     let ask = |pap, role, surface| {
-        let marking = stated(Handling { pap, identifier_role: Some(role), ..Handling::new(Tlp::Clear) });
+        let marking = stated(HandlingRules { pap, identifier_role: Some(role), ..HandlingRules::new(Tlp::Clear) });
         let input = DecisionInput::export(MarkingClass::from(&marking), Client::ORGANISATION, surface, situation());
         let decision = engine.decide(&input);
         if decision.is_permit() { "goes".to_owned() } else { decision.rule().unwrap().id.clone() }
     };
     let attacker = IdentifierRole::Attacker;
-    for surface in [Surface::BlockList, Surface::IdsRules] {
+    for surface in [ExportSurface::BlockList, ExportSurface::IdsRules] {
         assert_eq!(ask(Pap::Red, attacker, surface), "export-pap-active");
         assert_eq!(ask(Pap::Amber, attacker, surface), "export-pap-active");
         assert_eq!(ask(Pap::Green, attacker, surface), "goes");
         assert_eq!(ask(Pap::Clear, IdentifierRole::Victim, surface), "export-not-attacker");
     }
-    assert_eq!(ask(Pap::Red, attacker, Surface::Enrichment), "export-pap-outside");
-    assert_eq!(ask(Pap::Amber, attacker, Surface::Enrichment), "goes");
-    assert_eq!(ask(Pap::Red, IdentifierRole::Victim, Surface::Misp), "goes");
+    assert_eq!(ask(Pap::Red, attacker, ExportSurface::Enrichment), "export-pap-outside");
+    assert_eq!(ask(Pap::Amber, attacker, ExportSurface::Enrichment), "goes");
+    assert_eq!(ask(Pap::Red, IdentifierRole::Victim, ExportSurface::Misp), "goes");
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn an_auditor_reads_what_the_audit_is_about() {
     let auditor = Client::new(ClientKind::Auditor);
     let cleared = Client { cleared: true, ..auditor.clone() };
     let of_the_group = Client { groups: BTreeSet::from([GROUP]), ..auditor.clone() };
-    let grouped = stated(Handling { groups: Some(BTreeSet::from([GROUP])), ..Handling::new(Tlp::Amber) });
+    let grouped = stated(HandlingRules { groups: Some(BTreeSet::from([GROUP])), ..HandlingRules::new(Tlp::Amber) });
     assert!(ask(&Marking::new(Tlp::AmberStrict), &auditor) && !ask(&Marking::new(Tlp::Clear), &Client::ORGANISATION));
     assert!(ask(&Marking::new(Tlp::Red), &cleared) && !ask(&Marking::new(Tlp::Red), &auditor));
     assert!(ask(&grouped, &of_the_group) && !ask(&grouped, &auditor));
@@ -101,5 +101,5 @@ fn a_national_rule_excludes_assistants_and_no_other_surface() {
     let assistant = DecisionInput::export_to_assistant(class.clone(), Client::ORGANISATION, situation());
     assert!(baseline.decide(&assistant).is_permit());
     assert_eq!(law.decide(&assistant).rule().unwrap().id, "no-assistants");
-    assert!(ask(&law, Surface::Misp).is_permit());
+    assert!(ask(&law, ExportSurface::Misp).is_permit());
 }

@@ -11,7 +11,7 @@ fn each_reason_to_hold_has_its_rule() {
         assert!(!decision.is_permit(), "{expected}");
         assert_eq!(decision.rule().unwrap().id, expected);
     };
-    let role = |role| stated(Handling { identifier_role: Some(role), ..Handling::new(Tlp::Green) });
+    let role = |role| stated(HandlingRules { identifier_role: Some(role), ..HandlingRules::new(Tlp::Green) });
     check(role(IdentifierRole::Victim), named(), "victim-stays-national");
     check(role(IdentifierRole::Bystander), named(), "bystander-stays-national");
     check(role(IdentifierRole::Unknown), named(), "unknown-role-review");
@@ -20,49 +20,53 @@ fn each_reason_to_hold_has_its_rule() {
     check(Marking::held(HeldReason::LookAlikeLabel), named(), "look-alike-label");
     check(Marking::held(HeldReason::Classified), named(), "classified");
     check(
-        stated(Handling { classifications: BTreeSet::from(["x".into()]), ..Handling::new(Tlp::Green) }),
+        stated(HandlingRules { classifications: BTreeSet::from(["x".into()]), ..HandlingRules::new(Tlp::Green) }),
         named(),
         "classified",
     );
     check(
-        stated(Handling { not_before: Some(UnixSeconds(NOW.0 + 1)), ..Handling::new(Tlp::Green) }),
+        stated(HandlingRules { not_before: Some(UnixSeconds(NOW.0 + 1)), ..HandlingRules::new(Tlp::Green) }),
         named(),
         "embargo",
     );
-    check(stated(Handling { destroy_by: Some(NOW), ..Handling::new(Tlp::Green) }), named(), "expired");
-    check(stated(Handling { exercise: true, ..Handling::new(Tlp::Green) }), named(), "exercise-mixed");
+    check(stated(HandlingRules { destroy_by: Some(NOW), ..HandlingRules::new(Tlp::Green) }), named(), "expired");
+    check(stated(HandlingRules { exercise: true, ..HandlingRules::new(Tlp::Green) }), named(), "exercise-mixed");
     check(
-        stated(Handling { groups: Some(BTreeSet::from([GROUP])), ..Handling::new(Tlp::Green) }),
+        stated(HandlingRules { groups: Some(BTreeSet::from([GROUP])), ..HandlingRules::new(Tlp::Green) }),
         named(),
         "outside-group",
     );
-    check(stated(Handling { groups: Some(BTreeSet::new()), ..Handling::new(Tlp::Green) }), named(), "outside-group");
+    check(
+        stated(HandlingRules { groups: Some(BTreeSet::new()), ..HandlingRules::new(Tlp::Green) }),
+        named(),
+        "outside-group",
+    );
     let lu = BTreeSet::from([country("LU")]);
     check(
-        stated(Handling { not_releasable_to: lu.clone(), ..Handling::new(Tlp::Green) }),
+        stated(HandlingRules { not_releasable_to: lu.clone(), ..HandlingRules::new(Tlp::Green) }),
         named(),
         "not-releasable-to-country",
     );
     let ee = BTreeSet::from([country("EE")]);
     check(
-        stated(Handling { releasable_to: Some(ee), ..Handling::new(Tlp::Green) }),
+        stated(HandlingRules { releasable_to: Some(ee), ..HandlingRules::new(Tlp::Green) }),
         named(),
         "releasable-elsewhere-only",
     );
     let us = BTreeSet::from([HubId([2; 16])]);
     check(
-        stated(Handling { not_releasable_to_hubs: us, ..Handling::new(Tlp::Green) }),
+        stated(HandlingRules { not_releasable_to_hubs: us, ..HandlingRules::new(Tlp::Green) }),
         named(),
         "not-releasable-to-hub",
     );
     for status in [HubStatus::Suspended, HubStatus::Removed, HubStatus::Left] {
         check(green(), HubPrincipal { status, ..named() }, "not-active");
     }
-    let fine = stated(Handling {
+    let fine = stated(HandlingRules {
         releasable_to: Some(lu),
         not_before: Some(NOW),
         destroy_by: Some(UnixSeconds(NOW.0 + 1)),
-        ..Handling::new(Tlp::Green)
+        ..HandlingRules::new(Tlp::Green)
     });
     assert!(release(&engine, &fine, hub(), situation()).is_permit());
 }
@@ -70,7 +74,8 @@ fn each_reason_to_hold_has_its_rule() {
 #[test]
 fn a_victim_may_go_to_a_hub_of_the_same_country() {
     let engine = Engine::baseline().unwrap();
-    let victim = stated(Handling { identifier_role: Some(IdentifierRole::Victim), ..Handling::new(Tlp::Green) });
+    let victim =
+        stated(HandlingRules { identifier_role: Some(IdentifierRole::Victim), ..HandlingRules::new(Tlp::Green) });
     let neighbour = HubPrincipal { country: country("AT"), ..hub() };
     assert!(release(&engine, &victim, neighbour, situation()).is_permit());
 }
@@ -79,12 +84,12 @@ fn a_victim_may_go_to_a_hub_of_the_same_country() {
 fn a_sharing_group_addresses_amber_and_nothing_stricter() {
     let engine = Engine::baseline().unwrap();
     let member = HubPrincipal { groups: BTreeSet::from([GROUP]), ..hub() };
-    let of_group = |tlp| stated(Handling { groups: Some(BTreeSet::from([GROUP])), ..Handling::new(tlp) });
+    let of_group = |tlp| stated(HandlingRules { groups: Some(BTreeSet::from([GROUP])), ..HandlingRules::new(tlp) });
     assert!(release(&engine, &of_group(Tlp::Amber), member.clone(), situation()).is_permit());
     for tlp in [Tlp::AmberStrict, Tlp::Red] {
         assert!(!release(&engine, &of_group(tlp), member.clone(), situation()).is_permit(), "{tlp}");
     }
-    let only = Situation { only: true, ..situation() };
+    let only = DecisionContext { only: true, ..situation() };
     assert!(!release(&engine, &of_group(Tlp::Amber), member, only).is_permit());
 }
 
@@ -92,9 +97,9 @@ fn a_sharing_group_addresses_amber_and_nothing_stricter() {
 fn a_group_that_refuses_keys_in_software_says_so() {
     let engine = Engine::baseline().unwrap();
     let refused = |named| HubPrincipal { refused_by: BTreeSet::from([GROUP]), named, ..hub() };
-    let of_group = |tlp| stated(Handling { groups: Some(BTreeSet::from([GROUP])), ..Handling::new(tlp) });
-    let to_group = |only| Situation { addressed_groups: BTreeSet::from([GROUP]), only, ..situation() };
-    let check = |marking: &Marking, hub: HubPrincipal, situation: Situation| {
+    let of_group = |tlp| stated(HandlingRules { groups: Some(BTreeSet::from([GROUP])), ..HandlingRules::new(tlp) });
+    let to_group = |only| DecisionContext { addressed_groups: BTreeSet::from([GROUP]), only, ..situation() };
+    let check = |marking: &Marking, hub: HubPrincipal, situation: DecisionContext| {
         let decision = release(&engine, marking, hub, situation);
         assert!(!decision.is_permit(), "{marking:?}");
         assert_eq!(decision.rule().unwrap().id, "group-refuses-software-keys", "{marking:?}");
@@ -113,7 +118,7 @@ fn a_group_that_refuses_keys_in_software_says_so() {
 #[test]
 fn attribution_is_an_obligation_of_what_goes_and_of_nothing_else() {
     let engine = Engine::baseline().unwrap();
-    let quiet = |tlp| stated(Handling { strip_attribution: true, ..Handling::new(tlp) });
+    let quiet = |tlp| stated(HandlingRules { strip_attribution: true, ..HandlingRules::new(tlp) });
     let goes = release(&engine, &quiet(Tlp::Green), hub(), situation());
     assert!(goes.is_permit());
     assert_eq!(goes.obligations, BTreeSet::from([Obligation::StripAttribution]));
@@ -124,7 +129,7 @@ fn attribution_is_an_obligation_of_what_goes_and_of_nothing_else() {
 #[test]
 fn admission_holds_what_should_not_have_come() {
     let engine = Engine::baseline().unwrap();
-    let ask = |marking: &Marking, from: HubPrincipal, situation: Situation| {
+    let ask = |marking: &Marking, from: HubPrincipal, situation: DecisionContext| {
         let decision = engine.decide(&DecisionInput::admit(MarkingClass::from(marking), from, situation));
         (decision.is_permit(), decision.rule().unwrap().id.clone())
     };
@@ -136,22 +141,23 @@ fn admission_holds_what_should_not_have_come() {
         no("admit-not-active")
     );
     assert_eq!(ask(&Marking::new(Tlp::Red), hub(), situation()), no("admit-red-direct"));
-    assert!(ask(&Marking::new(Tlp::Red), hub(), Situation { direct: true, ..situation() }).0);
+    assert!(ask(&Marking::new(Tlp::Red), hub(), DecisionContext { direct: true, ..situation() }).0);
     assert_eq!(
         ask(
-            &stated(Handling { classifications: BTreeSet::from(["x".into()]), ..Handling::new(Tlp::Green) }),
+            &stated(HandlingRules { classifications: BTreeSet::from(["x".into()]), ..HandlingRules::new(Tlp::Green) }),
             hub(),
             situation()
         ),
         no("admit-classified")
     );
-    let not_us = stated(Handling { not_releasable_to: BTreeSet::from([country("AT")]), ..Handling::new(Tlp::Green) });
+    let not_us =
+        stated(HandlingRules { not_releasable_to: BTreeSet::from([country("AT")]), ..HandlingRules::new(Tlp::Green) });
     assert_eq!(ask(&not_us, hub(), situation()), no("admit-not-for-us"));
-    let grouped = stated(Handling { groups: Some(BTreeSet::from([GROUP])), ..Handling::new(Tlp::Green) });
+    let grouped = stated(HandlingRules { groups: Some(BTreeSet::from([GROUP])), ..HandlingRules::new(Tlp::Green) });
     assert_eq!(ask(&grouped, hub(), situation()), no("admit-outside-group"));
-    assert!(ask(&grouped, hub(), Situation { own_groups: BTreeSet::from([GROUP]), ..situation() }).0);
+    assert!(ask(&grouped, hub(), DecisionContext { own_groups: BTreeSet::from([GROUP]), ..situation() }).0);
     assert_eq!(
-        ask(&stated(Handling { destroy_by: Some(NOW), ..Handling::new(Tlp::Green) }), hub(), situation()),
+        ask(&stated(HandlingRules { destroy_by: Some(NOW), ..HandlingRules::new(Tlp::Green) }), hub(), situation()),
         no("admit-expired")
     );
 }
@@ -163,7 +169,7 @@ fn only_the_owner_withdraws() {
         let input = DecisionInput::withdraw(
             MarkingClass::from(&Marking::new(Tlp::Green)),
             hub(),
-            Situation { owner, ..situation() },
+            DecisionContext { owner, ..situation() },
         );
         engine.decide(&input).is_permit()
     };
@@ -195,13 +201,16 @@ fn a_contribution_tier_never_withholds_what_every_member_is_owed() {
     let engine = overlay(Layer::Consortium, tier).unwrap();
     let low = HubPrincipal { roles: BTreeSet::from(["contribution-1".to_owned()]), ..named() };
     let ask = |marking: MarkingClass, lane, hub: &HubPrincipal| {
-        engine.decide(&DecisionInput::release(marking, hub.clone(), Situation { lane, ..situation() })).is_permit()
+        engine
+            .decide(&DecisionInput::release(marking, hub.clone(), DecisionContext { lane, ..situation() }))
+            .is_permit()
     };
     let amber = || MarkingClass::from(&Marking::new(Tlp::Amber));
     assert!(!ask(amber(), Lane::Normal, &low) && ask(amber(), Lane::Normal, &named()));
     assert!(ask(amber(), Lane::Urgent, &low), "alerts");
     assert!(ask(MarkingClass::from(&Marking::new(Tlp::Green)), Lane::Normal, &low));
-    let victims = |code| Findings { victim_countries: BTreeSet::from([country(code)]), ..Findings::default() };
+    let victims =
+        |code| DetectorFindings { victim_countries: BTreeSet::from([country(code)]), ..DetectorFindings::default() };
     assert!(ask(MarkingClass { findings: victims("LU"), ..amber() }, Lane::Normal, &low), "a victim in its country");
     assert!(!ask(MarkingClass { findings: victims("FI"), ..amber() }, Lane::Normal, &low));
     let by_role = r#"@id("tier") @words("x") forbid (principal, action == Action::"release", resource)
@@ -218,7 +227,7 @@ fn raw_telemetry_and_notifications_stay_national_unless_somebody_is_named() {
         (ObjectKind::Telemetry, "telemetry-stays-national"),
         (ObjectKind::VictimNotification, "notification-stays-national"),
     ] {
-        let of_kind = Situation { object: ObjectFacts { kind, ..ObjectFacts::default() }, ..situation() };
+        let of_kind = DecisionContext { object: ObjectFacts { kind, ..ObjectFacts::default() }, ..situation() };
         let held = release(&engine, &Marking::new(Tlp::Green), hub(), of_kind.clone());
         assert_eq!(held.rule().unwrap().id, rule);
         assert!(release(&engine, &Marking::new(Tlp::Green), named(), of_kind.clone()).is_permit());

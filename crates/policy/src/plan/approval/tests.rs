@@ -4,7 +4,7 @@ use crate::engine::Engine;
 use crate::plan::file::PlannedObject;
 use crate::plan::tests::{event, origin, recipients, to_lu_and_group};
 use crate::plan::{Addressing, ReleasePlan, plan_release};
-use crate::replay::{BundleSet, Replayed, replay};
+use crate::replay::{BundleSet, ReplayResult, replay};
 
 const ROSTER: RosterDigest = RosterDigest([5; 32]);
 
@@ -73,7 +73,7 @@ fn an_approved_record_is_read_and_replayed_like_any_other() {
     assert_eq!(ReleaseAudit::from_bytes(&audit.to_bytes().unwrap()), Ok(audit.clone()));
     let mut bundles = BundleSet::with_baseline();
     bundles.insert(four_eyes());
-    assert!(matches!(replay(&audit, &bundles), Replayed::Confirmed { .. }));
+    assert!(matches!(replay(&audit, &bundles), ReplayResult::Confirmed { .. }));
 }
 
 /// The obligation asks for a person and changes nothing in what recipients get.

@@ -1,11 +1,11 @@
 use cresset_protocol::membership::roster::HubStatus;
-use cresset_protocol::object::marking::{Handling, Marking, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
 
 use super::*;
 use crate::bundle::{Layer, PolicyBundle};
 use crate::engine::Engine;
 use crate::plan::tests::{EE, attribute, event, object, origin, plan, recipients, stated, to_lu_and_group};
-use crate::plan::{Addressing, Origin, plan_release};
+use crate::plan::{Addressing, ReleaseOrigin, plan_release};
 
 const NATIVE: [u8; 32] = [0; 32];
 
@@ -36,7 +36,7 @@ fn a_short_file_says_how_much_it_comes_to() {
 
 #[test]
 fn a_plan_holds_while_nothing_but_the_clock_changes() {
-    let later = Origin { now: UnixSeconds(origin().now.0 + 3_600), ..origin() };
+    let later = ReleaseOrigin { now: UnixSeconds(origin().now.0 + 3_600), ..origin() };
     let engine = Engine::baseline().unwrap();
     let now = plan_release(&engine, &event(), &recipients(), &to_lu_and_group(), &later).unwrap();
     assert_eq!(file().objects[0].compare(&now, &NATIVE), Ok(()));
@@ -49,21 +49,21 @@ fn what_changed_is_named() {
     let now = |engine: &Engine, hubs: &[crate::plan::Recipient], addressing: &Addressing| {
         then.compare(&plan_release(engine, &event(), hubs, addressing, &origin()).unwrap(), &NATIVE)
     };
-    assert_eq!(then.compare(&plan(&event(), &to_lu_and_group()), &[1; 32]), Err(Changed::Document));
+    assert_eq!(then.compare(&plan(&event(), &to_lu_and_group()), &[1; 32]), Err(StalePlanError::Document));
     let green = Marking::new(Tlp::Green);
     let other = object(green.clone(), vec![attribute(green)]);
-    assert_eq!(then.compare(&plan(&other, &to_lu_and_group()), &NATIVE), Err(Changed::Document));
+    assert_eq!(then.compare(&plan(&other, &to_lu_and_group()), &NATIVE), Err(StalePlanError::Document));
 
     let rule =
         r#"@id("x") @words("x") forbid (principal, action == Action::"release", resource) when { resource.expired };"#;
     let national = PolicyBundle::overlay("national", 1, Layer::National, rule);
     let engine = Engine::with_bundles(&[PolicyBundle::baseline(), national]).unwrap();
-    assert_eq!(now(&engine, &recipients(), &to_lu_and_group()), Err(Changed::Policy));
+    assert_eq!(now(&engine, &recipients(), &to_lu_and_group()), Err(StalePlanError::Policy));
 
     let mut hubs = recipients();
     hubs.iter_mut().filter(|hub| hub.hub == EE).for_each(|hub| hub.status = HubStatus::Suspended);
     let changed = now(&baseline, &hubs, &to_lu_and_group()).unwrap_err();
-    assert_eq!(changed, Changed::Hubs(BTreeSet::from([Country::parse("EE").unwrap()])));
+    assert_eq!(changed, StalePlanError::Hubs(BTreeSet::from([Country::parse("EE").unwrap()])));
     assert!(changed.to_string().ends_with(": EE"), "{changed}");
 }
 
@@ -74,13 +74,13 @@ fn the_end_of_an_embargo_widens_no_plan() {
     let green = Marking::new(Tlp::Green);
     let embargoed = object(
         green.clone(),
-        vec![attribute(stated(Handling { not_before: Some(until), ..Handling::new(Tlp::Green) }))],
+        vec![attribute(stated(HandlingRules { not_before: Some(until), ..HandlingRules::new(Tlp::Green) }))],
     );
     let then = PlannedObject::new(&plan(&embargoed, &Addressing::default()), &NATIVE, [6; 32]);
-    let later = Origin { now: until, ..origin() };
+    let later = ReleaseOrigin { now: until, ..origin() };
     let engine = Engine::baseline().unwrap();
     let now = plan_release(&engine, &embargoed, &recipients(), &Addressing::default(), &later).unwrap();
-    assert_eq!(then.compare(&now, &NATIVE), Err(Changed::Decisions));
+    assert_eq!(then.compare(&now, &NATIVE), Err(StalePlanError::Decisions));
 }
 
 #[test]

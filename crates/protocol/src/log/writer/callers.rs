@@ -1,22 +1,22 @@
 //! Tracks pending appends and reports their outcome to callers.
 
 use super::io::Lane;
-use super::lanes::Append;
-use super::start::Moment;
-use super::{Answer, Durability, Output, Ticket, Writer};
+use super::lanes::QueuedAppend;
+use super::start::WriterTime;
+use super::{AppendOutcome, AppendTicket, Durability, LogWriterOutput, Writer};
 use crate::ids::{LeafIndex, TreeSize};
 use crate::limits::{FLUSH_BYTES_MAX, FLUSH_LEAVES_MAX, WRITER_OUTSTANDING_MAX, WRITER_URGENT_RESERVE};
 
 /// An append that has been accepted but not yet signed.
-pub(super) struct Waiting {
+pub(super) struct PendingAppend {
     pub(super) since: u64,
     pub(super) leaves: usize,
-    pub(super) state: WaitingState,
+    pub(super) state: PendingAppendState,
     pub(super) answered: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum WaitingState {
+pub(super) enum PendingAppendState {
     Volatile,
     Queueing,
     Queued,
@@ -24,11 +24,17 @@ pub(super) enum WaitingState {
 }
 
 impl Writer {
-    pub(super) fn append(&mut self, now: Moment, append: Append, durability: Durability, out: &mut Vec<Output>) {
+    pub(super) fn append(
+        &mut self,
+        now: WriterTime,
+        append: QueuedAppend,
+        durability: Durability,
+        out: &mut Vec<LogWriterOutput>,
+    ) {
         let ticket = append.ticket;
         let leaves = append.leaves.len();
         if leaves == 0 || leaves > FLUSH_LEAVES_MAX || append.announced_bytes > FLUSH_BYTES_MAX {
-            return out.push(Output::Answer { ticket, answer: Answer::TooLarge });
+            return out.push(LogWriterOutput::Answer { ticket, answer: AppendOutcome::TooLarge });
         }
         // The limit applies only to volatile appends, because durable ones were already acknowledged in an earlier run.
         let room = match append.lane {
@@ -36,18 +42,18 @@ impl Writer {
             Lane::Normal => WRITER_OUTSTANDING_MAX - WRITER_URGENT_RESERVE,
         };
         if durability == Durability::Volatile && self.outstanding + leaves > room {
-            return out.push(Output::Answer { ticket, answer: Answer::Busy });
+            return out.push(LogWriterOutput::Answer { ticket, answer: AppendOutcome::Busy });
         }
         let state = match durability {
-            Durability::Queued => WaitingState::Queued,
-            Durability::Volatile if self.gate.is_open() => WaitingState::Volatile,
+            Durability::Queued => PendingAppendState::Queued,
+            Durability::Volatile if self.gate.is_open() => PendingAppendState::Volatile,
             Durability::Volatile => {
-                out.push(Output::Queue(ticket));
-                WaitingState::Queueing
+                out.push(LogWriterOutput::Queue(ticket));
+                PendingAppendState::Queueing
             }
         };
         let answered = durability == Durability::Queued;
-        self.waiting.insert(ticket, Waiting { since: now.millis, leaves, state, answered });
+        self.waiting.insert(ticket, PendingAppend { since: now.millis, leaves, state, answered });
         if !answered {
             self.unanswered_since = Some(self.unanswered_since.map_or(now.millis, |since| since.min(now.millis)));
         }
@@ -55,57 +61,59 @@ impl Writer {
         self.lanes.push(now, append);
     }
 
-    pub(super) fn queued(&mut self, ticket: Ticket, out: &mut Vec<Output>) {
+    pub(super) fn queued(&mut self, ticket: AppendTicket, out: &mut Vec<LogWriterOutput>) {
         let Some(waiting) = self.waiting.get_mut(&ticket) else { return };
-        if waiting.state == WaitingState::Queueing {
-            waiting.state = WaitingState::Queued;
+        if waiting.state == PendingAppendState::Queueing {
+            waiting.state = PendingAppendState::Queued;
         }
         if !waiting.answered {
             waiting.answered = true;
-            out.push(Output::Answer { ticket, answer: Answer::Queued });
+            out.push(LogWriterOutput::Answer { ticket, answer: AppendOutcome::Queued });
         }
     }
 
     /// Reports the failure to the caller. The leaves stay in the lane and may still be written.
-    pub(super) fn queue_failed(&mut self, ticket: Ticket, out: &mut Vec<Output>) {
+    pub(super) fn queue_failed(&mut self, ticket: AppendTicket, out: &mut Vec<LogWriterOutput>) {
         let Some(waiting) = self.waiting.get_mut(&ticket) else { return };
-        if waiting.state == WaitingState::Queueing {
-            waiting.state = WaitingState::Volatile;
+        if waiting.state == PendingAppendState::Queueing {
+            waiting.state = PendingAppendState::Volatile;
         }
         if !waiting.answered {
             waiting.answered = true;
-            out.push(Output::Answer { ticket, answer: Answer::Unavailable });
+            out.push(LogWriterOutput::Answer { ticket, answer: AppendOutcome::Unavailable });
         }
     }
 
     /// Reports the current status to each caller that has waited for `sign_wait_ms`.
-    pub(super) fn answer_late(&mut self, now: Moment, out: &mut Vec<Output>) {
+    pub(super) fn answer_late(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
         for (ticket, waiting) in &mut self.waiting {
             if waiting.answered || waiting.since.saturating_add(self.config.pace.sign_wait_ms) > now.millis {
                 continue;
             }
             let answer = match waiting.state {
-                WaitingState::Flushing { first, persisted: true } => Answer::Pending { first },
+                PendingAppendState::Flushing { first, persisted: true } => AppendOutcome::Pending { first },
                 // The write to disk did not finish in time.
-                WaitingState::Flushing { persisted: false, .. } | WaitingState::Queueing => Answer::Unavailable,
-                WaitingState::Queued => Answer::Queued,
-                WaitingState::Volatile => {
-                    waiting.state = WaitingState::Queueing;
+                PendingAppendState::Flushing { persisted: false, .. } | PendingAppendState::Queueing => {
+                    AppendOutcome::Unavailable
+                }
+                PendingAppendState::Queued => AppendOutcome::Queued,
+                PendingAppendState::Volatile => {
+                    waiting.state = PendingAppendState::Queueing;
                     waiting.since = now.millis;
-                    out.push(Output::Queue(*ticket));
+                    out.push(LogWriterOutput::Queue(*ticket));
                     continue;
                 }
             };
             waiting.answered = true;
-            out.push(Output::Answer { ticket: *ticket, answer });
+            out.push(LogWriterOutput::Answer { ticket: *ticket, answer });
         }
     }
 
-    pub(super) fn finish(&mut self, ticket: Ticket, size: TreeSize, out: &mut Vec<Output>) {
+    pub(super) fn finish(&mut self, ticket: AppendTicket, size: TreeSize, out: &mut Vec<LogWriterOutput>) {
         let Some(waiting) = self.waiting.remove(&ticket) else { return };
         self.outstanding = self.outstanding.saturating_sub(waiting.leaves);
-        if let (false, WaitingState::Flushing { first, .. }) = (waiting.answered, waiting.state) {
-            out.push(Output::Answer { ticket, answer: Answer::Signed { first, size } });
+        if let (false, PendingAppendState::Flushing { first, .. }) = (waiting.answered, waiting.state) {
+            out.push(LogWriterOutput::Answer { ticket, answer: AppendOutcome::Signed { first, size } });
         }
     }
 }

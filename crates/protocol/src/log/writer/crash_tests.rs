@@ -27,7 +27,7 @@ struct Disk {
     signed: Option<Head>,
     pending: Option<(Head, usize)>,
     fence: Option<FenceValue>,
-    queue: BTreeMap<Ticket, Vec<NodeHash>>,
+    queue: BTreeMap<AppendTicket, Vec<NodeHash>>,
 }
 
 /// The externally visible effects of the writer.
@@ -43,7 +43,7 @@ struct World {
 struct Run<'a> {
     disk: &'a mut Disk,
     world: &'a mut World,
-    appends: BTreeMap<Ticket, Vec<NodeHash>>,
+    appends: BTreeMap<AppendTicket, Vec<NodeHash>>,
 }
 
 fn frontier(leaves: &[NodeHash]) -> Frontier {
@@ -53,21 +53,27 @@ fn frontier(leaves: &[NodeHash]) -> Frontier {
 }
 
 impl Disk {
-    fn resume(&self) -> Resume {
-        let pending = self.pending.map(|(head, first)| Pending { head, before: frontier(&self.leaves[..first]) });
-        Resume { frontier: frontier(&self.leaves), signed: self.signed, signed_at: None, pending, fence: self.fence }
+    fn resume(&self) -> WriterResumeState {
+        let pending = self.pending.map(|(head, first)| UnsignedHead { head, before: frontier(&self.leaves[..first]) });
+        WriterResumeState {
+            frontier: frontier(&self.leaves),
+            signed: self.signed,
+            signed_at: None,
+            pending,
+            fence: self.fence,
+        }
     }
 }
 
 impl Run<'_> {
     /// Carries out one command. A crash may come before or after its effect, which the caller decides.
-    fn execute(&mut self, output: &Output) -> Option<Input> {
+    fn execute(&mut self, output: &LogWriterOutput) -> Option<LogWriterInput> {
         match output {
-            Output::Queue(ticket) => {
+            LogWriterOutput::Queue(ticket) => {
                 self.disk.queue.insert(*ticket, self.appends[ticket].clone());
-                Some(Input::Queued(*ticket))
+                Some(LogWriterInput::Queued(*ticket))
             }
-            Output::Persist(flush) => {
+            LogWriterOutput::Persist(flush) => {
                 assert_eq!(flush.first.0, self.disk.leaves.len() as u64);
                 assert!(self.disk.pending.is_none(), "persisted over a pending head");
                 for ticket in &flush.tickets {
@@ -75,33 +81,36 @@ impl Run<'_> {
                     self.disk.queue.remove(ticket);
                 }
                 self.disk.pending = Some((flush.head, flush.first.0 as usize));
-                Some(Input::Persisted(flush.head))
+                Some(LogWriterInput::Persisted(flush.head))
             }
-            Output::Fence { old, new } => {
+            LogWriterOutput::Fence { old, new } => {
                 if self.disk.fence != *old {
-                    return Some(Input::Failed(Step::FenceConflict));
+                    return Some(LogWriterInput::Failed(WriterStep::FenceConflict));
                 }
                 self.disk.fence = Some(*new);
-                Some(Input::Fenced(new.head))
+                Some(LogWriterInput::Fenced(new.head))
             }
-            Output::Sign { checkpoint, timestamp } => {
+            LogWriterOutput::Sign { checkpoint, timestamp } => {
                 let former = self.world.signed.insert(checkpoint.size, checkpoint.root);
                 assert!(former.is_none_or(|root| root == checkpoint.root), "two roots for size {}", checkpoint.size);
-                Some(Input::Signed(sign(checkpoint.clone(), *timestamp)))
+                Some(LogWriterInput::Signed(sign(checkpoint.clone(), *timestamp)))
             }
-            Output::PersistNote(note) => {
+            LogWriterOutput::PersistNote(note) => {
                 let head = Head { size: note.checkpoint.size, root: note.checkpoint.root };
                 self.disk.signed = Some(head);
                 self.disk.pending = None;
-                Some(Input::NotePersisted(head))
+                Some(LogWriterInput::NotePersisted(head))
             }
-            Output::Answer { ticket, answer } => {
-                if matches!(answer, Answer::Signed { .. } | Answer::Pending { .. } | Answer::Queued) {
+            LogWriterOutput::Answer { ticket, answer } => {
+                if matches!(
+                    answer,
+                    AppendOutcome::Signed { .. } | AppendOutcome::Pending { .. } | AppendOutcome::Queued
+                ) {
                     self.world.acknowledged.extend(&self.appends[ticket]);
                 }
                 None
             }
-            Output::Announce { checkpoint, .. } => {
+            LogWriterOutput::Announce { checkpoint, .. } => {
                 let checkpoint = &checkpoint.checkpoint;
                 self.world.announced = Some(Head { size: checkpoint.size, root: checkpoint.root });
                 None
@@ -151,15 +160,23 @@ fn live(
     let mut run = Run { disk, world, appends: BTreeMap::new() };
     for (ticket, leaves) in queued {
         run.appends.insert(ticket, leaves.clone());
-        let input =
-            Input::Append { ticket, lane: Lane::Normal, leaves, announced_bytes: 1, durability: Durability::Queued };
+        let input = LogWriterInput::Append {
+            ticket,
+            lane: Lane::Normal,
+            leaves,
+            announced_bytes: 1,
+            durability: Durability::Queued,
+        };
         todo.extend(writer.step(at(millis), input));
     }
     let rounds = if steps_left == u64::MAX { 80 } else { 1_000 };
     for round in 0..rounds {
         while let Some(output) = todo.pop_front() {
             assert!(
-                !matches!(output, Output::Halted | Output::Restored { .. } | Output::Diverged { .. }),
+                !matches!(
+                    output,
+                    LogWriterOutput::Halted | LogWriterOutput::Restored { .. } | LogWriterOutput::Diverged { .. }
+                ),
                 "seed {seed}: {output:?}"
             );
             if steps_left == 0 {
@@ -185,40 +202,46 @@ fn live(
                     (0..=random.below(5)).map(|n| leaf_hash(&(*next_leaf + n).to_be_bytes())).collect();
                 *next_leaf += leaves.len() as u64;
                 *next_ticket += 1;
-                run.appends.insert(Ticket(*next_ticket), leaves.clone());
+                run.appends.insert(AppendTicket(*next_ticket), leaves.clone());
                 let lane = if random.below(2) == 0 { Lane::Urgent } else { Lane::Normal };
                 let durability = Durability::Volatile;
-                let ticket = Ticket(*next_ticket);
-                writer.step(at(millis), Input::Append { ticket, lane, leaves, announced_bytes: 1, durability })
+                let ticket = AppendTicket(*next_ticket);
+                writer.step(at(millis), LogWriterInput::Append { ticket, lane, leaves, announced_bytes: 1, durability })
             }
             2 => {
-                let view = run.world.announced.map_or(PeerView::Nothing, PeerView::Head);
+                let view = run.world.announced.map_or(PeerHeadReport::Nothing, PeerHeadReport::Head);
                 let mut out =
-                    writer.step(at(millis), Input::PeerHead { hub: HubId([random.below(3) as u8; 16]), view });
-                out.extend(writer.step(at(millis), Input::PeersAsked));
+                    writer.step(at(millis), LogWriterInput::PeerHead { hub: HubId([random.below(3) as u8; 16]), view });
+                out.extend(writer.step(at(millis), LogWriterInput::PeersAsked));
                 out
             }
             _ => {
                 millis += 1_000;
-                writer.step(at(millis), Input::Tick)
+                writer.step(at(millis), LogWriterInput::Tick)
             }
         });
     }
 }
 
-fn output_is_slow(output: &Output) -> bool {
-    matches!(output, Output::Persist(_) | Output::Sign { .. } | Output::PersistNote(_) | Output::Queue(_))
+fn output_is_slow(output: &LogWriterOutput) -> bool {
+    matches!(
+        output,
+        LogWriterOutput::Persist(_)
+            | LogWriterOutput::Sign { .. }
+            | LogWriterOutput::PersistNote(_)
+            | LogWriterOutput::Queue(_)
+    )
 }
 
-fn fail(writer: &mut Writer, now: Moment, output: &Output) -> Vec<Output> {
+fn fail(writer: &mut Writer, now: WriterTime, output: &LogWriterOutput) -> Vec<LogWriterOutput> {
     let step = match output {
-        Output::Persist(_) => Step::Persist,
-        Output::Sign { .. } => Step::Sign,
-        Output::PersistNote(_) => Step::PersistNote,
-        Output::Queue(ticket) => Step::Queue(*ticket),
+        LogWriterOutput::Persist(_) => WriterStep::Persist,
+        LogWriterOutput::Sign { .. } => WriterStep::Sign,
+        LogWriterOutput::PersistNote(_) => WriterStep::PersistNote,
+        LogWriterOutput::Queue(ticket) => WriterStep::Queue(*ticket),
         _ => return Vec::new(),
     };
-    writer.step(now, Input::Failed(step))
+    writer.step(now, LogWriterInput::Failed(step))
 }
 
 #[test]

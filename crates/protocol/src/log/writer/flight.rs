@@ -1,31 +1,31 @@
 //! The one flush in flight: persisted, fenced, signed, and persisted with its note, in that order.
 
-use super::callers::{Waiting, WaitingState};
-use super::start::{FenceValue, Head, Moment};
-use super::{Flush, Output, Step, Writer};
+use super::callers::{PendingAppend, PendingAppendState};
+use super::start::{FenceValue, Head, WriterTime};
+use super::{Flush, LogWriterOutput, Writer, WriterStep};
 use crate::ids::LeafIndex;
 use crate::log::checkpoint::{Checkpoint, SignedCheckpoint};
 use crate::log::key_period::LogKeyPeriod;
 
 /// The stage of the current flush.
-pub(super) enum Stage {
+pub(super) enum FlushStage {
     Idle,
-    Persisting(InFlight),
-    Fencing(InFlight),
-    Signing(InFlight),
-    PersistingNote(InFlight, SignedCheckpoint),
+    Persisting(InFlightFlush),
+    Fencing(InFlightFlush),
+    Signing(InFlightFlush),
+    PersistingNote(InFlightFlush, SignedCheckpoint),
     Halted,
 }
 
-pub(super) struct InFlight {
+pub(super) struct InFlightFlush {
     pub(super) flush: Flush,
     /// When to repeat the command that failed.
     pub(super) retry_at: Option<u64>,
 }
 
 impl Writer {
-    pub(super) fn start_flush_if_due(&mut self, now: Moment, out: &mut Vec<Output>) {
-        if !self.gate.is_open() || !matches!(self.stage, Stage::Idle) {
+    pub(super) fn start_flush_if_due(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
+        if !self.gate.is_open() || !matches!(self.stage, FlushStage::Idle) {
             return;
         }
         let Some(taken) = self.lanes.take_if_due(now) else { return };
@@ -39,49 +39,49 @@ impl Writer {
                 after.append(leaf);
             }
             if let Some(waiting) = self.waiting.get_mut(&append.ticket) {
-                waiting.state = WaitingState::Flushing { first: index, persisted: false };
+                waiting.state = PendingAppendState::Flushing { first: index, persisted: false };
             }
             tickets.push(append.ticket);
         }
         let head = Head { size: after.size(), root: after.root() };
         let flush = Flush { first, tickets, head, before, after };
-        out.push(Output::Persist(flush.clone()));
-        self.stage = Stage::Persisting(InFlight { flush, retry_at: None });
+        out.push(LogWriterOutput::Persist(flush.clone()));
+        self.stage = FlushStage::Persisting(InFlightFlush { flush, retry_at: None });
     }
 
-    pub(super) fn persisted(&mut self, head: Head, out: &mut Vec<Output>) {
-        self.stage = match std::mem::replace(&mut self.stage, Stage::Idle) {
-            Stage::Persisting(flight) if flight.flush.head == head => {
+    pub(super) fn persisted(&mut self, head: Head, out: &mut Vec<LogWriterOutput>) {
+        self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
+            FlushStage::Persisting(flight) if flight.flush.head == head => {
                 self.frontier = flight.flush.after.clone();
                 for ticket in &flight.flush.tickets {
-                    if let Some(Waiting { state: WaitingState::Flushing { persisted, .. }, .. }) =
+                    if let Some(PendingAppend { state: PendingAppendState::Flushing { persisted, .. }, .. }) =
                         self.waiting.get_mut(ticket)
                     {
                         *persisted = true;
                     }
                 }
                 out.push(self.fence_command(head));
-                Stage::Fencing(InFlight { retry_at: None, ..flight })
+                FlushStage::Fencing(InFlightFlush { retry_at: None, ..flight })
             }
             other => other,
         };
     }
 
-    pub(super) fn fenced(&mut self, now: Moment, head: Head, out: &mut Vec<Output>) {
-        self.stage = match std::mem::replace(&mut self.stage, Stage::Idle) {
-            Stage::Fencing(flight) if flight.flush.head == head => {
+    pub(super) fn fenced(&mut self, now: WriterTime, head: Head, out: &mut Vec<LogWriterOutput>) {
+        self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
+            FlushStage::Fencing(flight) if flight.flush.head == head => {
                 self.fence =
                     Some(FenceValue { generation: self.config.origin.generation(), head, boot: self.config.boot });
                 out.push(self.sign_command(now, head));
-                Stage::Signing(InFlight { retry_at: None, ..flight })
+                FlushStage::Signing(InFlightFlush { retry_at: None, ..flight })
             }
             other => other,
         };
     }
 
-    pub(super) fn signed(&mut self, now: Moment, note: SignedCheckpoint, out: &mut Vec<Output>) {
-        self.stage = match std::mem::replace(&mut self.stage, Stage::Idle) {
-            Stage::Signing(mut flight) => {
+    pub(super) fn signed(&mut self, now: WriterTime, note: SignedCheckpoint, out: &mut Vec<LogWriterOutput>) {
+        self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
+            FlushStage::Signing(mut flight) => {
                 let wanted = flight.flush.head;
                 let names_it = note.checkpoint.origin == self.config.origin
                     && note.checkpoint.size == wanted.size
@@ -89,82 +89,92 @@ impl Writer {
                 let keys = LogKeyPeriod::keys_at(&self.config.keys, note.timestamp);
                 // Never publish an invalid signature from a faulty token. Retry later instead.
                 if names_it && keys.is_some_and(|keys| note.verify(keys, &*self.config.verifier).is_ok()) {
-                    out.push(Output::PersistNote(note.clone()));
-                    Stage::PersistingNote(InFlight { retry_at: None, ..flight }, note)
+                    out.push(LogWriterOutput::PersistNote(note.clone()));
+                    FlushStage::PersistingNote(InFlightFlush { retry_at: None, ..flight }, note)
                 } else {
                     flight.retry_at = Some(now.millis.saturating_add(self.config.pace.retry_ms));
-                    Stage::Signing(flight)
+                    FlushStage::Signing(flight)
                 }
             }
             other => other,
         };
     }
 
-    pub(super) fn note_persisted(&mut self, head: Head, out: &mut Vec<Output>) {
-        self.stage = match std::mem::replace(&mut self.stage, Stage::Idle) {
-            Stage::PersistingNote(flight, note) if flight.flush.head == head => {
+    pub(super) fn note_persisted(&mut self, head: Head, out: &mut Vec<LogWriterOutput>) {
+        self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
+            FlushStage::PersistingNote(flight, note) if flight.flush.head == head => {
                 self.signed = Some(head);
                 for ticket in &flight.flush.tickets {
                     self.finish(*ticket, head.size, out);
                 }
-                out.push(Output::Announce { checkpoint: note, first: flight.flush.first, before: flight.flush.before });
-                Stage::Idle
+                out.push(LogWriterOutput::Announce {
+                    checkpoint: note,
+                    first: flight.flush.first,
+                    before: flight.flush.before,
+                });
+                FlushStage::Idle
             }
             other => other,
         };
     }
 
-    pub(super) fn failed(&mut self, now: Moment, step: Step, out: &mut Vec<Output>) {
+    pub(super) fn failed(&mut self, now: WriterTime, step: WriterStep, out: &mut Vec<LogWriterOutput>) {
         let at = now.millis.saturating_add(self.config.pace.retry_ms);
         let flight = match (&mut self.stage, step) {
-            (_, Step::FenceConflict) => return self.halt(out),
-            (_, Step::Queue(ticket)) => return self.queue_failed(ticket, out),
-            (Stage::Persisting(flight), Step::Persist)
-            | (Stage::Fencing(flight), Step::Fence)
-            | (Stage::Signing(flight), Step::Sign)
-            | (Stage::PersistingNote(flight, _), Step::PersistNote) => flight,
+            (_, WriterStep::FenceConflict) => return self.halt(out),
+            (_, WriterStep::Queue(ticket)) => return self.queue_failed(ticket, out),
+            (FlushStage::Persisting(flight), WriterStep::Persist)
+            | (FlushStage::Fencing(flight), WriterStep::Fence)
+            | (FlushStage::Signing(flight), WriterStep::Sign)
+            | (FlushStage::PersistingNote(flight, _), WriterStep::PersistNote) => flight,
             _ => return,
         };
         flight.retry_at = Some(at);
     }
 
-    pub(super) fn repeat_failed(&mut self, now: Moment, out: &mut Vec<Output>) {
+    pub(super) fn repeat_failed(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
         let Some(flight) = self.in_flight_mut() else { return };
         if flight.retry_at.is_none_or(|at| at > now.millis) {
             return;
         }
         flight.retry_at = None;
         let command = match &self.stage {
-            Stage::Persisting(flight) => Output::Persist(flight.flush.clone()),
-            Stage::Fencing(flight) => self.fence_command(flight.flush.head),
-            Stage::Signing(flight) => self.sign_command(now, flight.flush.head),
-            Stage::PersistingNote(_, note) => Output::PersistNote(note.clone()),
-            Stage::Idle | Stage::Halted => return,
+            FlushStage::Persisting(flight) => LogWriterOutput::Persist(flight.flush.clone()),
+            FlushStage::Fencing(flight) => self.fence_command(flight.flush.head),
+            FlushStage::Signing(flight) => self.sign_command(now, flight.flush.head),
+            FlushStage::PersistingNote(_, note) => LogWriterOutput::PersistNote(note.clone()),
+            FlushStage::Idle | FlushStage::Halted => return,
         };
         out.push(command);
     }
 
-    pub(super) fn fence_command(&self, head: Head) -> Output {
+    pub(super) fn fence_command(&self, head: Head) -> LogWriterOutput {
         let new = FenceValue { generation: self.config.origin.generation(), head, boot: self.config.boot };
-        Output::Fence { old: self.fence, new }
+        LogWriterOutput::Fence { old: self.fence, new }
     }
 
-    fn sign_command(&self, now: Moment, head: Head) -> Output {
+    fn sign_command(&self, now: WriterTime, head: Head) -> LogWriterOutput {
         let checkpoint = Checkpoint { origin: self.config.origin.clone(), size: head.size, root: head.root };
-        Output::Sign { checkpoint, timestamp: now.wall }
+        LogWriterOutput::Sign { checkpoint, timestamp: now.wall }
     }
 
-    pub(super) fn in_flight(&self) -> Option<&InFlight> {
+    pub(super) fn in_flight(&self) -> Option<&InFlightFlush> {
         match &self.stage {
-            Stage::Persisting(f) | Stage::Fencing(f) | Stage::Signing(f) | Stage::PersistingNote(f, _) => Some(f),
-            Stage::Idle | Stage::Halted => None,
+            FlushStage::Persisting(f)
+            | FlushStage::Fencing(f)
+            | FlushStage::Signing(f)
+            | FlushStage::PersistingNote(f, _) => Some(f),
+            FlushStage::Idle | FlushStage::Halted => None,
         }
     }
 
-    fn in_flight_mut(&mut self) -> Option<&mut InFlight> {
+    fn in_flight_mut(&mut self) -> Option<&mut InFlightFlush> {
         match &mut self.stage {
-            Stage::Persisting(f) | Stage::Fencing(f) | Stage::Signing(f) | Stage::PersistingNote(f, _) => Some(f),
-            Stage::Idle | Stage::Halted => None,
+            FlushStage::Persisting(f)
+            | FlushStage::Fencing(f)
+            | FlushStage::Signing(f)
+            | FlushStage::PersistingNote(f, _) => Some(f),
+            FlushStage::Idle | FlushStage::Halted => None,
         }
     }
 }

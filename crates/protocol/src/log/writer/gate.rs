@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 
 use crate::ids::HubId;
 
-use super::{Head, Moment, Resume, WriterConfig};
+use super::{Head, WriterConfig, WriterResumeState, WriterTime};
 
 /// A peer's latest head of this hub's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PeerView {
+pub enum PeerHeadReport {
     /// The peer has no copy of the log.
     Nothing,
     /// A validly signed head. If it is smaller than the local head, the executor has verified their consistency.
@@ -21,7 +21,7 @@ pub enum PeerView {
 
 /// Why the start-up check (the gate) allowed signing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GateOpening {
+pub enum GateOpenReason {
     /// The roster has no other active hub.
     OnlyHub,
     /// The fence matches the database, all connected peers were asked, and one confirmed (a majority, if the data is old).
@@ -36,7 +36,7 @@ pub enum GateOpening {
 
 pub(super) enum GateVerdict {
     Wait,
-    Open(GateOpening),
+    Open(GateOpenReason),
     Restored(Head),
     Diverged(Head),
     Unaccounted(Head),
@@ -46,8 +46,8 @@ pub(super) enum GateVerdict {
 /// (`sync::heartbeat`), so an older checkpoint means a long outage or a restored backup, perhaps including the fence.
 const NOTE_AGE_S_MAX: u64 = 1_800;
 
-pub(super) struct Gate {
-    state: State,
+pub(super) struct StartupGate {
+    state: StartupGateState,
     /// The fence equals the last signed or the pending head.
     good: bool,
     /// The newest checkpoint is recent, so a matching fence needs no confirmation by a majority.
@@ -66,14 +66,14 @@ pub(super) struct Gate {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
+enum StartupGateState {
     Closed,
     Open,
     ClosedForGood,
 }
 
-impl Gate {
-    pub(super) fn new(config: &WriterConfig, resume: &Resume, now: Moment) -> Self {
+impl StartupGate {
+    pub(super) fn new(config: &WriterConfig, resume: &WriterResumeState, now: WriterTime) -> Self {
         let pending = resume.pending.as_ref().map(|pending| pending.head);
         let fenced =
             resume.fence.filter(|fence| fence.generation == config.origin.generation()).map(|fence| fence.head);
@@ -88,7 +88,7 @@ impl Gate {
         let beyond = |head: &Head| !good && resume.signed.is_none_or(|signed| head.size >= signed.size);
         let alone = config.active_hubs <= 1;
         Self {
-            state: if alone { State::Open } else { State::Closed },
+            state: if alone { StartupGateState::Open } else { StartupGateState::Closed },
             good,
             recent,
             unaccounted: fenced.filter(beyond),
@@ -102,28 +102,28 @@ impl Gate {
     }
 
     pub(super) fn is_open(&self) -> bool {
-        self.state == State::Open
+        self.state == StartupGateState::Open
     }
 
     /// Opens the gate. Returns false if it was already open or is permanently closed.
     pub(super) fn open(&mut self) -> bool {
-        let opens = self.state == State::Closed;
+        let opens = self.state == StartupGateState::Closed;
         if opens {
-            self.state = State::Open;
+            self.state = StartupGateState::Open;
         }
         opens
     }
 
     pub(super) fn close_for_good(&mut self) {
-        self.state = State::ClosedForGood;
+        self.state = StartupGateState::ClosedForGood;
     }
 
     pub(super) fn roster_changed(&mut self, active_hubs: usize) {
         self.active_hubs = active_hubs;
     }
 
-    pub(super) fn peer_head(&mut self, hub: HubId, view: PeerView) -> GateVerdict {
-        if self.state != State::Closed {
+    pub(super) fn peer_head(&mut self, hub: HubId, view: PeerHeadReport) -> GateVerdict {
+        if self.state != StartupGateState::Closed {
             return GateVerdict::Wait;
         }
         match self.judge(view) {
@@ -133,7 +133,7 @@ impl Gate {
                 return verdict;
             }
         }
-        if view == PeerView::Nothing && self.signed.is_some() {
+        if view == PeerHeadReport::Nothing && self.signed.is_some() {
             // A peer without a copy of the log cannot confirm its size.
             return GateVerdict::Wait;
         }
@@ -143,19 +143,19 @@ impl Gate {
             // The fence may have been restored with the database and this peer may be stale, so wait for the other peers.
             _ if self.contradicted || self.good => GateVerdict::Wait,
             Some(head) if is_new && self.confirmed.len() == needed => GateVerdict::Unaccounted(head),
-            None if self.confirmed.len() >= needed => GateVerdict::Open(GateOpening::MajorityConfirmed),
+            None if self.confirmed.len() >= needed => GateVerdict::Open(GateOpenReason::MajorityConfirmed),
             _ => GateVerdict::Wait,
         }
     }
 
     /// Called when every connected peer has responded or timed out.
-    pub(super) fn peers_asked(&self) -> Option<GateOpening> {
+    pub(super) fn peers_asked(&self) -> Option<GateOpenReason> {
         let needed = if self.recent { 1 } else { answers_needed(self.active_hubs) };
-        (self.may_open() && self.confirmed.len() >= needed).then_some(GateOpening::PeerConfirmed)
+        (self.may_open() && self.confirmed.len() >= needed).then_some(GateOpenReason::PeerConfirmed)
     }
 
-    pub(super) fn tick(&self, now: Moment) -> Option<GateOpening> {
-        self.wakeup().filter(|at| now.millis >= *at).map(|_| GateOpening::NoPeerReachable)
+    pub(super) fn tick(&self, now: WriterTime) -> Option<GateOpenReason> {
+        self.wakeup().filter(|at| now.millis >= *at).map(|_| GateOpenReason::NoPeerReachable)
     }
 
     /// When the gate opens if no peer responds.
@@ -164,15 +164,15 @@ impl Gate {
     }
 
     fn may_open(&self) -> bool {
-        self.state == State::Closed && self.good && !self.contradicted
+        self.state == StartupGateState::Closed && self.good && !self.contradicted
     }
 
     /// Compares a peer's head with the local log. Returns `Wait` if the peer is neither ahead nor in conflict.
-    fn judge(&self, view: PeerView) -> GateVerdict {
+    fn judge(&self, view: PeerHeadReport) -> GateVerdict {
         let head = match view {
-            PeerView::Nothing => return GateVerdict::Wait,
-            PeerView::Contradicts(head) => return GateVerdict::Diverged(head),
-            PeerView::Head(head) => head,
+            PeerHeadReport::Nothing => return GateVerdict::Wait,
+            PeerHeadReport::Contradicts(head) => return GateVerdict::Diverged(head),
+            PeerHeadReport::Head(head) => head,
         };
         // The pending head was never announced and is discarded if the log continued differently, so only a signed head can
         // conflict.

@@ -1,6 +1,6 @@
 //! The inputs and outputs of the log writer.
 
-use super::gate::{GateOpening, PeerView};
+use super::gate::{GateOpenReason, PeerHeadReport};
 use super::start::{FenceValue, Head};
 use crate::ids::{HubId, LeafIndex, NodeHash, TreeSize, UnixSeconds};
 use crate::log::checkpoint::{Checkpoint, SignedCheckpoint};
@@ -19,15 +19,15 @@ pub enum Lane {
 
 /// Identifies an append request. Chosen by the executor, ascending and unique within a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Ticket(pub u64);
+pub struct AppendTicket(pub u64);
 
 /// Events for the writer.
 #[derive(Clone, Debug)]
-pub enum Input {
+pub enum LogWriterInput {
     /// Leaves of one caller, which stay together and in order.
     Append {
         /// Identifies the request.
-        ticket: Ticket,
+        ticket: AppendTicket,
         /// The priority.
         lane: Lane,
         /// Leaf hashes.
@@ -37,24 +37,24 @@ pub enum Input {
         /// Whether the durable queue holds it already.
         durability: Durability,
     },
-    /// [`Output::Queue`] is synced.
-    Queued(Ticket),
-    /// [`Output::Persist`] is synced.
+    /// [`LogWriterOutput::Queue`] is synced.
+    Queued(AppendTicket),
+    /// [`LogWriterOutput::Persist`] is synced.
     Persisted(Head),
-    /// [`Output::Fence`] is synced.
+    /// [`LogWriterOutput::Fence`] is synced.
     Fenced(Head),
-    /// [`Output::Sign`] is done.
+    /// [`LogWriterOutput::Sign`] is done.
     Signed(SignedCheckpoint),
-    /// [`Output::PersistNote`] is synced.
+    /// [`LogWriterOutput::PersistNote`] is synced.
     NotePersisted(Head),
     /// A command could not be carried out.
-    Failed(Step),
+    Failed(WriterStep),
     /// A peer reported its latest head of this log.
     PeerHead {
         /// The peer's hub.
         hub: HubId,
         /// The peer's response.
-        view: PeerView,
+        view: PeerHeadReport,
     },
     /// Every connected peer has reported its head of this log or timed out.
     PeersAsked,
@@ -77,26 +77,26 @@ pub enum Durability {
 
 /// A command that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
-    /// [`Output::Queue`].
-    Queue(Ticket),
-    /// [`Output::Persist`].
+pub enum WriterStep {
+    /// [`LogWriterOutput::Queue`].
+    Queue(AppendTicket),
+    /// [`LogWriterOutput::Persist`].
     Persist,
-    /// [`Output::Fence`]: it could not be read or written.
+    /// [`LogWriterOutput::Fence`]: it could not be read or written.
     Fence,
-    /// [`Output::Fence`] found an unexpected value, so another process is writing this log. The writer halts permanently.
+    /// [`LogWriterOutput::Fence`] found an unexpected value, so another process is writing this log. The writer halts permanently.
     FenceConflict,
-    /// [`Output::Sign`].
+    /// [`LogWriterOutput::Sign`].
     Sign,
-    /// [`Output::PersistNote`].
+    /// [`LogWriterOutput::PersistNote`].
     PersistNote,
 }
 
 /// Commands of the writer.
 #[derive(Clone, Debug)]
-pub enum Output {
+pub enum LogWriterOutput {
     /// Put the append into the durable queue.
-    Queue(Ticket),
+    Queue(AppendTicket),
     /// Write leaves, tiles, frontier and pending head in one synced batch; drop the tickets from the durable queue.
     Persist(Flush),
     /// Compare and swap the fence value.
@@ -118,9 +118,9 @@ pub enum Output {
     /// Report the outcome of an append to its caller.
     Answer {
         /// Identifies the request.
-        ticket: Ticket,
+        ticket: AppendTicket,
         /// The outcome.
-        answer: Answer,
+        answer: AppendOutcome,
     },
     /// Announce a new checkpoint to the peers.
     Announce {
@@ -131,11 +131,11 @@ pub enum Output {
         /// The frontier before the flush.
         before: Frontier,
     },
-    /// Ask every reachable peer for the newest head that it holds of this log, then report [`Input::PeersAsked`]. Repeat it
+    /// Ask every reachable peer for the newest head that it holds of this log, then report [`LogWriterInput::PeersAsked`]. Repeat it
     /// while the gate is closed, and when a peer connects.
     AskPeers,
     /// The start-up check passed, so signing may begin.
-    GateOpened(GateOpening),
+    GateOpened(GateOpenReason),
     /// A peer has more of this log than the local database. Fetch and verify the rest, then start a new writer.
     Restored {
         /// The peer.
@@ -166,7 +166,7 @@ pub struct Flush {
     /// Index of the first leaf.
     pub first: LeafIndex,
     /// Appends in order; their leaves follow each other.
-    pub tickets: Vec<Ticket>,
+    pub tickets: Vec<AppendTicket>,
     /// The head after the flush.
     pub head: Head,
     /// The frontier before the flush.
@@ -177,7 +177,7 @@ pub struct Flush {
 
 /// The outcome of an append. Only the first three variants guarantee durability.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum AppendOutcome {
     /// Covered by a signed and persisted checkpoint.
     Signed {
         /// Index of the caller's first leaf.

@@ -5,23 +5,23 @@ use std::collections::VecDeque;
 use crate::limits::{FLUSH_BYTES_MAX, FLUSH_LEAVES_MAX};
 
 use super::io::Lane;
-use super::{Moment, Pace, Ticket};
+use super::{AppendTicket, WriterTime, WriterTiming};
 use crate::ids::NodeHash;
 
 /// Up to this many normal leaves are included in an urgent flush, because they barely delay it.
 const TAKEN_ALONG_MAX: usize = 64;
 
 /// The leaves that one caller wants to append.
-pub(super) struct Append {
-    pub(super) ticket: Ticket,
+pub(super) struct QueuedAppend {
+    pub(super) ticket: AppendTicket,
     pub(super) lane: Lane,
     pub(super) leaves: Vec<NodeHash>,
     pub(super) announced_bytes: usize,
 }
 
-pub(super) struct Lanes {
-    urgent: VecDeque<Append>,
-    normal: VecDeque<(u64, Append)>,
+pub(super) struct LaneQueues {
+    urgent: VecDeque<QueuedAppend>,
+    normal: VecDeque<(u64, QueuedAppend)>,
     normal_leaves: usize,
     normal_bytes: usize,
     normal_interval_ms: u64,
@@ -29,11 +29,11 @@ pub(super) struct Lanes {
     expedited: usize,
     /// The last flush skipped the normal lane, so the next one must include it.
     was_passed_over: bool,
-    bucket: Bucket,
+    bucket: FlushTokenBucket,
 }
 
-impl Lanes {
-    pub(super) fn new(pace: &Pace, now: Moment) -> Self {
+impl LaneQueues {
+    pub(super) fn new(pace: &WriterTiming, now: WriterTime) -> Self {
         Self {
             urgent: VecDeque::new(),
             normal: VecDeque::new(),
@@ -42,11 +42,11 @@ impl Lanes {
             normal_interval_ms: pace.normal_interval_ms,
             expedited: 0,
             was_passed_over: false,
-            bucket: Bucket::new(pace.urgent_burst, pace.urgent_per_second, now.millis),
+            bucket: FlushTokenBucket::new(pace.urgent_burst, pace.urgent_per_second, now.millis),
         }
     }
 
-    pub(super) fn push(&mut self, now: Moment, append: Append) {
+    pub(super) fn push(&mut self, now: WriterTime, append: QueuedAppend) {
         match append.lane {
             Lane::Urgent => self.urgent.push_back(append),
             Lane::Normal => {
@@ -77,7 +77,7 @@ impl Lanes {
     }
 
     /// What is queued, URGENT first, up to the limits of one flush; `None` while nothing is due.
-    pub(super) fn take_if_due(&mut self, now: Moment) -> Option<Vec<Append>> {
+    pub(super) fn take_if_due(&mut self, now: WriterTime) -> Option<Vec<QueuedAppend>> {
         let urgent_due = self.wants_token() && self.bucket.take(now.millis);
         let waited = |since: &u64| since.saturating_add(self.normal_interval_ms) <= now.millis;
         let normal_due = self.normal_is_full() || self.normal.front().is_some_and(|(since, _)| waited(since));
@@ -85,7 +85,7 @@ impl Lanes {
             return None;
         }
         let mut taken = Vec::new();
-        let mut room = Room { leaves: FLUSH_LEAVES_MAX, bytes: FLUSH_BYTES_MAX };
+        let mut room = FlushCapacity { leaves: FLUSH_LEAVES_MAX, bytes: FLUSH_BYTES_MAX };
         while let Some(append) = self.urgent.pop_front_if(|append| room.fits(append)) {
             taken.push(append);
         }
@@ -114,13 +114,13 @@ impl Lanes {
 }
 
 /// The remaining capacity of a flush.
-struct Room {
+struct FlushCapacity {
     leaves: usize,
     bytes: usize,
 }
 
-impl Room {
-    fn fits(&mut self, append: &Append) -> bool {
+impl FlushCapacity {
+    fn fits(&mut self, append: &QueuedAppend) -> bool {
         match (self.leaves.checked_sub(append.leaves.len()), self.bytes.checked_sub(append.announced_bytes)) {
             (Some(leaves), Some(bytes)) => {
                 (self.leaves, self.bytes) = (leaves, bytes);
@@ -132,7 +132,7 @@ impl Room {
 }
 
 /// A token bucket in milliseconds; the level counts thousandths of a token.
-struct Bucket {
+struct FlushTokenBucket {
     burst_milli: u64,
     per_second: u64,
     level_milli: u64,
@@ -141,7 +141,7 @@ struct Bucket {
 
 const MILLI: u64 = 1_000;
 
-impl Bucket {
+impl FlushTokenBucket {
     fn new(burst: u32, per_second: u32, at: u64) -> Self {
         let burst_milli = u64::from(burst.max(1)) * MILLI;
         Self { burst_milli, per_second: u64::from(per_second.max(1)), level_milli: burst_milli, at }

@@ -3,10 +3,10 @@
 //! One rule above all: **never two roots for one size.** Every flush runs through
 //! persist (leaves and pending head, synced) -> fence -> sign -> verify -> persist note (synced) -> answer and announce,
 //! one flush at a time, and a crash resumes by signing exactly the pending head. The executor carries out one command
-//! after the other and reports back; commands it cannot carry out are reported as [`Input::Failed`] and repeated later
+//! after the other and reports back; commands it cannot carry out are reported as [`LogWriterInput::Failed`] and repeated later
 //! with the same content.
 //!
-//! Knows nothing about entries, databases, tokens or peers' addresses: a leaf is its hash, a caller is a [`Ticket`].
+//! Knows nothing about entries, databases, tokens or peers' addresses: a leaf is its hash, a caller is a [`AppendTicket`].
 
 mod callers;
 mod flight;
@@ -21,25 +21,31 @@ use crate::ids::{HubId, LeafIndex};
 use crate::log::key_period::LogKeyPeriod;
 use crate::log::merkle::Frontier;
 
-pub use gate::{GateOpening, PeerView, answers_needed};
-pub use io::{Answer, Durability, Flush, Input, Lane, Output, Step, Ticket};
-pub use start::{BootId, FenceValue, Head, Moment, Pace, Pending, Resume, WriterConfig};
+pub use gate::{GateOpenReason, PeerHeadReport, answers_needed};
+pub use io::{AppendOutcome, AppendTicket, Durability, Flush, Lane, LogWriterInput, LogWriterOutput, WriterStep};
+pub use start::{BootId, FenceValue, Head, UnsignedHead, WriterConfig, WriterResumeState, WriterTime, WriterTiming};
 
-use callers::Waiting;
-use flight::{InFlight, Stage};
-use gate::{Gate, GateVerdict};
-use lanes::{Append, Lanes};
+use callers::PendingAppend;
+use flight::{FlushStage, InFlightFlush};
+use gate::{GateVerdict, StartupGate};
+use lanes::{LaneQueues, QueuedAppend};
+
+pub use self::{
+    AppendOutcome as Answer, AppendTicket as Ticket, GateOpenReason as GateOpening, LogWriterInput as Input,
+    LogWriterOutput as Output, PeerHeadReport as PeerView, UnsignedHead as Pending, WriterResumeState as Resume,
+    WriterStep as Step, WriterTime as Moment, WriterTiming as Pace,
+}; // former names
 
 /// The state machine that orders, persists and signs the leaves of the hub's own log.
 pub struct Writer {
     config: WriterConfig,
-    gate: Gate,
-    lanes: Lanes,
+    gate: StartupGate,
+    lanes: LaneQueues,
     frontier: Frontier,
     signed: Option<Head>,
     fence: Option<FenceValue>,
-    stage: Stage,
-    waiting: BTreeMap<Ticket, Waiting>,
+    stage: FlushStage,
+    waiting: BTreeMap<AppendTicket, PendingAppend>,
     /// Start time of the oldest unanswered append. Cached, because every append computes the next wake-up.
     unanswered_since: Option<u64>,
     outstanding: usize,
@@ -47,8 +53,8 @@ pub struct Writer {
 
 impl Writer {
     /// Creates a writer and returns it with its initial commands.
-    pub fn start(config: WriterConfig, resume: Resume, now: Moment) -> (Self, Vec<Output>) {
-        let gate = Gate::new(&config, &resume, now);
+    pub fn start(config: WriterConfig, resume: WriterResumeState, now: WriterTime) -> (Self, Vec<LogWriterOutput>) {
+        let gate = StartupGate::new(&config, &resume, now);
         let stage = match resume.pending {
             Some(pending) => {
                 let flush = Flush {
@@ -58,12 +64,12 @@ impl Writer {
                     before: pending.before,
                     after: resume.frontier.clone(),
                 };
-                Stage::Fencing(InFlight { flush, retry_at: None })
+                FlushStage::Fencing(InFlightFlush { flush, retry_at: None })
             }
-            None => Stage::Idle,
+            None => FlushStage::Idle,
         };
         let mut writer = Self {
-            lanes: Lanes::new(&config.pace, now),
+            lanes: LaneQueues::new(&config.pace, now),
             gate,
             frontier: resume.frontier,
             signed: resume.signed,
@@ -76,37 +82,37 @@ impl Writer {
         };
         let mut out = Vec::new();
         if writer.gate.is_open() {
-            out.push(Output::GateOpened(GateOpening::OnlyHub));
+            out.push(LogWriterOutput::GateOpened(GateOpenReason::OnlyHub));
             writer.begin(now, &mut out);
         } else {
-            out.push(Output::AskPeers);
+            out.push(LogWriterOutput::AskPeers);
         }
         (writer, out)
     }
 
     /// Handles one event and returns the resulting commands, in execution order.
-    pub fn step(&mut self, now: Moment, input: Input) -> Vec<Output> {
+    pub fn step(&mut self, now: WriterTime, input: LogWriterInput) -> Vec<LogWriterOutput> {
         let mut out = Vec::new();
-        let is_append = matches!(input, Input::Append { .. });
+        let is_append = matches!(input, LogWriterInput::Append { .. });
         match input {
-            Input::Append { ticket, lane, leaves, announced_bytes, durability } => {
-                self.append(now, Append { ticket, lane, leaves, announced_bytes }, durability, &mut out);
+            LogWriterInput::Append { ticket, lane, leaves, announced_bytes, durability } => {
+                self.append(now, QueuedAppend { ticket, lane, leaves, announced_bytes }, durability, &mut out);
             }
-            Input::Queued(ticket) => self.queued(ticket, &mut out),
-            Input::Persisted(head) => self.persisted(head, &mut out),
-            Input::Fenced(head) => self.fenced(now, head, &mut out),
-            Input::Signed(note) => self.signed(now, note, &mut out),
-            Input::NotePersisted(head) => self.note_persisted(head, &mut out),
-            Input::Failed(step) => self.failed(now, step, &mut out),
-            Input::PeerHead { hub, view } => self.peer_head(now, hub, view, &mut out),
-            Input::PeersAsked => {
+            LogWriterInput::Queued(ticket) => self.queued(ticket, &mut out),
+            LogWriterInput::Persisted(head) => self.persisted(head, &mut out),
+            LogWriterInput::Fenced(head) => self.fenced(now, head, &mut out),
+            LogWriterInput::Signed(note) => self.signed(now, note, &mut out),
+            LogWriterInput::NotePersisted(head) => self.note_persisted(head, &mut out),
+            LogWriterInput::Failed(step) => self.failed(now, step, &mut out),
+            LogWriterInput::PeerHead { hub, view } => self.peer_head(now, hub, view, &mut out),
+            LogWriterInput::PeersAsked => {
                 if let Some(opening) = self.gate.peers_asked() {
                     self.open(now, opening, &mut out);
                 }
             }
-            Input::Override => self.open(now, GateOpening::Override, &mut out),
-            Input::Convicted => self.halt(&mut out),
-            Input::Tick => self.tick(now, &mut out),
+            LogWriterInput::Override => self.open(now, GateOpenReason::Override, &mut out),
+            LogWriterInput::Convicted => self.halt(&mut out),
+            LogWriterInput::Tick => self.tick(now, &mut out),
         }
         self.start_flush_if_due(now, &mut out);
         if !is_append {
@@ -117,18 +123,18 @@ impl Writer {
 
     /// Flushes the normal lane early, subject to the rate limit of urgent flushes. Use it after submitting a complete batch.
     /// Returns commands like [`Writer::step`].
-    pub fn flush_soon(&mut self, now: Moment) -> Vec<Output> {
+    pub fn flush_soon(&mut self, now: WriterTime) -> Vec<LogWriterOutput> {
         let mut out = Vec::new();
         self.lanes.expedite();
         self.start_flush_if_due(now, &mut out);
         out
     }
 
-    /// When the writer next wants a [`Input::Tick`], in [`Moment::millis`].
+    /// When the writer next wants a [`LogWriterInput::Tick`], in [`WriterTime::millis`].
     pub fn next_wakeup(&self) -> Option<u64> {
         let retry = self.in_flight().and_then(|flight| flight.retry_at);
         let flush = match self.stage {
-            Stage::Idle if self.gate.is_open() => self.lanes.due_at(),
+            FlushStage::Idle if self.gate.is_open() => self.lanes.due_at(),
             _ => None,
         };
         let answers = self.unanswered_since.map(|since| since.saturating_add(self.config.pace.sign_wait_ms));
@@ -159,58 +165,58 @@ impl Writer {
 }
 
 impl Writer {
-    fn halt(&mut self, out: &mut Vec<Output>) {
-        self.stage = Stage::Halted;
+    fn halt(&mut self, out: &mut Vec<LogWriterOutput>) {
+        self.stage = FlushStage::Halted;
         self.gate.close_for_good();
-        out.push(Output::Halted);
+        out.push(LogWriterOutput::Halted);
     }
 
-    fn peer_head(&mut self, now: Moment, hub: HubId, view: PeerView, out: &mut Vec<Output>) {
+    fn peer_head(&mut self, now: WriterTime, hub: HubId, view: PeerHeadReport, out: &mut Vec<LogWriterOutput>) {
         if self.gate.is_open() {
             return self.peer_head_after_opening(hub, view, out);
         }
         match self.gate.peer_head(hub, view) {
             GateVerdict::Wait => {}
             GateVerdict::Open(opening) => self.open(now, opening, out),
-            GateVerdict::Restored(head) => out.push(Output::Restored { hub, head }),
-            GateVerdict::Diverged(head) => out.push(Output::Diverged { hub, head }),
-            GateVerdict::Unaccounted(head) => out.push(Output::Unaccounted { head }),
+            GateVerdict::Restored(head) => out.push(LogWriterOutput::Restored { hub, head }),
+            GateVerdict::Diverged(head) => out.push(LogWriterOutput::Diverged { hub, head }),
+            GateVerdict::Unaccounted(head) => out.push(LogWriterOutput::Unaccounted { head }),
         }
     }
 
     /// Heads are persisted before they are announced, so a peer that is ahead proves a restore that the start-up check missed.
     /// Signing stops; the executor fetches the missing leaves and starts a new writer.
-    fn peer_head_after_opening(&mut self, hub: HubId, view: PeerView, out: &mut Vec<Output>) {
+    fn peer_head_after_opening(&mut self, hub: HubId, view: PeerHeadReport, out: &mut Vec<LogWriterOutput>) {
         let command = match view {
-            PeerView::Nothing => return,
-            PeerView::Contradicts(head) => Output::Diverged { hub, head },
-            PeerView::Head(head) => match self.signed {
+            PeerHeadReport::Nothing => return,
+            PeerHeadReport::Contradicts(head) => LogWriterOutput::Diverged { hub, head },
+            PeerHeadReport::Head(head) => match self.signed {
                 Some(signed) if head == signed || head.size < signed.size => return,
-                Some(signed) if head.size == signed.size => Output::Diverged { hub, head },
-                _ => Output::Restored { hub, head },
+                Some(signed) if head.size == signed.size => LogWriterOutput::Diverged { hub, head },
+                _ => LogWriterOutput::Restored { hub, head },
             },
         };
-        self.stage = Stage::Halted;
+        self.stage = FlushStage::Halted;
         self.gate.close_for_good();
         out.push(command);
     }
 
-    fn open(&mut self, now: Moment, opening: GateOpening, out: &mut Vec<Output>) {
+    fn open(&mut self, now: WriterTime, opening: GateOpenReason, out: &mut Vec<LogWriterOutput>) {
         if self.gate.open() {
-            out.push(Output::GateOpened(opening));
+            out.push(LogWriterOutput::GateOpened(opening));
             self.begin(now, out);
         }
     }
 
     /// Starts signing, beginning with the pending head if there is one.
-    fn begin(&mut self, now: Moment, out: &mut Vec<Output>) {
+    fn begin(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
         match &self.stage {
-            Stage::Fencing(flight) => out.push(self.fence_command(flight.flush.head)),
+            FlushStage::Fencing(flight) => out.push(self.fence_command(flight.flush.head)),
             _ => self.start_flush_if_due(now, out),
         }
     }
 
-    fn tick(&mut self, now: Moment, out: &mut Vec<Output>) {
+    fn tick(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
         if let Some(opening) = self.gate.tick(now) {
             self.open(now, opening, out);
         }

@@ -42,7 +42,7 @@ pub struct BootId(#[cbor(with = "minicbor::bytes")] pub [u8; 16]);
 
 /// The executor's clock: wall time for checkpoints, monotonic milliseconds for intervals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Moment {
+pub struct WriterTime {
     /// POSIX time.
     pub wall: UnixSeconds,
     /// Monotonic milliseconds since an arbitrary point in this run.
@@ -51,14 +51,14 @@ pub struct Moment {
 
 /// Timing and rate limits of the log writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pace {
+pub struct WriterTiming {
     /// Longest wait of a NORMAL leaf for its flush.
     pub normal_interval_ms: u64,
     /// The burst size for URGENT flushes.
     pub urgent_burst: u32,
     /// URGENT flushes per second in the long run.
     pub urgent_per_second: u32,
-    /// How long a caller waits for a signature before it gets `Pending`.
+    /// How long a caller waits for a signature before it gets `UnsignedHead`.
     pub sign_wait_ms: u64,
     /// How long the start-up check waits for a peer if the fence matches the database.
     pub gate_wait_ms: u64,
@@ -66,7 +66,7 @@ pub struct Pace {
     pub retry_ms: u64,
 }
 
-impl Default for Pace {
+impl Default for WriterTiming {
     fn default() -> Self {
         Self {
             normal_interval_ms: 1_000,
@@ -90,14 +90,14 @@ pub struct WriterConfig {
     /// Active hubs of the current roster, this one included.
     pub active_hubs: usize,
     /// Timing and rate limits.
-    pub pace: Pace,
+    pub pace: WriterTiming,
     /// Checks what the token signed.
     pub verifier: Arc<dyn SignatureVerifier + Send + Sync>,
 }
 
 /// The persisted state from which a writer resumes.
 #[derive(Clone, Debug)]
-pub struct Resume {
+pub struct WriterResumeState {
     /// Frontier over all persisted leaves, recomputed from the tiles.
     pub frontier: Frontier,
     /// Head of the newest persisted note.
@@ -105,14 +105,14 @@ pub struct Resume {
     /// Time stamp of that note.
     pub signed_at: Option<UnixSeconds>,
     /// A head that was persisted but not yet signed.
-    pub pending: Option<Pending>,
+    pub pending: Option<UnsignedHead>,
     /// The last head recorded before signing, used to detect a restored database.
     pub fence: Option<FenceValue>,
 }
 
 /// A head that was persisted and has to be signed exactly as it is.
 #[derive(Clone, Debug)]
-pub struct Pending {
+pub struct UnsignedHead {
     /// The head.
     pub head: Head,
     /// Frontier before its first leaf.

@@ -46,8 +46,8 @@ pub(super) fn sign(checkpoint: Checkpoint, timestamp: UnixSeconds) -> SignedChec
     SignedCheckpoint { checkpoint, timestamp, signatures }
 }
 
-pub(super) fn at(millis: u64) -> Moment {
-    Moment { wall: UnixSeconds(1_800_000_000 + millis / 1_000), millis }
+pub(super) fn at(millis: u64) -> WriterTime {
+    WriterTime { wall: UnixSeconds(1_800_000_000 + millis / 1_000), millis }
 }
 
 pub(super) fn config(active_hubs: usize, boot: u8) -> WriterConfig {
@@ -56,13 +56,13 @@ pub(super) fn config(active_hubs: usize, boot: u8) -> WriterConfig {
         keys: vec![LogKeyPeriod::from_the_start(keys())],
         boot: BootId([boot; 16]),
         active_hubs,
-        pace: Pace::default(),
+        pace: WriterTiming::default(),
         verifier: Arc::new(HashVerifier),
     }
 }
 
-fn empty() -> Resume {
-    Resume { frontier: Frontier::new(), signed: None, signed_at: None, pending: None, fence: None }
+fn empty() -> WriterResumeState {
+    WriterResumeState { frontier: Frontier::new(), signed: None, signed_at: None, pending: None, fence: None }
 }
 
 fn frontier(size: u64) -> Frontier {
@@ -79,30 +79,38 @@ fn fence(head: Head) -> FenceValue {
     FenceValue { generation: 1, head, boot: BootId([9; 16]) }
 }
 
-fn append(ticket: u64, lane: Lane, leaves: u64) -> Input {
+fn append(ticket: u64, lane: Lane, leaves: u64) -> LogWriterInput {
     let leaves = (0..leaves).map(|n| leaf_hash(&[ticket, n].map(u64::to_be_bytes).concat())).collect();
-    Input::Append { ticket: Ticket(ticket), lane, leaves, announced_bytes: 100, durability: Durability::Volatile }
+    LogWriterInput::Append {
+        ticket: AppendTicket(ticket),
+        lane,
+        leaves,
+        announced_bytes: 100,
+        durability: Durability::Volatile,
+    }
 }
 
 /// A writer of a consortium of one hub, whose gate is open.
 fn open_writer() -> Writer {
     let (writer, out) = Writer::start(config(1, 0), empty(), at(0));
-    assert!(matches!(out.as_slice(), [Output::GateOpened(GateOpening::OnlyHub)]));
+    assert!(matches!(out.as_slice(), [LogWriterOutput::GateOpened(GateOpenReason::OnlyHub)]));
     writer
 }
 
 /// Carries out what a healthy executor would, until nothing is left; returns all commands.
-fn run(writer: &mut Writer, now: Moment, out: Vec<Output>) -> Vec<Output> {
+fn run(writer: &mut Writer, now: WriterTime, out: Vec<LogWriterOutput>) -> Vec<LogWriterOutput> {
     let mut todo = std::collections::VecDeque::from(out);
     let mut all = Vec::new();
     while let Some(output) = todo.pop_front() {
         let input = match &output {
-            Output::Queue(ticket) => Some(Input::Queued(*ticket)),
-            Output::Persist(flush) => Some(Input::Persisted(flush.head)),
-            Output::Fence { new, .. } => Some(Input::Fenced(new.head)),
-            Output::Sign { checkpoint, timestamp } => Some(Input::Signed(sign(checkpoint.clone(), *timestamp))),
-            Output::PersistNote(note) => {
-                Some(Input::NotePersisted(Head { size: note.checkpoint.size, root: note.checkpoint.root }))
+            LogWriterOutput::Queue(ticket) => Some(LogWriterInput::Queued(*ticket)),
+            LogWriterOutput::Persist(flush) => Some(LogWriterInput::Persisted(flush.head)),
+            LogWriterOutput::Fence { new, .. } => Some(LogWriterInput::Fenced(new.head)),
+            LogWriterOutput::Sign { checkpoint, timestamp } => {
+                Some(LogWriterInput::Signed(sign(checkpoint.clone(), *timestamp)))
+            }
+            LogWriterOutput::PersistNote(note) => {
+                Some(LogWriterInput::NotePersisted(Head { size: note.checkpoint.size, root: note.checkpoint.root }))
             }
             _ => None,
         };
@@ -112,29 +120,29 @@ fn run(writer: &mut Writer, now: Moment, out: Vec<Output>) -> Vec<Output> {
     all
 }
 
-fn names(out: &[Output]) -> Vec<&'static str> {
+fn names(out: &[LogWriterOutput]) -> Vec<&'static str> {
     out.iter()
         .map(|output| match output {
-            Output::Queue(_) => "queue",
-            Output::Persist(_) => "persist",
-            Output::Fence { .. } => "fence",
-            Output::Sign { .. } => "sign",
-            Output::PersistNote(_) => "note",
-            Output::Answer { .. } => "answer",
-            Output::Announce { .. } => "announce",
-            Output::AskPeers => "ask",
-            Output::GateOpened(_) => "open",
-            Output::Restored { .. } => "restored",
-            Output::Diverged { .. } => "diverged",
-            Output::Unaccounted { .. } => "unaccounted",
-            Output::Halted => "halted",
+            LogWriterOutput::Queue(_) => "queue",
+            LogWriterOutput::Persist(_) => "persist",
+            LogWriterOutput::Fence { .. } => "fence",
+            LogWriterOutput::Sign { .. } => "sign",
+            LogWriterOutput::PersistNote(_) => "note",
+            LogWriterOutput::Answer { .. } => "answer",
+            LogWriterOutput::Announce { .. } => "announce",
+            LogWriterOutput::AskPeers => "ask",
+            LogWriterOutput::GateOpened(_) => "open",
+            LogWriterOutput::Restored { .. } => "restored",
+            LogWriterOutput::Diverged { .. } => "diverged",
+            LogWriterOutput::Unaccounted { .. } => "unaccounted",
+            LogWriterOutput::Halted => "halted",
         })
         .collect()
 }
 
-fn answers(out: &[Output]) -> Vec<(u64, Answer)> {
-    let answer = |output: &Output| match output {
-        Output::Answer { ticket, answer } => Some((ticket.0, *answer)),
+fn answers(out: &[LogWriterOutput]) -> Vec<(u64, AppendOutcome)> {
+    let answer = |output: &LogWriterOutput| match output {
+        LogWriterOutput::Answer { ticket, answer } => Some((ticket.0, *answer)),
         _ => None,
     };
     out.iter().filter_map(answer).collect()
@@ -146,7 +154,7 @@ fn a_flush_runs_in_the_one_safe_order() {
     let out = writer.step(at(0), append(1, Lane::Urgent, 2));
     let all = run(&mut writer, at(0), out);
     assert_eq!(names(&all), ["persist", "fence", "sign", "note", "answer", "announce"]);
-    assert_eq!(answers(&all), [(1, Answer::Signed { first: LeafIndex(0), size: TreeSize(2) })]);
+    assert_eq!(answers(&all), [(1, AppendOutcome::Signed { first: LeafIndex(0), size: TreeSize(2) })]);
     assert_eq!(writer.outstanding(), 0);
 }
 
@@ -171,13 +179,13 @@ fn normal_leaves_wait_for_the_interval_or_a_full_flush() {
     let mut writer = open_writer();
     assert!(writer.step(at(0), append(1, Lane::Normal, 1)).is_empty());
     assert_eq!(writer.next_wakeup(), Some(1_000));
-    assert!(writer.step(at(999), Input::Tick).is_empty());
-    assert_eq!(names(&writer.step(at(1_000), Input::Tick)), ["persist"]);
+    assert!(writer.step(at(999), LogWriterInput::Tick).is_empty());
+    assert_eq!(names(&writer.step(at(1_000), LogWriterInput::Tick)), ["persist"]);
 
     let mut writer = open_writer();
     assert!(writer.step(at(0), append(1, Lane::Normal, 2_047)).is_empty());
     let out = writer.step(at(0), append(2, Lane::Normal, 1));
-    assert!(matches!(out.as_slice(), [Output::Persist(flush)] if flush.head.size == TreeSize(2_048)));
+    assert!(matches!(out.as_slice(), [LogWriterOutput::Persist(flush)] if flush.head.size == TreeSize(2_048)));
 }
 
 #[test]
@@ -214,7 +222,9 @@ fn an_urgent_leaf_takes_what_waits_with_it_and_goes_first() {
     let mut writer = open_writer();
     writer.step(at(0), append(1, Lane::Normal, 3));
     let out = writer.step(at(0), append(2, Lane::Urgent, 1));
-    assert!(matches!(out.as_slice(), [Output::Persist(flush)] if flush.tickets == [Ticket(2), Ticket(1)]));
+    assert!(
+        matches!(out.as_slice(), [LogWriterOutput::Persist(flush)] if flush.tickets == [AppendTicket(2), AppendTicket(1)])
+    );
 }
 
 #[test]
@@ -227,8 +237,9 @@ fn an_urgent_leaf_leaves_bulk_behind_but_not_twice_in_a_row() {
 }
 
 /// The tickets of each flush.
-fn flushes(out: &[Output]) -> Vec<Vec<u64>> {
-    let flushes = out.iter().filter_map(|output| if let Output::Persist(flush) = output { Some(flush) } else { None });
+fn flushes(out: &[LogWriterOutput]) -> Vec<Vec<u64>> {
+    let flushes =
+        out.iter().filter_map(|output| if let LogWriterOutput::Persist(flush) = output { Some(flush) } else { None });
     flushes.map(|flush| flush.tickets.iter().map(|ticket| ticket.0).collect()).collect()
 }
 
@@ -263,90 +274,93 @@ fn urgent_flushes_run_under_a_token_bucket() {
     }
     assert!(writer.step(at(0), append(20, Lane::Urgent, 1)).is_empty());
     assert_eq!(writer.next_wakeup(), Some(20));
-    assert!(writer.step(at(19), Input::Tick).is_empty());
-    assert_eq!(names(&writer.step(at(20), Input::Tick)), ["persist"]);
+    assert!(writer.step(at(19), LogWriterInput::Tick).is_empty());
+    assert_eq!(names(&writer.step(at(20), LogWriterInput::Tick)), ["persist"]);
 }
 
 #[test]
 fn too_much_is_refused_by_name() {
     let mut writer = open_writer();
     let all = writer.step(at(0), append(1, Lane::Normal, 2_049));
-    assert_eq!(answers(&all), [(1, Answer::TooLarge)]);
-    let oversized = Input::Append {
-        ticket: Ticket(2),
+    assert_eq!(answers(&all), [(1, AppendOutcome::TooLarge)]);
+    let oversized = LogWriterInput::Append {
+        ticket: AppendTicket(2),
         lane: Lane::Normal,
         leaves: vec![leaf_hash(b"x")],
         announced_bytes: FLUSH_BYTES_MAX + 1,
         durability: Durability::Volatile,
     };
-    assert_eq!(answers(&writer.step(at(0), oversized)), [(2, Answer::TooLarge)]);
-    assert_eq!(answers(&writer.step(at(0), append(3, Lane::Normal, 0))), [(3, Answer::TooLarge)]);
+    assert_eq!(answers(&writer.step(at(0), oversized)), [(2, AppendOutcome::TooLarge)]);
+    assert_eq!(answers(&writer.step(at(0), append(3, Lane::Normal, 0))), [(3, AppendOutcome::TooLarge)]);
     for ticket in 10..13 {
         assert!(answers(&writer.step(at(0), append(ticket, Lane::Normal, 2_048))).is_empty());
     }
     // Normal appends cannot use the capacity reserved for urgent ones.
-    assert_eq!(answers(&writer.step(at(0), append(13, Lane::Normal, 1))), [(13, Answer::Busy)]);
+    assert_eq!(answers(&writer.step(at(0), append(13, Lane::Normal, 1))), [(13, AppendOutcome::Busy)]);
     assert!(answers(&writer.step(at(0), append(14, Lane::Urgent, 2_048))).is_empty());
-    assert_eq!(answers(&writer.step(at(0), append(20, Lane::Urgent, 1))), [(20, Answer::Busy)]);
+    assert_eq!(answers(&writer.step(at(0), append(20, Lane::Urgent, 1))), [(20, AppendOutcome::Busy)]);
 }
 
 #[test]
 fn a_slow_token_yields_pending_with_an_index_and_the_rest_is_queued_durably() {
     let mut writer = open_writer();
     let out = writer.step(at(0), append(1, Lane::Urgent, 1));
-    let Output::Persist(flush) = &out[0] else { panic!("{out:?}") };
-    let fence = writer.step(at(0), Input::Persisted(flush.head));
-    let Output::Fence { new, .. } = &fence[0] else { panic!("{fence:?}") };
-    assert_eq!(names(&writer.step(at(0), Input::Fenced(new.head))), ["sign"]);
+    let LogWriterOutput::Persist(flush) = &out[0] else { panic!("{out:?}") };
+    let fence = writer.step(at(0), LogWriterInput::Persisted(flush.head));
+    let LogWriterOutput::Fence { new, .. } = &fence[0] else { panic!("{fence:?}") };
+    assert_eq!(names(&writer.step(at(0), LogWriterInput::Fenced(new.head))), ["sign"]);
     writer.step(at(1), append(2, Lane::Urgent, 1));
-    let late = writer.step(at(15_001), Input::Tick);
-    assert_eq!(answers(&late), [(1, Answer::Pending { first: LeafIndex(0) })]);
+    let late = writer.step(at(15_001), LogWriterInput::Tick);
+    assert_eq!(answers(&late), [(1, AppendOutcome::Pending { first: LeafIndex(0) })]);
     assert_eq!(names(&late), ["answer", "queue"]);
-    assert_eq!(answers(&writer.step(at(15_002), Input::Queued(Ticket(2)))), [(2, Answer::Queued)]);
+    assert_eq!(
+        answers(&writer.step(at(15_002), LogWriterInput::Queued(AppendTicket(2)))),
+        [(2, AppendOutcome::Queued)]
+    );
 }
 
 #[test]
 fn a_failed_command_is_repeated_with_the_same_content() {
     let mut writer = open_writer();
     let out = writer.step(at(0), append(1, Lane::Urgent, 1));
-    let Output::Persist(flush) = out[0].clone() else { panic!("{out:?}") };
-    assert!(writer.step(at(0), Input::Failed(Step::Persist)).is_empty());
+    let LogWriterOutput::Persist(flush) = out[0].clone() else { panic!("{out:?}") };
+    assert!(writer.step(at(0), LogWriterInput::Failed(WriterStep::Persist)).is_empty());
     assert!(writer.step(at(0), append(2, Lane::Urgent, 1)).is_empty());
-    assert!(writer.step(at(499), Input::Tick).is_empty());
-    let again = writer.step(at(500), Input::Tick);
+    assert!(writer.step(at(499), LogWriterInput::Tick).is_empty());
+    let again = writer.step(at(500), LogWriterInput::Tick);
     assert!(
-        matches!(again.as_slice(), [Output::Persist(again)] if again.head == flush.head && again.tickets == flush.tickets)
+        matches!(again.as_slice(), [LogWriterOutput::Persist(again)] if again.head == flush.head && again.tickets == flush.tickets)
     );
     // The append is not acknowledged while writes to disk fail.
-    assert_eq!(answers(&writer.step(at(15_000), Input::Tick)).first(), Some(&(1, Answer::Unavailable)));
+    assert_eq!(answers(&writer.step(at(15_000), LogWriterInput::Tick)).first(), Some(&(1, AppendOutcome::Unavailable)));
 }
 
 #[test]
 fn a_signature_that_does_not_verify_or_names_another_head_is_never_stored() {
     let mut writer = open_writer();
     let out = writer.step(at(0), append(1, Lane::Urgent, 1));
-    let Output::Persist(flush) = &out[0] else { panic!("{out:?}") };
-    writer.step(at(0), Input::Persisted(flush.head));
-    let out = writer.step(at(0), Input::Fenced(flush.head));
-    let Output::Sign { checkpoint, timestamp } = &out[0] else { panic!("{out:?}") };
+    let LogWriterOutput::Persist(flush) = &out[0] else { panic!("{out:?}") };
+    writer.step(at(0), LogWriterInput::Persisted(flush.head));
+    let out = writer.step(at(0), LogWriterInput::Fenced(flush.head));
+    let LogWriterOutput::Sign { checkpoint, timestamp } = &out[0] else { panic!("{out:?}") };
     let mut wrong_half = sign(checkpoint.clone(), *timestamp);
     wrong_half.signatures.p384 = P384Signature::from([0xaa; 96]);
-    assert!(writer.step(at(0), Input::Signed(wrong_half)).is_empty());
+    assert!(writer.step(at(0), LogWriterInput::Signed(wrong_half)).is_empty());
     let other = Checkpoint { size: TreeSize(7), ..checkpoint.clone() };
-    assert!(writer.step(at(0), Input::Signed(sign(other, *timestamp))).is_empty());
-    assert_eq!(names(&writer.step(at(500), Input::Tick)), ["sign"]);
-    assert_eq!(names(&writer.step(at(500), Input::Signed(sign(checkpoint.clone(), *timestamp)))), ["note"]);
+    assert!(writer.step(at(0), LogWriterInput::Signed(sign(other, *timestamp))).is_empty());
+    assert_eq!(names(&writer.step(at(500), LogWriterInput::Tick)), ["sign"]);
+    assert_eq!(names(&writer.step(at(500), LogWriterInput::Signed(sign(checkpoint.clone(), *timestamp)))), ["note"]);
 }
 
 #[test]
 fn a_moved_fence_halts_for_good() {
     let mut writer = open_writer();
     let out = writer.step(at(0), append(1, Lane::Urgent, 1));
-    let Output::Persist(flush) = &out[0] else { panic!("{out:?}") };
-    writer.step(at(0), Input::Persisted(flush.head));
-    assert_eq!(names(&writer.step(at(0), Input::Failed(Step::FenceConflict))), ["halted"]);
-    assert!(writer.step(at(0), Input::Fenced(flush.head)).is_empty());
-    assert!(writer.step(at(0), Input::Override).is_empty());
+    let LogWriterOutput::Persist(flush) = &out[0] else { panic!("{out:?}") };
+    writer.step(at(0), LogWriterInput::Persisted(flush.head));
+    assert_eq!(names(&writer.step(at(0), LogWriterInput::Failed(WriterStep::FenceConflict))), ["halted"]);
+    assert!(writer.step(at(0), LogWriterInput::Fenced(flush.head)).is_empty());
+    assert!(writer.step(at(0), LogWriterInput::Override).is_empty());
     assert!(!writer.gate_is_open());
 }
 
@@ -354,23 +368,26 @@ fn a_moved_fence_halts_for_good() {
 fn a_convicted_log_signs_nothing_more() {
     let mut writer = open_writer();
     let out = writer.step(at(0), append(1, Lane::Urgent, 1));
-    let Output::Persist(flush) = &out[0] else { panic!("{out:?}") };
-    writer.step(at(0), Input::Persisted(flush.head));
-    let out = writer.step(at(0), Input::Fenced(flush.head));
-    let Output::Sign { checkpoint, timestamp } = &out[0] else { panic!("{out:?}") };
-    assert_eq!(names(&writer.step(at(0), Input::Convicted)), ["halted"]);
-    assert!(writer.step(at(0), Input::Signed(sign(checkpoint.clone(), *timestamp))).is_empty());
+    let LogWriterOutput::Persist(flush) = &out[0] else { panic!("{out:?}") };
+    writer.step(at(0), LogWriterInput::Persisted(flush.head));
+    let out = writer.step(at(0), LogWriterInput::Fenced(flush.head));
+    let LogWriterOutput::Sign { checkpoint, timestamp } = &out[0] else { panic!("{out:?}") };
+    assert_eq!(names(&writer.step(at(0), LogWriterInput::Convicted)), ["halted"]);
+    assert!(writer.step(at(0), LogWriterInput::Signed(sign(checkpoint.clone(), *timestamp))).is_empty());
     // Later appends are queued for the next generation and not reported as signed.
     assert_eq!(names(&writer.step(at(0), append(2, Lane::Urgent, 1))), ["queue"]);
-    assert!(writer.step(at(0), Input::Override).is_empty());
+    assert!(writer.step(at(0), LogWriterInput::Override).is_empty());
 }
 
 #[test]
 fn answers_to_commands_that_are_not_outstanding_are_ignored() {
     let mut writer = open_writer();
-    for input in
-        [Input::Persisted(head(1)), Input::Fenced(head(1)), Input::NotePersisted(head(1)), Input::Failed(Step::Sign)]
-    {
+    for input in [
+        LogWriterInput::Persisted(head(1)),
+        LogWriterInput::Fenced(head(1)),
+        LogWriterInput::NotePersisted(head(1)),
+        LogWriterInput::Failed(WriterStep::Sign),
+    ] {
         assert!(writer.step(at(0), input).is_empty());
     }
 }
@@ -384,7 +401,7 @@ fn gated(hubs: usize, fence: Option<FenceValue>) -> Writer {
 fn gated_since(hubs: usize, fence: Option<FenceValue>, signed_at: UnixSeconds) -> Writer {
     let signed = Some(head(4));
     let signed_at = Some(signed_at);
-    let resume = Resume { frontier: frontier(4), signed, signed_at, pending: None, fence };
+    let resume = WriterResumeState { frontier: frontier(4), signed, signed_at, pending: None, fence };
     let (writer, out) = Writer::start(config(hubs, 0), resume, at(0));
     assert_eq!(names(&out), ["ask"]);
     writer
@@ -395,30 +412,31 @@ fn hub(number: u8) -> HubId {
 }
 
 /// Feeds in the peer responses that pass the start-up check when the fence matches.
-fn confirm(writer: &mut Writer, millis: u64) -> Vec<Output> {
-    let out = writer.step(at(millis), Input::PeerHead { hub: hub(1), view: PeerView::Head(head(4)) });
+fn confirm(writer: &mut Writer, millis: u64) -> Vec<LogWriterOutput> {
+    let out = writer.step(at(millis), LogWriterInput::PeerHead { hub: hub(1), view: PeerHeadReport::Head(head(4)) });
     assert!(out.is_empty(), "{out:?}");
-    writer.step(at(millis), Input::PeersAsked)
+    writer.step(at(millis), LogWriterInput::PeersAsked)
 }
 
 #[test]
 fn a_good_fence_opens_once_every_peer_was_asked() {
     let mut writer = gated(5, Some(fence(head(4))));
     let out = confirm(&mut writer, 10);
-    assert!(matches!(out.as_slice(), [Output::GateOpened(GateOpening::PeerConfirmed)]));
+    assert!(matches!(out.as_slice(), [LogWriterOutput::GateOpened(GateOpenReason::PeerConfirmed)]));
 }
 
 /// Database and fence came back from yesterday's backup. One peer was away since yesterday, one lost its disk.
 #[test]
 fn a_restored_directory_hears_all_peers_before_it_signs() {
     let mut writer = gated(5, Some(fence(head(4))));
-    let answers = [(1, PeerView::Nothing), (2, PeerView::Head(head(4))), (3, PeerView::Head(head(9)))];
-    let out: Vec<Output> = answers
+    let answers =
+        [(1, PeerHeadReport::Nothing), (2, PeerHeadReport::Head(head(4))), (3, PeerHeadReport::Head(head(9)))];
+    let out: Vec<LogWriterOutput> = answers
         .into_iter()
-        .flat_map(|(peer, view)| writer.step(at(0), Input::PeerHead { hub: hub(peer), view }))
+        .flat_map(|(peer, view)| writer.step(at(0), LogWriterInput::PeerHead { hub: hub(peer), view }))
         .collect();
     assert_eq!(names(&out), ["restored"]);
-    assert!(writer.step(at(0), Input::PeersAsked).is_empty() && !writer.gate_is_open());
+    assert!(writer.step(at(0), LogWriterInput::PeersAsked).is_empty() && !writer.gate_is_open());
 }
 
 /// Nobody who is connected has seen the leaves since the backup.
@@ -427,13 +445,17 @@ fn a_directory_of_yesterday_hears_a_majority_and_never_opens_alone() {
     let now = at(0).wall.0;
     let mut writer = gated_since(5, Some(fence(head(4))), UnixSeconds(now - 86_400));
     assert_eq!(writer.next_wakeup(), None);
-    assert!(writer.step(at(1_000_000), Input::Tick).is_empty());
+    assert!(writer.step(at(1_000_000), LogWriterInput::Tick).is_empty());
     for peer in 1..=3 {
-        assert!(writer.step(at(0), Input::PeersAsked).is_empty(), "opened after {} answers", peer - 1);
-        assert!(writer.step(at(0), Input::PeerHead { hub: hub(peer), view: PeerView::Head(head(4)) }).is_empty());
+        assert!(writer.step(at(0), LogWriterInput::PeersAsked).is_empty(), "opened after {} answers", peer - 1);
+        assert!(
+            writer
+                .step(at(0), LogWriterInput::PeerHead { hub: hub(peer), view: PeerHeadReport::Head(head(4)) })
+                .is_empty()
+        );
     }
-    let out = writer.step(at(0), Input::PeersAsked);
-    assert!(matches!(out.as_slice(), [Output::GateOpened(GateOpening::PeerConfirmed)]));
+    let out = writer.step(at(0), LogWriterInput::PeersAsked);
+    assert!(matches!(out.as_slice(), [LogWriterOutput::GateOpened(GateOpenReason::PeerConfirmed)]));
     assert!(gated_since(5, Some(fence(head(4))), UnixSeconds(now - 1_800)).next_wakeup().is_some());
 }
 
@@ -442,9 +464,9 @@ fn a_peer_without_the_log_confirms_nothing_that_was_signed() {
     for fence in [Some(fence(head(4))), None] {
         let mut writer = gated(5, fence);
         for peer in 1..5 {
-            writer.step(at(0), Input::PeerHead { hub: hub(peer), view: PeerView::Nothing });
+            writer.step(at(0), LogWriterInput::PeerHead { hub: hub(peer), view: PeerHeadReport::Nothing });
         }
-        assert!(writer.step(at(0), Input::PeersAsked).is_empty() && !writer.gate_is_open());
+        assert!(writer.step(at(0), LogWriterInput::PeersAsked).is_empty() && !writer.gate_is_open());
     }
 }
 
@@ -452,9 +474,9 @@ fn a_peer_without_the_log_confirms_nothing_that_was_signed() {
 fn a_good_fence_opens_alone_after_gate_wait() {
     let mut writer = gated(5, Some(fence(head(4))));
     assert_eq!(writer.next_wakeup(), Some(20_000));
-    assert!(writer.step(at(19_999), Input::Tick).is_empty());
-    let out = writer.step(at(20_000), Input::Tick);
-    assert!(matches!(out.as_slice(), [Output::GateOpened(GateOpening::NoPeerReachable)]));
+    assert!(writer.step(at(19_999), LogWriterInput::Tick).is_empty());
+    let out = writer.step(at(20_000), LogWriterInput::Tick);
+    assert!(matches!(out.as_slice(), [LogWriterOutput::GateOpened(GateOpenReason::NoPeerReachable)]));
 }
 
 #[test]
@@ -462,12 +484,12 @@ fn any_other_fence_needs_a_majority_and_never_opens_alone() {
     let check = |hubs: usize, fence: Option<FenceValue>, needed: u8| {
         let mut writer = gated(hubs, fence);
         assert_eq!(writer.next_wakeup(), None);
-        assert!(writer.step(at(1_000_000), Input::Tick).is_empty());
+        assert!(writer.step(at(1_000_000), LogWriterInput::Tick).is_empty());
         for peer in 1..=needed {
             assert!(!writer.gate_is_open(), "{hubs} hubs opened after {} answers", peer - 1);
             // A second answer of one hub counts once.
             for _ in 0..2 {
-                writer.step(at(0), Input::PeerHead { hub: hub(peer), view: PeerView::Head(head(4)) });
+                writer.step(at(0), LogWriterInput::PeerHead { hub: hub(peer), view: PeerHeadReport::Head(head(4)) });
             }
         }
         assert!(writer.gate_is_open(), "{hubs} hubs, {needed} answers");
@@ -486,13 +508,14 @@ fn any_other_fence_needs_a_majority_and_never_opens_alone() {
 fn a_fence_beyond_the_disk_is_not_outvoted() {
     let check = |fenced: Head| {
         let mut writer = gated(5, Some(fence(fenced)));
-        let answers = (1..=4).map(|peer| Input::PeerHead { hub: hub(peer), view: PeerView::Head(head(4)) });
-        let out: Vec<Output> = answers.flat_map(|answer| writer.step(at(0), answer)).collect();
-        assert!(matches!(out.as_slice(), [Output::Unaccounted { head }] if *head == fenced), "{out:?}");
-        assert!(writer.step(at(1_000_000), Input::Tick).is_empty() && !writer.gate_is_open());
-        let shown = Input::PeerHead { hub: hub(1), view: PeerView::Head(head(9)) };
+        let answers =
+            (1..=4).map(|peer| LogWriterInput::PeerHead { hub: hub(peer), view: PeerHeadReport::Head(head(4)) });
+        let out: Vec<LogWriterOutput> = answers.flat_map(|answer| writer.step(at(0), answer)).collect();
+        assert!(matches!(out.as_slice(), [LogWriterOutput::Unaccounted { head }] if *head == fenced), "{out:?}");
+        assert!(writer.step(at(1_000_000), LogWriterInput::Tick).is_empty() && !writer.gate_is_open());
+        let shown = LogWriterInput::PeerHead { hub: hub(1), view: PeerHeadReport::Head(head(9)) };
         assert_eq!(names(&writer.step(at(0), shown)), ["restored"]);
-        assert_eq!(names(&writer.step(at(0), Input::Override)), ["open"]);
+        assert_eq!(names(&writer.step(at(0), LogWriterInput::Override)), ["open"]);
     };
     check(head(9));
     check(Head { root: leaf_hash(b"other"), ..head(4) });
@@ -501,19 +524,19 @@ fn a_fence_beyond_the_disk_is_not_outvoted() {
 #[test]
 fn a_peer_that_is_ahead_or_contradicts_keeps_the_gate_closed() {
     let other = Head { root: leaf_hash(b"other"), ..head(4) };
-    let check = |view: PeerView, expected: &str| {
+    let check = |view: PeerHeadReport, expected: &str| {
         let mut writer = gated(5, Some(fence(head(4))));
-        let out = writer.step(at(0), Input::PeerHead { hub: hub(1), view });
+        let out = writer.step(at(0), LogWriterInput::PeerHead { hub: hub(1), view });
         assert_eq!(names(&out), [expected]);
         confirm(&mut writer, 0);
-        writer.step(at(60_000), Input::Tick);
+        writer.step(at(60_000), LogWriterInput::Tick);
         assert!(!writer.gate_is_open());
-        let out = writer.step(at(60_000), Input::Override);
-        assert!(matches!(out.as_slice(), [Output::GateOpened(GateOpening::Override)]));
+        let out = writer.step(at(60_000), LogWriterInput::Override);
+        assert!(matches!(out.as_slice(), [LogWriterOutput::GateOpened(GateOpenReason::Override)]));
     };
-    check(PeerView::Head(head(5)), "restored");
-    check(PeerView::Head(other), "diverged");
-    check(PeerView::Contradicts(head(2)), "diverged");
+    check(PeerHeadReport::Head(head(5)), "restored");
+    check(PeerHeadReport::Head(other), "diverged");
+    check(PeerHeadReport::Contradicts(head(2)), "diverged");
 }
 
 #[test]
@@ -521,10 +544,10 @@ fn a_peer_that_turns_out_to_be_ahead_later_stops_the_writer() {
     let mut writer = gated(5, Some(fence(head(4))));
     confirm(&mut writer, 0);
     assert!(writer.gate_is_open());
-    let out = writer.step(at(0), Input::PeerHead { hub: hub(2), view: PeerView::Head(head(5)) });
+    let out = writer.step(at(0), LogWriterInput::PeerHead { hub: hub(2), view: PeerHeadReport::Head(head(5)) });
     assert_eq!(names(&out), ["restored"]);
     writer.step(at(0), append(1, Lane::Urgent, 1));
-    assert!(!names(&writer.step(at(30_000), Input::Tick)).contains(&"persist"));
+    assert!(!names(&writer.step(at(30_000), LogWriterInput::Tick)).contains(&"persist"));
 }
 
 #[test]
@@ -533,7 +556,7 @@ fn while_gated_appends_are_queued_durably_and_flushed_after() {
     let out = writer.step(at(0), append(1, Lane::Urgent, 1));
     let all = run(&mut writer, at(0), out);
     assert_eq!(names(&all), ["queue", "answer"]);
-    assert_eq!(answers(&all), [(1, Answer::Queued)]);
+    assert_eq!(answers(&all), [(1, AppendOutcome::Queued)]);
     let out = confirm(&mut writer, 1);
     let all = run(&mut writer, at(1), out);
     assert_eq!(names(&all), ["open", "persist", "fence", "sign", "note", "announce"]);
@@ -542,8 +565,8 @@ fn while_gated_appends_are_queued_durably_and_flushed_after() {
 #[test]
 fn a_restart_signs_exactly_the_pending_head() {
     let check = |fence_value: FenceValue| {
-        let pending = Pending { head: head(6), before: frontier(4) };
-        let resume = Resume {
+        let pending = UnsignedHead { head: head(6), before: frontier(4) };
+        let resume = WriterResumeState {
             frontier: frontier(6),
             signed: Some(head(4)),
             signed_at: None,
@@ -559,11 +582,11 @@ fn a_restart_signs_exactly_the_pending_head() {
         assert_eq!(names(&out), ["open", "fence"]);
         let all = run(&mut gated, at(0), out);
         let signed = all.iter().find_map(|output| match output {
-            Output::Sign { checkpoint, .. } => Some(Head { size: checkpoint.size, root: checkpoint.root }),
+            LogWriterOutput::Sign { checkpoint, .. } => Some(Head { size: checkpoint.size, root: checkpoint.root }),
             _ => None,
         });
         assert_eq!(signed, Some(head(6)));
-        assert!(writer.step(at(0), Input::Fenced(head(5))).is_empty());
+        assert!(writer.step(at(0), LogWriterInput::Fenced(head(5))).is_empty());
     };
     check(fence(head(4)));
     check(fence(head(6)));

@@ -40,7 +40,7 @@ prop_compose! {
             HeldReason::UnknownRole, HeldReason::UnknownLabel, HeldReason::LookAlikeLabel, HeldReason::Classified,
         ])),
     ) -> Marking {
-        let handling = Handling {
+        let handling = HandlingRules {
             tlp, pap, releasable_to, not_releasable_to, not_releasable_to_hubs, groups, purposes, lawful_bases,
             classifications, exercise, not_before, destroy_by, licences, strip_attribution, languages, identifier_role,
             tlp_is_default, held, releasable_to_hubs,
@@ -100,19 +100,19 @@ fn an_agreed_default_takes_the_place_of_no_label_and_is_never_clear() {
     assert_eq!(before(Tlp::Green).defaulting_to(Tlp::Amber).tlp, Tlp::Amber, "another agreement since");
     assert_eq!(before(Tlp::Red).defaulting_to(Tlp::Green).tlp, Tlp::Red);
     assert_eq!(Marking::new(Tlp::Red).defaulting_to(Tlp::Green), Marking::new(Tlp::Red));
-    let stated = Handling { tlp: Tlp::AmberStrict, ..Handling::new(Tlp::Red) };
+    let stated = HandlingRules { tlp: Tlp::AmberStrict, ..HandlingRules::new(Tlp::Red) };
     assert_eq!(Marking::stated(stated).unwrap().defaulting_to(Tlp::Green).tlp, Tlp::AmberStrict);
 }
 
 #[test]
 fn a_marking_beyond_its_limits_is_neither_stated_nor_read() {
     let many = || (0..=MARKING_LIST_MAX).map(|n| n.to_string()).collect();
-    let check = |handling: fn(BTreeSet<String>) -> Handling, list: BTreeSet<String>, expected: MarkingError| {
+    let check = |handling: fn(BTreeSet<String>) -> HandlingRules, list: BTreeSet<String>, expected: MarkingError| {
         let bytes = codec::encode(&handling(list.clone()));
         assert_eq!(Marking::stated(handling(list)), Err(expected));
         assert!(matches!(codec::decode::<Marking>(&bytes, 1 << 16), Err(CodecError::Shape(_))));
     };
-    let licensed = |licences| Handling { licences, ..Handling::new(Tlp::Green) };
+    let licensed = |licences| HandlingRules { licences, ..HandlingRules::new(Tlp::Green) };
     check(licensed, many(), MarkingError::TooMany { field: "licences", len: MARKING_LIST_MAX + 1 });
     let long = BTreeSet::from(["x".repeat(MARKING_TEXT_BYTES_MAX + 1)]);
     check(licensed, long, MarkingError::TooLong { field: "licences" });

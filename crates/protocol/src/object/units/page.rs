@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use minicbor::{Decoder, Encoder, decode, encode};
 
-use super::octets_of;
-use crate::codec::Appended;
+use super::unit_bytes;
+use crate::codec::VecWriter;
 use crate::object::marking::Marking;
 use crate::object::unit::{Attribute, Path, PathStep, Unit, UnitKind};
 
 /// Page limits in units and uncompressed bytes. Reading a unit requires decoding all earlier units of its page.
 const UNITS_MAX: usize = 512;
-const OCTETS_MAX: usize = 256 << 10;
+const BYTES_MAX: usize = 256 << 10;
 
 /// Delta tags: what an attribute shares with the attribute at the same position in the previous unit.
 const ALL: u8 = 0;
@@ -23,7 +23,7 @@ const TAIL: u8 = 1;
 const NOTHING: u8 = 2;
 
 #[derive(Clone, Default)]
-pub(super) struct Page {
+pub(super) struct PackedUnitPage {
     len: usize,
     kinds: BTreeSet<UnitKind>,
     /// Compressed when the page is full.
@@ -32,7 +32,7 @@ pub(super) struct Page {
     last: Option<(Unit, usize)>,
 }
 
-impl Page {
+impl PackedUnitPage {
     pub(super) fn len(&self) -> usize {
         self.len
     }
@@ -47,7 +47,7 @@ impl Page {
 
     /// Approximate memory use in bytes.
     pub(super) fn octets(&self) -> u64 {
-        self.encoded.len() as u64 + self.last.as_ref().map_or(0, |(unit, _)| octets_of(unit))
+        self.encoded.len() as u64 + self.last.as_ref().map_or(0, |(unit, _)| unit_bytes(unit))
     }
 
     /// Adds a unit with the number of its marking to a page that is not full.
@@ -55,7 +55,7 @@ impl Page {
         let steps = self.write(&unit, marking).expect("writing to a Vec cannot fail");
         self.len += 1;
         self.kinds.insert(unit.kind);
-        self.last = Some((unit, steps)).filter(|_| self.len < UNITS_MAX && self.encoded.len() < OCTETS_MAX);
+        self.last = Some((unit, steps)).filter(|_| self.len < UNITS_MAX && self.encoded.len() < BYTES_MAX);
         if self.is_full() {
             // Copy to release the compressor's worst-case allocation.
             self.encoded = lz4_flex::block::compress_prepend_size(&self.encoded).as_slice().to_vec();
@@ -64,7 +64,7 @@ impl Page {
 
     /// Encodes `unit` as a delta to the previous unit, and returns the length of its path prefix.
     fn write(&mut self, unit: &Unit, marking: u32) -> Result<usize, encode::Error<Infallible>> {
-        let mut out = Encoder::new(Appended(&mut self.encoded));
+        let mut out = Encoder::new(VecWriter(&mut self.encoded));
         let prefix = unit.prefix();
         out.encode((unit.kind, &unit.type_name, unit.uuid, marking, prefix, unit.attributes.len()))?;
         let before = self.last.iter().filter(|(_, steps)| *steps == prefix.len());
@@ -80,18 +80,18 @@ impl Page {
         Ok(prefix.len())
     }
 
-    pub(super) fn unpack<M: AsRef<[Marking]>>(&self, markings: M) -> Unpacked<M> {
+    pub(super) fn unpack<M: AsRef<[Marking]>>(&self, markings: M) -> UnitPageIter<M> {
         let encoded = match self.is_full() {
             true => lz4_flex::block::decompress_size_prepended(&self.encoded).expect("we compressed this page"),
             false => self.encoded.clone(),
         };
-        Unpacked { markings, encoded, at: 0, prefix: Path::new(), last: None }
+        UnitPageIter { markings, encoded, at: 0, prefix: Path::new(), last: None }
     }
 }
 
 /// An iterator over the units of a page.
 #[derive(Clone)]
-pub(super) struct Unpacked<M> {
+pub(super) struct UnitPageIter<M> {
     markings: M,
     encoded: Vec<u8>,
     at: usize,
@@ -100,7 +100,7 @@ pub(super) struct Unpacked<M> {
     last: Option<Arc<Unit>>,
 }
 
-impl<M: AsRef<[Marking]>> Iterator for Unpacked<M> {
+impl<M: AsRef<[Marking]>> Iterator for UnitPageIter<M> {
     type Item = Arc<Unit>;
 
     fn next(&mut self) -> Option<Arc<Unit>> {
@@ -108,7 +108,7 @@ impl<M: AsRef<[Marking]>> Iterator for Unpacked<M> {
     }
 }
 
-impl<M: AsRef<[Marking]>> Unpacked<M> {
+impl<M: AsRef<[Marking]>> UnitPageIter<M> {
     fn read(&mut self) -> Result<Arc<Unit>, decode::Error> {
         let mut from = Decoder::new(&self.encoded);
         from.set_position(self.at);

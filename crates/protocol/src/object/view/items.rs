@@ -5,7 +5,7 @@ use std::io::Read;
 use minicbor::{Decode, Decoder, Encode, data::Type};
 
 use super::{ReadError, ViewError};
-use crate::codec::{self, CanonicalFault, CodecError};
+use crate::codec::{self, CanonicalViolation, CodecError};
 use crate::limits::OBJECT_BYTES_MAX;
 
 /// Minimum number of bytes per read.
@@ -14,7 +14,7 @@ const READ_BYTES: usize = 64 << 10;
 const FIRST_READ_BYTES: usize = 4 << 10;
 
 /// Reads CBOR items from a stream, buffering little more than the current item.
-pub(super) struct Items<R> {
+pub(super) struct CborItemReader<R> {
     source: R,
     buffer: Vec<u8>,
     /// Where the next item begins in the buffer.
@@ -26,7 +26,7 @@ pub(super) struct Items<R> {
     is_canonical: bool,
 }
 
-impl<R: Read> Items<R> {
+impl<R: Read> CborItemReader<R> {
     pub(super) fn new(source: R) -> Self {
         Self {
             source,
@@ -76,7 +76,7 @@ impl<R: Read> Items<R> {
     /// Makes sure that nothing follows.
     pub(super) fn end(mut self) -> Result<(), ReadError> {
         match self.at < self.buffer.len() || self.fill()? {
-            true => Err(self.fault(CanonicalFault::TrailingBytes)),
+            true => Err(self.fault(CanonicalViolation::TrailingBytes)),
             false => Ok(()),
         }
     }
@@ -99,7 +99,7 @@ impl<R: Read> Items<R> {
             }
         };
         let head = self.next(end)?.to_vec();
-        let Some(length) = length else { return Err(self.fault(CanonicalFault::Indefinite)) };
+        let Some(length) = length else { return Err(self.fault(CanonicalViolation::Indefinite)) };
         let mut shortest = Vec::new();
         let written = match kind {
             Type::Map => minicbor::Encoder::new(&mut shortest).map(length).map(drop),
@@ -107,7 +107,7 @@ impl<R: Read> Items<R> {
         };
         match written.is_ok() && head == shortest {
             true => Ok(length),
-            false => Err(self.fault(CanonicalFault::NotShortest)),
+            false => Err(self.fault(CanonicalViolation::NotShortest)),
         }
     }
 
@@ -117,7 +117,7 @@ impl<R: Read> Items<R> {
             match end(self.buffer.get(self.at..).unwrap_or_default()) {
                 Ok(Some(length)) => break length,
                 Ok(None) if self.fill()? => {}
-                Ok(None) => return Err(self.fault(CanonicalFault::Truncated)),
+                Ok(None) => return Err(self.fault(CanonicalViolation::Truncated)),
                 Err(error) => return Err(ViewError::from(error).into()),
             }
         };
@@ -147,7 +147,7 @@ impl<R: Read> Items<R> {
         Ok(read > 0)
     }
 
-    fn fault(&self, fault: CanonicalFault) -> ReadError {
+    fn fault(&self, fault: CanonicalViolation) -> ReadError {
         let offset = usize::try_from(self.passed).unwrap_or(usize::MAX).saturating_add(self.at);
         ViewError::from(CodecError::NotCanonical { offset, fault }).into()
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::Read;
 
-use super::items::Items;
+use super::items::CborItemReader;
 use super::wire::{FULL, FullPart, MARKINGS, REDACTED, RedactedPart, UNITS, ViewUnit};
 use super::{ReadError, VerifiedView, ViewError};
 use crate::codec::{CodecError, encode};
@@ -11,7 +11,7 @@ use crate::ids::{NodeHash, ObjectRoot};
 use crate::limits::{ATTRIBUTES_MAX, EXTENSION_KEY_MIN, OBJECT_MARKINGS_MAX, PATH_STEPS_MAX, UNIT_TYPE_BYTES_MAX};
 use crate::object::attribute_tree::AttributeTree;
 use crate::object::coarser::{self, ValueNeeded};
-use crate::object::layout::{ObjectError, PathsOctets, SYSTEM_LEAVES, check_distinct_paths};
+use crate::object::layout::{ObjectError, PathSizeBudget, SYSTEM_LEAVES, check_distinct_paths};
 use crate::object::marking::Marking;
 use crate::object::publish_share::PublishShare;
 use crate::object::subtrees::{Node, Subtrees};
@@ -32,9 +32,9 @@ pub fn verify(payload: &[u8], share: &PublishShare) -> Result<VerifiedView, View
 /// # Errors
 /// As [`verify`], or an I/O error.
 pub fn read(payload: impl Read, share: &PublishShare) -> Result<VerifiedView, ReadError> {
-    let mut openings = Openings::new(share.padded_count);
+    let mut openings = DisclosedLeafHasher::new(share.padded_count);
     let mut disclosed = Subtrees::default();
-    let claimed = Claimed::read(payload, |unit, markings| {
+    let claimed = UnverifiedView::read(payload, |unit, markings| {
         openings.open(unit, markings, &mut |index, hash| disclosed.push_leaf(index, hash))
     })?;
     Ok(claimed.verified(share, openings.units, disclosed.as_slice())?)
@@ -42,7 +42,8 @@ pub fn read(payload: impl Read, share: &PublishShare) -> Result<VerifiedView, Re
 
 /// Reads a payload that [`read`] accepted with this share before.
 pub(in crate::object) fn read_again(payload: impl Read, share: &PublishShare) -> Result<VerifiedView, ReadError> {
-    let Claimed { units, full, .. } = Claimed::of_items(Items::of_canonical(payload), |_, _| Ok(()))?;
+    let UnverifiedView { units, full, .. } =
+        UnverifiedView::of_items(CborItemReader::of_canonical(payload), |_, _| Ok(()))?;
     Ok(VerifiedView { share: share.clone(), units, full })
 }
 
@@ -55,28 +56,28 @@ pub(in crate::object) fn in_memory<T>(read: Result<T, ReadError>) -> Result<T, V
 }
 
 /// A parsed payload that is canonical and within limits, but not yet verified.
-pub(in crate::object) struct Claimed {
+pub(in crate::object) struct UnverifiedView {
     markings: Vec<Marking>,
     units: Units,
     full: Option<FullPart>,
     pub(in crate::object) redacted: Option<RedactedPart>,
 }
 
-impl Claimed {
+impl UnverifiedView {
     /// Parses the payload, calling `visit` with each wire-format unit and the marking table.
     pub(in crate::object) fn read(
         payload: impl Read,
         visit: impl FnMut(&ViewUnit, &[Marking]) -> Result<(), ViewError>,
     ) -> Result<Self, ReadError> {
-        Self::of_items(Items::new(payload), visit)
+        Self::of_items(CborItemReader::new(payload), visit)
     }
 
     fn of_items(
-        mut payload: Items<impl Read>,
+        mut payload: CborItemReader<impl Read>,
         mut visit: impl FnMut(&ViewUnit, &[Marking]) -> Result<(), ViewError>,
     ) -> Result<Self, ReadError> {
         let mut entries = payload.map()?;
-        let mut key = |payload: &mut Items<_>| match entries.checked_sub(1) {
+        let mut key = |payload: &mut CborItemReader<_>| match entries.checked_sub(1) {
             Some(left) => {
                 entries = left;
                 payload.item::<u64>().map(Some)
@@ -92,14 +93,14 @@ impl Claimed {
             return Err(unknown());
         }
         let mut units = Units::default();
-        let mut paths = PathsOctets::default();
+        let mut paths = PathSizeBudget::default();
         let lengths: Vec<usize> = markings.iter().map(|marking| encode(marking).len()).collect();
         let mut next = 0;
         for _ in 0..payload.array()? {
             let unit: ViewUnit = payload.item()?;
             check_limits(&unit, &units)?;
-            let marking_octets = *lengths.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?;
-            paths.add(unit.leaves.len(), unit.paths_octets(), marking_octets).map_err(ViewError::from)?;
+            let marking_bytes = *lengths.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?;
+            paths.add(unit.leaves.len(), unit.paths_bytes(), marking_bytes).map_err(ViewError::from)?;
             // In a canonical table, markings are distinct, all used, and in order of first use.
             if unit.marking > next {
                 return Err(ViewError::MarkingTable.into());
@@ -169,7 +170,7 @@ impl Claimed {
 }
 
 /// Reads the marking table. Checks the count first, because a marking of three bytes needs about a hundred in memory.
-fn markings(payload: &mut Items<impl Read>) -> Result<Vec<Marking>, ReadError> {
+fn markings(payload: &mut CborItemReader<impl Read>) -> Result<Vec<Marking>, ReadError> {
     let number = payload.array()?;
     if number > OBJECT_MARKINGS_MAX as u64 {
         return Err(ViewError::from(ObjectError::TooManyMarkings).into());
@@ -190,7 +191,7 @@ fn check_limits(unit: &ViewUnit, before: &Units) -> Result<(), ViewError> {
 }
 
 /// Hashes the disclosed leaves of a redacted copy, checking that indices ascend and stay within their unit's range.
-pub(in crate::object) struct Openings {
+pub(in crate::object) struct DisclosedLeafHasher {
     hasher: LeafHasher,
     /// Leaves of the tree.
     total: u64,
@@ -202,7 +203,7 @@ pub(in crate::object) struct Openings {
     units: usize,
 }
 
-impl Openings {
+impl DisclosedLeafHasher {
     pub(in crate::object) fn new(total: u64) -> Self {
         Self { hasher: LeafHasher::default(), total, next: SYSTEM_LEAVES, encoded: Vec::new(), units: 0 }
     }

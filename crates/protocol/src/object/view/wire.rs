@@ -7,7 +7,7 @@ use crate::ids::{NodeHash, ObjectUuid};
 use crate::limits::{PATH_STEPS_MAX, UNIT_ATTRIBUTES_MAX};
 use crate::object::marking::Marking;
 use crate::object::tree_leaf::{AttributeSeed, SALT_BYTES};
-use crate::object::unit::{Attribute, Path, PathStep, Unit, UnitKind, path_octets};
+use crate::object::unit::{Attribute, Path, PathStep, Unit, UnitKind, path_bytes};
 
 /// Keys of the payload's map.
 pub(super) const MARKINGS: u64 = 0;
@@ -123,9 +123,9 @@ fn at_most<'b, C, T: Decode<'b, C>>(
 
 impl ViewUnit {
     /// The total size of the unit's expanded paths.
-    pub(crate) fn paths_octets(&self) -> u64 {
-        let shared = path_octets(&self.prefix);
-        self.leaves.iter().map(|leaf| shared + path_octets(&leaf.tail)).sum()
+    pub(crate) fn paths_bytes(&self) -> u64 {
+        let shared = path_bytes(&self.prefix);
+        self.leaves.iter().map(|leaf| shared + path_bytes(&leaf.tail)).sum()
     }
 
     /// Converts to a [`Unit`] with full paths.
@@ -144,7 +144,7 @@ impl ViewUnit {
 /// A borrowed form of [`ViewUnit`] for encoding.
 #[derive(Encode)]
 #[cbor(map)]
-pub(super) struct SentUnit<'u> {
+pub(super) struct ViewUnitRef<'u> {
     #[n(0)]
     kind: UnitKind,
     #[n(1)]
@@ -156,18 +156,18 @@ pub(super) struct SentUnit<'u> {
     #[n(4)]
     prefix: &'u [PathStep],
     #[n(5)]
-    leaves: Vec<SentLeaf<'u>>,
+    leaves: Vec<ViewLeafRef<'u>>,
     #[n(6)]
     opening: Option<UnitOpening>,
 }
 
-struct SentLeaf<'u> {
+struct ViewLeafRef<'u> {
     tail: &'u [PathStep],
     value: &'u str,
     opened: Option<(u32, ByteArray<SALT_BYTES>)>,
 }
 
-impl<'u> SentUnit<'u> {
+impl<'u> ViewUnitRef<'u> {
     /// Includes all attributes and no salts, as in a full copy.
     pub(super) fn whole(unit: &'u Unit, marking: u32) -> Self {
         Self::with_leaves(unit, marking, None, |_| Some(None))
@@ -183,7 +183,7 @@ impl<'u> SentUnit<'u> {
         let prefix = unit.prefix();
         let mut leaves = Vec::with_capacity(unit.attributes.len());
         leaves.extend((0u32..).zip(&unit.attributes).filter_map(|(offset, attribute)| {
-            Some(SentLeaf { opened: open(offset)?, tail: attribute.tail(prefix), value: &attribute.value })
+            Some(ViewLeafRef { opened: open(offset)?, tail: attribute.tail(prefix), value: &attribute.value })
         }));
         Self { kind: unit.kind, type_name: &unit.type_name, uuid: unit.uuid, marking, leaves, prefix, opening }
     }
@@ -191,11 +191,11 @@ impl<'u> SentUnit<'u> {
 
 impl<C> Encode<C> for ViewLeaf {
     fn encode<W: encode::Write>(&self, e: &mut Encoder<W>, ctx: &mut C) -> Result<(), encode::Error<W::Error>> {
-        SentLeaf { tail: &self.tail, value: &self.value, opened: self.opened }.encode(e, ctx)
+        ViewLeafRef { tail: &self.tail, value: &self.value, opened: self.opened }.encode(e, ctx)
     }
 }
 
-impl<C> Encode<C> for SentLeaf<'_> {
+impl<C> Encode<C> for ViewLeafRef<'_> {
     fn encode<W: encode::Write>(&self, e: &mut Encoder<W>, ctx: &mut C) -> Result<(), encode::Error<W::Error>> {
         e.array(if self.opened.is_some() { 4 } else { 2 })?;
         self.tail.encode(e, ctx)?;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use minicbor::Encoder;
 
-use super::wire::{FULL, FullPart, MARKINGS, REDACTED, RedactedPart, SentUnit, UNITS, UnitOpening};
+use super::wire::{FULL, FullPart, MARKINGS, REDACTED, RedactedPart, UNITS, UnitOpening, ViewUnitRef};
 use super::{VerifiedView, ViewError};
-use crate::codec::{Appended, encode};
+use crate::codec::{VecWriter, encode};
 use crate::ids::NodeHash;
-use crate::object::attribute_tree::{AttributeTree, Measured};
+use crate::object::attribute_tree::{AttributeTree, EncodedViewBuffer};
 use crate::object::marking::Marking;
 use crate::object::publish_share::PublishShare;
 use crate::object::unit::{Attribute, Unit};
@@ -24,7 +24,7 @@ pub struct View<'t> {
     tree: &'t AttributeTree<'t>,
     /// Absent where nothing is hidden.
     redaction: Option<Redaction>,
-    encoded: Arc<Measured>,
+    encoded: Arc<EncodedViewBuffer>,
 }
 
 struct Redaction {
@@ -81,10 +81,10 @@ impl<'t> View<'t> {
         Self { encoded, ..view }
     }
 
-    fn measure(&self) -> Arc<Measured> {
+    fn measure(&self) -> Arc<EncodedViewBuffer> {
         let units = self.tree.units;
         let may_fit = units.values() <= KEPT_VALUES_MAX && units.octets() <= KEPT_BYTES_MAX as u64;
-        let mut measured = Measured { len: 0, kept: may_fit.then(Vec::new) };
+        let mut measured = EncodedViewBuffer { len: 0, kept: may_fit.then(Vec::new) };
         self.write_anew(&mut measured).expect("measuring cannot fail");
         Arc::new(measured)
     }
@@ -164,7 +164,7 @@ impl<'t> View<'t> {
         let mut encoded = Vec::new();
         // Regions and the marking table are both in order of first use, so their indices agree.
         for (unit, region) in self.tree.units.iter().zip(&self.tree.layout.of_units) {
-            put(&mut encoded, &SentUnit::whole(&unit, *region));
+            put(&mut encoded, &ViewUnitRef::whole(&unit, *region));
             out.write_all(&encoded)?;
         }
         Ok(())
@@ -212,7 +212,7 @@ impl<'t> View<'t> {
             if let (Some(marking), Some((true, flags))) = (marking, flags.split_first()) {
                 let salt = |index| self.tree.salts.at(index).into();
                 let opening = UnitOpening { index, salt: salt(index), attributes: attributes as u32 };
-                let unit = SentUnit::with_leaves(&unit, *marking, Some(opening), |offset| {
+                let unit = ViewUnitRef::with_leaves(&unit, *marking, Some(opening), |offset| {
                     let is_shown = flags.get(offset as usize) == Some(&true);
                     is_shown.then(|| Some((offset, salt(index + 1 + u64::from(offset)))))
                 });
@@ -231,20 +231,20 @@ impl std::fmt::Debug for View<'_> {
     }
 }
 
-type Written = Result<(), minicbor::encode::Error<std::convert::Infallible>>;
+type ViewEncodeResult = Result<(), minicbor::encode::Error<std::convert::Infallible>>;
 
-fn head(write: impl FnOnce(&mut Encoder<&mut Vec<u8>>) -> Written) -> Vec<u8> {
+fn head(write: impl FnOnce(&mut Encoder<&mut Vec<u8>>) -> ViewEncodeResult) -> Vec<u8> {
     let mut out = Vec::new();
     write(&mut Encoder::new(&mut out)).expect("writing to a Vec cannot fail");
     out
 }
 
-fn put(encoded: &mut Vec<u8>, unit: &SentUnit<'_>) {
+fn put(encoded: &mut Vec<u8>, unit: &ViewUnitRef<'_>) {
     encoded.clear();
-    minicbor::encode(unit, Appended(encoded)).expect("writing to a Vec cannot fail");
+    minicbor::encode(unit, VecWriter(encoded)).expect("writing to a Vec cannot fail");
 }
 
-impl Write for Measured {
+impl Write for EncodedViewBuffer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.len += bytes.len() as u64;
         match &mut self.kept {

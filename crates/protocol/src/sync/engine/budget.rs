@@ -19,14 +19,14 @@ pub const FORK_PAUSE_S_MAX: u64 = 86_400;
 /// Maximum number of accused logs with unverified evidence, per reporting log.
 pub const UNJUDGED_MAX: usize = 32;
 
-pub(super) struct Bucket {
+pub(super) struct SyncTokenBucket {
     tokens: u32,
     burst: u32,
     per_s: u32,
     filled: UnixSeconds,
 }
 
-impl Bucket {
+impl SyncTokenBucket {
     pub(super) fn new(burst: u32, per_s: u32) -> Self {
         Self { tokens: burst, burst, per_s, filled: UnixSeconds(0) }
     }
@@ -43,12 +43,12 @@ impl Bucket {
 
 /// Exponential back-off, which bounds the work that repeated forks of a log can cause.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Pause {
+pub(super) struct ForkBackoff {
     taken: u32,
     next: UnixSeconds,
 }
 
-impl Pause {
+impl ForkBackoff {
     pub(super) fn is_due(&self, now: UnixSeconds) -> bool {
         self.next <= now
     }

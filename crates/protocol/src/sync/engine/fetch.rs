@@ -1,19 +1,19 @@
 //! Fetching what is missing: one peer at a time for each log, package by package.
 
-use super::mirror::Fetch;
-use super::{Commit, Engine, Offence, Output, Step};
+use super::mirror::ActiveLogFetch;
+use super::{MirrorCommit, ProtocolViolation, SyncEngine, SyncEngineOutput, SyncStepContext};
 use crate::ids::{HubId, LeafIndex, LogId, TreeSize};
 use crate::log::package::Package;
 
-impl Engine {
-    pub(super) fn package(&mut self, step: &mut Step<'_>, from: HubId, log: LogId, bytes: &[u8]) {
+impl SyncEngine {
+    pub(super) fn package(&mut self, step: &mut SyncStepContext<'_>, from: HubId, log: LogId, bytes: &[u8]) {
         let directory = self.directory.clone();
         let end = self.end_of(&log);
         let Some(mirror) = self.mirrors.get_mut(&log) else {
-            return step.out.push(Output::Misbehaviour { peer: from, what: Offence::Unsolicited });
+            return step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Unsolicited });
         };
         let Some(fetch) = mirror.fetch.as_mut().filter(|fetch| fetch.peer == from) else {
-            return step.out.push(Output::Misbehaviour { peer: from, what: Offence::Unsolicited });
+            return step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Unsolicited });
         };
         let verified = Package::decode(bytes)
             .and_then(|package| package.verify(directory.consortium(), &log, &mirror.frontier, &fetch.under));
@@ -32,10 +32,10 @@ impl Engine {
                 let entries = verified.entries;
                 let frontier = verified.frontier;
                 let checkpoint = fetch.head.clone();
-                let commit = Commit { log, first, entries, frontier, checkpoint, inline: Vec::new() };
+                let commit = MirrorCommit { log, first, entries, frontier, checkpoint, inline: Vec::new() };
                 self.fetched_frozen(&log);
                 self.hear(step, &commit);
-                step.out.push(Output::Commit(Box::new(commit)));
+                step.out.push(SyncEngineOutput::Commit(Box::new(commit)));
             }
             Err(_) => {
                 let head = fetch.head.clone();
@@ -43,14 +43,14 @@ impl Engine {
                 // Either the peer sent bad data or the log forked. Honest peers may disagree about a frozen log, so do not blame
                 // them.
                 if !self.inquire(step, log, head, from, Some(from)) && !self.is_closed(&log) {
-                    step.out.push(Output::Misbehaviour { peer: from, what: Offence::Package });
+                    step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Package });
                 }
                 self.start_fetch(step, log);
             }
         }
     }
 
-    pub(super) fn fetch_ended(&mut self, step: &mut Step<'_>, from: HubId, log: LogId) {
+    pub(super) fn fetch_ended(&mut self, step: &mut SyncStepContext<'_>, from: HubId, log: LogId) {
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
         let Some(fetch) = mirror.fetch.take_if(|fetch| fetch.peer == from) else { return };
         if mirror.reached_target() {
@@ -69,7 +69,7 @@ impl Engine {
     }
 
     /// Requests the missing entries from a connected peer that has them, unless a fetch is already running.
-    pub(super) fn start_fetch(&mut self, step: &mut Step<'_>, log: LogId) {
+    pub(super) fn start_fetch(&mut self, step: &mut SyncStepContext<'_>, log: LogId) {
         let end = self.end_of(&log);
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
         let (None, None, Some(target)) = (&mirror.fetch, &mirror.inquiry, &mirror.target) else { return };
@@ -92,20 +92,20 @@ impl Engine {
         };
         let chosen = complete.map(|hub| (hub, target.clone())).or_else(partial);
         let Some((peer, under)) = chosen else { return };
-        let fetch = Fetch::new(peer, under, step.now);
+        let fetch = ActiveLogFetch::new(peer, under, step.now);
         step.out.push(fetch.request(log, from, end));
         mirror.fetch = Some(fetch);
         self.busy.insert(log);
     }
 
     pub(super) fn note_peer_size(&mut self, hub: HubId, log: LogId, size: TreeSize) {
-        if let Some(told) = self.told_by(hub, log) {
+        if let Some(told) = self.peer_log_report(hub, log) {
             told.size = told.size.max(size);
         }
     }
 
     pub(super) fn give_up_on(&mut self, hub: HubId, log: LogId) {
-        if let Some(told) = self.told_by(hub, log) {
+        if let Some(told) = self.peer_log_report(hub, log) {
             (told.size, told.head) = (TreeSize(0), None);
         }
         if let Some(mirror) = self.mirrors.get_mut(&log).filter(|mirror| mirror.fetches_from(hub)) {

@@ -5,16 +5,16 @@
 
 use std::sync::Arc;
 
-use super::budget::Pause;
-use super::mirror::{Fetch, Mirror};
-use super::{Engine, Output, Step};
+use super::budget::ForkBackoff;
+use super::mirror::{ActiveLogFetch, Mirror};
+use super::{SyncEngine, SyncEngineOutput, SyncStepContext};
 use crate::ids::{HubId, LogId, NodeHash, TreeSize};
 use crate::limits::TREE_SIZE_MAX;
 use crate::log::checkpoint::{Checkpoint, SignedCheckpoint};
 use crate::log::evidence::{EvidenceError, EvidenceShare, ProvenFork};
 
 /// The state of a log that is frozen because it forked.
-pub(super) struct Frozen {
+pub(super) struct FrozenLogState {
     /// The size up to which the log remains valid.
     at: TreeSize,
     /// The common prefix of both histories, if the fork point is known.
@@ -24,24 +24,24 @@ pub(super) struct Frozen {
     /// The number of fetches started, for round-robin peer selection.
     fetches: usize,
     /// Back-off between rounds of asking all peers.
-    rounds: Pause,
+    rounds: ForkBackoff,
     /// Back-off between searches for the fork point.
-    searches: Pause,
+    searches: ForkBackoff,
     /// Evidence that has not yet been written to this hub's log.
     untold: Option<Box<EvidenceShare>>,
-    telling: Pause,
+    telling: ForkBackoff,
 }
 
 /// The outcome of verifying fork evidence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Judgement {
+pub(super) enum EvidenceOutcome {
     /// The evidence was accepted or permanently rejected.
     Final,
     /// This roster does not know the log or its keys; the next one may.
     AwaitsRoster,
 }
 
-impl Engine {
+impl SyncEngine {
     /// Restores a freeze from stored evidence after a restart, even if the signing keys have since been retired.
     pub fn resume_frozen(&mut self, share: &EvidenceShare) {
         let directory = self.directory.clone();
@@ -68,32 +68,32 @@ impl Engine {
     }
 
     /// Verifies fork evidence and freezes the forked log.
-    pub(super) fn judge(&mut self, step: &mut Step<'_>, share: &EvidenceShare) -> Judgement {
+    pub(super) fn judge(&mut self, step: &mut SyncStepContext<'_>, share: &EvidenceShare) -> EvidenceOutcome {
         let directory = self.directory.clone();
-        let Some(known) = directory.log(&share.log) else { return Judgement::AwaitsRoster };
+        let Some(known) = directory.log(&share.log) else { return EvidenceOutcome::AwaitsRoster };
         let (fork, period) = match known.verify_evidence(share, self.verifier.as_ref()) {
             Ok(proven) => proven,
-            Err(EvidenceError::Keys) => return Judgement::AwaitsRoster,
-            Err(_) => return Judgement::Final,
+            Err(EvidenceError::Keys) => return EvidenceOutcome::AwaitsRoster,
+            Err(_) => return EvidenceOutcome::Final,
         };
         // Ignore forks signed with retired keys, because a leaked old key could forge them.
         if period.until.is_some_and(|until| until <= step.wall) {
-            return Judgement::Final;
+            return EvidenceOutcome::Final;
         }
         // Normalise the notes, so that extra signature lines cannot multiply one piece of evidence.
         let [older, newer] = [&fork.older, &fork.newer].map(|note| note.to_note(&period.keys));
         let share = EvidenceShare { older, newer, ..share.clone() };
         self.freeze(share.clone(), fork);
-        step.out.push(Output::Convicted { at: share.freezes_at(), evidence: Box::new(share) });
+        step.out.push(SyncEngineOutput::Convicted { at: share.freezes_at(), evidence: Box::new(share) });
         self.testify(step);
-        Judgement::Final
+        EvidenceOutcome::Final
     }
 
     /// Writes pending fork evidence to this hub's log, subject to back-off.
-    pub(super) fn testify(&mut self, step: &mut Step<'_>) {
+    pub(super) fn testify(&mut self, step: &mut SyncStepContext<'_>) {
         for frozen in self.frozen.values_mut() {
             if let Some(share) = frozen.untold.take_if(|_| frozen.telling.take(step.now)) {
-                step.out.push(Output::Testify(share));
+                step.out.push(SyncEngineOutput::Testify(share));
             }
         }
     }
@@ -114,20 +114,21 @@ impl Engine {
         let own = self.directory.log(&log).is_some_and(|known| known.hub == self.me);
         let untold = (!own).then(|| Box::new(share));
         let [older, newer] = [fork.older, fork.newer].map(Arc::new);
-        let rounds = Pause::default();
-        self.frozen.insert(log, Frozen { at, common, older, newer, fetches: 0, rounds, searches, untold, telling });
+        let rounds = ForkBackoff::default();
+        self.frozen
+            .insert(log, FrozenLogState { at, common, older, newer, fetches: 0, rounds, searches, untold, telling });
         if let Some(mirror) = self.mirrors.get_mut(&log) {
             mirror.end_at(at);
         }
     }
 
     /// Consumes one fork search attempt, and returns whether it is allowed. Only frozen logs are subject to back-off.
-    pub(super) fn may_search(&mut self, step: &Step<'_>, log: &LogId) -> bool {
+    pub(super) fn may_search(&mut self, step: &SyncStepContext<'_>, log: &LogId) -> bool {
         self.frozen.get_mut(log).is_none_or(|frozen| frozen.searches.take(step.now))
     }
 
     /// Searches frozen logs for an earlier fork point, if none is known or the local copy contradicts the evidence.
-    pub(super) fn search_deeper(&mut self, step: &mut Step<'_>) {
+    pub(super) fn search_deeper(&mut self, step: &mut SyncStepContext<'_>) {
         let mut strangers = Vec::new();
         for (log, frozen) in &self.frozen {
             let mirror = self.mirrors.get(log).filter(|mirror| mirror.inquiry.is_none() && !mirror.refused);
@@ -142,7 +143,7 @@ impl Engine {
     }
 
     /// Fetches missing entries of frozen logs up to their frozen size, trying peers in turn.
-    pub(super) fn fetch_frozen(&mut self, step: &mut Step<'_>) {
+    pub(super) fn fetch_frozen(&mut self, step: &mut SyncStepContext<'_>) {
         let peers: Vec<HubId> = self.peers.keys().copied().collect();
         for (log, frozen) in &mut self.frozen {
             if self.directory.log(log).is_none_or(|known| known.hub == self.me) {
@@ -161,7 +162,7 @@ impl Engine {
             }
             frozen.fetches = frozen.fetches.wrapping_add(1);
             let (note, under) = frozen.reachable();
-            let fetch = Fetch::under(peer, note, under, step.now);
+            let fetch = ActiveLogFetch::under(peer, note, under, step.now);
             step.out.push(fetch.request(*log, from, frozen.at));
             mirror.fetch = Some(fetch);
             self.busy.insert(*log);
@@ -171,12 +172,12 @@ impl Engine {
     /// Resets the fetch back-off after a frozen log made progress.
     pub(super) fn fetched_frozen(&mut self, log: &LogId) {
         if let Some(frozen) = self.frozen.get_mut(log) {
-            frozen.rounds = Pause::default();
+            frozen.rounds = ForkBackoff::default();
         }
     }
 }
 
-impl Frozen {
+impl FrozenLogState {
     /// The signed checkpoint that covers the missing leaves, and the head to fetch up to.
     fn reachable(&self) -> (Arc<SignedCheckpoint>, Checkpoint) {
         if let Some(common) = &self.common {

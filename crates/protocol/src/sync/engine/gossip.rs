@@ -1,18 +1,20 @@
 //! The fast path: applies announcements to mirrors, and queues those that arrive out of order.
 
-use super::mirror::{Joined, Mirror};
-use super::{Engine, Examined, MessageId, Offence, Output, Step, Verdict};
+use super::mirror::{Mirror, MirrorJoinOutcome};
+use super::{
+    AnnouncementCheck, GossipVerdict, MessageId, ProtocolViolation, SyncEngine, SyncEngineOutput, SyncStepContext,
+};
 use crate::ids::{HubId, LogId};
 use crate::limits::ANNOUNCEMENTS_QUEUED_MAX;
 use crate::sync::announcement::{Announcement, AnnouncementError, VerifiedAnnouncement};
 
-impl Engine {
-    pub(super) fn announcement(&mut self, step: &mut Step<'_>, from: HubId, id: MessageId, bytes: &[u8]) {
-        let report = |verdict| Output::Report { id, from, verdict };
+impl SyncEngine {
+    pub(super) fn announcement(&mut self, step: &mut SyncStepContext<'_>, from: HubId, id: MessageId, bytes: &[u8]) {
+        let report = |verdict| SyncEngineOutput::Report { id, from, verdict };
         // Read the log id first, to apply the rate limit before any signature is verified.
         let Some(log) = Announcement::peek_log(bytes) else {
-            step.out.push(report(Verdict::Reject));
-            step.out.push(Output::Misbehaviour { peer: from, what: Offence::Announcement });
+            step.out.push(report(GossipVerdict::Reject));
+            step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Announcement });
             return;
         };
         if self.admits(step, from, id, &log) {
@@ -22,68 +24,74 @@ impl Engine {
     }
 
     /// Handles an announcement that the caller has already verified on behalf of several engines.
-    pub(super) fn examined(&mut self, step: &mut Step<'_>, from: HubId, id: MessageId, examined: Examined) {
+    pub(super) fn examined(
+        &mut self,
+        step: &mut SyncStepContext<'_>,
+        from: HubId,
+        id: MessageId,
+        examined: AnnouncementCheck,
+    ) {
         if self.admits(step, from, id, &examined.log) {
             self.take_examined(step, from, id, examined.result);
         }
     }
 
     /// Whether the log accepts announcements and the neighbour is within its rate limit.
-    fn admits(&mut self, step: &mut Step<'_>, from: HubId, id: MessageId, log: &LogId) -> bool {
+    fn admits(&mut self, step: &mut SyncStepContext<'_>, from: HubId, id: MessageId, log: &LogId) -> bool {
         let live = self.directory.log(log).is_some_and(|known| known.live && known.hub != self.me);
         let admitted = live && !self.is_closed(log) && self.neighbour_may(from, *log, step.now);
         if !admitted {
-            step.out.push(Output::Report { id, from, verdict: Verdict::Ignore });
+            step.out.push(SyncEngineOutput::Report { id, from, verdict: GossipVerdict::Ignore });
         }
         admitted
     }
 
     fn take_examined(
         &mut self,
-        step: &mut Step<'_>,
+        step: &mut SyncStepContext<'_>,
         from: HubId,
         id: MessageId,
         examined: Result<VerifiedAnnouncement, AnnouncementError>,
     ) {
-        let report = |verdict| Output::Report { id, from, verdict };
+        let report = |verdict| SyncEngineOutput::Report { id, from, verdict };
         match examined {
             Ok(verified) => {
                 // Charge the origin's rate limit only after verification, so that forged messages cannot exhaust it.
                 let log = verified.log;
                 let mirror = self.mirrors.entry(log).or_insert_with(Mirror::empty);
                 if !mirror.bucket.take(step.now) {
-                    return step.out.push(report(Verdict::Ignore));
+                    return step.out.push(report(GossipVerdict::Ignore));
                 }
                 let size = verified.checkpoint.checkpoint.size;
                 // Newer hubs would blame this one for forwarding bytes that it could not check.
                 let forwards = size > mirror.announced && !verified.has_unchecked_inline();
-                let verdict = if forwards { Verdict::Accept } else { Verdict::Ignore };
+                let verdict = if forwards { GossipVerdict::Accept } else { GossipVerdict::Ignore };
                 mirror.announced = mirror.announced.max(size);
                 step.out.push(report(verdict));
                 self.note_peer_size(from, log, size);
                 self.use_announcement(step, from, verified);
             }
             Err(error) if error.is_invalid_for_anybody() => {
-                step.out.push(report(Verdict::Reject));
-                step.out.push(Output::Misbehaviour { peer: from, what: Offence::Announcement });
+                step.out.push(report(GossipVerdict::Reject));
+                step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Announcement });
             }
-            Err(_) => step.out.push(report(Verdict::Ignore)),
+            Err(_) => step.out.push(report(GossipVerdict::Ignore)),
         }
     }
 
-    fn use_announcement(&mut self, step: &mut Step<'_>, from: HubId, announcement: VerifiedAnnouncement) {
+    fn use_announcement(&mut self, step: &mut SyncStepContext<'_>, from: HubId, announcement: VerifiedAnnouncement) {
         let log = announcement.log;
         if self.is_backdated(&log, &announcement.checkpoint) {
             return;
         }
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
         match mirror.join(announcement) {
-            Joined::Commit(commit) => {
+            MirrorJoinOutcome::Commit(commit) => {
                 self.hear(step, &commit);
-                step.out.push(Output::Commit(commit));
+                step.out.push(SyncEngineOutput::Commit(commit));
                 self.use_queued(step, log);
             }
-            Joined::Gap(announcement) => {
+            MirrorJoinOutcome::Gap(announcement) => {
                 mirror.aim_at(&announcement.checkpoint);
                 if mirror.queued.len() >= ANNOUNCEMENTS_QUEUED_MAX {
                     mirror.queued.pop_front();
@@ -91,15 +99,15 @@ impl Engine {
                 mirror.queued.push_back((from, *announcement));
                 self.start_fetch(step, log);
             }
-            Joined::Known => {}
-            Joined::Older(other) => self.weigh(step, from, log, other),
-            Joined::Contradiction(other) => {
+            MirrorJoinOutcome::Known => {}
+            MirrorJoinOutcome::Older(other) => self.weigh(step, from, log, other),
+            MirrorJoinOutcome::Contradiction(other) => {
                 self.inquire(step, log, other, from, None);
             }
         }
     }
 
-    pub(super) fn use_queued(&mut self, step: &mut Step<'_>, log: LogId) {
+    pub(super) fn use_queued(&mut self, step: &mut SyncStepContext<'_>, log: LogId) {
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
         let waiting = std::mem::take(&mut mirror.queued);
         for (from, announcement) in waiting {

@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use super::mirror::Mirror;
-use super::{Engine, Offence, Output, Step};
+use super::{ProtocolViolation, SyncEngine, SyncEngineOutput, SyncStepContext};
 use crate::ids::{HubId, LogId};
 use crate::log::checkpoint::SignedCheckpoint;
 use crate::log::heads::LogHead;
 use crate::log::key_period::LogKeyPeriod;
 use crate::sync::comparison::{NOTES_PER_REQUEST_MAX, WantedNote};
-use crate::sync::directory::NoteRefused;
+use crate::sync::directory::NoteVerifyError;
 
-impl Engine {
+impl SyncEngine {
     /// Requests signed checkpoints for the heads that are not a prefix of the local copy.
-    pub(super) fn heads(&mut self, step: &mut Step<'_>, from: HubId, heads: &[LogHead]) {
+    pub(super) fn heads(&mut self, step: &mut SyncStepContext<'_>, from: HubId, heads: &[LogHead]) {
         let mut wanted = Vec::new();
         for head in heads {
             let Some(known) = self.directory.log(&head.log) else { continue };
@@ -29,28 +29,28 @@ impl Engine {
             }
         }
         for wanted in wanted.chunks(NOTES_PER_REQUEST_MAX) {
-            step.out.push(Output::AskNotes { peer: from, wanted: wanted.to_vec() });
+            step.out.push(SyncEngineOutput::AskNotes { peer: from, wanted: wanted.to_vec() });
         }
     }
 
     /// Processes checkpoint notes, stopping at the first invalid one.
-    pub(super) fn notes(&mut self, step: &mut Step<'_>, from: HubId, notes: Vec<(LogId, String)>) {
+    pub(super) fn notes(&mut self, step: &mut SyncStepContext<'_>, from: HubId, notes: Vec<(LogId, String)>) {
         for (log, note) in notes {
             if self.note(step, from, log, &note).is_none() {
-                step.out.push(Output::Misbehaviour { peer: from, what: Offence::Head });
+                step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Head });
                 return;
             }
         }
     }
 
     /// Processes one note, returning `None` if it is invalid. Skips unknown logs, because the peer may have a newer roster.
-    fn note(&mut self, step: &mut Step<'_>, from: HubId, log: LogId, note: &str) -> Option<()> {
+    fn note(&mut self, step: &mut SyncStepContext<'_>, from: HubId, log: LogId, note: &str) -> Option<()> {
         let directory = self.directory.clone();
         let Some(known) = directory.log(&log) else { return Some(()) };
         let own = known.hub == self.me;
         let unverified = match known.parse_note(note) {
             Ok(unverified) => unverified,
-            Err(NoteRefused::UnknownKeys) => return Some(()),
+            Err(NoteVerifyError::UnknownKeys) => return Some(()),
             Err(_) => return None,
         };
         let claimed = unverified.checkpoint.clone();
@@ -65,7 +65,7 @@ impl Engine {
         let head = known.verify_note(unverified, self.verifier.as_ref()).ok()?;
         self.note_peer_size(from, log, claimed.size);
         if own {
-            step.out.push(Output::OwnHead { from, log, head: Box::new(head) });
+            step.out.push(SyncEngineOutput::OwnHead { from, log, head: Box::new(head) });
         } else {
             self.weigh(step, from, log, Arc::new(head));
         }
@@ -81,7 +81,13 @@ impl Engine {
     }
 
     /// Compares a verified checkpoint with the local copy. Fetches new entries, or starts a fork search on a mismatch.
-    pub(super) fn weigh(&mut self, step: &mut Step<'_>, informer: HubId, log: LogId, head: Arc<SignedCheckpoint>) {
+    pub(super) fn weigh(
+        &mut self,
+        step: &mut SyncStepContext<'_>,
+        informer: HubId,
+        log: LogId,
+        head: Arc<SignedCheckpoint>,
+    ) {
         match step.history.root(&log, head.checkpoint.size) {
             Some(root) if root == head.checkpoint.root => {}
             Some(_) => {
@@ -90,7 +96,7 @@ impl Engine {
             None if self.is_backdated(&log, &head) => {}
             None => {
                 self.mirrors.entry(log).or_insert_with(Mirror::empty).aim_at(&head);
-                if let Some(told) = self.told_by(informer, log) {
+                if let Some(told) = self.peer_log_report(informer, log) {
                     told.head = Some(head);
                 }
                 self.start_fetch(step, log);

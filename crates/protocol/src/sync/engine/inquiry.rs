@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Engine, History, Offence, Output, Step};
+use super::{ProtocolViolation, StoredLogTrees, SyncEngine, SyncEngineOutput, SyncStepContext};
 use crate::ids::{HubId, LeafIndex, LogId, NodeHash, UnixSeconds};
 use crate::log::checkpoint::SignedCheckpoint;
 use crate::log::evidence::{EvidenceShare, ForkPoint, LeafPath};
@@ -19,7 +19,7 @@ pub const INQUIRY_STALL_S: u64 = 3;
 /// Time limit of a fork search, in seconds.
 pub const INQUIRY_S: u64 = 60;
 
-pub(super) struct Inquiry {
+pub(super) struct ForkSearch {
     /// A checkpoint whose leaves are all stored locally.
     held: Arc<SignedCheckpoint>,
     /// The conflicting checkpoint.
@@ -32,31 +32,31 @@ pub(super) struct Inquiry {
     path: Option<LeafPath>,
     /// The peer that sent an invalid package. It is blamed if there is no fork.
     accused: Option<HubId>,
-    question: Question,
+    question: PendingProofRequest,
     began: UnixSeconds,
     /// Peers that lack the other history or did not respond.
     without: BTreeSet<HubId>,
 }
 
 #[derive(Clone, Copy)]
-struct Question {
+struct PendingProofRequest {
     to: HubId,
     at: UnixSeconds,
     index: LeafIndex,
 }
 
-enum Next {
+enum ForkSearchStep {
     Ask(LeafIndex),
     /// The first differing leaf, with its inclusion proof in the other history.
     Found(LeafIndex, LeafPath),
     NoFork,
 }
 
-impl Engine {
+impl SyncEngine {
     /// Starts a search for the fork point between `other` and the local copy. Returns false if it cannot start yet.
     pub(super) fn inquire(
         &mut self,
-        step: &mut Step<'_>,
+        step: &mut SyncStepContext<'_>,
         log: LogId,
         other: Arc<SignedCheckpoint>,
         informer: HubId,
@@ -81,22 +81,22 @@ impl Engine {
         }
         let Some(mirror) = self.mirrors.get_mut(&log) else { return false };
         let differing = (size <= held.checkpoint.size).then_some(size.0);
-        let question = Question { to: informer, at: step.now, index: LeafIndex(0) };
+        let question = PendingProofRequest { to: informer, at: step.now, index: LeafIndex(0) };
         let without = BTreeSet::new();
         let common = 0;
         let path = None;
         let began = step.now;
-        let inquiry = Inquiry { held, other, common, differing, path, accused, question, began, without };
+        let inquiry = ForkSearch { held, other, common, differing, path, accused, question, began, without };
         mirror.inquiry = Some(Box::new(inquiry));
         self.busy.insert(log);
-        self.go_on_inquiring(step, log);
+        self.continue_fork_search(step, log);
         true
     }
 
     /// Handles a peer's response to a proof request.
     pub(super) fn path(
         &mut self,
-        step: &mut Step<'_>,
+        step: &mut SyncStepContext<'_>,
         from: HubId,
         log: LogId,
         index: LeafIndex,
@@ -107,16 +107,16 @@ impl Engine {
         if !path.is_some_and(|path| inquiry.learn(step.history, &log, index, path)) {
             inquiry.without.insert(from);
         }
-        self.go_on_inquiring(step, log);
+        self.continue_fork_search(step, log);
     }
 
     /// Moves fork searches on to another peer after a timeout or disconnect.
-    pub(super) fn hurry_inquiries(&mut self, step: &mut Step<'_>) {
+    pub(super) fn retry_stalled_searches(&mut self, step: &mut SyncStepContext<'_>) {
         let mut stalled = Vec::new();
         for log in self.busy() {
             let inquiry = self.mirrors.get_mut(&log).and_then(|mirror| mirror.inquiry.as_mut());
             let Some(inquiry) = inquiry else { continue };
-            let Question { to, at, .. } = inquiry.question;
+            let PendingProofRequest { to, at, .. } = inquiry.question;
             if !self.peers.contains_key(&to) || step.now.0.saturating_sub(at.0) >= INQUIRY_STALL_S {
                 inquiry.without.insert(to);
                 stalled.push(log);
@@ -125,34 +125,34 @@ impl Engine {
             }
         }
         for log in stalled {
-            self.go_on_inquiring(step, log);
+            self.continue_fork_search(step, log);
         }
     }
 
-    fn go_on_inquiring(&mut self, step: &mut Step<'_>, log: LogId) {
+    fn continue_fork_search(&mut self, step: &mut SyncStepContext<'_>, log: LogId) {
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
         let Some(mut inquiry) = mirror.inquiry.take() else { return };
         match inquiry.next() {
-            Next::Ask(_) if inquiry.is_over(step.now) => self.conclude_alone(step, log, &inquiry),
-            Next::Ask(index) => {
+            ForkSearchStep::Ask(_) if inquiry.is_over(step.now) => self.prove_fork_locally(step, log, &inquiry),
+            ForkSearchStep::Ask(index) => {
                 let able = |hub: &HubId| self.peers.contains_key(hub) && !inquiry.without.contains(hub);
                 let last = Some(inquiry.question.to).filter(able);
                 let Some(to) = last.or_else(|| self.peers.keys().copied().find(able)) else {
-                    return self.conclude_alone(step, log, &inquiry);
+                    return self.prove_fork_locally(step, log, &inquiry);
                 };
-                inquiry.question = Question { to, at: step.now, index };
+                inquiry.question = PendingProofRequest { to, at: step.now, index };
                 let size = inquiry.other.checkpoint.size;
                 let root = inquiry.other.checkpoint.root;
-                step.out.push(Output::AskPath { peer: to, log, index, size, root });
+                step.out.push(SyncEngineOutput::AskPath { peer: to, log, index, size, root });
                 mirror.inquiry = Some(inquiry);
             }
-            Next::Found(index, other) => match inquiry.fork_point(step.history, &log, index, other) {
+            ForkSearchStep::Found(index, other) => match inquiry.fork_point(step.history, &log, index, other) {
                 Some(fork) => self.accuse(step, log, &inquiry, Vec::new(), Some(fork)),
-                None => self.conclude_alone(step, log, &inquiry),
+                None => self.prove_fork_locally(step, log, &inquiry),
             },
-            Next::NoFork => {
+            ForkSearchStep::NoFork => {
                 if let Some(peer) = inquiry.accused.filter(|peer| !inquiry.without.contains(peer)) {
-                    step.out.push(Output::Misbehaviour { peer, what: Offence::Package });
+                    step.out.push(SyncEngineOutput::Misbehaviour { peer, what: ProtocolViolation::Package });
                 }
                 self.start_fetch(step, log);
             }
@@ -160,7 +160,7 @@ impl Engine {
     }
 
     /// Tries to prove the fork from local data alone, which is possible if the other history is not longer.
-    fn conclude_alone(&mut self, step: &mut Step<'_>, log: LogId, inquiry: &Inquiry) {
+    fn prove_fork_locally(&mut self, step: &mut SyncStepContext<'_>, log: LogId, inquiry: &ForkSearch) {
         let from = inquiry.other.checkpoint.size;
         let to = inquiry.held.checkpoint.size;
         let transcript = match from == to {
@@ -175,9 +175,9 @@ impl Engine {
 
     fn accuse(
         &mut self,
-        step: &mut Step<'_>,
+        step: &mut SyncStepContext<'_>,
         log: LogId,
-        inquiry: &Inquiry,
+        inquiry: &ForkSearch,
         transcript: Vec<NodeHash>,
         fork: Option<ForkPoint>,
     ) {
@@ -199,27 +199,27 @@ impl Engine {
     }
 }
 
-impl Inquiry {
+impl ForkSearch {
     fn is_over(&self, now: UnixSeconds) -> bool {
         now.0.saturating_sub(self.began.0) >= INQUIRY_S
     }
 
-    fn next(&self) -> Next {
+    fn next(&self) -> ForkSearchStep {
         let Some(differing) = self.differing else {
             // The proof of the first leaf after the shorter history shows whether it is a prefix of the longer one.
-            return Next::Ask(LeafIndex(self.held.checkpoint.size.0));
+            return ForkSearchStep::Ask(LeafIndex(self.held.checkpoint.size.0));
         };
         let range = differing.saturating_sub(self.common);
         let index = LeafIndex(self.common + range / 2);
         match (range, &self.path) {
-            (0, _) => Next::NoFork,
-            (1, Some(path)) => Next::Found(index, path.clone()),
-            _ => Next::Ask(index),
+            (0, _) => ForkSearchStep::NoFork,
+            (1, Some(path)) => ForkSearchStep::Found(index, path.clone()),
+            _ => ForkSearchStep::Ask(index),
         }
     }
 
     /// Narrows the search with an inclusion proof. Returns false if the proof is invalid.
-    fn learn(&mut self, history: &dyn History, log: &LogId, index: LeafIndex, path: LeafPath) -> bool {
+    fn learn(&mut self, history: &dyn StoredLogTrees, log: &LogId, index: LeafIndex, path: LeafPath) -> bool {
         let Ok(before) = path.frontier_before(index, &self.other.checkpoint) else { return false };
         if history.root(log, before.size()) == Some(before.root()) {
             // If the whole local copy matches, the other history only extends it, and the search range becomes empty.
@@ -232,7 +232,13 @@ impl Inquiry {
         true
     }
 
-    fn fork_point(&self, history: &dyn History, log: &LogId, index: LeafIndex, other: LeafPath) -> Option<ForkPoint> {
+    fn fork_point(
+        &self,
+        history: &dyn StoredLogTrees,
+        log: &LogId,
+        index: LeafIndex,
+        other: LeafPath,
+    ) -> Option<ForkPoint> {
         let held = LeafPath::of(&*history.tree(log)?, index, self.held.checkpoint.size).ok()?;
         let (older, newer) = if self.held_is_older() { (held, other) } else { (other, held) };
         Some(ForkPoint { index, older, newer })

@@ -10,14 +10,14 @@ use crate::log::heads::LogHead;
 use crate::log::merkle::{Frontier, NodeSource, root_of};
 use crate::sync::announcement::{AnnouncementError, InlineEnvelope, VerifiedAnnouncement};
 use crate::sync::comparison::WantedNote;
-use crate::sync::directory::Directory;
+use crate::sync::directory::LogDirectory;
 
 /// Identifies a gossip message, so that its validation result can be reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MessageId(pub [u8; 32]);
 
 /// Read access to the stored Merkle trees of the hub's own log and its mirrors.
-pub trait History {
+pub trait StoredLogTrees {
     /// Nodes over the stored leaves of a log; `None` if there are none.
     fn tree(&self, log: &LogId) -> Option<Box<dyn NodeSource + '_>>;
 
@@ -35,9 +35,9 @@ pub trait History {
 
 /// An event for the sync engine.
 #[derive(Clone, Debug)]
-pub enum Input {
+pub enum SyncEngineInput {
     /// A roster was accepted.
-    Directory(Arc<Directory>),
+    Directory(Arc<LogDirectory>),
     /// A full session with a hub began.
     PeerUp(HubId),
     /// The session with a hub ended.
@@ -58,7 +58,7 @@ pub enum Input {
         /// Its gossip id.
         id: MessageId,
         /// The verification result.
-        examined: Box<Examined>,
+        examined: Box<AnnouncementCheck>,
     },
     /// A peer's unverified heads that differ from the local ones.
     Heads {
@@ -67,14 +67,14 @@ pub enum Input {
         /// Size and root per log.
         heads: Vec<LogHead>,
     },
-    /// A peer's response to [`Output::AskNotes`].
+    /// A peer's response to [`SyncEngineOutput::AskNotes`].
     Notes {
         /// The peer.
         from: HubId,
         /// Note per log.
         notes: Vec<(LogId, String)>,
     },
-    /// A peer's response to [`Output::AskPath`].
+    /// A peer's response to [`SyncEngineOutput::AskPath`].
     Path {
         /// The peer.
         from: HubId,
@@ -108,7 +108,7 @@ pub enum Input {
 /// The result of [`Announcement::verify`](crate::sync::announcement::Announcement::verify). It depends only on the message and the
 /// directory, so engines with the same directory can share it.
 #[derive(Clone, Debug)]
-pub struct Examined {
+pub struct AnnouncementCheck {
     /// The log id in the message.
     pub log: LogId,
     /// The verified announcement, or the error.
@@ -117,7 +117,7 @@ pub struct Examined {
 
 /// A command from the sync engine to its caller.
 #[derive(Clone, Debug)]
-pub enum Output {
+pub enum SyncEngineOutput {
     /// Tell gossip what to do with a message.
     Report {
         /// The message.
@@ -125,7 +125,7 @@ pub enum Output {
         /// The neighbour that it came through.
         from: HubId,
         /// The verdict.
-        verdict: Verdict,
+        verdict: GossipVerdict,
     },
     /// Compare heads with a peer (`sync::comparison`).
     AskHeads(HubId),
@@ -150,7 +150,7 @@ pub enum Output {
         head: TreeSize,
     },
     /// Store a verified extension of a mirror, atomically.
-    Commit(Box<Commit>),
+    Commit(Box<MirrorCommit>),
     /// A peer reported a head of this hub's own log. Pass it to the writer's start-up check.
     OwnHead {
         /// The peer.
@@ -165,7 +165,7 @@ pub enum Output {
         /// The peer.
         peer: HubId,
         /// The kind of violation, for logging and peer scoring.
-        what: Offence,
+        what: ProtocolViolation,
     },
     /// Request a leaf's inclusion proof in the tree with this size and root.
     AskPath {
@@ -193,7 +193,7 @@ pub enum Output {
 
 /// What gossip does with a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum GossipVerdict {
     /// Forward.
     Accept,
     /// Drop silently.
@@ -204,7 +204,7 @@ pub enum Verdict {
 
 /// Ways for a peer to break the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Offence {
+pub enum ProtocolViolation {
     /// A gossip message that is invalid under any roster.
     Announcement,
     /// A head that does not verify.
@@ -217,7 +217,7 @@ pub enum Offence {
 
 /// A verified extension of a mirror.
 #[derive(Clone, Debug)]
-pub struct Commit {
+pub struct MirrorCommit {
     /// The log.
     pub log: LogId,
     /// Index of the first entry; the mirror's size before.

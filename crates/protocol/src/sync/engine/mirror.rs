@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::budget::{Bucket, CHECKPOINT_BURST, CHECKPOINTS_PER_S, EVIDENCE_BURST, EVIDENCE_PER_S};
-use super::inquiry::Inquiry;
-use super::{Commit, FETCH_STALL_S, MirrorState, Output};
+use super::budget::{CHECKPOINT_BURST, CHECKPOINTS_PER_S, EVIDENCE_BURST, EVIDENCE_PER_S, SyncTokenBucket};
+use super::inquiry::ForkSearch;
+use super::{FETCH_STALL_S, MirrorCommit, MirrorState, SyncEngineOutput};
 use crate::ids::{HubId, LeafIndex, LogId, TreeSize, UnixSeconds};
 use crate::limits::ENTRIES_REQUEST_LEAVES_MAX;
 use crate::log::checkpoint::{Checkpoint, SignedCheckpoint};
@@ -14,7 +14,7 @@ use crate::log::merkle::Frontier;
 use crate::sync::announcement::VerifiedAnnouncement;
 
 /// Fork evidence from another hub's log that is not yet verified.
-pub(super) struct Unjudged {
+pub(super) struct PendingForkEvidence {
     pub(super) share: EvidenceShare,
     pub(super) awaits_roster: bool,
 }
@@ -26,26 +26,26 @@ pub(super) struct Mirror {
     pub(super) complete: Option<Arc<SignedCheckpoint>>,
     /// Largest size seen in any valid announcement: one variant per size is forwarded.
     pub(super) announced: TreeSize,
-    pub(super) bucket: Bucket,
+    pub(super) bucket: SyncTokenBucket,
     pub(super) queued: VecDeque<(HubId, VerifiedAnnouncement)>,
     /// The head being fetched up to.
     pub(super) target: Option<Arc<SignedCheckpoint>>,
-    pub(super) fetch: Option<Fetch>,
+    pub(super) fetch: Option<ActiveLogFetch>,
     /// A possibly conflicting checkpoint and its sender, rechecked after the current fetch.
     pub(super) contender: Option<(Arc<SignedCheckpoint>, HubId)>,
     /// The running fork search. Boxed, because it is rare.
-    pub(super) inquiry: Option<Box<Inquiry>>,
+    pub(super) inquiry: Option<Box<ForkSearch>>,
     /// Rate limit for verifying the fork evidence in this log.
-    pub(super) evidence: Bucket,
+    pub(super) evidence: SyncTokenBucket,
     /// Unverified fork evidence from this log, keyed by the accused log.
-    pub(super) unjudged: BTreeMap<LogId, Unjudged>,
+    pub(super) unjudged: BTreeMap<LogId, PendingForkEvidence>,
     /// Rate limit for checkpoint requests triggered by this log's HEADS leaves.
-    pub(super) doubts: Bucket,
+    pub(super) doubts: SyncTokenBucket,
     /// The log does not match its id, so all its entries are rejected.
     pub(super) refused: bool,
 }
 
-pub(super) struct Fetch {
+pub(super) struct ActiveLogFetch {
     pub(super) peer: HubId,
     /// The signed checkpoint that covers the fetched leaves. The mirror's target may advance meanwhile.
     pub(super) head: Arc<SignedCheckpoint>,
@@ -55,7 +55,7 @@ pub(super) struct Fetch {
     pub(super) delivered: bool,
 }
 
-impl Fetch {
+impl ActiveLogFetch {
     pub(super) fn new(peer: HubId, head: Arc<SignedCheckpoint>, now: UnixSeconds) -> Self {
         let under = head.checkpoint.clone();
         Self::under(peer, head, under, now)
@@ -66,15 +66,15 @@ impl Fetch {
     }
 
     /// Builds the largest allowed request, up to `end`.
-    pub(super) fn request(&self, log: LogId, from: TreeSize, end: TreeSize) -> Output {
+    pub(super) fn request(&self, log: LogId, from: TreeSize, end: TreeSize) -> SyncEngineOutput {
         let head = self.under.size;
         let to = LeafIndex(head.min(end).0.min(from.0.saturating_add(ENTRIES_REQUEST_LEAVES_MAX)));
-        Output::Fetch { peer: self.peer, log, from: LeafIndex(from.0), to, head }
+        SyncEngineOutput::Fetch { peer: self.peer, log, from: LeafIndex(from.0), to, head }
     }
 }
 
-pub(super) enum Joined {
-    Commit(Box<Commit>),
+pub(super) enum MirrorJoinOutcome {
+    Commit(Box<MirrorCommit>),
     Gap(Box<VerifiedAnnouncement>),
     Known,
     /// The checkpoint is smaller than the mirror, and must be compared with the stored tree.
@@ -94,29 +94,29 @@ impl Mirror {
             frontier: state.frontier,
             head,
             announced: TreeSize(0),
-            bucket: Bucket::new(CHECKPOINT_BURST, CHECKPOINTS_PER_S),
+            bucket: SyncTokenBucket::new(CHECKPOINT_BURST, CHECKPOINTS_PER_S),
             queued: VecDeque::new(),
             target: None,
             fetch: None,
             contender: None,
             inquiry: None,
-            evidence: Bucket::new(EVIDENCE_BURST, EVIDENCE_PER_S),
+            evidence: SyncTokenBucket::new(EVIDENCE_BURST, EVIDENCE_PER_S),
             unjudged: BTreeMap::new(),
-            doubts: Bucket::new(EVIDENCE_BURST, EVIDENCE_PER_S),
+            doubts: SyncTokenBucket::new(EVIDENCE_BURST, EVIDENCE_PER_S),
             refused: false,
         }
     }
 
     /// Appends an announcement's entries if they continue the mirror.
-    pub(super) fn join(&mut self, announcement: VerifiedAnnouncement) -> Joined {
+    pub(super) fn join(&mut self, announcement: VerifiedAnnouncement) -> MirrorJoinOutcome {
         let size = self.frontier.size();
         let first = announcement.frontier.size();
         let end = announcement.checkpoint.checkpoint.size;
         if first > size {
-            return Joined::Gap(Box::new(announcement));
+            return MirrorJoinOutcome::Gap(Box::new(announcement));
         }
         if end < size {
-            return Joined::Older(announcement.checkpoint);
+            return MirrorJoinOutcome::Older(announcement.checkpoint);
         }
         // Overlapping leaves must produce the same frontier. Otherwise the log has forked.
         let overlap = usize::try_from(size.0 - first.0).unwrap_or(usize::MAX);
@@ -125,10 +125,10 @@ impl Mirror {
             at.append(entry.leaf_hash());
         }
         if at != self.frontier {
-            return Joined::Contradiction(announcement.checkpoint);
+            return MirrorJoinOutcome::Contradiction(announcement.checkpoint);
         }
         if end == size {
-            return Joined::Known;
+            return MirrorJoinOutcome::Known;
         }
         let mut entries = announcement.entries;
         entries.drain(..overlap);
@@ -139,7 +139,14 @@ impl Mirror {
         let log = announcement.log;
         let checkpoint = announcement.checkpoint;
         let frontier = self.frontier.clone();
-        Joined::Commit(Box::new(Commit { log, first: LeafIndex(size.0), entries, frontier, checkpoint, inline }))
+        MirrorJoinOutcome::Commit(Box::new(MirrorCommit {
+            log,
+            first: LeafIndex(size.0),
+            entries,
+            frontier,
+            checkpoint,
+            inline,
+        }))
     }
 
     /// Cancels all work in progress.

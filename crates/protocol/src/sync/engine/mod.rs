@@ -1,6 +1,6 @@
 //! The sync engine: keeps one verified mirror of every foreign log, I/O-free (`protocol-spec/09-sync.md`).
 //!
-//! Inputs are peer messages and timer ticks. The caller executes the outputs in order. If an [`Output::Commit`] fails, it must
+//! Inputs are peer messages and timer ticks. The caller executes the outputs in order. If an [`SyncEngineOutput::Commit`] fails, it must
 //! discard the engine and resume a new one from the store.
 //!
 //! The fast path is an announcement that directly extends a mirror. Gaps are fetched in packages and checked against a verified
@@ -21,20 +21,28 @@ use std::sync::Arc;
 
 use indexmap::IndexMap;
 
-use self::budget::Bucket;
+use self::budget::SyncTokenBucket;
 pub use self::budget::{
     CHECKPOINT_BURST, CHECKPOINTS_PER_S, EVIDENCE_BURST, EVIDENCE_PER_S, FORK_PAUSE_S, FORK_PAUSE_S_MAX,
     NEIGHBOUR_BURST, UNJUDGED_MAX,
 };
-use self::freeze::Frozen;
+use self::freeze::FrozenLogState;
 pub use self::inquiry::{INQUIRY_S, INQUIRY_STALL_S};
-pub use self::io::{Commit, Examined, History, Input, MessageId, MirrorState, Offence, Output, Verdict};
+pub use self::io::{
+    AnnouncementCheck, GossipVerdict, MessageId, MirrorCommit, MirrorState, ProtocolViolation, StoredLogTrees,
+    SyncEngineInput, SyncEngineOutput,
+};
 use self::mirror::Mirror;
 use crate::ids::{HubId, LogId, TreeSize, UnixSeconds};
 use crate::log::checkpoint::SignedCheckpoint;
 use crate::signing::SignatureVerifier;
-use crate::sync::directory::Directory;
+use crate::sync::directory::LogDirectory;
 use crate::sync::steady::SteadyClock;
+
+pub use self::{
+    AnnouncementCheck as Examined, GossipVerdict as Verdict, MirrorCommit as Commit, ProtocolViolation as Offence,
+    StoredLogTrees as History, SyncEngine as Engine, SyncEngineInput as Input, SyncEngineOutput as Output,
+}; // former names
 
 /// Heads are compared with each peer at this interval, in seconds.
 pub const HEADS_COMPARE_S: u64 = 60;
@@ -44,56 +52,56 @@ pub const STALE_S: u64 = 1_800;
 pub const FETCH_STALL_S: u64 = 30;
 
 /// The state machine that mirrors and verifies the logs of all other hubs.
-pub struct Engine {
+pub struct SyncEngine {
     me: HubId,
     verifier: Arc<dyn SignatureVerifier + Send + Sync>,
-    directory: Arc<Directory>,
+    directory: Arc<LogDirectory>,
     /// An `IndexMap` gives fast look-ups and a deterministic iteration order.
     mirrors: IndexMap<LogId, Mirror>,
-    /// Logs with work in progress; see [`Engine::busy`].
+    /// Logs with work in progress; see [`SyncEngine::busy`].
     busy: BTreeSet<LogId>,
-    frozen: BTreeMap<LogId, Frozen>,
+    frozen: BTreeMap<LogId, FrozenLogState>,
     peers: BTreeMap<HubId, Peer>,
     clock: SteadyClock,
 }
 
 /// The context for processing one input.
-struct Step<'a> {
+struct SyncStepContext<'a> {
     /// Monotonic time, for intervals.
     now: UnixSeconds,
     /// Wall-clock time, for comparing time stamps.
     wall: UnixSeconds,
-    history: &'a dyn History,
-    out: Vec<Output>,
+    history: &'a dyn StoredLogTrees,
+    out: Vec<SyncEngineOutput>,
 }
 
 #[derive(Default)]
 struct Peer {
     heads_asked: Option<UnixSeconds>,
-    told: IndexMap<LogId, Told>,
+    told: IndexMap<LogId, PeerLogReport>,
 }
 
 /// What one peer has reported about one log.
-struct Told {
+struct PeerLogReport {
     /// The largest verified size that the peer reported.
     size: TreeSize,
     /// The peer's latest verified head that was ahead of the local copy.
     head: Option<Arc<SignedCheckpoint>>,
     /// Rate limit for the peer's announcements, applied before verification.
-    budget: Bucket,
+    budget: SyncTokenBucket,
 }
 
-impl Default for Told {
+impl Default for PeerLogReport {
     fn default() -> Self {
-        Self { size: TreeSize(0), head: None, budget: Bucket::new(NEIGHBOUR_BURST, CHECKPOINTS_PER_S) }
+        Self { size: TreeSize(0), head: None, budget: SyncTokenBucket::new(NEIGHBOUR_BURST, CHECKPOINTS_PER_S) }
     }
 }
 
-impl Engine {
+impl SyncEngine {
     /// Resumes with the mirrors that the store holds.
     pub fn new(
         me: HubId,
-        directory: Arc<Directory>,
+        directory: Arc<LogDirectory>,
         verifier: Arc<dyn SignatureVerifier + Send + Sync>,
         stored: BTreeMap<LogId, MirrorState>,
     ) -> Self {
@@ -105,26 +113,31 @@ impl Engine {
     }
 
     /// Processes one input. `history` must reflect all earlier outputs.
-    pub fn step(&mut self, now: UnixSeconds, input: Input, history: &dyn History) -> Vec<Output> {
-        let mut step = Step { now: self.clock.read(now), wall: now, history, out: Vec::new() };
+    pub fn step(
+        &mut self,
+        now: UnixSeconds,
+        input: SyncEngineInput,
+        history: &dyn StoredLogTrees,
+    ) -> Vec<SyncEngineOutput> {
+        let mut step = SyncStepContext { now: self.clock.read(now), wall: now, history, out: Vec::new() };
         match input {
-            Input::Directory(directory) => {
+            SyncEngineInput::Directory(directory) => {
                 self.directory = directory;
                 self.judge_all_waiting(&mut step, true);
             }
-            Input::PeerUp(hub) => {
+            SyncEngineInput::PeerUp(hub) => {
                 self.peers.insert(hub, Peer { heads_asked: Some(now), ..Peer::default() });
-                step.out.push(Output::AskHeads(hub));
+                step.out.push(SyncEngineOutput::AskHeads(hub));
             }
-            Input::PeerDown(hub) => self.peer_down(&mut step, hub),
-            Input::Announcement { from, id, bytes } => self.announcement(&mut step, from, id, &bytes),
-            Input::Examined { from, id, examined } => self.examined(&mut step, from, id, *examined),
-            Input::Heads { from, heads } => self.heads(&mut step, from, &heads),
-            Input::Notes { from, notes } => self.notes(&mut step, from, notes),
-            Input::Path { from, log, index, path } => self.path(&mut step, from, log, index, path),
-            Input::Package { from, log, bytes } => self.package(&mut step, from, log, &bytes),
-            Input::FetchEnded { from, log } => self.fetch_ended(&mut step, from, log),
-            Input::Tick => self.tick(&mut step),
+            SyncEngineInput::PeerDown(hub) => self.peer_down(&mut step, hub),
+            SyncEngineInput::Announcement { from, id, bytes } => self.announcement(&mut step, from, id, &bytes),
+            SyncEngineInput::Examined { from, id, examined } => self.examined(&mut step, from, id, *examined),
+            SyncEngineInput::Heads { from, heads } => self.heads(&mut step, from, &heads),
+            SyncEngineInput::Notes { from, notes } => self.notes(&mut step, from, notes),
+            SyncEngineInput::Path { from, log, index, path } => self.path(&mut step, from, log, index, path),
+            SyncEngineInput::Package { from, log, bytes } => self.package(&mut step, from, log, &bytes),
+            SyncEngineInput::FetchEnded { from, log } => self.fetch_ended(&mut step, from, log),
+            SyncEngineInput::Tick => self.tick(&mut step),
         }
         step.out
     }
@@ -152,7 +165,7 @@ impl Engine {
         self.mirrors.values().map(Mirror::lag).sum()
     }
 
-    fn peer_down(&mut self, step: &mut Step<'_>, hub: HubId) {
+    fn peer_down(&mut self, step: &mut SyncStepContext<'_>, hub: HubId) {
         self.peers.remove(&hub);
         for log in self.busy() {
             if let Some(mirror) = self.mirrors.get_mut(&log).filter(|mirror| mirror.fetches_from(hub)) {
@@ -160,15 +173,15 @@ impl Engine {
                 self.start_fetch(step, log);
             }
         }
-        self.hurry_inquiries(step);
+        self.retry_stalled_searches(step);
     }
 
-    fn tick(&mut self, step: &mut Step<'_>) {
+    fn tick(&mut self, step: &mut SyncStepContext<'_>) {
         let now = step.now;
         for (hub, peer) in &mut self.peers {
             if peer.heads_asked.is_none_or(|asked| now.0.saturating_sub(asked.0) >= HEADS_COMPARE_S) {
                 peer.heads_asked = Some(now);
-                step.out.push(Output::AskHeads(*hub));
+                step.out.push(SyncEngineOutput::AskHeads(*hub));
             }
         }
         for log in self.busy() {
@@ -177,7 +190,7 @@ impl Engine {
                 self.start_fetch(step, log);
             }
         }
-        self.hurry_inquiries(step);
+        self.retry_stalled_searches(step);
         self.judge_all_waiting(step, false);
         self.search_deeper(step);
         self.fetch_frozen(step);
@@ -197,10 +210,10 @@ impl Engine {
     }
 
     fn neighbour_may(&mut self, from: HubId, log: LogId, now: UnixSeconds) -> bool {
-        self.told_by(from, log).is_some_and(|told| told.budget.take(now))
+        self.peer_log_report(from, log).is_some_and(|told| told.budget.take(now))
     }
 
-    fn told_by(&mut self, hub: HubId, log: LogId) -> Option<&mut Told> {
+    fn peer_log_report(&mut self, hub: HubId, log: LogId) -> Option<&mut PeerLogReport> {
         self.peers.get_mut(&hub).map(|peer| peer.told.entry(log).or_default())
     }
 }

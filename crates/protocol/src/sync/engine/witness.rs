@@ -4,18 +4,18 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::budget::UNJUDGED_MAX;
-use super::freeze::Judgement;
-use super::mirror::Unjudged;
-use super::{Commit, Engine, Output, Step};
+use super::freeze::EvidenceOutcome;
+use super::mirror::PendingForkEvidence;
+use super::{MirrorCommit, SyncEngine, SyncEngineOutput, SyncStepContext};
 use crate::ids::LogId;
 use crate::log::evidence::EvidenceShare;
 use crate::log::heads::LogHead;
 use crate::log::public::PublicShare;
 use crate::sync::comparison::{NOTES_PER_REQUEST_MAX, WantedNote};
 
-impl Engine {
+impl SyncEngine {
     /// Processes a commit's EVIDENCE and HEADS leaves. Runs before they are stored, so that a crash cannot lose the evidence.
-    pub(super) fn hear(&mut self, step: &mut Step<'_>, commit: &Commit) {
+    pub(super) fn hear(&mut self, step: &mut SyncStepContext<'_>, commit: &MirrorCommit) {
         let mut named = Vec::new();
         let Some(mirror) = self.mirrors.get_mut(&commit.log) else { return };
         for entry in &commit.entries {
@@ -33,7 +33,7 @@ impl Engine {
     }
 
     /// Verifies all pending evidence. After a roster change, also retries evidence about unknown logs or keys.
-    pub(super) fn judge_all_waiting(&mut self, step: &mut Step<'_>, is_new_roster: bool) {
+    pub(super) fn judge_all_waiting(&mut self, step: &mut SyncStepContext<'_>, is_new_roster: bool) {
         for log in self.busy() {
             if let Some(mirror) = self.mirrors.get_mut(&log).filter(|mirror| !mirror.unjudged.is_empty()) {
                 mirror.unjudged.values_mut().for_each(|waiting| waiting.awaits_roster &= !is_new_roster);
@@ -42,7 +42,7 @@ impl Engine {
         }
     }
 
-    fn judge_waiting(&mut self, step: &mut Step<'_>, witness: &LogId) {
+    fn judge_waiting(&mut self, step: &mut SyncStepContext<'_>, witness: &LogId) {
         let Some(mirror) = self.mirrors.get_mut(witness) else { return };
         let waiting = std::mem::take(&mut mirror.unjudged);
         let mut later = BTreeMap::new();
@@ -54,8 +54,8 @@ impl Engine {
             let budget = self.mirrors.get_mut(witness).map(|mirror| &mut mirror.evidence);
             if !waiting.awaits_roster && budget.is_some_and(|budget| budget.take(step.now)) {
                 match self.judge(step, &waiting.share) {
-                    Judgement::Final => continue,
-                    Judgement::AwaitsRoster => waiting.awaits_roster = true,
+                    EvidenceOutcome::Final => continue,
+                    EvidenceOutcome::AwaitsRoster => waiting.awaits_roster = true,
                 }
             }
             later.insert(accused, waiting);
@@ -67,7 +67,7 @@ impl Engine {
     }
 
     /// Requests signed checkpoints for reported heads that contradict the local copies.
-    fn doubt(&mut self, step: &mut Step<'_>, witness: &LogId, heads: &[LogHead]) {
+    fn doubt(&mut self, step: &mut SyncStepContext<'_>, witness: &LogId, heads: &[LogHead]) {
         let mut doubtful = step.history.contradicted(heads);
         doubtful.retain(|head| self.directory.log(&head.log).is_some() && !self.is_closed(&head.log));
         if doubtful.is_empty() {
@@ -85,7 +85,7 @@ impl Engine {
         for wanted in wanted.chunks(NOTES_PER_REQUEST_MAX) {
             // Rate-limit, so that invented heads cannot exhaust this hub's request quota with its peers.
             if mirror.doubts.take(step.now) {
-                step.out.push(Output::AskNotes { peer, wanted: wanted.to_vec() });
+                step.out.push(SyncEngineOutput::AskNotes { peer, wanted: wanted.to_vec() });
             }
         }
     }
@@ -95,7 +95,7 @@ impl super::mirror::Mirror {
     /// Keeps only the latest evidence per accused log, because honest hubs report the earliest fork last.
     fn note_evidence(&mut self, share: &EvidenceShare) {
         if self.unjudged.len() < UNJUDGED_MAX || self.unjudged.contains_key(&share.log) {
-            self.unjudged.insert(share.log, Unjudged { share: share.clone(), awaits_roster: false });
+            self.unjudged.insert(share.log, PendingForkEvidence { share: share.clone(), awaits_roster: false });
         }
     }
 }

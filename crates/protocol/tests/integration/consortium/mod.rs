@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use cresset_protocol::codec;
-use cresset_protocol::envelope::{Addressing, EnvelopeHeader, HeaderTerms, Relay, SegmentDigests};
+use cresset_protocol::envelope::{Addressing, EnvelopeHeader, HeaderParams, RelayScope, SegmentDigests};
 use cresset_protocol::ids::{
     AudienceId, Binding, Commitment, ConsortiumId, Country, HubId, KeyCommitment, LeafIndex, LogId, PolicyDigest,
     RosterVersion, SpkiDigest, TreeSize, UnixSeconds,
@@ -25,7 +25,7 @@ use cresset_protocol::signing::{
 };
 use cresset_protocol::suite::Suite;
 use cresset_protocol::sync::announcement::{Announcement, choose_inline};
-use cresset_protocol::sync::directory::Directory;
+use cresset_protocol::sync::directory::LogDirectory;
 use sha2::{Digest, Sha256};
 
 pub(crate) const CONSORTIUM: ConsortiumId = ConsortiumId([9; 32]);
@@ -71,8 +71,8 @@ pub(crate) fn keys(n: u8) -> LogKeys {
 }
 
 /// Hubs 0 to 2 are active, hub 3 has been removed.
-pub(crate) fn directory() -> Directory {
-    Directory::from_roster(CONSORTIUM, &roster())
+pub(crate) fn directory() -> LogDirectory {
+    LogDirectory::from_roster(CONSORTIUM, &roster())
 }
 
 pub(crate) fn roster() -> RosterBody {
@@ -231,11 +231,11 @@ pub(crate) fn body() -> Vec<u8> {
 }
 
 pub(crate) fn header(number: u8) -> EnvelopeHeader {
-    let terms = HeaderTerms {
+    let terms = HeaderParams {
         consortium: CONSORTIUM,
         log: log(number),
         suite: Suite::Hybrid2026.code(),
-        relay: Relay::Europe,
+        relay: RelayScope::Europe,
         addressing: Addressing::Audience { audience: AudienceId([3; 32]) },
         salt: [4; 32],
         padded_bytes: 512,

@@ -6,7 +6,7 @@ use cresset_protocol::limits::{
 };
 use cresset_protocol::log::entry::EntryError;
 use cresset_protocol::sync::announcement::{Announcement, AnnouncementError, InlineEnvelope, choose_inline};
-use cresset_protocol::sync::directory::NoteRefused;
+use cresset_protocol::sync::directory::NoteVerifyError;
 
 use crate::consortium::{
     CONSORTIUM, KEYS_FROM, KeyedHash, OwnLog, bare, body, directory, log, note_over, policy, publish, urgent,
@@ -71,7 +71,7 @@ fn a_note_that_is_no_checkpoint_of_the_log_is_refused() {
         let mut changed = sample();
         change(&mut changed);
         let error = verify(&changed).unwrap_err();
-        assert!(matches!(error, AnnouncementError::Note(NoteRefused::Malformed(_))), "{error:?}");
+        assert!(matches!(error, AnnouncementError::Note(NoteVerifyError::Malformed(_))), "{error:?}");
         assert!(error.is_invalid_for_anybody());
     };
     refused(|a| a.note.clear());
@@ -86,11 +86,11 @@ fn a_note_under_keys_of_a_roster_to_come_may_be_valid_for_others() {
     let lines: Vec<&str> = changed.note.lines().collect();
     changed.note = [&lines[..5], &lines[4..5]].concat().join("\n") + "\n";
     // A duplicated signature line is malformed. A missing line may just mean that the keys are unknown.
-    assert!(matches!(verify(&changed), Err(AnnouncementError::Note(NoteRefused::Malformed(_)))));
+    assert!(matches!(verify(&changed), Err(AnnouncementError::Note(NoteVerifyError::Malformed(_)))));
     let note = sample().note;
     let lines: Vec<&str> = note.lines().collect();
     changed.note = lines[..5].join("\n") + "\n";
-    assert_eq!(verify(&changed), Err(AnnouncementError::Note(NoteRefused::UnknownKeys)));
+    assert_eq!(verify(&changed), Err(AnnouncementError::Note(NoteVerifyError::UnknownKeys)));
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn a_note_outside_every_key_period_may_be_valid_for_others() {
     let mut own = before();
     own.flush(sample().entries);
     let early = note_over(1, 9, &own.frontier, UnixSeconds(KEYS_FROM.0 - 1));
-    let error = AnnouncementError::Note(NoteRefused::UnknownKeys);
+    let error = AnnouncementError::Note(NoteVerifyError::UnknownKeys);
     assert!(!error.is_invalid_for_anybody());
     check(|a| a.note = early, error);
 }
@@ -177,7 +177,7 @@ fn both_signatures_must_verify() {
         let other = if lines[line].as_bytes()[at] == b'A' { "B" } else { "A" };
         lines[line].replace_range(at..=at, other);
         changed.note = lines.join("\n") + "\n";
-        assert_eq!(verify(&changed), Err(AnnouncementError::Note(NoteRefused::Signature)), "line {line}");
+        assert_eq!(verify(&changed), Err(AnnouncementError::Note(NoteVerifyError::Signature)), "line {line}");
     }
 }
 

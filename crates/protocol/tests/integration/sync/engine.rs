@@ -8,7 +8,8 @@ use cresset_protocol::log::merkle::Frontier;
 use cresset_protocol::sync::announcement::Announcement;
 use cresset_protocol::sync::comparison::NOTES_PER_REQUEST_MAX;
 use cresset_protocol::sync::engine::{
-    CHECKPOINT_BURST, CHECKPOINTS_PER_S, FETCH_STALL_S, HEADS_COMPARE_S, Input, MirrorState, NEIGHBOUR_BURST, Output,
+    CHECKPOINT_BURST, CHECKPOINTS_PER_S, FETCH_STALL_S, HEADS_COMPARE_S, MirrorState, NEIGHBOUR_BURST, SyncEngineInput,
+    SyncEngineOutput,
 };
 
 use super::harness::{Hub, announce, announce_at, brief, engine, package, tell_note};
@@ -64,10 +65,10 @@ fn a_gap_is_fetched_and_what_was_kept_joins() {
     assert_eq!(brief(&package(&mut engine, 1, &at_301, 0)), ["commit 0..256"]);
     assert_eq!(brief(&package(&mut engine, 1, &at_301, 256)), ["commit 256..301"]);
     // The target has grown meanwhile.
-    let ended = engine.step(NOW, Input::FetchEnded { from: hub(1), log: log(1) });
+    let ended = engine.step(NOW, SyncEngineInput::FetchEnded { from: hub(1), log: log(1) });
     assert_eq!(brief(&ended), ["fetch 301..303 of 303 from 1"]);
     assert_eq!(brief(&package(&mut engine, 1, &own, 301)), ["commit 301..303"]);
-    assert_eq!(brief(&engine.step(NOW, Input::FetchEnded { from: hub(1), log: log(1) })), [""; 0]);
+    assert_eq!(brief(&engine.step(NOW, SyncEngineInput::FetchEnded { from: hub(1), log: log(1) })), [""; 0]);
     assert_eq!((engine.lag(), engine.mirror_head(&log(1))), (0, Some(&own.head())));
 }
 
@@ -111,7 +112,7 @@ fn only_heads_that_are_news_cost_a_note() {
     announce(&mut engine, 1, &own.flush_bare(3));
     let head = |of, size, root| LogHead { log: log(of), size: TreeSize(size), root };
     let check = |engine: &mut Hub, head: LogHead, expected: &[&str]| {
-        assert_eq!(brief(&engine.step(NOW, Input::Heads { from: hub(2), heads: vec![head] })), expected);
+        assert_eq!(brief(&engine.step(NOW, SyncEngineInput::Heads { from: hub(2), heads: vec![head] })), expected);
     };
     check(&mut engine, head(1, 3, own.frontier.root()), &[]);
     check(&mut engine, head(1, 4, own.frontier.root()), &["ask 2 for notes [None]"]);
@@ -119,7 +120,7 @@ fn only_heads_that_are_news_cost_a_note() {
     check(&mut engine, head(2, 1, own.frontier.root()), &["ask 2 for notes [None]"]);
     check(&mut engine, head(0xee, 1, own.frontier.root()), &[]);
     let many = vec![head(2, 1, own.frontier.root()); NOTES_PER_REQUEST_MAX + 1];
-    assert_eq!(engine.step(NOW, Input::Heads { from: hub(2), heads: many }).len(), 2);
+    assert_eq!(engine.step(NOW, SyncEngineInput::Heads { from: hub(2), heads: many }).len(), 2);
 }
 
 #[test]
@@ -155,7 +156,7 @@ fn heads_that_lie_end_the_answer() {
     for lie in [String::new(), signature_broken, OwnLog::new(2).note()] {
         let mut engine = engine();
         let notes = vec![(log(1), lie), (log(1), own.note())];
-        let outputs = engine.step(NOW, Input::Notes { from: hub(2), notes });
+        let outputs = engine.step(NOW, SyncEngineInput::Notes { from: hub(2), notes });
         assert_eq!(brief(&outputs), ["Head by 2"]);
     }
 }
@@ -167,7 +168,7 @@ fn heads_that_this_roster_does_not_know_are_skipped() {
     own.flush_bare(2);
     let early = note_over(2, 1, &Frontier::new(), UnixSeconds(KEYS_FROM.0 - 1));
     let notes = vec![(log(0xee), String::new()), (log(2), early), (log(1), own.note())];
-    let outputs = engine.step(NOW, Input::Notes { from: hub(2), notes });
+    let outputs = engine.step(NOW, SyncEngineInput::Notes { from: hub(2), notes });
     assert_eq!(brief(&outputs), ["fetch 0..2 of 2 from 2"]);
 }
 
@@ -200,7 +201,7 @@ fn a_package_that_does_not_verify_sends_the_fetch_elsewhere() {
     tell_note(&mut engine, 2, 1, own.note());
     let mut forged = own.package(0);
     forged.entries[1] = crate::consortium::bare(99);
-    let outputs = engine.step(NOW, Input::Package { from: hub(1), log: log(1), bytes: forged.to_bytes() });
+    let outputs = engine.step(NOW, SyncEngineInput::Package { from: hub(1), log: log(1), bytes: forged.to_bytes() });
     assert_eq!(brief(&outputs), ["Package by 1", "fetch 0..4 of 4 from 2"]);
     // Late packages of the first peer are surplus now.
     assert_eq!(brief(&package(&mut engine, 1, &own, 0)), ["Unsolicited by 1"]);
@@ -214,7 +215,7 @@ fn a_stalled_fetch_goes_to_another_peer() {
     own.flush_bare(4);
     tell_note(&mut engine, 1, 1, own.note());
     tell_note(&mut engine, 2, 1, own.note());
-    let tick = |engine: &mut Hub, seconds| brief(&engine.step(UnixSeconds(NOW.0 + seconds), Input::Tick));
+    let tick = |engine: &mut Hub, seconds| brief(&engine.step(UnixSeconds(NOW.0 + seconds), SyncEngineInput::Tick));
     assert_eq!(tick(&mut engine, FETCH_STALL_S - 1), [""; 0]);
     assert_eq!(tick(&mut engine, FETCH_STALL_S), ["fetch 0..4 of 4 from 2"]);
     // All peers have timed out. A peer is tried again when it reports a head.
@@ -225,7 +226,7 @@ fn a_stalled_fetch_goes_to_another_peer() {
 
 #[test]
 fn a_fetch_that_ends_empty_or_with_the_session_goes_to_another_peer() {
-    for gone in [Input::FetchEnded { from: hub(1), log: log(1) }, Input::PeerDown(hub(1))] {
+    for gone in [SyncEngineInput::FetchEnded { from: hub(1), log: log(1) }, SyncEngineInput::PeerDown(hub(1))] {
         let mut engine = engine();
         let mut own = OwnLog::new(1);
         own.flush_bare(4);
@@ -238,9 +239,9 @@ fn a_fetch_that_ends_empty_or_with_the_session_goes_to_another_peer() {
 #[test]
 fn heads_are_asked_again_after_the_interval() {
     let mut engine = engine();
-    assert_eq!(brief(&engine.step(UnixSeconds(NOW.0 + HEADS_COMPARE_S - 1), Input::Tick)), [""; 0]);
-    assert_eq!(brief(&engine.step(UnixSeconds(NOW.0 + HEADS_COMPARE_S), Input::Tick)), ["ask 1", "ask 2"]);
-    assert_eq!(brief(&engine.step(UnixSeconds(NOW.0 + HEADS_COMPARE_S), Input::Tick)), [""; 0]);
+    assert_eq!(brief(&engine.step(UnixSeconds(NOW.0 + HEADS_COMPARE_S - 1), SyncEngineInput::Tick)), [""; 0]);
+    assert_eq!(brief(&engine.step(UnixSeconds(NOW.0 + HEADS_COMPARE_S), SyncEngineInput::Tick)), ["ask 1", "ask 2"]);
+    assert_eq!(brief(&engine.step(UnixSeconds(NOW.0 + HEADS_COMPARE_S), SyncEngineInput::Tick)), [""; 0]);
 }
 
 #[test]
@@ -288,7 +289,7 @@ fn a_part_under_a_smaller_head_is_fetched_when_nobody_has_all() {
         own.note()
     });
     assert_eq!(brief(&tell_note(&mut engine, 2, 1, part.note())), [""; 0]);
-    assert_eq!(brief(&engine.step(NOW, Input::PeerDown(hub(1)))), ["fetch 0..4 of 4 from 2"]);
+    assert_eq!(brief(&engine.step(NOW, SyncEngineInput::PeerDown(hub(1)))), ["fetch 0..4 of 4 from 2"]);
     assert_eq!(brief(&package(&mut engine, 2, &part, 0)), ["commit 0..4"]);
     assert_eq!((engine.lag(), engine.mirror_head(&log(1))), (4, Some(&part.head())));
 }
@@ -297,14 +298,14 @@ fn a_part_under_a_smaller_head_is_fetched_when_nobody_has_all() {
 fn a_new_directory_counts_at_once() {
     let mut engine = engine();
     let announcement = OwnLog::new(1).flush_bare(1);
-    let empty = cresset_protocol::sync::directory::Directory::from_roster(crate::consortium::CONSORTIUM, &{
+    let empty = cresset_protocol::sync::directory::LogDirectory::from_roster(crate::consortium::CONSORTIUM, &{
         let mut body = crate::consortium::roster();
         body.hubs.clear();
         body
     });
-    engine.step(NOW, Input::Directory(Arc::new(empty)));
+    engine.step(NOW, SyncEngineInput::Directory(Arc::new(empty)));
     assert_eq!(brief(&announce(&mut engine, 1, &announcement)), ["Ignore"]);
-    engine.step(NOW, Input::Directory(Arc::new(directory())));
+    engine.step(NOW, SyncEngineInput::Directory(Arc::new(directory())));
     assert_eq!(brief(&announce(&mut engine, 1, &announcement)), ["Accept", "commit 0..1"]);
 }
 
@@ -316,7 +317,7 @@ fn a_restarted_engine_goes_on_from_the_store() {
     let stored = BTreeMap::from([(log(1), stored)]);
     let mut engine = Hub::new(stored);
     engine.disk.0.insert(log(1), own.tree.clone());
-    engine.step(NOW, Input::PeerUp(hub(1)));
+    engine.step(NOW, SyncEngineInput::PeerUp(hub(1)));
     assert_eq!(brief(&announce(&mut engine, 1, &own.flush_bare(1))), ["Accept", "commit 3..4"]);
 }
 
@@ -331,7 +332,7 @@ fn an_overlapping_announcement_brings_only_what_is_new() {
     let whole = all.flush(own.entries.clone());
     let outputs = announce(&mut engine, 1, &whole);
     assert_eq!(brief(&outputs), ["Accept", "commit 2..4"]);
-    let Some(Output::Commit(commit)) = outputs.last() else { panic!("{outputs:?}") };
+    let Some(SyncEngineOutput::Commit(commit)) = outputs.last() else { panic!("{outputs:?}") };
     assert_eq!((commit.first, commit.entries.len()), (LeafIndex(2), 2));
 }
 

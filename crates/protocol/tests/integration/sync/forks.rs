@@ -9,8 +9,10 @@ use cresset_protocol::log::merkle::root_of;
 use cresset_protocol::log::public::{HeadsShare, PublicShare};
 use cresset_protocol::log::record::{Blinding, Opening, empty_audit};
 use cresset_protocol::suite::Suite;
-use cresset_protocol::sync::directory::Directory;
-use cresset_protocol::sync::engine::{EVIDENCE_BURST, FORK_PAUSE_S, INQUIRY_S, INQUIRY_STALL_S, Input, Output};
+use cresset_protocol::sync::directory::LogDirectory;
+use cresset_protocol::sync::engine::{
+    EVIDENCE_BURST, FORK_PAUSE_S, INQUIRY_S, INQUIRY_STALL_S, SyncEngineInput, SyncEngineOutput,
+};
 
 use super::harness::{Hub, announce, brief, engine, package, tell_note};
 use crate::consortium::{CONSORTIUM, KeyedHash, NOW, OwnLog, bare, directory, hub, keys, log, roster};
@@ -34,20 +36,20 @@ fn holding(own: &OwnLog) -> Hub {
 }
 
 /// Responds to all proof requests as hub 2, which has the history `other`.
-fn answered(engine: &mut Hub, mut outputs: Vec<Output>, other: &OwnLog) -> Vec<Output> {
-    while let Some(at) = outputs.iter().position(|output| matches!(output, Output::AskPath { .. })) {
-        let Output::AskPath { peer, log, index, size, root } = outputs.remove(at) else { unreachable!() };
+fn answered(engine: &mut Hub, mut outputs: Vec<SyncEngineOutput>, other: &OwnLog) -> Vec<SyncEngineOutput> {
+    while let Some(at) = outputs.iter().position(|output| matches!(output, SyncEngineOutput::AskPath { .. })) {
+        let SyncEngineOutput::AskPath { peer, log, index, size, root } = outputs.remove(at) else { unreachable!() };
         let has_it = peer == hub(2) && root_of(&other.tree, size) == Ok(root);
         let path = has_it.then(|| LeafPath::of(&other.tree, index, size).unwrap());
-        outputs.extend(engine.step(NOW, Input::Path { from: peer, log, index, path }));
+        outputs.extend(engine.step(NOW, SyncEngineInput::Path { from: peer, log, index, path }));
     }
     outputs
 }
 
 /// Asserts that exactly one fork was reported, and returns its evidence.
-fn convicted(outputs: &[Output], at: u64) -> EvidenceShare {
+fn convicted(outputs: &[SyncEngineOutput], at: u64) -> EvidenceShare {
     let convictions = outputs.iter().filter_map(|output| match output {
-        Output::Convicted { at, evidence } => Some((*at, evidence.as_ref().clone())),
+        SyncEngineOutput::Convicted { at, evidence } => Some((*at, evidence.as_ref().clone())),
         _ => None,
     });
     let [(size, evidence)] = &convictions.collect::<Vec<_>>()[..] else { panic!("{:?}", brief(outputs)) };
@@ -81,9 +83,9 @@ fn evidence(common: u64) -> EvidenceShare {
 }
 
 /// Serves the first package of a fetch as hub 2, and responds to the resulting proof requests.
-fn fetched(engine: &mut Hub, outputs: Vec<Output>, other: &OwnLog) -> Vec<Output> {
+fn fetched(engine: &mut Hub, outputs: Vec<SyncEngineOutput>, other: &OwnLog) -> Vec<SyncEngineOutput> {
     let from = outputs.iter().find_map(|output| match output {
-        Output::Fetch { from, .. } => Some(from.0),
+        SyncEngineOutput::Fetch { from, .. } => Some(from.0),
         _ => None,
     });
     let outputs = package(engine, 2, other, from.expect("a fetch"));
@@ -141,7 +143,7 @@ fn a_peer_that_forges_packages_convicts_nobody() {
     tell_note(&mut engine, 2, 1, own.note());
     let mut forged = own.package(3);
     forged.entries[1] = bare(99);
-    let outputs = engine.step(NOW, Input::Package { from: hub(2), log: log(1), bytes: forged.to_bytes() });
+    let outputs = engine.step(NOW, SyncEngineInput::Package { from: hub(2), log: log(1), bytes: forged.to_bytes() });
     assert_eq!(brief(&outputs), ["ask 2 for leaf 3 of 7"]);
     assert_eq!(brief(&answered(&mut engine, outputs, &own)), ["Package by 2"]);
     assert_eq!(engine.frozen_at(&log(1)), None);
@@ -163,13 +165,13 @@ fn heads_in_a_log_cause_few_questions_whatever_they_say() {
     let a = forked(2, 3, 2).0;
     let mut witness = OwnLog::new(2);
     let mut engine = holding(&a);
-    engine.step(NOW, Input::PeerDown(hub(2)));
-    engine.step(NOW, Input::PeerUp(hub(0xa)));
+    engine.step(NOW, SyncEngineInput::PeerDown(hub(2)));
+    engine.step(NOW, SyncEngineInput::PeerUp(hub(0xa)));
     let mut asked = 0;
     for n in 0..3 * EVIDENCE_BURST {
         let lie = witness.flush(vec![heads_leaf(4, NodeHash([n as u8; 32]))]);
         let outputs = announce(&mut engine, 1, &lie);
-        asked += outputs.iter().filter(|output| matches!(output, Output::AskNotes { .. })).count();
+        asked += outputs.iter().filter(|output| matches!(output, SyncEngineOutput::AskNotes { .. })).count();
     }
     assert_eq!(asked, EVIDENCE_BURST as usize);
 }
@@ -214,22 +216,22 @@ fn silence_and_false_paths_send_the_question_elsewhere() {
     let outputs = tell_note(&mut engine, 1, 1, b.note());
     assert_eq!(brief(&outputs), ["ask 1 for leaf 1 of 3"]);
     let false_path = LeafPath { leaf: NodeHash([1; 32]), proof: vec![NodeHash([2; 32]); 2] };
-    let answer = Input::Path { from: hub(1), log: log(1), index: LeafIndex(1), path: Some(false_path) };
+    let answer = SyncEngineInput::Path { from: hub(1), log: log(1), index: LeafIndex(1), path: Some(false_path) };
     assert_eq!(brief(&engine.step(NOW, answer.clone())), ["ask 2 for leaf 1 of 3"]);
     // An answer that comes too late, or from somebody else, changes nothing.
     assert_eq!(brief(&engine.step(NOW, answer)), [""; 0]);
 
     let mut engine = holding(&a);
     tell_note(&mut engine, 1, 1, b.note());
-    assert_eq!(brief(&engine.step(NOW, Input::Tick)), [""; 0]);
+    assert_eq!(brief(&engine.step(NOW, SyncEngineInput::Tick)), [""; 0]);
     let later = UnixSeconds(NOW.0 + INQUIRY_STALL_S);
-    let outputs = engine.step(later, Input::Tick);
+    let outputs = engine.step(later, SyncEngineInput::Tick);
     assert_eq!(brief(&outputs), ["ask 2 for leaf 1 of 3"]);
     convicted(&answered(&mut engine, outputs, &b), 2);
 
     let mut engine = holding(&a);
     tell_note(&mut engine, 1, 1, b.note());
-    assert_eq!(brief(&engine.step(NOW, Input::PeerDown(hub(1)))), ["ask 2 for leaf 1 of 3"]);
+    assert_eq!(brief(&engine.step(NOW, SyncEngineInput::PeerDown(hub(1)))), ["ask 2 for leaf 1 of 3"]);
 }
 
 #[test]
@@ -250,11 +252,11 @@ fn evidence_in_a_log_freezes_once_and_only_ever_further_down() {
     assert_eq!(hear(&mut engine, &evidence(4)), ["convicted at 4"]);
     assert_eq!(hear(&mut engine, &evidence(3)), ["convicted at 3"]);
     assert_eq!(engine.frozen_at(&log(1)), Some(TreeSize(3)));
-    assert_eq!(brief(&engine.step(NOW, Input::Tick)), [""; 0]);
-    let mut told = engine.step(UnixSeconds(NOW.0 + FORK_PAUSE_S), Input::Tick);
-    let Some(Output::Testify(share)) = told.pop() else { panic!("{told:?}") };
+    assert_eq!(brief(&engine.step(NOW, SyncEngineInput::Tick)), [""; 0]);
+    let mut told = engine.step(UnixSeconds(NOW.0 + FORK_PAUSE_S), SyncEngineInput::Tick);
+    let Some(SyncEngineOutput::Testify(share)) = told.pop() else { panic!("{told:?}") };
     assert_eq!(share.freezes_at(), TreeSize(3));
-    assert_eq!(brief(&engine.step(UnixSeconds(NOW.0 + 9 * FORK_PAUSE_S), Input::Tick)), ["ask 1", "ask 2"]);
+    assert_eq!(brief(&engine.step(UnixSeconds(NOW.0 + 9 * FORK_PAUSE_S), SyncEngineInput::Tick)), ["ask 1", "ask 2"]);
 }
 
 #[test]
@@ -280,11 +282,11 @@ fn lines_of_strangers_in_a_note_change_nothing() {
 #[test]
 fn evidence_that_proves_nothing_freezes_nothing() {
     let good = evidence(6);
-    let check = |change: &dyn Fn(&mut EvidenceShare), roster: Directory| {
+    let check = |change: &dyn Fn(&mut EvidenceShare), roster: LogDirectory| {
         let mut share = good.clone();
         change(&mut share);
         let mut engine = engine();
-        engine.step(NOW, Input::Directory(std::sync::Arc::new(roster)));
+        engine.step(NOW, SyncEngineInput::Directory(std::sync::Arc::new(roster)));
         let announcement = OwnLog::new(2).flush(vec![evidence_leaf(&share)]);
         assert_eq!(brief(&announce(&mut engine, 2, &announcement)), ["Accept", "commit 0..1"]);
     };
@@ -294,10 +296,13 @@ fn evidence_that_proves_nothing_freezes_nothing() {
     // Evidence signed with retired keys is ignored, because a leaked old key could forge it.
     let mut retired = roster();
     retired.hubs[1].logs[0].keys[0].until = Some(NOW);
-    check(&|_| {}, Directory::from_roster(CONSORTIUM, &retired));
+    check(&|_| {}, LogDirectory::from_roster(CONSORTIUM, &retired));
     retired.hubs[1].logs[0].keys[0].until = Some(UnixSeconds(NOW.0 + 1));
     let mut engine = engine();
-    engine.step(UnixSeconds(NOW.0 + 1), Input::Directory(Directory::from_roster(CONSORTIUM, &retired).into()));
+    engine.step(
+        UnixSeconds(NOW.0 + 1),
+        SyncEngineInput::Directory(LogDirectory::from_roster(CONSORTIUM, &retired).into()),
+    );
     engine.resume_frozen(&good);
     assert_eq!(engine.frozen_at(&log(1)), Some(TreeSize(6)));
 }
@@ -313,7 +318,7 @@ fn a_hub_that_floods_with_evidence_spends_its_own_budget() {
     announce(&mut engine, 2, &witness.flush(vec![evidence_leaf(&evidence(6))]));
     assert_eq!(engine.frozen_at(&log(1)), None);
     // Rate-limited evidence is processed later.
-    let outputs = engine.step(UnixSeconds(NOW.0 + 1), Input::Tick);
+    let outputs = engine.step(UnixSeconds(NOW.0 + 1), SyncEngineInput::Tick);
     assert!(brief(&outputs).contains(&"convicted at 6".to_owned()), "{:?}", brief(&outputs));
 }
 
@@ -326,7 +331,7 @@ fn nothing_more_is_taken_of_a_frozen_log() {
     assert_eq!(brief(&announce(&mut engine, 1, &a.flush_bare(1))), ["Ignore"]);
     assert_eq!(brief(&tell_note(&mut engine, 2, 1, a.note())), [""; 0]);
     let head = LogHead { log: log(1), size: a.frontier.size(), root: a.frontier.root() };
-    assert_eq!(brief(&engine.step(NOW, Input::Heads { from: hub(2), heads: vec![head] })), [""; 0]);
+    assert_eq!(brief(&engine.step(NOW, SyncEngineInput::Heads { from: hub(2), heads: vec![head] })), [""; 0]);
     assert_eq!(brief(&package(&mut engine, 2, &a, 3)), ["Unsolicited by 2"]);
     assert_eq!((engine.mirror_size(&log(1)), engine.lag()), (TreeSize(3), 0));
     // Other logs continue to sync.
@@ -338,15 +343,15 @@ fn a_hub_that_is_behind_fetches_what_both_histories_have() {
     let mut engine = engine();
     let mut common = OwnLog::new(1);
     engine.resume_frozen(&evidence(300));
-    assert_eq!(brief(&engine.step(NOW, Input::Tick)), ["fetch 0..300 of 300 from 1", "testify"]);
+    assert_eq!(brief(&engine.step(NOW, SyncEngineInput::Tick)), ["fetch 0..300 of 300 from 1", "testify"]);
     common.flush_bare(300);
-    let refused = Input::FetchEnded { from: hub(1), log: log(1) };
+    let refused = SyncEngineInput::FetchEnded { from: hub(1), log: log(1) };
     assert_eq!(brief(&engine.step(NOW, refused)), [""; 0]);
-    assert_eq!(brief(&engine.step(NOW, Input::Tick)), ["fetch 0..300 of 300 from 2"]);
+    assert_eq!(brief(&engine.step(NOW, SyncEngineInput::Tick)), ["fetch 0..300 of 300 from 2"]);
     assert_eq!(brief(&package(&mut engine, 2, &common, 0)), ["commit 0..256"]);
     assert_eq!(brief(&package(&mut engine, 2, &common, 256)), ["commit 256..300"]);
-    engine.step(NOW, Input::FetchEnded { from: hub(2), log: log(1) });
-    assert_eq!(brief(&engine.step(NOW, Input::Tick)), [""; 0]);
+    engine.step(NOW, SyncEngineInput::FetchEnded { from: hub(2), log: log(1) });
+    assert_eq!(brief(&engine.step(NOW, SyncEngineInput::Tick)), [""; 0]);
 }
 
 #[test]
@@ -368,11 +373,11 @@ fn a_hub_hears_that_its_own_log_is_convicted() {
     assert!(codec::encode(&share).len() < 16_384);
     let announcement = witness.flush(vec![evidence_leaf(&share)]);
     assert_eq!(brief(&announce(&mut engine, 2, &announcement)), ["Accept", "convicted at 0", "commit 0..1"]);
-    assert_eq!(brief(&engine.step(NOW, Input::Tick)), [""; 0]);
+    assert_eq!(brief(&engine.step(NOW, SyncEngineInput::Tick)), [""; 0]);
     // The writer still receives peers' heads of its log.
     assert_eq!(brief(&tell_note(&mut engine, 1, 0, a.note())), ["own head 3"]);
     let head = LogHead { log: log(0), size: a.frontier.size(), root: a.frontier.root() };
-    let outputs = engine.step(NOW, Input::Heads { from: hub(1), heads: vec![head] });
+    let outputs = engine.step(NOW, SyncEngineInput::Heads { from: hub(1), heads: vec![head] });
     assert_eq!(brief(&outputs), ["ask 1 for notes [None]"]);
 }
 
@@ -386,7 +391,7 @@ fn evidence_of_a_lie(own: &OwnLog, size: u64) -> EvidenceShare {
 }
 
 /// Delivers evidence through the log of hub 2, and responds to proof requests from the history `other`.
-fn hear(engine: &mut Hub, share: &EvidenceShare, other: &OwnLog) -> Vec<Output> {
+fn hear(engine: &mut Hub, share: &EvidenceShare, other: &OwnLog) -> Vec<SyncEngineOutput> {
     let outputs = announce(engine, 2, &OwnLog::new(2).flush(vec![evidence_leaf(share)]));
     answered(engine, outputs, other)
 }
@@ -407,7 +412,7 @@ fn a_note_without_leaves_leaves_all_hubs_at_one_size() {
     shorter.flush_bare(2);
     let mut behind = holding(&shorter);
     convicted(&hear(&mut behind, &lie, &own), 5);
-    assert_eq!(brief(&behind.step(NOW, Input::Tick)), ["fetch 2..5 of 5 from 1"]);
+    assert_eq!(brief(&behind.step(NOW, SyncEngineInput::Tick)), ["fetch 2..5 of 5 from 1"]);
     assert_eq!(brief(&package(&mut behind, 1, &own, 2)), ["commit 2..5"]);
     assert_eq!(behind.mirror_size(&log(1)), TreeSize(5));
 }
@@ -434,7 +439,7 @@ fn a_shallow_fork_hides_no_deeper_one() {
         hear(&mut engine, &evidence(6), other);
         if third.frontier.size() < TreeSize(6) {
             // The local copy is too short to compare, so only the fetch up to the known fork reveals the conflict.
-            let outputs = engine.step(NOW, Input::Tick);
+            let outputs = engine.step(NOW, SyncEngineInput::Tick);
             assert_eq!(brief(&outputs), ["fetch 5..6 of 6 from 1"]);
             let outputs = package(&mut engine, 1, other, 5);
             assert!(!brief(&outputs).iter().any(|one| one.starts_with("Package")), "{:?}", brief(&outputs));
@@ -454,7 +459,7 @@ fn a_frozen_log_grows_up_to_its_end_under_any_note_that_fits() {
     own.flush_bare(2);
     assert_eq!(brief(&tell_note(&mut engine, 2, 1, own.note())), ["fetch 2..4 of 4 from 2"]);
     assert_eq!(brief(&package(&mut engine, 2, &own, 2)), ["commit 2..4"]);
-    engine.step(NOW, Input::FetchEnded { from: hub(2), log: log(1) });
+    engine.step(NOW, SyncEngineInput::FetchEnded { from: hub(2), log: log(1) });
     own.flush_bare(5);
     assert_eq!(brief(&tell_note(&mut engine, 2, 1, own.note())), ["fetch 4..6 of 9 from 2"]);
     // Leaves beyond the frozen size are never accepted.
@@ -468,10 +473,10 @@ fn evidence_waits_for_the_roster_that_knows_the_log() {
     let mut engine = engine();
     let mut older = roster();
     older.hubs.remove(1);
-    engine.step(NOW, Input::Directory(Directory::from_roster(CONSORTIUM, &older).into()));
+    engine.step(NOW, SyncEngineInput::Directory(LogDirectory::from_roster(CONSORTIUM, &older).into()));
     let outputs = announce(&mut engine, 2, &OwnLog::new(2).flush(vec![evidence_leaf(&good)]));
     assert_eq!(brief(&outputs), ["Accept", "commit 0..1"]);
-    let outputs = engine.step(NOW, Input::Directory(directory().into()));
+    let outputs = engine.step(NOW, SyncEngineInput::Directory(directory().into()));
     assert_eq!(brief(&outputs), ["convicted at 6", "testify"]);
 }
 
@@ -480,13 +485,13 @@ fn a_search_ends_whatever_peers_answer() {
     let (a, b) = forked(2, 3, 1);
     let mut engine = holding(&a);
     for n in 3..40 {
-        engine.step(NOW, Input::PeerUp(hub(n)));
+        engine.step(NOW, SyncEngineInput::PeerUp(hub(n)));
     }
     tell_note(&mut engine, 2, 1, b.note());
     let mut now = NOW;
     while engine.frozen_at(&log(1)).is_none() {
         now = UnixSeconds(now.0 + 1);
-        engine.step(now, Input::Tick);
+        engine.step(now, SyncEngineInput::Tick);
         assert!(now.0 <= NOW.0 + INQUIRY_S, "still searching");
     }
     assert_eq!(engine.frozen_at(&log(1)), Some(TreeSize(5)));

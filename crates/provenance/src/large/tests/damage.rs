@@ -5,7 +5,7 @@ use cresset_protocol::ids::ConsortiumId;
 use super::*;
 use crate::db::Row;
 use crate::error::StoreError;
-use crate::fsck::Fsck;
+use crate::fsck::FsckOptions;
 
 /// The stored pieces with their keys.
 fn pieces(store: &Store) -> Vec<Row> {
@@ -75,10 +75,10 @@ fn no_part_of_a_payload_passes_for_the_whole() {
     let whole = bytes(1, LARGE);
     store.receive(vec![with_object(1, written(&store, 1, &whole))]).unwrap();
     let (key, row) = store.db.scan(Cf::Large, &[], None).next().unwrap().unwrap();
-    let named: Pieces = crate::db::decode_row(Cf::Large, &row).unwrap();
+    let named: PiecesRef = crate::db::decode_row(Cf::Large, &row).unwrap();
     for pieces in [1, 5] {
         let mut batch = store.db.batch();
-        batch.put_row(Cf::Large, &key, &Pieces { len: (pieces * PIECE_BYTES) as u64, ..named.clone() });
+        batch.put_row(Cf::Large, &key, &PiecesRef { len: (pieces * PIECE_BYTES) as u64, ..named.clone() });
         batch.commit().unwrap();
         assert!(is_refused(&store, &whole));
     }
@@ -98,7 +98,7 @@ fn a_value_without_one_of_its_pieces_is_lost_and_comes_back() {
     store.receive(all(1)).unwrap();
     store.receive(all(2)).unwrap();
     assert!(!store.drop_torn().unwrap());
-    let of = |key: &[u8]| store.db.get_row::<Pieces>(Cf::Large, key).unwrap().unwrap().id;
+    let of = |key: &[u8]| store.db.get_row::<PiecesRef>(Cf::Large, key).unwrap().unwrap().id;
     let envelope = of(&[&[0], &digest(1).0[..]].concat());
     let payload = of(&[&[1], store.logs.object_key(&object(1)).unwrap().as_ref()].concat());
     for id in [envelope, payload] {
@@ -146,7 +146,7 @@ fn a_repair_gives_up_what_lost_a_sector_and_nothing_else() {
     assert_eq!(lost, 1);
     assert!(open(dir.path()).envelopes.envelope(&digest(1)).is_err());
 
-    let plan = Fsck { consortium: ConsortiumId([1; 32]), own: LOG, is_signed: &|_, _| true, progress: &|_| {} };
+    let plan = FsckOptions { consortium: ConsortiumId([1; 32]), own: LOG, is_signed: &|_, _| true, progress: &|_| {} };
     let (store, repair) = Store::repair(&dir.path().join("db"), &StoreOptions::default(), &plan).unwrap();
     assert!(repair.dropped.contains(&Cf::Piece.name()), "{repair:?}");
     assert!(

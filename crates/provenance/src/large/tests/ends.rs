@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::error::StoreError;
-use crate::queues::NewEntry;
+use crate::queues::NewQueueEntry;
 use crate::record::Queue;
 
 #[test]
@@ -32,8 +32,8 @@ fn a_start_deletes_pieces_that_belong_to_nothing() {
     {
         let store = open(dir.path());
         store.receive(vec![with_envelope(1, spooled(&store, &bytes(1, LARGE)))]).unwrap();
-        let Held::Pieces(pieces) = spooled(&store, &bytes(2, LARGE)).0 else { panic!("it is large") };
-        pieces.loose.unwrap().is_being_named();
+        let StoredBytes::Pieces(pieces) = spooled(&store, &bytes(2, LARGE)).0 else { panic!("it is large") };
+        pieces.loose.unwrap().keep_on_drop();
         assert_eq!(piece_rows(&store), 2 * ROWS);
     }
     let store = open(dir.path());
@@ -94,7 +94,7 @@ fn a_large_document_lies_in_pieces_until_it_is_dealt_with() {
         let store = open(dir.path());
         let mut writer = store.queues.document_writer(Queue::Contribution).unwrap();
         writer.write_all(&whole).unwrap();
-        let entry = |document| NewEntry { entry: vec![1], document };
+        let entry = |document| NewQueueEntry { entry: vec![1], document };
         let in_memory = Zeroizing::new(whole.clone()).into();
         store.queues.enqueue(Queue::Contribution, vec![entry(writer.finish().unwrap()), entry(in_memory)]).unwrap()
     };

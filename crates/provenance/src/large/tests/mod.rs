@@ -15,9 +15,9 @@ use zeroize::Zeroizing;
 
 use super::*;
 use crate::db::StoreOptions;
-use crate::db::{Held, PIECE_BYTES, Pieces};
+use crate::db::{PIECE_BYTES, PiecesRef, StoredBytes};
 use crate::objects::NewObject;
-use crate::reception::{ForeignEnvelope, Reception};
+use crate::reception::{ForeignEnvelope, ProcessedLeaf};
 use crate::record::{ObjectRecord, ObjectRef, ObjectStatus};
 use crate::schema::Cf;
 use crate::store::Store;
@@ -59,12 +59,12 @@ fn object(n: u8) -> ObjectRef {
     ObjectRef { uuid: ObjectUuid([n; 16]), version: ObjectVersion(1), log: LOG, index: LeafIndex(n.into()) }
 }
 
-fn with_envelope(n: u8, bytes: Bulk) -> Reception {
+fn with_envelope(n: u8, bytes: SpooledBytes) -> ProcessedLeaf {
     let envelope = ForeignEnvelope { digest: digest(n), bytes, expires: UnixSeconds(n.into()) };
-    Reception { envelope: Some(envelope), ..Reception::nothing(LOG, LeafIndex(n.into())) }
+    ProcessedLeaf { envelope: Some(envelope), ..ProcessedLeaf::nothing(LOG, LeafIndex(n.into())) }
 }
 
-fn with_object(n: u8, payload: NewPayload) -> Reception {
+fn with_object(n: u8, payload: NewPayload) -> ProcessedLeaf {
     let record = ObjectRecord {
         object: object(n),
         origin: HubId([6; 16]),
@@ -81,10 +81,10 @@ fn with_object(n: u8, payload: NewPayload) -> Reception {
         retain_until: None,
     };
     let object = NewObject { record, payload, observables: vec!["192.0.2.1".into()] };
-    Reception { object: Some(object), ..Reception::nothing(LOG, LeafIndex(n.into())) }
+    ProcessedLeaf { object: Some(object), ..ProcessedLeaf::nothing(LOG, LeafIndex(n.into())) }
 }
 
-fn spooled(store: &Store, bytes: &[u8]) -> Bulk {
+fn spooled(store: &Store, bytes: &[u8]) -> SpooledBytes {
     let mut spool = store.envelopes.spool().unwrap();
     bytes.chunks(100_003).for_each(|portion| spool.write_all(portion).unwrap());
     spool.finish().unwrap()

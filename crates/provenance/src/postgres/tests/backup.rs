@@ -5,14 +5,14 @@ use cresset_protocol::ids::{ConsortiumId, HubId};
 use super::*;
 use crate::StoreOptions;
 use crate::backup::restore;
-use crate::store::Identity;
-use crate::transfer::{Embedded, MigrateError, prepare_restore, to_postgres};
+use crate::store::StoreIdentity;
+use crate::transfer::{EmbeddedStorePaths, MigrateError, prepare_restore, to_postgres};
 
 const CONSORTIUM: ConsortiumId = ConsortiumId([1; 32]);
 
 fn bound(lease: &Lease, dir: &Path) -> Store {
     let store = open(lease, dir);
-    store.bind(&Identity { consortium: CONSORTIUM, hub: HubId([2; 16]), log: LOG }).unwrap();
+    store.bind(&StoreIdentity { consortium: CONSORTIUM, hub: HubId([2; 16]), log: LOG }).unwrap();
     store
 }
 
@@ -25,7 +25,7 @@ fn restore_to(settings: &Settings, root: &Path, name: &str) -> (Store, bool) {
     let lease = acquire(settings);
     let dir = root.join(name);
     let [database, data_keys, fences] = ["db", "erase", "fence"].map(|name| dir.join(name));
-    let embedded = Embedded { database: &database, data_keys: &data_keys, fences: &fences };
+    let embedded = EmbeddedStorePaths { database: &database, data_keys: &data_keys, fences: &fences };
     prepare_restore(&lease, &embedded).unwrap();
     restore(&root.join("backups"), Some("1"), &dir, &CONSORTIUM).unwrap();
     to_postgres(&embedded, &lease, &mut drop).unwrap();

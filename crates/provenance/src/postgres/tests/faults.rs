@@ -5,7 +5,7 @@ use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::log::writer::{BootId, FenceValue, Head};
 
 use super::*;
-use crate::DiskTrouble;
+use crate::StorageProblem;
 
 const WAITING: &str = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
 
@@ -43,9 +43,9 @@ fn a_stale_epoch_writes_nothing() {
 
     // The database itself rejects a stale epoch.
     let pool = old.databases.main.pool();
-    let stale = pool.connect(pool.server(), servers::Purpose::Read).unwrap();
+    let stale = pool.connect(pool.server(), servers::ConnectionPurpose::Read).unwrap();
     let write = |epoch| {
-        let mut writes = Writes::default();
+        let mut writes = PostgresBatch::default();
         writes.set(layout::FILES, b"epoch", Some(&[epoch]));
         stale.run(WAIT_MAX, move |session| writes.apply(session, i64::from(epoch), "on")).map_err(PostgresError::from)
     };
@@ -66,7 +66,7 @@ fn a_stale_epoch_writes_nothing() {
         "no longer the writer",
     );
     assert_fails(put(&store, 1), "no longer the writer");
-    assert!(old.wait_lost(WAIT_MAX).is_some() && matches!(store.trouble(), Some(DiskTrouble::Refused { .. })));
+    assert!(old.wait_lost(WAIT_MAX).is_some() && matches!(store.trouble(), Some(StorageProblem::Refused { .. })));
     assert_eq!(new.files().get("epoch").unwrap(), Some(vec![2]));
     assert_eq!(open(&new, dir.path()).open_fence(dir.path(), &origin).unwrap().read().unwrap(), Some(value));
 }

@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 use super::*;
 use crate::StoreOptions;
 use crate::db::Db;
-use crate::transfer::{Embedded, MigrateError, Phase, to_embedded, to_postgres};
+use crate::transfer::{EmbeddedStorePaths, MigrateError, MigrationPhase, to_embedded, to_postgres};
 
 pub(super) fn leaf(n: u64) -> Entry {
     let commitment = Commitment([1; 32]);
@@ -53,7 +53,7 @@ fn a_store_moves_there_and_back_and_only_one_copy_opens() {
     let (Some(server), dir) = (Server::start(), tempfile::tempdir().unwrap()) else { return };
     let dir = dir.path();
     let [database, data_keys, fences] = ["db", "erase", "fence"].map(|name| dir.join(name));
-    let embedded = Embedded { database: &database, data_keys: &data_keys, fences: &fences };
+    let embedded = EmbeddedStorePaths { database: &database, data_keys: &data_keys, fences: &fences };
     let open_embedded = || Store::create(&database, &StoreOptions::default()).inspect(|store| attach_keys(store, dir));
     let lease = acquire(&server.settings());
     assert!(matches!(to_embedded(&lease, &embedded, &mut drop), Err(MigrateError::NoSource)));
@@ -71,7 +71,7 @@ fn a_store_moves_there_and_back_and_only_one_copy_opens() {
 
     // A copy that differs is noticed, and cannot be used.
     let spoilt = to_postgres(&embedded, &lease, &mut |progress| {
-        if progress.phase == Phase::Copying && progress.part == "fences" {
+        if progress.phase == MigrationPhase::Copying && progress.part == "fences" {
             server.sql("UPDATE cresset.rows_tail SET value = value || 'x'::bytea");
         }
     });
@@ -81,7 +81,7 @@ fn a_store_moves_there_and_back_and_only_one_copy_opens() {
 
     let mut last = None;
     let totals = to_postgres(&embedded, &lease, &mut |progress| last = Some((progress.phase, progress.done))).unwrap();
-    assert_eq!(last, Some((Phase::Verifying, totals)));
+    assert_eq!(last, Some((MigrationPhase::Verifying, totals)));
     assert_fails(open_embedded(), "was migrated");
     assert_eq!(std::fs::read_dir(&data_keys).unwrap().count(), 0);
     assert!(matches!(to_postgres(&embedded, &lease, &mut drop), Err(MigrateError::AlreadyMoved)));
@@ -89,7 +89,7 @@ fn a_store_moves_there_and_back_and_only_one_copy_opens() {
 
     let other = dir.join("other");
     Store::create(&other, &StoreOptions::default()).unwrap().logs.register_log(&LOG, "lv.example/prov/1", b"").unwrap();
-    let occupied = to_embedded(&lease, &Embedded { database: &other, ..embedded }, &mut drop);
+    let occupied = to_embedded(&lease, &EmbeddedStorePaths { database: &other, ..embedded }, &mut drop);
     assert!(matches!(occupied, Err(MigrateError::TargetInUse)));
 
     to_embedded(&lease, &embedded, &mut drop).unwrap();
@@ -97,10 +97,14 @@ fn a_store_moves_there_and_back_and_only_one_copy_opens() {
     assert_eq!(server.sql("SELECT FROM cresset.rows WHERE cf LIKE 'key\\__'"), 0);
 
     // As if it had been interrupted just before its last step.
-    let Some(crate::db::Move::Left(id)) = Db::postgres(lease.databases.clone(), dir).move_state().unwrap() else {
+    let Some(crate::db::MigrationMarker::Left(id)) = Db::postgres(lease.databases.clone(), dir).move_state().unwrap()
+    else {
         panic!()
     };
-    Db::open(&database, &StoreOptions::default()).unwrap().set_move_state(Some(crate::db::Move::Arriving(id))).unwrap();
+    Db::open(&database, &StoreOptions::default())
+        .unwrap()
+        .set_move_state(Some(crate::db::MigrationMarker::Arriving(id)))
+        .unwrap();
     to_embedded(&lease, &embedded, &mut drop).unwrap();
     check_and_extend(&open_embedded().unwrap(), dir, 3);
 }

@@ -3,7 +3,7 @@ use cresset_token::{FileKeyStore, KeyName, KeyStore};
 
 use super::*;
 use crate::objects::NewObject;
-use crate::reception::Reception;
+use crate::reception::ProcessedLeaf;
 use crate::store::Store;
 
 const LOG: LogId = LogId([2; 32]);
@@ -17,8 +17,8 @@ fn store(dir: &std::path::Path) -> Store {
     store
 }
 
-fn new(n: u8) -> NewEntry {
-    NewEntry { entry: vec![n], document: Zeroizing::new(format!("canary-document-{n}").into_bytes()).into() }
+fn new(n: u8) -> NewQueueEntry {
+    NewQueueEntry { entry: vec![n], document: Zeroizing::new(format!("canary-document-{n}").into_bytes()).into() }
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn what_a_restored_desk_names_by_an_old_number_is_not_destroyed() {
     assert_eq!(store.objects.payload(&object).unwrap().unwrap().as_slice(), [8]);
 }
 
-fn held(index: u64) -> Reception {
+fn held(index: u64) -> ProcessedLeaf {
     let object =
         ObjectRef { uuid: ObjectUuid([5; 16]), version: ObjectVersion(index), log: LOG, index: LeafIndex(index) };
     let record = ObjectRecord {
@@ -109,7 +109,7 @@ fn held(index: u64) -> Reception {
         retain_until: None,
     };
     let object = NewObject { record, payload: Zeroizing::new(vec![8]).into(), observables: vec!["192.0.2.1".into()] };
-    Reception { object: Some(object), review: Some(vec![0]), ..Reception::nothing(LOG, LeafIndex(index)) }
+    ProcessedLeaf { object: Some(object), review: Some(vec![0]), ..ProcessedLeaf::nothing(LOG, LeafIndex(index)) }
 }
 
 #[test]
@@ -120,7 +120,9 @@ fn a_ruling_serves_or_destroys_and_tells_the_owner() {
     store.receive(vec![held(1), held(2)]).unwrap();
     let versions = store.objects.object_versions(&ObjectUuid([5; 16])).unwrap();
     let waiting = store.queues.list(Queue::Review, 9).unwrap();
-    for ((number, _), (record, ruling)) in waiting.iter().zip(versions.iter().zip([Ruling::Admit, Ruling::Drop])) {
+    for ((number, _), (record, ruling)) in
+        waiting.iter().zip(versions.iter().zip([HeldObjectDecision::Admit, HeldObjectDecision::Drop]))
+    {
         store.queues.rule_on(*number, &record.object, ruling, b"said").unwrap();
     }
     let standings: Vec<_> = store.objects.object_versions(&ObjectUuid([5; 16])).unwrap();

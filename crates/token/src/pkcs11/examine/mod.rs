@@ -11,16 +11,18 @@ use serde::Serialize;
 
 use crate::error::KeyStoreError;
 use crate::pin::{Pin, PinSource, PromptSource};
-use crate::pkcs11::fault::Fault;
+use crate::pkcs11::fault::TokenAttemptError;
 use crate::pkcs11::login::find_token;
-use crate::pkcs11::module::{Entered, Module};
-use crate::pkcs11::profile::Profile;
+use crate::pkcs11::module::{Module, ModuleGuard};
+use crate::pkcs11::profile::DeviceProfile;
 use crate::settings::{Pkcs11Config, TokenSelector};
+
+pub use self::{TokenCheck as Check, TokenCheckStatus as Verdict, TokenDiagnostics as Examination}; // former names
 
 /// The status of a diagnostic check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Verdict {
+pub enum TokenCheckStatus {
     /// The check passed.
     Ok,
     /// The token works, but needs attention.
@@ -31,11 +33,11 @@ pub enum Verdict {
 
 /// The result of one diagnostic check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Check {
+pub struct TokenCheck {
     /// The name of the check.
     pub check: &'static str,
     /// Whether the check passed.
-    pub verdict: Verdict,
+    pub verdict: TokenCheckStatus,
     /// What was found.
     pub finding: String,
     /// What to do about it.
@@ -44,13 +46,13 @@ pub struct Check {
 }
 
 /// A token under examination.
-pub struct Examination {
+pub struct TokenDiagnostics {
     module: Arc<Module>,
     config: Pkcs11Config,
-    profile: Profile,
+    profile: DeviceProfile,
 }
 
-impl Examination {
+impl TokenDiagnostics {
     /// Loads the module and finds the token: the named one, or the only one that there is.
     ///
     /// # Errors
@@ -58,8 +60,8 @@ impl Examination {
     pub fn begin(module: &Path, token: Option<TokenSelector>, profile: Option<String>) -> Result<Self, KeyStoreError> {
         let loaded = Module::load(module)?;
         let entered = loaded.enter();
-        let token = token.map_or_else(|| only_token(&entered), Ok).map_err(Fault::into_error)?;
-        let quirks = super::profile(&entered, profile.as_deref()).map_err(Fault::into_error)?;
+        let token = token.map_or_else(|| only_token(&entered), Ok).map_err(TokenAttemptError::into_error)?;
+        let quirks = super::profile(&entered, profile.as_deref()).map_err(TokenAttemptError::into_error)?;
         drop(entered);
         let module = module.to_owned();
         let pin = PinSource::Prompt(PromptSource {});
@@ -76,37 +78,37 @@ impl Examination {
     ///
     /// # Errors
     /// [`KeyStoreError::NoToken`], or any error of the module.
-    pub fn look(&self) -> Result<Vec<Check>, KeyStoreError> {
+    pub fn look(&self) -> Result<Vec<TokenCheck>, KeyStoreError> {
         let entered = self.module.enter();
-        let slot = find_token(&entered, &self.config.token).map_err(Fault::into_error)?;
-        said::checks(&entered, slot, &self.profile).map_err(|error| Fault::from(error).into_error())
+        let slot = find_token(&entered, &self.config.token).map_err(TokenAttemptError::into_error)?;
+        said::checks(&entered, slot, &self.profile).map_err(|error| TokenAttemptError::from(error).into_error())
     }
 
     /// Logs in, once, and lets the token make, use and destroy keys whose names begin with `doctor-`.
-    pub fn try_out(&self, pin: Pin) -> Vec<Check> {
+    pub fn try_out(&self, pin: Pin) -> Vec<TokenCheck> {
         tried::checks(&self.config, pin)
     }
 }
 
-impl Check {
+impl TokenCheck {
     /// A check that passed.
     pub fn ok(check: &'static str, finding: impl Into<String>) -> Self {
-        Self { check, verdict: Verdict::Ok, finding: finding.into(), remedy: None }
+        Self { check, verdict: TokenCheckStatus::Ok, finding: finding.into(), remedy: None }
     }
 
     /// A check that passed with a warning.
     pub fn warn(check: &'static str, finding: impl Into<String>, remedy: &'static str) -> Self {
-        Self { check, verdict: Verdict::Warn, finding: finding.into(), remedy: Some(remedy) }
+        Self { check, verdict: TokenCheckStatus::Warn, finding: finding.into(), remedy: Some(remedy) }
     }
 
     /// A check that failed.
     pub fn fail(check: &'static str, finding: impl Into<String>, remedy: &'static str) -> Self {
-        Self { check, verdict: Verdict::Fail, finding: finding.into(), remedy: Some(remedy) }
+        Self { check, verdict: TokenCheckStatus::Fail, finding: finding.into(), remedy: Some(remedy) }
     }
 }
 
 /// Selects a default token: the only initialised one, or else the first empty one.
-fn only_token(entered: &Entered<'_>) -> Result<TokenSelector, Fault> {
+fn only_token(entered: &ModuleGuard<'_>) -> Result<TokenSelector, TokenAttemptError> {
     let mut tokens: Vec<(Slot, TokenInfo)> = Vec::new();
     for slot in entered.pkcs11().get_slots_with_token()? {
         tokens.push((slot, entered.pkcs11().get_token_info(slot)?));
@@ -116,11 +118,11 @@ fn only_token(entered: &Entered<'_>) -> Result<TokenSelector, Fault> {
         // Some modules give a token another slot with every start.
         ([(_, token)], _) if !token.label().is_empty() => Ok(TokenSelector::Label(token.label().to_owned())),
         ([(slot, _)], _) | ([], Some((slot, _))) => Ok(TokenSelector::Slot(slot.id())),
-        ([], None) => Err(Fault::Final(KeyStoreError::NoToken { selector: "this module".into() })),
+        ([], None) => Err(TokenAttemptError::Final(KeyStoreError::NoToken { selector: "this module".into() })),
         (several, _) => {
             let labels: Vec<_> = several.iter().map(|(_, token)| format!("`{}`", token.label())).collect();
             let selector = format!("this module; choose one of {}", labels.join(", "));
-            Err(Fault::Final(KeyStoreError::AmbiguousToken { selector }))
+            Err(TokenAttemptError::Final(KeyStoreError::AmbiguousToken { selector }))
         }
     }
 }

@@ -4,15 +4,15 @@ use cryptoki::error::Error;
 use cryptoki::mechanism::MechanismType;
 use cryptoki::slot::{Limit, Slot, TokenInfo};
 
-use super::Check;
-use crate::pkcs11::abilities::Abilities;
-use crate::pkcs11::module::Entered;
-use crate::pkcs11::profile::Profile;
+use super::TokenCheck;
+use crate::pkcs11::abilities::TokenCapabilities;
+use crate::pkcs11::module::ModuleGuard;
+use crate::pkcs11::profile::DeviceProfile;
 
 /// Size of a P-384 key as mechanisms count it.
 const P384_BITS: usize = 384;
 
-pub(super) fn checks(entered: &Entered<'_>, slot: Slot, profile: &Profile) -> Result<Vec<Check>, Error> {
+pub(super) fn checks(entered: &ModuleGuard<'_>, slot: Slot, profile: &DeviceProfile) -> Result<Vec<TokenCheck>, Error> {
     let token = entered.pkcs11().get_token_info(slot)?;
     let mut checks = vec![module(entered, profile)?, identity(slot, &token)];
     if !token.token_initialized() {
@@ -23,13 +23,13 @@ pub(super) fn checks(entered: &Entered<'_>, slot: Slot, profile: &Profile) -> Re
     checks.push(sessions(&token, profile));
     let listed = entered.pkcs11().get_mechanism_list(slot)?;
     checks.push(p384(entered, slot, &listed)?);
-    let abilities = Abilities::of(entered, slot, profile)?;
+    let abilities = TokenCapabilities::of(entered, slot, profile)?;
     checks.push(wrapping(&listed, abilities));
     checks.push(ml_dsa(abilities));
     Ok(checks)
 }
 
-fn module(entered: &Entered<'_>, profile: &Profile) -> Result<Check, Error> {
+fn module(entered: &ModuleGuard<'_>, profile: &DeviceProfile) -> Result<TokenCheck, Error> {
     let library = entered.pkcs11().get_library_info()?;
     let finding = format!(
         "{} {} {}, PKCS#11 {}; profile `{}`",
@@ -40,9 +40,9 @@ fn module(entered: &Entered<'_>, profile: &Profile) -> Result<Check, Error> {
         profile.name
     );
     Ok(if profile.tested {
-        Check::ok("module", finding)
+        TokenCheck::ok("module", finding)
     } else {
-        Check::warn(
+        TokenCheck::warn(
             "module",
             finding,
             "Cresset has not been tested with this device: test a ceremony, a restart and a failure before you rely on it",
@@ -50,7 +50,7 @@ fn module(entered: &Entered<'_>, profile: &Profile) -> Result<Check, Error> {
     })
 }
 
-fn identity(slot: Slot, token: &TokenInfo) -> Check {
+fn identity(slot: Slot, token: &TokenInfo) -> TokenCheck {
     let finding = format!(
         "`{}`, {} {}, serial {}, in slot {}",
         token.label().trim(),
@@ -60,91 +60,94 @@ fn identity(slot: Slot, token: &TokenInfo) -> Check {
         slot.id()
     );
     if !token.token_initialized() {
-        return Check::fail(
+        return TokenCheck::fail(
             "token",
             format!("empty, in slot {}", slot.id()),
             "initialise it with `cresset-pki token init`",
         );
     }
     if token.write_protected() {
-        return Check::fail(
+        return TokenCheck::fail(
             "token",
             format!("{finding}: write-protected"),
             "remove the write protection, so that keys can be generated",
         );
     }
-    Check::ok("token", finding)
+    TokenCheck::ok("token", finding)
 }
 
 /// PKCS#11 reports the remaining PIN attempts only as three flags, not as a number.
-fn pin(token: &TokenInfo) -> Check {
+fn pin(token: &TokenInfo) -> TokenCheck {
     const BY_HAND: &str = "log in once by hand, with the right PIN: Cresset does not risk the last try";
     if !token.user_pin_initialized() {
-        Check::fail("pin", "the token has no user PIN yet", "set one with the security officer's PIN")
+        TokenCheck::fail("pin", "the token has no user PIN yet", "set one with the security officer's PIN")
     } else if token.user_pin_locked() {
-        Check::fail("pin", "locked", "unlock it with the device's own tools and the security officer's PIN")
+        TokenCheck::fail("pin", "locked", "unlock it with the device's own tools and the security officer's PIN")
     } else if token.user_pin_final_try() {
-        Check::fail("pin", "one try left before it locks", BY_HAND)
+        TokenCheck::fail("pin", "one try left before it locks", BY_HAND)
     } else if token.user_pin_to_be_changed() {
-        Check::fail("pin", "must be changed before use", "change it with the device's own tools")
+        TokenCheck::fail("pin", "must be changed before use", "change it with the device's own tools")
     } else if token.protected_authentication_path() {
-        Check::fail(
+        TokenCheck::fail(
             "pin",
             "must be entered on the device's PIN pad",
             "Cresset logs in unattended: configure the device to accept a PIN from software",
         )
     } else if token.user_pin_count_low() {
-        Check::warn("pin", "a wrong PIN was entered since the last login", "the next successful login clears this")
+        TokenCheck::warn("pin", "a wrong PIN was entered since the last login", "the next successful login clears this")
     } else {
-        Check::ok("pin", "set; no failed login is recorded")
+        TokenCheck::ok("pin", "set; no failed login is recorded")
     }
 }
 
 /// One session stays open to keep the login.
-fn sessions(token: &TokenInfo, profile: &Profile) -> Check {
+fn sessions(token: &TokenInfo, profile: &DeviceProfile) -> TokenCheck {
     let wanted = u64::from(profile.sessions) + 1;
     match token.max_rw_session_count() {
-        Limit::Max(most) if most < 2 => Check::fail(
+        Limit::Max(most) if most < 2 => TokenCheck::fail(
             "sessions",
             format!("{most} at a time"),
             "Cresset needs two sessions: one to stay logged in and one for operations",
         ),
-        Limit::Max(most) if most < wanted => Check::warn(
+        Limit::Max(most) if most < wanted => TokenCheck::warn(
             "sessions",
             format!("{most} at a time, and Cresset would use {wanted}"),
             "set `sessions` in the configuration to one less than the token has",
         ),
-        Limit::Max(most) => Check::ok("sessions", format!("{most} at a time")),
-        Limit::Infinite | Limit::Unavailable => Check::ok("sessions", "no limit reported"),
+        Limit::Max(most) => TokenCheck::ok("sessions", format!("{most} at a time")),
+        Limit::Infinite | Limit::Unavailable => TokenCheck::ok("sessions", "no limit reported"),
     }
 }
 
-fn p384(entered: &Entered<'_>, slot: Slot, listed: &[MechanismType]) -> Result<Check, Error> {
+fn p384(entered: &ModuleGuard<'_>, slot: Slot, listed: &[MechanismType]) -> Result<TokenCheck, Error> {
     const NEEDED: [(MechanismType, &str); 2] =
         [(MechanismType::ECC_KEY_PAIR_GEN, "CKM_EC_KEY_PAIR_GEN"), (MechanismType::ECDSA, "CKM_ECDSA")];
     const OTHER_DEVICE: &str = "TLS, log and officer keys require P-384: use another device or firmware";
     if let Some(missing) = missing(listed, &NEEDED) {
-        return Ok(Check::fail("p-384", format!("no {missing}"), OTHER_DEVICE));
+        return Ok(TokenCheck::fail("p-384", format!("no {missing}"), OTHER_DEVICE));
     }
     for (mechanism, name) in NEEDED {
         let most = entered.pkcs11().get_mechanism_info(slot, mechanism)?.max_key_size();
         // Some modules report no key sizes.
         if most != 0 && most < P384_BITS {
-            return Ok(Check::fail("p-384", format!("{name} supports at most {most} bits"), OTHER_DEVICE));
+            return Ok(TokenCheck::fail("p-384", format!("{name} supports at most {most} bits"), OTHER_DEVICE));
         }
     }
-    Ok(Check::ok("p-384", "CKM_EC_KEY_PAIR_GEN, CKM_ECDSA"))
+    Ok(TokenCheck::ok("p-384", "CKM_EC_KEY_PAIR_GEN, CKM_ECDSA"))
 }
 
-fn wrapping(listed: &[MechanismType], abilities: Abilities) -> Check {
+fn wrapping(listed: &[MechanismType], abilities: TokenCapabilities) -> TokenCheck {
     const NEEDED: [(MechanismType, &str); 2] =
         [(MechanismType::AES_KEY_GEN, "CKM_AES_KEY_GEN"), (MechanismType::AES_GCM, "CKM_AES_GCM")];
     if abilities.needs_derived_keys && listed.contains(&MechanismType::AES_KEY_GEN) {
-        return Check::ok("wrapping", "CKM_AES_KEY_GEN, CKM_AES_CBC; the token derives a key for each wrapped secret");
+        return TokenCheck::ok(
+            "wrapping",
+            "CKM_AES_KEY_GEN, CKM_AES_CBC; the token derives a key for each wrapped secret",
+        );
     }
     match missing(listed, &NEEDED) {
-        None => Check::ok("wrapping", "CKM_AES_KEY_GEN, CKM_AES_GCM"),
-        Some(missing) => Check::fail(
+        None => TokenCheck::ok("wrapping", "CKM_AES_KEY_GEN, CKM_AES_GCM"),
+        Some(missing) => TokenCheck::fail(
             "wrapping",
             format!("no {missing}"),
             "encryption keys are kept under an AES key of the token: this needs another device or firmware",
@@ -152,11 +155,11 @@ fn wrapping(listed: &[MechanismType], abilities: Abilities) -> Check {
     }
 }
 
-fn ml_dsa(abilities: Abilities) -> Check {
+fn ml_dsa(abilities: TokenCapabilities) -> TokenCheck {
     if abilities.ml_dsa {
-        return Check::ok("ml-dsa", "on the token; the roster says `pq: token`");
+        return TokenCheck::ok("ml-dsa", "on the token; the roster says `pq: token`");
     }
-    Check::warn(
+    TokenCheck::warn(
         "ml-dsa",
         "not on this token: ML-DSA keys are kept in files that the token encrypts, and the roster says `pq: software`",
         "set `software_keys` in the configuration to a directory; a token with ML-DSA is better",

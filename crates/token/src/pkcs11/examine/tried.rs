@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::Check;
+use super::TokenCheck;
 use crate::ec_point::PointEncoding;
 use crate::error::KeyStoreError;
 use crate::keystore::{KeyName, KeyStore};
@@ -19,20 +19,20 @@ const ENOUGH: u32 = 500;
 const SLOW_PER_SECOND: f64 = 4.0;
 
 /// Keys of the examination. Nothing else may use these names.
-struct Names {
+struct TestKeyNames {
     p384: KeyName,
     wrapping: KeyName,
     ml_dsa_65: KeyName,
     ml_dsa_87: KeyName,
 }
 
-pub(super) fn checks(config: &Pkcs11Config, pin: Pin) -> Vec<Check> {
-    let opened = Names::new().and_then(|names| Ok((names, Pkcs11KeyStore::open(config, pin)?)));
+pub(super) fn checks(config: &Pkcs11Config, pin: Pin) -> Vec<TokenCheck> {
+    let opened = TestKeyNames::new().and_then(|names| Ok((names, Pkcs11KeyStore::open(config, pin)?)));
     let (names, mut store) = match opened {
         Ok(opened) => opened,
-        Err(error) => return vec![Check::fail("login", error.to_string(), remedy(&error))],
+        Err(error) => return vec![TokenCheck::fail("login", error.to_string(), remedy(&error))],
     };
-    let mut checks = vec![Check::ok("login", "accepted")];
+    let mut checks = vec![TokenCheck::ok("login", "accepted")];
     // Remove keys left by an interrupted run.
     let mut left = names.destroy(&store);
     if left.is_ok() {
@@ -44,8 +44,8 @@ pub(super) fn checks(config: &Pkcs11Config, pin: Pin) -> Vec<Check> {
         left = names.destroy(&store);
     }
     checks.push(match left {
-        Ok(()) => Check::ok("cleaning up", "the test keys were destroyed"),
-        Err(error) => Check::warn(
+        Ok(()) => TokenCheck::ok("cleaning up", "the test keys were destroyed"),
+        Err(error) => TokenCheck::warn(
             "cleaning up",
             error.to_string(),
             "old log and encryption keys cannot be destroyed either; remove keys named `doctor-...` by hand",
@@ -54,7 +54,7 @@ pub(super) fn checks(config: &Pkcs11Config, pin: Pin) -> Vec<Check> {
     checks
 }
 
-impl Names {
+impl TestKeyNames {
     fn new() -> Result<Self, KeyStoreError> {
         Ok(Self {
             p384: KeyName::new("doctor-p384")?,
@@ -71,7 +71,7 @@ impl Names {
     }
 }
 
-fn p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> Check {
+fn p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
     const CHECK: &str = "p-384 keys";
     let strict = store.generate_p384(name).map(drop);
     let made = strict.or_else(|error| {
@@ -85,7 +85,7 @@ fn p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> Check {
     });
     let (encoding, rate) = match used {
         Ok(used) => used,
-        Err(error) => return Check::fail(CHECK, error.to_string(), remedy(&error)),
+        Err(error) => return TokenCheck::fail(CHECK, error.to_string(), remedy(&error)),
     };
     let encoding = match encoding {
         PointEncoding::Wrapped => "points in an OCTET STRING",
@@ -94,12 +94,16 @@ fn p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> Check {
     };
     let finding = format!("generated, not extractable, {encoding}; {rate:.0} signatures a second, each verified");
     if store.profile.omit.contains(&OptionalAttribute::Derive) {
-        return Check::warn(CHECK, finding, "the token refuses CKA_DERIVE: use a profile with `omit = [\"derive\"]`");
+        return TokenCheck::warn(
+            CHECK,
+            finding,
+            "the token refuses CKA_DERIVE: use a profile with `omit = [\"derive\"]`",
+        );
     }
     speed(CHECK, finding, rate)
 }
 
-fn wrapping(store: &mut Pkcs11KeyStore, name: &KeyName) -> Check {
+fn wrapping(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
     const CHECK: &str = "wrapping keys";
     let strict = store.generate_wrapping(name);
     let made = strict.or_else(|error| {
@@ -108,7 +112,7 @@ fn wrapping(store: &mut Pkcs11KeyStore, name: &KeyName) -> Check {
         store.generate_wrapping(name).map_err(|_| error)
     });
     if let Err(error) = made {
-        return Check::fail(CHECK, error.to_string(), remedy(&error));
+        return TokenCheck::fail(CHECK, error.to_string(), remedy(&error));
     }
     let wraps = |store: &Pkcs11KeyStore| {
         let wrapped = store.wrap(name, MESSAGE, &[7; 32])?;
@@ -122,7 +126,7 @@ fn wrapping(store: &mut Pkcs11KeyStore, name: &KeyName) -> Check {
             wraps(store).is_ok()
         });
         if !found {
-            return Check::fail(CHECK, error.to_string(), remedy(&error));
+            return TokenCheck::fail(CHECK, error.to_string(), remedy(&error));
         }
     }
     if store.profile.gcm_nonce != profiled {
@@ -135,17 +139,17 @@ fn wrapping(store: &mut Pkcs11KeyStore, name: &KeyName) -> Check {
                 "the token expects the caller to supply nonces: use a profile with `gcm_nonce = \"caller\"`"
             }
         };
-        return Check::warn(CHECK, "generated; wrapping and unwrapping work", remedy);
+        return TokenCheck::warn(CHECK, "generated; wrapping and unwrapping work", remedy);
     }
     if store.profile.omit.contains(&OptionalAttribute::Wrap) {
         const OMIT: &str =
             "the token refuses CKA_WRAP or CKA_UNWRAP: use a profile with `omit = [\"wrap\", \"unwrap\"]`";
-        return Check::warn(CHECK, "generated; wrapping and unwrapping work", OMIT);
+        return TokenCheck::warn(CHECK, "generated; wrapping and unwrapping work", OMIT);
     }
-    Check::ok(CHECK, "generated, not extractable; wrapping and unwrapping work")
+    TokenCheck::ok(CHECK, "generated, not extractable; wrapping and unwrapping work")
 }
 
-fn ml_dsa(store: &Pkcs11KeyStore, names: &Names) -> Check {
+fn ml_dsa(store: &Pkcs11KeyStore, names: &TestKeyNames) -> TokenCheck {
     const CHECK: &str = "ml-dsa keys";
     let used = store.generate_ml_dsa_65(&names.ml_dsa_65).and_then(|_| {
         store.generate_ml_dsa_87(&names.ml_dsa_87)?;
@@ -160,7 +164,7 @@ fn ml_dsa(store: &Pkcs11KeyStore, names: &Names) -> Check {
             ),
             rate,
         ),
-        Err(error) => Check::fail(
+        Err(error) => TokenCheck::fail(
             CHECK,
             error.to_string(),
             "use a profile with `ml_dsa = \"never\"`, and `software_keys` in the configuration",
@@ -168,15 +172,15 @@ fn ml_dsa(store: &Pkcs11KeyStore, names: &Names) -> Check {
     }
 }
 
-fn speed(check: &'static str, finding: String, rate: f64) -> Check {
+fn speed(check: &'static str, finding: String, rate: f64) -> TokenCheck {
     if rate < SLOW_PER_SECOND {
-        return Check::warn(
+        return TokenCheck::warn(
             check,
             finding,
             "slow signing delays publishing; check the token's load and network latency",
         );
     }
-    Check::ok(check, finding)
+    TokenCheck::ok(check, finding)
 }
 
 fn per_second(sign: impl Fn() -> Result<(), KeyStoreError>) -> Result<f64, KeyStoreError> {

@@ -1,7 +1,7 @@
 //! Custom clusters, notes and proposals through a connector, and other formats as events.
 
 use cresset_gateway::config::EventFormat;
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 
 use super::*;
@@ -56,7 +56,7 @@ fn cluster(number: u8, relations: Value) -> Value {
 
 impl Bench {
     fn withdraw(&self, event: &str, class: Class) {
-        let order = Order {
+        let order = LocalWithdrawalRequest {
             uuid: ObjectUuid::parse_hyphenated(event).unwrap(),
             class,
             reason: "a test".into(),
@@ -71,7 +71,7 @@ impl Bench {
     }
 
     /// A second connector to the same server, with no sync state.
-    fn second(&self, formats: &[EventFormat]) -> Arc<Connector> {
+    fn second(&self, formats: &[EventFormat]) -> Arc<MispConnector> {
         self.reopen(ConnectorConfig { id: "second".into(), formats: formats.into(), ..self.config.clone() })
     }
 
@@ -83,33 +83,33 @@ impl Bench {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn other_formats_are_pushed_updated_and_taken_back_where_they_are_chosen() {
-    let mut bench = Bench::open(Kind::Server).await;
+    let mut bench = Bench::open(MispSourceKind::Server).await;
     bench.publish_bundle(BUNDLE).await;
-    assert!(bench.exchange(Direction::Push).await.is_empty());
+    assert!(bench.exchange(SyncDirection::Push).await.is_empty());
     bench.connector = bench.second(&[EventFormat::Stix]);
     let outcome = |code: &str| BTreeMap::from([(BUNDLE_UUID.to_owned(), code.to_owned())]);
     let held = || bench.content().events[BUNDLE_UUID].clone();
-    assert_eq!(bench.exchange(Direction::Push).await, outcome("given"));
+    assert_eq!(bench.exchange(SyncDirection::Push).await, outcome("given"));
     assert!(held().contains("198.51.100.73") && held().contains("tlp:green") && !held().contains("red-canary"));
 
     bench.publish_bundle(&BUNDLE.replace("198.51.100.73", "198.51.100.99")).await;
-    assert_eq!(bench.exchange(Direction::Push).await, outcome("given"));
+    assert_eq!(bench.exchange(SyncDirection::Push).await, outcome("given"));
     assert!(held().contains("198.51.100.99") && !held().contains("198.51.100.73"), "{}", held());
     let copy = held();
     bench.withdraw(BUNDLE_UUID, Class::Error);
-    assert_eq!(bench.exchange(Direction::Push).await, outcome("taken-back"));
+    assert_eq!(bench.exchange(SyncDirection::Push).await, outcome("taken-back"));
     assert!(!held().contains("198.51.100.99") && !held().contains("ferry"), "{}", held());
 
     // Another hub, which never got the bundle, finds the copy among the events of its server's own organisations.
-    let other = Bench::open(Kind::Server).await;
+    let other = Bench::open(MispSourceKind::Server).await;
     other.content().events.insert(BUNDLE_UUID.into(), copy.replace("cresset:converted-from", "edited"));
     other.content().list.push((BUNDLE_UUID.into(), 1_790_000_000, AT_HOME));
-    assert_eq!(other.exchange(Direction::Pull).await, outcome("not-ours"));
+    assert_eq!(other.exchange(SyncDirection::Pull).await, outcome("not-ours"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_under_embargo_is_pushed_when_that_ends() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     let end = cresset_hub::text::time(bench.alone.node.services.log.now().0 + 600);
     let mut event = event(1, "tlp:green");
     event["Event"]["Attribute"] =
@@ -117,7 +117,7 @@ async fn what_is_under_embargo_is_pushed_when_that_ends() {
     event["Event"]["Attribute"][1]["Tag"] = json!([{ "name": format!("cresset:not-before=\"{end}\"") }]);
     bench.publish(&event).await;
     for is_over in [false, true] {
-        assert_eq!(bench.exchange(Direction::Push).await, [(uuid(1), "given".to_owned())].into());
+        assert_eq!(bench.exchange(SyncDirection::Push).await, [(uuid(1), "given".to_owned())].into());
         assert_eq!(bench.content().events[&uuid(1)].contains("embargoed.example"), is_over);
         bench.alone.pass(600);
     }
@@ -125,28 +125,28 @@ async fn what_is_under_embargo_is_pushed_when_that_ends() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_event_that_the_server_stored_and_refused_is_taken_back() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     (bench.content().deletes, bench.content().fails_after_storing) = (true, true);
     bench.publish(&event(1, "tlp:green")).await;
-    assert_eq!(bench.exchange(Direction::Push).await, [(uuid(1), "incomplete".to_owned())].into());
+    assert_eq!(bench.exchange(SyncDirection::Push).await, [(uuid(1), "incomplete".to_owned())].into());
     bench.withdraw(&uuid(1), Class::PersonalData);
-    assert_eq!(bench.exchange(Direction::Update).await, [(uuid(1), "taken-back".to_owned())].into());
+    assert_eq!(bench.exchange(SyncDirection::Update).await, [(uuid(1), "taken-back".to_owned())].into());
     assert!(bench.content().events.is_empty());
 
     // Release 0.2.0 noted such an event as declined.
     bench.content().refuses = Some(StatusCode::NOT_FOUND);
     bench.publish(&event(2, "tlp:green")).await;
-    assert_eq!(bench.exchange(Direction::Push).await, [(uuid(2), "declined".to_owned())].into());
+    assert_eq!(bench.exchange(SyncDirection::Push).await, [(uuid(2), "declined".to_owned())].into());
     bench.content().events.insert(uuid(2), event(2, "tlp:green").to_string());
     bench.withdraw(&uuid(2), Class::PersonalData);
     for _ in 0..2 {
-        assert_eq!(bench.exchange(Direction::Update).await, [(uuid(2), "still-there".to_owned())].into());
+        assert_eq!(bench.exchange(SyncDirection::Update).await, [(uuid(2), "still-there".to_owned())].into());
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clusters_notes_and_proposals_travel_in_both_directions() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     let relation = |number, level| json!({ "referenced_galaxy_cluster_uuid": uuid(number), "distribution": level });
     let mut tagged = cluster(0x61, json!([relation(0x62, "2"), relation(0x63, "0")]));
     tagged["Note"] = json!([{ "uuid": uuid(0x70), "note": "on the cluster", "distribution": "2" }]);
@@ -167,14 +167,14 @@ async fn clusters_notes_and_proposals_travel_in_both_directions() {
     bench.content().clusters = vec![tagged, cluster(0x62, json!([])), cluster(0x63, json!([]))];
     bench.content().proposals = vec![proposal(80, AT_HOME), proposal(81, ELSEWHERE)];
     bench.list(1, 1_790_000_000, &event.to_string());
-    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
+    assert_eq!(bench.exchange(SyncDirection::Pull).await, [(uuid(1), "published".to_owned())].into());
     // The server has all of it.
-    assert!(bench.exchange(Direction::Push).await.is_empty() && bench.content().context.is_empty());
+    assert!(bench.exchange(SyncDirection::Push).await.is_empty() && bench.content().context.is_empty());
 
-    *bench.content() = Content::default();
+    *bench.content() = MockServerState::default();
     let second = bench.second(&[]);
     for _ in 0..2 {
-        assert_eq!(second.sync(Direction::Push).await.error, None);
+        assert_eq!(second.sync(SyncDirection::Push).await.error, None);
     }
     let values =
         |word, pointer| Vec::from_iter(bench.context(word).iter().filter_map(|body| body.pointer(pointer).cloned()));
@@ -190,20 +190,20 @@ async fn clusters_notes_and_proposals_travel_in_both_directions() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn files_and_proposals_go_with_their_attributes() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     let mut event = event(1, "tlp:green");
     let mut file = attribute(0x51, "notes.txt");
     (file["type"], file["category"], file["data"]) =
         (json!("attachment"), json!("External analysis"), json!("c2VjcmV0"));
     event["Event"]["Attribute"] = json!([attribute(0x50, "secret.example.org"), file]);
     bench.publish(&event).await;
-    bench.exchange(Direction::Push).await;
+    bench.exchange(SyncDirection::Push).await;
     let mut held: Value = serde_json::from_str(&bench.content().events[&uuid(1)]).unwrap();
     assert_eq!(held["Event"]["Attribute"][1]["data"], "c2VjcmV0");
     held["Event"]["Attribute"][0]["ShadowAttribute"] = json!([{ "id": "3", "value": "secret.example.org" }]);
     bench.content().events.insert(uuid(1), held.to_string());
     bench.withdraw(&uuid(1), Class::Error);
-    assert_eq!(bench.exchange(Direction::Push).await, [(uuid(1), "taken-back".to_owned())].into());
+    assert_eq!(bench.exchange(SyncDirection::Push).await, [(uuid(1), "taken-back".to_owned())].into());
     let held = bench.content().events[&uuid(1)].clone();
     assert!(!held.contains("secret") && !held.contains("c2VjcmV0") && held.contains("\"published\":true"), "{held}");
 }

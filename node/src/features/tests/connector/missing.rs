@@ -29,57 +29,59 @@ fn with_attribute(number: u8) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_attribute_that_was_deleted_there_says_nothing_in_the_next_version() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     let mut event = with_attribute(1);
     bench.list(1, 1_790_000_000, &event.to_string());
-    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
+    assert_eq!(bench.exchange(SyncDirection::Pull).await, [(uuid(1), "published".to_owned())].into());
     assert!(bench.out(1).contains("secret"));
     event["Event"]["Attribute"][0]["deleted"] = json!(true);
     bench.list(1, 1_790_000_009, &event.to_string());
-    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
+    assert_eq!(bench.exchange(SyncDirection::Pull).await, [(uuid(1), "published".to_owned())].into());
     let out = bench.out(1);
     assert!(!out.contains("secret") && out.contains(&uuid(0x50)) && out.contains(r#""deleted":true"#), "{out}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_event_that_was_deleted_there_is_named_with_the_command_that_takes_it_back() {
-    let mut bench = Bench::open(Kind::Server).await;
+    let mut bench = Bench::open(MispSourceKind::Server).await;
     bench.connector = bench.reopen(ConnectorConfig { withdraw: false, ..bench.config.clone() });
     for number in [1, 2] {
         bench.list(number, 1_790_000_000, &with_attribute(number).to_string());
     }
-    assert_eq!(bench.exchange(Direction::Pull).await.len(), 2);
+    assert_eq!(bench.exchange(SyncDirection::Pull).await.len(), 2);
     // The second event is only unpublished for editing.
     bench.unlist(1, true);
     bench.unlist(2, false);
     let expected = [(uuid(1), "deleted".to_owned()), (uuid(2), "unlisted".to_owned())].into();
-    assert_eq!(bench.exchange(Direction::Pull).await, expected);
+    assert_eq!(bench.exchange(SyncDirection::Pull).await, expected);
     let status = bench.connector.status().unwrap();
     let command = format!("`cresset misp withdraw national {}`", uuid(1));
     assert!(status.events.len() == 1 && status.events[0].detail.contains(&command), "{:?}", status.events);
-    assert!(bench.exchange(Direction::Pull).await.is_empty());
+    assert!(bench.exchange(SyncDirection::Pull).await.is_empty());
 
     assert!(bench.connector.withdraw(&uuid(2)).await.is_err() && bench.connector.withdraw("../x").await.is_err());
     bench.alone.pass(5);
     bench.connector.withdraw(&uuid(1)).await.unwrap();
     assert!(!bench.out(1).contains("secret") && bench.out(2).contains("secret"));
     assert!(bench.connector.withdraw(&uuid(1)).await.is_err());
-    assert!(bench.exchange(Direction::Pull).await.is_empty() && bench.connector.status().unwrap().events.is_empty());
+    assert!(
+        bench.exchange(SyncDirection::Pull).await.is_empty() && bench.connector.status().unwrap().events.is_empty()
+    );
 
     // Republishing the same version on the server changes nothing.
     bench.list(2, 1_790_000_000, &with_attribute(2).to_string());
-    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(2), "unchanged".to_owned())].into());
+    assert_eq!(bench.exchange(SyncDirection::Pull).await, [(uuid(2), "unchanged".to_owned())].into());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_deleted_or_unpublished_there_is_withdrawn_but_not_what_is_being_edited() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     let is_live = |number| {
         let event = ObjectUuid::parse_hyphenated(&uuid(number)).unwrap();
         bench.alone.node.contributions.published(&event).unwrap().is_some()
     };
     (1..=4).for_each(|number| bench.list(number, 1_790_000_000, &with_attribute(number).to_string()));
-    assert_eq!(bench.exchange(Direction::Pull).await.len(), 4);
+    assert_eq!(bench.exchange(SyncDirection::Pull).await.len(), 4);
     bench.unlist(1, true);
     // MISP advances the timestamp with an edit, and not when somebody unpublishes.
     for (number, saved) in [(2, 1_790_000_000), (3, 1_790_000_009)] {
@@ -87,18 +89,21 @@ async fn what_is_deleted_or_unpublished_there_is_withdrawn_but_not_what_is_being
         bench.unlist(number, false);
     }
     let expected = [(1, "withdrawn"), (2, "withdrawn"), (3, "unlisted")];
-    assert_eq!(bench.exchange(Direction::Pull).await, expected.map(|(at, outcome)| (uuid(at), outcome.into())).into());
+    assert_eq!(
+        bench.exchange(SyncDirection::Pull).await,
+        expected.map(|(at, outcome)| (uuid(at), outcome.into())).into()
+    );
     assert_eq!([1, 2, 3, 4].map(is_live), [false, false, true, true]);
     bench.content().viewed.clear();
-    assert!(bench.exchange(Direction::Pull).await.is_empty() && bench.content().viewed.is_empty());
+    assert!(bench.exchange(SyncDirection::Pull).await.is_empty() && bench.content().viewed.is_empty());
 
     bench.list(2, 1_790_000_000, &with_attribute(2).to_string());
-    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(2), "published".to_owned())].into());
+    assert_eq!(bench.exchange(SyncDirection::Pull).await, [(uuid(2), "published".to_owned())].into());
     assert!(bench.out(2).contains("secret"));
 
     // A key that has lost its access sees nothing any more.
     [2, 3, 4].into_iter().for_each(|number| bench.unlist(number, true));
-    assert!(bench.exchange(Direction::Pull).await.values().eq(["deleted"; 3]));
+    assert!(bench.exchange(SyncDirection::Pull).await.values().eq(["deleted"; 3]));
     assert_eq!([2, 3, 4].map(is_live), [true; 3]);
     assert!(bench.connector.status().unwrap().events[0].detail.contains("check the key"));
 }
@@ -106,11 +111,11 @@ async fn what_is_deleted_or_unpublished_there_is_withdrawn_but_not_what_is_being
 /// An event that was shared by mistake is relabelled TLP:RED.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_version_that_nobody_may_have_says_who_has_the_one_before() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     bench.list(1, 1_790_000_000, &with_attribute(1).to_string());
-    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
+    assert_eq!(bench.exchange(SyncDirection::Pull).await, [(uuid(1), "published".to_owned())].into());
     bench.list(1, 1_790_000_009, &with_attribute(1).to_string().replace("tlp:green", "tlp:red"));
-    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "refused".to_owned())].into());
+    assert_eq!(bench.exchange(SyncDirection::Pull).await, [(uuid(1), "refused".to_owned())].into());
     assert!(bench.connector.status().unwrap().events[0].detail.contains("told to stop serving the previous version"));
     bench.alone.pass(5);
     let answer = bench.connector.withdraw(&uuid(1)).await.unwrap();
@@ -120,11 +125,11 @@ async fn a_version_that_nobody_may_have_says_who_has_the_one_before() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_connector_normalises_like_the_command_line() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     let mut event = event(1, "tlp:green");
     event["Event"]["Attribute"] = json!([{ "type": "port", "value": 4444, "timestamp": "1790000000.5" }]);
     bench.list(1, 1_790_000_000, &event.to_string());
-    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
+    assert_eq!(bench.exchange(SyncDirection::Pull).await, [(uuid(1), "published".to_owned())].into());
     let attribute = &serde_json::from_str::<Value>(&bench.out(1)).unwrap()["Event"]["Attribute"][0];
     assert_eq!(
         [&attribute["value"], &attribute["category"], &attribute["timestamp"]],

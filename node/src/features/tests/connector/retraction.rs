@@ -1,7 +1,7 @@
 //! Removing pushed content that the server may no longer have.
 
-use cresset_control::policy::types::AdoptRequest;
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_control::policy::types::AdoptPolicyRequest;
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 
 use super::*;
 
@@ -26,7 +26,7 @@ impl Bench {
     }
 
     async fn push(&self) -> String {
-        let mut dealt = self.exchange(Direction::Push).await;
+        let mut dealt = self.exchange(SyncDirection::Push).await;
         dealt.remove(&uuid(1)).unwrap_or_default()
     }
 
@@ -41,7 +41,7 @@ impl Bench {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_later_version_marks_more_strictly_leaves_the_server() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green", "tlp:green"])).await;
     assert_eq!(bench.push().await, "given");
     assert!(bench.held().to_string().contains("secret1"));
@@ -55,7 +55,7 @@ async fn what_a_later_version_marks_more_strictly_leaves_the_server() {
     // The earlier, less strict label must be removed.
     let tags = held["Event"]["Tag"].as_array().unwrap().iter().map(|tag| tag["name"].as_str().unwrap());
     assert_eq!(tags.collect::<Vec<_>>(), ["tlp:amber"]);
-    assert!(bench.exchange(Direction::Push).await.is_empty());
+    assert!(bench.exchange(SyncDirection::Push).await.is_empty());
 
     // An attribute that is allowed again is restored.
     bench.publish(&labelled(1_790_000_019, "tlp:amber", &["tlp:green", "tlp:green"])).await;
@@ -65,12 +65,12 @@ async fn what_a_later_version_marks_more_strictly_leaves_the_server() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_error_is_emptied_there_and_personal_data_is_deleted() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     bench.content().deletes = true;
     let services = &bench.alone.node.services;
     let event = ObjectUuid::parse_hyphenated(&uuid(1)).unwrap();
     let withdraw = |class| {
-        let order = Order { uuid: event, class, reason: "a test".into(), by: "user 1".into() };
+        let order = LocalWithdrawalRequest { uuid: event, class, reason: "a test".into(), by: "user 1".into() };
         tokio::task::block_in_place(|| services.withdrawals.withdraw(&order)).unwrap();
     };
     bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green", "tlp:green"])).await;
@@ -94,13 +94,13 @@ async fn an_error_is_emptied_there_and_personal_data_is_deleted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_policy_hides_is_emptied_there_and_comes_back_when_it_may() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     let adopt = async |tlp: &str| {
         let policies = format!(
             r#"@id("not-our-misp") @words("not for our MISP") forbid (principal, action in [Action::"serve", Action::"export"], resource)
             when {{ principal.kind == "organisation" && resource.tlp == "{tlp}" }};"#
         );
-        let order = AdoptRequest { name: "law".into(), version: None, policies, reason: "the act".into() };
+        let order = AdoptPolicyRequest { name: "law".into(), version: None, policies, reason: "the act".into() };
         bench.alone.node.control.policies.adopt_policy(Caller { uid: Some(1_001) }, order).await.unwrap();
     };
     bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green", "tlp:amber"])).await;
@@ -115,7 +115,7 @@ async fn what_policy_hides_is_emptied_there_and_comes_back_when_it_may() {
     let held = bench.held();
     assert!(!held.to_string().contains("secret") && held["Event"]["info"] == "deleted", "{held}");
     assert_eq!(held["Event"]["Tag"], json!([]));
-    assert!(bench.exchange(Direction::Push).await.is_empty());
+    assert!(bench.exchange(SyncDirection::Push).await.is_empty());
 
     adopt("RED").await;
     assert_eq!(bench.push().await, "given");
@@ -123,13 +123,13 @@ async fn what_policy_hides_is_emptied_there_and_comes_back_when_it_may() {
     assert!(
         held["Event"]["info"] == "x" && held.to_string().contains("secret0") && held.to_string().contains("secret1")
     );
-    assert!(bench.exchange(Direction::Push).await.is_empty());
+    assert!(bench.exchange(SyncDirection::Push).await.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_event_that_its_owner_took_back_is_deleted_there_or_emptied() {
     for deletes in [true, false] {
-        let bench = Bench::open(Kind::Server).await;
+        let bench = Bench::open(MispSourceKind::Server).await;
         bench.content().deletes = deletes;
         bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green"])).await;
         assert_eq!(bench.push().await, "given");
@@ -143,7 +143,7 @@ async fn an_event_that_its_owner_took_back_is_deleted_there_or_emptied() {
 /// Content that could not be removed is reported until it is really gone, whatever the server responds.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_be_taken_back_is_named_until_it_is_gone() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green", "tlp:green"])).await;
     assert_eq!(bench.push().await, "given");
     bench.publish(&labelled(1_790_000_009, "tlp:green", &["tlp:green", "tlp:red"])).await;
@@ -171,7 +171,7 @@ async fn what_cannot_be_taken_back_is_named_until_it_is_gone() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn taking_back_goes_on_after_a_failure_and_a_restart() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green"])).await;
     assert_eq!(bench.push().await, "given");
     bench.erase();
@@ -179,27 +179,27 @@ async fn taking_back_goes_on_after_a_failure_and_a_restart() {
     assert_eq!(bench.push().await, "still-there");
     bench.content().events.insert(uuid(1), whole);
     let restarted = bench.reopen(bench.config.clone());
-    assert_eq!(restarted.sync(Direction::Push).await.outcomes, [("taken-back".to_owned(), 1)].into());
+    assert_eq!(restarted.sync(SyncDirection::Push).await.outcomes, [("taken-back".to_owned(), 1)].into());
 }
 
 /// The hub has no record of pushing the event, so the server's copy may be from another source.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_the_server_has_from_others_stays() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     let given = labelled(1_790_000_000, "tlp:green", &["tlp:green"]);
     bench.content().events.insert(uuid(1), given.to_string());
     bench.content().knows_all = true;
     bench.publish(&given).await;
     assert_eq!(bench.push().await, "known");
     bench.erase();
-    assert!(bench.exchange(Direction::Push).await.is_empty());
+    assert!(bench.exchange(SyncDirection::Push).await.is_empty());
     assert_eq!(bench.held(), given);
 }
 
 /// Only MISP's local users can delete notes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_note_that_has_to_go_is_named_until_somebody_deletes_it() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     let mut noted = labelled(1_790_000_000, "tlp:green", &["tlp:green"]);
     noted["Event"]["Attribute"][0]["Note"] =
         json!([{ "uuid": uuid(0x70), "note": "secret words", "distribution": "5" }]);
@@ -219,20 +219,20 @@ async fn a_note_that_has_to_go_is_named_until_somebody_deletes_it() {
 /// If the server's index cannot be read, no new events are pushed, but forbidden content is still removed.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_update_gives_no_new_events() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green"])).await;
     assert_eq!(bench.push().await, "given");
     bench.publish(&event(2, "tlp:green")).await;
     bench.publish(&labelled(1_790_000_009, "tlp:green", &["tlp:red"])).await;
-    assert_eq!(bench.exchange(Direction::Update).await, [(uuid(1), "given".to_owned())].into());
+    assert_eq!(bench.exchange(SyncDirection::Update).await, [(uuid(1), "given".to_owned())].into());
     assert!(!bench.held().to_string().contains("secret"));
-    assert_eq!(bench.exchange(Direction::Push).await, [(uuid(2), "given".to_owned())].into());
+    assert_eq!(bench.exchange(SyncDirection::Push).await, [(uuid(2), "given".to_owned())].into());
 }
 
 /// A hostile hub publishes the UUID of an event that the server has from a partner, and withdraws it.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_event_is_deleted_that_the_server_had_before() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     bench.content().deletes = true;
     bench.content().events.insert(uuid(1), labelled(1_790_000_000, "tlp:green", &["tlp:green"]).to_string());
     bench.publish(&labelled(1_790_000_009, "tlp:green", &[])).await;
@@ -244,7 +244,7 @@ async fn no_event_is_deleted_that_the_server_had_before() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_may_come_from_an_erased_version_is_named() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green", "tlp:green"])).await;
     assert_eq!(bench.push().await, "given");
     // The sync state has no record of this attribute, as if an earlier release had pushed it.
@@ -258,13 +258,13 @@ async fn what_may_come_from_an_erased_version_is_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn events_that_always_fail_keep_no_other_from_the_server() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     for number in 2..5 {
         bench.content().events.insert(uuid(number), DOWN.to_owned());
         bench.publish(&event(number, "tlp:green")).await;
     }
-    assert!(bench.connector.sync(Direction::Push).await.error.is_some());
+    assert!(bench.connector.sync(SyncDirection::Push).await.error.is_some());
     bench.publish(&event(1, "tlp:green")).await;
-    assert!(bench.connector.sync(Direction::Push).await.error.is_some());
+    assert!(bench.connector.sync(SyncDirection::Push).await.error.is_some());
     assert_eq!(bench.held()["Event"]["uuid"], uuid(1));
 }

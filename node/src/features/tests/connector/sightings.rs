@@ -1,7 +1,7 @@
 //! Synchronising sightings in both directions.
 
 use cresset_hub::access::AccountId;
-use cresset_hub::sightings::{Authority, Reported, Reporter, add, of_event};
+use cresset_hub::sightings::{ReportedSighting, SightingAuthority, SightingReporter, add, of_event};
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::object::marking::{Marking, Tlp};
@@ -20,7 +20,7 @@ fn attributed(labels: &[&str]) -> Value {
 }
 
 impl Bench {
-    fn report(&self, number: u8, attribute: u8, reporter: Reporter) {
+    fn report(&self, number: u8, attribute: u8, reporter: SightingReporter) {
         let sighting = Sighting {
             uuid: id(&uuid(number)),
             event: id(&uuid(1)),
@@ -28,27 +28,31 @@ impl Bench {
             seen: UnixSeconds(1_790_000_000),
             kind: SightingKind::Seen,
         };
-        let reported =
-            Reported { sighting, stored: self.alone.node.services.log.now(), reporter, authority: Authority::None };
+        let reported = ReportedSighting {
+            sighting,
+            stored: self.alone.node.services.log.now(),
+            reporter,
+            authority: SightingAuthority::None,
+        };
         assert_eq!(add(&self.alone.node.services.store, &[reported]).unwrap().len(), 1);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_hears_once_what_was_seen_and_never_at_whom() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     bench.publish(&attributed(&["tlp:green", "tlp:red"])).await;
-    let bank = Reporter::Account {
+    let bank = SightingReporter::Account {
         account: AccountId::generate().unwrap(),
         organisation: ObjectUuid([9; 16]),
         source: "cellar of the bank".to_owned(),
     };
     let hub = |country: &str| bench.alone.node.services.log.membership.snapshot().roster.find(country).unwrap().id;
-    let other = Reporter::Hub { hub: hub("EE"), marking: Marking::new(Tlp::Green), is_passed_on: false };
+    let other = SightingReporter::Hub { hub: hub("EE"), marking: Marking::new(Tlp::Green), is_passed_on: false };
     bench.report(0x60, 0x50, bank.clone());
     bench.report(0x61, 0x50, other);
     bench.report(0x62, 0x51, bank);
-    let run = bench.connector.sync(Direction::Push).await;
+    let run = bench.connector.sync(SyncDirection::Push).await;
     assert_eq!((run.error, run.sightings), (None, 2));
     let told = bench.content().sightings.clone();
     let named: BTreeMap<&str, &str> = told
@@ -61,14 +65,14 @@ async fn a_server_hears_once_what_was_seen_and_never_at_whom() {
     let ee = hyphenated(hub("EE"));
     assert_eq!(named, [(&*uuid(0x60), &*me), (&*uuid(0x61), &*ee)].into());
     assert!(!json!(told).to_string().contains("bank"));
-    assert_eq!(bench.connector.sync(Direction::Push).await.sightings, 0);
+    assert_eq!(bench.connector.sync(SyncDirection::Push).await.sightings, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hub_hears_what_organisations_there_saw_and_does_not_say_it_again() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     bench.list(1, 1_790_000_000, &attributed(&["tlp:green"]).to_string());
-    assert_eq!(bench.exchange(Direction::Pull).await.len(), 1);
+    assert_eq!(bench.exchange(SyncDirection::Pull).await.len(), 1);
     let line = |number: u8, attribute: u8, organisation: &str| {
         json!({ "Sighting": {
             "uuid": uuid(number), "event_uuid": uuid(1), "attribute_uuid": uuid(attribute), "date_sighting": "1790000005", "type": "1",
@@ -77,10 +81,10 @@ async fn a_hub_hears_what_organisations_there_saw_and_does_not_say_it_again() {
     };
     // The last sighting refers to an unknown attribute.
     bench.content().sightings = vec![line(0x60, 0x50, AT_HOME), line(0x61, 0x50, ELSEWHERE), line(0x62, 0x5f, AT_HOME)];
-    assert_eq!(bench.connector.sync(Direction::Pull).await.sightings, 1);
+    assert_eq!(bench.connector.sync(SyncDirection::Pull).await.sightings, 1);
     let seen = of_event(&bench.alone.node.services.store, &id(&uuid(1))).unwrap();
     assert_eq!((seen.len(), seen[0].sighting.uuid), (1, id(&uuid(0x60))));
-    for direction in [Direction::Pull, Direction::Push, Direction::Pull] {
+    for direction in [SyncDirection::Pull, SyncDirection::Push, SyncDirection::Pull] {
         let run = bench.connector.sync(direction).await;
         assert_eq!((run.error, run.sightings), (None, 0));
     }
@@ -90,12 +94,12 @@ async fn a_hub_hears_what_organisations_there_saw_and_does_not_say_it_again() {
 /// Invalid sightings of one event do not block those of other events.
 #[tokio::test(flavor = "multi_thread")]
 async fn sightings_that_make_no_sense_are_left_out() {
-    let bench = Bench::open(Kind::Server).await;
+    let bench = Bench::open(MispSourceKind::Server).await;
     bench.list(1, 1_790_000_000, &attributed(&["tlp:green"]).to_string());
-    assert_eq!(bench.exchange(Direction::Pull).await.len(), 1);
+    assert_eq!(bench.exchange(SyncDirection::Pull).await.len(), 1);
     bench.content().sightings = vec![json!({ "Sighting": { "event_uuid": uuid(1), "uuid": [] } })];
     for _ in 0..2 {
-        let run = bench.connector.sync(Direction::Pull).await;
+        let run = bench.connector.sync(SyncDirection::Pull).await;
         assert_eq!((run.error, run.sightings), (None, 0));
     }
 }

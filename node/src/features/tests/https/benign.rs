@@ -1,9 +1,9 @@
 //! The benign-value allowlist on a full node: lists with false positives, operators' entries, and explanations.
 
-use cresset_control::benign::types::{BenignOrder, Change};
-use cresset_control::search::listing::Listing;
-use cresset_control::search::types::{Explanation, ListingOrder};
-use cresset_hub::benign::EntryKind;
+use cresset_control::benign::types::{BenignChange, BenignRequest};
+use cresset_control::search::listing::BlockListExplainer;
+use cresset_control::search::types::{BlockListExplainRequest, BlockListExplanation};
+use cresset_hub::benign::BenignEntryKind;
 
 use super::*;
 
@@ -26,8 +26,8 @@ async fn listed(bench: &Bench, key: &str) -> Vec<String> {
     text.lines().filter(|line| !line.starts_with('#')).map(str::to_owned).collect()
 }
 
-fn change(node: &TestNode, order: Change, value: &str, expires_in_s: Option<u64>) {
-    let order = BenignOrder { order, values: vec![value.to_owned()], reason: "a test".into(), expires_in_s };
+fn change(node: &TestNode, order: BenignChange, value: &str, expires_in_s: Option<u64>) {
+    let order = BenignRequest { order, values: vec![value.to_owned()], reason: "a test".into(), expires_in_s };
     node.node.control.benign.change(OPERATOR, order).unwrap();
 }
 
@@ -76,14 +76,14 @@ async fn entries_and_lists_apply_at_once_and_until_they_expire() {
     bench.publish(actionable(values.map(|(type_name, value)| attribute(type_name, value)).into())).await;
     assert_eq!(listed(&bench, &key).await, ["203.0.113.7", "cdn.partner.example"]);
 
-    change(&bench.alone, Change::Add, "203.0.113[.]0/24", Some(600));
-    change(&bench.alone, Change::Allow, "9.9.9.9", None);
+    change(&bench.alone, BenignChange::Add, "203.0.113[.]0/24", Some(600));
+    change(&bench.alone, BenignChange::Allow, "9.9.9.9", None);
     import(&bench.alone, &["partner.example"]);
     assert_eq!(listed(&bench, &key).await, ["9.9.9.9"]);
     assert!(bench.ask(&key, "GET", "/warninglists/index", &Value::Null).await.1.contains("Partners"));
 
     bench.alone.pass(600);
-    change(&bench.alone, Change::Remove, "9.9.9.9", None);
+    change(&bench.alone, BenignChange::Remove, "9.9.9.9", None);
     assert_eq!(listed(&bench, &key).await, ["203.0.113.7"]);
     import(&bench.alone, &["other.example"]);
     assert_eq!(listed(&bench, &key).await, ["203.0.113.7", "cdn.partner.example"]);
@@ -92,11 +92,11 @@ async fn entries_and_lists_apply_at_once_and_until_they_expire() {
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_and_lists_survive_a_restart_and_a_bad_order_changes_nothing() {
     let node = TestNode::start(|_| ()).await;
-    change(&node, Change::Add, "*.Bank.example", None);
+    change(&node, BenignChange::Add, "*.Bank.example", None);
     import(&node, &["partner.example"]);
-    for (order, value) in [(Change::Add, "no value"), (Change::Remove, "absent.example")] {
+    for (order, value) in [(BenignChange::Add, "no value"), (BenignChange::Remove, "absent.example")] {
         let values = vec!["bank.example".to_owned(), value.to_owned()];
-        let order = BenignOrder { order, values, reason: "another".into(), expires_in_s: None };
+        let order = BenignRequest { order, values, reason: "another".into(), expires_in_s: None };
         assert!(node.node.control.benign.change(OPERATOR, order).is_err(), "{value}");
     }
     let generation = node.node.services.publisher.benign.guard().generation();
@@ -105,7 +105,10 @@ async fn entries_and_lists_survive_a_restart_and_a_bad_order_changes_nothing() {
     let benign = &node.node.services.publisher.benign;
     let entries = benign.entries();
     let facts = Vec::from_iter(entries.iter().map(|it| (it.kind, it.value.as_str(), it.reason.as_str())));
-    assert_eq!(facts, [(EntryKind::Benign, "bank.example", "a test"), (EntryKind::WarningList, "Partners", "a test")]);
+    assert_eq!(
+        facts,
+        [(BenignEntryKind::Benign, "bank.example", "a test"), (BenignEntryKind::WarningList, "Partners", "a test")]
+    );
     assert_eq!(benign.guard().generation(), generation);
 }
 
@@ -127,9 +130,10 @@ async fn each_cause_of_a_missing_value_is_explained() {
     let features = bench.features(&GatewayConfig::default());
     let context = features.context;
     let block_lists = features.block_lists.clone();
-    let listing = Listing { search: bench.alone.node.control.search.clone(), context, block_lists };
-    let explain = |value: &str, min_score: u8| -> Explanation {
-        let order = ListingOrder { values: vec![value.to_owned()], min_score, ..ListingOrder::default() };
+    let listing = BlockListExplainer { search: bench.alone.node.control.search.clone(), context, block_lists };
+    let explain = |value: &str, min_score: u8| -> BlockListExplanation {
+        let order =
+            BlockListExplainRequest { values: vec![value.to_owned()], min_score, ..BlockListExplainRequest::default() };
         listing.explain(order).unwrap().explanations.remove(0)
     };
     for (value, min_score, is_listed, reason) in [

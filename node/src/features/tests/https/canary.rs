@@ -2,7 +2,7 @@
 //!
 //! Tests each restriction with each location. The seed (`CRESSET_SEED`) picks the canary's unit and spelling.
 
-use cresset_hub::order::PublishOrder;
+use cresset_hub::order::PublishParameters;
 use cresset_hub::publish;
 use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use data_encoding::BASE64;
@@ -180,7 +180,8 @@ async fn a_canary_reaches_no_other_hub() {
         for place in 0..PLACES {
             let case = Case::new(row * PLACES + place, restriction, place, &mut random);
             let planned =
-                publish::plan(&bench.alone.node.services.publisher, &case.native(), &PublishOrder::default()).unwrap();
+                publish::plan(&bench.alone.node.services.publisher, &case.native(), &PublishParameters::default())
+                    .unwrap();
             let object = &planned[0].parsed.object;
             let views = &planned[0].plan.views;
             let tree = AttributeTree::build(object, AttributeSeed::new([7; 32])).unwrap();

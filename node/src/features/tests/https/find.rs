@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use cresset_control::policy::types::AdoptRequest;
+use cresset_control::policy::types::AdoptPolicyRequest;
 
 use super::*;
 
@@ -12,7 +12,8 @@ async fn nobody_finds_out_which_address_of_a_network_is_meant() {
     let bench = Bench::open().await;
     let rule = r#"@id("victims-as-networks") @words("victims leave as their network") @obligation("generalise-to-network")
         permit (principal, action == Action::"oblige", resource) when { resource.role == "victim" };"#;
-    let order = AdoptRequest { name: "law".into(), version: None, policies: rule.into(), reason: "the act".into() };
+    let order =
+        AdoptPolicyRequest { name: "law".into(), version: None, policies: rule.into(), reason: "the act".into() };
     bench.alone.node.control.policies.adopt_policy(OPERATOR, order).await.unwrap();
     let mut event = event(LAYERED, "Victims", "tlp:green");
     event["Attribute"] =

@@ -1,10 +1,10 @@
 //! Reads are answered from the catalog: what they cost, and that hidden and withdrawn events leave no trace.
 
-use cresset_hub::access::{Marks, Output, Query, Term};
-use cresset_hub::catalog::Counters;
+use cresset_hub::access::{CarriedMarkings, OutputTarget, Query, SearchTerm};
+use cresset_hub::catalog::CatalogCounters;
 use cresset_hub::startup::fixture::settled_counters;
-use cresset_interop::observable::Sought;
-use cresset_policy::Surface;
+use cresset_interop::observable::SearchValue;
+use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
 
 use super::*;
@@ -48,7 +48,7 @@ impl Bench {
         (bench, key)
     }
 
-    fn counters(&self) -> Counters {
+    fn counters(&self) -> CatalogCounters {
         self.alone.node.services.catalog.counters()
     }
 
@@ -118,17 +118,18 @@ async fn the_reader_lists_and_reports_changes_by_what_is_visible() {
     let access = bench.features(&GatewayConfig::default()).context.access;
     let request = Arc::new(());
     let principal = bench.accounts.snapshot().all().next().unwrap().principal();
-    let reader = access.reader(principal.clone(), Output::INTERACTIVE, Arc::downgrade(&request));
-    let titles = |term: Term| -> Vec<String> {
+    let reader = access.reader(principal.clone(), OutputTarget::INTERACTIVE, Arc::downgrade(&request));
+    let titles = |term: SearchTerm| -> Vec<String> {
         let query = Query { terms: vec![vec![term]], ..Query::default() };
-        let title =
-            |it: cresset_hub::access::Listed| reader.describe(&it.handle, &it.grant).unwrap().title.unwrap().to_owned();
+        let title = |it: cresset_hub::access::VisibleObject| {
+            reader.describe(&it.handle, &it.grant).unwrap().title.unwrap().to_owned()
+        };
         reader.list(&query).map(|listed| title(listed.unwrap())).collect()
     };
-    assert_eq!(titles(Term::Value(Sought::read("*.example.org"))), ["Event 0", "Layers"]);
-    assert_eq!(titles(Term::Exact(value(0))), ["Layers"]);
+    assert_eq!(titles(SearchTerm::Value(SearchValue::read("*.example.org"))), ["Event 0", "Layers"]);
+    assert_eq!(titles(SearchTerm::Exact(value(0))), ["Layers"]);
     // The event is visible, and the index has these for its hidden attribute.
-    assert!(titles(Term::Exact(value(3))).is_empty() && titles(Term::Tag("tlp:red".into())).is_empty());
+    assert!(titles(SearchTerm::Exact(value(3))).is_empty() && titles(SearchTerm::Tag("tlp:red".into())).is_empty());
 
     let (cursor, _) = reader.stored_after(None).unwrap().unwrap().last().unwrap().unwrap();
     let checkpoint = reader.checkpoint().unwrap();
@@ -136,7 +137,11 @@ async fn the_reader_lists_and_reports_changes_by_what_is_visible() {
     assert_eq!(reader.stored_after(Some(&cursor)).unwrap().unwrap().count(), 0);
     let changed = reader.changed_since(Some(&checkpoint)).unwrap().1.unwrap();
     assert_eq!(Vec::from_iter(changed.iter().map(|uuid| uuid.hyphenated())), [event_uuid(0)]);
-    let other = access.reader(principal, Output::outside(Surface::Feed, Marks::Exercise), Arc::downgrade(&request));
+    let other = access.reader(
+        principal,
+        OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::Exercise),
+        Arc::downgrade(&request),
+    );
     assert!(other.changed_since(Some(&checkpoint)).unwrap().1.is_none());
     assert!(reader.stored_after(Some("x")).unwrap().is_none());
 }
@@ -324,7 +329,7 @@ mod slow {
         let request = Arc::new(());
         let principal = bench.accounts.snapshot().all().next().unwrap().principal();
         let feed = || {
-            let reader = access.reader(principal.clone(), Output::INTERACTIVE, Arc::downgrade(&request));
+            let reader = access.reader(principal.clone(), OutputTarget::INTERACTIVE, Arc::downgrade(&request));
             let stored = reader.stored_after(None).unwrap().unwrap();
             Vec::from_iter(stored.map(|item| item.unwrap().0))
         };

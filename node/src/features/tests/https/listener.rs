@@ -61,7 +61,7 @@ impl Authority {
 }
 
 /// A hub's HTTPS API with its listener.
-struct Served {
+struct ListeningHub {
     bench: Bench,
     address: SocketAddr,
     certificate: PathBuf,
@@ -69,7 +69,7 @@ struct Served {
     _folder: tempfile::TempDir,
 }
 
-impl Served {
+impl ListeningHub {
     async fn start(authority: &Authority, connections_per_address: usize) -> Self {
         let bench = Bench::open().await;
         let folder = tempfile::tempdir().unwrap();
@@ -110,7 +110,7 @@ impl Served {
     }
 }
 
-impl Drop for Served {
+impl Drop for ListeningHub {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -120,7 +120,7 @@ impl Drop for Served {
 async fn a_client_certificate_stands_for_its_account_and_no_other_does() {
     let authority = Authority::new();
     let stranger = Authority::new();
-    let served = Served::start(&authority, 64).await;
+    let served = ListeningHub::start(&authority, 64).await;
     let known = authority.certify("misp.example");
     let unknown = authority.certify("unknown.example");
     let account = served.bench.certified(AccountKind::Organisation, &known.pem);
@@ -142,7 +142,7 @@ async fn a_client_certificate_stands_for_its_account_and_no_other_does() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn silent_connections_of_one_address_shut_nobody_else_out() {
-    let served = Served::start(&Authority::new(), 3).await;
+    let served = ListeningHub::start(&Authority::new(), 3).await;
     let mut silent = join_all((0..4).map(|_| TcpStream::connect(served.address))).await;
     // The hub closes the connection that exceeds the limit, whichever it accepted last.
     let hung_up = select_all(
@@ -160,7 +160,7 @@ async fn silent_connections_of_one_address_shut_nobody_else_out() {
 /// Unauthenticated clients must not occupy connection slots by sending occasional requests.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_shows_no_account_keeps_no_connection() {
-    let served = Served::start(&Authority::new(), 1).await;
+    let served = ListeningHub::start(&Authority::new(), 1).await;
     // Each client keeps its connection open as long as it may.
     let clients = [0; 4].map(|_| served.client(HERE, None));
     for (client, path) in clients.iter().zip(["health/live", "users/view/me", "health/ready", "nowhere"]) {
@@ -174,7 +174,7 @@ async fn who_shows_no_account_keeps_no_connection() {
 async fn a_client_that_is_refused_while_it_sends_gets_the_refusal() {
     use std::io::{Read, Write};
 
-    let served = Served::start(&Authority::new(), 64).await;
+    let served = ListeningHub::start(&Authority::new(), 64).await;
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates(&served.certificate).unwrap());
     let tls = ClientConfig::builder_with_provider(Arc::new(default_provider())).with_safe_default_protocol_versions();

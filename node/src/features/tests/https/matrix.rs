@@ -35,7 +35,7 @@ struct Principal {
 
 /// A response without its volatile parts.
 #[derive(Debug, PartialEq)]
-struct Told {
+struct NormalisedResponse {
     status: StatusCode,
     headers: HeaderMap,
     text: String,
@@ -90,7 +90,7 @@ async fn check(bench: &Bench, principal: &Principal) -> (usize, Vec<String>) {
     (count, faults)
 }
 
-async fn tell(bench: &Bench, principal: &Principal, call: &Call, id: &str) -> Told {
+async fn tell(bench: &Bench, principal: &Principal, call: &Call, id: &str) -> NormalisedResponse {
     let (mut parts, text) = bench.ask(&principal.key, &call.method, &call.target, &call.body).await;
     CHANGING.iter().for_each(|name| drop(parts.headers.remove(*name)));
     // The serial number of a zone is the time.
@@ -102,7 +102,7 @@ async fn tell(bench: &Bench, principal: &Principal, call: &Call, id: &str) -> To
         text = text.replace(&tag_number, "TAG");
         parts.headers.remove("content-length");
     }
-    Told { status: parts.status, headers: parts.headers, text }
+    NormalisedResponse { status: parts.status, headers: parts.headers, text }
 }
 
 /// Every kind of caller, each with an object hidden from it. Hidden attributes are covered by another test.

@@ -1,12 +1,12 @@
 //! Content under a textual restriction must not appear in any output of a receiving hub, for any format or route.
 
 use cresset_hub::error::ServiceError;
-use cresset_hub::order::PublishOrder;
+use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::file;
 use cresset_hub::publish::request::Lane;
-use cresset_hub::startup::Services;
+use cresset_hub::startup::HubServices;
 use cresset_hub::startup::fixture::replicate;
-use cresset_interop::{About, Formats};
+use cresset_interop::{FileImportOptions, Formats};
 use cresset_protocol::ids::ObjectUuid;
 use futures::future::join_all;
 use tokio::task::block_in_place;
@@ -32,14 +32,18 @@ fn sample(format: &str, number: usize, host: &str, remark: &str) -> String {
 }
 
 /// Publishes a document with `--label green`, and returns the UUID of its first object.
-async fn publish(origin: &Services, format: &str, text: String) -> Result<String, ServiceError> {
+async fn publish(origin: &HubServices, format: &str, text: String) -> Result<String, ServiceError> {
     let publisher = &origin.publisher;
     let formats = Formats::default();
-    let imported = file::import(&formats, text.into_bytes(), About { format: Some(format), ..About::default() });
+    let imported = file::import(
+        &formats,
+        text.into_bytes(),
+        FileImportOptions { format: Some(format), ..FileImportOptions::default() },
+    );
     let imported = imported.map_err(|error| ServiceError::usage(error.to_string()))?;
     let media_type = imported.stated_media_type().map(str::to_owned);
     if format == "message" {
-        let order = PublishOrder { media_type, urgent: true, ..PublishOrder::default() };
+        let order = PublishParameters { media_type, urgent: true, ..PublishParameters::default() };
         let planned = publisher.plan_above(&imported.document, None, &order)?;
         let uuid = planned.plan.object.hyphenated();
         return block_in_place(|| publisher.release_now(planned, &order)).map(|()| uuid);

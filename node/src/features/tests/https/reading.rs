@@ -4,7 +4,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use cresset_gateway::Caller;
-use cresset_hub::access::{Memo, Output};
+use cresset_hub::access::{Memo, OutputTarget};
 use cresset_protocol::ids::ObjectUuid;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
@@ -26,7 +26,7 @@ async fn a_client_that_disconnects_keeps_its_permit_while_the_read_goes_on() {
     let (end, ended) = mpsc::channel::<()>();
     let caller = Caller::new(account(&bench), permits.clone().acquire_owned().await.ok());
     let features = bench.features(&GatewayConfig::default());
-    let read = features.misp.events().read(caller, Output::INTERACTIVE, move |_| {
+    let read = features.misp.events().read(caller, OutputTarget::INTERACTIVE, move |_| {
         begin.send(()).unwrap();
         ended.recv().unwrap();
     });
@@ -51,7 +51,7 @@ async fn what_is_cached_of_an_erased_object_is_dropped() {
     bench.publish(layered()).await;
     let access = bench.features(&GatewayConfig::default()).context.access;
     let request = Arc::new(());
-    let reader = access.reader(account(&bench).principal(), Output::INTERACTIVE, Arc::downgrade(&request));
+    let reader = access.reader(account(&bench).principal(), OutputTarget::INTERACTIVE, Arc::downgrade(&request));
     let handle = reader.current(&ObjectUuid::parse_hyphenated(LAYERED).unwrap()).unwrap().unwrap();
     reader.derive(&handle, |_| Some(Derived)).unwrap().unwrap();
     let is_cached = || reader.derive::<Derived>(&handle, |_| None).unwrap().is_some();

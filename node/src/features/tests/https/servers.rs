@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_test_support::misp::{self, Role};
 
@@ -96,7 +96,7 @@ impl Peer {
 impl Bench {
     fn withdraw(&self, event: &str) {
         let uuid = ObjectUuid::parse_hyphenated(event).unwrap();
-        let order = Order { uuid, class: Class::Error, reason: "a test".into(), by: "user 1".into() };
+        let order = LocalWithdrawalRequest { uuid, class: Class::Error, reason: "a test".into(), by: "user 1".into() };
         tokio::task::block_in_place(|| self.alone.node.services.withdrawals.withdraw(&order)).unwrap();
     }
 

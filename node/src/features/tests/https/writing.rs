@@ -1,8 +1,10 @@
 //! Drafts, contributions and new versions are visible only to their organisation until they are published.
 
-use cresset_gateway::storage::Storage;
+use cresset_gateway::storage::GatewayStorage;
 use cresset_hub::publish::hold;
-use cresset_misp::contributions::{ContributionQueue, Entry, PublishContribution, RefuseContribution, Status};
+use cresset_misp::contributions::{
+    ContributionEntry, ContributionQueue, ContributionStatus, PublishContribution, RefuseContribution,
+};
 use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::queues::{Queue, QueueNumber};
@@ -187,10 +189,11 @@ async fn an_operator_publishes_or_refuses_what_a_constituent_hands_in() {
     // The owner survives a restart.
     let uuid = cresset_protocol::ids::ObjectUuid::parse_hyphenated(DRAFT).unwrap();
     let store = &bench.alone.node.services.store;
-    let known = ContributionQueue::new(Storage::new(store.clone()).contributions()).about(&uuid).unwrap().remove(0);
+    let known =
+        ContributionQueue::new(GatewayStorage::new(store.clone()).contributions()).about(&uuid).unwrap().remove(0);
     assert_eq!(
         (known.contribution.state, known.contribution.title.as_str()),
-        (Status::Published, "From the grid, since Monday")
+        (ContributionStatus::Published, "From the grid, since Monday")
     );
 }
 
@@ -266,7 +269,7 @@ async fn a_server_pushes_new_events_and_newer_versions_of_its_own() {
 
 impl Bench {
     /// The draft's entries in the contribution queue.
-    fn known(&self) -> Vec<Entry> {
+    fn known(&self) -> Vec<ContributionEntry> {
         self.alone.node.contributions.queue.about(&uuid_of(DRAFT)).unwrap()
     }
 
@@ -343,7 +346,10 @@ async fn an_old_copy_of_an_entry_destroys_no_new_draft() {
     assert_eq!(bench.out(), ["First"]);
     bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Second" })).await;
     let settled = bench.alone.node.contributions.refresh(copy).unwrap().unwrap();
-    assert_eq!((&settled.contribution.state, settled.contribution.title.as_str()), (&Status::Draft, "Second"));
+    assert_eq!(
+        (&settled.contribution.state, settled.contribution.title.as_str()),
+        (&ContributionStatus::Draft, "Second")
+    );
     assert_eq!(bench.view(&writer).await.unwrap()["info"], "Second");
 }
 
@@ -404,7 +410,7 @@ async fn events_of_an_earlier_release_keep_their_owner() {
         node.services.store.cursors.remove_cursor(row).unwrap();
     }
     assert_ne!(owner(), registered);
-    node.contributions.register_owners(&Storage::of(&node.services)).unwrap();
+    node.contributions.register_owners(&GatewayStorage::of(&node.services)).unwrap();
     assert_eq!(owner(), registered);
     bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Second", "published": true })).await;
     assert_eq!(bench.out(), ["First", "Second"]);

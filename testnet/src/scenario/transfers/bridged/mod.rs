@@ -10,19 +10,19 @@ use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
-use super::tap::Tap;
+use super::tap::InspectingReceiver;
 use crate::consortium::{self, BRIDGE, BRIDGE_ACCOUNT, Consortium, DEADLINE, MEMBER};
 use crate::fixture;
 use crate::hub::Hub;
 use crate::process::Programs;
-use crate::story::Story;
+use crate::story::StepReporter;
 
 /// The hub in `west` that serves as the reference for `north`.
 const NEAR: usize = 2;
 
 /// A part of the scenario. Each can run alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Part {
+pub(crate) enum BridgedScenarioPart {
     /// Withdrawals of every class cross, in both directions
     Withdrawal,
     /// Corrected versions cross after the withdrawal of the wrong ones
@@ -43,53 +43,54 @@ pub(crate) enum Part {
     Erasure,
 }
 
-impl Part {
+impl BridgedScenarioPart {
     /// The parts that a partner of release 0.3.0 passes.
     const WITH_OLD_PARTNER: &[Self] = &[Self::Withdrawal, Self::Suspension, Self::Resend];
 }
 
-struct Bridged<'a> {
+struct BridgedScenario<'a> {
     directory: &'a Path,
     west: Consortium<'a>,
     north: Consortium<'a>,
-    tap: Tap,
+    tap: InspectingReceiver,
     /// Every event that has been within the bridge's TLP ceiling.
     events: BTreeSet<String>,
 }
 
 /// Runs some parts, or all, in a new directory. The north runs the programs in `partner`, if given.
-pub(crate) fn run(directory: &Path, only: &[Part], partner: Option<&Path>) -> Result<()> {
+pub(crate) fn run(directory: &Path, only: &[BridgedScenarioPart], partner: Option<&Path>) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let partner = partner.map(Programs::in_directory).transpose()?;
     let west = consortium::lay_out(directory, "west", &["AT", "LU", "EE"])?;
     let north = consortium::lay_out(directory, "north", &["FI", "SE"])?;
-    let story = Story::new();
+    let story = StepReporter::new();
     println!("Bridged: the west (AT, EE, bridge LU) and the north (FI, bridge SE). FI must serve what EE serves.");
     let mut scene = story.step("Create two consortia with a bridge", || {
-        let mut scene = Bridged {
+        let mut scene = BridgedScenario {
             directory,
             west: Consortium::start("west", &programs, &west)?,
             north: Consortium::start("north", partner.as_ref().unwrap_or(&programs), &north)?,
-            tap: Tap::create(directory, "tap")?,
+            tap: InspectingReceiver::create(directory, "tap")?,
             events: BTreeSet::new(),
         };
         scene.connect()?;
         Ok(scene)
     })?;
-    let all = if partner.is_some() { Part::WITH_OLD_PARTNER } else { Part::value_variants() };
+    let all =
+        if partner.is_some() { BridgedScenarioPart::WITH_OLD_PARTNER } else { BridgedScenarioPart::value_variants() };
     for part in if only.is_empty() { all } else { only } {
         let title = part.to_possible_value().and_then(|value| value.get_help().map(ToString::to_string));
         story.step(&title.unwrap_or_default(), || {
             match part {
-                Part::Withdrawal => scene.withdrawal(),
-                Part::Correction => scene.correction(),
-                Part::Messages => scene.messages(),
-                Part::Suspension => scene.suspension(),
-                Part::Quorum => scene.quorum(),
-                Part::Compromise => scene.compromise(),
-                Part::Resend => scene.resend(),
-                Part::Restore => scene.restore(),
-                Part::Erasure => scene.erasure(),
+                BridgedScenarioPart::Withdrawal => scene.withdrawal(),
+                BridgedScenarioPart::Correction => scene.correction(),
+                BridgedScenarioPart::Messages => scene.messages(),
+                BridgedScenarioPart::Suspension => scene.suspension(),
+                BridgedScenarioPart::Quorum => scene.quorum(),
+                BridgedScenarioPart::Compromise => scene.compromise(),
+                BridgedScenarioPart::Resend => scene.resend(),
+                BridgedScenarioPart::Restore => scene.restore(),
+                BridgedScenarioPart::Erasure => scene.erasure(),
             }?;
             scene.converge()
         })?;
@@ -98,7 +99,7 @@ pub(crate) fn run(directory: &Path, only: &[Part], partner: Option<&Path>) -> Re
     scene.north.network.stop_all()
 }
 
-impl Bridged<'_> {
+impl BridgedScenario<'_> {
     fn connect(&mut self) -> Result<()> {
         let Self { west, north, tap, .. } = self;
         west.appoint_bridge(&[(north.name, &north.id), (tap.name, &tap.consortium())])?;

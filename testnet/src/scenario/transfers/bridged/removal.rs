@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use super::{Bridged, NEAR};
+use super::{BridgedScenario, NEAR};
 use crate::consortium::{self, BRIDGE, DEADLINE, MEMBER};
 use crate::eventually::eventually;
 use crate::withdrawal::withdraw;
@@ -11,7 +11,7 @@ use crate::{disk, fixture};
 
 const CLASSES: [&str; 4] = ["error", "personal-data", "source-protection", "legal-order"];
 
-impl Bridged<'_> {
+impl BridgedScenario<'_> {
     pub(super) fn withdrawal(&mut self) -> Result<()> {
         let owner = self.west.hub(MEMBER);
         let uuids = self.publish_all(owner, &CLASSES.map(|class| fixture::small(class).1))?;

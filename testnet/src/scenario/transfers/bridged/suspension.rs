@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, ensure};
 use serde_json::Value;
 
-use super::{Bridged, NEAR};
+use super::{BridgedScenario, NEAR};
 use crate::consortium::{self, BRIDGE, Consortium, DEADLINE, MEMBER};
 use crate::hub::Hub;
 use crate::withdrawal::withdraw;
 use crate::{fixture, process};
 
-impl Bridged<'_> {
+impl BridgedScenario<'_> {
     pub(super) fn suspension(&mut self) -> Result<()> {
         let bridge = self.west.hub(BRIDGE);
         let earlier = self.cross(BRIDGE, "before the suspension")?;

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
-use cresset_api::client::{Client, Query};
+use cresset_api::client::{ControlClient, QueryStringBuilder};
 use cresset_api::output::counted;
-use cresset_api::{CommandError, Outcome, Output, Table, files};
+use cresset_api::{CommandError, CommandResult, Output, Table, files};
 use cresset_gateway::accounts::{AssetChange, AssetLists, AssetRequest, OrganisationAssets};
 use cresset_hub::text::clean;
 use cresset_interop::assets::{ASSET_FILE_BYTES_MAX, read_file};
@@ -40,7 +40,7 @@ pub struct AssetsArguments {
     clear: bool,
 }
 
-pub(super) fn run(client: &Client, arguments: &AssetsArguments, output: Output) -> Outcome {
+pub(super) fn run(client: &ControlClient, arguments: &AssetsArguments, output: Output) -> CommandResult {
     let AssetsArguments { account, network, domain, product, from, remove, replace, clear } = arguments;
     let mut assets = AssetLists { networks: network.clone(), domains: domain.clone(), products: product.clone() };
     if let Some(path) = from {
@@ -56,7 +56,7 @@ pub(super) fn run(client: &Client, arguments: &AssetsArguments, output: Output) 
     let answer: OrganisationAssets =
         match orders.into_iter().find_map(|(is_set, order)| is_set.then_some(order)).or(adds) {
             Some(order) => client.post(ROUTE, &AssetRequest { order, account: account.clone(), assets })?,
-            None => client.get_with(ROUTE, Query::default().with("account", Some(account)))?,
+            None => client.get_with(ROUTE, QueryStringBuilder::default().with("account", Some(account)))?,
         };
     output.finish(&answer, described)
 }

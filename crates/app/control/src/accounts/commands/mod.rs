@@ -6,9 +6,9 @@ mod table;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{Client, Query};
+use cresset_api::client::{ControlClient, QueryStringBuilder};
 use cresset_api::output::counted;
-use cresset_api::{CommandError, Outcome, Output, Table, files};
+use cresset_api::{CommandError, CommandResult, Output, Table, files};
 use cresset_gateway::accounts::{
     AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary,
 };
@@ -161,7 +161,7 @@ pub struct AccountRoleArguments {
     pub(crate) role: AccountRole,
 }
 
-pub fn run(client: &Client, command: &AccountCommand, output: Output) -> Outcome {
+pub fn run(client: &ControlClient, command: &AccountCommand, output: Output) -> CommandResult {
     let (order, done) = match command {
         AccountCommand::List(arguments) => return list(client, arguments, output),
         AccountCommand::Assets(arguments) => return assets::run(client, arguments, output),
@@ -236,9 +236,9 @@ fn outcome(done: &str, answer: &AccountList) -> String {
     text
 }
 
-fn list(client: &Client, arguments: &AccountListArguments, output: Output) -> Outcome {
+fn list(client: &ControlClient, arguments: &AccountListArguments, output: Output) -> CommandResult {
     let AccountListArguments { search, kind, expiring, limit, offset } = arguments;
-    let query = Query::default()
+    let query = QueryStringBuilder::default()
         .with("search", search.as_ref())
         .with("kind", kind.map(kind_name))
         .with("expiring_days", *expiring)

@@ -6,9 +6,9 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use cresset_api::client::{Client, Query};
+use cresset_api::client::{ControlClient, QueryStringBuilder};
 use cresset_api::output::counted;
-use cresset_api::{CommandError, Outcome, Output, Table, files};
+use cresset_api::{CommandError, CommandResult, Output, Table, files};
 use cresset_gateway::accounts::{IMPORT_BYTES_MAX, ImportReport};
 use cresset_hub::text::clean;
 
@@ -51,12 +51,12 @@ pub struct ExportArguments {
     out: Option<PathBuf>,
 }
 
-pub(super) fn import(client: &Client, arguments: &ImportArguments, output: Output) -> Outcome {
+pub(super) fn import(client: &ControlClient, arguments: &ImportArguments, output: Output) -> CommandResult {
     let table = files::read(&arguments.file, IMPORT_BYTES_MAX)?;
     let path = arguments.keys_out.as_path();
     let ignored: Vec<String> = arguments.ignore_column.iter().map(|heading| heading.replace(',', " ")).collect();
     let send = |dry_run: bool| {
-        let query = Query::default()
+        let query = QueryStringBuilder::default()
             .with("dry_run", Some(dry_run))
             .with("days", Some(arguments.days))
             .with("read_only", Some(arguments.read_only))
@@ -81,8 +81,8 @@ pub(super) fn import(client: &Client, arguments: &ImportArguments, output: Outpu
     output.finish(&report, |report| described(report, path))
 }
 
-pub(super) fn export(client: &Client, arguments: &ExportArguments, output: Output) -> Outcome {
-    let query = Query::default().with("search", arguments.search.as_ref());
+pub(super) fn export(client: &ControlClient, arguments: &ExportArguments, output: Output) -> CommandResult {
+    let query = QueryStringBuilder::default().with("search", arguments.search.as_ref());
     let table: AccountTable = client.get_with("/v1/accounts/export", query)?;
     let Some(path) = &arguments.out else { return output.finish(&table, |table| table.csv.clone()) };
     files::write_private(path, table.csv.as_bytes())?;

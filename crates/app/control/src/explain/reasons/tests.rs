@@ -2,12 +2,12 @@
 
 use cresset_api::caller::Caller;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::publish::response::PublishAnswer;
+use cresset_hub::publish::response::PublishResponse;
 
 use super::*;
-use crate::Control;
+use crate::ControlServices;
 use crate::fixture::TestNode;
-use crate::policy::types::{AdoptRequest, RollbackRequest};
+use crate::policy::types::{AdoptPolicyRequest, RollbackRequest};
 
 const ALICE: Caller = Caller { uid: Some(1_001) };
 const UUID: &str = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e";
@@ -21,7 +21,7 @@ async fn a_release_is_explained_by_the_policy_of_its_time() {
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;
     let request =
-        AdoptRequest { name: "law".into(), version: None, policies: RULE.into(), reason: "an exercise".into() };
+        AdoptPolicyRequest { name: "law".into(), version: None, policies: RULE.into(), reason: "an exercise".into() };
     hub.policies.adopt_policy(ALICE, request).await.unwrap();
     assert_eq!(reached(&publish(hub, EVENT.into(), PublishQuery::default()).await), ["EE"]);
     hub.policies.roll_back_policy(ALICE, RollbackRequest { reason: "it is over".into() }).await.unwrap();
@@ -52,11 +52,11 @@ async fn policies_are_tried_and_not_put_in_force() {
     assert_eq!(reached(&publish(hub, EVENT.into(), PublishQuery::default()).await), ["EE", "LU"]);
 }
 
-async fn publish(hub: &Control, text: String, query: PublishQuery) -> PublishAnswer {
+async fn publish(hub: &ControlServices, text: String, query: PublishQuery) -> PublishResponse {
     hub.publishing.publish(ALICE, text.into(), query).await.unwrap()
 }
 
-fn reached(answer: &PublishAnswer) -> Vec<&str> {
+fn reached(answer: &PublishResponse) -> Vec<&str> {
     let hubs = answer.objects[0].hubs.iter().filter(|hub| !hub.released.is_empty());
     let mut countries: Vec<&str> = hubs.map(|hub| hub.country.as_str()).collect();
     countries.sort_unstable();
@@ -64,7 +64,7 @@ fn reached(answer: &PublishAnswer) -> Vec<&str> {
 }
 
 /// For each group of units: whether it is released, and the id and layer of the deciding rule.
-fn rules(answer: &ExplainAnswer) -> Vec<(bool, &str, &str)> {
+fn rules(answer: &ExplainResponse) -> Vec<(bool, &str, &str)> {
     let answers = answer.objects[0].answers.iter();
     answers.map(|one| (one.released, one.reasons[0].id.as_str(), one.reasons[0].layer.as_str())).collect()
 }

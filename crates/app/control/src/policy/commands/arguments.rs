@@ -21,7 +21,7 @@ pub enum PolicyCommand {
     /// Show the active baseline, consortium and national policies.
     Show {
         /// Print the rules of this layer, as Cedar text.
-        layer: Option<LayerInForce>,
+        layer: Option<ActiveLayerArgument>,
     },
     /// Show which policies were active when, and who changed them.
     History,
@@ -80,7 +80,7 @@ pub struct AdoptArguments {
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-pub enum LayerInForce {
+pub enum ActiveLayerArgument {
     /// Shipped with the program.
     Baseline,
     /// Agreed by the consortium.
@@ -89,12 +89,12 @@ pub enum LayerInForce {
     National,
 }
 
-impl From<LayerInForce> for Layer {
-    fn from(layer: LayerInForce) -> Self {
+impl From<ActiveLayerArgument> for Layer {
+    fn from(layer: ActiveLayerArgument) -> Self {
         match layer {
-            LayerInForce::Baseline => Self::Baseline,
-            LayerInForce::Consortium => Self::Consortium,
-            LayerInForce::National => Self::National,
+            ActiveLayerArgument::Baseline => Self::Baseline,
+            ActiveLayerArgument::Consortium => Self::Consortium,
+            ActiveLayerArgument::National => Self::National,
         }
     }
 }

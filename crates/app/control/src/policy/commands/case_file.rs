@@ -4,19 +4,19 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use cresset_api::command_error::{CASE_FILE_BYTES_MAX, CaseFault, CaseFileError};
-use cresset_policy::case::Case;
+use cresset_api::command_error::{CASE_FILE_BYTES_MAX, CaseFileError, CaseSyntaxError};
+use cresset_policy::case::PolicyTestCase;
 use cresset_policy::source::{self, SourceError};
 use serde_json::{Map, Value};
 
 /// The top-level keys that cases inherit and may extend.
 const SHARED: [&str; 4] = ["question", "resource", "principal", "context"];
 
-pub(crate) fn read_all(directory: &Path) -> Result<Vec<(PathBuf, Vec<Case>)>, CaseFileError> {
+pub(crate) fn read_all(directory: &Path) -> Result<Vec<(PathBuf, Vec<PolicyTestCase>)>, CaseFileError> {
     source::files(directory, "toml")?.into_iter().map(|path| read(&path).map(|cases| (path, cases))).collect()
 }
 
-fn read(path: &Path) -> Result<Vec<Case>, CaseFileError> {
+fn read(path: &Path) -> Result<Vec<PolicyTestCase>, CaseFileError> {
     let cannot = |source| SourceError::Read { path: path.to_owned(), source };
     let mut text = String::new();
     let file = File::open(path).map_err(cannot)?;
@@ -24,15 +24,17 @@ fn read(path: &Path) -> Result<Vec<Case>, CaseFileError> {
     parse(&text).map_err(|fault| CaseFileError::Fault { path: path.to_owned(), fault: Box::new(fault) })
 }
 
-fn parse(text: &str) -> Result<Vec<Case>, CaseFault> {
+fn parse(text: &str) -> Result<Vec<PolicyTestCase>, CaseSyntaxError> {
     if text.len() > CASE_FILE_BYTES_MAX {
-        return Err(CaseFault::TooLong);
+        return Err(CaseSyntaxError::TooLong);
     }
     let mut shared = json(toml::Value::Table(text.parse::<toml::Table>()?));
     let cases = shared.as_object_mut().and_then(|table| table.remove("case"));
-    let (Value::Object(shared), Some(Value::Array(cases))) = (shared, cases) else { return Err(CaseFault::Empty) };
+    let (Value::Object(shared), Some(Value::Array(cases))) = (shared, cases) else {
+        return Err(CaseSyntaxError::Empty);
+    };
     if let Some(key) = shared.keys().find(|key| !SHARED.contains(&key.as_str())) {
-        return Err(CaseFault::Top(key.clone()));
+        return Err(CaseSyntaxError::Top(key.clone()));
     }
     let case = |(number, case): (usize, Value)| {
         let mut whole = shared.clone();
@@ -40,7 +42,11 @@ fn parse(text: &str) -> Result<Vec<Case>, CaseFault> {
             add(&mut whole, own);
         }
         let what = whole.get("what").and_then(Value::as_str).unwrap_or_default().to_owned();
-        Case::read(&whole).map_err(|source| CaseFault::Case { number: number + 1, what, source: Box::new(source) })
+        PolicyTestCase::read(&whole).map_err(|source| CaseSyntaxError::Case {
+            number: number + 1,
+            what,
+            source: Box::new(source),
+        })
     };
     cases.into_iter().enumerate().map(case).collect()
 }

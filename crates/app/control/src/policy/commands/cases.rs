@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use cresset_api::output::counted;
-use cresset_api::{ExitCode, Outcome, Output, Table};
+use cresset_api::{CommandResult, ExitCode, Output, Table};
 use cresset_hub::text::clean;
-use cresset_policy::case::{Case, Expected};
+use cresset_policy::case::{ExpectedDecision, PolicyTestCase};
 use cresset_policy::check::check;
 use cresset_policy::explain::decisive_inputs;
-use cresset_policy::{Decision, Engine, Source};
+use cresset_policy::{Decision, Engine, PolicySourceText};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -19,8 +19,8 @@ use super::check::{below, text as mistakes};
 use crate::explain;
 
 #[derive(Debug, Serialize)]
-struct Tested {
-    cases: Vec<Asked>,
+struct PolicyTestReport {
+    cases: Vec<PolicyCaseResult>,
     passed: usize,
     failed: usize,
     /// Rules that decided no case.
@@ -28,7 +28,7 @@ struct Tested {
 }
 
 #[derive(Debug, Serialize)]
-struct Asked {
+struct PolicyCaseResult {
     file: String,
     what: String,
     passed: bool,
@@ -38,8 +38,8 @@ struct Asked {
     inputs: BTreeMap<String, Value>,
 }
 
-pub(super) fn run(arguments: &PolicyCheckArguments, output: Output) -> Outcome {
-    let source = Source::read(&arguments.policies)?;
+pub(super) fn run(arguments: &PolicyCheckArguments, output: Output) -> CommandResult {
+    let source = PolicySourceText::read(&arguments.policies)?;
     let mut bundles = below(arguments)?;
     let layer = arguments.layer.into();
     let checked = check(&source, layer, &bundles)?;
@@ -63,7 +63,7 @@ pub(super) fn run(arguments: &PolicyCheckArguments, output: Output) -> Outcome {
     let failed = cases.len() - passed;
     let is_fine = passed > 0 && failed == 0;
     let untested = rules.into_iter().map(str::to_owned).collect();
-    output.print(&Tested { cases, passed, failed, untested }, text);
+    output.print(&PolicyTestReport { cases, passed, failed, untested }, text);
     Ok(if is_fine { ExitCode::Ok } else { ExitCode::Failure })
 }
 
@@ -73,14 +73,14 @@ fn directory_of(policies: &Path) -> &Path {
     if policies.is_dir() { policies } else { parent.unwrap_or(Path::new(".")) }
 }
 
-fn asked(engine: &Engine, file: &Path, case: &Case, decision: &Decision) -> Asked {
+fn asked(engine: &Engine, file: &Path, case: &PolicyTestCase, decision: &Decision) -> PolicyCaseResult {
     let rule = decision.rule().map(|rule| rule.id.clone());
-    let found = Expected {
+    let found = ExpectedDecision {
         outcome: decision.outcome,
         obligations: Some(decision.obligations.clone()).filter(|_| case.expected.obligations.is_some()),
         rule,
     };
-    Asked {
+    PolicyCaseResult {
         file: file.display().to_string(),
         what: case.what.clone(),
         passed: case.expected.is_met_by(decision),
@@ -90,7 +90,7 @@ fn asked(engine: &Engine, file: &Path, case: &Case, decision: &Decision) -> Aske
     }
 }
 
-fn text(tested: &Tested) -> String {
+fn text(tested: &PolicyTestReport) -> String {
     let mut text = String::new();
     for case in tested.cases.iter().filter(|case| !case.passed) {
         text.push_str(&format!("FAILED  {}: {}\n", clean(&case.file), clean(&case.what)));

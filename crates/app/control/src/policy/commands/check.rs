@@ -2,18 +2,18 @@
 
 use std::io::{self, Write};
 
-use cresset_api::client::Client;
+use cresset_api::client::ControlClient;
 use cresset_api::output::counted;
-use cresset_api::{CommandError, ExitCode, Outcome, Output};
+use cresset_api::{CommandError, CommandResult, ExitCode, Output};
 use cresset_hub::text::clean;
-use cresset_policy::check::{Checked, Finding, Severity, check};
-use cresset_policy::{Layer, PolicyBundle, Source};
+use cresset_policy::check::{PolicyCheckReport, PolicyFinding, Severity, check};
+use cresset_policy::{Layer, PolicyBundle, PolicySourceText};
 
 use super::arguments::PolicyCheckArguments;
-use crate::policy::types::PolicyAnswer;
+use crate::policy::types::PolicyResponse;
 
-pub fn run(arguments: &PolicyCheckArguments, output: Output) -> Outcome {
-    let source = Source::read(&arguments.policies)?;
+pub fn run(arguments: &PolicyCheckArguments, output: Output) -> CommandResult {
+    let source = PolicySourceText::read(&arguments.policies)?;
     let checked = check(&source, arguments.layer.into(), &below(arguments)?)?;
     output.print(&checked, text);
     Ok(if checked.is_ok() { ExitCode::Ok } else { ExitCode::Failure })
@@ -21,13 +21,13 @@ pub fn run(arguments: &PolicyCheckArguments, output: Output) -> Outcome {
 
 /// The lower policy layers: the baseline, and the consortium's policies if given.
 pub(super) fn below(arguments: &PolicyCheckArguments) -> Result<Vec<PolicyBundle>, CommandError> {
-    let agreed = arguments.consortium.as_deref().map(Source::read).transpose()?;
+    let agreed = arguments.consortium.as_deref().map(PolicySourceText::read).transpose()?;
     let agreed = agreed.map(|source| source.bundle("consortium", 1, Layer::Consortium));
     Ok(std::iter::once(PolicyBundle::baseline()).chain(agreed).collect())
 }
 
 /// Prints the file and line of each error in rejected national policies. The hub cannot, because it sees only their joined text.
-pub(crate) fn point_out(client: &Client, source: &Source) {
+pub(crate) fn point_out(client: &ControlClient, source: &PolicySourceText) {
     let below: Vec<PolicyBundle> = std::iter::once(PolicyBundle::baseline()).chain(agreed(client)).collect();
     if let Ok(checked) = check(source, Layer::National, &below)
         && !checked.is_ok()
@@ -38,15 +38,15 @@ pub(crate) fn point_out(client: &Client, source: &Source) {
 }
 
 /// Fetches the consortium's policies from the hub.
-fn agreed(client: &Client) -> Option<PolicyBundle> {
-    let answer: PolicyAnswer = client.get("/v1/policy").ok()?;
+fn agreed(client: &ControlClient) -> Option<PolicyBundle> {
+    let answer: PolicyResponse = client.get("/v1/policy").ok()?;
     answer.bundles.into_iter().find_map(|one| {
         let title = one.bundle.title.filter(|title| title.layer == Layer::Consortium)?;
         Some(PolicyBundle::overlay(&title.name, title.version, Layer::Consortium, &one.policies))
     })
 }
 
-pub(super) fn text(checked: &Checked) -> String {
+pub(super) fn text(checked: &PolicyCheckReport) -> String {
     let mut text: String = checked.findings.iter().map(|finding| finding_text(finding) + "\n").collect();
     let count = |severity| checked.findings.iter().filter(|finding| finding.severity == severity).count();
     let summary = match (count(Severity::Error), count(Severity::Warning)) {
@@ -60,7 +60,7 @@ pub(super) fn text(checked: &Checked) -> String {
 }
 
 /// Renders a finding with its underlined source line, like a compiler.
-fn finding_text(finding: &Finding) -> String {
+fn finding_text(finding: &PolicyFinding) -> String {
     let place = &finding.place;
     let severity = match finding.severity {
         Severity::Error => "error",

@@ -1,18 +1,18 @@
 //! `cresset policy adopt`, `show`, `history` and `rollback`.
 
-use cresset_api::client::Client;
-use cresset_api::{CommandError, ExitCode, Outcome, Output};
-use cresset_policy::{Layer, Source};
+use cresset_api::client::ControlClient;
+use cresset_api::{CommandError, CommandResult, ExitCode, Output};
+use cresset_policy::{Layer, PolicySourceText};
 use serde::Serialize;
 
 use super::arguments::AdoptArguments;
 use super::check;
 use crate::policy::text;
-use crate::policy::types::{AdoptRequest, BundleText, PolicyAnswer};
+use crate::policy::types::{AdoptPolicyRequest, BundleText, PolicyResponse};
 
-pub(super) fn adopt(client: &Client, arguments: &AdoptArguments, output: Output) -> Outcome {
-    let source = Source::read(&arguments.policies)?;
-    let request = AdoptRequest {
+pub(super) fn adopt(client: &ControlClient, arguments: &AdoptArguments, output: Output) -> CommandResult {
+    let source = PolicySourceText::read(&arguments.policies)?;
+    let request = AdoptPolicyRequest {
         name: arguments.name.clone(),
         version: arguments.version,
         policies: source.text().to_owned(),
@@ -21,8 +21,8 @@ pub(super) fn adopt(client: &Client, arguments: &AdoptArguments, output: Output)
     order(client, "/v1/policy", &request, output).inspect_err(|_| check::point_out(client, &source))
 }
 
-pub(super) fn show(client: &Client, layer: Option<Layer>, output: Output) -> Outcome {
-    let answer: PolicyAnswer = client.get("/v1/policy")?;
+pub(super) fn show(client: &ControlClient, layer: Option<Layer>, output: Output) -> CommandResult {
+    let answer: PolicyResponse = client.get("/v1/policy")?;
     let Some(layer) = layer else {
         return output.finish(&answer, text::in_force);
     };
@@ -31,12 +31,12 @@ pub(super) fn show(client: &Client, layer: Option<Layer>, output: Output) -> Out
     output.finish(bundle, text::text)
 }
 
-pub(super) fn history(client: &Client, output: Output) -> Outcome {
+pub(super) fn history(client: &ControlClient, output: Output) -> CommandResult {
     output.finish(&client.get("/v1/policy/history")?, text::history)
 }
 
-pub(super) fn order(client: &Client, path: &str, request: &impl Serialize, output: Output) -> Outcome {
-    let answer: PolicyAnswer = client.post(path, request)?;
+pub(super) fn order(client: &ControlClient, path: &str, request: &impl Serialize, output: Output) -> CommandResult {
+    let answer: PolicyResponse = client.post(path, request)?;
     output.print(&answer, text::in_force);
     Ok(if answer.second_word_until.is_some() { ExitCode::Pending } else { ExitCode::Ok })
 }

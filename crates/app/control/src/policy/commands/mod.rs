@@ -8,7 +8,7 @@ mod explain;
 mod in_force;
 mod what_got;
 
-use cresset_api::client::Client;
+use cresset_api::client::ControlClient;
 use cresset_api::{CommandError, ExitCode, Output};
 
 use self::arguments::PolicyCommand;
@@ -16,7 +16,7 @@ use self::arguments::PolicyCommand;
 /// Calls `client` only for commands that contact the hub, so that the others work without a configuration.
 pub fn run<E: From<CommandError>>(
     command: &PolicyCommand,
-    client: impl FnOnce() -> Result<Client, E>,
+    client: impl FnOnce() -> Result<ControlClient, E>,
     output: Output,
 ) -> Result<ExitCode, E> {
     let outcome = match command {

@@ -2,21 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use cresset_api::client::Client;
+use cresset_api::client::ControlClient;
 use cresset_api::output::counted;
-use cresset_api::{Outcome, Output, Table};
+use cresset_api::{CommandResult, Output, Table};
 use cresset_hub::text::time;
 
 use crate::impact;
 use crate::impact::commands::ImpactArguments;
-use crate::impact::types::ImpactAnswer;
+use crate::impact::types::ImpactResponse;
 
-pub(super) fn run(client: &Client, arguments: &ImpactArguments, output: Output) -> Outcome {
+pub(super) fn run(client: &ControlClient, arguments: &ImpactArguments, output: Output) -> CommandResult {
     output.finish(&impact::commands::ask(client, arguments)?, text)
 }
 
 /// Lists every release, newest first, because an older release may contain units that a newer one lacks.
-fn text(answer: &ImpactAnswer) -> String {
+fn text(answer: &ImpactResponse) -> String {
     let mut table = Table::headed(0, &["object", "version", "released", "units"]);
     let mut releases: Vec<_> = answer.releases.iter().collect();
     releases.sort_by_key(|one| std::cmp::Reverse(one.at));

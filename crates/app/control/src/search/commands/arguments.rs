@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use cresset_analysis::search::Sort;
+use cresset_analysis::search::SearchSortOrder;
 use cresset_hub::detection;
 
 #[derive(Debug, Args)]
@@ -16,7 +16,7 @@ pub struct SearchArguments {
     #[arg(long, value_name = "FILE", conflicts_with = "conditions")]
     pub(super) file: Option<PathBuf>,
     #[command(flatten)]
-    pub(super) conditions: Conditions,
+    pub(super) conditions: SearchFilterArguments,
     /// Maximum number of objects per value, or per page with --text or a filter.
     #[arg(long)]
     pub(super) limit: Option<usize>,
@@ -39,7 +39,7 @@ pub struct SearchArguments {
 
 #[derive(Debug, Default, PartialEq, Eq, Args)]
 #[group(id = "conditions", multiple = true)]
-pub(super) struct Conditions {
+pub(super) struct SearchFilterArguments {
     /// Words that an object has in its title, tags, names or descriptions: `heron`, `ransom*`, `"cozy bear"`. Case and accents are
     /// ignored.
     #[arg(long, value_name = "WORDS")]
@@ -67,7 +67,7 @@ pub(super) struct Conditions {
     pub(super) until: Option<String>,
     /// The order of the objects: `newest`, `oldest` or `title` [default: newest].
     #[arg(long, value_name = "ORDER")]
-    pub(super) sort: Option<Sort>,
+    pub(super) sort: Option<SearchSortOrder>,
     /// Continue at a cursor that an earlier call printed.
     #[arg(long)]
     pub(super) cursor: Option<String>,

@@ -6,29 +6,32 @@ pub(crate) mod outcome;
 mod table;
 
 use cresset_analysis::lookup::is_text;
-use cresset_api::client::Client;
-use cresset_api::{ExitCode, Outcome, Output, files};
+use cresset_api::client::ControlClient;
+use cresset_api::{CommandResult, ExitCode, Output, files};
 use cresset_hub::catalog::unreadable;
-use cresset_provenance::unreadable::Unreadable;
+use cresset_provenance::unreadable::UnreadableCounts;
 use serde::Serialize;
 
-use self::arguments::{Conditions, SearchArguments};
+use self::arguments::{SearchArguments, SearchFilterArguments};
 use self::outcome::INDEXING;
 use super::text;
-use super::types::{Explanation, ListingAnswer, ListingOrder, SearchAnswer, SearchOrder, SearchResponse, VALUES_MAX};
+use super::types::{
+    BlockListExplainRequest, BlockListExplainResponse, BlockListExplanation, SearchResponse, VALUES_MAX,
+    ValueSearchRequest, ValueSearchResults,
+};
 
 const LIST_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Serialize)]
-struct Printed {
+struct SearchOutput {
     #[serde(flatten)]
     response: SearchResponse,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    explanations: Vec<Explanation>,
+    explanations: Vec<BlockListExplanation>,
 }
 
-pub fn run(client: &Client, arguments: &SearchArguments, output: Output) -> Outcome {
-    if arguments.conditions != Conditions::default() {
+pub fn run(client: &ControlClient, arguments: &SearchArguments, output: Output) -> CommandResult {
+    if arguments.conditions != SearchFilterArguments::default() {
         return objects::run(client, arguments, output);
     }
     if arguments.table || arguments.csv || (arguments.account.is_some() && !arguments.explain) {
@@ -39,11 +42,11 @@ pub fn run(client: &Client, arguments: &SearchArguments, output: Output) -> Outc
         let list = files::read_list(file, LIST_BYTES_MAX)?;
         values.extend(list.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned));
     }
-    let mut answer = SearchAnswer { values: Vec::new(), indexing: false };
+    let mut answer = ValueSearchResults { values: Vec::new(), indexing: false };
     let mut unreadable_objects = 0;
     let mut explanations = Vec::new();
     for values in values.chunks(VALUES_MAX) {
-        let order = SearchOrder { values: values.to_vec(), limit: arguments.limit };
+        let order = ValueSearchRequest { values: values.to_vec(), limit: arguments.limit };
         let response: SearchResponse = client.post("/v1/search", &order)?;
         unreadable_objects = response.unreadable_objects;
         let part = response.found;
@@ -52,8 +55,8 @@ pub fn run(client: &Client, arguments: &SearchArguments, output: Output) -> Outc
         if arguments.explain {
             let account = arguments.account.clone();
             let min_score = arguments.min_score.unwrap_or(0);
-            let order = ListingOrder { values: order.values, limit: order.limit, account, min_score };
-            let listing: ListingAnswer = client.post("/v1/search/explain", &order)?;
+            let order = BlockListExplainRequest { values: order.values, limit: order.limit, account, min_score };
+            let listing: BlockListExplainResponse = client.post("/v1/search/explain", &order)?;
             explanations.extend(listing.explanations);
         }
     }
@@ -61,11 +64,11 @@ pub fn run(client: &Client, arguments: &SearchArguments, output: Output) -> Outc
         eprintln!("{INDEXING}");
     }
     let is_found = answer.values.iter().any(|value| !value.objects.is_empty());
-    let loss = unreadable::summary(Unreadable { objects: unreadable_objects, documents: 0 });
+    let loss = unreadable::summary(UnreadableCounts { objects: unreadable_objects, documents: 0 });
     let warning =
         loss.map(|loss| format!("INCOMPLETE: {loss}; `cresset doctor` says what to do\n")).unwrap_or_default();
     let response = SearchResponse { found: answer, unreadable_objects };
-    output.print(&Printed { response, explanations }, |printed| {
+    output.print(&SearchOutput { response, explanations }, |printed| {
         let explained: String = printed.explanations.iter().map(text::explanation).collect();
         format!("{}{explained}{warning}", text::text(&printed.response.found))
     });
@@ -94,7 +97,7 @@ mod tests {
     /// Whether the arguments are a search for objects; `None` if they are refused.
     fn has_conditions(arguments: &str) -> Option<bool> {
         let parsed = Search::try_parse_from(std::iter::once("search").chain(arguments.split_whitespace())).ok()?;
-        Some(parsed.arguments.conditions != Conditions::default())
+        Some(parsed.arguments.conditions != SearchFilterArguments::default())
     }
 
     #[test]

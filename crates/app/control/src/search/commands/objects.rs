@@ -1,19 +1,19 @@
 //! `cresset search --text WORDS`, and its filters.
 
 use cresset_analysis::control::OBJECTS_ROUTE;
-use cresset_analysis::export::Export;
-use cresset_analysis::search::{Hit, SearchPage, SearchRequest};
-use cresset_api::client::Client;
-use cresset_api::reading::AsAccount;
-use cresset_api::{Outcome, Output};
+use cresset_analysis::export::ResultExportFormat;
+use cresset_analysis::search::{ObjectSearchHit, SearchPage, SearchRequest};
+use cresset_api::client::ControlClient;
+use cresset_api::reading::AccountScopedRequest;
+use cresset_api::{CommandResult, Output};
 use cresset_hub::text::{clean, mark_exercise};
-use cresset_interop::passage::Place;
+use cresset_interop::passage::PassageKind;
 
 use super::arguments::SearchArguments;
 use super::outcome::{INDEXING, conclude};
 use crate::list::commands::{columns, heading, marked, minute};
 
-pub(super) fn run(client: &Client, arguments: &SearchArguments, output: Output) -> Outcome {
+pub(super) fn run(client: &ControlClient, arguments: &SearchArguments, output: Output) -> CommandResult {
     let conditions = &arguments.conditions;
     let request = SearchRequest {
         text: conditions.text.clone().unwrap_or_default(),
@@ -28,9 +28,10 @@ pub(super) fn run(client: &Client, arguments: &SearchArguments, output: Output) 
         sort: conditions.sort.unwrap_or_default(),
         limit: arguments.limit,
         cursor: conditions.cursor.clone(),
-        export: arguments.csv.then_some(Export::Csv),
+        export: arguments.csv.then_some(ResultExportFormat::Csv),
     };
-    let page: SearchPage = client.post(OBJECTS_ROUTE, &AsAccount { account: arguments.account.clone(), request })?;
+    let page: SearchPage =
+        client.post(OBJECTS_ROUTE, &AccountScopedRequest { account: arguments.account.clone(), request })?;
     if page.indexing {
         eprintln!("{INDEXING}");
     }
@@ -53,7 +54,7 @@ fn text(page: &SearchPage) -> String {
 }
 
 /// As in `cresset list`, with a second line if the title does not show the match.
-fn row(Hit { object, snippet }: &Hit) -> String {
+fn row(ObjectSearchHit { object, snippet }: &ObjectSearchHit) -> String {
     let title = match (object.title.as_str(), object.format.as_str()) {
         ("", format) => format!("({format}, no title)"),
         (title, "misp") => title.to_owned(),
@@ -62,7 +63,7 @@ fn row(Hit { object, snippet }: &Hit) -> String {
     let from = object.country.as_deref().unwrap_or("-");
     let tlp = object.tlp.label().trim_start_matches("TLP:");
     let place =
-        snippet.as_ref().filter(|snippet| snippet.field != Place::Title.name() && snippet.line() != object.title);
+        snippet.as_ref().filter(|snippet| snippet.field != PassageKind::Title.name() && snippet.line() != object.title);
     let place = place.map(|snippet| format!("  {}: {}\n", clean(&snippet.field), clean(&snippet.line())));
     let (from, title) = marked(from, object.imported_from.as_deref(), &mark_exercise(&title, object.exercise));
     columns([&minute(object.stored_at), &from, tlp, &object.uuid, &title]) + &place.unwrap_or_default()

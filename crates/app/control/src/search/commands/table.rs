@@ -1,26 +1,27 @@
 //! `cresset search --table`: which values of a list are known.
 
 use cresset_analysis::control::VALUES_ROUTE;
-use cresset_analysis::export::Export;
+use cresset_analysis::export::ResultExportFormat;
 use cresset_analysis::lookup::{LIST_BYTES_MAX, LookupRequest, LookupRow, LookupTable};
-use cresset_api::client::Client;
+use cresset_api::client::ControlClient;
 use cresset_api::output::counted;
-use cresset_api::reading::AsAccount;
-use cresset_api::{Outcome, Output, Table, files};
+use cresset_api::reading::AccountScopedRequest;
+use cresset_api::{CommandResult, Output, Table, files};
 use cresset_hub::text::with_imports;
 
 use super::arguments::SearchArguments;
 use super::outcome::conclude;
 use crate::list::commands::minute;
 
-pub(super) fn run(client: &Client, arguments: &SearchArguments, output: Output) -> Outcome {
+pub(super) fn run(client: &ControlClient, arguments: &SearchArguments, output: Output) -> CommandResult {
     let list = arguments.file.as_deref().map(|file| files::read_list(file, LIST_BYTES_MAX)).transpose()?;
     let request = LookupRequest {
         values: arguments.values.clone(),
         text: list.unwrap_or_default(),
-        export: arguments.csv.then_some(Export::Csv),
+        export: arguments.csv.then_some(ResultExportFormat::Csv),
     };
-    let table: LookupTable = client.post(VALUES_ROUTE, &AsAccount { account: arguments.account.clone(), request })?;
+    let table: LookupTable =
+        client.post(VALUES_ROUTE, &AccountScopedRequest { account: arguments.account.clone(), request })?;
     if arguments.csv {
         Output { json: false }.print(&table, LookupTable::to_csv);
     } else {

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use cresset_ui::Page;
 use cresset_ui::text::formatted;
 
-use super::link::{Link, source, title};
+use super::link::{PivotLink, source, title};
 use crate::mention::Mention;
 use crate::related::RelatedObjects;
 
@@ -20,17 +20,17 @@ const FEATURE_CHARS: usize = 33;
 const TITLE_CHARS: usize = 39;
 
 /// The object, what it shares, and the objects that share it, in three columns.
-pub(super) struct Graph {
+pub(super) struct RelatedGraph {
     pub(super) height: usize,
     /// The y coordinate of the subject object.
     pub(super) middle: usize,
-    pub(super) features: Vec<Node>,
-    pub(super) objects: Vec<Node>,
+    pub(super) features: Vec<RelatedGraphNode>,
+    pub(super) objects: Vec<RelatedGraphNode>,
     /// For each edge: the y coordinates of its feature and its object, and the feature's CSS class.
     pub(super) edges: Vec<(usize, usize, &'static str)>,
 }
 
-pub(super) struct Node {
+pub(super) struct RelatedGraphNode {
     /// The y coordinate of the node's centre.
     pub(super) y: usize,
     pub(super) class: &'static str,
@@ -40,23 +40,23 @@ pub(super) struct Node {
 }
 
 /// A chart of the objects by arrival time, with one row per country.
-pub(super) struct TimeLine {
+pub(super) struct ArrivalChart {
     pub(super) height: usize,
     /// The y coordinate and label of each row.
     pub(super) rows: Vec<(usize, String)>,
-    pub(super) marks: Vec<Mark>,
+    pub(super) marks: Vec<ArrivalChartPoint>,
     pub(super) from: String,
     pub(super) until: String,
 }
 
-pub(super) struct Mark {
+pub(super) struct ArrivalChartPoint {
     pub(super) x: String,
     pub(super) y: usize,
     pub(super) is_subject: bool,
     pub(super) label: String,
 }
 
-impl Graph {
+impl RelatedGraph {
     pub(super) fn new(page: &Page, answer: &RelatedObjects) -> Self {
         let hits = answer.related.get(..OBJECTS_MAX).unwrap_or(&answer.related);
         let holders = |reason: &Mention| hits.iter().filter(|hit| hit.reasons.contains(reason)).count();
@@ -76,12 +76,12 @@ impl Graph {
         let mut features = Vec::new();
         let mut edges = Vec::new();
         for (number, reason) in chosen.iter().enumerate() {
-            let Link { url, text, is_value, .. } = Link::new(page, reason);
+            let PivotLink { url, text, is_value, .. } = PivotLink::new(page, reason);
             let y = place(number, chosen.len());
             let class = if is_value { "s2" } else { "s3" };
             let holding = hits.iter().enumerate().filter(|(_, hit)| hit.reasons.contains(reason));
             edges.extend(holding.map(|(number, _)| (y, place(number, hits.len()), class)));
-            features.push(Node { y, class, label: shortened(&text, FEATURE_CHARS), full_label: text, url });
+            features.push(RelatedGraphNode { y, class, label: shortened(&text, FEATURE_CHARS), full_label: text, url });
         }
         let objects = hits.iter().enumerate().map(|(number, hit)| {
             let full_label = title(&hit.object);
@@ -89,13 +89,13 @@ impl Graph {
             let label = country.map_or_else(|| full_label.clone(), |country| format!("{country} · {full_label}"));
             let y = place(number, hits.len());
             let url = format!("/objects/{}", hit.object.uuid);
-            Node { y, class: "s6", label: shortened(&label, TITLE_CHARS), full_label, url }
+            RelatedGraphNode { y, class: "s6", label: shortened(&label, TITLE_CHARS), full_label, url }
         });
         Self { height: TOP + rows * ROW, middle: TOP + rows * ROW / 2, features, objects: objects.collect(), edges }
     }
 }
 
-impl TimeLine {
+impl ArrivalChart {
     pub(super) fn new(answer: &RelatedObjects) -> Self {
         // The object itself comes last, so that it is drawn on top.
         let objects = Vec::from_iter(answer.related.iter().map(|hit| &hit.object).chain([&answer.object]));
@@ -111,7 +111,7 @@ impl TimeLine {
         let place = |row: usize| 24 + row * 34;
         let marks = objects.iter().map(|object| {
             let share = if first == last { 0.5 } else { (object.stored_at - first) as f64 / (last - first) as f64 };
-            Mark {
+            ArrivalChartPoint {
                 x: format!("{:.1}%", 3.0 + 94.0 * share),
                 y: place(countries.iter().position(|country| *country == source(object)).unwrap_or(0)),
                 is_subject: object.uuid == answer.object.uuid,

@@ -8,7 +8,7 @@ use cresset_ui::text::{self, defang, through};
 use crate::mention::Mention;
 use crate::row::ObjectRow;
 
-pub(super) struct Link {
+pub(super) struct PivotLink {
     pub(super) url: String,
     /// Defanged if it is a value.
     pub(super) text: String,
@@ -17,7 +17,7 @@ pub(super) struct Link {
     pub(super) objects: usize,
 }
 
-impl Link {
+impl PivotLink {
     pub(super) fn new(page: &Page, Mention { kind, name, objects }: &Mention) -> Self {
         let is_value = TopicKind::named(kind).is_none();
         let (url, text) =

@@ -8,7 +8,7 @@ mod related;
 use axum::Router;
 use axum::routing::{get, post};
 
-pub use related::Related;
+pub use related::RelatedObjectsCard;
 
 pub(crate) fn routes() -> Router {
     Router::new().route("/about/{token}", get(profile::show)).route("/about/{token}/sighting", post(profile::report))

@@ -9,12 +9,12 @@ use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_interop::topic::TopicKind;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_ui::text::{defang, formatted, number};
-use cresset_ui::{Columns, Fields, Form, Page, PageError, PageResult, Pivot, Viewer, render};
+use cresset_ui::{ColumnChart, Form, FormFields, Page, PageError, PageResult, Pivot, Viewer, render};
 use tokio::time::Instant;
 
-use super::link::Link;
+use super::link::PivotLink;
 use crate::pages::navigation::SEARCH;
-use crate::profile::{DayTally, OBJECTS_MAX, Profile, ProfileRequest, ProfileVerdict, profile};
+use crate::profile::{DayTally, OBJECTS_MAX, ProfileRequest, ProfileVerdict, SubjectProfile, profile};
 
 const DAY_S: u64 = 86_400;
 /// Minimum and maximum number of columns in the timeline chart.
@@ -26,14 +26,14 @@ const COLUMNS_MAX: u64 = 30;
 struct ProfilePage {
     page: Page,
     path: String,
-    profile: Profile,
-    seen_with: Vec<(&'static str, Vec<Link>)>,
-    chart: Columns,
+    profile: SubjectProfile,
+    seen_with: Vec<(&'static str, Vec<PivotLink>)>,
+    chart: ColumnChart,
     /// Whether the viewer has just reported a sighting.
     is_sighted: bool,
 }
 
-pub(super) async fn show(viewer: Viewer, Path(token): Path<String>, query: Fields) -> PageResult {
+pub(super) async fn show(viewer: Viewer, Path(token): Path<String>, query: FormFields) -> PageResult {
     let started = Instant::now();
     let profile = read(&viewer, &token, query.has("objects", "all").then_some(OBJECTS_MAX)).await?;
     // Pad the response time, which would otherwise reveal that hidden objects matched.
@@ -62,7 +62,7 @@ pub(super) async fn report(viewer: Viewer, Path(token): Path<String>, _: Form) -
     Ok(Redirect::to(&format!("/about/{token}?sighted=yes")).into_response())
 }
 
-async fn read(viewer: &Viewer, token: &str, limit: Option<usize>) -> Result<Profile, PageError> {
+async fn read(viewer: &Viewer, token: &str, limit: Option<usize>) -> Result<SubjectProfile, PageError> {
     let unknown = || PageError::not_found().hint("The link is incomplete, or from another hub. Search for the value.");
     let mut request = ProfileRequest { limit, ..ProfileRequest::default() };
     match viewer.pivots().read(token).ok_or_else(unknown)? {
@@ -103,7 +103,7 @@ impl ProfilePage {
     }
 }
 
-fn seen_with(page: &Page, profile: &Profile) -> Vec<(&'static str, Vec<Link>)> {
+fn seen_with(page: &Page, profile: &SubjectProfile) -> Vec<(&'static str, Vec<PivotLink>)> {
     let of_kind = |kind: TopicKind| {
         let heading = match kind {
             TopicKind::Actor => "Actors",
@@ -114,14 +114,14 @@ fn seen_with(page: &Page, profile: &Profile) -> Vec<(&'static str, Vec<Link>)> {
             TopicKind::Product => "Products",
         };
         let topics = profile.seen_with_topics.iter().filter(|topic| topic.kind == kind.name());
-        (heading, Vec::from_iter(topics.map(|topic| Link::new(page, topic))))
+        (heading, Vec::from_iter(topics.map(|topic| PivotLink::new(page, topic))))
     };
-    let values = ("Values", Vec::from_iter(profile.seen_with_values.iter().map(|value| Link::new(page, value))));
+    let values = ("Values", Vec::from_iter(profile.seen_with_values.iter().map(|value| PivotLink::new(page, value))));
     TopicKind::ALL.into_iter().map(of_kind).chain([values]).filter(|(_, links)| !links.is_empty()).collect()
 }
 
 /// Charts the objects from the first day until today, grouping days to stay within `COLUMNS_MAX` columns.
-fn chart(days: &[DayTally], now: u64) -> Columns {
+fn chart(days: &[DayTally], now: u64) -> ColumnChart {
     let today = days.last().map_or(now, |last| last.day.max(now)) / DAY_S;
     let span = today + 1 - days.first().map_or(today, |first| first.day / DAY_S);
     let step = span.div_ceil(COLUMNS_MAX);
@@ -133,6 +133,6 @@ fn chart(days: &[DayTally], now: u64) -> Columns {
     };
     let format = if span > 300 { "%-d %b %y" } else { "%-d %b" };
     let title = if step == 1 { "Objects by day".to_owned() } else { format!("Objects in periods of {step} days") };
-    Columns::new(title, starts.iter().map(|start| formatted(start * DAY_S, format)))
+    ColumnChart::new(title, starts.iter().map(|start| formatted(start * DAY_S, format)))
         .series("Objects", starts.iter().map(count))
 }

@@ -5,8 +5,8 @@ use askama::filters::HtmlSafe;
 use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_ui::{Page, PageError, Viewer};
 
-use super::graph::{Graph, TimeLine};
-use super::link::Link;
+use super::graph::{ArrivalChart, RelatedGraph};
+use super::link::PivotLink;
 use crate::pages::navigation::SEARCH;
 use crate::related::{RelatedObject, RelatedObjects, related_to};
 
@@ -16,25 +16,25 @@ const REASONS_MAX: usize = 4;
 /// A graph, a time line, and a table with the reasons. It is written into a template as `{{ related }}`.
 #[derive(Template)]
 #[template(path = "pivot/related.html")]
-pub struct Related {
+pub struct RelatedObjectsCard {
     page: Page,
     answer: RelatedObjects,
-    graph: Graph,
-    time_line: TimeLine,
+    graph: RelatedGraph,
+    time_line: ArrivalChart,
 }
 
-impl HtmlSafe for Related {}
+impl HtmlSafe for RelatedObjectsCard {}
 
-impl Related {
+impl RelatedObjectsCard {
     /// Builds the card for an object that the viewer has opened. Blocks.
     pub fn new(viewer: &Viewer, reader: &Reader<'_>, shown: &AuthorisedView) -> Result<Self, PageError> {
         let page = viewer.page(SEARCH, "");
         let answer = related_to(viewer.context(), reader, shown)?;
-        Ok(Self { graph: Graph::new(&page, &answer), time_line: TimeLine::new(&answer), page, answer })
+        Ok(Self { graph: RelatedGraph::new(&page, &answer), time_line: ArrivalChart::new(&answer), page, answer })
     }
 
-    fn reasons(&self, hit: &RelatedObject) -> Vec<Link> {
-        hit.reasons.iter().take(REASONS_MAX).map(|reason| Link::new(&self.page, reason)).collect()
+    fn reasons(&self, hit: &RelatedObject) -> Vec<PivotLink> {
+        hit.reasons.iter().take(REASONS_MAX).map(|reason| PivotLink::new(&self.page, reason)).collect()
     }
 
     fn further_reasons(hit: &RelatedObject) -> usize {

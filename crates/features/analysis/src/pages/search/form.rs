@@ -4,21 +4,24 @@ use axum::response::Response;
 use cresset_gateway::GatewayContext;
 use cresset_gateway::limits::pad_search;
 use cresset_hub::access::Reader;
-use cresset_ui::{Fields, PageError, Viewer, file_response};
+use cresset_ui::{FormFields, PageError, Viewer, file_response};
 use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::error::{AnalysisError, QueryError};
-use crate::export::{Export, output};
+use crate::export::{ResultExportFormat, output};
 
-pub(super) fn export(form: &Fields) -> Option<Export> {
-    [("csv", Export::Csv), ("json", Export::Json)].into_iter().find(|it| form.has("export", it.0)).map(|it| it.1)
+pub(super) fn export(form: &FormFields) -> Option<ResultExportFormat> {
+    [("csv", ResultExportFormat::Csv), ("json", ResultExportFormat::Json)]
+        .into_iter()
+        .find(|it| form.has("export", it.0))
+        .map(|it| it.1)
 }
 
 /// Runs a query as the viewer, including TLP:RED only if the form requests it. An invalid query is the inner error.
 pub(super) async fn ask<T: Send + 'static>(
     viewer: &Viewer,
-    form: &Fields,
+    form: &FormFields,
     question: impl FnOnce(&GatewayContext, &Reader<'_>) -> Result<T, AnalysisError> + Send + 'static,
 ) -> Result<Result<T, QueryError>, PageError> {
     let context = viewer.context().clone();
@@ -36,16 +39,20 @@ pub(super) async fn ask<T: Send + 'static>(
     answer
 }
 
-pub(super) fn reject(form: &mut Fields, field: &str, fault: &QueryError) {
+pub(super) fn reject(form: &mut FormFields, field: &str, fault: &QueryError) {
     let position = fault.position.map(|position| format!("at character {position}: ")).unwrap_or_default();
     form.reject(field, format!("{position}{}", fault.reason));
 }
 
-pub(super) fn file<T: Serialize>(answer: &T, export: Export, to_csv: fn(&T) -> String) -> Result<Response, PageError> {
+pub(super) fn file<T: Serialize>(
+    answer: &T,
+    export: ResultExportFormat,
+    to_csv: fn(&T) -> String,
+) -> Result<Response, PageError> {
     let (media_type, name, content) = match export {
         // The byte order mark tells spreadsheets that the text is in UTF-8.
-        Export::Csv => ("text/csv; charset=utf-8", "search.csv", format!("\u{feff}{}", to_csv(answer))),
-        Export::Json => {
+        ResultExportFormat::Csv => ("text/csv; charset=utf-8", "search.csv", format!("\u{feff}{}", to_csv(answer))),
+        ResultExportFormat::Json => {
             let json = serde_json::to_string_pretty(answer).map_err(|error| PageError::internal(&error))?;
             ("application/json", "search.json", json)
         }

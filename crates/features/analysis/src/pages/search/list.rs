@@ -1,7 +1,7 @@
 //! A pasted list as a table of known and unknown values.
 
 use askama::Template;
-use cresset_ui::{Fields, Page, PageResult, Viewer, render_with};
+use cresset_ui::{FormFields, Page, PageResult, Viewer, render_with};
 
 use super::form::{ask, export, file, reject};
 use crate::lookup::{LookupRequest, LookupRow, LookupTable, look_up};
@@ -13,12 +13,12 @@ const ROWS: usize = 50;
 #[template(path = "search/list.html")]
 struct ListPage {
     page: Page,
-    form: Fields,
+    form: FormFields,
     is_cleared: bool,
-    table: Option<Table>,
+    table: Option<LookupResultsPage>,
 }
 
-struct Table {
+struct LookupResultsPage {
     rows: Vec<LookupRow>,
     /// `all`, `known` or `unknown`.
     filter: &'static str,
@@ -30,7 +30,7 @@ struct Table {
     is_incomplete: bool,
 }
 
-pub(super) async fn check(viewer: Viewer, mut form: Fields) -> PageResult {
+pub(super) async fn check(viewer: Viewer, mut form: FormFields) -> PageResult {
     let request = LookupRequest { text: form.raw("values").to_owned(), export: export(&form), values: Vec::new() };
     let found = ask(&viewer, &form, move |context, reader| look_up(context, reader, &request)).await?;
     let found = found.map_err(|fault| reject(&mut form, "values", &fault)).ok();
@@ -38,11 +38,11 @@ pub(super) async fn check(viewer: Viewer, mut form: Fields) -> PageResult {
         return file(found, export, LookupTable::to_csv);
     }
     let page = viewer.page(SEARCH, "Search");
-    let table = found.map(|found| Table::new(found, form.text("show")));
+    let table = found.map(|found| LookupResultsPage::new(found, form.text("show")));
     render_with(form.status(), &ListPage { page, is_cleared: viewer.account.cleared, table, form })
 }
 
-impl Table {
+impl LookupResultsPage {
     /// `show` is a filter and a page, as in `known-2`.
     fn new(LookupTable { mut values, incomplete }: LookupTable, show: &str) -> Self {
         let known = values.iter().filter(|row| row.is_known()).count();

@@ -4,16 +4,16 @@ use std::ops::ControlFlow;
 
 use askama::Template;
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{Reader, Timeline};
+use cresset_hub::access::{Reader, TimelineQuery};
 use cresset_interop::alert::SECTORS;
-use cresset_interop::observable::Sought;
+use cresset_interop::observable::SearchValue;
 use cresset_interop::short_name;
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_ui::text::{country, format_title, number, sector_name};
-use cresset_ui::{Fields, Page, PageError, PageResult, Viewer, render_with};
+use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render_with};
 
 use super::form::{ask, export, file, reject};
 use crate::error::AnalysisError;
@@ -29,24 +29,24 @@ const CONDITIONS: [&str; 9] = ["text", "countries", "sectors", "formats", "tlp",
 /// The topic kinds for which the search text is tried as a topic name.
 const NAMED: [TopicKind; 4] = [TopicKind::Campaign, TopicKind::Actor, TopicKind::Malware, TopicKind::Technique];
 
-type Options = Vec<(String, String)>;
+type DropdownOptions = Vec<(String, String)>;
 
 #[derive(Template)]
 #[template(path = "search/words.html")]
-struct WordsPage {
+struct TextSearchPage {
     page: Page,
-    form: Fields,
+    form: FormFields,
     is_cleared: bool,
-    countries: Options,
-    sectors: Options,
-    formats: Options,
-    labels: Options,
-    answer: Option<Answer>,
+    countries: DropdownOptions,
+    sectors: DropdownOptions,
+    formats: DropdownOptions,
+    labels: DropdownOptions,
+    answer: Option<TextSearchResults>,
     /// UUID and arrival of the newest objects with TLP:RED, which the hits leave out.
     closed: Vec<(String, UnixSeconds)>,
 }
 
-struct Answer {
+struct TextSearchResults {
     found: SearchPage,
     /// The look-up result, if the search text is a single value.
     value: Option<LookupRow>,
@@ -57,10 +57,10 @@ struct Answer {
 }
 
 pub(super) async fn newest(viewer: Viewer) -> PageResult {
-    find(viewer, Fields::default()).await
+    find(viewer, FormFields::default()).await
 }
 
-pub(super) async fn find(viewer: Viewer, mut form: Fields) -> PageResult {
+pub(super) async fn find(viewer: Viewer, mut form: FormFields) -> PageResult {
     let list = |name| Vec::from_iter(form.optional(name));
     let request = SearchRequest {
         text: form.text("text").to_owned(),
@@ -76,16 +76,16 @@ pub(super) async fn find(viewer: Viewer, mut form: Fields) -> PageResult {
         export: export(&form),
         ..SearchRequest::default()
     };
-    let answer = ask(&viewer, &form, move |context, reader| Answer::to(context, reader, &request)).await?;
+    let answer = ask(&viewer, &form, move |context, reader| TextSearchResults::to(context, reader, &request)).await?;
     let answer = answer.map_err(|fault| reject(&mut form, fault.field, &fault)).ok();
-    if let (Some(Answer { found, .. }), Some(export)) = (&answer, export(&form)) {
+    if let (Some(TextSearchResults { found, .. }), Some(export)) = (&answer, export(&form)) {
         if found.next.is_some() {
             return Err(PageError::bad_request(format!("The search has more than {} hits.", number(HITS_MAX)))
                 .hint("Go back, and export one period or country at a time."));
         }
         return file(found, export, SearchPage::to_csv);
     }
-    let mut page = WordsPage::new(&viewer, form, answer);
+    let mut page = TextSearchPage::new(&viewer, form, answer);
     if page.is_cleared && page.is_start() {
         page.closed = viewer.read(|reader| Ok(newest_red(reader)?)).await?;
     }
@@ -95,20 +95,24 @@ pub(super) async fn find(viewer: Viewer, mut form: Fields) -> PageResult {
 /// Lists the newest TLP:RED objects without opening them, so no read is logged.
 fn newest_red(reader: &Reader<'_>) -> Result<Vec<(String, UnixSeconds)>, StoreError> {
     let mut found = Vec::new();
-    reader.timeline(&Timeline { tlps: vec![Tlp::Red], ..Timeline::default() }, CLOSED_ROWS, |listed, _| {
-        found.push((listed.handle.object.uuid.hyphenated(), listed.handle.stored));
-        Ok(if found.len() < CLOSED_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
-    })?;
+    reader.timeline(
+        &TimelineQuery { tlps: vec![Tlp::Red], ..TimelineQuery::default() },
+        CLOSED_ROWS,
+        |listed, _| {
+            found.push((listed.handle.object.uuid.hyphenated(), listed.handle.stored));
+            Ok(if found.len() < CLOSED_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+        },
+    )?;
     Ok(found)
 }
 
-impl Answer {
+impl TextSearchResults {
     fn to(context: &GatewayContext, reader: &Reader<'_>, request: &SearchRequest) -> Result<Self, AnalysisError> {
         let mut answer = Self { found: search(context, reader, request)?, value: None, topics: Vec::new(), name: None };
         if request.text.is_empty() || request.export.is_some() || request.cursor.is_some() {
             return Ok(answer);
         }
-        if Sought::read(&request.text).kind() != "text" {
+        if SearchValue::read(&request.text).kind() != "text" {
             let lookup = LookupRequest { values: vec![request.text.clone()], ..LookupRequest::default() };
             answer.value = look_up(context, reader, &lookup)?.values.pop();
             return Ok(answer);
@@ -132,8 +136,8 @@ impl Answer {
     }
 }
 
-impl WordsPage {
-    fn new(viewer: &Viewer, form: Fields, answer: Option<Answer>) -> Self {
+impl TextSearchPage {
+    fn new(viewer: &Viewer, form: FormFields, answer: Option<TextSearchResults>) -> Self {
         let context = viewer.context();
         let is_cleared = viewer.account.cleared;
         let snapshot = context.hub.membership();
@@ -167,14 +171,14 @@ impl WordsPage {
     }
 }
 
-fn sorted(options: impl Iterator<Item = (String, String)>) -> Options {
+fn sorted(options: impl Iterator<Item = (String, String)>) -> DropdownOptions {
     let mut options = Vec::from_iter(options);
     options.sort_by(|one, other| one.1.cmp(&other.1));
     options.dedup();
     options
 }
 
-fn or_any(mut options: Options) -> Options {
+fn or_any(mut options: DropdownOptions) -> DropdownOptions {
     options.insert(0, (String::new(), "Any".to_owned()));
     options
 }

@@ -7,7 +7,7 @@ use cresset_interop::misp::MISP_MEDIA_TYPE;
 
 use super::{DAY_S, GREEN, TEXT, attribute, event_of, uuid, withdraw};
 use crate::blocklist::growth::GROWTH_LIMIT_MIN;
-use crate::{BlockLists, FeedsGateway, GrowthOrder, Standing};
+use crate::{BlockLists, FeedsGateway, GrowthAction, ListingStatus};
 
 /// The limit that most tests set, so that their events are small.
 const LIMIT: usize = 10;
@@ -30,7 +30,7 @@ impl Bench {
         let hub = TestGateway::start().await;
         let key = hub.account_of("Grid", AccountKind::Constituent, &[]);
         let bench = Self::of(hub, key);
-        bench.order(GrowthOrder::Limit(Some(LIMIT)));
+        bench.order(GrowthAction::Limit(Some(LIMIT)));
         bench.publish(1, 1, 0..20, GREEN).await;
         assert_eq!(bench.counts().await, (20, 0), "the first fill is not limited");
         bench
@@ -48,7 +48,7 @@ impl Bench {
         self.hub.publish(MISP_MEDIA_TYPE, event_of(number, version, &attributes, tags)).await;
     }
 
-    fn order(&self, order: GrowthOrder) -> usize {
+    fn order(&self, order: GrowthAction) -> usize {
         self.lists.order("AT", order).unwrap().1
     }
 
@@ -67,7 +67,7 @@ impl Bench {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sudden_growth_waits_until_it_is_accepted_and_is_then_streamed() {
     let bench = Bench::in_use().await;
-    bench.order(GrowthOrder::Limit(None));
+    bench.order(GrowthAction::Limit(None));
     let many = GROWTH_LIMIT_MIN + 1;
     bench.publish(2, 1, 100..100 + many, GREEN).await;
     bench.publish(3, 1, 20..21, GREEN).await;
@@ -76,9 +76,9 @@ async fn a_sudden_growth_waits_until_it_is_accepted_and_is_then_streamed() {
     assert!(zone.contains(&format!("grew suddenly: {many}.\n")), "{zone}");
     bench.check();
     assert_eq!(bench.lists.waiting()[0].waiting_objects[0].uuid, uuid(2).hyphenated());
-    assert_eq!(bench.lists.standing(&uuid(2), "host-100.example").unwrap(), Standing::Waiting(many));
+    assert_eq!(bench.lists.standing(&uuid(2), "host-100.example").unwrap(), ListingStatus::Waiting(many));
 
-    assert_eq!(bench.order(GrowthOrder::Accept), many);
+    assert_eq!(bench.order(GrowthAction::Accept), many);
     assert!(bench.lists.waiting().is_empty());
     let text = bench.hub.get(&bench.key, TEXT).await.text();
     assert!(text.lines().count() == 21 + many && text.lines().is_sorted_by(|one, other| one < other));
@@ -92,16 +92,16 @@ async fn waiting_and_decisions_outlast_time_and_restarts() {
     bench.hub.hub.pass(2 * DAY_S);
     bench.check();
     assert_eq!(bench.counts().await, (26, 6));
-    assert_eq!(bench.order(GrowthOrder::Reject), 6);
-    assert!(bench.lists.order("AT", GrowthOrder::Reject).is_err());
+    assert_eq!(bench.order(GrowthAction::Reject), 6);
+    assert!(bench.lists.order("AT", GrowthAction::Reject).is_err());
     bench.publish(4, 1, 300..311, GREEN).await;
 
     let bench = bench.restart().await;
     assert_eq!(bench.counts().await, (26, 11));
-    assert_eq!(bench.order(GrowthOrder::Accept), 11);
+    assert_eq!(bench.order(GrowthAction::Accept), 11);
     let bench = bench.restart().await;
     assert_eq!(bench.counts().await, (37, 0));
-    assert_eq!(bench.order(GrowthOrder::AcceptRejected), 6);
+    assert_eq!(bench.order(GrowthAction::AcceptRejected), 6);
     assert_eq!(bench.counts().await, (43, 0));
 }
 
@@ -125,7 +125,7 @@ async fn the_accepted_values_of_an_object_stay_while_a_later_version_waits() {
     let bench = Bench::in_use().await;
     bench.publish(1, 3, 5..50, GREEN).await;
     assert_eq!(bench.counts().await, (15, 30));
-    bench.order(GrowthOrder::Reject);
+    bench.order(GrowthAction::Reject);
     assert_eq!(bench.counts().await, (15, 0));
     bench.publish(1, 5, 5..51, GREEN).await;
     assert_eq!(bench.counts().await, (15, 31), "a rejected version is no base");
@@ -159,11 +159,11 @@ mod slow {
     #[tokio::test(flavor = "multi_thread")]
     async fn repeated_values_do_not_raise_the_limit() {
         let bench = Bench::in_use().await;
-        bench.order(GrowthOrder::Limit(None));
+        bench.order(GrowthAction::Limit(None));
         for number in [2, 3] {
             bench.publish(number, 1, 0..GROWTH_LIMIT_MIN + 1, GREEN).await;
         }
-        bench.order(GrowthOrder::Accept);
+        bench.order(GrowthAction::Accept);
         assert_eq!(bench.lists.status().unwrap().sources[0].limit, GROWTH_LIMIT_MIN);
     }
 }

@@ -1,6 +1,6 @@
 //! MISP's search parameters for decaying scores.
 
-use cresset_hub::detection::{Decision, Model, RECOMMENDED_MIN_SCORE, SCORE_MAX};
+use cresset_hub::detection::{DecayModel, DetectionDecision, RECOMMENDED_MIN_SCORE, SCORE_MAX};
 use cresset_interop::misp::server::{CriteriaError, Fields, is_true};
 use serde_json::{Value, json};
 
@@ -14,16 +14,16 @@ const MODEL_ID: u64 = 1;
 
 const MODEL_NAME: &str = "Cresset detection score";
 
-pub(super) struct Decay {
+pub(super) struct DecayOptions {
     /// Whether attributes get a `decay_score`.
     pub(super) is_shown: bool,
     pub(super) excludes_decayed: bool,
     with_full_model: bool,
-    model: Model,
+    model: DecayModel,
     threshold: f64,
 }
 
-impl Decay {
+impl DecayOptions {
     pub(super) fn of(params: &Fields) -> Result<Self, CriteriaError> {
         let models = given(params, "decayingModel").map(one_or_many).unwrap_or_default();
         if !models.iter().all(|model| number(model).is_some_and(|id| id == 0.0 || id == MODEL_ID as f64)) {
@@ -32,7 +32,7 @@ impl Decay {
                 "1, the only model here; change it with `modelOverrides`",
             ));
         }
-        let mut model = Model::DEFAULT;
+        let mut model = DecayModel::DEFAULT;
         let mut threshold = f64::from(RECOMMENDED_MIN_SCORE);
         let overrides =
             given(params, "modelOverrides").map(|it| it.as_object().ok_or_else(invalid_override)).transpose()?;
@@ -61,13 +61,13 @@ impl Decay {
         })
     }
 
-    pub(super) fn has_decayed(&self, decision: &Decision) -> bool {
+    pub(super) fn has_decayed(&self, decision: &DetectionDecision) -> bool {
         decision.assessment.exclusion(0).is_some() || decision.assessment.score_by(&self.model) < self.threshold
     }
 
     /// The `decay_score` of an attribute: a list with one entry for each model.
-    pub(super) fn shown(&self, decision: &Decision) -> Value {
-        let Model { base_score, lifetime_days, decay_speed } = self.model;
+    pub(super) fn shown(&self, decision: &DetectionDecision) -> Value {
+        let DecayModel { base_score, lifetime_days, decay_speed } = self.model;
         let id = MODEL_ID.to_string();
         let model = match self.with_full_model {
             true => json!({

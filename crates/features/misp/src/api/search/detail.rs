@@ -36,7 +36,7 @@ const CONTEXT_FIELDS: [&str; 9] = [
     "Orgc",
 ];
 
-pub(super) struct Detail {
+pub(super) struct ResultDetailOptions {
     with_context: bool,
     with_event_tags: bool,
     with_event_uuid: bool,
@@ -49,7 +49,7 @@ pub(super) struct Detail {
     emptied: Vec<&'static str>,
 }
 
-impl Detail {
+impl ResultDetailOptions {
     pub(super) fn of(params: &Fields) -> Self {
         let is_on = |name: &str| is_true(params.get(name));
         let attachments = ["withAttachments", "includeAttachments"];

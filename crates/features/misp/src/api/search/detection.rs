@@ -3,30 +3,30 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use cresset_hub::detection::{Decision, Detector, Exclusion};
+use cresset_hub::detection::{DetectionDecision, ExclusionReason, IndicatorAssessor};
 use cresset_interop::indicator::Indicator;
-use cresset_interop::misp::server::{Criteria, Fields, Scope, ServedEvent};
+use cresset_interop::misp::server::{Fields, RestSearchScope, SearchCriteria, ServedEvent};
 use cresset_provenance::StoreError;
 use serde_json::Value;
 
-use super::form::{Form, Format};
+use super::form::{ReturnFormat, SearchOutputOptions};
 use crate::reader::EventReader;
 
 /// Removes attributes that are unfit for detection from search results, and adds decay scores.
-pub(super) struct Screen<'a> {
+pub(super) struct DetectionResultFilter<'a> {
     reader: &'a EventReader<'a>,
-    detector: Detector<'a>,
-    criteria: &'a Criteria,
-    form: &'a Form,
+    detector: IndicatorAssessor<'a>,
+    criteria: &'a SearchCriteria,
+    form: &'a SearchOutputOptions,
     feeds_detection: bool,
 }
 
-impl<'a> Screen<'a> {
+impl<'a> DetectionResultFilter<'a> {
     /// Returns `None` if the search needs neither filtering nor scores.
     pub(super) fn new(
         reader: &'a EventReader<'a>,
-        criteria: &'a Criteria,
-        form: &'a Form,
+        criteria: &'a SearchCriteria,
+        form: &'a SearchOutputOptions,
     ) -> Result<Option<Self>, StoreError> {
         let feeds_detection = form.format.is_for_detection() || criteria.asks_for_indicators();
         if !(feeds_detection || form.without_listed || form.decay.is_shown) {
@@ -51,7 +51,7 @@ impl<'a> Screen<'a> {
         Ok(portion)
     }
 
-    fn change(&self, decisions: &HashMap<String, Decision>, portion: &mut ServedEvent) {
+    fn change(&self, decisions: &HashMap<String, DetectionDecision>, portion: &mut ServedEvent) {
         portion.retain(|element| !decisions.get(uuid_of(element)).is_some_and(|decision| self.leaves_out(decision)));
         if self.has_scores() {
             self.add_scores(portion.fields_mut(), decisions);
@@ -59,13 +59,13 @@ impl<'a> Screen<'a> {
     }
 
     fn has_scores(&self) -> bool {
-        self.form.decay.is_shown && matches!(self.form.format, Format::Json | Format::Csv)
+        self.form.decay.is_shown && matches!(self.form.format, ReturnFormat::Json | ReturnFormat::Csv)
     }
 
     /// The decisions on the attributes that may be in the result, by UUID.
-    fn decisions(&self, portion: &ServedEvent) -> Result<HashMap<String, Decision>, StoreError> {
+    fn decisions(&self, portion: &ServedEvent) -> Result<HashMap<String, DetectionDecision>, StoreError> {
         // Event and object results also include their non-matching attributes.
-        let is_whole = self.form.scope != Scope::Attributes;
+        let is_whole = self.form.scope != RestSearchScope::Attributes;
         let relevant = portion
             .attributes()
             .filter(|(object, attribute)| is_whole || self.criteria.accept_attribute(portion, *object, attribute));
@@ -81,17 +81,17 @@ impl<'a> Screen<'a> {
         Ok(uuids.into_iter().zip(self.detector.decide_each(handle.as_ref(), &indicators)?).collect())
     }
 
-    fn leaves_out(&self, decision: &Decision) -> bool {
+    fn leaves_out(&self, decision: &DetectionDecision) -> bool {
         let is_unfit = match decision.exclusion {
             // Attributes without `to_ids` are only in a result if the request asked for them, so keep them.
-            None | Some(Exclusion::NotForDetection) => false,
-            Some(Exclusion::Benign) => self.feeds_detection || self.form.without_listed,
+            None | Some(ExclusionReason::NotForDetection) => false,
+            Some(ExclusionReason::Benign) => self.feeds_detection || self.form.without_listed,
             Some(_) => self.feeds_detection,
         };
         is_unfit || (self.form.decay.excludes_decayed && self.form.decay.has_decayed(decision))
     }
 
-    fn add_scores(&self, element: &mut Fields, decisions: &HashMap<String, Decision>) {
+    fn add_scores(&self, element: &mut Fields, decisions: &HashMap<String, DetectionDecision>) {
         for object in members(element, "Object") {
             self.add_scores(object, decisions);
         }

@@ -2,15 +2,15 @@
 
 use axum::response::Response;
 use cresset_gateway::Caller;
-use cresset_interop::misp::server::{Fields, Scope};
+use cresset_interop::misp::server::{Fields, RestSearchScope};
 
 use super::search;
 use super::url::parameters;
 use crate::api::Api;
 use crate::api::error::{ApiError, Result};
-use crate::api::params::Params;
+use crate::api::params::MispParams;
 
-fn in_format(params: Params, positions: &str, format: &str) -> Result<Fields> {
+fn in_format(params: MispParams, positions: &str, format: &str) -> Result<Fields> {
     let mut fields = parameters(params, positions)?;
     if *fields.entry("returnFormat").or_insert_with(|| format.into()) != format {
         return Err(ApiError::bad_request("A download URL has a fixed format. Use `restSearch` for other formats."));
@@ -25,11 +25,11 @@ fn in_format(params: Params, positions: &str, format: &str) -> Result<Fields> {
     tag = "Search",
     responses((status = 200, description = "One value on each line.", content((String = "text/plain"))))
 )]
-pub(crate) async fn text(api: Api, caller: Caller, params: Params) -> Result<Response> {
+pub(crate) async fn text(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
     let mut fields =
         in_format(params, "type tags eventid allowNonIDS from to last enforceWarninglist allowNotPublished", "text")?;
     fields.retain(|name, value| name != "type" || *value != "all");
-    search(api, caller, fields, Scope::Attributes).await
+    search(api, caller, fields, RestSearchScope::Attributes).await
 }
 
 /// Attributes for detection as CSV: `/events/csv/download/EVENT/IGNORE/TAGS/CATEGORY/TYPE/INCLUDE_CONTEXT/FROM/TO/LAST/HEADERLESS`.
@@ -39,14 +39,14 @@ pub(crate) async fn text(api: Api, caller: Caller, params: Params) -> Result<Res
     tag = "Search",
     responses((status = 200, description = "One attribute in each row.", content((String = "text/csv"))))
 )]
-pub(crate) async fn csv(api: Api, caller: Caller, params: Params) -> Result<Response> {
+pub(crate) async fn csv(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
     let positions =
         "eventid ignore tags category type includeContext from to last headerless enforceWarninglist value timestamp";
     let mut fields = in_format(params, positions, "csv")?;
     for filter in ["to_ids", "published"] {
         fields.entry(filter).or_insert_with(|| 1.into());
     }
-    search(api, caller, fields, Scope::Events).await
+    search(api, caller, fields, RestSearchScope::Events).await
 }
 
 /// Rules: `/events/nids/suricata/download/EVENT/HEADERLESS/TAGS/FROM/TO/LAST/TYPE/ENFORCE_WARNINGLIST`.
@@ -56,9 +56,9 @@ pub(crate) async fn csv(api: Api, caller: Caller, params: Params) -> Result<Resp
     tag = "Search",
     responses((status = 200, description = "One rule on each line.", content((String = "text/plain"))))
 )]
-pub(crate) async fn rules(api: Api, caller: Caller, params: Params) -> Result<Response> {
+pub(crate) async fn rules(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
     let positions = "eventid headerless tags from to last type enforceWarninglist includeAllTags eventid";
-    search(api, caller, in_format(params, positions, "suricata")?, Scope::Events).await
+    search(api, caller, in_format(params, positions, "suricata")?, RestSearchScope::Events).await
 }
 
 /// Events as STIX 2.1: `/events/stix2/download/EVENT/WITH_ATTACHMENTS/TAGS/FROM/TO/LAST`.
@@ -68,7 +68,7 @@ pub(crate) async fn rules(api: Api, caller: Caller, params: Params) -> Result<Re
     tag = "Search",
     responses((status = 200, description = "A bundle.", body = serde_json::Value))
 )]
-pub(crate) async fn stix(api: Api, caller: Caller, params: Params) -> Result<Response> {
+pub(crate) async fn stix(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
     let fields = in_format(params, "eventid withAttachments tags from to last", "stix2")?;
-    search(api, caller, fields, Scope::Events).await
+    search(api, caller, fields, RestSearchScope::Events).await
 }

@@ -3,15 +3,15 @@
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName};
 use axum::http::{HeaderMap, HeaderValue};
 use cresset_gateway::RESULT_COUNT;
-use cresset_hub::access::{Marks, Output};
-use cresset_interop::misp::server::{Fields, RULES_HEADING, Scope, Table, is_true, refuse_unknown};
+use cresset_hub::access::{CarriedMarkings, OutputTarget};
+use cresset_interop::misp::server::{CsvColumns, Fields, RULES_HEADING, RestSearchScope, is_true, refuse_unknown};
 use cresset_interop::stix::BUNDLE_BEGINNING;
-use cresset_policy::Surface;
+use cresset_policy::ExportSurface;
 use serde_json::Value;
 
-use super::decay::{self, Decay};
+use super::decay::{self, DecayOptions};
 use super::detail;
-use super::detail::Detail;
+use super::detail::ResultDetailOptions;
 use crate::api::error::{ApiError, Result};
 
 const SKIPPED_COUNT: HeaderName = HeaderName::from_static("x-skipped-elements-count");
@@ -36,7 +36,7 @@ const PARAMETERS: [&str; 6] = [
 const ALWAYS: [&str; 4] = ["includeAllTags", "includeAnalystData", "sgReferenceOnly", "disableSiteAdmin"];
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Format {
+pub(super) enum ReturnFormat {
     #[default]
     Json,
     Csv,
@@ -48,7 +48,7 @@ pub(super) enum Format {
     Stix,
 }
 
-impl Format {
+impl ReturnFormat {
     fn of(params: &Fields) -> Result<Self> {
         let name = params.get("returnFormat").filter(|name| !name.is_null()).map_or(Some(""), Value::as_str);
         match name.unwrap_or("invalid") {
@@ -78,12 +78,12 @@ impl Format {
 }
 
 /// The output options of a search.
-pub(super) struct Form {
-    pub(super) scope: Scope,
-    pub(super) format: Format,
-    pub(super) table: Table,
-    pub(super) detail: Detail,
-    pub(super) decay: Decay,
+pub(super) struct SearchOutputOptions {
+    pub(super) scope: RestSearchScope,
+    pub(super) format: ReturnFormat,
+    pub(super) table: CsvColumns,
+    pub(super) detail: ResultDetailOptions,
+    pub(super) decay: DecayOptions,
     pub(super) with_sightings: bool,
     /// Fill `RelatedEvent` of whole events.
     pub(super) with_related: bool,
@@ -92,18 +92,18 @@ pub(super) struct Form {
     headerless: bool,
 }
 
-impl Form {
-    pub(super) fn of(params: &Fields, scope: Scope) -> Result<Self> {
+impl SearchOutputOptions {
+    pub(super) fn of(params: &Fields, scope: RestSearchScope) -> Result<Self> {
         let known = [PARAMETERS.as_slice(), &ALWAYS, &detail::PARAMETERS, &decay::PARAMETERS].concat();
         refuse_unknown(params, &known)?;
-        let decay = Decay::of(params)?;
-        let table = Table::read(params.get("requested_attributes"), is_true(params.get("includeContext")))?;
+        let decay = DecayOptions::of(params)?;
+        let table = CsvColumns::read(params.get("requested_attributes"), is_true(params.get("includeContext")))?;
         Ok(Self {
             scope,
-            format: Format::of(params)?,
+            format: ReturnFormat::of(params)?,
             table: if decay.is_shown { table.with_decay_score() } else { table },
             decay,
-            detail: Detail::of(params),
+            detail: ResultDetailOptions::of(params),
             without_listed: is_true(params.get("enforceWarninglist")),
             with_sightings: is_true(params.get("includeSightings")),
             with_related: is_true(params.get("includeEventCorrelations")),
@@ -112,26 +112,26 @@ impl Form {
     }
 
     /// The output channel that policy evaluates. Only whole events can carry the exercise tag.
-    pub(super) fn output(&self) -> Output {
+    pub(super) fn output(&self) -> OutputTarget {
         match self.format {
-            Format::Json if self.scope == Scope::Events => Output::INTERACTIVE,
-            Format::Json => Output::staff(Surface::Misp, Marks::None),
-            Format::Csv => Output::staff(Surface::Csv, Marks::None),
-            Format::Text => Output::machine(Surface::BlockList, Marks::None),
-            Format::Suricata => Output::machine(Surface::IdsRules, Marks::None),
+            ReturnFormat::Json if self.scope == RestSearchScope::Events => OutputTarget::INTERACTIVE,
+            ReturnFormat::Json => OutputTarget::staff(ExportSurface::Misp, CarriedMarkings::None),
+            ReturnFormat::Csv => OutputTarget::staff(ExportSurface::Csv, CarriedMarkings::None),
+            ReturnFormat::Text => OutputTarget::machine(ExportSurface::BlockList, CarriedMarkings::None),
+            ReturnFormat::Suricata => OutputTarget::machine(ExportSurface::IdsRules, CarriedMarkings::None),
             // A bundle goes to the same tools as one that is fetched over TAXII.
-            Format::Stix => Output::machine(Surface::Taxii, Marks::Exercise),
+            ReturnFormat::Stix => OutputTarget::machine(ExportSurface::Taxii, CarriedMarkings::Exercise),
         }
     }
 
     /// The text before the results.
     pub(super) fn beginning(&self) -> String {
         match (self.format, self.scope) {
-            (Format::Json, Scope::Attributes) => "{\"response\":{\"Attribute\":[".to_owned(),
-            (Format::Json, _) => "{\"response\":[".to_owned(),
-            (Format::Csv, _) if !self.headerless => self.table.heading(),
-            (Format::Suricata, _) if !self.headerless => RULES_HEADING.to_owned(),
-            (Format::Stix, _) => BUNDLE_BEGINNING.to_owned(),
+            (ReturnFormat::Json, RestSearchScope::Attributes) => "{\"response\":{\"Attribute\":[".to_owned(),
+            (ReturnFormat::Json, _) => "{\"response\":[".to_owned(),
+            (ReturnFormat::Csv, _) if !self.headerless => self.table.heading(),
+            (ReturnFormat::Suricata, _) if !self.headerless => RULES_HEADING.to_owned(),
+            (ReturnFormat::Stix, _) => BUNDLE_BEGINNING.to_owned(),
             _ => String::new(),
         }
     }
@@ -139,8 +139,8 @@ impl Form {
     /// What follows the results. A STIX bundle is ended by its writer.
     pub(super) fn ending(&self, is_emptied_by_pap: bool) -> &'static str {
         match (self.format, self.scope) {
-            (Format::Json, Scope::Attributes) => "]}}",
-            (Format::Json, _) => "]}",
+            (ReturnFormat::Json, RestSearchScope::Attributes) => "]}}",
+            (ReturnFormat::Json, _) => "]}",
             _ if is_emptied_by_pap => EMPTIED_BY_PAP,
             _ => "",
         }
@@ -148,15 +148,15 @@ impl Form {
 
     pub(super) fn headers(&self, count: usize, skipped: usize, is_emptied_by_pap: bool) -> HeaderMap {
         let (content_type, extension) = match self.format {
-            Format::Json | Format::Stix => ("application/json; charset=UTF-8", "json"),
-            Format::Csv => ("text/csv; charset=UTF-8", "csv"),
-            Format::Text => ("text/plain; charset=UTF-8", "txt"),
-            Format::Suricata => ("text/plain; charset=UTF-8", "rules"),
+            ReturnFormat::Json | ReturnFormat::Stix => ("application/json; charset=UTF-8", "json"),
+            ReturnFormat::Csv => ("text/csv; charset=UTF-8", "csv"),
+            ReturnFormat::Text => ("text/plain; charset=UTF-8", "txt"),
+            ReturnFormat::Suricata => ("text/plain; charset=UTF-8", "rules"),
         };
         let scope = match self.scope {
-            Scope::Events => "event",
-            Scope::Attributes => "attribute",
-            Scope::Objects => "object",
+            RestSearchScope::Events => "event",
+            RestSearchScope::Attributes => "attribute",
+            RestSearchScope::Objects => "object",
         };
         let headers = [
             (CONTENT_TYPE, content_type.to_owned()),

@@ -1,14 +1,14 @@
 //! Finds and renders the matching attributes or objects in one portion of an event.
 
-use cresset_interop::misp::server::{Criteria, Fields, Scope, ServedEvent, SortKey, suricata_rules};
+use cresset_interop::misp::server::{Fields, RestSearchScope, SearchCriteria, ServedEvent, SortKey, suricata_rules};
 use cresset_interop::misp::warninglist::WarningLists;
 use cresset_interop::observable::plain_value;
-use cresset_interop::stix::{Converted, convert_attributes, convert_objects};
+use cresset_interop::stix::{ConvertedResults, convert_attributes, convert_objects};
 use serde_json::Value;
 
-use super::form::{Form, Format};
+use super::form::{ReturnFormat, SearchOutputOptions};
 
-pub(super) struct Found<'e> {
+pub(super) struct PortionMatches<'e> {
     /// Sort key and rendered text of each match (`None` if the format cannot express it). Lazy, as each may repeat a long title.
     pub(super) results: Box<dyn Iterator<Item = (SortKey, Option<String>)> + 'e>,
     /// STIX objects that results of other events may refer to as well.
@@ -16,58 +16,62 @@ pub(super) struct Found<'e> {
 }
 
 /// An attribute with its enclosing object. For an object match, both fields are the object.
-type Match<'e> = (Option<&'e Fields>, &'e Fields);
+type ElementMatch<'e> = (Option<&'e Fields>, &'e Fields);
 
 pub(super) fn find<'e>(
     event: &'e ServedEvent,
-    criteria: &'e Criteria,
-    form: &'e Form,
+    criteria: &'e SearchCriteria,
+    form: &'e SearchOutputOptions,
     lists: &'e WarningLists,
-) -> Found<'e> {
+) -> PortionMatches<'e> {
     let accepts = |object: Option<&Fields>, attribute: &Fields| match form.scope {
-        Scope::Events => !criteria.metadata && criteria.keeps(attribute) && criteria.accept_type(attribute),
-        Scope::Attributes | Scope::Objects => criteria.accept_attribute(event, object, attribute),
+        RestSearchScope::Events => !criteria.metadata && criteria.keeps(attribute) && criteria.accept_type(attribute),
+        RestSearchScope::Attributes | RestSearchScope::Objects => criteria.accept_attribute(event, object, attribute),
     };
-    let of_objects = form.scope == Scope::Objects && matches!(form.format, Format::Json | Format::Stix);
-    let found: Vec<Match<'e>> = if of_objects {
+    let of_objects =
+        form.scope == RestSearchScope::Objects && matches!(form.format, ReturnFormat::Json | ReturnFormat::Stix);
+    let found: Vec<ElementMatch<'e>> = if of_objects {
         let is_found = |object: &&Fields| attributes_of(object).any(|attribute| accepts(Some(object), attribute));
         event.objects().filter(is_found).map(|object| (Some(object), object)).collect()
     } else {
         event.attributes().filter(|(object, attribute)| accepts(*object, attribute)).collect()
     };
     let fields = event.fields();
-    let key = |(object, element): &Match<'_>| {
-        let element = object.filter(|_| form.scope == Scope::Objects).unwrap_or(element);
+    let key = |(object, element): &ElementMatch<'_>| {
+        let element = object.filter(|_| form.scope == RestSearchScope::Objects).unwrap_or(element);
         criteria.order.as_ref().map(|order| order.key(fields, element)).unwrap_or_default()
     };
     let keys: Vec<SortKey> = found.iter().map(key).collect();
     let (texts, shared) = match form.format {
-        Format::Stix if of_objects => {
+        ReturnFormat::Stix if of_objects => {
             let objects: Vec<Fields> = found.iter().map(|(_, object)| narrowed(object, criteria)).collect();
             stix(convert_objects(event, objects.iter()))
         }
-        Format::Stix => stix(convert_attributes(event, found.iter().map(|(_, attribute)| *attribute))),
-        Format::Json if of_objects => each(found, move |(_, object)| {
+        ReturnFormat::Stix => stix(convert_attributes(event, found.iter().map(|(_, attribute)| *attribute))),
+        ReturnFormat::Json if of_objects => each(found, move |(_, object)| {
             Some(form.detail.object(fields, narrowed(object, criteria), lists).to_string())
         }),
-        Format::Json => each(found, move |(object, attribute)| {
+        ReturnFormat::Json => each(found, move |(object, attribute)| {
             Some(form.detail.attribute(fields, object, attribute, lists).to_string())
         }),
-        Format::Csv => each(found, move |(object, attribute)| Some(form.table.row(fields, object, attribute))),
-        Format::Text => each(found, |(_, attribute)| value_line(attribute)),
-        Format::Suricata => each(found, move |(_, attribute)| suricata_rules(fields, attribute)),
+        ReturnFormat::Csv => each(found, move |(object, attribute)| Some(form.table.row(fields, object, attribute))),
+        ReturnFormat::Text => each(found, |(_, attribute)| value_line(attribute)),
+        ReturnFormat::Suricata => each(found, move |(_, attribute)| suricata_rules(fields, attribute)),
     };
-    Found { results: Box::new(keys.into_iter().zip(texts)), shared }
+    PortionMatches { results: Box::new(keys.into_iter().zip(texts)), shared }
 }
 
 /// The rendered results, and the STIX objects that they share.
-type Texts<'e> = (Box<dyn Iterator<Item = Option<String>> + 'e>, Vec<Value>);
+type RenderedMatches<'e> = (Box<dyn Iterator<Item = Option<String>> + 'e>, Vec<Value>);
 
-fn each<'e>(found: Vec<Match<'e>>, text: impl Fn(Match<'e>) -> Option<String> + 'e) -> Texts<'e> {
+fn each<'e>(
+    found: Vec<ElementMatch<'e>>,
+    text: impl Fn(ElementMatch<'e>) -> Option<String> + 'e,
+) -> RenderedMatches<'e> {
     (Box::new(found.into_iter().map(text)), Vec::new())
 }
 
-fn stix(Converted { results, shared }: Converted) -> Texts<'static> {
+fn stix(ConvertedResults { results, shared }: ConvertedResults) -> RenderedMatches<'static> {
     let text = |objects: Vec<Value>| Some(objects.iter().map(Value::to_string).collect::<Vec<_>>().join(","));
     (Box::new(results.into_iter().map(text)), shared)
 }
@@ -76,7 +80,7 @@ fn attributes_of(object: &Fields) -> impl Iterator<Item = &Fields> {
     object.get("Attribute").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_object)
 }
 
-fn narrowed(object: &Fields, criteria: &Criteria) -> Fields {
+fn narrowed(object: &Fields, criteria: &SearchCriteria) -> Fields {
     let mut object = object.clone();
     if criteria.metadata {
         object.remove("Attribute");

@@ -3,21 +3,21 @@
 use std::collections::{BTreeMap, HashSet};
 use std::hash::BuildHasher;
 
-use cresset_interop::misp::server::{Criteria, Page, SortKey};
-use cresset_interop::stix::Shared;
+use cresset_interop::misp::server::{Page, SearchCriteria, SortKey};
+use cresset_interop::stix::SharedStixObjects;
 use cresset_protocol::ids::ObjectUuid;
 
-use super::form::Format;
-use super::matches::Found;
+use super::form::ReturnFormat;
+use super::matches::PortionMatches;
 use crate::api::read::RESPONSE_BYTES_MAX;
 
 /// Estimated memory overhead per result while it is buffered for sorting.
 const SORTED_OVERHEAD_BYTES: usize = 256;
 
 #[derive(Default)]
-pub(super) struct Results {
+pub(super) struct RestSearchPage {
     page: Page,
-    format: Format,
+    format: ReturnFormat,
     passed_over: usize,
     pub(super) count: usize,
     /// Matches that the format cannot express, such as an invalid address in a block list.
@@ -27,16 +27,16 @@ pub(super) struct Results {
     /// The output after the last large event.
     pub(super) text: Vec<u8>,
     /// STIX objects that several results refer to.
-    pub(super) shared: Shared,
+    pub(super) shared: SharedStixObjects,
     /// Hashes of a block list's lines, for deduplication.
     lines: HashSet<u64>,
     /// Present if the results need sorting.
-    sorted: Option<Sorted>,
+    sorted: Option<SortBuffer>,
 }
 
 /// The top results so far in the requested order, up to the end of the page.
 #[derive(Default)]
-struct Sorted {
+struct SortBuffer {
     /// Keyed by sort key and arrival order.
     results: BTreeMap<(SortKey, usize), String>,
     arrived: usize,
@@ -44,36 +44,36 @@ struct Sorted {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Position {
+pub(super) enum PagePosition {
     Before,
     On,
     After,
 }
 
-impl Results {
-    pub(super) fn new(criteria: &Criteria, format: Format) -> Self {
-        let sorted = criteria.order.as_ref().filter(|order| !order.is_by_event()).map(|_| Sorted::default());
+impl RestSearchPage {
+    pub(super) fn new(criteria: &SearchCriteria, format: ReturnFormat) -> Self {
+        let sorted = criteria.order.as_ref().filter(|order| !order.is_by_event()).map(|_| SortBuffer::default());
         Self { page: criteria.page, format, sorted, ..Self::default() }
     }
 
     /// Counts the next result. If it falls on the page, the caller must append it.
-    pub(super) fn next_position(&mut self) -> Position {
+    pub(super) fn next_position(&mut self) -> PagePosition {
         if self.passed_over < self.page.skipped() {
             self.passed_over += 1;
-            return Position::Before;
+            return PagePosition::Before;
         }
         if self.count >= self.page.taken() {
-            return Position::After;
+            return PagePosition::After;
         }
-        if self.count > 0 && matches!(self.format, Format::Json | Format::Stix) {
+        if self.count > 0 && matches!(self.format, ReturnFormat::Json | ReturnFormat::Stix) {
             self.text.push(b',');
         }
         self.count += 1;
-        Position::On
+        PagePosition::On
     }
 
     /// Adds the results that belong on the page; returns whether there is room for more.
-    pub(super) fn add(&mut self, mut found: Found<'_>) -> bool {
+    pub(super) fn add(&mut self, mut found: PortionMatches<'_>) -> bool {
         let taken = |results: &Self| results.count + results.sorted.as_ref().map_or(0, |sorted| sorted.arrived);
         let before = taken(self);
         let has_room = found.results.all(|(key, text)| match text {
@@ -90,7 +90,7 @@ impl Results {
     }
 
     fn add_one(&mut self, key: SortKey, text: String) -> bool {
-        if self.format == Format::Text && !self.lines.insert(self.lines.hasher().hash_one(&text)) {
+        if self.format == ReturnFormat::Text && !self.lines.insert(self.lines.hasher().hash_one(&text)) {
             return true;
         }
         let Some(sorted) = &mut self.sorted else { return self.append(&text) };
@@ -105,10 +105,10 @@ impl Results {
 
     fn append(&mut self, text: &str) -> bool {
         let position = self.next_position();
-        if position == Position::On {
+        if position == PagePosition::On {
             self.text.extend_from_slice(text.as_bytes());
         }
-        position != Position::After && self.text.len() <= RESPONSE_BYTES_MAX
+        position != PagePosition::After && self.text.len() <= RESPONSE_BYTES_MAX
     }
 
     pub(super) fn finish_sorting(&mut self) {

@@ -1,23 +1,23 @@
 //! Parameters that a URL gives by their position, as in `/events/restSearch/csv`, and MISP's older names for some.
 
-use cresset_interop::misp::server::{Fields, Scope, is_true};
+use cresset_interop::misp::server::{Fields, RestSearchScope, is_true};
 use serde_json::json;
 
 use crate::api::error::{ApiError, Result};
-use crate::api::params::Params;
+use crate::api::params::MispParams;
 
 /// The order of MISP's positional parameters after `restSearch`.
-pub(super) fn positions(scope: Scope) -> &'static str {
+pub(super) fn positions(scope: RestSearchScope) -> &'static str {
     match scope {
-        Scope::Events => {
+        RestSearchScope::Events => {
             "returnFormat value type category org tags searchall from to last eventid withAttachments metadata uuid \
              publish_timestamp timestamp event_timestamp event_tags published enforceWarninglist sgReferenceOnly limit page"
         }
-        Scope::Attributes => {
+        RestSearchScope::Attributes => {
             "returnFormat value value1 value2 type category org tags from to last eventid withAttachments uuid publish_timestamp \
              published timestamp enforceWarninglist to_ids deleted includeEventUuid event_timestamp threat_level_id includeEventTags"
         }
-        Scope::Objects => {
+        RestSearchScope::Objects => {
             "returnFormat value type category org tags first_seen last_seen from to last eventid withAttachments uuid \
              publish_timestamp published timestamp enforceWarninglist to_ids deleted includeEventUuid event_timestamp"
         }
@@ -25,7 +25,7 @@ pub(super) fn positions(scope: Scope) -> &'static str {
 }
 
 /// Collects all request parameters by name. `positions` is the space-separated list of names for positional parameters.
-pub(super) fn parameters(params: Params, positions: &str) -> Result<Fields> {
+pub(super) fn parameters(params: MispParams, positions: &str) -> Result<Fields> {
     let mut fields = params.fields;
     let mut names = positions.split_whitespace();
     for value in params.positional {

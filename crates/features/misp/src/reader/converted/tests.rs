@@ -2,8 +2,8 @@ use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::fixture::{Reply, TestGateway};
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_gateway::fixture::{TestGateway, TestResponse};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
@@ -23,7 +23,7 @@ fn mount(hub: &mut TestGateway, context: &GatewayContext) {
     hub.mount(Arc::new(gateway));
 }
 
-async fn post(hub: &TestGateway, key: &str, path: &str, body: Value) -> Reply {
+async fn post(hub: &TestGateway, key: &str, path: &str, body: Value) -> TestResponse {
     let reply = hub.post(key, path, "application/json", body.to_string()).await;
     assert!(!reply.text().contains("red-canary"), "{path}: {}", reply.text());
     reply
@@ -75,7 +75,8 @@ async fn indicators_of_other_formats_are_found_and_read_until_they_are_withdrawn
     );
 
     let uuid = ObjectUuid::parse_hyphenated(UUID).unwrap();
-    let order = Order { uuid, class: Class::Error, reason: "a test".to_owned(), by: "operator".to_owned() };
+    let order =
+        LocalWithdrawalRequest { uuid, class: Class::Error, reason: "a test".to_owned(), by: "operator".to_owned() };
     tokio::task::block_in_place(|| context.withdrawals.withdraw(&order)).unwrap();
     assert_eq!(hub.get(&key, &view).await.status, 404);
     assert_eq!(found(&hub, &key, json!({ "value": "198.51.100.73" })).await.len(), 0);

@@ -5,14 +5,14 @@ use std::fmt::Display;
 
 use cresset_interop::spreadsheet::quote;
 
-use super::row::Row;
-use crate::activity::indicators::Speed;
+use super::row::ParticipationRow;
+use crate::activity::indicators::DelayPercentiles;
 
 const HEADER: &str = "country,hub,contributor,counted,tier,suggested_tier,objects,values,first_reported,active_weeks,\
     with_context,sighted,withdrawn,indicators,on_warning_lists,formats,sectors,labels,\
     releases_timed,release_median_s,release_p95_s,warnings_timed,warning_median_s,warning_p95_s,contributors,consumers";
 
-pub(super) fn write<'r>(rows: impl Iterator<Item = &'r Row>, counted: &str) -> String {
+pub(super) fn write<'r>(rows: impl Iterator<Item = &'r ParticipationRow>, counted: &str) -> String {
     // The byte order mark tells spreadsheets that names are in UTF-8.
     let mut text = format!("\u{feff}{HEADER}\r\n");
     for row in rows {
@@ -47,9 +47,9 @@ fn list(counts: &BTreeMap<impl Display, u64>) -> String {
     counts.iter().map(|(name, count)| format!("{name}={count}")).collect::<Vec<_>>().join(" ")
 }
 
-fn speed(speed: Option<Speed>) -> [String; 3] {
+fn speed(speed: Option<DelayPercentiles>) -> [String; 3] {
     match speed {
-        Some(Speed { count, median, p95 }) => [count.to_string(), median.to_string(), p95.to_string()],
+        Some(DelayPercentiles { count, median, p95 }) => [count.to_string(), median.to_string(), p95.to_string()],
         None => ["0".to_owned(), String::new(), String::new()],
     }
 }

@@ -17,11 +17,11 @@ use cresset_gateway::{HubInfo, NavEntry, NavGroup};
 use cresset_policy::input::contribution_tier;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_ui::text::{self, format_title};
-use cresset_ui::{Bars, CSV, Page, PageError, PageResult, Viewer, file_response, render};
+use cresset_ui::{BarChartTable, CSV, Page, PageError, PageResult, Viewer, file_response, render};
 
-use self::row::Row;
-use crate::activity::Activity;
-use crate::activity::indicators::{Indicators, Participation, WEEKS};
+use self::row::ParticipationRow;
+use crate::activity::ActivityTracker;
+use crate::activity::indicators::{Participation, ParticipationMetrics, WEEKS};
 
 pub(crate) const PARTICIPATION: NavEntry =
     NavEntry::new(NavGroup::Share, 60, "Participation", "/participation", "chart-column");
@@ -29,7 +29,7 @@ pub(crate) const PARTICIPATION: NavEntry =
 /// Maximum number of contributors on the page. The CSV file lists all.
 const CONTRIBUTORS_SHOWN_MAX: usize = 200;
 
-pub(crate) fn routes(activity: Arc<Activity>) -> Router {
+pub(crate) fn routes(activity: Arc<ActivityTracker>) -> Router {
     Router::new().route("/participation", get(show)).route("/participation.csv", get(download)).with_state(activity)
 }
 
@@ -40,14 +40,14 @@ struct ParticipationPage {
     /// `None` while the first count is under way.
     counted_at: Option<u64>,
     is_estimated: bool,
-    hubs: Vec<Row>,
-    contributors: Vec<Row>,
+    hubs: Vec<ParticipationRow>,
+    contributors: Vec<ParticipationRow>,
     more_contributors: usize,
     /// Objects of all hubs by format, sector and label.
-    types: [(&'static str, Bars); 3],
+    types: [(&'static str, BarChartTable); 3],
 }
 
-async fn show(State(activity): State<Arc<Activity>>, viewer: Viewer) -> PageResult {
+async fn show(State(activity): State<Arc<ActivityTracker>>, viewer: Viewer) -> PageResult {
     let counted = activity.counted(viewer.account.principal()).await?;
     let none = Participation::default();
     let participation = counted.as_ref().map_or(&none, |counted| &counted.participation);
@@ -70,7 +70,7 @@ async fn show(State(activity): State<Arc<Activity>>, viewer: Viewer) -> PageResu
     })
 }
 
-async fn download(State(activity): State<Arc<Activity>>, viewer: Viewer) -> PageResult {
+async fn download(State(activity): State<Arc<ActivityTracker>>, viewer: Viewer) -> PageResult {
     let counted = activity.counted(viewer.account.principal()).await?.ok_or_else(|| {
         PageError::new(StatusCode::SERVICE_UNAVAILABLE, "The indicators are being counted.")
             .hint("Try again in a minute.")
@@ -81,20 +81,21 @@ async fn download(State(activity): State<Arc<Activity>>, viewer: Viewer) -> Page
 }
 
 /// Returns the rows of all hubs and contributors. They are sorted by name, because a ranking would reward volume.
-fn rows(hub: &HubInfo, participation: &Participation) -> (Vec<Row>, Vec<Row>) {
+fn rows(hub: &HubInfo, participation: &Participation) -> (Vec<ParticipationRow>, Vec<ParticipationRow>) {
     let membership = hub.membership();
-    let row = |entry: &HubEntry, contributor: Option<&String>, figures: Option<&Indicators>| Row {
-        country: entry.country.to_string(),
-        domain: entry.domain.clone(),
-        contributor: contributor.cloned(),
-        tier: contribution_tier(&entry.roles),
-        figures: figures.cloned().unwrap_or_default(),
-    };
+    let row =
+        |entry: &HubEntry, contributor: Option<&String>, figures: Option<&ParticipationMetrics>| ParticipationRow {
+            country: entry.country.to_string(),
+            domain: entry.domain.clone(),
+            contributor: contributor.cloned(),
+            tier: contribution_tier(&entry.roles),
+            figures: figures.cloned().unwrap_or_default(),
+        };
     let hubs = membership.roster.hubs().iter().map(|entry| row(entry, None, participation.hubs.get(&entry.id)));
     let contributors = participation.contributors.iter();
     let contributors = contributors
         .filter_map(|((id, name), figures)| Some(row(membership.roster.hub(id)?, Some(name), Some(figures))));
-    let sorted = |mut rows: Vec<Row>| {
+    let sorted = |mut rows: Vec<ParticipationRow>| {
         rows.sort_by_cached_key(|row| (text::country(&row.country), row.domain.clone(), row.contributor.clone()));
         rows
     };
@@ -103,17 +104,17 @@ fn rows(hub: &HubInfo, participation: &Participation) -> (Vec<Row>, Vec<Row>) {
 
 fn bars<K: Ord + Copy>(
     name: &str,
-    hubs: &[Row],
-    counts: impl Fn(&Indicators) -> &BTreeMap<K, u64>,
+    hubs: &[ParticipationRow],
+    counts: impl Fn(&ParticipationMetrics) -> &BTreeMap<K, u64>,
     label: impl Fn(K) -> String,
-) -> Bars {
+) -> BarChartTable {
     let mut sums = BTreeMap::<K, u64>::new();
     for (key, objects) in hubs.iter().flat_map(|row| counts(&row.figures)) {
         *sums.entry(*key).or_default() += objects;
     }
     let mut sums = Vec::from_iter(sums);
     sums.sort_by_key(|(_, objects)| std::cmp::Reverse(*objects));
-    let mut bars = Bars::new(name, "Objects");
+    let mut bars = BarChartTable::new(name, "Objects");
     sums.into_iter().for_each(|(key, objects)| bars.push(label(key), objects, None));
     bars
 }

@@ -2,25 +2,25 @@
 
 use cresset_ui::{Sparkline, text};
 
-use crate::activity::indicators::Indicators;
+use crate::activity::indicators::ParticipationMetrics;
 
-pub(super) struct Row {
+pub(super) struct ParticipationRow {
     pub(super) country: String,
     pub(super) domain: String,
     pub(super) contributor: Option<String>,
     /// The hub's tier in the roster.
     pub(super) tier: u8,
-    pub(super) figures: Indicators,
+    pub(super) figures: ParticipationMetrics,
 }
 
-impl Row {
+impl ParticipationRow {
     pub(super) fn trend(&self) -> Sparkline {
         Sparkline::new(&self.figures.weeks)
     }
 
     /// The rates for context, sightings, warning list hits and withdrawals, each as a percentage and as "3 of 40".
     pub(super) fn quality(&self) -> [(String, String); 4] {
-        let Indicators { objects, with_context, sighted, listed, indicators, withdrawn, .. } = self.figures;
+        let ParticipationMetrics { objects, with_context, sighted, listed, indicators, withdrawn, .. } = self.figures;
         [(with_context, objects), (sighted, objects), (listed, indicators), (withdrawn, objects + withdrawn)].map(
             |(part, all)| match (part * 100 + all / 2).checked_div(all) {
                 Some(percent) => (format!("{percent}%"), format!("{} of {}", text::number(part), text::number(all))),

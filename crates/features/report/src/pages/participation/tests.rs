@@ -1,13 +1,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cresset_alerts::Alerts;
+use cresset_alerts::AlertService;
 use cresset_gateway::fixture::TestGateway;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_ui::fixture::Browser;
 use serde_json::json;
 
-use crate::service::Reports;
+use crate::service::ReportService;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_name_stays_text_in_the_page_and_in_the_spreadsheet() {
@@ -19,7 +19,7 @@ async fn a_name_stays_text_in_the_page_and_in_the_spreadsheet() {
         "Attribute": [{ "type": "domain", "value": "one.evil.example", "to_ids": true }],
     }});
     hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
-    let reports = Arc::new(Reports::new(&hub.context, Arc::new(Alerts::new(&hub.context))));
+    let reports = Arc::new(ReportService::new(&hub.context, Arc::new(AlertService::new(&hub.context))));
     let browser = Browser::for_feature(&hub, reports, &[]);
     let began = Instant::now();
     let csv = loop {

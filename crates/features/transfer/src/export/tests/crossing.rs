@@ -1,14 +1,14 @@
 //! Tests of which data is transferred and which is withheld.
 
-use cresset_hub::access::{DefaultPap, Marks, Output};
-use cresset_hub::imports::{ImportOutcome, Source};
+use cresset_hub::access::{CarriedMarkings, DefaultPap, OutputTarget};
+use cresset_hub::imports::{ImportOutcome, ImportSource};
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::startup::Services;
+use cresset_hub::startup::HubServices;
 use cresset_hub::startup::fixture::replicate;
 use cresset_hub::text::time;
 use cresset_interop::misp::MispFormat;
-use cresset_interop::{Format, Formats, Loss, ParseError, Parsed, RebuildError, TransferScope};
-use cresset_policy::Surface;
+use cresset_interop::{Format, Formats, Loss, ParseError, ParsedObject, RebuildError, TransferScope};
+use cresset_policy::ExportSurface;
 use cresset_protocol::ids::LeafIndex;
 use cresset_protocol::object::schema::{MispSchema, Schema};
 use cresset_protocol::object::view::VerifiedView;
@@ -82,7 +82,11 @@ async fn a_bridge_keeps_back_each_class_that_never_crosses() {
     let context = &fixture.hub.context;
     let request = Arc::new(());
     let principal = context.accounts.snapshot().all().next().unwrap().principal();
-    let reader = context.access.reader(principal, Output::outside(Surface::Feed, Marks::All), Arc::downgrade(&request));
+    let reader = context.access.reader(
+        principal,
+        OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::All),
+        Arc::downgrade(&request),
+    );
     assert!((2..=6).all(|number| reader.get(&uuid(number)).unwrap().is_some()));
 }
 
@@ -109,7 +113,7 @@ async fn a_unit_crosses_a_bridge_when_its_embargo_ends() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bridge_has_no_air_gap_and_does_not_become_one() {
     let mut fixture = Fixture::start(AccountKind::Organisation).await;
-    fixture.far.link = Link::Bridge;
+    fixture.far.link = PartnerLinkKind::Bridge;
     fixture.set_roster(true, None);
     fixture.publish(1, &[GREEN], &[domain("open.example", &[])]).await;
     let job = fixture.job();
@@ -128,7 +132,7 @@ async fn a_bridge_has_no_air_gap_and_does_not_become_one() {
 }
 
 /// Starts LU, and gives it the objects of AT without AT's log.
-async fn peer(fixture: &Fixture, formats: Formats) -> (Services, Job) {
+async fn peer(fixture: &Fixture, formats: Formats) -> (HubServices, ExportJob) {
     let peer = fixture.hub.hub.start_peer("LU", formats).await;
     block_in_place(|| replicate(&fixture.hub.hub.services, &peer));
     let context = GatewayContext::new(&peer, fixture.hub.context.accounts.clone(), DefaultPap::default());
@@ -189,7 +193,7 @@ impl Format for Unscoped {
         MISP_MEDIA_TYPE
     }
 
-    fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError> {
+    fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
         MispFormat.parse_all(native)
     }
 
@@ -229,15 +233,15 @@ async fn what_came_by_transfer_crosses_an_air_gap_but_no_bridge() {
     let file = origin.run(&job).remove(0);
 
     let mut fixture = Fixture::start(AccountKind::Organisation).await;
-    let partner = partner(origin.log().consortium, fixture.log().me, Link::AirGap);
-    let source = Source { partner: &partner, chain: &file.chain, sender: file.sender.hub, amber_to: None };
+    let partner = partner(origin.log().consortium, fixture.log().me, PartnerLinkKind::AirGap);
+    let source = ImportSource { partner: &partner, chain: &file.chain, sender: file.sender.hub, amber_to: None };
     let outcomes = block_in_place(|| fixture.hub.hub.services.imports.import(&source, file.objects)).unwrap();
     assert_eq!(outcomes, [ImportOutcome::Published]);
     fixture.publish(2, &[GREEN], &[domain("own.example", &[])]).await;
     let job = fixture.job();
     assert_eq!(objects(&fixture.run(&job)), [1, 2]);
 
-    fixture.far.link = Link::Bridge;
+    fixture.far.link = PartnerLinkKind::Bridge;
     fixture.set_roster(true, Some(Tlp::Green));
     job.resend(1).unwrap();
     let files = fixture.run(&job);

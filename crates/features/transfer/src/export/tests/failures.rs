@@ -1,15 +1,15 @@
 //! Lost files, failed writes, restarts and restores.
 
-use cresset_federation::{Numbers, file_name};
+use cresset_federation::{FileNumberRange, file_name};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::subject::GatewayData;
 use cresset_protocol::ids::LeafIndex;
 
 use super::*;
-use crate::export::{Exports, check_config};
+use crate::export::{TransferExporter, check_config};
 
 /// Publishes events, each in a file of its own.
-async fn send_each(fixture: &mut Fixture, job: &Job, numbers: &[u8]) -> Vec<Transfer> {
+async fn send_each(fixture: &mut Fixture, job: &ExportJob, numbers: &[u8]) -> Vec<Transfer> {
     let mut files = Vec::new();
     for number in numbers {
         fixture.publish(*number, &[GREEN], &[domain(&format!("event-{number}.example"), &[])]).await;
@@ -26,7 +26,7 @@ async fn a_resend_has_the_state_of_today_and_outlasts_a_restart() {
     assert_eq!(Vec::from_iter(files.iter().map(|file| file.number)), [1, 2, 3]);
     fixture.withdraw(3, Class::Error);
     fixture.run(&job);
-    let exports = Exports::new(&fixture.hub.context, fixture.log(), &[fixture.far.config()]);
+    let exports = TransferExporter::new(&fixture.hub.context, fixture.log(), &[fixture.far.config()]);
     for (name, from, cause) in [("north", 0, "1 to 4"), ("north", 5, "1 to 4"), ("south", 1, "no [[transfer_out]]")] {
         assert!(exports.resend(name, from).unwrap_err().message.contains(cause), "{name} {from}");
     }
@@ -36,11 +36,11 @@ async fn a_resend_has_the_state_of_today_and_outlasts_a_restart() {
     drop((job, exports));
     let Fixture { hub, far } = fixture;
     // The first file of a resend is enough for a receiver that has had none.
-    let mut fixture = Fixture { hub: hub.restart().await, far: Far { chain: None, ..far } };
+    let mut fixture = Fixture { hub: hub.restart().await, far: SimulatedReceiver { chain: None, ..far } };
     let job = fixture.job();
     let files = fixture.run(&job);
     assert_eq!((objects(&files), withdrawals(&files)), (vec![2], vec![withdrawal(3, Class::Error)]));
-    assert_eq!((files[0].number, files[0].fills), (5, Some(Numbers { first: 2, last: 4 })));
+    assert_eq!((files[0].number, files[0].fills), (5, Some(FileNumberRange { first: 2, last: 4 })));
     assert_eq!((job.status().resending_from, job.status().last_file), (None, Some(5)));
     assert!(fixture.run(&job).is_empty());
 }
@@ -78,7 +78,7 @@ async fn a_file_that_fails_after_it_is_logged_is_replaced_under_the_next_number(
     let job = fixture.job();
     let files = fixture.run(&job);
     assert_eq!((objects(&files), withdrawals(&files)), (vec![1], vec![withdrawal(2, Class::Error)]));
-    assert_eq!((files[0].number, files[0].fills), (3, Some(Numbers { first: 2, last: 2 })));
+    assert_eq!((files[0].number, files[0].fills), (3, Some(FileNumberRange { first: 2, last: 2 })));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -102,7 +102,7 @@ async fn no_number_is_used_again_after_a_restore() {
 
         let job = fixture.job();
         let files = fixture.run(&job);
-        assert_eq!((files[0].number, files[0].fills), (4, Some(Numbers { first: 2, last: 3 })));
+        assert_eq!((files[0].number, files[0].fills), (4, Some(FileNumberRange { first: 2, last: 3 })));
         assert_eq!(objects(&files), [2]);
         // Only the opening shows that the withdrawn object had been sent.
         assert_eq!(withdrawals(&files), Vec::from_iter(has_openings.then(|| withdrawal(3, Class::Error))));

@@ -12,17 +12,17 @@ use std::sync::Arc;
 
 use cresset_crypto::{EncryptionKeyPair, Verifier};
 use cresset_federation::{
-    BRIDGE_ROLE, Decrypted, Heads, Known, Link, Partner, Partners, Receiver, ReceiverKeyPair, Transfer, Withdrawal,
-    is_file_name, verify,
+    BRIDGE_ROLE, DecryptingReader, ImportContext, Partner, PartnerLinkKind, PartnerLogHeads, Partners, ReceiverKeyPair,
+    ReceivingHub, Transfer, Withdrawal, is_file_name, verify,
 };
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::connector::{Failure, Progress};
+use cresset_gateway::connector::{ConnectorFailure, StepProgress};
 use cresset_gateway::fixture::TestGateway;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::national;
-use cresset_hub::withdrawal::{Class, Order};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::ids::{ConsortiumId, HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::membership::RosterChain;
@@ -33,9 +33,9 @@ use tempfile::TempDir;
 use tokio::task::block_in_place;
 
 use super::ExportConfig;
-use super::job::Job;
+use super::job::ExportJob;
 
-const RECEIVER: Receiver = Receiver { consortium: ConsortiumId([7; 32]), hub: HubId([8; 16]) };
+const RECEIVER: ReceivingHub = ReceivingHub { consortium: ConsortiumId([7; 32]), hub: HubId([8; 16]) };
 const GREEN: &str = "tlp:green";
 const AMBER: &str = "tlp:amber";
 const VICTIM: &str = r#"cresset:identifier="victim""#;
@@ -43,17 +43,17 @@ const VICTIM: &str = r#"cresset:identifier="victim""#;
 /// Hub AT with one account, and a simulated receiver.
 struct Fixture {
     hub: TestGateway,
-    far: Far,
+    far: SimulatedReceiver,
 }
 
 /// The simulated receiver's state.
-struct Far {
+struct SimulatedReceiver {
     folder: TempDir,
     key: ReceiverKeyPair,
-    link: Link,
+    link: PartnerLinkKind,
     sender: ConsortiumId,
     chain: Option<RosterChain>,
-    heads: Heads,
+    heads: PartnerLogHeads,
     /// The plaintext of all received files.
     plaintext: Vec<u8>,
 }
@@ -62,13 +62,13 @@ impl Fixture {
     async fn start(kind: AccountKind) -> Self {
         let hub = TestGateway::start().await;
         hub.account(kind, &[]);
-        let far = Far {
+        let far = SimulatedReceiver {
             folder: tempfile::tempdir().unwrap(),
             key: ReceiverKeyPair { receiver: RECEIVER, pair: EncryptionKeyPair::generate().unwrap() },
-            link: Link::AirGap,
+            link: PartnerLinkKind::AirGap,
             sender: hub.hub.services.log.consortium,
             chain: None,
-            heads: Heads::default(),
+            heads: PartnerLogHeads::default(),
             plaintext: Vec::new(),
         };
         fs::write(far.config().key_file, far.key.public().to_text()).unwrap();
@@ -79,7 +79,7 @@ impl Fixture {
     /// AT as a bridge, under an agreement of one day.
     async fn bridge(ceiling: Tlp) -> Self {
         let mut fixture = Self::start(AccountKind::Organisation).await;
-        fixture.far.link = Link::Bridge;
+        fixture.far.link = PartnerLinkKind::Bridge;
         fixture.set_roster(true, Some(ceiling));
         fixture
     }
@@ -93,7 +93,8 @@ impl Fixture {
         let own = body.hubs.iter_mut().find(|hub| hub.id == log.me).unwrap();
         own.roles = is_bridge.then(|| BRIDGE_ROLE.to_owned()).into_iter().collect();
         let until = UnixSeconds(log.now().0 + 86_400);
-        let entry = |ceiling| Partner { until, ceiling, ..partner(RECEIVER.consortium, log.me, Link::Bridge) };
+        let entry =
+            |ceiling| Partner { until, ceiling, ..partner(RECEIVER.consortium, log.me, PartnerLinkKind::Bridge) };
         let partners = Partners::new(Vec::from_iter(ceiling.map(entry))).unwrap();
         assert!(self.hub.hub.adopt_roster(&self.hub.hub.signed_roster_with_partners(&body, &partners)).unwrap());
     }
@@ -103,12 +104,12 @@ impl Fixture {
     }
 
     /// Creates a fresh job, as after a restart.
-    fn job(&self) -> Job {
+    fn job(&self) -> ExportJob {
         self.far.job(&self.hub.context, self.log())
     }
 
     /// Runs a job until it is idle, and takes its files.
-    fn run(&mut self, job: &Job) -> Vec<Transfer> {
+    fn run(&mut self, job: &ExportJob) -> Vec<Transfer> {
         settle(job).unwrap();
         self.far.take(self.hub.context.hub.now())
     }
@@ -127,7 +128,8 @@ impl Fixture {
     }
 
     fn withdraw(&self, number: u8, class: Class) {
-        let order = Order { uuid: uuid(number), class, reason: "a mistake".into(), by: "an operator".into() };
+        let order =
+            LocalWithdrawalRequest { uuid: uuid(number), class, reason: "a mistake".into(), by: "an operator".into() };
         block_in_place(|| self.hub.context.withdrawals.withdraw(&order)).unwrap();
     }
 
@@ -137,21 +139,21 @@ impl Fixture {
             r#"@id("not-this-label") @words("not this label")
             forbid (principal, action == Action::"export", resource) when {{ resource.tlp == "{tlp}" }};"#
         );
-        let proposal = national::Proposal { name: "law".into(), version: None, policies };
+        let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies };
         let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: self.log().now() };
         block_in_place(|| national::adopt(&self.hub.hub.services.policy, &proposal, &by)).unwrap();
     }
 }
 
-impl Far {
+impl SimulatedReceiver {
     fn config(&self) -> ExportConfig {
         let key_file = self.folder.path().join("far.key");
         let directory = self.folder.path().join("spool");
         ExportConfig { name: "north".into(), account: "a client".into(), key_file, directory, partner: None }
     }
 
-    fn job(&self, context: &GatewayContext, log: &Arc<LocalLog>) -> Job {
-        Job::new(context, log, &self.config(), &[])
+    fn job(&self, context: &GatewayContext, log: &Arc<LocalLog>) -> ExportJob {
+        ExportJob::new(context, log, &self.config(), &[])
     }
 
     /// Everything in the directory, in order.
@@ -166,9 +168,17 @@ impl Far {
         let mut files = Vec::new();
         for path in self.paths() {
             assert!(is_file_name(path.file_name().unwrap().to_str().unwrap()), "{path:?}");
-            Decrypted::open(File::open(&path).unwrap(), &self.key).unwrap().read_to_end(&mut self.plaintext).unwrap();
-            let known =
-                Known { partner: &partner, chain: self.chain.as_ref(), heads: &self.heads, now, verifier: &Verifier };
+            DecryptingReader::open(File::open(&path).unwrap(), &self.key)
+                .unwrap()
+                .read_to_end(&mut self.plaintext)
+                .unwrap();
+            let known = ImportContext {
+                partner: &partner,
+                chain: self.chain.as_ref(),
+                heads: &self.heads,
+                now,
+                verifier: &Verifier,
+            };
             let file = verify(File::open(&path).unwrap(), &self.key, &known).unwrap();
             for object in &file.objects {
                 view::verify(&object.view, &object.share).unwrap();
@@ -187,15 +197,15 @@ impl Far {
     }
 }
 
-fn partner(consortium: ConsortiumId, hub: HubId, link: Link) -> Partner {
+fn partner(consortium: ConsortiumId, hub: HubId, link: PartnerLinkKind) -> Partner {
     let ceiling = link.ceiling_max();
     let until = UnixSeconds(u64::MAX);
     Partner { name: "north".into(), consortium, hub, link, agreement: [1; 32], ceiling, until, sender: None }
 }
 
-fn settle(job: &Job) -> Result<(), Failure> {
+fn settle(job: &ExportJob) -> Result<(), ConnectorFailure> {
     for _ in 0..100 {
-        if block_in_place(|| job.step(()))? == Progress::Idle {
+        if block_in_place(|| job.step(()))? == StepProgress::Idle {
             return Ok(());
         }
     }

@@ -4,9 +4,9 @@ use cresset_federation::limits::REPEAT_SECONDS;
 use cresset_hub::state::orders;
 
 use super::*;
-use crate::export::entry::{Entry, Retraction};
+use crate::export::entry::{ExportEntry, SentWithdrawal};
 use crate::export::job::HEARTBEAT_S;
-use crate::export::ledger::{Ledger, REPEATS};
+use crate::export::ledger::{ExportLedger, REPEATS};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_withdrawal_crosses_with_its_class_and_is_repeated() {
@@ -79,7 +79,7 @@ async fn a_disabled_account_loses_everything_and_a_mistyped_one_nothing() {
     let job = fixture.job();
     fixture.run(&job);
     let config = ExportConfig { account: "a clinet".into(), ..fixture.far.config() };
-    let mistyped = Job::new(&fixture.hub.context, fixture.log(), &config, &[]);
+    let mistyped = ExportJob::new(&fixture.hub.context, fixture.log(), &config, &[]);
     assert!(fixture.run(&mistyped).is_empty());
     assert!(mistyped.status().target.error.unwrap().message.contains("a clinet"));
 
@@ -101,7 +101,7 @@ async fn only_withdrawals_cross_during_a_stop_and_after_the_agreement() {
     fixture.publish(1, &[GREEN], &[domain("one.example", &[])]).await;
     fixture.run(&job);
     fixture.publish(2, &[GREEN], &[domain("two.example", &[])]).await;
-    let order = orders::Order { uid: 1_001, at: log.now(), reason: "a wrong label".into() };
+    let order = orders::OperatorDecision { uid: 1_001, at: log.now(), reason: "a wrong label".into() };
     log.membership.order(log.now(), |orders| orders.releases = Some(order)).unwrap();
     fixture.withdraw(1, Class::Error);
     let files = fixture.run(&job);
@@ -121,13 +121,13 @@ async fn only_withdrawals_cross_during_a_stop_and_after_the_agreement() {
 #[tokio::test(flavor = "multi_thread")]
 async fn many_withdrawals_are_repeated_in_turn_and_for_thirty_days() {
     let hub = TestGateway::start().await;
-    let mut ledger = Ledger::open(&hub.context.storage, &RECEIVER).unwrap();
+    let mut ledger = ExportLedger::open(&hub.context.storage, &RECEIVER).unwrap();
     let count = 3 * REPEATS as u64;
     let object = |number: u64| ObjectUuid(u128::from(number).to_be_bytes());
     for number in 0..count {
-        let mut entry = Entry::default();
-        entry.withdraw(Retraction::new(version(0), Class::Error, 1, UnixSeconds(number)));
-        ledger.replace(&object(number), &Entry::default(), &entry);
+        let mut entry = ExportEntry::default();
+        entry.withdraw(SentWithdrawal::new(version(0), Class::Error, 1, UnixSeconds(number)));
+        ledger.replace(&object(number), &ExportEntry::default(), &entry);
     }
     ledger.commit().unwrap();
     let mut repeats = |now: u64| {

@@ -20,8 +20,12 @@ async fn nothing_is_taken_from_a_removed_sender() {
 
     // A restore brings the earlier chain back.
     let log = &sender.hub.hub.services.log;
-    let rows = Rows::new(&receiver.hub.context.storage, log.consortium);
-    rows.write(&rows.state().unwrap(), Changes { chain: Some(&log.membership.chain()), ..Changes::default() }).unwrap();
+    let rows = PartnerStore::new(&receiver.hub.context.storage, log.consortium);
+    rows.write(
+        &rows.state().unwrap(),
+        ImportChanges { chain: Some(&log.membership.chain()), ..ImportChanges::default() },
+    )
+    .unwrap();
     drop(rows);
     let receiver = receiver.restart().await;
     let status = receiver.deliver(&[&sender.publish(2).await]);

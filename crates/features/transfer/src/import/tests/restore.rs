@@ -17,8 +17,12 @@ mod slow {
 
         let (hub, folder) = sender.stop().await;
         for number in [2, 3] {
-            let order =
-                Order { uuid: uuid(number), class: Class::LegalOrder, reason: "a court".into(), by: "a test".into() };
+            let order = LocalWithdrawalRequest {
+                uuid: uuid(number),
+                class: Class::LegalOrder,
+                reason: "a court".into(),
+                by: "a test".into(),
+            };
             block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
         }
         let ledger = hub.context.storage.key_values(Dataset::TransferExports);

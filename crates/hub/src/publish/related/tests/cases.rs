@@ -6,13 +6,13 @@ use cresset_interop::{Correction, Format, stix::StixFormat};
 use cresset_provenance::catalog::CatalogEntry;
 
 use super::*;
-use crate::catalog::{Catalog, Counters, Follower};
-use crate::order::PublishOrder;
-use crate::publish::submit::{Request, Terms};
-use crate::publish::{Claim, MarkingAnswers, dispatch, hold, plan_as_marked};
+use crate::catalog::{Catalog, CatalogCounters, Follower};
+use crate::order::PublishParameters;
+use crate::publish::submit::{PublishMode, ReleaseRequest};
+use crate::publish::{MarkingAnswers, OwnershipClaim, dispatch, hold, plan_as_marked};
 use crate::review;
 use crate::startup::fixture::settled_counters;
-use crate::withdrawal::{Class, Order};
+use crate::withdrawal::{Class, LocalWithdrawalRequest};
 
 const SET: Set = Set(1);
 
@@ -29,8 +29,12 @@ impl Hubs {
     async fn publish_for(&mut self, organisation: u8, objects: &[Value]) {
         let bundle = self.bundle(objects);
         let object = ObjectUuid::parse_hyphenated(id_of(&bundle).trim_start_matches("bundle--")).unwrap();
-        let claim =
-            Claim { organisation: ObjectUuid([organisation; 16]), object, media_type: STIX_MEDIA_TYPE, version: None };
+        let claim = OwnershipClaim {
+            organisation: ObjectUuid([organisation; 16]),
+            object,
+            media_type: STIX_MEDIA_TYPE,
+            version: None,
+        };
         self.origin.services.publisher.claim(&claim).unwrap();
         self.send(bundle.to_string(), PublishQuery::default()).await;
     }
@@ -220,7 +224,7 @@ async fn a_file_that_an_earlier_release_marked_differently_can_be_sent_again() {
     for file in [alone.to_string(), hubs.bundle(&[member]).to_string()] {
         // Release 0.2.0 did not look for signs of restriction, and shared all custom properties.
         let publisher = hubs.origin.services.publisher.clone();
-        let order = PublishOrder { media_type: Some(STIX_MEDIA_TYPE.to_owned()), ..PublishOrder::default() };
+        let order = PublishParameters { media_type: Some(STIX_MEDIA_TYPE.to_owned()), ..PublishParameters::default() };
         let (native, order) =
             publisher.take_in(file.clone().into_bytes(), Default::default(), None, order).await.unwrap();
         let planned = plan_as_marked(&publisher, StixFormat.parse_one(&native).unwrap(), &order).unwrap().remove(0);
@@ -234,8 +238,8 @@ async fn a_file_that_an_earlier_release_marked_differently_can_be_sent_again() {
         let (native, order) =
             publisher.take_in(file.clone().into_bytes(), Default::default(), None, order).await.unwrap();
         let native = native.into();
-        let terms = Terms::Order(order);
-        let request = Request { native, terms, publisher: None, hold_s: None, keep_at_home: false };
+        let terms = PublishMode::Order(order);
+        let request = ReleaseRequest { native, terms, publisher: None, hold_s: None, keep_at_home: false };
         let again = block_in_place(|| dispatch::release(&publisher, &request)).unwrap();
         drop(locked);
         assert_eq!(again.objects[0].version, stored + 2);
@@ -316,7 +320,12 @@ async fn withdrawing_a_restricted_object_releases_nothing_that_it_restricted() {
     let victim = SET.organisation(3, RED, "Hospital Zq1");
     let uuid = uuid_of(&hubs.publish(std::slice::from_ref(&victim), None).await);
     hubs.publish(&[one.clone(), other.clone(), SET.sighting(4, GREEN, &one, &victim)], None).await;
-    let order = Order { uuid, class: Class::PersonalData, reason: "a name".to_owned(), by: "a test".to_owned() };
+    let order = LocalWithdrawalRequest {
+        uuid,
+        class: Class::PersonalData,
+        reason: "a name".to_owned(),
+        by: "a test".to_owned(),
+    };
     block_in_place(|| hubs.origin.services.withdrawals.withdraw(&order)).unwrap();
 
     hubs.publish(&[later(&other, RED)], None).await;
@@ -328,7 +337,7 @@ mod slow {
     use super::*;
 
     /// Waits until the followers have handled every change, so that none of their work counts towards the next request.
-    async fn counters_after_followers(hubs: &mut Hubs) -> Counters {
+    async fn counters_after_followers(hubs: &mut Hubs) -> CatalogCounters {
         let catalog = hubs.origin.services.catalog.clone();
         let head = catalog.head().unwrap();
         for key in [

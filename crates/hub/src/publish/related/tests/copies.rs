@@ -1,7 +1,7 @@
 //! Unrelated reports that repeat an author, a technique or an indicator.
 
 use super::*;
-use crate::publish::eraser::Edit;
+use crate::publish::eraser::UnitEdit;
 use crate::publish::revise;
 
 const SET: Set = Set(1);
@@ -176,8 +176,8 @@ async fn a_corrected_bundle_does_not_state_what_it_inherited() {
         let publisher = &hubs.origin.services.publisher;
         block_in_place(|| {
             let revised = revise::prepare(publisher, &uuid, |_, unit| match unit.type_name.as_str() {
-                "indicator" => Edit::Remove,
-                _ => Edit::Keep,
+                "indicator" => UnitEdit::Remove,
+                _ => UnitEdit::Keep,
             });
             revised.unwrap().publish(publisher, None).unwrap();
         });

@@ -1,9 +1,9 @@
 //! Dry runs, confirmations and reassessments.
 
 use super::*;
-use crate::publish::response::Effect;
+use crate::publish::response::RepublishEffect;
 use crate::publish::unconfirmed::WITHDRAWALS_MAX;
-use crate::withdrawal::{Class, Order};
+use crate::withdrawal::{Class, LocalWithdrawalRequest};
 
 const SET: Set = Set(1);
 
@@ -13,7 +13,7 @@ fn indicator() -> Value {
 
 impl Hubs {
     /// Publishes the indicator in several bundles, and then its TLP:RED version. Returns the former, and the response to the latter.
-    async fn restrict_many(&mut self, count: usize, confirm_withdrawals: bool) -> (Vec<ObjectUuid>, PublishAnswer) {
+    async fn restrict_many(&mut self, count: usize, confirm_withdrawals: bool) -> (Vec<ObjectUuid>, PublishResponse) {
         let mut uuids = Vec::new();
         for number in (10..).take(count) {
             uuids.push(uuid_of(
@@ -34,7 +34,12 @@ impl Hubs {
     }
 
     fn withdraw(&self, uuid: ObjectUuid) {
-        let order = Order { uuid, class: Class::Error, reason: "a wrong marking".to_owned(), by: "a test".to_owned() };
+        let order = LocalWithdrawalRequest {
+            uuid,
+            class: Class::Error,
+            reason: "a wrong marking".to_owned(),
+            by: "a test".to_owned(),
+        };
         block_in_place(|| self.origin.services.withdrawals.withdraw(&order)).unwrap();
     }
 }
@@ -62,7 +67,10 @@ async fn a_dry_run_names_all_that_the_publish_changes() {
     let dry_run = PublishQuery { dry_run: true, ..PublishQuery::default() };
     let planned = hubs.send(file.clone(), dry_run.clone()).await.objects.remove(0).affected;
     let effects = Vec::from_iter(planned.iter().map(|it| (it.effect, it.withdrawn_from.contains(&"EE".to_owned()))));
-    assert_eq!(effects, [vec![(Effect::Restricted, true); 3], vec![(Effect::Released, false)]].concat());
+    assert_eq!(
+        effects,
+        [vec![(RepublishEffect::Restricted, true); 3], vec![(RepublishEffect::Released, false)]].concat()
+    );
     assert_eq!(planned[0].objects, [id_of(&indicator())]);
     assert_eq!(planned[0].derived, [derived.hyphenated()]);
     assert_eq!(versions(&hubs), before);
@@ -74,7 +82,7 @@ async fn a_dry_run_names_all_that_the_publish_changes() {
     let objects = [SET.indicator(5, RED, "other.example.org")];
     let stricter = json!({ "type": "bundle", "id": format!("bundle--{}", uuids[4].hyphenated()), "objects": objects });
     let planned = hubs.send(stricter.to_string(), dry_run).await.objects.remove(0).affected;
-    assert_eq!(Vec::from_iter(planned.iter().map(|it| it.effect)), [Effect::Replaced]);
+    assert_eq!(Vec::from_iter(planned.iter().map(|it| it.effect)), [RepublishEffect::Replaced]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -19,8 +19,8 @@ use tokio::task::block_in_place;
 use crate::catalog::Query;
 use crate::config::HubConfig;
 use crate::publish::request::PublishQuery;
-use crate::publish::response::PublishAnswer;
-use crate::startup::Services;
+use crate::publish::response::PublishResponse;
+use crate::startup::HubServices;
 use crate::startup::fixture::{TestHub, replicate_since};
 
 const CLEAR: &str = "marking-definition--94868c89-83c2-464b-929b-a1a8aa3c8487";
@@ -98,7 +98,7 @@ impl Set {
     }
 }
 
-fn uuid_of(answer: &PublishAnswer) -> ObjectUuid {
+fn uuid_of(answer: &PublishResponse) -> ObjectUuid {
     ObjectUuid::parse_hyphenated(&answer.objects[0].uuid).unwrap()
 }
 
@@ -116,7 +116,7 @@ fn later(object: &Value, marking: &str) -> Value {
 /// A hub that publishes, and one that gets each of its views as soon as it is logged.
 struct Hubs {
     origin: TestHub,
-    peer: Services,
+    peer: HubServices,
     replicated: u64,
     bundles: u32,
 }
@@ -147,7 +147,7 @@ impl Hubs {
         json!({ "type": "bundle", "id": Set(0).id("bundle", self.bundles), "objects": objects })
     }
 
-    async fn send(&mut self, file: String, query: PublishQuery) -> PublishAnswer {
+    async fn send(&mut self, file: String, query: PublishQuery) -> PublishResponse {
         let query = PublishQuery { media_type: Some(STIX_MEDIA_TYPE.to_owned()), ..query };
         let answer = self.origin.services.publisher.publish(Some(1_001), file.into_bytes(), query).await.unwrap();
         self.replicate();
@@ -155,7 +155,7 @@ impl Hubs {
     }
 
     /// Publishes objects as a new bundle.
-    async fn publish(&mut self, objects: &[Value], label: Option<&str>) -> PublishAnswer {
+    async fn publish(&mut self, objects: &[Value], label: Option<&str>) -> PublishResponse {
         let bundle = self.bundle(objects);
         let label = label.map(str::to_owned);
         self.send(bundle.to_string(), PublishQuery { label, ..PublishQuery::default() }).await

@@ -3,7 +3,7 @@
 use crate::misp::server::TITLE_MISSING;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum RecordSchema {
     Event,
     RelatedEvent,
     Attribute,
@@ -25,7 +25,7 @@ pub(super) enum Kind {
 
 /// The valid values of a field. Unless a rule says otherwise, the field may be absent.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Rule {
+pub(super) enum FieldRule {
     /// A string, with its default.
     Text(&'static str),
     OptionalText,
@@ -57,93 +57,99 @@ pub(super) enum Rule {
     /// Like `Model`, but required.
     RequiredModel,
     NotNull,
-    List(Kind),
-    One(Kind),
+    List(RecordSchema),
+    One(RecordSchema),
 }
 
-use Rule::{Flag, Integer, List, One, Required, Text, Timestamp};
+use FieldRule::{Flag, Integer, List, One, Required, Text, Timestamp};
 
-type Rules = &'static [(&'static str, Rule)];
+type FieldRules = &'static [(&'static str, FieldRule)];
 
-const ANNOTATED: Rules =
-    &[("Note", List(Kind::Note)), ("Opinion", List(Kind::Opinion)), ("Relationship", List(Kind::Relationship))];
-const STORED: Rules = &[
+const ANNOTATED: FieldRules = &[
+    ("Note", List(RecordSchema::Note)),
+    ("Opinion", List(RecordSchema::Opinion)),
+    ("Relationship", List(RecordSchema::Relationship)),
+];
+const STORED: FieldRules = &[
     ("id", Integer),
     ("event_id", Integer),
     ("sharing_group_id", Integer),
     ("timestamp", Timestamp),
-    ("Tag", List(Kind::Tag)),
-    ("SharingGroup", One(Kind::Plain("SharingGroup"))),
+    ("Tag", List(RecordSchema::Tag)),
+    ("SharingGroup", One(RecordSchema::Plain("SharingGroup"))),
 ];
-const OWNED: Rules = &[
+const OWNED: FieldRules = &[
     ("org_id", Integer),
     ("orgc_id", Integer),
-    ("Org", One(Kind::Plain("Organisation"))),
-    ("Orgc", One(Kind::Plain("Organisation"))),
+    ("Org", One(RecordSchema::Plain("Organisation"))),
+    ("Orgc", One(RecordSchema::Plain("Organisation"))),
 ];
-const OBSERVED: Rules =
-    &[("comment", Text("")), ("deleted", Flag), ("first_seen", Rule::Seen), ("last_seen", Rule::Seen)];
-const ANALYST_DATA: Rules = &[
-    ("object_type", Rule::Model),
-    ("object_uuid", Rule::NotNull),
-    ("created", Rule::LocalTime),
-    ("modified", Rule::LocalTime),
+const OBSERVED: FieldRules =
+    &[("comment", Text("")), ("deleted", Flag), ("first_seen", FieldRule::Seen), ("last_seen", FieldRule::Seen)];
+const ANALYST_DATA: FieldRules = &[
+    ("object_type", FieldRule::Model),
+    ("object_uuid", FieldRule::NotNull),
+    ("created", FieldRule::LocalTime),
+    ("modified", FieldRule::LocalTime),
 ];
 /// Events and clusters have nothing to inherit a distribution from.
-const OWN_DISTRIBUTION: (&str, Rule) = ("distribution", Rule::Level { min: 0, max: 4, default: "0" });
+const OWN_DISTRIBUTION: (&str, FieldRule) = ("distribution", FieldRule::Level { min: 0, max: 4, default: "0" });
 
-const EVENT: Rules = &[
+const EVENT: FieldRules = &[
     ("info", Text(TITLE_MISSING)),
-    ("date", Rule::Date),
-    ("threat_level_id", Rule::Level { min: 1, max: 4, default: "4" }),
-    ("analysis", Rule::Level { min: 0, max: 2, default: "0" }),
+    ("date", FieldRule::Date),
+    ("threat_level_id", FieldRule::Level { min: 1, max: 4, default: "4" }),
+    ("analysis", FieldRule::Level { min: 0, max: 2, default: "0" }),
     OWN_DISTRIBUTION,
-    ("extends_uuid", Rule::OptionalText),
+    ("extends_uuid", FieldRule::OptionalText),
     ("publish_timestamp", Timestamp),
     ("sighting_timestamp", Timestamp),
     ("disable_correlation", Flag),
     ("proposal_email_lock", Flag),
-    ("Attribute", List(Kind::Attribute)),
-    ("Object", List(Kind::Object)),
-    ("Galaxy", List(Kind::Galaxy)),
-    ("EventReport", List(Kind::Report)),
-    ("RelatedEvent", List(Kind::RelatedEvent)),
-    ("CryptographicKey", List(Kind::Key)),
-    ("ShadowAttribute", List(Kind::Plain("ShadowAttribute"))),
+    ("Attribute", List(RecordSchema::Attribute)),
+    ("Object", List(RecordSchema::Object)),
+    ("Galaxy", List(RecordSchema::Galaxy)),
+    ("EventReport", List(RecordSchema::Report)),
+    ("RelatedEvent", List(RecordSchema::RelatedEvent)),
+    ("CryptographicKey", List(RecordSchema::Key)),
+    ("ShadowAttribute", List(RecordSchema::Plain("ShadowAttribute"))),
 ];
-const ATTRIBUTE: Rules = &[
+const ATTRIBUTE: FieldRules = &[
     ("value", Text("")),
-    ("object_relation", Rule::OptionalText),
+    ("object_relation", FieldRule::OptionalText),
     ("to_ids", Flag),
     ("disable_correlation", Flag),
-    ("data", Rule::Base64),
-    ("Galaxy", List(Kind::Galaxy)),
-    ("Sighting", List(Kind::Plain("Sighting"))),
-    ("ShadowAttribute", List(Kind::Plain("ShadowAttribute"))),
+    ("data", FieldRule::Base64),
+    ("Galaxy", List(RecordSchema::Galaxy)),
+    ("Sighting", List(RecordSchema::Plain("Sighting"))),
+    ("ShadowAttribute", List(RecordSchema::Plain("ShadowAttribute"))),
 ];
-const OBJECT: Rules = &[
-    ("name", Rule::Name),
-    ("meta-category", Rule::OptionalText),
+const OBJECT: FieldRules = &[
+    ("name", FieldRule::Name),
+    ("meta-category", FieldRule::OptionalText),
     ("template_version", Integer),
-    ("Attribute", List(Kind::Attribute)),
-    ("ObjectReference", List(Kind::Reference)),
+    ("Attribute", List(RecordSchema::Attribute)),
+    ("ObjectReference", List(RecordSchema::Reference)),
 ];
-const CLUSTER: Rules = &[
+const CLUSTER: FieldRules = &[
     OWN_DISTRIBUTION,
-    ("uuid", Rule::NotNull),
-    ("Galaxy", One(Kind::Galaxy)),
-    ("GalaxyElement", List(Kind::ClusterElement)),
-    ("GalaxyClusterRelation", List(Kind::ClusterRelation)),
+    ("uuid", FieldRule::NotNull),
+    ("Galaxy", One(RecordSchema::Galaxy)),
+    ("GalaxyElement", List(RecordSchema::ClusterElement)),
+    ("GalaxyClusterRelation", List(RecordSchema::ClusterRelation)),
 ];
-const CLUSTER_RELATION: Rules = &[
+const CLUSTER_RELATION: FieldRules = &[
     ("referenced_galaxy_cluster_uuid", Required),
     ("referenced_galaxy_cluster_type", Text("")),
     ("galaxy_id", Integer),
     ("tag_id", Integer),
 ];
-const RELATIONSHIP: Rules =
-    &[("related_object_type", Rule::RequiredModel), ("related_object_uuid", Required), ("relationship_type", Text(""))];
-const KEY: Rules = &[
+const RELATIONSHIP: FieldRules = &[
+    ("related_object_type", FieldRule::RequiredModel),
+    ("related_object_uuid", Required),
+    ("relationship_type", Text("")),
+];
+const KEY: FieldRules = &[
     ("parent_type", Text("Event")),
     ("key_data", Required),
     ("type", Text("pgp")),
@@ -152,9 +158,9 @@ const KEY: Rules = &[
     ("timestamp", Text("0")),
 ];
 
-impl Kind {
-    pub(super) fn rules(self) -> impl Iterator<Item = (&'static str, &'static Rule)> {
-        let groups: &[Rules] = match self {
+impl RecordSchema {
+    pub(super) fn rules(self) -> impl Iterator<Item = (&'static str, &'static FieldRule)> {
+        let groups: &[FieldRules] = match self {
             Self::Event => &[EVENT, STORED, OWNED, ANNOTATED],
             Self::RelatedEvent => &[&[("Event", One(Self::Event))]],
             Self::Attribute => &[ATTRIBUTE, STORED, OBSERVED, ANNOTATED],
@@ -170,7 +176,7 @@ impl Kind {
             Self::ClusterRelation => &[CLUSTER_RELATION, STORED, OWNED],
             Self::Note => &[&[("note", Text(""))], ANALYST_DATA, STORED, OWNED, ANNOTATED],
             Self::Opinion => {
-                &[&[("opinion", Rule::Score), ("comment", Text(""))], ANALYST_DATA, STORED, OWNED, ANNOTATED]
+                &[&[("opinion", FieldRule::Score), ("comment", Text(""))], ANALYST_DATA, STORED, OWNED, ANNOTATED]
             }
             Self::Relationship => &[RELATIONSHIP, ANALYST_DATA, STORED, OWNED, ANNOTATED],
             Self::Key => &[KEY],

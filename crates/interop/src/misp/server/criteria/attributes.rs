@@ -2,10 +2,10 @@
 
 use serde_json::Value;
 
-use super::parameters::{Flag, Span, is_on, terms};
-use super::{Scope, accept, text};
+use super::parameters::{FlagFilter, TimeFilter, is_on, terms};
+use super::{RestSearchScope, accept, text};
 use crate::misp::server::conform::ORIGINAL;
-use crate::misp::server::terms::{CriteriaError, Match, Terms};
+use crate::misp::server::terms::{CriteriaError, FilterTerms, TermMatchMode};
 use crate::misp::server::{Fields, is_true, members};
 use crate::observable::{spellings, split_composite};
 
@@ -14,48 +14,53 @@ const ANYWHERE: [&str; 4] = ["searchall", "quickFilter", "quickfilter", "all"];
 
 #[derive(Clone, Debug)]
 pub(super) struct AttributeCriteria {
-    scope: Scope,
-    pub(super) uuid: Option<Terms>,
-    pub(super) value: Option<Terms>,
+    scope: RestSearchScope,
+    pub(super) uuid: Option<FilterTerms>,
+    pub(super) value: Option<FilterTerms>,
     /// The first and second part of a composite value.
-    pub(super) parts: [Option<Terms>; 2],
-    pub(super) type_name: Option<Terms>,
-    category: Option<Terms>,
-    relation: Option<Terms>,
-    comment: Option<Terms>,
-    pub(super) object_name: Option<Terms>,
-    template: Option<Terms>,
-    template_version: Option<Terms>,
-    pub(super) to_ids: Option<Flag>,
-    pub(super) deleted: Flag,
+    pub(super) parts: [Option<FilterTerms>; 2],
+    pub(super) type_name: Option<FilterTerms>,
+    category: Option<FilterTerms>,
+    relation: Option<FilterTerms>,
+    comment: Option<FilterTerms>,
+    pub(super) object_name: Option<FilterTerms>,
+    template: Option<FilterTerms>,
+    template_version: Option<FilterTerms>,
+    pub(super) to_ids: Option<FlagFilter>,
+    pub(super) deleted: FlagFilter,
     /// Matches the tags of the attribute or its event.
-    pub(super) tags: Option<Terms>,
+    pub(super) tags: Option<FilterTerms>,
     /// Attributes with one of these tags are left out of the events that are found.
-    pub(super) blocked_tags: Option<Terms>,
+    pub(super) blocked_tags: Option<FilterTerms>,
     /// Matches any text of the attribute or its event.
-    pub(super) anywhere: Option<Terms>,
-    pub(super) timestamp: Span,
+    pub(super) anywhere: Option<FilterTerms>,
+    pub(super) timestamp: TimeFilter,
     /// Matches the attribute's timestamp, or the object's in an object search.
-    pub(super) own_timestamp: Span,
-    pub(super) first_seen: Span,
-    pub(super) last_seen: Span,
+    pub(super) own_timestamp: TimeFilter,
+    pub(super) first_seen: TimeFilter,
+    pub(super) last_seen: TimeFilter,
 }
 
 impl AttributeCriteria {
     /// `values` says how `value` is compared.
-    pub(super) fn read(asked: &Fields, scope: Scope, values: Match, now: u64) -> Result<Self, CriteriaError> {
-        let whole = |name: &str| terms(asked, &[name], Match::Whole);
-        let span = |name: &str| Span::read(asked, &[name], now);
+    pub(super) fn read(
+        asked: &Fields,
+        scope: RestSearchScope,
+        values: TermMatchMode,
+        now: u64,
+    ) -> Result<Self, CriteriaError> {
+        let whole = |name: &str| terms(asked, &[name], TermMatchMode::Whole);
+        let span = |name: &str| TimeFilter::read(asked, &[name], now);
         let mut value = terms(asked, &["value", "attribute"], values)?;
         // Together with `value`, `searchall` is a flag that extends the search to all text fields.
         let anywhere = match asked.get("searchall") {
             flag if is_true(flag) && value.take().is_some() => {
-                terms(asked, &["value", "attribute"], Match::ObservableOrPart)?
+                terms(asked, &["value", "attribute"], TermMatchMode::ObservableOrPart)?
             }
             _ => {
                 let names: Vec<&str> =
                     ANYWHERE.into_iter().filter(|name| asked.get(*name).is_some_and(is_on)).collect();
-                terms(asked, &names, Match::ObservableOrPart)?
+                terms(asked, &names, TermMatchMode::ObservableOrPart)?
             }
         };
         Ok(Self {
@@ -70,13 +75,13 @@ impl AttributeCriteria {
             object_name: whole("object_name")?,
             template: whole("object_template_uuid")?,
             template_version: whole("object_template_version")?,
-            to_ids: Flag::read(asked, "to_ids")?,
-            deleted: Flag::read(asked, "deleted")?.unwrap_or(Flag::Off),
-            tags: terms(asked, &["tags", "tag"], Match::Whole)?,
+            to_ids: FlagFilter::read(asked, "to_ids")?,
+            deleted: FlagFilter::read(asked, "deleted")?.unwrap_or(FlagFilter::Off),
+            tags: terms(asked, &["tags", "tag"], TermMatchMode::Whole)?,
             blocked_tags: whole("blockedAttributeTags")?,
             anywhere,
             timestamp: span("attribute_timestamp")?,
-            own_timestamp: if scope == Scope::Events { Span::default() } else { span("timestamp")? },
+            own_timestamp: if scope == RestSearchScope::Events { TimeFilter::default() } else { span("timestamp")? },
             first_seen: span("first_seen")?,
             last_seen: span("last_seen")?.ending(),
         })
@@ -89,16 +94,16 @@ impl AttributeCriteria {
         let of_object = [&self.object_name, &self.template, &self.template_version];
         let spans = [self.timestamp, self.own_timestamp, self.first_seen, self.last_seen];
         of_attribute.into_iter().chain(of_object).any(Option::is_some)
-            || !spans.iter().all(Span::is_open)
-            || self.to_ids.is_some_and(|flag| flag != Flag::Either)
-            || self.deleted == Flag::On
+            || !spans.iter().all(TimeFilter::is_open)
+            || self.to_ids.is_some_and(|flag| flag != FlagFilter::Either)
+            || self.deleted == FlagFilter::On
     }
 
     pub(super) fn accept(&self, event: &Fields, object: Option<&Fields>, attribute: &Fields) -> bool {
         let own = |key: &str| text(attribute, key);
         let of_object = |key: &str| object.map(|object| text(object, key)).unwrap_or_default();
         let (subject, event_uuid) = match (self.scope, object) {
-            (Scope::Objects, Some(object)) => (object, ""),
+            (RestSearchScope::Objects, Some(object)) => (object, ""),
             _ => (attribute, text(event, "uuid")),
         };
         let version =
@@ -143,7 +148,7 @@ impl AttributeCriteria {
     }
 
     fn accept_value(&self, type_name: &str, value: &str) -> bool {
-        let accept = |terms: &Option<Terms>, (type_name, value): (&str, &str)| {
+        let accept = |terms: &Option<FilterTerms>, (type_name, value): (&str, &str)| {
             terms.as_ref().is_none_or(|terms| terms.accept(spellings(type_name, value).iter().map(String::as_str)))
         };
         let parts = split_composite(type_name, value).unwrap_or([(type_name, value), ("", "")]);

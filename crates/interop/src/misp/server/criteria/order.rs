@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use serde_json::Value;
 
-use super::Scope;
+use super::RestSearchScope;
 use super::parameters::given;
 use crate::misp::server::terms::CriteriaError;
 use crate::misp::server::{Fields, is_true, moment};
@@ -33,7 +33,7 @@ const TEXT_CHARS_MAX: usize = 256;
 
 /// The fields that results are sorted by.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Order(Vec<SortField>);
+pub struct ResultOrder(Vec<SortField>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct SortField {
@@ -42,25 +42,25 @@ struct SortField {
     is_descending: bool,
 }
 
-/// The place of a result in an [`Order`]: smaller keys come first.
+/// The place of a result in an [`ResultOrder`]: smaller keys come first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct SortKey(Vec<Directed>);
+pub struct SortKey(Vec<DirectedSortValue>);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Directed {
-    Ascending(Scalar),
-    Descending(Reverse<Scalar>),
+enum DirectedSortValue {
+    Ascending(SortValue),
+    Descending(Reverse<SortValue>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Scalar {
+enum SortValue {
     Number(u64),
     Text(String),
 }
 
-impl Order {
+impl ResultOrder {
     /// Reads `Event.timestamp desc, id`; `None` if no order is asked for.
-    pub(super) fn read(asked: &Fields, scope: Scope) -> Result<Option<Self>, CriteriaError> {
+    pub(super) fn read(asked: &Fields, scope: RestSearchScope) -> Result<Option<Self>, CriteriaError> {
         let invalid =
             || CriteriaError::Invalid("order", "a field of the results and a direction, such as `timestamp desc`");
         let Some((name, value)) = given(asked, &["order", "sort"]) else { return Ok(None) };
@@ -82,9 +82,9 @@ impl Order {
     pub fn key_of_published(&self, uuid: &ObjectUuid, version: ObjectVersion, stored: UnixSeconds) -> Option<SortKey> {
         let directed = |field: &SortField| {
             let scalar = match (field.is_of_event, field.name) {
-                (true, "uuid") => Scalar::Text(uuid.hyphenated()),
-                (true, "timestamp") => Scalar::Number(moment::in_seconds(version.0)),
-                (true, "publish_timestamp") => Scalar::Number(stored.0),
+                (true, "uuid") => SortValue::Text(uuid.hyphenated()),
+                (true, "timestamp") => SortValue::Number(moment::in_seconds(version.0)),
+                (true, "publish_timestamp") => SortValue::Number(stored.0),
                 _ => return None,
             };
             Some(field.directed(scalar))
@@ -97,19 +97,23 @@ impl Order {
         let directed = |field: &SortField| {
             let of = if field.is_of_event { event } else { element };
             let text = of.get(field.name).and_then(Value::as_str).unwrap_or_default();
-            let folded = || Scalar::Text(text.chars().take(TEXT_CHARS_MAX).flat_map(char::to_lowercase).collect());
-            field.directed(text.parse().map_or_else(|_| folded(), Scalar::Number))
+            let folded = || SortValue::Text(text.chars().take(TEXT_CHARS_MAX).flat_map(char::to_lowercase).collect());
+            field.directed(text.parse().map_or_else(|_| folded(), SortValue::Number))
         };
         SortKey(self.0.iter().map(directed).collect())
     }
 }
 
 impl SortField {
-    fn directed(&self, scalar: Scalar) -> Directed {
-        if self.is_descending { Directed::Descending(Reverse(scalar)) } else { Directed::Ascending(scalar) }
+    fn directed(&self, scalar: SortValue) -> DirectedSortValue {
+        if self.is_descending {
+            DirectedSortValue::Descending(Reverse(scalar))
+        } else {
+            DirectedSortValue::Ascending(scalar)
+        }
     }
 
-    fn read(text: &str, scope: Scope) -> Option<Self> {
+    fn read(text: &str, scope: RestSearchScope) -> Option<Self> {
         let (name, direction) = text.trim().split_once(' ').unwrap_or((text.trim(), "asc"));
         let is_descending = match direction.trim().to_ascii_lowercase().as_str() {
             "asc" => false,
@@ -118,9 +122,9 @@ impl SortField {
         };
         let (model, name) = name.split_once('.').map_or((None, name), |(model, name)| (Some(model), name));
         let (known, is_of_event): (&[&'static str], bool) = match (model, scope) {
-            (Some("Event"), _) | (None, Scope::Events) => (&EVENT_FIELDS, true),
-            (Some("Attribute") | None, Scope::Attributes) => (&ATTRIBUTE_FIELDS, false),
-            (Some("Object") | None, Scope::Objects) => (&OBJECT_FIELDS, false),
+            (Some("Event"), _) | (None, RestSearchScope::Events) => (&EVENT_FIELDS, true),
+            (Some("Attribute") | None, RestSearchScope::Attributes) => (&ATTRIBUTE_FIELDS, false),
+            (Some("Object") | None, RestSearchScope::Objects) => (&OBJECT_FIELDS, false),
             _ => return None,
         };
         Some(Self { name: known.iter().copied().find(|known| *known == name)?, is_of_event, is_descending })

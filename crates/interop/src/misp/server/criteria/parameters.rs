@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::Page;
-use crate::misp::server::terms::{CriteriaError, Match, Terms};
+use crate::misp::server::terms::{CriteriaError, FilterTerms, TermMatchMode};
 use crate::misp::server::{Fields, moment};
 
 const FILTERS: [&str; 50] = [
@@ -79,7 +79,7 @@ pub(super) const UNSUPPORTED: [&str; 16] = [
     "sharinggroup",
 ];
 
-/// Refuses every parameter that is switched on and is neither a filter of [`super::Criteria`] nor one of `options`.
+/// Refuses every parameter that is switched on and is neither a filter of [`super::SearchCriteria`] nor one of `options`.
 ///
 /// # Errors
 /// The first such parameter.
@@ -115,13 +115,13 @@ pub(super) fn of_index(asked: &Fields) -> Fields {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Flag {
+pub(super) enum FlagFilter {
     Off,
     On,
     Either,
 }
 
-impl Flag {
+impl FlagFilter {
     /// Reads `0`, `1`, a list of them, and MISP's words for them.
     pub(super) fn read(asked: &Fields, name: &'static str) -> Result<Option<Self>, CriteriaError> {
         let Some((_, value)) = given(asked, &[name]) else { return Ok(None) };
@@ -145,12 +145,12 @@ impl Flag {
 
 /// A range of times, both ends included.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Span {
+pub(super) struct TimeFilter {
     pub(super) from: Option<u64>,
     pub(super) to: Option<u64>,
 }
 
-impl Span {
+impl TimeFilter {
     /// Reads a start time, or two bounds in any order. Ranges given under several aliases are intersected.
     pub(super) fn read(asked: &Fields, names: &[&str], now: u64) -> Result<Self, CriteriaError> {
         let mut span = Self::default();
@@ -201,14 +201,14 @@ impl Span {
 }
 
 /// The terms of a field that has several names.
-pub(super) fn terms(asked: &Fields, names: &[&str], form: Match) -> Result<Option<Terms>, CriteriaError> {
+pub(super) fn terms(asked: &Fields, names: &[&str], form: TermMatchMode) -> Result<Option<FilterTerms>, CriteriaError> {
     // MISP treats `false` as "no filter".
     let mut values = names.iter().filter_map(|name| given(asked, &[name])).filter(|(_, value)| **value != false);
     match (values.next(), values.next()) {
         (Some((one, value)), Some((other, more))) if value != more => {
             Err(CriteriaError::Conflict(one.to_owned(), other.to_owned()))
         }
-        (first, _) => first.map_or(Ok(None), |(_, value)| Terms::read(value, form)),
+        (first, _) => first.map_or(Ok(None), |(_, value)| FilterTerms::read(value, form)),
     }
 }
 

@@ -5,18 +5,18 @@ use std::collections::BTreeSet;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 
-use super::Criteria;
+use super::SearchCriteria;
 use crate::misp::server::event_name::EventName;
-use crate::misp::server::terms::Terms;
+use crate::misp::server::terms::FilterTerms;
 use crate::misp::server::{ElementKind, moment};
 
-/// Conditions that every result of a search meets. An event that meets them is only a candidate: [`Criteria`] decides.
+/// Conditions that every result of a search meets. An event that meets them is only a candidate: [`SearchCriteria`] decides.
 ///
 /// Filters that an index cannot answer, such as wildcards and exclusions, add no condition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Selection {
+pub struct IndexSelection {
     /// The event must have at least one feature from each set.
-    pub required: Vec<BTreeSet<Feature>>,
+    pub required: Vec<BTreeSet<IndexFeature>>,
     /// It was stored at or after this time.
     pub stored_from: Option<UnixSeconds>,
     /// It was stored at or before this time.
@@ -27,7 +27,7 @@ pub struct Selection {
 
 /// An index key by which events are looked up. Texts are in lower case, and the index must ignore case.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Feature {
+pub enum IndexFeature {
     /// A spelling of the value of one of its attributes: see [`readings`](crate::observable::readings).
     Value(String),
     /// A tag on the event or on anything in it.
@@ -47,15 +47,15 @@ const SERVED_ONLY_TYPES: [&str; 3] = ["other", "anonymised", UNKNOWN_TYPE];
 /// Prefixes of tags that are written from markings and redaction, and need not be stored as tags.
 const SERVED_ONLY_TAGS: [&str; 4] = ["tlp:", "pap:", "exercise:cresset", "generalised:"];
 
-impl Selection {
+impl IndexSelection {
     /// Events that have one of these features.
-    pub fn any_of(features: impl IntoIterator<Item = Feature>) -> Self {
+    pub fn any_of(features: impl IntoIterator<Item = IndexFeature>) -> Self {
         Self { required: vec![features.into_iter().collect()], ..Self::default() }
     }
 
     /// Events that contain an element of one of these kinds. Not for attributes and objects, whose units are named by their own type.
     pub fn with_kinds(kinds: impl IntoIterator<Item = ElementKind>) -> Self {
-        Self::any_of(kinds.into_iter().map(|kind| Feature::Type(kind.key().to_lowercase())))
+        Self::any_of(kinds.into_iter().map(|kind| IndexFeature::Type(kind.key().to_lowercase())))
     }
 
     /// Whether the selection has no conditions.
@@ -67,7 +67,7 @@ impl Selection {
     pub fn with_element(name: EventName) -> Self {
         match name {
             EventName::Uuid(uuid) if is_derived(&uuid) => Self::default(),
-            name => Self::any_of([Feature::Element(name)]),
+            name => Self::any_of([IndexFeature::Element(name)]),
         }
     }
 
@@ -77,15 +77,15 @@ impl Selection {
     }
 }
 
-impl Criteria {
+impl SearchCriteria {
     /// The conditions of this search that an index can evaluate.
-    pub fn selection(&self) -> Selection {
+    pub fn selection(&self) -> IndexSelection {
         let event = &self.event;
         let attribute = &self.attribute;
         let [first, second] = &attribute.parts;
         let mut required = Vec::new();
-        let mut require = |filters: &[&Option<Terms>], features: fn(&str) -> Option<Vec<Feature>>| {
-            for alternatives in filters.iter().copied().flatten().flat_map(Terms::required) {
+        let mut require = |filters: &[&Option<FilterTerms>], features: fn(&str) -> Option<Vec<IndexFeature>>| {
+            for alternatives in filters.iter().copied().flatten().flat_map(FilterTerms::required) {
                 let features: Option<Vec<_>> = alternatives.iter().map(|term| features(term)).collect();
                 required.extend(features.map(|features| features.into_iter().flatten().collect()));
             }
@@ -96,7 +96,7 @@ impl Criteria {
         require(&[&event.tags, &event.all_tags, &attribute.tags], tag);
         require(&[&attribute.type_name, &attribute.object_name], type_name);
         let modified = [event.timestamp, attribute.timestamp, attribute.own_timestamp].map(|span| span.from);
-        Selection {
+        IndexSelection {
             required,
             stored_from: event.publish_timestamp.from.map(UnixSeconds),
             stored_to: event.publish_timestamp.to.map(UnixSeconds),
@@ -138,34 +138,35 @@ fn is_derived(uuid: &ObjectUuid) -> bool {
 
 // These functions map a term to features, one of which every matching event has. `None` means that the index cannot help.
 
-fn event_name(term: &str) -> Option<Vec<Feature>> {
-    Some(EventName::parse(term).map(Feature::Element).into_iter().collect())
+fn event_name(term: &str) -> Option<Vec<IndexFeature>> {
+    Some(EventName::parse(term).map(IndexFeature::Element).into_iter().collect())
 }
 
-fn element(term: &str) -> Option<Vec<Feature>> {
+fn element(term: &str) -> Option<Vec<IndexFeature>> {
     let uuid = ObjectUuid::parse_hyphenated(term).ok();
     (!uuid.as_ref().is_some_and(is_derived))
-        .then(|| uuid.map(|uuid| Feature::Element(EventName::Uuid(uuid))).into_iter().collect())
+        .then(|| uuid.map(|uuid| IndexFeature::Element(EventName::Uuid(uuid))).into_iter().collect())
 }
 
-fn value(term: &str) -> Option<Vec<Feature>> {
-    Some(vec![Feature::Value(term.to_owned())])
+fn value(term: &str) -> Option<Vec<IndexFeature>> {
+    Some(vec![IndexFeature::Value(term.to_owned())])
 }
 
-fn tag(term: &str) -> Option<Vec<Feature>> {
+fn tag(term: &str) -> Option<Vec<IndexFeature>> {
     // Excludes stricter levels, which are also served for restrictions that MISP cannot express.
     if let Some(tlp) =
         [Tlp::Clear, Tlp::Green, Tlp::Amber].into_iter().find(|tlp| tlp.label().eq_ignore_ascii_case(term))
     {
-        return Some(vec![Feature::Tag(term.to_owned()), Feature::Tlp(tlp)]);
+        return Some(vec![IndexFeature::Tag(term.to_owned()), IndexFeature::Tlp(tlp)]);
     }
     let may_be_id = term.parse::<u64>().is_ok();
     let may_be_written = SERVED_ONLY_TAGS.iter().any(|prefix| term.starts_with(prefix));
-    (!may_be_id && !may_be_written).then(|| vec![Feature::Tag(term.to_owned())])
+    (!may_be_id && !may_be_written).then(|| vec![IndexFeature::Tag(term.to_owned())])
 }
 
-fn type_name(term: &str) -> Option<Vec<Feature>> {
-    (!SERVED_ONLY_TYPES.contains(&term)).then(|| [term, UNKNOWN_TYPE].map(|name| Feature::Type(name.to_owned())).into())
+fn type_name(term: &str) -> Option<Vec<IndexFeature>> {
+    (!SERVED_ONLY_TYPES.contains(&term))
+        .then(|| [term, UNKNOWN_TYPE].map(|name| IndexFeature::Type(name.to_owned())).into())
 }
 
 #[cfg(test)]

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use super::parameters::{Span, given, page, refuse_others, terms};
-use super::{Match, Page, Terms, accept, is_true};
+use super::parameters::{TimeFilter, given, page, refuse_others, terms};
+use super::{FilterTerms, Page, TermMatchMode, accept, is_true};
 use crate::misp::server::event_name::EventName;
 use crate::misp::server::terms::CriteriaError;
 use crate::misp::server::{Fields, ServedSighting, legacy_number_of, number_of};
@@ -42,10 +42,10 @@ pub struct SightingCriteria {
     pub with_event: bool,
     /// The page of results to return.
     pub page: Page,
-    organisation: Option<Terms>,
-    kind: Option<Terms>,
-    source: Option<Terms>,
-    seen: Span,
+    organisation: Option<FilterTerms>,
+    kind: Option<FilterTerms>,
+    source: Option<FilterTerms>,
+    seen: TimeFilter,
 }
 
 impl SightingCriteria {
@@ -69,18 +69,18 @@ impl SightingCriteria {
             };
             values.into_iter().map(|value| name(value).ok_or(CriteriaError::Number("id"))).collect()
         };
-        let from = Span::read(asked, &["from", "last"], now)?;
-        let to = Span::read(asked, &["to"], now)?;
+        let from = TimeFilter::read(asked, &["from", "last"], now)?;
+        let to = TimeFilter::read(asked, &["to"], now)?;
         let beginning = from.from.unwrap_or(now.saturating_sub(DAYS * 86_400));
         Ok(Self {
             subjects: given(asked, &["uuid", "id"]).map(|(_, value)| names(value)).transpose()?,
             with_attribute: is_true(asked.get("includeAttribute")),
             with_event: is_true(asked.get("includeEvent")),
             page: page(asked)?,
-            organisation: terms(asked, &["org_id"], Match::Whole)?,
-            kind: terms(asked, &["type"], Match::Whole)?,
-            source: terms(asked, &["source"], Match::Whole)?,
-            seen: Span { from: Some(beginning), to: to.from.or(from.to) },
+            organisation: terms(asked, &["org_id"], TermMatchMode::Whole)?,
+            kind: terms(asked, &["type"], TermMatchMode::Whole)?,
+            source: terms(asked, &["source"], TermMatchMode::Whole)?,
+            seen: TimeFilter { from: Some(beginning), to: to.from.or(from.to) },
         })
     }
 

@@ -4,18 +4,18 @@
 
 use std::collections::BTreeSet;
 
-use super::Criteria;
-use super::parameters::Flag;
+use super::SearchCriteria;
+use super::parameters::FlagFilter;
 use crate::misp::TITLE_WITHHELD;
 use crate::misp::server::TITLE_MISSING;
 use crate::words::Phrase;
 
-impl Criteria {
+impl SearchCriteria {
     /// Sets of phrases: every result has one out of each among its [passages](crate::passage::passages) or its local tags.
     pub fn required_words(&self) -> Vec<BTreeSet<Phrase>> {
         let of_title = self.event.title.iter().flat_map(|terms| terms.required_parts());
         // Deleted attributes have no passages, and neither have values without a space.
-        let anywhere = self.attribute.anywhere.iter().filter(|_| self.attribute.deleted == Flag::Off);
+        let anywhere = self.attribute.anywhere.iter().filter(|_| self.attribute.deleted == FlagFilter::Off);
         let anywhere = anywhere.flat_map(|terms| terms.required_parts());
         let is_plain = |part: &&str| part.chars().all(|c| c.is_alphanumeric() || c == ' ');
         let lists = of_title.chain(anywhere.filter(|parts| parts.iter().all(is_plain)));
@@ -41,9 +41,9 @@ mod tests {
     use crate::Format;
     use crate::misp::MispFormat;
     use crate::misp::server::tests::serve;
-    use crate::misp::server::{IndexEntry, Scope};
+    use crate::misp::server::{IndexEntry, RestSearchScope};
     use crate::passage::passages;
-    use crate::words::Words;
+    use crate::words::NormalisedWords;
 
     const TITLE: &str = "Operation Großer Bär: APT28 and Log4j (part 2)";
 
@@ -61,14 +61,14 @@ mod tests {
 
     /// Whether the search finds the event, and whether the index has it as a candidate.
     fn outcome(filters: &Value) -> (bool, bool) {
-        let criteria = Criteria::read(filters.as_object().unwrap(), Scope::Events, 0).unwrap();
+        let criteria = SearchCriteria::read(filters.as_object().unwrap(), RestSearchScope::Events, 0).unwrap();
         let object = MispFormat.parse(event().to_string().as_bytes()).unwrap();
         let served = serve(event());
         let mut texts = Vec::new();
         for unit in object.units.iter() {
-            texts.extend(passages(&MispSchema, &unit).iter().map(|passage| Words::of(&passage.text)));
+            texts.extend(passages(&MispSchema, &unit).iter().map(|passage| NormalisedWords::of(&passage.text)));
         }
-        let has = |phrase: &Phrase| texts.iter().any(|words: &Words| words.contain(phrase));
+        let has = |phrase: &Phrase| texts.iter().any(|words: &NormalisedWords| words.contain(phrase));
         let is_found = criteria.may_hold(&IndexEntry::from(&served)) && criteria.accept_event(&served);
         (is_found, criteria.required_words().iter().all(|phrases| phrases.iter().any(has)))
     }

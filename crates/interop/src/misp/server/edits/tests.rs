@@ -1,7 +1,7 @@
 use serde_json::json;
 
 use super::super::tests::serve;
-use super::super::{Sender, Stamp, merge};
+use super::super::{MergeContext, UpdateSender, merge};
 use super::*;
 
 const NOW: UnixSeconds = UnixSeconds(2_000);
@@ -20,13 +20,13 @@ fn stored() -> serde_json::Value {
 }
 
 fn after(change: &[u8]) -> serde_json::Value {
-    let stamp = Stamp { now: NOW, after: None, spare: SPARE };
+    let stamp = MergeContext { now: NOW, after: None, spare: SPARE };
     let shown = serve(stored());
-    let merged = merge(stored().to_string().as_bytes(), change, Sender::Client(&shown), stamp).unwrap();
+    let merged = merge(stored().to_string().as_bytes(), change, UpdateSender::Client(&shown), stamp).unwrap();
     serde_json::from_slice(&merged.document).unwrap()
 }
 
-fn edited(n: u8, edit: Edit<'_>) -> serde_json::Value {
+fn edited(n: u8, edit: ElementEdit<'_>) -> serde_json::Value {
     let shown = serve(stored());
     let by_uuid = EventName::parse(&uuid(n)).unwrap();
     let by_number = EventName::Number(super::super::number_of(&ObjectUuid::parse_hyphenated(&uuid(n)).unwrap()));
@@ -37,12 +37,12 @@ fn edited(n: u8, edit: Edit<'_>) -> serde_json::Value {
 
 #[test]
 fn each_element_is_changed_where_it_stands() {
-    let tag = Edit::Tag { name: "a \"b\"", is_local: true };
+    let tag = ElementEdit::Tag { name: "a \"b\"", is_local: true };
     assert_eq!(edited(1, tag)["Event"]["Tag"][1], json!({ "name": "a \"b\"", "local": true }));
     assert_eq!(edited(2, tag)["Event"]["Attribute"][0]["Tag"][0]["name"], "a \"b\"");
-    assert_eq!(edited(1, Edit::Untag("tlp:green"))["Event"]["Tag"], json!([]));
-    assert_eq!(edited(2, Edit::Delete)["Event"]["Attribute"][0]["deleted"], true);
-    let inner = edited(4, Edit::Fields(br#"{"Attribute":{"value":"n","uuid":"other"}}"#));
+    assert_eq!(edited(1, ElementEdit::Untag("tlp:green"))["Event"]["Tag"], json!([]));
+    assert_eq!(edited(2, ElementEdit::Delete)["Event"]["Attribute"][0]["deleted"], true);
+    let inner = edited(4, ElementEdit::Fields(br#"{"Attribute":{"value":"n","uuid":"other"}}"#));
     let object = &inner["Event"]["Object"][0];
     assert_eq!((&object["timestamp"], &object["Attribute"][0]["value"]), (&json!("900"), &json!("n")));
     assert_eq!(object["Attribute"][0]["uuid"], json!(uuid(4)));
@@ -55,19 +55,19 @@ fn what_is_not_there_has_no_place() {
     let event = shown.element(EventName::parse(&uuid(1)).unwrap()).unwrap();
     assert!(event.has_tag("tlp:green") && !event.has_tag("tlp") && event.list().is_none());
     for wrong in ["", "[]", "7", "{"] {
-        assert!(event.change(Edit::Fields(wrong.as_bytes())).is_err(), "{wrong}");
+        assert!(event.change(ElementEdit::Fields(wrong.as_bytes())).is_err(), "{wrong}");
     }
 }
 
 #[test]
 fn new_elements_come_alone_or_together() {
-    let read = |body: &str, list| Addition::read(body.as_bytes(), list, SPARE, NOW);
+    let read = |body: &str, list| ElementAddition::read(body.as_bytes(), list, SPARE, NOW);
     for (body, count) in [
         (r#"{"type":"url","value":"u"}"#, 1),
         (r#"{"Attribute":{"type":"url","value":"u"}}"#, 1),
         (r#"[{"value":"u"},{"value":"v"}]"#, 2),
     ] {
-        let Addition { uuids, change } = read(body, ElementList::Attributes).unwrap();
+        let ElementAddition { uuids, change } = read(body, ElementList::Attributes).unwrap();
         let attributes = &after(&change)["Event"]["Attribute"];
         assert_eq!((uuids.len(), attributes.as_array().unwrap().len()), (count, 1 + count), "{body}");
         assert_eq!(attributes[1]["uuid"], json!(uuids[0].hyphenated()));

@@ -41,18 +41,20 @@ const FIXED: [&str; 7] = ["uuid", "timestamp", "published", "Orgc", "orgc_id", "
 
 /// An element as it was served to the sender.
 #[derive(Clone, Copy)]
-pub(super) struct Shown<'s> {
+pub(super) struct SenderView<'s> {
     pub(super) fields: &'s Fields,
     /// Whether the sender is a server, which has its own copy of the element.
     pub(super) is_to_server: bool,
 }
 
 /// Whether a submitted field replaces the stored value.
-pub(super) fn is_change(key: &str, sent: &Value<'_>, shown: Shown<'_>) -> bool {
+pub(super) fn is_change(key: &str, sent: &Value<'_>, shown: SenderView<'_>) -> bool {
     match shown {
         _ if FIXED.contains(&key) => false,
-        Shown { is_to_server: true, .. } => true,
-        Shown { fields, .. } => CHANGEABLE.contains(&key) && !fields.get(key).is_some_and(|shown| is_same(sent, shown)),
+        SenderView { is_to_server: true, .. } => true,
+        SenderView { fields, .. } => {
+            CHANGEABLE.contains(&key) && !fields.get(key).is_some_and(|shown| is_same(sent, shown))
+        }
     }
 }
 

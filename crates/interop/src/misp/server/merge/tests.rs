@@ -3,7 +3,7 @@ use serde_json::json;
 use super::super::tests::serve;
 use super::*;
 
-const STAMP: Stamp = Stamp { now: UnixSeconds(2_000), after: None, spare: ObjectUuid([5; 16]) };
+const STAMP: MergeContext = MergeContext { now: UnixSeconds(2_000), after: None, spare: ObjectUuid([5; 16]) };
 
 fn uuid(n: u8) -> String {
     format!("0b1c2d3e-0000-4000-8000-0000000000{n:02}")
@@ -33,7 +33,7 @@ fn shown() -> ServedEvent {
     shown
 }
 
-fn merged(change: Json, sender: Sender<'_>) -> (Merged, Json) {
+fn merged(change: Json, sender: UpdateSender<'_>) -> (MergedEvent, Json) {
     let merged = merge(stored().as_bytes(), change.to_string().as_bytes(), sender, STAMP).unwrap();
     let document: Json = serde_json::from_slice(&merged.document).unwrap();
     (merged, document["Event"].clone())
@@ -50,7 +50,7 @@ fn what_comes_back_as_it_was_shown_stays_as_it_was_written() {
     let attribute = event["Attribute"][0].as_object_mut().unwrap();
     attribute.remove("timestamp");
     attribute["comment"] = json!("sinkholed");
-    let (merged, after) = merged(change, Sender::Client(&shown()));
+    let (merged, after) = merged(change, UpdateSender::Client(&shown()));
     assert_eq!((merged.version.0, merged.title.as_str(), merged.is_published), (2_000, "after", true));
     let before: Json = serde_json::from_str(&stored()).unwrap();
     let mut expected = before["Event"].clone();
@@ -75,7 +75,7 @@ fn elements_are_added_changed_and_deleted_by_uuid() {
         "Object": [{ "uuid": uuid(4), "timestamp": "0", "Attribute": [{ "uuid": uuid(5), "value": "n" }] }],
         "EventReport": [{ "name": "report" }],
     });
-    let (merged, after) = merged(change, Sender::Client(&shown()));
+    let (merged, after) = merged(change, UpdateSender::Client(&shown()));
     assert!(!merged.is_published);
     let attributes = after["Attribute"].as_array().unwrap();
     let values: Vec<&str> = attributes.iter().map(|attribute| attribute["value"].as_str().unwrap()).collect();
@@ -92,7 +92,7 @@ fn elements_are_added_changed_and_deleted_by_uuid() {
 fn what_a_sender_does_not_see_is_replaced_as_a_whole() {
     let shown = shown();
     let change = json!({ "Attribute": [{ "uuid": uuid(3), "Tag": [{ "name": "tlp:red", "deleted": true }] }] });
-    for sender in [Sender::Client(&shown), Sender::Server(&shown)] {
+    for sender in [UpdateSender::Client(&shown), UpdateSender::Server(&shown)] {
         let (_, after) = merged(change.clone(), sender);
         assert!(
             !after.to_string().contains("secret.example") && !after.to_string().contains("from a friend"),
@@ -109,7 +109,7 @@ fn the_labels_of_what_a_sender_does_not_see_stay() {
         { "uuid": uuid(3), "type": "text", "value": "x", "distribution": "0", "Tag": [{ "name": "tlp:red", "deleted": true }, { "name": "tlp:clear" }] },
     ] });
     let shown = shown();
-    for sender in [Sender::Client(&shown), Sender::Server(&shown)] {
+    for sender in [UpdateSender::Client(&shown), UpdateSender::Server(&shown)] {
         let attribute = &merged(change.clone(), sender).1["Attribute"][1];
         assert_eq!((&attribute["value"], &attribute["distribution"]), (&json!("x"), &json!("0")));
         assert_eq!(attribute["Tag"], json!([{ "name": "tlp:red" }, { "name": "tlp:clear" }]));
@@ -129,7 +129,7 @@ fn what_stands_in_a_hidden_object_stays_unless_it_is_sent() {
         let change = json!({ "Object": [{ "uuid": uuid(4), "name": "x", "distribution": distribution, "Attribute": [attribute] }] });
         let stored = stored.to_string();
         let change = change.to_string();
-        let merged = merge(stored.as_bytes(), change.as_bytes(), Sender::Client(&shown), STAMP).unwrap();
+        let merged = merge(stored.as_bytes(), change.as_bytes(), UpdateSender::Client(&shown), STAMP).unwrap();
         serde_json::from_slice::<Json>(&merged.document).unwrap()["Event"]["Object"][0].clone()
     };
     let added = change("3", json!({ "type": "md5", "value": "n" }));
@@ -150,14 +150,14 @@ fn a_client_says_which_tags_come_and_go_and_a_server_which_there_are() {
         event["Tag"].as_array().unwrap().iter().map(|tag| tag["name"].as_str().unwrap().to_owned()).collect()
     };
     let tag = |name: &str| json!({ "name": name });
-    let check = |tags: Json, sender: Sender<'_>, expected: &[&str]| {
+    let check = |tags: Json, sender: UpdateSender<'_>, expected: &[&str]| {
         assert_eq!(names(&merged(json!({ "info": "x", "Tag": tags }), sender).1), expected);
     };
     let shown = shown();
-    let client = Sender::Client(&shown);
+    let client = UpdateSender::Client(&shown);
     check(json!([tag("a"), tag("a"), tag("tlp:amber")]), client, &["tlp:amber", "a"]);
     check(json!([{ "name": "tlp:amber", "deleted": true }, tag("tlp:green")]), client, &["tlp:green"]);
-    check(json!([tag("tlp:green")]), Sender::Server(&shown), &["tlp:green"]);
+    check(json!([tag("tlp:green")]), UpdateSender::Server(&shown), &["tlp:green"]);
     assert_eq!(names(&merged(json!({ "info": "x" }), client).1), ["tlp:amber"]);
 }
 
@@ -172,7 +172,7 @@ fn what_a_server_omits_is_removed() {
     let shown = serve(stored.clone());
     let stored = stored.to_string();
     let change = change.to_string();
-    let merged = merge(stored.as_bytes(), change.as_bytes(), Sender::Server(&shown), STAMP).unwrap();
+    let merged = merge(stored.as_bytes(), change.as_bytes(), UpdateSender::Server(&shown), STAMP).unwrap();
     let after = &serde_json::from_slice::<Json>(&merged.document).unwrap()["Event"];
     assert!(["Tag", "Object", "SharingGroup"].iter().all(|key| after.get(key).is_none()), "{after}");
     assert_eq!((after["Attribute"].as_array().unwrap().len(), after["Attribute"][0].get("Tag")), (1, None));
@@ -182,7 +182,7 @@ fn what_a_server_omits_is_removed() {
 #[test]
 fn a_server_lifts_a_label_by_sending_a_newer_element() {
     let change = json!({ "Attribute": [{ "uuid": uuid(3), "timestamp": "1400", "value": "public.example" }] });
-    let (_, after) = merged(change.clone(), Sender::Server(&shown()));
+    let (_, after) = merged(change.clone(), UpdateSender::Server(&shown()));
     assert_eq!(after["Attribute"], change["Attribute"]);
 }
 
@@ -195,7 +195,7 @@ fn a_server_changes_what_is_newer_there_and_nothing_else() {
             { "uuid": uuid(3), "timestamp": "1400", "value": "newer.example" },
         ],
     }});
-    let (merged, after) = merged(change, Sender::Server(&shown()));
+    let (merged, after) = merged(change, UpdateSender::Server(&shown()));
     assert_eq!((merged.version.0, merged.is_published), (1_500, true));
     assert_eq!((&after["distribution"], &after["Orgc"]["name"]), (&json!("1"), &json!("CERT")));
     assert_eq!(
@@ -207,20 +207,21 @@ fn a_server_changes_what_is_newer_there_and_nothing_else() {
 
 #[test]
 fn the_next_version_is_above_what_others_have() {
-    let stamp = Stamp { after: Some(ObjectVersion(9_000)), ..STAMP };
-    let change = merge(stored().as_bytes(), br#"{"info":"x"}"#, Sender::Server(&shown()), stamp).unwrap();
+    let stamp = MergeContext { after: Some(ObjectVersion(9_000)), ..STAMP };
+    let change = merge(stored().as_bytes(), br#"{"info":"x"}"#, UpdateSender::Server(&shown()), stamp).unwrap();
     assert_eq!(change.version.0, 9_001);
     // A future timestamp is clamped to the current time.
     let change =
-        merge(stored().as_bytes(), br#"{"info":"x","timestamp":"99999999999"}"#, Sender::Server(&shown()), STAMP)
+        merge(stored().as_bytes(), br#"{"info":"x","timestamp":"99999999999"}"#, UpdateSender::Server(&shown()), STAMP)
             .unwrap();
     assert_eq!(change.version.0, 2_000);
 }
 
 #[test]
 fn what_is_older_or_no_event_changes_nothing() {
-    let refused =
-        |change: &str| merge(stored().as_bytes(), change.as_bytes(), Sender::Server(&shown()), STAMP).unwrap_err();
+    let refused = |change: &str| {
+        merge(stored().as_bytes(), change.as_bytes(), UpdateSender::Server(&shown()), STAMP).unwrap_err()
+    };
     for old in [r#"{"timestamp":"1000"}"#, r#"{"Event":{"timestamp":999}}"#] {
         assert_eq!(refused(old), MergeError::NotNewer);
     }

@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use cresset_protocol::ids::ObjectUuid;
 
-use super::Merge;
+use super::EventMerger;
 use crate::json::Value;
 use crate::misp::labels::{TAG_KEYS, tag_name};
 use crate::misp::server::newcomers::holds_elements;
@@ -22,7 +22,7 @@ const SHARING_GROUP: u8 = 4;
 const INHERITED: u8 = 5;
 const OWN_ORGANISATION: &str = "\"0\"";
 
-impl Merge {
+impl EventMerger {
     pub(super) fn unseen(&mut self, old: &Value<'_>, new: &Value<'_>) {
         self.out.open('{');
         if new.get("timestamp").is_none() {

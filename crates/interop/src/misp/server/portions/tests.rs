@@ -3,17 +3,19 @@ use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
 
 use super::super::tests::{corpus, view_of, with_context};
-use super::super::{DocumentWriter, Fields, IndexEntry, PackedEvent, PackedShown, Sender, Stamp, merge, merge_packed};
+use super::super::{
+    DocumentWriter, Fields, IndexEntry, MergeContext, PackedEvent, PackedServedEvent, UpdateSender, merge, merge_packed,
+};
 use super::*;
 use crate::misp::MispFormat;
-use crate::{Format, Parsed};
+use crate::{Format, ParsedObject};
 
-fn portions(view: &VerifiedView, room: usize) -> Portions {
-    let plan = Plan::with_room(view, room).unwrap();
-    with_context(|context| Portions::planned(view.clone(), plan, context)).unwrap()
+fn portions(view: &VerifiedView, room: usize) -> EventPortions {
+    let plan = PortionPlan::with_room(view, room).unwrap();
+    with_context(|context| EventPortions::planned(view.clone(), plan, context)).unwrap()
 }
 
-fn written(portions: &Portions) -> String {
+fn written(portions: &EventPortions) -> String {
     let mut text = Vec::new();
     let mut document = DocumentWriter::new(&mut text).unwrap();
     portions.iter().for_each(|portion| document.add(portion.unwrap()).unwrap());
@@ -28,7 +30,7 @@ fn check(view: &VerifiedView, place: &str) -> usize {
     let event = whole.iter().next().unwrap().unwrap();
     // A single portion equals the rebuilt document plus the server's fields.
     let document = MispFormat.rebuild(view).unwrap();
-    let markings = Markings::of(view.units(), &view.share().marking);
+    let markings = EventLabels::of(view.units(), &view.share().marking);
     let mut expected = with_context(|context| {
         ServedEvent::completed(view.share(), &document, Arc::new(markings.clone()), context, Numbering::default())
     })
@@ -59,7 +61,7 @@ fn check(view: &VerifiedView, place: &str) -> usize {
 fn check_next_versions(view: &VerifiedView, whole: &ServedEvent, place: &str) {
     let json = |text: &[u8]| serde_json::from_slice::<Value>(text).unwrap();
     let document = MispFormat.rebuild(view).unwrap();
-    let stored = PackedEvent::planned(view, &Plan::with_room(view, 1).unwrap()).unwrap();
+    let stored = PackedEvent::planned(view, &PortionPlan::with_room(view, 1).unwrap()).unwrap();
     let event_of = |document: Value| document.get("Event").cloned().unwrap_or(document);
     assert_eq!(event_of(json(&stored.document())), event_of(json(&document)), "{place}");
 
@@ -75,11 +77,11 @@ fn check_next_versions(view: &VerifiedView, whole: &ServedEvent, place: &str) {
         }
         members.push(json!({ "type": "domain", "value": "new.example" }));
     }
-    let shown = PackedShown::of(portions(view, 1).iter()).unwrap().unwrap();
-    let stamp = Stamp { now: UnixSeconds(1_900_000_000), after: None, spare: ObjectUuid([5; 16]) };
+    let shown = PackedServedEvent::of(portions(view, 1).iter()).unwrap().unwrap();
+    let stamp = MergeContext { now: UnixSeconds(1_900_000_000), after: None, spare: ObjectUuid([5; 16]) };
     let changes = [Value::Object(change).to_string(), r#"{"info":"renamed"}"#.to_owned()];
     for (change, is_push) in changes.iter().flat_map(|change| [(change, false), (change, true)]) {
-        let sender = if is_push { Sender::Server(whole) } else { Sender::Client(whole) };
+        let sender = if is_push { UpdateSender::Server(whole) } else { UpdateSender::Client(whole) };
         let expected = merge(&stored.document(), change.as_bytes(), sender, stamp).unwrap();
         let merged = merge_packed(&stored, change.clone().into(), &shown, is_push, stamp).unwrap();
         assert_eq!(json(&merged.document), json(&expected.document), "{place}, push: {is_push}");
@@ -115,7 +117,7 @@ fn every_event_of_the_corpus_is_the_same_in_portions() {
 }
 
 /// Each attribute has a tag, a note and a sighting, and these have four markings.
-fn layered() -> Parsed {
+fn layered() -> ParsedObject {
     let attribute = |number: usize| {
         let uuid = |kind: u8| format!("0b1c2d3e-0000-4000-8000-{kind:04}{number:08}");
         let label = ["tlp:green", "tlp:amber", "tlp:amber+strict", "tlp:red"][number % 4];
@@ -174,7 +176,7 @@ fn what_no_reader_of_json_holds_shows_at_once() {
     let check = |number: &str, is_strange: bool| {
         let event = format!(r#"{{"Event":{{"uuid":"0b1c2d3e-0000-4000-8000-000000000001","info":"x","x":{number}}}}}"#);
         let view = view_of(&MispFormat.parse_one(event.as_bytes()).unwrap(), &|_| true);
-        let made = with_context(|context| Portions::new(view, context));
+        let made = with_context(|context| EventPortions::new(view, context));
         assert_eq!(made.err(), is_strange.then_some(RebuildError::Number), "{number}");
     };
     check("-1e999", true);

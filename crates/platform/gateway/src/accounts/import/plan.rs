@@ -9,40 +9,45 @@ use cresset_interop::spreadsheet::{list_items, name_key};
 use cresset_policy::ClientKind;
 use cresset_protocol::ids::{GroupId, ObjectUuid, UnixSeconds};
 
-use super::table::{Cell, Fault, Table, refuse};
+use super::table::{AccountImportCell, AccountImportRowError, AccountImportTable, refuse};
 use super::{ImportOptions, ImportReport, ImportedAccount};
 use crate::accounts::admin::{email_address, key_end, new_key, organisation_uuid, replace_keys, scope, sector};
 use crate::accounts::api_key::ApiKey;
-use crate::accounts::columns::Column;
-use crate::accounts::edit::Edit;
+use crate::accounts::columns::AccountCsvColumn;
+use crate::accounts::edit::AccountTransaction;
 use crate::accounts::{Account, AccountAdmin, AccountError, AccountIndex, Organisation};
 
 /// Spreadsheet spellings of true in English, German and French.
 const YES: [&str; 9] = ["yes", "y", "true", "1", "x", "ja", "wahr", "oui", "vrai"];
 const NO: [&str; 9] = ["", "no", "n", "false", "0", "nein", "falsch", "non", "faux"];
 
-pub(super) struct Plan<'a> {
+pub(super) struct AccountImporter<'a> {
     admin: &'a AccountAdmin,
-    table: &'a Table,
+    table: &'a AccountImportTable,
     options: &'a ImportOptions,
     now: UnixSeconds,
     before: AccountIndex,
     /// Constituent organisations by normalised name.
     organisations: HashMap<String, BTreeSet<ObjectUuid>>,
     names: HashMap<(ObjectUuid, String), BTreeSet<AccountId>>,
-    listed: BTreeMap<AccountId, Listed>,
+    listed: BTreeMap<AccountId, ImportedAccountState>,
 }
 
 /// An account that appears in one or more rows of the table.
-struct Listed {
+struct ImportedAccountState {
     line: usize,
     organisation: ObjectUuid,
     assets: BTreeSet<Asset>,
     key: Option<ApiKey>,
 }
 
-impl<'a> Plan<'a> {
-    pub(super) fn new(admin: &'a AccountAdmin, table: &'a Table, options: &'a ImportOptions, edit: &Edit) -> Self {
+impl<'a> AccountImporter<'a> {
+    pub(super) fn new(
+        admin: &'a AccountAdmin,
+        table: &'a AccountImportTable,
+        options: &'a ImportOptions,
+        edit: &AccountTransaction,
+    ) -> Self {
         let mut plan = Self {
             admin,
             table,
@@ -58,10 +63,11 @@ impl<'a> Plan<'a> {
     }
 
     /// After an error, `edit` has to be dropped.
-    pub(super) fn apply(mut self, edit: &mut Edit) -> Result<ImportReport, AccountError> {
+    pub(super) fn apply(mut self, edit: &mut AccountTransaction) -> Result<ImportReport, AccountError> {
         key_end(self.now, self.options.days)?;
         let table = self.table;
-        let mut faults: Vec<Fault> = table.rows.iter().filter_map(|row| self.row(edit, row).err()).collect();
+        let mut faults: Vec<AccountImportRowError> =
+            table.rows.iter().filter_map(|row| self.row(edit, row).err()).collect();
         faults.extend(self.set_assets(edit));
         refuse(faults)?;
         Ok(self.report(edit.index()))
@@ -74,13 +80,14 @@ impl<'a> Plan<'a> {
     }
 
     /// Applies one row. Later rows for the same account add assets, and must not contradict the first.
-    fn row(&mut self, edit: &mut Edit, row: &Row) -> Result<(), Fault> {
-        let of_row = |error: AccountError| Fault { line: row.line, column: None, reason: error.to_string() };
+    fn row(&mut self, edit: &mut AccountTransaction, row: &Row) -> Result<(), AccountImportRowError> {
+        let of_row =
+            |error: AccountError| AccountImportRowError { line: row.line, column: None, reason: error.to_string() };
         let mut account = self.account_of(edit.index(), row)?;
         let first_line = self.listed.get(&account.id).map(|listed| listed.line);
         let mut assets = Vec::new();
         for cell in self.table.cells(row).filter(|cell| first_line.is_none() || !cell.text.is_empty()) {
-            if let Column::Assets(kind) = cell.column {
+            if let AccountCsvColumn::Assets(kind) = cell.column {
                 assets.extend(Asset::read_list(kind, cell.text).map_err(|error| cell.fault(error))?);
                 continue;
             }
@@ -100,38 +107,46 @@ impl<'a> Plan<'a> {
         }
         edit.put(account.clone()).map_err(of_row)?;
         self.remember(&account);
-        let listed = Listed { line: row.line, organisation: account.organisation.uuid, assets: BTreeSet::new(), key };
+        let listed = ImportedAccountState {
+            line: row.line,
+            organisation: account.organisation.uuid,
+            assets: BTreeSet::new(),
+            key,
+        };
         self.listed.entry(account.id).or_insert(listed).assets.extend(assets);
         Ok(())
     }
 
     /// Finds a row's account by id, or else by organisation and name. Creates a new account if the name is unknown.
-    fn account_of(&self, index: &AccountIndex, row: &Row) -> Result<Account, Fault> {
-        let filled = |column: Column| self.table.filled(row, column);
-        let of_row = |reason: String| Fault { line: row.line, column: None, reason };
+    fn account_of(&self, index: &AccountIndex, row: &Row) -> Result<Account, AccountImportRowError> {
+        let filled = |column: AccountCsvColumn| self.table.filled(row, column);
+        let of_row = |reason: String| AccountImportRowError { line: row.line, column: None, reason };
         let stored = |id: &AccountId| index.get(id).filter(|it| it.is_constituent()).map(|it| Account::clone(it));
-        if let Some(cell) = filled(Column::Id) {
+        if let Some(cell) = filled(AccountCsvColumn::Id) {
             return AccountId::parse(cell.text).and_then(|id| stored(&id)).ok_or_else(|| {
                 cell.fault(
                     "no constituent's account has this id: leave the cell empty to match by organisation and name",
                 )
             });
         }
-        let name = filled(Column::Name);
-        let organisation = filled(Column::Organisation);
+        let name = filled(AccountCsvColumn::Name);
+        let organisation = filled(AccountCsvColumn::Organisation);
         let Some((name, organisation)) = name.or(organisation).zip(organisation.or(name)) else {
             return Err(of_row("the row has neither an organisation nor a name".to_owned()));
         };
-        let uuid = match (filled(Column::OrganisationUuid), self.organisations.get(&name_key(organisation.text))) {
-            (Some(cell), _) => organisation_uuid(cell.text).map_err(|error| cell.fault(error))?,
-            (None, Some(known)) if known.len() > 1 => {
-                return Err(organisation.fault("several organisations have this name: give its `organisation_uuid`"));
-            }
-            (None, known) => {
-                let known = known.and_then(|known| known.first().copied());
-                known.unwrap_or_else(|| ObjectUuid(uuid::Uuid::new_v4().into_bytes()))
-            }
-        };
+        let uuid =
+            match (filled(AccountCsvColumn::OrganisationUuid), self.organisations.get(&name_key(organisation.text))) {
+                (Some(cell), _) => organisation_uuid(cell.text).map_err(|error| cell.fault(error))?,
+                (None, Some(known)) if known.len() > 1 => {
+                    return Err(
+                        organisation.fault("several organisations have this name: give its `organisation_uuid`")
+                    );
+                }
+                (None, known) => {
+                    let known = known.and_then(|known| known.first().copied());
+                    known.unwrap_or_else(|| ObjectUuid(uuid::Uuid::new_v4().into_bytes()))
+                }
+            };
         // Check the name again, because an earlier row may have renamed the account.
         let named = self.names.get(&(uuid, name_key(name.text))).into_iter().flatten().filter_map(stored);
         let mut named = named.filter(|account| name_key(&account.name) == name_key(name.text));
@@ -148,31 +163,37 @@ impl<'a> Plan<'a> {
         }
     }
 
-    fn set(&self, account: &mut Account, cell: Cell<'_>) -> Result<(), AccountError> {
+    fn set(&self, account: &mut Account, cell: AccountImportCell<'_>) -> Result<(), AccountError> {
         let (text, stated) = (cell.text, Some(cell.text).filter(|text| !text.is_empty()));
         // Accounts cannot move, because their assets and submissions belong to the organisation.
         let moved =
             || AccountError::invalid("an import neither renames an organisation nor moves an account to another");
         match cell.column {
-            Column::Id | Column::Assets(_) => {}
-            Column::Name | Column::Organisation | Column::OrganisationUuid | Column::Disabled if stated.is_none() => {}
-            Column::Name if name_key(&account.name) == name_key(text) => {}
-            Column::Name => text.clone_into(&mut account.name),
-            Column::Organisation if name_key(&account.organisation.name) == name_key(text) => {}
-            Column::OrganisationUuid if organisation_uuid(text)? == account.organisation.uuid => {}
-            Column::Organisation | Column::OrganisationUuid => return Err(moved()),
-            Column::Sector => {
+            AccountCsvColumn::Id | AccountCsvColumn::Assets(_) => {}
+            AccountCsvColumn::Name
+            | AccountCsvColumn::Organisation
+            | AccountCsvColumn::OrganisationUuid
+            | AccountCsvColumn::Disabled
+                if stated.is_none() => {}
+            AccountCsvColumn::Name if name_key(&account.name) == name_key(text) => {}
+            AccountCsvColumn::Name => text.clone_into(&mut account.name),
+            AccountCsvColumn::Organisation if name_key(&account.organisation.name) == name_key(text) => {}
+            AccountCsvColumn::OrganisationUuid if organisation_uuid(text)? == account.organisation.uuid => {}
+            AccountCsvColumn::Organisation | AccountCsvColumn::OrganisationUuid => return Err(moved()),
+            AccountCsvColumn::Sector => {
                 let name = stated.map(|name| name.to_lowercase().replace([' ', '_'], "-"));
                 account.organisation.sector = name.as_deref().map(sector).transpose()?;
             }
-            Column::PublicBody => account.organisation.public_body = flag(text)?,
-            Column::NeedToKnow => account.need_to_know = flag(text)?,
-            Column::Groups => account.groups = self.groups(account, text)?,
-            Column::Contributes => account.contributes = flag(text)?,
-            Column::Administers => account.administers = flag(text)?,
-            Column::Subject => account.subject = stated.map(str::to_owned),
-            Column::Email => account.email = stated.map(email_address).transpose()?,
-            Column::Disabled => account.disabled = flag(text)?.then_some(account.disabled.unwrap_or(self.now)),
+            AccountCsvColumn::PublicBody => account.organisation.public_body = flag(text)?,
+            AccountCsvColumn::NeedToKnow => account.need_to_know = flag(text)?,
+            AccountCsvColumn::Groups => account.groups = self.groups(account, text)?,
+            AccountCsvColumn::Contributes => account.contributes = flag(text)?,
+            AccountCsvColumn::Administers => account.administers = flag(text)?,
+            AccountCsvColumn::Subject => account.subject = stated.map(str::to_owned),
+            AccountCsvColumn::Email => account.email = stated.map(email_address).transpose()?,
+            AccountCsvColumn::Disabled => {
+                account.disabled = flag(text)?.then_some(account.disabled.unwrap_or(self.now))
+            }
         }
         Ok(())
     }
@@ -191,25 +212,27 @@ impl<'a> Plan<'a> {
 
     /// Sets each organisation's assets. Conflicting lists are an error, because they may belong to two organisations with the same
     /// name.
-    fn set_assets(&self, edit: &mut Edit) -> Vec<Fault> {
+    fn set_assets(&self, edit: &mut AccountTransaction) -> Vec<AccountImportRowError> {
         let mut with_assets = Vec::from_iter(self.listed.values().filter(|listed| !listed.assets.is_empty()));
         with_assets.sort_unstable_by_key(|listed| (listed.organisation, listed.line));
         let mut faults = Vec::new();
         for colleagues in with_assets.chunk_by(|a, b| a.organisation == b.organisation) {
             let Some((first, others)) = colleagues.split_first() else { continue };
-            faults.extend(others.iter().filter(|other| other.assets != first.assets).map(|other| Fault {
-                line: other.line,
-                column: None,
-                reason: format!(
-                    "line {} gives this organisation other assets, and its accounts share them: give them once",
-                    first.line
-                ),
+            faults.extend(others.iter().filter(|other| other.assets != first.assets).map(|other| {
+                AccountImportRowError {
+                    line: other.line,
+                    column: None,
+                    reason: format!(
+                        "line {} gives this organisation other assets, and its accounts share them: give them once",
+                        first.line
+                    ),
+                }
             }));
             let old = self.before.assets_of(&first.organisation).into_iter().flat_map(|old| old.entries());
-            let kept = old.filter(|asset| !self.table.has(Column::Assets(asset.kind())));
+            let kept = old.filter(|asset| !self.table.has(AccountCsvColumn::Assets(asset.kind())));
             let assets: Assets = kept.chain(&first.assets).cloned().collect();
             if let Err(error) = edit.set_assets(first.organisation, assets) {
-                faults.push(Fault { line: first.line, column: None, reason: error.to_string() });
+                faults.push(AccountImportRowError { line: first.line, column: None, reason: error.to_string() });
             }
         }
         faults

@@ -5,18 +5,18 @@ use cresset_interop::{Row, read_rows};
 
 use super::IMPORT_BYTES_MAX;
 use crate::accounts::AccountError;
-use crate::accounts::columns::{COLUMNS, Column};
+use crate::accounts::columns::{AccountCsvColumn, COLUMNS};
 
 /// Maximum number of row errors in one error message.
 const FAULTS_LISTED_MAX: usize = 20;
 
-pub(super) struct Table {
+pub(super) struct AccountImportTable {
     /// `None` for a column that is left out.
-    columns: Vec<Option<Column>>,
+    columns: Vec<Option<AccountCsvColumn>>,
     pub(super) rows: Vec<Row>,
 }
 
-pub(super) struct Fault {
+pub(super) struct AccountImportRowError {
     pub(super) line: usize,
     /// One-based.
     pub(super) column: Option<usize>,
@@ -24,24 +24,24 @@ pub(super) struct Fault {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Cell<'t> {
+pub(super) struct AccountImportCell<'t> {
     line: usize,
     number: usize,
-    pub(super) column: Column,
+    pub(super) column: AccountCsvColumn,
     /// Empty if the cell contains a placeholder such as `-` or `n/a`.
     pub(super) text: &'t str,
 }
 
-impl Cell<'_> {
-    pub(super) fn fault(&self, reason: impl std::fmt::Display) -> Fault {
-        Fault { line: self.line, column: Some(self.number), reason: reason.to_string() }
+impl AccountImportCell<'_> {
+    pub(super) fn fault(&self, reason: impl std::fmt::Display) -> AccountImportRowError {
+        AccountImportRowError { line: self.line, column: Some(self.number), reason: reason.to_string() }
     }
 }
 
-impl Table {
+impl AccountImportTable {
     /// Rejects unknown columns, because ignoring a misspelt `networks` would create accounts that see every victim.
     pub(super) fn read(file: Vec<u8>, ignored: &str) -> Result<Self, AccountError> {
-        let table = read_rows(file, IMPORT_BYTES_MAX, |heading| Column::of_heading(heading).is_some())
+        let table = read_rows(file, IMPORT_BYTES_MAX, |heading| AccountCsvColumn::of_heading(heading).is_some())
             .map_err(|error| AccountError::invalid(format!("nothing was imported: {error}: {}", error.hint)))?;
         let no_header = || {
             let reason = "the first line must name the columns, and one of them must be `organisation`, `name` or `id`";
@@ -53,11 +53,11 @@ impl Table {
         let mut faults = Vec::new();
         for (at, heading) in header.cells.iter().enumerate() {
             let is_ignored = ignored.contains(&heading_key(heading));
-            let column = Column::of_heading(heading).filter(|_| !is_ignored);
+            let column = AccountCsvColumn::of_heading(heading).filter(|_| !is_ignored);
             let is_filled = || table.rows.iter().any(|row| row.cells.get(at).is_some_and(|cell| !cell.is_empty()));
             let quoted = heading.escape_debug();
             let reason = match column {
-                Some(Column::Assets(_)) => None,
+                Some(AccountCsvColumn::Assets(_)) => None,
                 Some(_) => columns.contains(&column).then(|| format!("duplicate column `{quoted}`")),
                 None if is_ignored || !is_filled() => None,
                 None if heading_key(heading).is_empty() => Some("it has no heading: name or delete it".to_owned()),
@@ -66,42 +66,49 @@ impl Table {
                     COLUMNS.map(|(_, name)| name).join(", ")
                 )),
             };
-            faults.extend(reason.map(|reason| Fault { line: header.line, column: Some(at + 1), reason }));
+            faults.extend(reason.map(|reason| AccountImportRowError {
+                line: header.line,
+                column: Some(at + 1),
+                reason,
+            }));
             columns.push(column);
         }
         refuse(faults)?;
-        if ![Column::Id, Column::Name, Column::Organisation].iter().any(|column| columns.contains(&Some(*column))) {
+        if ![AccountCsvColumn::Id, AccountCsvColumn::Name, AccountCsvColumn::Organisation]
+            .iter()
+            .any(|column| columns.contains(&Some(*column)))
+        {
             return Err(no_header());
         }
         Ok(Self { columns, rows: table.rows })
     }
 
-    pub(super) fn has(&self, column: Column) -> bool {
+    pub(super) fn has(&self, column: AccountCsvColumn) -> bool {
         self.columns.contains(&Some(column))
     }
 
     /// Yields a cell for each column, padding short rows with empty cells.
-    pub(super) fn cells<'t>(&'t self, row: &'t Row) -> impl Iterator<Item = Cell<'t>> {
+    pub(super) fn cells<'t>(&'t self, row: &'t Row) -> impl Iterator<Item = AccountImportCell<'t>> {
         self.columns.iter().enumerate().filter_map(move |(at, column)| {
             let is_placeholder = |text: &str| text == "-" || text.eq_ignore_ascii_case("n/a");
             let text = row.cells.get(at).map(String::as_str).filter(|text| !is_placeholder(text)).unwrap_or_default();
-            Some(Cell { line: row.line, number: at + 1, column: (*column)?, text })
+            Some(AccountImportCell { line: row.line, number: at + 1, column: (*column)?, text })
         })
     }
 
-    pub(super) fn filled<'t>(&'t self, row: &'t Row, column: Column) -> Option<Cell<'t>> {
+    pub(super) fn filled<'t>(&'t self, row: &'t Row, column: AccountCsvColumn) -> Option<AccountImportCell<'t>> {
         self.cells(row).find(|cell| cell.column == column && !cell.text.is_empty())
     }
 }
 
 /// Returns an error that lists the first few `faults`, if there are any.
-pub(super) fn refuse(mut faults: Vec<Fault>) -> Result<(), AccountError> {
+pub(super) fn refuse(mut faults: Vec<AccountImportRowError>) -> Result<(), AccountError> {
     if faults.is_empty() {
         return Ok(());
     }
     faults.sort_by_key(|fault| fault.line);
     let mut lines = vec!["nothing was imported".to_owned()];
-    for Fault { line, column, reason } in faults.iter().take(FAULTS_LISTED_MAX) {
+    for AccountImportRowError { line, column, reason } in faults.iter().take(FAULTS_LISTED_MAX) {
         let column = column.map(|number| format!(", column {number}")).unwrap_or_default();
         lines.push(format!("line {line}{column}: {reason}"));
     }

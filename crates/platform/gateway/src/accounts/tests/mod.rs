@@ -11,7 +11,7 @@ use cresset_interop::observable::Observable;
 use serde_json::json;
 
 use super::*;
-use crate::fixture::{Right, TestGateway};
+use crate::fixture::{TestGateway, TestPermission};
 
 fn admin(hub: &TestGateway) -> AccountAdmin {
     AccountAdmin::new(hub.context.accounts.clone(), hub.context.hub.clone())
@@ -69,7 +69,7 @@ async fn a_colleague_has_the_assets_from_the_start_and_an_auditor_gets_no_addres
     assert_eq!(assets, json!({ "networks": ["198.51.100.0/24"], "domains": [], "products": [] }));
     assert!(hub.post(&key, "/accounts/assets", "application/json", "{}").await.status.is_client_error());
 
-    let stranger = hub.account_of("Bank", AccountKind::Constituent, &[Right::ReadOnly]);
+    let stranger = hub.account_of("Bank", AccountKind::Constituent, &[TestPermission::ReadOnly]);
     assert_eq!(hub.get(&stranger, "/accounts/assets").await.json()["networks"], json!([]));
     let audited = hub.get(&hub.account(AccountKind::Auditor, &[]), "/accounts").await;
     assert_eq!(audited.status, StatusCode::OK);

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use cresset_hub::access::{Marks, Memo, Output, Reader, Term};
+use cresset_hub::access::{CarriedMarkings, Memo, OutputTarget, Reader, SearchTerm};
 use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::national;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_interop::intelmq::{Batch, INTELMQ_MEDIA_TYPE};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
-use cresset_interop::observable::Sought;
-use cresset_policy::Surface;
+use cresset_interop::observable::SearchValue;
+use cresset_policy::ExportSurface;
 use cresset_protocol::ids::{Country, ObjectUuid};
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
@@ -17,7 +17,7 @@ use serde_json::json;
 
 use super::account;
 use crate::accounts::AccountKind;
-use crate::fixture::{Right, TestGateway};
+use crate::fixture::{TestGateway, TestPermission};
 
 const OBJECT: ObjectUuid = ObjectUuid([0x41; 16]);
 const ATTACKER: &str = "192.0.2.66";
@@ -48,7 +48,7 @@ fn addresses(reader: &Reader<'_>) -> Vec<&'static str> {
     let derived = reader.derive(&handle, |shown| Some(values(shown.view()))).unwrap();
     assert_eq!(derived.map(|values| values.0.clone()).unwrap_or_default(), opened);
     let is_shown = |address: &&str| {
-        let found = reader.find(&[vec![Term::Value(Sought::read(address))]], 10).unwrap();
+        let found = reader.find(&[vec![SearchTerm::Value(SearchValue::read(address))]], 10).unwrap();
         assert_eq!(found[0].results.len(), usize::from(opened.contains(*address)), "{address}");
         opened.contains(*address)
     };
@@ -58,7 +58,7 @@ fn addresses(reader: &Reader<'_>) -> Vec<&'static str> {
 async fn hub_with_constituents() -> TestGateway {
     let hub = TestGateway::start().await;
     for organisation in ["Grid", "Bank", "Town", "Provider"] {
-        hub.account_of(organisation, AccountKind::Constituent, &[Right::NeedToKnow]);
+        hub.account_of(organisation, AccountKind::Constituent, &[TestPermission::NeedToKnow]);
     }
     hub.account_of("Curious", AccountKind::Constituent, &[]);
     hub.set_assets("Grid", &["198.51.100.0/24"]);
@@ -88,7 +88,7 @@ async fn each_constituent_sees_its_own_victims_and_a_change_holds_at_once() {
     let reader = |organisation: &str| {
         hub.context.access.reader(
             account(&hub, organisation).principal(),
-            Output::machine(Surface::Intelmq, Marks::Exercise),
+            OutputTarget::machine(ExportSurface::Intelmq, CarriedMarkings::Exercise),
             Arc::downgrade(&request),
         )
     };
@@ -121,7 +121,7 @@ async fn another_hubs_notification_is_narrowed_too() {
         let principal = account(&hub, organisation).principal();
         addresses(&notified.access.reader(
             principal,
-            Output::machine(Surface::Intelmq, Marks::Exercise),
+            OutputTarget::machine(ExportSurface::Intelmq, CarriedMarkings::Exercise),
             Arc::downgrade(&request),
         ))
     };
@@ -132,7 +132,7 @@ async fn another_hubs_notification_is_narrowed_too() {
 async fn an_assistant_stays_below_amber_strict_and_policy_can_exclude_it() {
     let hub = TestGateway::start().await;
     let request = Arc::new(());
-    hub.account_of("CERT", AccountKind::Person, &[Right::Cleared]);
+    hub.account_of("CERT", AccountKind::Person, &[TestPermission::Cleared]);
     let attribute = |number: u8, address: &str, label: &str| {
         let uuid = ObjectUuid([number; 16]).hyphenated();
         json!({ "uuid": uuid, "type": "ip-dst", "category": "Network activity", "value": address, "Tag": [{ "name": label }] })
@@ -143,21 +143,22 @@ async fn an_assistant_stays_below_amber_strict_and_policy_can_exclude_it() {
         "Attribute": [attribute(2, ATTACKER, "tlp:amber"), attribute(3, GRID, "tlp:amber+strict"), attribute(4, BANK, "tlp:red")],
     }});
     hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
-    let reader =
-        |output: Output| hub.context.access.reader(account(&hub, "CERT").principal(), output, Arc::downgrade(&request));
-    assert_eq!(addresses(&reader(Output::INTERACTIVE)), [ATTACKER, GRID, BANK]);
-    let assistant = reader(Output::ASSISTANT);
+    let reader = |output: OutputTarget| {
+        hub.context.access.reader(account(&hub, "CERT").principal(), output, Arc::downgrade(&request))
+    };
+    assert_eq!(addresses(&reader(OutputTarget::INTERACTIVE)), [ATTACKER, GRID, BANK]);
+    let assistant = reader(OutputTarget::ASSISTANT);
     for variant in [assistant.refreshed(), assistant.as_author(true), assistant.without_pap(), assistant.passed_on()] {
         assert_eq!(addresses(&variant), [ATTACKER]);
     }
 
     let rule = r#"@id("no-assistants") @words("no assistant reads here")
         forbid (principal, action == Action::"export", resource) when { context.surface == "assistant" };"#;
-    let proposal = national::Proposal { name: "law".into(), version: None, policies: rule.into() };
+    let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: rule.into() };
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: hub.context.hub.now() };
     tokio::task::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
     assert!(assistant.refreshed().get(&OBJECT).unwrap().is_none());
-    assert_eq!(addresses(&reader(Output::INTERACTIVE)), [ATTACKER, GRID, BANK]);
+    assert_eq!(addresses(&reader(OutputTarget::INTERACTIVE)), [ATTACKER, GRID, BANK]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -176,15 +177,22 @@ async fn an_assistant_gets_nothing_that_is_for_the_own_organisation_only() {
         "RelatedEvent": [{ "Event": { "uuid": ObjectUuid([4; 16]).hyphenated(), "info": "Insider case" } }],
     }});
     hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
-    let reader =
-        hub.context.access.reader(account(&hub, "CERT").principal(), Output::INTERACTIVE, Arc::downgrade(&request));
+    let reader = hub.context.access.reader(
+        account(&hub, "CERT").principal(),
+        OutputTarget::INTERACTIVE,
+        Arc::downgrade(&request),
+    );
     let shown = |reader: &Reader<'_>| {
         let text = values(reader.get(&OBJECT).unwrap().unwrap().view()).0;
         [ATTACKER, GRID, "Insider case"].map(|part| text.contains(part))
     };
     assert_eq!(shown(&reader), [true; 3]);
     assert_eq!(
-        shown(&hub.context.access.reader(reader.principal().clone(), Output::ASSISTANT, Arc::downgrade(&request))),
+        shown(&hub.context.access.reader(
+            reader.principal().clone(),
+            OutputTarget::ASSISTANT,
+            Arc::downgrade(&request)
+        )),
         [true, false, false]
     );
 }
@@ -213,17 +221,17 @@ async fn the_output_decides_on_embargoes_and_exercises() {
     let reader =
         |output| hub.context.access.reader(account(&hub, "CERT").principal(), output, Arc::downgrade(&request));
     for (output, expected) in [
-        (Output::INTERACTIVE, &[ATTACKER, GRID, BANK][..]),
-        (Output::machine(Surface::Feed, Marks::None), &[ATTACKER, GRID]),
-        (Output::outside(Surface::Feed, Marks::None), &[ATTACKER]),
-        (Output::outside(Surface::Feed, Marks::Exercise), &[ATTACKER, BANK]),
-        (Output::outside(Surface::Feed, Marks::All), &[ATTACKER, GRID, BANK]),
-        (Output::ASSISTANT, &[ATTACKER, BANK]),
+        (OutputTarget::INTERACTIVE, &[ATTACKER, GRID, BANK][..]),
+        (OutputTarget::machine(ExportSurface::Feed, CarriedMarkings::None), &[ATTACKER, GRID]),
+        (OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::None), &[ATTACKER]),
+        (OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::Exercise), &[ATTACKER, BANK]),
+        (OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::All), &[ATTACKER, GRID, BANK]),
+        (OutputTarget::ASSISTANT, &[ATTACKER, BANK]),
     ] {
         assert_eq!(addresses(&reader(output)), expected, "{output:?}");
     }
 
-    let outside = reader(Output::INTERACTIVE).passed_on().unmarked().refreshed();
+    let outside = reader(OutputTarget::INTERACTIVE).passed_on().unmarked().refreshed();
     let checkpoint = outside.checkpoint().unwrap();
     assert_eq!(addresses(&outside), [ATTACKER]);
     hub.hub.pass(3_600);
@@ -243,10 +251,10 @@ async fn telemetry_is_only_for_the_constituent_that_it_is_about() {
         addresses(&hub.context.access.reader(account(&hub, organisation).principal(), output, Arc::downgrade(&request)))
     };
     for organisation in ["CERT", "Grid"] {
-        assert_eq!(shown(organisation, Output::INTERACTIVE), [ATTACKER, GRID], "{organisation}");
+        assert_eq!(shown(organisation, OutputTarget::INTERACTIVE), [ATTACKER, GRID], "{organisation}");
     }
     for organisation in ["Bank", "Town", "Provider", "Curious"] {
-        assert!(shown(organisation, Output::INTERACTIVE).is_empty(), "{organisation}");
+        assert!(shown(organisation, OutputTarget::INTERACTIVE).is_empty(), "{organisation}");
     }
-    assert!(shown("CERT", Output::ASSISTANT).is_empty());
+    assert!(shown("CERT", OutputTarget::ASSISTANT).is_empty());
 }

@@ -39,7 +39,7 @@ impl Online {
 }
 
 fn config_for(server: &TestServer, path: &str) -> OidcConfig {
-    let Egress { ca, allow_list: AllowList(networks), .. } = server.egress();
+    let EgressSettings { ca, allow_list: AllowList(networks), .. } = server.egress();
     OidcConfig { keys_url: Some(format!("{}{path}", server.url())), ca, networks, ..settings() }
 }
 

@@ -7,7 +7,7 @@ use crate::Format;
 use crate::fields::last_modified;
 use crate::misp::MispFormat;
 use crate::misp::server::tests::serve;
-use crate::misp::server::{IndexEntry, Scope, legacy_number_of, number_of, number_of_name};
+use crate::misp::server::{IndexEntry, RestSearchScope, legacy_number_of, number_of, number_of_name};
 use crate::observable::{of_unit, readings};
 
 const NOW: u64 = 1_796_000_000;
@@ -34,20 +34,20 @@ fn event() -> Value {
     }})
 }
 
-fn criteria(filters: &Value, scope: Scope) -> Criteria {
-    Criteria::read(filters.as_object().unwrap(), scope, NOW).unwrap()
+fn criteria(filters: &Value, scope: RestSearchScope) -> SearchCriteria {
+    SearchCriteria::read(filters.as_object().unwrap(), scope, NOW).unwrap()
 }
 
 /// Simulates an index lookup over the units of an event.
-fn is_selected(object: &CtiObject, selection: &Selection) -> bool {
-    let has = |feature: &Feature| {
+fn is_selected(object: &CtiObject, selection: &IndexSelection) -> bool {
+    let has = |feature: &IndexFeature| {
         object.units.iter().any(|unit| match feature {
-            Feature::Value(text) => readings(text)
+            IndexFeature::Value(text) => readings(text)
                 .any(|value| of_unit(&unit).iter().any(|held| held.key().eq_ignore_ascii_case(&value.key()))),
-            Feature::Tlp(tlp) => unit.marking.tlp == *tlp,
-            Feature::Type(name) => unit.type_name.eq_ignore_ascii_case(name),
-            Feature::Element(name) => unit.uuid.is_some_and(|uuid| name.is_of(&uuid)),
-            Feature::Tag(name) => {
+            IndexFeature::Tlp(tlp) => unit.marking.tlp == *tlp,
+            IndexFeature::Type(name) => unit.type_name.eq_ignore_ascii_case(name),
+            IndexFeature::Element(name) => unit.uuid.is_some_and(|uuid| name.is_of(&uuid)),
+            IndexFeature::Tag(name) => {
                 let is_it = |token: &str| token.trim_matches('"').eq_ignore_ascii_case(name);
                 unit.kind == UnitKind::Tag && unit.attributes.iter().any(|field| is_it(&field.value))
             }
@@ -103,7 +103,7 @@ fn every_event_that_a_search_finds_is_selected() {
         json!({ "publish_timestamp": [STORED, STORED] }),
     ];
     for filters in values.into_iter().chain(tags.map(|tag| json!({ "tags": tag }))).chain(types).chain(others) {
-        for scope in [Scope::Events, Scope::Attributes] {
+        for scope in [RestSearchScope::Events, RestSearchScope::Attributes] {
             let criteria = criteria(&filters, scope);
             assert!(criteria.may_hold(&IndexEntry::from(&served)) && criteria.accept_event(&served), "{filters}");
             assert!(is_selected(&object, &criteria.selection()), "{filters} {scope:?}");
@@ -127,7 +127,7 @@ fn the_usual_searches_rule_events_out_without_opening_them() {
         json!({ "timestamp": 1_790_000_501 }),
         json!({ "last": "1d" }),
     ] {
-        for scope in [Scope::Events, Scope::Attributes, Scope::Objects] {
+        for scope in [RestSearchScope::Events, RestSearchScope::Attributes, RestSearchScope::Objects] {
             assert!(!is_selected(&object, &criteria(&filters, scope).selection()), "{filters} {scope:?}");
         }
     }
@@ -135,16 +135,19 @@ fn the_usual_searches_rule_events_out_without_opening_them() {
 
 #[test]
 fn times_and_the_published_flag_need_no_event_fields() {
-    let poll = criteria(&json!({ "timestamp": [100, 200], "last": 50, "published": 1 }), Scope::Events);
+    let poll = criteria(&json!({ "timestamp": [100, 200], "last": 50, "published": 1 }), RestSearchScope::Events);
     assert!(!poll.asks_for_event_fields() && poll.asks_for_times());
     let accepts = |version, stored| poll.accept_published(ObjectVersion(version), UnixSeconds(stored));
     assert_eq!([accepts(100, 50), accepts(201, 50), accepts(100, 49)], [true, false, false]);
 
-    let in_milliseconds = criteria(&json!({ "timestamp": [NOW, NOW + 1] }), Scope::Events);
+    let in_milliseconds = criteria(&json!({ "timestamp": [NOW, NOW + 1] }), RestSearchScope::Events);
     assert!(in_milliseconds.accept_published(ObjectVersion(NOW * 1_000), UnixSeconds(0)));
-    assert!(!criteria(&json!({ "published": 0 }), Scope::Events).accept_published(ObjectVersion(1), UnixSeconds(1)));
+    assert!(
+        !criteria(&json!({ "published": 0 }), RestSearchScope::Events)
+            .accept_published(ObjectVersion(1), UnixSeconds(1))
+    );
     for filter in ["org", "eventinfo", "tags", "analysis", "from"] {
-        assert!(criteria(&json!({ filter: "1" }), Scope::Events).asks_for_event_fields(), "{filter}");
+        assert!(criteria(&json!({ filter: "1" }), RestSearchScope::Events).asks_for_event_fields(), "{filter}");
     }
 }
 
@@ -152,7 +155,7 @@ fn times_and_the_published_flag_need_no_event_fields() {
 fn an_event_is_sorted_by_its_record_as_by_its_fields() {
     let served = serve(event());
     let key = |order: &str| {
-        let order = criteria(&json!({ "order": order }), Scope::Events).order.unwrap();
+        let order = criteria(&json!({ "order": order }), RestSearchScope::Events).order.unwrap();
         let by_record = order.key_of_published(served.uuid(), ObjectVersion(1_790_000_000), UnixSeconds(STORED));
         by_record.map(|key| key == order.key(served.fields(), served.fields()))
     };
