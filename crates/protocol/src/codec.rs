@@ -70,9 +70,6 @@ pub fn encode<T: Encode<()>>(value: &T) -> Vec<u8> {
 }
 
 /// Decodes one value from bytes that must be canonical and hold nothing else. See [`Canonical::decode`].
-///
-/// # Errors
-/// As [`Canonical::decode`].
 pub fn decode<T: Encode<()> + for<'b> Decode<'b, ()>>(bytes: &[u8], bytes_max: usize) -> Result<T, CodecError> {
     if bytes.len() > bytes_max {
         return Err(CodecError::TooLarge { len: bytes.len(), max: bytes_max });
@@ -121,6 +118,17 @@ impl minicbor::encode::Write for ComparingWriter<'_> {
     fn write_all(&mut self, written: &[u8]) -> Result<(), ()> {
         self.0 = self.0.strip_prefix(written).ok_or(())?;
         Ok(())
+    }
+}
+
+/// Length of the shortest CBOR head for an integer or a length.
+pub(crate) const fn head_bytes(argument: u64) -> usize {
+    match argument {
+        0..=23 => 1,
+        24..=0xff => 2,
+        0x100..=0xffff => 3,
+        0x1_0000..=0xffff_ffff => 5,
+        _ => 9,
     }
 }
 
@@ -254,7 +262,6 @@ struct CborValidator<'a> {
 }
 
 const MAJOR_UNSIGNED: u8 = 0;
-const MAJOR_NEGATIVE: u8 = 1;
 const MAJOR_BYTES: u8 = 2;
 const MAJOR_TEXT: u8 = 3;
 const MAJOR_ARRAY: u8 = 4;
@@ -289,7 +296,6 @@ impl<'a> CborValidator<'a> {
         let start = self.at;
         let (major, argument) = self.head()?;
         match major {
-            MAJOR_UNSIGNED | MAJOR_NEGATIVE => self.copy_from(start, keep),
             MAJOR_BYTES | MAJOR_TEXT => {
                 let body = self.take(argument)?;
                 if major == MAJOR_TEXT && std::str::from_utf8(body).is_err() {
@@ -305,6 +311,7 @@ impl<'a> CborValidator<'a> {
             }
             MAJOR_MAP => self.map(argument, depth, keep)?,
             MAJOR_TAG => return Err(self.fault(CanonicalViolation::Tag)),
+            // Integers and simple values consist of their head.
             _ => self.copy_from(start, keep),
         }
         Ok(())
@@ -362,14 +369,7 @@ impl<'a> CborValidator<'a> {
         let tail = self.input.get(self.at + 1..self.at + 1 + width).ok_or_else(truncated)?;
         let argument =
             if width == 0 { u64::from(info) } else { tail.iter().fold(0, |acc, b| acc << 8 | u64::from(*b)) };
-        let needed = match argument {
-            0..=23 => 0,
-            24..=0xff => 1,
-            0x100..=0xffff => 2,
-            0x1_0000..=0xffff_ffff => 4,
-            _ => 8,
-        };
-        if width != needed {
+        if 1 + width != head_bytes(argument) {
             return Err(self.fault(CanonicalViolation::NotShortest));
         }
         self.at += 1 + width;
@@ -378,9 +378,8 @@ impl<'a> CborValidator<'a> {
 
     fn take(&mut self, len: u64) -> Result<&[u8], CodecError> {
         let end = usize::try_from(len).ok().and_then(|len| self.at.checked_add(len));
-        let body = end
-            .and_then(|end| self.input.get(self.at..end))
-            .ok_or_else(|| self.fault(CanonicalViolation::Truncated))?;
+        let body = end.and_then(|end| self.input.get(self.at..end));
+        let body = body.ok_or_else(|| self.fault(CanonicalViolation::Truncated))?;
         self.at += body.len();
         Ok(body)
     }

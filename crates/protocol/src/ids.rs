@@ -20,12 +20,9 @@ macro_rules! byte_id {
             }
 
             /// Parses lower-case hexadecimal of the exact length.
-            ///
-            /// # Errors
-            /// [`ParseIdError`] for anything else.
             pub fn from_hex(text: &str) -> Result<Self, ParseIdError> {
                 let bytes = data_encoding::HEXLOWER.decode(text.as_bytes()).map_err(|_| ParseIdError(stringify!($name)))?;
-                bytes.as_slice().try_into().map(Self).map_err(|_| ParseIdError(stringify!($name)))
+                Self::try_from(bytes.as_slice())
             }
         }
 
@@ -128,15 +125,9 @@ impl ObjectUuid {
     }
 
     /// Parses the hyphenated form in either case.
-    ///
-    /// # Errors
-    /// [`ParseIdError`] for anything else.
     pub fn parse_hyphenated(text: &str) -> Result<Self, ParseIdError> {
-        let parsed = uuid::Uuid::try_parse(text).map_err(|_| ParseIdError("ObjectUuid"))?;
-        if text.len() != 36 {
-            return Err(ParseIdError("ObjectUuid"));
-        }
-        Ok(Self(parsed.into_bytes()))
+        let parsed = uuid::Uuid::try_parse(text).ok().filter(|_| text.len() == 36);
+        parsed.map(|uuid| Self(uuid.into_bytes())).ok_or(ParseIdError("ObjectUuid"))
     }
 }
 
@@ -189,9 +180,6 @@ pub struct Country([u8; 2]);
 
 impl Country {
     /// Parses two upper-case ASCII letters.
-    ///
-    /// # Errors
-    /// [`ParseIdError`] for anything else.
     pub fn parse(text: &str) -> Result<Self, ParseIdError> {
         match text.as_bytes() {
             [a, b] if a.is_ascii_uppercase() && b.is_ascii_uppercase() => Ok(Self([*a, *b])),

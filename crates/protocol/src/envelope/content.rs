@@ -9,6 +9,7 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 use super::padding::padme;
+use crate::diagnostic::ensure;
 use crate::leaves::record::{Blinding, Opening};
 use crate::limits::{OBJECT_BYTES_MAX, SHARE_BYTES_MAX};
 
@@ -31,9 +32,7 @@ impl PlaintextPrefix {
     /// [`ContentError::TooLarge`].
     pub fn new(opening: &Opening, payload_bytes: u64) -> Result<Self, ContentError> {
         let Opening { r, share, inner_mac } = opening;
-        if share.len() > SHARE_BYTES_MAX {
-            return Err(ContentError::TooLarge(share.len() as u64));
-        }
+        ensure(share.len() <= SHARE_BYTES_MAX, ContentError::TooLarge(share.len() as u64))?;
         let payload = payload_bytes.min(OBJECT_BYTES_MAX) as usize;
         let len = plaintext_bytes(share.len(), payload);
         let padded_bytes = padme(len as u64).filter(|padded| *padded <= OBJECT_BYTES_MAX);
@@ -52,7 +51,7 @@ impl PlaintextPrefix {
 /// Length of a plaintext before padding, including the length prefix and CBOR framing.
 pub const fn plaintext_bytes(share: usize, payload: usize) -> usize {
     const SECRET: usize = 32;
-    LENGTH_BYTES + 1 + head_bytes(share) + share + 2 * (head_bytes(SECRET) + SECRET) + head_bytes(payload) + payload
+    LENGTH_BYTES + 1 + string_bytes(share) + 2 * string_bytes(SECRET) + string_bytes(payload)
 }
 
 /// Parses the first segment of a plaintext of `padded_bytes` bytes, and returns the opening and the payload's range. The caller
@@ -65,9 +64,7 @@ pub fn parse_front(segment: &[u8], padded_bytes: u64) -> Result<(Opening, Range<
     let end = u64::from_be_bytes(*length).checked_add(LENGTH_BYTES as u64).filter(|end| *end <= padded_bytes);
     let end = end.ok_or(ContentError::Length)?;
     // Allow only one padded length for a given content, so that padding is not a covert channel.
-    if padme(end) != Some(padded_bytes) {
-        return Err(ContentError::Padding);
-    }
+    ensure(padme(end) == Some(padded_bytes), ContentError::Padding)?;
     let (opening, head_end, payload_bytes) = parse_content(content).ok_or(ContentError::Shape)?;
     let payload = (LENGTH_BYTES + head_end) as u64..end;
     // The total length is minimal only if every CBOR head uses its shortest form.
@@ -76,9 +73,7 @@ pub fn parse_front(segment: &[u8], padded_bytes: u64) -> Result<(Opening, Range<
     {
         return Err(ContentError::Shape);
     }
-    if opening.share.len() > SHARE_BYTES_MAX {
-        return Err(ContentError::TooLarge(opening.share.len() as u64));
-    }
+    ensure(opening.share.len() <= SHARE_BYTES_MAX, ContentError::TooLarge(opening.share.len() as u64))?;
     Ok((opening, payload))
 }
 
@@ -101,14 +96,9 @@ fn parse_content(content: &[u8]) -> Option<(Opening, usize, u64)> {
     Some((Opening { r, share: share.to_vec(), inner_mac }, decoder.position() + number.position(), payload_bytes))
 }
 
-const fn head_bytes(len: usize) -> usize {
-    match len {
-        0..=23 => 1,
-        24..=0xff => 2,
-        0x100..=0xffff => 3,
-        0x1_0000..=0xffff_ffff => 5,
-        _ => 9,
-    }
+/// Length of a CBOR byte string with `len` bytes of content.
+const fn string_bytes(len: usize) -> usize {
+    crate::codec::head_bytes(len as u64) + len
 }
 
 /// Why a plaintext cannot be made or read.

@@ -3,6 +3,7 @@
 use super::padding::padme;
 use super::segments::{BodyDigester, BodyLayout, LayoutError, SegmentDigests};
 use super::wire::{self, Extensions, HeaderError, HeaderMap};
+use crate::diagnostic::ensure;
 use crate::domain;
 use crate::ids::{
     AudienceId, Binding, ConsortiumId, GrantSerial, HeaderDigest, KeyCommitment, KeyPeriod, LogId, RosterDigest,
@@ -313,9 +314,7 @@ impl EnvelopeHeader {
         let (Some(commitment), Some(segment_root)) = (map.commitment, map.segment_root) else {
             return Err(HeaderError::Keys);
         };
-        if map.segment_bytes != SEGMENT_BYTES {
-            return Err(HeaderError::SegmentBytes(map.segment_bytes));
-        }
+        ensure(map.segment_bytes == SEGMENT_BYTES, HeaderError::SegmentBytes(map.segment_bytes))?;
         let terms = HeaderParams {
             consortium,
             log,

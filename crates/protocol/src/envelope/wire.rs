@@ -3,7 +3,7 @@
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 
-use crate::codec::{self, Canonical, CodecError};
+use crate::codec::{self, CodecError};
 use crate::ids::{
     AudienceId, ConsortiumId, GrantSerial, KeyCommitment, KeyPeriod, LogId, RosterDigest, RosterVersion, SegmentRoot,
 };
@@ -55,13 +55,12 @@ pub(super) struct Extensions {
 }
 
 pub(super) fn decode_map(bytes: &[u8]) -> Result<(HeaderMap, Extensions), HeaderError> {
-    let decoded = Canonical::<HeaderMap>::decode(bytes, HEADER_BYTES_MAX)?;
-    let known = codec::encode(decoded.value());
+    let map: HeaderMap = codec::decode(bytes, HEADER_BYTES_MAX)?;
+    let known = codec::encode(&map);
     let (count_known, known_entries) = split_map(&known)?;
     let (count_all, all_entries) = split_map(bytes)?;
     let entries = all_entries.get(known_entries.len()..).unwrap_or_default().to_vec();
-    let extensions = Extensions { count: count_all.saturating_sub(count_known), entries };
-    Ok((decoded.into_value(), extensions))
+    Ok((map, Extensions { count: count_all.saturating_sub(count_known), entries }))
 }
 
 /// Encodes a header map followed by its extensions.

@@ -175,7 +175,7 @@ impl RecordKind {
         KIND_RULES.iter().copied().find(|rule| rule.kind == self && rule.leaf == leaf)
     }
 
-    /// The real kind that the share of a PRIVATE leaf names: the value of its key 0.
+    /// Reads the record kind from an encoded record (map key 0). A PRIVATE leaf itself does not reveal the kind.
     pub fn of_share(share: &[u8]) -> Option<Self> {
         let mut decoder = Decoder::new(share);
         decoder.map().ok().flatten()?;
@@ -184,7 +184,7 @@ impl RecordKind {
     }
 }
 
-/// Key 0 of a share: the code of exactly one kind. Any other code does not decode.
+/// The type tag at key 0 of a record. Decoding fails unless the tag equals `CODE`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KindTag<const CODE: u8>;
 

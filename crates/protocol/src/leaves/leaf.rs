@@ -110,7 +110,7 @@ impl LeafKind {
         Self::ALL.into_iter().find(|kind| kind.code() == code)
     }
 
-    /// Whether the opening replicates to all members with the leaf.
+    /// Whether the leaf's record is public, and so is sent to all members together with the leaf.
     pub const fn opening_is_public(self) -> bool {
         self.code() < Self::Publish.code()
     }
@@ -223,9 +223,6 @@ impl Leaf {
     }
 
     /// Parses the canonical encoding of a leaf.
-    ///
-    /// # Errors
-    /// A [`LeafError`] names the first field that is wrong.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, LeafError> {
         let bytes: &[u8; LEAF_BYTES] = bytes.try_into().map_err(|_| LeafError::Length(bytes.len()))?;
         let (magic, rest) = bytes.split_first_chunk::<4>().ok_or(LeafError::Length(bytes.len()))?;

@@ -73,7 +73,7 @@ pub struct Opening {
 }
 
 impl Opening {
-    /// The commitment to this opening in a leaf of that log, kind and flags.
+    /// Computes the HMAC that a leaf stores for this record. It also covers the log, the leaf's kind and its flags.
     pub fn commitment(&self, consortium: &ConsortiumId, log: &LogId, kind: LeafKind, flags: LeafFlags) -> Commitment {
         let share = sha256(&[&self.share]);
         let label = domain::COMMITMENT.as_bytes();

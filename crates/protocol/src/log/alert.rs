@@ -65,17 +65,4 @@ pub enum AlertStep {
     Delivered,
 }
 
-impl AlertShare {
-    /// The canonical bytes.
-    pub fn to_bytes(&self) -> Vec<u8> {
-        codec::encode(self)
-    }
-
-    /// Decodes canonical bytes.
-    ///
-    /// # Errors
-    /// The encoding is not canonical, or the step is unknown to this release.
-    pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        codec::decode(bytes, SHARE_BYTES_MAX)
-    }
-}
+super::private::share_bytes! { AlertShare: SHARE_BYTES_MAX; }

@@ -56,10 +56,9 @@ impl Backup {
     pub fn to_payload(&self, share_bytes: usize) -> Result<Vec<u8>, BackupError> {
         let encoded = codec::encode(self);
         let needed = LENGTH_BYTES + encoded.len();
-        let too_large = BackupError::TooLarge { leaves: self.leaves.len(), bytes: needed };
         let payload_bytes = payload_bytes_for(needed, share_bytes).filter(|_| self.leaves.len() <= BACKUP_LEAVES_MAX);
         let (Some(payload_bytes), Ok(length)) = (payload_bytes, u32::try_from(encoded.len())) else {
-            return Err(too_large);
+            return Err(BackupError::TooLarge { leaves: self.leaves.len(), bytes: needed });
         };
         let mut out = Vec::with_capacity(payload_bytes);
         out.extend_from_slice(&length.to_be_bytes());
@@ -69,9 +68,6 @@ impl Backup {
     }
 
     /// Reads what [`Backup::to_payload`] made.
-    ///
-    /// # Errors
-    /// [`BackupError`] if the payload is malformed.
     pub fn from_payload(payload: &[u8]) -> Result<Self, BackupError> {
         let (length, rest) = payload.split_first_chunk::<LENGTH_BYTES>().ok_or(BackupError::Padding)?;
         let length = usize::try_from(u32::from_be_bytes(*length)).map_err(|_| BackupError::Padding)?;

@@ -75,7 +75,7 @@ impl LogPaths {
         self.under(&format!("audit/{:015}.cbor", index.0))
     }
 
-    /// The opening backup that a slot leaf binds: header length in two bytes, header in wire form, envelope.
+    /// Path of a slot's encrypted backup of private records: header length (2 bytes), header in wire form, envelope.
     pub fn backup(&self, index: LeafIndex) -> String {
         self.under(&format!("backup/{:015}", index.0))
     }
@@ -141,7 +141,7 @@ pub struct SidecarItem {
     /// Envelope header in wire form.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub header: Option<Vec<u8>>,
-    /// Opening: of a public kind, or a private one that the exporting hub knows.
+    /// The leaf's record and blinding factor, if the record is public or the exporting hub has it.
     #[n(2)]
     pub opening: Option<Opening>,
 }

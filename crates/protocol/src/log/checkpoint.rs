@@ -9,6 +9,7 @@ use std::sync::Arc;
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 use thiserror::Error;
 
+use crate::diagnostic::ensure;
 use crate::ids::{NodeHash, TreeSize, UnixSeconds};
 use crate::limits::{DOMAIN_BYTES_MAX, ORIGIN_BYTES_MAX, TREE_SIZE_MAX};
 use crate::log::note::{KeyHint, Note, NoteSyntaxError, SignatureLine, decode_base64};
@@ -32,17 +33,11 @@ pub struct Origin {
 
 impl Origin {
     /// Builds an origin from its parts.
-    ///
-    /// # Errors
-    /// [`OriginError`] if the domain or generation is invalid.
     pub fn new(domain: &str, generation: u32) -> Result<Self, OriginError> {
         Self::parse(&format!("{domain}{GENERATION_SEPARATOR}{generation}"))
     }
 
     /// Parses the canonical form: a lower-case DNS name and a decimal generation from 1 without leading zeroes.
-    ///
-    /// # Errors
-    /// [`OriginError`] for anything else.
     pub fn parse(text: &str) -> Result<Self, OriginError> {
         let error = || OriginError(text.chars().take(ORIGIN_BYTES_MAX).collect());
         let (domain, number) = text.split_once(GENERATION_SEPARATOR).ok_or_else(error)?;
@@ -220,11 +215,9 @@ impl SignedCheckpoint {
             SignatureLine { name, hint, payload }.to_text()
         };
         let (p384, ml_dsa) = hints(name, keys);
-        let mut note = self.checkpoint.to_text();
-        note.push('\n');
-        note.push_str(&line(p384, self.signatures.p384.as_bytes()));
-        note.push_str(&line(ml_dsa, self.signatures.ml_dsa_65.as_bytes()));
-        note
+        let p384 = line(p384, self.signatures.p384.as_bytes());
+        let ml_dsa = line(ml_dsa, self.signatures.ml_dsa_65.as_bytes());
+        format!("{}\n{p384}{ml_dsa}", self.checkpoint.to_text())
     }
 
     /// Parses a note of the log named `expected_origin` under one key period, without verifying the signatures.
@@ -242,9 +235,7 @@ impl SignedCheckpoint {
         let (p384, ml_dsa) = hints(expected_origin.as_str(), keys);
         let (time, p384) = the_line(&note, expected_origin, p384)?;
         let (other_time, ml_dsa) = the_line(&note, expected_origin, ml_dsa)?;
-        if time != other_time {
-            return Err(NoteError::Timestamps);
-        }
+        ensure(time == other_time, NoteError::Timestamps)?;
         let signatures = LogSignatures {
             p384: P384Signature::try_from(p384).map_err(|_| NoteError::SignatureLength)?,
             ml_dsa_65: MlDsa65Signature::try_from(ml_dsa).map_err(|_| NoteError::SignatureLength)?,

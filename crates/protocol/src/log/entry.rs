@@ -6,6 +6,7 @@ use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 use thiserror::Error;
 
 use crate::codec::{self, CodecError};
+use crate::diagnostic::ensure;
 use crate::envelope::{EnvelopeHeader, HeaderError, header_digest_of_wire};
 use crate::ids::{ConsortiumId, LogId, NodeHash};
 use crate::limits::{ENTRY_BYTES_MAX, HEADER_BYTES_MAX};
@@ -31,17 +32,11 @@ impl Entry {
     }
 
     /// Decodes one entry.
-    ///
-    /// # Errors
-    /// The encoding is malformed or not canonical.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
         codec::decode(bytes, ENTRY_BYTES_MAX)
     }
 
     /// Checks the header against the leaf's binding and the opening against its commitment, and that neither is missing or surplus.
-    ///
-    /// # Errors
-    /// An [`EntryError`] for the first failed check.
     pub fn check(self, consortium: &ConsortiumId, log: &LogId) -> Result<CheckedEntry, EntryError> {
         let header = match (&self.header, self.leaf.flags.header_follows) {
             (Some(wire), true) => check_header(&self.leaf, wire, consortium, log)?,
@@ -68,9 +63,7 @@ fn check_header(
     consortium: &ConsortiumId,
     log: &LogId,
 ) -> Result<Option<EnvelopeHeader>, EntryError> {
-    if wire.len() > HEADER_BYTES_MAX {
-        return Err(EntryError::HeaderSize(wire.len()));
-    }
+    ensure(wire.len() <= HEADER_BYTES_MAX, EntryError::HeaderSize(wire.len()))?;
     if header_digest_of_wire(wire, consortium, log)?.0 != leaf.binding.0 {
         return Err(EntryError::HeaderDigest);
     }

@@ -88,10 +88,7 @@ impl EvidenceShare {
         }
     }
 
-    /// Verifies that the log's keys of *one* period signed both notes and that they contradict each other.
-    ///
-    /// # Errors
-    /// An [`EvidenceError`] if the evidence does not prove a fork.
+    /// Verifies that the two checkpoints contradict each other, and that the same `keys` signed both.
     pub fn verify(
         &self,
         origin: &Origin,
@@ -158,9 +155,6 @@ impl LeafPath {
     }
 
     /// Verifies the leaf's inclusion at `index`, and returns the frontier of the preceding leaves.
-    ///
-    /// # Errors
-    /// A [`MerkleError`] if the proof is invalid.
     pub fn frontier_before(&self, index: LeafIndex, checkpoint: &Checkpoint) -> Result<Frontier, MerkleError> {
         if root_from_inclusion(&self.leaf, index, checkpoint.size, &self.proof)? != checkpoint.root {
             return Err(MerkleError::Root);

@@ -26,17 +26,4 @@ pub struct FetchShare {
     pub hub: HubId,
 }
 
-impl FetchShare {
-    /// The canonical bytes.
-    pub fn to_bytes(&self) -> Vec<u8> {
-        codec::encode(self)
-    }
-
-    /// Decodes canonical bytes.
-    ///
-    /// # Errors
-    /// The encoding is malformed or not canonical.
-    pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        codec::decode(bytes, SHARE_BYTES_MAX)
-    }
-}
+super::private::share_bytes! { FetchShare: SHARE_BYTES_MAX; }

@@ -76,9 +76,6 @@ pub enum EndReason {
 
 impl LogManifest {
     /// Decodes a manifest.
-    ///
-    /// # Errors
-    /// The encoding is malformed or not canonical.
     pub fn decode(bytes: &[u8]) -> Result<Canonical<Self>, CodecError> {
         Canonical::decode(bytes, LOG_MANIFEST_BYTES_MAX)
     }
@@ -90,12 +87,8 @@ impl LogManifest {
 
     /// Whether the prologue refers to the preceding generation, or is absent for generation 1.
     pub fn is_coherent(&self) -> bool {
-        match &self.prologue {
-            None => self.origin.generation() == 1,
-            Some(before) => {
-                before.origin.next_generation().is_ok_and(|next| next.generation() == self.origin.generation())
-            }
-        }
+        let Some(before) = &self.prologue else { return self.origin.generation() == 1 };
+        before.origin.next_generation().is_ok_and(|next| next.generation() == self.origin.generation())
     }
 }
 

@@ -52,9 +52,6 @@ pub struct Note<'a> {
 
 impl<'a> Note<'a> {
     /// Splits a note into its text and signature lines.
-    ///
-    /// # Errors
-    /// The first [`NoteSyntaxError`] met.
     pub fn parse(note: &'a str) -> Result<Self, NoteSyntaxError> {
         ensure(note.len() <= NOTE_BYTES_MAX, NoteSyntaxError::TooLarge(note.len()))?;
         ensure(!note.bytes().any(|b| b < b' ' && b != b'\n'), NoteSyntaxError::ControlCharacter)?;

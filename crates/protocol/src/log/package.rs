@@ -73,9 +73,7 @@ impl Package {
         entries.truncate(usize::try_from(room).unwrap_or(usize::MAX));
         entries.truncate(Self::fitting(&entries));
         let end = start.0 + entries.len() as u64;
-        if entries.is_empty() {
-            return Err(PackageError::Count(0));
-        }
+        ensure(!entries.is_empty(), PackageError::Count(0))?;
         Ok(Self { start, entries, proof: prove_consistency(nodes, TreeSize(end), size)? })
     }
 
@@ -112,9 +110,7 @@ impl Package {
             return Err(PackageError::Start { expected: frontier.size().0, found: self.start.0 });
         }
         let end = self.start.0.saturating_add(self.entries.len() as u64);
-        if end > checkpoint.size.0 {
-            return Err(PackageError::BeyondCheckpoint { end, size: checkpoint.size.0 });
-        }
+        ensure(end <= checkpoint.size.0, PackageError::BeyondCheckpoint { end, size: checkpoint.size.0 })?;
         // Verify the leaves first, so that headers and openings are only parsed for authentic leaves.
         let mut after = frontier.clone();
         for entry in &self.entries {

@@ -86,7 +86,7 @@ pub struct WithdrawShare {
     pub reason: WithdrawCode,
 }
 
-/// X of the PRIVATE leaf that withdraws the leaf with this blinding. Only the hubs that hold that leaf's opening can recognise it.
+/// The binding of a PRIVATE leaf that withdraws a direct delivery. Only recipients know `target`, so only they recognise it.
 pub fn withdrawal_binding(target: &Blinding, reason: WithdrawReason) -> Binding {
     Binding(domain::WITHDRAW.digest(&[target.as_bytes(), &[reason as u8]]))
 }
@@ -121,13 +121,14 @@ macro_rules! share_bytes {
             /// Decodes canonical bytes.
             ///
             /// # Errors
-            /// The encoding is malformed or not canonical.
+            /// The encoding is not canonical, or has a field or variant that this release does not know.
             pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
                 codec::decode(bytes, $limit)
             }
         }
     )*};
 }
+pub(super) use share_bytes;
 
 share_bytes! {
     ReleaseShare: SHARE_BYTES_MAX;

@@ -4,6 +4,7 @@
 
 use thiserror::Error;
 
+use crate::diagnostic::ensure;
 use crate::ids::{LeafIndex, NodeHash};
 use crate::limits::{NOTE_BYTES_MAX, PROOF_HASHES_MAX, TREE_SIZE_MAX};
 use crate::log::checkpoint::{Checkpoint, NoteError, SignedCheckpoint};
@@ -32,29 +33,16 @@ impl ProofFile {
     /// The file's text.
     pub fn to_text(&self) -> String {
         let base64 = |bytes: &[u8]| data_encoding::BASE64.encode(bytes);
-        let mut text = format!("{FIRST_LINE}\nextra {}\nindex {}\n", base64(&self.leaf.to_bytes()), self.index);
-        for hash in &self.path {
-            text.push_str(&base64(&hash.0));
-            text.push('\n');
-        }
-        text.push('\n');
-        text.push_str(&self.note);
-        text
+        let path: String = self.path.iter().map(|hash| base64(&hash.0) + "\n").collect();
+        format!("{FIRST_LINE}\nextra {}\nindex {}\n{path}\n{}", base64(&self.leaf.to_bytes()), self.index, self.note)
     }
 
     /// Reads a file back. Nothing is verified yet.
-    ///
-    /// # Errors
-    /// [`ProofFileError`] for the first invalid line.
     pub fn parse(text: &str) -> Result<Self, ProofFileError> {
-        if text.len() > PROOF_FILE_BYTES_MAX {
-            return Err(ProofFileError::TooLarge(text.len()));
-        }
+        ensure(text.len() <= PROOF_FILE_BYTES_MAX, ProofFileError::TooLarge(text.len()))?;
         let (head, note) = text.split_once("\n\n").ok_or(ProofFileError::Line(FIRST_LINE))?;
         let mut lines = head.split('\n');
-        if lines.next() != Some(FIRST_LINE) {
-            return Err(ProofFileError::Line(FIRST_LINE));
-        }
+        ensure(lines.next() == Some(FIRST_LINE), ProofFileError::Line(FIRST_LINE))?;
         let leaf = lines.next().and_then(|line| decode_base64(line.strip_prefix("extra ")?));
         let leaf = Leaf::from_bytes(&leaf.ok_or(ProofFileError::Line("extra"))?)?;
         let number = lines.next().and_then(|line| line.strip_prefix("index ")).ok_or(ProofFileError::Line("index"))?;

@@ -295,7 +295,7 @@ impl PublicShare {
         Ok(decoded)
     }
 
-    /// X of the leaf that carries this share, where the share alone determines it.
+    /// The binding field that this record's leaf must have. `None` for HEADS and ERASE, where it depends on other leaves.
     pub fn binding(&self) -> Option<Binding> {
         match self {
             Self::Genesis(share) => Some(Binding(log_id_of(&share.manifest).0)),

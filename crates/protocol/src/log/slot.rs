@@ -7,6 +7,7 @@ use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use crate::codec::{self, CodecError};
+use crate::diagnostic::ensure;
 use crate::domain;
 use crate::hash::HmacKey;
 use crate::ids::{ConsortiumId, LeafIndex, LogId, NodeHash, TreeSize, UnixSeconds};
@@ -115,7 +116,7 @@ impl SlotStatement {
     }
 }
 
-/// Share of a slot leaf. X of the leaf is the header digest of the slot's opening backup.
+/// The record of one time slot. Its leaf binds the encrypted backup of the hub's private records for that slot.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct SlotShare {
@@ -136,7 +137,7 @@ pub struct SlotShare {
     pub padded_count: u64,
 }
 
-/// Audit part of a slot leaf: from it the auditor builds the slot again and compares the share.
+/// The statements and salt seed of a slot, from which an auditor recomputes the root in the [`SlotShare`].
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct SlotAudit {
@@ -192,9 +193,7 @@ impl Slot {
     /// # Errors
     /// [`SlotError::Count`] over the limit.
     pub fn build(start: UnixSeconds, seed: &Blinding, statements: Vec<SlotStatement>) -> Result<Self, SlotError> {
-        if statements.len() > SLOT_STATEMENTS_MAX {
-            return Err(SlotError::Count(statements.len()));
-        }
+        ensure(statements.len() <= SLOT_STATEMENTS_MAX, SlotError::Count(statements.len()))?;
         let padded = statements.len().next_power_of_two();
         let mut statements = statements.into_iter();
         let mut leaves: Vec<(NodeHash, [u8; 32], Option<SlotStatement>)> = (0..padded as u64)
@@ -208,21 +207,15 @@ impl Slot {
             .collect();
         leaves.sort_unstable_by_key(|(hash, _, _)| *hash);
         let tree = leaves.iter().map(|(hash, _, _)| *hash).collect();
-        let placed = (0..)
-            .map(LeafIndex)
-            .zip(leaves)
-            .filter_map(|(index, (_, salt, statement))| {
-                statement.map(|statement| SaltedStatement { index, salt, statement })
-            })
-            .collect();
-        Ok(Self { start, tree, placed })
+        let placed = (0..).zip(leaves).filter_map(|(index, (_, salt, statement))| {
+            Some(SaltedStatement { index: LeafIndex(index), salt, statement: statement? })
+        });
+        Ok(Self { start, tree, placed: placed.collect() })
     }
 
     /// The share of the slot leaf.
     pub fn share(&self, suite: Suite) -> SlotShare {
-        let root = self.tree.root();
-        let padded_count = self.tree.size().0;
-        SlotShare { kind: KindTag, suite, start: self.start, root, padded_count }
+        SlotShare { kind: KindTag, suite, start: self.start, root: self.tree.root(), padded_count: self.tree.size().0 }
     }
 
     /// The statements about leaves of one log, for its owner. `None` if there are none.

@@ -35,9 +35,6 @@ impl TileId {
     }
 
     /// Parses a path into the tile and its width.
-    ///
-    /// # Errors
-    /// [`TilePathError`] if the path is not a canonical tile path.
     pub fn parse_path(path: &str) -> Result<(Self, u64), TilePathError> {
         let error = || TilePathError(path.chars().take(64).collect());
         let (level, number) = path.strip_prefix("tile/").and_then(|rest| rest.split_once('/')).ok_or_else(error)?;

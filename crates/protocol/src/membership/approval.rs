@@ -10,6 +10,7 @@ use super::roster::HubEntry;
 use super::snapshot::VerifiedRoster;
 use super::syntax::{is_name, is_reason};
 use crate::codec::{self, CodecError};
+use crate::diagnostic::ensure;
 use crate::domain;
 use crate::ids::{ConsortiumId, UnixSeconds};
 use crate::limits::{CLOCK_SKEW_SECONDS_MAX, EVIDENCE_MAX, STATEMENT_BYTES_MAX};
@@ -106,9 +107,6 @@ impl Approval {
     }
 
     /// Verifies the signature against the roster's officers.
-    ///
-    /// # Errors
-    /// The first rule that is broken.
     pub fn verify(
         &self,
         roster: &VerifiedRoster,
@@ -116,16 +114,10 @@ impl Approval {
         verifier: &dyn SignatureVerifier,
     ) -> Result<ApprovalBody, ApprovalError> {
         let body: ApprovalBody = codec::decode(&self.body, STATEMENT_BYTES_MAX)?;
-        if body.consortium != roster.consortium() {
-            return Err(ApprovalError::Consortium);
-        }
-        if body.issued.0 > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) {
-            return Err(ApprovalError::FromTheFuture);
-        }
+        ensure(body.consortium == roster.consortium(), ApprovalError::Consortium)?;
+        ensure(body.issued.0 <= now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX), ApprovalError::FromTheFuture)?;
         let reason_fits = body.reason.as_deref().map_or(body.verdict == ApprovalVerdict::Approve, is_reason);
-        if !reason_fits {
-            return Err(ApprovalError::Reason);
-        }
+        ensure(reason_fits, ApprovalError::Reason)?;
         if body.vet_again.map_or(body.verdict == ApprovalVerdict::Approve, |due| due <= body.issued) {
             return Err(ApprovalError::VettingDate);
         }
@@ -192,9 +184,7 @@ pub(super) fn agreement(
         roles.insert(body.role);
     }
     let needed = roster.body().quorum as usize;
-    if roles.len() < needed {
-        return Err(ApprovalError::Quorum { count: roles.len(), needed });
-    }
+    ensure(roles.len() >= needed, ApprovalError::Quorum { count: roles.len(), needed })?;
     Ok(QuorumApproval { approved_by: roles.into_iter().collect(), vet_again })
 }
 

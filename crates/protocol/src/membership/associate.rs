@@ -48,11 +48,10 @@ impl AssociateRole {
 
     /// Whether this role may read the given category of data. Denies by default.
     pub const fn may_read(self, matter: AssociateDataKind) -> bool {
-        matches!(
-            (self, matter),
-            (Self::Auditor, AssociateDataKind::Openings)
-                | (Self::Coordinator | Self::EuBody, AssociateDataKind::Contacts)
-        )
+        match matter {
+            AssociateDataKind::Openings => matches!(self, Self::Auditor),
+            AssociateDataKind::Contacts => matches!(self, Self::Coordinator | Self::EuBody),
+        }
     }
 
     /// Describes what this role may read, for display.
@@ -121,9 +120,6 @@ impl AssociateRequest {
 
 impl CheckedAssociate {
     /// Parses a request file and checks form and age.
-    ///
-    /// # Errors
-    /// The first rule that is broken.
     pub fn read(bytes: &[u8], consortium: &ConsortiumId, now: UnixSeconds) -> Result<Self, AssociateError> {
         let request = AssociateRequest::from_bytes(bytes)?;
         if request.consortium != *consortium {

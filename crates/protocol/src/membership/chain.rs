@@ -12,6 +12,7 @@ use super::snapshot::{RosterValidity, VerifiedRoster};
 use super::twins::{RosterConflictEvidence, SameVersionRosters};
 use super::verify::{RosterChainPosition, RosterError, verify_founding, verify_in};
 use crate::codec::{self, CodecError};
+use crate::diagnostic::ensure;
 use crate::ids::{ConsortiumId, HubId, RosterDigest, RosterVersion, UnixSeconds};
 use crate::limits::{ROSTER_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX, ROSTER_CHAIN_MAX};
 use crate::signing::SignatureVerifier;
@@ -99,9 +100,7 @@ impl RosterChain {
             return self.accept_proof(&held, signed, now, verifier);
         }
         let roster = Arc::new(self.verify_in_place(signed, now, verifier)?);
-        if !self.has_room_for(signed) {
-            return Err(RosterError::ChainFull);
-        }
+        ensure(self.has_room_for(signed), RosterError::ChainFull)?;
         if roster.version() <= self.current().version() {
             return Ok(RosterAcceptance::Twin(self.accept_twin(roster)));
         }
@@ -113,9 +112,6 @@ impl RosterChain {
     }
 
     /// Verifies a roster against its predecessors, without adding it.
-    ///
-    /// # Errors
-    /// The rule that it breaks.
     pub(super) fn verify_in_place(
         &self,
         signed: &SignedRoster,
@@ -242,20 +238,15 @@ impl RosterChain {
         ids.filter(|id| !twins.iter().all(|twin| twin.is_active(id))).collect()
     }
 
-    /// First contact: the chain is unexpired, and a majority of its own hubs names the same newest digest.
+    /// Checks a newly received chain: it must be unexpired, and most of its active hubs must confirm its newest digest.
     ///
     /// # Errors
     /// [`ChainError::Expired`] or [`ChainError::NoMajority`].
     pub fn check_first_contact(&self, named_by: &[(HubId, RosterDigest)], now: UnixSeconds) -> Result<(), ChainError> {
         let current = self.current();
-        if current.validity(now) != RosterValidity::Current {
-            return Err(ChainError::Expired(current.version()));
-        }
+        ensure(current.validity(now) == RosterValidity::Current, ChainError::Expired(current.version()))?;
         let active = current.active_hubs().count();
-        let agreeing = current
-            .active_hubs()
-            .filter(|hub| named_by.iter().any(|(id, digest)| *id == hub.id && *digest == current.digest()))
-            .count();
+        let agreeing = current.active_hubs().filter(|hub| named_by.contains(&(hub.id, current.digest()))).count();
         if agreeing * 2 > active { Ok(()) } else { Err(ChainError::NoMajority { agreeing, active }) }
     }
 
@@ -298,10 +289,8 @@ impl RosterChain {
 
     /// Whether adding `signed` keeps the chain within the file limits. Stolen keys can sign any number of conflicting rosters.
     fn has_room_for(&self, signed: &SignedRoster) -> bool {
-        let (count, bytes) = self
-            .iter()
-            .fold((1, file_bytes(signed)), |(count, bytes), roster| (count + 1, bytes + file_bytes(roster.signed())));
-        count <= ROSTER_CHAIN_MAX && bytes <= ROSTER_CHAIN_BYTES_MAX
+        let bytes: usize = self.iter().map(|roster| roster.signed()).chain([signed]).map(file_bytes).sum();
+        self.iter().count() < ROSTER_CHAIN_MAX && bytes <= ROSTER_CHAIN_BYTES_MAX
     }
 
     /// The index of `version` in `later`, unless a successor has already made that version final.
@@ -312,7 +301,7 @@ impl RosterChain {
         self.later.iter().position(|siblings| siblings.first().version() == version)
     }
 
-    /// Drops later rosters by which the old quorum resolved this conflict, because a quorum cannot override a rescue.
+    /// Drops the versions after `level` if the old officers signed them: possibly stolen keys must not override a rescue roster.
     fn make_way_for_rescue(&mut self, level: usize) {
         let next = level.saturating_add(1);
         let is_rescue = |roster: &Arc<VerifiedRoster>| roster.signed().rescue.is_some();
@@ -369,9 +358,7 @@ impl RosterFile {
     /// Not canonical, too large, or too many versions.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, ChainError> {
         let file: Self = codec::decode(bytes, ROSTER_CHAIN_BYTES_MAX)?;
-        if file.rosters.len() > ROSTER_CHAIN_MAX {
-            return Err(ChainError::TooLong(file.rosters.len()));
-        }
+        ensure(file.rosters.len() <= ROSTER_CHAIN_MAX, ChainError::TooLong(file.rosters.len()))?;
         Ok(file)
     }
 }

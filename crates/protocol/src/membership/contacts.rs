@@ -118,9 +118,7 @@ impl ContactCard {
     /// # Errors
     /// The first invalid field. The error never includes its value.
     pub fn check(&self) -> Result<(), ContactError> {
-        if self.contacts.len() > CONTACTS_PER_HUB_MAX {
-            return Err(ContactError::TooMany(self.contacts.len()));
-        }
+        ensure(self.contacts.len() <= CONTACTS_PER_HUB_MAX, ContactError::TooMany(self.contacts.len()))?;
         self.contacts.iter().try_for_each(Contact::check)
     }
 
@@ -152,9 +150,7 @@ impl ContactDirectory {
     /// Not canonical, too large, out of order, or as [`ContactCard::check`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, ContactError> {
         let directory: Self = codec::decode(bytes, HUBS_MAX * CONTACTS_BYTES_MAX)?;
-        if !directory.cards.is_sorted_by(|a, b| a.0 < b.0) {
-            return Err(ContactError::Order);
-        }
+        ensure(directory.cards.is_sorted_by(|a, b| a.0 < b.0), ContactError::Order)?;
         directory.cards.iter().try_for_each(|(_, card)| card.check())?;
         Ok(directory)
     }

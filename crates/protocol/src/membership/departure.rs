@@ -21,9 +21,6 @@ pub struct CheckedDeparture {
 
 impl ProvenLeaf {
     /// Verifies that this is the final CLOSE leaf with which a current member left the consortium.
-    ///
-    /// # Errors
-    /// [`ProvenLeafError`] with what is wrong.
     pub fn departs(
         &self,
         roster: &VerifiedRoster,
@@ -48,9 +45,7 @@ impl CheckedDeparture {
     /// Marks the hub as left and ends its log key period at `issued`, so that the keys cannot sign after CLOSE.
     pub fn apply(&self, hub: &mut HubEntry, issued: UnixSeconds) {
         hub.status = HubStatus::Left;
-        if let Some(open) = hub.logs.last_mut().and_then(|log| log.keys.last_mut()) {
-            open.until = open.until.or(Some(issued.max(UnixSeconds(open.from.0.saturating_add(1)))));
-        }
+        hub.end_log_keys(issued);
     }
 }
 

@@ -28,9 +28,7 @@ pub fn roster_signing_bytes(consortium: &ConsortiumId, version: RosterVersion, d
 
 /// DER SubjectPublicKeyInfo of a P-384 key (120 bytes).
 pub fn p384_spki(key: &P384PublicKey) -> Vec<u8> {
-    let mut der = P384_SPKI_PREFIX.to_vec();
-    der.extend_from_slice(key.as_bytes());
-    der
+    [P384_SPKI_PREFIX.as_slice(), key.as_bytes()].concat()
 }
 
 /// Extracts the P-384 key of a pinned certificate by searching for the constant SPKI prefix. Not safe for untrusted input.

@@ -1,12 +1,10 @@
 //! Drafting and validating the next roster version before it is signed.
 
-use std::sync::Arc;
-
 use super::chain::RosterChain;
 use super::roster::{HubStatus, RosterBody};
-use super::snapshot::VerifiedRoster;
 use super::verify::RosterError;
 use crate::codec;
+use crate::diagnostic::ensure;
 use crate::ids::{RosterVersion, UnixSeconds};
 use crate::limits::ROSTER_BYTES_MAX;
 
@@ -25,33 +23,23 @@ impl RosterChain {
         body.predecessors = newest.iter().take(2).map(|roster| roster.digest()).collect();
         body.predecessors.sort_unstable();
         if newest.len() > 1 {
-            suspend_disputed_hubs(&mut body, &newest);
+            // Suspend instead of removing, because the conflicting roster may be either genuine or malicious.
+            let disputed = self.taken_out_by_twins();
+            for hub in body.hubs.iter_mut().filter(|hub| disputed.contains(&hub.id)) {
+                hub.status = HubStatus::Suspended;
+            }
             body.associates = self.associates();
         }
         body
     }
 
     /// Validates an unsigned roster as the next version. Officers' tools call this before signing.
-    ///
-    /// # Errors
-    /// The first rule that is broken.
     pub fn check_unsigned(&self, body: &[u8], now: UnixSeconds) -> Result<RosterBody, RosterError> {
         let body: RosterBody = codec::decode(body, ROSTER_BYTES_MAX)?;
         let place = self.place(&body)?;
         let expected = RosterVersion(self.current().version().0.saturating_add(1));
-        if place.version() != expected {
-            return Err(RosterError::Version { expected, found: body.version });
-        }
+        ensure(place.version() == expected, RosterError::Version { expected, found: body.version })?;
         place.check(&body, now)?;
         Ok(body)
-    }
-}
-
-/// Suspends hubs that a conflicting roster deactivated, because the removal may be either genuine or malicious.
-fn suspend_disputed_hubs(body: &mut RosterBody, twins: &[Arc<VerifiedRoster>]) {
-    for hub in body.hubs.iter_mut().filter(|hub| hub.status == HubStatus::Active) {
-        if !twins.iter().all(|twin| twin.is_active(&hub.id)) {
-            hub.status = HubStatus::Suspended;
-        }
     }
 }

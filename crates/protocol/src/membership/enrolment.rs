@@ -10,6 +10,7 @@ use super::rules::{RosterBodyError, check_new_keys, check_newcomer};
 use super::snapshot::VerifiedRoster;
 use super::syntax::{is_domain, is_name};
 use crate::codec::{self, Canonical, CodecError};
+use crate::diagnostic::ensure;
 use crate::domain;
 use crate::ids::{ConsortiumId, Country, HubId, LogId, UnixSeconds};
 use crate::limits::{
@@ -159,9 +160,6 @@ impl EnrolmentRequest {
     /// Checks form, age and every proof of possession.
     ///
     /// The embedded PKCS#10 request is checked by `cresset-pki`, not here.
-    ///
-    /// # Errors
-    /// The first rule that is broken.
     pub fn check(
         &self,
         consortium: &ConsortiumId,
@@ -310,9 +308,7 @@ fn check_form(body: &EnrolmentBody) -> Result<(), EnrolmentError> {
         && (1..=KEYS_PER_HUB_MAX).contains(&body.encryption_keys.len())
         && body.endpoints.len() <= ENDPOINTS_PER_HUB_MAX
         && body.evidence.len() <= EVIDENCE_MAX;
-    if !fits {
-        return Err(EnrolmentError::Limits);
-    }
+    ensure(fits, EnrolmentError::Limits)?;
     if !is_domain(&body.domain) {
         return Err(EnrolmentError::Domain(body.domain.clone()));
     }
@@ -322,9 +318,7 @@ fn check_form(body: &EnrolmentBody) -> Result<(), EnrolmentError> {
     if body.evidence.iter().any(|evidence| !is_name(&evidence.kind)) {
         return Err(EnrolmentError::Limits);
     }
-    if !body.evidence.iter().any(|evidence| evidence.kind == DESIGNATION) {
-        return Err(EnrolmentError::NoDesignation);
-    }
+    ensure(body.evidence.iter().any(|evidence| evidence.kind == DESIGNATION), EnrolmentError::NoDesignation)?;
     Ok(())
 }
 

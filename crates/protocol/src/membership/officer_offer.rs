@@ -70,9 +70,6 @@ impl OfficerOffer {
     }
 
     /// Verifies the consortium, role id, age and signatures.
-    ///
-    /// # Errors
-    /// The first rule that is broken.
     pub fn check(
         &self,
         consortium: &ConsortiumId,

@@ -1,5 +1,6 @@
 //! Checks shared by all membership requests: a lifetime of 14 days, and proofs of possession.
 
+use crate::diagnostic::ensure;
 use crate::ids::UnixSeconds;
 use crate::limits::{CLOCK_SKEW_SECONDS_MAX, ENROLMENT_SECONDS_MAX};
 
@@ -12,12 +13,8 @@ pub(super) enum RequestAgeError {
 }
 
 pub(super) fn check_age(created: UnixSeconds, now: UnixSeconds) -> Result<(), RequestAgeError> {
-    if created.0 > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) {
-        return Err(RequestAgeError::FromTheFuture);
-    }
-    if now.0.saturating_sub(created.0) >= ENROLMENT_SECONDS_MAX {
-        return Err(RequestAgeError::Expired);
-    }
+    ensure(created.0 <= now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX), RequestAgeError::FromTheFuture)?;
+    ensure(now.0.saturating_sub(created.0) < ENROLMENT_SECONDS_MAX, RequestAgeError::Expired)?;
     Ok(())
 }
 

@@ -12,6 +12,7 @@ use super::proof::{check_age, check_possession};
 use super::roster::{EncryptionKeyEntry, HubEntry};
 use super::snapshot::VerifiedRoster;
 use crate::codec::{self, CodecError};
+use crate::diagnostic::ensure;
 use crate::domain;
 use crate::ids::{ConsortiumId, HubId, LogId, SpkiDigest, UnixSeconds};
 use crate::limits::{ENROLMENT_BYTES_MAX, KEYS_PER_HUB_MAX};
@@ -146,9 +147,6 @@ impl RenewalRequest {
 
     /// Authenticates the request: format, age, TLS key and proofs of possession. This suffices to issue a certificate. The roster
     /// may list either of the two TLS keys, because a hub that lost its files cannot know which is in use.
-    ///
-    /// # Errors
-    /// The first rule that is broken.
     pub fn authenticate(
         &self,
         roster: &VerifiedRoster,
@@ -170,9 +168,6 @@ impl RenewalRequest {
     }
 
     /// Authenticates the request, and checks that the new keys are valid successors of those in the roster.
-    ///
-    /// # Errors
-    /// The first rule that is broken.
     pub fn check(
         &self,
         roster: &VerifiedRoster,
@@ -257,9 +252,7 @@ fn check_log(hub: &HubEntry, next: Option<&NextLogKeys>) -> Result<(), RenewalEr
 
 /// New periods have higher numbers than those that are listed, and begin one after the other.
 fn check_encryption(hub: &HubEntry, keys: &[EncryptionKeyEntry]) -> Result<(), RenewalError> {
-    if keys.len() > KEYS_PER_HUB_MAX {
-        return Err(RenewalError::NoFurtherPeriod("encryption key"));
-    }
+    ensure(keys.len() <= KEYS_PER_HUB_MAX, RenewalError::NoFurtherPeriod("encryption key"))?;
     let last = hub.encryption_keys.last().map(|key| key.period);
     let is_new = keys.first().is_none_or(|first| Some(first.period) > last);
     let ascends = keys.is_sorted_by(|a, b| a.period < b.period && a.active_from < b.active_from);
@@ -272,7 +265,7 @@ impl CheckedRenewal {
         &self.body
     }
 
-    /// Whether applying the request would remove a TLS key that was listed after its creation, and may be in use by now.
+    /// Detects a stale request: applying it would remove a TLS key that the roster gained after the request was created.
     pub fn ends_newer_key(&self, chain: &RosterChain) -> bool {
         let roster = chain.effective();
         let stays = self.tls_keys();

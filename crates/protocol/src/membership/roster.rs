@@ -381,7 +381,7 @@ pub struct RootEndorsement {
     pub signature: P384Signature,
 }
 
-/// A hub's agreement: a ROSTER leaf of its log.
+/// A hub's consent to a rescue roster, recorded as a ROSTER leaf in the hub's log.
 pub type Consent = ProvenLeaf;
 
 /// A public leaf with its opening, inclusion proof and signed checkpoint.

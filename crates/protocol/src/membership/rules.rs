@@ -8,6 +8,7 @@ use super::digest::p384_spki_digest;
 use super::group::document_len;
 use super::roster::{Associate, HubEntry, HubStatus, LogEntry, RosterBody};
 use super::syntax::{exception_country, is_domain, is_host, is_name, is_role};
+use crate::diagnostic::ensure;
 use crate::ids::{Country, HubId, SpkiDigest};
 use crate::limits::{
     ASSOCIATES_MAX, ENDPOINTS_PER_HUB_MAX, EXCEPTIONS_MAX, GROUPS_MAX, HUBS_MAX, KEYS_PER_HUB_MAX, OFFICERS_MAX,
@@ -19,9 +20,6 @@ use crate::signing::{EncryptionPublicKey, MlDsa65PublicKey, P384PublicKey};
 pub use self::RosterBodyError as RosterFault; // former name
 
 /// Validates a roster body: format, order, limits, uniqueness, quorum and founding rules.
-///
-/// # Errors
-/// The first rule that is broken.
 pub fn check_body(body: &RosterBody) -> Result<(), RosterBodyError> {
     check_frame(body)?;
     check_officers(body)?;
@@ -36,9 +34,6 @@ pub fn check_body(body: &RosterBody) -> Result<(), RosterBodyError> {
 }
 
 /// Validates the entry of a joining hub: format, order, limits and uniqueness of its keys.
-///
-/// # Errors
-/// The first rule that is broken.
 pub fn check_newcomer(hub: &HubEntry) -> Result<(), RosterBodyError> {
     check_hub(hub)?;
     SeenKeys::default().hub(hub)
@@ -88,13 +83,9 @@ impl HubStatus {
 
 fn check_frame(body: &RosterBody) -> Result<(), RosterBodyError> {
     well_formed("name", &body.name, is_name)?;
-    let life = body.expires.0.checked_sub(body.issued.0).filter(|life| *life > 0).ok_or(RosterBodyError::Lifetime)?;
-    if life > ROSTER_LIFETIME_SECONDS_MAX {
-        return Err(RosterBodyError::Lifetime);
-    }
-    if body.suites.is_empty() {
-        return Err(RosterBodyError::Missing("suites"));
-    }
+    let life = body.expires.0.saturating_sub(body.issued.0);
+    ensure((1..=ROSTER_LIFETIME_SECONDS_MAX).contains(&life), RosterBodyError::Lifetime)?;
+    ensure(!body.suites.is_empty(), RosterBodyError::Missing("suites"))?;
     ascending(body.suites.iter(), "suites")?;
     ascending(body.predecessors.iter(), "predecessors")?;
     if body.versions.min == 0 || body.versions.min > body.versions.max {
@@ -132,10 +123,8 @@ fn check_hub(hub: &HubEntry) -> Result<(), RosterBodyError> {
     for endpoint in &hub.endpoints {
         well_formed("network", &endpoint.network, is_role)?;
         if !is_host(&endpoint.host) || endpoint.port == 0 {
-            return Err(RosterBodyError::Syntax {
-                what: "endpoint",
-                value: format!("{}:{}", endpoint.host, endpoint.port),
-            });
+            let value = format!("{}:{}", endpoint.host, endpoint.port);
+            return Err(RosterBodyError::Syntax { what: "endpoint", value });
         }
     }
     at_least_one(hub.tls_keys.len(), "tls keys")?;

@@ -178,10 +178,7 @@ impl VerifiedRoster {
         if let Ok(country) = Country::parse(&text.to_ascii_uppercase()) {
             let mut hubs = self.hubs_in(country);
             let first = hubs.next().ok_or_else(unknown)?;
-            return match hubs.next() {
-                None => Ok(first),
-                Some(_) => Err(FindHubError::Ambiguous(country)),
-            };
+            return if hubs.next().is_none() { Ok(first) } else { Err(FindHubError::Ambiguous(country)) };
         }
         if let Ok(id) = HubId::from_hex(text) {
             return self.hub(&id).ok_or_else(unknown);
@@ -245,6 +242,13 @@ impl HubEntry {
     /// The log that the hub writes: its newest generation.
     pub fn current_log(&self) -> Option<&LogEntry> {
         self.logs.last()
+    }
+
+    /// Ends the open key period of the current log at `at`, but at least one second after the period began.
+    pub(super) fn end_log_keys(&mut self, at: UnixSeconds) {
+        if let Some(open) = self.logs.last_mut().and_then(|log| log.keys.last_mut()) {
+            open.until = open.until.or(Some(at.max(UnixSeconds(open.from.0.saturating_add(1)))));
+        }
     }
 
     /// Encryption key in force: the last that has become active.

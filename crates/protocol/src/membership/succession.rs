@@ -58,9 +58,6 @@ impl SuccessionRequest {
     }
 
     /// Checks manifest, age and signatures against the roster that knows the hub.
-    ///
-    /// # Errors
-    /// The first rule that is broken.
     pub fn check(
         &self,
         roster: &VerifiedRoster,
@@ -110,9 +107,7 @@ impl CheckedSuccession {
     /// Lists the new log and ends the key period of the one before, in the entry of a roster issued at `issued`.
     pub fn apply(&self, hub: &mut HubEntry, issued: UnixSeconds) {
         let log = self.manifest();
-        if let Some(open) = hub.logs.last_mut().and_then(|before| before.keys.last_mut()) {
-            open.until = open.until.or(Some(issued.max(UnixSeconds(open.from.0.saturating_add(1)))));
-        }
+        hub.end_log_keys(issued);
         let keys = vec![LogKeyPeriod { from: log.created, until: None, keys: log.keys.clone() }];
         hub.logs.push(LogEntry { id: self.log_id(), origin: log.origin.as_str().to_owned(), keys });
     }

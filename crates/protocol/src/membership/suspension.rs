@@ -105,9 +105,6 @@ impl SignedSuspension {
 
     /// Verifies a suspension for enforcement. The signer must also be an officer of the effective roster, so neither former
     /// officers nor those added by a conflicting roster can suspend a hub.
-    ///
-    /// # Errors
-    /// The first rule that is broken.
     pub fn verify(
         &self,
         chain: &RosterChain,
@@ -120,9 +117,6 @@ impl SignedSuspension {
     }
 
     /// Verifies the statement against the roster version that it names, as an auditor does years later.
-    ///
-    /// # Errors
-    /// The first rule that is broken.
     pub fn verify_as_stated(
         &self,
         chain: &RosterChain,
@@ -135,10 +129,8 @@ impl SignedSuspension {
         ensure(body.consortium == roster.consortium(), SuspensionError::Consortium)?;
         ensure(roster.hub(&body.hub).is_some(), SuspensionError::UnknownHub(body.hub))?;
         ensure(is_reason(&body.reason), SuspensionError::Reason)?;
-        let term = body.until.0.checked_sub(body.issued.0).filter(|term| *term > 0);
-        if term.is_none_or(|term| term > SUSPENSION_SECONDS_MAX) {
-            return Err(SuspensionError::Term);
-        }
+        let term = body.until.0.saturating_sub(body.issued.0);
+        ensure((1..=SUSPENSION_SECONDS_MAX).contains(&term), SuspensionError::Term)?;
         ensure(body.issued.0 <= now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX), SuspensionError::FromTheFuture)?;
         Ok(VerifiedSuspension { body, signed: self.clone() })
     }
@@ -170,7 +162,7 @@ impl VerifiedSuspension {
         &self.signed
     }
 
-    /// Whether to keep forwarding this statement, because a peer may know only a version with a later end.
+    /// Whether to keep forwarding this statement. Even a lifted suspension is forwarded, because a peer may still enforce it.
     pub fn is_news(&self, now: UnixSeconds) -> bool {
         now.0 < self.body.issued.0.saturating_add(SUSPENSION_SECONDS_MAX)
     }

@@ -71,7 +71,7 @@ impl SameVersionRosters {
         self.iter().any(|roster| roster.body().predecessors.contains(digest))
     }
 
-    /// Adds a conflicting roster. Never evicts a predecessor of a later version, or a rescue, which locks out the old quorum.
+    /// Adds a conflicting roster, evicting an older one if full. Rescue rosters and predecessors of later versions always stay.
     pub(super) fn add(&mut self, twin: Arc<VerifiedRoster>, is_named: impl Fn(&RosterDigest) -> bool) {
         if self.others.len() + 1 >= HELD_MAX {
             let can_go = |roster: &Arc<VerifiedRoster>| !is_named(&roster.digest()) && roster.signed().rescue.is_none();

@@ -17,9 +17,6 @@ use crate::log::key_period::LogKeyPeriod;
 use crate::signing::SignatureVerifier;
 
 /// Verifies version 0 against a consortium id from out of band. Every officer must have signed it: each shows possession.
-///
-/// # Errors
-/// The first rule that is broken.
 pub fn verify_founding(
     expected: &ConsortiumId,
     signed: &SignedRoster,
@@ -39,9 +36,6 @@ pub fn verify_founding(
 
 /// Verifies the direct successor of `prev`. Expiry is not judged here, so that a chain verifies at any later time: see
 /// [`VerifiedRoster::validity`].
-///
-/// # Errors
-/// The first rule that is broken.
 pub fn verify_next(
     prev: &VerifiedRoster,
     signed: &SignedRoster,
@@ -52,9 +46,6 @@ pub fn verify_next(
 }
 
 /// Checks a body that nobody has signed yet as a successor of `prev`: what officers' tools do before they sign.
-///
-/// # Errors
-/// The first rule that is broken.
 pub fn check_unsigned(prev: &VerifiedRoster, body: &[u8], now: UnixSeconds) -> Result<RosterBody, RosterError> {
     let body: RosterBody = codec::decode(body, ROSTER_BYTES_MAX)?;
     RosterChainPosition::after(prev).check(&body, now)?;

@@ -78,7 +78,7 @@ impl<'a> AttributeTree<'a> {
         self.layout.leaves
     }
 
-    /// Whether a share commits to this tree, and is marked as strictly as everything in it.
+    /// Whether the PUBLISH record names this tree's root and size, with a marking at least as strict as every unit's.
     pub(crate) fn is_published_by(&self, share: &PublishShare) -> bool {
         let is_it = share.object_root == self.root && share.padded_count == self.padded_count();
         is_it && self.layout.regions.iter().all(|region| share.marking.at_least_as_strict_as(&region.marking))

@@ -61,7 +61,7 @@ impl CoarserForm {
 }
 
 impl Attribute {
-    /// The path of the value that this attribute is a coarser form of, and which form.
+    /// If this attribute generalises another (a /24 for an address), returns the original's path and the kind of generalisation.
     pub fn coarser_of(&self) -> Option<(&[PathStep], CoarserForm)> {
         match self.path.split_last() {
             Some((PathStep::Coarser(form), path)) => Some((path, *form)),
@@ -76,7 +76,7 @@ pub fn address_of(value: &str) -> Option<IpAddr> {
     without_port(&text).parse().ok().map(|address: IpAddr| address.to_canonical())
 }
 
-/// Whether each coarser form directly follows its value, in ascending order, and matches it.
+/// Checks generalised values, such as an address's /24: each must match its original and follow it, in `CoarserForm` order.
 pub(crate) fn are_consistent(unit: &Unit, value_needed: ValueNeeded) -> bool {
     let mut value: Option<&Attribute> = None;
     let mut before: Option<(&[PathStep], CoarserForm)> = None;
@@ -99,7 +99,7 @@ pub(crate) fn are_consistent(unit: &Unit, value_needed: ValueNeeded) -> bool {
     })
 }
 
-/// Whether a coarser form must be accompanied by its original value.
+/// Whether a generalised value, such as an address's /24, is valid only together with the exact value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ValueNeeded {
     /// A redacted copy may omit the value.
@@ -180,7 +180,7 @@ fn moment(text: &str) -> Option<(&str, &str, &str)> {
     matches_form.then_some((day, hour, zone))
 }
 
-/// Whether a text has digits where the form has zeros, and the same characters elsewhere.
+/// Matches `text` against a template such as `0000-00-00`, in which `0` stands for any digit.
 fn is_form(text: &str, form: &str) -> bool {
     let same = |(c, f): (u8, u8)| if f == b'0' { c.is_ascii_digit() } else { c == f };
     text.len() == form.len() && text.bytes().zip(form.bytes()).all(same)
@@ -197,5 +197,5 @@ fn is_pseudonym(token: &str) -> bool {
 }
 
 fn is_country(token: &str) -> bool {
-    plain_text(token).is_some_and(|text| text.len() == 2 && text.bytes().all(|c| c.is_ascii_uppercase()))
+    plain_text(token).is_some_and(|text| crate::ids::Country::parse(&text).is_ok())
 }

@@ -10,6 +10,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use thiserror::Error;
 
 use crate::codec::encode;
+use crate::diagnostic::ensure;
 use crate::hash::sha256;
 use crate::limits::{
     ATTRIBUTES_MAX, OBJECT_MARKINGS_MAX, OBJECT_PATHS_BYTES_MAX, PATH_STEPS_MAX, UNIT_ATTRIBUTES_MAX,
@@ -61,15 +62,10 @@ impl MarkingRegion {
 }
 
 impl TreeLayout {
-    /// Computes the layout.
-    ///
-    /// # Errors
-    /// An object beyond its limits.
+    /// Computes the layout, and rejects an object that exceeds a limit.
     pub(crate) fn of(units: &Units) -> Result<Self, ObjectError> {
         let leaves = units.len() + units.values();
-        if leaves > ATTRIBUTES_MAX {
-            return Err(ObjectError::TooManyAttributes { leaves });
-        }
+        ensure(leaves <= ATTRIBUTES_MAX, ObjectError::TooManyAttributes { leaves })?;
         let mut known = MarkingInterner::default();
         let mut regions = Vec::new();
         let mut of_units = Vec::with_capacity(units.len());
@@ -80,9 +76,7 @@ impl TreeLayout {
                 Some(region) => region,
                 None => {
                     regions.push(MarkingRegion::empty(&unit.marking)?);
-                    if regions.len() > OBJECT_MARKINGS_MAX {
-                        return Err(ObjectError::TooManyMarkings);
-                    }
+                    ensure(regions.len() <= OBJECT_MARKINGS_MAX, ObjectError::TooManyMarkings)?;
                     known.add(&unit.marking)
                 }
             };
@@ -96,7 +90,8 @@ impl TreeLayout {
         check_distinct_paths(units)?;
         let leaves = place(&mut regions);
         let rank = |region: &u32| regions.get(*region as usize).map_or(0, |region| region.rank);
-        let order = runs(of_units.iter().map(rank));
+        let runs = of_units.chunk_by(|a, b| a == b);
+        let order = runs.map(|run| (run.first().map_or(0, rank), run.len() as u32)).collect();
         Ok(Self { regions, of_units, order, leaves })
     }
 
@@ -125,9 +120,7 @@ impl PathSizeBudget {
 }
 
 fn check(unit: &Unit) -> Result<(), ObjectError> {
-    if unit.type_name.len() > UNIT_TYPE_BYTES_MAX {
-        return Err(ObjectError::TypeNameTooLong { len: unit.type_name.len() });
-    }
+    ensure(unit.type_name.len() <= UNIT_TYPE_BYTES_MAX, ObjectError::TypeNameTooLong { len: unit.type_name.len() })?;
     if let Some(deep) = unit.attributes.iter().find(|attribute| attribute.path.len() > PATH_STEPS_MAX) {
         return Err(ObjectError::PathTooDeep { steps: deep.path.len() });
     }
@@ -149,10 +142,8 @@ pub(crate) fn check_distinct_paths(units: &Units) -> Result<(), ObjectError> {
     // Rule out collisions of the 64-bit hash.
     let mut seen = BTreeSet::new();
     for unit in units.iter() {
-        for (_, Attribute { path, .. }) in
-            path_digests(&unit).zip(&unit.attributes).filter(|(digest, _)| twins.contains(digest))
-        {
-            if !seen.insert(sha256(&[&encode(path)])) {
+        for (digest, Attribute { path, .. }) in path_digests(&unit).zip(&unit.attributes) {
+            if twins.contains(&digest) && !seen.insert(sha256(&[&encode(path)])) {
                 return Err(ObjectError::DuplicatePath);
             }
         }
@@ -185,17 +176,6 @@ fn place(regions: &mut [MarkingRegion]) -> u64 {
     end.next_power_of_two()
 }
 
-fn runs(ranks: impl Iterator<Item = u32>) -> Vec<(u32, u32)> {
-    let mut runs: Vec<(u32, u32)> = Vec::new();
-    for rank in ranks {
-        match runs.last_mut() {
-            Some((last, length)) if *last == rank => *length += 1,
-            _ => runs.push((rank, 1)),
-        }
-    }
-    runs
-}
-
 /// Why no attribute tree can be built for an object.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -225,7 +205,7 @@ pub enum ObjectError {
     /// Two attributes have the same path.
     #[error("two attributes have the same path")]
     DuplicatePath,
-    /// A coarser form without its value, in the wrong place, or of another value.
+    /// A generalised value, such as a /24, does not directly follow the original that it was derived from.
     #[error("a generalised value does not match the original value before it")]
     CoarserForm,
     /// A path that is too deep.

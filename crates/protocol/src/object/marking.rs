@@ -221,9 +221,6 @@ impl Marking {
     }
 
     /// Checks the limits of lists and texts, which a merge can exceed.
-    ///
-    /// # Errors
-    /// The first field over its limit.
     pub fn check_limits(&self) -> Result<(), MarkingError> {
         let texts = [
             ("purposes", &self.purposes),

@@ -20,7 +20,7 @@ const KEPT_UNITS_MIN: usize = 10_000;
 /// Lifetime of a decoded view in calls of [`VerifiedViewCache::tick`]. This bounds how long erased content stays in memory.
 const KEPT_TICKS: u8 = 15;
 
-/// Digest of a share and a payload that was verified against it. It confirms a guess of the content: store it only encrypted.
+/// Digest of a PUBLISH record and its verified payload. Store it only encrypted: it lets anyone test a guess of the content.
 pub type ViewDigest = [u8; 32];
 
 /// Remembers which views were verified, by digest.
@@ -51,9 +51,6 @@ impl VerifiedViewCache {
     }
 
     /// Streaming form of [`VerifiedViewCache::verify`]. Each call of `open` must return a reader at the start of the payload.
-    ///
-    /// # Errors
-    /// As [`read`].
     pub fn read<R: Read>(
         &self,
         open: impl Fn() -> io::Result<R>,
@@ -64,9 +61,6 @@ impl VerifiedViewCache {
 
     /// [`VerifiedViewCache::read`] with persisted digests. On a cache miss, `recorded` must return the digest from
     /// [`VerifiedViewCache::read_new_digested`] or [`VerifiedViewCache::note_digested`], loaded from authenticated storage.
-    ///
-    /// # Errors
-    /// As [`read`].
     pub fn read_recorded<R: Read>(
         &self,
         open: impl Fn() -> io::Result<R>,
@@ -109,17 +103,11 @@ impl VerifiedViewCache {
     }
 
     /// Reads and verifies a new payload in one pass, without a cache look-up.
-    ///
-    /// # Errors
-    /// As [`read`].
     pub fn read_new(&self, payload: impl Read, share: &PublishShare) -> Result<VerifiedView, ReadError> {
         self.read_new_digested(payload, share).map(|(view, _)| view)
     }
 
     /// [`VerifiedViewCache::read_new`], with the digest of what was verified.
-    ///
-    /// # Errors
-    /// As [`read`].
     pub fn read_new_digested(
         &self,
         payload: impl Read,
@@ -162,8 +150,7 @@ impl VerifiedViewCache {
     fn remember_view(&self, digest: [u8; 32], view: &VerifiedView) {
         self.remember(digest);
         if view.units().len() >= KEPT_UNITS_MIN {
-            let kept = DecodedViewEntry { digest, view: view.clone(), ticks: 0 };
-            self.lock().kept = Some(kept);
+            self.lock().kept = Some(DecodedViewEntry { digest, view: view.clone(), ticks: 0 });
         }
     }
 

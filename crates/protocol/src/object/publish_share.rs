@@ -4,6 +4,7 @@ use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use crate::codec::{self, CodecError};
+use crate::diagnostic::ensure;
 use crate::ids::{LogId, NodeHash, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds};
 use crate::leaves::leaf::LeafKind;
 use crate::limits::{ATTRIBUTE_TREE_LEAVES_MAX, MEDIA_TYPE_BYTES_MAX, PARENTS_MAX, SHARE_BYTES_MAX};
@@ -78,7 +79,7 @@ pub struct PublishedObject {
 }
 
 impl PublishShare {
-    /// A share without parents, which is retained as long as its marking says.
+    /// Creates the record for one view, with no parents and with the marking's destroy-by date as its retention limit.
     pub fn new(suite: Suite, object: PublishedObject, view_marking: Marking) -> Self {
         Self {
             kind: LeafKind::Publish.code(),
@@ -116,15 +117,11 @@ impl PublishShare {
     }
 
     fn check(&self) -> Result<(), PublishShareError> {
-        if self.kind != LeafKind::Publish.code() {
-            return Err(PublishShareError::Kind(self.kind));
-        }
+        ensure(self.kind == LeafKind::Publish.code(), PublishShareError::Kind(self.kind))?;
         if !self.padded_count.is_power_of_two() || self.padded_count > ATTRIBUTE_TREE_LEAVES_MAX {
             return Err(PublishShareError::PaddedCount(self.padded_count));
         }
-        if self.media_type.len() > MEDIA_TYPE_BYTES_MAX {
-            return Err(PublishShareError::TooLong { field: "media_type" });
-        }
+        ensure(self.media_type.len() <= MEDIA_TYPE_BYTES_MAX, PublishShareError::TooLong { field: "media_type" })?;
         match self.parents.as_deref() {
             Some([]) => Err(PublishShareError::Parents(0)),
             Some(parents) if parents.len() > PARENTS_MAX => Err(PublishShareError::Parents(parents.len())),

@@ -1,6 +1,7 @@
 //! Redaction by anyone who holds a view: needs no key and can only remove.
 
 use crate::codec::encode;
+use crate::diagnostic::ensure;
 use crate::object::attribute_tree::AttributeTree;
 use crate::object::publish_share::PublishShare;
 use crate::object::subtrees::{Node, Subtrees};
@@ -18,9 +19,6 @@ pub fn redact(payload: &[u8], share: &PublishShare, keep: &dyn Fn(&Unit) -> bool
 }
 
 /// Like [`redact`], per attribute. Units left without attributes are dropped.
-///
-/// # Errors
-/// As [`redact`].
 pub fn redact_attributes(
     payload: &[u8],
     share: &PublishShare,
@@ -70,9 +68,7 @@ fn remove(
         })
     });
     let claimed = in_memory(claimed)?;
-    if kept.is_empty() {
-        return Err(ViewError::Empty);
-    }
+    ensure(!kept.is_empty(), ViewError::Empty)?;
     let mut before = claimed.redacted.ok_or(ViewError::Form)?.rest.into_iter();
     fold(share.depth(), disclosed.as_slice(), &mut |level, index| {
         let hash = before.next()?;

@@ -13,7 +13,7 @@ pub use misp::MispSchema;
 
 /// The meaning of the fields and units of one format. All methods are pure, and must cope with units from which fields were removed.
 pub trait Schema: Send + Sync {
-    /// The roles of a field of a unit. A coarser form has the roles of the field that it generalises.
+    /// The roles of a field. A generalised value, such as the /24 of an address, has the roles of the original field.
     fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles;
 
     /// The type of the unit's value, if it has one.
@@ -55,7 +55,7 @@ pub trait Schema: Send + Sync {
     }
 }
 
-/// The schema for unknown formats. No field has a role, so an obligation that changes content drops every field.
+/// The schema for unknown formats. No field is known to be safe, so any redaction that a policy requires removes them all.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoRoles;
 
@@ -74,13 +74,13 @@ impl Schema for NoRoles {
 pub struct FieldRoles(u32);
 
 impl FieldRoles {
-    /// No role: every obligation that changes content drops the field.
+    /// An unknown field. It could contain anything, so it is removed whenever a policy requires any redaction.
     pub const NONE: Self = Self(0);
-    /// Known, and needs no special treatment.
+    /// A known field that needs no special treatment.
     pub const PLAIN: Self = Self(1);
     /// An indicator's value. It is indexed, and generalised unless it belongs to an attacker.
     pub const VALUE: Self = Self(1 << 1);
-    /// The title of the object, in its container or in the unit of kind `Other` that detectors moved it to.
+    /// The object's title. A title that needs a stricter marking is moved from the container to a unit of kind `Other`.
     pub const TITLE: Self = Self(1 << 2);
     /// The text of a tag, in a unit of kind `Tag`.
     pub const LABEL: Self = Self(1 << 3);
@@ -90,18 +90,18 @@ impl FieldRoles {
     pub const FREE_TEXT: Self = Self(1 << 5);
     /// When something was seen: `drop-times` drops it.
     pub const TIME: Self = Self(1 << 6);
-    /// Identifies nobody, and stays when the unit is generalised.
+    /// Metadata such as a type or category. It is kept when a victim's details are removed from the unit.
     pub const STRUCTURE: Self = Self(1 << 7);
 
     /// With `LABEL`: a tag on the object as a whole.
     pub const OBJECT_LABEL: Self = Self(1 << 8);
     /// With `ATTRIBUTION`: the name of the organisation that created the object.
     pub const CREATOR_NAME: Self = Self(1 << 9);
-    /// With `ATTRIBUTION`: the identifier of that organisation, as in `CtiObject::source`.
+    /// With `ATTRIBUTION`: the id of the organisation that created the object, as in `CtiObject::source`.
     pub const CREATOR_ID: Self = Self(1 << 10);
-    /// With `TIME`: when it was first seen.
+    /// With `TIME`: when the indicator was first observed.
     pub const FIRST_SEEN: Self = Self(1 << 11);
-    /// With `TIME`: when it was last seen.
+    /// With `TIME`: when the indicator was last observed.
     pub const LAST_SEEN: Self = Self(1 << 12);
     /// The day that the object is about.
     pub const DATE: Self = Self(1 << 13);
@@ -109,14 +109,14 @@ impl FieldRoles {
     pub const MODIFIED: Self = Self(1 << 14);
     /// When the object was published at its source.
     pub const PUBLISHED: Self = Self(1 << 15);
-    /// The container's count of indicators. A view with fewer omits it.
+    /// The object's number of indicators. Omitted from a filtered copy, where it would reveal that some were withheld.
     pub const COUNT: Self = Self(1 << 16);
 
-    /// Text in which indicators may be mentioned. In a restricted unit they are restricted with it.
+    /// Text that may mention indicators. If the text is restricted, so are those indicators elsewhere in the object.
     pub const PROSE: Self = Self(1 << 17);
     /// With `PROSE`: the body of a report or note. If it is restricted, so are verbatim copies.
     pub const BODY: Self = Self(1 << 18);
-    /// A name that is restricted with its unit.
+    /// A name, such as a threat actor's. If its unit is restricted, so is any other text that repeats the name.
     pub const NAME: Self = Self(1 << 19);
     /// An optional comment. If it needs a stricter marking, it becomes a separate unit.
     pub const COMMENT: Self = Self(1 << 20);
@@ -160,9 +160,9 @@ impl BitOr for FieldRoles {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum UnitRole {
-    /// It lists a value: its marking is the marking of that value.
+    /// An indicator such as an IP address. Its marking applies wherever that value appears in the object.
     Indicator,
-    /// An indicator that somebody else suggests. It gets no pseudonym, which would confirm a guess.
+    /// An indicator proposed by a third party. It is never pseudonymised, or the proposer could test guesses about victims.
     Proposal,
     /// A copy of an indicator that is listed elsewhere.
     Quotation,

@@ -155,10 +155,8 @@ impl EnvelopeQueue {
         let next = source.next(&self.peers, &tried);
         if let (Some(hub), false, false) = (next, full, self.wanted.contains_key(&envelope.leaf)) {
             *self.per_origin.entry(source.origin).or_default() += 1;
-            self.wanted.insert(
-                envelope.leaf,
-                QueuedEnvelope { envelope, source, place: EnvelopeFetchState::InLine(hub), tried },
-            );
+            let place = EnvelopeFetchState::InLine(hub);
+            self.wanted.insert(envelope.leaf, QueuedEnvelope { envelope, source, place, tried });
             self.peers.entry(hub).or_default().line.insert(envelope.leaf);
         }
     }
@@ -180,11 +178,8 @@ impl EnvelopeQueue {
             peer.requests = peer.requests.saturating_sub(1);
         }
         for envelope in &request.envelopes {
-            let asked = self
-                .wanted
-                .get(&envelope.leaf)
-                .is_some_and(|wanted| wanted.place == EnvelopeFetchState::Asked(request.peer));
-            if asked {
+            let place = self.wanted.get(&envelope.leaf).map(|wanted| wanted.place);
+            if place == Some(EnvelopeFetchState::Asked(request.peer)) {
                 self.failed(envelope.leaf, request.peer);
             }
         }
@@ -192,7 +187,8 @@ impl EnvelopeQueue {
 
     fn peer_down(&mut self, hub: HubId) {
         self.peers.remove(&hub);
-        let with_it = |wanted: &QueuedEnvelope| matches!(wanted.place, EnvelopeFetchState::Asked(at) | EnvelopeFetchState::InLine(at) if at == hub);
+        let places = [EnvelopeFetchState::Asked(hub), EnvelopeFetchState::InLine(hub)];
+        let with_it = |wanted: &QueuedEnvelope| places.contains(&wanted.place);
         let leaves: Vec<_> = self.wanted.iter().filter(|(_, wanted)| with_it(wanted)).map(|(leaf, _)| *leaf).collect();
         leaves.into_iter().for_each(|leaf| self.failed(leaf, hub));
     }

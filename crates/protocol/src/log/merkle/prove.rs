@@ -123,7 +123,7 @@ pub fn prove_subtree_consistency(
     descend(nodes, subtree, size.0, SeedPlace::Omitted)
 }
 
-/// A consistency proof that carries its seed, so that it shows the older root instead of assuming it.
+/// A consistency proof that includes its starting hash, so that the verifier can recompute the old root instead of supplying it.
 ///
 /// # Errors
 /// Sizes out of order, or a missing node.

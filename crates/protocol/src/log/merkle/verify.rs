@@ -4,9 +4,6 @@ use crate::ids::{LeafIndex, NodeHash, TreeSize};
 use crate::limits::TREE_SIZE_MAX;
 
 /// Verifies that a leaf is at `index` of the tree with this size and root (RFC 9162 section 2.1.3).
-///
-/// # Errors
-/// A [`MerkleError`] if the proof is invalid.
 pub fn verify_inclusion(
     leaf_hash: &NodeHash,
     index: LeafIndex,
@@ -62,9 +59,6 @@ pub fn frontier_before(index: LeafIndex, size: TreeSize, proof: &[NodeHash]) -> 
 }
 
 /// Verifies that a leaf is at `index` of the log, inside the subtree with this hash.
-///
-/// # Errors
-/// A [`MerkleError`] if the proof is invalid.
 pub fn verify_subtree_inclusion(
     leaf_hash: &NodeHash,
     index: LeafIndex,
@@ -100,9 +94,6 @@ pub fn verify_consistency(
 /// Verifies that a subtree with this hash is part of the tree of `size`.
 ///
 /// The empty subtree is part of every tree that reaches it; its hash is the empty root and its proof has no hashes.
-///
-/// # Errors
-/// A [`MerkleError`] if the proof is invalid.
 pub fn verify_subtree_consistency(
     subtree: std::ops::Range<u64>,
     subtree_hash: &NodeHash,

@@ -11,12 +11,12 @@ use crate::limits::{FLUSH_BYTES_MAX, FLUSH_LEAVES_MAX, WRITER_OUTSTANDING_MAX, W
 pub(super) struct PendingAppend {
     pub(super) since: u64,
     pub(super) leaves: usize,
-    pub(super) state: PendingAppendState,
+    pub(super) state: AppendState,
     pub(super) answered: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum PendingAppendState {
+pub(super) enum AppendState {
     Volatile,
     Queueing,
     Queued,
@@ -45,11 +45,11 @@ impl Writer {
             return out.push(LogWriterOutput::Answer { ticket, answer: AppendOutcome::Busy });
         }
         let state = match durability {
-            Durability::Queued => PendingAppendState::Queued,
-            Durability::Volatile if self.gate.is_open() => PendingAppendState::Volatile,
+            Durability::Queued => AppendState::Queued,
+            Durability::Volatile if self.gate.is_open() => AppendState::Volatile,
             Durability::Volatile => {
                 out.push(LogWriterOutput::Queue(ticket));
-                PendingAppendState::Queueing
+                AppendState::Queueing
             }
         };
         let answered = durability == Durability::Queued;
@@ -63,8 +63,8 @@ impl Writer {
 
     pub(super) fn queued(&mut self, ticket: AppendTicket, out: &mut Vec<LogWriterOutput>) {
         let Some(waiting) = self.waiting.get_mut(&ticket) else { return };
-        if waiting.state == PendingAppendState::Queueing {
-            waiting.state = PendingAppendState::Queued;
+        if waiting.state == AppendState::Queueing {
+            waiting.state = AppendState::Queued;
         }
         if !waiting.answered {
             waiting.answered = true;
@@ -75,8 +75,8 @@ impl Writer {
     /// Reports the failure to the caller. The leaves stay in the lane and may still be written.
     pub(super) fn queue_failed(&mut self, ticket: AppendTicket, out: &mut Vec<LogWriterOutput>) {
         let Some(waiting) = self.waiting.get_mut(&ticket) else { return };
-        if waiting.state == PendingAppendState::Queueing {
-            waiting.state = PendingAppendState::Volatile;
+        if waiting.state == AppendState::Queueing {
+            waiting.state = AppendState::Volatile;
         }
         if !waiting.answered {
             waiting.answered = true;
@@ -91,14 +91,12 @@ impl Writer {
                 continue;
             }
             let answer = match waiting.state {
-                PendingAppendState::Flushing { first, persisted: true } => AppendOutcome::Pending { first },
+                AppendState::Flushing { first, persisted: true } => AppendOutcome::Pending { first },
                 // The write to disk did not finish in time.
-                PendingAppendState::Flushing { persisted: false, .. } | PendingAppendState::Queueing => {
-                    AppendOutcome::Unavailable
-                }
-                PendingAppendState::Queued => AppendOutcome::Queued,
-                PendingAppendState::Volatile => {
-                    waiting.state = PendingAppendState::Queueing;
+                AppendState::Flushing { persisted: false, .. } | AppendState::Queueing => AppendOutcome::Unavailable,
+                AppendState::Queued => AppendOutcome::Queued,
+                AppendState::Volatile => {
+                    waiting.state = AppendState::Queueing;
                     waiting.since = now.millis;
                     out.push(LogWriterOutput::Queue(*ticket));
                     continue;
@@ -112,7 +110,7 @@ impl Writer {
     pub(super) fn finish(&mut self, ticket: AppendTicket, size: TreeSize, out: &mut Vec<LogWriterOutput>) {
         let Some(waiting) = self.waiting.remove(&ticket) else { return };
         self.outstanding = self.outstanding.saturating_sub(waiting.leaves);
-        if let (false, PendingAppendState::Flushing { first, .. }) = (waiting.answered, waiting.state) {
+        if let (false, AppendState::Flushing { first, .. }) = (waiting.answered, waiting.state) {
             out.push(LogWriterOutput::Answer { ticket, answer: AppendOutcome::Signed { first, size } });
         }
     }

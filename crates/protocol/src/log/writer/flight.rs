@@ -1,6 +1,6 @@
 //! The one flush in flight: persisted, fenced, signed, and persisted with its note, in that order.
 
-use super::callers::{PendingAppend, PendingAppendState};
+use super::callers::{AppendState, PendingAppend};
 use super::start::{FenceValue, Head, WriterTime};
 use super::{Flush, LogWriterOutput, Writer, WriterStep};
 use crate::ids::LeafIndex;
@@ -39,7 +39,7 @@ impl Writer {
                 after.append(leaf);
             }
             if let Some(waiting) = self.waiting.get_mut(&append.ticket) {
-                waiting.state = PendingAppendState::Flushing { first: index, persisted: false };
+                waiting.state = AppendState::Flushing { first: index, persisted: false };
             }
             tickets.push(append.ticket);
         }
@@ -54,7 +54,7 @@ impl Writer {
             FlushStage::Persisting(flight) if flight.flush.head == head => {
                 self.frontier = flight.flush.after.clone();
                 for ticket in &flight.flush.tickets {
-                    if let Some(PendingAppend { state: PendingAppendState::Flushing { persisted, .. }, .. }) =
+                    if let Some(PendingAppend { state: AppendState::Flushing { persisted, .. }, .. }) =
                         self.waiting.get_mut(ticket)
                     {
                         *persisted = true;

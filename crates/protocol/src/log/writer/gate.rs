@@ -15,7 +15,7 @@ pub enum PeerHeadReport {
     Nothing,
     /// A validly signed head. If it is smaller than the local head, the executor has verified their consistency.
     Head(Head),
-    /// A validly signed head that is smaller than the disk's and contradicts it.
+    /// A validly signed head that is smaller than the local log, but is not a prefix of it.
     Contradicts(Head),
 }
 
@@ -50,7 +50,7 @@ pub(super) struct StartupGate {
     state: StartupGateState,
     /// The fence equals the last signed or the pending head.
     good: bool,
-    /// The newest checkpoint is recent, so a matching fence needs no confirmation by a majority.
+    /// The last checkpoint is recent, which makes a restore from backup unlikely, so one peer's confirmation is enough.
     recent: bool,
     /// A fenced head that is missing from the database and may have been signed. Peers' confirmations cannot rule that out: it may
     /// have been announced just now, or only to a hub that is offline.
@@ -60,7 +60,7 @@ pub(super) struct StartupGate {
     active_hubs: usize,
     /// Peers that are not ahead of the local log.
     confirmed: BTreeMap<HubId, ()>,
-    /// A peer was ahead or contradicted: only a new writer or the operators open the gate now.
+    /// A peer has a longer or different copy of this log. Signing stays off until the writer restarts or operators override.
     contradicted: bool,
     opens_alone_at: u64,
 }

@@ -6,7 +6,7 @@
 //! after the other and reports back; commands it cannot carry out are reported as [`LogWriterInput::Failed`] and repeated later
 //! with the same content.
 //!
-//! Knows nothing about entries, databases, tokens or peers' addresses: a leaf is its hash, a caller is a [`AppendTicket`].
+//! Knows nothing about entries, databases, tokens or peers' addresses: a leaf is its hash, a caller is an [`AppendTicket`].
 
 mod callers;
 mod flight;
@@ -162,9 +162,7 @@ impl Writer {
         self.config.active_hubs = active_hubs;
         self.gate.roster_changed(active_hubs);
     }
-}
 
-impl Writer {
     fn halt(&mut self, out: &mut Vec<LogWriterOutput>) {
         self.stage = FlushStage::Halted;
         self.gate.close_for_good();

@@ -20,7 +20,7 @@ pub struct Head {
     pub root: NodeHash,
 }
 
-/// What the fence holds: the newest head that may have been signed, and by which run of the node.
+/// The rollback marker (fence), written before each signature: the head about to be signed, and the run that signs it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, minicbor::Encode, minicbor::Decode)]
 #[cbor(map)]
 pub struct FenceValue {
@@ -58,7 +58,7 @@ pub struct WriterTiming {
     pub urgent_burst: u32,
     /// URGENT flushes per second in the long run.
     pub urgent_per_second: u32,
-    /// How long a caller waits for a signature before it gets `UnsignedHead`.
+    /// How long a caller waits for a signature before it gets `AppendOutcome::Pending`.
     pub sign_wait_ms: u64,
     /// How long the start-up check waits for a peer if the fence matches the database.
     pub gate_wait_ms: u64,

@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use minicbor::{Decode, Decoder, Encode, data::Type};
+use minicbor::{Decode, Decoder, Encode};
 
 use super::{ReadError, ViewError};
 use crate::codec::{self, CanonicalViolation, CodecError};
@@ -28,14 +28,8 @@ pub(super) struct CborItemReader<R> {
 
 impl<R: Read> CborItemReader<R> {
     pub(super) fn new(source: R) -> Self {
-        Self {
-            source,
-            buffer: Vec::with_capacity(FIRST_READ_BYTES),
-            at: 0,
-            passed: 0,
-            is_over: false,
-            is_canonical: false,
-        }
+        let buffer = Vec::with_capacity(FIRST_READ_BYTES);
+        Self { source, buffer, at: 0, passed: 0, is_over: false, is_canonical: false }
     }
 
     /// Creates a reader for previously verified bytes, which does not re-encode items to check that they are canonical.
@@ -45,12 +39,12 @@ impl<R: Read> CborItemReader<R> {
 
     /// Reads a map header and returns the number of entries.
     pub(super) fn map(&mut self) -> Result<u64, ReadError> {
-        self.head(Type::Map, |decoder| decoder.map())
+        self.head(|decoder| decoder.map())
     }
 
     /// Reads an array header and returns its length.
     pub(super) fn array(&mut self) -> Result<u64, ReadError> {
-        self.head(Type::Array, |decoder| decoder.array())
+        self.head(|decoder| decoder.array())
     }
 
     /// Decodes the next item, which must be canonical.
@@ -83,7 +77,6 @@ impl<R: Read> CborItemReader<R> {
 
     fn head(
         &mut self,
-        kind: Type,
         read: impl Fn(&mut Decoder<'_>) -> Result<Option<u64>, minicbor::decode::Error>,
     ) -> Result<u64, ReadError> {
         let mut length = None;
@@ -98,17 +91,10 @@ impl<R: Read> CborItemReader<R> {
                 Err(error) => Err(CodecError::Shape(error.to_string())),
             }
         };
-        let head = self.next(end)?.to_vec();
+        let head_bytes = self.next(end)?.len();
         let Some(length) = length else { return Err(self.fault(CanonicalViolation::Indefinite)) };
-        let mut shortest = Vec::new();
-        let written = match kind {
-            Type::Map => minicbor::Encoder::new(&mut shortest).map(length).map(drop),
-            _ => minicbor::Encoder::new(&mut shortest).array(length).map(drop),
-        };
-        match written.is_ok() && head == shortest {
-            true => Ok(length),
-            false => Err(self.fault(CanonicalViolation::NotShortest)),
-        }
+        let is_shortest = head_bytes == codec::head_bytes(length);
+        if is_shortest { Ok(length) } else { Err(self.fault(CanonicalViolation::NotShortest)) }
     }
 
     /// Reads until `end` finds the end of the item, and returns the item's bytes.
@@ -134,15 +120,13 @@ impl<R: Read> CborItemReader<R> {
         self.buffer.drain(..self.at);
         self.passed += self.at as u64;
         self.at = 0;
-        let before = self.buffer.len();
         let wanted = self.buffer.len().max(READ_BYTES);
         let read = self.source.by_ref().take(wanted as u64).read_to_end(&mut self.buffer).map_err(ReadError::Source)?;
         self.is_over = read < wanted;
-        let len = self.passed + (before + read) as u64;
+        let len = self.passed + self.buffer.len() as u64;
         if len > OBJECT_BYTES_MAX {
-            let len = len as usize;
-            let max = OBJECT_BYTES_MAX as usize;
-            return Err(ViewError::from(CodecError::TooLarge { len, max }).into());
+            let error = CodecError::TooLarge { len: len as usize, max: OBJECT_BYTES_MAX as usize };
+            return Err(ViewError::from(error).into());
         }
         Ok(read > 0)
     }

@@ -199,7 +199,7 @@ pub(in crate::object) struct DisclosedLeafHasher {
     next: u64,
     /// The encoded markings, filled on first use.
     encoded: Vec<Vec<u8>>,
-    /// Units that were opened.
+    /// The number of units hashed so far.
     units: usize,
 }
 
@@ -208,7 +208,7 @@ impl DisclosedLeafHasher {
         Self { hasher: LeafHasher::default(), total, next: SYSTEM_LEAVES, encoded: Vec::new(), units: 0 }
     }
 
-    /// Calls `put` with the leaf hashes of a unit and its attributes. Does nothing for a full copy, whose units have no opening.
+    /// Calls `put` with the leaf hashes of a unit and its attributes. A full copy has no per-unit salts, so `put` is not called.
     pub(in crate::object) fn open(
         &mut self,
         unit: &ViewUnit,
@@ -228,9 +228,7 @@ impl DisclosedLeafHasher {
             self.encoded.push(encode(marking));
         }
         let marking = self.encoded.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?;
-        let kind = unit.kind;
-        let type_name = unit.type_name.as_str();
-        let uuid = unit.uuid;
+        let ViewUnit { kind, ref type_name, uuid, .. } = *unit;
         let own = LeafContent::Unit { marking, kind, type_name, uuid, attributes: opening.attributes };
         put(opening.index, self.hasher.hash(&opening.salt, opening.index, &own));
         let mut lowest = opening.index + 1;

@@ -75,7 +75,7 @@ pub(crate) struct ViewUnit {
     pub(crate) opening: Option<UnitOpening>,
 }
 
-/// Opens the unit's own leaf in a redacted copy.
+/// The data with which the recipient of a redacted copy recomputes the Merkle leaf of the unit's metadata.
 #[derive(Clone, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct UnitOpening {

@@ -37,10 +37,6 @@ struct Redaction {
 }
 
 impl<'t> View<'t> {
-    pub(in crate::object) fn full(tree: &'t AttributeTree<'t>) -> Self {
-        Self::new(tree, None)
-    }
-
     pub(in crate::object) fn of(
         tree: &'t AttributeTree<'t>,
         keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
@@ -67,7 +63,7 @@ impl<'t> View<'t> {
             return Err(ViewError::Empty);
         }
         if !shown.contains(&false) {
-            return Ok(Self::full(tree));
+            return Ok(Self::new(tree, None));
         }
         let in_tree = tree.layout.in_tree_order().into_iter().map(|(number, _)| number);
         let regions = in_tree.filter(|number| regions.get(*number as usize) == Some(&true)).collect();
@@ -104,7 +100,7 @@ impl<'t> View<'t> {
         self.encoded.len
     }
 
-    /// Whether a share commits to its tree, and is marked as strictly as everything in it.
+    /// Whether the PUBLISH record names this object's Merkle root, with a marking at least as strict as every unit's.
     pub(in crate::object) fn is_published_by(&self, share: &PublishShare) -> bool {
         self.tree.is_published_by(share)
     }
@@ -116,9 +112,6 @@ impl<'t> View<'t> {
     }
 
     /// Writes the canonical bytes: the same each time.
-    ///
-    /// # Errors
-    /// Writing to `out` failed.
     pub fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
         match &self.encoded.kept {
             Some(kept) => out.write_all(kept),
@@ -262,7 +255,7 @@ impl Write for EncodedViewBuffer {
 impl AttributeTree<'_> {
     /// A view that discloses everything, including the seed of the salts.
     pub fn full_view(&self) -> View<'_> {
-        View::full(self)
+        View::new(self, None)
     }
 
     /// A view of the units for which `keep(index, unit)` is true. If all are kept, this is the full view.
@@ -275,9 +268,6 @@ impl AttributeTree<'_> {
 
     /// Like [`AttributeTree::view`], per attribute. `keep` gets `None` for the unit itself. Units left without attributes are
     /// dropped.
-    ///
-    /// # Errors
-    /// As [`AttributeTree::view`].
     pub fn view_attributes(
         &self,
         keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,

@@ -1,12 +1,12 @@
 //! Fetching what is missing: one peer at a time for each log, package by package.
 
 use super::mirror::ActiveLogFetch;
-use super::{MirrorCommit, ProtocolViolation, SyncEngine, SyncEngineOutput, SyncStepContext};
+use super::{MirrorCommit, ProtocolViolation, StepContext, SyncEngine, SyncEngineOutput};
 use crate::ids::{HubId, LeafIndex, LogId, TreeSize};
-use crate::log::package::Package;
+use crate::log::package::{Package, VerifiedPackage};
 
 impl SyncEngine {
-    pub(super) fn package(&mut self, step: &mut SyncStepContext<'_>, from: HubId, log: LogId, bytes: &[u8]) {
+    pub(super) fn package(&mut self, step: &mut StepContext<'_>, from: HubId, log: LogId, bytes: &[u8]) {
         let directory = self.directory.clone();
         let end = self.end_of(&log);
         let Some(mirror) = self.mirrors.get_mut(&log) else {
@@ -29,8 +29,7 @@ impl SyncEngine {
                 if mirror.frontier.size() == fetch.head.checkpoint.size {
                     mirror.complete = mirror.head.clone();
                 }
-                let entries = verified.entries;
-                let frontier = verified.frontier;
+                let VerifiedPackage { entries, frontier } = verified;
                 let checkpoint = fetch.head.clone();
                 let commit = MirrorCommit { log, first, entries, frontier, checkpoint, inline: Vec::new() };
                 self.fetched_frozen(&log);
@@ -50,7 +49,7 @@ impl SyncEngine {
         }
     }
 
-    pub(super) fn fetch_ended(&mut self, step: &mut SyncStepContext<'_>, from: HubId, log: LogId) {
+    pub(super) fn fetch_ended(&mut self, step: &mut StepContext<'_>, from: HubId, log: LogId) {
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
         let Some(fetch) = mirror.fetch.take_if(|fetch| fetch.peer == from) else { return };
         if mirror.reached_target() {
@@ -69,7 +68,7 @@ impl SyncEngine {
     }
 
     /// Requests the missing entries from a connected peer that has them, unless a fetch is already running.
-    pub(super) fn start_fetch(&mut self, step: &mut SyncStepContext<'_>, log: LogId) {
+    pub(super) fn start_fetch(&mut self, step: &mut StepContext<'_>, log: LogId) {
         let end = self.end_of(&log);
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
         let (None, None, Some(target)) = (&mirror.fetch, &mirror.inquiry, &mirror.target) else { return };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::budget::ForkBackoff;
 use super::mirror::{ActiveLogFetch, Mirror};
-use super::{SyncEngine, SyncEngineOutput, SyncStepContext};
+use super::{StepContext, SyncEngine, SyncEngineOutput};
 use crate::ids::{HubId, LogId, NodeHash, TreeSize};
 use crate::limits::TREE_SIZE_MAX;
 use crate::log::checkpoint::{Checkpoint, SignedCheckpoint};
@@ -37,7 +37,7 @@ pub(super) struct FrozenLogState {
 pub(super) enum EvidenceOutcome {
     /// The evidence was accepted or permanently rejected.
     Final,
-    /// This roster does not know the log or its keys; the next one may.
+    /// The current roster lacks the accused log or its keys, so the evidence is retried after the next roster update.
     AwaitsRoster,
 }
 
@@ -68,7 +68,7 @@ impl SyncEngine {
     }
 
     /// Verifies fork evidence and freezes the forked log.
-    pub(super) fn judge(&mut self, step: &mut SyncStepContext<'_>, share: &EvidenceShare) -> EvidenceOutcome {
+    pub(super) fn judge(&mut self, step: &mut StepContext<'_>, share: &EvidenceShare) -> EvidenceOutcome {
         let directory = self.directory.clone();
         let Some(known) = directory.log(&share.log) else { return EvidenceOutcome::AwaitsRoster };
         let (fork, period) = match known.verify_evidence(share, self.verifier.as_ref()) {
@@ -90,7 +90,7 @@ impl SyncEngine {
     }
 
     /// Writes pending fork evidence to this hub's log, subject to back-off.
-    pub(super) fn testify(&mut self, step: &mut SyncStepContext<'_>) {
+    pub(super) fn testify(&mut self, step: &mut StepContext<'_>) {
         for frozen in self.frozen.values_mut() {
             if let Some(share) = frozen.untold.take_if(|_| frozen.telling.take(step.now)) {
                 step.out.push(SyncEngineOutput::Testify(share));
@@ -123,12 +123,12 @@ impl SyncEngine {
     }
 
     /// Consumes one fork search attempt, and returns whether it is allowed. Only frozen logs are subject to back-off.
-    pub(super) fn may_search(&mut self, step: &SyncStepContext<'_>, log: &LogId) -> bool {
+    pub(super) fn may_search(&mut self, step: &StepContext<'_>, log: &LogId) -> bool {
         self.frozen.get_mut(log).is_none_or(|frozen| frozen.searches.take(step.now))
     }
 
     /// Searches frozen logs for an earlier fork point, if none is known or the local copy contradicts the evidence.
-    pub(super) fn search_deeper(&mut self, step: &mut SyncStepContext<'_>) {
+    pub(super) fn search_deeper(&mut self, step: &mut StepContext<'_>) {
         let mut strangers = Vec::new();
         for (log, frozen) in &self.frozen {
             let mirror = self.mirrors.get(log).filter(|mirror| mirror.inquiry.is_none() && !mirror.refused);
@@ -143,7 +143,7 @@ impl SyncEngine {
     }
 
     /// Fetches missing entries of frozen logs up to their frozen size, trying peers in turn.
-    pub(super) fn fetch_frozen(&mut self, step: &mut SyncStepContext<'_>) {
+    pub(super) fn fetch_frozen(&mut self, step: &mut StepContext<'_>) {
         let peers: Vec<HubId> = self.peers.keys().copied().collect();
         for (log, frozen) in &mut self.frozen {
             if self.directory.log(log).is_none_or(|known| known.hub == self.me) {

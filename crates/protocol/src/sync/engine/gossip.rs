@@ -2,18 +2,17 @@
 
 use super::mirror::{Mirror, MirrorJoinOutcome};
 use super::{
-    AnnouncementCheck, GossipVerdict, MessageId, ProtocolViolation, SyncEngine, SyncEngineOutput, SyncStepContext,
+    AnnouncementCheck, GossipVerdict, MessageId, ProtocolViolation, StepContext, SyncEngine, SyncEngineOutput,
 };
 use crate::ids::{HubId, LogId};
 use crate::limits::ANNOUNCEMENTS_QUEUED_MAX;
 use crate::sync::announcement::{Announcement, AnnouncementError, VerifiedAnnouncement};
 
 impl SyncEngine {
-    pub(super) fn announcement(&mut self, step: &mut SyncStepContext<'_>, from: HubId, id: MessageId, bytes: &[u8]) {
-        let report = |verdict| SyncEngineOutput::Report { id, from, verdict };
+    pub(super) fn announcement(&mut self, step: &mut StepContext<'_>, from: HubId, id: MessageId, bytes: &[u8]) {
         // Read the log id first, to apply the rate limit before any signature is verified.
         let Some(log) = Announcement::peek_log(bytes) else {
-            step.out.push(report(GossipVerdict::Reject));
+            step.out.push(SyncEngineOutput::Report { id, from, verdict: GossipVerdict::Reject });
             step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Announcement });
             return;
         };
@@ -26,7 +25,7 @@ impl SyncEngine {
     /// Handles an announcement that the caller has already verified on behalf of several engines.
     pub(super) fn examined(
         &mut self,
-        step: &mut SyncStepContext<'_>,
+        step: &mut StepContext<'_>,
         from: HubId,
         id: MessageId,
         examined: AnnouncementCheck,
@@ -37,7 +36,7 @@ impl SyncEngine {
     }
 
     /// Whether the log accepts announcements and the neighbour is within its rate limit.
-    fn admits(&mut self, step: &mut SyncStepContext<'_>, from: HubId, id: MessageId, log: &LogId) -> bool {
+    fn admits(&mut self, step: &mut StepContext<'_>, from: HubId, id: MessageId, log: &LogId) -> bool {
         let live = self.directory.log(log).is_some_and(|known| known.live && known.hub != self.me);
         let admitted = live && !self.is_closed(log) && self.neighbour_may(from, *log, step.now);
         if !admitted {
@@ -48,7 +47,7 @@ impl SyncEngine {
 
     fn take_examined(
         &mut self,
-        step: &mut SyncStepContext<'_>,
+        step: &mut StepContext<'_>,
         from: HubId,
         id: MessageId,
         examined: Result<VerifiedAnnouncement, AnnouncementError>,
@@ -79,7 +78,7 @@ impl SyncEngine {
         }
     }
 
-    fn use_announcement(&mut self, step: &mut SyncStepContext<'_>, from: HubId, announcement: VerifiedAnnouncement) {
+    fn use_announcement(&mut self, step: &mut StepContext<'_>, from: HubId, announcement: VerifiedAnnouncement) {
         let log = announcement.log;
         if self.is_backdated(&log, &announcement.checkpoint) {
             return;
@@ -107,10 +106,9 @@ impl SyncEngine {
         }
     }
 
-    pub(super) fn use_queued(&mut self, step: &mut SyncStepContext<'_>, log: LogId) {
+    pub(super) fn use_queued(&mut self, step: &mut StepContext<'_>, log: LogId) {
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
-        let waiting = std::mem::take(&mut mirror.queued);
-        for (from, announcement) in waiting {
+        for (from, announcement) in std::mem::take(&mut mirror.queued) {
             self.use_announcement(step, from, announcement);
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::mirror::Mirror;
-use super::{ProtocolViolation, SyncEngine, SyncEngineOutput, SyncStepContext};
+use super::{ProtocolViolation, StepContext, SyncEngine, SyncEngineOutput};
 use crate::ids::{HubId, LogId};
 use crate::log::checkpoint::SignedCheckpoint;
 use crate::log::heads::LogHead;
@@ -13,7 +13,7 @@ use crate::sync::directory::NoteVerifyError;
 
 impl SyncEngine {
     /// Requests signed checkpoints for the heads that are not a prefix of the local copy.
-    pub(super) fn heads(&mut self, step: &mut SyncStepContext<'_>, from: HubId, heads: &[LogHead]) {
+    pub(super) fn heads(&mut self, step: &mut StepContext<'_>, from: HubId, heads: &[LogHead]) {
         let mut wanted = Vec::new();
         for head in heads {
             let Some(known) = self.directory.log(&head.log) else { continue };
@@ -34,7 +34,7 @@ impl SyncEngine {
     }
 
     /// Processes checkpoint notes, stopping at the first invalid one.
-    pub(super) fn notes(&mut self, step: &mut SyncStepContext<'_>, from: HubId, notes: Vec<(LogId, String)>) {
+    pub(super) fn notes(&mut self, step: &mut StepContext<'_>, from: HubId, notes: Vec<(LogId, String)>) {
         for (log, note) in notes {
             if self.note(step, from, log, &note).is_none() {
                 step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Head });
@@ -44,7 +44,7 @@ impl SyncEngine {
     }
 
     /// Processes one note, returning `None` if it is invalid. Skips unknown logs, because the peer may have a newer roster.
-    fn note(&mut self, step: &mut SyncStepContext<'_>, from: HubId, log: LogId, note: &str) -> Option<()> {
+    fn note(&mut self, step: &mut StepContext<'_>, from: HubId, log: LogId, note: &str) -> Option<()> {
         let directory = self.directory.clone();
         let Some(known) = directory.log(&log) else { return Some(()) };
         let own = known.hub == self.me;
@@ -83,7 +83,7 @@ impl SyncEngine {
     /// Compares a verified checkpoint with the local copy. Fetches new entries, or starts a fork search on a mismatch.
     pub(super) fn weigh(
         &mut self,
-        step: &mut SyncStepContext<'_>,
+        step: &mut StepContext<'_>,
         informer: HubId,
         log: LogId,
         head: Arc<SignedCheckpoint>,

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{ProtocolViolation, StoredLogTrees, SyncEngine, SyncEngineOutput, SyncStepContext};
-use crate::ids::{HubId, LeafIndex, LogId, NodeHash, UnixSeconds};
+use super::{ProtocolViolation, StepContext, StoredLogTrees, SyncEngine, SyncEngineOutput};
+use crate::ids::{HubId, LeafIndex, LogId, NodeHash, TreeSize, UnixSeconds};
 use crate::log::checkpoint::SignedCheckpoint;
 use crate::log::evidence::{EvidenceShare, ForkPoint, LeafPath};
 use crate::log::kinds::KindTag;
@@ -56,7 +56,7 @@ impl SyncEngine {
     /// Starts a search for the fork point between `other` and the local copy. Returns false if it cannot start yet.
     pub(super) fn inquire(
         &mut self,
-        step: &mut SyncStepContext<'_>,
+        step: &mut StepContext<'_>,
         log: LogId,
         other: Arc<SignedCheckpoint>,
         informer: HubId,
@@ -67,11 +67,8 @@ impl SyncEngine {
             return true;
         }
         let size = other.checkpoint.size;
-        let held = mirror
-            .complete
-            .clone()
-            .filter(|held| size <= held.checkpoint.size || held.checkpoint.size == mirror.frontier.size());
-        let Some(held) = held else {
+        let is_comparable = |held: TreeSize| size <= held || held == mirror.frontier.size();
+        let Some(held) = mirror.complete.clone().filter(|held| is_comparable(held.checkpoint.size)) else {
             // During a fetch there is no complete local checkpoint to compare with, so retry afterwards.
             mirror.contender = Some((other, informer));
             return false;
@@ -83,10 +80,8 @@ impl SyncEngine {
         let differing = (size <= held.checkpoint.size).then_some(size.0);
         let question = PendingProofRequest { to: informer, at: step.now, index: LeafIndex(0) };
         let without = BTreeSet::new();
-        let common = 0;
-        let path = None;
         let began = step.now;
-        let inquiry = ForkSearch { held, other, common, differing, path, accused, question, began, without };
+        let inquiry = ForkSearch { held, other, common: 0, differing, path: None, accused, question, began, without };
         mirror.inquiry = Some(Box::new(inquiry));
         self.busy.insert(log);
         self.continue_fork_search(step, log);
@@ -96,7 +91,7 @@ impl SyncEngine {
     /// Handles a peer's response to a proof request.
     pub(super) fn path(
         &mut self,
-        step: &mut SyncStepContext<'_>,
+        step: &mut StepContext<'_>,
         from: HubId,
         log: LogId,
         index: LeafIndex,
@@ -111,7 +106,7 @@ impl SyncEngine {
     }
 
     /// Moves fork searches on to another peer after a timeout or disconnect.
-    pub(super) fn retry_stalled_searches(&mut self, step: &mut SyncStepContext<'_>) {
+    pub(super) fn retry_stalled_searches(&mut self, step: &mut StepContext<'_>) {
         let mut stalled = Vec::new();
         for log in self.busy() {
             let inquiry = self.mirrors.get_mut(&log).and_then(|mirror| mirror.inquiry.as_mut());
@@ -129,7 +124,7 @@ impl SyncEngine {
         }
     }
 
-    fn continue_fork_search(&mut self, step: &mut SyncStepContext<'_>, log: LogId) {
+    fn continue_fork_search(&mut self, step: &mut StepContext<'_>, log: LogId) {
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
         let Some(mut inquiry) = mirror.inquiry.take() else { return };
         match inquiry.next() {
@@ -160,7 +155,7 @@ impl SyncEngine {
     }
 
     /// Tries to prove the fork from local data alone, which is possible if the other history is not longer.
-    fn prove_fork_locally(&mut self, step: &mut SyncStepContext<'_>, log: LogId, inquiry: &ForkSearch) {
+    fn prove_fork_locally(&mut self, step: &mut StepContext<'_>, log: LogId, inquiry: &ForkSearch) {
         let from = inquiry.other.checkpoint.size;
         let to = inquiry.held.checkpoint.size;
         let transcript = match from == to {
@@ -175,7 +170,7 @@ impl SyncEngine {
 
     fn accuse(
         &mut self,
-        step: &mut SyncStepContext<'_>,
+        step: &mut StepContext<'_>,
         log: LogId,
         inquiry: &ForkSearch,
         transcript: Vec<NodeHash>,
@@ -184,13 +179,10 @@ impl SyncEngine {
         let directory = self.directory.clone();
         let Some(known) = directory.log(&log) else { return };
         let note = |signed: &SignedCheckpoint| Some(signed.to_note(known.keys_at(signed.timestamp)?));
-        let held = &inquiry.held;
-        let other = &inquiry.other;
+        let ForkSearch { held, other, .. } = inquiry;
         let (older, newer) = if inquiry.held_is_older() { (held, other) } else { (other, held) };
         let (Some(older), Some(newer)) = (note(older), note(newer)) else { return };
-        let kind = KindTag;
-        let suite = Suite::Hybrid2026;
-        let share = EvidenceShare { kind, suite, log, older, newer, transcript, fork };
+        let share = EvidenceShare { kind: KindTag, suite: Suite::Hybrid2026, log, older, newer, transcript, fork };
         if self.is_news(&share) {
             self.judge(step, &share);
             // Count this search towards the back-off of the newly frozen log.

@@ -24,7 +24,7 @@ pub(super) struct Mirror {
     pub(super) head: Option<Arc<SignedCheckpoint>>,
     /// The newest checkpoint whose leaves are all stored.
     pub(super) complete: Option<Arc<SignedCheckpoint>>,
-    /// Largest size seen in any valid announcement: one variant per size is forwarded.
+    /// The largest log size announced so far. Only announcements above it are forwarded, which suppresses duplicates.
     pub(super) announced: TreeSize,
     pub(super) bucket: SyncTokenBucket,
     pub(super) queued: VecDeque<(HubId, VerifiedAnnouncement)>,
@@ -136,17 +136,10 @@ impl Mirror {
         self.head = Some(announcement.checkpoint.clone());
         self.complete = self.head.clone();
         let inline = announcement.inline.into_iter().filter(|envelope| envelope.index.0 >= size.0).collect();
-        let log = announcement.log;
-        let checkpoint = announcement.checkpoint;
+        let VerifiedAnnouncement { log, checkpoint, .. } = announcement;
         let frontier = self.frontier.clone();
-        MirrorJoinOutcome::Commit(Box::new(MirrorCommit {
-            log,
-            first: LeafIndex(size.0),
-            entries,
-            frontier,
-            checkpoint,
-            inline,
-        }))
+        let commit = MirrorCommit { log, first: LeafIndex(size.0), entries, frontier, checkpoint, inline };
+        MirrorJoinOutcome::Commit(Box::new(commit))
     }
 
     /// Cancels all work in progress.

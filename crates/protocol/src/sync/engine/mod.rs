@@ -1,6 +1,6 @@
 //! The sync engine: keeps one verified mirror of every foreign log, I/O-free (`protocol-spec/09-sync.md`).
 //!
-//! Inputs are peer messages and timer ticks. The caller executes the outputs in order. If an [`SyncEngineOutput::Commit`] fails, it must
+//! Inputs are peer messages and timer ticks. The caller executes the outputs in order. If a [`SyncEngineOutput::Commit`] fails, it must
 //! discard the engine and resume a new one from the store.
 //!
 //! The fast path is an announcement that directly extends a mirror. Gaps are fetched in packages and checked against a verified
@@ -66,7 +66,7 @@ pub struct SyncEngine {
 }
 
 /// The context for processing one input.
-struct SyncStepContext<'a> {
+struct StepContext<'a> {
     /// Monotonic time, for intervals.
     now: UnixSeconds,
     /// Wall-clock time, for comparing time stamps.
@@ -75,9 +75,8 @@ struct SyncStepContext<'a> {
     out: Vec<SyncEngineOutput>,
 }
 
-#[derive(Default)]
 struct Peer {
-    heads_asked: Option<UnixSeconds>,
+    heads_asked: UnixSeconds,
     told: IndexMap<LogId, PeerLogReport>,
 }
 
@@ -119,14 +118,14 @@ impl SyncEngine {
         input: SyncEngineInput,
         history: &dyn StoredLogTrees,
     ) -> Vec<SyncEngineOutput> {
-        let mut step = SyncStepContext { now: self.clock.read(now), wall: now, history, out: Vec::new() };
+        let mut step = StepContext { now: self.clock.read(now), wall: now, history, out: Vec::new() };
         match input {
             SyncEngineInput::Directory(directory) => {
                 self.directory = directory;
                 self.judge_all_waiting(&mut step, true);
             }
             SyncEngineInput::PeerUp(hub) => {
-                self.peers.insert(hub, Peer { heads_asked: Some(now), ..Peer::default() });
+                self.peers.insert(hub, Peer { heads_asked: now, told: IndexMap::default() });
                 step.out.push(SyncEngineOutput::AskHeads(hub));
             }
             SyncEngineInput::PeerDown(hub) => self.peer_down(&mut step, hub),
@@ -165,7 +164,7 @@ impl SyncEngine {
         self.mirrors.values().map(Mirror::lag).sum()
     }
 
-    fn peer_down(&mut self, step: &mut SyncStepContext<'_>, hub: HubId) {
+    fn peer_down(&mut self, step: &mut StepContext<'_>, hub: HubId) {
         self.peers.remove(&hub);
         for log in self.busy() {
             if let Some(mirror) = self.mirrors.get_mut(&log).filter(|mirror| mirror.fetches_from(hub)) {
@@ -176,11 +175,11 @@ impl SyncEngine {
         self.retry_stalled_searches(step);
     }
 
-    fn tick(&mut self, step: &mut SyncStepContext<'_>) {
+    fn tick(&mut self, step: &mut StepContext<'_>) {
         let now = step.now;
         for (hub, peer) in &mut self.peers {
-            if peer.heads_asked.is_none_or(|asked| now.0.saturating_sub(asked.0) >= HEADS_COMPARE_S) {
-                peer.heads_asked = Some(now);
+            if now.0.saturating_sub(peer.heads_asked.0) >= HEADS_COMPARE_S {
+                peer.heads_asked = now;
                 step.out.push(SyncEngineOutput::AskHeads(*hub));
             }
         }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::budget::UNJUDGED_MAX;
 use super::freeze::EvidenceOutcome;
 use super::mirror::PendingForkEvidence;
-use super::{MirrorCommit, SyncEngine, SyncEngineOutput, SyncStepContext};
+use super::{MirrorCommit, StepContext, SyncEngine, SyncEngineOutput};
 use crate::ids::LogId;
 use crate::log::evidence::EvidenceShare;
 use crate::log::heads::LogHead;
@@ -15,7 +15,7 @@ use crate::sync::comparison::{NOTES_PER_REQUEST_MAX, WantedNote};
 
 impl SyncEngine {
     /// Processes a commit's EVIDENCE and HEADS leaves. Runs before they are stored, so that a crash cannot lose the evidence.
-    pub(super) fn hear(&mut self, step: &mut SyncStepContext<'_>, commit: &MirrorCommit) {
+    pub(super) fn hear(&mut self, step: &mut StepContext<'_>, commit: &MirrorCommit) {
         let mut named = Vec::new();
         let Some(mirror) = self.mirrors.get_mut(&commit.log) else { return };
         for entry in &commit.entries {
@@ -33,7 +33,7 @@ impl SyncEngine {
     }
 
     /// Verifies all pending evidence. After a roster change, also retries evidence about unknown logs or keys.
-    pub(super) fn judge_all_waiting(&mut self, step: &mut SyncStepContext<'_>, is_new_roster: bool) {
+    pub(super) fn judge_all_waiting(&mut self, step: &mut StepContext<'_>, is_new_roster: bool) {
         for log in self.busy() {
             if let Some(mirror) = self.mirrors.get_mut(&log).filter(|mirror| !mirror.unjudged.is_empty()) {
                 mirror.unjudged.values_mut().for_each(|waiting| waiting.awaits_roster &= !is_new_roster);
@@ -42,7 +42,7 @@ impl SyncEngine {
         }
     }
 
-    fn judge_waiting(&mut self, step: &mut SyncStepContext<'_>, witness: &LogId) {
+    fn judge_waiting(&mut self, step: &mut StepContext<'_>, witness: &LogId) {
         let Some(mirror) = self.mirrors.get_mut(witness) else { return };
         let waiting = std::mem::take(&mut mirror.unjudged);
         let mut later = BTreeMap::new();
@@ -67,7 +67,7 @@ impl SyncEngine {
     }
 
     /// Requests signed checkpoints for reported heads that contradict the local copies.
-    fn doubt(&mut self, step: &mut SyncStepContext<'_>, witness: &LogId, heads: &[LogHead]) {
+    fn doubt(&mut self, step: &mut StepContext<'_>, witness: &LogId, heads: &[LogHead]) {
         let mut doubtful = step.history.contradicted(heads);
         doubtful.retain(|head| self.directory.log(&head.log).is_some() && !self.is_closed(&head.log));
         if doubtful.is_empty() {
