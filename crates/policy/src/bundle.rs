@@ -64,20 +64,12 @@ pub struct PolicyBundle {
 impl PolicyBundle {
     /// The baseline of this program.
     pub fn baseline() -> Self {
-        Self {
-            name: "cresset-baseline".to_owned(),
-            version: 3,
-            layer: Layer::Baseline,
-            schema: BASELINE_SCHEMA.to_owned(),
-            policies: BASELINE_POLICIES.to_owned(),
-        }
+        Self::overlay("cresset-baseline", 3, Layer::Baseline, BASELINE_POLICIES)
     }
 
-    /// Creates a consortium or national bundle with the baseline's schema.
+    /// Creates a bundle with the baseline's schema.
     pub fn overlay(name: &str, version: u64, layer: Layer, policies: &str) -> Self {
-        let name = name.to_owned();
-        let policies = policies.to_owned();
-        Self { name, version, layer, schema: BASELINE_SCHEMA.to_owned(), policies }
+        Self { name: name.to_owned(), version, layer, schema: BASELINE_SCHEMA.to_owned(), policies: policies.into() }
     }
 
     /// The canonical bytes.

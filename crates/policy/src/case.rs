@@ -48,22 +48,13 @@ pub struct ExpectedDecision {
 
 impl PolicyTestCase {
     /// Reads a case.
-    ///
-    /// # Errors
-    /// The first missing key, unknown key or invalid value.
     pub fn read(case: &Map<String, Value>) -> Result<Self, CaseError> {
-        let mut fields = CaseTableReader::of("", case);
+        let mut fields = CaseTableReader::of(case);
         let what = fields.text("what")?.unwrap_or_default();
-        let question = fields.text("question")?;
-        let question = match &question {
-            None => PolicyAction::Release,
-            Some(name) => {
-                PolicyAction::ALL.into_iter().find(|one| one.action() == name).ok_or_else(|| CaseError::Value {
-                    name: "question".to_owned(),
-                    value: name.clone(),
-                    expected: PolicyAction::ALL.map(PolicyAction::action).join(", "),
-                })?
-            }
+        let name = fields.text("question")?.unwrap_or_else(|| PolicyAction::Release.action().to_owned());
+        let Some(question) = PolicyAction::ALL.into_iter().find(|one| one.action() == name) else {
+            let expected = PolicyAction::ALL.map(PolicyAction::action).join(", ");
+            return Err(CaseError::Value { name: "question".to_owned(), value: name, expected });
         };
         let resource = fields.table("resource")?;
         let principal = fields.table("principal")?;
@@ -112,24 +103,19 @@ impl fmt::Display for ExpectedDecision {
 
 /// Parses `expect = "held by RULE"` and the optional `obligations = [...]`.
 fn expected(fields: &mut CaseTableReader<'_>) -> Result<ExpectedDecision, CaseError> {
-    let text = fields.text("expect")?.ok_or_else(|| CaseError::Missing { name: "expect".to_owned() })?;
+    let text = fields.text("expect")?.ok_or_else(|| fields.missing("expect"))?;
     let words: Vec<&str> = text.split_whitespace().collect();
-    let (outcome, rule) = match words.as_slice() {
-        ["released", rest @ ..] => (Outcome::Permit, rest),
-        ["held", rest @ ..] => (Outcome::Forbid, rest),
-        _ => return Err(invalid_expectation(&text)),
-    };
-    let rule = match rule {
-        [] => None,
-        ["by", rule] => Some((*rule).to_owned()),
-        _ => return Err(invalid_expectation(&text)),
+    let (outcome, rule) = match words[..] {
+        ["released"] => (Outcome::Permit, None),
+        ["released", "by", rule] => (Outcome::Permit, Some(rule.to_owned())),
+        ["held"] => (Outcome::Forbid, None),
+        ["held", "by", rule] => (Outcome::Forbid, Some(rule.to_owned())),
+        _ => {
+            let expected = "`held`, `released`, `held by RULE` or `released by RULE`".to_owned();
+            return Err(CaseError::Value { name: "expect".to_owned(), value: text.clone(), expected });
+        }
     };
     Ok(ExpectedDecision { outcome, rule, obligations: fields.obligations("obligations")? })
-}
-
-fn invalid_expectation(text: &str) -> CaseError {
-    let expected = "`held`, `released`, `held by RULE` or `released by RULE`".to_owned();
-    CaseError::Value { name: "expect".to_owned(), value: text.to_owned(), expected }
 }
 
 /// An export needs `context.surface`. Enrichment queries third parties, so its client kind must be `anyone`.

@@ -47,8 +47,7 @@ struct ResourceInputs {
 
 impl ResourceInputs {
     fn of(input: &DecisionInput, identifier: IdentifierForm) -> Self {
-        let class = &input.marking;
-        let situation = &input.situation;
+        let DecisionInput { marking: class, situation, .. } = input;
         Self {
             class: class.clone(),
             object: situation.object.clone(),
@@ -62,8 +61,7 @@ impl ResourceInputs {
     /// Whether `input` would produce the same resource entity.
     fn is(&self, input: &DecisionInput, with: IdentifierForm) -> bool {
         let Self { class, object, own_country, embargoed: early, expired: late, identifier } = self;
-        let marking = &input.marking;
-        let situation = &input.situation;
+        let DecisionInput { marking, situation, .. } = input;
         (identifier, own_country) == (&with, &situation.own_country)
             && (*early, *late) == (embargoed(marking, situation), expired(marking, situation))
             && (class, object) == (marking, &situation.object)

@@ -82,32 +82,26 @@ pub fn check(
     layer: Layer,
     below: &[PolicyBundle],
 ) -> Result<PolicyCheckReport, EngineError> {
-    bounds::with_stack(|| check_here(source, layer, below))
-}
-
-fn check_here(
-    source: &PolicySourceText,
-    layer: Layer,
-    below: &[PolicyBundle],
-) -> Result<PolicyCheckReport, EngineError> {
-    let mut loading = EngineBuilder::begin(below.first().ok_or(EngineError::Layers)?)?;
-    let mut known = Vec::new();
-    for bundle in below {
-        loading.add(bundle)?;
-        // Look for redundancy only against the baseline: a hub may repeat a consortium rule in case it is removed.
-        if bundle.layer == Layer::Baseline {
-            known.extend(bundle.policies.parse::<PolicySet>().iter().flat_map(PolicySet::policies).cloned());
+    bounds::with_stack(|| {
+        let mut loading = EngineBuilder::begin(below.first().ok_or(EngineError::Layers)?)?;
+        let mut known = Vec::new();
+        for bundle in below {
+            loading.add(bundle)?;
+            // Look for redundancy only against the baseline: a hub may repeat a consortium rule in case it is removed.
+            if bundle.layer == Layer::Baseline {
+                known.extend(bundle.policies.parse::<PolicySet>().iter().flat_map(PolicySet::policies).cloned());
+            }
         }
-    }
-    let mut checking = PolicyChecker { layer, loading, written: Vec::new(), found: Vec::new() };
-    statements(source.text()).into_iter().for_each(|statement| checking.statement(statement));
-    let PolicyChecker { loading, written, mut found, .. } = checking;
-    found.extend(dead::faults(&written, &known));
-    found.sort_by_key(|fault| fault.range.start);
-    let ids = written.iter().filter_map(|one| one.policy.annotation("id"));
-    Ok(PolicyCheckReport {
-        rules: ids.filter_map(|id| loading.rule(layer, id)).collect(),
-        findings: found.into_iter().map(|fault| fault.finding(source)).collect(),
+        let mut checking = PolicyChecker { layer, loading, written: Vec::new(), found: Vec::new() };
+        statements(source.text()).into_iter().for_each(|statement| checking.statement(statement));
+        let PolicyChecker { loading, written, mut found, .. } = checking;
+        found.extend(dead::faults(&written, &known));
+        found.sort_by_key(|fault| fault.range.start);
+        let ids = written.iter().filter_map(|one| one.policy.annotation("id"));
+        Ok(PolicyCheckReport {
+            rules: ids.filter_map(|id| loading.rule(layer, id)).collect(),
+            findings: found.into_iter().map(|fault| fault.finding(source)).collect(),
+        })
     })
 }
 
@@ -122,8 +116,7 @@ struct UnlocatedFinding {
 impl UnlocatedFinding {
     fn finding(self, source: &PolicySourceText) -> PolicyFinding {
         let Self { severity, message, hint, range } = self;
-        let place = place(source, range);
-        PolicyFinding { severity, message, hint, place }
+        PolicyFinding { severity, message, hint, place: place(source, range) }
     }
 }
 
@@ -203,9 +196,7 @@ impl<'a> PolicyChecker<'a> {
         for warning in result.validation_warnings() {
             self.add_cedar(Severity::Warning, statement, &DetailedError::from(warning));
         }
-        for policy in parsed.policies() {
-            self.written.push(ParsedPolicy { statement, policy: policy.clone() });
-        }
+        self.written.extend(parsed.policies().map(|policy| ParsedPolicy { statement, policy: policy.clone() }));
     }
 
     /// Records a Cedar diagnostic and those related to it.

@@ -20,7 +20,7 @@ pub(crate) struct ConditionTerm {
 /// Splits a policy's condition into a conjunction of terms. Returns `None` if Cedar cannot produce a syntax tree.
 pub(crate) fn terms(policy: &Policy) -> Option<Vec<ConditionTerm>> {
     let mut terms = Vec::new();
-    for clause in policy.to_pst().ok()?.body().clauses().clone() {
+    for clause in clauses(policy)? {
         match clause {
             Clause::When(expr) => split(&expr, true, &mut terms),
             Clause::Unless(expr) => split(&expr, false, &mut terms),
@@ -29,8 +29,8 @@ pub(crate) fn terms(policy: &Policy) -> Option<Vec<ConditionTerm>> {
     Some(terms)
 }
 
-fn clauses(policy: &Policy) -> Vec<Clause> {
-    policy.to_pst().map(|policy| policy.body().clauses().clone()).unwrap_or_default()
+fn clauses(policy: &Policy) -> Option<Vec<Clause>> {
+    Some(policy.to_pst().ok()?.body().clauses().clone())
 }
 
 fn split(expr: &Arc<Expr>, holds: bool, terms: &mut Vec<ConditionTerm>) {
@@ -76,7 +76,7 @@ impl CedarRequest<'_> {
     /// The attributes that decided whether the policy applies, with their values; null for an absent one.
     pub(crate) fn decisive(&self, policy: &Policy) -> BTreeMap<String, Value> {
         let mut found = BTreeMap::new();
-        for Clause::When(expr) | Clause::Unless(expr) in clauses(policy) {
+        for Clause::When(expr) | Clause::Unless(expr) in clauses(policy).unwrap_or_default() {
             self.decide(&expr, &mut found);
         }
         found
@@ -104,10 +104,7 @@ impl CedarRequest<'_> {
                 Expr::HasAttr { expr, attrs } => Some(vec![format!("{}.{}", variable(expr)?, attrs.first())]),
                 part => attribute(part).map(|name| vec![name]),
             },
-            &|mut left: Vec<String>, right| {
-                left.extend(right);
-                left
-            },
+            &|left: Vec<String>, right| [left, right].concat(),
             Vec::new(),
         );
         for name in names {

@@ -56,7 +56,7 @@ struct ActionPolicies {
     policies: PolicySet,
 }
 
-/// Obligations are evaluated on `exact`. The action is evaluated on `generalised` if they generalise the identifier.
+/// An input in two variants. `generalised` is set, and decides the action, if policy blurs the identifier (to its /24, say).
 struct CedarInputs {
     exact: CedarInput,
     generalised: Option<CedarInput>,
@@ -201,7 +201,7 @@ impl Engine {
         Some(CedarInputs { exact, generalised })
     }
 
-    /// Whether obligations generalise the identifier to a form that it has. Returns `None` if evaluation fails.
+    /// Whether policy replaces the identifier with a less precise value that exists, such as its /24. `None` if evaluation fails.
     fn leaves_generalised(&self, input: &DecisionInput, case: &CedarInput) -> Option<bool> {
         let coarser = &input.marking.findings.coarser;
         if !self.generalises || coarser.is_empty() || !input.question.hands_out() {

@@ -55,11 +55,9 @@ pub fn explain(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<D
             continue;
         };
         let goes = released.contains(&class);
-        let rules = if goes || answer.outcome == Outcome::Forbid {
-            answer.rules.clone()
-        } else {
-            vec![CONTAINER_HELD.to_owned()]
-        };
+        let follows_container = !goes && answer.outcome == Outcome::Permit;
+        let rules = if follows_container { vec![CONTAINER_HELD.to_owned()] } else { answer.rules.clone() };
+        let obligations = answer.obligations.iter().copied().chain(strips.then_some(STRIP));
         let reason = |id: &String| {
             Some(RuleExplanation { rule: engine.rule(id)?.clone(), inputs: decisive_inputs(engine, &input, id) })
         };
@@ -67,11 +65,7 @@ pub fn explain(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<D
             units,
             outcome: if goes { Outcome::Permit } else { Outcome::Forbid },
             reasons: rules.iter().filter_map(reason).collect(),
-            obligations: if goes {
-                answer.obligations.iter().copied().chain(strips.then_some(STRIP)).collect()
-            } else {
-                BTreeSet::new()
-            },
+            obligations: if goes { obligations.collect() } else { BTreeSet::new() },
         });
     }
     explained.sort_by(|a, b| a.units.cmp(&b.units));

@@ -135,7 +135,7 @@ impl DecisionInput {
         Self { question: PolicyAction::Train, marking, principal: Principal::Client(audience), situation }
     }
 
-    /// Opening records about an object to an auditor, whose groups are the scope of the audit.
+    /// The input for showing an object's log records to an auditor, whose groups are the scope of the audit.
     pub fn read(marking: MarkingClass, auditor: Client, situation: DecisionContext) -> Self {
         Self { question: PolicyAction::Read, marking, principal: Principal::Client(auditor), situation }
     }

@@ -12,9 +12,6 @@ use crate::obligation::Obligation;
 use crate::plan::{Addressing, PlanError, PlannedView, Recipient, ReleaseOrigin, ReleasePlan, plan_release_in};
 
 /// [`plan_release_in`] for a MISP event.
-///
-/// # Errors
-/// As [`plan_release_in`].
 pub fn plan_release(
     engine: &Engine,
     object: &CtiObject,
@@ -37,17 +34,11 @@ pub fn stated_kind(units: &Units) -> ObjectKind {
 
 impl Detectors {
     /// [`Detectors::examine_in`] for a MISP event, without the report.
-    ///
-    /// # Errors
-    /// As [`Detectors::examine_in`].
     pub fn examine(&self, object: &mut CtiObject) -> Result<(), DetectorError> {
         self.examine_with_report(object).map(drop)
     }
 
     /// [`Detectors::examine_in`] for a MISP event.
-    ///
-    /// # Errors
-    /// As [`Detectors::examine_in`].
     pub fn examine_with_report(&self, object: &mut CtiObject) -> Result<RepeatedValueReport, DetectorError> {
         self.examine_in(&MispSchema, object)
     }

@@ -92,7 +92,7 @@ impl Obligation {
         !matches!(self, Self::SecondPerson)
     }
 
-    /// The coarser forms that a generalising obligation allows; `None` for other obligations.
+    /// The less precise values (network, country...) that may replace an identifier. `None` if this obligation does not generalise.
     pub const fn forms(self) -> Option<&'static [CoarserForm]> {
         use CoarserForm::{AutonomousSystem, Country, Day, Hour, MailDomain, Network, Pseudonym};
         match self {
@@ -104,23 +104,23 @@ impl Obligation {
         }
     }
 
-    /// Whether it changes anything about a unit.
+    /// Whether applying this obligation would remove or generalise any field of the unit.
     pub fn concerns_in(self, schema: &dyn Schema, unit: &Unit) -> bool {
         self.generalises(unit) || unit.attributes.iter().any(|field| self.drops_in(schema, unit, field))
     }
 
-    /// Only non-attacker identifiers have coarser forms, so checking the marking is enough.
+    /// Whether this obligation blurs the unit's value. Attackers' identifiers always stay exact.
     fn generalises(self, unit: &Unit) -> bool {
         self.forms().is_some() && unit.marking.identifier_role > Some(IdentifierRole::Attacker)
     }
 
-    /// Whether at least one of `duties` generalises, and some form in `coarser` is allowed by all that do.
+    /// Whether `duties` require generalising, and one of the available forms (network, country...) satisfies all of them.
     pub fn leave_a_form(duties: &BTreeSet<Self>, coarser: &BTreeSet<CoarserForm>) -> bool {
         let allowed: Vec<&[CoarserForm]> = duties.iter().filter_map(|duty| duty.forms()).collect();
         !allowed.is_empty() && coarser.iter().any(|form| allowed.iter().all(|forms| forms.contains(form)))
     }
 
-    /// Whether this field of a unit must be dropped. A field without a role always is: it might hold anything.
+    /// Whether this obligation removes the field. Any redaction also removes unknown fields, which could hold anything.
     pub fn drops_in(self, schema: &dyn Schema, unit: &Unit, field: &Attribute) -> bool {
         let roles = schema.roles(unit, field);
         match self {

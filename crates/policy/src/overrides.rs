@@ -57,7 +57,7 @@ impl Interventions {
     /// The CBOR map key in a release record.
     pub(crate) const KEY: u32 = 1000;
 
-    /// `answered_signs` counts the signs of restriction that a reviewer answered. `None` if there is nothing to record.
+    /// `answered_signs` counts the hints of restricted content that a reviewer resolved. `None` if there is nothing to record.
     pub fn new(overrides: Option<Overrides>, answered_signs: Option<u64>) -> Option<Self> {
         let is_empty = overrides.is_none() && answered_signs.is_none();
         (!is_empty).then(|| Self { answered_signs, ..overrides.unwrap_or_default().into() })

@@ -108,7 +108,7 @@ pub struct PlannedView {
 }
 
 impl PlannedView {
-    /// Whether the view discloses a unit, by its number in the object, and this attribute of it.
+    /// Whether the recipients get the unit at index `number` and, if given, this attribute of the unit.
     pub fn discloses_in(&self, schema: &dyn Schema, number: usize, unit: &Unit, attribute: Option<&Attribute>) -> bool {
         let Ok(number) = u32::try_from(number) else { return false };
         let mut duties = self.obligations.get(&number).into_iter().flatten();
@@ -116,7 +116,7 @@ impl PlannedView {
             && attribute.is_none_or(|attribute| !duties.any(|duty| duty.drops_in(schema, unit, attribute)))
     }
 
-    /// Selects what the view [discloses](Self::discloses_in), except an attribute count that would reveal withheld attributes.
+    /// Returns a filter like [`Self::discloses_in`] that also hides the object's indicator count if indicators were withheld.
     pub fn payload_filter_in(
         &self,
         schema: &dyn Schema,

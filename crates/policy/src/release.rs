@@ -261,10 +261,7 @@ impl ReleaseAudit {
             next += u32::from(*answer == next);
         }
         require(usize::try_from(next).ok() == Some(self.answers.len()), "an answer is never used")?;
-        require(
-            self.answers.iter().collect::<BTreeSet<_>>().len() == self.answers.len(),
-            "`answers` contains a duplicate",
-        )
+        require(BTreeSet::from_iter(&self.answers).len() == self.answers.len(), "`answers` contains a duplicate")
     }
 }
 

@@ -135,16 +135,10 @@ pub fn kind_name(kind: UnitKind) -> &'static str {
 
 fn hub_text(out: &mut String, plan: &ReleasePlan, hub: &HubPlan) {
     let total = plan.units.len();
-    let _ = writeln!(
-        out,
-        "\n{} {} gets {} of {total} units{}",
-        hub.country,
-        hub.domain,
-        hub.released.len(),
-        how(plan, hub)
-    );
-    if !hub.released.is_empty() {
-        let _ = writeln!(out, "  goes {:>5}  {}", hub.released.len(), types(plan, &hub.released));
+    let HubPlan { country, domain, released, .. } = hub;
+    let _ = writeln!(out, "\n{country} {domain} gets {} of {total} units{}", released.len(), how(plan, hub));
+    if !released.is_empty() {
+        let _ = writeln!(out, "  goes {:>5}  {}", released.len(), types(plan, released));
     }
     for held in held_by_rule(hub) {
         let _ = writeln!(out, "  held {:>5}  {}: {}", held.units.len(), held.rule.id, held.rule.words);
@@ -185,15 +179,11 @@ fn types(plan: &ReleasePlan, units: &[u32]) -> String {
 }
 
 fn ranges(units: &[u32]) -> String {
-    let mut ranges: Vec<(u32, u32)> = Vec::new();
-    for unit in units {
-        match ranges.last_mut() {
-            Some((_, last)) if *last + 1 == *unit => *last = *unit,
-            _ => ranges.push((*unit, *unit)),
-        }
-    }
-    let word = |(first, last): (u32, u32)| if first == last { first.to_string() } else { format!("{first}-{last}") };
-    ranges.into_iter().map(word).collect::<Vec<_>>().join(",")
+    let ranges = units.chunk_by(|a, b| a + 1 == *b).map(|run| match run {
+        [first, .., last] => format!("{first}-{last}"),
+        single => single.iter().map(u32::to_string).collect(),
+    });
+    ranges.collect::<Vec<_>>().join(",")
 }
 
 /// Groups a hub's withheld units by their first deciding rule, ordered by rank.

@@ -141,8 +141,7 @@ fn replay_with(audit: &ReleaseAudit, engine: &Engine) -> ReplayResult {
             let found = RecordedDecision::from(engine.decide(&input).as_ref());
             if found != *logged {
                 let logged = logged.to_string();
-                let found = found.to_string();
-                return ReplayResult::Differs { class, hub: Some(recipient.hub), logged, found };
+                return ReplayResult::Differs { class, hub: Some(recipient.hub), logged, found: found.to_string() };
             }
             decisions += 1;
         }

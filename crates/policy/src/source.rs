@@ -33,11 +33,7 @@ impl PolicySourceText {
     /// A file is unreadable, not UTF-8 or too large, or the directory has no policy files or too many.
     pub fn read(path: &Path) -> Result<Self, SourceError> {
         let mut source = Self::default();
-        if !path.is_dir() {
-            source.add(path)?;
-            return Ok(source);
-        }
-        let files = files(path, EXTENSION)?;
+        let files = if path.is_dir() { files(path, EXTENSION)? } else { vec![path.to_owned()] };
         if files.is_empty() {
             return Err(SourceError::Empty { path: path.to_owned() });
         }

@@ -27,13 +27,8 @@ pub(crate) fn statements(text: &str) -> Vec<Statement<'_>> {
     statements
 }
 
-/// Every policy without its comments and whatever it has in quotes.
-pub(crate) fn bare_policies(text: &str) -> Vec<String> {
-    without_quotes_and_comments(text).split(';').map(str::to_owned).collect()
-}
-
 /// The text with a blank for each byte of a comment or of something in quotes.
-fn without_quotes_and_comments(text: &str) -> String {
+pub(crate) fn without_quotes_and_comments(text: &str) -> String {
     #[derive(PartialEq)]
     enum LexerState {
         Code,

@@ -153,11 +153,8 @@ fn combinations(items: &[SuggestedChange], size: usize) -> Vec<Vec<SuggestedChan
 
 /// Changes that could make a difference to this input.
 fn candidates(input: &DecisionInput, groups: &BTreeSet<GroupId>) -> Vec<SuggestedChange> {
-    let Principal::Hub(hub) = &input.principal else { return Vec::new() };
-    let marking = &input.marking;
-    let situation = &input.situation;
-    let countries = &marking.releasable_to;
-    let elsewhere = countries.as_ref().is_some_and(|list| !list.contains(&hub.country));
+    let DecisionInput { principal: Principal::Hub(hub), marking, situation, .. } = input else { return Vec::new() };
+    let elsewhere = marking.releasable_to.as_ref().is_some_and(|list| !list.contains(&hub.country));
     let single = [
         (!hub.named).then_some(SuggestedChange::NameHub),
         situation.only.then_some(SuggestedChange::WithoutOnly),
@@ -191,9 +188,7 @@ fn changed(input: &DecisionInput, way: &[SuggestedChange]) -> DecisionInput {
 
 impl SuggestedChange {
     fn apply(&self, input: &mut DecisionInput) {
-        let Principal::Hub(hub) = &mut input.principal else { return };
-        let marking = &mut input.marking;
-        let situation = &mut input.situation;
+        let DecisionInput { principal: Principal::Hub(hub), marking, situation, .. } = input else { return };
         match self {
             Self::NameHub => hub.named = true,
             Self::AddressGroup(group) => {

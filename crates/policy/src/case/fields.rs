@@ -13,25 +13,20 @@ use crate::obligation::Obligation;
 
 pub(super) struct CaseTableReader<'a> {
     /// The key prefix for error messages, such as `resource.`.
-    prefix: &'static str,
+    prefix: String,
     values: Option<&'a Map<String, Value>>,
     known: Vec<&'static str>,
 }
 
 impl<'a> CaseTableReader<'a> {
-    pub(super) fn of(prefix: &'static str, values: &'a Map<String, Value>) -> Self {
-        Self { prefix, values: Some(values), known: Vec::new() }
+    pub(super) fn of(values: &'a Map<String, Value>) -> Self {
+        Self { prefix: String::new(), values: Some(values), known: Vec::new() }
     }
 
     /// Returns a nested table, treating a missing one as empty.
-    pub(super) fn table(&mut self, key: &'static str) -> Result<CaseTableReader<'a>, CaseError> {
-        let prefix = match key {
-            "resource" => "resource.",
-            "principal" => "principal.",
-            _ => "context.",
-        };
+    pub(super) fn table(&mut self, key: &'static str) -> Result<Self, CaseError> {
         let values = self.read(key, "a table", Value::as_object)?;
-        Ok(CaseTableReader { prefix, values, known: Vec::new() })
+        Ok(Self { prefix: format!("{key}."), values, known: Vec::new() })
     }
 
     /// Fails if the table has a key that was never read.

@@ -39,7 +39,7 @@ impl RoleTags {
     }
 }
 
-/// The path of the element whose role tags apply to a unit: its innermost non-tag list member. Empty for the object itself.
+/// The path of the element, such as a MISP attribute, whose role tags apply to a unit. Empty if that is the whole object.
 pub fn answering_element(unit: &Unit) -> &[PathStep] {
     let shared = unit.attributes.first().and_then(|first| first.path.get(..common_steps(&unit.attributes)));
     let shared = shared.unwrap_or_default();

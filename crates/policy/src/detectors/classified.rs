@@ -159,11 +159,8 @@ fn mark_alone(part: &str) -> Option<ClassificationAuthority> {
 fn normalise_words(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push(' ');
-    for c in text.chars() {
+    for c in text.chars().filter(|c| !super::phrases::is_invisible(*c)) {
         let folded = match c {
-            '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}'..='\u{2064}' | '\u{300}'..='\u{36f}' | '\u{feff}' => {
-                continue;
-            }
             'à'..='å' => 'a',
             'À'..='Å' => 'A',
             'è'..='ë' => 'e',

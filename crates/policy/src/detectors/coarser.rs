@@ -10,7 +10,7 @@ use cresset_protocol::object::schema::{Schema, UnitRole};
 use super::Detectors;
 use super::field::{identifier, text};
 
-/// Adds every coarser form of each value. An unrecognised value gets only a pseudonym, and only if it is the unit's main value.
+/// Adds generalised values to a unit: a network, mail domain or pseudonym for its main value, and the hour and day of each time.
 pub(super) fn add(schema: &dyn Schema, unit: &mut Unit, object: &ObjectUuid, detectors: &Detectors) {
     let subject = identifier(schema, unit).map(|attribute| attribute.path.clone());
     let is_proposal = schema.unit_role(unit) == UnitRole::Proposal;

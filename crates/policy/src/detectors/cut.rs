@@ -17,7 +17,7 @@ const FIELD_BYTES_MAX: usize = 64;
 
 pub(super) struct MarkedUnit {
     pub(super) unit: Unit,
-    /// The original position of the unit whose value this one repeats, and the restriction inherited from it.
+    /// Set if this unit repeats a restricted value: the source unit's index before splitting, and the inherited restriction.
     pub(super) repeats: Option<(u32, Restriction)>,
 }
 
@@ -41,7 +41,7 @@ impl<'a> UnitSplitter<'a> {
         Self { look, restricted, answers, around: Vec::new() }
     }
 
-    /// Whether [`Self::cut`] would return a unit as it is, provided that it did so for all units before.
+    /// Whether a unit needs neither a stricter marking nor splitting. Valid only if the same was true of all earlier units.
     pub(super) fn leaves_unchanged(&self, unit: &Unit) -> bool {
         let (own, apart) = self.examine(unit, common_steps(&unit.attributes));
         own.restriction.is_none() && apart.is_empty()

@@ -3,6 +3,8 @@
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::schema::{FieldRoles, UnitRole};
 
+use super::text::tail;
+
 /// Whether `name@domain` does not identify a person.
 pub(super) fn is_impersonal_mailbox(mailbox: &str) -> bool {
     let mailbox = mailbox.to_ascii_lowercase();
@@ -24,12 +26,12 @@ fn is_role(name: &str) -> bool {
     ];
     let is_role_word = |word: &str| WORDS.contains(&word) || ENDINGS.iter().any(|ending| word.ends_with(ending));
     let words = || name.split(['.', '-', '_', '+']);
-    // One other word may name a product or a region. Two may be a person's name.
+    // Allow one non-role word, as in `acme-security`. Two, as in `jane.doe.security`, may be a person's name.
     let others = words().filter(|word| !is_role_word(word)).count();
     others == 0 || (others == 1 && words().any(|word| ENDINGS.iter().any(|ending| word.ends_with(ending))))
 }
 
-/// Archives of mailing lists have the list's address in their links.
+/// Whether an address is a mailing list's. Such addresses often appear in links to list archives.
 fn is_mailing_list(name: &str, domain: &str) -> bool {
     domain.starts_with("lists.") || name.ends_with("announce")
 }
@@ -61,16 +63,14 @@ pub(super) fn is_desk_phone(phone: &str, before: &str) -> bool {
     const DESKS: [&str; 6] = ["customer service", "help desk", "helpdesk", "hotline", "service desk", "support"];
     const CONTEXT_BYTES: usize = 48;
     let digits: String = phone.chars().filter(char::is_ascii_digit).collect();
-    let start = before.ceil_char_boundary(before.len().saturating_sub(CONTEXT_BYTES));
-    let context = before.get(start..).unwrap_or_default().to_ascii_lowercase();
+    let context = tail(before, CONTEXT_BYTES).to_ascii_lowercase();
     FREE.iter().any(|prefix| digits.starts_with(prefix)) || DESKS.iter().any(|desk| context.contains(desk))
 }
 
 /// Whether the detection rule text before an email address credits it as the author's. Licences require keeping the credit.
 pub(super) fn is_authors_mailbox(before: &str) -> bool {
     const CONTEXT_BYTES: usize = 200;
-    let start = before.ceil_char_boundary(before.len().saturating_sub(CONTEXT_BYTES));
-    let context = before.get(start..).unwrap_or_default().to_ascii_lowercase();
+    let context = tail(before, CONTEXT_BYTES).to_ascii_lowercase();
     let line = context.rsplit('\n').next().unwrap_or_default();
     let open_field = line.rsplit_once('=').filter(|(_, value)| value.matches('"').count() == 1);
     match open_field.and_then(|(key, _)| key.split_whitespace().next_back()) {

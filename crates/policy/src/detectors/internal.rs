@@ -19,9 +19,6 @@ pub struct InternalAssets {
 
 impl InternalAssets {
     /// Parses networks (`193.0.2.0/24`) and domains (`ministry.example`, subdomains included).
-    ///
-    /// # Errors
-    /// The first invalid network or domain.
     pub fn new(networks: &[String], domains: &[String]) -> Result<Self, InternalAssetError> {
         let network = |text: &String| {
             let single = || IpAddr::from_str(text).map(IpNet::from).ok();

@@ -15,7 +15,7 @@ const IDENTIFIER_BYTES_MAX: usize = 253;
 
 type Roles = BTreeMap<String, IdentifierRole>;
 
-/// The role of each value that an attribute lists. Most objects mention no identifier, so the values are collected on first use.
+/// Maps each indicator value to its role (attacker, victim...). Built on first use, because most objects never need it.
 pub(super) struct KnownRoles<'a> {
     source: Option<(&'a dyn Schema, &'a Units)>,
     roles: OnceCell<Roles>,

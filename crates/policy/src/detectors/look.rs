@@ -93,7 +93,7 @@ impl RoleDetector<'_> {
     }
 }
 
-/// Every identifier has a digit or a punctuation mark, however it is disguised.
+/// Whether a text has only letters and word separators. It then needs no search: every identifier has a digit or punctuation.
 fn is_only_words(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_alphabetic() || matches!(byte, b' ' | b'-' | b'_'))
 }

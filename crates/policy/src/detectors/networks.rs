@@ -26,9 +26,6 @@ pub struct NetworkTable {
 
 impl NetworkTable {
     /// Parses lines of `network,AS number,country` (`192.0.2.0/24,AS64500,AT`), skipping empty lines and `#` comments.
-    ///
-    /// # Errors
-    /// The first malformed line.
     pub fn parse(text: &str) -> Result<Self, NetworkTableError> {
         let lines =
             (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));

@@ -170,7 +170,7 @@ fn with_folded(word: HashedWord, c: char) -> HashedWord {
 }
 
 /// Combining accents, soft hyphens and characters of no width.
-const fn is_invisible(c: char) -> bool {
+pub(super) const fn is_invisible(c: char) -> bool {
     matches!(c, '\u{ad}' | '\u{300}'..='\u{36f}' | '\u{200b}'..='\u{200f}' | '\u{2060}'..='\u{2064}' | '\u{feff}')
 }
 

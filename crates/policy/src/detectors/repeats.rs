@@ -118,7 +118,7 @@ impl RestrictedValues {
         if is_full { Err(TooManyValues) } else { Ok(()) }
     }
 
-    /// A TLP:AMBER report may well discuss a TLP:GREEN indicator: a mentioned value takes the label of an attribute that lists it.
+    /// Lets an indicator's own label override that of prose which mentions it: an AMBER report must not restrict a GREEN indicator.
     fn relabel_mentions(&mut self, schema: &dyn Schema, unit: &Unit, listing: &RestrictionSource) {
         let Some(value) = identifier(schema, unit).filter(|value| is_listed(schema, unit, value)).and_then(scalar_text)
         else {
@@ -127,7 +127,7 @@ impl RestrictedValues {
         let mut listing = listing.clone();
         let mut keys = Vec::new();
         each_candidate(&self.endings, &value, 0, &mut |key| {
-            // The attribute may itself be held for repeating another one.
+            // The indicator's value may contain a restricted value, such as a URL with a restricted host.
             if let Some(subject) = self.subjects.get(&key) {
                 listing.add(subject);
             }

@@ -10,7 +10,7 @@ pub(super) struct Restriction {
 }
 
 impl Restriction {
-    /// What a unit's marking adds to that of its container; `None` if nothing.
+    /// The restrictions that a unit has beyond those of its object, such as TLP:RED in a TLP:GREEN event. `None` if there are none.
     pub(super) fn beyond(marking: &Marking, container: &Marking) -> Option<Self> {
         let limits = HandlingRules {
             pap: if marking.pap > container.pap { marking.pap } else { Pap::Clear },
@@ -73,9 +73,8 @@ impl Restriction {
         if let Some(limits) = &self.limits {
             words.extend((limits.tlp > Tlp::Clear).then(|| limits.tlp.label()));
             words.extend((limits.pap > Pap::Clear).then(|| limits.pap.label()));
-            let groups = limits.groups.as_ref();
-            words
-                .extend(groups.map(|groups| if groups.is_empty() { "own organisation only" } else { "sharing group" }));
+            let is_own = limits.groups.as_ref().map(|groups| groups.is_empty());
+            words.extend(is_own.map(|is_own| if is_own { "own organisation only" } else { "sharing group" }));
             words.extend(limits.not_before.map(|_| "embargo"));
             words.extend(limits.held.map(|_| "held for review"));
         }
@@ -92,7 +91,7 @@ impl Restriction {
 /// Merges two markings so that only recipients allowed by both remain.
 fn both(one: &Marking, other: &Marking) -> Marking {
     let merged = one.merge(other);
-    // A sharing group releases TLP:AMBER to its members. One marking's group must not release the other's TLP:AMBER.
+    // TLP:AMBER without a group must not gain recipients from the other marking's group, so tighten it to AMBER+STRICT.
     let is_unaddressed = |marking: &Marking| marking.tlp == Tlp::Amber && marking.groups.is_none();
     let has_group = merged.groups.as_ref().is_some_and(|groups| !groups.is_empty());
     if has_group && (is_unaddressed(one) || is_unaddressed(other)) {

@@ -166,11 +166,15 @@ fn addresses(text: &str) -> impl Iterator<Item = IdentifierMatch<'_>> {
     v4.chain(ipv6::addresses(text).map(|address| IdentifierMatch::Address(address.into(), false)))
 }
 
+/// The longest suffix of at most `bytes` bytes.
+pub(super) fn tail(text: &str, bytes: usize) -> &str {
+    text.get(text.ceil_char_boundary(text.len().saturating_sub(bytes))..).unwrap_or_default()
+}
+
 /// Whether a text ends with `version`, `FileVersion="`, `build ` or the name of a product as in `Agent/`.
 fn announces_version(before: &str) -> bool {
     const CONTEXT_BYTES: usize = 40;
-    let before =
-        before.get(before.ceil_char_boundary(before.len().saturating_sub(CONTEXT_BYTES))..).unwrap_or_default();
+    let before = tail(before, CONTEXT_BYTES);
     if let Some(product) = before.strip_suffix('/') {
         let product = product.rsplit([' ', '(', '"', '\'']).next().unwrap_or_default();
         return product.starts_with(char::is_uppercase) && !product.contains(['/', '.', ':']);
@@ -207,11 +211,7 @@ fn is_card(text: &str) -> bool {
     let digits: Vec<u32> = text.chars().filter_map(|c| c.to_digit(10)).collect();
     let leading = |count: usize| digits.iter().take(count).fold(0, |number, digit| number * 10 + digit);
     let issued = match digits.len() {
-        16 => {
-            matches!(leading(1), 4)
-                || matches!(leading(2), 51..=55 | 35 | 65)
-                || matches!(leading(4), 2221..=2720 | 6011)
-        }
+        16 => matches!(leading(2), 35 | 40..=49 | 51..=55 | 65) || matches!(leading(4), 2221..=2720 | 6011),
         15 => matches!(leading(2), 34 | 37),
         14 => matches!(leading(2), 36 | 38),
         _ => false,

@@ -77,7 +77,7 @@ impl ValueCollector<'_> {
         let kind = value_type.single().unwrap_or(ValueKind::Other);
         match kind {
             ValueKind::Generic => return,
-            // Many people share these: a title may name the country of a victim.
+            // A victim's country or nationality identifies nobody, so other fields may repeat it unless it has its own label.
             ValueKind::Demographic | ValueKind::TargetCountry if !is_labelled => return,
             ValueKind::Term => return self.of_prose(value, false),
             _ => {}
@@ -122,7 +122,7 @@ impl ValueCollector<'_> {
         }
     }
 
-    /// The indicators in free text, and a short body as a whole.
+    /// Adds the indicators that a text mentions. A short report body is also added whole, to detect verbatim copies.
     fn of_prose(&mut self, prose: &str, is_body: bool) {
         if is_body && let Some(phrase) = Phrase::of(prose).filter(|all| !all.is_cut && all.chars >= TOKEN_CHARS_MIN) {
             (self.found)(ValueOccurrence::Mention, prose, phrase);
@@ -139,7 +139,7 @@ impl ValueCollector<'_> {
         }
     }
 
-    /// Addresses, mailboxes, host names, hashes and similar tokens in a text without spaces.
+    /// Adds the IP and email addresses, host names, hashes and similar tokens found in one word.
     fn of_word(&mut self, word: &str) {
         let mut is_mailbox = false;
         any_identifier(word, &mut |found| {
@@ -209,12 +209,12 @@ fn is_host(name: &str) -> bool {
     is_top_level && !is_file_name(name)
 }
 
-/// `ws-0147`, unlike `mail` or `intranet`.
+/// Whether a DNS label identifies one machine (`ws-0147`) instead of a common service (`mail`, `intranet`).
 fn is_machine_name(label: &str) -> bool {
     label.len() >= 6 && label.contains(|c: char| c.is_ascii_digit()) && label.contains(char::is_alphabetic)
 }
 
-/// A hash, a key or a case number: long, with letters and digits. Vulnerability ids and times are public.
+/// Whether a word looks like a hash, key or case number: long, with letters and digits. CVE ids are public and do not count.
 fn is_token(word: &str) -> bool {
     let count = |is_counted: fn(&u8) -> bool| word.bytes().filter(is_counted).count();
     let letters = count(u8::is_ascii_alphabetic);

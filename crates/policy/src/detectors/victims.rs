@@ -36,7 +36,7 @@ impl Victims {
             if unit.kind == UnitKind::Tag {
                 victims.sectors.extend(labels(schema, &unit).filter_map(|(_, tag)| sector(&tag)));
             }
-            // The value comes first: few are country codes, and reading the type costs more.
+            // Check the value before the type, because that is cheaper and few values are country codes.
             let stated = (unit.kind == UnitKind::Attribute).then(|| schema.value(&unit)).flatten();
             let stated = stated.filter(|value| value.coarser_of().is_none()).and_then(country);
             let is_target = || schema.value_type(&unit).and_then(|it| it.single()) == Some(ValueKind::TargetCountry);

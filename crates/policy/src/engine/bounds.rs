@@ -7,7 +7,7 @@ use std::thread;
 
 use super::EngineError;
 use crate::bundle::BUNDLE_BYTES_MAX;
-use crate::statement::bare_policies;
+use crate::statement::without_quotes_and_comments;
 
 /// Maximum number of operators and brackets in a policy, which bounds its nesting depth.
 pub(crate) const OPERATORS_MAX: usize = 128;
@@ -19,7 +19,7 @@ pub(crate) fn excess(policies: &str) -> Option<String> {
     if policies.len() > BUNDLE_BYTES_MAX {
         return Some(format!("the policies are {} bytes long, but the limit is {BUNDLE_BYTES_MAX}", policies.len()));
     }
-    let most = bare_policies(policies).iter().map(|policy| operators(policy)).max().unwrap_or(0);
+    let most = without_quotes_and_comments(policies).split(';').map(operators).max().unwrap_or(0);
     (most > OPERATORS_MAX)
         .then(|| format!("a policy has {most} operators and brackets, but the limit is {OPERATORS_MAX}"))
 }
@@ -33,8 +33,7 @@ fn operators(policy: &str) -> usize {
         before = if ends_another { ' ' } else { *symbol };
         !ends_another && "([{.!-+*<>=&|".contains(*symbol)
     });
-    let of_symbols = of_symbols.count();
-    of_symbols + policy.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| *word == "if").count()
+    of_symbols.count() + policy.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| *word == "if").count()
 }
 
 /// Runs `work` on a thread with a large stack.

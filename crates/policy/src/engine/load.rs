@@ -143,8 +143,7 @@ impl EngineBuilder {
         let json = policy.to_json().map_err(|e| text(bundle, e))?;
         if let Some(ImpossibleComparison { attribute, word, known }) = literals::impossible(&json) {
             let bundle = bundle.name.clone();
-            let policy = id.to_owned();
-            return Err(EngineError::Word { bundle, policy, attribute, word, known });
+            return Err(EngineError::Word { bundle, policy: id.to_owned(), attribute, word, known });
         }
         self.engine.clock_matters |= reads(&json, "context", "now") || reads(&json, "resource", "logged");
         self.engine.reads_anchoring |= reads(&json, "resource", "anchoring");
@@ -183,19 +182,17 @@ impl EngineBuilder {
     fn check_tightens(&self, bundle: &PolicyBundle, policy: &Policy, id: &str) -> Result<(), EngineError> {
         let touches = |action: &str| is_among(&policy.action_constraint(), &self.engine.vocabulary.action(action));
         let is_only = |actions: &[&str]| actions.iter().any(|action| self.is_only_about(policy, action));
-        let bundle_name = bundle.name.clone();
-        let id = id.to_owned();
         let may = match (bundle.layer, policy.effect()) {
             (Layer::Baseline, _) => true,
             (_, Effect::Forbid) if touches(OBLIGE) || touches(LABEL) => false,
             (_, Effect::Forbid) if touches(WITHDRAW) => {
-                return Err(EngineError::Withdrawal { bundle: bundle_name, policy: id });
+                return Err(EngineError::Withdrawal { bundle: bundle.name.clone(), policy: id.to_owned() });
             }
             (_, Effect::Forbid) => true,
             (Layer::Consortium, Effect::Permit) => is_only(&[OBLIGE, RELAY, LABEL]),
             (Layer::National, Effect::Permit) => is_only(&[OBLIGE]),
         };
-        if may { Ok(()) } else { Err(EngineError::Widens { bundle: bundle_name, policy: id }) }
+        if may { Ok(()) } else { Err(EngineError::Widens { bundle: bundle.name.clone(), policy: id.to_owned() }) }
     }
 
     fn is_only_about(&self, policy: &Policy, action: &str) -> bool {

@@ -141,7 +141,7 @@ pub struct DetectorFindings {
     /// Sectors of victims.
     #[cbor(n(2), skip_if = "BTreeSet::is_empty")]
     pub victim_sectors: BTreeSet<Sector>,
-    /// Coarser forms that its identifier has, unless it is an attacker's.
+    /// The generalisations available for the unit's identifier, such as network or country. Empty for an attacker's identifier.
     #[cbor(n(3), skip_if = "BTreeSet::is_empty")]
     pub coarser: BTreeSet<CoarserForm>,
 }

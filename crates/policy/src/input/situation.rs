@@ -31,7 +31,7 @@ pub struct DecisionContext {
     /// The container is exercise data.
     #[n(6)]
     pub exercise: bool,
-    /// It came by direct delivery (admit), or goes directly to a language model (an export without a surface).
+    /// For `admit`: the object was delivered directly. For an export without a `surface`: the destination is a language model.
     #[n(7)]
     pub direct: bool,
     /// The requester owns the object (withdraw only).

@@ -100,16 +100,8 @@ impl PlanFile {
         roster: (RosterVersion, RosterDigest),
         objects: Vec<PlannedObject>,
     ) -> Self {
-        Self {
-            layout: LAYOUT,
-            hub,
-            made,
-            roster_version: roster.0,
-            roster: roster.1,
-            objects,
-            media_type: None,
-            derived_from: None,
-        }
+        let (roster_version, roster) = roster;
+        Self { layout: LAYOUT, hub, made, roster_version, roster, objects, media_type: None, derived_from: None }
     }
 
     /// The canonical bytes.

@@ -18,8 +18,7 @@ impl ReleaseAudit {
             let answers: Vec<_> = (0..self.classes.len() as u32).map(|class| self.answer(class, at)).collect();
             let (released, held) = fates.entry(answers).or_insert_with(|| self.fate(engine, at)).clone();
             let hub = recipient.hub;
-            let country = recipient.country;
-            HubPlan { hub, country, domain: domain(&hub), released, held, view: None }
+            HubPlan { hub, country: recipient.country, domain: domain(&hub), released, held, view: None }
         });
         plans.collect()
     }

@@ -30,18 +30,15 @@ impl ReleasePlan {
         }
         let mut unclear: BTreeMap<(u32, &str), UnitsAwaitingReview> = BTreeMap::new();
         for held in self.hubs.iter().flat_map(|hub| hub.held.iter()) {
-            // A label that cannot be read counts as TLP:RED only until somebody has answered.
+            // An unreadable label is treated as TLP:RED only pending review, so the TLP:RED rule is not a final denial here.
             let is_unread = self.units.get(held.unit as usize).is_some_and(|unit| unit.marking.held.is_some());
             let rules = held.rules.iter().filter(|rule| !(is_unread && rule.id == RED));
             if !rules.clone().all(|rule| asks(rule)) || !settle(held.unit) {
                 continue;
             }
             for rule in rules {
-                let entry = unclear.entry((rule.rank, &rule.id));
-                entry
-                    .or_insert_with(|| UnitsAwaitingReview { rule: rule.clone(), units: Vec::new() })
-                    .units
-                    .push(held.unit);
+                let empty = || UnitsAwaitingReview { rule: rule.clone(), units: Vec::new() };
+                unclear.entry((rule.rank, &rule.id)).or_insert_with(empty).units.push(held.unit);
             }
         }
         let mut unclear: Vec<UnitsAwaitingReview> = unclear.into_values().collect();
