@@ -65,9 +65,6 @@ pub fn certificate_request(store: &dyn KeyStore, key: &KeyName, domain: &str) ->
 }
 
 /// Signs the request's digest with every signing key of the hub.
-///
-/// # Errors
-/// The key store fails to sign.
 pub fn prove_possession(
     store: &dyn KeyStore,
     names: &HubKeyNames,

@@ -18,7 +18,7 @@ pub(crate) struct KeyFiles {
     loaded: Mutex<BTreeMap<KeyName, (KeyKind, Arc<SoftwareKey>)>>,
 }
 
-/// Bytes that go to or come from a key file.
+/// Key material, which is wiped from memory when dropped.
 pub(crate) type KeyBytesResult = Result<Zeroizing<Vec<u8>>, KeyStoreError>;
 
 impl KeyFiles {

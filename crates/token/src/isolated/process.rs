@@ -96,22 +96,13 @@ impl SignerProcess {
             let hearing = socket.try_clone().map_err(cannot)?;
             hearing.set_read_timeout(None).map_err(cannot)?;
             let heard = calls.clone();
-            std::thread::Builder::new()
-                .name("signer".into())
-                .spawn(move || heard.dispatch_responses(hearing))
-                .map_err(cannot)?;
+            let thread = std::thread::Builder::new().name("signer".into());
+            thread.spawn(move || heard.dispatch_responses(hearing)).map_err(cannot)?;
             Ok(answer)
         });
-        match hearing {
-            Ok(opened) => {
-                let permits = Permits::new(opened.calls);
-                Ok((Self { socket: Mutex::new(socket), permits, calls, number: AtomicU64::new(1) }, opened))
-            }
-            Err(fault) => {
-                calls.end();
-                Err(fault)
-            }
-        }
+        let opened = hearing.inspect_err(|_| calls.end())?;
+        let permits = Permits::new(opened.calls);
+        Ok((Self { socket: Mutex::new(socket), permits, calls, number: AtomicU64::new(1) }, opened))
     }
 
     pub(super) fn call(&self, request: SignerRequest<'_>) -> Result<Result<Frame, KeyStoreError>, SignerLost> {

@@ -64,10 +64,8 @@ pub fn serve() -> Result<(), ServeError> {
         Err(error) => return tell(&mut socket, Err(error)),
     };
     let workers = store.sessions().clamp(1, WORKERS_MAX);
-    tell(
-        &mut socket,
-        encode(&OpenTokenResponse { has_pq_keys: store.pq_custody() == PqCustody::Token, calls: workers }),
-    )?;
+    let opened = OpenTokenResponse { has_pq_keys: store.pq_custody() == PqCustody::Token, calls: workers };
+    tell(&mut socket, encode(&opened))?;
     let signer = Arc::new(SignerServer { store, calls: Mutex::new(socket.try_clone()?), answers: Mutex::new(socket) });
     let (ended, end) = sync_channel(1);
     for _ in 0..workers {

@@ -12,8 +12,9 @@ use cresset_protocol::signing::{
 use zeroize::Zeroizing;
 
 use super::process::{LastLogin, SignerProcess, SignerStartError};
-use super::wire::{Frame, KeyOperation, SignerRequest};
+use super::wire::{KeyOperation, SignerRequest};
 use crate::error::KeyStoreError;
+use crate::file::keys::KeyBytesResult;
 use crate::health::KeyStoreHealth;
 use crate::keystore::{KeyName, KeyStore};
 use crate::kind::KeyKind;
@@ -67,31 +68,18 @@ impl IsolatedKeyStore {
             },
         })?;
         let custody = if opened.has_pq_keys { PqCustody::Token } else { PqCustody::Software };
-        let state = SignerState { signer: Some(Arc::new(signer)), ..SignerState::default() };
+        let state = Mutex::new(SignerState { signer: Some(Arc::new(signer)), ..SignerState::default() });
         let config = config.clone();
-        let state = Mutex::new(state);
         Ok(Self { config, pin, command, custody, state, health: KeyStoreHealth::default(), public: Mutex::default() })
     }
 
-    fn call(
-        &self,
-        action: KeyOperation,
-        name: &KeyName,
-        context: &[u8],
-        content: &[u8],
-    ) -> Result<Frame, KeyStoreError> {
+    fn call(&self, action: KeyOperation, name: &KeyName, context: &[u8], content: &[u8]) -> KeyBytesResult {
         let answer = self.ask(action, name, context, content).inspect_err(|_| self.forget(name));
         self.health.note(&answer);
         answer
     }
 
-    fn ask(
-        &self,
-        action: KeyOperation,
-        name: &KeyName,
-        context: &[u8],
-        content: &[u8],
-    ) -> Result<Frame, KeyStoreError> {
+    fn ask(&self, action: KeyOperation, name: &KeyName, context: &[u8], content: &[u8]) -> KeyBytesResult {
         for _ in 0..ATTEMPTS {
             let signer = self.signer()?;
             let Ok(answer) = signer.call(SignerRequest { number: 0, action, name: name.as_str(), context, content })

@@ -20,7 +20,7 @@ impl Backoff {
         until.checked_duration_since(now).filter(|left| !left.is_zero())
     }
 
-    /// Closes the store and returns for how long. Failures of calls that started before count as one.
+    /// Starts a pause in which calls fail immediately, and returns the time left. Further failures during a pause do not extend it.
     pub(crate) fn close(&mut self, now: Instant) -> Duration {
         if let Some(left) = self.remaining(now) {
             return left;

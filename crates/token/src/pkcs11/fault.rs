@@ -6,7 +6,7 @@ use crate::error::KeyStoreError;
 use crate::keystore::KeyName;
 
 #[derive(Debug)]
-pub(crate) enum TokenAttemptError {
+pub(crate) enum AttemptError {
     /// Not recoverable: the request or the PIN is wrong.
     Final(KeyStoreError),
     /// The module answered with an error.
@@ -18,6 +18,8 @@ pub(crate) enum TokenAttemptError {
     /// A known key is missing: it was destroyed, or the module lost access to its storage.
     Vanished(KeyName),
 }
+
+pub(crate) type AttemptResult<T> = Result<T, AttemptError>;
 
 /// The recovery action before an attempt. Each failure escalates at least one step; after the last, the store fails closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,7 +34,7 @@ pub(crate) enum RecoveryStep {
     Initialise,
 }
 
-impl TokenAttemptError {
+impl AttemptError {
     /// The recovery step for the next attempt, or `None` to give up.
     pub(crate) fn next(&self, tried: RecoveryStep) -> Option<RecoveryStep> {
         let wanted = match self {
@@ -48,10 +50,9 @@ impl TokenAttemptError {
     /// Whether the whole store is to be closed for a while, rather than this one call refused.
     pub(crate) fn closes_store(&self) -> bool {
         match self {
-            Self::Final(_) | Self::Vanished(_) => false,
             Self::NotLoggedIn | Self::NoToken(_) => true,
             Self::Token(Error::Pkcs11(code, _)) => wanted(*code).is_some(),
-            Self::Token(_) => false,
+            Self::Final(_) | Self::Vanished(_) | Self::Token(_) => false,
         }
     }
 
@@ -65,13 +66,13 @@ impl TokenAttemptError {
     }
 }
 
-impl From<Error> for TokenAttemptError {
+impl From<Error> for AttemptError {
     fn from(error: Error) -> Self {
         Self::Token(error)
     }
 }
 
-impl From<KeyStoreError> for TokenAttemptError {
+impl From<KeyStoreError> for AttemptError {
     fn from(error: KeyStoreError) -> Self {
         Self::Final(error)
     }
@@ -88,7 +89,7 @@ pub(crate) fn code_name(error: &Error) -> String {
 }
 
 /// The mildest recovery step that can help, or `None` if the request itself is invalid.
-fn wanted(code: RvError) -> Option<RecoveryStep> {
+pub(super) fn wanted(code: RvError) -> Option<RecoveryStep> {
     match code {
         RvError::SessionClosed
         | RvError::SessionHandleInvalid
@@ -132,8 +133,8 @@ mod tests {
 
     use super::*;
 
-    fn token(code: RvError) -> TokenAttemptError {
-        TokenAttemptError::Token(Error::Pkcs11(code, Function::Sign))
+    fn token(code: RvError) -> AttemptError {
+        AttemptError::Token(Error::Pkcs11(code, Function::Sign))
     }
 
     #[test]
@@ -153,7 +154,7 @@ mod tests {
     fn known_failures_skip_rungs_that_cannot_help() {
         assert_eq!(token(RvError::SessionClosed).next(RecoveryStep::AsIs), Some(RecoveryStep::NewSession));
         assert_eq!(token(RvError::UserNotLoggedIn).next(RecoveryStep::AsIs), Some(RecoveryStep::LogIn));
-        assert_eq!(TokenAttemptError::NotLoggedIn.next(RecoveryStep::AsIs), Some(RecoveryStep::LogIn));
+        assert_eq!(AttemptError::NotLoggedIn.next(RecoveryStep::AsIs), Some(RecoveryStep::LogIn));
         assert_eq!(token(RvError::DeviceRemoved).next(RecoveryStep::AsIs), Some(RecoveryStep::Initialise));
     }
 
@@ -163,6 +164,6 @@ mod tests {
             assert_eq!(token(code).next(RecoveryStep::AsIs), None);
             assert!(!token(code).closes_store());
         }
-        assert_eq!(TokenAttemptError::Final(KeyStoreError::PinRefused).next(RecoveryStep::AsIs), None);
+        assert_eq!(AttemptError::Final(KeyStoreError::PinRefused).next(RecoveryStep::AsIs), None);
     }
 }

@@ -9,7 +9,7 @@ use cryptoki::types::AuthPin;
 
 use crate::error::KeyStoreError;
 use crate::pin::{PIN_BYTES_MAX, Pin};
-use crate::pkcs11::fault::TokenAttemptError;
+use crate::pkcs11::fault::{AttemptError, AttemptResult};
 use crate::pkcs11::login::find_token;
 use crate::pkcs11::module::{Module, ModuleGuard};
 use crate::settings::TokenSelector;
@@ -44,16 +44,13 @@ pub struct InitialisedToken {
 /// one, [`KeyStoreError::AmbiguousToken`] when the label is taken.
 pub fn init_token(request: &InitToken<'_>) -> Result<InitialisedToken, KeyStoreError> {
     let module = Module::load(request.module)?;
-    initialise(&module.enter(), request).map_err(TokenAttemptError::into_error)
+    initialise(&module.enter(), request).map_err(AttemptError::into_error)
 }
 
 /// Checks everything that [`init_token`] can check without a PIN, and changes nothing.
-///
-/// # Errors
-/// As [`init_token`].
 pub fn check_init_token(module: &Path, slot: Option<u64>, label: &str) -> Result<(), KeyStoreError> {
     let module = Module::load(module)?;
-    free_slot(&module.enter(), slot, label).map(drop).map_err(TokenAttemptError::into_error)
+    free_slot(&module.enter(), slot, label).map(drop).map_err(AttemptError::into_error)
 }
 
 /// The configuration file of a software token: slot numbers and the database file of each.
@@ -71,24 +68,22 @@ pub fn softtoken_configuration(slots: &[(u32, PathBuf)]) -> String {
 }
 
 /// The empty slot for a token with this label, if no token has the label yet.
-fn free_slot(entered: &ModuleGuard<'_>, slot: Option<u64>, label: &str) -> Result<Slot, TokenAttemptError> {
+fn free_slot(entered: &ModuleGuard<'_>, slot: Option<u64>, label: &str) -> AttemptResult<Slot> {
     let selector = TokenSelector::Label(label.to_owned());
     match find_token(entered, &selector) {
-        Err(TokenAttemptError::NoToken(_)) => empty_slot(entered, slot),
+        Err(AttemptError::NoToken(_)) => empty_slot(entered, slot),
         Err(fault) => Err(fault),
-        Ok(_) => Err(TokenAttemptError::Final(KeyStoreError::AmbiguousToken { selector: selector.to_string() })),
+        Ok(_) => Err(AttemptError::Final(KeyStoreError::AmbiguousToken { selector: selector.to_string() })),
     }
 }
 
-fn initialise(entered: &ModuleGuard<'_>, request: &InitToken<'_>) -> Result<InitialisedToken, TokenAttemptError> {
+fn initialise(entered: &ModuleGuard<'_>, request: &InitToken<'_>) -> AttemptResult<InitialisedToken> {
     let selector = TokenSelector::Label(request.label.to_owned());
     let slot = free_slot(entered, request.slot, request.label)?;
     // A user PIN that is refused after C_InitToken would leave a token that has a label and cannot be used.
     let shortest = entered.pkcs11().get_token_info(slot)?.min_pin_length();
     if shortest <= PIN_BYTES_MAX && request.user_pin.expose().len() < shortest {
-        return Err(TokenAttemptError::Final(KeyStoreError::Token {
-            code: format!("a PIN needs at least {shortest} characters"),
-        }));
+        return Err(KeyStoreError::Token { code: format!("a PIN needs at least {shortest} characters") }.into());
     }
     entered.pkcs11().init_token(slot, &auth(request.so_pin), request.label)?;
     let slot = find_token(entered, &selector)?;
@@ -100,12 +95,12 @@ fn initialise(entered: &ModuleGuard<'_>, request: &InitToken<'_>) -> Result<Init
     Ok(InitialisedToken { slot: slot.id(), serial })
 }
 
-fn empty_slot(entered: &ModuleGuard<'_>, wanted: Option<u64>) -> Result<Slot, TokenAttemptError> {
+fn empty_slot(entered: &ModuleGuard<'_>, wanted: Option<u64>) -> AttemptResult<Slot> {
     if let Some(id) = wanted {
         let selector = TokenSelector::Slot(id);
         let slot = find_token(entered, &selector)?;
         if entered.pkcs11().get_token_info(slot)?.token_initialized() {
-            return Err(TokenAttemptError::Final(KeyStoreError::TokenInUse { selector: selector.to_string() }));
+            return Err(AttemptError::Final(KeyStoreError::TokenInUse { selector: selector.to_string() }));
         }
         return Ok(slot);
     }
@@ -114,7 +109,7 @@ fn empty_slot(entered: &ModuleGuard<'_>, wanted: Option<u64>) -> Result<Slot, To
             return Ok(slot);
         }
     }
-    Err(TokenAttemptError::Final(KeyStoreError::NoToken { selector: "an empty slot".into() }))
+    Err(AttemptError::Final(KeyStoreError::NoToken { selector: "an empty slot".into() }))
 }
 
 fn auth(pin: &Pin) -> AuthPin {

@@ -13,7 +13,7 @@ use crate::error::KeyStoreError;
 use crate::file::keys::wrong_kind;
 use crate::keystore::KeyName;
 use crate::kind::KeyKind;
-use crate::pkcs11::fault::TokenAttemptError;
+use crate::pkcs11::fault::{AttemptError, AttemptResult};
 use crate::pkcs11::login::LoginEpoch;
 use crate::pkcs11::profile::{DeviceProfile, OptionalAttribute};
 
@@ -92,13 +92,13 @@ impl KeyCache {
 
 impl TokenCall<'_> {
     /// The named key, which must be of the kind.
-    pub(crate) fn key(&self, name: &KeyName, kind: KeyKind) -> Result<TokenKey, TokenAttemptError> {
+    pub(crate) fn key(&self, name: &KeyName, kind: KeyKind) -> AttemptResult<TokenKey> {
         let key = match self.keys.get(self.epoch, name) {
             Some(key) => key,
             None => {
                 let key = find(self.session, name).map_err(|fault| match fault {
-                    TokenAttemptError::Final(KeyStoreError::NotFound { .. }) if self.keys.knows(name) => {
-                        TokenAttemptError::Vanished(name.clone())
+                    AttemptError::Final(KeyStoreError::NotFound { .. }) if self.keys.knows(name) => {
+                        AttemptError::Vanished(name.clone())
                     }
                     fault => fault,
                 })?;
@@ -106,18 +106,13 @@ impl TokenCall<'_> {
                 key
             }
         };
-        if key.public.kind() == kind { Ok(key) } else { Err(TokenAttemptError::Final(wrong_kind(name, kind))) }
+        if key.public.kind() == kind { Ok(key) } else { Err(AttemptError::Final(wrong_kind(name, kind))) }
     }
 
     /// Makes a key, unless the name is taken.
-    pub(crate) fn generate(
-        &self,
-        name: &KeyName,
-        kind: KeyKind,
-        profile: &DeviceProfile,
-    ) -> Result<(), TokenAttemptError> {
+    pub(crate) fn generate(&self, name: &KeyName, kind: KeyKind, profile: &DeviceProfile) -> AttemptResult<()> {
         if !objects(self.session, name)?.is_empty() {
-            return Err(TokenAttemptError::Final(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }));
+            return Err(AttemptError::Final(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }));
         }
         logged_in(self.session)?;
         let public = public_template(name, kind);
@@ -131,16 +126,16 @@ impl TokenCall<'_> {
         }
         // Read the key back to check that the token honoured the template.
         match self.key(name, kind) {
-            Err(TokenAttemptError::Final(error)) => {
+            Err(AttemptError::Final(error)) => {
                 self.destroy(name)?;
-                Err(TokenAttemptError::Final(error))
+                Err(AttemptError::Final(error))
             }
             other => other.map(drop),
         }
     }
 
     /// Destroys every key object of that name. Other objects, such as certificates, stay.
-    pub(crate) fn destroy(&self, name: &KeyName) -> Result<(), TokenAttemptError> {
+    pub(crate) fn destroy(&self, name: &KeyName) -> AttemptResult<()> {
         let found = objects(self.session, name)?;
         if found.is_empty() {
             // Private keys are invisible without a login, so an empty result counts only when logged in.
@@ -152,40 +147,37 @@ impl TokenCall<'_> {
         self.keys.forget(name);
         Ok(())
     }
-}
 
-impl TokenCall<'_> {
     /// How the token writes the public point of a P-384 key.
-    pub(crate) fn point_encoding(&self, name: &KeyName) -> Result<PointEncoding, TokenAttemptError> {
+    pub(crate) fn point_encoding(&self, name: &KeyName) -> AttemptResult<PointEncoding> {
         let public = objects_of(self.session, name, ObjectClass::PUBLIC_KEY)?;
         let value = public.first().map(|object| bytes_of(self.session, *object, AttributeType::EcPoint)).transpose()?;
         Ok(PointEncoding::of(&value.unwrap_or_default()))
     }
 }
 
-fn find(session: &Session, name: &KeyName) -> Result<TokenKey, TokenAttemptError> {
+fn find(session: &Session, name: &KeyName) -> AttemptResult<TokenKey> {
     let secret = objects_of(session, name, ObjectClass::SECRET_KEY)?;
     let private = objects_of(session, name, ObjectClass::PRIVATE_KEY)?;
     let (handle, public) = match (private.as_slice(), secret.as_slice()) {
         ([], []) => {
             logged_in(session)?;
-            return Err(TokenAttemptError::Final(KeyStoreError::NotFound { name: name.as_str().to_owned() }));
+            return Err(AttemptError::Final(KeyStoreError::NotFound { name: name.as_str().to_owned() }));
         }
         ([handle], []) => (*handle, public_half(session, name)?),
         ([], [handle]) => (*handle, wrapping_half(session, name, *handle)?),
-        _ => return Err(TokenAttemptError::Final(KeyStoreError::Ambiguous { name: name.as_str().to_owned() })),
+        _ => return Err(AttemptError::Final(KeyStoreError::Ambiguous { name: name.as_str().to_owned() })),
     };
     check_protection(session, name, handle)?;
     Ok(TokenKey { handle, public })
 }
 
-fn public_half(session: &Session, name: &KeyName) -> Result<TokenPublicKey, TokenAttemptError> {
-    let faulty =
-        || TokenAttemptError::Final(KeyStoreError::Faulty { name: name.as_str().to_owned(), what: "public key" });
+fn public_half(session: &Session, name: &KeyName) -> AttemptResult<TokenPublicKey> {
+    let faulty = || AttemptError::Final(KeyStoreError::Faulty { name: name.as_str().to_owned(), what: "public key" });
     let object = match objects_of(session, name, ObjectClass::PUBLIC_KEY)?.as_slice() {
         [object] => *object,
         [] => return Err(faulty()),
-        _ => return Err(TokenAttemptError::Final(KeyStoreError::Ambiguous { name: name.as_str().to_owned() })),
+        _ => return Err(AttemptError::Final(KeyStoreError::Ambiguous { name: name.as_str().to_owned() })),
     };
     if key_type(session, object)? == Some(KeyType::EC) {
         let value = bytes_of(session, object, AttributeType::EcPoint)?;
@@ -198,31 +190,31 @@ fn public_half(session: &Session, name: &KeyName) -> Result<TokenPublicKey, Toke
     MlDsa87PublicKey::try_from(value.as_slice()).map(TokenPublicKey::MlDsa87).map_err(|_| faulty())
 }
 
-fn wrapping_half(session: &Session, name: &KeyName, handle: ObjectHandle) -> Result<TokenPublicKey, TokenAttemptError> {
+fn wrapping_half(session: &Session, name: &KeyName, handle: ObjectHandle) -> AttemptResult<TokenPublicKey> {
     match key_type(session, handle)? {
         Some(KeyType::AES) => Ok(TokenPublicKey::Wrapping),
-        _ => Err(TokenAttemptError::Final(wrong_kind(name, KeyKind::Wrapping))),
+        _ => Err(AttemptError::Final(wrong_kind(name, KeyKind::Wrapping))),
     }
 }
 
 /// Rejects an extractable key, which is no safer than a key file.
-fn check_protection(session: &Session, name: &KeyName, handle: ObjectHandle) -> Result<(), TokenAttemptError> {
+fn check_protection(session: &Session, name: &KeyName, handle: ObjectHandle) -> AttemptResult<()> {
     let attributes = session.get_attributes(handle, &[AttributeType::Sensitive, AttributeType::Extractable])?;
     if attributes.contains(&Attribute::Sensitive(true)) && attributes.contains(&Attribute::Extractable(false)) {
         return Ok(());
     }
-    Err(TokenAttemptError::Final(KeyStoreError::Unprotected { name: name.as_str().to_owned() }))
+    Err(AttemptError::Final(KeyStoreError::Unprotected { name: name.as_str().to_owned() }))
 }
 
 /// Distinguishes a missing key from a hidden one: private objects are invisible without a login.
-fn logged_in(session: &Session) -> Result<(), TokenAttemptError> {
+fn logged_in(session: &Session) -> AttemptResult<()> {
     match session.get_session_info()?.session_state() {
         SessionState::RwUser | SessionState::RoUser => Ok(()),
-        _ => Err(TokenAttemptError::NotLoggedIn),
+        _ => Err(AttemptError::NotLoggedIn),
     }
 }
 
-fn objects(session: &Session, name: &KeyName) -> Result<Vec<ObjectHandle>, TokenAttemptError> {
+fn objects(session: &Session, name: &KeyName) -> AttemptResult<Vec<ObjectHandle>> {
     let mut found = Vec::new();
     for class in [ObjectClass::PRIVATE_KEY, ObjectClass::SECRET_KEY, ObjectClass::PUBLIC_KEY] {
         found.extend(objects_of(session, name, class)?);
@@ -230,12 +222,12 @@ fn objects(session: &Session, name: &KeyName) -> Result<Vec<ObjectHandle>, Token
     Ok(found)
 }
 
-fn objects_of(session: &Session, name: &KeyName, class: ObjectClass) -> Result<Vec<ObjectHandle>, TokenAttemptError> {
+fn objects_of(session: &Session, name: &KeyName, class: ObjectClass) -> AttemptResult<Vec<ObjectHandle>> {
     let id = name.as_str().as_bytes().to_vec();
     Ok(session.find_objects(&[Attribute::Token(true), Attribute::Class(class), Attribute::Id(id)])?)
 }
 
-fn key_type(session: &Session, object: ObjectHandle) -> Result<Option<KeyType>, TokenAttemptError> {
+fn key_type(session: &Session, object: ObjectHandle) -> AttemptResult<Option<KeyType>> {
     let attributes = session.get_attributes(object, &[AttributeType::KeyType])?;
     Ok(attributes.into_iter().find_map(|attribute| match attribute {
         Attribute::KeyType(key_type) => Some(key_type),
@@ -243,7 +235,7 @@ fn key_type(session: &Session, object: ObjectHandle) -> Result<Option<KeyType>, 
     }))
 }
 
-fn bytes_of(session: &Session, object: ObjectHandle, wanted: AttributeType) -> Result<Vec<u8>, TokenAttemptError> {
+fn bytes_of(session: &Session, object: ObjectHandle, wanted: AttributeType) -> AttemptResult<Vec<u8>> {
     let attributes = session.get_attributes(object, &[wanted])?;
     let bytes = attributes.into_iter().find_map(|attribute| match attribute {
         Attribute::EcPoint(value) | Attribute::Value(value) => Some(value),
@@ -270,11 +262,8 @@ fn private_template(name: &KeyName, kind: KeyKind, profile: &DeviceProfile) -> V
     template.extend([Attribute::Private(true), Attribute::Sensitive(true), Attribute::Extractable(false)]);
     if kind == KeyKind::Wrapping {
         // Encrypts bytes only: with CKA_WRAP it could export other keys of the token under itself.
-        template.extend([
-            Attribute::ValueLen(WRAPPING_KEY_BYTES.into()),
-            Attribute::Encrypt(true),
-            Attribute::Decrypt(true),
-        ]);
+        template.push(Attribute::ValueLen(WRAPPING_KEY_BYTES.into()));
+        template.extend([Attribute::Encrypt(true), Attribute::Decrypt(true)]);
         template.extend(profile.keeps(OptionalAttribute::Wrap).then_some(Attribute::Wrap(false)));
         template.extend(profile.keeps(OptionalAttribute::Unwrap).then_some(Attribute::Unwrap(false)));
         return template;

@@ -6,7 +6,7 @@ use std::time::Instant;
 use crate::error::KeyStoreError;
 use crate::health::KeyStoreHealth;
 use crate::pkcs11::backoff::Backoff;
-use crate::pkcs11::fault::{RecoveryStep, TokenAttemptError, code_name};
+use crate::pkcs11::fault::{AttemptError, AttemptResult, RecoveryStep, code_name};
 use crate::pkcs11::keys::{KeyCache, TokenCall};
 use crate::pkcs11::login::{Login, LoginEpoch};
 use crate::pkcs11::module::Module;
@@ -35,16 +35,13 @@ impl Token {
 
     /// Runs the operation: as is, then in a new session, after a new login, after re-initialising the module; then the
     /// store closes for a while. The operation may run several times and must be safe to repeat.
-    pub(crate) fn run<T>(
-        &self,
-        operation: impl Fn(&TokenCall<'_>) -> Result<T, TokenAttemptError>,
-    ) -> Result<T, KeyStoreError> {
+    pub(crate) fn run<T>(&self, operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>) -> Result<T, KeyStoreError> {
         let result = self.run_with_recovery(operation);
         self.health.note(&result);
         result
     }
 
-    fn climb<T>(&self, operation: impl Fn(&TokenCall<'_>) -> Result<T, TokenAttemptError>) -> Result<T, KeyStoreError> {
+    fn climb<T>(&self, operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>) -> Result<T, KeyStoreError> {
         if let Some(retry_after) = self.backoff().remaining(Instant::now()) {
             return Err(KeyStoreError::Unavailable { retry_after });
         }
@@ -66,7 +63,7 @@ impl Token {
                     Some(next) => rung = next,
                     None if fault.closes_store() => return Err(self.close(&fault)),
                     None => {
-                        if let TokenAttemptError::Vanished(name) = &fault {
+                        if let AttemptError::Vanished(name) = &fault {
                             // The key is still missing after re-initialisation, so it was destroyed. Skip recovery next time.
                             self.keys.forget(name);
                         }
@@ -80,11 +77,11 @@ impl Token {
     /// Runs the operation without recovery, so that opening a store reports errors immediately.
     pub(crate) fn run_once<T>(
         &self,
-        operation: impl Fn(&TokenCall<'_>) -> Result<T, TokenAttemptError>,
+        operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>,
     ) -> Result<T, KeyStoreError> {
         let permit = self.pool.permit()?;
         self.attempt(&permit, RecoveryStep::AsIs, &mut LoginEpoch::default(), &operation)
-            .map_err(TokenAttemptError::into_error)
+            .map_err(AttemptError::into_error)
     }
 
     fn attempt<T>(
@@ -92,8 +89,8 @@ impl Token {
         permit: &Permit<'_>,
         rung: RecoveryStep,
         seen: &mut LoginEpoch,
-        operation: impl Fn(&TokenCall<'_>) -> Result<T, TokenAttemptError>,
-    ) -> Result<T, TokenAttemptError> {
+        operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>,
+    ) -> AttemptResult<T> {
         if rung > RecoveryStep::AsIs {
             if self.backoff().has_failed() {
                 tracing::debug!(?rung, "trying the token again");
@@ -115,23 +112,21 @@ impl Token {
         let result = operation(&TokenCall { session: &session, keys: &self.keys, epoch });
         match &result {
             // A refused request leaves the session as good as new; anything else makes it suspect.
-            Ok(_) | Err(TokenAttemptError::Final(_)) => permit.keep(epoch, session),
+            Ok(_) | Err(AttemptError::Final(_)) => permit.keep(epoch, session),
             Err(_) => permit.discard(&entered, epoch, session),
         }
         result
     }
 
-    fn close(&self, fault: &TokenAttemptError) -> KeyStoreError {
+    fn close(&self, fault: &AttemptError) -> KeyStoreError {
         let mut backoff = self.backoff();
         let is_news = !backoff.has_failed();
         let retry_after = backoff.close(Instant::now());
         drop(backoff);
         let code = match fault {
-            TokenAttemptError::Token(error) => code_name(error),
-            TokenAttemptError::NotLoggedIn => "not logged in".into(),
-            TokenAttemptError::Final(_) | TokenAttemptError::NoToken(_) | TokenAttemptError::Vanished(_) => {
-                "no such token".into()
-            }
+            AttemptError::Token(error) => code_name(error),
+            AttemptError::NotLoggedIn => "not logged in".into(),
+            AttemptError::Final(_) | AttemptError::NoToken(_) | AttemptError::Vanished(_) => "no such token".into(),
         };
         if is_news {
             tracing::error!(code, "the token cannot be recovered; failing closed, and trying again every few seconds");

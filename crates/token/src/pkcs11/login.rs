@@ -9,7 +9,7 @@ use cryptoki::types::AuthPin;
 
 use crate::error::KeyStoreError;
 use crate::pin::Pin;
-use crate::pkcs11::fault::{TokenAttemptError, code_name};
+use crate::pkcs11::fault::{AttemptError, AttemptResult, code_name};
 use crate::pkcs11::module::ModuleGuard;
 use crate::settings::TokenSelector;
 
@@ -49,7 +49,7 @@ enum LoginState {
 }
 
 #[derive(Debug)]
-enum TokenLoginOutcome {
+enum LoginOutcome {
     LoggedIn,
     /// The token cannot have looked at the PIN; recovery may submit it again.
     NotAsked(Error),
@@ -63,10 +63,10 @@ impl Login {
     }
 
     /// Returns the slot and epoch, first logging in unless already logged in since the module was last initialised.
-    pub(crate) fn ensure(&self, entered: &ModuleGuard<'_>) -> Result<(Slot, LoginEpoch), TokenAttemptError> {
+    pub(crate) fn ensure(&self, entered: &ModuleGuard<'_>) -> AttemptResult<(Slot, LoginEpoch)> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         match &state.standing {
-            LoginState::Refused => return Err(TokenAttemptError::Final(KeyStoreError::PinRefused)),
+            LoginState::Refused => return Err(AttemptError::Final(KeyStoreError::PinRefused)),
             LoginState::In { epoch, slot, .. } if epoch.generation == entered.generation() => {
                 return Ok((*slot, *epoch));
             }
@@ -80,13 +80,12 @@ impl Login {
         }
         let slot = find_token(entered, &self.selector)?;
         let anchor = entered.pkcs11().open_rw_session_no_drop(slot)?;
-        let answer = self.log_in(entered, slot, &anchor);
-        let fault = match answer {
-            Ok(TokenLoginOutcome::LoggedIn) => None,
-            Ok(TokenLoginOutcome::NotAsked(error)) => Some(TokenAttemptError::Token(error)),
-            Ok(TokenLoginOutcome::Refused(error)) => {
+        let fault = match self.log_in(entered, slot, &anchor) {
+            Ok(LoginOutcome::LoggedIn) => None,
+            Ok(LoginOutcome::NotAsked(error)) => Some(AttemptError::Token(error)),
+            Ok(LoginOutcome::Refused(error)) => {
                 state.standing = LoginState::Refused;
-                Some(TokenAttemptError::Final(error))
+                Some(AttemptError::Final(error))
             }
             Err(fault) => Some(fault),
         };
@@ -113,19 +112,14 @@ impl Login {
     }
 
     /// Submits the PIN once. An error means that it was not submitted.
-    fn log_in(
-        &self,
-        entered: &ModuleGuard<'_>,
-        slot: Slot,
-        anchor: &Session,
-    ) -> Result<TokenLoginOutcome, TokenAttemptError> {
+    fn log_in(&self, entered: &ModuleGuard<'_>, slot: Slot, anchor: &Session) -> AttemptResult<LoginOutcome> {
         let token = entered.pkcs11().get_token_info(slot)?;
         if !token.user_pin_initialized() {
-            return Err(TokenAttemptError::Final(KeyStoreError::PinNotInitialised));
+            return Err(AttemptError::Final(KeyStoreError::PinNotInitialised));
         }
         // A service that restarts in a loop must not be what locks the token.
         if token.user_pin_locked() || token.user_pin_final_try() {
-            return Err(TokenAttemptError::Final(KeyStoreError::PinLocked));
+            return Err(AttemptError::Final(KeyStoreError::PinLocked));
         }
         Ok(judge(anchor.login(UserType::User, Some(&AuthPin::new(self.pin.expose().into())))))
     }
@@ -133,9 +127,9 @@ impl Login {
 
 /// Classifies the result of C_Login. Tokens report a wrong PIN with many codes, so retry only if the PIN cannot have been checked:
 /// four recovery attempts would lock a token that allows three.
-fn judge(result: Result<(), Error>) -> TokenLoginOutcome {
+fn judge(result: Result<(), Error>) -> LoginOutcome {
     match result {
-        Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => TokenLoginOutcome::LoggedIn,
+        Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => LoginOutcome::LoggedIn,
         Err(
             error @ Error::Pkcs11(
                 RvError::SessionClosed
@@ -145,24 +139,24 @@ fn judge(result: Result<(), Error>) -> TokenLoginOutcome {
                 | RvError::DeviceRemoved,
                 _,
             ),
-        ) => TokenLoginOutcome::NotAsked(error),
-        Err(Error::Pkcs11(RvError::PinLocked, _)) => TokenLoginOutcome::Refused(KeyStoreError::PinLocked),
+        ) => LoginOutcome::NotAsked(error),
+        Err(Error::Pkcs11(RvError::PinLocked, _)) => LoginOutcome::Refused(KeyStoreError::PinLocked),
         Err(error) => {
             tracing::error!(
                 code = code_name(&error),
                 "the token did not accept the login; the PIN is not submitted again"
             );
-            TokenLoginOutcome::Refused(KeyStoreError::PinRefused)
+            LoginOutcome::Refused(KeyStoreError::PinRefused)
         }
     }
 }
 
 /// The slot of the selected token.
-pub(crate) fn find_token(entered: &ModuleGuard<'_>, selector: &TokenSelector) -> Result<Slot, TokenAttemptError> {
+pub(crate) fn find_token(entered: &ModuleGuard<'_>, selector: &TokenSelector) -> AttemptResult<Slot> {
     let slots = entered.pkcs11().get_slots_with_token()?;
     let missing = || {
         let selector = format!("{selector}; the module has {}", tokens_present(entered, &slots));
-        TokenAttemptError::NoToken(KeyStoreError::NoToken { selector })
+        AttemptError::NoToken(KeyStoreError::NoToken { selector })
     };
     let label = match selector {
         TokenSelector::Slot(id) => return slots.iter().copied().find(|slot| slot.id() == *id).ok_or_else(missing),
@@ -173,7 +167,7 @@ pub(crate) fn find_token(entered: &ModuleGuard<'_>, selector: &TokenSelector) ->
     let mut found = slots.iter().copied().filter(labelled);
     let slot = found.next().ok_or_else(missing)?;
     match found.next() {
-        Some(_) => Err(TokenAttemptError::Final(KeyStoreError::AmbiguousToken { selector: selector.to_string() })),
+        Some(_) => Err(AttemptError::Final(KeyStoreError::AmbiguousToken { selector: selector.to_string() })),
         None => Ok(slot),
     }
 }
@@ -194,7 +188,7 @@ mod tests {
 
     use super::*;
 
-    fn answered(code: RvError) -> TokenLoginOutcome {
+    fn answered(code: RvError) -> LoginOutcome {
         judge(Err(Error::Pkcs11(code, Function::Login)))
     }
 
@@ -207,7 +201,7 @@ mod tests {
             RvError::TokenNotPresent,
             RvError::DeviceRemoved,
         ] {
-            assert!(matches!(answered(code), TokenLoginOutcome::NotAsked(_)), "{code:?}");
+            assert!(matches!(answered(code), LoginOutcome::NotAsked(_)), "{code:?}");
         }
         for code in [
             RvError::PinIncorrect,
@@ -224,10 +218,10 @@ mod tests {
             RvError::VendorDefined(7),
             RvError::UnknownErrorCode(7),
         ] {
-            assert!(matches!(answered(code), TokenLoginOutcome::Refused(KeyStoreError::PinRefused)), "{code:?}");
+            assert!(matches!(answered(code), LoginOutcome::Refused(KeyStoreError::PinRefused)), "{code:?}");
         }
-        assert!(matches!(answered(RvError::PinLocked), TokenLoginOutcome::Refused(KeyStoreError::PinLocked)));
-        assert!(matches!(answered(RvError::UserAlreadyLoggedIn), TokenLoginOutcome::LoggedIn));
-        assert!(matches!(judge(Ok(())), TokenLoginOutcome::LoggedIn));
+        assert!(matches!(answered(RvError::PinLocked), LoginOutcome::Refused(KeyStoreError::PinLocked)));
+        assert!(matches!(answered(RvError::UserAlreadyLoggedIn), LoginOutcome::LoggedIn));
+        assert!(matches!(judge(Ok(())), LoginOutcome::LoggedIn));
     }
 }

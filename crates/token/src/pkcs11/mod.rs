@@ -31,7 +31,7 @@ use crate::keystore::{KeyName, KeyStore};
 use crate::kind::KeyKind;
 use crate::pin::Pin;
 use crate::pkcs11::abilities::TokenCapabilities;
-use crate::pkcs11::fault::TokenAttemptError;
+use crate::pkcs11::fault::{AttemptError, AttemptResult};
 use crate::pkcs11::keys::TokenPublicKey;
 use crate::pkcs11::ladder::Token;
 use crate::pkcs11::login::{Login, find_token};
@@ -71,7 +71,7 @@ impl Pkcs11KeyStore {
     /// [`KeyStoreError::Module`], [`KeyStoreError::NoToken`], [`KeyStoreError::PinRefused`], or any error of the token.
     pub fn open(config: &Pkcs11Config, pin: Pin) -> Result<Self, KeyStoreError> {
         let module = Module::load(&config.module)?;
-        let (profile, abilities) = survey(&module.enter(), config).map_err(TokenAttemptError::into_error)?;
+        let (profile, abilities) = survey(&module.enter(), config).map_err(AttemptError::into_error)?;
         if !profile.tested {
             tracing::warn!(
                 profile = profile.name,
@@ -99,11 +99,11 @@ impl Pkcs11KeyStore {
             survey(&entered, config)?;
             let token = entered.pkcs11().get_token_info(find_token(&entered, &config.token)?)?;
             if token.user_pin_locked() || token.user_pin_final_try() {
-                return Err(TokenAttemptError::Final(KeyStoreError::PinLocked));
+                return Err(AttemptError::Final(KeyStoreError::PinLocked));
             }
             Ok(if token.user_pin_count_low() { FailedTries::Counted } else { FailedTries::Clear })
         };
-        look().map_err(TokenAttemptError::into_error)
+        look().map_err(AttemptError::into_error)
     }
 
     /// Maximum number of concurrent operations.
@@ -126,9 +126,9 @@ impl Pkcs11KeyStore {
             None => Err(no_ml_dsa()),
             Some(files) => {
                 self.token.run(|call| match call.key(name, kind) {
-                    Err(TokenAttemptError::Final(KeyStoreError::NotFound { .. })) => Ok(()),
-                    Ok(_) | Err(TokenAttemptError::Final(_)) => {
-                        Err(TokenAttemptError::Final(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }))
+                    Err(AttemptError::Final(KeyStoreError::NotFound { .. })) => Ok(()),
+                    Ok(_) | Err(AttemptError::Final(_)) => {
+                        Err(AttemptError::Final(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }))
                     }
                     Err(fault) => Err(fault),
                 })?;
@@ -178,10 +178,7 @@ impl Pkcs11KeyStore {
 }
 
 /// The profile, and what the token can do under it.
-fn survey(
-    entered: &ModuleGuard<'_>,
-    config: &Pkcs11Config,
-) -> Result<(DeviceProfile, TokenCapabilities), TokenAttemptError> {
+fn survey(entered: &ModuleGuard<'_>, config: &Pkcs11Config) -> AttemptResult<(DeviceProfile, TokenCapabilities)> {
     let profile = profile(entered, config.profile.as_deref())?;
     let abilities = TokenCapabilities::of(entered, find_token(entered, &config.token)?, &profile)?;
     Ok((profile, abilities))
@@ -198,7 +195,7 @@ fn has_wrapped_keys(token: &Token, directory: &Path) -> Result<bool, KeyStoreErr
 }
 
 /// The named profile, or the one for the module's manufacturer.
-fn profile(entered: &ModuleGuard<'_>, name: Option<&str>) -> Result<DeviceProfile, TokenAttemptError> {
+fn profile(entered: &ModuleGuard<'_>, name: Option<&str>) -> AttemptResult<DeviceProfile> {
     Ok(match name {
         Some(name) => DeviceProfile::named(name)?,
         None => DeviceProfile::for_manufacturer(entered.pkcs11().get_library_info()?.manufacturer_id())?,
@@ -220,7 +217,7 @@ fn no_ml_dsa() -> KeyStoreError {
 
 impl KeyStore for Pkcs11KeyStore {
     fn pq_custody(&self) -> PqCustody {
-        // While one wrapped key is left, the roster must not say that all keys are on the token.
+        // Report software custody as long as any ML-DSA key is still in a file.
         if self.abilities.ml_dsa && self.wrapped_keys.is_none() { PqCustody::Token } else { PqCustody::Software }
     }
 

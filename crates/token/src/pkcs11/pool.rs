@@ -7,7 +7,7 @@ use cryptoki::slot::Slot;
 
 use crate::error::KeyStoreError;
 use crate::permits::{self, Permits};
-use crate::pkcs11::fault::{RecoveryStep, TokenAttemptError};
+use crate::pkcs11::fault::{AttemptResult, RecoveryStep};
 use crate::pkcs11::login::LoginEpoch;
 use crate::pkcs11::module::ModuleGuard;
 
@@ -41,7 +41,7 @@ impl Permit<'_> {
         slot: Slot,
         epoch: LoginEpoch,
         rung: RecoveryStep,
-    ) -> Result<Session, TokenAttemptError> {
+    ) -> AttemptResult<Session> {
         if rung == RecoveryStep::AsIs
             && let Some(session) = self.idle(entered, epoch)
         {

@@ -98,9 +98,7 @@ impl DeviceProfile {
         if name.contains('/') {
             return read(Path::new(name));
         }
-        all()
-            .find(|profile| profile.name == name)
-            .ok_or_else(|| KeyStoreError::UnknownProfile { name: name.to_owned() })
+        all().find(|profile| profile.name == name).ok_or_else(|| KeyStoreError::UnknownProfile { name: name.into() })
     }
 
     /// The profile for a library's manufacturer id, or the generic one.

@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 use crate::error::KeyStoreError;
 use crate::keystore::KeyName;
 use crate::kind::KeyKind;
-use crate::pkcs11::fault::{RecoveryStep, TokenAttemptError};
+use crate::pkcs11::fault::{AttemptError, AttemptResult};
 use crate::pkcs11::keys::TokenCall;
 use crate::pkcs11::profile::GcmNonce;
 use crate::software::{SECRET_BYTES_MAX, SoftwareKey, WrappedParts, random_nonce};
@@ -75,13 +75,7 @@ impl<'a> WrappedSecret<'a> {
 
 impl TokenCall<'_> {
     /// Wraps a secret and verifies that it unwraps, because the caller often destroys the plaintext next.
-    pub(crate) fn wrap(
-        &self,
-        name: &KeyName,
-        by: WrapMethod,
-        context: &[u8],
-        secret: &[u8],
-    ) -> Result<Vec<u8>, TokenAttemptError> {
+    pub(crate) fn wrap(&self, name: &KeyName, by: WrapMethod, context: &[u8], secret: &[u8]) -> AttemptResult<Vec<u8>> {
         let key = self.key(name, KeyKind::Wrapping)?.handle;
         let wrapped = self.encrypt(name, key, by, context, secret)?;
         let parsed = WrappedSecret::parse(&wrapped).map_err(|_| faulty(name, "ciphertext"))?;
@@ -97,11 +91,11 @@ impl TokenCall<'_> {
         by: WrapMethod,
         context: &[u8],
         wrapped: &WrappedSecret<'_>,
-    ) -> Result<Zeroizing<Vec<u8>>, TokenAttemptError> {
+    ) -> AttemptResult<Zeroizing<Vec<u8>>> {
         let key = self.key(name, KeyKind::Wrapping)?.handle;
-        let not_authentic = || TokenAttemptError::Final(KeyStoreError::NotAuthentic { name: name.as_str().to_owned() });
+        let not_authentic = || AttemptError::Final(KeyStoreError::NotAuthentic { name: name.as_str().to_owned() });
         match self.decrypt(name, key, context, wrapped) {
-            Err(TokenAttemptError::Token(Error::Pkcs11(code, _)))
+            Err(AttemptError::Token(Error::Pkcs11(code, _)))
                 if may_mean_bad_tag(code) && matches!(wrapped, WrappedSecret::Gcm { .. }) =>
             {
                 // Tokens report a wrong tag with all kinds of errors. If the key still works, the ciphertext is bad;
@@ -120,7 +114,7 @@ impl TokenCall<'_> {
         by: WrapMethod,
         context: &[u8],
         secret: &[u8],
-    ) -> Result<Vec<u8>, TokenAttemptError> {
+    ) -> AttemptResult<Vec<u8>> {
         let gcm = |nonce: &mut [u8]| {
             self.session.encrypt(&Mechanism::AesGcm(GcmParams::new(nonce, context, TAG_BITS.into())?), key, secret)
         };
@@ -155,14 +149,14 @@ impl TokenCall<'_> {
         }
     }
 
-    /// `None` when the tag of a secret under a derived key is wrong; a token reports a wrong tag as an error.
+    /// Decrypts a wrapped secret. A wrong tag gives `None` if software checks it, and an error if the token does.
     fn decrypt(
         &self,
         name: &KeyName,
         key: ObjectHandle,
         context: &[u8],
         wrapped: &WrappedSecret<'_>,
-    ) -> Result<Option<Zeroizing<Vec<u8>>>, TokenAttemptError> {
+    ) -> AttemptResult<Option<Zeroizing<Vec<u8>>>> {
         match wrapped {
             WrappedSecret::Gcm { nonce, ciphertext } => {
                 let mut nonce = nonce.clone();
@@ -176,12 +170,7 @@ impl TokenCall<'_> {
     }
 
     /// Derives the key for one secret. The token only encrypts, without padding, so there is no padding oracle.
-    fn derive(
-        &self,
-        name: &KeyName,
-        key: ObjectHandle,
-        salt: &[u8; SALT_BYTES],
-    ) -> Result<SoftwareKey, TokenAttemptError> {
+    fn derive(&self, name: &KeyName, key: ObjectHandle, salt: &[u8; SALT_BYTES]) -> AttemptResult<SoftwareKey> {
         let material = Zeroizing::new(self.session.encrypt(&Mechanism::AesCbc([0; 16]), key, salt)?);
         // The salt is public: a token that returns it, or an untouched buffer, would protect nothing.
         if material.len() != SALT_BYTES || material.as_slice() == salt || material.as_slice() == [0; SALT_BYTES] {
@@ -194,8 +183,8 @@ impl TokenCall<'_> {
     }
 }
 
-fn faulty(name: &KeyName, what: &'static str) -> TokenAttemptError {
-    TokenAttemptError::Final(KeyStoreError::Faulty { name: name.as_str().to_owned(), what })
+fn faulty(name: &KeyName, what: &'static str) -> AttemptError {
+    AttemptError::Final(KeyStoreError::Faulty { name: name.as_str().to_owned(), what })
 }
 
 /// Whether the code may mean a wrong tag: it does not point at session, login or module.
@@ -208,8 +197,5 @@ fn may_mean_bad_tag(code: RvError) -> bool {
             | RvError::VendorDefined(_)
             | RvError::UnknownErrorCode(_)
     );
-    generic
-        || TokenAttemptError::Token(Error::Pkcs11(code, cryptoki::context::Function::Decrypt))
-            .next(RecoveryStep::AsIs)
-            .is_none()
+    generic || super::fault::wanted(code).is_none()
 }

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use crate::error::KeyStoreError;
 use crate::pin::{Pin, PinSource, PromptSource};
-use crate::pkcs11::fault::TokenAttemptError;
+use crate::pkcs11::fault::{AttemptError, AttemptResult};
 use crate::pkcs11::login::find_token;
 use crate::pkcs11::module::{Module, ModuleGuard};
 use crate::pkcs11::profile::DeviceProfile;
@@ -60,8 +60,8 @@ impl TokenDiagnostics {
     pub fn begin(module: &Path, token: Option<TokenSelector>, profile: Option<String>) -> Result<Self, KeyStoreError> {
         let loaded = Module::load(module)?;
         let entered = loaded.enter();
-        let token = token.map_or_else(|| only_token(&entered), Ok).map_err(TokenAttemptError::into_error)?;
-        let quirks = super::profile(&entered, profile.as_deref()).map_err(TokenAttemptError::into_error)?;
+        let token = token.map_or_else(|| only_token(&entered), Ok).map_err(AttemptError::into_error)?;
+        let quirks = super::profile(&entered, profile.as_deref()).map_err(AttemptError::into_error)?;
         drop(entered);
         let module = module.to_owned();
         let pin = PinSource::Prompt(PromptSource {});
@@ -80,8 +80,8 @@ impl TokenDiagnostics {
     /// [`KeyStoreError::NoToken`], or any error of the module.
     pub fn look(&self) -> Result<Vec<TokenCheck>, KeyStoreError> {
         let entered = self.module.enter();
-        let slot = find_token(&entered, &self.config.token).map_err(TokenAttemptError::into_error)?;
-        said::checks(&entered, slot, &self.profile).map_err(|error| TokenAttemptError::from(error).into_error())
+        let slot = find_token(&entered, &self.config.token).map_err(AttemptError::into_error)?;
+        said::checks(&entered, slot, &self.profile).map_err(|error| AttemptError::from(error).into_error())
     }
 
     /// Logs in, once, and lets the token make, use and destroy keys whose names begin with `doctor-`.
@@ -108,7 +108,7 @@ impl TokenCheck {
 }
 
 /// Selects a default token: the only initialised one, or else the first empty one.
-fn only_token(entered: &ModuleGuard<'_>) -> Result<TokenSelector, TokenAttemptError> {
+fn only_token(entered: &ModuleGuard<'_>) -> AttemptResult<TokenSelector> {
     let mut tokens: Vec<(Slot, TokenInfo)> = Vec::new();
     for slot in entered.pkcs11().get_slots_with_token()? {
         tokens.push((slot, entered.pkcs11().get_token_info(slot)?));
@@ -118,11 +118,11 @@ fn only_token(entered: &ModuleGuard<'_>) -> Result<TokenSelector, TokenAttemptEr
         // Some modules give a token another slot with every start.
         ([(_, token)], _) if !token.label().is_empty() => Ok(TokenSelector::Label(token.label().to_owned())),
         ([(slot, _)], _) | ([], Some((slot, _))) => Ok(TokenSelector::Slot(slot.id())),
-        ([], None) => Err(TokenAttemptError::Final(KeyStoreError::NoToken { selector: "this module".into() })),
+        ([], None) => Err(AttemptError::Final(KeyStoreError::NoToken { selector: "this module".into() })),
         (several, _) => {
             let labels: Vec<_> = several.iter().map(|(_, token)| format!("`{}`", token.label())).collect();
             let selector = format!("this module; choose one of {}", labels.join(", "));
-            Err(TokenAttemptError::Final(KeyStoreError::AmbiguousToken { selector }))
+            Err(AttemptError::Final(KeyStoreError::AmbiguousToken { selector }))
         }
     }
 }

@@ -60,18 +60,12 @@ fn identity(slot: Slot, token: &TokenInfo) -> TokenCheck {
         slot.id()
     );
     if !token.token_initialized() {
-        return TokenCheck::fail(
-            "token",
-            format!("empty, in slot {}", slot.id()),
-            "initialise it with `cresset-pki token init`",
-        );
+        let remedy = "initialise it with `cresset-pki token init`";
+        return TokenCheck::fail("token", format!("empty, in slot {}", slot.id()), remedy);
     }
     if token.write_protected() {
-        return TokenCheck::fail(
-            "token",
-            format!("{finding}: write-protected"),
-            "remove the write protection, so that keys can be generated",
-        );
+        let remedy = "remove the write protection, so that keys can be generated";
+        return TokenCheck::fail("token", format!("{finding}: write-protected"), remedy);
     }
     TokenCheck::ok("token", finding)
 }

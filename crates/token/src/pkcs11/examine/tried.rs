@@ -73,8 +73,7 @@ impl TestKeyNames {
 
 fn p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
     const CHECK: &str = "p-384 keys";
-    let strict = store.generate_p384(name).map(drop);
-    let made = strict.or_else(|error| {
+    let made = store.generate_p384(name).map(drop).or_else(|error| {
         store.profile.omit.push(OptionalAttribute::Derive);
         store.destroy(name)?;
         store.generate_p384(name).map(drop).map_err(|_| error)
@@ -94,19 +93,15 @@ fn p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
     };
     let finding = format!("generated, not extractable, {encoding}; {rate:.0} signatures a second, each verified");
     if store.profile.omit.contains(&OptionalAttribute::Derive) {
-        return TokenCheck::warn(
-            CHECK,
-            finding,
-            "the token refuses CKA_DERIVE: use a profile with `omit = [\"derive\"]`",
-        );
+        let remedy = "the token refuses CKA_DERIVE: use a profile with `omit = [\"derive\"]`";
+        return TokenCheck::warn(CHECK, finding, remedy);
     }
     speed(CHECK, finding, rate)
 }
 
 fn wrapping(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
     const CHECK: &str = "wrapping keys";
-    let strict = store.generate_wrapping(name);
-    let made = strict.or_else(|error| {
+    let made = store.generate_wrapping(name).or_else(|error| {
         store.profile.omit.extend([OptionalAttribute::Wrap, OptionalAttribute::Unwrap]);
         store.destroy(name)?;
         store.generate_wrapping(name).map_err(|_| error)
@@ -157,13 +152,10 @@ fn ml_dsa(store: &Pkcs11KeyStore, names: &TestKeyNames) -> TokenCheck {
         per_second(|| store.sign_ml_dsa_65(&names.ml_dsa_65, MESSAGE).map(drop))
     });
     match used {
-        Ok(rate) => speed(
-            CHECK,
-            format!(
-                "ML-DSA-65 and -87 generated, not extractable; {rate:.0} signatures a second (ML-DSA-65), each verified"
-            ),
-            rate,
-        ),
+        Ok(rate) => {
+            let signing = format!("{rate:.0} signatures a second (ML-DSA-65), each verified");
+            speed(CHECK, format!("ML-DSA-65 and -87 generated, not extractable; {signing}"), rate)
+        }
         Err(error) => TokenCheck::fail(
             CHECK,
             error.to_string(),
@@ -174,11 +166,8 @@ fn ml_dsa(store: &Pkcs11KeyStore, names: &TestKeyNames) -> TokenCheck {
 
 fn speed(check: &'static str, finding: String, rate: f64) -> TokenCheck {
     if rate < SLOW_PER_SECOND {
-        return TokenCheck::warn(
-            check,
-            finding,
-            "slow signing delays publishing; check the token's load and network latency",
-        );
+        let remedy = "slow signing delays publishing; check the token's load and network latency";
+        return TokenCheck::warn(check, finding, remedy);
     }
     TokenCheck::ok(check, finding)
 }
