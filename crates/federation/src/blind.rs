@@ -1,4 +1,4 @@
-//! Withdrawals from a sender that has lost track of what it sent (spec 18.7). Only a receiver with the object can match one.
+//! Withdrawals by digest, for a sender restored from backup that cannot tell which objects it had sent (spec 18.7).
 
 use cresset_protocol::domain;
 use cresset_protocol::ids::{NodeHash, ObjectRoot};
@@ -11,12 +11,12 @@ use minicbor::{Decode, Encode};
 pub struct PublicationDigest(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 32]);
 
 impl PublicationDigest {
-    /// For an object that the sender received under this leaf of another hub.
+    /// Identifies an object that the sender forwards, by the hash of its origin's PUBLISH leaf.
     pub fn of_leaf(leaf: &NodeHash) -> Self {
         Self(domain::TRANSFER.digest(&[&[4], &leaf.0]))
     }
 
-    /// For an object of the sender itself, whose leaf the receiver never sees.
+    /// Identifies the sender's own object by its Merkle root, because the receiver never sees its PUBLISH leaf.
     pub fn of_root(root: &ObjectRoot) -> Self {
         Self(domain::TRANSFER.digest(&[&[5], &root.0]))
     }

@@ -84,7 +84,8 @@ impl TransferDraft {
     /// [`DraftError::Rosters`]; the draft is then unchanged.
     pub fn add_rosters(&mut self, rosters: impl IntoIterator<Item = Arc<VerifiedRoster>>) -> Result<(), DraftError> {
         let rosters: Vec<_> = rosters.into_iter().collect();
-        let bytes = self.bytes + rosters.iter().map(|roster| roster_len(roster)).sum::<u64>();
+        let sizes = rosters.iter().map(|roster| part_len(&codec::encode(roster.signed())));
+        let bytes = self.bytes + sizes.sum::<u64>();
         if bytes > OBJECT_BYTES_MAX {
             return Err(DraftError::Rosters(bytes));
         }
@@ -93,7 +94,7 @@ impl TransferDraft {
         Ok(())
     }
 
-    /// Whether a view of this length may be added. The first object may be of any size that an object can have.
+    /// Whether the file has room for an object of this length. The first object may exceed the usual size limit of a file.
     pub fn has_room_for(&self, view_len: usize) -> bool {
         let max = if self.objects.is_empty() { OBJECT_BYTES_MAX } else { FILE_BYTES_CLOSED };
         // One log is the sender's own.
@@ -105,7 +106,7 @@ impl TransferDraft {
         self.items.len() < FILE_ITEMS_MAX
     }
 
-    /// Whether it has neither an object nor a new withdrawal.
+    /// Whether the file has no objects and no new withdrawals.
     pub fn is_empty(&self) -> bool {
         self.items.is_empty()
     }
@@ -214,15 +215,9 @@ impl TransferDraft {
             };
             records.push(EncodedTransferRecord { share: share.to_bytes(), audit: audit.to_bytes() });
         }
-        let rosters = self.rosters;
-        let objects = self.objects;
-        let origin_logs = self.origin_logs;
+        let Self { rosters, objects, origin_logs, .. } = self;
         Ok(ClosedTransfer { to: header.to.clone(), manifest: bytes, records, rosters, objects, origin_logs })
     }
-}
-
-fn roster_len(roster: &VerifiedRoster) -> u64 {
-    part_len(&codec::encode(roster.signed()))
 }
 
 /// Splits items into batches that fit a record's limits on count and size.

@@ -15,7 +15,7 @@ struct Extensions {
     share: Option<ByteVec>,
 }
 
-/// Adds the share of the importer's own copy to an encoded decision table.
+/// Appends an imported object's metadata, including its origin proof, to an encoded RELEASE decision table.
 pub fn add_kept_share(table: &mut Vec<u8>, share: &PublishShare) {
     // The map has fewer than 23 entries, so its first byte holds their number; this key sorts last.
     if let Some(head) = table.first_mut() {

@@ -80,7 +80,7 @@ impl OriginProof {
         self.consortium
     }
 
-    /// The leaf that it claims.
+    /// The origin's log and leaf hash, as claimed by this unverified proof.
     pub fn leaf(&self) -> ParentRef {
         self.included.logged.reference()
     }

@@ -200,7 +200,7 @@ impl Partners {
         Ok(agreed)
     }
 
-    /// The entry in force under which `hub` may exchange files with the partner of this name, also after the agreement's end.
+    /// Finds the partner `name` and checks that `hub` may exchange files with it. Does not check whether the agreement has expired.
     ///
     /// # Errors
     /// There is no such entry, it is another hub's, or it fails [`Partner::check`].

@@ -134,7 +134,7 @@ impl ObjectItem {
         Self { uuid, version, object_root, padded_count, media_type: share.media_type.clone(), view, origin }
     }
 
-    /// Whether a share is of this version of this object: UUID, version, root, padded count and media type.
+    /// Whether `share` names the same object version as this item: UUID, version, root, padded count and media type.
     pub fn describes(&self, share: &PublishShare) -> bool {
         *self == Self::new(share, self.view, self.origin)
     }

@@ -119,7 +119,7 @@ impl TransferredObject {
         }
     }
 
-    /// The proof for the importer's shares. It is made on demand: the objects of a file share their checkpoints.
+    /// Builds the proof that the importer passes on with the object. Not stored, because it would copy the checkpoint per object.
     pub fn origin_proof(&self) -> OriginProof {
         let included = self.included.clone();
         let item = self.item.clone();
@@ -129,7 +129,7 @@ impl TransferredObject {
 
 impl std::fmt::Debug for TransferredObject {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Arrived({}, version {})", self.share.uuid, self.share.version)
+        write!(f, "TransferredObject({}, version {})", self.share.uuid, self.share.version)
     }
 }
 
@@ -142,9 +142,6 @@ pub fn verify(file: impl Read, key: &ReceiverKeyPair, known: &ImportContext<'_>)
 }
 
 /// Like [`verify`], for plaintext already read through [`DecryptingReader`].
-///
-/// # Errors
-/// As [`verify`].
 pub fn verify_plaintext(
     plaintext: impl Read,
     receiver: &ReceivingHub,
@@ -280,13 +277,11 @@ impl<'r> FileCheckpoints<'r> {
     ) -> Result<Self, FileError> {
         let mut logs = BTreeMap::new();
         for proof in &proofs.logs {
-            let signed =
-                PartnerCheckpoint::open(&proof.log, &proof.note, roster, verifier).map_err(
-                    |error| match missing_roster {
-                        Some(version) if error.needs_newer_roster() => FileError::MissingRoster(version),
-                        _ => DamagedFileError::Proof(error).into(),
-                    },
-                )?;
+            let signed = PartnerCheckpoint::open(&proof.log, &proof.note, roster, verifier);
+            let signed = signed.map_err(|error| match missing_roster {
+                Some(version) if error.needs_newer_roster() => FileError::MissingRoster(version),
+                _ => DamagedFileError::Proof(error).into(),
+            })?;
             let note = Arc::from(signed.note());
             if logs.insert(proof.log, (signed, note)).is_some() {
                 return Err(DamagedFileError::Consistency(proof.log).into());
