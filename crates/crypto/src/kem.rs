@@ -95,9 +95,7 @@ pub fn hpke_seal(key: &EncryptionPublicKey, info: &[u8], aad: &[u8], plaintext: 
     if rng.failed {
         return Err(RandomnessError.into());
     }
-    let mut out = encapped.to_bytes().to_vec();
-    out.extend_from_slice(&ciphertext);
-    Ok(out)
+    Ok([encapped.to_bytes().as_slice(), ciphertext.as_slice()].concat())
 }
 
 /// Undoes [`hpke_seal`].

@@ -4,9 +4,6 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 /// Fresh random bytes: identifiers, salts, nonces.
-///
-/// # Errors
-/// [`RandomnessError`] if the random generator fails.
 pub fn random_bytes<const N: usize>() -> Result<[u8; N], RandomnessError> {
     let mut out = [0; N];
     fill(&mut out)?;
@@ -14,9 +11,6 @@ pub fn random_bytes<const N: usize>() -> Result<[u8; N], RandomnessError> {
 }
 
 /// Fresh random bytes that are zeroized on drop.
-///
-/// # Errors
-/// [`RandomnessError`] if the random generator fails.
 pub fn random_secret<const N: usize>() -> Result<Zeroizing<[u8; N]>, RandomnessError> {
     let mut out = Zeroizing::new([0; N]);
     fill(out.as_mut_slice())?;

@@ -31,13 +31,13 @@ pub struct EnvelopeDraft<'a> {
     pub log: &'a LogId,
     /// Who may pass the envelope on.
     pub relay: RelayScope,
-    /// The leaf's opening. Its share, blinding and inner MAC are encrypted with the payload.
+    /// The log record and the secrets that prove it against its leaf. They are encrypted together with the payload.
     pub opening: &'a Opening,
-    /// The view; empty for a grant.
+    /// The filtered object to encrypt. Empty if the envelope only distributes a key.
     pub payload: &'a dyn Payload,
 }
 
-/// A hub in the roster. Its stanza encrypts the key if the hub is in the audience, and zeros otherwise.
+/// A hub in the roster. Every hub gets an encrypted key slot (stanza), but those outside the audience find only zeros in it.
 #[derive(Clone, Copy, Debug)]
 pub struct Recipient<'a> {
     /// The hub.
@@ -216,7 +216,7 @@ fn stanza_terms(roster: &RosterKeyContext, count: usize) -> Result<StanzaParams,
     }
 }
 
-/// Whether a grant's share matches its header.
+/// Whether a key grant's encrypted record repeats the suite, audience, serial and roster version of its public header.
 pub(super) fn grant_share_fits(share: &KeyGrantShare, addressing: &Addressing, suite: u16) -> bool {
     match addressing {
         Addressing::Grant { audience, serial, stanzas } => {

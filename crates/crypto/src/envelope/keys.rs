@@ -24,9 +24,6 @@ pub struct AudienceKey {
 
 impl AudienceKey {
     /// A new key for the grant with this serial.
-    ///
-    /// # Errors
-    /// [`KeyDerivationError`].
     pub fn generate(consortium: &ConsortiumId, log: &LogId, serial: GrantSerial) -> Result<Self, KeyDerivationError> {
         Self::from_key(random_secret()?, consortium, log, serial)
     }
@@ -71,9 +68,6 @@ impl AudienceKey {
     }
 
     /// Derives the key of one envelope (K_obj). Revealing it in a complaint exposes no other envelope.
-    ///
-    /// # Errors
-    /// [`KeyDerivationError`].
     pub fn object_key(&self, header: &EnvelopeHeader) -> Result<ObjectKey, KeyDerivationError> {
         ObjectKey::derive(&self.key, &header.terms().salt, &header.prefix())
     }

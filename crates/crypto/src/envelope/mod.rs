@@ -1,6 +1,6 @@
 //! Envelope encryption (`protocol-spec/03-envelope.md`).
 //!
-//! A sender passes a [`EnvelopeDraft`] to [`encrypt_for_audience`], [`encrypt_grant`] or [`encrypt_direct`], and stores the digest of the
+//! A sender passes an [`EnvelopeDraft`] to [`encrypt_for_audience`], [`encrypt_grant`] or [`encrypt_direct`], and stores the digest of the
 //! returned header in the leaf as its binding (X). A recipient passes header, leaf and body to [`open_for_audience`],
 //! [`open_grant`] or [`open_direct`]. Callers must open only envelopes whose leaf is covered by a verified checkpoint.
 //!

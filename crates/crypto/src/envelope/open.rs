@@ -53,9 +53,6 @@ pub enum StanzaChoice<'a> {
 }
 
 /// Opens an envelope with an audience key. Reads `body` from its current position to its end.
-///
-/// # Errors
-/// [`OpenError`] for the first check that fails.
 pub fn open_for_audience<R: Read + Seek>(
     header: &EnvelopeHeader,
     leaf: &Leaf,

@@ -58,9 +58,6 @@ impl<R: Read> PayloadReader<R> {
     }
 
     /// Reads the rest into memory.
-    ///
-    /// # Errors
-    /// [`OpenError`].
     pub fn into_vec(mut self) -> Result<Zeroizing<Vec<u8>>, OpenError> {
         if self.missing == 0 {
             let len = self.unread.len();
