@@ -65,11 +65,8 @@ impl HelpLayout {
         let width = visible(command).map(|sub| sub.get_name().len()).max().unwrap_or_default();
         let section = |heading: &str, commands: Vec<&Command>| {
             let line = |sub: &Command| {
-                format!(
-                    "  {:<width$}  {}\n",
-                    sub.get_name(),
-                    sub.get_about().map(ToString::to_string).unwrap_or_default()
-                )
+                let about = sub.get_about().map(ToString::to_string).unwrap_or_default();
+                format!("  {:<width$}  {about}\n", sub.get_name())
             };
             format!("{heading}:\n{}\n", commands.into_iter().map(line).collect::<String>())
         };

@@ -68,9 +68,6 @@ pub struct TimestampToken {
 
 impl TimestampToken {
     /// Reads a `TimeStampResp` and verifies its signature.
-    ///
-    /// # Errors
-    /// A [`TimestampError`].
     pub fn from_response(response: &[u8]) -> Result<Self, TimestampError> {
         if response.len() > RESPONSE_BYTES_MAX {
             return Err(TimestampError::Malformed);
@@ -89,13 +86,8 @@ impl TimestampToken {
             return Err(TimestampError::Malformed);
         }
         let nonce = optional.iter().find(|member| member.tag() == Tag::Integer).and_then(|n| n.decode_as().ok());
-        Ok(Self {
-            time: whole_seconds(*time)?,
-            nonce,
-            hash: algorithm(hash)?,
-            imprint: imprint.value().to_vec(),
-            signer,
-        })
+        let time = whole_seconds(*time)?;
+        Ok(Self { time, nonce, hash: algorithm(hash)?, imprint: imprint.value().to_vec(), signer })
     }
 
     /// Checks that the token is over this checkpoint.
