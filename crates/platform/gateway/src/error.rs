@@ -45,7 +45,6 @@ impl ErrorFormats {
 pub struct HttpError {
     status: StatusCode,
     message: String,
-    location: Option<String>,
     headers: Vec<(HeaderName, HeaderValue)>,
     fields: Option<Box<Value>>,
     is_unauthenticated: bool,
@@ -72,14 +71,7 @@ pub(crate) struct ErrorBody {
 impl HttpError {
     /// Creates an error. `message` is sent to the client.
     pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self {
-            status,
-            message: message.into(),
-            location: None,
-            headers: Vec::new(),
-            fields: None,
-            is_unauthenticated: false,
-        }
+        Self { status, message: message.into(), headers: Vec::new(), fields: None, is_unauthenticated: false }
     }
 
     /// Status 400.
@@ -93,7 +85,7 @@ impl HttpError {
     }
 
     /// A server-side error. The cause is logged for the operator; the client gets only a generic message.
-    pub fn server_fault(status: StatusCode, cause: &dyn std::fmt::Display) -> Self {
+    fn server_fault(status: StatusCode, cause: &dyn std::fmt::Display) -> Self {
         tracing::error!(status = status.as_u16(), error = %cause, "an HTTPS request failed");
         Self::new(status, SERVER_FAULT)
     }
@@ -106,17 +98,12 @@ impl HttpError {
         }
     }
 
-    /// Status 500, as [`Self::server_fault`].
+    /// Status 500. The cause is logged, and not sent to the client.
     pub fn internal(cause: &dyn std::fmt::Display) -> Self {
         Self::server_fault(StatusCode::INTERNAL_SERVER_ERROR, cause)
     }
 
-    /// Adds a `Location` header.
-    pub fn with_location(self, location: String) -> Self {
-        Self { location: Some(location), ..self }
-    }
-
-    /// Adds another header. A gateway's own [`ErrorFormat`] leaves it out.
+    /// Adds a header. A gateway's own [`ErrorFormat`] leaves it out.
     pub fn with_header(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.headers.push((name, value));
         self
@@ -129,7 +116,7 @@ impl HttpError {
 
     /// Whether this is a plain 404 without a `Location` header.
     pub fn is_not_found(&self) -> bool {
-        self.status == StatusCode::NOT_FOUND && self.location.is_none()
+        self.status == StatusCode::NOT_FOUND && self.headers.iter().all(|(name, _)| *name != LOCATION)
     }
 
     /// The error for unknown, expired and disabled credentials, which clients must not be able to tell apart.
@@ -158,8 +145,6 @@ impl HttpError {
         let fields = self.fields.clone();
         let body = ErrorBody { name: message(), message: message(), errors: message(), url, fields };
         let mut response = (self.status, Json(body)).into_response();
-        let location = self.location.as_ref().and_then(|location| HeaderValue::from_str(location).ok());
-        response.headers_mut().extend(location.map(|location| (LOCATION, location)));
         response.headers_mut().extend(self.headers.iter().cloned());
         response
     }

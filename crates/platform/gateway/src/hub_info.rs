@@ -12,7 +12,7 @@ use cresset_protocol::ids::{HubId, UnixSeconds};
 pub struct HubInfo {
     id: HubId,
     origin: String,
-    clock: Clock,
+    pub(crate) clock: Clock,
     membership: Arc<Membership>,
 }
 
@@ -35,10 +35,6 @@ impl HubInfo {
     /// The current time on the hub's clock.
     pub fn now(&self) -> UnixSeconds {
         (self.clock)()
-    }
-
-    pub(crate) fn clock(&self) -> Clock {
-        self.clock.clone()
     }
 
     /// The roster and the sharing groups.

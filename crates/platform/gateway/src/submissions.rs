@@ -9,9 +9,11 @@ use std::sync::Arc;
 use cresset_hub::access::{AccountId, Follower, RemovedVersion};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
+use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::{PublishResponse, PublishedObject};
-use cresset_hub::publish::{OwnershipClaim, Publisher};
+use cresset_hub::publish::submit::{PublishMode, ReleaseRequest};
+use cresset_hub::publish::{OwnershipClaim, PublishDocument, Publisher};
 use cresset_hub::startup::HubServices;
 use cresset_hub::subject::{GatewayData, SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher, rest_of};
 use cresset_protocol::codec;
@@ -212,7 +214,7 @@ impl SubmissionQueue {
         self.publish_after(operator, number, query, plan).await
     }
 
-    /// `plan` precedes the document in the request.
+    /// Publishes a submission. `plan` is the content of a plan file, or empty; the publisher expects it in front of the document.
     async fn publish_after(
         &self,
         operator: Option<u32>,
@@ -313,6 +315,12 @@ impl GatewayData for SubmissionQueue {
         }
         Ok(())
     }
+}
+
+/// A request to publish without an operator, so nobody can approve anything. What no other hub may receive stays at this hub.
+pub fn unattended_release(native: impl Into<PublishDocument>, order: PublishParameters) -> ReleaseRequest {
+    let terms = PublishMode::Order(order);
+    ReleaseRequest { native: native.into(), terms, publisher: None, hold_s: None, keep_at_home: true }
 }
 
 fn check_quota<'a>(others: impl Iterator<Item = &'a Submission>, new: &'a Submission) -> Result<(), ServiceError> {

@@ -5,6 +5,7 @@ use std::ops::Not;
 use std::sync::Arc;
 
 use cresset_hub::access::{AccountId, Principal};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::assets::Assets;
 use cresset_policy::input::Sector;
 use cresset_policy::{Client, ClientKind};
@@ -99,6 +100,13 @@ pub struct Organisation {
     pub public_body: bool,
 }
 
+impl Organisation {
+    /// A private organisation without a sector.
+    pub fn new(uuid: ObjectUuid, name: &str) -> Self {
+        Self { uuid, name: name.to_owned(), sector: None, public_body: false }
+    }
+}
+
 /// An API key with its validity.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
@@ -139,17 +147,23 @@ impl KeyScope {
 impl Account {
     /// The account that a sync connector reads as: a system of the hub's own organisation, without credentials.
     pub fn of_connector(name: &str, organisation: Organisation) -> Self {
+        let id = AccountId::of_connector(name);
+        Self { need_to_know: true, ..Self::new(id, name, organisation, ClientKind::Organisation, UnixSeconds(0)) }
+    }
+
+    /// An account without credentials or permissions.
+    pub(super) fn new(id: AccountId, name: &str, of: Organisation, kind: ClientKind, created: UnixSeconds) -> Self {
         Self {
-            id: AccountId::of_connector(name),
+            id,
             name: name.to_owned(),
-            organisation,
-            kind: ClientKind::Organisation,
+            organisation: of,
+            kind,
             cleared: false,
-            need_to_know: true,
+            need_to_know: false,
             groups: BTreeSet::new(),
             keys: Vec::new(),
             certificate: None,
-            created: UnixSeconds(0),
+            created,
             disabled: None,
             publishes: false,
             administers: false,
@@ -210,6 +224,11 @@ impl Account {
             && *assistant >= other.assistant
             && self.handles_alerts() <= other.handles_alerts()
             && groups.is_subset(&other.groups)
+    }
+
+    /// A request to withdraw an object in this account's name.
+    pub fn withdrawal(&self, uuid: ObjectUuid, class: Class, reason: &str) -> LocalWithdrawalRequest {
+        LocalWithdrawalRequest { uuid, class, reason: reason.to_owned(), by: format!("account {}", self.id) }
     }
 
     /// Whether it may submit anything, with or without review.

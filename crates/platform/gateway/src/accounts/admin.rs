@@ -14,6 +14,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
 use super::api_key::ApiKey;
+use super::error::Result;
 use super::{
     Account, AccountError, AccountIndex, AccountKey, AccountKind, AccountList, AccountOrganisation, AccountRequest,
     AccountRole, AccountSummary, Accounts, KeyScope, Organisation,
@@ -38,7 +39,7 @@ impl AccountAdmin {
     }
 
     /// Adds or changes an account for the operator with this Unix user id.
-    pub fn apply(&self, uid: u32, request: AccountRequest) -> Result<AccountList, AccountError> {
+    pub fn apply(&self, uid: u32, request: AccountRequest) -> Result<AccountList> {
         let accounts = &self.accounts;
         let now = self.hub.now();
         let (action, account, key) = match request {
@@ -84,26 +85,20 @@ impl AccountAdmin {
                     check_alert_role(client_kind(kind))?;
                 }
                 let (key, entry) = new_key(now, days, scope(read_only))?;
+                let organisation = organisation_of(organisation, kind, &accounts.snapshot())?;
                 let account = Account {
-                    id: AccountId::generate()?,
-                    name,
-                    organisation: organisation_of(organisation, kind, &accounts.snapshot())?,
-                    kind: client_kind(kind),
                     cleared,
                     need_to_know,
                     groups: self.group_ids(&groups)?,
                     keys: vec![entry],
                     certificate: certificate.as_deref().map(certificate_key).transpose()?,
-                    created: now,
-                    disabled: None,
                     publishes,
                     contributes,
                     administers,
                     alerts: alerts.then_some(true),
                     subject,
-                    email: None,
                     assistant,
-                    assets: None,
+                    ..Account::new(AccountId::generate()?, &name, organisation, client_kind(kind), now)
                 };
                 ("added", accounts.add(account)?, Some(key))
             }
@@ -137,13 +132,13 @@ impl AccountAdmin {
         Ok(AccountList { accounts, key: key.map(|key| key.reveal().to_owned()), total: None })
     }
 
-    fn set_alert_role(&self, account: &str, is_granted: bool) -> Result<Account, AccountError> {
+    fn set_alert_role(&self, account: &str, is_granted: bool) -> Result<Account> {
         let id = account_id(account)?;
         check_alert_role(self.accounts.snapshot().get(&id).ok_or(AccountError::NotFound)?.kind)?;
         self.accounts.change(&id, |account| account.alerts = Some(is_granted))
     }
 
-    pub(super) fn group_ids(&self, names: &[String]) -> Result<BTreeSet<GroupId>, AccountError> {
+    pub(super) fn group_ids(&self, names: &[String]) -> Result<BTreeSet<GroupId>> {
         let snapshot = self.hub.membership();
         let find = |name: &String| {
             let group = snapshot.groups.values().find(|group| group.name == *name || group.id.to_string() == *name);
@@ -153,7 +148,7 @@ impl AccountAdmin {
     }
 }
 
-fn check_alert_role(kind: ClientKind) -> Result<(), AccountError> {
+fn check_alert_role(kind: ClientKind) -> Result<()> {
     let message = "only people and systems of the hub's own organisation can have the alert role";
     if kind.is_own() { Ok(()) } else { Err(AccountError::invalid(message)) }
 }
@@ -170,14 +165,14 @@ pub(super) fn replace_keys(account: &mut Account, key: AccountKey, now: UnixSeco
     account.keys.push(key);
 }
 
-pub(super) fn new_key(now: UnixSeconds, days: u64, scope: KeyScope) -> Result<(ApiKey, AccountKey), AccountError> {
+pub(super) fn new_key(now: UnixSeconds, days: u64, scope: KeyScope) -> Result<(ApiKey, AccountKey)> {
     let expires = key_end(now, days)?;
     let key = ApiKey::generate()?;
     let entry = AccountKey { digest: key.digest(), created: now, expires, scope };
     Ok((key, entry))
 }
 
-pub(super) fn key_end(now: UnixSeconds, days: u64) -> Result<UnixSeconds, AccountError> {
+pub(super) fn key_end(now: UnixSeconds, days: u64) -> Result<UnixSeconds> {
     if !(1..=KEY_DAYS_MAX).contains(&days) {
         return Err(AccountError::invalid(format!("a key's lifetime must be 1 to {KEY_DAYS_MAX} days")));
     }
@@ -185,19 +180,19 @@ pub(super) fn key_end(now: UnixSeconds, days: u64) -> Result<UnixSeconds, Accoun
 }
 
 /// Returns the address in canonical form. Accepts a display name, as in `Grid SOC <soc@grid.example>`.
-pub(super) fn email_address(text: &str) -> Result<String, AccountError> {
+pub(super) fn email_address(text: &str) -> Result<String> {
     let named = text.trim().strip_suffix('>').and_then(|rest| rest.split_once('<'));
     let mailbox = Mailbox::read(named.map_or(text, |(_, address)| address).trim());
     let invalid = || AccountError::invalid(format!("`{}` is not one e-mail address", text.escape_debug()));
     mailbox.map(|mailbox| mailbox.to_string()).ok_or_else(invalid)
 }
 
-pub(super) fn organisation_uuid(text: &str) -> Result<ObjectUuid, AccountError> {
+pub(super) fn organisation_uuid(text: &str) -> Result<ObjectUuid> {
     ObjectUuid::parse_hyphenated(text)
         .map_err(|_| AccountError::invalid(format!("`{}` is not a UUID", text.escape_debug())))
 }
 
-pub(super) fn sector(name: &str) -> Result<Sector, AccountError> {
+pub(super) fn sector(name: &str) -> Result<Sector> {
     Sector::from_name(name).ok_or_else(|| {
         let name = name.escape_debug();
         let known = Sector::NAMES.join(", ");
@@ -205,15 +200,11 @@ pub(super) fn sector(name: &str) -> Result<Sector, AccountError> {
     })
 }
 
-pub(super) fn account_id(text: &str) -> Result<AccountId, AccountError> {
+pub(super) fn account_id(text: &str) -> Result<AccountId> {
     AccountId::parse(text).ok_or(AccountError::NotFound)
 }
 
-fn organisation_of(
-    request: AccountOrganisation,
-    kind: AccountKind,
-    known: &AccountIndex,
-) -> Result<Organisation, AccountError> {
+fn organisation_of(request: AccountOrganisation, kind: AccountKind, known: &AccountIndex) -> Result<Organisation> {
     let is_served = |kind: AccountKind| kind == AccountKind::Constituent;
     let is_colleague = |account: &&Arc<Account>| {
         account.organisation.name == request.name && is_served(account_kind(account.kind)) == is_served(kind)
@@ -230,7 +221,7 @@ fn organisation_of(
     Ok(Organisation { uuid, name: request.name, sector, public_body: request.public_body })
 }
 
-fn certificate_key(pem: &str) -> Result<SpkiDigest, AccountError> {
+fn certificate_key(pem: &str) -> Result<SpkiDigest> {
     let unusable = || AccountError::invalid("the client certificate is not a certificate in PEM");
     let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|_| unusable())?;
     spki_digest(&certificate).map_err(|_| unusable())

@@ -9,7 +9,7 @@ use super::admin::summary;
 use super::{AccountAdmin, AccountKind, AccountQuery, AccountSummary, AssetLists};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum AccountCsvColumn {
+pub(super) enum CsvColumn {
     Id,
     Name,
     Organisation,
@@ -27,26 +27,26 @@ pub(super) enum AccountCsvColumn {
 }
 
 /// Every column with its heading, in the order of an export.
-pub(super) const COLUMNS: [(AccountCsvColumn, &str); 16] = [
-    (AccountCsvColumn::Id, "id"),
-    (AccountCsvColumn::Name, "name"),
-    (AccountCsvColumn::Organisation, "organisation"),
-    (AccountCsvColumn::OrganisationUuid, "organisation_uuid"),
-    (AccountCsvColumn::Sector, "sector"),
-    (AccountCsvColumn::PublicBody, "public_body"),
-    (AccountCsvColumn::NeedToKnow, "need_to_know"),
-    (AccountCsvColumn::Groups, "groups"),
-    (AccountCsvColumn::Contributes, "contributes"),
-    (AccountCsvColumn::Administers, "administers"),
-    (AccountCsvColumn::Subject, "subject"),
-    (AccountCsvColumn::Email, "email"),
-    (AccountCsvColumn::Disabled, "disabled"),
-    (AccountCsvColumn::Assets(AssetKind::Network), "networks"),
-    (AccountCsvColumn::Assets(AssetKind::Domain), "domains"),
-    (AccountCsvColumn::Assets(AssetKind::Product), "products"),
+pub(super) const COLUMNS: [(CsvColumn, &str); 16] = [
+    (CsvColumn::Id, "id"),
+    (CsvColumn::Name, "name"),
+    (CsvColumn::Organisation, "organisation"),
+    (CsvColumn::OrganisationUuid, "organisation_uuid"),
+    (CsvColumn::Sector, "sector"),
+    (CsvColumn::PublicBody, "public_body"),
+    (CsvColumn::NeedToKnow, "need_to_know"),
+    (CsvColumn::Groups, "groups"),
+    (CsvColumn::Contributes, "contributes"),
+    (CsvColumn::Administers, "administers"),
+    (CsvColumn::Subject, "subject"),
+    (CsvColumn::Email, "email"),
+    (CsvColumn::Disabled, "disabled"),
+    (CsvColumn::Assets(AssetKind::Network), "networks"),
+    (CsvColumn::Assets(AssetKind::Domain), "domains"),
+    (CsvColumn::Assets(AssetKind::Product), "products"),
 ];
 
-impl AccountCsvColumn {
+impl CsvColumn {
     /// Letter case, spaces and punctuation do not matter.
     pub(super) fn of_heading(heading: &str) -> Option<Self> {
         let key = heading_key(heading).replace("organization", "organisation");

@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use cresset_hub::access::AccountId;
 use cresset_hub::membership::MembershipSnapshot;
-use cresset_policy::ClientKind;
 
 use super::admin::{account_id, new_key, replace_keys, scope, summary};
+use super::error::Result;
 use super::{
-    Account, AccountAdmin, AccountError, AccountList, AccountPage, AccountSummary, Accounts, DelegatedAccountRequest,
-    KeyRequest,
+    Account, AccountAdmin, AccountError, AccountIndex, AccountList, AccountPage, AccountSummary, Accounts,
+    DelegatedAccountRequest, KeyRequest,
 };
 
 /// Maximum number of accounts per organisation. Operators may exceed it.
@@ -23,9 +23,7 @@ impl AccountAdmin {
     pub(crate) fn colleagues(&self, administrator: &Account, page: AccountPage) -> AccountList {
         let snapshot = self.hub.membership();
         let accounts = self.accounts.snapshot();
-        let colleagues = accounts.of_organisation(administrator.organisation.uuid);
-        let colleagues = colleagues.filter(|account| are_colleagues(administrator, account));
-        paged(colleagues.collect(), page, |account| summary_for(account, administrator, &snapshot))
+        paged(colleagues_of(&accounts, administrator), page, |account| summary_for(account, administrator, &snapshot))
     }
 
     /// The accounts as an auditor sees them: no names or addresses of persons, and no sharing groups.
@@ -46,37 +44,21 @@ impl AccountAdmin {
         &self,
         administrator: &Account,
         request: DelegatedAccountRequest,
-    ) -> Result<AccountList, AccountError> {
+    ) -> Result<AccountList> {
         let now = self.hub.now();
-        let accounts = self.accounts.snapshot();
-        let colleagues = accounts.of_organisation(administrator.organisation.uuid);
-        if colleagues.filter(|account| are_colleagues(administrator, account)).count() >= COLLEAGUES_MAX {
+        if colleagues_of(&self.accounts.snapshot(), administrator).len() >= COLLEAGUES_MAX {
             return Err(AccountError::invalid(format!(
                 "your organisation has {COLLEAGUES_MAX} accounts already: ask the hub's operators"
             )));
         }
-        let groups = self.group_ids(&request.groups).unwrap_or_default();
         let (key, entry) = new_key(now, request.days, scope(request.read_only))?;
+        let organisation = administrator.organisation.clone();
         let account = Account {
-            id: AccountId::generate()?,
-            name: request.name,
-            organisation: administrator.organisation.clone(),
-            kind: administrator.kind,
-            cleared: false,
             need_to_know: request.need_to_know,
-            groups,
+            groups: self.group_ids(&request.groups).unwrap_or_default(),
             keys: vec![entry],
-            certificate: None,
-            created: now,
-            disabled: None,
-            publishes: false,
             contributes: request.contributes,
-            administers: false,
-            alerts: None,
-            subject: None,
-            email: None,
-            assistant: false,
-            assets: None,
+            ..Account::new(AccountId::generate()?, &request.name, organisation, administrator.kind, now)
         };
         // An unknown group gets the same error as a forbidden one, so that the administrator cannot probe for groups.
         if account.groups.len() != request.groups.iter().collect::<BTreeSet<_>>().len()
@@ -93,7 +75,7 @@ impl AccountAdmin {
         administrator: &Account,
         id: &str,
         request: &KeyRequest,
-    ) -> Result<AccountList, AccountError> {
+    ) -> Result<AccountList> {
         let colleague = colleague(&self.accounts, administrator, id)?;
         if !colleague.is_within(administrator) || !colleague.is_enabled() {
             return Err(AccountError::invalid(
@@ -114,7 +96,7 @@ impl AccountAdmin {
     }
 
     /// Disables a colleague's account. Only operators can re-enable accounts, so that an administrator cannot overrule them.
-    pub(crate) fn disable_colleague(&self, administrator: &Account, id: &str) -> Result<AccountList, AccountError> {
+    pub(crate) fn disable_colleague(&self, administrator: &Account, id: &str) -> Result<AccountList> {
         let colleague = colleague(&self.accounts, administrator, id)?;
         let now = self.hub.now();
         let disable = |account: &mut Account| account.disabled = account.disabled.or(Some(now));
@@ -140,14 +122,15 @@ fn summary_for(account: &Account, administrator: &Account, snapshot: &Membership
     summary(&Account { groups, ..account.clone() }, snapshot)
 }
 
-fn are_colleagues(administrator: &Account, account: &Account) -> bool {
-    (administrator.kind, account.kind) == (ClientKind::Constituent, ClientKind::Constituent)
-        && administrator.organisation.uuid == account.organisation.uuid
+/// The accounts of a constituent's organisation, ordered by id. Empty unless the administrator is a constituent.
+fn colleagues_of<'a>(accounts: &'a AccountIndex, administrator: &Account) -> Vec<&'a Arc<Account>> {
+    let all = accounts.of_organisation(administrator.organisation.uuid);
+    all.filter(|account| administrator.is_constituent() && account.is_constituent()).collect()
 }
 
 /// An account of another organisation is reported as not found.
-fn colleague(accounts: &Accounts, administrator: &Account, id: &str) -> Result<Arc<Account>, AccountError> {
-    let known =
-        accounts.snapshot().get(&account_id(id)?).filter(|account| are_colleagues(administrator, account)).cloned();
+fn colleague(accounts: &Accounts, administrator: &Account, id: &str) -> Result<Arc<Account>> {
+    let id = account_id(id)?;
+    let known = colleagues_of(&accounts.snapshot(), administrator).into_iter().find(|one| one.id == id).cloned();
     known.ok_or(AccountError::NotFound)
 }

@@ -5,6 +5,8 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::state::data_dir::DataDirError;
 use thiserror::Error;
 
+pub(super) type Result<T, E = AccountError> = std::result::Result<T, E>;
+
 /// Why accounts cannot be read or changed.
 #[derive(Debug, Error)]
 pub enum AccountError {

@@ -15,6 +15,7 @@ use cresset_provenance::postgres::FILE_BYTES_MAX;
 use minicbor::{Decode, Encode};
 
 use super::edit::AccountChangeSet;
+use super::error::Result;
 use super::{Account, AccountError, AccountIndex, AssetLists};
 
 const ALL: &str = "accounts.cbor";
@@ -28,7 +29,7 @@ const ARRAY: u8 = 4;
 /// The content of either file. A hub without assets stores all its accounts as a plain array.
 #[derive(Default, Encode, Decode)]
 #[cbor(map)]
-struct AccountFileContent {
+struct AccountFile {
     #[n(0)]
     accounts: Vec<Account>,
     /// Keyed by organisation UUID.
@@ -86,18 +87,14 @@ impl AccountFiles {
     }
 
     /// Stores a state that differs by `changed` from the one that was last read or written.
-    pub(super) fn write(
-        &mut self,
-        index: &Arc<AccountIndex>,
-        mut changed: AccountChangeSet,
-    ) -> Result<(), AccountError> {
+    pub(super) fn write(&mut self, index: &Arc<AccountIndex>, mut changed: AccountChangeSet) -> Result<()> {
         changed.accounts.extend(&self.changed.accounts);
         changed.organisations.extend(&self.changed.organisations);
         let is_few = !changed.erases && changed.count() * ACCOUNTS_PER_CHANGE <= index.count();
         // `take` clears the base, so that after a failed write the next one rewrites the whole snapshot.
         if let Some(base) = self.base.take().filter(|_| is_few) {
             let accounts = changed.accounts.iter().filter_map(|id| index.get(id));
-            let mut records = AccountFileContent::of(index, accounts, changed.organisations.iter());
+            let mut records = AccountFile::of(index, accounts, changed.organisations.iter());
             records.base = base.digest.to_vec();
             let bytes = codec::encode(&records);
             // Limit the combined size, so that the full snapshot that a removal requires always fits.
@@ -110,9 +107,8 @@ impl AccountFiles {
         self.write_all(index)
     }
 
-    fn write_all(&mut self, index: &Arc<AccountIndex>) -> Result<(), AccountError> {
-        let records =
-            AccountFileContent::of(index, index.all(), index.all_assets().map(|(organisation, _)| organisation));
+    fn write_all(&mut self, index: &Arc<AccountIndex>) -> Result<()> {
+        let records = AccountFile::of(index, index.all(), index.all_assets().map(|(organisation, _)| organisation));
         let bytes = if records.assets.is_empty() { codec::encode(&records.accounts) } else { codec::encode(&records) };
         if bytes.len() > FILE_BYTES_MAX || codec::check_canonical(&bytes).is_err() {
             return Err(AccountError::invalid(format!(
@@ -123,17 +119,18 @@ impl AccountFiles {
         self.folder.write(ALL, &bytes)?;
         // Empty the file instead of deleting it, because a running backup may already have listed it.
         if self.folder.has(CHANGES)? {
-            self.folder.write(CHANGES, &codec::encode(&AccountFileContent::default()))?;
+            self.folder.write(CHANGES, &codec::encode(&AccountFile::default()))?;
         }
         self.base = Some(AccountFileSnapshot { digest: digest_of(&bytes), bytes: bytes.len(), index: index.clone() });
         self.changed = AccountChangeSet::default();
         Ok(())
     }
 
-    fn decode(&self, name: &str, bytes: &[u8]) -> Result<AccountFileContent, DataDirError> {
+    fn decode(&self, name: &str, bytes: &[u8]) -> Result<AccountFile, DataDirError> {
         let records = match bytes.first().map(|head| head >> 5) {
-            Some(ARRAY) => codec::decode(bytes, FILE_BYTES_MAX)
-                .map(|accounts| AccountFileContent { accounts, ..AccountFileContent::default() }),
+            Some(ARRAY) => {
+                codec::decode(bytes, FILE_BYTES_MAX).map(|accounts| AccountFile { accounts, ..AccountFile::default() })
+            }
             _ => codec::decode(bytes, FILE_BYTES_MAX),
         };
         records.map_err(|_| self.damaged(name))
@@ -142,7 +139,7 @@ impl AccountFiles {
     fn applied(
         &self,
         name: &str,
-        records: AccountFileContent,
+        records: AccountFile,
         mut index: AccountIndex,
     ) -> Result<Arc<AccountIndex>, DataDirError> {
         for (organisation, lists) in records.assets {
@@ -158,7 +155,7 @@ impl AccountFiles {
     }
 }
 
-impl AccountFileContent {
+impl AccountFile {
     fn of<'a>(
         index: &AccountIndex,
         accounts: impl Iterator<Item = &'a Arc<Account>>,

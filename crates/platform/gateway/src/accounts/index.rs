@@ -134,7 +134,8 @@ impl AccountIndex {
         self.assets.extend(assets.map(|assets| (organisation, assets)));
     }
 
-    /// Call after the last change. Reuses the `own_names` allocation if unchanged, because a new one rebuilds the block list guard.
+    /// Recomputes `own_names` after the last change. Keeps the old `Arc` if they are equal: a new one makes the hub rebuild its
+    /// list of values that must never be blocked.
     pub(super) fn finish(mut self) -> Arc<Self> {
         let names = super::own_names::of(self.accounts.values().map(Arc::as_ref));
         if *names.as_slice() != *self.own_names {

@@ -1,4 +1,4 @@
-//! Collects the names from which the block list guard derives the constituents' domains.
+//! Collects the names that may contain a constituent's domain, such as `soc@grid.example`, to keep that domain off block lists.
 
 use std::collections::{BTreeMap, BTreeSet};
 

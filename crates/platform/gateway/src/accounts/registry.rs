@@ -8,6 +8,7 @@ use cresset_hub::state::folder::StateDirectory;
 use parking_lot::{Mutex, RwLock};
 
 use super::edit::AccountTransaction;
+use super::error::Result;
 use super::files::AccountFiles;
 use super::revocations::RevocationFiles;
 use super::{Account, AccountError, AccountIndex};
@@ -23,7 +24,7 @@ pub struct Accounts {
 
 impl Accounts {
     /// Reads the files in a directory, which is created if it is missing. Missing files mean no accounts.
-    pub fn open(folder: impl Into<StateDirectory>) -> Result<Self, AccountError> {
+    pub fn open(folder: impl Into<StateDirectory>) -> Result<Self> {
         let folder: StateDirectory = folder.into();
         data_dir::create_private(folder.directory())?;
         let mut files = AccountFiles::new(folder);
@@ -32,10 +33,7 @@ impl Accounts {
 
     /// Like [`Accounts::open`], for the process that changes accounts. It records revoked accounts and keys, with a copy in
     /// `local`, a directory that restores do not touch. Anything that a restore has revived is revoked again.
-    pub fn open_as_writer(
-        folder: impl Into<StateDirectory>,
-        local: impl Into<StateDirectory>,
-    ) -> Result<Self, AccountError> {
+    pub fn open_as_writer(folder: impl Into<StateDirectory>, local: impl Into<StateDirectory>) -> Result<Self> {
         let files = RevocationFiles { accounts: folder.into(), local: local.into() };
         let accounts = Self::open(files.accounts.clone())?;
         let mut revocations = files.read()?;
@@ -66,7 +64,7 @@ impl Accounts {
     }
 
     /// Reads the files again, after another process has changed them.
-    pub fn reload(&self) -> Result<(), AccountError> {
+    pub fn reload(&self) -> Result<()> {
         let mut files = self.files.lock();
         self.publish(files.read()?);
         Ok(())
@@ -77,12 +75,12 @@ impl Accounts {
         self.index.read().clone()
     }
 
-    pub(crate) fn add(&self, account: Account) -> Result<Account, AccountError> {
+    pub(crate) fn add(&self, account: Account) -> Result<Account> {
         self.write(|edit| put(edit, account))
     }
 
     /// Changes an account. Changes to `assets` are ignored, because assets belong to the organisation.
-    pub fn change(&self, id: &AccountId, change: impl FnOnce(&mut Account)) -> Result<Account, AccountError> {
+    pub fn change(&self, id: &AccountId, change: impl FnOnce(&mut Account)) -> Result<Account> {
         self.write(|edit| {
             let mut account = Account::clone(edit.index().get(id).ok_or(AccountError::NotFound)?);
             change(&mut account);
@@ -90,15 +88,12 @@ impl Accounts {
         })
     }
 
-    pub(crate) fn remove(&self, id: &AccountId) -> Result<Account, AccountError> {
+    pub(crate) fn remove(&self, id: &AccountId) -> Result<Account> {
         self.write(|edit| edit.remove(id))
     }
 
     /// Makes all changes or none. Writes the files first, so that no change takes effect without being durable.
-    pub(super) fn write<T>(
-        &self,
-        change: impl FnOnce(&mut AccountTransaction) -> Result<T, AccountError>,
-    ) -> Result<T, AccountError> {
+    pub(super) fn write<T>(&self, change: impl FnOnce(&mut AccountTransaction) -> Result<T>) -> Result<T> {
         let mut files = self.files.lock();
         let before = self.snapshot();
         let mut edit = AccountTransaction::new(&before);
@@ -127,7 +122,7 @@ impl Accounts {
     }
 }
 
-fn put(edit: &mut AccountTransaction, account: Account) -> Result<Account, AccountError> {
+fn put(edit: &mut AccountTransaction, account: Account) -> Result<Account> {
     let id = account.id;
     edit.put(account)?;
     edit.index().get(&id).map(|stored| Account::clone(stored)).ok_or(AccountError::NotFound)

@@ -1,7 +1,7 @@
 //! Records disabled or removed accounts and revoked keys, so that restoring a backup does not revive them.
 //!
-//! The list contains only ids and digests. It is stored with the accounts, and so in every backup. A second copy is stored with the
-//! checkpoint fence, which restores do not touch.
+//! The list contains only ids and digests. It is stored with the accounts, and so in every backup. A second copy is stored in a
+//! local directory that restores do not touch.
 
 use std::collections::BTreeMap;
 

@@ -33,8 +33,7 @@ pub(crate) struct AnonymousLimits {
 
 impl AnonymousLimits {
     pub(crate) fn new() -> Self {
-        let organisation =
-            Organisation { uuid: ObjectUuid([0; 16]), name: String::new(), sector: None, public_body: false };
+        let organisation = Organisation::new(ObjectUuid([0; 16]), "");
         Self {
             requests: RateLimit::new(REQUESTS),
             permits: Semaphore::new(CONCURRENT_REQUESTS),

@@ -29,13 +29,11 @@ async fn read_body_at(throughput: MinThroughput, body: Body, bytes_max: usize) -
     let mut pieces = body.into_data_stream();
     let mut text = BoundedBuffer::with_limit(bytes_max);
     loop {
-        let Some(piece) =
-            timeout_at(began + throughput.time_for(text.written()), pieces.next()).await.map_err(too_slow)?
-        else {
+        let deadline = began + throughput.time_for(text.written());
+        let Some(piece) = timeout_at(deadline, pieces.next()).await.map_err(too_slow)? else {
             return Ok(text.finish());
         };
-        let piece = piece.map_err(|_| too_large())?;
-        text.write_all(&piece).map_err(|_| too_large())?;
+        text.write_all(&piece.map_err(|_| too_large())?).map_err(|_| too_large())?;
     }
 }
 

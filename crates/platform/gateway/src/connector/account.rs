@@ -1,4 +1,4 @@
-//! The account whose view a connector delivers.
+//! Resolves a connector's `account` setting. The connector delivers only what policy lets that account read.
 
 use std::sync::Arc;
 

@@ -45,18 +45,15 @@ impl ConnectorHandle {
     ) -> Self {
         let status =
             TargetStatus { kind: kind.to_owned(), name: name.to_owned(), direction, ..TargetStatus::default() };
-        Self::with_clock(hub.clock(), status, schedule)
+        Self::with_clock(hub.clock.clone(), status, schedule)
     }
 
     pub(super) fn with_clock(clock: Clock, status: TargetStatus, schedule: ConnectorSchedule) -> Self {
+        let timer = ConnectorTimer::new(schedule, Instant::now());
         Self(Arc::new(ConnectorHandleInner {
             clock,
             is_manual: schedule.is_manual(),
-            state: Mutex::new(ConnectorRunState {
-                timer: ConnectorTimer::new(schedule, Instant::now()),
-                status,
-                problem: None,
-            }),
+            state: Mutex::new(ConnectorRunState { timer, status, problem: None }),
             turn: AsyncMutex::new(()),
             rescheduled: Notify::new(),
         }))

@@ -33,7 +33,7 @@ pub(super) struct WriterAnnouncement {
 /// Announces to gateway processes that the listener `name` is at `host`, and makes it accept forwarded requests. A listener without
 /// TLS is not announced. This call blocks.
 pub fn announce(storage: &GatewayStorage, name: &str, host: &str, listener: Listener) -> Result<Listener, StoreError> {
-    if listener.certificate().is_empty() {
+    if listener.certificate.is_empty() {
         return announcements(storage).apply([(name.to_owned(), None)]).map(|()| listener);
     }
     let mut secret = [0; 32];
@@ -41,7 +41,7 @@ pub fn announce(storage: &GatewayStorage, name: &str, host: &str, listener: List
     let host = if host.parse::<Ipv6Addr>().is_ok() { format!("[{host}]") } else { host.to_owned() };
     let announcement = WriterAnnouncement {
         url: format!("https://{host}:{}", listener.address().port()),
-        certificate: listener.certificate().to_vec(),
+        certificate: listener.certificate.clone(),
         secret: BASE64.encode(&secret),
     };
     announcements(storage).set(name, &serde_json::to_vec(&announcement).unwrap_or_default())?;

@@ -11,7 +11,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use cresset_policy::ClientKind;
 
-use super::writer::{WriterClient, no_writer};
+use super::writer::WriterClient;
 use crate::accounts::KeyScope;
 use crate::auth::{RouteScopes, close_connection};
 use crate::body::{StreamingBodyMarker, read_body};
@@ -46,7 +46,7 @@ struct ForwardingState {
     errors: ErrorFormats,
 }
 
-/// Wraps the [`router`](crate::router) of a gateway process.
+/// Wraps the [`router`](crate::router) of a gateway process, so that every request that writes goes to the writer.
 pub fn forward_writes(
     routes: Router,
     scopes: RouteScopes,
@@ -115,8 +115,7 @@ impl ForwardingState {
         }
         // The handler succeeded without its write, so the local response is a valid fallback. TLP:RED reads never succeed that way.
         let recorded = tokio::time::timeout(RECORD_TIMEOUT, self.writer.send(request())).await;
-        let recorded = recorded.unwrap_or_else(|_| Err(no_writer()));
-        Ok(recorded.ok().filter(|response| !response.status().is_server_error()).unwrap_or(local))
+        Ok(recorded.ok().and_then(Result::ok).filter(|response| !response.status().is_server_error()).unwrap_or(local))
     }
 }
 

@@ -66,7 +66,7 @@ impl Pair {
         });
         let listener = announce(&storage, "national", "127.0.0.1", listener).unwrap();
         let direct =
-            reqwest::Client::builder().use_preconfigured_tls(pinned_tls(listener.certificate()).unwrap()).no_proxy();
+            reqwest::Client::builder().use_preconfigured_tls(pinned_tls(&listener.certificate).unwrap()).no_proxy();
         let direct = direct.build().unwrap().post(format!("https://{}/plain", listener.address()));
         let handle = Handle::new();
         let serving = tokio::spawn(listener.serve(writer, handle.clone()));

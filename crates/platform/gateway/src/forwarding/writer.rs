@@ -108,7 +108,7 @@ impl WriterClient {
     }
 }
 
-pub(super) fn no_writer() -> HttpError {
+fn no_writer() -> HttpError {
     let message =
         "This request needs the hub's writer, which is unavailable. Nothing was changed; try again in a minute.";
     HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message)

@@ -45,8 +45,7 @@ impl ResponseLimit {
     /// Sends a response as the client reads it, and holds the caller's permit meanwhile. `None` if too much is unread already.
     pub(crate) async fn send(&self, response: Response, caller: Caller) -> Option<Response> {
         let (mut parts, content) = response.into_parts();
-        let throughput = self.throughput;
-        let pause_max = self.pause_max;
+        let Self { throughput, pause_max, .. } = *self;
         let (connection, chunks) = mpsc::channel(1);
         let on_demand = parts.extensions.get::<LazyBodyMarker>().map(|memory| memory.0);
         let streamed = on_demand.or(parts.extensions.get::<StreamingBodyMarker>().map(|_| STREAMING_BYTES));

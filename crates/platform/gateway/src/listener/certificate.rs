@@ -63,7 +63,7 @@ impl ServerTlsIdentity {
     }
 }
 
-/// Never replaces a file: it may be the operator's certificate for another listener.
+/// Writes the certificate to a file for clients to pin. An existing file is kept: it may belong to another listener.
 fn copy_for_clients(path: &Path, certificate: &[u8]) -> Result<(), ListenerError> {
     match fs::read(path) {
         Ok(found) if found == certificate => {}

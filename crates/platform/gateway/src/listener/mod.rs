@@ -37,7 +37,8 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Listener {
     socket: TcpListener,
     address: SocketAddr,
-    certificate: Vec<u8>,
+    /// Its own certificate, in DER; empty without TLS.
+    pub(crate) certificate: Vec<u8>,
     wrap: Option<Box<dyn FnOnce(Router) -> Router + Send + Sync>>,
     /// `None` on a loopback address only.
     tls: Option<Arc<ServerConfig>>,
@@ -78,11 +79,6 @@ impl Listener {
     /// The address that it is bound to.
     pub const fn address(&self) -> SocketAddr {
         self.address
-    }
-
-    /// Its own certificate, in DER; empty without TLS.
-    pub(crate) fn certificate(&self) -> &[u8] {
-        &self.certificate
     }
 
     /// Sets a function that wraps the router passed to `serve`.

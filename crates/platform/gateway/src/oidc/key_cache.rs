@@ -117,6 +117,5 @@ impl KeyCache {
 
 fn read_file(path: &Path) -> Result<KeySet, OidcError> {
     let unreadable = |source| OidcError::File { path: path.to_owned(), source };
-    let bytes = std::fs::read(path).map_err(unreadable)?;
-    KeySet::parse(&bytes).ok_or(OidcError::NoKeys)
+    KeySet::parse(&std::fs::read(path).map_err(unreadable)?).ok_or(OidcError::NoKeys)
 }

@@ -41,11 +41,8 @@ impl TokenVerifier {
                     url.split_once('?').map_or((url.as_str(), None), |(location, query)| (location, Some(query)));
                 let (server, path) = split(location).ok_or_else(|| OidcError::Address(url.clone()))?;
                 let egress = EgressSettings::new(settings.ca.as_deref(), &settings.networks, settings.proxy.as_deref());
-                JwksSource::Server {
-                    remote: OutboundClient::new(server, &egress)?,
-                    path: path.to_owned(),
-                    query: query.map(str::to_owned),
-                }
+                let remote = OutboundClient::new(server, &egress)?;
+                JwksSource::Server { remote, path: path.to_owned(), query: query.map(str::to_owned) }
             }
             _ => return Err(OidcError::Source),
         };
@@ -90,11 +87,8 @@ impl TokenVerifier {
         let key_id = decode_header(token).map_err(|_| TokenError::Malformed)?.kid;
         self.key_cache.refresh(key_id.as_deref()).await;
         let keys = self.key_cache.keys();
-        let key = keys.find(key_id.as_deref()).ok_or(if keys.is_empty() {
-            TokenError::NoKeys
-        } else {
-            TokenError::UnknownKey
-        })?;
+        let missing = if keys.is_empty() { TokenError::NoKeys } else { TokenError::UnknownKey };
+        let key = keys.find(key_id.as_deref()).ok_or(missing)?;
         let mut rules = Validation::new(key.algorithm);
         rules.leeway = LEEWAY_S;
         rules.validate_nbf = true;

@@ -1,6 +1,6 @@
 //! Requests and connections to servers outside the consortium. All of them go through this module.
 //!
-//! URLs and DNS responses are untrusted, so a [`OutboundClient`] guards against server-side request forgery: it is bound to one server,
+//! URLs and DNS responses are untrusted, so an [`OutboundClient`] guards against server-side request forgery: it is bound to one server,
 //! uses HTTPS (but see [`OutboundClient::for_signed_responses`]), checks the [`AllowList`] when it connects, and follows no redirects.
 //! Credentials for one host therefore cannot reach another.
 
@@ -177,7 +177,7 @@ impl OutboundClient {
         }
     }
 
-    /// As [`OutboundClient::send`], but a redirect is a response, without its body. The caller follows it with a `OutboundClient` for the target.
+    /// Like `send`, but returns a redirect without its body instead of failing. To follow it, create a client for its target.
     pub async fn send_allowing_redirect(
         &self,
         request: RequestBuilder,

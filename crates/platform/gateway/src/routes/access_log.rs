@@ -1,8 +1,6 @@
 //! The access log for auditors: who read and published what, under pseudonyms. Objects appear as digests, which only somebody who knows the
 //! object can match.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
@@ -12,7 +10,7 @@ use cresset_policy::ClientKind;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::BuiltInRouteState;
+use super::RouteState;
 use crate::caller::Caller;
 use crate::error::HttpError;
 
@@ -61,7 +59,7 @@ struct AccessEntry {
     responses((status = 200, description = "A thousand entries at most.", body = AccessLog))
 )]
 pub(super) async fn list(
-    State(state): State<Arc<BuiltInRouteState>>,
+    State(state): RouteState,
     caller: Caller,
     since: Result<Query<AccessLogParams>, QueryRejection>,
 ) -> Result<Json<AccessLog>, HttpError> {

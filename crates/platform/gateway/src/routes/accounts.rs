@@ -10,7 +10,7 @@ use cresset_hub::error::ServiceError;
 use cresset_policy::ClientKind;
 use governor::Quota;
 
-use super::BuiltInRouteState;
+use super::{BuiltInRouteState, RouteState};
 use crate::accounts::{
     Account, AccountAdmin, AccountError, AccountList, AccountPage, AssetLists, DelegatedAccountRequest, KeyRequest,
 };
@@ -28,7 +28,7 @@ pub(super) const CHANGES: Quota = quota(1, ACCOUNT_CHANGES_BURST);
     responses((status = 200, description = "Accounts by id; with `offset` or `limit` also their `total`.", body = AccountList))
 )]
 pub(super) async fn list(
-    State(state): State<Arc<BuiltInRouteState>>,
+    State(state): RouteState,
     caller: Caller,
     page: Result<Query<AccountPage>, QueryRejection>,
 ) -> Result<Json<AccountList>, HttpError> {
@@ -55,7 +55,7 @@ pub(super) async fn assets(caller: Caller) -> Json<AssetLists> {
     responses((status = 200, description = "The account and its key, which is shown only once.", body = AccountList))
 )]
 pub(super) async fn add(
-    State(state): State<Arc<BuiltInRouteState>>,
+    State(state): RouteState,
     caller: Caller,
     request: Result<Json<DelegatedAccountRequest>, JsonRejection>,
 ) -> Result<Json<AccountList>, HttpError> {
@@ -70,7 +70,7 @@ pub(super) async fn add(
     responses((status = 200, description = "The account and its new key, which is shown only once.", body = AccountList))
 )]
 pub(super) async fn key(
-    State(state): State<Arc<BuiltInRouteState>>,
+    State(state): RouteState,
     caller: Caller,
     Path(account): Path<String>,
     request: Result<Json<KeyRequest>, JsonRejection>,
@@ -86,7 +86,7 @@ pub(super) async fn key(
     responses((status = 200, description = "The account.", body = AccountList))
 )]
 pub(super) async fn disable(
-    State(state): State<Arc<BuiltInRouteState>>,
+    State(state): RouteState,
     caller: Caller,
     Path(account): Path<String>,
 ) -> Result<Json<AccountList>, HttpError> {

@@ -17,7 +17,7 @@ pub const RESULT_COUNT: HeaderName = HeaderName::from_static("x-result-count");
 const INCOMPLETE: HeaderName = HeaderName::from_static("x-cresset-incomplete");
 const MESSAGE: &str = "This server cannot read some of the events that it stores, so results may be missing. Its operator has to restore them.";
 
-/// Adds a header to every response. Most clients ignore it, so a search without any result fails instead of being empty.
+/// While some objects are unreadable, says so in a header. Most clients ignore headers, so an empty search result becomes a 503.
 pub(crate) async fn flag_incomplete(
     State(access): State<Arc<AccessService>>,
     request: Request,

@@ -26,6 +26,8 @@ pub use accounts::ACCOUNT_CHANGES_BURST;
 pub use incomplete::RESULT_COUNT;
 pub(crate) use incomplete::flag_incomplete;
 
+type RouteState = State<Arc<BuiltInRouteState>>;
+
 pub(crate) struct BuiltInRouteState {
     admin: AccountAdmin,
     /// Rate limit per organisation, because each change is written to disk immediately.
@@ -72,6 +74,6 @@ async fn ready(State(access): State<Arc<AccessService>>) -> Result<&'static str,
 
 /// Returns this OpenAPI description.
 #[utoipa::path(get, path = "/openapi.json", tag = "Server", responses((status = 200, description = "OpenAPI 3.1.", body = Value)))]
-async fn description(State(state): State<Arc<BuiltInRouteState>>) -> Response {
+async fn description(State(state): RouteState) -> Response {
     Json(&state.description).into_response()
 }

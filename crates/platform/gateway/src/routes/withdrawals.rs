@@ -1,19 +1,17 @@
 //! An account withdraws an object that its organisation published, whatever the format.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
 use cresset_hub::catalog::ownership::Owner;
-use cresset_hub::withdrawal::{LocalWithdrawalRequest, class_name, parse_class};
+use cresset_hub::withdrawal::{class_name, parse_class};
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
-use super::BuiltInRouteState;
+use super::RouteState;
 use crate::caller::Caller;
 use crate::error::HttpError;
 use crate::limits::pad_latency;
@@ -55,11 +53,7 @@ pub(super) struct Withdrawal {
     post, path = "/withdrawals", tag = "Withdrawals", request_body = NewWithdrawal,
     responses((status = 200, description = "It is withdrawn. Repeating the request changes nothing.", body = Withdrawal))
 )]
-pub(super) async fn add(
-    State(state): State<Arc<BuiltInRouteState>>,
-    caller: Caller,
-    body: Body,
-) -> Result<Json<Withdrawal>, HttpError> {
+pub(super) async fn add(State(state): RouteState, caller: Caller, body: Body) -> Result<Json<Withdrawal>, HttpError> {
     let started = Instant::now();
     if !caller.may_write() {
         return Err(HttpError::forbidden(
@@ -72,7 +66,7 @@ pub(super) async fn add(
         .map_err(|error| HttpError::bad_request(format!("Send `uuid`, `class` and `reason` as JSON: {error}.")))?;
     let uuid = ObjectUuid::parse_hyphenated(&uuid).map_err(|_| HttpError::bad_request("Invalid UUID."))?;
     let class = parse_class(&class).map_err(HttpError::bad_request)?;
-    let order = LocalWithdrawalRequest { uuid, class, reason, by: format!("account {}", caller.id) };
+    let order = caller.withdrawal(uuid, class, &reason);
     let permit = state.context.access.permit().await.map_err(|error| HttpError::internal(&error))?;
     let withdraw = move || {
         let GatewayContext { hub, publisher, withdrawals, .. } = &state.context;
@@ -90,8 +84,7 @@ pub(super) async fn add(
         let uuid = order.uuid.hyphenated();
         let class = class_name(order.class);
         let versions = withdrawn.versions;
-        let signed = withdrawn.is_signed;
-        Ok::<_, HttpError>(Some(Withdrawal { uuid, class, versions, hubs, undelivered, signed }))
+        Ok::<_, HttpError>(Some(Withdrawal { uuid, class, versions, hubs, undelivered, signed: withdrawn.is_signed }))
     };
     let withdrawal = tokio::task::spawn_blocking(withdraw).await.map_err(|error| HttpError::internal(&error))??;
     let Some(withdrawal) = withdrawal else {

@@ -9,11 +9,11 @@ use cresset_interop::spreadsheet::{list_items, name_key};
 use cresset_policy::ClientKind;
 use cresset_protocol::ids::{GroupId, ObjectUuid, UnixSeconds};
 
-use super::table::{AccountImportCell, AccountImportRowError, AccountImportTable, refuse};
+use super::table::{AccountImportCell, AccountImportTable, RowError, refuse};
 use super::{ImportOptions, ImportReport, ImportedAccount};
 use crate::accounts::admin::{email_address, key_end, new_key, organisation_uuid, replace_keys, scope, sector};
 use crate::accounts::api_key::ApiKey;
-use crate::accounts::columns::AccountCsvColumn;
+use crate::accounts::columns::CsvColumn;
 use crate::accounts::edit::AccountTransaction;
 use crate::accounts::{Account, AccountAdmin, AccountError, AccountIndex, Organisation};
 
@@ -66,8 +66,7 @@ impl<'a> AccountImporter<'a> {
     pub(super) fn apply(mut self, edit: &mut AccountTransaction) -> Result<ImportReport, AccountError> {
         key_end(self.now, self.options.days)?;
         let table = self.table;
-        let mut faults: Vec<AccountImportRowError> =
-            table.rows.iter().filter_map(|row| self.row(edit, row).err()).collect();
+        let mut faults: Vec<RowError> = table.rows.iter().filter_map(|row| self.row(edit, row).err()).collect();
         faults.extend(self.set_assets(edit));
         refuse(faults)?;
         Ok(self.report(edit.index()))
@@ -80,14 +79,13 @@ impl<'a> AccountImporter<'a> {
     }
 
     /// Applies one row. Later rows for the same account add assets, and must not contradict the first.
-    fn row(&mut self, edit: &mut AccountTransaction, row: &Row) -> Result<(), AccountImportRowError> {
-        let of_row =
-            |error: AccountError| AccountImportRowError { line: row.line, column: None, reason: error.to_string() };
+    fn row(&mut self, edit: &mut AccountTransaction, row: &Row) -> Result<(), RowError> {
+        let of_row = |error: AccountError| RowError::new(row.line, error);
         let mut account = self.account_of(edit.index(), row)?;
         let first_line = self.listed.get(&account.id).map(|listed| listed.line);
         let mut assets = Vec::new();
         for cell in self.table.cells(row).filter(|cell| first_line.is_none() || !cell.text.is_empty()) {
-            if let AccountCsvColumn::Assets(kind) = cell.column {
+            if let CsvColumn::Assets(kind) = cell.column {
                 assets.extend(Asset::read_list(kind, cell.text).map_err(|error| cell.fault(error))?);
                 continue;
             }
@@ -107,46 +105,38 @@ impl<'a> AccountImporter<'a> {
         }
         edit.put(account.clone()).map_err(of_row)?;
         self.remember(&account);
-        let listed = ImportedAccountState {
-            line: row.line,
-            organisation: account.organisation.uuid,
-            assets: BTreeSet::new(),
-            key,
-        };
+        let organisation = account.organisation.uuid;
+        let listed = ImportedAccountState { line: row.line, organisation, assets: BTreeSet::new(), key };
         self.listed.entry(account.id).or_insert(listed).assets.extend(assets);
         Ok(())
     }
 
     /// Finds a row's account by id, or else by organisation and name. Creates a new account if the name is unknown.
-    fn account_of(&self, index: &AccountIndex, row: &Row) -> Result<Account, AccountImportRowError> {
-        let filled = |column: AccountCsvColumn| self.table.filled(row, column);
-        let of_row = |reason: String| AccountImportRowError { line: row.line, column: None, reason };
+    fn account_of(&self, index: &AccountIndex, row: &Row) -> Result<Account, RowError> {
+        let filled = |column: CsvColumn| self.table.filled(row, column);
         let stored = |id: &AccountId| index.get(id).filter(|it| it.is_constituent()).map(|it| Account::clone(it));
-        if let Some(cell) = filled(AccountCsvColumn::Id) {
+        if let Some(cell) = filled(CsvColumn::Id) {
             return AccountId::parse(cell.text).and_then(|id| stored(&id)).ok_or_else(|| {
                 cell.fault(
                     "no constituent's account has this id: leave the cell empty to match by organisation and name",
                 )
             });
         }
-        let name = filled(AccountCsvColumn::Name);
-        let organisation = filled(AccountCsvColumn::Organisation);
+        let name = filled(CsvColumn::Name);
+        let organisation = filled(CsvColumn::Organisation);
         let Some((name, organisation)) = name.or(organisation).zip(organisation.or(name)) else {
-            return Err(of_row("the row has neither an organisation nor a name".to_owned()));
+            return Err(RowError::new(row.line, "the row has neither an organisation nor a name"));
         };
-        let uuid =
-            match (filled(AccountCsvColumn::OrganisationUuid), self.organisations.get(&name_key(organisation.text))) {
-                (Some(cell), _) => organisation_uuid(cell.text).map_err(|error| cell.fault(error))?,
-                (None, Some(known)) if known.len() > 1 => {
-                    return Err(
-                        organisation.fault("several organisations have this name: give its `organisation_uuid`")
-                    );
-                }
-                (None, known) => {
-                    let known = known.and_then(|known| known.first().copied());
-                    known.unwrap_or_else(|| ObjectUuid(uuid::Uuid::new_v4().into_bytes()))
-                }
-            };
+        let uuid = match (filled(CsvColumn::OrganisationUuid), self.organisations.get(&name_key(organisation.text))) {
+            (Some(cell), _) => organisation_uuid(cell.text).map_err(|error| cell.fault(error))?,
+            (None, Some(known)) if known.len() > 1 => {
+                return Err(organisation.fault("several organisations have this name: give its `organisation_uuid`"));
+            }
+            (None, known) => {
+                let known = known.and_then(|known| known.first().copied());
+                known.unwrap_or_else(|| ObjectUuid(uuid::Uuid::new_v4().into_bytes()))
+            }
+        };
         // Check the name again, because an earlier row may have renamed the account.
         let named = self.names.get(&(uuid, name_key(name.text))).into_iter().flatten().filter_map(stored);
         let mut named = named.filter(|account| name_key(&account.name) == name_key(name.text));
@@ -154,46 +144,40 @@ impl<'a> AccountImporter<'a> {
             (Some(account), None) => Ok(account),
             (Some(_), Some(_)) => Err(name.fault("several accounts of the organisation have this name: give the `id`")),
             (None, _) => {
-                let id = AccountId::generate().map_err(|error| of_row(AccountError::from(error).to_string()))?;
-                let organisation =
-                    Organisation { uuid, name: organisation.text.into(), sector: None, public_body: false };
-                let blank = Account::of_connector(name.text, organisation);
-                Ok(Account { id, kind: ClientKind::Constituent, need_to_know: false, created: self.now, ..blank })
+                let id = AccountId::generate().map_err(|error| RowError::new(row.line, AccountError::from(error)))?;
+                let organisation = Organisation::new(uuid, organisation.text);
+                Ok(Account::new(id, name.text, organisation, ClientKind::Constituent, self.now))
             }
         }
     }
 
     fn set(&self, account: &mut Account, cell: AccountImportCell<'_>) -> Result<(), AccountError> {
-        let (text, stated) = (cell.text, Some(cell.text).filter(|text| !text.is_empty()));
+        let text = cell.text;
+        let stated = Some(text).filter(|text| !text.is_empty());
         // Accounts cannot move, because their assets and submissions belong to the organisation.
         let moved =
             || AccountError::invalid("an import neither renames an organisation nor moves an account to another");
         match cell.column {
-            AccountCsvColumn::Id | AccountCsvColumn::Assets(_) => {}
-            AccountCsvColumn::Name
-            | AccountCsvColumn::Organisation
-            | AccountCsvColumn::OrganisationUuid
-            | AccountCsvColumn::Disabled
+            CsvColumn::Id | CsvColumn::Assets(_) => {}
+            CsvColumn::Name | CsvColumn::Organisation | CsvColumn::OrganisationUuid | CsvColumn::Disabled
                 if stated.is_none() => {}
-            AccountCsvColumn::Name if name_key(&account.name) == name_key(text) => {}
-            AccountCsvColumn::Name => text.clone_into(&mut account.name),
-            AccountCsvColumn::Organisation if name_key(&account.organisation.name) == name_key(text) => {}
-            AccountCsvColumn::OrganisationUuid if organisation_uuid(text)? == account.organisation.uuid => {}
-            AccountCsvColumn::Organisation | AccountCsvColumn::OrganisationUuid => return Err(moved()),
-            AccountCsvColumn::Sector => {
+            CsvColumn::Name if name_key(&account.name) == name_key(text) => {}
+            CsvColumn::Name => text.clone_into(&mut account.name),
+            CsvColumn::Organisation if name_key(&account.organisation.name) == name_key(text) => {}
+            CsvColumn::OrganisationUuid if organisation_uuid(text)? == account.organisation.uuid => {}
+            CsvColumn::Organisation | CsvColumn::OrganisationUuid => return Err(moved()),
+            CsvColumn::Sector => {
                 let name = stated.map(|name| name.to_lowercase().replace([' ', '_'], "-"));
                 account.organisation.sector = name.as_deref().map(sector).transpose()?;
             }
-            AccountCsvColumn::PublicBody => account.organisation.public_body = flag(text)?,
-            AccountCsvColumn::NeedToKnow => account.need_to_know = flag(text)?,
-            AccountCsvColumn::Groups => account.groups = self.groups(account, text)?,
-            AccountCsvColumn::Contributes => account.contributes = flag(text)?,
-            AccountCsvColumn::Administers => account.administers = flag(text)?,
-            AccountCsvColumn::Subject => account.subject = stated.map(str::to_owned),
-            AccountCsvColumn::Email => account.email = stated.map(email_address).transpose()?,
-            AccountCsvColumn::Disabled => {
-                account.disabled = flag(text)?.then_some(account.disabled.unwrap_or(self.now))
-            }
+            CsvColumn::PublicBody => account.organisation.public_body = flag(text)?,
+            CsvColumn::NeedToKnow => account.need_to_know = flag(text)?,
+            CsvColumn::Groups => account.groups = self.groups(account, text)?,
+            CsvColumn::Contributes => account.contributes = flag(text)?,
+            CsvColumn::Administers => account.administers = flag(text)?,
+            CsvColumn::Subject => account.subject = stated.map(str::to_owned),
+            CsvColumn::Email => account.email = stated.map(email_address).transpose()?,
+            CsvColumn::Disabled => account.disabled = flag(text)?.then_some(account.disabled.unwrap_or(self.now)),
         }
         Ok(())
     }
@@ -212,27 +196,24 @@ impl<'a> AccountImporter<'a> {
 
     /// Sets each organisation's assets. Conflicting lists are an error, because they may belong to two organisations with the same
     /// name.
-    fn set_assets(&self, edit: &mut AccountTransaction) -> Vec<AccountImportRowError> {
+    fn set_assets(&self, edit: &mut AccountTransaction) -> Vec<RowError> {
         let mut with_assets = Vec::from_iter(self.listed.values().filter(|listed| !listed.assets.is_empty()));
         with_assets.sort_unstable_by_key(|listed| (listed.organisation, listed.line));
         let mut faults = Vec::new();
         for colleagues in with_assets.chunk_by(|a, b| a.organisation == b.organisation) {
             let Some((first, others)) = colleagues.split_first() else { continue };
-            faults.extend(others.iter().filter(|other| other.assets != first.assets).map(|other| {
-                AccountImportRowError {
-                    line: other.line,
-                    column: None,
-                    reason: format!(
-                        "line {} gives this organisation other assets, and its accounts share them: give them once",
-                        first.line
-                    ),
-                }
-            }));
+            for other in others.iter().filter(|other| other.assets != first.assets) {
+                let line = first.line;
+                let reason = format!(
+                    "line {line} gives this organisation other assets, and its accounts share them: give them once"
+                );
+                faults.push(RowError::new(other.line, reason));
+            }
             let old = self.before.assets_of(&first.organisation).into_iter().flat_map(|old| old.entries());
-            let kept = old.filter(|asset| !self.table.has(AccountCsvColumn::Assets(asset.kind())));
+            let kept = old.filter(|asset| !self.table.has(CsvColumn::Assets(asset.kind())));
             let assets: Assets = kept.chain(&first.assets).cloned().collect();
             if let Err(error) = edit.set_assets(first.organisation, assets) {
-                faults.push(AccountImportRowError { line: first.line, column: None, reason: error.to_string() });
+                faults.push(RowError::new(first.line, error));
             }
         }
         faults

@@ -5,43 +5,50 @@ use cresset_interop::{Row, read_rows};
 
 use super::IMPORT_BYTES_MAX;
 use crate::accounts::AccountError;
-use crate::accounts::columns::{AccountCsvColumn, COLUMNS};
+use crate::accounts::columns::{COLUMNS, CsvColumn};
 
 /// Maximum number of row errors in one error message.
 const FAULTS_LISTED_MAX: usize = 20;
 
 pub(super) struct AccountImportTable {
     /// `None` for a column that is left out.
-    columns: Vec<Option<AccountCsvColumn>>,
+    columns: Vec<Option<CsvColumn>>,
     pub(super) rows: Vec<Row>,
 }
 
-pub(super) struct AccountImportRowError {
+pub(super) struct RowError {
     pub(super) line: usize,
     /// One-based.
     pub(super) column: Option<usize>,
     pub(super) reason: String,
 }
 
+impl RowError {
+    /// An error in a whole row.
+    pub(super) fn new(line: usize, reason: impl std::fmt::Display) -> Self {
+        Self { line, column: None, reason: reason.to_string() }
+    }
+}
+
 #[derive(Clone, Copy)]
 pub(super) struct AccountImportCell<'t> {
     line: usize,
     number: usize,
-    pub(super) column: AccountCsvColumn,
+    pub(super) column: CsvColumn,
     /// Empty if the cell contains a placeholder such as `-` or `n/a`.
     pub(super) text: &'t str,
 }
 
 impl AccountImportCell<'_> {
-    pub(super) fn fault(&self, reason: impl std::fmt::Display) -> AccountImportRowError {
-        AccountImportRowError { line: self.line, column: Some(self.number), reason: reason.to_string() }
+    pub(super) fn fault(&self, reason: impl std::fmt::Display) -> RowError {
+        RowError { line: self.line, column: Some(self.number), reason: reason.to_string() }
     }
 }
 
 impl AccountImportTable {
     /// Rejects unknown columns, because ignoring a misspelt `networks` would create accounts that see every victim.
     pub(super) fn read(file: Vec<u8>, ignored: &str) -> Result<Self, AccountError> {
-        let table = read_rows(file, IMPORT_BYTES_MAX, |heading| AccountCsvColumn::of_heading(heading).is_some())
+        let table = read_rows(file, IMPORT_BYTES_MAX, |heading| CsvColumn::of_heading(heading).is_some())
             .map_err(|error| AccountError::invalid(format!("nothing was imported: {error}: {}", error.hint)))?;
         let no_header = || {
             let reason = "the first line must name the columns, and one of them must be `organisation`, `name` or `id`";
@@ -53,11 +60,11 @@ impl AccountImportTable {
         let mut faults = Vec::new();
         for (at, heading) in header.cells.iter().enumerate() {
             let is_ignored = ignored.contains(&heading_key(heading));
-            let column = AccountCsvColumn::of_heading(heading).filter(|_| !is_ignored);
+            let column = CsvColumn::of_heading(heading).filter(|_| !is_ignored);
             let is_filled = || table.rows.iter().any(|row| row.cells.get(at).is_some_and(|cell| !cell.is_empty()));
             let quoted = heading.escape_debug();
             let reason = match column {
-                Some(AccountCsvColumn::Assets(_)) => None,
+                Some(CsvColumn::Assets(_)) => None,
                 Some(_) => columns.contains(&column).then(|| format!("duplicate column `{quoted}`")),
                 None if is_ignored || !is_filled() => None,
                 None if heading_key(heading).is_empty() => Some("it has no heading: name or delete it".to_owned()),
@@ -66,24 +73,17 @@ impl AccountImportTable {
                     COLUMNS.map(|(_, name)| name).join(", ")
                 )),
             };
-            faults.extend(reason.map(|reason| AccountImportRowError {
-                line: header.line,
-                column: Some(at + 1),
-                reason,
-            }));
+            faults.extend(reason.map(|reason| RowError { line: header.line, column: Some(at + 1), reason }));
             columns.push(column);
         }
         refuse(faults)?;
-        if ![AccountCsvColumn::Id, AccountCsvColumn::Name, AccountCsvColumn::Organisation]
-            .iter()
-            .any(|column| columns.contains(&Some(*column)))
-        {
-            return Err(no_header());
-        }
-        Ok(Self { columns, rows: table.rows })
+        let table = Self { columns, rows: table.rows };
+        let names_accounts =
+            table.has(CsvColumn::Id) || table.has(CsvColumn::Name) || table.has(CsvColumn::Organisation);
+        if names_accounts { Ok(table) } else { Err(no_header()) }
     }
 
-    pub(super) fn has(&self, column: AccountCsvColumn) -> bool {
+    pub(super) fn has(&self, column: CsvColumn) -> bool {
         self.columns.contains(&Some(column))
     }
 
@@ -96,19 +96,19 @@ impl AccountImportTable {
         })
     }
 
-    pub(super) fn filled<'t>(&'t self, row: &'t Row, column: AccountCsvColumn) -> Option<AccountImportCell<'t>> {
+    pub(super) fn filled<'t>(&'t self, row: &'t Row, column: CsvColumn) -> Option<AccountImportCell<'t>> {
         self.cells(row).find(|cell| cell.column == column && !cell.text.is_empty())
     }
 }
 
 /// Returns an error that lists the first few `faults`, if there are any.
-pub(super) fn refuse(mut faults: Vec<AccountImportRowError>) -> Result<(), AccountError> {
+pub(super) fn refuse(mut faults: Vec<RowError>) -> Result<(), AccountError> {
     if faults.is_empty() {
         return Ok(());
     }
     faults.sort_by_key(|fault| fault.line);
     let mut lines = vec!["nothing was imported".to_owned()];
-    for AccountImportRowError { line, column, reason } in faults.iter().take(FAULTS_LISTED_MAX) {
+    for RowError { line, column, reason } in faults.iter().take(FAULTS_LISTED_MAX) {
         let column = column.map(|number| format!(", column {number}")).unwrap_or_default();
         lines.push(format!("line {line}{column}: {reason}"));
     }
