@@ -4,7 +4,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 
-use crate::connector::{EventSyncOutcome, MispConnectorSet};
+use crate::connector::{MispConnectorSet, SyncOutcome};
 use crate::reader::MispEventService;
 
 const AFTER_PULL: &str =
@@ -49,11 +49,9 @@ pub(crate) fn of(
     for connector in connectors.all() {
         let (name, Some(entry)) = (connector.name(), connector.pushed_entry(object)?) else { continue };
         copies.push(match entry.outcome {
-            EventSyncOutcome::StillThere => {
-                copy(name, "still-there", &format!("`cresset misp status {name}` says why"))
-            }
-            EventSyncOutcome::Retracted => copy(name, "taken-back", AFTER_PUSH),
-            EventSyncOutcome::Pushed | EventSyncOutcome::Incomplete if entry.version > withdrawn.0 => {
+            SyncOutcome::StillThere => copy(name, "still-there", &format!("`cresset misp status {name}` says why")),
+            SyncOutcome::Retracted => copy(name, "taken-back", AFTER_PUSH),
+            SyncOutcome::Pushed | SyncOutcome::Incomplete if entry.version > withdrawn.0 => {
                 copy(name, "taken-back", AFTER_PUSH)
             }
             _ => copy(name, "pending", &format!("`cresset misp push {name}` retracts it now")),

@@ -83,9 +83,8 @@ pub(crate) fn search(
         // A draft of a published event is discarded whole, together with the published version.
         let document = document.filter(|_| contribution.published.is_none());
         let rest = document.and_then(|document| rest_of(&contributions.publisher, None, &document, needle));
-        if !visit(
-            SubjectDataItem::new("contribution", number.0, Some(&contribution.event)).keeping_rest(rest.is_some()),
-        )? {
+        let item = SubjectDataItem::new("contribution", number.0, Some(&contribution.event));
+        if !visit(item.keeping_rest(rest.is_some()))? {
             continue;
         }
         match rest {

@@ -8,6 +8,7 @@ use cresset_interop::misp::server::{EventName, Numbering, candidate_number, firs
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
+use serde_json::Value;
 
 pub(crate) struct NumericIds {
     registry: IdRegistry,
@@ -71,6 +72,11 @@ impl NumericIds {
         let Ok(number) = u32::try_from(number) else { return Ok(name) };
         Ok(self.registry.owner(number)?.map_or(name, EventName::Uuid))
     }
+}
+
+/// Parses a JSON field that holds a hyphenated UUID.
+pub(crate) fn uuid_in(value: Option<&Value>) -> Option<ObjectUuid> {
+    ObjectUuid::parse_hyphenated(value?.as_str()?).ok()
 }
 
 /// The lowest UUID that a UUID or legacy numeric id can refer to.

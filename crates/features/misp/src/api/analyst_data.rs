@@ -21,6 +21,7 @@ use super::read::RESPONSE_BYTES_MAX;
 use super::saving::{run_to_completion, success, write};
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, params, schemas};
+use crate::ids::uuid_in;
 use crate::organisations::organisation_of;
 use crate::reader::{EventReader, ListingScope};
 
@@ -303,7 +304,7 @@ fn store(
     };
     let mut annotating = own(reader, &known)?;
     let about = target(reader, (subject.0, known.subject))?;
-    // The subject cannot change. Analyst data that is stored outside its subject keeps the subject's restrictions.
+    // A note cannot move to another element. If it is stored in a separate event, it must stay as restricted as its element.
     fields.retain(|key, _| !["object_uuid", "object_type"].contains(&key.as_str()));
     if about.holder != known.own.holder && fields.contains_key("distribution") {
         about.restrict(&mut fields, None);
@@ -357,10 +358,6 @@ fn subject_kind(name: Option<&str>) -> Result<ElementKind> {
             "This server accepts analyst data only on events, attributes, objects, reports, custom clusters and analyst data.",
         )
     })
-}
-
-fn uuid_in(value: Option<&Value>) -> Option<ObjectUuid> {
-    ObjectUuid::parse_hyphenated(value?.as_str()?).ok()
 }
 
 fn none() -> ApiError {

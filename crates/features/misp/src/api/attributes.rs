@@ -125,17 +125,13 @@ pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<
             if known.contains(&(found.type_name, found.value.as_str())) || (is_listed && drops_listed) {
                 return None;
             }
-            let given = params
-                .iter()
-                .filter(|(key, _)| ["distribution", "sharing_group_id", "comment"].contains(&key.as_str()));
+            let copied = ["distribution", "sharing_group_id", "comment"];
+            let given = params.iter().filter(|(key, _)| copied.contains(&key.as_str()));
             let mut fields: Fields = given.map(|(key, value)| (key.clone(), value.clone())).collect();
-            let stated: [(&str, Value); 4] = [
-                ("type", found.type_name.into()),
-                ("category", found.category.into()),
-                ("to_ids", (found.to_ids && !(is_listed && is_soft)).into()),
-                ("value", found.value.into()),
-            ];
-            fields.extend(stated.map(|(key, value)| (key.to_owned(), value)));
+            fields.insert("type".into(), found.type_name.into());
+            fields.insert("category".into(), found.category.into());
+            fields.insert("to_ids".into(), (found.to_ids && !(is_listed && is_soft)).into());
+            fields.insert("value".into(), found.value.into());
             Some(fields)
         };
         let new: Vec<Fields> = found_in(&params)?.into_iter().filter_map(attribute).collect();

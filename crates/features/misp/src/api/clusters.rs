@@ -92,12 +92,8 @@ async fn update_events(api: &Arc<ApiState>, writer: &Caller, tag: String) -> Res
     request_body = schemas::ClusterFilters,
     responses((status = 200, description = "The newest version of each cluster.", body = Value))
 )]
-pub(super) async fn search(
-    State(api): Api,
-    caller: Caller,
-    headers: HeaderMap,
-    MispParams { fields: params, .. }: MispParams,
-) -> JsonResult {
+pub(super) async fn search(State(api): Api, caller: Caller, headers: HeaderMap, params: MispParams) -> JsonResult {
+    let params = params.fields;
     let is_known = |key: &&String| FIELD_FILTERS.contains(&key.as_str()) || OTHER_PARAMETERS.contains(&key.as_str());
     if let Some(key) = params.keys().find(|key| !is_known(key)) {
         return Err(ApiError::bad_request(format!("This server cannot search clusters by `{key}`.")));

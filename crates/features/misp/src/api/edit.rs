@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::{OriginalUri, State};
 use axum::response::Response;
 use cresset_gateway::Caller;
-use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
+use cresset_hub::withdrawal::Class;
 use cresset_interop::misp::server::{EventName, Revision};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
@@ -183,12 +183,7 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
 }
 
 async fn withdraw(api: &Arc<ApiState>, caller: &Caller, uuid: ObjectUuid, reason: &str) -> Result<()> {
-    let order = LocalWithdrawalRequest {
-        uuid,
-        class: Class::Error,
-        reason: reason.to_owned(),
-        by: format!("account {}", caller.id),
-    };
+    let order = caller.withdrawal(uuid, Class::Error, reason);
     blocking(api, move |api| Ok(api.events.withdrawals.withdraw(&order).map(drop)?)).await
 }
 

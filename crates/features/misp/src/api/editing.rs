@@ -62,10 +62,7 @@ pub(super) fn begin_edit(reader: &EventReader<'_>, name: EventName) -> Result<Ev
 /// Like `begin_edit`, for callers that do not inspect the event. Avoids loading a large event into memory at once.
 pub(super) fn begin_edit_in_portions(reader: &EventReader<'_>, name: EventName) -> Result<EventEdit<EventView>> {
     let subject = own_event(reader, name)?;
-    match reader.is_overtaken(&subject.entry)? {
-        true => Err(forbidden(OVERTAKEN)),
-        false => Ok(subject),
-    }
+    if reader.is_overtaken(&subject.entry)? { Err(forbidden(OVERTAKEN)) } else { Ok(subject) }
 }
 
 /// Like `begin_edit_in_portions`, but also accepts a draft that a published event has superseded, so that it can be deleted.
@@ -102,7 +99,7 @@ pub(super) fn own_event(reader: &EventReader<'_>, name: EventName) -> Result<Eve
     Ok(EventEdit { entry, document, shown, now: reader.now(), after, editor, authors, lock })
 }
 
-/// Fails while somebody else changes the event.
+/// Locks an event for editing, or fails at once if somebody else holds the lock.
 pub(super) fn lock_event(reader: &EventReader<'_>, event: ObjectUuid) -> Result<EventLock> {
     let lock = reader.contributions().try_lock(event);
     lock.ok_or_else(|| forbidden("Somebody is changing this event at the moment: try again."))
@@ -190,11 +187,10 @@ impl<S> EventEdit<S> {
 
     /// Marks the unchanged event for publishing.
     pub(super) fn into_published(self) -> PendingVersion {
-        let Contribution { event, version, title, source_version, .. } = self.entry.contribution.clone();
-        let authors = self.authors;
-        let before = Some(self.entry.contribution);
-        let document = self.document.document().into_owned();
-        let _lock = self.lock;
+        let Self { entry, document, authors, lock: _lock, .. } = self;
+        let Contribution { event, version, title, source_version, .. } = entry.contribution.clone();
+        let before = Some(entry.contribution);
+        let document = document.document().into_owned();
         PendingVersion { event, version, title, is_published: true, document, before, authors, source_version, _lock }
     }
 
@@ -210,21 +206,13 @@ impl<S> EventEdit<S> {
         revision: &Revision,
         source_version: Option<ObjectVersion>,
     ) -> Result<PendingVersion> {
-        let Self {
-            entry: ContributionEntry { contribution: before, .. },
-            document: old,
-            shown,
-            editor,
-            authors,
-            lock: _lock,
-            ..
-        } = self;
+        let Self { entry, document: old, shown, editor, authors, lock: _lock, .. } = self;
         drop(shown);
         let MergedEvent { version, title, is_published, document } = merged;
         let document = if revision.is_empty() { document } else { revision.apply(&document)? };
         let authors = events.contributions.authors_after(&authors, editor, &old, &document);
-        let event = before.event;
-        let before = Some(before);
+        let event = entry.contribution.event;
+        let before = Some(entry.contribution);
         Ok(PendingVersion { event, version, title, is_published, document, before, authors, source_version, _lock })
     }
 }

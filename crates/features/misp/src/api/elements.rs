@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::editing::{NOT_THEIRS, begin_edit, random_uuid};
 use super::error::{ApiError, Result, forbidden};
+use super::params::members;
 use super::saving::{save, show};
 use super::upload::Upload;
 use super::{ApiState, JsonResult};
@@ -102,14 +103,10 @@ pub(super) async fn edit(
     let work = move |reader: &EventReader<'_>| {
         let locate =
             |listing| kinds.iter().find_map(|kind| reader.locate(listing, *kind, name).transpose()).transpose();
-        let Some((event, kind, uuid)) =
-            locate(ListingScope::Own)?.map(|found| (*found.event.uuid(), found.kind, found.uuid))
-        else {
-            return Err(if locate(ListingScope::Published)?.is_some() {
-                forbidden(NOT_THEIRS)
-            } else {
-                ApiError::event_not_found()
-            });
+        let own = locate(ListingScope::Own)?.map(|found| (*found.event.uuid(), found.kind, found.uuid));
+        let Some((event, kind, uuid)) = own else {
+            let is_visible = locate(ListingScope::Published)?.is_some();
+            return Err(if is_visible { forbidden(NOT_THEIRS) } else { ApiError::event_not_found() });
         };
         let mut subject = begin_edit(reader, EventName::Uuid(event))?;
         let element = subject.shown.find(kind, EventName::Uuid(uuid)).ok_or_else(ApiError::event_not_found)?;
@@ -159,8 +156,7 @@ pub(super) fn deleted_attributes(object: &Fields, is_gone: &dyn Fn(&str) -> bool
 
 /// The attributes of an object or event that are not deleted.
 pub(super) fn attributes_of(parent: &Fields) -> impl Iterator<Item = &Fields> {
-    let all = parent.get("Attribute").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_object);
-    all.filter(|attribute| !is_true(attribute.get("deleted")))
+    members(parent, "Attribute").filter_map(Value::as_object).filter(|attribute| !is_true(attribute.get("deleted")))
 }
 
 /// An element of an event that was just changed.

@@ -3,6 +3,7 @@
 use std::error::Error as _;
 
 use axum::http::StatusCode;
+use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::HttpError;
 use cresset_hub::error::ServiceError;
@@ -40,8 +41,11 @@ impl ApiError {
 
     /// MISP responds to a duplicate event with 404 and a `Location`.
     pub(super) fn event_exists(uuid: &ObjectUuid) -> Self {
-        let location = format!("/events/view/{}", uuid.hyphenated());
-        Self(HttpError::new(StatusCode::NOT_FOUND, "Event already exists.").with_location(location))
+        let error = HttpError::new(StatusCode::NOT_FOUND, "Event already exists.");
+        match format!("/events/view/{}", uuid.hyphenated()).parse() {
+            Ok(location) => Self(error.with_header(LOCATION, location)),
+            Err(_) => Self(error),
+        }
     }
 
     pub(super) fn read_only_account() -> Self {

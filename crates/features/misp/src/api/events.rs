@@ -99,7 +99,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
         };
         let Some(mut event) = event else { return Ok(None) };
         let seen = if with_sightings { reader.current_sightings(&event)? } else { Vec::new() };
-        // Servers pull annotations separately. A large event is written in portions, which cannot hold them.
+        // Add other organisations' notes and proposals, except for servers (which pull them separately) and streamed events.
         if !is_pull && matches!(event, EventView::Small(_)) {
             let others = reader.annotations_of_others(ListingScope::AsAuthor, &event)?;
             if let EventView::Small(event) = &mut event {
@@ -145,11 +145,11 @@ pub(super) async fn document<C: FnMut(&mut ServedEvent)>(
     beside: Fields,
     find: impl FnOnce(&EventReader<'_>) -> Result<Option<(EventView, C)>> + Send + 'static,
 ) -> Result<Response> {
-    let response = stream(api, caller, OutputTarget::INTERACTIVE, move |reader, out| {
+    stream(api, caller, OutputTarget::INTERACTIVE, move |reader, out| {
         let (event, change) = find(reader)?.ok_or_else(ApiError::event_not_found)?;
         write(&event, change, &beside, out)
-    });
-    response.await
+    })
+    .await
 }
 
 /// Writes an event, applying `change` to each portion.

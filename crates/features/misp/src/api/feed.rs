@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 
 use super::error::{ApiError, Result};
 use super::index::{conditional, known_etags};
+use super::params::members;
 use super::read::RESPONSE_BYTES_MAX;
 use super::{Api, pull, schemas};
 use crate::reader::EventReader;
@@ -78,16 +79,13 @@ pub(super) async fn event(State(api): Api, caller: Caller, Path(file): Path<Stri
     pull::event(api, caller, ExportSurface::Feed, name).await
 }
 
-/// A manifest has JSON numbers where the rest of MISP has strings. `timestamp` replaces the event's.
+/// An event's entry in the manifest, which has JSON numbers where MISP usually has strings. `timestamp` overrides the event's.
 fn line(event: &Fields, timestamp: Option<u64>) -> Value {
     let field = |key: &str| event.get(key).cloned().unwrap_or_default();
-    let number = |key: &str| {
-        event.get(key).and_then(Value::as_str).and_then(|text| text.parse::<u64>().ok()).unwrap_or_default()
-    };
+    let number = |key: &str| event.get(key).and_then(|value| value.as_str()?.parse::<u64>().ok()).unwrap_or_default();
     let creator = event.get("Orgc").map(|creator| json!({ "name": creator.get("name"), "uuid": creator.get("uuid") }));
     let tag = |tag: &Value| json!({ "name": tag.get("name"), "colour": tag.get("colour"), "local": false, "relationship_type": "" });
-    let tags = event.get("Tag").and_then(Value::as_array).into_iter().flatten();
-    let tags = tags.filter(|tag| !is_unexported(tag)).map(tag).collect::<Vec<_>>();
+    let tags = members(event, "Tag").filter(|tag| !is_unexported(tag)).map(tag).collect::<Vec<_>>();
     json!({
         "Orgc": creator,
         "Tag": tags,

@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::State;
 use cresset_gateway::Caller;
 use cresset_gateway::limits::pad_latency;
-use cresset_hub::access::{ObjectHandle, SearchTerm, TermMatcher, ValueMatches};
+use cresset_hub::access::{ObjectHandle, SearchTerm, TermMatcher};
 use cresset_interop::misp::server::{Fields, ServedEvent, is_true};
 use cresset_interop::observable::{SearchValue, in_text, of_value};
 use cresset_protocol::object::schema::{MispSchema, ValueKind};
@@ -99,15 +99,15 @@ pub(super) async fn find(State(api): Api, caller: Caller, params: MispParams) ->
     let response = api.read(&caller, move |reader| {
         let sought: Vec<SearchValue> = values.iter().map(|value| SearchValue::read(value)).collect();
         let terms: Vec<Vec<SearchTerm>> = sought.iter().map(|sought| vec![SearchTerm::Value(sought.clone())]).collect();
-        let look = |handle: &ObjectHandle, event: &EventView, matcher: &TermMatcher<'_>| {
-            holders(reader, handle, event, matcher)
-        };
-        let found = reader.with_other_formats().unmarked().find(&terms, EVENTS_MAX, look)?;
-        let finding = |((value, sought), ValueMatches { results, more }): (
-            (String, SearchValue),
-            ValueMatches<MatchingEvent>,
-        )| FindValuesResult { value, kind: sought.kind(), events: results, more };
-        Ok(FindValuesResponse { values: values.into_iter().zip(sought).zip(found).map(finding).collect() })
+        let all = reader.with_other_formats().unmarked();
+        let found = all.find(&terms, EVENTS_MAX, |handle, event, matcher| holders(reader, handle, event, matcher))?;
+        let results = values.into_iter().zip(sought).zip(found).map(|((value, sought), found)| FindValuesResult {
+            value,
+            kind: sought.kind(),
+            events: found.results,
+            more: found.more,
+        });
+        Ok(FindValuesResponse { values: results.collect() })
     });
     let response = response.await;
     // Always padded: the latency would reveal hidden matches.
@@ -146,11 +146,8 @@ fn holders(
                 let empty = empty.get_or_insert_with(|| holder(reader, handle, &portion));
                 let places = &mut holders.entry(number).or_insert_with(|| empty.clone()).attributes;
                 if places.len() < ATTRIBUTES_MAX {
-                    places.push(MatchingAttribute {
-                        uuid: text("uuid").into(),
-                        type_name: type_name.into(),
-                        value: value.into(),
-                    });
+                    let uuid = text("uuid").into();
+                    places.push(MatchingAttribute { uuid, type_name: type_name.into(), value: value.into() });
                 }
             }
         }

@@ -12,7 +12,7 @@ use cresset_protocol::ids::ObjectUuid;
 
 use super::error::{ApiError, Result};
 use super::read::RESPONSE_BYTES_MAX;
-use crate::reader::{EventFetchRecords, EventReader, EventView, ListWithEtag, VisibleDrafts};
+use crate::reader::{EventReader, EventView, LastFetches, ListWithEtag, VisibleDrafts};
 
 /// Maximum entries kept for sorting, up to the end of the page. More would not fit into a response even at minimum length.
 const SORTED_MAX: usize = RESPONSE_BYTES_MAX / 128;
@@ -33,7 +33,7 @@ pub(super) struct EventIndexPage {
 
 /// An event that matches the request. Its entry is built only if it is on the requested page.
 #[derive(Clone, Copy)]
-enum EventIndexRow<'a> {
+enum IndexRow<'a> {
     Published(&'a ObjectHandle),
     Line(&'a IndexEntry),
 }
@@ -49,7 +49,7 @@ struct EventIndexBuilder<'a> {
     request: &'a IndexRequest,
     drafts: &'a VisibleDrafts,
     /// Empty unless a server pulls.
-    fetches: EventFetchRecords,
+    fetches: LastFetches,
     index: EventIndexPage,
     /// The top rows so far in the requested order, keyed by sort key and arrival.
     sorted: BTreeMap<(SortKey, usize), BufferedIndexRow>,
@@ -66,19 +66,19 @@ impl IndexRequest {
     pub(super) fn build(&self, reader: &EventReader<'_>, drafts: &VisibleDrafts) -> Result<EventIndexPage> {
         let criteria = &self.criteria;
         let index = EventIndexPage { body: "[".to_owned(), count: 0 };
-        let fetches = if self.is_pull { reader.fetches()? } else { EventFetchRecords::default() };
+        let fetches = if self.is_pull { reader.fetches()? } else { LastFetches::default() };
         let mut builder = EventIndexBuilder { reader, request: self, drafts, fetches, index, sorted: BTreeMap::new() };
         // Drafts and tombstones are matched only against their index entries.
         let is_requested = |line: &IndexEntry| !criteria.asks_for_content() && criteria.may_hold(line);
         for line in drafts.lines.values().filter(|line| is_requested(line)) {
-            builder.add(EventIndexRow::Line(line))?;
+            builder.add(IndexRow::Line(line))?;
         }
         let mut retired = BTreeSet::new();
         for handle in reader.scan(&reader.query_for(criteria)?) {
             let handle = handle?;
             match reader.visibility(&handle)? {
                 Visibility::Visible(_) if builder.is_requested(&handle)? => {
-                    builder.add(EventIndexRow::Published(&handle))?
+                    builder.add(IndexRow::Published(&handle))?
                 }
                 Visibility::Hidden if self.is_pull && reader.was_visible(&handle)? => {
                     retired.extend([handle.object.uuid])
@@ -95,7 +95,7 @@ impl IndexRequest {
             let line = IndexEntry::from(&tombstone);
             // A server empties its copy only if the event is listed, so list fetched events regardless of its pull rules.
             if is_requested(&line) || reader.has_fetched(&event)? {
-                builder.add(EventIndexRow::Line(&line))?;
+                builder.add(IndexRow::Line(&line))?;
             }
         }
         builder.finish()
@@ -107,15 +107,15 @@ impl EventIndexBuilder<'_> {
     fn is_requested(&self, handle: &ObjectHandle) -> Result<bool> {
         let reader = self.reader;
         let criteria = &self.request.criteria;
+        let is_found = |event: &EventView| event.readable().any(|portion| criteria.accept_event(&portion));
         Ok(!self.drafts.lines.contains_key(&handle.object.uuid)
             && criteria.accept_published(handle.object.version, handle.stored)
             && (!criteria.asks_for_event_fields()
                 || reader.index_line(handle)?.is_some_and(|line| criteria.may_hold(&line)))
-            && (!criteria.asks_for_content()
-                || reader.content(handle)?.is_some_and(|event| is_found(&event, criteria))))
+            && (!criteria.asks_for_content() || reader.content(handle)?.is_some_and(|event| is_found(&event))))
     }
 
-    fn add(&mut self, row: EventIndexRow<'_>) -> Result<()> {
+    fn add(&mut self, row: IndexRow<'_>) -> Result<()> {
         let SearchCriteria { order, page, .. } = &self.request.criteria;
         let Some(order) = order else {
             if !page.holds(self.index.count) || self.write(row)? {
@@ -125,14 +125,14 @@ impl EventIndexBuilder<'_> {
         };
         let by_line = |line: &IndexEntry| order.key(line.fields(), line.fields());
         let (key, row) = match row {
-            EventIndexRow::Published(handle) => {
+            IndexRow::Published(handle) => {
                 let key = match order.key_of_published(&handle.object.uuid, handle.object.version, handle.stored) {
                     Some(key) => Some(key),
                     None => self.reader.index_line(handle)?.as_ref().map(by_line),
                 };
                 (key, BufferedIndexRow::Published(handle.object.uuid))
             }
-            EventIndexRow::Line(line) => (Some(by_line(line)), BufferedIndexRow::Line(Box::new(line.clone()))),
+            IndexRow::Line(line) => (Some(by_line(line)), BufferedIndexRow::Line(Box::new(line.clone()))),
         };
         let Some(key) = key else { return Ok(()) };
         self.sorted.insert((key, self.index.count), row);
@@ -146,11 +146,10 @@ impl EventIndexBuilder<'_> {
     fn finish(mut self) -> Result<EventIndexPage> {
         for row in std::mem::take(&mut self.sorted).into_values().skip(self.request.criteria.page.skipped()) {
             match row {
-                BufferedIndexRow::Published(event) => self
-                    .reader
-                    .handle(&event)?
-                    .map_or(Ok(false), |handle| self.write(EventIndexRow::Published(&handle)))?,
-                BufferedIndexRow::Line(line) => self.write(EventIndexRow::Line(&line))?,
+                BufferedIndexRow::Published(event) => {
+                    self.reader.handle(&event)?.map_or(Ok(false), |handle| self.write(IndexRow::Published(&handle)))?
+                }
+                BufferedIndexRow::Line(line) => self.write(IndexRow::Line(&line))?,
             };
         }
         self.index.body.push(']');
@@ -158,10 +157,10 @@ impl EventIndexBuilder<'_> {
     }
 
     /// Appends a row. Returns `false` if the event has no index entry.
-    fn write(&mut self, row: EventIndexRow<'_>) -> Result<bool> {
+    fn write(&mut self, row: IndexRow<'_>) -> Result<bool> {
         let (line, sighted) = match row {
-            EventIndexRow::Line(line) => (Cow::Borrowed(line), None),
-            EventIndexRow::Published(handle) => {
+            IndexRow::Line(line) => (Cow::Borrowed(line), None),
+            IndexRow::Published(handle) => {
                 let line = match self.request.is_minimal {
                     true => self.reader.minimal_line(handle)?,
                     false => self.reader.index_line(handle)?,
@@ -203,8 +202,4 @@ pub(super) fn conditional<T, R: IntoResponse>(tagged: ListWithEtag<T>, respond: 
     let unchanged = || (StatusCode::NOT_MODIFIED, [(CONTENT_TYPE, "application/json; charset=UTF-8")]).into_response();
     let response = tagged.list.map_or_else(unchanged, |list| respond(list).into_response());
     ([(ETAG, tagged.etag)], response).into_response()
-}
-
-pub(super) fn is_found(event: &EventView, criteria: &SearchCriteria) -> bool {
-    event.readable().any(|portion| criteria.accept_event(&portion))
 }

@@ -98,6 +98,11 @@ pub(super) fn strings(value: &Value) -> Option<Vec<String>> {
     one_or_many(value).iter().map(|value| value.as_str().map(str::to_owned)).collect()
 }
 
+/// The items of one of an element's lists, such as `Attribute` or `Tag`.
+pub(super) fn members<'f>(element: &'f Fields, list: &str) -> impl Iterator<Item = &'f Value> + use<'f> {
+    element.get(list).and_then(Value::as_array).into_iter().flatten()
+}
+
 pub(super) fn pick(fields: &Fields, names: &[&str]) -> Fields {
     names.iter().filter_map(|name| Some(((*name).to_owned(), fields.get(*name)?.clone()))).collect()
 }

@@ -23,6 +23,7 @@ use super::read::RESPONSE_BYTES_MAX;
 use super::saving::{run_to_completion, success, write};
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, params, schemas};
+use crate::ids::uuid_in;
 use crate::organisations::organisation_of;
 use crate::reader::{EventReader, ListingScope};
 
@@ -64,10 +65,8 @@ pub(super) async fn index(
         };
         match event {
             Some(name) => {
-                let all = reader.annotations(
-                    ListingScope::AsAuthor,
-                    &reader.current(name)?.ok_or_else(ApiError::event_not_found)?,
-                )?;
+                let event = reader.current(name)?.ok_or_else(ApiError::event_not_found)?;
+                let all = reader.annotations(ListingScope::AsAuthor, &event)?;
                 let _ = all.into_iter().filter(|one| one.own.kind == PROPOSAL).try_for_each(add);
             }
             None if since.is_none() => {
@@ -156,10 +155,7 @@ fn import(
     let event = reader.current(name)?.ok_or_else(ApiError::event_not_found)?;
     let known = reader.annotations(ListingScope::AsAuthor, &event)?;
     let known: HashMap<ObjectUuid, &Annotation> = known.iter().map(|one| (one.own.uuid, one)).collect();
-    let changed = |given: &Fields| {
-        let uuid = ObjectUuid::parse_hyphenated(given.get("uuid")?.as_str()?).ok();
-        uuid.filter(|_| number(given.get("old_id")) != 0)
-    };
+    let changed = |given: &Fields| uuid_in(given.get("uuid")).filter(|_| number(given.get("old_id")) != 0);
     let mut attributes: HashMap<ObjectUuid, Option<(AnnotationTarget, Fields)>> =
         pushed.iter().filter_map(changed).map(|uuid| (uuid, None)).collect();
     for portion in event.readable() {
@@ -323,13 +319,8 @@ async fn close(api: Arc<ApiState>, upload: Upload, is_accepted: bool) -> Result<
                 if new.is_some_and(|name| subject.shown.element(name).is_some()) {
                     return Err(forbidden("The event has an element with the UUID of this proposal."));
                 }
-                ElementAddition::of_kind(
-                    json!(proposed).to_string().as_bytes(),
-                    ElementKind::Attribute,
-                    random_uuid(),
-                    now,
-                )?
-                .change
+                let attribute = json!(proposed).to_string();
+                ElementAddition::of_kind(attribute.as_bytes(), ElementKind::Attribute, random_uuid(), now)?.change
             }
             _ => element.change(ElementEdit::Fields(json!(proposed).to_string().as_bytes()))?,
         };

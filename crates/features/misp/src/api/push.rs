@@ -93,7 +93,7 @@ pub(super) async fn takes_reports(_: Caller) -> Json<Value> {
     }))
 }
 
-/// Another organisation's visible event would be rejected; a hidden one is treated as absent.
+/// Whether a server should push an event: a newer version of its organisation's own, or one that it cannot see at this hub.
 fn is_wanted(event: &OfferedEvent, own: &HashMap<ObjectUuid, u64>, visible: &BTreeSet<ObjectUuid>) -> bool {
     let Ok(uuid) = ObjectUuid::parse_hyphenated(&event.uuid) else { return false };
     own.get(&uuid).map_or_else(|| !visible.contains(&uuid), |known| event.timestamp > *known)

@@ -130,7 +130,7 @@ async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingV
     Ok(SavedEvent { event, title: pending.title, state, release: Some(release) })
 }
 
-/// A held version that its author has corrected must not be released.
+/// If the previous version is waiting for its hold window to end, cancels it, so that only the corrected version is sent.
 fn cancel_hold(api: &ApiState, pending: &PendingVersion) -> Result<()> {
     let on_hold = pending.before.as_ref().filter(|before| before.state == ContributionStatus::OnHold);
     Ok(on_hold.map_or(Ok(()), |on_hold| api.contributions.cancel_hold(on_hold))?)

@@ -48,8 +48,7 @@ use crate::reader::{EventReader, EventView, ListedEvent, ListingScope, RelatedEv
     responses((status = 200, description = "The results, in the requested `returnFormat`.", content((schemas::RestSearchResponse = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
 pub(super) async fn events(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
-    search(api, caller, url::parameters(params, url::positions(RestSearchScope::Events))?, RestSearchScope::Events)
-        .await
+    rest_search(api, caller, params, RestSearchScope::Events).await
 }
 
 /// Searches attributes across events.
@@ -61,13 +60,7 @@ pub(super) async fn events(api: Api, caller: Caller, params: MispParams) -> Resu
     responses((status = 200, description = "The results, in the requested `returnFormat`.", content((schemas::RestSearchResponse = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
 pub(super) async fn attributes(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
-    search(
-        api,
-        caller,
-        url::parameters(params, url::positions(RestSearchScope::Attributes))?,
-        RestSearchScope::Attributes,
-    )
-    .await
+    rest_search(api, caller, params, RestSearchScope::Attributes).await
 }
 
 /// Searches objects across events.
@@ -79,8 +72,11 @@ pub(super) async fn attributes(api: Api, caller: Caller, params: MispParams) -> 
     responses((status = 200, description = "The results, in the requested `returnFormat`.", content((schemas::RestSearchResponse = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
 pub(super) async fn objects(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
-    search(api, caller, url::parameters(params, url::positions(RestSearchScope::Objects))?, RestSearchScope::Objects)
-        .await
+    rest_search(api, caller, params, RestSearchScope::Objects).await
+}
+
+async fn rest_search(api: Api, caller: Caller, params: MispParams, scope: RestSearchScope) -> Result<Response> {
+    search(api, caller, url::parameters(params, url::positions(scope))?, scope).await
 }
 
 async fn search(State(api): Api, caller: Caller, params: Fields, scope: RestSearchScope) -> Result<Response> {
@@ -184,11 +180,8 @@ impl RestSearch<'_, '_> {
     /// Analysts find their organisation's drafts, as in MISP. Exports to other tools have published events only.
     fn listing(&self) -> ListingScope {
         let is_for_people = matches!(self.form.format, ReturnFormat::Json | ReturnFormat::Csv);
-        if is_for_people && !self.criteria.asks_for_published() {
-            ListingScope::WithDrafts
-        } else {
-            ListingScope::Published
-        }
+        let with_drafts = is_for_people && !self.criteria.asks_for_published();
+        if with_drafts { ListingScope::WithDrafts } else { ListingScope::Published }
     }
 
     /// Whether the search would have a result if PAP allowed it.
@@ -249,7 +242,7 @@ impl RestSearch<'_, '_> {
         }
     }
 
-    /// The outer error is the store's, and the inner one the writer's.
+    /// Filters one event and writes it as JSON or STIX. The outer error comes from the store, the inner one from writing to `out`.
     fn write_event(
         &self,
         event: &EventView,
@@ -274,7 +267,7 @@ impl RestSearch<'_, '_> {
             if self.criteria.metadata {
                 portion.retain_metadata();
             }
-            self.form.detail.event(portion, self.lists);
+            self.form.detail.element(portion.fields_mut(), self.lists);
         };
         let written = match self.form.format {
             ReturnFormat::Stix => write_stix(event, change, shared, out),

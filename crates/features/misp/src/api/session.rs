@@ -151,9 +151,8 @@ pub(super) async fn organisations(State(api): Api, account: Caller) -> Json<Valu
 )]
 pub(super) async fn organisation(State(api): Api, account: Caller, params: MispParams) -> JsonResult {
     let name = EventName::parse(&params.subject);
-    let found = [organisation_of(&account), host(&api.hub)]
-        .into_iter()
-        .find(|known| name.is_some_and(|name| name.is_of(&known.uuid)));
+    let known = [organisation_of(&account), host(&api.hub)];
+    let found = known.into_iter().find(|known| name.is_some_and(|name| name.is_of(&known.uuid)));
     let found = found.ok_or_else(|| ApiError::not_found("Invalid organisation"))?;
     Ok(Json(json!({ "Organisation": organisation_line(&found) })))
 }

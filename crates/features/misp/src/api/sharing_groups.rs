@@ -66,7 +66,7 @@ fn uuid_of(group: &GroupDocument) -> ObjectUuid {
     portable_uuid(&ObjectUuid(group.id.0))
 }
 
-/// The other members are not disclosed.
+/// A sharing group in MISP's format. Lists only this hub and the caller's organisation as members, to keep the others secret.
 fn line(api: &ApiState, account: &Account, group: &GroupDocument) -> Value {
     let host = host(&api.hub);
     let uuid = uuid_of(group);

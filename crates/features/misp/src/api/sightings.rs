@@ -11,8 +11,7 @@ use cresset_gateway::body::read_body;
 use cresset_gateway::limits::pad_latency;
 use cresset_gateway::{Caller, RESULT_COUNT};
 use cresset_interop::misp::server::{
-    EventName, Numbering, ServedSighting, SightingCriteria, SightingReport, SightingReportSubject, portable_uuid,
-    pushed_sightings,
+    EventName, ServedSighting, SightingCriteria, SightingReport, SightingReportSubject, portable_uuid, pushed_sightings,
 };
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
@@ -97,15 +96,12 @@ pub(super) async fn delete(State(api): Api, caller: Caller, params: MispParams) 
     responses((status = 200, description = "The sightings, newest first.", body = [schemas::SightingListItem]))
 )]
 pub(super) async fn list(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
-    let mut fields = params.fields;
-    // This list has no time limit.
-    fields.insert("last".to_owned(), 0.into());
-    let criteria = SightingCriteria::read(&fields, api.hub.now().0)?;
+    let criteria = without_time_limit(&api, params.fields.clone())?;
     if criteria.subjects.is_none() {
         return Err(ApiError::bad_request("Specify the event or attribute in `id`."));
     }
-    let context = SightingSearchScope::of(fields.get("context").and_then(Value::as_str).unwrap_or("attribute"))?;
-    Ok(Json(listed(api.events.ids.numbering(), find(api.clone(), caller, criteria, context, false).await?)))
+    let context = params.fields.get("context").and_then(Value::as_str).unwrap_or("attribute");
+    listed(&api, caller, criteria, SightingScope::of(context)?).await
 }
 
 /// Sightings of everything that the caller sees.
@@ -116,13 +112,7 @@ pub(super) async fn list(State(api): Api, caller: Caller, params: MispParams) ->
     responses((status = 200, description = "The sightings, newest first.", body = [schemas::SightingListItem]))
 )]
 pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
-    let mut fields = params.fields;
-    fields.insert("last".to_owned(), 0.into());
-    let criteria = SightingCriteria::read(&fields, api.hub.now().0)?;
-    Ok(Json(listed(
-        api.events.ids.numbering(),
-        find(api.clone(), caller, criteria, SightingSearchScope::Anything, false).await?,
-    )))
+    listed(&api, caller, without_time_limit(&api, params.fields)?, SightingScope::Anything).await
 }
 
 /// Searches sightings.
@@ -134,11 +124,8 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -
     responses((status = 200, description = "Sightings of the last 30 days, unless `last` or `from` says otherwise.", body = schemas::ResultListResponse))
 )]
 pub(super) async fn search(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
-    let context = params
-        .fields
-        .get("context")
-        .and_then(Value::as_str)
-        .map_or(Ok(SightingSearchScope::Anything), SightingSearchScope::of)?;
+    let context = params.fields.get("context").and_then(Value::as_str);
+    let context = context.map_or(Ok(SightingScope::Anything), SightingScope::of)?;
     search_in(api, caller, params, context).await
 }
 
@@ -152,22 +139,17 @@ pub(super) async fn search(api: Api, caller: Caller, params: MispParams) -> Resu
     responses((status = 200, description = "Sightings of the last 30 days, unless `last` or `from` says otherwise.", body = schemas::ResultListResponse))
 )]
 pub(super) async fn search_context(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
-    let context = SightingSearchScope::of(&params.subject)?;
+    let context = SightingScope::of(&params.subject)?;
     search_in(api, caller, params, context).await
 }
 
-async fn search_in(
-    State(api): Api,
-    caller: Caller,
-    params: MispParams,
-    context: SightingSearchScope,
-) -> Result<Response> {
+async fn search_in(State(api): Api, caller: Caller, params: MispParams, context: SightingScope) -> Result<Response> {
     let criteria = SightingCriteria::read(&params.fields, api.hub.now().0)?;
     SightingCriteria::refuse_unknown(&params.fields)?;
-    if context == SightingSearchScope::Anything && criteria.subjects.is_some() {
+    if context == SightingScope::Anything && criteria.subjects.is_some() {
         return Err(ApiError::bad_request("An `id` or `uuid` needs the context `event` or `attribute`."));
     }
-    if context != SightingSearchScope::Anything && criteria.subjects.is_none() {
+    if context != SightingScope::Anything && criteria.subjects.is_none() {
         return Err(ApiError::bad_request("An `id` or `uuid` must be provided if the context is set."));
     }
     // Sent by servers that pull, which get no drafts.
@@ -179,12 +161,9 @@ async fn search_in(
     let line = |found: SightingWithContext| {
         let SightingWithContext { sighting, value, attribute, event } = found;
         let mut fields = sighting.with_reporter_numbered(api.events.ids.numbering());
-        let stated = [
-            ("value", value),
-            ("attribute_uuid", uuid(&sighting.sighting.attribute).into()),
-            ("event_uuid", uuid(&sighting.sighting.event).into()),
-        ];
-        fields.extend(stated.map(|(key, value)| (key.to_owned(), value)));
+        fields.insert("value".to_owned(), value);
+        fields.insert("attribute_uuid".to_owned(), uuid(&sighting.sighting.attribute).into());
+        fields.insert("event_uuid".to_owned(), uuid(&sighting.sighting.event).into());
         fields.extend(attribute.map(|attribute| ("Attribute".to_owned(), attribute)));
         fields.extend(event.map(|event| ("Event".to_owned(), event)));
         json!({ "Sighting": fields })
@@ -194,13 +173,13 @@ async fn search_in(
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum SightingSearchScope {
+enum SightingScope {
     Event,
     Attribute,
     Anything,
 }
 
-impl SightingSearchScope {
+impl SightingScope {
     fn of(text: &str) -> Result<Self> {
         match text {
             "event" => Ok(Self::Event),
@@ -219,15 +198,21 @@ struct SightingWithContext {
     event: Option<Value>,
 }
 
-fn listed(numbering: &Numbering, found: Vec<SightingWithContext>) -> Value {
-    found.iter().map(|found| found.sighting.listed_numbered(numbering)).collect()
+fn without_time_limit(api: &ApiState, mut fields: Fields) -> Result<SightingCriteria> {
+    fields.insert("last".to_owned(), 0.into());
+    Ok(SightingCriteria::read(&fields, api.hub.now().0)?)
+}
+
+async fn listed(api: &Arc<ApiState>, caller: Caller, criteria: SightingCriteria, context: SightingScope) -> JsonResult {
+    let found = find(api.clone(), caller, criteria, context, false).await?;
+    Ok(Json(found.iter().map(|found| found.sighting.listed_numbered(api.events.ids.numbering())).collect()))
 }
 
 async fn find(
     api: Arc<ApiState>,
     caller: Caller,
     criteria: SightingCriteria,
-    context: SightingSearchScope,
+    context: SightingScope,
     is_pull: bool,
 ) -> Result<Vec<SightingWithContext>> {
     let started = Instant::now();
@@ -242,8 +227,7 @@ async fn find(
         let open = |name| if is_pull { Ok(reader.event(name)?) } else { reader.current(name) };
         let mut add = |event: EventView, attribute: Option<ObjectUuid>| {
             let seen = if is_pull { reader.sightings(event.uuid())? } else { reader.current_sightings(&event)? };
-            let seen = seen.into_iter();
-            let seen = seen.filter(|seen| attribute.is_none_or(|uuid| uuid == seen.sighting.attribute));
+            let seen = seen.into_iter().filter(|seen| attribute.is_none_or(|uuid| uuid == seen.sighting.attribute));
             let seen: Vec<ServedSighting> = seen.filter(|seen| criteria.accept(seen)).collect();
             for one in about(seen, &event, &criteria) {
                 bytes += one.bytes();
@@ -256,12 +240,12 @@ async fn find(
             if reader.is_cancelled() { Err(ApiError::too_long()) } else { Ok(()) }
         };
         match (context, &criteria.subjects) {
-            (SightingSearchScope::Event, Some(events)) => {
+            (SightingScope::Event, Some(events)) => {
                 for name in events {
                     open(*name)?.map_or(Ok(()), |event| add(event, None))?;
                 }
             }
-            (SightingSearchScope::Attribute, Some(attributes)) => {
+            (SightingScope::Attribute, Some(attributes)) => {
                 for name in attributes {
                     let Some(found_at) = reader.attribute(*name)? else { continue };
                     let event = open(EventName::Uuid(found_at.event))?;

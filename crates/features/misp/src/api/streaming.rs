@@ -78,31 +78,34 @@ impl ResponseWriter {
         }
     }
 
+    fn is_buffering(&self) -> bool {
+        matches!(self.connection, ResponseWriterState::Buffering { .. })
+    }
+
+    fn send(&self, chunk: Chunk) -> io::Result<()> {
+        let ResponseWriterState::Sending(chunks) = &self.connection else { return Err(disconnected()) };
+        chunks.blocking_send(chunk).map_err(|_| disconnected())
+    }
+
     fn send_buffered(&mut self) -> io::Result<()> {
-        if matches!(self.connection, ResponseWriterState::Buffering { .. }) {
+        if self.is_buffering() {
             let (chunks, receiver) = mpsc::channel(1);
             let mut response = Response::new(chunked(receiver, self.request.upgrade()));
             response.extensions_mut().insert(StreamingBodyMarker);
             self.begin(Ok(response))?;
             self.connection = ResponseWriterState::Sending(chunks);
         }
-        let ResponseWriterState::Sending(chunks) = &self.connection else { return Err(disconnected()) };
-        for chunk in std::mem::take(&mut self.written).chunks(CHUNK_BYTES) {
-            chunks.blocking_send(Some(Bytes::copy_from_slice(chunk))).map_err(|_| disconnected())?;
-        }
-        Ok(())
+        let written = std::mem::take(&mut self.written);
+        written.chunks(CHUNK_BYTES).try_for_each(|chunk| self.send(Some(Bytes::copy_from_slice(chunk))))
     }
 
     fn finish(&mut self) -> io::Result<()> {
-        if matches!(self.connection, ResponseWriterState::Buffering { .. }) {
+        if self.is_buffering() {
             let body = Body::from(std::mem::take(&mut self.written));
             return self.begin(Ok(Response::new(body)));
         }
         self.send_buffered()?;
-        match &self.connection {
-            ResponseWriterState::Sending(chunks) => chunks.blocking_send(None).map_err(|_| disconnected()),
-            _ => Err(disconnected()),
-        }
+        self.send(None)
     }
 }
 
@@ -111,11 +114,7 @@ impl Write for ResponseWriter {
         // One chunk at a time, so that a long text is not copied whole.
         let text = text.get(..CHUNK_BYTES).unwrap_or(text);
         self.written.extend_from_slice(text);
-        let room = if matches!(self.connection, ResponseWriterState::Buffering { .. }) {
-            BUFFERED_BYTES_MAX
-        } else {
-            CHUNK_BYTES
-        };
+        let room = if self.is_buffering() { BUFFERED_BYTES_MAX } else { CHUNK_BYTES };
         if self.written.len() > room {
             self.send_buffered()?;
         }

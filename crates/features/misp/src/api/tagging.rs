@@ -29,11 +29,8 @@ const TAGGABLE: [ElementKind; 3] = [ElementKind::Event, ElementKind::Attribute, 
     request_body = schemas::TaggingBody,
     responses((status = 200, description = "The tag was added to the draft, or as a local tag.", body = schemas::MispSuccessResponse))
 )]
-pub(super) async fn attach_tag(
-    State(api): Api,
-    OriginalUri(uri): OriginalUri,
-    TaggingRequest { caller, element, tag, is_local }: TaggingRequest,
-) -> JsonResult {
+pub(super) async fn attach_tag(State(api): Api, OriginalUri(uri): OriginalUri, request: TaggingRequest) -> JsonResult {
+    let TaggingRequest { caller, element, tag, is_local } = request;
     let work = async move {
         let name = tag.clone();
         let note = move |api: &ApiState, organisation, event| api.events.local_tags.attach(organisation, event, &name);
@@ -60,11 +57,8 @@ pub(super) async fn attach_tag(
     request_body = schemas::TaggingBody,
     responses((status = 200, description = "The tag was removed from the draft or from the local tags.", body = schemas::MispSuccessResponse))
 )]
-pub(super) async fn remove_tag(
-    State(api): Api,
-    OriginalUri(uri): OriginalUri,
-    TaggingRequest { caller, element, tag, .. }: TaggingRequest,
-) -> JsonResult {
+pub(super) async fn remove_tag(State(api): Api, OriginalUri(uri): OriginalUri, request: TaggingRequest) -> JsonResult {
+    let TaggingRequest { caller, element, tag, .. } = request;
     let work = async move {
         let name = tag.clone();
         let forget =

@@ -8,20 +8,20 @@ use serde_json::{Value, json};
 
 use super::failures::FailureCounter;
 use super::server::{MispServerCapabilities, MispServerClient};
-use super::sync_state::EventSyncProgress;
-use super::{EventSyncEntry, MispConnector, Result, SyncState, proposals};
+use super::sync_state::SyncProgress;
+use super::{MispConnector, Result, SyncEntry, SyncState, proposals};
 use crate::reader::{EventContext, EventFingerprint};
 
 /// Batch size for recording progress on events that have no context.
 const MARKED_MAX: usize = 1_000;
 
 /// Whether the server may lack some of an event's context.
-pub(super) fn is_due(entry: &EventSyncEntry, fingerprint: &EventFingerprint) -> bool {
+pub(super) fn is_due(entry: &SyncEntry, fingerprint: &EventFingerprint) -> bool {
     entry.outcome.is_on_both_sides() && entry.marks().context != digest(entry, fingerprint)
 }
 
 /// A digest of the context to push. For an event that came from the server, it covers only annotations by others.
-fn digest(entry: &EventSyncEntry, fingerprint: &EventFingerprint) -> u64 {
+fn digest(entry: &SyncEntry, fingerprint: &EventFingerprint) -> u64 {
     match entry.outcome.is_from_server() {
         true => fingerprint.annotations,
         false => fingerprint.annotations ^ fingerprint.view ^ fingerprint.version,
@@ -39,7 +39,7 @@ pub(super) async fn push(
     let mut failures = FailureCounter::default();
     for (&event, fingerprint) in shown {
         let Some(entry) = state.get(&event).filter(|entry| is_due(entry, fingerprint)) else { continue };
-        let marks = EventSyncProgress { context: digest(entry, fingerprint), ..entry.marks() };
+        let marks = SyncProgress { context: digest(entry, fingerprint), ..entry.marks() };
         let with_own = !entry.outcome.is_from_server();
         let context = connector.read(move |reader| Ok(reader.context(&event, with_own))).await??;
         let is_empty = context.clusters.is_empty() && context.annotations.is_empty();

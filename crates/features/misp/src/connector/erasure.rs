@@ -8,7 +8,7 @@ use cresset_hub::subject::{SubjectDataItem, SubjectDataRecipient, SubjectItemVis
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::{EventSyncEntry, MispConnector, MispSourceKind, SyncState};
+use super::{MispConnector, MispSourceKind, SyncEntry, SyncState};
 
 impl MispConnector {
     /// Follows the change feed until the future is dropped.
@@ -34,9 +34,8 @@ impl MispConnector {
         let state = SyncState::open(self.stored.clone(), &self.config.id)?;
         let mut chosen = Vec::new();
         for (event, _) in state.entries().filter(|(_, entry)| needle.is_in(&entry.detail)) {
-            chosen.extend(
-                visit(SubjectDataItem::new("status of connector", &self.config.name, Some(event)))?.then_some(*event),
-            );
+            let item = SubjectDataItem::new("status of connector", &self.config.name, Some(event));
+            chosen.extend(visit(item)?.then_some(*event));
         }
         self.clear_details(&chosen)
     }
@@ -48,8 +47,8 @@ impl MispConnector {
     }
 
     /// The sync entry, without details, of an event that the server may have received from this hub.
-    pub(crate) fn pushed_entry(&self, event: &ObjectUuid) -> Result<Option<EventSyncEntry>, StoreError> {
-        Ok(SyncState::stored_entry(&self.stored, event)?.filter(EventSyncEntry::may_be_stored))
+    pub(crate) fn pushed_entry(&self, event: &ObjectUuid) -> Result<Option<SyncEntry>, StoreError> {
+        Ok(SyncState::stored_entry(&self.stored, event)?.filter(SyncEntry::may_be_stored))
     }
 
     fn clear_details(&self, events: &[ObjectUuid]) -> Result<(), ServiceError> {

@@ -1,15 +1,15 @@
 //! A client for a feed in MISP's format: a manifest and one file for each event.
 
-use axum::http::header::{AUTHORIZATION, ETAG, HeaderValue};
-use axum::http::{Method, StatusCode};
-use cresset_gateway::outbound::{OutboundClient, OutboundError, OutboundResponse};
+use axum::http::Method;
+use axum::http::header::{AUTHORIZATION, HeaderValue};
+use cresset_gateway::outbound::{OutboundClient, OutboundResponse};
 use cresset_protocol::ids::ObjectUuid;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::members::read_members;
 use super::server::{
-    EVENT_BYTES_MAX, INDEX_BYTES_MAX, RemoteEventIndex, RemoteIndexEntry, check_status, if_found, number, read_key,
+    EVENT_BYTES_MAX, INDEX_BYTES_MAX, RemoteEventIndex, RemoteIndexEntry, if_found, number, read_index, read_key,
     unless_known,
 };
 use super::{ConnectorConfig, ConnectorError, Result};
@@ -29,19 +29,12 @@ impl MispFeedClient {
     /// Lists the feed's events; `None` if the manifest still has the `known` entity tag.
     pub(super) async fn index(&self, known: Option<&str>) -> Result<Option<RemoteEventIndex>> {
         const WHAT: &str = "manifest.json";
-        let response = self.fetch(WHAT, known, INDEX_BYTES_MAX).await?;
-        if response.status == StatusCode::NOT_MODIFIED {
-            return Ok(None);
-        }
-        let response = check_status(WHAT, response)?;
-        let etag = response.headers.get(ETAG).and_then(|etag| etag.to_str().ok()).map(str::to_owned);
-        let lines = read_members(WHAT, &response.body, |uuid, line: &RawValue| Some(listed(uuid, line)))?;
-        let events: Vec<RemoteIndexEntry> = lines.iter().flatten().copied().collect();
-        // Invalid entries are skipped, but a document with no valid entry is not a manifest (it may be an error message).
-        if events.is_empty() && !lines.is_empty() {
-            return Err(ConnectorError::Unreadable(WHAT));
-        }
-        Ok(Some(RemoteEventIndex { events, etag }))
+        read_index(WHAT, self.fetch(WHAT, known, INDEX_BYTES_MAX).await?, |body| {
+            let lines = read_members(WHAT, body, |uuid, line: &RawValue| Some(listed(uuid, line)))?;
+            let events: Vec<RemoteIndexEntry> = lines.iter().flatten().copied().collect();
+            // Invalid entries are skipped, but a document with no valid entry is not a manifest (it may be an error message).
+            if events.is_empty() && !lines.is_empty() { Err(ConnectorError::Unreadable(WHAT)) } else { Ok(events) }
+        })
     }
 
     /// One event; `None` if its file is missing.
@@ -49,17 +42,12 @@ impl MispFeedClient {
         if_found("an event's file", self.fetch(&format!("{}.json", uuid.hyphenated()), None, EVENT_BYTES_MAX).await?)
     }
 
-    async fn fetch(
-        &self,
-        path: &str,
-        known: Option<&str>,
-        bytes_max: usize,
-    ) -> Result<OutboundResponse, OutboundError> {
+    async fn fetch(&self, path: &str, known: Option<&str>, bytes_max: usize) -> Result<OutboundResponse> {
         let mut request = self.remote.request(Method::GET, path);
         if let Some(key) = &self.key {
             request = request.header(AUTHORIZATION, key.clone());
         }
-        self.remote.send(unless_known(request, known), bytes_max).await
+        Ok(self.remote.send(unless_known(request, known), bytes_max).await?)
     }
 }
 

@@ -36,29 +36,22 @@ impl<'b, T: Deserialize<'b>, K, F: FnMut(&str, T) -> Option<K>> Visitor<'b> for 
     }
 
     fn visit_seq<A: SeqAccess<'b>>(mut self, mut list: A) -> Result<Self::Value, A::Error> {
-        let mut kept = Vec::new();
-        let mut count = 0;
-        while let Some(member) = list.next_element()? {
-            count_one(&mut count)?;
-            kept.extend((self.keep)("", member));
-        }
-        Ok(kept)
+        collect(|| Ok(list.next_element::<T>()?.map(|member| (self.keep)("", member))))
     }
 
     fn visit_map<A: MapAccess<'b>>(mut self, mut object: A) -> Result<Self::Value, A::Error> {
-        let mut kept = Vec::new();
-        let mut count = 0;
-        while let Some((name, member)) = object.next_entry::<String, T>()? {
-            count_one(&mut count)?;
-            kept.extend((self.keep)(&name, member));
-        }
-        Ok(kept)
+        collect(|| Ok(object.next_entry::<String, T>()?.map(|(name, member)| (self.keep)(&name, member))))
     }
 }
 
-fn count_one<E: Error>(count: &mut usize) -> Result<(), E> {
-    *count += 1;
-    if *count > MEMBERS_MAX { Err(E::custom("too many members")) } else { Ok(()) }
+/// Collects the members that are kept. `next` returns `None` at the end, and `Some(None)` for a member to skip.
+fn collect<K, E: Error>(mut next: impl FnMut() -> Result<Option<Option<K>>, E>) -> Result<Vec<K>, E> {
+    let mut kept = Vec::new();
+    for _ in 0..=MEMBERS_MAX {
+        let Some(member) = next()? else { return Ok(kept) };
+        kept.extend(member);
+    }
+    Err(E::custom("too many members"))
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use cresset_protocol::ids::ObjectUuid;
 use super::failures::FailureCounter;
 use super::server::{MispServerClient, RemoteIndexEntry};
 use super::source::PullSource;
-use super::{ConnectorError, EventSyncEntry, EventSyncOutcome, MispConnector, Result, SyncState};
+use super::{ConnectorError, MispConnector, Result, SyncEntry, SyncOutcome, SyncState};
 use crate::organisations::host;
 
 /// Maximum events checked per run. If more are missing, the API key has probably lost access to them.
@@ -28,9 +28,8 @@ pub(super) fn record(state: &mut SyncState, listed: &[RemoteIndexEntry]) -> Resu
     let listed: BTreeSet<&ObjectUuid> = listed.iter().map(|event| &event.uuid).collect();
     let missing =
         state.entries().filter(|(event, entry)| entry.is_theirs && entry.outcome.is_out() && !listed.contains(event));
-    let missing = missing
-        .map(|(event, entry)| (*event, EventSyncEntry { outcome: EventSyncOutcome::Unlisted, ..entry.clone() }))
-        .collect();
+    let missing =
+        missing.map(|(event, entry)| (*event, SyncEntry { outcome: SyncOutcome::Unlisted, ..entry.clone() })).collect();
     state.record(missing)?;
     Ok(())
 }
@@ -41,13 +40,11 @@ pub(super) async fn check(connector: &MispConnector, source: &PullSource, state:
     let waiting = record_withdrawn(connector, state)?;
     let mut gone = Vec::new();
     let mut failures = FailureCounter::default();
-    for (event, entry) in state.with(&[EventSyncOutcome::Unlisted]).into_iter().take(CHECKS_MAX) {
+    for (event, entry) in state.with(&[SyncOutcome::Unlisted]).into_iter().take(CHECKS_MAX) {
         match fate(server, &event, &entry).await {
-            Ok(EventSyncOutcome::Unlisted) if entry.is_edited => {}
-            Ok(EventSyncOutcome::Unlisted) => {
-                drop(state.record(vec![(event, EventSyncEntry { is_edited: true, ..entry })])?)
-            }
-            Ok(outcome) => gone.push((event, EventSyncEntry { outcome, ..entry })),
+            Ok(SyncOutcome::Unlisted) if entry.is_edited => {}
+            Ok(SyncOutcome::Unlisted) => drop(state.record(vec![(event, SyncEntry { is_edited: true, ..entry })])?),
+            Ok(outcome) => gone.push((event, SyncEntry { outcome, ..entry })),
             Err(error) => {
                 failures.record_failure(error)?;
                 continue;
@@ -71,18 +68,18 @@ pub(super) async fn check(connector: &MispConnector, source: &PullSource, state:
             let why = if is_mass_loss { "many events vanished at once, check the key; " } else { "" };
             let detail =
                 format!("{why}the other hubs still have it: `cresset misp withdraw {name} {uuid}` empties it there");
-            EventSyncEntry { detail, ..entry }
+            SyncEntry { detail, ..entry }
         };
         state.record(vec![(event, entry)])?;
     }
     Ok(())
 }
 
-async fn fate(server: &MispServerClient, event: &ObjectUuid, entry: &EventSyncEntry) -> Result<EventSyncOutcome> {
+async fn fate(server: &MispServerClient, event: &ObjectUuid, entry: &SyncEntry) -> Result<SyncOutcome> {
     Ok(match server.has(event).await? {
-        false => EventSyncOutcome::Deleted,
-        true if !entry.is_edited && server.is_unpublished(event, entry.version).await? => EventSyncOutcome::Unpublished,
-        true => EventSyncOutcome::Unlisted,
+        false => SyncOutcome::Deleted,
+        true if !entry.is_edited && server.is_unpublished(event, entry.version).await? => SyncOutcome::Unpublished,
+        true => SyncOutcome::Unlisted,
     })
 }
 
@@ -98,14 +95,9 @@ fn is_mass_loss(gone: usize, listed: usize, waiting: usize) -> bool {
 fn record_withdrawn(connector: &MispConnector, state: &mut SyncState) -> Result<usize> {
     let mut withdrawn = Vec::new();
     let mut waiting = 0;
-    for (event, entry) in state.with(&[EventSyncOutcome::Deleted, EventSyncOutcome::Unpublished]) {
+    for (event, entry) in state.with(&[SyncOutcome::Deleted, SyncOutcome::Unpublished]) {
         match connector.publisher.known_versions(&event)?.last() {
-            Some(newest) if !newest.is_live_local() => {
-                withdrawn.push((
-                    event,
-                    EventSyncEntry { outcome: EventSyncOutcome::Withdrawn, detail: String::new(), ..entry },
-                ));
-            }
+            Some(newest) if !newest.is_live_local() => withdrawn.push((event, entry.withdrawn())),
             _ => waiting += 1,
         }
     }
@@ -114,7 +106,7 @@ fn record_withdrawn(connector: &MispConnector, state: &mut SyncState) -> Result<
 }
 
 /// Withdraws an event with class `error`, so that recipients keep a hidden copy and nothing is lost.
-async fn withdraw(connector: &MispConnector, event: ObjectUuid, entry: EventSyncEntry) -> Result<EventSyncEntry> {
+async fn withdraw(connector: &MispConnector, event: ObjectUuid, entry: SyncEntry) -> Result<SyncEntry> {
     let detail = format!("{} on the server", entry.outcome.code());
     let order = connector.order(event, &detail);
     let publisher = connector.publisher.clone();
@@ -131,7 +123,7 @@ async fn withdraw(connector: &MispConnector, event: ObjectUuid, entry: EventSync
     };
     let may_return = tokio::task::spawn_blocking(work).await.map_err(|_| ConnectorError::Stopped)?;
     let may_return = may_return.map_err(|error| ConnectorError::Paused(error.message))?;
-    Ok(EventSyncEntry { outcome: EventSyncOutcome::Withdrawn, detail, may_return, ..entry })
+    Ok(SyncEntry { outcome: SyncOutcome::Withdrawn, detail, may_return, ..entry })
 }
 
 /// Describes what happens to the `earlier` versions at other hubs when a new version has no recipients.
@@ -151,12 +143,8 @@ pub(super) fn kept_elsewhere(
 
 impl MispConnector {
     fn order(&self, uuid: ObjectUuid, reason: &str) -> LocalWithdrawalRequest {
-        LocalWithdrawalRequest {
-            uuid,
-            class: Class::Error,
-            reason: reason.to_owned(),
-            by: format!("connector {}", self.config.name),
-        }
+        let by = format!("connector {}", self.config.name);
+        LocalWithdrawalRequest { uuid, class: Class::Error, reason: reason.to_owned(), by }
     }
 
     /// Publishes an empty last version of an event that was deleted on the server or may no longer be shared, so that every holder deletes
@@ -166,13 +154,8 @@ impl MispConnector {
         let uuid = ObjectUuid::parse_hyphenated(event).map_err(invalid)?;
         let mut guard = self.state.lock().await;
         let state = self.open_state(&mut guard)?;
-        let is_over = |entry: &&EventSyncEntry| {
-            entry.is_theirs
-                && matches!(
-                    entry.outcome,
-                    EventSyncOutcome::Deleted | EventSyncOutcome::Unpublished | EventSyncOutcome::Refused
-                )
-        };
+        let ended = [SyncOutcome::Deleted, SyncOutcome::Unpublished, SyncOutcome::Refused];
+        let is_over = |entry: &&SyncEntry| entry.is_theirs && ended.contains(&entry.outcome);
         let entry = state.get(&uuid).filter(is_over).cloned().ok_or_else(|| {
             let name = &self.config.name;
             ServiceError::not_found_text(format!("event {event} was not published for `{name}`, or is still shared by that server"))
@@ -195,13 +178,7 @@ impl MispConnector {
         if report.objects.iter().all(|object| object.refused.is_none()) {
             let order = self.order(uuid, "deleted or restricted on the server");
             tokio::task::block_in_place(|| self.events.withdrawals.withdraw_up_to(&order, version))?;
-            let entry = EventSyncEntry {
-                outcome: EventSyncOutcome::Withdrawn,
-                detail: String::new(),
-                may_return: true,
-                ..entry
-            };
-            state.record(vec![(uuid, entry)])?;
+            state.record(vec![(uuid, SyncEntry { may_return: true, ..entry.withdrawn() })])?;
             // Keep it out of the next run's report.
             state.take_changed();
         }

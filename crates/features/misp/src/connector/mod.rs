@@ -57,9 +57,9 @@ use crate::reader::{EventReader, MispEventService};
 
 pub use config::{ConnectorConfig, FeedConfig, MispSourceKind, ServerConfig};
 pub use error::ConnectorError;
-pub use outcome::EventSyncOutcome;
+pub use outcome::SyncOutcome;
 pub use report::{ConnectionTest, ConnectorInfo, ConnectorList, ConnectorStatus, EventOutcome, SyncReport};
-pub use sync_state::{EventSyncEntry, EventSyncProgress, SyncState};
+pub use sync_state::{SyncEntry, SyncProgress, SyncState};
 
 const EVENTS_SHOWN_MAX: usize = 1_000;
 
@@ -133,22 +133,19 @@ impl MispConnectorSet {
 impl MispConnector {
     pub(crate) fn new(config: ConnectorConfig, context: &GatewayContext, api: &Arc<ApiState>) -> Self {
         let hub = context.hub.clone();
-        let publisher = context.publisher.clone();
         let host = host(&hub);
         let organisation = Organisation { uuid: host.uuid, name: host.name, sector: None, public_body: true };
         let account = Arc::new(Account { publishes: config.pull, ..Account::of_connector(&config.id, organisation) });
-        let stored = SyncState::location(&context.storage, &config.id);
-        let follower = context.access.follower(&format!("misp/{}", config.id));
         Self {
             handle: rounds::handle(&hub, &config),
+            stored: SyncState::location(&context.storage, &config.id),
+            follower: context.access.follower(&format!("misp/{}", config.id)),
             config,
             hub,
             events: api.events.clone(),
-            publisher,
+            publisher: context.publisher.clone(),
             api: api.clone(),
             storage: context.storage.clone(),
-            stored,
-            follower,
             account,
             state: Mutex::default(),
             last: parking_lot::Mutex::default(),
@@ -160,7 +157,7 @@ impl MispConnector {
         self.handle.status()
     }
 
-    /// Runs one sync. Only operator commands set `retries`, because each attempt makes the server alert its users.
+    /// Runs one sync. `retries` resends incompletely stored events. Only commands set it, as each push alerts the server's users.
     async fn run_sync(&self, direction: SyncDirection, retries: bool) -> SyncReport {
         let mut guard = self.state.lock().await;
         let (mut processed, sightings, error) = match self.open_state(&mut guard) {
@@ -262,11 +259,8 @@ impl MispConnector {
         let formats = self.config.formats.as_slice().into();
         let work = move |reader: &EventReader<'_>| work(&reader.for_server(formats));
         let caller = Caller::new(self.account.clone(), None);
-        Ok(self
-            .events
-            .read(caller, OutputTarget::outside(ExportSurface::Misp, access::CarriedMarkings::Exercise), work)
-            .await
-            .ok_or(ConnectorError::Stopped)??)
+        let output = OutputTarget::outside(ExportSurface::Misp, access::CarriedMarkings::Exercise);
+        Ok(self.events.read(caller, output, work).await.ok_or(ConnectorError::Stopped)??)
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -274,10 +268,8 @@ impl MispConnector {
     }
 
     fn info(&self) -> ConnectorInfo {
-        let config = &self.config;
-        let name = config.name.clone();
-        let url = config.url.clone();
-        ConnectorInfo { name, url, pull: config.pull, push: config.push, every_s: config.every }
+        let ConnectorConfig { name, url, pull, push, every, .. } = self.config.clone();
+        ConnectorInfo { name, url, pull, push, every_s: every }
     }
 
     fn open_state<'b>(&self, guard: &'b mut Option<SyncState>) -> Result<&'b mut SyncState, StoreError> {

@@ -2,12 +2,12 @@
 
 use minicbor::{Decode, Encode};
 
-use self::EventSyncOutcome::*;
+use self::SyncOutcome::*;
 
 /// The result of syncing one event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
-pub enum EventSyncOutcome {
+pub enum SyncOutcome {
     /// Listed by the server, and not processed yet.
     #[default]
     #[n(0)]
@@ -71,7 +71,7 @@ pub enum EventSyncOutcome {
     Unpublished,
 }
 
-impl EventSyncOutcome {
+impl SyncOutcome {
     /// Its stable name in reports.
     pub(super) const fn code(self) -> &'static str {
         match self {

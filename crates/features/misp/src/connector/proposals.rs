@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, HashMap};
 use cresset_gateway::Caller;
 use cresset_interop::misp::server::{Annotation, Fields, is_true};
 use cresset_protocol::ids::ObjectUuid;
-use serde_json::Value;
 
 use super::server::{MispServerClient, PROPOSALS_PAGE, text};
 use super::source::PullSource;
 use super::sync_state::PullCursor;
-use super::{ConnectorError, EventSyncOutcome, MispConnector, Result, SyncState};
+use super::{ConnectorError, MispConnector, Result, SyncOutcome, SyncState};
 use crate::api::import_proposals;
+use crate::ids::uuid_in;
 
 /// How far a first run looks back: as far as MISP's own pull.
 const FIRST_RUN_S: u64 = 90 * 86_400;
@@ -35,17 +35,15 @@ pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: 
             break;
         }
     }
-    let Some(newest) = listed.iter().filter_map(timestamp).max() else {
-        return Ok(());
-    };
+    let Some(newest) = listed.iter().filter_map(timestamp).max() else { return Ok(()) };
     let mut creators = source.local_creators(&connector.config).await?.unwrap_or_default();
     // The server attributes proposals pushed by this hub to the sync user's organisation, so do not pull those back.
     creators.remove(&server.own_organisation().await?.1);
     let mut by_event = BTreeMap::<ObjectUuid, Vec<Fields>>::new();
     for proposal in listed {
-        let uuid = |value: Option<&Value>| ObjectUuid::parse_hyphenated(value?.as_str()?).ok();
-        let is_local = uuid(proposal.get("Org").and_then(|it| it.get("uuid"))).is_some_and(|it| creators.contains(&it));
-        if let Some(event) = uuid(proposal.get("event_uuid")).filter(|_| is_local) {
+        let creator = uuid_in(proposal.get("Org").and_then(|it| it.get("uuid")));
+        let is_local = creator.is_some_and(|it| creators.contains(&it));
+        if let Some(event) = uuid_in(proposal.get("event_uuid")).filter(|_| is_local) {
             by_event.entry(connector.events.stored_uuid(&event)?).or_default().push(proposal);
         }
     }
@@ -59,7 +57,7 @@ pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: 
                 import_proposals(&connector.api, &caller, event, proposals).await.map_err(ConnectorError::Paused)?;
             }
             // Keep the cursor before these proposals until their event has been published.
-            Some(EventSyncOutcome::Waiting | EventSyncOutcome::OnHold) => {
+            Some(SyncOutcome::Waiting | SyncOutcome::OnHold) => {
                 let oldest = proposals.iter().filter_map(timestamp).min().unwrap_or(next);
                 next = next.min(oldest.saturating_sub(1).max(now.saturating_sub(FIRST_RUN_S)));
             }

@@ -24,23 +24,18 @@ use super::server::RemoteIndexEntry;
 use super::source::PullSource;
 use super::sync_state::PullCursor;
 use super::{
-    ConnectorError, EventSyncEntry, EventSyncOutcome, MispConnector, MispSourceKind, Result, SyncState, clusters,
-    missing, proposals, reason, sightings,
+    ConnectorError, MispConnector, MispSourceKind, Result, SyncEntry, SyncOutcome, SyncState, clusters, missing,
+    proposals, reason, sightings,
 };
 use crate::api::{reasons, recipients};
 use crate::contributions::claim_of;
 use crate::organisations::host;
 
-type OutcomeWithReason = (EventSyncOutcome, String);
+type OutcomeWithReason = (SyncOutcome, String);
 
 /// Outcomes of events that were not shared.
-const UNSHARED: [EventSyncOutcome; 5] = [
-    EventSyncOutcome::Refused,
-    EventSyncOutcome::NotOurs,
-    EventSyncOutcome::Unreadable,
-    EventSyncOutcome::TooLarge,
-    EventSyncOutcome::Gone,
-];
+const UNSHARED: [SyncOutcome; 5] =
+    [SyncOutcome::Refused, SyncOutcome::NotOurs, SyncOutcome::Unreadable, SyncOutcome::TooLarge, SyncOutcome::Gone];
 
 /// Maximum retries of a missing or invalid feed file. A web server may serve the manifest before the file is complete.
 const FEED_ATTEMPTS_MAX: u32 = 24;
@@ -61,9 +56,9 @@ pub(super) async fn run(connector: &MispConnector, state: &mut SyncState) -> Res
 }
 
 async fn process_waiting(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
-    let mut due = state.with(&[EventSyncOutcome::Waiting]);
+    let mut due = state.with(&[SyncOutcome::Waiting]);
     if connector.config.kind == MispSourceKind::Feed {
-        let incomplete = state.with(&[EventSyncOutcome::Gone, EventSyncOutcome::Unreadable]).into_iter();
+        let incomplete = state.with(&[SyncOutcome::Gone, SyncOutcome::Unreadable]).into_iter();
         due.extend(incomplete.filter(|(_, entry)| entry.failures < FEED_ATTEMPTS_MAX));
         // Events that always fail end the stage, so they must come last.
         due.sort_by_key(|(_, entry)| entry.failures);
@@ -72,21 +67,16 @@ async fn process_waiting(connector: &MispConnector, source: &PullSource, state: 
     for (event, waiting) in due {
         match process(connector, source, state, &event, &waiting).await {
             Ok((outcome, detail)) => {
-                let is_theirs =
-                    waiting.is_theirs || matches!(outcome, EventSyncOutcome::Published | EventSyncOutcome::OnHold);
+                let is_theirs = waiting.is_theirs || matches!(outcome, SyncOutcome::Published | SyncOutcome::OnHold);
                 let attempts = if outcome == waiting.outcome { waiting.failures.saturating_add(1) } else { 0 };
-                let entry = EventSyncEntry {
-                    is_theirs,
-                    failures: attempts,
-                    ..EventSyncEntry::new(waiting.version, outcome, detail)
-                };
-                state.record(vec![(event, entry)])?;
+                let entry = SyncEntry::new(waiting.version, outcome, detail);
+                state.record(vec![(event, SyncEntry { is_theirs, failures: attempts, ..entry })])?;
                 failures.record_success();
             }
             Err(error) => {
                 // Read again: `process` may have marked it as the server's.
                 let noted = state.get(&event).cloned().unwrap_or(waiting);
-                state.record(vec![(event, noted.failed(EventSyncOutcome::Waiting, reason(&error)))])?;
+                state.record(vec![(event, noted.failed(SyncOutcome::Waiting, reason(&error)))])?;
                 failures.record_failure(error)?;
             }
         }
@@ -114,9 +104,7 @@ async fn list(connector: &MispConnector, source: &PullSource, state: &mut SyncSt
         index.events.iter_mut().for_each(|event| event.uuid = stored.get(&event.uuid).copied().unwrap_or(event.uuid));
         let local_creators = source.local_creators(&connector.config).await?;
         let is_local = |event: &&RemoteIndexEntry| {
-            local_creators
-                .as_ref()
-                .is_none_or(|local_creators| event.creator.is_some_and(|creator| local_creators.contains(&creator)))
+            local_creators.as_ref().is_none_or(|local| event.creator.is_some_and(|creator| local.contains(&creator)))
         };
         let new = index.events.iter().filter(is_local).filter(|event| is_new(event, state));
         let new = new.map(|event| (event.uuid, waiting(event.saved, state.get(&event.uuid)))).collect();
@@ -135,7 +123,7 @@ async fn list(connector: &MispConnector, source: &PullSource, state: &mut SyncSt
 /// Requeues events whose hold expired during a long outage and is no longer released automatically. Holds that an operator
 /// cancelled are not retried.
 fn retry_expired_holds(connector: &MispConnector, state: &mut SyncState) -> Result<()> {
-    let on_hold: BTreeMap<ObjectUuid, EventSyncEntry> = state.with(&[EventSyncOutcome::OnHold]).into_iter().collect();
+    let on_hold: BTreeMap<ObjectUuid, SyncEntry> = state.with(&[SyncOutcome::OnHold]).into_iter().collect();
     if on_hold.is_empty() {
         return Ok(());
     }
@@ -152,18 +140,18 @@ fn retry_expired_holds(connector: &MispConnector, state: &mut SyncState) -> Resu
 }
 
 fn record_ended_holds(connector: &MispConnector, state: &mut SyncState) -> Result<()> {
-    for (event, entry) in state.with(&[EventSyncOutcome::OnHold]) {
-        if matches!(settled(connector, &event, &entry)?, Some((EventSyncOutcome::Unchanged, _))) {
-            state.record(vec![(event, EventSyncEntry { outcome: EventSyncOutcome::Published, ..entry })])?;
+    for (event, entry) in state.with(&[SyncOutcome::OnHold]) {
+        if matches!(settled(connector, &event, &entry)?, Some((SyncOutcome::Unchanged, _))) {
+            state.record(vec![(event, SyncEntry { outcome: SyncOutcome::Published, ..entry })])?;
         }
     }
     Ok(())
 }
 
-fn waiting(version: u64, before: Option<&EventSyncEntry>) -> EventSyncEntry {
+fn waiting(version: u64, before: Option<&SyncEntry>) -> SyncEntry {
     let is_theirs = before.is_some_and(|before| before.is_theirs);
     let may_return = before.is_some_and(|before| before.may_return);
-    EventSyncEntry { is_theirs, may_return, ..EventSyncEntry::new(version, EventSyncOutcome::Waiting, "") }
+    SyncEntry { is_theirs, may_return, ..SyncEntry::new(version, SyncOutcome::Waiting, "") }
 }
 
 /// Whether a version has not been processed yet. An event that was offered to the server is never published for it.
@@ -188,21 +176,21 @@ async fn process(
     source: &PullSource,
     state: &mut SyncState,
     event: &ObjectUuid,
-    waiting: &EventSyncEntry,
+    waiting: &SyncEntry,
 ) -> Result<OutcomeWithReason> {
     if let Some(resolution) = settled(connector, event, waiting)? {
         return Ok(resolution);
     }
     let document = match source.event(event).await {
         Ok(Some(document)) => document,
-        Ok(None) => return Ok((EventSyncOutcome::Gone, "it is listed, but this key cannot fetch it".to_owned())),
+        Ok(None) => return Ok((SyncOutcome::Gone, "it is listed, but this key cannot fetch it".to_owned())),
         Err(ConnectorError::Outbound(error @ OutboundError::TooLarge(_))) => {
-            return Ok((EventSyncOutcome::TooLarge, error.to_string()));
+            return Ok((SyncOutcome::TooLarge, error.to_string()));
         }
         Err(error) => return Err(error),
     };
     if is_converted_copy(event, &document) {
-        return Ok((EventSyncOutcome::NotOurs, "a hub made it from an object of another format".to_owned()));
+        return Ok((SyncOutcome::NotOurs, "a hub made it from an object of another format".to_owned()));
     }
     let document = match source {
         PullSource::Server(server) => clusters::attach(server, document, &host(&connector.hub)).await?,
@@ -224,14 +212,14 @@ async fn process(
     let read = tokio::task::spawn_blocking(read).await.map_err(|_| ConnectorError::Stopped)?;
     let contribution = match read {
         Ok(contribution) if contribution.uuid != *event => {
-            return Ok((EventSyncOutcome::Unreadable, "the server returned a different event".to_owned()));
+            return Ok((SyncOutcome::Unreadable, "the server returned a different event".to_owned()));
         }
         Ok(contribution) if !contribution.is_published && connector.config.kind == MispSourceKind::Server => {
-            return Ok((EventSyncOutcome::Gone, "it is not published any more".to_owned()));
+            return Ok((SyncOutcome::Gone, "it is not published any more".to_owned()));
         }
         Ok(contribution) => contribution,
         Err(error) if error.is_passing() => return Err(ConnectorError::Paused(error.to_string())),
-        Err(error) => return Ok((EventSyncOutcome::Unreadable, ServiceError::from(error).message)),
+        Err(error) => return Ok((SyncOutcome::Unreadable, ServiceError::from(error).message)),
     };
     let _lock = connector.events.contributions.try_lock(*event).ok_or(ConnectorError::Changing)?;
     // An account may have submitted it during the download.
@@ -239,7 +227,7 @@ async fn process(
         return Ok(resolution);
     }
     // Record ownership before publishing. Otherwise, after a crash, the next version would seem to change another owner's event.
-    state.record(vec![(*event, EventSyncEntry { is_theirs: true, ..waiting.clone() })])?;
+    state.record(vec![(*event, SyncEntry { is_theirs: true, ..waiting.clone() })])?;
     let claim = claim_of(*event, organisation(connector), Some(contribution.version));
     connector.publisher.claim(&claim).map_err(|error| ConnectorError::Paused(error.message))?;
     let mut document = contribution.document;
@@ -252,11 +240,11 @@ async fn process(
     let published = connector.publisher.publish(None, document, PublishQuery::default()).await;
     let ((outcome, detail), earlier) = match &published {
         Ok(report) => (resolution(report), report.objects.first().map(|object| object.earlier.as_slice())),
-        Err(error) if error.kind == ErrorKind::Invalid => ((EventSyncOutcome::Refused, error.problem().message), None),
+        Err(error) if error.kind == ErrorKind::Invalid => ((SyncOutcome::Refused, error.problem().message), None),
         Err(error) => return Err(ConnectorError::Paused(error.message.clone())),
     };
     let detail = match outcome {
-        EventSyncOutcome::Refused if waiting.is_theirs => {
+        SyncOutcome::Refused if waiting.is_theirs => {
             missing::kept_elsewhere(connector, event, earlier.unwrap_or_default(), &detail)
         }
         _ => detail,
@@ -265,11 +253,7 @@ async fn process(
 }
 
 /// Determines the outcome without fetching the event, if its owner or its published versions already decide it.
-fn settled(
-    connector: &MispConnector,
-    event: &ObjectUuid,
-    waiting: &EventSyncEntry,
-) -> Result<Option<OutcomeWithReason>> {
+fn settled(connector: &MispConnector, event: &ObjectUuid, waiting: &SyncEntry) -> Result<Option<OutcomeWithReason>> {
     let claim = claim_of(connector.events.stored_uuid(event)?, organisation(connector), None);
     if waiting.is_theirs {
         // Releases up to 0.2.0 recorded ownership only in the connector's state.
@@ -279,24 +263,21 @@ fn settled(
     if let Some(foreign) = versions.iter().find(|known| known.origin() != connector.hub.id()) {
         let snapshot = connector.hub.membership();
         let owner = snapshot.roster.hub(&foreign.origin()).map(|hub| hub.country.to_string()).unwrap_or_default();
-        return Ok(Some((EventSyncOutcome::NotOurs, format!("the hub of {owner} shares it"))));
+        return Ok(Some((SyncOutcome::NotOurs, format!("the hub of {owner} shares it"))));
     }
     if returning_version(connector, event, waiting)?.is_some() {
         return Ok(None);
     }
-    // A version that was kept local is tried again: other rules may release it.
+    // Skip a version that this hub already has, unless policy kept it from all other hubs: the policy may have changed since.
     if let Some(newest) = versions.last().filter(|known| known.version().0 >= waiting.version)
         && (newest.version().0 > waiting.version
             || !waiting.is_theirs
             || !connector.publisher.was_kept_local(newest)?)
     {
-        return Ok(Some((EventSyncOutcome::Unchanged, String::new())));
+        return Ok(Some((SyncOutcome::Unchanged, String::new())));
     }
     if connector.events.contributions.is_of_others(&claim.object, &claim.organisation)? {
-        return Ok(Some((
-            EventSyncOutcome::NotOurs,
-            "somebody else published it through this hub and owns it".to_owned(),
-        )));
+        return Ok(Some((SyncOutcome::NotOurs, "somebody else published it through this hub and owns it".to_owned())));
     }
     Ok(None)
 }
@@ -311,7 +292,7 @@ fn organisation(connector: &MispConnector) -> ObjectUuid {
 fn returning_version(
     connector: &MispConnector,
     event: &ObjectUuid,
-    waiting: &EventSyncEntry,
+    waiting: &SyncEntry,
 ) -> Result<Option<ObjectVersion>> {
     if !waiting.may_return || connector.events.withdrawals.class_of(event)? != Some(Class::Error) {
         return Ok(None);
@@ -322,14 +303,14 @@ fn returning_version(
 
 /// Converts a publish result to an outcome, with the recipients or the reason for having none.
 fn resolution(report: &PublishResponse) -> OutcomeWithReason {
-    let Some(object) = report.objects.first() else { return (EventSyncOutcome::Refused, "it is empty".to_owned()) };
+    let Some(object) = report.objects.first() else { return (SyncOutcome::Refused, "it is empty".to_owned()) };
     if let Some(reason) = &object.refused {
-        return (EventSyncOutcome::Refused, reason.lines().next().unwrap_or_default().to_owned());
+        return (SyncOutcome::Refused, reason.lines().next().unwrap_or_default().to_owned());
     }
     let recipients = recipients(object);
     if recipients.is_empty() {
-        return (EventSyncOutcome::Refused, reasons(object));
+        return (SyncOutcome::Refused, reasons(object));
     }
-    let outcome = if report.hold.is_some() { EventSyncOutcome::OnHold } else { EventSyncOutcome::Published };
+    let outcome = if report.hold.is_some() { SyncOutcome::OnHold } else { SyncOutcome::Published };
     (outcome, format!("to {}", recipients.into_iter().collect::<Vec<_>>().join(", ")))
 }

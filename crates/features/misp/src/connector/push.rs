@@ -13,18 +13,18 @@ use super::backlog::PushCandidates;
 use super::failures::{FailureCounter, StageErrors};
 use super::remote_copy::RemoteCopy;
 use super::server::MispServerClient;
-use super::sync_state::EventSyncProgress;
+use super::sync_state::SyncProgress;
 use super::update::{DeletionMode, complete, save_after};
 use super::verify::MissingOnServer;
 use super::{
-    ConnectorError, EventSyncEntry, EventSyncOutcome, MispConnector, MispSourceKind, Result, SyncState, context,
-    reason, retraction, sightings,
+    ConnectorError, MispConnector, MispSourceKind, Result, SyncEntry, SyncOutcome, SyncState, context, reason,
+    retraction, sightings,
 };
 use crate::reader::{EventFingerprint, EventReader};
 
 const OFFERED_MAX: usize = 1_000;
 
-/// Without `pushes`, only events that were pushed before are updated or retracted.
+/// Runs one push. Without `pushes`, only events that were pushed before are updated or retracted.
 pub(super) async fn run(connector: &MispConnector, state: &mut SyncState, pushes: bool, retries: bool) -> Result<()> {
     if connector.config.kind == MispSourceKind::Feed {
         return Err(ConnectorError::NoServer);
@@ -82,7 +82,7 @@ async fn offer(
         let (wanted, known): (Vec<_>, Vec<_>) = offered.iter().copied().partition(|(event, _)| wanted.contains(event));
         let known = known
             .into_iter()
-            .map(|(event, fingerprint)| (event, EventSyncEntry::new(fingerprint.version, EventSyncOutcome::Known, "")));
+            .map(|(event, fingerprint)| (event, SyncEntry::new(fingerprint.version, SyncOutcome::Known, "")));
         state.record(known.collect())?;
         push_all(connector, server, state, wanted, &mut failures).await?;
     }
@@ -92,19 +92,15 @@ async fn offer(
 type VisibleEvent = (ObjectUuid, EventFingerprint);
 
 /// Whether the server may lack the current version of an event that it was offered.
-fn is_outdated(entry: &EventSyncEntry, fingerprint: &EventFingerprint, retries: bool) -> bool {
+fn is_outdated(entry: &SyncEntry, fingerprint: &EventFingerprint, retries: bool) -> bool {
     entry.version < fingerprint.version
-        || matches!(
-            entry.outcome,
-            EventSyncOutcome::Failed | EventSyncOutcome::StillThere | EventSyncOutcome::Retracted
-        )
-        || (retries && entry.outcome == EventSyncOutcome::Incomplete)
-        || (matches!(entry.outcome, EventSyncOutcome::Pushed | EventSyncOutcome::Declined)
-            && !entry.marks().is_verified)
+        || matches!(entry.outcome, SyncOutcome::Failed | SyncOutcome::StillThere | SyncOutcome::Retracted)
+        || (retries && entry.outcome == SyncOutcome::Incomplete)
+        || (matches!(entry.outcome, SyncOutcome::Pushed | SyncOutcome::Declined) && !entry.marks().is_verified)
 }
 
 /// Whether a visible event needs no further work until it changes.
-fn is_settled(entry: &EventSyncEntry, fingerprint: &EventFingerprint) -> bool {
+fn is_settled(entry: &SyncEntry, fingerprint: &EventFingerprint) -> bool {
     let marks = entry.marks();
     let is_due = is_outdated(entry, fingerprint, true) || (marks.was_pushed && marks.view != fingerprint.view);
     (entry.outcome.is_from_server() || !is_due)
@@ -153,17 +149,13 @@ async fn push_all(
 ) -> Result<()> {
     for (event, fingerprint) in events {
         let before = state.get(&event).cloned();
-        let mut marks =
-            EventSyncProgress { was_pushed: true, ..before.as_ref().map(EventSyncEntry::marks).unwrap_or_default() };
+        let mut marks = SyncProgress { was_pushed: true, ..before.as_ref().map(SyncEntry::marks).unwrap_or_default() };
         let was_pushed = before.as_ref().is_some_and(|before| before.marks().was_pushed);
+        let failure = |detail: &str| SyncEntry::new(fingerprint.version, SyncOutcome::Failed, detail);
         if !was_pushed {
             // Record the push first, so that a crash cannot leave an untracked copy on the server.
-            let begun = EventSyncEntry::new(
-                fingerprint.version,
-                EventSyncOutcome::Failed,
-                "the hub stopped while pushing this event",
-            );
-            if state.record(vec![(event, EventSyncEntry { marks: Some(marks), ..begun })])? > 0 {
+            let begun = failure("the hub stopped while pushing this event");
+            if state.record(vec![(event, SyncEntry { marks: Some(marks), ..begun })])? > 0 {
                 let server = &connector.config.name;
                 let event = event.hyphenated();
                 tracing::warn!(
@@ -176,34 +168,28 @@ async fn push_all(
         }
         match push_event(connector, server, state, event, fingerprint, before.as_ref(), &mut marks).await {
             Ok(Some(entry)) => {
-                let was_pushed = was_pushed || entry.outcome != EventSyncOutcome::Declined;
-                let marks =
-                    EventSyncProgress { view: fingerprint.view, was_pushed, missed: 0, is_verified: true, ..marks };
-                state.record(vec![(event, EventSyncEntry { marks: Some(marks), ..entry })])?;
+                let was_pushed = was_pushed || entry.outcome != SyncOutcome::Declined;
+                let marks = SyncProgress { view: fingerprint.view, was_pushed, missed: 0, is_verified: true, ..marks };
+                state.record(vec![(event, SyncEntry { marks: Some(marks), ..entry })])?;
                 failures.record_success();
             }
             // Withdrawn or restricted meanwhile; the next run handles it.
             Ok(None) => {
-                let hidden = EventSyncEntry::new(
-                    fingerprint.version,
-                    EventSyncOutcome::Failed,
-                    "it is no longer visible to this connector",
-                );
-                state.record(vec![(event, EventSyncEntry { marks: Some(marks), ..hidden })])?;
+                let hidden = failure("it is no longer visible to this connector");
+                state.record(vec![(event, SyncEntry { marks: Some(marks), ..hidden })])?;
             }
             Err(error) => {
                 let failed = match before {
                     // Keep `StillThere` until the server confirms the removal.
-                    Some(before) if before.outcome == EventSyncOutcome::StillThere => {
-                        EventSyncEntry { detail: reason(&error), ..before }
+                    Some(before) if before.outcome == SyncOutcome::StillThere => {
+                        SyncEntry { detail: reason(&error), ..before }
                     }
                     Some(before) if before.version == fingerprint.version => {
-                        before.failed(EventSyncOutcome::Failed, reason(&error))
+                        before.failed(SyncOutcome::Failed, reason(&error))
                     }
-                    _ => EventSyncEntry::new(fingerprint.version, EventSyncOutcome::Failed, "")
-                        .failed(EventSyncOutcome::Failed, reason(&error)),
+                    _ => failure("").failed(SyncOutcome::Failed, reason(&error)),
                 };
-                state.record(vec![(event, EventSyncEntry { marks: Some(marks.missed_again()), ..failed })])?;
+                state.record(vec![(event, SyncEntry { marks: Some(marks.missed_again()), ..failed })])?;
                 failures.record_failure(error)?;
             }
         }
@@ -219,22 +205,18 @@ async fn push_event(
     state: &mut SyncState,
     event: ObjectUuid,
     fingerprint: EventFingerprint,
-    before: Option<&EventSyncEntry>,
-    marks: &mut EventSyncProgress,
-) -> Result<Option<EventSyncEntry>> {
-    let entry = |outcome, detail: String| Ok(Some(EventSyncEntry::new(fingerprint.version, outcome, detail)));
+    before: Option<&SyncEntry>,
+    marks: &mut SyncProgress,
+) -> Result<Option<SyncEntry>> {
+    let entry = |outcome, detail: String| Ok(Some(SyncEntry::new(fingerprint.version, outcome, detail)));
     let mut left = 0;
     for deletion in [DeletionMode::Emptied, DeletionMode::Bare] {
         let Some(remote) = server.copy(&event).await? else {
-            let was_there = |before: &EventSyncEntry| {
-                matches!(
-                    before.outcome,
-                    EventSyncOutcome::Pushed | EventSyncOutcome::Incomplete | EventSyncOutcome::StillThere
-                ) && marks.is_verified
-            };
+            let stored = [SyncOutcome::Pushed, SyncOutcome::Incomplete, SyncOutcome::StillThere];
+            let was_there = |before: &SyncEntry| stored.contains(&before.outcome) && marks.is_verified;
             if before.is_some_and(|before| was_there(before) && before.version == fingerprint.version) {
                 // Only a new version is pushed again.
-                return entry(EventSyncOutcome::Declined, "it was deleted on the server".to_owned());
+                return entry(SyncOutcome::Declined, "it was deleted on the server".to_owned());
             }
             let read = connector
                 .read(move |reader| Ok(text(reader, event)?.map(|text| (RemoteCopy::read("events/add", &text), text))));
@@ -246,10 +228,8 @@ async fn push_event(
             if let Some(reason) = server.refusal(server.add(text).await).await? {
                 // MISP also answers with an error if it fails after it has stored the event.
                 marks.was_added = server.has(&event).await?;
-                return entry(
-                    if marks.was_added { EventSyncOutcome::Incomplete } else { EventSyncOutcome::Declined },
-                    reason,
-                );
+                let outcome = if marks.was_added { SyncOutcome::Incomplete } else { SyncOutcome::Declined };
+                return entry(outcome, reason);
             }
             return Ok(Some(verified(fingerprint.version, &pushed, server.copy(&event).await?.as_ref())));
         };
@@ -262,7 +242,7 @@ async fn push_event(
         let is_to_wait =
             before.is_some_and(|before| before.version == fingerprint.version && retraction::is_to_wait(before));
         if is_settled && update.removed.is_empty() {
-            return entry(EventSyncOutcome::Pushed, String::new());
+            return entry(SyncOutcome::Pushed, String::new());
         }
         if is_settled || (is_to_wait && !update.removed.is_empty()) {
             // Pushing it again would change nothing.
@@ -277,7 +257,7 @@ async fn push_event(
         let pushed = RemoteCopy::of_pushed(fields)?;
         drop(remote);
         match server.refusal(server.edit(&event, &document).await).await? {
-            Some(reason) if update.removed.is_empty() => return entry(EventSyncOutcome::Declined, reason),
+            Some(reason) if update.removed.is_empty() => return entry(SyncOutcome::Declined, reason),
             Some(reason) => return Ok(Some(retraction::refused(fingerprint.version, &reason))),
             None => drop(document),
         }
@@ -287,17 +267,16 @@ async fn push_event(
             return Ok(Some(verified(fingerprint.version, &pushed, remote.as_ref())));
         }
     }
-    let before =
-        before.cloned().unwrap_or_else(|| EventSyncEntry::new(fingerprint.version, EventSyncOutcome::StillThere, ""));
+    let before = before.cloned().unwrap_or_else(|| SyncEntry::new(fingerprint.version, SyncOutcome::StillThere, ""));
     Ok(Some(retraction::still_there(&before, fingerprint.version, left)))
 }
 
 /// The outcome of an accepted push, determined by reading back the server's copy.
-fn verified(version: u64, pushed: &RemoteCopy, remote: Option<&RemoteCopy>) -> EventSyncEntry {
+fn verified(version: u64, pushed: &RemoteCopy, remote: Option<&RemoteCopy>) -> SyncEntry {
     let absent = || Some("the server accepted it, but does not have it: see its audit log".to_owned());
     match remote.map_or_else(absent, |remote| MissingOnServer::of(pushed, remote).detail()) {
-        Some(detail) => EventSyncEntry::new(version, EventSyncOutcome::Incomplete, detail),
-        None => EventSyncEntry::new(version, EventSyncOutcome::Pushed, ""),
+        Some(detail) => SyncEntry::new(version, SyncOutcome::Incomplete, detail),
+        None => SyncEntry::new(version, SyncOutcome::Pushed, ""),
     }
 }
 

@@ -11,9 +11,9 @@ use cresset_protocol::ids::ObjectUuid;
 use super::failures::FailureCounter;
 use super::remote_copy::{RemoteCopy, hash_content};
 use super::server::MispServerClient;
-use super::sync_state::EventSyncProgress;
+use super::sync_state::SyncProgress;
 use super::update::{DeletionMode, emptied};
-use super::{EventSyncEntry, EventSyncOutcome, MispConnector, Result, SyncState, reason};
+use super::{MispConnector, Result, SyncEntry, SyncOutcome, SyncState, reason};
 use crate::reader::KnownElements;
 
 /// Whether retractions may be sent now. A transient policy error, or the erasure of a departing hub, must not trigger them.
@@ -40,17 +40,11 @@ pub(super) async fn closed(
     let closed = closed.await?;
     // Recorded first, so that `status` shows them while the server is down.
     let noted = closed.iter().filter_map(|(event, _)| Some((*event, state.get(event)?)));
-    let noted = noted.filter(|(_, entry)| entry.outcome != EventSyncOutcome::StillThere);
-    let note = |(event, entry): (ObjectUuid, &EventSyncEntry)| {
-        let noted =
-            EventSyncEntry::new(entry.version, EventSyncOutcome::StillThere, "it must be removed from the server");
-        (
-            event,
-            EventSyncEntry {
-                marks: Some(EventSyncProgress { was_pushed: true, context: 0, ..entry.marks() }),
-                ..noted
-            },
-        )
+    let noted = noted.filter(|(_, entry)| entry.outcome != SyncOutcome::StillThere);
+    let note = |(event, entry): (ObjectUuid, &SyncEntry)| {
+        let noted = SyncEntry::new(entry.version, SyncOutcome::StillThere, "it must be removed from the server");
+        let marks = Some(SyncProgress { was_pushed: true, context: 0, ..entry.marks() });
+        (event, SyncEntry { marks, ..noted })
     };
     state.record(noted.map(note).collect())?;
     Ok(closed)
@@ -78,7 +72,7 @@ pub(super) async fn run(
             }
             Err(error) => {
                 let marks = Some(before.marks().missed_again());
-                state.record(vec![(event, EventSyncEntry { detail: reason(&error), marks, ..before })])?;
+                state.record(vec![(event, SyncEntry { detail: reason(&error), marks, ..before })])?;
                 failures.record_failure(error)?;
             }
         }
@@ -86,14 +80,14 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// `known` is absent for an event that is permanently unavailable.
+/// Removes an event from the server: empties the `known` elements or, if that is `None`, deletes the whole event.
 async fn retract(
     server: &MispServerClient,
     event: &ObjectUuid,
     known: Option<&KnownElements>,
-    before: &EventSyncEntry,
-) -> Result<EventSyncEntry> {
-    let gone = || Ok(EventSyncEntry::new(before.version, EventSyncOutcome::Retracted, ""));
+    before: &SyncEntry,
+) -> Result<SyncEntry> {
+    let gone = || Ok(SyncEntry::new(before.version, SyncOutcome::Retracted, ""));
     let was_added = before.marks().was_added;
     if known.is_none() && was_added && server.has(event).await? {
         // Delete first, because reading the copy can fail. The read then confirms the deletion.
@@ -153,24 +147,24 @@ fn is_empty(remote: &RemoteCopy, is_to_go: &impl Fn(&ObjectUuid) -> bool) -> boo
         && remote.count_living(is_to_go) == 0
 }
 
-/// Exponential back-off: whether to only check in this round. A server that ignores deletions alerts its users at each attempt.
-pub(super) fn is_to_wait(before: &EventSyncEntry) -> bool {
-    before.outcome == EventSyncOutcome::StillThere && before.failures > 1 && !before.failures.is_power_of_two()
+/// Whether to skip resending a deletion. Each attempt alerts the server's users, so it is repeated after 1, 2, 4, 8... rounds.
+pub(super) fn is_to_wait(before: &SyncEntry) -> bool {
+    before.outcome == SyncOutcome::StillThere && before.failures > 1 && !before.failures.is_power_of_two()
 }
 
 /// The entry for a deletion that the server accepted but did not apply.
-pub(super) fn still_there(before: &EventSyncEntry, version: u64, count: usize) -> EventSyncEntry {
+pub(super) fn still_there(before: &SyncEntry, version: u64, count: usize) -> SyncEntry {
     let detail = match count {
         // Only the title is left.
         0 => "delete the event on the server by hand".to_owned(),
         1 => "1 element must be removed: delete it on the server by hand".to_owned(),
         count => format!("{count} elements must be removed: delete them on the server by hand"),
     };
-    let failures = if before.outcome == EventSyncOutcome::StillThere { before.failures.saturating_add(1) } else { 1 };
-    EventSyncEntry { failures, ..EventSyncEntry::new(version, EventSyncOutcome::StillThere, detail) }
+    let failures = if before.outcome == SyncOutcome::StillThere { before.failures.saturating_add(1) } else { 1 };
+    SyncEntry { failures, ..SyncEntry::new(version, SyncOutcome::StillThere, detail) }
 }
 
 /// The entry for a retraction that the server rejected.
-pub(super) fn refused(version: u64, reason: &str) -> EventSyncEntry {
-    EventSyncEntry::new(version, EventSyncOutcome::StillThere, format!("delete it on the server by hand: {reason}"))
+pub(super) fn refused(version: u64, reason: &str) -> SyncEntry {
+    SyncEntry::new(version, SyncOutcome::StillThere, format!("delete it on the server by hand: {reason}"))
 }

@@ -11,7 +11,7 @@ use cresset_protocol::diagnostic::Problem;
 
 use super::server::MispServerClient;
 use super::{
-    ConnectorConfig, EventSyncOutcome, MispConnector, MispSourceKind, Result, SyncDirection, SyncReport, SyncState,
+    ConnectorConfig, MispConnector, MispSourceKind, Result, SyncDirection, SyncOutcome, SyncReport, SyncState,
 };
 
 pub(super) struct ScheduledSync(pub(super) Arc<MispConnector>);
@@ -88,14 +88,10 @@ impl MispConnector {
         outcome.map_err(|failure| failure.with_retry_after(run.retry_after)).and(run.outcome())?;
         if pushes && !self.config.pull {
             // Otherwise a server that is down would go unnoticed until there is something to push.
-            self.ping().await.map_err(|error| ConnectorFailure::new(&error).with_retry_after(error.retry_after()))?;
+            let ping = async { MispServerClient::connect(&self.config)?.version().await };
+            ping.await.map_err(|error| ConnectorFailure::new(&error).with_retry_after(error.retry_after()))?;
         }
         Ok(())
-    }
-
-    async fn ping(&self) -> Result<()> {
-        let server = MispServerClient::connect(&self.config)?;
-        server.version().await.map(drop)
     }
 
     /// Reports events that await a retry or did not fit into the sync state. Their errors do not fail a whole run.
@@ -103,9 +99,7 @@ impl MispConnector {
         let mut waiting = 0;
         let mut failed = 0;
         for (_, entry) in state.entries() {
-            if entry.outcome == EventSyncOutcome::Failed
-                || (entry.outcome == EventSyncOutcome::Waiting && self.config.pull)
-            {
+            if entry.outcome == SyncOutcome::Failed || (entry.outcome == SyncOutcome::Waiting && self.config.pull) {
                 waiting += 1;
                 failed += u64::from(entry.failures > 0);
             }

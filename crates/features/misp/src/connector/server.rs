@@ -103,14 +103,8 @@ impl MispServerClient {
         const WHAT: &str = "events/index";
         let request = self.request(Method::POST, WHAT).json(&json!({ "minimal": 1, "published": 1 }));
         let response = self.remote.send(unless_known(request, known), INDEX_BYTES_MAX).await?;
-        if response.status == StatusCode::NOT_MODIFIED {
-            return Ok(None);
-        }
-        let response = check_status(WHAT, response)?;
-        let etag = response.headers.get(ETAG).and_then(|etag| etag.to_str().ok()).map(str::to_owned);
         // An invalid line is skipped.
-        let events = read_members(WHAT, &response.body, |_, line: RawIndexEntry<'_>| line.listed())?;
-        Ok(Some(RemoteEventIndex { events, etag }))
+        read_index(WHAT, response, |body| read_members(WHAT, body, |_, line: RawIndexEntry<'_>| line.listed()))
     }
 
     /// One event as the server has it; `None` if it has none for this key.
@@ -145,9 +139,7 @@ impl MispServerClient {
         let offered = events.iter().map(|(uuid, saved)| json!({ "uuid": name(uuid), "timestamp": saved.to_string() }));
         let offers: Value = offered.map(|event| json!({ "Event": event })).collect();
         const WHAT: &str = "events/filterEventIdsForPush";
-        let response = self.post(WHAT, WHAT, Some(&offers)).await?;
-        let wanted = read_members(WHAT, &response, |_, uuid: String| ObjectUuid::parse_hyphenated(&uuid).ok());
-        let wanted: BTreeSet<ObjectUuid> = wanted?.into_iter().collect();
+        let wanted = self.post_for_uuids(WHAT, WHAT, &offers).await?;
         Ok(events.iter().map(|(uuid, _)| *uuid).filter(|uuid| wanted.contains(&portable_uuid(uuid))).collect())
     }
 
@@ -195,14 +187,12 @@ impl MispServerClient {
     }
 
     pub(super) async fn delete(&self, uuid: &ObjectUuid) -> Result<()> {
-        let path = format!("events/delete/{}", name(uuid));
-        self.post("events/delete", &path, None).await.map(drop)
+        self.post("events/delete", &format!("events/delete/{}", name(uuid)), None).await.map(drop)
     }
 
     /// Hard-deletes an attribute, with its file and proposals.
     pub(super) async fn delete_attribute(&self, uuid: &ObjectUuid) -> Result<()> {
-        let path = format!("attributes/delete/{}/1", uuid.hyphenated());
-        self.post("attributes/delete", &path, None).await.map(drop)
+        self.post("attributes/delete", &format!("attributes/delete/{}/1", uuid.hyphenated()), None).await.map(drop)
     }
 
     /// Closes a proposal, by the server's number for it.
@@ -292,16 +282,15 @@ impl MispServerClient {
         self.post("sightings/restSearch", "sightings/restSearch/event", Some(&asked)).await
     }
 
-    pub(super) async fn known_sightings(
-        &self,
-        event: &ObjectUuid,
-        sightings: &[String],
-    ) -> Result<BTreeSet<ObjectUuid>> {
+    pub(super) async fn known_sightings(&self, event: &ObjectUuid, uuids: &[String]) -> Result<BTreeSet<ObjectUuid>> {
         const WHAT: &str = "sightings/filterSightingUuidsForPush";
-        let path = format!("{WHAT}/{}", name(event));
-        let response = self.post(WHAT, &path, Some(&json!(sightings))).await?;
-        let known = read_members(WHAT, &response, |_, uuid: String| ObjectUuid::parse_hyphenated(&uuid).ok());
-        Ok(known?.into_iter().collect())
+        self.post_for_uuids(WHAT, &format!("{WHAT}/{}", name(event)), &json!(uuids)).await
+    }
+
+    async fn post_for_uuids(&self, what: &'static str, path: &str, body: &Value) -> Result<BTreeSet<ObjectUuid>> {
+        let response = self.post(what, path, Some(body)).await?;
+        read_members(what, &response, |_, uuid: String| ObjectUuid::parse_hyphenated(&uuid).ok())
+            .map(BTreeSet::from_iter)
     }
 
     /// Permissions that pushing needs and that the role of the hub's user lacks.
@@ -415,12 +404,26 @@ pub(super) fn unless_known(request: reqwest::RequestBuilder, known: Option<&str>
     }
 }
 
+/// Parses a list of events, and keeps its entity tag; `None` for status 304.
+pub(super) fn read_index(
+    what: &'static str,
+    response: OutboundResponse,
+    parse: impl FnOnce(&[u8]) -> Result<Vec<RemoteIndexEntry>>,
+) -> Result<Option<RemoteEventIndex>> {
+    if response.status == StatusCode::NOT_MODIFIED {
+        return Ok(None);
+    }
+    let response = check_status(what, response)?;
+    let etag = response.headers.get(ETAG).and_then(|etag| etag.to_str().ok()).map(str::to_owned);
+    Ok(Some(RemoteEventIndex { events: parse(&response.body)?, etag }))
+}
+
 /// The body of a response; `None` for status 404.
 pub(super) fn if_found(what: &'static str, response: OutboundResponse) -> Result<Option<Vec<u8>>> {
     if response.status == StatusCode::NOT_FOUND { Ok(None) } else { Ok(Some(check_status(what, response)?.body)) }
 }
 
-pub(super) fn check_status(what: &'static str, response: OutboundResponse) -> Result<OutboundResponse> {
+fn check_status(what: &'static str, response: OutboundResponse) -> Result<OutboundResponse> {
     if response.status.is_success() {
         return Ok(response);
     }

@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 use super::failures::FailureCounter;
 use super::server::{MispServerClient, RemoteIndexEntry};
 use super::source::PullSource;
-use super::sync_state::EventSyncProgress;
+use super::sync_state::SyncProgress;
 use super::{ConnectorError, MispConnector, Result, SyncState};
 use crate::reader::{EventFingerprint, SightingReporterScope};
 
@@ -24,12 +24,12 @@ const BATCH_MAX: usize = 1_000;
 pub(super) fn news<'b>(
     state: &'b SyncState,
     shown: &'b BTreeMap<ObjectUuid, EventFingerprint>,
-) -> impl Iterator<Item = (ObjectUuid, EventSyncProgress)> + 'b {
+) -> impl Iterator<Item = (ObjectUuid, SyncProgress)> + 'b {
     let known = state.entries().filter(|(_, entry)| entry.outcome.is_on_both_sides());
     known.filter_map(|(event, entry)| {
         let marks = entry.marks();
         let told = shown.get(event)?.sightings;
-        (told != 0 && told != marks.told).then_some((*event, EventSyncProgress { told, ..marks }))
+        (told != 0 && told != marks.told).then_some((*event, SyncProgress { told, ..marks }))
     })
 }
 
@@ -92,7 +92,7 @@ async fn push_event_sightings(
 pub(super) fn record_listed(state: &mut SyncState, listed: &[RemoteIndexEntry]) -> Result<()> {
     let marks = listed.iter().filter_map(|event| {
         let marks = state.get(&event.uuid)?.marks();
-        (marks.listed != event.sighted).then_some((event.uuid, EventSyncProgress { listed: event.sighted, ..marks }))
+        (marks.listed != event.sighted).then_some((event.uuid, SyncProgress { listed: event.sighted, ..marks }))
     });
     let marks = marks.collect();
     Ok(state.mark_events(marks)?)
@@ -103,7 +103,7 @@ pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: 
     let PullSource::Server(server) = source else { return Ok(()) };
     let due = state.entries().filter(|(_, entry)| entry.outcome.is_on_both_sides());
     let due = due.map(|(event, entry)| (*event, entry.marks())).filter(|(_, marks)| marks.listed != marks.heard);
-    let due: Vec<(ObjectUuid, EventSyncProgress)> = due.collect();
+    let due: Vec<(ObjectUuid, SyncProgress)> = due.collect();
     if due.is_empty() {
         return Ok(());
     }
@@ -136,7 +136,7 @@ pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: 
             });
             state.sightings += added.await?;
         }
-        state.mark_events(vec![(event, EventSyncProgress { heard: marks.listed, ..marks })])?;
+        state.mark_events(vec![(event, SyncProgress { heard: marks.listed, ..marks })])?;
         failures.record_success();
     }
     Ok(())

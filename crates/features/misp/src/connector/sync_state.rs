@@ -14,7 +14,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use minicbor::{Decode, Encode};
 
-use super::{EventOutcome, EventSyncOutcome};
+use super::{EventOutcome, SyncOutcome};
 
 const SHARDS: usize = 256;
 /// Events in one shard: half a million in all.
@@ -35,13 +35,13 @@ pub(super) struct PushBacklog {
 /// The sync state of one event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct EventSyncEntry {
+pub struct SyncEntry {
     /// The event's timestamp at its source.
     #[n(0)]
     pub version: u64,
     /// The outcome for that version.
     #[n(1)]
-    pub outcome: EventSyncOutcome,
+    pub outcome: SyncOutcome,
     /// A human-readable reason for the outcome.
     #[n(2)]
     pub detail: String,
@@ -53,7 +53,7 @@ pub struct EventSyncEntry {
     pub failures: u32,
     /// Sync progress; `None` keeps what is recorded already.
     #[n(5)]
-    pub marks: Option<EventSyncProgress>,
+    pub marks: Option<SyncProgress>,
     /// Whether the event is unlisted because it is being edited. Avoids downloading it again.
     #[cbor(n(6), skip_if = "Not::not")]
     pub is_edited: bool,
@@ -65,7 +65,7 @@ pub struct EventSyncEntry {
 /// Sync progress of an event that both sides have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct EventSyncProgress {
+pub struct SyncProgress {
     /// Whether any version of the event was pushed.
     #[n(0)]
     pub was_pushed: bool,
@@ -95,7 +95,7 @@ pub struct EventSyncProgress {
     pub context: u64,
 }
 
-impl EventSyncProgress {
+impl SyncProgress {
     pub(super) fn missed_again(self) -> Self {
         Self { missed: self.missed.saturating_add(1), ..self }
     }
@@ -105,31 +105,33 @@ fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
     *number == T::default()
 }
 
-impl EventSyncEntry {
+impl SyncEntry {
     /// Creates an entry without failures or sync progress.
-    pub fn new(version: u64, outcome: EventSyncOutcome, detail: impl Into<String>) -> Self {
+    pub fn new(version: u64, outcome: SyncOutcome, detail: impl Into<String>) -> Self {
         Self { version, outcome, detail: detail.into(), ..Self::default() }
     }
 
-    pub(super) fn marks(&self) -> EventSyncProgress {
-        self.marks.unwrap_or_else(|| EventSyncProgress {
-            was_pushed: self.outcome == EventSyncOutcome::Pushed,
-            ..EventSyncProgress::default()
-        })
+    pub(super) fn marks(&self) -> SyncProgress {
+        let was_pushed = self.outcome == SyncOutcome::Pushed;
+        self.marks.unwrap_or_else(|| SyncProgress { was_pushed, ..SyncProgress::default() })
     }
 
     /// Whether the server may have stored any version from this hub. MISP can store an event and still answer with an error.
     pub(super) fn may_be_stored(&self) -> bool {
-        self.marks().was_pushed || self.outcome == EventSyncOutcome::Declined
+        self.marks().was_pushed || self.outcome == SyncOutcome::Declined
     }
 
     /// Whether the server may still have the event from this hub.
     pub(super) fn is_retractable(&self) -> bool {
-        self.may_be_stored() && self.outcome.was_offered() && self.outcome != EventSyncOutcome::Retracted
+        self.may_be_stored() && self.outcome.was_offered() && self.outcome != SyncOutcome::Retracted
+    }
+
+    pub(super) fn withdrawn(self) -> Self {
+        Self { outcome: SyncOutcome::Withdrawn, detail: String::new(), ..self }
     }
 
     /// Records a failed attempt, to be retried.
-    pub(super) fn failed(self, outcome: EventSyncOutcome, why: String) -> Self {
+    pub(super) fn failed(self, outcome: SyncOutcome, why: String) -> Self {
         Self { outcome, detail: why, failures: self.failures.saturating_add(1), ..self }
     }
 }
@@ -149,7 +151,7 @@ pub(super) struct PullCursor {
     pub(super) proposals_since: Option<u64>,
 }
 
-type Shard = BTreeMap<ObjectUuid, EventSyncEntry>;
+type Shard = BTreeMap<ObjectUuid, SyncEntry>;
 
 /// The sync state of one connector.
 pub struct SyncState {
@@ -180,7 +182,7 @@ impl SyncState {
         let mut in_the_clear = BTreeSet::new();
         let read = |shard: usize| {
             let Some(bytes) = stored.get(&shard_name(shard))? else { return Ok(Shard::new()) };
-            let kept: Vec<(ObjectUuid, EventSyncEntry)> = codec::decode(&bytes, SHARD_BYTES_MAX).unwrap_or_else(|error| {
+            let kept: Vec<(ObjectUuid, SyncEntry)> = codec::decode(&bytes, SHARD_BYTES_MAX).unwrap_or_else(|error| {
                 tracing::error!(server, %error, "a shard of the sync state is damaged: its events will be compared again");
                 Vec::new()
             });
@@ -224,12 +226,12 @@ impl SyncState {
         Ok(())
     }
 
-    pub(super) fn get(&self, event: &ObjectUuid) -> Option<&EventSyncEntry> {
+    pub(super) fn get(&self, event: &ObjectUuid) -> Option<&SyncEntry> {
         self.shards.get(shard_of(event))?.get(event)
     }
 
     /// Records outcomes, and returns the number of events that did not fit.
-    pub fn record(&mut self, events: Vec<(ObjectUuid, EventSyncEntry)>) -> Result<usize, StoreError> {
+    pub fn record(&mut self, events: Vec<(ObjectUuid, SyncEntry)>) -> Result<usize, StoreError> {
         let mut touched = BTreeSet::new();
         let mut left_out = 0;
         for (event, mut entry) in events {
@@ -240,9 +242,9 @@ impl SyncState {
                 continue;
             }
             entry.detail.truncate(entry.detail.floor_char_boundary(DETAIL_BYTES_MAX));
-            entry.marks = entry.marks.or_else(|| {
-                shard.get(&event).map(EventSyncEntry::marks).filter(|marks| *marks != EventSyncProgress::default())
-            });
+            entry.marks = entry
+                .marks
+                .or_else(|| shard.get(&event).map(SyncEntry::marks).filter(|marks| *marks != SyncProgress::default()));
             shard.insert(event, entry);
             touched.insert(number);
             self.changed.insert(event);
@@ -252,7 +254,7 @@ impl SyncState {
     }
 
     /// Records sync progress without changing outcomes.
-    pub(super) fn mark_events(&mut self, events: Vec<(ObjectUuid, EventSyncProgress)>) -> Result<(), StoreError> {
+    pub(super) fn mark_events(&mut self, events: Vec<(ObjectUuid, SyncProgress)>) -> Result<(), StoreError> {
         let mut touched = BTreeSet::new();
         for (event, marks) in events {
             let number = shard_of(&event);
@@ -277,33 +279,28 @@ impl SyncState {
     }
 
     /// One event without its details, and without loading the other shards.
-    pub(super) fn stored_entry(
-        stored: &KeyValueStore,
-        event: &ObjectUuid,
-    ) -> Result<Option<EventSyncEntry>, StoreError> {
+    pub(super) fn stored_entry(stored: &KeyValueStore, event: &ObjectUuid) -> Result<Option<SyncEntry>, StoreError> {
         let shard = stored.get(&shard_name(shard_of(event)))?.unwrap_or_default();
-        let entries: Vec<(ObjectUuid, EventSyncEntry)> = codec::decode(&shard, SHARD_BYTES_MAX).unwrap_or_default();
+        let entries: Vec<(ObjectUuid, SyncEntry)> = codec::decode(&shard, SHARD_BYTES_MAX).unwrap_or_default();
         Ok(entries.into_iter().find(|(uuid, _)| uuid == event).map(|(_, entry)| entry))
     }
 
-    /// Details may quote a value, so they are encrypted. The rest is not: retractions depend on it even after the data keys are lost.
+    /// Writes shards. Only the details are encrypted, since they may quote a value: retractions must work even without data keys.
     fn save(&self, shards: &BTreeSet<usize>) -> Result<(), StoreError> {
         for number in shards {
             let Some(shard) = self.shards.get(*number) else { continue };
             let details = shard.iter().map(|(event, entry)| (event, &entry.detail));
             let details: Vec<_> = details.filter(|(_, detail)| !detail.is_empty()).collect();
             self.stored.encrypted().set(&shard_name(*number), &codec::encode(&details))?;
-            let kept: Vec<_> = shard
-                .iter()
-                .map(|(event, entry)| (event, EventSyncEntry { detail: String::new(), ..*entry }))
-                .collect();
+            let kept: Vec<_> =
+                shard.iter().map(|(event, entry)| (event, SyncEntry { detail: String::new(), ..*entry })).collect();
             self.stored.set(&shard_name(*number), &codec::encode(&kept))?;
         }
         Ok(())
     }
 
     /// Events with one of these outcomes, those with the fewest failures first.
-    pub(super) fn with(&self, outcomes: &[EventSyncOutcome]) -> Vec<(ObjectUuid, EventSyncEntry)> {
+    pub(super) fn with(&self, outcomes: &[SyncOutcome]) -> Vec<(ObjectUuid, SyncEntry)> {
         let found = self.entries().filter(|(_, entry)| outcomes.contains(&entry.outcome));
         let mut found: Vec<_> = found.map(|(event, entry)| (*event, entry.clone())).collect();
         found.sort_by_key(|(_, entry)| entry.failures);
@@ -327,7 +324,7 @@ impl SyncState {
         entries.map(|(event, entry)| event_outcome(event, entry)).collect()
     }
 
-    pub(super) fn entries(&self) -> impl Iterator<Item = (&ObjectUuid, &EventSyncEntry)> {
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&ObjectUuid, &SyncEntry)> {
         self.shards.iter().flatten()
     }
 }
@@ -340,7 +337,7 @@ fn shard_name(shard: usize) -> String {
     format!("/{shard:02x}")
 }
 
-fn event_outcome(event: &ObjectUuid, entry: &EventSyncEntry) -> EventOutcome {
+fn event_outcome(event: &ObjectUuid, entry: &SyncEntry) -> EventOutcome {
     let outcome = entry.outcome.code().to_owned();
     EventOutcome { uuid: event.hyphenated(), outcome, detail: entry.detail.clone() }
 }
@@ -361,8 +358,8 @@ mod tests {
         SyncState::open(SyncState::location(storage, id), id).unwrap()
     }
 
-    fn entry(outcome: EventSyncOutcome, detail: &str) -> EventSyncEntry {
-        EventSyncEntry::new(7, outcome, detail)
+    fn entry(outcome: SyncOutcome, detail: &str) -> SyncEntry {
+        SyncEntry::new(7, outcome, detail)
     }
 
     #[test]
@@ -373,7 +370,7 @@ mod tests {
         let stored = SyncState::location(&storage, "national");
         let shard = shard_name(shard_of(&event));
         // As earlier releases stored it.
-        stored.set(&shard, &codec::encode(&vec![(event, entry(EventSyncOutcome::Pushed, "canary"))])).unwrap();
+        stored.set(&shard, &codec::encode(&vec![(event, entry(SyncOutcome::Pushed, "canary"))])).unwrap();
         drop(open(&storage, "national"));
         assert!(!stored.get(&shard).unwrap().unwrap().windows(6).any(|bytes| bytes == b"canary"));
         assert_eq!(open(&storage, "national").get(&event).unwrap().detail, "canary");
@@ -390,16 +387,14 @@ mod tests {
         let one = ObjectUuid([1; 16]);
         let two = ObjectUuid([2; 16]);
         let long = "ü".repeat(DETAIL_BYTES_MAX);
-        state
-            .record(vec![(one, entry(EventSyncOutcome::Refused, &long)), (two, entry(EventSyncOutcome::Waiting, ""))])
-            .unwrap();
+        state.record(vec![(one, entry(SyncOutcome::Refused, &long)), (two, entry(SyncOutcome::Waiting, ""))]).unwrap();
         state.set_mark(PullCursor { etag: Some("x".into()), basis: "y".into(), proposals_since: Some(5) }).unwrap();
         assert_eq!((state.take_changed().len(), state.take_changed().len()), (2, 0));
 
         let again = open(&storage, "national");
         assert_eq!(
-            (again.mark(), again.with(&[EventSyncOutcome::Waiting])),
-            (state.mark(), vec![(two, entry(EventSyncOutcome::Waiting, ""))])
+            (again.mark(), again.with(&[SyncOutcome::Waiting])),
+            (state.mark(), vec![(two, entry(SyncOutcome::Waiting, ""))])
         );
         assert_eq!(again.get(&one).unwrap().detail.len(), DETAIL_BYTES_MAX);
         assert_eq!(open(&storage, "other").outcomes().len(), 0);
@@ -416,9 +411,9 @@ mod tests {
             uuid[..8].copy_from_slice(&(n as u64).to_be_bytes());
             ObjectUuid(uuid)
         };
-        let events = (0..SHARD_EVENTS_MAX + 3).map(|n| (uuid(n), entry(EventSyncOutcome::Waiting, ""))).collect();
+        let events = (0..SHARD_EVENTS_MAX + 3).map(|n| (uuid(n), entry(SyncOutcome::Waiting, ""))).collect();
         assert_eq!(state.record(events).unwrap(), 3);
-        assert_eq!(state.record(vec![(uuid(0), entry(EventSyncOutcome::Published, ""))]).unwrap(), 0);
+        assert_eq!(state.record(vec![(uuid(0), entry(SyncOutcome::Published, ""))]).unwrap(), 0);
     }
 
     #[test]
@@ -427,9 +422,9 @@ mod tests {
         let storage = storage(&folder);
         let mut state = open(&storage, "x");
         let [one, two] = [1, 2].map(|n| ObjectUuid([n; 16]));
-        let waiting = entry(EventSyncOutcome::Waiting, "");
-        let failed = waiting.clone().failed(EventSyncOutcome::Waiting, "no answer".to_owned());
+        let waiting = entry(SyncOutcome::Waiting, "");
+        let failed = waiting.clone().failed(SyncOutcome::Waiting, "no answer".to_owned());
         state.record(vec![(one, failed.clone()), (two, waiting.clone())]).unwrap();
-        assert_eq!(state.with(&[EventSyncOutcome::Waiting]), [(two, waiting), (one, failed)]);
+        assert_eq!(state.with(&[SyncOutcome::Waiting]), [(two, waiting), (one, failed)]);
     }
 }

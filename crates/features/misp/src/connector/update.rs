@@ -60,7 +60,6 @@ pub(super) fn emptied(
     deletion: DeletionMode,
 ) -> Value {
     let gone = |tag: &String| json!({ "name": tag, "deleted": true });
-    let mut fields = Fields::new();
     let stated = [
         ("uuid", portable_uuid(event).hyphenated().into()),
         ("info", DELETED.into()),
@@ -71,7 +70,7 @@ pub(super) fn emptied(
         ("distribution", OWN_ORGANISATION.into()),
         ("Tag", remote.tags.iter().map(gone).collect()),
     ];
-    fields.extend(stated.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
+    let mut fields = Fields::from_iter(stated.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
     for list in DELETABLE {
         let is_living = |element: &&RemoteCopy| has_content(element, is_to_go) || element.count_living(is_to_go) > 0;
         let living = remote.list(list).iter().filter(|element| element.uuid.as_ref().is_some_and(is_to_go));
@@ -98,8 +97,7 @@ impl UpdateBuilder<'_> {
         let mut differs = drop_tags(element, remote, strictness, self.known);
         // Notes can only be deleted by hand. Listing them here gets them reported as still there.
         let notes = remote.notes.iter().filter(|note| !note.is_deleted).filter_map(|note| note.uuid);
-        let notes = notes.filter(|note| self.is_to_go(note));
-        let notes: Vec<ObjectUuid> = notes.collect();
+        let notes: Vec<ObjectUuid> = notes.filter(|note| self.is_to_go(note)).collect();
         self.removed.extend(notes);
         differs |= lacks_notes(element, remote);
         for list in DELETABLE {
@@ -228,7 +226,7 @@ fn collect(element: &Fields, found: &mut BTreeSet<ObjectUuid>) {
 }
 
 fn uuid_of(element: &Value) -> Option<ObjectUuid> {
-    ObjectUuid::parse_hyphenated(element.get("uuid")?.as_str()?).ok()
+    crate::ids::uuid_in(element.get("uuid"))
 }
 
 fn tags(element: &Fields) -> impl Iterator<Item = &str> {

@@ -9,7 +9,7 @@ use minicbor::{Decode, Encode};
 use serde_json::{Value, json};
 use thiserror::Error;
 
-pub(super) type Result<T, E = ContributionError> = std::result::Result<T, E>;
+pub(crate) type Result<T, E = ContributionError> = std::result::Result<T, E>;
 
 /// An event that an organisation served by this hub is drafting or has submitted.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]

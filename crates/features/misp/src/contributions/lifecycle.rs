@@ -42,7 +42,7 @@ impl Contributions {
         Self { queue: ContributionQueue::new(stored), hub, publisher, locks: EventLocks::default() }
     }
 
-    /// `None` while somebody else changes the event.
+    /// Locks an event for editing; `None` if somebody else holds the lock.
     pub(crate) fn try_lock(&self, event: ObjectUuid) -> Option<EventLock> {
         self.locks.try_lock(event)
     }
@@ -53,7 +53,7 @@ impl Contributions {
         let awaited = match state {
             ContributionStatus::Published => None,
             ContributionStatus::OnHold => Some(version),
-            // Recover from a stop between publishing and recording it. Only the claimed version was made from this document.
+            // The hub may have stopped after publishing this draft but before recording that, so look for the version it claimed.
             _ => published.filter(|published| *published >= version),
         };
         let Some(awaited) = awaited else { return Ok(Some(entry)) };
@@ -115,13 +115,11 @@ impl Contributions {
         is_on_hold: bool,
         document: &PublishDocument,
     ) -> Result<ContributionEntry> {
-        match is_on_hold {
-            true => self.queue.save(
-                Contribution { state: ContributionStatus::OnHold, ..contribution },
-                Arc::unwrap_or_clone(document.bytes()),
-            ),
-            false => self.queue.close(contribution),
+        if !is_on_hold {
+            return self.queue.close(contribution);
         }
+        let held = Contribution { state: ContributionStatus::OnHold, ..contribution };
+        self.queue.save(held, Arc::unwrap_or_clone(document.bytes()))
     }
 
     /// Like [`Self::published`], but only if the entry's own organisation published the event.

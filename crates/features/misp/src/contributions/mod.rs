@@ -13,7 +13,7 @@ mod queue;
 mod removal;
 mod review;
 
-use contribution::Result;
+pub(crate) use contribution::Result;
 pub use contribution::{Contribution, ContributionEntry, ContributionError, ContributionStatus};
 pub use lifecycle::{Contributions, PublishedDocument};
 pub(crate) use lock::EventLock;

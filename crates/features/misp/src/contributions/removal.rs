@@ -7,7 +7,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use super::{Contribution, ContributionEntry, ContributionStatus, Contributions, Result};
 
 impl Contributions {
-    /// Whether an entry's organisation has published its event, and that is not withdrawn.
+    /// Whether the entry's organisation has published the event and has not withdrawn it.
     pub(crate) fn is_live(&self, entry: &ContributionEntry) -> Result<bool> {
         let newest = self.publisher.known_versions(&entry.contribution.event)?.pop();
         Ok(entry.contribution.published.is_some() && newest.is_some_and(|newest| newest.is_live_local()))
@@ -52,7 +52,8 @@ impl Contributions {
 
     /// Gives an entry another document and a new number, unless it has changed meanwhile.
     pub(crate) fn replace_document(&self, entry: &ContributionEntry, document: Vec<u8>) -> Result<(), ServiceError> {
-        let (event, busy) = (entry.contribution.event, || ServiceError::not_yet("somebody is changing this event"));
+        let event = entry.contribution.event;
+        let busy = || ServiceError::not_yet("somebody is changing this event");
         let _lock = self.try_lock(event).ok_or_else(busy)?;
         let current = self.queue.about(&event)?.into_iter().find(|current| current.number == entry.number);
         self.queue.save(current.ok_or_else(busy)?.contribution, document)?;

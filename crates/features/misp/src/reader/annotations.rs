@@ -11,7 +11,7 @@ use cresset_interop::misp::server::{
 use cresset_protocol::ids::ObjectUuid;
 
 use super::{EventReader, EventView, ListingScope};
-use crate::contributions::ContributionError;
+use crate::contributions::Result;
 
 /// Maximum depth of reply chains across annotation events.
 const REPLY_DEPTH_MAX: usize = 16;
@@ -23,7 +23,7 @@ impl EventReader<'_> {
         listing: ListingScope,
         is_wanted: &dyn Fn(ElementKind, &ObjectUuid) -> bool,
         visit: &mut dyn FnMut(Annotation) -> ControlFlow<()>,
-    ) -> Result<(), ContributionError> {
+    ) -> Result<()> {
         let kinds = ElementKind::ANALYST_DATA.into_iter().chain([ElementKind::Proposal]);
         self.each_selected_annotation(listing, &IndexSelection::with_kinds(kinds), is_wanted, visit)
     }
@@ -34,7 +34,7 @@ impl EventReader<'_> {
         selection: &IndexSelection,
         is_wanted: &dyn Fn(ElementKind, &ObjectUuid) -> bool,
         visit: &mut dyn FnMut(Annotation) -> ControlFlow<()>,
-    ) -> Result<(), ContributionError> {
+    ) -> Result<()> {
         let is_wanted = |kind: ElementKind, uuid: &ObjectUuid| kind.is_annotation() && is_wanted(kind, uuid);
         let mut events = BTreeSet::new();
         let query = self.query(selection)?;
@@ -62,7 +62,7 @@ impl EventReader<'_> {
         &self,
         is_kind: &dyn Fn(ElementKind) -> bool,
         name: EventName,
-    ) -> Result<Option<Annotation>, ContributionError> {
+    ) -> Result<Option<Annotation>> {
         let is_wanted = |kind, uuid: &ObjectUuid| is_kind(kind) && name.is_of(uuid);
         let mut found = None;
         let mut keep = |annotation| {
@@ -81,11 +81,7 @@ impl EventReader<'_> {
     }
 
     /// All annotations of an event, each once.
-    pub(crate) fn annotations(
-        &self,
-        listing: ListingScope,
-        event: &EventView,
-    ) -> Result<Vec<Annotation>, ContributionError> {
+    pub(crate) fn annotations(&self, listing: ListingScope, event: &EventView) -> Result<Vec<Annotation>> {
         let mut seen = HashSet::new();
         let own = event.readable().flat_map(|portion| portion.annotations());
         let mut all: Vec<Annotation> = own.filter(|one| seen.insert(one.own.uuid)).collect();
@@ -94,18 +90,13 @@ impl EventReader<'_> {
     }
 
     /// Annotations stored outside the event. If the event has one with the same UUID, the owner's annotation wins.
-    pub(crate) fn annotations_of_others(
-        &self,
-        listing: ListingScope,
-        event: &EventView,
-    ) -> Result<Vec<Annotation>, ContributionError> {
+    pub(crate) fn annotations_of_others(&self, listing: ListingScope, event: &EventView) -> Result<Vec<Annotation>> {
         let query = Query { uuids: annotation_events(Some(event.uuid())), ..Query::default() };
         let mut waiting = Vec::new();
         self.for_event(query.uuids.start()).each_listed(listing, &query, &mut |listed| {
             if listed.line()?.and_then(|line| line.annotated_event()).as_ref() == Some(event.uuid()) {
-                waiting.extend(
-                    listed.open()?.iter().flat_map(EventView::readable).flat_map(|portion| portion.annotations()),
-                );
+                let holder = listed.open()?;
+                waiting.extend(holder.iter().flat_map(EventView::readable).flat_map(|portion| portion.annotations()));
             }
             Ok(ControlFlow::Continue(()))
         })?;

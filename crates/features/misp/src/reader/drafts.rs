@@ -14,7 +14,7 @@ use cresset_provenance::StoreError;
 use serde_json::{Value, json};
 
 use super::{EventReader, EventView};
-use crate::contributions::{Contribution, ContributionEntry, ContributionError, ContributionStatus};
+use crate::contributions::{Contribution, ContributionEntry, ContributionStatus, Result};
 
 pub(crate) const OVERTAKEN: &str = "Somebody else published an event with this UUID, so yours cannot be shared. Delete \
                                     yours, and submit its new content under another UUID.";
@@ -30,7 +30,7 @@ pub(crate) struct VisibleDrafts {
 
 impl EventReader<'_> {
     /// The contribution of the account's organisation to an event, visible or not.
-    pub(crate) fn own_contribution(&self, name: EventName) -> Result<Option<ContributionEntry>, ContributionError> {
+    pub(crate) fn own_contribution(&self, name: EventName) -> Result<Option<ContributionEntry>> {
         let contributions = self.contributions();
         let name = self.events.ids.resolve(name)?;
         let entry = match name {
@@ -45,7 +45,7 @@ impl EventReader<'_> {
     }
 
     /// All drafts of the account's organisation.
-    pub(crate) fn drafts(&self) -> Result<VisibleDrafts, ContributionError> {
+    pub(crate) fn drafts(&self) -> Result<VisibleDrafts> {
         let mut drafts = VisibleDrafts::default();
         for entry in self.open_contributions(&ALL_OBJECTS)? {
             let Some(line) = self.draft_line(&entry)? else { continue };
@@ -58,10 +58,7 @@ impl EventReader<'_> {
     }
 
     /// The source server's version of each of `events` that the account's organisation owns.
-    pub(crate) fn own_versions(
-        &self,
-        events: &BTreeSet<ObjectUuid>,
-    ) -> Result<HashMap<ObjectUuid, u64>, ContributionError> {
+    pub(crate) fn own_versions(&self, events: &BTreeSet<ObjectUuid>) -> Result<HashMap<ObjectUuid, u64>> {
         let drafts = self.drafts()?.lines;
         let mut own = HashMap::new();
         for entry in self.contributions().queue.list(|one| self.is_own(one) && events.contains(&one.event))? {
@@ -88,7 +85,7 @@ impl EventReader<'_> {
     }
 
     /// An event as the account works with it: its organisation's draft if there is one, else the published version.
-    pub(crate) fn current(&self, name: EventName) -> Result<Option<EventView>, ContributionError> {
+    pub(crate) fn current(&self, name: EventName) -> Result<Option<EventView>> {
         let entry = match self.own_contribution(name)? {
             Some(entry) if entry.contribution.state == ContributionStatus::Published => {
                 return Ok(self.own_published(&entry)?);
@@ -140,10 +137,7 @@ impl EventReader<'_> {
     }
 
     /// The organisation's entries that have a document, in the order in which they were saved.
-    pub(super) fn open_contributions(
-        &self,
-        range: &RangeInclusive<ObjectUuid>,
-    ) -> Result<Vec<ContributionEntry>, ContributionError> {
+    pub(super) fn open_contributions(&self, range: &RangeInclusive<ObjectUuid>) -> Result<Vec<ContributionEntry>> {
         let contributions = self.contributions();
         let mut open = Vec::new();
         let is_open = |one: &Contribution| one.state != ContributionStatus::Published;
@@ -184,7 +178,7 @@ impl EventReader<'_> {
         self.objects.surface() == ExportSurface::Misp && entry.contribution.authors().contains(&self.account.id)
     }
 
-    /// Authorship does not extend to a later version that an operator published.
+    /// Whether the account wrote this published version. A later version that an operator published has no authors.
     fn is_author_of_version(&self, entry: &ContributionEntry, handle: &ObjectHandle) -> bool {
         handle.origin == self.events.hub.id()
             && entry.contribution.published == Some(handle.object.version)

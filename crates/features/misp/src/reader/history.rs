@@ -12,7 +12,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRef;
 
 use super::converted::is_converted;
-use super::timestamps::EventFetchRecord;
+use super::timestamps::LastFetch;
 use super::{EventReader, EventView, MispEventService};
 use crate::organisations::host;
 
@@ -54,7 +54,7 @@ impl PulledEvent {
     }
 }
 
-/// `None` for a portion that cannot be rebuilt.
+/// Converts an event, piece by piece, to the form that MISP servers accept. Yields `None` for a piece that cannot be rebuilt.
 fn prepared(event: &EventView, has_groups: bool, is_feed: bool) -> impl Iterator<Item = Option<ServedEvent>> {
     event.portions().map(move |portion| {
         let mut portion = portion.ok()?.into_owned();
@@ -105,7 +105,7 @@ impl EventReader<'_> {
         }
         let previous = self.previous_fetch(&uuid, &fetched)?;
         let state = self.state(&newest, grant.as_ref())?;
-        let served = EventFetchRecord::next(previous, state, self.now().0, |version| history.restricts_after(version));
+        let served = LastFetch::next(previous, state, self.now().0, |version| history.restricts_after(version));
         if let Some((from, timestamp)) = served.restamp {
             if versions.is_empty() {
                 history.add(served_version(&newest), false, portions());
@@ -153,8 +153,7 @@ impl EventReader<'_> {
             if let Some((_, outline)) = outlines.iter().find(|(of, _)| handle.is_withdrawn && *of == version) {
                 history.add_outline(seconds, outline);
             } else if was_fetched || !is_converted(handle) {
-                // A converted attribute's UUID can confirm a guess of its value, so only accounts that fetched it get the
-                // tombstone.
+                // A converted attribute's UUID could confirm a guess of its value, so send deletions only for fetched versions.
                 let earlier = self.earlier(handle)?;
                 let portions = earlier.iter().flat_map(|(event, has_groups)| prepared(event, *has_groups, is_feed));
                 history.add(seconds, with_tags && was_fetched && !handle.is_withdrawn, portions.flatten());

@@ -13,7 +13,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
 use super::{EventReader, EventView};
-use crate::contributions::{ContributionEntry, ContributionError};
+use crate::contributions::{ContributionEntry, Result};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ListingScope {
@@ -43,7 +43,7 @@ pub(crate) struct LocatedElement {
     pub(crate) uuid: ObjectUuid,
 }
 
-type ListingVisitor<'v, 'a> = &'v mut dyn FnMut(&ListedEvent<'_, 'a>) -> Result<ControlFlow<()>, ContributionError>;
+type ListingVisitor<'v, 'a> = &'v mut dyn FnMut(&ListedEvent<'_, 'a>) -> Result<ControlFlow<()>>;
 
 impl ListedEvent<'_, '_> {
     pub(crate) fn uuid(&self) -> &ObjectUuid {
@@ -58,7 +58,7 @@ impl ListedEvent<'_, '_> {
         }
     }
 
-    /// `None` for a draft.
+    /// The published version's handle; `None` if this is a draft.
     pub(crate) fn published(&self) -> Option<&ObjectHandle> {
         self.draft.is_none().then_some(self.handle)
     }
@@ -100,7 +100,7 @@ impl<'a> EventReader<'a> {
         listing: ListingScope,
         query: &Query,
         visit: ListingVisitor<'_, 'a>,
-    ) -> Result<(), ContributionError> {
+    ) -> Result<()> {
         let Some(drafted) = self.visit_drafts(listing, query, visit)? else { return Ok(()) };
         let local =
             (listing == ListingScope::Own).then(|| Query { origins: vec![self.events.hub.id()], ..query.clone() });
@@ -134,7 +134,7 @@ impl<'a> EventReader<'a> {
         accept: impl Fn(&ObjectHandle) -> bool,
         expected: usize,
         visit: ListingVisitor<'_, 'a>,
-    ) -> Result<(), ContributionError> {
+    ) -> Result<()> {
         let Some(drafted) = self.visit_drafts(listing, query, visit)? else { return Ok(()) };
         let is_listed = |handle: &ObjectHandle| !drafted.contains(&handle.object.uuid) && accept(handle);
         let handles = self.scan(query).filter(|handle| handle.as_ref().map_or(true, is_listed));
@@ -149,7 +149,7 @@ impl<'a> EventReader<'a> {
         listing: ListingScope,
         query: &Query,
         visit: ListingVisitor<'_, 'a>,
-    ) -> Result<Option<BTreeSet<ObjectUuid>>, ContributionError> {
+    ) -> Result<Option<BTreeSet<ObjectUuid>>> {
         let mut drafted = BTreeSet::new();
         let mut is_done = false;
         if listing != ListingScope::Published {
@@ -161,11 +161,7 @@ impl<'a> EventReader<'a> {
         Ok((!is_done).then_some(drafted))
     }
 
-    pub(crate) fn listed(
-        &self,
-        listing: ListingScope,
-        event: ObjectUuid,
-    ) -> Result<Option<EventView>, ContributionError> {
+    pub(crate) fn listed(&self, listing: ListingScope, event: ObjectUuid) -> Result<Option<EventView>> {
         let mut found = None;
         self.each_listed(listing, &Query { uuids: event..=event, ..Query::default() }, &mut |listed| {
             found = listed.open()?;
@@ -174,11 +170,7 @@ impl<'a> EventReader<'a> {
         Ok(found)
     }
 
-    pub(super) fn each_draft(
-        &self,
-        range: &RangeInclusive<ObjectUuid>,
-        visit: ListingVisitor<'_, 'a>,
-    ) -> Result<(), ContributionError> {
+    pub(super) fn each_draft(&self, range: &RangeInclusive<ObjectUuid>, visit: ListingVisitor<'_, 'a>) -> Result<()> {
         for entry in self.open_contributions(range)? {
             let Some(line) = self.draft_line(&entry)? else { continue };
             let handle = &self.draft_handle(&entry);
@@ -197,7 +189,7 @@ impl<'a> EventReader<'a> {
         listing: ListingScope,
         kind: ElementKind,
         name: EventName,
-    ) -> Result<Option<LocatedElement>, ContributionError> {
+    ) -> Result<Option<LocatedElement>> {
         let name = self.events.ids.resolve(name)?;
         if kind == ElementKind::Event {
             let own = self.own_contribution(name)?;

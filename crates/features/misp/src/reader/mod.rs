@@ -28,5 +28,5 @@ pub(crate) use listing::{ListedEvent, ListingScope};
 pub(crate) use related::RelatedEvents;
 pub(crate) use sightings::SightingReporterScope;
 pub(crate) use sync::{EventContext, EventFingerprint, KnownElements};
-pub(crate) use timestamps::EventFetchRecords;
+pub(crate) use timestamps::LastFetches;
 pub(crate) use view::EventView;

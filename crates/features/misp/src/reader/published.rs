@@ -57,12 +57,10 @@ impl<'a> EventReader<'a> {
             }
             EventName::Number(number) => number,
         };
-        let Some((first, next)) = first_uuid(number).map(|first| (first, first_uuid(number + 1))) else {
-            return Ok(None);
-        };
+        let Some(first) = first_uuid(number) else { return Ok(None) };
+        let last = first_uuid(number + 1).unwrap_or(ObjectUuid([u8::MAX; 16]));
         // Several events may have the same legacy id, some of them hidden.
-        for handle in self.scan(&Query { uuids: first..=next.unwrap_or(ObjectUuid([u8::MAX; 16])), ..Query::default() })
-        {
+        for handle in self.scan(&Query { uuids: first..=last, ..Query::default() }) {
             let handle = handle?;
             if name.is_of(&handle.object.uuid)
                 && let Some(event) = self.content(&handle)?
@@ -140,7 +138,7 @@ impl<'a> EventReader<'a> {
         self.objects.scan(&query).filter(move |handle| handle.as_ref().map_or(true, is_covered))
     }
 
-    /// `None` if the event is hidden or unreadable.
+    /// The event's entry in `/events/index`, with local tags; `None` if the event is hidden or unreadable.
     pub(crate) fn index_line(&self, handle: &ObjectHandle) -> Result<Option<IndexEntry>, StoreError> {
         if !self.is_event(handle)? {
             return Ok(None);
@@ -158,7 +156,7 @@ impl<'a> EventReader<'a> {
         let creator = match self.objects.describe(handle, &grant)?.creator {
             _ if is_converted(handle) => None,
             Some(("", None)) => member(&self.events.hub, &handle.origin).map(|hub| hub.uuid),
-            // A numeric name may have been a JSON number, which counts as no name, so the summary cannot decide.
+            // Skip names such as `42`: the summary does not say if that was a string, and a JSON number is not a valid name.
             Some((name, Some(uuid))) if !name.is_empty() && name.parse::<f64>().is_err() => {
                 ObjectUuid::parse_hyphenated(uuid).ok().map(|uuid| portable_uuid(&uuid))
             }

@@ -11,7 +11,7 @@ use cresset_provenance::StoreError;
 
 use super::converted::is_converted;
 use super::{EventReader, EventView};
-use crate::contributions::ContributionError;
+use crate::contributions::Result;
 
 /// Size of the first batch, which runs on the calling thread because one event's attributes may already fill the page.
 const FIRST_BATCH: usize = 8;
@@ -28,8 +28,8 @@ impl EventReader<'_> {
         &self,
         handles: impl Iterator<Item = Result<ObjectHandle, StoreError>>,
         expected: usize,
-        mut visit: impl FnMut(&ObjectHandle, Option<EventView>) -> Result<ControlFlow<()>, ContributionError>,
-    ) -> Result<(), ContributionError> {
+        mut visit: impl FnMut(&ObjectHandle, Option<EventView>) -> Result<ControlFlow<()>>,
+    ) -> Result<()> {
         let mut handles = handles.fuse();
         let mut taken = 0_usize;
         let mut end = expected.max(1);

@@ -55,10 +55,8 @@ impl EventReader<'_> {
         let reader = Self { objects, adds_related: false, ..self.clone() };
         for hit in reader.objects.related(shown, &self.events.benign.guard())?.hits {
             let handle = &hit.object.handle;
-            let Some(line) = (if reader.covers(&handle.object.uuid) { reader.index_line(handle)? } else { None })
-            else {
-                continue;
-            };
+            let line = if reader.covers(&handle.object.uuid) { reader.index_line(handle)? } else { None };
+            let Some(line) = line else { continue };
             let fields = FIELDS.iter().filter_map(|key| Some(((*key).to_owned(), line.fields().get(*key)?.clone())));
             related.0.push(json!({ "Event": Map::from_iter(fields) }));
         }

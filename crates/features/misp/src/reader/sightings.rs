@@ -7,7 +7,7 @@ use cresset_hub::access::{ALL_OBJECTS, ObjectHandle, Query, SearchTerm};
 use cresset_hub::detection::IndicatorAssessor;
 use cresset_hub::sightings::{SightingReporter, VisibleSighting};
 use cresset_interop::misp::server::{
-    ElementKind, EventName, Fields, Organisation, ServedEvent, ServedSighting, SightingReport, portable_uuid,
+    ElementKind, EventName, Fields, Organisation, ServedSighting, SightingReport, portable_uuid,
 };
 use cresset_interop::observable::spellings;
 use cresset_interop::sightings::Sighting;
@@ -17,8 +17,8 @@ use serde_json::Value;
 
 use super::converted::is_converted;
 use super::{EventReader, EventView, ListingScope};
-use crate::contributions::ContributionError;
-use crate::ids::lowest_uuid;
+use crate::contributions::Result;
+use crate::ids::{lowest_uuid, uuid_in};
 use crate::organisations::{host, hub_uuid, member};
 
 /// Maximum attributes sighted per reported value.
@@ -58,7 +58,7 @@ impl EventReader<'_> {
     }
 
     /// Like `sightings`, plus those that the account's organisation reported on attributes of its draft.
-    pub(crate) fn current_sightings(&self, event: &EventView) -> Result<Vec<ServedSighting>, ContributionError> {
+    pub(crate) fn current_sightings(&self, event: &EventView) -> Result<Vec<ServedSighting>> {
         let mut served = self.sightings(event.uuid())?;
         if self.contributions().queue.find(event.uuid(), &self.account.organisation.uuid)?.is_none() {
             return Ok(served);
@@ -76,7 +76,7 @@ impl EventReader<'_> {
     }
 
     /// The events that have sightings, including hidden ones. Events with a draft come first, as in every list.
-    pub(crate) fn sighted_events(&self) -> Result<Vec<ObjectUuid>, ContributionError> {
+    pub(crate) fn sighted_events(&self) -> Result<Vec<ObjectUuid>> {
         let mut sighted = BTreeSet::from_iter(self.events.sightings.sighted_objects()?);
         let drafts = self.open_contributions(&ALL_OBJECTS)?.into_iter().map(|entry| entry.contribution.event);
         let drafts: Vec<_> = drafts.filter(|event| sighted.remove(event)).collect();
@@ -116,13 +116,13 @@ impl EventReader<'_> {
     }
 
     /// A visible attribute by its UUID or numeric id.
-    pub(crate) fn attribute(&self, name: EventName) -> Result<Option<AttributeRef>, ContributionError> {
+    pub(crate) fn attribute(&self, name: EventName) -> Result<Option<AttributeRef>> {
         let found = self.locate(ListingScope::AsAuthor, ElementKind::Attribute, name)?;
         Ok(found.map(|found| AttributeRef { event: *found.event.uuid(), attribute: found.uuid }))
     }
 
     /// Visible attributes that have one of these values, alone or as half of a composite value.
-    pub(crate) fn attributes_with(&self, values: &[String]) -> Result<Vec<AttributeRef>, ContributionError> {
+    pub(crate) fn attributes_with(&self, values: &[String]) -> Result<Vec<AttributeRef>> {
         let spelled = values.iter().flat_map(|value| spellings("", value));
         let mut found: HashMap<String, BTreeSet<AttributeRef>> =
             spelled.map(|value| (value.to_lowercase(), BTreeSet::new())).collect();
@@ -132,13 +132,9 @@ impl EventReader<'_> {
                 for (_, fields) in portion.attributes() {
                     let text = |key: &str| fields.get(key).and_then(Value::as_str).unwrap_or_default();
                     for part in spellings(text("type"), text("value")) {
-                        if let Some(found) =
-                            found.get_mut(&part.to_lowercase()).filter(|found| found.len() < ATTRIBUTES_MAX)
-                        {
-                            found.extend(
-                                uuid_of(fields).map(|attribute| AttributeRef { event: *portion.uuid(), attribute }),
-                            );
-                        }
+                        let Some(found) = found.get_mut(&part.to_lowercase()) else { continue };
+                        let uuid = uuid_in(fields.get("uuid")).filter(|_| found.len() < ATTRIBUTES_MAX);
+                        found.extend(uuid.map(|attribute| AttributeRef { event: *portion.uuid(), attribute }));
                     }
                 }
             }
@@ -236,10 +232,6 @@ impl EventReader<'_> {
 }
 
 fn attribute_uuids(event: &EventView) -> BTreeSet<ObjectUuid> {
-    let of_portion = |portion: &ServedEvent| Vec::from_iter(portion.attributes().filter_map(|(_, it)| uuid_of(it)));
-    event.readable().flat_map(|portion| of_portion(&portion)).collect()
-}
-
-fn uuid_of(element: &Fields) -> Option<ObjectUuid> {
-    ObjectUuid::parse_hyphenated(element.get("uuid")?.as_str()?).ok()
+    let uuid = |(_, attribute): (Option<&Fields>, &Fields)| uuid_in(attribute.get("uuid"));
+    event.readable().flat_map(|portion| Vec::from_iter(portion.attributes().filter_map(uuid))).collect()
 }

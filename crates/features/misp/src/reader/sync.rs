@@ -70,10 +70,8 @@ impl EventReader<'_> {
             let Some(grant) = self.visibility(&handle)?.grant() else { return Ok(()) };
             let version = handle.object.version.0;
             let sightings = self.sightings_digest(&handle)?;
-            all.insert(
-                handle.object.uuid,
-                EventFingerprint { version, view: grant.digest(), sightings, annotations: 0 },
-            );
+            let fingerprint = EventFingerprint { version, view: grant.digest(), sightings, annotations: 0 };
+            all.insert(handle.object.uuid, fingerprint);
             Ok::<_, StoreError>(())
         };
         let ranges = match events {
@@ -160,7 +158,7 @@ impl EventReader<'_> {
         Ok(if may_return { Some(Unavailability::Temporarily) } else { why })
     }
 
-    /// Includes hidden elements: for comparing with a server's copy, never to be served.
+    /// The elements and tags of all versions of an event, to compare with a server's copy. Includes hidden ones: never serve it.
     pub(crate) fn known_elements(&self, event: &ObjectUuid) -> Result<KnownElements, StoreError> {
         if self.objects.versions(event)?.last().is_some_and(is_converted) {
             return Ok(KnownElements { converted: Some(*event), ..KnownElements::default() });

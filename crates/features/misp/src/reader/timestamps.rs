@@ -24,7 +24,7 @@ const UNKNOWN_VIEW: u64 = 0;
 /// Identifies the content of an event as served to an account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub(super) struct ServedContentState {
+pub(super) struct ServedState {
     /// The newest version, plus one if it is withdrawn.
     #[n(0)]
     pub(super) version: u64,
@@ -39,9 +39,9 @@ pub(super) struct ServedContentState {
 /// An account's last fetch of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub(super) struct EventFetchRecord {
+pub(super) struct LastFetch {
     #[n(0)]
-    pub(super) state: ServedContentState,
+    pub(super) state: ServedState,
     /// The event's timestamp.
     #[n(1)]
     pub(super) timestamp: u64,
@@ -52,21 +52,21 @@ pub(super) struct EventFetchRecord {
 
 /// An account's last fetch of every event, loaded to build one list.
 #[derive(Default)]
-pub(crate) struct EventFetchRecords(HashMap<ObjectUuid, EventFetchRecord>);
+pub(crate) struct LastFetches(HashMap<ObjectUuid, LastFetch>);
 
-impl EventFetchRecord {
-    fn first(state: ServedContentState) -> Self {
+impl LastFetch {
+    fn first(state: ServedState) -> Self {
         Self { state, timestamp: in_seconds(state.version), restamp: None }
     }
 
     fn of_version(version: u64) -> Self {
-        Self::first(ServedContentState { version, view: Some(UNKNOWN_VIEW), sightings: 0 })
+        Self::first(ServedState { version, view: Some(UNKNOWN_VIEW), sightings: 0 })
     }
 
     /// Computes the fetch after `previous`. `restricts_after` reports whether any version after the given one retracts something.
     pub(super) fn next(
         previous: Option<Self>,
-        state: ServedContentState,
+        state: ServedState,
         now: u64,
         restricts_after: impl FnOnce(ObjectVersion) -> bool,
     ) -> Self {
@@ -82,20 +82,20 @@ impl EventFetchRecord {
         let fetched = in_seconds(before.version);
         let overrides = state.view.is_none() || version < after || restricts_after(ObjectVersion(fetched));
         let timestamp = if overrides { version.max(after).max(now) } else { version };
-        // Versions do not show which elements the server emptied or missed because of policy, so restamp them all.
+        // If the server's copy was emptied, or policy changed, any element may be missing there: give all a new timestamp.
         let from = if before.view.is_none() || before.version == state.version { 0 } else { fetched };
         // Once restamped, elements are ahead of the author's timestamps, so later updates must be restamped too.
         Self { state, timestamp, restamp: (overrides || previous.restamp.is_some()).then_some((from, timestamp)) }
     }
 }
 
-type EventFetchRecordDecoder = fn(&[u8]) -> Option<EventFetchRecord>;
+type LastFetchDecoder = fn(&[u8]) -> Option<LastFetch>;
 
 impl EventReader<'_> {
-    pub(crate) fn fetches(&self) -> Result<EventFetchRecords, StoreError> {
+    pub(crate) fn fetches(&self) -> Result<LastFetches, StoreError> {
         let mut all = HashMap::new();
-        let by_version = |bytes: &[u8]| Some(EventFetchRecord::of_version(u64::from_be_bytes(*bytes.last_chunk()?)));
-        let tables: [(_, _, EventFetchRecordDecoder); 2] = [
+        let by_version = |bytes: &[u8]| Some(LastFetch::of_version(u64::from_be_bytes(*bytes.last_chunk()?)));
+        let tables: [(_, _, LastFetchDecoder); 2] = [
             (&self.events.pulled, format!("{}/", self.account.id), by_version),
             (&self.events.served, self.served_prefix(), decode),
         ];
@@ -112,21 +112,21 @@ impl EventReader<'_> {
                 }
             }
         }
-        Ok(EventFetchRecords(all))
+        Ok(LastFetches(all))
     }
 
     /// The timestamp to list for an event; `None` if the account never fetched it. Detecting a retraction would require opening the
     /// event, so every change is listed as newer.
     pub(crate) fn listed_timestamp(
         &self,
-        fetches: &EventFetchRecords,
+        fetches: &LastFetches,
         event: &ObjectUuid,
     ) -> Result<Option<u64>, StoreError> {
         let Some(previous) = fetches.0.get(event) else { return Ok(None) };
         let Some(newest) = self.objects.versions(event)?.pop() else { return Ok(None) };
         let grant = if newest.is_withdrawn { None } else { self.visibility(&newest)?.grant() };
         let state = self.state(&newest, grant.as_ref())?;
-        Ok(Some(EventFetchRecord::next(Some(*previous), state, self.now().0, |_| true).timestamp))
+        Ok(Some(LastFetch::next(Some(*previous), state, self.now().0, |_| true).timestamp))
     }
 
     /// The latest timestamp with which an event was served to the account.
@@ -139,13 +139,9 @@ impl EventReader<'_> {
         Ok(self.events.served.get(&self.served_prefix())?.unwrap_or_default())
     }
 
-    pub(super) fn state(
-        &self,
-        newest: &ObjectHandle,
-        grant: Option<&ReadGrant>,
-    ) -> Result<ServedContentState, StoreError> {
+    pub(super) fn state(&self, newest: &ObjectHandle, grant: Option<&ReadGrant>) -> Result<ServedState, StoreError> {
         let has_sightings = grant.is_some() && self.objects.surface() == ExportSurface::Feed;
-        Ok(ServedContentState {
+        Ok(ServedState {
             version: newest.object.version.0.saturating_add(newest.is_withdrawn.into()),
             view: grant.map(ReadGrant::digest),
             sightings: if has_sightings { self.sightings_digest(newest)? } else { 0 },
@@ -157,17 +153,12 @@ impl EventReader<'_> {
         &self,
         event: &ObjectUuid,
         fetched: &[ObjectVersion],
-    ) -> Result<Option<EventFetchRecord>, StoreError> {
+    ) -> Result<Option<LastFetch>, StoreError> {
         let row = self.events.served.get(&(self.served_prefix() + &event.hyphenated()))?;
-        Ok(row.as_deref().and_then(decode).or_else(|| Some(EventFetchRecord::of_version(fetched.last()?.0))))
+        Ok(row.as_deref().and_then(decode).or_else(|| Some(LastFetch::of_version(fetched.last()?.0))))
     }
 
-    pub(super) fn record_served(
-        &self,
-        event: &ObjectUuid,
-        previous: Option<EventFetchRecord>,
-        served: EventFetchRecord,
-    ) {
+    pub(super) fn record_served(&self, event: &ObjectUuid, previous: Option<LastFetch>, served: LastFetch) {
         if previous == Some(served) {
             return;
         }
@@ -190,16 +181,11 @@ impl EventReader<'_> {
 
 impl MispEventService {
     /// An account's last pull of an event, and its last read of it from the feed.
-    pub(super) fn last_served(
-        &self,
-        account: &AccountId,
-        event: &ObjectUuid,
-    ) -> Result<Vec<EventFetchRecord>, StoreError> {
+    pub(super) fn last_served(&self, account: &AccountId, event: &ObjectUuid) -> Result<Vec<LastFetch>, StoreError> {
         let mut found = Vec::new();
         for surface in [ExportSurface::Misp, ExportSurface::Feed] {
-            found.extend(
-                self.served.get(&(prefix(account, surface) + &event.hyphenated()))?.as_deref().and_then(decode),
-            );
+            let row = self.served.get(&(prefix(account, surface) + &event.hyphenated()))?;
+            found.extend(row.as_deref().and_then(decode));
         }
         Ok(found)
     }
@@ -209,7 +195,7 @@ fn prefix(account: &AccountId, surface: ExportSurface) -> String {
     format!("{account}/{}/", if surface == ExportSurface::Feed { "feed" } else { "pull" })
 }
 
-fn decode(row: &[u8]) -> Option<EventFetchRecord> {
+fn decode(row: &[u8]) -> Option<LastFetch> {
     codec::decode(row, ROW_BYTES_MAX).ok()
 }
 
@@ -219,31 +205,28 @@ mod tests {
 
     const NOW: u64 = 1_000;
 
-    fn state(version: u64, view: Option<u64>) -> ServedContentState {
-        ServedContentState { version, view, sightings: 0 }
+    fn state(version: u64, view: Option<u64>) -> ServedState {
+        ServedState { version, view, sightings: 0 }
     }
 
     #[test]
     fn only_what_takes_something_back_overrides_the_servers_copy() {
-        let first = EventFetchRecord::next(None, state(10, Some(7)), NOW, |_| true);
+        let first = LastFetch::next(None, state(10, Some(7)), NOW, |_| true);
         let next = |previous, state, restricts| {
-            let served = EventFetchRecord::next(Some(previous), state, NOW, |_| restricts);
+            let served = LastFetch::next(Some(previous), state, NOW, |_| restricts);
             (served.timestamp, served.restamp)
         };
         assert_eq!(next(first, first.state, true), (10, None));
-        assert_eq!(next(first, ServedContentState { sightings: 3, ..first.state }, true), (11, None));
+        assert_eq!(next(first, ServedState { sightings: 3, ..first.state }, true), (11, None));
         assert_eq!(next(first, state(20, Some(7)), false), (20, None));
         assert_eq!(next(first, state(20, Some(7)), true), (NOW, Some((10, NOW))));
         assert_eq!(next(first, state(10, Some(8)), false), (NOW, Some((0, NOW))));
-        assert_eq!(next(EventFetchRecord::of_version(10), first.state, true), (10, None));
+        assert_eq!(next(LastFetch::of_version(10), first.state, true), (10, None));
 
-        let emptied = EventFetchRecord::next(Some(first), state(11, None), NOW, |_| false);
-        assert_eq!(EventFetchRecord::next(Some(emptied), emptied.state, NOW + 9, |_| true), emptied);
+        let emptied = LastFetch::next(Some(first), state(11, None), NOW, |_| false);
+        assert_eq!(LastFetch::next(Some(emptied), emptied.state, NOW + 9, |_| true), emptied);
         assert_eq!(next(emptied, state(12, Some(7)), false), (NOW + 1, Some((0, NOW + 1))));
         assert_eq!(decode(&codec::encode(&emptied)), Some(emptied));
-        assert_eq!(
-            decode(&codec::encode(&EventFetchRecord::first(state(5, None)))),
-            Some(EventFetchRecord::first(state(5, None)))
-        );
+        assert_eq!(decode(&codec::encode(&LastFetch::first(state(5, None)))), Some(LastFetch::first(state(5, None))));
     }
 }

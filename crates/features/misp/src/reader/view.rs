@@ -7,8 +7,8 @@ use cresset_interop::misp::server::{EventPortions, IndexEntry, ServedEvent};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
 
-/// The visible part of an event, with the local tags of the caller's organisation. It comes in portions, so that only one portion of a
-/// large event is in memory at a time.
+/// The visible part of an event, with the local tags of the caller's organisation. To save memory, a large event is read in
+/// *portions*, each of which is an event with only some of the attributes and objects.
 pub(crate) enum EventView {
     /// A single portion, already rebuilt.
     Small(Box<ServedEvent>),
@@ -29,14 +29,8 @@ pub(crate) struct LargeEventView {
 impl EventView {
     pub(super) fn of(portions: EventPortions) -> Result<Self, RebuildError> {
         let only = if portions.is_one() { portions.iter().next().transpose()? } else { None };
-        Ok(match only {
-            Some(event) => Self::from(event),
-            None => {
-                let large =
-                    LargeEventView { portions, local_tags: Vec::new(), status: None, own: None, is_brief: false };
-                Self::Large(Box::new(large))
-            }
-        })
+        let large = LargeEventView { portions, local_tags: Vec::new(), status: None, own: None, is_brief: false };
+        Ok(only.map_or_else(|| Self::Large(Box::new(large)), Self::from))
     }
 
     pub(super) fn with_local_tags<'t>(mut self, tags: impl Iterator<Item = &'t str>) -> Self {

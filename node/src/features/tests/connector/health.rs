@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cresset_gateway::HubFeature;
-use cresset_misp::connector::{EventSyncEntry as SyncEntry, EventSyncOutcome, SyncState};
+use cresset_misp::connector::{SyncEntry, SyncOutcome, SyncState};
 use tokio_util::sync::CancellationToken;
 
 use super::*;
@@ -113,7 +113,7 @@ async fn an_event_without_room_shows_in_the_health_and_is_listed_again() {
     // The last byte of a UUID chooses its shard of the state, which holds 2,000 events.
     let known: Vec<String> = (0..2_000).map(|number| format!("{number:08x}-0d3c-4a3d-9f5e-000000001001")).collect();
     let storage = open_features(&bench.alone, bench.folder.path(), bench.config.clone()).context.storage.clone();
-    let entry = SyncEntry::new(1_790_000_000, EventSyncOutcome::Unchanged, "");
+    let entry = SyncEntry::new(1_790_000_000, SyncOutcome::Unchanged, "");
     let entries = known.iter().map(|event| (ObjectUuid::parse_hyphenated(event).unwrap(), entry.clone())).collect();
     SyncState::open(SyncState::location(&storage, "national"), "national").unwrap().record(entries).unwrap();
     bench.content().list.extend(known.into_iter().map(|event| (event, 1_790_000_000, AT_HOME)));

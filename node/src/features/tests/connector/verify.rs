@@ -79,12 +79,9 @@ async fn what_was_given_without_reading_back_is_checked_once() {
         Arc::downgrade(&request),
     );
     let view = reader.get(&event).unwrap().unwrap().grant().digest();
-    let marks =
-        Some(connector::EventSyncProgress { was_pushed: true, view, ..connector::EventSyncProgress::default() });
-    let given = connector::EventSyncEntry {
-        marks,
-        ..connector::EventSyncEntry::new(1_790_000_000, connector::EventSyncOutcome::Pushed, "")
-    };
+    let marks = Some(connector::SyncProgress { was_pushed: true, view, ..connector::SyncProgress::default() });
+    let given =
+        connector::SyncEntry { marks, ..connector::SyncEntry::new(1_790_000_000, connector::SyncOutcome::Pushed, "") };
     let stored = SyncState::location(&storage, "national");
     SyncState::open(stored, "national").unwrap().record(vec![(event, given)]).unwrap();
     assert_eq!(bench.exchange(SyncDirection::Push).await, [(uuid(1), "given".to_owned())].into());

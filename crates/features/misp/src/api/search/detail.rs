@@ -1,10 +1,10 @@
 //! What JSON results include and leave out, by MISP's `include..`, `exclude..` and `no..` parameters.
 
-use cresset_interop::misp::server::{Fields, ServedEvent, is_local, is_true, number_of_name};
+use cresset_interop::misp::server::{Fields, is_local, is_true, number_of_name};
 use cresset_interop::misp::warninglist::WarningLists;
 use serde_json::{Value, json};
 
-use crate::api::params::pick;
+use crate::api::params::{members, pick};
 
 pub(super) const PARAMETERS: [&str; 13] = [
     "excludeGalaxy",
@@ -70,10 +70,6 @@ impl ResultDetailOptions {
         }
     }
 
-    pub(super) fn event(&self, event: &mut ServedEvent, lists: &WarningLists) {
-        self.element(event.fields_mut(), lists);
-    }
-
     pub(super) fn object(&self, event: &Fields, mut object: Fields, lists: &WarningLists) -> Value {
         self.add_event(&mut object, event);
         self.element(&mut object, lists);
@@ -125,7 +121,8 @@ impl ResultDetailOptions {
         }
     }
 
-    fn element(&self, element: &mut Fields, lists: &WarningLists) {
+    /// Applies the options to an event, object or attribute, and to everything inside it.
+    pub(super) fn element(&self, element: &mut Fields, lists: &WarningLists) {
         if self.without_attachments {
             element.remove("data");
         }
@@ -158,10 +155,6 @@ pub(super) fn warnings(attribute: &Fields, lists: &WarningLists) -> Vec<Value> {
         })
     });
     warnings.collect()
-}
-
-fn members<'f>(element: &'f Fields, list: &str) -> impl Iterator<Item = &'f Value> + use<'f> {
-    element.get(list).and_then(Value::as_array).into_iter().flatten()
 }
 
 fn append(element: &mut Fields, list: &str, members: impl Iterator<Item = Value>) {

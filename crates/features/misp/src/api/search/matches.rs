@@ -7,6 +7,7 @@ use cresset_interop::stix::{ConvertedResults, convert_attributes, convert_object
 use serde_json::Value;
 
 use super::form::{ReturnFormat, SearchOutputOptions};
+use crate::api::params::members;
 
 pub(super) struct PortionMatches<'e> {
     /// Sort key and rendered text of each match (`None` if the format cannot express it). Lazy, as each may repeat a long title.
@@ -31,7 +32,9 @@ pub(super) fn find<'e>(
     let of_objects =
         form.scope == RestSearchScope::Objects && matches!(form.format, ReturnFormat::Json | ReturnFormat::Stix);
     let found: Vec<ElementMatch<'e>> = if of_objects {
-        let is_found = |object: &&Fields| attributes_of(object).any(|attribute| accepts(Some(object), attribute));
+        let is_found = |object: &&Fields| {
+            members(object, "Attribute").filter_map(Value::as_object).any(|attribute| accepts(Some(object), attribute))
+        };
         event.objects().filter(is_found).map(|object| (Some(object), object)).collect()
     } else {
         event.attributes().filter(|(object, attribute)| accepts(*object, attribute)).collect()
@@ -74,10 +77,6 @@ fn each<'e>(
 fn stix(ConvertedResults { results, shared }: ConvertedResults) -> RenderedMatches<'static> {
     let text = |objects: Vec<Value>| Some(objects.iter().map(Value::to_string).collect::<Vec<_>>().join(","));
     (Box::new(results.into_iter().map(text)), shared)
-}
-
-fn attributes_of(object: &Fields) -> impl Iterator<Item = &Fields> {
-    object.get("Attribute").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_object)
 }
 
 fn narrowed(object: &Fields, criteria: &SearchCriteria) -> Fields {

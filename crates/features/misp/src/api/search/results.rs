@@ -76,12 +76,9 @@ impl RestSearchPage {
     pub(super) fn add(&mut self, mut found: PortionMatches<'_>) -> bool {
         let taken = |results: &Self| results.count + results.sorted.as_ref().map_or(0, |sorted| sorted.arrived);
         let before = taken(self);
-        let has_room = found.results.all(|(key, text)| match text {
-            Some(text) => self.add_one(key, text),
-            None => {
-                self.skipped += 1;
-                true
-            }
+        let has_room = found.results.all(|(key, text)| {
+            self.skipped += usize::from(text.is_none());
+            text.is_none_or(|text| self.add_one(key, text))
         });
         if taken(self) > before {
             found.shared.into_iter().for_each(|object| self.shared.add(object));
