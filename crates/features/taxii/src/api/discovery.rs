@@ -1,7 +1,5 @@
 //! Discovery, API root and collection resources.
 
-use std::sync::Arc;
-
 use axum::extract::State;
 use axum::http::header::HOST;
 use axum::http::uri::Authority;
@@ -10,7 +8,7 @@ use axum::response::Response;
 use cresset_gateway::{Caller, HttpError};
 use serde_json::{Value, json};
 
-use super::TaxiiServerState;
+use super::Server;
 use super::media::{TaxiiErrorResponses, TaxiiRequest, respond};
 use crate::TAXII_MEDIA_TYPE;
 use crate::read::Collection;
@@ -22,12 +20,7 @@ const API_ROOT: &str = "/taxii2/cti/";
 #[utoipa::path(get, path = "/taxii2/", tag = "TAXII", responses(
     (status = 200, description = "The discovery resource.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses,
 ))]
-pub(super) async fn server(
-    State(server): State<Arc<TaxiiServerState>>,
-    _: TaxiiRequest,
-    uri: Uri,
-    headers: HeaderMap,
-) -> Response {
+pub(super) async fn server(State(server): Server, _: TaxiiRequest, uri: Uri, headers: HeaderMap) -> Response {
     // Not every client resolves a relative URL.
     let host = headers.get(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
     let root = match host.as_ref().or(uri.authority()) {
@@ -52,10 +45,7 @@ pub(super) async fn api_root(_: TaxiiRequest) -> Response {
 #[utoipa::path(get, path = "/taxii2/cti/collections/", tag = "TAXII", responses(
     (status = 200, description = "The collections resource.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses,
 ))]
-pub(super) async fn collections(
-    State(server): State<Arc<TaxiiServerState>>,
-    TaxiiRequest { caller, .. }: TaxiiRequest,
-) -> Response {
+pub(super) async fn collections(State(server): Server, TaxiiRequest { caller, .. }: TaxiiRequest) -> Response {
     let all = Collection::of(&caller, &server.hub);
     let collections: Vec<Value> = all.iter().map(|collection| resource(collection, &caller)).collect();
     respond(StatusCode::OK, &json!({ "collections": collections }))
@@ -69,10 +59,7 @@ pub(super) async fn collections(
     params(("collection" = String, Path, description = "The collection's id or alias.", example = "all")),
     responses((status = 200, description = "The collection resource.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn collection(
-    State(server): State<Arc<TaxiiServerState>>,
-    call: TaxiiRequest,
-) -> Result<Response, HttpError> {
+pub(super) async fn collection(State(server): Server, call: TaxiiRequest) -> Result<Response, HttpError> {
     Ok(respond(StatusCode::OK, &resource(&server.collection(&call.caller, &call.collection)?, &call.caller)))
 }
 

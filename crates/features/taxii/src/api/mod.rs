@@ -10,17 +10,18 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use cresset_gateway::limits::KeyedSemaphore;
 use cresset_gateway::{Caller, GatewayContext, HttpError, HubInfo, read_as};
-use cresset_hub::access::{CarriedMarkings, OutputTarget, Reader};
-use cresset_policy::ExportSurface;
+use cresset_hub::access::Reader;
 use cresset_protocol::ids::ObjectUuid;
 use tokio::sync::Semaphore;
 use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
 use utoipa_axum::routes;
 
-use crate::read::{Collection, CollectionPage, StixReadSession, StixRepository, TaxiiFilter};
+use crate::read::{Collection, CollectionPage, OUTPUT, StixReadSession, StixRepository, TaxiiFilter};
 use crate::write::{TaxiiStatusStore, TaxiiWriter};
 
 pub(crate) use media::ERROR_FORMAT;
+
+type Server = axum::extract::State<Arc<TaxiiServerState>>;
 
 /// Maximum envelopes processed concurrently. Each is held entirely in memory.
 const UPLOADS_MAX: usize = 2;
@@ -62,29 +63,18 @@ impl TaxiiServerState {
     ) -> Result<T, HttpError> {
         let library = self.library.clone();
         let account = caller.clone();
-        read_as(
-            &self.library.access,
-            caller,
-            OutputTarget::machine(ExportSurface::Taxii, CarriedMarkings::Exercise),
-            move |reader| {
-                let page = StixReadSession::new(&library, reader)?.page(&collection, &filter)?;
-                for &slot in &page.ahead {
-                    let (library, access, account) = (library.clone(), library.access.clone(), account.clone());
-                    let open = move |reader: &Reader<'_>| Ok(StixReadSession::new(&library, reader)?.read_ahead(slot)?);
-                    // Errors are ignored here, and surface when a page reaches that document.
-                    tokio::spawn(async move {
-                        read_as(
-                            &access,
-                            account,
-                            OutputTarget::machine(ExportSurface::Taxii, CarriedMarkings::Exercise),
-                            open,
-                        )
-                        .await
-                    });
-                }
-                Ok(make(page))
-            },
-        )
+        read_as(&self.library.access, caller, OUTPUT, move |reader| {
+            let page = StixReadSession::new(&library, reader)?.page(&collection, &filter)?;
+            for &slot in &page.ahead {
+                let library = library.clone();
+                let access = library.access.clone();
+                let account = account.clone();
+                let open = move |reader: &Reader<'_>| Ok(StixReadSession::new(&library, reader)?.read_ahead(slot)?);
+                // Errors are ignored here, and surface when a page reaches that document.
+                tokio::spawn(async move { read_as(&access, account, OUTPUT, open).await });
+            }
+            Ok(make(page))
+        })
         .await
     }
 }

@@ -1,7 +1,6 @@
 //! Lists of objects, of their manifest records and of their versions.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::{HeaderValue, StatusCode};
@@ -13,7 +12,7 @@ use tokio::time::Instant;
 use utoipa::IntoParams;
 
 use super::media::{TaxiiErrorResponses, TaxiiRequest, respond_with};
-use super::{TaxiiServerState, not_found};
+use super::{Server, TaxiiServerState, not_found};
 use crate::read::{CollectionPage, PagedObject, TaxiiFilter, VersionFilter};
 use crate::time::UnixMicros;
 use crate::{ADDED_FIRST, ADDED_LAST, TAXII_MEDIA_TYPE};
@@ -86,10 +85,7 @@ struct ObjectMatchParams {
     params(CollectionPathParams, TaxiiPagingParams, ObjectMatchParams, VersionMatchParams),
     responses((status = 200, description = "An envelope.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn list(
-    State(server): State<Arc<TaxiiServerState>>,
-    call: TaxiiRequest,
-) -> Result<Response, HttpError> {
+pub(super) async fn list(State(server): Server, call: TaxiiRequest) -> Result<Response, HttpError> {
     search(&server, call, envelope).await
 }
 
@@ -101,10 +97,7 @@ pub(super) async fn list(
     params(CollectionPathParams, TaxiiPagingParams, ObjectMatchParams, VersionMatchParams),
     responses((status = 200, description = "A manifest.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn manifest(
-    State(server): State<Arc<TaxiiServerState>>,
-    call: TaxiiRequest,
-) -> Result<Response, HttpError> {
+pub(super) async fn manifest(State(server): Server, call: TaxiiRequest) -> Result<Response, HttpError> {
     let record = |found: PagedObject<'_>| {
         let id = &found.object.id;
         let added = found.added.to_string();
@@ -122,10 +115,7 @@ pub(super) async fn manifest(
     params(ObjectPathParams, TaxiiPagingParams, VersionMatchParams),
     responses((status = 200, description = "An envelope.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn one(
-    State(server): State<Arc<TaxiiServerState>>,
-    call: TaxiiRequest,
-) -> Result<Response, HttpError> {
+pub(super) async fn one(State(server): Server, call: TaxiiRequest) -> Result<Response, HttpError> {
     let filter = TaxiiFilter::parse(call.query.as_deref(), VersionFilter::last())?;
     look_up(&server, call, filter, envelope).await
 }
@@ -138,14 +128,9 @@ pub(super) async fn one(
     params(ObjectPathParams, TaxiiPagingParams),
     responses((status = 200, description = "A versions resource.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn versions(
-    State(server): State<Arc<TaxiiServerState>>,
-    call: TaxiiRequest,
-) -> Result<Response, HttpError> {
-    let filter = TaxiiFilter {
-        versions: VersionFilter::all(),
-        ..TaxiiFilter::parse(call.query.as_deref(), VersionFilter::all())?
-    };
+pub(super) async fn versions(State(server): Server, call: TaxiiRequest) -> Result<Response, HttpError> {
+    let mut filter = TaxiiFilter::parse(call.query.as_deref(), VersionFilter::all())?;
+    filter.versions = VersionFilter::all();
     let make = |page: CollectionPage| {
         let mut seen = HashSet::new();
         let versions = page.objects().map(|found| found.version()).filter(|version| seen.insert(version.clone()));

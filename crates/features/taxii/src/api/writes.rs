@@ -1,7 +1,5 @@
 //! Adding and deleting objects.
 
-use std::sync::Arc;
-
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
@@ -14,7 +12,7 @@ use tokio::time::Instant;
 
 use super::media::{TaxiiErrorResponses, TaxiiRequest, check_content_type, respond, respond_with};
 use super::objects::{CollectionPathParams, ObjectPathParams, VersionMatchParams};
-use super::{TaxiiServerState, not_found};
+use super::{Server, TaxiiServerState, not_found};
 use crate::TAXII_MEDIA_TYPE;
 use crate::read::{TaxiiFilter, VersionFilter};
 use crate::write::{ENVELOPE_BYTES_MAX, Envelope, StatusResource};
@@ -31,7 +29,7 @@ use crate::write::{ENVELOPE_BYTES_MAX, Envelope, StatusResource};
     responses((status = 202, description = "The objects are stored, except for the failures.", content_type = TAXII_MEDIA_TYPE, body = StatusResource), TaxiiErrorResponses),
 )]
 pub(super) async fn add(
-    State(server): State<Arc<TaxiiServerState>>,
+    State(server): Server,
     call: TaxiiRequest,
     headers: HeaderMap,
     body: Body,
@@ -63,10 +61,7 @@ pub(super) async fn add(
     params(("id" = String, Path, description = "Id of the status.")),
     responses((status = 200, description = "The status resource.", content_type = TAXII_MEDIA_TYPE, body = StatusResource), TaxiiErrorResponses),
 )]
-pub(super) async fn status(
-    State(server): State<Arc<TaxiiServerState>>,
-    call: TaxiiRequest,
-) -> Result<Response, HttpError> {
+pub(super) async fn status(State(server): Server, call: TaxiiRequest) -> Result<Response, HttpError> {
     blocking(move || {
         let status = call.id.parse().map_or(Ok(None), |id| server.statuses.get(call.caller.id, id))?;
         Ok(respond(StatusCode::OK, &status.ok_or_else(|| not_found("status"))?))
@@ -83,18 +78,13 @@ pub(super) async fn status(
     params(ObjectPathParams, VersionMatchParams),
     responses((status = 200, description = "The object was withdrawn.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn delete(
-    State(server): State<Arc<TaxiiServerState>>,
-    call: TaxiiRequest,
-) -> Result<Response, HttpError> {
+pub(super) async fn delete(State(server): Server, call: TaxiiRequest) -> Result<Response, HttpError> {
     check_writable(&server, &call)?;
     let started = Instant::now();
     let shared = server.clone();
     let caller = call.caller.clone();
-    let filter = TaxiiFilter {
-        ids: [call.id.clone()].into(),
-        ..TaxiiFilter::parse(call.query.as_deref(), VersionFilter::all())?
-    };
+    let mut filter = TaxiiFilter::parse(call.query.as_deref(), VersionFilter::all())?;
+    filter.ids = [call.id.clone()].into();
     let conflict = |error: ServiceError| match error.kind {
         ErrorKind::Invalid => HttpError::new(StatusCode::CONFLICT, error.message),
         _ => error.into(),

@@ -137,14 +137,9 @@ impl Connector for ScheduledPoller {
 
 impl Poller {
     pub(crate) fn new(config: SourceConfig, context: &GatewayContext, writer: Arc<TaxiiWriter>) -> Self {
+        let schedule = ConnectorSchedule::every(config.every);
         let poller = Self {
-            handle: ConnectorHandle::new(
-                &context.hub,
-                "taxii",
-                &config.name,
-                ConnectorDirection::Pull,
-                ConnectorSchedule::every(config.every),
-            ),
+            handle: ConnectorHandle::new(&context.hub, "taxii", &config.name, ConnectorDirection::Pull, schedule),
             config,
             hub: context.hub.clone(),
             writer,
@@ -225,7 +220,7 @@ impl Poller {
         let now = self.hub.now().0;
         let since = *state.failing_since.get_or_insert(now);
         let is_overdue = error.cause != PollErrorKind::Throttled && now >= since.saturating_add(INCOMPLETE_WAIT_S);
-        // Missing pages may restrict the received objects, so wait for them, but not for ever.
+        // A report on a missing page may give the received objects a stricter TLP, so publish them only after a long wait.
         if is_overdue && received > 0 {
             self.store(state, &mut pass).await?;
         }
@@ -298,11 +293,10 @@ impl Poller {
         self.save(state).map_err(|error| PollErrorKind::PositionLost.of(&error))
     }
 
-    /// A system of the hub's own organisation. Each source owns its objects, so that one cannot withdraw another's.
+    /// The account that publishes polled objects. Each source has its own, so that it cannot withdraw other sources' objects.
     fn account(&self) -> Account {
         let name = format!("taxii/{}", self.config.name);
-        let uuid = source_organisation(&name);
-        let organisation = Organisation { uuid, name: name.clone(), sector: None, public_body: true };
+        let organisation = Organisation { public_body: true, ..Organisation::new(source_organisation(&name), &name) };
         Account { publishes: true, ..Account::of_connector(&name, organisation) }
     }
 

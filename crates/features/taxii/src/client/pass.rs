@@ -74,10 +74,8 @@ impl PollCursor {
     pub(super) fn position(&self) -> (Option<String>, Option<PollResumePoint>) {
         let text = |time: Timestamp| format!("{time:.6}");
         let next = self.next.clone().filter(|_| self.next_is_position);
-        (
-            self.after.map(text),
-            next.map(|next| PollResumePoint { next, latest: self.latest.map(text), received: self.received }),
-        )
+        let resume = next.map(|next| PollResumePoint { next, latest: self.latest.map(text), received: self.received });
+        (self.after.map(text), resume)
     }
 
     /// Whether repeating the request returns the same page.

@@ -2,7 +2,6 @@
 
 use cresset_gateway::HubInfo;
 use cresset_gateway::accounts::Account;
-use cresset_policy::ClientKind;
 use cresset_protocol::ids::GroupId;
 use cresset_protocol::object::marking::{Marking, Tlp};
 use uuid::Uuid;
@@ -29,26 +28,17 @@ pub(crate) struct Collection {
 impl Collection {
     /// The collections visible to an account. A constituent sees only those of its own sharing groups.
     pub(crate) fn of(account: &Account, hub: &HubInfo) -> Vec<Self> {
-        let new = |alias: String, title: String, scope| Self {
-            id: Uuid::new_v5(&NAMESPACE, alias.as_bytes()),
-            alias,
-            title,
-            scope,
-        };
+        let id = |alias: &str| Uuid::new_v5(&NAMESPACE, alias.as_bytes());
+        let new = |alias: String, title: String, scope| Self { id: id(&alias), alias, title, scope };
         let all = new("all".to_owned(), "Everything".to_owned(), CollectionScope::All);
         let ceilings = [("clear", Tlp::Clear), ("green", Tlp::Green), ("amber", Tlp::Amber)].map(|(name, tlp)| {
             new(format!("tlp-{name}"), format!("Up to {}", tlp.label()), CollectionScope::UpTo(tlp))
         });
         let membership = hub.membership();
-        let groups = membership.groups.values();
-        let groups =
-            groups.filter(|group| account.kind != ClientKind::Constituent || account.groups.contains(&group.id));
-        let groups = groups.map(|group| {
-            new(
-                format!("group-{}", group.id),
-                format!("Sharing group {}", group.name),
-                CollectionScope::Group(group.id),
-            )
+        let is_listed = |id| !account.is_constituent() || account.groups.contains(&id);
+        let groups = membership.groups.values().filter(|group| is_listed(group.id)).map(|group| {
+            let title = format!("Sharing group {}", group.name);
+            new(format!("group-{}", group.id), title, CollectionScope::Group(group.id))
         });
         [all].into_iter().chain(ceilings).chain(groups).collect()
     }

@@ -57,7 +57,7 @@ impl<'a> StixReadSession<'a> {
         Ok(Self { library, reader, seniority, owners, known: HashMap::new(), open: HashMap::new(), open_bytes: 0 })
     }
 
-    /// `None` if the document is hidden, or has changed since it got the slot.
+    /// Looks up the document of a timeline slot; `None` if the reader may not see it, or if it has a newer version by now.
     pub(super) fn holder(&self, slot: TimelineSlot) -> Result<Option<VisibleDocument>, StoreError> {
         let current = self.reader.current(&slot.document)?;
         let Some(handle) = current.filter(|handle| handle.object.version == slot.version) else { return Ok(None) };
@@ -139,8 +139,8 @@ impl<'a> StixReadSession<'a> {
         Ok(holders)
     }
 
-    /// Whether the object at `position` is a requested version, and its least restricted, newest copy. Only the owner's versions
-    /// are compared, so nobody can hide or supersede another's object by publishing its id.
+    /// Whether to serve the object at `position`. Its version must be requested, and no copy in `others` may be newer or less
+    /// restricted. Only the owner's copies count, so nobody can hide an object by publishing its id.
     pub(super) fn is_selected(
         &mut self,
         (holder, document, position): (&VisibleDocument, &Arc<StixDocumentView>, usize),
@@ -159,14 +159,12 @@ impl<'a> StixReadSession<'a> {
         let mut has_older = false;
         let mut has_newer = false;
         for other in compared {
-            let opened = if std::ptr::eq(other, holder) { Some(document.clone()) } else { self.open(other)? };
+            let is_holder = std::ptr::eq(other, holder);
+            let opened = if is_holder { Some(document.clone()) } else { self.open(other)? };
             if let Some(opened) = &opened {
                 // A copy inside a stricter report inherits that report's marking, so it does not supersede this copy.
-                let is_stricter =
-                    |copy: &ServedStixObject| !std::ptr::eq(other, holder) && copy.marking.tlp > object.marking.tlp;
-                let counts = |(_, copy): &(usize, &ServedStixObject)| {
-                    std::ptr::eq(other, holder) || collection.includes(&copy.marking)
-                };
+                let is_stricter = |copy: &ServedStixObject| !is_holder && copy.marking.tlp > object.marking.tlp;
+                let counts = |(_, copy): &(usize, &ServedStixObject)| is_holder || collection.includes(&copy.marking);
                 if let Some((position, copy)) = opened.with_version(&object.id, object.time).next_back().filter(counts)
                 {
                     let is_later = other.slot.added(position) > added && !is_stricter(copy);

@@ -42,7 +42,7 @@ pub(crate) fn term_of(id: &str) -> SearchTerm {
     SearchTerm::Element(uuid_of(id).unwrap_or(ObjectUuid([0; 16])))
 }
 
-/// The objects of a view. The hub caches them until the document is withdrawn.
+/// The STIX objects that one reader sees in a document. The hub caches them until the document is withdrawn.
 pub(crate) struct StixDocumentView {
     pub(crate) objects: Vec<ServedStixObject>,
     /// Indexes into `objects`, sorted by id, version and position.
@@ -51,7 +51,7 @@ pub(crate) struct StixDocumentView {
 }
 
 impl StixDocumentView {
-    /// `None` if the view cannot be rebuilt.
+    /// Converts the visible part of a document to STIX. Logs an error and returns `None` if that fails.
     pub(crate) fn of(formats: &Formats, view: &VerifiedView) -> Option<Self> {
         let uuid = view.share().uuid;
         let warn = |error: &_| tracing::warn!(object = %uuid.hyphenated(), %error, "cannot convert an object to STIX");

@@ -13,10 +13,11 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{AccessService, AccountId};
+use cresset_hub::access::{AccessService, AccountId, CarriedMarkings, OutputTarget};
 use cresset_hub::publish::ObjectLocks;
 use cresset_hub::publish::Publisher;
 use cresset_interop::Formats;
+use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
 
 pub(crate) use collection::Collection;
@@ -26,6 +27,8 @@ pub(crate) use filter::{TaxiiFilter, VersionFilter};
 pub(crate) use page::{CollectionPage, PagedObject};
 use timeline::Timeline;
 
+/// The channel for which policy filters everything that is read over TAXII.
+pub(crate) const OUTPUT: OutputTarget = OutputTarget::machine(ExportSurface::Taxii, CarriedMarkings::Exercise);
 /// Maximum entries in the `hints` cache.
 const HINTS_MAX: u64 = 200_000;
 

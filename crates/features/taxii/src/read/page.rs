@@ -82,7 +82,7 @@ impl CollectionPage {
 }
 
 /// A page that is being filled.
-struct CollectionPageBuilder<'s> {
+struct PageBuilder<'s> {
     collection: &'s Collection,
     filter: &'s TaxiiFilter,
     /// The documents of each id, if the filter names ids.
@@ -94,18 +94,13 @@ struct CollectionPageBuilder<'s> {
 impl StixReadSession<'_> {
     /// Builds a page. Its cost depends on the page size and the objects filtered out, not on the objects before the cursor.
     pub(crate) fn page(&mut self, collection: &Collection, filter: &TaxiiFilter) -> Result<CollectionPage, StoreError> {
-        let mut search = CollectionPageBuilder {
-            collection,
-            filter,
-            by_id: HashMap::new(),
-            page: CollectionPage::default(),
-            began: Instant::now(),
-        };
+        let page = CollectionPage::default();
+        let mut search = PageBuilder { collection, filter, by_id: HashMap::new(), page, began: Instant::now() };
         if filter.ids.is_empty() { self.walk_timeline(&mut search) } else { self.look_up_ids(&mut search) }?;
         Ok(search.page)
     }
 
-    fn walk_timeline(&mut self, search: &mut CollectionPageBuilder<'_>) -> Result<(), StoreError> {
+    fn walk_timeline(&mut self, search: &mut PageBuilder<'_>) -> Result<(), StoreError> {
         let mut after = search.filter.after;
         loop {
             let slots = self.library.timeline.after(after)?;
@@ -123,7 +118,7 @@ impl StixReadSession<'_> {
         }
     }
 
-    fn note_ahead(&self, following: &[TimelineSlot], search: &mut CollectionPageBuilder<'_>) -> Result<(), StoreError> {
+    fn note_ahead(&self, following: &[TimelineSlot], search: &mut PageBuilder<'_>) -> Result<(), StoreError> {
         let count = if search.filter.limit >= READ_AHEAD_LIMIT_MIN { READ_AHEAD_DOCUMENTS } else { 0 };
         for slot in following.iter().take(count) {
             let Some(holder) = self.holder(*slot)? else { continue };
@@ -134,7 +129,7 @@ impl StixReadSession<'_> {
         Ok(())
     }
 
-    fn look_up_ids(&mut self, search: &mut CollectionPageBuilder<'_>) -> Result<(), StoreError> {
+    fn look_up_ids(&mut self, search: &mut PageBuilder<'_>) -> Result<(), StoreError> {
         let TaxiiFilter { ids, versions, after, .. } = search.filter;
         let is_history = versions.all || versions.first || !versions.exact.is_empty();
         let mut by_date = BTreeMap::new();
@@ -194,12 +189,8 @@ impl StixReadSession<'_> {
         }
     }
 
-    fn add_document(
-        &mut self,
-        holder: &VisibleDocument,
-        search: &mut CollectionPageBuilder<'_>,
-    ) -> Result<(), StoreError> {
-        let CollectionPageBuilder { collection, filter, by_id, page, began } = search;
+    fn add_document(&mut self, holder: &VisibleDocument, search: &mut PageBuilder<'_>) -> Result<(), StoreError> {
+        let PageBuilder { collection, filter, by_id, page, began } = search;
         let Some(document) = self.open(holder)? else { return Ok(()) };
         let slot = holder.slot;
         let start = holder.slot.position_after(filter.after);

@@ -169,11 +169,8 @@ impl Timeline {
             && slot.version < live.handle.object.version
             && self.access.added_with(&live.handle)? <= slot.version
         {
-            let row = codec::encode(&TimelineSlot {
-                version: live.handle.object.version,
-                leaf: live.handle.object.index,
-                ..slot
-            });
+            let object = live.handle.object;
+            let row = codec::encode(&TimelineSlot { version: object.version, leaf: object.index, ..slot });
             let names = [format!("{BY_DATE}{}", slot.last.key()), by_document(document)];
             changes.extend(names.map(|name| (name, Some(row.clone()))));
             return Ok(());

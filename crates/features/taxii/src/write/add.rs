@@ -4,9 +4,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use cresset_gateway::accounts::Account;
-use cresset_hub::access::{AccessAction, CarriedMarkings, OutputTarget, Reader};
-use cresset_hub::error::{ErrorKind, ServiceError};
-use cresset_policy::ExportSurface;
+use cresset_hub::access::{AccessAction, Reader};
+use cresset_hub::error::ErrorKind;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
@@ -15,8 +14,8 @@ use serde_json::Value;
 
 use super::context::with_context;
 use super::envelope::{Envelope, EnvelopeValidation, ObjectStatusDetail, PostedObject};
-use super::{BundleReleaseMode, DocumentOwnerRecord, DraftBundle, IntakeSteps, TaxiiWriter};
-use crate::read::{StixReadSession, term_of};
+use super::{BundleReleaseMode, DocumentOwnerRecord, DraftBundle, IntakeSteps, Result, TaxiiWriter};
+use crate::read::{OUTPUT, StixReadSession, term_of};
 use crate::time::UnixMicros;
 
 /// Maximum documents searched, newest first, for an identical copy of an object.
@@ -41,7 +40,7 @@ pub(crate) struct AddObjectsResult {
 
 /// How a posted object compares with the objects that the account can already read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum PostedObjectStatus {
+enum PostedStatus {
     New,
     Changed,
     Known,
@@ -50,18 +49,9 @@ enum PostedObjectStatus {
 impl TaxiiWriter {
     /// Publishes an envelope's new objects, or submits them for review if the account may not publish. `label` applies to objects
     /// without a TLP. On error, nothing is stored.
-    pub(crate) fn add(
-        &self,
-        by: &Account,
-        envelope: &Envelope<'_>,
-        label: Option<Tlp>,
-    ) -> Result<AddObjectsResult, ServiceError> {
+    pub(crate) fn add(&self, by: &Account, envelope: &Envelope<'_>, label: Option<Tlp>) -> Result<AddObjectsResult> {
         let request = Arc::new(());
-        let reader = self.library.access.reader(
-            by.principal(),
-            OutputTarget::machine(ExportSurface::Taxii, CarriedMarkings::Exercise),
-            Arc::downgrade(&request),
-        );
+        let reader = self.library.access.reader(by.principal(), OUTPUT, Arc::downgrade(&request));
         let requested = UnixMicros::now().to_string();
         let (objects, failures) = envelope.validate(&requested);
         let mut admission = EnvelopeValidation { objects, failures, label };
@@ -103,11 +93,7 @@ impl TaxiiWriter {
     }
 
     /// Rejects objects that were erased or withdrawn, unless the account can still read them elsewhere.
-    fn refuse_withdrawn(
-        &self,
-        reader: &Reader<'_>,
-        admission: &mut EnvelopeValidation<'_>,
-    ) -> Result<(), ServiceError> {
+    fn refuse_withdrawn(&self, reader: &Reader<'_>, admission: &mut EnvelopeValidation<'_>) -> Result<()> {
         let mut causes = HashMap::new();
         let mut suspects = Vec::new();
         for (object, cause) in admission.objects.iter().zip(self.suppressed(&admission.objects)?) {
@@ -128,43 +114,33 @@ impl TaxiiWriter {
         by: &Account,
         reader: &Reader<'_>,
         admission: &EnvelopeValidation<'_>,
-    ) -> Result<AddObjectsResult, ServiceError> {
+    ) -> Result<AddObjectsResult> {
         let objects = admission.objects.as_slice();
         let label = admission.label;
         let novelty = self.compare(reader, objects, label.is_some())?;
-        let of_kind = |is_wanted: fn(PostedObjectStatus) -> bool| {
+        let of_kind = |is_wanted: fn(PostedStatus) -> bool| {
             objects.iter().zip(&novelty).filter(move |(_, novelty)| is_wanted(**novelty)).map(|(one, _)| &one.detail)
         };
-        let added: Vec<ObjectStatusDetail> = of_kind(|novelty| novelty != PostedObjectStatus::Known).cloned().collect();
-        let known = of_kind(|novelty| novelty == PostedObjectStatus::Known).cloned().collect();
+        let added: Vec<ObjectStatusDetail> = of_kind(|novelty| novelty != PostedStatus::Known).cloned().collect();
+        let known = of_kind(|novelty| novelty == PostedStatus::Known).cloned().collect();
         if added.is_empty() {
             return Ok(AddObjectsResult { known, ..AddObjectsResult::default() });
         }
-        let is_new: Vec<bool> = novelty.iter().map(|novelty| *novelty != PostedObjectStatus::Known).collect();
+        let is_new: Vec<bool> = novelty.iter().map(|novelty| *novelty != PostedStatus::Known).collect();
         let intake = if label.is_some() { IntakeSteps::Full(label) } else { IntakeSteps::Numbering };
         let draft = self.draft_of(&by.organisation.uuid, &with_context(objects, &is_new), intake)?;
         let owner = DocumentOwnerRecord { organisation: by.organisation.uuid, account: by.id };
-        let kept = self.store(
-            by,
-            owner,
-            &draft,
-            if by.publishes { BundleReleaseMode::AfterHold } else { BundleReleaseMode::AfterReview },
-        )?;
+        let release = if by.publishes { BundleReleaseMode::AfterHold } else { BundleReleaseMode::AfterReview };
+        let kept = self.store(by, owner, &draft, release)?;
         tracing::info!(account = %by.id, object = %draft.uuid.hyphenated(), objects = added.len(), "added STIX objects");
-        let changed =
-            of_kind(|novelty| novelty == PostedObjectStatus::Changed).map(|detail| detail.id.as_str()).collect();
+        let changed = of_kind(|novelty| novelty == PostedStatus::Changed).map(|detail| detail.id.as_str()).collect();
         let note = self.finish(by, reader, &draft, &changed, &added);
         let note = note.or(kept.map(|reason| format!("Published at this hub only: {reason}.")));
-        Ok(AddObjectsResult {
-            document: Some(draft.uuid.hyphenated()),
-            added,
-            known,
-            note,
-            ..AddObjectsResult::default()
-        })
+        let document = Some(draft.uuid.hyphenated());
+        Ok(AddObjectsResult { document, added, known, note, ..AddObjectsResult::default() })
     }
 
-    /// The document is stored, so nothing here may fail the request. Returns a warning for its author.
+    /// Logs the new document, and withdraws the versions that it restricts. It is stored already, so an error becomes a warning.
     fn finish(
         &self,
         by: &Account,
@@ -195,10 +171,7 @@ impl TaxiiWriter {
         is_labelled: bool,
     ) -> Result<Vec<&'e str>, StoreError> {
         let novelty = objects.iter().zip(self.compare(reader, objects, is_labelled)?);
-        Ok(novelty
-            .filter(|(_, novelty)| *novelty != PostedObjectStatus::Known)
-            .map(|(object, _)| object.json)
-            .collect())
+        Ok(novelty.filter(|(_, novelty)| *novelty != PostedStatus::Known).map(|(object, _)| object.json).collect())
     }
 
     fn compare(
@@ -206,14 +179,14 @@ impl TaxiiWriter {
         reader: &Reader<'_>,
         objects: &[PostedObject<'_>],
         is_labelled: bool,
-    ) -> Result<Vec<PostedObjectStatus>, StoreError> {
+    ) -> Result<Vec<PostedStatus>, StoreError> {
         let mut session = StixReadSession::new(&self.library, reader)?;
         let stored = objects.iter().filter(|object| object.may_be_stored);
         let mut found = session.holders_each(stored.map(|object| object.detail.id.as_str()))?.into_iter();
         let mut all = Vec::with_capacity(objects.len());
         for object in objects {
             let holders = if object.may_be_stored { found.next().unwrap_or_default() } else { Vec::new() };
-            let mut novelty = PostedObjectStatus::New;
+            let mut novelty = PostedStatus::New;
             for holder in holders.iter().take(COMPARED_MAX) {
                 let Some(document) = session.open(holder)? else { continue };
                 let ObjectStatusDetail { id, version, .. } = &object.detail;
@@ -221,11 +194,11 @@ impl TaxiiWriter {
                 let copies = document.with_version(id, version.parse().ok()).chain(document.with_version(id, None));
                 let mut copies = copies.take(COPIES_MAX).map(|(_, copy)| copy);
                 if copies.any(|copy| is_same(object.json, &copy.json, is_labelled || copy.marking.tlp_is_default)) {
-                    novelty = PostedObjectStatus::Known;
+                    novelty = PostedStatus::Known;
                     break;
                 }
                 if document.with_id(id).next().is_some() {
-                    novelty = PostedObjectStatus::Changed;
+                    novelty = PostedStatus::Changed;
                 }
             }
             all.push(novelty);
@@ -238,7 +211,7 @@ pub(super) fn is_definition(id: &str) -> bool {
     id.contains("-definition--")
 }
 
-pub(super) fn is_invalid<T>(result: &Result<T, ServiceError>) -> bool {
+pub(super) fn is_invalid<T>(result: &Result<T>) -> bool {
     result.as_ref().is_err_and(|error| error.kind == ErrorKind::Invalid)
 }
 

@@ -4,20 +4,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_gateway::accounts::Account;
-use cresset_hub::access::{CarriedMarkings, OutputTarget, Query, Reader, SearchTerm};
+use cresset_hub::access::{Query, Reader, SearchTerm};
 use cresset_hub::error::ServiceError;
-use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
+use cresset_hub::withdrawal::Class;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::stix::graph::Graph;
-use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::view::VerifiedView;
 use jiff::Timestamp;
 
 use super::envelope::Envelope;
 use super::pending::PendingLocation;
-use super::{BundleReleaseMode, DocumentOwnerRecord, DraftBundle, IntakeSteps, TaxiiWriter};
-use crate::read::{ServedStixObject, StixDocumentView, TaxiiFilter, uuid_of};
+use super::{BundleReleaseMode, DocumentOwnerRecord, DraftBundle, IntakeSteps, Result, TaxiiWriter};
+use crate::read::{OUTPUT, ServedStixObject, StixDocumentView, TaxiiFilter, uuid_of};
 
 /// A document of the caller's organisation, as far as the caller sees it.
 struct OwnedStixDocument {
@@ -30,13 +29,9 @@ struct OwnedStixDocument {
 
 impl TaxiiWriter {
     /// Deletes the versions of an object that the account's organisation has added and the filter selects; `false` if there are none.
-    pub(crate) fn delete(&self, by: &Account, filter: &TaxiiFilter) -> Result<bool, ServiceError> {
+    pub(crate) fn delete(&self, by: &Account, filter: &TaxiiFilter) -> Result<bool> {
         let request = Arc::new(());
-        let reader = self.library.access.reader(
-            by.principal(),
-            OutputTarget::machine(ExportSurface::Taxii, CarriedMarkings::Exercise),
-            Arc::downgrade(&request),
-        );
+        let reader = self.library.access.reader(by.principal(), OUTPUT, Arc::downgrade(&request));
         let _deleting = self.deleting.lock();
         let ids = filter.ids.iter().map(String::as_str).collect();
         let own = self.own_documents(by, &reader, &ids, &ids)?;
@@ -59,7 +54,7 @@ impl TaxiiWriter {
         new: &DraftBundle,
         changed: &BTreeSet<&str>,
         added: &BTreeSet<&str>,
-    ) -> Result<(), ServiceError> {
+    ) -> Result<()> {
         let none = BTreeSet::new();
         let changed = if self.publisher.known_versions(&new.uuid)?.is_empty() { changed } else { &none };
         // Most additions affect no earlier version, so avoid taking the lock.
@@ -91,7 +86,7 @@ impl TaxiiWriter {
         &self,
         new: &DraftBundle,
         earlier: &[OwnedStixDocument],
-    ) -> Result<BTreeSet<(ObjectUuid, ObjectUuid)>, ServiceError> {
+    ) -> Result<BTreeSet<(ObjectUuid, ObjectUuid)>> {
         let units = self.parse(new)?.units;
         let local = Graph::of(&units).with_label_of(&new.native).local_ids(&units);
         let mut copies = BTreeSet::new();
@@ -103,7 +98,7 @@ impl TaxiiWriter {
     }
 
     /// The unfiltered document. Must never be served.
-    fn whole(&self, own: &OwnedStixDocument) -> Result<Option<VerifiedView>, ServiceError> {
+    fn whole(&self, own: &OwnedStixDocument) -> Result<Option<VerifiedView>> {
         match &own.pending {
             Some((_, draft)) => self.view(draft, &[]).map(Some),
             None => Ok(self.publisher.served_view(&own.uuid)?),
@@ -117,17 +112,12 @@ impl TaxiiWriter {
         reader: &Reader<'_>,
         published: &BTreeSet<&str>,
         pending: &BTreeSet<&str>,
-    ) -> Result<Vec<OwnedStixDocument>, ServiceError> {
+    ) -> Result<Vec<OwnedStixDocument>> {
         let mut own = Vec::new();
         for (queue, draft) in self.pending(by, pending)? {
             let owner = DocumentOwnerRecord { organisation: by.organisation.uuid, account: by.id };
-            let shown = self.preview(&draft, &[])?;
-            own.push(OwnedStixDocument {
-                uuid: draft.uuid,
-                owner,
-                shown: Arc::new(shown),
-                pending: Some((queue, draft)),
-            });
+            let shown = Arc::new(self.preview(&draft, &[])?);
+            own.push(OwnedStixDocument { uuid: draft.uuid, owner, shown, pending: Some((queue, draft)) });
         }
         if published.is_empty() {
             return Ok(own);
@@ -155,7 +145,7 @@ impl TaxiiWriter {
         is_removed: impl Fn(&OwnedStixDocument, &ServedStixObject) -> bool,
         class: Class,
         reason: &str,
-    ) -> Result<bool, ServiceError> {
+    ) -> Result<bool> {
         let is_removed =
             |own: &OwnedStixDocument, object: &ServedStixObject| !object.is_derived && is_removed(own, object);
         let affected = documents.iter().filter(|own| own.shown.objects.iter().any(|object| is_removed(own, object)));
@@ -182,13 +172,7 @@ impl TaxiiWriter {
                 self.cancel(queue)?;
                 continue;
             }
-            let order = LocalWithdrawalRequest {
-                uuid: own.uuid,
-                class,
-                reason: reason.to_owned(),
-                by: format!("account {}", by.id),
-            };
-            self.withdrawals.withdraw(&order)?;
+            self.withdrawals.withdraw(&by.withdrawal(own.uuid, class, reason))?;
         }
         Ok(!planned.is_empty())
     }
@@ -199,7 +183,7 @@ impl TaxiiWriter {
         own: &OwnedStixDocument,
         removed: &BTreeSet<(&str, Option<&str>)>,
         withdrawn: &[ObjectUuid],
-    ) -> Result<Option<DraftBundle>, ServiceError> {
+    ) -> Result<Option<DraftBundle>> {
         #[derive(serde::Deserialize)]
         struct Name {
             id: String,
@@ -235,7 +219,7 @@ impl TaxiiWriter {
     }
 }
 
-/// Whether a later version of an indicator no longer says to block all that the earlier one did.
+/// Whether a later version of an indicator revokes it, changes its pattern, or ends its validity earlier.
 fn is_corrected(old: &ServedStixObject, new: &ServedStixObject) -> bool {
     #[derive(serde::Deserialize)]
     struct Indicator {

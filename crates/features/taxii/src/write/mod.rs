@@ -15,14 +15,13 @@ use std::sync::{Arc, OnceLock};
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Account;
 use cresset_gateway::storage::KeyValueStore;
-use cresset_gateway::submissions::{NewSubmission, SubmissionQueue};
+use cresset_gateway::submissions::{NewSubmission, SubmissionQueue, unattended_release};
 use cresset_hub::access::AccountId;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::intake::{IntakeOptions, prepare_validated_bundle, take_in};
 use cresset_hub::publish::response::PublishedObject;
-use cresset_hub::publish::submit::{PublishMode, ReleaseRequest};
 use cresset_hub::publish::{OwnershipClaim, Publisher};
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_interop::Warning;
@@ -44,6 +43,8 @@ use crate::read::{StixDocumentView, StixRepository};
 pub(crate) use add::AddObjectsResult;
 pub(crate) use envelope::{ENVELOPE_BYTES_MAX, Envelope};
 pub(crate) use status::{StatusResource, TaxiiStatusStore};
+
+type Result<T, E = ServiceError> = std::result::Result<T, E>;
 
 const OWNER_BYTES_MAX: usize = 256;
 
@@ -128,51 +129,37 @@ impl TaxiiWriter {
         Ok(self.owner(document)?.or_else(minted).filter(|owner| owner.organisation == organisation))
     }
 
-    /// [`Self::draft_of`] for validated objects that are only examined.
-    fn draft(&self, objects: &[&str], label: Option<Tlp>) -> Result<DraftBundle, ServiceError> {
-        self.draft_of(
-            &ObjectUuid([0; 16]),
-            objects,
-            label.map_or(IntakeSteps::None, |label| IntakeSteps::Full(Some(label))),
-        )
+    /// Bundles validated objects in order to parse them or compute their markings. The bundle is never stored.
+    fn draft(&self, objects: &[&str], label: Option<Tlp>) -> Result<DraftBundle> {
+        let intake = if label.is_some() { IntakeSteps::Full(label) } else { IntakeSteps::None };
+        self.draft_of(&ObjectUuid([0; 16]), objects, intake)
     }
 
     /// Builds a bundle with a random id. A content-derived id would let recipients of a part confirm guesses about the rest.
-    fn draft_of(
-        &self,
-        organisation: &ObjectUuid,
-        objects: &[&str],
-        intake: IntakeSteps,
-    ) -> Result<DraftBundle, ServiceError> {
+    fn draft_of(&self, organisation: &ObjectUuid, objects: &[&str], intake: IntakeSteps) -> Result<DraftBundle> {
         let id = uuid::Uuid::from_bytes(self.publisher.mint_uuid(organisation).0);
         let bundle = format!(r#"{{"type":"bundle","id":"bundle--{id}","objects":[{}]}}"#, objects.join(","));
         let uuid = ObjectUuid(id.into_bytes());
         let format = self.publisher.format(Some(STIX_MEDIA_TYPE));
         let (native, amendments) = match intake {
-            IntakeSteps::Full(label) => take_in(
-                &self.publisher,
-                format,
-                bundle.into_bytes(),
-                IntakeOptions { label, ..IntakeOptions::default() },
-                None,
-            )?,
+            IntakeSteps::Full(label) => {
+                let options = IntakeOptions { label, ..IntakeOptions::default() };
+                take_in(&self.publisher, format, bundle.into_bytes(), options, None)?
+            }
             IntakeSteps::Numbering => (prepare_validated_bundle(&self.publisher, uuid, &bundle)?, Default::default()),
             IntakeSteps::None => (bundle.into_bytes(), Default::default()),
         };
-        let order = PublishParameters {
-            media_type: Some(STIX_MEDIA_TYPE.to_owned()),
-            amendments,
-            ..PublishParameters::default()
-        };
+        let media_type = Some(STIX_MEDIA_TYPE.to_owned());
+        let order = PublishParameters { media_type, amendments, ..PublishParameters::default() };
         Ok(DraftBundle { uuid, native: Arc::new(native), order, objects: objects.len() })
     }
 
-    fn parse(&self, draft: &DraftBundle) -> Result<CtiObject, ServiceError> {
+    fn parse(&self, draft: &DraftBundle) -> Result<CtiObject> {
         Ok(self.publisher.parse_stix(&draft.native, &[])?)
     }
 
     /// A draft as it would be published after the documents in `without` are withdrawn; never to be served.
-    fn view(&self, draft: &DraftBundle, without: &[ObjectUuid]) -> Result<VerifiedView, ServiceError> {
+    fn view(&self, draft: &DraftBundle, without: &[ObjectUuid]) -> Result<VerifiedView> {
         // The tree is not stored, so its seed need not be secret.
         let seed = AttributeSeed::new([0; 32]);
         let view = VerifiedView::of_own(self.publisher.parse_stix(&draft.native, without)?, Suite::Hybrid2026, seed);
@@ -180,18 +167,14 @@ impl TaxiiWriter {
     }
 
     /// The objects of a draft with the markings that they would be published under; never to be served.
-    fn preview(&self, draft: &DraftBundle, without: &[ObjectUuid]) -> Result<StixDocumentView, ServiceError> {
+    fn preview(&self, draft: &DraftBundle, without: &[ObjectUuid]) -> Result<StixDocumentView> {
         let document = StixDocumentView::of(&self.library.formats, &self.view(draft, without)?);
         document.ok_or_else(|| ServiceError::internal("a STIX bundle cannot be rebuilt"))
     }
 
-    fn claim(&self, organisation: ObjectUuid, draft: &DraftBundle) -> Result<(), ServiceError> {
-        self.publisher.claim(&OwnershipClaim {
-            organisation,
-            object: draft.uuid,
-            media_type: STIX_MEDIA_TYPE,
-            version: None,
-        })
+    fn claim(&self, organisation: ObjectUuid, draft: &DraftBundle) -> Result<()> {
+        let claim = OwnershipClaim { organisation, object: draft.uuid, media_type: STIX_MEDIA_TYPE, version: None };
+        self.publisher.claim(&claim)
     }
 
     /// Publishes a draft, or submits it for review if it needs approval. Returns the reason if no other hub receives it.
@@ -201,18 +184,13 @@ impl TaxiiWriter {
         owner: DocumentOwnerRecord,
         draft: &DraftBundle,
         release: BundleReleaseMode,
-    ) -> Result<Option<String>, ServiceError> {
+    ) -> Result<Option<String>> {
         // Record the owner first, so that a crash cannot leave a document without one.
         self.owners.set(&draft.uuid.hyphenated(), &codec::encode(&owner))?;
         self.claim(owner.organisation, draft)?;
         if release != BundleReleaseMode::AfterReview {
-            let request = ReleaseRequest {
-                native: draft.native.clone().into(),
-                terms: PublishMode::Order(draft.order.clone()),
-                publisher: None,
-                hold_s: (release == BundleReleaseMode::AtOnce).then_some(0),
-                keep_at_home: true,
-            };
+            let mut request = unattended_release(draft.native.clone(), draft.order.clone());
+            request.hold_s = (release == BundleReleaseMode::AtOnce).then_some(0);
             match Handle::current().block_on(self.publisher.release(request)) {
                 Ok(answer) => return Ok(answer.objects.into_iter().find_map(reason_for_author)),
                 Err(error) if error.kind == ErrorKind::Invalid => tracing::info!(%error, "a STIX bundle needs review"),

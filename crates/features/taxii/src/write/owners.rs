@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use cresset_gateway::accounts::Account;
 use cresset_hub::access::Reader;
 use cresset_hub::catalog::ownership::Owner;
-use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::error::ErrorKind;
 
-use super::TaxiiWriter;
 use super::add::{is_definition, is_invalid};
 use super::envelope::{EnvelopeValidation, PostedObject};
+use super::{Result, TaxiiWriter};
 use crate::read::{StixDocumentView, StixReadSession};
 
 const FOREIGN: &str = "this id belongs to somebody else, and only its owner may change it; send an object with a new id, or a note or an opinion";
@@ -25,7 +25,7 @@ impl TaxiiWriter {
         by: &Account,
         reader: &Reader<'_>,
         admission: &mut EnvelopeValidation<'e>,
-    ) -> Result<bool, ServiceError> {
+    ) -> Result<bool> {
         let stored = Vec::from_iter(admission.objects.iter().filter(|object| object.may_be_stored).cloned());
         let unknown = self.unknown(reader, &stored, admission.label.is_some())?;
         let replaced = self.publisher.replaced_stix(unknown, Some(Owner::Organisation(by.organisation.uuid)))?;
@@ -56,7 +56,7 @@ impl TaxiiWriter {
         &self,
         admission: &mut EnvelopeValidation<'e>,
         cause: impl Fn(&PostedObject<'e>) -> Option<&'c str>,
-    ) -> Result<(), ServiceError> {
+    ) -> Result<()> {
         let refused = admission.objects.iter().filter_map(&cause).count();
         let mut before = (1..admission.objects.len()).contains(&refused).then(|| self.marked(admission));
         if before.as_ref().is_some_and(is_invalid) {
@@ -72,12 +72,8 @@ impl TaxiiWriter {
         Ok(())
     }
 
-    /// A refused object may have restricted others, such as the relationships of a victim.
-    fn refuse_dependents(
-        &self,
-        before: &StixDocumentView,
-        admission: &mut EnvelopeValidation<'_>,
-    ) -> Result<(), ServiceError> {
+    /// Rejects the objects whose marking is weaker than in `before`, such as a relationship that inherited a rejected victim's TLP.
+    fn refuse_dependents(&self, before: &StixDocumentView, admission: &mut EnvelopeValidation<'_>) -> Result<()> {
         for _ in 0..ROUNDS_MAX {
             if admission.objects.is_empty() {
                 return Ok(());
@@ -98,7 +94,7 @@ impl TaxiiWriter {
         Ok(())
     }
 
-    fn marked(&self, admission: &EnvelopeValidation<'_>) -> Result<StixDocumentView, ServiceError> {
+    fn marked(&self, admission: &EnvelopeValidation<'_>) -> Result<StixDocumentView> {
         let texts: Vec<&str> = admission.objects.iter().map(|object| object.json).collect();
         self.preview(&self.draft(&texts, admission.label)?, &[])
     }

@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_gateway::accounts::Account;
-use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::hold;
 use cresset_provenance::queues::QueueNumber;
 
-use super::{DraftBundle, TaxiiWriter};
+use super::{DraftBundle, Result, TaxiiWriter};
 
 #[derive(Clone, Copy)]
 pub(super) enum PendingLocation {
@@ -19,11 +18,7 @@ pub(super) enum PendingLocation {
 
 impl TaxiiWriter {
     /// The account's pending documents that mention any of `ids`.
-    pub(super) fn pending(
-        &self,
-        by: &Account,
-        ids: &BTreeSet<&str>,
-    ) -> Result<Vec<(PendingLocation, DraftBundle)>, ServiceError> {
+    pub(super) fn pending(&self, by: &Account, ids: &BTreeSet<&str>) -> Result<Vec<(PendingLocation, DraftBundle)>> {
         let held = hold::list(&self.publisher)?.into_iter();
         let held = held.filter_map(|(number, held)| Some((PendingLocation::Hold(number), held.objects.first()?.0)));
         let reviewed =
@@ -38,16 +33,15 @@ impl TaxiiWriter {
                 PendingLocation::Review(number) => self.submissions.document(number)?,
             };
             if String::from_utf8_lossy(&native).split('"').any(|text| ids.contains(text)) {
-                let native = Arc::new(native);
                 let order = PublishParameters::default();
-                found.push((queue, DraftBundle { uuid, native, order, objects: 0 }));
+                found.push((queue, DraftBundle { uuid, native: Arc::new(native), order, objects: 0 }));
             }
         }
         Ok(found)
     }
 
     /// Destroys a waiting document.
-    pub(super) fn cancel(&self, queue: PendingLocation) -> Result<(), ServiceError> {
+    pub(super) fn cancel(&self, queue: PendingLocation) -> Result<()> {
         match queue {
             PendingLocation::Hold(number) => Ok(hold::undo(&self.publisher, number).map(drop)?),
             PendingLocation::Review(number) => self.submissions.refuse(number),

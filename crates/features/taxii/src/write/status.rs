@@ -11,6 +11,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+use super::Result;
 use super::add::AddObjectsResult;
 use super::envelope::ObjectStatusDetail;
 
@@ -58,7 +59,7 @@ impl TaxiiStatusStore {
         Self { context: context.clone(), rows: context.storage.key_values(Dataset::TaxiiStatuses).encrypted() }
     }
 
-    pub(crate) fn create(&self, account: AccountId, receipt: AddObjectsResult) -> Result<StatusResource, ServiceError> {
+    pub(crate) fn create(&self, account: AccountId, receipt: AddObjectsResult) -> Result<StatusResource> {
         let id = Uuid::new_v4();
         let expires = self.context.hub.now().0.saturating_add(KEPT_S);
         let row = serde_json::to_vec(&receipt).map_err(|error| ServiceError::internal(error.to_string()))?;
@@ -70,7 +71,7 @@ impl TaxiiStatusStore {
         self.status(id, receipt)
     }
 
-    pub(crate) fn get(&self, account: AccountId, id: Uuid) -> Result<Option<StatusResource>, ServiceError> {
+    pub(crate) fn get(&self, account: AccountId, id: Uuid) -> Result<Option<StatusResource>> {
         let row = self.rows.get(&format!("{RECEIPTS}{account}/{id}"))?;
         row.and_then(|row| serde_json::from_slice(&row).ok()).map(|receipt| self.status(id, receipt)).transpose()
     }
@@ -86,7 +87,7 @@ impl TaxiiStatusStore {
         if changes.is_empty() { Ok(()) } else { self.rows.apply(changes) }
     }
 
-    fn status(&self, id: Uuid, receipt: AddObjectsResult) -> Result<StatusResource, ServiceError> {
+    fn status(&self, id: Uuid, receipt: AddObjectsResult) -> Result<StatusResource> {
         let AddObjectsResult { requested, document, added, known: mut successes, mut failures, note } = receipt;
         let mut pendings = Vec::new();
         if let Some(uuid) = document.as_deref().and_then(|text| ObjectUuid::parse_hyphenated(text).ok()) {
