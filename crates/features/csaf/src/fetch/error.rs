@@ -7,6 +7,8 @@ use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_provenance::StoreError;
 use thiserror::Error;
 
+pub(super) type Result<T, E = FetchError> = std::result::Result<T, E>;
+
 #[derive(Debug, Error)]
 pub(crate) enum FetchError {
     #[error(transparent)]

@@ -10,8 +10,9 @@ use serde_json::value::RawValue;
 use url::Url;
 
 use super::error::FetchError::{self, Invalid};
+use super::error::Result;
 use super::locations::{AdvisoryList, Distribution, ListedAdvisory, RolieLink, resolve};
-use super::report::CsafFetchReport;
+use super::report::FetchSummary;
 use super::source::RemoteProvider;
 
 /// Maximum size of a feed or `changes.csv`, and maximum numbers of files and lists per provider.
@@ -46,8 +47,8 @@ struct RolieContent {
 pub(super) async fn read(
     source: &RemoteProvider<'_>,
     since: Option<Date>,
-    report: &mut CsafFetchReport,
-) -> Result<Vec<ListedAdvisory>, FetchError> {
+    report: &mut FetchSummary,
+) -> Result<Vec<ListedAdvisory>> {
     let distributions = source.distributions.iter();
     let mut lists: Vec<AdvisoryList> =
         distributions.clone().flat_map(|it| &it.rolie).flat_map(|it| it.feeds.clone()).collect();
@@ -133,8 +134,8 @@ pub(super) fn tlp(label: &str) -> Option<Tlp> {
 async fn feed(
     source: &RemoteProvider<'_>,
     list: &AdvisoryList,
-    report: &mut CsafFetchReport,
-) -> Result<Vec<ListedAdvisory>, FetchError> {
+    report: &mut FetchSummary,
+) -> Result<Vec<ListedAdvisory>> {
     let url = resolve(&source.url, &list.url)?;
     let entries = source.json::<FeedFile>(&url, LIST_BYTES_MAX).await?.feed.entry.unwrap_or_default();
     let listed = entries.iter().zip(1_usize..).map(|(entry, number)| {
@@ -148,8 +149,8 @@ async fn feed(
 async fn directory(
     source: &RemoteProvider<'_>,
     list: &AdvisoryList,
-    report: &mut CsafFetchReport,
-) -> Result<Vec<ListedAdvisory>, FetchError> {
+    report: &mut FetchSummary,
+) -> Result<Vec<ListedAdvisory>> {
     let url = resolve(&source.url, &format!("{}/changes.csv", list.url.trim_end_matches('/')))?;
     let changes = source.get(&url, LIST_BYTES_MAX).await?;
     let changes = String::from_utf8_lossy(&changes);
@@ -167,10 +168,7 @@ async fn directory(
     Ok(valid(listed, report))
 }
 
-fn valid(
-    entries: impl Iterator<Item = Result<ListedAdvisory, FetchError>>,
-    report: &mut CsafFetchReport,
-) -> Vec<ListedAdvisory> {
+fn valid(entries: impl Iterator<Item = Result<ListedAdvisory>>, report: &mut FetchSummary) -> Vec<ListedAdvisory> {
     let entries = entries.take(FILES_MAX + 1);
     entries.filter_map(|entry| entry.inspect_err(|error| report.skip_list(&error.to_string())).ok()).collect()
 }

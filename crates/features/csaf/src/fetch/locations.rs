@@ -5,8 +5,8 @@ use jiff::Timestamp;
 use serde::Deserialize;
 use url::Url;
 
-use super::error::FetchError;
 use super::error::FetchError::Invalid;
+use super::error::Result;
 
 #[derive(Deserialize)]
 pub(super) struct Distribution {
@@ -48,13 +48,7 @@ pub(super) struct ListedAdvisory {
 }
 
 impl ListedAdvisory {
-    pub(super) fn new(
-        base: &Url,
-        file: &str,
-        updated: &str,
-        links: &[RolieLink],
-        label: Option<Tlp>,
-    ) -> Result<Self, FetchError> {
+    pub(super) fn new(base: &Url, file: &str, updated: &str, links: &[RolieLink], label: Option<Tlp>) -> Result<Self> {
         let url = resolve(base, file)?;
         let linked = |rel: &'static str| links.iter().filter(move |link| link.rel == rel).map(|link| link.href.clone());
         let hashes = linked("hash").take(2).chain([".sha512", ".sha256"].map(|suffix| format!("{url}{suffix}")));
@@ -69,6 +63,6 @@ impl ListedAdvisory {
     }
 }
 
-pub(super) fn resolve(base: &Url, reference: &str) -> Result<Url, FetchError> {
+pub(super) fn resolve(base: &Url, reference: &str) -> Result<Url> {
     base.join(reference).map_err(|error| Invalid(format!("{base} has an invalid link: {error}")))
 }

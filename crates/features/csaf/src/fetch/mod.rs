@@ -29,7 +29,7 @@ use crate::config::SourceConfig;
 use error::FetchError;
 use locations::ListedAdvisory;
 use publish::AdvisoryBatch;
-pub(crate) use report::CsafFetchReport;
+pub(crate) use report::FetchSummary;
 use source::{METADATA_BYTES_MAX, RemoteProvider};
 
 const DOWNLOADS_MAX: usize = 2;
@@ -55,7 +55,7 @@ impl Connector for CsafFetcher {
         }
         let report =
             self.fetch().await.map_err(|error| ConnectorFailure::new(&error).with_retry_after(error.retry_after()))?;
-        let CsafFetchReport { published, skipped, failed, .. } = report;
+        let FetchSummary { published, skipped, failed, .. } = report;
         tracing::info!(provider = self.config.name, published, skipped, failed, "fetched advisories");
         self.handle.set_backlog(failed as u64);
         self.handle.set_problem(report.problem());
@@ -66,20 +66,15 @@ impl Connector for CsafFetcher {
 impl CsafFetcher {
     pub(crate) fn new(context: &GatewayContext, config: SourceConfig) -> Self {
         let state = context.storage.key_values(Dataset::CsafSources).below(&format!("{}/", config.name));
-        let handle = ConnectorHandle::new(
-            &context.hub,
-            "csaf",
-            &config.name,
-            ConnectorDirection::Pull,
-            ConnectorSchedule::every(config.every),
-        );
+        let schedule = ConnectorSchedule::every(config.every);
+        let handle = ConnectorHandle::new(&context.hub, "csaf", &config.name, ConnectorDirection::Pull, schedule);
         Self { config, hub: context.hub.clone(), publisher: context.publisher.clone(), state, handle }
     }
 
     /// Runs one fetch. Fails only if the provider is down or throttles requests; advisories fetched until then are kept.
-    pub(crate) async fn fetch(&self) -> Result<CsafFetchReport, FetchError> {
+    pub(crate) async fn fetch(&self) -> Result<FetchSummary, FetchError> {
         let source = RemoteProvider::open(&self.config).await?;
-        let mut report = CsafFetchReport::new(&self.config.name);
+        let mut report = FetchSummary::new(&self.config.name);
         let mut new = Vec::new();
         for file in listing::read(&source, self.config.since, &mut report).await? {
             let (row, mark) = record_of(&file);

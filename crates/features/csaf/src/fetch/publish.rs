@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use aws_lc_rs::digest::{SHA256, digest};
+use cresset_gateway::submissions::unattended_release;
 use cresset_hub::catalog::ownership::source_organisation;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::OwnershipClaim;
 use cresset_hub::publish::intake::IntakeOptions;
 use cresset_hub::publish::response::PublishResponse;
-use cresset_hub::publish::submit::{PublishMode, ReleaseRequest};
 use cresset_interop::csaf::{Advisory, CSAF_MEDIA_TYPE};
 use cresset_interop::json;
 use cresset_protocol::ids::ObjectUuid;
@@ -17,10 +17,10 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
 use super::CsafFetcher;
-use super::error::FetchError;
+use super::error::{FetchError, Result};
 use super::listing::tlp;
 use super::locations::ListedAdvisory;
-use super::report::CsafFetchReport;
+use super::report::FetchSummary;
 
 /// A batch is published when it reaches this many advisories or bytes.
 const BATCH_FILES_MAX: usize = 64;
@@ -67,8 +67,8 @@ impl CsafFetcher {
         file: ListedAdvisory,
         document: Vec<u8>,
         batch: &mut AdvisoryBatch,
-        report: &mut CsafFetchReport,
-    ) -> Result<(), FetchError> {
+        report: &mut FetchSummary,
+    ) -> Result<()> {
         // Require exactly one document, because a second would bypass the ownership check.
         let (advisory, label) = match tokio::task::block_in_place(|| read_head(&document)) {
             Ok(head) => head,
@@ -101,7 +101,7 @@ impl CsafFetcher {
         file: &ListedAdvisory,
         uuid: ObjectUuid,
         revision: &RevisionRecord,
-        report: &mut CsafFetchReport,
+        report: &mut FetchSummary,
     ) -> Result<(), StoreError> {
         let Some(published) = self.state.get(&revision.row)? else {
             // Earlier releases recorded no digest.
@@ -144,7 +144,7 @@ impl CsafFetcher {
         self.publisher.claim(&claim).map(|()| RevisionStatus::New)
     }
 
-    pub(super) async fn publish(&self, batch: AdvisoryBatch, report: &mut CsafFetchReport) -> Result<(), FetchError> {
+    pub(super) async fn publish(&self, batch: AdvisoryBatch, report: &mut FetchSummary) -> Result<()> {
         let mut parts = vec![batch.files.iter().collect::<Vec<_>>()];
         while let Some(mut part) = parts.pop().filter(|part| !part.is_empty()) {
             let documents: Vec<&[u8]> = part.iter().map(|(_, (_, document, _))| document.as_slice()).collect();
@@ -176,24 +176,20 @@ impl CsafFetcher {
         Ok(())
     }
 
-    /// Publishes documents; units that no peer may receive are stored locally. Without a Unix user, approvals are not possible.
+    /// Publishes advisories. `label` applies to those that state no TLP.
     async fn release(&self, documents: Vec<u8>, label: Option<Tlp>) -> Result<PublishResponse, ServiceError> {
         let order = PublishParameters { media_type: Some(CSAF_MEDIA_TYPE.to_owned()), ..PublishParameters::default() };
-        let (native, order) =
-            self.publisher.take_in(documents, IntakeOptions { label, ..IntakeOptions::default() }, None, order).await?;
-        let native = native.into();
-        let terms = PublishMode::Order(order);
-        self.publisher
-            .release(ReleaseRequest { native, terms, publisher: None, hold_s: None, keep_at_home: true })
-            .await
+        let options = IntakeOptions { label, ..IntakeOptions::default() };
+        let (native, order) = self.publisher.take_in(documents, options, None, order).await?;
+        self.publisher.release(unattended_release(native, order)).await
     }
 
-    fn refuse(&self, file: &ListedAdvisory, reason: &str, report: &mut CsafFetchReport) -> Result<(), StoreError> {
+    fn refuse(&self, file: &ListedAdvisory, reason: &str, report: &mut FetchSummary) -> Result<(), StoreError> {
         report.refuse(&file.url, reason);
         self.finish(file)
     }
 
-    fn skip(&self, file: &ListedAdvisory, report: &mut CsafFetchReport) -> Result<(), StoreError> {
+    fn skip(&self, file: &ListedAdvisory, report: &mut FetchSummary) -> Result<(), StoreError> {
         report.skipped += 1;
         self.finish(file)
     }

@@ -11,7 +11,7 @@ const FAULT_CHARS_MAX: usize = 400;
 
 /// File counts of a fetch run.
 #[derive(Debug, Default)]
-pub(crate) struct CsafFetchReport {
+pub(crate) struct FetchSummary {
     provider: String,
     pub(crate) published: usize,
     /// Already processed, or published by another owner.
@@ -23,7 +23,7 @@ pub(crate) struct CsafFetchReport {
     named: Vec<String>,
 }
 
-impl CsafFetchReport {
+impl FetchSummary {
     pub(super) fn new(provider: &str) -> Self {
         Self { provider: provider.to_owned(), ..Self::default() }
     }
@@ -56,13 +56,8 @@ impl CsafFetchReport {
             0 => String::new(),
             more => format!("; and {more} more"),
         };
-        let named = self.named.join("; ");
-        (self.faults > 0).then(|| {
-            Problem::hinted(
-                format!("not imported: {named}{rest}"),
-                "the rest was fetched; the hub's log has the details",
-            )
-        })
+        let message = format!("not imported: {}{rest}", self.named.join("; "));
+        (self.faults > 0).then(|| Problem::hinted(message, "the rest was fetched; the hub's log has the details"))
     }
 
     /// Records an error, and returns whether it should be logged.

@@ -15,6 +15,7 @@ use serde::de::DeserializeOwned;
 use url::{Origin, Url};
 
 use super::error::FetchError::{self, Invalid};
+use super::error::Result;
 use super::locations::{Distribution, ListedAdvisory, resolve};
 use crate::config::SourceConfig;
 use crate::openpgp::{self, Certificate};
@@ -55,7 +56,7 @@ pub(super) struct RemoteProvider<'a> {
 }
 
 impl<'a> RemoteProvider<'a> {
-    pub(super) async fn open(config: &'a SourceConfig) -> Result<Self, FetchError> {
+    pub(super) async fn open(config: &'a SourceConfig) -> Result<Self> {
         let is_server = config.url.path() == "/";
         let url = resolve(&config.url, if is_server { ".well-known/csaf/provider-metadata.json" } else { "" })?;
         let authorization = config.key_file.as_ref().map(|path| {
@@ -89,7 +90,7 @@ impl<'a> RemoteProvider<'a> {
         Ok(source)
     }
 
-    async fn certificates_of(&self, key: &ListedKey) -> Result<Vec<Certificate>, FetchError> {
+    async fn certificates_of(&self, key: &ListedKey) -> Result<Vec<Certificate>> {
         let url = resolve(&self.url, &key.url)?;
         let file = self.get(&url, METADATA_BYTES_MAX).await?;
         let mut certificates = Certificate::read_all(&file).map_err(|error| Invalid(format!("{url}: {error}")))?;
@@ -105,7 +106,7 @@ impl<'a> RemoteProvider<'a> {
     }
 
     /// Downloads an advisory and verifies its hash and signature.
-    pub(super) async fn verified(&self, file: &ListedAdvisory, now: u64) -> Result<Vec<u8>, FetchError> {
+    pub(super) async fn verified(&self, file: &ListedAdvisory, now: u64) -> Result<Vec<u8>> {
         let document = self.get(&file.url, DOCUMENT_BYTES_MAX).await?;
         let missing = |what: &str| match self.config.allow_unsigned {
             true => Ok(()),
@@ -125,7 +126,7 @@ impl<'a> RemoteProvider<'a> {
         Ok(document)
     }
 
-    async fn first_of(&self, urls: &[Url]) -> Result<Option<Vec<u8>>, FetchError> {
+    async fn first_of(&self, urls: &[Url]) -> Result<Option<Vec<u8>>> {
         for url in urls {
             match self.get(url, SIGNATURE_BYTES_MAX).await {
                 // Object stores return 403 for a missing file.
@@ -136,16 +137,14 @@ impl<'a> RemoteProvider<'a> {
         Ok(None)
     }
 
-    pub(super) async fn json<T: DeserializeOwned>(&self, url: &Url, bytes_max: usize) -> Result<T, FetchError> {
+    pub(super) async fn json<T: DeserializeOwned>(&self, url: &Url, bytes_max: usize) -> Result<T> {
         serde_json::from_slice(&self.get(url, bytes_max).await?).map_err(|error| {
-            let line = error.line();
-            let column = error.column();
-            Invalid(format!("{url} is not valid CSAF JSON (line {line}, column {column})"))
+            Invalid(format!("{url} is not valid CSAF JSON (line {}, column {})", error.line(), error.column()))
         })
     }
 
     /// Downloads a file, following redirects. The API key and client certificate are sent only to the configured server.
-    pub(super) async fn get(&self, url: &Url, bytes_max: usize) -> Result<Vec<u8>, FetchError> {
+    pub(super) async fn get(&self, url: &Url, bytes_max: usize) -> Result<Vec<u8>> {
         let home = self.url.origin();
         let mut target = url.clone();
         let mut is_from_home = false;
@@ -186,7 +185,7 @@ impl<'a> RemoteProvider<'a> {
 
     /// Returns a client for `origin`. Third-party servers must be public, unless the configured server redirected to them
     /// (`is_from_home`), in which case the operator's `networks` and `ca` also apply.
-    fn server(&self, origin: Origin, is_from_home: bool) -> Result<OutboundClient, FetchError> {
+    fn server(&self, origin: Origin, is_from_home: bool) -> Result<OutboundClient> {
         let mut servers = self.servers.lock();
         if let Some(server) = servers.get(&(origin.clone(), is_from_home)) {
             return Ok(server.clone());
@@ -208,7 +207,7 @@ impl<'a> RemoteProvider<'a> {
 }
 
 /// A checksum file starts with the hash, whose length identifies the algorithm.
-fn check_hash(document: &[u8], checksum: &[u8]) -> Result<(), FetchError> {
+fn check_hash(document: &[u8], checksum: &[u8]) -> Result<()> {
     let first = checksum.trim_ascii().split(u8::is_ascii_whitespace).next().unwrap_or_default();
     let stated = HEXLOWER_PERMISSIVE.decode(first).unwrap_or_default();
     let algorithm = if stated.len() == SHA256.output_len() { &SHA256 } else { &SHA512 };

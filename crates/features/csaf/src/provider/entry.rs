@@ -126,12 +126,8 @@ impl AdvisoryCatalogue<'_> {
             let Some(signed) = self.signed(&handle)? else { continue };
             let stem = format!("{}/{}", signed.advisory.year, file_name(&signed.advisory.id));
             let is_free = taken.insert((signed.tlp, stem.clone()));
-            let path = if is_free {
-                format!("{stem}.json")
-            } else {
-                format!("{stem}_{}.json", handle.object.uuid.hyphenated())
-            };
-            entries.push(AdvisoryEntry { handle, signed, path });
+            let suffix = if is_free { String::new() } else { format!("_{}", handle.object.uuid.hyphenated()) };
+            entries.push(AdvisoryEntry { handle, signed, path: format!("{stem}{suffix}.json") });
         }
         Ok(entries)
     }
@@ -141,7 +137,7 @@ impl AdvisoryCatalogue<'_> {
         Ok(signed.filter(|signed| signed.tlp <= self.ceiling))
     }
 
-    /// Returns `None` for a notice that an advisory is superseded, and for invalid CSAF from another hub.
+    /// Hashes and signs the visible part of an advisory. Returns `None` if that part is not valid CSAF.
     fn sign(&self, shown: &AuthorisedView) -> Option<SignedAdvisory> {
         let document = CsafFormat.rebuild(shown.view()).ok()?;
         let parsed = json::parse(&document).ok()?;

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::vendor::{Vendor, source};
 use super::{advisory, mounted, provider, revised};
-use crate::fetch::{CsafFetchReport, CsafFetcher};
+use crate::fetch::{CsafFetcher, FetchSummary};
 use crate::openpgp::SigningKey;
 use crate::{CsafGateway, ProviderConfig, SourceConfig};
 
@@ -24,8 +24,7 @@ async fn problem(hub: &TestGateway, source: SourceConfig) -> String {
 }
 
 async fn counts(hub: &TestGateway, source: SourceConfig) -> (usize, usize, usize) {
-    let CsafFetchReport { published, skipped, failed, .. } =
-        CsafFetcher::new(&hub.context, source).fetch().await.unwrap();
+    let FetchSummary { published, skipped, failed, .. } = CsafFetcher::new(&hub.context, source).fetch().await.unwrap();
     (published, skipped, failed)
 }
 
