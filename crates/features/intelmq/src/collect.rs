@@ -10,16 +10,15 @@ use axum::response::{IntoResponse, Response};
 use cresset_gateway::body::{CHUNK_BYTES, StreamingBodyMarker};
 use cresset_gateway::limits::pad_search;
 use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
-use cresset_hub::access::{CarriedMarkings, OutputTarget, Reader};
+use cresset_hub::access::Reader;
 use cresset_hub::detection::{self, IndicatorAssessor};
 use cresset_hub::duration;
-use cresset_policy::ExportSurface;
 use serde::Deserialize;
 use tokio::time::Instant;
 use utoipa::IntoParams;
 
 use crate::consumers::{Consumer, ConsumerProgress};
-use crate::page::{EventStreamPosition, IntelMqPage, IntelMqPager};
+use crate::page::{EventStreamPosition, IntelMqPage, IntelMqPager, OUTPUT};
 
 const LIMIT_DEFAULT: usize = 10_000;
 const LIMIT_MAX: usize = 100_000;
@@ -76,9 +75,7 @@ pub(crate) async fn get(
         let (page, progress) = read_page(&context, reader, &options, consumer.as_ref())?;
         Ok((page, consumer.zip(Some(progress))))
     };
-    let (page, consumer) =
-        read_as(&access, caller, OutputTarget::machine(ExportSurface::Intelmq, CarriedMarkings::Exercise), read)
-            .await?;
+    let (page, consumer) = read_as(&access, caller, OUTPUT, read).await?;
     pad_search(started).await;
     let headers = [
         ("content-type", "application/x-ndjson".to_owned()),

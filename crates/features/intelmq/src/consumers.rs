@@ -40,10 +40,8 @@ impl Consumer {
                 "`consumer` must consist of 1 to 64 letters, digits, `-`, `_` and `.`.",
             ));
         }
-        Ok(Self {
-            stored: storage.key_values(Dataset::IntelMqConsumers).below(&format!("{account}/")),
-            name: name.to_owned(),
-        })
+        let stored = storage.key_values(Dataset::IntelMqConsumers).below(&format!("{account}/"));
+        Ok(Self { stored, name: name.to_owned() })
     }
 
     /// Loads the stored progress, or returns `None` for a new consumer.

@@ -221,9 +221,8 @@ fn runs(mut events: &[PostedIntelMqEvent]) -> impl Iterator<Item = &[PostedIntel
             bytes += posted.json.len();
             fits
         });
-        let run;
-        (run, events) = events.split_at(fitting.count());
-        (!run.is_empty()).then_some(run)
+        let count = fitting.count();
+        events.split_off(..count).filter(|run| !run.is_empty())
     })
 }
 

@@ -5,12 +5,15 @@ use std::fmt;
 use std::str::FromStr;
 
 use cresset_gateway::{GatewayContext, HttpError};
-use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader};
+use cresset_hub::access::{AuthorisedView, CarriedMarkings, ObjectHandle, OutputTarget, Reader};
 use cresset_hub::detection::{DetectionDecision, ExclusionReason, IndicatorAssessor};
 use cresset_interop::indicator::Indicator;
 use cresset_interop::intelmq::export_identified;
+use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
 
+/// The channel for which policy filters IntelMQ events.
+pub(crate) const OUTPUT: OutputTarget = OutputTarget::machine(ExportSurface::Intelmq, CarriedMarkings::Exercise);
 /// A page ends once it reaches this size.
 const PAGE_BYTES_MAX: usize = 24 << 20;
 /// Maximum number of objects opened for one page.
@@ -142,8 +145,7 @@ impl IntelMqPager<'_> {
     /// Returns up to `limit` deferred events that are now valid in their object's current version, and the remaining deferrals.
     pub(crate) fn due(&self, deferred: &BTreeSet<DeferredIndicator>, limit: usize) -> Result<IntelMqPage, HttpError> {
         let mut page = IntelMqPage::default();
-        for &(start, indicator, object) in deferred {
-            let first = (start, indicator, object);
+        for first @ (start, _, object) in deferred.iter().copied() {
             if start > self.now || page.is_full(limit) {
                 page.deferred.insert(first);
                 continue;

@@ -5,21 +5,21 @@ use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::{Account, Organisation};
-use cresset_gateway::submissions::NewSubmission;
-use cresset_hub::access::{AccessAction, AccountId, CarriedMarkings, OutputTarget};
+use cresset_gateway::submissions::{NewSubmission, unattended_release};
+use cresset_hub::access::{AccessAction, AccountId};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::OwnershipClaim;
-use cresset_hub::publish::submit::{PublishMode, ReleaseRequest};
 use cresset_hub::subject::{SubjectItemVisitor, SubjectValueMatcher};
 use cresset_interop::intelmq::{Batch, INTELMQ_MEDIA_TYPE};
-use cresset_policy::{Addressing, ExportSurface};
+use cresset_policy::Addressing;
 use cresset_protocol::ids::{Country, ObjectVersion};
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_provenance::queues::QueueNumber;
 use tokio::task::block_in_place;
 
+use crate::page::OUTPUT;
 use crate::schedule::BatchScheduler;
 use crate::spool::{BatchGroupKey, SealedEventBatch, Spool};
 
@@ -119,25 +119,13 @@ impl SpoolPublisher {
         let GatewayContext { publisher, access, .. } = &self.context;
         publisher.check_ready().map_err(ServiceError::not_yet)?;
         let addressing = batch.notify.map_or_else(|| Ok(Addressing::default()), |country| self.hubs_of(country))?;
-        let order = PublishParameters {
-            addressing,
-            media_type: Some(INTELMQ_MEDIA_TYPE.to_owned()),
-            ..PublishParameters::default()
-        };
-        let native = native.into();
-        let terms = PublishMode::Order(order);
-        let request = ReleaseRequest { native, terms, publisher: None, hold_s: None, keep_at_home: true };
+        let media_type = Some(INTELMQ_MEDIA_TYPE.to_owned());
+        let order = PublishParameters { addressing, media_type, ..PublishParameters::default() };
         let organisation = account.organisation.uuid;
-        let media_type = INTELMQ_MEDIA_TYPE;
-        block_in_place(|| {
-            publisher.claim(&OwnershipClaim { organisation, object: batch.uuid, media_type, version: None })
-        })?;
-        publisher.release(request).await?;
-        let reader = access.reader(
-            account.principal(),
-            OutputTarget::machine(ExportSurface::Intelmq, CarriedMarkings::Exercise),
-            std::sync::Weak::new(),
-        );
+        let claim = OwnershipClaim { organisation, object: batch.uuid, media_type: INTELMQ_MEDIA_TYPE, version: None };
+        block_in_place(|| publisher.claim(&claim))?;
+        publisher.release(unattended_release(native, order)).await?;
+        let reader = access.reader(account.principal(), OUTPUT, std::sync::Weak::new());
         Ok(block_in_place(|| reader.record(AccessAction::Published, &batch.uuid))?)
     }
 
@@ -163,11 +151,8 @@ impl SpoolPublisher {
 
     /// Returns the account with its current permissions, or a placeholder without any if it was removed.
     fn account(&self, group: &BatchGroupKey) -> Account {
-        let removed = || {
-            let organisation =
-                Organisation { uuid: group.organisation, name: String::new(), sector: None, public_body: false };
-            Account { id: group.account, ..Account::of_connector("", organisation) }
-        };
+        let organisation = Organisation::new(group.organisation, "");
+        let removed = || Account { id: group.account, ..Account::of_connector("", organisation) };
         self.context.accounts.snapshot().get(&group.account).map_or_else(removed, |known| Account::clone(known))
     }
 }

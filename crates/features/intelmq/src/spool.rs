@@ -228,7 +228,7 @@ impl Spool {
         for (number, bytes) in self.stored.entries()? {
             match codec::decode(&bytes, ENTRY_BYTES_MAX) {
                 Ok(SpoolRecord::Chunk(group, chunk)) => drop(chunks.insert(number, (group, chunk))),
-                // A seal has a higher number than its chunks.
+                // A batch is recorded after its chunks, so they are all in `chunks` by now.
                 Ok(SpoolRecord::Seal(mut seal)) => {
                     seal.chunks.retain(|chunk| chunks.remove(&QueueNumber(*chunk)).is_some());
                     index.sealed.insert(number, seal);
