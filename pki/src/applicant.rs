@@ -13,7 +13,7 @@ use cresset_protocol::membership::enrolment::{CheckedEnrolment, EnrolmentRequest
 use cresset_protocol::membership::roster::RosterBody;
 
 use crate::certificate::check_request;
-use crate::error::PkiError;
+use crate::error::Result;
 use crate::{clock, files};
 
 /// A request whose form, age and proofs have been checked.
@@ -25,12 +25,12 @@ pub(crate) enum Applicant {
 
 impl Applicant {
     /// Reads a request and makes every check that needs no roster.
-    pub(crate) fn load(path: &Path, consortium: &ConsortiumId) -> Result<Self, PkiError> {
+    pub(crate) fn load(path: &Path, consortium: &ConsortiumId) -> Result<Self> {
         Self::read(&read_request(path)?, consortium)
     }
 
     /// Like `load`, from the bytes of a request.
-    pub(crate) fn read(bytes: &[u8], consortium: &ConsortiumId) -> Result<Self, PkiError> {
+    pub(crate) fn read(bytes: &[u8], consortium: &ConsortiumId) -> Result<Self> {
         if AssociateRequest::from_bytes(bytes).is_ok() {
             return Ok(Self::Associate(CheckedAssociate::read(bytes, consortium, clock::now())?));
         }
@@ -61,7 +61,7 @@ impl Applicant {
     }
 
     /// Checks that the applicant could join this roster.
-    pub(crate) fn check_against(&self, roster: &VerifiedRoster) -> Result<(), PkiError> {
+    pub(crate) fn check_against(&self, roster: &VerifiedRoster) -> Result<()> {
         match self {
             Self::Hub(request) => Ok(request.check_against(roster)?),
             Self::Associate(request) => Ok(request.check_against(roster)?),
@@ -75,7 +75,7 @@ impl Applicant {
         roster: &VerifiedRoster,
         body: &mut RosterBody,
         now: UnixSeconds,
-    ) -> Result<(), PkiError> {
+    ) -> Result<()> {
         match self {
             Self::Hub(request) => body.hubs.push(request.approve(approvals, roster, now, &Verifier)?.to_hub_entry()),
             Self::Associate(request) => {
@@ -86,12 +86,12 @@ impl Applicant {
     }
 }
 
-pub(crate) fn read_request(path: &Path) -> Result<Vec<u8>, PkiError> {
+pub(crate) fn read_request(path: &Path) -> Result<Vec<u8>> {
     files::read_as(path, ENROLMENT_BYTES_MAX, &[FileKind::EnrolmentRequest, FileKind::AssociateRequest])
 }
 
 /// Parses a hub's request and checks its format, age, proofs of possession and PKCS#10 request.
-pub(crate) fn hub(bytes: &[u8], consortium: &ConsortiumId, now: UnixSeconds) -> Result<CheckedEnrolment, PkiError> {
+pub(crate) fn hub(bytes: &[u8], consortium: &ConsortiumId, now: UnixSeconds) -> Result<CheckedEnrolment> {
     let checked = EnrolmentRequest::from_bytes(bytes)?.check(consortium, now, &Verifier)?;
     check_request(&checked.body().csr, &checked.body().tls_key)?;
     Ok(checked)

@@ -18,7 +18,7 @@ use rcgen::{
 };
 
 use crate::clock::DAY;
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 
 pub(crate) const ROOT_KEY: &str = "root";
 pub(crate) const ISSUING_KEY: &str = "issuing";
@@ -41,13 +41,14 @@ pub(crate) struct AuthorityKey<'a> {
 }
 
 impl<'a> AuthorityKey<'a> {
-    pub(crate) fn create(store: &'a dyn KeyStore, name: &str) -> Result<Self, PkiError> {
+    /// Creates the key unless the store has it, for example from an interrupted ceremony.
+    pub(crate) fn open_or_create(store: &'a dyn KeyStore, name: &str) -> Result<Self> {
         let name = KeyName::new(name)?;
-        let public = store.generate_p384(&name)?;
+        let public = crate::officer::or_generate(store.p384(&name), || store.generate_p384(&name))?;
         Ok(Self { store, name, public, refusal: RefCell::new(None) })
     }
 
-    pub(crate) fn open(store: &'a dyn KeyStore, name: &str) -> Result<Self, PkiError> {
+    pub(crate) fn open(store: &'a dyn KeyStore, name: &str) -> Result<Self> {
         let name = KeyName::new(name)?;
         let public = store.p384(&name)?;
         Ok(Self { store, name, public, refusal: RefCell::new(None) })
@@ -63,11 +64,7 @@ impl<'a> AuthorityKey<'a> {
 }
 
 /// Self-signed root certificate, DER.
-pub(crate) fn root_certificate(
-    key: &AuthorityKey<'_>,
-    consortium: &str,
-    now: UnixSeconds,
-) -> Result<Vec<u8>, PkiError> {
+pub(crate) fn root_certificate(key: &AuthorityKey<'_>, consortium: &str, now: UnixSeconds) -> Result<Vec<u8>> {
     let mut params = authority_params(consortium, "root", 1);
     set_validity(&mut params, now, ROOT_DAYS)?;
     let certificate = params.self_signed(key).map_err(|error| key.explain(error))?;
@@ -80,7 +77,7 @@ pub(crate) fn issuing_certificate(
     issuing: &P384PublicKey,
     consortium: &str,
     now: UnixSeconds,
-) -> Result<Vec<u8>, PkiError> {
+) -> Result<Vec<u8>> {
     let mut params = authority_params(consortium, "issuing CA", 0);
     params.use_authority_key_identifier_extension = true;
     set_validity(&mut params, now, ISSUING_DAYS)?;
@@ -94,7 +91,7 @@ pub(crate) fn hub_certificate(
     domain: &str,
     consortium: &str,
     now: UnixSeconds,
-) -> Result<Vec<u8>, PkiError> {
+) -> Result<Vec<u8>> {
     let mut params = CertificateParams::default();
     params.distinguished_name = name(consortium, domain);
     let san = domain.try_into().map_err(PkiError::Issue)?;
@@ -122,7 +119,7 @@ pub(crate) fn revocation_list(
     revoked: &[CrlEntry],
     now: UnixSeconds,
     days: u64,
-) -> Result<Vec<u8>, PkiError> {
+) -> Result<Vec<u8>> {
     let moment = |at: u64| date_time_ymd(1970, 1, 1) + Duration::from_secs(at);
     let revoked = revoked.iter().map(|entry| RevokedCertParams {
         serial_number: SerialNumber::from_slice(&entry.serial),
@@ -149,7 +146,7 @@ fn sign(
     subject: &P384PublicKey,
     key: &AuthorityKey<'_>,
     issuer: &CertificateParams,
-) -> Result<Vec<u8>, PkiError> {
+) -> Result<Vec<u8>> {
     let issuer = Issuer::from_params(issuer, key);
     let certificate = params.signed_by(&SubjectKey(subject), &issuer).map_err(|error| key.explain(error))?;
     Ok(certificate.der().to_vec())
@@ -170,7 +167,7 @@ fn name(organisation: &str, common_name: &str) -> DistinguishedName {
     name
 }
 
-fn set_validity(params: &mut CertificateParams, now: UnixSeconds, days: u64) -> Result<(), PkiError> {
+fn set_validity(params: &mut CertificateParams, now: UnixSeconds, days: u64) -> Result<()> {
     let epoch = date_time_ymd(1970, 1, 1);
     params.not_before = epoch + Duration::from_secs(now.0.saturating_sub(BACKDATE));
     params.not_after = epoch + Duration::from_secs(now.0.saturating_add(days * DAY));

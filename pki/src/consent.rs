@@ -2,10 +2,10 @@
 
 use std::io::{BufRead, IsTerminal, Write};
 
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 
 /// Requires confirmation at a terminal unless `yes` is set, because officers are accountable for what they sign.
-pub(crate) fn ask(question: &str, yes: bool) -> Result<(), PkiError> {
+pub(crate) fn ask(question: &str, yes: bool) -> Result<()> {
     if yes || std::io::stdin().is_terminal() && agrees(question) { Ok(()) } else { Err(PkiError::NotConfirmed) }
 }
 

@@ -3,7 +3,6 @@
 //! Between hubs the roster decides. A hub that has the list rejects a revoked certificate until a newer roster lists its key again
 //! (`protocol-spec/05-membership.md` section 10).
 
-use std::io::ErrorKind;
 use std::path::Path;
 
 use clap::{Args, ValueEnum};
@@ -22,7 +21,7 @@ use x509_cert::ext::pkix::{CrlNumber, CrlReason};
 use crate::authority::{CrlEntry, HUB_DAYS, revocation_list};
 use crate::certificate::{CertificateError, check_issued, parse_crl, parse_pem, public_key};
 use crate::clock::{self, DAY};
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::issuing::{AuthorityArguments, IssuingAuthority, PEM_BYTES_MAX};
 use crate::membership::ChainArguments;
 use crate::report::CommandReport;
@@ -59,7 +58,7 @@ enum RevocationReasonArgument {
     CessationOfOperation,
 }
 
-pub(crate) fn run(arguments: &CrlArguments) -> Result<CommandReport, PkiError> {
+pub(crate) fn run(arguments: &CrlArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let authority = IssuingAuthority::open(&arguments.authority)?;
     let path = arguments.authority.ceremony.join(FILE);
@@ -98,12 +97,9 @@ pub(crate) fn run(arguments: &CrlArguments) -> Result<CommandReport, PkiError> {
 }
 
 /// The newest list, if there ever was one.
-pub(crate) fn newest(path: &Path, authority: &IssuingAuthority) -> Result<Option<CertificateList>, PkiError> {
-    match files::read(path, REVOCATION_LIST_BYTES_MAX) {
-        Ok(pem) => Ok(Some(parse_crl(&pem, authority.certificate())?)),
-        Err(PkiError::Read { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-    }
+pub(crate) fn newest(path: &Path, authority: &IssuingAuthority) -> Result<Option<CertificateList>> {
+    let Some(pem) = files::read_if_present(path, REVOCATION_LIST_BYTES_MAX)? else { return Ok(None) };
+    Ok(Some(parse_crl(&pem, authority.certificate())?))
 }
 
 pub(crate) fn entries(list: &CertificateList) -> Vec<CrlEntry> {
@@ -151,7 +147,7 @@ fn extension<T: for<'a> Decode<'a> + x509_cert::der::oid::AssociatedOid>(
 
 /// Resolves a hub, certificate file or serial number to serial numbers. They must be in the register, so that the issuing service
 /// can refuse to certify their keys again.
-fn serials(text: &str, roster: &VerifiedRoster, authority: &IssuingAuthority) -> Result<Vec<Vec<u8>>, PkiError> {
+fn serials(text: &str, roster: &VerifiedRoster, authority: &IssuingAuthority) -> Result<Vec<Vec<u8>>> {
     if let Some(hub) = hub(text, roster) {
         let issued = authority.issued(&hub)?;
         if issued.is_empty() {
@@ -165,8 +161,7 @@ fn serials(text: &str, roster: &VerifiedRoster, authority: &IssuingAuthority) ->
     let digits: String = text.chars().filter(|character| *character != ':').collect();
     let serial = HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok();
     let serial = serial.filter(|serial| (1..=SERIAL_BYTES_MAX).contains(&serial.len()));
-    let serial =
-        serial.ok_or_else(|| PkiError::BadValue { what: "hub, file or serial number", value: text.to_owned() })?;
+    let serial = serial.ok_or_else(|| PkiError::bad_value("hub, file or serial number", text))?;
     if !authority.has_issued(&serial)? {
         return Err(PkiError::NotRegistered(text.to_owned()));
     }
@@ -174,7 +169,7 @@ fn serials(text: &str, roster: &VerifiedRoster, authority: &IssuingAuthority) ->
 }
 
 /// Returns the serial number of a certificate file, and adds the certificate to the register if its key belongs to a hub.
-fn registered(path: &Path, roster: &VerifiedRoster, authority: &IssuingAuthority) -> Result<Vec<u8>, PkiError> {
+fn registered(path: &Path, roster: &VerifiedRoster, authority: &IssuingAuthority) -> Result<Vec<u8>> {
     let certificate = parse_pem(&files::read(path, PEM_BYTES_MAX)?)?;
     check_issued(&certificate, authority.certificate(), clock::now())?;
     if let Some(hub) = roster.hub_by_spki(&p384_spki_digest(&public_key(&certificate)?)) {

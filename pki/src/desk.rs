@@ -34,7 +34,7 @@ use x509_cert::der::Encode;
 use self::callers::ConnectionLimitListener;
 use crate::certificate::{CertificateError, public_key};
 use crate::clock::{self, DAY};
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::issuing::{AuthorityArguments, IssuingAuthority};
 use crate::membership::ChainArguments;
 use crate::report::CommandReport;
@@ -70,7 +70,7 @@ struct IssuingService {
     places: Semaphore,
 }
 
-pub(crate) fn run(arguments: &IssuingServiceArguments) -> Result<CommandReport, PkiError> {
+pub(crate) fn run(arguments: &IssuingServiceArguments) -> Result<CommandReport> {
     let desk = IssuingService {
         authority: IssuingAuthority::open(&arguments.authority)?,
         arguments: arguments.clone(),
@@ -135,8 +135,8 @@ async fn revocation_list(
 /// Runs a blocking task, or returns `Busy` if no slot is free.
 async fn work<T: Send + 'static>(
     desk: Arc<IssuingService>,
-    task: impl FnOnce(&IssuingService) -> Result<T, PkiError> + Send + 'static,
-) -> Result<T, PkiError> {
+    task: impl FnOnce(&IssuingService) -> Result<T> + Send + 'static,
+) -> Result<T> {
     let run = move || {
         let _place = desk.places.try_acquire().map_err(|_| PkiError::Busy)?;
         task(&desk)
@@ -160,7 +160,7 @@ fn refuse(error: &PkiError, from: SocketAddr) -> Response {
 
 impl IssuingService {
     /// Handles a renewal request and returns the encoded certificate chain, leaf first.
-    fn answer(&self, request: &[u8]) -> Result<Vec<u8>, PkiError> {
+    fn answer(&self, request: &[u8]) -> Result<Vec<u8>> {
         let request = RenewalRequest::from_bytes(request)?;
         let chain = self.chain()?;
         let roster = chain.settled()?;
@@ -187,17 +187,17 @@ impl IssuingService {
         Ok(codec::encode(&certificates.map(CertificateDer).to_vec()))
     }
 
-    fn revocation_list(&self) -> Result<Option<Vec<u8>>, PkiError> {
+    fn revocation_list(&self) -> Result<Option<Vec<u8>>> {
         let list = self.newest_list()?;
         Ok(list.map(|list| list.to_der()).transpose().map_err(CertificateError::from)?)
     }
 
-    fn newest_list(&self) -> Result<Option<x509_cert::crl::CertificateList>, PkiError> {
+    fn newest_list(&self) -> Result<Option<x509_cert::crl::CertificateList>> {
         crl::newest(&self.arguments.authority.ceremony.join(crl::FILE), &self.authority)
     }
 
     /// The roster chain, reloaded if its file has changed.
-    fn chain(&self) -> Result<Arc<RosterChain>, PkiError> {
+    fn chain(&self) -> Result<Arc<RosterChain>> {
         let path = &self.arguments.chain.roster;
         let file = fs::metadata(path).and_then(|file| Ok((file.modified()?, file.len())));
         let file = file.map_err(|source| PkiError::Read { path: path.clone(), source })?;

@@ -5,7 +5,7 @@ use cresset_crypto::EncryptionKeyPair;
 use cresset_protocol::domain;
 use cresset_token::{KeyName, KeyStoreError};
 
-use crate::error::PkiError;
+use crate::error::Result;
 use crate::files;
 use crate::keyholder::Keyholder;
 
@@ -13,7 +13,7 @@ const WRAP: &str = "wrap";
 const FILE: &str = "encryption.key";
 const WRAPPED_BYTES_MAX: usize = 4 << 10;
 
-pub(crate) fn open_or_create(holder: &Keyholder) -> Result<EncryptionKeyPair, PkiError> {
+pub(crate) fn open_or_create(holder: &Keyholder) -> Result<EncryptionKeyPair> {
     if !holder.directory.join(FILE).exists() {
         let wrap = KeyName::new(WRAP)?;
         match holder.store()?.generate_wrapping(&wrap) {
@@ -27,7 +27,7 @@ pub(crate) fn open_or_create(holder: &Keyholder) -> Result<EncryptionKeyPair, Pk
     open(holder)
 }
 
-pub(crate) fn open(holder: &Keyholder) -> Result<EncryptionKeyPair, PkiError> {
+pub(crate) fn open(holder: &Keyholder) -> Result<EncryptionKeyPair> {
     let wrapped = files::read(&holder.directory.join(FILE), WRAPPED_BYTES_MAX)?;
     let secret = holder.store()?.unwrap(&KeyName::new(WRAP)?, &context(holder.role()?), &wrapped)?;
     Ok(EncryptionKeyPair::from_secret_bytes(&secret)?)

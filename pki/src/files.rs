@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use cresset_cli::FileKind;
 use sha2::{Digest, Sha256};
 
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 
 const PUBLIC: u32 = 0o644;
 const SECRET: u32 = 0o600;
@@ -19,7 +19,7 @@ const IDENTIFY_BYTES_MAX: usize = 16 << 20;
 /// Maximum size of an evidence document; the same limit as at the hub.
 const EVIDENCE_BYTES_MAX: usize = 64 << 20;
 
-pub(crate) fn read(path: &Path, max: usize) -> Result<Vec<u8>, PkiError> {
+pub(crate) fn read(path: &Path, max: usize) -> Result<Vec<u8>> {
     let cannot = |source| PkiError::Read { path: path.to_owned(), source };
     let file = File::open(path).map_err(cannot)?;
     let limit = max as u64 + 1;
@@ -31,8 +31,16 @@ pub(crate) fn read(path: &Path, max: usize) -> Result<Vec<u8>, PkiError> {
     Ok(bytes)
 }
 
+/// `None` only if the file does not exist. An unreadable journal or revocation list must never count as an empty one.
+pub(crate) fn read_if_present(path: &Path, max: usize) -> Result<Option<Vec<u8>>> {
+    match read(path, max) {
+        Err(PkiError::Read { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 /// Reads a file of an `expected` kind. If it has another known kind, the error names that kind.
-pub(crate) fn read_as(path: &Path, max: usize, expected: &[FileKind]) -> Result<Vec<u8>, PkiError> {
+pub(crate) fn read_as(path: &Path, max: usize, expected: &[FileKind]) -> Result<Vec<u8>> {
     let bytes = read(path, max.max(IDENTIFY_BYTES_MAX))?;
     if !expected.iter().any(|kind| kind.fits(&bytes))
         && let (Some(found), Some(expected)) = (FileKind::of(&bytes), expected.first())
@@ -46,7 +54,7 @@ pub(crate) fn read_as(path: &Path, max: usize, expected: &[FileKind]) -> Result<
 }
 
 /// The regular files of a folder with at most `max` bytes, sorted. Leaves out links, pipes and half-written files.
-pub(crate) fn list(folder: &Path, max: usize) -> Result<Vec<PathBuf>, PkiError> {
+pub(crate) fn list(folder: &Path, max: usize) -> Result<Vec<PathBuf>> {
     let entries = fs::read_dir(folder).map_err(|source| PkiError::Read { path: folder.to_owned(), source })?;
     let entries: Vec<_> = entries.flatten().take(FOLDER_ENTRIES_MAX + 1).collect();
     if entries.len() > FOLDER_ENTRIES_MAX {
@@ -74,26 +82,26 @@ pub(crate) fn parent(path: &Path) -> &Path {
 }
 
 /// Atomically writes a world-readable file.
-pub(crate) fn write(path: &Path, bytes: &[u8]) -> Result<(), PkiError> {
+pub(crate) fn write(path: &Path, bytes: &[u8]) -> Result<()> {
     write_with_mode(path, bytes, PUBLIC)
 }
 
 /// Atomically writes a file that only the owner may read.
-pub(crate) fn write_secret(path: &Path, bytes: &[u8]) -> Result<(), PkiError> {
+pub(crate) fn write_secret(path: &Path, bytes: &[u8]) -> Result<()> {
     write_with_mode(path, bytes, SECRET)
 }
 
 /// Blocks until it gets an exclusive lock on the directory. Dropping the file releases the lock.
-pub(crate) fn lock(directory: &Path) -> Result<File, PkiError> {
+pub(crate) fn lock(directory: &Path) -> Result<File> {
     let held = File::open(directory).and_then(|file| file.lock().map(|()| file));
     held.map_err(|source| PkiError::Write { path: directory.to_owned(), source })
 }
 
-pub(crate) fn create_directory(path: &Path) -> Result<(), PkiError> {
+pub(crate) fn create_directory(path: &Path) -> Result<()> {
     fs::create_dir_all(path).map_err(|source| PkiError::Write { path: path.to_owned(), source })
 }
 
-fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Result<(), PkiError> {
+fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
     let cannot = |source| PkiError::Write { path: path.to_owned(), source };
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
@@ -107,6 +115,6 @@ fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Result<(), PkiError>
 }
 
 /// SHA-256 of a document of evidence.
-pub(crate) fn digest(path: &Path) -> Result<[u8; 32], PkiError> {
+pub(crate) fn digest(path: &Path) -> Result<[u8; 32]> {
     Ok(Sha256::digest(read(path, EVIDENCE_BYTES_MAX)?).into())
 }

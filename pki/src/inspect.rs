@@ -28,7 +28,7 @@ use x509_cert::der::DecodePem;
 use crate::associate::inspect as associate;
 use crate::ceremony::inspect as ceremony;
 use crate::certificate::{CertificateError, check_request, parse_pem, public_key};
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::packet::OfficerPacket;
 use crate::report::{CommandReport, InspectResult};
 use crate::roster::inspect::{endorsement, offer, proven_leaf};
@@ -49,7 +49,7 @@ pub(crate) struct InspectArguments {
     consortium: Option<String>,
 }
 
-pub(crate) fn run(arguments: &InspectArguments) -> Result<CommandReport, PkiError> {
+pub(crate) fn run(arguments: &InspectArguments) -> Result<CommandReport> {
     let bytes = files::read(&arguments.file, ROSTER_CHAIN_BYTES_MAX)?;
     let readers = [
         certificate,
@@ -89,7 +89,7 @@ pub(crate) fn run(arguments: &InspectArguments) -> Result<CommandReport, PkiErro
 }
 
 /// Verifies the file against the roster, if one was given. Standalone checks have already run.
-fn judge(arguments: &InspectArguments, bytes: &[u8]) -> Result<String, PkiError> {
+fn judge(arguments: &InspectArguments, bytes: &[u8]) -> Result<String> {
     let (Some(roster), Some(consortium)) = (&arguments.roster, &arguments.consortium) else {
         return Ok("well-formed; pass --roster and --consortium to verify it against the roster".to_owned());
     };
@@ -150,11 +150,8 @@ fn chain(path: &Path, bytes: &[u8]) -> InspectResult {
     }
     let chain = membership::verify_in_itself(path)?;
     let mut lines = vec![format!("Roster chain of {} versions, internally consistent", chain.iter().count())];
-    lines.extend(roster::describe(
-        &chain,
-        &roster::SuspendedHubs::find(&chain, &[], &[files::parent(path)])?,
-        clock::now(),
-    ));
+    let suspended = roster::SuspendedHubs::find(&chain, &[], &[files::parent(path)])?;
+    lines.extend(roster::describe(&chain, &suspended, clock::now()));
     Ok(Some(("roster-chain", lines)))
 }
 
@@ -259,10 +256,8 @@ fn suspension(_: &Path, bytes: &[u8]) -> InspectResult {
 
 fn signature(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = codec::decode::<RosterSignature>(bytes, STATEMENT_BYTES_MAX) else { return Ok(None) };
-    Ok(Some((
-        "roster-signature",
-        vec![format!("Roster signature of `{}` (checked by `roster assemble`)", parsed.role)],
-    )))
+    let line = format!("Roster signature of `{}` (checked by `roster assemble`)", parsed.role);
+    Ok(Some(("roster-signature", vec![line])))
 }
 
 fn welcome(_: &Path, bytes: &[u8]) -> InspectResult {

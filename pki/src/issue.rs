@@ -16,7 +16,7 @@ use serde_json::json;
 
 use crate::authority::HUB_DAYS;
 use crate::certificate::to_pem;
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::issuing::{AuthorityArguments, IssuingAuthority};
 use crate::membership::ChainArguments;
 use crate::report::CommandReport;
@@ -39,7 +39,7 @@ pub(crate) struct IssueArguments {
     pub(crate) welcome: Option<PathBuf>,
 }
 
-pub(crate) fn run(arguments: &IssueArguments) -> Result<CommandReport, PkiError> {
+pub(crate) fn run(arguments: &IssueArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let roster = chain.settled()?;
     let kinds = [FileKind::EnrolmentRequest, FileKind::RenewalRequest];
@@ -70,11 +70,7 @@ pub(crate) fn run(arguments: &IssueArguments) -> Result<CommandReport, PkiError>
     Ok(CommandReport::new(lines, json))
 }
 
-pub(crate) fn welcome_file(
-    authority: &IssuingAuthority,
-    chain: &RosterChain,
-    request: &[u8],
-) -> Result<Vec<u8>, PkiError> {
+pub(crate) fn welcome_file(authority: &IssuingAuthority, chain: &RosterChain, request: &[u8]) -> Result<Vec<u8>> {
     let applicant = CertificateApplicant::read(request, &*chain.settled()?)?;
     let certificates = authority.certify(chain, &applicant.hub, &applicant.tls_key)?;
     Ok(welcome(chain, &applicant, certificates)?.to_bytes())
@@ -89,7 +85,7 @@ struct CertificateApplicant {
 
 impl CertificateApplicant {
     /// Reads an enrolment request, or the renewal of an enrolled hub.
-    fn read(bytes: &[u8], roster: &VerifiedRoster) -> Result<Self, PkiError> {
+    fn read(bytes: &[u8], roster: &VerifiedRoster) -> Result<Self> {
         let now = clock::now();
         if let Ok(renewal) = RenewalRequest::from_bytes(bytes) {
             let body = renewal.authenticate(roster, now, &Verifier)?;
@@ -110,11 +106,7 @@ fn no_key(hub: &HubId) -> PkiError {
 }
 
 /// Certificates and chain, encrypted to the hub: opening it shows that the hub holds the key.
-fn welcome(
-    chain: &RosterChain,
-    applicant: &CertificateApplicant,
-    certificates: [Vec<u8>; 3],
-) -> Result<WelcomeBundle, PkiError> {
+fn welcome(chain: &RosterChain, applicant: &CertificateApplicant, certificates: [Vec<u8>; 3]) -> Result<WelcomeBundle> {
     let consortium = chain.founding().consortium();
     let CertificateApplicant { hub, encryption_key, .. } = applicant;
     let key = encryption_key_id(encryption_key);

@@ -21,7 +21,7 @@ use crate::authority::{AuthorityKey, ISSUING_KEY, hub_certificate};
 use crate::ceremony::{ISSUING_FILE, ROOT_FILE};
 use crate::certificate::{CertificateError, check_issued, not_after, parse, parse_pem, public_key, to_pem};
 use crate::clock::DAY;
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::{clock, files, newest};
 
@@ -50,8 +50,8 @@ pub(crate) struct IssuingAuthority {
 
 impl IssuingAuthority {
     /// Opens the key store and reads the public files of the ceremony.
-    pub(crate) fn open(arguments: &AuthorityArguments) -> Result<Self, PkiError> {
-        let read = |name: &str| -> Result<Certificate, PkiError> {
+    pub(crate) fn open(arguments: &AuthorityArguments) -> Result<Self> {
+        let read = |name: &str| -> Result<Certificate> {
             Ok(parse_pem(&files::read(&arguments.ceremony.join(name), PEM_BYTES_MAX)?)?)
         };
         let root = read(ROOT_FILE)?;
@@ -63,7 +63,7 @@ impl IssuingAuthority {
         Ok(authority)
     }
 
-    pub(crate) fn key(&self) -> Result<AuthorityKey<'_>, PkiError> {
+    pub(crate) fn key(&self) -> Result<AuthorityKey<'_>> {
         AuthorityKey::open(self.holder.store()?, ISSUING_KEY)
     }
 
@@ -73,12 +73,7 @@ impl IssuingAuthority {
 
     /// Issues a certificate and returns the DER chain, leaf first. Fails unless the newest roster lists the key for this active
     /// hub.
-    pub(crate) fn certify(
-        &self,
-        chain: &RosterChain,
-        hub: &HubId,
-        key: &P384PublicKey,
-    ) -> Result<[Vec<u8>; 3], PkiError> {
+    pub(crate) fn certify(&self, chain: &RosterChain, hub: &HubId, key: &P384PublicKey) -> Result<[Vec<u8>; 3]> {
         let roster = chain.settled()?;
         if roster.validity(clock::now()) == RosterValidity::Expired {
             return Err(PkiError::RosterExpired(roster.version()));
@@ -101,26 +96,22 @@ impl IssuingAuthority {
     pub(crate) fn warning(&self, now: UnixSeconds) -> Option<String> {
         let until = not_after(&self.certificate);
         let is_near = until.0.saturating_sub(now.0) < WARN_SECONDS;
-        is_near.then(|| {
-            format!(
-                "the issuing CA's certificate expires {}: renew it with `cresset-pki issuing request`",
-                clock::words(until)
-            )
-        })
+        let date = is_near.then(|| clock::words(until))?;
+        Some(format!("the issuing CA's certificate expires {date}: renew it with `cresset-pki issuing request`"))
     }
 
     /// The DER chain of leaf, issuing CA and root.
-    pub(crate) fn with_issuers(&self, leaf: &Certificate) -> Result<[Vec<u8>; 3], PkiError> {
+    pub(crate) fn with_issuers(&self, leaf: &Certificate) -> Result<[Vec<u8>; 3]> {
         Ok([der(leaf)?, der(&self.certificate)?, der(&self.root)?])
     }
 
     /// The hub's certificates in the register.
-    pub(crate) fn issued(&self, hub: &HubId) -> Result<Vec<Certificate>, PkiError> {
+    pub(crate) fn issued(&self, hub: &HubId) -> Result<Vec<Certificate>> {
         registered(&self.holder.directory, hub)
     }
 
     /// Whether a certificate with this serial number is in the register.
-    pub(crate) fn has_issued(&self, serial: &[u8]) -> Result<bool, PkiError> {
+    pub(crate) fn has_issued(&self, serial: &[u8]) -> Result<bool> {
         let register = self.holder.directory.join(REGISTER);
         let file = format!("{}.pem", HEXLOWER.encode(serial));
         if !register.exists() {
@@ -135,7 +126,7 @@ impl IssuingAuthority {
         Ok(false)
     }
 
-    pub(crate) fn register(&self, hub: &HubId, leaf: &[u8]) -> Result<(), PkiError> {
+    pub(crate) fn register(&self, hub: &HubId, leaf: &[u8]) -> Result<()> {
         let serial = HEXLOWER.encode(parse(leaf)?.tbs_certificate().serial_number().as_bytes());
         let folder = folder(&self.holder.directory, hub);
         files::create_directory(&folder)?;
@@ -144,7 +135,7 @@ impl IssuingAuthority {
 }
 
 /// The certificates of a hub in the register of an issuing CA's directory.
-pub(crate) fn registered(directory: &Path, hub: &HubId) -> Result<Vec<Certificate>, PkiError> {
+pub(crate) fn registered(directory: &Path, hub: &HubId) -> Result<Vec<Certificate>> {
     let folder = folder(directory, hub);
     if !folder.exists() {
         return Ok(Vec::new());
@@ -165,7 +156,7 @@ fn folder(directory: &Path, hub: &HubId) -> PathBuf {
     directory.join(REGISTER).join(hub.to_string())
 }
 
-fn active<'a>(listed: Option<&'a HubEntry>, hub: &HubId) -> Result<&'a HubEntry, PkiError> {
+fn active<'a>(listed: Option<&'a HubEntry>, hub: &HubId) -> Result<&'a HubEntry> {
     let active = listed.filter(|entry| entry.id == *hub && entry.status == HubStatus::Active);
     active.ok_or_else(|| PkiError::NotListed(hub.to_string()))
 }

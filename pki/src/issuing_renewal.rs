@@ -6,8 +6,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use cresset_protocol::membership::digest::p384_spki_digest;
+use cresset_token::KeyName;
 use cresset_token::csr::certificate_request;
-use cresset_token::{KeyName, KeyStoreError};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use x509_cert::der::Encode;
@@ -17,7 +17,7 @@ use crate::ceremony::ROOT_FILE;
 use crate::certificate::{
     CertificateError, check_issued, check_request, parse, parse_pem, public_key, requested_key, to_pem,
 };
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::issuing::PEM_BYTES_MAX;
 use crate::keyholder::Keyholder;
 use crate::membership::ChainArguments;
@@ -62,19 +62,16 @@ pub(crate) struct CertifyArguments {
     out: PathBuf,
 }
 
-pub(crate) fn run(command: &IssuingCommand) -> Result<CommandReport, PkiError> {
+pub(crate) fn run(command: &IssuingCommand) -> Result<CommandReport> {
     match command {
         IssuingCommand::Request(arguments) => request(arguments),
         IssuingCommand::Certify(arguments) => certify(arguments),
     }
 }
 
-fn request(arguments: &RequestArguments) -> Result<CommandReport, PkiError> {
+fn request(arguments: &RequestArguments) -> Result<CommandReport> {
     let holder = Keyholder::open(&arguments.issuing)?;
-    let key = match AuthorityKey::open(holder.store()?, ISSUING_KEY) {
-        Err(PkiError::Token(KeyStoreError::NotFound { .. })) => AuthorityKey::create(holder.store()?, ISSUING_KEY)?,
-        found => found?,
-    };
+    let key = AuthorityKey::open_or_create(holder.store()?, ISSUING_KEY)?;
     let der = certificate_request(holder.store()?, &KeyName::new(ISSUING_KEY)?, "issuing CA")?;
     files::write(&arguments.out, &der)?;
     let digest = p384_spki_digest(key.public()).to_string();
@@ -86,7 +83,7 @@ fn request(arguments: &RequestArguments) -> Result<CommandReport, PkiError> {
     Ok(CommandReport::new(lines, json!({ "key": digest, "file": arguments.out })))
 }
 
-fn certify(arguments: &CertifyArguments) -> Result<CommandReport, PkiError> {
+fn certify(arguments: &CertifyArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let roster = chain.settled()?;
     let root = parse_pem(&files::read(&arguments.ceremony.join(ROOT_FILE), PEM_BYTES_MAX)?)?;

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
-use std::io::ErrorKind;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -13,7 +12,7 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::{RosterDigest, RosterVersion};
 use minicbor::{Decode, Encode};
 
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::files;
 
 const FILE: &str = "signing-journal.cbor";
@@ -52,18 +51,13 @@ pub(crate) struct SigningJournal {
 
 impl SigningJournal {
     /// Opens the journal, waiting for any other process that has it open. The file does not exist before the first signature.
-    pub(crate) fn open(directory: &Path) -> Result<Self, PkiError> {
+    pub(crate) fn open(directory: &Path) -> Result<Self> {
         let lock = lock(directory.join(LOCK_FILE))?;
         let path = directory.join(FILE);
         let mut signed = BTreeMap::new();
-        match files::read(&path, JOURNAL_BYTES_MAX) {
-            Ok(bytes) => {
-                let file: JournalFile = codec::decode(&bytes, JOURNAL_BYTES_MAX)?;
-                signed.extend(file.signed.iter().map(|entry| (entry.version, entry.digest)));
-            }
-            // Only a missing file counts as empty; any other error must prevent signing.
-            Err(PkiError::Read { source, .. }) if source.kind() == ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
+        if let Some(bytes) = files::read_if_present(&path, JOURNAL_BYTES_MAX)? {
+            let file: JournalFile = codec::decode(&bytes, JOURNAL_BYTES_MAX)?;
+            signed.extend(file.signed.iter().map(|entry| (entry.version, entry.digest)));
         }
         Ok(Self { _lock: lock, path, signed })
     }
@@ -73,24 +67,20 @@ impl SigningJournal {
     }
 
     /// Durably records the digest before it is signed. Signing the same digest again is allowed.
-    pub(crate) fn commit(&mut self, version: RosterVersion, digest: RosterDigest) -> Result<(), PkiError> {
+    pub(crate) fn commit(&mut self, version: RosterVersion, digest: RosterDigest) -> Result<()> {
         match self.signed.get(&version) {
             Some(signed) if *signed == digest => return Ok(()),
             Some(signed) => return Err(PkiError::SecondDigest { version, signed: *signed }),
             None => {}
         }
         self.signed.insert(version, digest);
-        let entry = |(version, digest): (&RosterVersion, &RosterDigest)| SignedRosterRecord {
-            version: *version,
-            digest: *digest,
-        };
-        let file = JournalFile { signed: self.signed.iter().map(entry).collect() };
-        files::write_secret(&self.path, &codec::encode(&file))
+        let signed = self.signed.iter().map(|(&version, &digest)| SignedRosterRecord { version, digest }).collect();
+        files::write_secret(&self.path, &codec::encode(&JournalFile { signed }))
     }
 }
 
 /// The lock is released when the file is closed, even if the process crashes.
-fn lock(path: PathBuf) -> Result<File, PkiError> {
+fn lock(path: PathBuf) -> Result<File> {
     let opened = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(&path);
     let locked = opened.and_then(|file| file.lock().map(|()| file));
     locked.map_err(|source| PkiError::Write { path, source })

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use cresset_token::{KeyStore, KeyStoreConfig, KeyStoreError, Pin, PinSource, Pkcs11KeyStore};
 use serde::Deserialize;
 
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::files;
 
 const CONFIG_BYTES_MAX: usize = 64 << 10;
@@ -36,7 +36,7 @@ pub(crate) struct Keyholder {
 }
 
 impl Keyholder {
-    pub(crate) fn open(config_path: &Path) -> Result<Self, PkiError> {
+    pub(crate) fn open(config_path: &Path) -> Result<Self> {
         let bytes = files::read(config_path, CONFIG_BYTES_MAX)?;
         let parsed = toml::from_str::<KeyholderConfig>(&String::from_utf8_lossy(&bytes));
         let KeyholderConfig { role, mut keystore } =
@@ -52,14 +52,14 @@ impl Keyholder {
     }
 
     /// The key store. The first call reads the PIN and logs in.
-    pub(crate) fn store(&self) -> Result<&dyn KeyStore, PkiError> {
+    pub(crate) fn store(&self) -> Result<&dyn KeyStore> {
         let mut failure = None;
         let store = self.store.get_or_init(|| self.log_in().map_err(|error| failure = Some(error)).ok());
         let earlier = || KeyStoreError::Token { code: "an earlier login failure".to_owned() };
         store.as_deref().ok_or_else(|| failure.unwrap_or_else(earlier).into())
     }
 
-    pub(crate) fn role(&self) -> Result<&str, PkiError> {
+    pub(crate) fn role(&self) -> Result<&str> {
         self.role.as_deref().ok_or_else(|| PkiError::NoRole { path: self.config.clone() })
     }
 

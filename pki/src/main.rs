@@ -44,7 +44,7 @@ use std::process::ExitCode;
 use clap::CommandFactory;
 
 use crate::cli::{Cli, Command};
-use crate::error::PkiError;
+use crate::error::Result;
 use crate::report::CommandReport;
 use crate::workdir::Workdir;
 
@@ -70,7 +70,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(command: &Command, workdir: Option<&Workdir>) -> Result<CommandReport, PkiError> {
+fn run(command: &Command, workdir: Option<&Workdir>) -> Result<CommandReport> {
     match command {
         Command::Init(arguments) => workdir::init::run(arguments),
         Command::Status => workdir::status::run(),

@@ -12,7 +12,7 @@ use cresset_protocol::membership::digest::consortium_id;
 use cresset_protocol::membership::spoken::read_consortium_id;
 use cresset_protocol::membership::{RosterChain, RosterFile};
 
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::{clock, files};
 
 const ID_FILE_BYTES_MAX: usize = 256;
@@ -29,28 +29,33 @@ pub(crate) struct ChainArguments {
 }
 
 /// Reads a chain and verifies it against the consortium id.
-pub(crate) fn load(arguments: &ChainArguments) -> Result<RosterChain, PkiError> {
+pub(crate) fn load(arguments: &ChainArguments) -> Result<RosterChain> {
     verify(&arguments.roster, &parse_id(&arguments.consortium)?)
 }
 
-pub(crate) fn verify(path: &Path, consortium: &ConsortiumId) -> Result<RosterChain, PkiError> {
+pub(crate) fn verify(path: &Path, consortium: &ConsortiumId) -> Result<RosterChain> {
     let file = read(path)?;
     let found = file.rosters.first().map(|founding| consortium_id(&founding.body)).ok_or(ChainError::Empty)?;
-    if found != *consortium {
-        return Err(PkiError::OtherConsortium { expected: consortium.to_string(), found: found.to_string() });
-    }
+    check_consortium(consortium, &found)?;
     Ok(RosterChain::verify_file(consortium, &file, clock::now(), &Verifier)?)
 }
 
+pub(crate) fn check_consortium(expected: &ConsortiumId, found: &ConsortiumId) -> Result<()> {
+    if found != expected {
+        return Err(PkiError::OtherConsortium { expected: expected.to_string(), found: found.to_string() });
+    }
+    Ok(())
+}
+
 /// Checks only internal consistency, using the consortium id derived from the chain's own version 0.
-pub(crate) fn verify_in_itself(path: &Path) -> Result<RosterChain, PkiError> {
+pub(crate) fn verify_in_itself(path: &Path) -> Result<RosterChain> {
     let file = read(path)?;
     let own = file.rosters.first().map(|founding| consortium_id(&founding.body)).ok_or(ChainError::Empty)?;
     Ok(RosterChain::verify_file(&own, &file, clock::now(), &Verifier)?)
 }
 
 /// A consortium id in hexadecimal or digits, or from a file that holds it.
-pub(crate) fn parse_id(text: &str) -> Result<ConsortiumId, PkiError> {
+pub(crate) fn parse_id(text: &str) -> Result<ConsortiumId> {
     // Try the literal first, so that a file named like an id cannot override it.
     let told = read_consortium_id(text);
     if told.is_ok() || !Path::new(text).is_file() {
@@ -61,6 +66,6 @@ pub(crate) fn parse_id(text: &str) -> Result<ConsortiumId, PkiError> {
     Ok(read_consortium_id(&String::from_utf8_lossy(&bytes))?)
 }
 
-fn read(path: &Path) -> Result<RosterFile, PkiError> {
+fn read(path: &Path) -> Result<RosterFile> {
     Ok(RosterFile::from_bytes(&files::read_as(path, ROSTER_CHAIN_BYTES_MAX, &[FileKind::Roster])?)?)
 }

@@ -7,7 +7,7 @@ use cresset_crypto::Verifier;
 use cresset_protocol::membership::officer_offer::OfferBody;
 use serde_json::json;
 
-use crate::error::PkiError;
+use crate::error::Result;
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
 use crate::roster::officer_words;
@@ -32,13 +32,8 @@ pub(crate) struct OfferArguments {
     out: PathBuf,
 }
 
-pub(crate) fn run(command: &OfficerCommand) -> Result<CommandReport, PkiError> {
-    match command {
-        OfficerCommand::Offer(arguments) => offer(arguments),
-    }
-}
-
-fn offer(arguments: &OfferArguments) -> Result<CommandReport, PkiError> {
+pub(crate) fn run(command: &OfficerCommand) -> Result<CommandReport> {
+    let OfficerCommand::Offer(arguments) = command;
     let consortium = membership::parse_id(&arguments.consortium)?;
     let holder = Keyholder::open(&arguments.officer)?;
     let body = OfferBody { consortium, officer: officer::prepare(&holder)?, created: clock::now() };

@@ -8,7 +8,7 @@ use cresset_protocol::signing::{OfficerKeys, OfficerSignatures};
 use cresset_token::{KeyName, KeyStoreError};
 
 use crate::encryption_key;
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::journal::SigningJournal;
 use crate::keyholder::Keyholder;
 
@@ -16,7 +16,7 @@ const P384: &str = "officer-p384";
 const ML_DSA: &str = "officer-ml-dsa";
 
 /// Creates an officer's keys, or reuses those of an interrupted ceremony. Fails if they have already signed a roster.
-pub(crate) fn prepare(holder: &Keyholder) -> Result<Officer, PkiError> {
+pub(crate) fn prepare(holder: &Keyholder) -> Result<Officer> {
     let role = holder.role()?.to_owned();
     if !SigningJournal::open(&holder.directory)?.is_empty() {
         return Err(PkiError::InOffice { role });
@@ -31,7 +31,7 @@ pub(crate) fn prepare(holder: &Keyholder) -> Result<Officer, PkiError> {
     Ok(Officer { role, keys, encryption: encryption_key::open_or_create(holder)?.public().clone() })
 }
 
-fn or_generate<K>(
+pub(crate) fn or_generate<K>(
     found: Result<K, KeyStoreError>,
     generate: impl FnOnce() -> Result<K, KeyStoreError>,
 ) -> Result<K, KeyStoreError> {
@@ -47,7 +47,7 @@ pub(crate) fn sign_roster(
     consortium: &ConsortiumId,
     version: RosterVersion,
     digest: RosterDigest,
-) -> Result<RosterSignature, PkiError> {
+) -> Result<RosterSignature> {
     let role = holder.role()?.to_owned();
     // Log in before writing the journal: a mistyped PIN must not commit the officer to a digest.
     holder.store()?;
@@ -60,7 +60,7 @@ pub(crate) fn sign_roster(
 }
 
 /// Signs with both P-384 and ML-DSA-87. The message must start with a domain separator.
-pub(crate) fn sign(holder: &Keyholder, message: &[u8]) -> Result<OfficerSignatures, PkiError> {
+pub(crate) fn sign(holder: &Keyholder, message: &[u8]) -> Result<OfficerSignatures> {
     Ok(OfficerSignatures {
         p384: holder.store()?.sign_p384(&KeyName::new(P384)?, message)?,
         ml_dsa_87: holder.store()?.sign_ml_dsa_87(&KeyName::new(ML_DSA)?, message)?,
@@ -68,24 +68,19 @@ pub(crate) fn sign(holder: &Keyholder, message: &[u8]) -> Result<OfficerSignatur
 }
 
 /// Checks that the roster lists this officer with the keys in this key store.
-pub(crate) fn check_is_officer(holder: &Keyholder, roster: &VerifiedRoster) -> Result<(), PkiError> {
+pub(crate) fn check_is_officer(holder: &Keyholder, roster: &VerifiedRoster) -> Result<()> {
     check_is_among_officers(holder, &roster.body().officers)
 }
 
 /// Checks that `officers` lists this officer with the keys in this key store.
-pub(crate) fn check_is_among_officers(holder: &Keyholder, officers: &[Officer]) -> Result<(), PkiError> {
+pub(crate) fn check_is_among_officers(holder: &Keyholder, officers: &[Officer]) -> Result<()> {
     let role = holder.role()?;
     let stranger = || PkiError::NotAnOfficer { role: role.to_owned() };
     let officer = officers.iter().find(|officer| officer.role == role).ok_or_else(stranger)?;
-    if holds(holder, officer)? { Ok(()) } else { Err(stranger()) }
+    if officer.keys == keys(holder)? { Ok(()) } else { Err(stranger()) }
 }
 
-/// Whether an officer's signing keys are those of this store.
-pub(crate) fn holds(holder: &Keyholder, officer: &Officer) -> Result<bool, PkiError> {
-    Ok(officer.keys == keys(holder)?)
-}
-
-pub(crate) fn keys(holder: &Keyholder) -> Result<OfficerKeys, PkiError> {
+pub(crate) fn keys(holder: &Keyholder) -> Result<OfficerKeys> {
     let p384 = holder.store()?.p384(&KeyName::new(P384)?)?;
     let ml_dsa_87 = holder.store()?.ml_dsa_87(&KeyName::new(ML_DSA)?)?;
     Ok(OfficerKeys { p384, ml_dsa_87 })

@@ -11,7 +11,7 @@ use cresset_protocol::membership::approval::Approval;
 use cresset_protocol::membership::roster::RosterSignature;
 use minicbor::{Decode, Encode};
 
-use crate::error::PkiError;
+use crate::error::Result;
 use crate::files;
 
 /// A proposal, its signature, and a decision for each hub of a full roster.
@@ -57,7 +57,7 @@ impl OfficerPacket {
 }
 
 /// The body of a roster version, from its own file or from a packet.
-pub(crate) fn read_body(path: &Path) -> Result<Vec<u8>, PkiError> {
+pub(crate) fn read_body(path: &Path) -> Result<Vec<u8>> {
     match OfficerPacket::read(path).and_then(|packet| packet.signed) {
         Some(signed) => Ok(signed.body),
         None => files::read_as(path, ROSTER_BYTES_MAX, &[FileKind::RosterProposal]),
@@ -65,7 +65,7 @@ pub(crate) fn read_body(path: &Path) -> Result<Vec<u8>, PkiError> {
 }
 
 /// An officer's signature, from its own file or from a packet.
-pub(crate) fn read_signature(path: &Path) -> Result<RosterSignature, PkiError> {
+pub(crate) fn read_signature(path: &Path) -> Result<RosterSignature> {
     if let Some(signed) = OfficerPacket::read(path).and_then(|packet| packet.signed) {
         return Ok(signed.signature);
     }

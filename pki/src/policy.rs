@@ -8,7 +8,7 @@ use cresset_policy::{Engine, Layer, PolicyBundle, PolicySourceText};
 use cresset_protocol::ids::PolicyDigest;
 use serde_json::json;
 
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::files;
 use crate::report::{CommandReport, InspectResult};
 
@@ -36,7 +36,7 @@ pub(crate) struct BundleArguments {
     out: PathBuf,
 }
 
-pub(crate) fn run(command: &PolicyCommand) -> Result<CommandReport, PkiError> {
+pub(crate) fn run(command: &PolicyCommand) -> Result<CommandReport> {
     let PolicyCommand::Bundle(arguments) = command;
     let source = PolicySourceText::read(&arguments.policies)?;
     let bundle = source.bundle(&arguments.name, arguments.version, Layer::Consortium);
@@ -54,13 +54,13 @@ pub(crate) fn run(command: &PolicyCommand) -> Result<CommandReport, PkiError> {
 }
 
 /// Resolves `--policy` to a digest. Requires the bundle file, because a bare digest could not be validated.
-pub(crate) fn named(text: &str) -> Result<Option<PolicyDigest>, PkiError> {
+pub(crate) fn named(text: &str) -> Result<Option<PolicyDigest>> {
     if text == NONE {
         return Ok(None);
     }
     let bundle = PolicyBundle::from_bytes(&files::read(Path::new(text), BUNDLE_BYTES_MAX)?)?;
     if bundle.layer != Layer::Consortium {
-        return Err(PkiError::BadValue { what: "policy bundle of a consortium", value: text.to_owned() });
+        return Err(PkiError::bad_value("policy bundle of a consortium", text));
     }
     // Validate again: the file may come from somebody else, or from another version of this program.
     Engine::with_bundles(&[PolicyBundle::baseline(), bundle.clone()])?;

@@ -5,12 +5,17 @@ use std::process::ExitCode;
 
 use serde_json::Value;
 
-use crate::error::{INTEGRITY, PkiError, TOKEN};
+use crate::error::{INTEGRITY, Result, TOKEN};
 
 /// The kind of a document and its description; `None` if the bytes are no such document.
-pub(crate) type InspectResult = Result<Option<(&'static str, Vec<String>)>, PkiError>;
+pub(crate) type InspectResult = Result<Option<(&'static str, Vec<String>)>>;
 
-/// The result of a command in both forms.
+/// The first 16 hex digits of a digest, for people to compare.
+pub(crate) fn short_hex(digest: &[u8]) -> String {
+    data_encoding::HEXLOWER.encode(digest.get(..8).unwrap_or(digest))
+}
+
+/// The result of a command, as text and as JSON.
 #[derive(Debug)]
 pub(crate) struct CommandReport {
     lines: Vec<String>,
@@ -37,9 +42,8 @@ impl CommandReport {
         let text = if json { format!("{:#}", self.json) } else { self.lines.join("\n") };
         match writeln!(std::io::stdout(), "{text}") {
             // A reader that stops early, such as `head`, is not an error.
-            Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => return ExitCode::FAILURE,
-            _ => {}
+            Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => ExitCode::FAILURE,
+            _ => ExitCode::from(self.code),
         }
-        ExitCode::from(self.code)
     }
 }

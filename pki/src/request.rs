@@ -15,7 +15,7 @@ use serde_json::json;
 
 use crate::applicant::Applicant;
 use crate::clock::DAY;
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::membership::ChainArguments;
 use crate::report::CommandReport;
@@ -64,7 +64,7 @@ pub(crate) struct RejectArguments {
     out: Option<PathBuf>,
 }
 
-pub(crate) fn approve(arguments: &ApproveArguments) -> Result<CommandReport, PkiError> {
+pub(crate) fn approve(arguments: &ApproveArguments) -> Result<CommandReport> {
     let evidence = arguments.evidence.iter().map(|text| evidence(text)).collect::<Result<_, _>>()?;
     let usual = OfficerDecision::approval();
     let vet_again = arguments.vet_again.or(usual.vet_again);
@@ -72,7 +72,7 @@ pub(crate) fn approve(arguments: &ApproveArguments) -> Result<CommandReport, Pki
     decide(&arguments.request, &arguments.chain, &arguments.officer, arguments.out.as_deref(), decision)
 }
 
-pub(crate) fn reject(arguments: &RejectArguments) -> Result<CommandReport, PkiError> {
+pub(crate) fn reject(arguments: &RejectArguments) -> Result<CommandReport> {
     let reason = Some(arguments.reason.clone());
     let decision = OfficerDecision { verdict: ApprovalVerdict::Reject, reason, vet_again: None, evidence: Vec::new() };
     decide(&arguments.request, &arguments.chain, &arguments.officer, arguments.out.as_deref(), decision)
@@ -99,7 +99,7 @@ pub(crate) fn sign(
     chain: &RosterChain,
     request: &Applicant,
     decision: OfficerDecision,
-) -> Result<(ApprovalBody, Approval), PkiError> {
+) -> Result<(ApprovalBody, Approval)> {
     let roster = chain.settled()?;
     if decision.verdict == ApprovalVerdict::Approve {
         request.check_against(&roster)?;
@@ -128,7 +128,7 @@ fn decide(
     officer: &Path,
     out: Option<&Path>,
     decision: OfficerDecision,
-) -> Result<CommandReport, PkiError> {
+) -> Result<CommandReport> {
     let chain = membership::load(chain)?;
     let roster = chain.settled()?;
     let request = Applicant::load(path, &roster.consortium())?;
@@ -159,10 +159,13 @@ fn decide(
     Ok(CommandReport::new(lines, json))
 }
 
-/// `NAME=FILE`
-fn evidence(text: &str) -> Result<VettingEvidence, PkiError> {
-    let bad = || PkiError::BadValue { what: "piece of evidence (NAME=FILE)", value: text.to_owned() };
-    let (kind, path) = text.split_once('=').ok_or_else(bad)?;
+/// Splits an option value such as `NAME=FILE`. `what` describes the expected form in the error.
+pub(crate) fn split_pair<'a>(text: &'a str, what: &'static str) -> Result<(&'a str, &'a str)> {
+    text.split_once('=').ok_or_else(|| PkiError::bad_value(what, text))
+}
+
+fn evidence(text: &str) -> Result<VettingEvidence> {
+    let (kind, path) = split_pair(text, "piece of evidence (NAME=FILE)")?;
     Ok(VettingEvidence { kind: kind.to_owned(), digest: files::digest(Path::new(path))? })
 }
 

@@ -20,7 +20,7 @@ use serde_json::json;
 
 use crate::certificate::check_request;
 use crate::clock::DAY;
-use crate::error::PkiError;
+use crate::error::Result;
 use crate::membership::ChainArguments;
 use crate::report::CommandReport;
 use crate::{applicant, clock, files, membership, request};
@@ -38,19 +38,21 @@ pub(crate) struct ReviewArguments {
 
 const FORM: &str = "conforms to the specification";
 
-enum RequestCheckOutcome {
-    Passed(String),
+#[derive(PartialEq)]
+enum CheckOutcome {
+    Passed,
     /// Needs the officer's judgement.
-    Look(String),
-    Failed(String),
+    Look,
+    Failed,
 }
 
 struct JoinRequestCheck {
     what: &'static str,
-    outcome: RequestCheckOutcome,
+    outcome: CheckOutcome,
+    text: String,
 }
 
-pub(crate) fn run(arguments: &ReviewArguments) -> Result<CommandReport, PkiError> {
+pub(crate) fn run(arguments: &ReviewArguments) -> Result<CommandReport> {
     let roster = membership::load(&arguments.chain)?.current();
     let bytes = applicant::read_request(&arguments.request)?;
     let JoinRequestReview { digest, mut lines, checks, is_fit } =
@@ -77,7 +79,7 @@ pub(crate) struct EvidenceDocument {
 }
 
 impl EvidenceDocument {
-    pub(crate) fn read_all(paths: &[PathBuf]) -> Result<Vec<Self>, PkiError> {
+    pub(crate) fn read_all(paths: &[PathBuf]) -> Result<Vec<Self>> {
         paths.iter().map(|path| Ok(Self { path: path.clone(), digest: files::digest(path)? })).collect()
     }
 }
@@ -94,7 +96,7 @@ pub(crate) struct JoinRequestReview {
 impl JoinRequestReview {
     fn new(digest: [u8; 32], mut lines: Vec<String>, checks: Vec<JoinRequestCheck>) -> Self {
         lines.extend(checks.iter().map(JoinRequestCheck::line));
-        let is_fit = !checks.iter().any(|check| matches!(check.outcome, RequestCheckOutcome::Failed(_)));
+        let is_fit = !checks.iter().any(|check| check.outcome == CheckOutcome::Failed);
         Self { digest, lines, checks, is_fit }
     }
 }
@@ -104,14 +106,14 @@ pub(crate) fn examine(
     bytes: &[u8],
     roster: &VerifiedRoster,
     evidence: &[EvidenceDocument],
-) -> Result<JoinRequestReview, PkiError> {
+) -> Result<JoinRequestReview> {
     match AssociateRequest::from_bytes(bytes) {
         Ok(request) => Ok(associate(bytes, request.created, roster, evidence)),
         Err(_) => hub(bytes, roster, evidence),
     }
 }
 
-fn hub(bytes: &[u8], roster: &VerifiedRoster, evidence: &[EvidenceDocument]) -> Result<JoinRequestReview, PkiError> {
+fn hub(bytes: &[u8], roster: &VerifiedRoster, evidence: &[EvidenceDocument]) -> Result<JoinRequestReview> {
     let parsed = EnrolmentRequest::from_bytes(bytes)?;
     // Age is checked separately, so that an expired request is still shown in full.
     let made = codec::decode::<EnrolmentBody>(&parsed.body, ENROLMENT_BYTES_MAX)?.created;
@@ -133,16 +135,12 @@ fn associate(
 ) -> JoinRequestReview {
     let (lines, checks) = match CheckedAssociate::read(bytes, &roster.consortium(), made) {
         Ok(checked) => {
-            let rights = checked.request().role.rights();
             let checks = vec![
                 passed("form", FORM),
                 judged("age", checked.check_age(clock::now()), &days_left(made, clock::now())),
                 judged("new to the roster", checked.check_against(roster), "name and key"),
                 document("mandate", MANDATE, &checked.request().evidence, evidence),
-                JoinRequestCheck {
-                    what: "will be able to read",
-                    outcome: RequestCheckOutcome::Look(rights.to_owned()),
-                },
+                look("will be able to read", checked.request().role.rights()),
             ];
             (crate::associate::describe(&checked), checks)
         }
@@ -172,32 +170,23 @@ fn all(
 
 fn one_per_country(request: &CheckedEnrolment, roster: &VerifiedRoster) -> JoinRequestCheck {
     let country = request.body().country;
-    let outcome = match roster.hubs_in(country).next() {
-        None if !country::is_member_state(country.as_str()) => {
-            RequestCheckOutcome::Look(country::describe(country.as_str()))
-        }
-        None => RequestCheckOutcome::Passed(format!("{country} has no other")),
-        Some(hub) => {
-            RequestCheckOutcome::Look(format!("{country} has {}; a second one needs `--exception`", hub.domain))
-        }
-    };
-    JoinRequestCheck { what: "one hub per country", outcome }
+    let what = "one hub per country";
+    match roster.hubs_in(country).next() {
+        None if !country::is_member_state(country.as_str()) => look(what, &country::describe(country.as_str())),
+        None => passed(what, &format!("{country} has no other")),
+        Some(hub) => look(what, &format!("{country} has {}; a second one needs `--exception`", hub.domain)),
+    }
 }
 
 /// Compares the request's evidence digest with documents that the officer obtained independently from their issuer.
 fn document(what: &'static str, kind: &str, named: &[VettingEvidence], held: &[EvidenceDocument]) -> JoinRequestCheck {
     let same = held.iter().find(|held| named.iter().any(|named| named.kind == kind && named.digest == held.digest));
-    let outcome = match (same, held.is_empty()) {
+    match same {
         // Show the file name, because the request might match another member's document.
-        (Some(same), _) => {
-            RequestCheckOutcome::Passed(format!("the document that you have: {}", files::shown(&same.path)))
-        }
-        (None, true) => {
-            RequestCheckOutcome::Look("compare it: `--evidence FILE`, with the document that you were sent".to_owned())
-        }
-        (None, false) => RequestCheckOutcome::Failed("matches none of the documents that you have".to_owned()),
-    };
-    JoinRequestCheck { what, outcome }
+        Some(same) => passed(what, &format!("the document that you have: {}", files::shown(&same.path))),
+        None if held.is_empty() => look(what, "compare it: `--evidence FILE`, with the document that you were sent"),
+        None => failed(what, &"matches none of the documents that you have"),
+    }
 }
 
 fn days_left(made: UnixSeconds, now: UnixSeconds) -> String {
@@ -206,19 +195,22 @@ fn days_left(made: UnixSeconds, now: UnixSeconds) -> String {
 }
 
 fn custody(pq: PqCustody) -> JoinRequestCheck {
-    let outcome = match pq {
-        PqCustody::Token => RequestCheckOutcome::Passed("on the hub's token".to_owned()),
-        PqCustody::Software => RequestCheckOutcome::Look("in software, wrapped by a key of the hub's token".to_owned()),
-    };
-    JoinRequestCheck { what: "post-quantum keys", outcome }
+    match pq {
+        PqCustody::Token => passed("post-quantum keys", "on the hub's token"),
+        PqCustody::Software => look("post-quantum keys", "in software, wrapped by a key of the hub's token"),
+    }
 }
 
-fn passed(what: &'static str, meaning: &str) -> JoinRequestCheck {
-    JoinRequestCheck { what, outcome: RequestCheckOutcome::Passed(meaning.to_owned()) }
+fn passed(what: &'static str, text: &str) -> JoinRequestCheck {
+    JoinRequestCheck { what, outcome: CheckOutcome::Passed, text: text.to_owned() }
 }
 
-fn failed(what: &'static str, error: &dyn std::error::Error) -> JoinRequestCheck {
-    JoinRequestCheck { what, outcome: RequestCheckOutcome::Failed(error.to_string()) }
+fn look(what: &'static str, text: &str) -> JoinRequestCheck {
+    JoinRequestCheck { what, outcome: CheckOutcome::Look, text: text.to_owned() }
+}
+
+fn failed(what: &'static str, reason: &dyn std::fmt::Display) -> JoinRequestCheck {
+    JoinRequestCheck { what, outcome: CheckOutcome::Failed, text: reason.to_string() }
 }
 
 fn judged<E: std::error::Error>(what: &'static str, result: Result<(), E>, meaning: &str) -> JoinRequestCheck {
@@ -229,21 +221,19 @@ fn judged<E: std::error::Error>(what: &'static str, result: Result<(), E>, meani
 }
 
 impl JoinRequestCheck {
-    fn parts(&self) -> (&'static str, &str) {
-        match &self.outcome {
-            RequestCheckOutcome::Passed(text) => ("ok", text),
-            RequestCheckOutcome::Look(text) => ("LOOK", text),
-            RequestCheckOutcome::Failed(text) => ("FAIL", text),
+    fn word(&self) -> &'static str {
+        match self.outcome {
+            CheckOutcome::Passed => "ok",
+            CheckOutcome::Look => "LOOK",
+            CheckOutcome::Failed => "FAIL",
         }
     }
 
     fn line(&self) -> String {
-        let (word, text) = self.parts();
-        format!("  {word:<4} {:<20} {text}", self.what)
+        format!("  {:<4} {:<20} {}", self.word(), self.what, self.text)
     }
 
     fn to_json(&self) -> serde_json::Value {
-        let (word, text) = self.parts();
-        json!({ "check": self.what, "result": word.to_lowercase(), "text": text })
+        json!({ "check": self.what, "result": self.word().to_lowercase(), "text": self.text })
     }
 }

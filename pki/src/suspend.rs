@@ -1,6 +1,6 @@
 //! One officer's suspension of a hub, for at most 48 hours, and its early end.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cresset_cli::FileKind;
@@ -12,7 +12,7 @@ use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody};
 use serde_json::json;
 
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::membership::ChainArguments;
 use crate::report::CommandReport;
@@ -52,7 +52,7 @@ pub(crate) struct ReinstateArguments {
     pub(crate) out: PathBuf,
 }
 
-pub(crate) fn run(arguments: &SuspendArguments) -> Result<CommandReport, PkiError> {
+pub(crate) fn run(arguments: &SuspendArguments) -> Result<CommandReport> {
     // Never overwrite: an earlier suspension's file is needed to lift it.
     if arguments.out.exists() {
         return Err(PkiError::Exists { path: arguments.out.clone() });
@@ -71,50 +71,40 @@ pub(crate) fn run(arguments: &SuspendArguments) -> Result<CommandReport, PkiErro
         reason: arguments.reason.clone(),
         role: holder.role()?.to_owned(),
     };
-    let signed = sign(&holder, &chain, body.clone())?;
-    files::write(&arguments.out, &codec::encode(&signed))?;
-    let until = clock::words(body.until);
-    let lines = vec![
-        format!("`{}` suspends {} ({}) until {until}.", body.role, hub.domain, hub.country),
-        format!(
-            "  written to {}; import it at any hub (`cresset roster import`), and it reaches all hubs",
-            arguments.out.display()
-        ),
-    ];
-    Ok(CommandReport::new(lines, json!({ "hub": hub.id.to_string(), "until": body.until.0, "file": arguments.out })))
+    let line = format!("`{}` suspends {} ({}) until {}.", body.role, hub.domain, hub.country, clock::words(body.until));
+    sign_to_file(&holder, &chain, body, &arguments.out, line)
 }
 
 /// Lifts a suspension by signing it again with the current time as its end.
-pub(crate) fn reinstate(arguments: &ReinstateArguments) -> Result<CommandReport, PkiError> {
+pub(crate) fn reinstate(arguments: &ReinstateArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
-    let before = SignedSuspension::from_bytes(&files::read_as(
-        &arguments.suspension,
-        STATEMENT_BYTES_MAX,
-        &[FileKind::Suspension],
-    )?)?;
+    let bytes = files::read_as(&arguments.suspension, STATEMENT_BYTES_MAX, &[FileKind::Suspension])?;
+    let before = SignedSuspension::from_bytes(&bytes)?;
     let holder = Keyholder::open(&arguments.officer)?;
     let body = before.verify(&chain, clock::now(), &Verifier)?.body().clone();
     if holder.role()? != body.role {
         return Err(PkiError::OthersSuspension { role: body.role });
     }
     let body = body.ending(clock::now());
-    let signed = sign(&holder, &chain, body.clone())?;
-    files::write(&arguments.out, &codec::encode(&signed))?;
     let hub = chain.current().hub(&body.hub).map_or_else(|| body.hub.to_string(), |hub| hub.domain.clone());
-    let lines = vec![
-        format!("`{}` lifts the suspension of {hub}.", body.role),
-        format!(
-            "  written to {}; import it at any hub (`cresset roster import`), and it reaches all hubs",
-            arguments.out.display()
-        ),
-    ];
-    Ok(CommandReport::new(lines, json!({ "hub": body.hub.to_string(), "until": body.until.0, "file": arguments.out })))
+    let line = format!("`{}` lifts the suspension of {hub}.", body.role);
+    sign_to_file(&holder, &chain, body, &arguments.out, line)
 }
 
-fn sign(holder: &Keyholder, chain: &RosterChain, body: SuspensionBody) -> Result<SignedSuspension, PkiError> {
+fn sign_to_file(
+    holder: &Keyholder,
+    chain: &RosterChain,
+    body: SuspensionBody,
+    out: &Path,
+    headline: String,
+) -> Result<CommandReport> {
     officer::check_is_officer(holder, &chain.current())?;
     let signatures = officer::sign(holder, &body.signing_bytes())?;
-    let signed = body.sign_with(signatures);
+    let signed = body.clone().sign_with(signatures);
     signed.verify(chain, clock::now(), &Verifier)?;
-    Ok(signed)
+    files::write(out, &codec::encode(&signed))?;
+    let path = out.display();
+    let next = format!("  written to {path}; import it at any hub (`cresset roster import`), and it reaches all hubs");
+    let json = json!({ "hub": body.hub.to_string(), "until": body.until.0, "file": out });
+    Ok(CommandReport::new(vec![headline, next], json))
 }

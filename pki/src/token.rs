@@ -9,7 +9,7 @@ use cresset_token::pin::PromptSource;
 use cresset_token::{InitToken, InitialisedToken, KeyStoreError, Pin, PinSource, check_init_token, init_token};
 use serde_json::json;
 
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::report::CommandReport;
 
 /// Length of the label field in PKCS#11.
@@ -49,23 +49,23 @@ pub(crate) struct NewToken {
     pub(crate) pin_file: Option<PathBuf>,
 }
 
-pub(crate) fn run(command: &TokenCommand) -> Result<CommandReport, PkiError> {
+pub(crate) fn run(command: &TokenCommand) -> Result<CommandReport> {
     match command {
         TokenCommand::Init(arguments) => init(arguments),
         TokenCommand::Doctor(arguments) => doctor::run(arguments),
     }
 }
 
-fn init(arguments: &TokenInitArguments) -> Result<CommandReport, PkiError> {
+fn init(arguments: &TokenInitArguments) -> Result<CommandReport> {
     let (token, _) = initialise(&arguments.module, &arguments.label, &arguments.new)?;
     let json = json!({ "label": arguments.label, "slot": token.slot, "serial": token.serial.trim() });
     Ok(CommandReport::new(vec![ready(&arguments.label, &token)], json))
 }
 
 /// Initialises an empty token, and returns it with its user PIN.
-pub(crate) fn initialise(module: &Path, label: &str, new: &NewToken) -> Result<(InitialisedToken, Pin), PkiError> {
+pub(crate) fn initialise(module: &Path, label: &str, new: &NewToken) -> Result<(InitialisedToken, Pin)> {
     if label.is_empty() || label.len() > LABEL_BYTES_MAX {
-        return Err(PkiError::BadValue { what: "token label (1 to 32 bytes)", value: label.to_owned() });
+        return Err(PkiError::bad_value("token label (1 to 32 bytes)", label));
     }
     check_init_token(module, new.slot, label).map_err(|error| match error {
         KeyStoreError::AmbiguousToken { .. } => PkiError::LabelTaken(label.to_owned()),
@@ -82,7 +82,7 @@ pub(crate) fn ready(label: &str, token: &InitialisedToken) -> String {
 }
 
 /// A typed PIN is asked for twice: a typing error would lock its owner out.
-fn new_pin(file: Option<&Path>, whose: &str) -> Result<Pin, PkiError> {
+fn new_pin(file: Option<&Path>, whose: &str) -> Result<Pin> {
     let pin = read_pin(file, whose)?;
     if file.is_none() && !pin.is_same_as(&read_pin(None, &format!("{whose}, again"))?) {
         return Err(PkiError::PinsDiffer);
@@ -90,7 +90,7 @@ fn new_pin(file: Option<&Path>, whose: &str) -> Result<Pin, PkiError> {
     Ok(pin)
 }
 
-fn read_pin(file: Option<&Path>, whose: &str) -> Result<Pin, PkiError> {
+fn read_pin(file: Option<&Path>, whose: &str) -> Result<Pin> {
     let source = file.map_or(PinSource::Prompt(PromptSource {}), PinSource::file);
     Ok(source.read(whose).map_err(cresset_token::KeyStoreError::from)?)
 }

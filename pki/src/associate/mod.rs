@@ -13,7 +13,7 @@ use cresset_protocol::membership::enrolment::VettingEvidence;
 use data_encoding::HEXLOWER;
 use serde_json::json;
 
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
 use crate::{clock, encryption_key, files, membership};
@@ -62,7 +62,7 @@ enum RoleArgument {
     Auditor,
 }
 
-pub(crate) fn run(command: &AssociateCommand) -> Result<CommandReport, PkiError> {
+pub(crate) fn run(command: &AssociateCommand) -> Result<CommandReport> {
     match command {
         AssociateCommand::Request(arguments) => request(arguments),
         AssociateCommand::Open(arguments) => open::run(arguments),
@@ -70,9 +70,9 @@ pub(crate) fn run(command: &AssociateCommand) -> Result<CommandReport, PkiError>
     }
 }
 
-fn request(arguments: &RequestArguments) -> Result<CommandReport, PkiError> {
+fn request(arguments: &RequestArguments) -> Result<CommandReport> {
     let consortium = membership::parse_id(&arguments.consortium)?;
-    let bad = |_| PkiError::BadValue { what: "jurisdiction (two letters)", value: arguments.jurisdiction.clone() };
+    let bad = |_| PkiError::bad_value("jurisdiction (two letters)", &arguments.jurisdiction);
     let jurisdiction = Country::parse(&arguments.jurisdiction.to_ascii_uppercase()).map_err(bad)?;
     let evidence = VettingEvidence { kind: MANDATE.to_owned(), digest: files::digest(&arguments.evidence)? };
     let holder = Keyholder::open(&arguments.member)?;

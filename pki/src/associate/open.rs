@@ -11,7 +11,7 @@ use cresset_protocol::membership::contacts::{Contact, ContactDirectory, SealedCo
 use cresset_protocol::suite::Suite;
 use serde_json::json;
 
-use crate::error::PkiError;
+use crate::error::Result;
 use crate::keyholder::Keyholder;
 use crate::membership::ChainArguments;
 use crate::report::CommandReport;
@@ -30,7 +30,7 @@ pub(crate) struct OpenArguments {
     chain: ChainArguments,
 }
 
-pub(super) fn run(arguments: &OpenArguments) -> Result<CommandReport, PkiError> {
+pub(super) fn run(arguments: &OpenArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let roster = chain.current();
     let copy = SealedContactDirectory::from_bytes(&files::read(&arguments.file, FILE_BYTES_MAX)?)?;

@@ -21,7 +21,7 @@ use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::tile::TILE_WIDTH;
 use serde_json::json;
 
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::membership::ChainArguments;
 use crate::report::CommandReport;
@@ -44,7 +44,7 @@ pub(crate) struct OpeningsArguments {
     out: PathBuf,
 }
 
-pub(super) fn run(arguments: &OpeningsArguments) -> Result<CommandReport, PkiError> {
+pub(super) fn run(arguments: &OpeningsArguments) -> Result<CommandReport> {
     if arguments.out.exists() {
         return Err(PkiError::Exists { path: arguments.out.clone() });
     }
@@ -86,18 +86,14 @@ struct AuditBundleDirectory {
 }
 
 impl AuditBundleDirectory {
-    fn open(directory: &Path, consortium: &ConsortiumId) -> Result<Self, PkiError> {
+    fn open(directory: &Path, consortium: &ConsortiumId) -> Result<Self> {
         let bytes = files::read(&directory.join(MANIFEST_PATH), BUNDLE_MANIFEST_BYTES_MAX)?;
         let manifest = BundleManifest::decode(&bytes)?;
-        if manifest.consortium != *consortium {
-            let expected = consortium.to_string();
-            let found = manifest.consortium.to_string();
-            return Err(PkiError::OtherConsortium { expected, found });
-        }
+        membership::check_consortium(consortium, &manifest.consortium)?;
         Ok(Self { directory: directory.to_owned(), manifest })
     }
 
-    fn read(&self, path: &str) -> Result<Vec<u8>, PkiError> {
+    fn read(&self, path: &str) -> Result<Vec<u8>> {
         let altered = || PkiError::Altered { path: path.to_owned() };
         let file = self.manifest.file(path).ok_or_else(altered)?;
         // Manifest paths cannot escape the directory.
@@ -105,11 +101,11 @@ impl AuditBundleDirectory {
         if file.matches(&bytes) { Ok(bytes) } else { Err(altered()) }
     }
 
-    fn leaves(&self, log: &LogId, n: u64, width: u64) -> Result<Vec<Leaf>, PkiError> {
+    fn leaves(&self, log: &LogId, n: u64, width: u64) -> Result<Vec<Leaf>> {
         Ok(decode_leaves(&self.read(&LogPaths(*log).leaves(n, width))?)?)
     }
 
-    fn leaf(&self, log: &LogId, index: LeafIndex) -> Result<Option<Leaf>, PkiError> {
+    fn leaf(&self, log: &LogId, index: LeafIndex) -> Result<Option<Leaf>> {
         let size = self.manifest.logs.iter().find(|listed| listed.log == *log).map(|listed| listed.size);
         let place = size.and_then(|size| leaf_bundles(size).find(|(n, _)| *n == index.0 / TILE_WIDTH));
         let Some((n, width)) = place else { return Ok(None) };
@@ -117,8 +113,8 @@ impl AuditBundleDirectory {
         Ok(self.leaves(log, n, width)?.get(at).copied())
     }
 
-    /// Decrypts a log's backups. A later backup's record of a slot leaf is more complete, so it replaces the slot's own opening.
-    fn open_backups(&self, log: &LogId, pair: &EncryptionKeyPair) -> Result<DecryptedBackups, PkiError> {
+    /// Decrypts a log's backups. Each backup has a leaf of its own; a later backup's fuller record of that leaf takes priority.
+    fn open_backups(&self, log: &LogId, pair: &EncryptionKeyPair) -> Result<DecryptedBackups> {
         let mut opened = DecryptedBackups { leaves: BTreeMap::new(), backups: 0, closed: 0 };
         let prefix = LogPaths(*log).backup(LeafIndex(0));
         let prefix = prefix.rsplit_once('/').map_or("", |(folder, _)| folder);
@@ -152,8 +148,8 @@ impl AuditBundleDirectory {
         Some((opened.opening, Backup::from_payload(&opened.payload.into_vec().ok()?).ok()?))
     }
 
-    /// Writes the bundle as the owner of `log` would: with its private openings instead of the exporter's.
-    fn write_as(&self, log: &LogId, opened: &BTreeMap<u64, BackedUpLeaf>, out: &Path) -> Result<usize, PkiError> {
+    /// Writes the bundle that the owner of `log` would export: with that hub's private records, and without the exporting hub's.
+    fn write_as(&self, log: &LogId, opened: &BTreeMap<u64, BackedUpLeaf>, out: &Path) -> Result<usize> {
         let mut writer = AuditBundleWriter { directory: out.to_owned(), files: BTreeMap::new() };
         let exporter = self.manifest.logs.iter().find(|listed| listed.own && listed.log != *log).map(|own| own.log);
         let folders: Vec<String> = exporter.iter().chain([log]).map(|log| format!("logs/{log}/")).collect();
@@ -186,7 +182,7 @@ impl AuditBundleDirectory {
         writer: &mut AuditBundleWriter,
         log: &LogId,
         opened: &BTreeMap<u64, BackedUpLeaf>,
-    ) -> Result<(), PkiError> {
+    ) -> Result<()> {
         let size = self.manifest.logs.iter().find(|listed| listed.log == *log).map(|listed| listed.size);
         for (n, width) in size.into_iter().flat_map(leaf_bundles) {
             let path = LogPaths(*log).sidecar(n, width);
@@ -219,20 +215,20 @@ struct AuditBundleWriter {
 }
 
 impl AuditBundleWriter {
-    fn add(&mut self, path: &str, content: &[u8]) -> Result<(), PkiError> {
+    fn add(&mut self, path: &str, content: &[u8]) -> Result<()> {
         self.write(path, content)?;
         self.files.insert(path.to_owned(), BundledFile::of(path, content));
         Ok(())
     }
 
-    fn write(&self, path: &str, content: &[u8]) -> Result<(), PkiError> {
+    fn write(&self, path: &str, content: &[u8]) -> Result<()> {
         let full = self.directory.join(path);
         full.parent().map_or(Ok(()), files::create_directory)?;
         std::fs::write(&full, content).map_err(|source| PkiError::Write { path: full, source })
     }
 
     /// Writes the manifest last, so that interrupted output is not a valid bundle.
-    fn finish(self, mut manifest: BundleManifest) -> Result<usize, PkiError> {
+    fn finish(self, mut manifest: BundleManifest) -> Result<usize> {
         manifest.files = self.files.values().cloned().collect();
         self.write(MANIFEST_PATH, &manifest.to_bytes())?;
         Ok(manifest.files.len())

@@ -10,7 +10,7 @@ use super::plan::{CeremonyPlan, ISSUING, ROOT};
 use super::rounds::{CeremonyDraft, CeremonyKeys};
 use super::step::{STEP_BYTES_MAX, SignedCeremonyStep, StepSigner};
 use super::transcript::Transcript;
-use crate::error::{CeremonyError, PkiError};
+use crate::error::{CeremonyError, PkiError, Result};
 use crate::files;
 
 pub(super) const PLAN_FILE: &str = "plan.toml";
@@ -48,27 +48,23 @@ impl CeremonyRound {
 }
 
 impl CeremonyDirectory {
-    pub(super) fn open(path: &Path) -> Result<Self, PkiError> {
+    pub(super) fn open(path: &Path) -> Result<Self> {
         let text = files::read(&path.join(PLAN_FILE), PLAN_BYTES_MAX)?;
         Ok(Self { path: path.to_owned(), plan: CeremonyPlan::parse(&String::from_utf8_lossy(&text))? })
     }
 
     /// Creates the directory, or reopens that of an interrupted ceremony with the same plan.
-    pub(super) fn create(path: &Path, plan: CeremonyPlan) -> Result<Self, PkiError> {
+    pub(super) fn create(path: &Path, plan: CeremonyPlan) -> Result<Self> {
         if path.exists() {
-            let begun = Self::open(path).map_err(|_| PkiError::Exists { path: path.to_owned() })?;
-            return if begun.plan == plan && !begun.is_finished() {
-                Ok(begun)
-            } else {
-                Err(PkiError::Exists { path: path.to_owned() })
-            };
+            let begun = Self::open(path).ok().filter(|begun| begun.plan == plan && !begun.is_finished());
+            return begun.ok_or_else(|| PkiError::Exists { path: path.to_owned() });
         }
         files::create_directory(path)?;
         files::write(&path.join(PLAN_FILE), plan.text().as_bytes())?;
         Ok(Self { path: path.to_owned(), plan })
     }
 
-    /// The id is written last.
+    /// Whether `consortium.id` exists, the last file that `ceremony finish` writes.
     pub(super) fn is_finished(&self) -> bool {
         self.path.join(super::ID_FILE).exists()
     }
@@ -79,9 +75,9 @@ impl CeremonyDirectory {
         &self,
         role: &str,
         round: CeremonyRound,
-        own_keys: impl FnOnce() -> Result<StepSigner, PkiError>,
-        make: impl FnOnce() -> Result<SignedCeremonyStep, PkiError>,
-    ) -> Result<PathBuf, PkiError> {
+        own_keys: impl FnOnce() -> Result<StepSigner>,
+        make: impl FnOnce() -> Result<SignedCeremonyStep>,
+    ) -> Result<PathBuf> {
         let path = self.step_path(role, round);
         if !path.exists() {
             files::write(&path, &codec::encode(&make()?))?;
@@ -96,20 +92,19 @@ impl CeremonyDirectory {
     }
 
     /// Loads and verifies the first round.
-    pub(super) fn seated(&self) -> Result<CeremonyKeys, PkiError> {
+    pub(super) fn seated(&self) -> Result<CeremonyKeys> {
         let mut steps = self.steps(&self.seats(), CeremonyRound::Keys)?;
         let issuing = steps.pop().ok_or(CeremonyError::OtherOfficers)?;
         Ok(CeremonyKeys::check(self.plan.clone(), &steps, &issuing)?)
     }
 
     /// Loads and verifies the first two rounds.
-    pub(super) fn drafted(&self) -> Result<CeremonyDraft, PkiError> {
-        let seated = self.seated()?;
-        Ok(CeremonyDraft::check(&seated, &self.draft_step()?)?)
+    pub(super) fn drafted(&self) -> Result<CeremonyDraft> {
+        Ok(CeremonyDraft::check(&self.seated()?, &self.draft_step()?)?)
     }
 
     /// Loads all steps without verifying them.
-    pub(super) fn transcript(&self) -> Result<Transcript, PkiError> {
+    pub(super) fn transcript(&self) -> Result<Transcript> {
         let mut officers = self.steps(&self.seats(), CeremonyRound::Keys)?;
         let issuing = officers.pop().ok_or(CeremonyError::OtherOfficers)?;
         let draft = self.draft_step()?;
@@ -150,11 +145,11 @@ impl CeremonyDirectory {
         self.officers().into_iter().chain([ISSUING]).collect()
     }
 
-    fn draft_step(&self) -> Result<SignedCeremonyStep, PkiError> {
+    fn draft_step(&self) -> Result<SignedCeremonyStep> {
         self.steps(&[ROOT], CeremonyRound::Draft)?.pop().ok_or_else(|| CeremonyError::OtherOfficers.into())
     }
 
-    fn steps(&self, roles: &[&str], round: CeremonyRound) -> Result<Vec<SignedCeremonyStep>, PkiError> {
+    fn steps(&self, roles: &[&str], round: CeremonyRound) -> Result<Vec<SignedCeremonyStep>> {
         let missing = self.missing(roles, round);
         if !missing.is_empty() {
             return Err(CeremonyError::Missing { what: round.words(), who: missing }.into());
@@ -162,7 +157,7 @@ impl CeremonyDirectory {
         roles.iter().map(|role| self.read_step(&self.step_path(role, round))).collect()
     }
 
-    fn read_step(&self, path: &Path) -> Result<SignedCeremonyStep, PkiError> {
+    fn read_step(&self, path: &Path) -> Result<SignedCeremonyStep> {
         Ok(codec::decode(&files::read(path, STEP_BYTES_MAX)?, STEP_BYTES_MAX)?)
     }
 

@@ -28,7 +28,7 @@ pub(crate) use self::progress::{CeremonyProgress, finish_if_complete, progress, 
 use self::rounds::CompletedCeremony;
 use self::transcript::{TRANSCRIPT_BYTES_MAX, Transcript};
 use crate::certificate::to_pem;
-use crate::error::{CeremonyError, PkiError};
+use crate::error::{CeremonyError, PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
 use crate::{clock, consent, files, membership};
@@ -41,7 +41,7 @@ const TRANSCRIPT_FILE: &str = "transcript.cbor";
 const PAGE_FILE: &str = "summary.txt";
 const SIGN_QUESTION: &str = "Do all officers see these keys and this id, and do you sign?";
 
-pub(crate) fn run(command: &CeremonyCommand) -> Result<CommandReport, PkiError> {
+pub(crate) fn run(command: &CeremonyCommand) -> Result<CommandReport> {
     match command {
         CeremonyCommand::Found(arguments) => found(arguments),
         CeremonyCommand::Keys(arguments) => keys(arguments),
@@ -56,7 +56,7 @@ pub(crate) fn run(command: &CeremonyCommand) -> Result<CommandReport, PkiError> 
     }
 }
 
-fn found(arguments: &FoundArguments) -> Result<CommandReport, PkiError> {
+fn found(arguments: &FoundArguments) -> Result<CommandReport> {
     let root = Keyholder::open(&arguments.root)?;
     let issuing = Keyholder::open(&arguments.issuing)?;
     let officers: Vec<_> = arguments.officer.iter().map(|path| Keyholder::open(path)).collect::<Result<_, _>>()?;
@@ -77,25 +77,22 @@ fn found(arguments: &FoundArguments) -> Result<CommandReport, PkiError> {
 }
 
 /// Loads the plan file or builds a plan from the arguments, and checks that it lists exactly these officers.
-fn agreed(arguments: &FoundArguments, officers: &[Keyholder]) -> Result<CeremonyPlan, PkiError> {
+fn agreed(arguments: &FoundArguments, officers: &[Keyholder]) -> Result<CeremonyPlan> {
     let mut roles = officers.iter().map(|officer| officer.role().map(str::to_owned)).collect::<Result<Vec<_>, _>>()?;
     let plan = match (&arguments.plan, &arguments.name) {
         (Some(path), _) => CeremonyPlan::parse(&String::from_utf8_lossy(&files::read(path, PLAN_BYTES_MAX)?))?,
         (None, name) => {
             let name = name.clone().unwrap_or_default();
-            CeremonyPlan::new(&CeremonyPlanFile {
-                name,
-                officers: roles.clone(),
-                quorum: arguments.quorum,
-                days: arguments.days,
-            })?
+            let terms =
+                CeremonyPlanFile { name, officers: roles.clone(), quorum: arguments.quorum, days: arguments.days };
+            CeremonyPlan::new(&terms)?
         }
     };
     roles.sort_unstable();
     if plan.officers == roles { Ok(plan) } else { Err(CeremonyError::OtherOfficers.into()) }
 }
 
-fn keys(arguments: &KeysArguments) -> Result<CommandReport, PkiError> {
+fn keys(arguments: &KeysArguments) -> Result<CommandReport> {
     let folder = CeremonyDirectory::open(&arguments.folder)?;
     let path = match (&arguments.officer, &arguments.issuing) {
         (Some(officer), _) => turns::officer_keys(&folder, &Keyholder::open(officer)?)?,
@@ -105,7 +102,7 @@ fn keys(arguments: &KeysArguments) -> Result<CommandReport, PkiError> {
     Ok(status(&folder, &format!("Keys created. Give {} to the others.", path.display())))
 }
 
-fn draft(arguments: &DraftArguments) -> Result<CommandReport, PkiError> {
+fn draft(arguments: &DraftArguments) -> Result<CommandReport> {
     let folder = CeremonyDirectory::open(&arguments.folder)?;
     let path = turns::draft(&folder, &Keyholder::open(&arguments.root)?)?;
     words::draft(&folder.drafted()?).iter().for_each(|line| eprintln!("{line}"));
@@ -117,11 +114,11 @@ fn draft(arguments: &DraftArguments) -> Result<CommandReport, PkiError> {
 }
 
 /// Shows the draft, so that the officer can compare it with the others, and signs after confirmation.
-fn sign(arguments: &SignArguments) -> Result<CommandReport, PkiError> {
+fn sign(arguments: &SignArguments) -> Result<CommandReport> {
     let folder = CeremonyDirectory::open(&arguments.folder)?;
     let draft = folder.drafted()?;
     let holder = Keyholder::open(&arguments.officer)?;
-    turns::own_seat(&draft, &holder)?;
+    crate::officer::check_is_among_officers(&holder, &draft.body.officers)?;
     words::draft(&draft).iter().for_each(|line| eprintln!("{line}"));
     consent::ask(SIGN_QUESTION, arguments.yes)?;
     let path = turns::signature(&folder, &draft, &holder)?;
@@ -140,7 +137,7 @@ fn status(folder: &CeremonyDirectory, line: &str) -> CommandReport {
     CommandReport::new(vec![line.to_owned(), format!("Next: {turn}")], json)
 }
 
-fn finish(folder: &CeremonyDirectory) -> Result<CommandReport, PkiError> {
+fn finish(folder: &CeremonyDirectory) -> Result<CommandReport> {
     // Do not overwrite the roster chain, which may have grown since.
     if folder.is_finished() {
         return Err(PkiError::Exists { path: folder.path.join(ID_FILE) });
@@ -166,7 +163,7 @@ fn finish(folder: &CeremonyDirectory) -> Result<CommandReport, PkiError> {
     Ok(CommandReport::new(lines, to_json(&founded, &folder.path)))
 }
 
-fn verify(arguments: &VerifyArguments) -> Result<CommandReport, PkiError> {
+fn verify(arguments: &VerifyArguments) -> Result<CommandReport> {
     let transcript = Transcript::from_bytes(&files::read(&arguments.transcript, TRANSCRIPT_BYTES_MAX)?)?;
     let founded = transcript.verify()?;
     let found = founded.draft.consortium();
@@ -174,10 +171,7 @@ fn verify(arguments: &VerifyArguments) -> Result<CommandReport, PkiError> {
     lines.push(format!("Every step verifies. Transcript {}", words::head(&founded.head)));
     match &arguments.consortium {
         Some(text) => {
-            let expected = membership::parse_id(text)?;
-            if expected != found {
-                return Err(PkiError::OtherConsortium { expected: expected.to_string(), found: found.to_string() });
-            }
+            membership::check_consortium(&membership::parse_id(text)?, &found)?;
             lines.push(format!("It founded consortium {found}, the one you named."));
         }
         None => lines.push(format!("It founded consortium {found}: compare that with the id that you were given.")),
@@ -185,7 +179,7 @@ fn verify(arguments: &VerifyArguments) -> Result<CommandReport, PkiError> {
     Ok(CommandReport::new(lines, to_json(&founded, &arguments.transcript)))
 }
 
-fn id(arguments: &IdArguments) -> Result<CommandReport, PkiError> {
+fn id(arguments: &IdArguments) -> Result<CommandReport> {
     let id = membership::parse_id(&arguments.consortium)?;
     let mut lines = vec![id.to_string(), String::new()];
     lines.extend(words::spoken(&id));

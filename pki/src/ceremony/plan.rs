@@ -12,8 +12,6 @@ use crate::error::CeremonyError;
 pub(crate) const ROOT: &str = "root";
 pub(crate) const ISSUING: &str = "issuing";
 
-const LIFE_DAYS: u64 = 365;
-
 /// The contents of `plan.toml`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -86,7 +84,7 @@ impl CeremonyPlan {
 }
 
 fn life_days() -> u64 {
-    LIFE_DAYS
+    365
 }
 
 #[cfg(test)]

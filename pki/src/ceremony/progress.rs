@@ -7,7 +7,7 @@ use cresset_protocol::ids::ConsortiumId;
 use super::folder::{CeremonyDirectory, CeremonyRound, PLAN_FILE};
 use super::plan::{ISSUING, ROOT};
 use super::{ID_FILE, SIGN_QUESTION, turns, words};
-use crate::error::PkiError;
+use crate::error::Result;
 use crate::keyholder::Keyholder;
 use crate::{consent, files};
 
@@ -15,12 +15,12 @@ pub(crate) struct CeremonyProgress {
     pub(crate) name: String,
     /// What is missing, and from whom; `None` when all steps are there.
     pub(crate) waiting: Option<(&'static str, Vec<String>)>,
-    /// Whether the missing step is the first one of those roles.
+    /// Whether the key holders in `waiting` have yet to create their keys.
     pub(crate) is_first_step: bool,
 }
 
 /// `None` if the folder holds no plan.
-pub(crate) fn progress(path: &Path) -> Result<Option<CeremonyProgress>, PkiError> {
+pub(crate) fn progress(path: &Path) -> Result<Option<CeremonyProgress>> {
     Ok(open(path)?.map(|folder| CeremonyProgress {
         waiting: folder.waiting().map(|(round, roles)| (round.words(), roles)),
         is_first_step: folder.waiting().is_some_and(|(round, _)| round < CeremonyRound::Signature),
@@ -30,7 +30,7 @@ pub(crate) fn progress(path: &Path) -> Result<Option<CeremonyProgress>, PkiError
 
 /// Runs all due steps of this role and returns the new files. Existing steps are checked against the holder's keys. The root and
 /// each signing officer save the consortium id that they were shown.
-pub(crate) fn take_turn(path: &Path, role: &str, holder: &Keyholder) -> Result<Vec<PathBuf>, PkiError> {
+pub(crate) fn take_turn(path: &Path, role: &str, holder: &Keyholder) -> Result<Vec<PathBuf>> {
     // A key holder who arrives after the founding, for example with a new token, has no steps to run.
     let Some(folder) = open(path)?.filter(|folder| !folder.is_finished()) else { return Ok(Vec::new()) };
     let rounds = [CeremonyRound::Keys, CeremonyRound::Draft, CeremonyRound::Signature];
@@ -56,7 +56,7 @@ pub(crate) fn take_turn(path: &Path, role: &str, holder: &Keyholder) -> Result<V
             turns::officer_keys(&folder, holder)?;
             if has_reached(CeremonyRound::Signature) {
                 let draft = folder.drafted()?;
-                turns::own_seat(&draft, holder)?;
+                crate::officer::check_is_among_officers(holder, &draft.body.officers)?;
                 words::draft(&draft).iter().for_each(|line| eprintln!("{line}"));
                 if consent::agrees(SIGN_QUESTION) {
                     turns::signature(&folder, &draft, holder)?;
@@ -69,19 +69,16 @@ pub(crate) fn take_turn(path: &Path, role: &str, holder: &Keyholder) -> Result<V
     Ok(added)
 }
 
-/// Writes the consortium's public files if all steps are there and they found this consortium. Returns whether it did.
-pub(crate) fn finish_if_complete(path: &Path, consortium: &ConsortiumId) -> Result<bool, PkiError> {
+/// Writes the consortium's public files once all steps are there, and returns whether it did. Fails for another consortium id.
+pub(crate) fn finish_if_complete(path: &Path, consortium: &ConsortiumId) -> Result<bool> {
     if path.join(ID_FILE).exists() {
         return Ok(false);
     }
     let Some(folder) = open(path)?.filter(|folder| folder.waiting().is_none()) else { return Ok(false) };
-    let found = folder.drafted()?.consortium();
-    if found != *consortium {
-        return Err(PkiError::OtherConsortium { expected: consortium.to_string(), found: found.to_string() });
-    }
+    crate::membership::check_consortium(consortium, &folder.drafted()?.consortium())?;
     super::finish(&folder).map(|_| true)
 }
 
-fn open(path: &Path) -> Result<Option<CeremonyDirectory>, PkiError> {
+fn open(path: &Path) -> Result<Option<CeremonyDirectory>> {
     path.join(PLAN_FILE).exists().then(|| CeremonyDirectory::open(path)).transpose()
 }

@@ -4,10 +4,9 @@ use std::path::PathBuf;
 
 use cresset_crypto::random_bytes;
 use cresset_protocol::codec;
-use cresset_protocol::membership::roster::Officer;
 use cresset_protocol::membership::rules::check_body;
 use cresset_protocol::membership::welcome::CertificateDer;
-use cresset_token::{KeyName, KeyStoreError};
+use cresset_token::KeyName;
 
 use super::ID_FILE;
 use super::folder::{CeremonyDirectory, CeremonyRound};
@@ -15,116 +14,79 @@ use super::plan::{ISSUING, ROOT};
 use super::rounds::CeremonyDraft;
 use super::step::{CeremonyAction, SignedCeremonyStep, StepBody, StepSigner};
 use crate::authority::{AuthorityKey, ISSUING_KEY, ROOT_KEY, issuing_certificate, root_certificate};
-use crate::error::{CeremonyError, PkiError};
+use crate::error::{CeremonyError, Result};
 use crate::keyholder::Keyholder;
 use crate::{clock, files, officer};
 
-pub(super) fn officer_keys(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf, PkiError> {
+pub(super) fn officer_keys(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
     let role = holder.role()?;
     if !folder.plan.officers.iter().any(|officer| officer == role) {
         return Err(CeremonyError::OtherOfficers.into());
     }
-    folder.add(
-        role,
-        CeremonyRound::Keys,
-        || officer_signer(holder),
-        || {
-            let step = StepBody::new(folder.plan.head(), role, CeremonyAction::OfficerKeys(officer::prepare(holder)?));
-            Ok(step.signed_by_officer(officer::sign(holder, &step.signing_bytes())?))
-        },
-    )
+    let make = || {
+        let act = CeremonyAction::OfficerKeys(officer::prepare(holder)?);
+        sign_as_officer(holder, &StepBody::new(folder.plan.head(), role, act))
+    };
+    folder.add(role, CeremonyRound::Keys, || officer_signer(holder), make)
 }
 
-pub(super) fn issuing_key(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf, PkiError> {
-    folder.add(
-        ISSUING,
-        CeremonyRound::Keys,
-        || authority_signer(holder, ISSUING_KEY),
-        || {
-            let key = authority_key(holder, ISSUING_KEY)?;
-            sign_as_authority(
-                holder,
-                ISSUING_KEY,
-                &StepBody::new(folder.plan.head(), ISSUING, CeremonyAction::IssuingKey(key.public().clone())),
-            )
-        },
-    )
+pub(super) fn issuing_key(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
+    let make = || {
+        let key = AuthorityKey::open_or_create(holder.store()?, ISSUING_KEY)?;
+        let act = CeremonyAction::IssuingKey(key.public().clone());
+        sign_as_authority(holder, ISSUING_KEY, &StepBody::new(folder.plan.head(), ISSUING, act))
+    };
+    folder.add(ISSUING, CeremonyRound::Keys, || authority_signer(holder, ISSUING_KEY), make)
 }
 
 /// Creates the root key, certifies the issuing CA and writes roster version 0. The root token is then locked away.
-pub(super) fn draft(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf, PkiError> {
+pub(super) fn draft(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
     let seated = folder.seated()?;
-    folder.add(
-        ROOT,
-        CeremonyRound::Draft,
-        || authority_signer(holder, ROOT_KEY),
-        || {
-            let now = clock::now();
-            let key = authority_key(holder, ROOT_KEY)?;
-            let root = root_certificate(&key, &seated.plan.name, now)?;
-            let issuing = issuing_certificate(&key, &seated.issuing, &seated.plan.name, now)?;
-            let body = seated.body(&root, random_bytes()?, now);
-            check_body(&body)?;
-            let act = CeremonyAction::Draft {
-                root: CertificateDer(root),
-                issuing: CertificateDer(issuing),
-                body: codec::encode(&body),
-            };
-            let step = sign_as_authority(holder, ROOT_KEY, &StepBody::new(seated.head, ROOT, act))?;
-            CeremonyDraft::check(&seated, &step)?;
-            Ok(step)
-        },
-    )
+    let make = || {
+        let now = clock::now();
+        let key = AuthorityKey::open_or_create(holder.store()?, ROOT_KEY)?;
+        let root = root_certificate(&key, &seated.plan.name, now)?;
+        let issuing = issuing_certificate(&key, &seated.issuing, &seated.plan.name, now)?;
+        let body = seated.body(&root, random_bytes()?, now);
+        check_body(&body)?;
+        let act = CeremonyAction::Draft {
+            root: CertificateDer(root),
+            issuing: CertificateDer(issuing),
+            body: codec::encode(&body),
+        };
+        let step = sign_as_authority(holder, ROOT_KEY, &StepBody::new(seated.head, ROOT, act))?;
+        CeremonyDraft::check(&seated, &step)?;
+        Ok(step)
+    };
+    folder.add(ROOT, CeremonyRound::Draft, || authority_signer(holder, ROOT_KEY), make)
 }
 
 /// Signs roster version 0, which the officer has confirmed. Saves the consortium id locally, since the shared directory is
 /// untrusted.
-pub(super) fn signature(
-    folder: &CeremonyDirectory,
-    draft: &CeremonyDraft,
-    holder: &Keyholder,
-) -> Result<PathBuf, PkiError> {
+pub(super) fn signature(folder: &CeremonyDirectory, draft: &CeremonyDraft, holder: &Keyholder) -> Result<PathBuf> {
     let role = holder.role()?;
-    let path = folder.add(
-        role,
-        CeremonyRound::Signature,
-        || officer_signer(holder),
-        || {
-            let signature = officer::sign_roster(holder, &draft.consortium(), draft.body.version, draft.digest())?;
-            let step = StepBody::new(draft.head, role, CeremonyAction::RosterSignature(signature.signatures));
-            Ok(step.signed_by_officer(officer::sign(holder, &step.signing_bytes())?))
-        },
-    )?;
+    let make = || {
+        let signature = officer::sign_roster(holder, &draft.consortium(), draft.body.version, draft.digest())?;
+        sign_as_officer(holder, &StepBody::new(draft.head, role, CeremonyAction::RosterSignature(signature.signatures)))
+    };
+    let path = folder.add(role, CeremonyRound::Signature, || officer_signer(holder), make)?;
     files::write(&holder.directory.join(ID_FILE), format!("{}\n", draft.consortium()).as_bytes())?;
     Ok(path)
 }
 
-/// The officer's entry in version 0, if its keys are in this key store.
-pub(super) fn own_seat<'a>(draft: &'a CeremonyDraft, holder: &Keyholder) -> Result<&'a Officer, PkiError> {
-    let role = holder.role()?;
-    let seat = draft.body.officers.iter().find(|officer| officer.role == role);
-    let stranger = || PkiError::NotAnOfficer { role: role.to_owned() };
-    let seat = seat.ok_or_else(stranger)?;
-    if officer::holds(holder, seat)? { Ok(seat) } else { Err(stranger()) }
-}
-
-/// Creates the key, or reuses the one from an interrupted ceremony.
-fn authority_key<'a>(holder: &'a Keyholder, name: &str) -> Result<AuthorityKey<'a>, PkiError> {
-    match AuthorityKey::open(holder.store()?, name) {
-        Err(PkiError::Token(KeyStoreError::NotFound { .. })) => AuthorityKey::create(holder.store()?, name),
-        opened => opened,
-    }
-}
-
-fn officer_signer(holder: &Keyholder) -> Result<StepSigner, PkiError> {
+fn officer_signer(holder: &Keyholder) -> Result<StepSigner> {
     Ok(StepSigner::Officer(officer::keys(holder)?))
 }
 
-fn authority_signer(holder: &Keyholder, name: &str) -> Result<StepSigner, PkiError> {
+fn authority_signer(holder: &Keyholder, name: &str) -> Result<StepSigner> {
     Ok(StepSigner::Authority(AuthorityKey::open(holder.store()?, name)?.public().clone()))
 }
 
-fn sign_as_authority(holder: &Keyholder, key: &str, step: &StepBody) -> Result<SignedCeremonyStep, PkiError> {
+fn sign_as_officer(holder: &Keyholder, step: &StepBody) -> Result<SignedCeremonyStep> {
+    Ok(step.signed_by_officer(officer::sign(holder, &step.signing_bytes())?))
+}
+
+fn sign_as_authority(holder: &Keyholder, key: &str, step: &StepBody) -> Result<SignedCeremonyStep> {
     Ok(step.signed_by_authority(holder.store()?.sign_p384(&KeyName::new(key)?, &step.signing_bytes())?))
 }
 

@@ -14,10 +14,9 @@ use sha2::{Digest, Sha256};
 use super::rounds::{CeremonyDraft, CompletedCeremony};
 use super::step::{CeremonyAction, StepBody, TranscriptDigest};
 use crate::clock;
+use crate::report::short_hex;
 
 const GROUPS_PER_LINE: usize = 4;
-/// Bytes of a key digest that are shown for comparison.
-const SHOWN_BYTES: usize = 8;
 
 /// Describes roster version 0 and the CAs, for participants to compare before signing.
 pub(super) fn draft(draft: &CeremonyDraft) -> Vec<String> {
@@ -38,8 +37,8 @@ pub(super) fn draft(draft: &CeremonyDraft) -> Vec<String> {
 
 /// An officer's role and keys.
 pub(super) fn seat(officer: &Officer) -> String {
-    let p384 = shown(p384_spki_digest(&officer.keys.p384).as_bytes());
-    let ml_dsa = shown(&Sha256::digest(officer.keys.ml_dsa_87.as_bytes()));
+    let p384 = short_hex(p384_spki_digest(&officer.keys.p384).as_bytes());
+    let ml_dsa = short_hex(&Sha256::digest(officer.keys.ml_dsa_87.as_bytes()));
     format!("{:<16} p-384 {p384}  ml-dsa-87 {ml_dsa}", officer.role)
 }
 
@@ -74,11 +73,13 @@ pub(super) fn step(step: &StepBody) -> String {
         CeremonyAction::OfficerKeys(officer) => {
             format!("made keys: {}", seat(officer).trim_start_matches(&officer.role).trim())
         }
-        CeremonyAction::IssuingKey(key) => format!("made its key: p-384 {}", shown(p384_spki_digest(key).as_bytes())),
+        CeremonyAction::IssuingKey(key) => {
+            format!("made its key: p-384 {}", short_hex(p384_spki_digest(key).as_bytes()))
+        }
         CeremonyAction::Draft { root, issuing, .. } => format!(
             "certified itself ({}) and the issuing CA ({}), wrote version 0",
-            shown(&Sha256::digest(&root.0)),
-            shown(&Sha256::digest(&issuing.0))
+            short_hex(&Sha256::digest(&root.0)),
+            short_hex(&Sha256::digest(&issuing.0))
         ),
         CeremonyAction::RosterSignature(_) => "signed version 0".to_owned(),
     };
@@ -102,8 +103,8 @@ pub(super) fn page(founded: &CompletedCeremony) -> String {
     [first, second].into_iter().for_each(|half| line(&format!("  {half}")));
     spoken(&id).iter().for_each(|groups| line(&format!("  {groups}")));
     qr_code(&id, QrBackground::Paper).iter().for_each(|row| line(row));
-    line(&format!("Root certificate, SHA-256  {}", shown(&roster.root_certificate)));
-    line(&format!("Transcript, SHA-256        {}", shown(&founded.head)));
+    line(&format!("Root certificate, SHA-256  {}", short_hex(&roster.root_certificate)));
+    line(&format!("Transcript, SHA-256        {}", short_hex(&founded.head)));
     line(&format!("Officers, {} of {} sign every roster:", roster.quorum, roster.officers.len()));
     roster.officers.iter().for_each(|officer| line(&format!("  {}", seat(officer))));
     line("");
@@ -115,8 +116,4 @@ pub(super) fn page(founded: &CompletedCeremony) -> String {
 
 pub(super) fn head(head: &TranscriptDigest) -> String {
     HEXLOWER.encode(head)
-}
-
-fn shown(digest: &[u8]) -> String {
-    HEXLOWER.encode(digest.get(..SHOWN_BYTES).unwrap_or(digest))
 }

@@ -44,11 +44,8 @@ struct ConnectionCountGuard(ConnectionsPerAddress, IpAddr);
 impl ConnectionLimitListener {
     pub(super) async fn listen(address: SocketAddr) -> io::Result<Self> {
         let listener = TcpListener::bind(address).await?;
-        Ok(Self {
-            listener,
-            places: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
-            sources: ConnectionsPerAddress::default(),
-        })
+        let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        Ok(Self { listener, places, sources: ConnectionsPerAddress::default() })
     }
 }
 

@@ -39,6 +39,8 @@ const NOT_FOUND: u8 = 5;
 pub(crate) const TOKEN: u8 = 7;
 pub(crate) const INTEGRITY: u8 = 9;
 
+pub(crate) type Result<T, E = PkiError> = std::result::Result<T, E>;
+
 #[derive(Debug, Error)]
 pub(crate) enum PkiError {
     #[error("cannot read `{path}`")]
@@ -199,6 +201,10 @@ pub(crate) enum PkiError {
 }
 
 impl PkiError {
+    pub(crate) fn bad_value(what: &'static str, value: impl ToString) -> Self {
+        Self::BadValue { what, value: value.to_string() }
+    }
+
     /// 1 failure, 2 usage, 5 not found, 7 token, 9 integrity.
     pub(crate) fn exit_code(&self) -> u8 {
         match self {

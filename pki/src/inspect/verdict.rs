@@ -18,10 +18,10 @@ use cresset_protocol::membership::{RosterChain, RosterFile};
 
 use crate::certificate::{parse_pem, public_key};
 use crate::clock;
-use crate::error::PkiError;
+use crate::error::Result;
 
 /// Returns the verdict as text, or `None` if no roster check applies. Fails if verification fails.
-pub(super) fn by_roster(bytes: &[u8], chain: &RosterChain) -> Result<Option<String>, PkiError> {
+pub(super) fn by_roster(bytes: &[u8], chain: &RosterChain) -> Result<Option<String>> {
     let roster = chain.current();
     let now = clock::now();
     let version = roster.version();

@@ -13,11 +13,11 @@ use cresset_protocol::membership::roster::SignedRoster;
 use serde_json::json;
 
 use super::arguments::{AssembleArguments, RescueFiles};
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::report::CommandReport;
 use crate::{clock, files, membership, packet};
 
-pub(super) fn run(arguments: &AssembleArguments) -> Result<CommandReport, PkiError> {
+pub(super) fn run(arguments: &AssembleArguments) -> Result<CommandReport> {
     let mut chain = membership::load(&arguments.chain)?;
     let body = packet::read_body(&arguments.body)?;
     let signatures = arguments.signature.iter().map(|path| packet::read_signature(path)).collect::<Result<_, _>>()?;
@@ -48,11 +48,7 @@ pub(super) fn run(arguments: &AssembleArguments) -> Result<CommandReport, PkiErr
 
 /// Keeps only as many valid hub consents as needed, so that the roster stays small. If there are too few, invalid ones are included
 /// so that verification reports what is wrong with them.
-fn read_rescue(
-    before: &VerifiedRoster,
-    successor: &RosterDigest,
-    files: &RescueFiles,
-) -> Result<Option<RescueProof>, PkiError> {
+fn read_rescue(before: &VerifiedRoster, successor: &RosterDigest, files: &RescueFiles) -> Result<Option<RescueProof>> {
     let Some(endorsement) = &files.endorsement else { return Ok(None) };
     let endorsement: RootEndorsement =
         codec::decode(&files::read(endorsement, STATEMENT_BYTES_MAX)?, STATEMENT_BYTES_MAX)?;

@@ -17,10 +17,9 @@ use sha2::{Digest, Sha256};
 use super::partners::last_moment;
 use super::recall;
 use crate::clock;
+use crate::report::short_hex;
 use crate::request::custody;
 
-/// Bytes of a key digest that are shown for comparison.
-const SHOWN_BYTES: usize = 8;
 const NOTHING: &str = "none";
 
 type DisplayField = (&'static str, String);
@@ -47,10 +46,9 @@ pub(crate) fn proposed(chain: &RosterChain, new: &RosterBody, bytes: &[u8]) -> V
     let listed = Partners::of_roster(&before).unwrap_or_default();
     let agreed = Partners::of_chain(chain).unwrap_or_default();
     let restored = partners.all().iter().filter(|it| listed.all().contains(it) && !agreed.all().contains(it));
-    lines
-        .extend(restored.map(|it| {
-            format!("! partner {} gets the terms back that it had before the conflicting versions", it.name)
-        }));
+    for Partner { name, .. } in restored {
+        lines.push(format!("! partner {name} gets the terms back that it had before the conflicting versions"));
+    }
     lines
 }
 
@@ -64,24 +62,24 @@ pub(super) fn is_changed(old: &RosterBody, group: &GroupEntry) -> bool {
     !old.groups.contains(group)
 }
 
+/// Describes a new entry with all its fields, or a changed entry with the fields that differ from `was`.
+fn entry_lines(name: &str, was: Option<Vec<DisplayField>>, is: &[DisplayField]) -> Vec<String> {
+    let mut lines = vec![format!("{} {name}", if was.is_some() { '~' } else { '+' })];
+    match was {
+        Some(was) => lines.extend(differences(&was, is).map(|difference| format!("    {difference}"))),
+        None => lines.extend(is.iter().map(|(what, value)| format!("    {what}: {value}"))),
+    }
+    lines
+}
+
 fn hub_lines(old: &[HubEntry], new: &[HubEntry]) -> Vec<String> {
     let mut lines = Vec::new();
     for hub in new {
         let name = format!("hub {} {} ({})", hub.country, hub.domain, hub.id);
-        match old.iter().find(|before| before.id == hub.id) {
-            None => {
-                lines.push(format!("+ {name}"));
-                lines.extend(hub_fields(hub).into_iter().map(|(what, value)| format!("    {what}: {value}")));
-            }
-            Some(before) => {
-                let was = hub_fields(before);
-                let is = hub_fields(hub);
-                let changed: Vec<_> = differences(&was, &is).collect();
-                if !changed.is_empty() {
-                    lines.push(format!("~ {name}"));
-                    lines.extend(changed.into_iter().map(|difference| format!("    {difference}")));
-                }
-            }
+        let was = old.iter().find(|before| before.id == hub.id).map(hub_fields);
+        let is = hub_fields(hub);
+        if was.as_ref() != Some(&is) {
+            lines.extend(entry_lines(&name, was, &is));
         }
     }
     let gone = old.iter().filter(|before| !new.iter().any(|hub| hub.id == before.id));
@@ -113,19 +111,9 @@ fn group_lines(old: &[GroupEntry], new: &[GroupEntry]) -> Vec<String> {
 
 fn associate_lines(old: &[Associate], new: &[Associate]) -> Vec<String> {
     let mut lines = Vec::new();
-    for associate in new {
-        let is = associate_fields(associate);
-        match old.iter().find(|before| before.name == associate.name) {
-            None => {
-                lines.push(format!("+ associate {}", associate.name));
-                lines.extend(is.into_iter().map(|(what, value)| format!("    {what}: {value}")));
-            }
-            Some(before) if before != associate => {
-                lines.push(format!("~ associate {}", associate.name));
-                lines.extend(differences(&associate_fields(before), &is).map(|difference| format!("    {difference}")));
-            }
-            Some(_) => {}
-        }
+    for associate in new.iter().filter(|associate| !old.contains(associate)) {
+        let was = old.iter().find(|before| before.name == associate.name).map(associate_fields);
+        lines.extend(entry_lines(&format!("associate {}", associate.name), was, &associate_fields(associate)));
     }
     let gone = old.iter().filter(|before| !new.iter().any(|associate| associate.name == before.name));
     lines.extend(gone.map(|associate| format!("- associate {}", associate.name)));
@@ -134,20 +122,9 @@ fn associate_lines(old: &[Associate], new: &[Associate]) -> Vec<String> {
 
 fn officer_lines(old: &[Officer], new: &[Officer]) -> Vec<String> {
     let mut lines = Vec::new();
-    for officer in new {
-        match old.iter().find(|before| before.role == officer.role) {
-            None => {
-                lines.push(format!("+ officer {}", officer.role));
-                lines.extend(officer_words(officer).iter().map(|words| format!("    {words}")));
-            }
-            Some(before) if before != officer => {
-                lines.push(format!("~ officer {}", officer.role));
-                let was = officer_fields(before);
-                let is = officer_fields(officer);
-                lines.extend(differences(&was, &is).map(|difference| format!("    {difference}")));
-            }
-            Some(_) => {}
-        }
+    for officer in new.iter().filter(|officer| !old.contains(officer)) {
+        let was = old.iter().find(|before| before.role == officer.role).map(officer_fields);
+        lines.extend(entry_lines(&format!("officer {}", officer.role), was, &officer_fields(officer)));
     }
     let gone = old.iter().filter(|before| !new.iter().any(|officer| officer.role == before.role));
     lines.extend(gone.map(|officer| format!("- officer {}", officer.role)));
@@ -162,19 +139,9 @@ fn partner_lines(before: &VerifiedRoster, body: &RosterBody, bytes: &[u8]) -> Ve
     let new = new.unwrap_or_default();
     for partner in new.all() {
         let known = old.named(&partner.name);
-        let is = partner_fields(partner, body);
-        match known {
-            None => {
-                lines.push(format!("+ partner {}", partner.name));
-                lines.extend(is.into_iter().map(|(what, value)| format!("    {what}: {value}")));
-            }
-            Some(known) if known != partner => {
-                lines.push(format!("~ partner {}", partner.name));
-                lines.extend(
-                    differences(&partner_fields(known, body), &is).map(|difference| format!("    {difference}")),
-                );
-            }
-            Some(_) => {}
+        if known != Some(partner) {
+            let was = known.map(|known| partner_fields(known, body));
+            lines.extend(entry_lines(&format!("partner {}", partner.name), was, &partner_fields(partner, body)));
         }
         // An unchanged partner can become invalid too, for example when its hub loses a role.
         let fault = partner.check(body).err();
@@ -188,7 +155,7 @@ fn partner_lines(before: &VerifiedRoster, body: &RosterBody, bytes: &[u8]) -> Ve
     lines
 }
 
-/// Both lists name the same fields in the same order.
+/// Formats each changed field as `name: old -> new`. Both lists must have the same fields in the same order.
 fn differences<'a>(old: &'a [DisplayField], new: &'a [DisplayField]) -> impl Iterator<Item = String> + 'a {
     let pairs = old.iter().zip(new).filter(|(was, is)| was != is);
     pairs.map(|((what, was), (_, is))| format!("{what}: {was} -> {is}"))
@@ -218,10 +185,10 @@ fn whole(body: &RosterBody) -> Vec<DisplayField> {
     } = body;
     vec![
         ("name", name.clone()),
-        ("nonce", shown(nonce)),
+        ("nonce", short_hex(nonce)),
         ("quorum", quorum.to_string()),
         ("suites", list(suites.iter().map(|suite| suite.name().to_owned()))),
-        ("root certificate", shown(root_certificate)),
+        ("root certificate", short_hex(root_certificate)),
         ("policy bundle", policy.as_ref().map_or_else(|| NOTHING.to_owned(), ToString::to_string)),
         ("protocol versions", format!("{} to {}", versions.min, versions.max)),
         ("exceptions", list(exceptions.iter().cloned())),
@@ -288,7 +255,7 @@ fn hub_fields(hub: &HubEntry) -> Vec<DisplayField> {
         ("domain", domain.clone()),
         ("status", status.word().to_owned()),
         ("roles", list(roles.iter().cloned())),
-        ("tls keys", list(tls_keys.iter().map(|digest| shown(digest.as_bytes())))),
+        ("tls keys", list(tls_keys.iter().map(|digest| short_hex(digest.as_bytes())))),
         ("authentication key", key(authentication_key.as_bytes())),
         ("logs", list(logs.iter().map(log_words))),
         ("encryption keys", list(encryption)),
@@ -301,7 +268,7 @@ fn hub_fields(hub: &HubEntry) -> Vec<DisplayField> {
 
 fn log_words(log: &LogEntry) -> String {
     let LogEntry { id, origin, keys } = log;
-    let mut words = format!("{origin} ({})", shown(id.as_bytes()));
+    let mut words = format!("{origin} ({})", short_hex(id.as_bytes()));
     for LogKeyPeriod { from, until, keys } in keys {
         let until = until.map_or_else(|| "open".to_owned(), clock::words);
         let classical = p384(&keys.p384);
@@ -318,13 +285,9 @@ fn list(items: impl Iterator<Item = String>) -> String {
 }
 
 fn p384(key: &P384PublicKey) -> String {
-    shown(p384_spki_digest(key).as_bytes())
+    short_hex(p384_spki_digest(key).as_bytes())
 }
 
 fn key(bytes: &[u8]) -> String {
-    shown(&Sha256::digest(bytes))
-}
-
-fn shown(digest: &[u8]) -> String {
-    HEXLOWER.encode(digest.get(..SHOWN_BYTES).unwrap_or(digest))
+    short_hex(&Sha256::digest(bytes))
 }

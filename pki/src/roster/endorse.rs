@@ -14,7 +14,7 @@ use super::{changes, sign};
 use crate::authority::ROOT_KEY;
 use crate::ceremony::ROOT_FILE;
 use crate::certificate::{CertificateError, parse_pem};
-use crate::error::PkiError;
+use crate::error::Result;
 use crate::journal::SigningJournal;
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
@@ -22,7 +22,7 @@ use crate::{clock, consent, files, membership, newest, packet};
 
 const PEM_BYTES_MAX: usize = 64 << 10;
 
-pub(super) fn run(arguments: &EndorseArguments) -> Result<CommandReport, PkiError> {
+pub(super) fn run(arguments: &EndorseArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let before = chain.effective();
     let bytes = packet::read_body(&arguments.body)?;

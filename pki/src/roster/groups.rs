@@ -12,15 +12,16 @@ use serde_json::json;
 
 use super::arguments::{GroupChanges, GroupsArguments};
 use super::opened::GroupDescription;
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
+use crate::request::split_pair;
 use crate::{clock, encryption_key, membership, newest, officer};
 
 /// Decrypted group documents.
 type GroupDocuments = BTreeMap<GroupId, GroupDocument>;
 
-pub(super) fn show(arguments: &GroupsArguments) -> Result<CommandReport, PkiError> {
+pub(super) fn show(arguments: &GroupsArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let roster = chain.effective();
     let holder = Keyholder::open(&arguments.officer)?;
@@ -44,13 +45,13 @@ pub(super) fn show(arguments: &GroupsArguments) -> Result<CommandReport, PkiErro
     Ok(CommandReport::new(lines, json!({ "version": roster.version().0, "groups": groups })))
 }
 
-/// Rebuilds the groups of `body`. Documents are always re-encrypted, so that each has one stanza per current hub and officer.
+/// Applies `changes` to the sharing groups, and encrypts every group again for the hubs and officers of `body`.
 pub(super) fn rebuild(
     chain: &RosterChain,
     body: &mut RosterBody,
     changes: &GroupChanges,
     officer: Option<&Keyholder>,
-) -> Result<(), PkiError> {
+) -> Result<()> {
     let before = chain.effective();
     let known = if changes.dissolve_unread || before.body().groups.is_empty() {
         GroupDocuments::new()
@@ -93,7 +94,7 @@ pub(super) fn rebuild(
     Ok(())
 }
 
-fn open_all(roster: &VerifiedRoster, holder: &Keyholder) -> Result<GroupDocuments, PkiError> {
+fn open_all(roster: &VerifiedRoster, holder: &Keyholder) -> Result<GroupDocuments> {
     officer::check_is_officer(holder, roster)?;
     let pair = encryption_key::open(holder)?;
     let role = holder.role()?.to_owned();
@@ -106,13 +107,13 @@ fn open_all(roster: &VerifiedRoster, holder: &Keyholder) -> Result<GroupDocument
     Ok(documents)
 }
 
-fn find<'a>(documents: &'a mut GroupDocuments, name: &str) -> Result<&'a mut GroupDocument, PkiError> {
+fn find<'a>(documents: &'a mut GroupDocuments, name: &str) -> Result<&'a mut GroupDocument> {
     let found = documents.values_mut().find(|document| document.name == name);
     found.ok_or_else(|| PkiError::UnknownGroup(name.to_owned()))
 }
 
-fn rename(documents: &mut GroupDocuments, text: &str) -> Result<(), PkiError> {
-    let (old, new) = pair(text, "new name of a group (OLD=NEW)")?;
+fn rename(documents: &mut GroupDocuments, text: &str) -> Result<()> {
+    let (old, new) = split_pair(text, "new name of a group (OLD=NEW)")?;
     if documents.values().any(|document| document.name == new) {
         return Err(PkiError::GroupExists(new.to_owned()));
     }
@@ -121,11 +122,11 @@ fn rename(documents: &mut GroupDocuments, text: &str) -> Result<(), PkiError> {
 }
 
 /// Reads each `NAME=UUID`. An id is never used twice: content marked for an earlier group would reach the members of the new one.
-fn adopted_ids<'a>(chain: &RosterChain, texts: &'a [String]) -> Result<BTreeMap<&'a str, GroupId>, PkiError> {
+fn adopted_ids<'a>(chain: &RosterChain, texts: &'a [String]) -> Result<BTreeMap<&'a str, GroupId>> {
     let mut adopted = BTreeMap::new();
     for text in texts {
-        let (name, uuid) = pair(text, "UUID of a group (NAME=UUID)")?;
-        let invalid = |_| PkiError::BadValue { what: "UUID", value: uuid.to_owned() };
+        let (name, uuid) = split_pair(text, "UUID of a group (NAME=UUID)")?;
+        let invalid = |_| PkiError::bad_value("UUID", uuid);
         let id = GroupId(ObjectUuid::parse_hyphenated(uuid).map_err(invalid)?.0);
         if chain.iter().any(|roster| roster.group(&id).is_some()) || adopted.values().any(|other| *other == id) {
             return Err(PkiError::GroupUuidTaken(uuid.to_owned()));
@@ -136,7 +137,7 @@ fn adopted_ids<'a>(chain: &RosterChain, texts: &'a [String]) -> Result<BTreeMap<
 }
 
 /// A random version 4 UUID, because MISP rejects sharing groups whose id is not a valid UUID.
-fn random_id() -> Result<GroupId, PkiError> {
+fn random_id() -> Result<GroupId> {
     let mut bytes: [u8; 16] = random_bytes()?;
     let [_, _, _, _, _, _, version, _, variant, ..] = &mut bytes;
     *version = *version & 0x0f | 0x40;
@@ -150,8 +151,8 @@ fn set_members(
     documents: &mut GroupDocuments,
     text: &str,
     adopted: &mut BTreeMap<&str, GroupId>,
-) -> Result<(), PkiError> {
-    let (name, hubs) = pair(text, "group (NAME=HUB,HUB)")?;
+) -> Result<()> {
+    let (name, hubs) = split_pair(text, "group (NAME=HUB,HUB)")?;
     let members = hubs.split(',').map(|hub| super::hubs::find(body, hub)).collect::<Result<BTreeSet<_>, _>>()?;
     if let Ok(document) = find(documents, name) {
         document.members = members;
@@ -164,19 +165,15 @@ fn set_members(
     Ok(())
 }
 
-fn set_history(documents: &mut GroupDocuments, text: &str) -> Result<(), PkiError> {
-    let (name, date) = pair(text, "beginning of a group's history (NAME=DATE)")?;
-    let from = clock::parse_date(date).map_err(|_| PkiError::BadValue { what: "date", value: date.to_owned() })?;
+fn set_history(documents: &mut GroupDocuments, text: &str) -> Result<()> {
+    let (name, date) = split_pair(text, "beginning of a group's history (NAME=DATE)")?;
+    let from = clock::parse_date(date).map_err(|_| PkiError::bad_value("date", date))?;
     find(documents, name)?.history_from = from;
     Ok(())
 }
 
-fn pair<'a>(text: &'a str, what: &'static str) -> Result<(&'a str, &'a str), PkiError> {
-    text.split_once('=').ok_or_else(|| PkiError::BadValue { what, value: text.to_owned() })
-}
-
 /// Assigns the next version and a new salt, unless the document is identical in every predecessor roster.
-fn number(chain: &RosterChain, known: Option<&GroupDocument>, document: &mut GroupDocument) -> Result<(), PkiError> {
+fn number(chain: &RosterChain, known: Option<&GroupDocument>, document: &mut GroupDocument) -> Result<()> {
     let newest = chain.newest();
     let entries = newest.iter().filter_map(|roster| roster.group(&document.id));
     if known == Some(document) && entries.clone().all(|entry| entry.commitment == document.commitment()) {

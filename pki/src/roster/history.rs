@@ -9,11 +9,11 @@ use serde_json::{Value, json};
 use super::arguments::{DiffArguments, ShowArguments};
 use super::changes::{changes, proposed};
 use super::show;
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::report::CommandReport;
 use crate::{clock, packet};
 
-pub(super) fn diff(arguments: &DiffArguments) -> Result<CommandReport, PkiError> {
+pub(super) fn diff(arguments: &DiffArguments) -> Result<CommandReport> {
     let chain = show::open(&arguments.chain)?;
     if let Some(path) = &arguments.body {
         return diff_unsigned(&chain, &packet::read_body(path)?);
@@ -29,7 +29,7 @@ pub(super) fn diff(arguments: &DiffArguments) -> Result<CommandReport, PkiError>
 }
 
 /// Shows the changes of an unsigned proposal.
-fn diff_unsigned(chain: &RosterChain, bytes: &[u8]) -> Result<CommandReport, PkiError> {
+fn diff_unsigned(chain: &RosterChain, bytes: &[u8]) -> Result<CommandReport> {
     let body = chain.check_unsigned(bytes, clock::now())?;
     let before = chain.effective();
     let digest = roster_digest(bytes);
@@ -44,7 +44,7 @@ fn diff_unsigned(chain: &RosterChain, bytes: &[u8]) -> Result<CommandReport, Pki
 }
 
 /// Lists every version, including conflicting rosters.
-pub(super) fn all(arguments: &ShowArguments) -> Result<CommandReport, PkiError> {
+pub(super) fn all(arguments: &ShowArguments) -> Result<CommandReport> {
     let chain = show::open(arguments)?;
     let mut lines = Vec::new();
     let mut versions = Vec::new();
@@ -53,18 +53,12 @@ pub(super) fn all(arguments: &ShowArguments) -> Result<CommandReport, PkiError> 
         let changes = before.map_or_else(Vec::new, |before| changes(before, roster.body(), &roster.signed().body));
         let has_twin = chain.iter().filter(|other| other.version() == roster.version()).count() > 1;
         let agreed_by = agreed_by(&chain, roster);
-        lines.push(format!(
-            "Version {}, issued {}, {}",
-            roster.version(),
-            clock::words(roster.body().issued),
-            show::signed_by(roster)
-        ));
+        let issued = clock::words(roster.body().issued);
+        lines.push(format!("Version {}, issued {issued}, {}", roster.version(), show::signed_by(roster)));
         lines.extend(has_twin.then(|| "  ! one of two conflicting rosters: officers' keys were misused".to_owned()));
-        lines.extend(
-            agreed_by
-                .as_ref()
-                .map(|hubs| format!("  ! without the old quorum: agreed to by root key, {}", hubs.join(", "))),
-        );
+        if let Some(hubs) = &agreed_by {
+            lines.push(format!("  ! without the old quorum: agreed to by root key, {}", hubs.join(", ")));
+        }
         lines.extend(before.map_or_else(|| vec!["  founded".to_owned()], |_| words(&changes)));
         versions.push(json!({
             "version": roster.version().0, "digest": roster.digest().to_string(), "issued": roster.body().issued.0,

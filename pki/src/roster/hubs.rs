@@ -4,10 +4,10 @@ use cresset_protocol::ids::{Country, HubId};
 use cresset_protocol::membership::roster::{HubEntry, RosterBody};
 use cresset_protocol::membership::snapshot::FindHubError;
 
-use crate::error::PkiError;
+use crate::error::Result;
 
 /// Finds a current member in a draft roster by country, domain or hub id.
-pub(super) fn find(body: &RosterBody, text: &str) -> Result<HubId, PkiError> {
+pub(super) fn find(body: &RosterBody, text: &str) -> Result<HubId> {
     let country = Country::parse(&text.to_ascii_uppercase()).ok();
     let fits = |hub: &&HubEntry| {
         hub.status.in_standing()

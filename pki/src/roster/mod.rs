@@ -30,11 +30,11 @@ pub(crate) use sign::present;
 pub(crate) use suspended::SuspendedHubs;
 pub(crate) use words::describe;
 
-use crate::error::PkiError;
+use crate::error::Result;
 use crate::report::CommandReport;
 
 /// `exchange` is the exchange folder of the working directory, if there is one.
-pub(crate) fn run(command: &RosterCommand, exchange: Option<&Path>) -> Result<CommandReport, PkiError> {
+pub(crate) fn run(command: &RosterCommand, exchange: Option<&Path>) -> Result<CommandReport> {
     match command {
         RosterCommand::Next(arguments) => next::run(arguments),
         RosterCommand::Sign(arguments) => sign::run(arguments),

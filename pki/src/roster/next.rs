@@ -22,7 +22,7 @@ use super::inspect::destruction_words;
 use super::{changes, groups, officers, partners, place};
 use crate::applicant::Applicant;
 use crate::clock::{self, DAY};
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::packet::OfficerPacket;
 use crate::report::CommandReport;
@@ -35,11 +35,11 @@ pub(crate) fn draft(chain: &RosterChain, days: u64) -> RosterBody {
 }
 
 /// Encrypts the sharing groups, unchanged, for the members of a new body.
-pub(crate) fn encrypt_groups(chain: &RosterChain, body: &mut RosterBody, officer: &Keyholder) -> Result<(), PkiError> {
+pub(crate) fn encrypt_groups(chain: &RosterChain, body: &mut RosterBody, officer: &Keyholder) -> Result<()> {
     groups::rebuild(chain, body, &GroupChanges::default(), Some(officer))
 }
 
-pub(super) fn run(arguments: &NextArguments) -> Result<CommandReport, PkiError> {
+pub(super) fn run(arguments: &NextArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let prev = chain.effective();
     let mut body = draft(&chain, arguments.days);
@@ -53,8 +53,6 @@ pub(super) fn run(arguments: &NextArguments) -> Result<CommandReport, PkiError> 
     set_status(&mut body, &arguments.reinstate, HubStatus::Active)?;
     set_status(&mut body, &arguments.remove, HubStatus::Removed)?;
     remove_associates(&mut body, &arguments.remove_associate)?;
-    set_roles(&mut body, &arguments.roles)?;
-    set_vetting(&mut body, &arguments.vetted)?;
     place::change(&mut body, arguments)?;
     body.exceptions.extend(arguments.exception.iter().cloned());
     if let Some(text) = &arguments.policy {
@@ -87,36 +85,31 @@ pub(super) fn run(arguments: &NextArguments) -> Result<CommandReport, PkiError> 
         );
     }
     lines.extend(changes.iter().map(|change| format!("  {change}")));
-    lines.push(format!(
-        "  written to {}; {} of {} officers sign it",
-        arguments.out.display(),
-        prev.body().quorum,
-        prev.body().officers.len()
-    ));
+    let RosterBody { quorum, officers, .. } = prev.body();
+    lines.push(format!("  written to {}; {quorum} of {} officers sign it", arguments.out.display(), officers.len()));
     let json = json!({
         "version": body.version.0, "digest": digest.to_string(), "changes": changes, "file": arguments.out,
     });
     Ok(CommandReport::new(lines, json))
 }
 
-fn admit(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<(), PkiError> {
+fn admit(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<()> {
     let mut approvals = Vec::new();
     let mut packed = Vec::new();
     for path in &arguments.approval {
         match OfficerPacket::read(path) {
             Some(packet) => packed.extend(packet.decisions),
-            None => approvals.push(Approval::from_bytes(&files::read_as(
-                path,
-                STATEMENT_BYTES_MAX,
-                &[FileKind::Approval],
-            )?)?),
+            None => {
+                let bytes = files::read_as(path, STATEMENT_BYTES_MAX, &[FileKind::Approval])?;
+                approvals.push(Approval::from_bytes(&bytes)?);
+            }
         }
     }
     let now = clock::now();
     let mut used = 0;
     for path in &arguments.request {
         let request = Applicant::load(path, &prev.consortium())?;
-        let about_it = |all: &[Approval]| -> Result<Vec<Approval>, PkiError> {
+        let about_it = |all: &[Approval]| -> Result<Vec<Approval>> {
             let mut own = Vec::new();
             for approval in all {
                 if approval.verify(prev, now, &Verifier)?.request == *request.digest() {
@@ -140,11 +133,7 @@ fn admit(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments
 
 /// Adds the requested log generations; signing the roster is their only approval. Returns notes on where the previous logs end,
 /// which the roster does not record.
-fn continue_logs(
-    prev: &VerifiedRoster,
-    body: &mut RosterBody,
-    arguments: &NextArguments,
-) -> Result<Vec<String>, PkiError> {
+fn continue_logs(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<Vec<String>> {
     let mut ends = Vec::new();
     for path in &arguments.generation {
         let request =
@@ -165,11 +154,7 @@ fn continue_logs(
 }
 
 /// Records hubs' departures, and returns what each declares about the data that it held.
-fn record_departures(
-    prev: &VerifiedRoster,
-    body: &mut RosterBody,
-    arguments: &NextArguments,
-) -> Result<Vec<String>, PkiError> {
+fn record_departures(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<Vec<String>> {
     let mut words = Vec::new();
     for path in &arguments.left {
         let departure: Departure = codec::decode(&files::read(path, PROVEN_LEAF_BYTES_MAX)?, PROVEN_LEAF_BYTES_MAX)?;
@@ -183,11 +168,10 @@ fn record_departures(
 }
 
 /// Applies hubs' key renewals. Signing the roster is their only approval.
-fn renew_keys(chain: &RosterChain, body: &mut RosterBody, arguments: &NextArguments) -> Result<(), PkiError> {
+fn renew_keys(chain: &RosterChain, body: &mut RosterBody, arguments: &NextArguments) -> Result<()> {
     let prev = chain.effective();
     let ahead = u64::try_from(arguments.changeover.as_secs()).ok().filter(|ahead| *ahead > 0);
-    let bad =
-        || PkiError::BadValue { what: "changeover delay (must be positive)", value: arguments.changeover.to_string() };
+    let bad = || PkiError::bad_value("changeover delay (must be positive)", arguments.changeover);
     let changeover = UnixSeconds(body.issued.0.saturating_add(ahead.ok_or_else(bad)?));
     for path in &arguments.renewal {
         let request =
@@ -202,7 +186,7 @@ fn renew_keys(chain: &RosterChain, body: &mut RosterBody, arguments: &NextArgume
     Ok(())
 }
 
-fn set_status(body: &mut RosterBody, hubs: &[String], status: HubStatus) -> Result<(), PkiError> {
+fn set_status(body: &mut RosterBody, hubs: &[String], status: HubStatus) -> Result<()> {
     for text in hubs {
         let id = find(body, text)?;
         body.hubs.iter_mut().filter(|hub| hub.id == id).for_each(|hub| hub.status = status);
@@ -210,37 +194,13 @@ fn set_status(body: &mut RosterBody, hubs: &[String], status: HubStatus) -> Resu
     Ok(())
 }
 
-fn remove_associates(body: &mut RosterBody, names: &[String]) -> Result<(), PkiError> {
+fn remove_associates(body: &mut RosterBody, names: &[String]) -> Result<()> {
     for name in names {
         let before = body.associates.len();
         body.associates.retain(|associate| associate.name != *name);
         if body.associates.len() == before {
             return Err(PkiError::UnknownAssociate(name.clone()));
         }
-    }
-    Ok(())
-}
-
-fn set_roles(body: &mut RosterBody, roles: &[String]) -> Result<(), PkiError> {
-    for text in roles {
-        let bad = || PkiError::BadValue { what: "role list (HUB=ROLE,ROLE)", value: text.clone() };
-        let (hub, names) = text.split_once('=').ok_or_else(bad)?;
-        let id = find(body, hub)?;
-        let names = names.split(',').filter(|name| !name.is_empty()).map(str::to_owned);
-        if let Some(hub) = body.hubs.iter_mut().find(|hub| hub.id == id) {
-            hub.roles = names.collect();
-        }
-    }
-    Ok(())
-}
-
-fn set_vetting(body: &mut RosterBody, vetted: &[String]) -> Result<(), PkiError> {
-    for text in vetted {
-        let bad = || PkiError::BadValue { what: "vetting (HUB=YYYY-MM-DD)", value: text.clone() };
-        let (hub, date) = text.split_once('=').ok_or_else(bad)?;
-        let id = find(body, hub)?;
-        let due = clock::parse_date(date).map_err(|_| bad())?;
-        body.hubs.iter_mut().filter(|entry| entry.id == id).for_each(|entry| entry.vet_again = Some(due));
     }
     Ok(())
 }

@@ -9,15 +9,11 @@ use cresset_protocol::membership::officer_offer::OfficerOffer;
 use cresset_protocol::membership::roster::{Officer, RosterBody};
 
 use super::arguments::OfficerChanges;
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::{clock, files};
 
 /// Removes, replaces and adds officers. Like any change, this needs the previous version's quorum.
-pub(super) fn change(
-    body: &mut RosterBody,
-    consortium: &ConsortiumId,
-    changes: &OfficerChanges,
-) -> Result<(), PkiError> {
+pub(super) fn change(body: &mut RosterBody, consortium: &ConsortiumId, changes: &OfficerChanges) -> Result<()> {
     for role in &changes.remove_officer {
         let seat = body.officers.iter().position(|officer| officer.role == *role);
         body.officers.remove(seat.ok_or_else(|| PkiError::NoSeat(role.clone()))?);
@@ -40,7 +36,7 @@ pub(super) fn change(
     Ok(())
 }
 
-fn read(path: &Path, consortium: &ConsortiumId) -> Result<Officer, PkiError> {
+fn read(path: &Path, consortium: &ConsortiumId) -> Result<Officer> {
     let offer = OfficerOffer::from_bytes(&files::read(path, STATEMENT_BYTES_MAX)?)?;
     Ok(offer.check(consortium, clock::now(), &Verifier)?.officer)
 }

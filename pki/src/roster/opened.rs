@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::changes::is_changed;
 use crate::clock;
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 
 /// What a changed group is now, and what it was before.
 pub(super) struct GroupChangeReview {
@@ -36,18 +36,18 @@ pub(super) struct GroupDescription {
     /// By country and domain, in ascending hub id.
     pub(super) members: Vec<String>,
     pub(super) history_from: String,
-    /// Where the group accepts its members' post-quantum keys.
+    /// Where members must keep their post-quantum keys, for example "on tokens only".
     pub(super) custody: &'static str,
 }
 
-/// Decrypts every changed group of the proposal. Fails if a remaining officer's stanza is zeroed or invalid, which means that the
-/// author excluded them.
+/// Decrypts every changed group of the proposal. Fails if this officer stays in office but cannot decrypt one: the
+/// proposal's author has locked them out.
 pub(super) fn open_changed(
     prev: &VerifiedRoster,
     body: &RosterBody,
     role: &str,
     pair: &EncryptionKeyPair,
-) -> Result<Vec<GroupChangeReview>, PkiError> {
+) -> Result<Vec<GroupChangeReview>> {
     let consortium = prev.consortium();
     let recipient = StanzaRecipient::Officer(role.to_owned());
     let open = |of: &RosterBody, entry: &GroupEntry| open_group_document(of, &consortium, entry, &recipient, pair);
@@ -69,9 +69,9 @@ pub(super) fn open_changed(
         opened.push(GroupChangeReview { entry: entry.clone(), content });
     }
     let gone = prev.body().groups.iter().filter(|old| !body.groups.iter().any(|group| group.id == old.id));
-    opened.extend(
-        gone.map(|old| GroupChangeReview { entry: old.clone(), content: GroupChangeContent::Dissolved(before(old)) }),
-    );
+    for old in gone {
+        opened.push(GroupChangeReview { entry: old.clone(), content: GroupChangeContent::Dissolved(before(old)) });
+    }
     Ok(opened)
 }
 

@@ -14,20 +14,17 @@ use serde_json::{Value, json};
 use super::arguments::PartnerChanges;
 use super::hubs::find;
 use crate::clock::{self, DAY};
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
+use crate::request::split_pair;
 use crate::{files, membership};
 
 /// Encodes the next version with the current partners. Encoding the body alone would drop them all.
-pub(crate) fn encode_next(chain: &RosterChain, body: &RosterBody) -> Result<Vec<u8>, PkiError> {
+pub(crate) fn encode_next(chain: &RosterChain, body: &RosterBody) -> Result<Vec<u8>> {
     encode_changed(chain, body, &PartnerChanges::default())
 }
 
 /// Encodes the next version after applying `changes` to the partners.
-pub(super) fn encode_changed(
-    chain: &RosterChain,
-    body: &RosterBody,
-    changes: &PartnerChanges,
-) -> Result<Vec<u8>, PkiError> {
+pub(super) fn encode_changed(chain: &RosterChain, body: &RosterBody, changes: &PartnerChanges) -> Result<Vec<u8>> {
     // Undo changes by conflicting rosters. `of_chain` would drop each disputed partner, and so stop its withdrawals.
     let mut partners = Partners::of_roster(&chain.effective()).unwrap_or_default().all().to_vec();
     for name in &changes.remove_partner {
@@ -43,13 +40,12 @@ pub(super) fn encode_changed(
 
 impl PartnerChanges {
     /// The partners that are added or changed.
-    fn names(&self) -> Result<Vec<&str>, PkiError> {
+    fn names(&self) -> Result<Vec<&str>> {
         let options =
             [&self.partner, &self.partner_hub, &self.partner_sender, &self.agreement, &self.ceiling, &self.until];
         let mut names = Vec::new();
         for text in options.into_iter().flatten() {
-            let bad = || PkiError::BadValue { what: "partner setting (NAME=VALUE)", value: text.clone() };
-            names.push(text.split_once('=').ok_or_else(bad)?.0);
+            names.push(split_pair(text, "partner setting (NAME=VALUE)")?.0);
         }
         names.sort_unstable();
         names.dedup();
@@ -58,12 +54,7 @@ impl PartnerChanges {
 }
 
 /// Applies the options to one partner. A new partner needs all required options; an existing one keeps omitted values.
-fn changed(
-    name: &str,
-    before: Option<&Partner>,
-    body: &RosterBody,
-    changes: &PartnerChanges,
-) -> Result<Partner, PkiError> {
+fn changed(name: &str, before: Option<&Partner>, body: &RosterBody, changes: &PartnerChanges) -> Result<Partner> {
     let consortium = term(name, &changes.partner, membership::parse_id)?;
     let end = term(name, &changes.partner_hub, |text| hub_and_link(body, text))?;
     let agreement = term(name, &changes.agreement, |path| files::digest(Path::new(path)))?;
@@ -74,7 +65,7 @@ fn changed(
     let is_moved = consortium.is_some() || end.is_some();
     let consortium = consortium.or(before.map(|old| old.consortium)).ok_or_else(|| needs("--partner"))?;
     let (hub, link) = end.or(before.map(|old| (old.hub, old.link))).ok_or_else(|| needs("--partner-hub"))?;
-    // A new hub whose role was forgotten must not turn a bridge into an air gap.
+    // A bridge stays a bridge, even if the officers forgot to give its new hub the role `bridge`.
     let link =
         if before.is_some_and(|old| old.link == PartnerLinkKind::Bridge) { PartnerLinkKind::Bridge } else { link };
     let partner = Partner {
@@ -87,7 +78,7 @@ fn changed(
         until: until.or(before.map(|old| old.until)).ok_or_else(|| needs("--until"))?,
         sender: sender.unwrap_or(before.and_then(|old| old.sender)),
     };
-    // An agreement can be narrowed or ended while its hub is suspended.
+    // Check the hub only if hub or consortium changes, so that officers can still end the agreement of a suspended hub.
     if is_moved {
         partner.check(body)?;
     }
@@ -95,39 +86,35 @@ fn changed(
 }
 
 /// Parses this partner's value from a repeated `NAME=VALUE` option.
-fn term<T>(
-    name: &str,
-    option: &[String],
-    parse: impl FnOnce(&str) -> Result<T, PkiError>,
-) -> Result<Option<T>, PkiError> {
+fn term<T>(name: &str, option: &[String], parse: impl FnOnce(&str) -> Result<T>) -> Result<Option<T>> {
     let mut values = option.iter().filter_map(|text| text.strip_prefix(name)?.strip_prefix('='));
     match (values.next(), values.next()) {
-        (_, Some(second)) => Err(PkiError::BadValue { what: "second value for one partner", value: second.to_owned() }),
+        (_, Some(second)) => Err(PkiError::bad_value("second value for one partner", second)),
         (value, None) => value.map(parse).transpose(),
     }
 }
 
 /// Finds our hub, and derives the link type from its roles.
-fn hub_and_link(body: &RosterBody, text: &str) -> Result<(HubId, PartnerLinkKind), PkiError> {
+fn hub_and_link(body: &RosterBody, text: &str) -> Result<(HubId, PartnerLinkKind)> {
     let id = find(body, text)?;
     Ok((id, body.hubs.iter().find(|hub| hub.id == id).map_or(PartnerLinkKind::AirGap, PartnerLinkKind::of)))
 }
 
-fn parse_ceiling(text: &str) -> Result<Tlp, PkiError> {
+fn parse_ceiling(text: &str) -> Result<Tlp> {
     let word = text.to_ascii_uppercase().replace('-', "+");
     let fits = |tlp: &Tlp| tlp.label() == word || tlp.label().strip_prefix("TLP:") == Some(word.as_str());
     let what = "ceiling (clear, green, amber or amber+strict)";
-    Tlp::ALL.into_iter().find(fits).ok_or_else(|| PkiError::BadValue { what, value: text.to_owned() })
+    Tlp::ALL.into_iter().find(fits).ok_or_else(|| PkiError::bad_value(what, text))
 }
 
 /// The first second after this day.
-fn parse_last_day(text: &str) -> Result<UnixSeconds, PkiError> {
-    let bad = |_| PkiError::BadValue { what: "last day of an agreement (YYYY-MM-DD)", value: text.to_owned() };
+fn parse_last_day(text: &str) -> Result<UnixSeconds> {
+    let bad = |_| PkiError::bad_value("last day of an agreement (YYYY-MM-DD)", text);
     clock::parse_date(text).map(|start| UnixSeconds(start.0.saturating_add(DAY))).map_err(bad)
 }
 
-fn parse_sender(text: &str) -> Result<Option<HubId>, PkiError> {
-    let bad = |_| PkiError::BadValue { what: "sender (a hub id in hexadecimal, or `any`)", value: text.to_owned() };
+fn parse_sender(text: &str) -> Result<Option<HubId>> {
+    let bad = |_| PkiError::bad_value("sender (a hub id in hexadecimal, or `any`)", text);
     if text == "any" { Ok(None) } else { HubId::from_hex(text).map(Some).map_err(bad) }
 }
 

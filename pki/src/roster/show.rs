@@ -10,11 +10,11 @@ use serde_json::{Value, json};
 use super::arguments::{MembersArguments, ShowArguments, VerifyArguments};
 use super::suspended::SuspendedHubs;
 use super::{partners, words};
-use crate::error::PkiError;
+use crate::error::Result;
 use crate::report::CommandReport;
 use crate::{clock, files, membership};
 
-pub(super) fn show(arguments: &MembersArguments, exchange: Option<&Path>) -> Result<CommandReport, PkiError> {
+pub(super) fn show(arguments: &MembersArguments, exchange: Option<&Path>) -> Result<CommandReport> {
     let chain = open(&arguments.chain)?;
     let folders: Vec<_> = [files::parent(&arguments.chain.roster)].into_iter().chain(exchange).collect();
     let suspended = SuspendedHubs::find(&chain, &arguments.suspension, &folders)?;
@@ -26,7 +26,7 @@ pub(super) fn show(arguments: &MembersArguments, exchange: Option<&Path>) -> Res
 }
 
 /// Verifies a chain, against the consortium id if one was given.
-pub(super) fn open(arguments: &ShowArguments) -> Result<RosterChain, PkiError> {
+pub(super) fn open(arguments: &ShowArguments) -> Result<RosterChain> {
     match &arguments.consortium {
         Some(id) => membership::verify(&arguments.roster, &membership::parse_id(id)?),
         None => membership::verify_in_itself(&arguments.roster),
@@ -41,7 +41,7 @@ pub(super) fn signed_by(roster: &VerifiedRoster) -> String {
     format!("signed by {}", signers(roster).join(", "))
 }
 
-pub(super) fn verify(arguments: &VerifyArguments) -> Result<CommandReport, PkiError> {
+pub(super) fn verify(arguments: &VerifyArguments) -> Result<CommandReport> {
     let chain = membership::verify(&arguments.roster, &membership::parse_id(&arguments.consortium)?)?;
     let mut lines = Vec::new();
     for roster in chain.iter() {

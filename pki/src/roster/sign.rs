@@ -11,7 +11,7 @@ use serde_json::json;
 use super::arguments::SignArguments;
 use super::changes;
 use super::opened::{self, GroupChangeReview};
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
 use crate::{clock, consent, encryption_key, files, membership, newest, officer, packet};
@@ -30,7 +30,7 @@ pub(crate) fn present(
     holder: &Keyholder,
     bytes: &[u8],
     is_rescue: bool,
-) -> Result<ReviewedProposal, PkiError> {
+) -> Result<ReviewedProposal> {
     // While a roster conflict is unresolved, the officers of the preceding version decide.
     let prev = chain.effective();
     newest::check(holder, chain)?;
@@ -50,7 +50,7 @@ pub(crate) fn present(
     Ok(ReviewedProposal { body, digest, changes, groups })
 }
 
-pub(super) fn run(arguments: &SignArguments) -> Result<CommandReport, PkiError> {
+pub(super) fn run(arguments: &SignArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let holder = Keyholder::open(&arguments.officer)?;
     let bytes = packet::read_body(&arguments.body)?;
@@ -84,11 +84,7 @@ pub(super) fn show(body: &RosterBody, digest: RosterDigest, changes: &[String]) 
 }
 
 /// Decrypts the changed groups. Unwraps the encryption key only if a group has changed.
-fn opened_groups(
-    holder: &Keyholder,
-    prev: &VerifiedRoster,
-    body: &RosterBody,
-) -> Result<Vec<GroupChangeReview>, PkiError> {
+fn opened_groups(holder: &Keyholder, prev: &VerifiedRoster, body: &RosterBody) -> Result<Vec<GroupChangeReview>> {
     if body.groups == prev.body().groups {
         return Ok(Vec::new());
     }

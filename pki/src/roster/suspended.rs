@@ -11,7 +11,7 @@ use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
 use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody, Suspensions};
 
-use crate::error::PkiError;
+use crate::error::Result;
 use crate::{clock, files};
 
 /// The suspensions in force, evaluated by the same rules as at a hub.
@@ -23,9 +23,9 @@ pub(crate) struct SuspendedHubs {
 
 impl SuspendedHubs {
     /// Reads the named files, which must verify, and every valid suspension in the folders.
-    pub(crate) fn find(chain: &RosterChain, named: &[PathBuf], folders: &[&Path]) -> Result<Self, PkiError> {
+    pub(crate) fn find(chain: &RosterChain, named: &[PathBuf], folders: &[&Path]) -> Result<Self> {
         let now = clock::now();
-        let read = |path: &PathBuf| -> Result<_, PkiError> {
+        let read = |path: &PathBuf| -> Result<_> {
             let bytes = files::read_as(path, STATEMENT_BYTES_MAX, &[FileKind::Suspension])?;
             Ok(SignedSuspension::from_bytes(&bytes)?.verify(chain, now, &Verifier)?)
         };

@@ -2,6 +2,7 @@
 
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::RosterChain;
+use cresset_protocol::membership::associate::Associate;
 use cresset_protocol::membership::snapshot::RosterValidity;
 
 use super::partners;
@@ -39,14 +40,9 @@ pub(crate) fn describe(chain: &RosterChain, suspended: &SuspendedHubs, now: Unix
         let vetting = hub.vet_again.filter(|_| hub.status.in_standing());
         lines.extend(vetting.map(|due| format!("       vetting expires {}", clock::date(due))));
     }
-    for associate in &body.associates {
-        lines.push(format!(
-            "    {} {:<9} {:<28} without a hub; may read: {}",
-            associate.jurisdiction,
-            associate.role.word(),
-            associate.name,
-            associate.role.rights()
-        ));
+    for Associate { name, role, jurisdiction, .. } in &body.associates {
+        let rights = role.rights();
+        lines.push(format!("    {jurisdiction} {:<9} {name:<28} without a hub; may read: {rights}", role.word()));
     }
     lines.extend(partners::describe(&roster, now));
     if chain.is_disputed() {

@@ -7,7 +7,7 @@ use cresset_token::{TokenCheck, TokenCheckStatus, TokenDiagnostics, TokenSelecto
 use serde_json::json;
 
 use super::read_pin;
-use crate::error::PkiError;
+use crate::error::Result;
 use crate::report::CommandReport;
 
 #[derive(Debug, Args)]
@@ -32,7 +32,7 @@ pub(crate) struct TokenDoctorArguments {
     no_login: bool,
 }
 
-pub(super) fn run(arguments: &TokenDoctorArguments) -> Result<CommandReport, PkiError> {
+pub(super) fn run(arguments: &TokenDoctorArguments) -> Result<CommandReport> {
     let token = arguments.label.clone().map(TokenSelector::Label).or(arguments.slot.map(TokenSelector::Slot));
     let profile = arguments.profile.clone();
     let examination = TokenDiagnostics::begin(&arguments.module, token, profile)?;

@@ -7,9 +7,9 @@ use clap::{ArgMatches, Command};
 
 use super::{HOLDER_FILE, Workdir};
 use crate::ceremony::{ID_FILE, ISSUING, ROOT, ROSTER_FILE};
-use crate::error::PkiError;
+use crate::error::Result;
 
-/// Commands that choose among key holders, or that must work when the remembered files do not.
+/// Commands that get no defaults: their options select the key holder, or they must work even if the saved roster is damaged.
 const WITHOUT_DEFAULTS: [&str; 5] = ["init", "continue", "inspect", "ceremony found", "ceremony keys"];
 
 impl Workdir {
@@ -24,7 +24,7 @@ impl Workdir {
     }
 
     /// Updates the saved roster if the command is about to use it.
-    pub(crate) fn refresh(&self, matches: &ArgMatches) -> Result<(), PkiError> {
+    pub(crate) fn refresh(&self, matches: &ArgMatches) -> Result<()> {
         if let Some((_, inner)) = matches.subcommand() {
             return self.refresh(inner);
         }

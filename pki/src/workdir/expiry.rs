@@ -11,7 +11,7 @@ use super::Workdir;
 use crate::ceremony::{ISSUING_FILE, ROOT_FILE};
 use crate::certificate::{check_issued, not_after, parse_crl, parse_pem};
 use crate::clock::DAY;
-use crate::error::PkiError;
+use crate::error::Result;
 use crate::issuing::{self, PEM_BYTES_MAX};
 use crate::{clock, crl, files};
 
@@ -40,7 +40,7 @@ impl ExpiryReminder {
 }
 
 /// Earliest first.
-pub(super) fn all(workdir: &Workdir, roster: &VerifiedRoster) -> Result<Vec<ExpiryReminder>, PkiError> {
+pub(super) fn all(workdir: &Workdir, roster: &VerifiedRoster) -> Result<Vec<ExpiryReminder>> {
     let mut all = Vec::new();
     let mut add = |at, notice_days, what: String, remedy: &str| {
         all.push(ExpiryReminder { at, what, remedy: remedy.to_owned(), notice_days });

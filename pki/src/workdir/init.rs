@@ -8,7 +8,7 @@ use cresset_token::{KeyStoreError, Pin, check_init_token};
 use toml::{Table, Value};
 
 use super::{HOLDER_FILE, SETTINGS_FILE, Workdir, steps};
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
 use crate::token::{self, NewToken};
@@ -44,22 +44,15 @@ pub(crate) struct InitArguments {
     consortium: Option<String>,
 }
 
-pub(crate) fn run(arguments: &InitArguments) -> Result<CommandReport, PkiError> {
+pub(crate) fn run(arguments: &InitArguments) -> Result<CommandReport> {
     if !is_role(&arguments.role) {
-        return Err(PkiError::BadValue {
-            what: "role (lower-case letters, digits, hyphens)",
-            value: arguments.role.clone(),
-        });
+        return Err(PkiError::bad_value("role (lower-case letters, digits, hyphens)", &arguments.role));
     }
     let workdir = Workdir { role: arguments.role.clone(), exchange: arguments.exchange.clone() };
     if let Some(other) = Workdir::find()?.filter(|other| other.role != workdir.role) {
         return Err(PkiError::OtherWorkdir(format!("`{}`", other.role)));
     }
     let id = arguments.consortium.as_deref().map(|text| workdir.parse_trusted_id(text)).transpose()?;
-    // Reject a mistyped id before saving it.
-    if let Some(id) = id.filter(|_| workdir.shared_roster().exists()) {
-        crate::membership::verify(&workdir.shared_roster(), &id)?;
-    }
     let config = holder_config(arguments, &workdir)?;
     create_exchange(&workdir.exchange)?;
     // A wrong plan is reported before the token is touched.
@@ -86,7 +79,7 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<CommandReport, PkiError> 
 }
 
 /// The text of a new `holder.toml`, or `None` to keep the existing file.
-fn holder_config(arguments: &InitArguments, workdir: &Workdir) -> Result<Option<String>, PkiError> {
+fn holder_config(arguments: &InitArguments, workdir: &Workdir) -> Result<Option<String>> {
     let exists = Path::new(HOLDER_FILE).exists();
     let keystore = match &arguments.module {
         Some(module) => token_settings(arguments, module, workdir)?,
@@ -106,9 +99,9 @@ fn holder_config(arguments: &InitArguments, workdir: &Workdir) -> Result<Option<
     }
 }
 
-fn token_settings(arguments: &InitArguments, module: &Path, workdir: &Workdir) -> Result<Table, PkiError> {
+fn token_settings(arguments: &InitArguments, module: &Path, workdir: &Workdir) -> Result<Table> {
     let text = |path: &Path| {
-        let bad = || PkiError::BadValue { what: "path (not UTF-8)", value: path.display().to_string() };
+        let bad = || PkiError::bad_value("path (not UTF-8)", path.display());
         path.to_str().map(Value::from).ok_or_else(bad)
     };
     let pin = match &arguments.new.pin_file {
@@ -126,7 +119,7 @@ fn token_settings(arguments: &InitArguments, module: &Path, workdir: &Workdir) -
 }
 
 /// Initialises an empty token unless one has the label, and returns the new PIN.
-fn prepare_token(arguments: &InitArguments, done: &mut Vec<String>) -> Result<Option<Pin>, PkiError> {
+fn prepare_token(arguments: &InitArguments, done: &mut Vec<String>) -> Result<Option<Pin>> {
     let Some(module) = &arguments.module else { return Ok(None) };
     let label = label(arguments);
     if let Err(KeyStoreError::AmbiguousToken { .. }) = check_init_token(module, arguments.new.slot, label) {
@@ -139,12 +132,12 @@ fn prepare_token(arguments: &InitArguments, done: &mut Vec<String>) -> Result<Op
 }
 
 /// Others write into the exchange folder, so it must not contain the working directory.
-fn create_exchange(exchange: &Path) -> Result<(), PkiError> {
+fn create_exchange(exchange: &Path) -> Result<()> {
     files::create_directory(exchange)?;
     let real = |path: &Path| path.canonicalize().map_err(|source| PkiError::Read { path: path.to_owned(), source });
     if real(Path::new("."))?.starts_with(real(exchange)?) {
         let what = "exchange folder (it contains the working directory)";
-        return Err(PkiError::BadValue { what, value: exchange.display().to_string() });
+        return Err(PkiError::bad_value(what, exchange.display()));
     }
     Ok(())
 }
@@ -157,6 +150,6 @@ fn table<const N: usize>(entries: [(&str, Value); N]) -> Table {
     entries.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }
 
-fn to_toml(value: &impl serde::Serialize) -> Result<String, PkiError> {
-    toml::to_string(value).map_err(|error| PkiError::BadValue { what: "setting", value: error.to_string() })
+fn to_toml(value: &impl serde::Serialize) -> Result<String> {
+    toml::to_string(value).map_err(|error| PkiError::bad_value("setting", error))
 }

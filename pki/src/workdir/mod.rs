@@ -25,7 +25,7 @@ use cresset_protocol::membership::RosterChain;
 use serde::{Deserialize, Serialize};
 
 use crate::ceremony::{ID_FILE, ISSUING, ROOT, ROSTER_FILE};
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::{files, membership};
 
 const SETTINGS_FILE: &str = "cresset-pki.toml";
@@ -43,7 +43,7 @@ pub(crate) struct Workdir {
 
 impl Workdir {
     /// The current directory, if `init` has prepared it.
-    pub(crate) fn find() -> Result<Option<Self>, PkiError> {
+    pub(crate) fn find() -> Result<Option<Self>> {
         let path = Path::new(SETTINGS_FILE);
         let Ok(metadata) = path.symlink_metadata() else { return Ok(None) };
         // The settings choose a PKCS#11 module and a trust anchor: a folder that somebody else prepared must not supply them.
@@ -56,7 +56,7 @@ impl Workdir {
             .map_err(|source| PkiError::Config { path: path.into(), source: Box::new(source) })
     }
 
-    fn require() -> Result<Self, PkiError> {
+    fn require() -> Result<Self> {
         Self::find()?.ok_or(PkiError::NoWorkdir)
     }
 
@@ -65,11 +65,16 @@ impl Workdir {
     }
 
     /// A consortium id from the command line. Anybody may have written a file in the exchange folder, so those are refused.
-    fn parse_trusted_id(&self, text: &str) -> Result<ConsortiumId, PkiError> {
-        match (Path::new(text).canonicalize(), self.exchange.canonicalize()) {
-            (Ok(file), Ok(exchange)) if file.starts_with(&exchange) => Err(PkiError::IdFromExchange),
-            _ => membership::parse_id(text),
+    fn parse_trusted_id(&self, text: &str) -> Result<ConsortiumId> {
+        let id = match (Path::new(text).canonicalize(), self.exchange.canonicalize()) {
+            (Ok(file), Ok(exchange)) if file.starts_with(&exchange) => return Err(PkiError::IdFromExchange),
+            _ => membership::parse_id(text)?,
+        };
+        // Reject a mistyped id before it is saved.
+        if self.shared_roster().exists() {
+            membership::verify(&self.shared_roster(), &id)?;
         }
+        Ok(id)
     }
 
     /// The roster file in the exchange directory.
@@ -79,7 +84,7 @@ impl Workdir {
 
     /// Returns the saved chain, first updating it if the one in the exchange directory extends it. An older shared chain is
     /// ignored.
-    fn chain(&self) -> Result<Option<RosterChain>, PkiError> {
+    fn chain(&self) -> Result<Option<RosterChain>> {
         let Some(id) = consortium()? else { return Ok(None) };
         let load = |path: &Path| {
             let chain = path.exists().then(|| membership::verify(path, &id)).transpose();
@@ -88,14 +93,12 @@ impl Workdir {
         match (load(Path::new(ROSTER_FILE))?, load(&self.shared_roster())?) {
             (known, None) => Ok(known),
             (Some(known), Some(offered)) if contains(&known, &offered) => Ok(Some(known)),
-            (Some(known), Some(offered)) if !contains(&offered, &known) => {
-                let known = known.current();
-                let offered = offered.current();
-                let version = known.version();
-                let known = known.digest();
-                let offered = offered.digest();
-                Err(PkiError::OtherHistory { version, known, offered, note: ROSTER_FILE.into() })
-            }
+            (Some(known), Some(offered)) if !contains(&offered, &known) => Err(PkiError::OtherHistory {
+                version: known.current().version(),
+                known: known.current().digest(),
+                offered: offered.current().digest(),
+                note: ROSTER_FILE.into(),
+            }),
             (_, Some(offered)) => remember(&offered).map(|()| Some(offered)),
         }
     }
@@ -106,17 +109,17 @@ fn contains(chain: &RosterChain, other: &RosterChain) -> bool {
     other.newest().iter().all(|roster| chain.by_digest(&roster.digest()).is_some())
 }
 
-fn remember(chain: &RosterChain) -> Result<(), PkiError> {
+fn remember(chain: &RosterChain) -> Result<()> {
     files::write(Path::new(ROSTER_FILE), &chain.to_file().to_bytes())
 }
 
 /// The consortium id that the holder has confirmed.
-fn consortium() -> Result<Option<ConsortiumId>, PkiError> {
+fn consortium() -> Result<Option<ConsortiumId>> {
     Path::new(ID_FILE).exists().then(|| membership::parse_id(ID_FILE)).transpose()
 }
 
 /// Saves a consortium id that the holder received out of band. Never replaces a different id.
-fn confirm_consortium(id: &ConsortiumId) -> Result<(), PkiError> {
+fn confirm_consortium(id: &ConsortiumId) -> Result<()> {
     match consortium()? {
         None => files::write(Path::new(ID_FILE), format!("{id}\n").as_bytes()),
         Some(known) if known == *id => Ok(()),

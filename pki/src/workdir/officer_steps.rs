@@ -8,7 +8,7 @@ use cresset_protocol::membership::roster::RosterBody;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 
 use super::pending::{PendingExchangeFiles, PendingJoinRequest, PendingRosterProposal};
-use crate::error::PkiError;
+use crate::error::Result;
 use crate::keyholder::Keyholder;
 use crate::packet::{OfficerPacket, SignedProposal};
 use crate::request::OfficerDecision;
@@ -24,11 +24,7 @@ pub(super) struct OfficerSteps<'a> {
 
 impl OfficerSteps<'_> {
     /// Reviews each request that waits for this officer, and approves those that the officer confirms.
-    pub(super) fn approve(
-        &mut self,
-        pending: &mut PendingExchangeFiles,
-        evidence: &[EvidenceDocument],
-    ) -> Result<(), PkiError> {
+    pub(super) fn approve(&mut self, pending: &mut PendingExchangeFiles, evidence: &[EvidenceDocument]) -> Result<()> {
         let Ok(roster) = self.chain.settled() else { return Ok(()) };
         let role = self.holder.role()?;
         for at in 0..pending.requests.len() {
@@ -42,12 +38,8 @@ impl OfficerSteps<'_> {
             if !review.is_fit {
                 self.done.push(format!("Not approved: {name} fails a check."));
             } else if consent::agrees(&format!("Did {name} read you this digest, and do you approve?")) {
-                open.decisions.push(request::sign(
-                    self.holder,
-                    self.chain,
-                    &open.applicant,
-                    OfficerDecision::approval(),
-                )?);
+                let approval = request::sign(self.holder, self.chain, &open.applicant, OfficerDecision::approval())?;
+                open.decisions.push(approval);
                 self.done.push(format!("Approved {name}."));
                 self.write_packet(pending)?;
             }
@@ -56,14 +48,10 @@ impl OfficerSteps<'_> {
     }
 
     /// Offers the proposals of the folder for signing. If there is none, offers one that admits the approved requests.
-    pub(super) fn sign(&mut self, pending: &mut PendingExchangeFiles) -> Result<(), PkiError> {
+    pub(super) fn sign(&mut self, pending: &mut PendingExchangeFiles) -> Result<()> {
         let role = self.holder.role()?;
         let roster = self.chain.effective();
-        if pending
-            .proposals
-            .iter()
-            .any(|proposal| proposal.signatures.contains_key(role) || proposal.has_quorum(&roster))
-        {
+        if pending.proposals.iter().any(|open| open.signatures.contains_key(role) || open.has_quorum(&roster)) {
             return Ok(());
         }
         let is_own = pending.proposals.is_empty();
@@ -108,13 +96,12 @@ impl OfficerSteps<'_> {
         Ok(())
     }
 
-    fn propose(&mut self, requests: &[PendingJoinRequest]) -> Result<Option<PendingRosterProposal>, PkiError> {
+    fn propose(&mut self, requests: &[PendingJoinRequest]) -> Result<Option<PendingRosterProposal>> {
         let Ok(roster) = self.chain.settled() else { return Ok(None) };
-        let approved: Vec<_> = requests.iter().filter(|request| request.is_approved(&roster)).collect();
         let mut body = roster::draft(self.chain, roster::LIFE_DAYS);
         let mut is_changed = false;
         // One by one, so that a request which needs an exception does not hold up the others.
-        for request in approved {
+        for request in requests.iter().filter(|request| request.is_approved(&roster)) {
             let mut with = body.clone();
             request.admit(&roster, &mut with)?;
             roster::encrypt_groups(self.chain, &mut with, self.holder)?;
@@ -127,16 +114,12 @@ impl OfficerSteps<'_> {
             }
         }
         let bytes = roster::encode_next(self.chain, &body)?;
-        Ok(is_changed.then(|| PendingRosterProposal {
-            digest: roster_digest(&bytes),
-            bytes,
-            body,
-            signatures: Default::default(),
-        }))
+        let digest = roster_digest(&bytes);
+        Ok(is_changed.then(|| PendingRosterProposal { digest, bytes, body, signatures: Default::default() }))
     }
 
     /// Written after each signature: a later failure must not lose one that the signing journal has recorded.
-    fn write_packet(&self, pending: &PendingExchangeFiles) -> Result<(), PkiError> {
+    fn write_packet(&self, pending: &PendingExchangeFiles) -> Result<()> {
         let role = self.holder.role()?;
         let decisions = pending.requests.iter().flat_map(|request| &request.decisions);
         let own = decisions.filter(|(body, _)| body.role == role).map(|(_, decision)| decision.clone()).collect();

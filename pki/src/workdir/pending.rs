@@ -18,7 +18,7 @@ use cresset_protocol::membership::welcome::WelcomeBundle;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 
 use crate::applicant::{self, Applicant};
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::packet::{OfficerPacket, PACKET_BYTES_MAX};
 use crate::{clock, files};
 
@@ -34,7 +34,7 @@ pub(super) struct PendingExchangeFiles {
     /// Enrolment requests of hubs that are now active in the roster.
     pub(super) admitted: Vec<AdmittedHubRequest>,
     /// Renewal requests of members.
-    pub(super) renewals: Vec<PendingRenewalRequest>,
+    pub(super) renewals: Vec<PendingRenewal>,
     /// Hubs for which the folder holds a welcome file.
     pub(super) welcomed: BTreeSet<HubId>,
     /// Files that were left out, and why.
@@ -62,7 +62,7 @@ pub(super) struct AdmittedHubRequest {
     pub(super) body: EnrolmentBody,
 }
 
-pub(super) struct PendingRenewalRequest {
+pub(super) struct PendingRenewal {
     pub(super) path: PathBuf,
     pub(super) domain: String,
     pub(super) body: RenewalBody,
@@ -71,13 +71,13 @@ pub(super) struct PendingRenewalRequest {
 }
 
 impl PendingExchangeFiles {
-    pub(super) fn read(folder: &Path, chain: &RosterChain) -> Result<Self, PkiError> {
+    pub(super) fn read(folder: &Path, chain: &RosterChain) -> Result<Self> {
         let roster = chain.effective();
         let mut pending = Self::default();
         let mut decisions = Vec::new();
         let mut signatures = Vec::new();
         for path in files::list(folder, PACKET_BYTES_MAX)? {
-            let mut sort = || -> Result<(), PkiError> {
+            let mut sort = || -> Result<()> {
                 let bytes = files::read(&path, PACKET_BYTES_MAX)?;
                 if let Some(packet) = OfficerPacket::from_bytes(&bytes) {
                     decisions.extend(packet.decisions.into_iter().map(|decision| (path.clone(), decision)));
@@ -121,7 +121,7 @@ impl PendingExchangeFiles {
         self.warnings.push(format!("ignored {}: {reason}", files::shown(path)));
     }
 
-    fn add_request(&mut self, path: &Path, bytes: Vec<u8>, chain: &RosterChain) -> Result<(), PkiError> {
+    fn add_request(&mut self, path: &Path, bytes: Vec<u8>, chain: &RosterChain) -> Result<()> {
         let roster = chain.effective();
         // Requests stay in the folder after the admission. They must not bring back a member that was removed since.
         if let Ok(request) = AssociateRequest::from_bytes(&bytes) {
@@ -153,15 +153,10 @@ impl PendingExchangeFiles {
         let Ok(body) = request.authenticate(roster, clock::now(), &Verifier) else { return };
         let Some(hub) = roster.hub(&body.hub) else { return };
         let has_new_keys = asks_for_new_keys(&body, hub) && request.check(roster, clock::now(), &Verifier).is_ok();
-        self.renewals.push(PendingRenewalRequest {
-            path: path.to_owned(),
-            domain: hub.domain.clone(),
-            body,
-            has_new_keys,
-        });
+        self.renewals.push(PendingRenewal { path: path.to_owned(), domain: hub.domain.clone(), body, has_new_keys });
     }
 
-    fn add_proposal(&mut self, bytes: Vec<u8>, chain: &RosterChain) -> Result<(), PkiError> {
+    fn add_proposal(&mut self, bytes: Vec<u8>, chain: &RosterChain) -> Result<()> {
         let digest = roster_digest(&bytes);
         let is_old = codec::decode::<RosterBody>(&bytes, ROSTER_BYTES_MAX)?.version <= chain.current().version();
         if is_old || self.proposals.iter().any(|other| other.digest == digest) {
@@ -175,7 +170,7 @@ impl PendingExchangeFiles {
         Ok(())
     }
 
-    fn add_decision(&mut self, decision: Approval, roster: &VerifiedRoster) -> Result<(), PkiError> {
+    fn add_decision(&mut self, decision: Approval, roster: &VerifiedRoster) -> Result<()> {
         let about = codec::decode::<ApprovalBody>(&decision.body, STATEMENT_BYTES_MAX)?.request;
         if let Some(request) = self.requests.iter_mut().find(|request| *request.applicant.digest() == about)
             && !request.decisions.iter().any(|(_, known)| known.body == decision.body)
@@ -203,7 +198,7 @@ impl PendingJoinRequest {
     }
 
     /// Adds the applicant to a body, after the same checks as `roster next` makes.
-    pub(super) fn admit(&self, roster: &VerifiedRoster, body: &mut RosterBody) -> Result<(), PkiError> {
+    pub(super) fn admit(&self, roster: &VerifiedRoster, body: &mut RosterBody) -> Result<()> {
         let decisions: Vec<_> = self.decisions.iter().map(|(_, decision)| decision.clone()).collect();
         self.applicant.clone().admit(&decisions, roster, body, clock::now())?;
         body.hubs.sort_by_key(|hub| hub.id);

@@ -15,7 +15,7 @@ use crate::authority::HUB_DAYS;
 use crate::ceremony::{self, CeremonyProgress, ISSUING};
 use crate::certificate::not_after;
 use crate::clock::DAY;
-use crate::error::PkiError;
+use crate::error::Result;
 use crate::report::CommandReport;
 use crate::roster::SuspendedHubs;
 use crate::{clock, files, issuing, roster};
@@ -24,7 +24,7 @@ const CONTINUE: &str = "cresset-pki continue";
 /// Expiry dates shown in text output. Due dates are always shown, and `--json` lists all.
 const DATES_SHOWN: usize = 8;
 
-pub(crate) fn run() -> Result<CommandReport, PkiError> {
+pub(crate) fn run() -> Result<CommandReport> {
     let workdir = Workdir::require()?;
     let chain = workdir.chain()?;
     let now = clock::now();
@@ -68,7 +68,7 @@ pub(super) struct KeyholderTask {
 }
 
 impl TaskOverview {
-    pub(super) fn of(workdir: &Workdir, chain: Option<&RosterChain>) -> Result<Self, PkiError> {
+    pub(super) fn of(workdir: &Workdir, chain: Option<&RosterChain>) -> Result<Self> {
         let mut outlook = Self::default();
         match chain {
             Some(chain) => outlook.add_pending(workdir, chain)?,
@@ -96,7 +96,7 @@ impl TaskOverview {
         self.waiting.push(KeyholderTask { what, who, command: command.map(str::to_owned) });
     }
 
-    fn add_founding(&mut self, workdir: &Workdir) -> Result<(), PkiError> {
+    fn add_founding(&mut self, workdir: &Workdir) -> Result<()> {
         let me = vec![workdir.role.clone()];
         let folder = files::shown(&workdir.exchange);
         let is_confirmed = super::consortium()?.is_some();
@@ -123,7 +123,7 @@ impl TaskOverview {
         Ok(())
     }
 
-    fn add_pending(&mut self, workdir: &Workdir, chain: &RosterChain) -> Result<(), PkiError> {
+    fn add_pending(&mut self, workdir: &Workdir, chain: &RosterChain) -> Result<()> {
         let roster = chain.effective();
         let pending = PendingExchangeFiles::read(&workdir.exchange, chain)?;
         let officers = others(&roster, &BTreeSet::new());
@@ -184,7 +184,7 @@ impl TaskOverview {
 }
 
 /// Whether the register lacks a certificate issued to the hub since its request at `asked`.
-pub(super) fn needs_certificate(hub: &HubId, asked: UnixSeconds) -> Result<bool, PkiError> {
+pub(super) fn needs_certificate(hub: &HubId, asked: UnixSeconds) -> Result<bool> {
     let newest = issuing::registered(Path::new("."), hub)?.iter().map(not_after).max();
     Ok(newest.is_none_or(|ends| ends.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) < asked.0.saturating_add(HUB_DAYS * DAY)))
 }

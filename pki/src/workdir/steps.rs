@@ -13,13 +13,13 @@ use super::pending::PendingExchangeFiles;
 use super::status::{self, needs_certificate};
 use super::{HOLDER_FILE, Workdir};
 use crate::ceremony::{self, ISSUING, ROSTER_FILE};
-use crate::error::PkiError;
+use crate::error::{PkiError, Result};
 use crate::issuing::{AuthorityArguments, IssuingAuthority};
 use crate::keyholder::Keyholder;
 use crate::packet::PACKET_BYTES_MAX;
 use crate::report::CommandReport;
 use crate::review::EvidenceDocument;
-use crate::{clock, files, issue, membership};
+use crate::{clock, files, issue};
 
 #[derive(Debug, Args)]
 pub(crate) struct ContinueArguments {
@@ -31,16 +31,11 @@ pub(crate) struct ContinueArguments {
     consortium: Option<String>,
 }
 
-pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport, PkiError> {
+pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
     let workdir = Workdir::require()?;
     let evidence = EvidenceDocument::read_all(&arguments.evidence)?;
     if let Some(text) = &arguments.consortium {
-        let id = workdir.parse_trusted_id(text)?;
-        // Reject a mistyped id before saving it.
-        if workdir.shared_roster().exists() {
-            membership::verify(&workdir.shared_roster(), &id)?;
-        }
-        super::confirm_consortium(&id)?;
+        super::confirm_consortium(&workdir.parse_trusted_id(text)?)?;
     }
     let holder = Keyholder::open(Path::new(HOLDER_FILE))?;
     let mut done = Vec::new();
@@ -75,8 +70,8 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport, PkiErr
     report(&workdir, done)
 }
 
-/// The steps of the founding ceremony. Whoever has confirmed a consortium id takes part in no other founding.
-pub(super) fn found(workdir: &Workdir, holder: &Keyholder, done: &mut Vec<String>) -> Result<(), PkiError> {
+/// Runs the holder's steps of the founding ceremony. Once a consortium id is confirmed, it only finishes that consortium's files.
+pub(super) fn found(workdir: &Workdir, holder: &Keyholder, done: &mut Vec<String>) -> Result<()> {
     if super::consortium()?.is_none() {
         let added = ceremony::take_turn(&workdir.exchange, &workdir.role, holder)?;
         done.extend(added.iter().map(|path| format!("Hand on {}.", files::shown(path))));
@@ -91,14 +86,14 @@ pub(super) fn found(workdir: &Workdir, holder: &Keyholder, done: &mut Vec<String
 }
 
 /// Reports completed and pending steps.
-pub(super) fn report(workdir: &Workdir, done: Vec<String>) -> Result<CommandReport, PkiError> {
+pub(super) fn report(workdir: &Workdir, done: Vec<String>) -> Result<CommandReport> {
     let outlook = status::TaskOverview::of(workdir, workdir.chain()?.as_ref())?;
     let json = json!({ "done": done, "waiting": outlook.waiting, "warnings": outlook.warnings, "next": outlook.next });
     Ok(CommandReport::new([done, outlook.lines()].concat(), json))
 }
 
 /// Adds the proposal that a quorum has signed to the chain.
-fn assemble(chain: &mut RosterChain, pending: &PendingExchangeFiles) -> Result<bool, PkiError> {
+fn assemble(chain: &mut RosterChain, pending: &PendingExchangeFiles) -> Result<bool> {
     let roster = chain.effective();
     let mut signed = pending.proposals.iter().filter(|proposal| proposal.has_quorum(&roster));
     let Some(proposal) = signed.next() else { return Ok(false) };
@@ -111,19 +106,16 @@ fn assemble(chain: &mut RosterChain, pending: &PendingExchangeFiles) -> Result<b
 }
 
 /// Puts the remembered chain into the exchange folder if that has none, or an older one.
-fn share(workdir: &Workdir) -> Result<(), PkiError> {
+fn share(workdir: &Workdir) -> Result<()> {
     let Some(chain) = workdir.chain()? else { return Ok(()) };
     let path = workdir.exchange.join(ROSTER_FILE);
     let bytes = chain.to_file().to_bytes();
-    if files::read(&path, bytes.len()).is_ok_and(|shared| shared == bytes) {
-        Ok(())
-    } else {
-        files::write(&path, &bytes)
-    }
+    let is_current = files::read(&path, bytes.len()).is_ok_and(|shared| shared == bytes);
+    if is_current { Ok(()) } else { files::write(&path, &bytes) }
 }
 
 /// Issues the first certificate of each hub that the roster has admitted.
-fn welcome(workdir: &Workdir, chain: &RosterChain, done: &mut Vec<String>) -> Result<(), PkiError> {
+fn welcome(workdir: &Workdir, chain: &RosterChain, done: &mut Vec<String>) -> Result<()> {
     let mut waiting = Vec::new();
     for admitted in PendingExchangeFiles::read(&workdir.exchange, chain)?.admitted {
         if needs_certificate(&admitted.body.hub, admitted.body.created)? {
