@@ -2,16 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_protocol::ids::LogId;
 use cresset_protocol::log::bundle::{LogPaths, decode_leaves, leaf_bundles};
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::tile::TILE_WIDTH;
 use cresset_protocol::membership::chain::RosterChain;
 use serde::Serialize;
 
-use crate::context::LogOwner;
 use crate::demand::{ConfirmationRequirement, QuorumFraction, WitnessPolicy};
-use crate::log::LogReplay;
+use crate::log::{LogReplay, ReplaysByLog};
 use crate::replicas::Replica;
 
 pub use self::{ConfirmationTally as Anchoring, ConfirmationVote as Vote}; // former names
@@ -43,7 +41,7 @@ pub struct ConfirmationVote {
 /// Computes the confirmations of `log` from the HEADS leaves of all other logs.
 pub(crate) fn anchoring(
     log: &LogReplay,
-    all: &BTreeMap<LogId, LogReplay>,
+    all: &ReplaysByLog,
     chain: Option<&RosterChain>,
     demand: &ConfirmationRequirement,
 ) -> ConfirmationTally {
@@ -76,14 +74,16 @@ pub(crate) fn confirmed_until(replica: &Replica<'_>, confirmed_size: u64) -> Opt
 
 fn by_states(
     log: &LogReplay,
-    all: &BTreeMap<LogId, LogReplay>,
+    all: &ReplaysByLog,
     chain: Option<&RosterChain>,
     fraction: QuorumFraction,
 ) -> ConfirmationTally {
-    let own = log.owner.as_ref().map(|owner| owner.country.clone());
-    let states = other_states(own.as_deref(), chain);
+    let states = other_states(log, chain);
     let mut votes: BTreeMap<String, u64> = BTreeMap::new();
-    for (owner, size) in confirmations(log, all) {
+    for other in all.values().filter(|other| other.listed.log != log.listed.log) {
+        let Some((owner, &size)) = other.owner.as_ref().zip(other.records.confirmed.get(&log.listed.log)) else {
+            continue;
+        };
         if states.contains(&owner.country) {
             let vote = votes.entry(owner.country.clone()).or_default();
             *vote = size.max(*vote);
@@ -93,18 +93,13 @@ fn by_states(
     let mut sizes: Vec<u64> = votes.values().copied().collect();
     sizes.sort_unstable_by(|a, b| b.cmp(a));
     let confirmed_size = needed.and_then(|needed| sizes.get(needed.checked_sub(1)?)).copied().unwrap_or(0);
-    ConfirmationTally {
-        demand: fraction.name().to_owned(),
-        votes: listed(votes),
-        of: states.len(),
-        needed,
-        confirmed_size,
-    }
+    let demand = fraction.name().to_owned();
+    ConfirmationTally { demand, votes: listed(votes), of: states.len(), needed, confirmed_size }
 }
 
 fn by_policy(
     log: &LogReplay,
-    all: &BTreeMap<LogId, LogReplay>,
+    all: &ReplaysByLog,
     chain: Option<&RosterChain>,
     policy: &WitnessPolicy,
 ) -> ConfirmationTally {
@@ -129,20 +124,12 @@ fn by_policy(
     } else {
         sizes.into_iter().find(|size| quorum_at(*size)).unwrap_or(0)
     };
-    let own = log.owner.as_ref().map(|owner| owner.country.clone());
-    let of = other_states(own.as_deref(), chain).len();
+    let of = other_states(log, chain).len();
     ConfirmationTally { demand: "policy file".to_owned(), votes: listed(votes), of, needed: None, confirmed_size }
 }
 
-fn confirmations<'r>(
-    log: &'r LogReplay,
-    all: &'r BTreeMap<LogId, LogReplay>,
-) -> impl Iterator<Item = (&'r LogOwner, u64)> {
-    let others = all.values().filter(|other| other.listed.log != log.listed.log);
-    others.filter_map(|other| Some((other.owner.as_ref()?, *other.records.confirmed.get(&log.listed.log)?)))
-}
-
-fn other_states(own: Option<&str>, chain: Option<&RosterChain>) -> BTreeSet<String> {
+fn other_states(log: &LogReplay, chain: Option<&RosterChain>) -> BTreeSet<String> {
+    let own = log.owner.as_ref().map(|owner| owner.country.as_str());
     let roster = chain.map(RosterChain::current);
     let active = roster.iter().flat_map(|roster| roster.active_hubs().map(|hub| hub.country.to_string()));
     active.filter(|country| Some(country.as_str()) != own).collect()

@@ -14,7 +14,7 @@ type AttachmentReleaseKey = (ObjectUuid, u64);
 /// A log's Fetch records, and the releases that may concern attachments.
 #[derive(Default)]
 pub(crate) struct AttachmentRecords {
-    /// A release stays here unless one of its views shows another format.
+    /// Releases that may be attachments. One is removed as soon as its PUBLISH record shows a different media type.
     releases: BTreeMap<AttachmentReleaseKey, AttachmentRelease>,
     /// Maps the leaf index of each view that is not withdrawn to its release.
     views: BTreeMap<u64, AttachmentReleaseKey>,

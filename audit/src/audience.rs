@@ -23,7 +23,7 @@ pub(crate) struct AudienceChecker {
     origin: Option<HubId>,
     /// The members of each audience, excluding the log's own hub.
     grants: BTreeMap<AudienceId, Rc<BTreeSet<HubId>>>,
-    /// Views that precede their key grant. An urgent view can overtake its grant in the writer's queue.
+    /// PUBLISH records that were logged before their KEYGRANT, as urgent ones can be. They are checked at the end of the log.
     before_grant: Vec<AudienceView>,
     recipients: RecipientsByView,
     /// Deduplicated hub sets: a million views share only a handful of audiences.
@@ -56,14 +56,11 @@ impl AudienceChecker {
     pub(crate) fn grant(&mut self, index: u64, header: Option<&[u8]>, share: KeyGrantShare, findings: &mut Findings) {
         let Some(header) = header.and_then(|wire| self.header(index, wire, findings)) else { return };
         if !matches!(header.terms().addressing, Addressing::Grant { audience, .. } if audience == share.audience) {
-            return findings.of_leaf(
-                Verdict::Invalid,
-                &self.log,
-                index,
-                "KEYGRANT and its header name different audiences",
-            );
+            let what = "KEYGRANT and its header name different audiences";
+            return findings.of_leaf(Verdict::Invalid, &self.log, index, what);
         }
-        let members = self.intern(share.members.into_iter().filter(|hub| Some(*hub) != self.origin).collect());
+        let members = share.members.into_iter().filter(|hub| Some(*hub) != self.origin).collect();
+        let members = intern(&mut self.interned, members);
         if *self.grants.entry(share.audience).or_insert_with(|| members.clone()) != members {
             findings.of_leaf(Verdict::Invalid, &self.log, index, "an audience key is granted again, to other hubs");
         }
@@ -85,16 +82,12 @@ impl AudienceChecker {
         if permitted.is_empty() || self.origin.is_none() {
             return;
         }
-        let anyone = self.intern(permitted.iter().flat_map(|view| &view.hubs).copied().collect());
+        let anyone = intern(&mut self.interned, permitted.iter().flat_map(|view| &view.hubs).copied().collect());
         self.recipients.insert(index, Some(anyone));
         let Some(header) = header.and_then(|wire| self.header(index, wire, findings)) else { return };
         let Addressing::Audience { audience } = header.terms().addressing else {
-            return findings.of_leaf(
-                Verdict::Invalid,
-                &self.log,
-                index,
-                "the envelope header of this PUBLISH is not addressed to an audience",
-            );
+            let what = "the envelope header of this PUBLISH is not addressed to an audience";
+            return findings.of_leaf(Verdict::Invalid, &self.log, index, what);
         };
         let view = AudienceView { index, audience, relay: header.terms().relay, permitted };
         if self.grants.contains_key(&audience) { self.check(&view, findings) } else { self.before_grant.push(view) }
@@ -138,9 +131,5 @@ impl AudienceChecker {
             findings.of_leaf(Verdict::Incomplete, &self.log, index, what);
         };
         header.inspect_err(report).ok()
-    }
-
-    fn intern(&mut self, hubs: BTreeSet<HubId>) -> Rc<BTreeSet<HubId>> {
-        intern(&mut self.interned, hubs)
     }
 }

@@ -15,6 +15,7 @@ use clap::{Args, Parser, Subcommand};
 use cresset_audit::evidence;
 use cresset_audit::flip::{FlipTestPlan, POSITIONS_PER_FILE, flip_test};
 use cresset_audit::keys::policy_lines;
+use cresset_audit::questions::AuditQuery;
 use cresset_audit::replay::{ReplayRequest, replay};
 use cresset_audit::report::Report;
 use cresset_audit::source::BundleSource;
@@ -22,7 +23,7 @@ use cresset_cli::{FileKind, HelpLayout};
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 
-use self::questions::{JourneyArgs, MatchesArgs, MembersArgs, PoliciesArgs, ReleasesArgs, TransfersArgs};
+use self::questions::{CommonQueryArgs, JourneyArgs, MatchesArgs, PoliciesArgs, ReleasesArgs};
 use self::replay::ReplayArgs;
 use self::rosters::{DOES_NOT_VERIFY, RosterSourceArgs};
 use self::static_log::VerifyTilesArgs;
@@ -84,14 +85,14 @@ enum Command {
     /// List exports to and imports from other consortia and isolated networks.
     ///
     /// Needs the own bundle of each hub that sends or imports. The exit code is the verdict, as for `replay`.
-    Transfers(TransfersArgs),
+    Transfers(CommonQueryArgs),
     /// List the messages of private matching, with their hubs, times and sizes.
     ///
     /// Queries are in the querying hub's bundle; offers, responses and rejections are in the queried hub's. No bundle contains
     /// values or results. The exit code is the verdict, as for `replay`.
     Matches(MatchesArgs),
     /// List the hubs, associates and officers, and when their status changed.
-    Members(MembersArgs),
+    Members(CommonQueryArgs),
     /// List the policies that each hub had in force.
     Policies(PoliciesArgs),
     /// Verify a bundle's RFC 3161 time stamps, and list the gaps.
@@ -164,9 +165,9 @@ impl Cli {
             Command::Replay(args) => args.run(self.json),
             Command::Releases(args) => args.run(self.json),
             Command::Journey(args) => args.run(self.json),
-            Command::Transfers(args) => args.run(self.json),
+            Command::Transfers(args) => args.run_for_period(AuditQuery::Transfers, self.json),
             Command::Matches(args) => args.run(self.json),
-            Command::Members(args) => args.run(self.json),
+            Command::Members(args) => args.run_for_period(AuditQuery::Members, self.json),
             Command::Policies(args) => args.run(self.json),
             Command::Timestamps(args) => args.run(self.json),
             Command::Tiles(args) => args.run(self.json),

@@ -9,7 +9,7 @@ use cresset_protocol::log::tile::TILE_WIDTH;
 
 use crate::context::ReplayContext;
 use crate::finding::Findings;
-use crate::log::LogReplay;
+use crate::log::{LogReplay, ReplaysByLog};
 use crate::membership::log_entry;
 use crate::replicas::{Replica, Replicas};
 use crate::verdict::Verdict;
@@ -17,8 +17,6 @@ use crate::words::when;
 
 /// A log is stale if its newest checkpoint is more than this many seconds older than the bundle.
 pub const STALE_SECONDS: u64 = 30 * 60;
-
-type ReplaysByLog = BTreeMap<LogId, LogReplay>;
 
 /// Reports missing parts of the logs in scope, and stale logs.
 pub(crate) fn check(

@@ -9,7 +9,7 @@ use cresset_protocol::object::marking::Tlp;
 use crate::context::ReplayContext;
 use crate::finding::Findings;
 use crate::history::{AuditHistory, shown_until};
-use crate::log::LogReplay;
+use crate::log::{LogReplay, ReplaysByLog};
 use crate::names::HubNameTable;
 use crate::partners::GRACE_SECONDS;
 use crate::transfers::{
@@ -21,7 +21,7 @@ use crate::words::count;
 /// Moves the transfer records out of `replays`, and checks them against each other and against the partners' records.
 pub(crate) fn check(
     cx: &ReplayContext<'_>,
-    replays: &mut BTreeMap<LogId, LogReplay>,
+    replays: &mut ReplaysByLog,
     partners: &mut [AuditHistory],
     findings: &mut Findings,
 ) -> TransferLedger {
@@ -45,19 +45,12 @@ pub(crate) fn check(
     ledger
 }
 
-fn ledger(cx: &ReplayContext<'_>, replays: &mut BTreeMap<LogId, LogReplay>) -> TransferLedger {
+fn ledger(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog) -> TransferLedger {
     let take = |(log, replay): (&LogId, &mut LogReplay)| {
         let hub = replay.owner.as_ref()?.hub;
         let records = std::mem::take(&mut replay.records.transfers);
-        Some((
-            *log,
-            LogTransfers {
-                hub,
-                is_audited: cx.is_audited(log),
-                period: replay.records.selection.period.clone(),
-                records,
-            },
-        ))
+        let period = replay.records.selection.period.clone();
+        Some((*log, LogTransfers { hub, is_audited: cx.is_audited(log), period, records }))
     };
     let logs: BTreeMap<LogId, LogTransfers> = replays.iter_mut().filter_map(take).collect();
     let mut named: BTreeSet<ConsortiumId> = cx.agreements.entries().map(|partner| partner.consortium).collect();

@@ -19,7 +19,6 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use crate::bundle::Bundle;
-use crate::finding::Findings;
 use crate::membership;
 use crate::source::BundleSource;
 use crate::words::chain as words;
@@ -82,10 +81,7 @@ pub struct TreeSummary {
 /// # Errors
 /// Returns a message if the bundle cannot be opened or has no valid roster chain.
 pub fn chain_of_bundle(source: &dyn BundleSource, consortium: &ConsortiumId) -> Result<RosterChain, String> {
-    let bundle = Bundle::open(source).map_err(|error| words(&error))?;
-    let mut findings = Findings::default();
-    let why = |findings: Findings| findings.into_parts().0.into_iter().map(|finding| finding.what).next();
-    membership::verify(&bundle, consortium, &mut findings).ok_or_else(|| why(findings).unwrap_or_default())
+    membership::verify_or_explain(&Bundle::open(source).map_err(|error| words(&error))?, consortium)
 }
 
 /// Verifies and returns the roster chain of a roster file.
@@ -145,9 +141,7 @@ pub fn verify(bytes: &[u8], chain: &RosterChain) -> EvidenceReport {
 impl EvidenceReport {
     /// Renders the report as deterministic JSON.
     pub fn to_json(&self) -> String {
-        let mut text = serde_json::to_string_pretty(self).unwrap_or_default();
-        text.push('\n');
-        text
+        serde_json::to_string_pretty(self).unwrap_or_default() + "\n"
     }
 
     /// Renders the report as human-readable text.

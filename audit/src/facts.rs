@@ -13,7 +13,7 @@ use cresset_protocol::log::public::EraseCause;
 use cresset_protocol::log::slot::{ReceiptOutcome, SlotStatement};
 use cresset_protocol::object::marking::Tlp;
 
-use crate::matching::MatchMessageSummary;
+use crate::matching::MatchSummary;
 use crate::words::plain;
 
 /// The data that a replay retains for later queries.
@@ -40,14 +40,14 @@ pub(crate) struct ReleaseFacts {
     pub(crate) object: ObjectUuid,
     pub(crate) version: ObjectVersion,
     pub(crate) units: u64,
-    /// The format stated by the views; `None` if the bundle has the opening of no view.
+    /// The object's format, such as `misp`; `None` if the bundle contains none of its PUBLISH records.
     pub(crate) format: Option<Rc<str>>,
     /// Set if all views are the same private-matching message.
-    pub(crate) message: Option<MatchMessageSummary>,
+    pub(crate) message: Option<MatchSummary>,
     /// The hubs that the publisher explicitly named as recipients.
     pub(crate) named: SharedHubSet,
     pub(crate) portions: Vec<ReleasedPortion>,
-    /// The leaf index of each view, with its TLP label if the bundle has its opening.
+    /// The leaf index of each PUBLISH record, with its TLP label if the bundle contains the record.
     pub(crate) views: Vec<(u64, Option<Tlp>)>,
     pub(crate) reasons: Option<Box<ReleaseReasons>>,
 }
@@ -135,8 +135,8 @@ impl LogFacts {
         Self { keep, ..Self::default() }
     }
 
-    /// Records a RELEASE. `at` is its leaf index and time.
-    pub(crate) fn release(&mut self, at: (u64, u64), share: &ReleaseShare, table: &CheckedDecisionTable<'_>) {
+    /// Records the RELEASE at index `leaf`, if the query needs it.
+    pub(crate) fn release(&mut self, leaf: u64, time: u64, share: &ReleaseShare, table: &CheckedDecisionTable<'_>) {
         let reasons = match self.keep {
             RetainedData::Releases => None,
             RetainedData::Object(uuid) if uuid == share.uuid => Some(Box::new(ReleaseReasons::of(table))),
@@ -149,14 +149,12 @@ impl LogFacts {
                 classes.keys().filter_map(|class| audit.classes.get(*class as usize)).map(|class| class.tlp).max()?;
             let runs = audit.units.iter().filter(|run| classes.contains_key(&run.class));
             let units = runs.map(|run| u64::from(run.count)).sum();
-            Some(ReleasedPortion { hubs: self.intern(hubs.into_iter().collect()), tlp, units })
+            Some(ReleasedPortion { hubs: intern(&mut self.hub_sets, hubs.into_iter().collect()), tlp, units })
         });
         let mut portions: Vec<ReleasedPortion> = portions.collect();
         portions.shrink_to_fit();
-        let (leaf, time) = at;
-        let named = self.intern(audit.named.clone());
-        let object = share.uuid;
-        let version = share.version;
+        let named = intern(&mut self.hub_sets, audit.named.clone());
+        let ReleaseShare { uuid: object, version, .. } = *share;
         let units = audit.unit_count();
         let format = None;
         let message = None;
@@ -166,14 +164,8 @@ impl LogFacts {
         self.releases.push(release);
     }
 
-    /// Records a view of the RELEASE at index `release`. `shown` has its label and format if the bundle has its opening.
-    pub(crate) fn view(
-        &mut self,
-        release: u64,
-        leaf: u64,
-        shown: Option<(Tlp, &str)>,
-        message: Option<MatchMessageSummary>,
-    ) {
+    /// Adds a PUBLISH leaf to the RELEASE at index `release`. `shown` is its label and format, if the bundle reveals them.
+    pub(crate) fn view(&mut self, release: u64, leaf: u64, shown: Option<(Tlp, &str)>, message: Option<MatchSummary>) {
         let at = self.releases.binary_search_by_key(&release, |release| release.leaf);
         if let Some(release) = at.ok().and_then(|at| self.releases.get_mut(at)) {
             release.message = message.filter(|_| release.views.is_empty() || release.message == message);
@@ -196,10 +188,6 @@ impl LogFacts {
     pub(crate) fn truncate(&mut self, size: u64) {
         self.releases.retain(|release| release.leaf < size);
         self.events.values_mut().for_each(|events| events.retain(|event| event.leaf < size));
-    }
-
-    fn intern(&mut self, hubs: BTreeSet<HubId>) -> SharedHubSet {
-        intern(&mut self.hub_sets, hubs)
     }
 }
 

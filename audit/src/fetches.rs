@@ -1,23 +1,17 @@
 //! Checks that the content of an attachment was served only to hubs to which it was released.
 
-use std::collections::BTreeMap;
-
 use cresset_protocol::ids::LogId;
 
 use crate::attachments::{FetchJustification, FetchPermission, FetchRecord};
 use crate::context::{ReplayAccumulator, ReplayContext};
 use crate::facts::{LeafEvent, LeafEventKind};
 use crate::journey::JourneyStep;
-use crate::log::LogReplay;
+use crate::log::{LogReplay, ReplaysByLog};
 use crate::names::HubNameTable;
 use crate::verdict::Verdict;
 
 /// Checks every Fetch record, and adds it to the journey of its object.
-pub(crate) fn check(
-    cx: &ReplayContext<'_>,
-    replays: &mut BTreeMap<LogId, LogReplay>,
-    gathered: &mut ReplayAccumulator,
-) {
+pub(crate) fn check(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog, gathered: &mut ReplayAccumulator) {
     let Some(names) = cx.chain.as_ref().map(HubNameTable::of) else { return };
     let mut events = Vec::new();
     for (log, replay) in &*replays {
@@ -30,8 +24,7 @@ pub(crate) fn check(
                 gathered.findings.of_leaf(verdict, log, fetch.leaf, what);
             }
             let Some((FetchJustification { release, .. }, about)) = found else { continue };
-            let leaf = fetch.leaf;
-            let time = fetch.time;
+            let FetchRecord { leaf, time, .. } = *fetch;
             let what = format!("content served to {hub}");
             gathered.journeys.about(&about, release, JourneyStep { by: owner.domain.clone(), index: leaf, time, what });
             let event =
@@ -47,11 +40,7 @@ pub(crate) fn check(
 }
 
 /// Finds the release that best justifies a fetch, in the same log or an earlier generation. Also returns that log's id.
-fn ground(
-    replay: &LogReplay,
-    fetch: &FetchRecord,
-    replays: &BTreeMap<LogId, LogReplay>,
-) -> Option<(FetchJustification, LogId)> {
+fn ground(replay: &LogReplay, fetch: &FetchRecord, replays: &ReplaysByLog) -> Option<(FetchJustification, LogId)> {
     let hub = |replay: &LogReplay| replay.owner.as_ref().map(|owner| owner.hub);
     let earlier = replays.values().filter(|other| {
         hub(other) == hub(replay) && other.listed.origin.generation() < replay.listed.origin.generation()

@@ -94,26 +94,16 @@ pub fn flip_test(
         }
     }
     let files = memory.0.len() as u64;
-    Ok(FlipReport {
-        untouched: untouched.verdict().name(),
-        result: untouched.digest(),
-        files,
-        flips,
-        verdicts,
-        unnoticed,
-    })
+    let result = untouched.digest();
+    Ok(FlipReport { untouched: untouched.verdict().name(), result, files, flips, verdicts, unnoticed })
 }
 
 fn positions(memory: &InMemoryBundle, plan: FlipTestPlan) -> BTreeSet<BitFlip> {
     let mut random = SplitMix(plan.seed);
     let mut flips = BTreeSet::new();
     let eligible = |path: &str| !plan.resealed || path != MANIFEST_PATH;
-    let files: Vec<(&String, u64)> = memory
-        .0
-        .iter()
-        .map(|(path, content)| (path, content.len() as u64))
-        .filter(|(path, len)| eligible(path) && *len > 0)
-        .collect();
+    let sizes = memory.0.iter().map(|(path, content)| (path, content.len() as u64));
+    let files: Vec<(&String, u64)> = sizes.filter(|(path, len)| eligible(path) && *len > 0).collect();
     let add = |path: &str, offset: u64, random: &mut SplitMix, flips: &mut BTreeSet<BitFlip>| {
         flips.insert(BitFlip { path: path.to_owned(), offset, bit: (random.next() % 8) as u8 });
     };

@@ -12,7 +12,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use crate::audience::RecipientsByView;
 use crate::facts::{LeafEvent, LeafEventKind, ReleaseFacts};
-use crate::log::LogReplay;
+use crate::log::ReplaysByLog;
 use crate::names::HubNameTable;
 use crate::transfers::TransferLedger;
 
@@ -48,19 +48,19 @@ pub(crate) struct RecipientCopy<'h> {
     pub(crate) tlp: Tlp,
     pub(crate) units: Option<u64>,
     pub(crate) is_named: bool,
-    /// False if the hub logged the receipt of a view that the decision does not give it.
+    /// False if the hub logged that it received data which the sender's RELEASE did not allow for it.
     pub(crate) is_decided: bool,
     pub(crate) received: Option<u64>,
     pub(crate) withdrawn: Option<(u64, WithdrawReason)>,
     pub(crate) stopped: Option<u64>,
     pub(crate) destroyed: Option<u64>,
     pub(crate) kept_on: Option<&'h str>,
-    pub(crate) state: RecipientCopyState,
+    pub(crate) state: CopyState,
 }
 
 /// The last known state of a copy. If a hub has several copies of an object, the greatest state is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum RecipientCopyState {
+pub(crate) enum CopyState {
     NoReceipt,
     Refused,
     Destroyed,
@@ -73,7 +73,7 @@ pub(crate) enum RecipientCopyState {
     Unanswered,
 }
 
-impl RecipientCopyState {
+impl CopyState {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::NoReceipt => "no receipt logged",
@@ -93,7 +93,7 @@ impl RecipientCopyState {
 pub(crate) fn shown_until(
     chain: &RosterChain,
     opened: &BTreeSet<LogId>,
-    replays: &BTreeMap<LogId, LogReplay>,
+    replays: &ReplaysByLog,
 ) -> BTreeMap<HubId, u64> {
     let of_log = |log: &LogId| {
         let replay = replays.get(log).filter(|replay| replay.owner.is_some() && opened.contains(log))?;
@@ -109,7 +109,7 @@ impl AuditHistory {
         chain: RosterChain,
         policies: BundleSet,
         opened: &BTreeSet<LogId>,
-        replays: BTreeMap<LogId, LogReplay>,
+        replays: ReplaysByLog,
         transfers: TransferLedger,
         partners: Vec<Self>,
     ) -> Self {
@@ -126,17 +126,9 @@ impl AuditHistory {
             }
             let releases = records.facts.releases;
             let recipients = records.recipients;
-            logs.insert(
-                log,
-                LogHistory {
-                    id: log,
-                    hub: owner.hub,
-                    is_audited: transfers.logs.get(&log).is_some_and(|log| log.is_audited),
-                    releases,
-                    recipients,
-                    events: Vec::new(),
-                },
-            );
+            let is_audited = transfers.logs.get(&log).is_some_and(|log| log.is_audited);
+            let history = LogHistory { id: log, hub: owner.hub, is_audited, releases, recipients, events: Vec::new() };
+            logs.insert(log, history);
         }
         for (log, history) in &mut logs {
             history.events = events.remove(log).unwrap_or_default();
@@ -146,8 +138,8 @@ impl AuditHistory {
     }
 
     /// Interprets a missing statement: returns `meaning` if the hub's records are complete beyond `time`, otherwise `Unknown`.
-    fn state_without_statement(&self, hub: &HubId, time: u64, meaning: RecipientCopyState) -> RecipientCopyState {
-        if self.complete.get(hub).is_some_and(|until| time < *until) { meaning } else { RecipientCopyState::Unknown }
+    fn state_without_statement(&self, hub: &HubId, time: u64, meaning: CopyState) -> CopyState {
+        if self.complete.get(hub).is_some_and(|until| time < *until) { meaning } else { CopyState::Unknown }
     }
 
     /// Returns the hubs, or single log generations, whose own bundle is not available.
@@ -181,11 +173,8 @@ impl AuditHistory {
 
     /// Returns every release in the audited logs, oldest first.
     pub(crate) fn all_releases(&self) -> Vec<(&LogHistory, &ReleaseFacts)> {
-        let of_logs = self
-            .logs
-            .values()
-            .filter(|log| log.is_audited)
-            .flat_map(|log| log.releases.iter().map(move |release| (log, release)));
+        let audited = self.logs.values().filter(|log| log.is_audited);
+        let of_logs = audited.flat_map(|log| log.releases.iter().map(move |release| (log, release)));
         let mut releases: Vec<_> = of_logs.collect();
         releases.sort_by_key(|(_, release)| release.time);
         releases
@@ -204,13 +193,13 @@ impl AuditHistory {
             stopped: None,
             destroyed: None,
             kept_on: None,
-            state: self.state_without_statement(&hub, release.time, RecipientCopyState::NoReceipt),
+            state: self.state_without_statement(&hub, release.time, CopyState::NoReceipt),
         };
         let mut holdings = BTreeMap::new();
         for portion in &release.portions {
             holdings.extend(portion.hubs.iter().map(|hub| (*hub, new(*hub, portion.tlp, Some(portion.units)))));
         }
-        // Assume the strictest label for a view whose opening is missing.
+        // If the bundle lacks a PUBLISH record, assume that it had the release's strictest label.
         let strictest = release.tlp().unwrap_or(Tlp::Red);
         for (leaf, tlp) in &release.views {
             let may_have =
@@ -236,10 +225,8 @@ impl AuditHistory {
         }
         let mut holdings: Vec<RecipientCopy<'_>> = holdings.into_values().collect();
         for holding in &mut holdings {
-            if let (Some((time, _)), RecipientCopyState::Received | RecipientCopyState::Held) =
-                (holding.withdrawn, holding.state)
-            {
-                holding.state = self.state_without_statement(&holding.hub, time, RecipientCopyState::Unanswered);
+            if let (Some((time, _)), CopyState::Received | CopyState::Held) = (holding.withdrawn, holding.state) {
+                holding.state = self.state_without_statement(&holding.hub, time, CopyState::Unanswered);
             }
         }
         holdings.sort_by_key(|holding| self.names.short(&holding.hub));
@@ -275,15 +262,12 @@ impl<'h> RecipientCopy<'h> {
         match &event.kind {
             LeafEventKind::Received(outcome, _) => {
                 let stated = match outcome {
-                    ReceiptOutcome::Admitted => RecipientCopyState::Received,
-                    ReceiptOutcome::Held => RecipientCopyState::Held,
-                    ReceiptOutcome::RefusedByPolicy | ReceiptOutcome::RefusedInvalid => RecipientCopyState::Refused,
+                    ReceiptOutcome::Admitted => CopyState::Received,
+                    ReceiptOutcome::Held => CopyState::Held,
+                    ReceiptOutcome::RefusedByPolicy | ReceiptOutcome::RefusedInvalid => CopyState::Refused,
                 };
                 // A held copy is later admitted or rejected.
-                if self.received.is_none()
-                    || state == RecipientCopyState::Held
-                    || stated == RecipientCopyState::Received
-                {
+                if self.received.is_none() || state == CopyState::Held || stated == CopyState::Received {
                     state = stated;
                 }
                 self.received.get_or_insert(event.time);
@@ -294,9 +278,9 @@ impl<'h> RecipientCopy<'h> {
             LeafEventKind::Withdrawn(..) | LeafEventKind::Served(_) => {}
         }
         self.state = match (self.destroyed, self.kept_on, self.stopped) {
-            (Some(_), ..) => RecipientCopyState::Destroyed,
-            (None, Some(_), _) => RecipientCopyState::Kept,
-            (None, None, Some(_)) => RecipientCopyState::StoppedServing,
+            (Some(_), ..) => CopyState::Destroyed,
+            (None, Some(_), _) => CopyState::Kept,
+            (None, None, Some(_)) => CopyState::StoppedServing,
             (None, None, None) => state,
         };
     }

@@ -5,7 +5,6 @@ use std::fmt::Write as _;
 use cresset_protocol::ids::ConsortiumId;
 
 use crate::bundle::Bundle;
-use crate::finding::Findings;
 use crate::membership;
 use crate::source::BundleSource;
 use crate::vkey;
@@ -16,11 +15,7 @@ use crate::vkey;
 /// Returns a message if the bundle cannot be opened or has no valid roster chain.
 pub fn policy_lines(source: &dyn BundleSource, consortium: &ConsortiumId) -> Result<String, String> {
     let bundle = Bundle::open(source).map_err(|e| crate::words::chain(&e))?;
-    let mut findings = Findings::default();
-    let chain = membership::verify(&bundle, consortium, &mut findings);
-    let why = || findings.clone().into_parts().0.into_iter().map(|f| f.what).next().unwrap_or_default();
-    let chain = chain.ok_or_else(why)?;
-    let roster = chain.current();
+    let roster = membership::verify_or_explain(&bundle, consortium)?.current();
     let mut out = format!("# consortium {consortium}, roster version {}\n", roster.version());
     for hub in roster.active_hubs() {
         let newest = hub.current_log().and_then(|log| Some((log, log.keys_at(bundle.manifest().created)?)));

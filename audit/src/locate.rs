@@ -39,8 +39,8 @@ const NOT_FOUND: u8 = 5;
 #[error("{cause}")]
 pub(crate) struct AuditUsageError {
     cause: String,
-    hint: String,
-    exit_code: u8,
+    pub(crate) hint: String,
+    pub(crate) exit_code: u8,
 }
 
 impl AuditUsageError {
@@ -54,14 +54,6 @@ impl AuditUsageError {
 
     pub(crate) fn not_found(cause: &str, hint: &str) -> Self {
         Self { exit_code: NOT_FOUND, ..Self::usage(cause, hint) }
-    }
-
-    pub(crate) fn exit_code(&self) -> u8 {
-        self.exit_code
-    }
-
-    pub(crate) fn hint(&self) -> &str {
-        &self.hint
     }
 
     /// Creates the error for a bundle that exists but cannot be read.

@@ -25,6 +25,8 @@ use crate::tiles::{TreeBuilder, TreeReplayError, raw_leaves};
 use crate::verdict::Verdict;
 use crate::words::chain;
 
+pub(crate) type ReplaysByLog = BTreeMap<LogId, LogReplay>;
+
 /// A log that was replayed to its end.
 pub(crate) struct LogReplay {
     pub(crate) listed: BundledLog,
@@ -125,15 +127,9 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
     fn run(mut self, gathered: &mut ReplayAccumulator) -> Result<LogReplay, LogReplayError> {
         let prefix = format!("logs/{}/checkpoints/", self.listed.log);
         let mut checkpoints = self.bundle.below(&prefix).map(str::to_owned).peekable();
-        let by = self.owner.as_ref().map_or_else(|| self.listed.log.to_string(), |owner| owner.domain.clone());
-        let mut records = RecordChecker::new(
-            self.cx,
-            self.bundle,
-            &self.listed,
-            by,
-            self.owner.clone(),
-            self.manifest.prologue.clone(),
-        );
+        let prologue = self.manifest.prologue.clone();
+        let mut records =
+            RecordChecker::new(self.cx, self.bundle, &self.listed, self.owner.clone(), prologue, gathered);
         for (number, width) in leaf_bundles(self.listed.size) {
             let bytes = self.bundle.require(&self.paths.leaves(number, width))?;
             let leaves = decode_leaves(&bytes)?;
@@ -152,7 +148,7 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
                 }
                 let index = number * TILE_WIDTH + u64::from(position);
                 let item = sidecar.as_ref().and_then(|sidecar| sidecar.get(position));
-                records.take(index, leaf, item, &self.tree, gathered)?;
+                records.take(index, leaf, item, &self.tree)?;
                 if self.newest.as_ref().is_some_and(|(signed, _)| signed.checkpoint.size.0 == index + 1) {
                     records.signed(index + 1);
                 }
@@ -168,12 +164,12 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         let covered = checkpoint.checkpoint.size;
         if self.late.as_ref() == Some(&newest) {
             let what = format!("leaves from {covered} on are covered only by checkpoints signed with superseded keys");
-            gathered.findings.of_log(Verdict::Incomplete, &self.listed.log, what);
+            records.gathered.findings.of_log(Verdict::Incomplete, &self.listed.log, what);
         } else if note != newest || covered != self.listed.size {
             return Err(LogReplayError::NoCheckpoint);
         }
         let keys = self.keys_at(checkpoint.timestamp).cloned().unwrap_or_else(|| self.manifest.keys.clone());
-        let records = records.finish(gathered)?;
+        let records = records.finish()?;
         Ok(LogReplay {
             listed: self.listed,
             owner: self.owner,

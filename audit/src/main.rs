@@ -15,8 +15,8 @@ fn main() -> ExitCode {
     let json = cli.json;
     ExitCode::from(cli.run().unwrap_or_else(|error| {
         let misuse = error.downcast_ref::<locate::AuditUsageError>();
-        let code = misuse.map_or(FAILURE, locate::AuditUsageError::exit_code);
-        cresset_cli::print_error(json, &*error, misuse.map(locate::AuditUsageError::hint), code);
+        let code = misuse.map_or(FAILURE, |misuse| misuse.exit_code);
+        cresset_cli::print_error(json, &*error, misuse.map(|misuse| misuse.hint.as_str()), code);
         code
     }))
 }

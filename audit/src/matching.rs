@@ -9,21 +9,21 @@ const TAGS_PER_ATTRIBUTE: u64 = 1_024;
 const SMALLEST_OFFER: u64 = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct MatchMessageSummary {
-    pub(crate) kind: MatchSummaryKind,
+pub(crate) struct MatchSummary {
+    pub(crate) kind: MatchKind,
     /// The element count of a query or response, or an offer's maximum tag count, including padding. 0 for a rejection.
     pub(crate) size: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MatchSummaryKind {
+pub(crate) enum MatchKind {
     Offer,
     Query,
     Answer,
     Refusal,
 }
 
-impl MatchMessageSummary {
+impl MatchSummary {
     /// Requires the exact format and marking of a message, so that no other object can pose as one and escape the release lists.
     pub(crate) fn of(share: &PublishShare) -> Option<Self> {
         let marking = &share.marking;
@@ -31,23 +31,22 @@ impl MatchMessageSummary {
             return None;
         }
         let name = marking.purposes.first()?.strip_prefix("match-")?;
-        let kind =
-            [MatchSummaryKind::Offer, MatchSummaryKind::Query, MatchSummaryKind::Answer, MatchSummaryKind::Refusal]
-                .into_iter()
-                .find(|kind| kind.name() == name)?;
-        // The padded count is four times the number of data attributes: the other fields double it, and so do the system leaves.
+        let kind = [MatchKind::Offer, MatchKind::Query, MatchKind::Answer, MatchKind::Refusal]
+            .into_iter()
+            .find(|kind| kind.name() == name)?;
+        // A query of 16 elements has a padded count of 64: the message's other fields double it, and the system leaves again.
         let attributes = share.padded_count / 4;
         let size = match kind {
-            MatchSummaryKind::Offer if share.padded_count <= SMALLEST_OFFER => 2 * TAGS_PER_ATTRIBUTE,
-            MatchSummaryKind::Offer => attributes * TAGS_PER_ATTRIBUTE,
-            MatchSummaryKind::Query | MatchSummaryKind::Answer => attributes,
-            MatchSummaryKind::Refusal => 0,
+            MatchKind::Offer if share.padded_count <= SMALLEST_OFFER => 2 * TAGS_PER_ATTRIBUTE,
+            MatchKind::Offer => attributes * TAGS_PER_ATTRIBUTE,
+            MatchKind::Query | MatchKind::Answer => attributes,
+            MatchKind::Refusal => 0,
         };
         Some(Self { kind, size })
     }
 }
 
-impl MatchSummaryKind {
+impl MatchKind {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Offer => "offer",

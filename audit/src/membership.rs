@@ -51,6 +51,13 @@ pub(crate) fn verify(bundle: &Bundle<'_>, consortium: &ConsortiumId, findings: &
     chain
 }
 
+/// Like [`verify`], with the first finding as the error.
+pub(crate) fn verify_or_explain(bundle: &Bundle<'_>, consortium: &ConsortiumId) -> Result<RosterChain, String> {
+    let mut findings = Findings::default();
+    let chain = verify(bundle, consortium, &mut findings);
+    chain.ok_or_else(|| findings.into_parts().0.into_iter().next().map(|finding| finding.what).unwrap_or_default())
+}
+
 fn take(
     bundle: &Bundle<'_>,
     path: &str,

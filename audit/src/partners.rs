@@ -95,9 +95,6 @@ impl PartnerAgreements {
     }
 
     /// Returns the partner entry with the highest TLP ceiling that permits transfers between the hub and `consortium`.
-    ///
-    /// # Errors
-    /// Returns the reason if no entry permits the transfer.
     pub(crate) fn permit(
         &self,
         occasion: &TransferContext,
@@ -138,8 +135,6 @@ impl PartnerAgreements {
 }
 
 fn chain_in(bundle: &Bundle<'_>, path: &str, consortium: &ConsortiumId) -> Result<Option<RosterChain>, String> {
-    let Some(bytes) = bundle.unlisted(path, ROSTER_CHAIN_BYTES_MAX).map_err(|error| words(&error))? else {
-        return Ok(None);
-    };
-    chain_of_file(&bytes, consortium).map(Some)
+    let bytes = bundle.unlisted(path, ROSTER_CHAIN_BYTES_MAX).map_err(|error| words(&error))?;
+    bytes.map(|bytes| chain_of_file(&bytes, consortium)).transpose()
 }

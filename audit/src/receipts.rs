@@ -6,12 +6,12 @@ use cresset_protocol::ids::{HubId, LogId};
 
 use crate::context::ReplayContext;
 use crate::finding::Findings;
-use crate::log::LogReplay;
+use crate::log::{LogReplay, ReplaysByLog};
 use crate::records::Receipt;
 use crate::verdict::Verdict;
 
 /// Checks every receipt whose sender's bundle is available. [`crate::coverage`] handles receipts for leaves beyond that bundle.
-pub(crate) fn check(cx: &ReplayContext<'_>, replays: &mut BTreeMap<LogId, LogReplay>, findings: &mut Findings) {
+pub(crate) fn check(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog, findings: &mut Findings) {
     let mut confirmed: BTreeMap<LogId, u64> = BTreeMap::new();
     for receiver in replays.values() {
         let Some(owner) = &receiver.owner else { continue };
@@ -24,7 +24,7 @@ pub(crate) fn check(cx: &ReplayContext<'_>, replays: &mut BTreeMap<LogId, LogRep
                     continue;
                 }
                 Some(Some(_)) => "its RELEASE does not give this view to that hub",
-                // Report this only if no opening is missing, because an unopened leaf could be the view.
+                // This is proven only if the sender's bundle reveals every leaf; a hidden one could be the matching PUBLISH.
                 None if receipt.accepted && sender.records.unopened_count == 0 => {
                     "this leaf is not a view of any RELEASE"
                 }

@@ -78,10 +78,8 @@ pub(crate) fn judge(
     };
     let mut faults = Vec::new();
     if table.object != share.uuid || table.version != share.version || table.bundles != share.bundles {
-        faults.push((
-            Verdict::Invalid,
-            "the RELEASE and its decision table differ in object, version or policy".to_owned(),
-        ));
+        let what = "the RELEASE and its decision table differ in object, version or policy".to_owned();
+        faults.push((Verdict::Invalid, what));
     }
     if table.situation.now.0 > leaf.time.0.saturating_add(CLOCK_SECONDS_MAX) {
         faults.push((Verdict::Invalid, "decisions are dated after the leaf that logs them".to_owned()));
@@ -119,14 +117,8 @@ pub(crate) fn judge(
     };
     let left_out = table.recipients.iter().filter(is_left_out).map(|recipient| recipient.hub).collect();
     let left_out = (left_out, table.situation.now);
-    ReleaseEvaluation {
-        open: OpenRelease::new(index, share, Some(&table)),
-        table: Some(table),
-        decisions,
-        faults,
-        words,
-        left_out,
-    }
+    let open = OpenRelease::new(index, share, Some(&table));
+    ReleaseEvaluation { open, table: Some(table), decisions, faults, words, left_out }
 }
 
 /// Formats the approval, if any, like `; published by user 1001, approved by user 1002`.
@@ -175,10 +167,8 @@ fn compare_with_roster(
                 && hub.pq == recipient.pq
         });
         if !same {
-            faults.push((
-                Verdict::Invalid,
-                format!("the decision table's entry for hub {} does not match the roster", recipient.hub),
-            ));
+            let what = format!("the decision table's entry for hub {} does not match the roster", recipient.hub);
+            faults.push((Verdict::Invalid, what));
         }
     }
     faults

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_policy::{BundleSet, PolicyBundle};
-use cresset_protocol::ids::{ConsortiumId, HubId, LogId};
+use cresset_protocol::ids::{ConsortiumId, HubId};
 use cresset_protocol::log::bundle::policy_path;
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::membership::chain::RosterChain;
@@ -16,8 +16,9 @@ use crate::context::{ReplayAccumulator, ReplayContext};
 pub use crate::coverage::STALE_SECONDS;
 use crate::demand::{ConfirmationRequirement, QuorumFraction};
 pub use crate::facts::RetainedData;
+use crate::finding::Findings;
 use crate::history::AuditHistory;
-use crate::log::LogReplay;
+use crate::log::ReplaysByLog;
 use crate::names::HubNameTable;
 use crate::partners::PartnerAgreements;
 use crate::progress::{ReplayStage, StageProgress};
@@ -94,9 +95,9 @@ pub fn examine_across(
     if request.sources.is_empty() {
         gathered.findings.of_bundle(Verdict::Incomplete, "no bundle");
     }
-    let bundles = open(&request.sources, 0, options, &mut gathered)?;
-    let foreign = open(&partners.sources, request.sources.len(), options, &mut gathered)?;
-    let consortium = consortium(request, &bundles, &mut gathered);
+    let bundles = open(&request.sources, 0, options, &mut gathered.findings)?;
+    let foreign = open(&partners.sources, request.sources.len(), options, &mut gathered.findings)?;
+    let consortium = consortium(request, &bundles, &mut gathered.findings);
     // Stop if any bundle is altered or belongs to another consortium.
     let Some(consortium) = consortium.filter(|_| gathered.findings.worst_of_bundles().is_none()) else {
         return Ok(ReplayOutput { report: not_replayed(request, options, gathered), history: None });
@@ -136,7 +137,7 @@ struct ConsortiumBundles<'s> {
 
 impl<'s> ConsortiumBundles<'s> {
     fn of(consortium: ConsortiumId, bundles: Vec<Bundle<'s>>, mut gathered: ReplayAccumulator) -> Self {
-        let chain = rosters(&bundles, &consortium, &mut gathered);
+        let chain = rosters(&bundles, &consortium, &mut gathered.findings);
         let mut agreements = PartnerAgreements::of(chain.as_ref());
         agreements.read_chains(&bundles, &mut gathered.findings);
         Self { consortium, bundles, chain, agreements, gathered }
@@ -175,8 +176,7 @@ impl<'s> ConsortiumBundles<'s> {
             ConfirmationRequirement::Policy(_) => ConfirmationRequirement::Fraction(QuorumFraction::Majority),
         };
         let consortium = Some(self.consortium);
-        let public_only = request.public_only;
-        let until = request.until;
+        let ReplayRequest { public_only, until, .. } = *request;
         let request = ReplayRequest { sources: Vec::new(), consortium, demand, public_only, until, hubs: Vec::new() };
         // Only the `journey` query needs a partner's releases. Transfers are always retained.
         let keep = if matches!(options.keep, RetainedData::Object(_)) { options.keep } else { RetainedData::Rosters };
@@ -197,11 +197,11 @@ fn replay_side(
     let leaves = bundles.iter().flat_map(|bundle| &bundle.manifest().logs).map(|listed| listed.size.0);
     let cx = ReplayContext {
         consortium,
-        policies: policies(&bundles, &mut gathered),
+        policies: policies(&bundles, &mut gathered.findings),
         suspensions: Suspensions::read(&bundles, chain.as_ref(), &mut gathered.findings),
         scope: AuditScope::of(request, &bundles, chain.as_ref(), &mut gathered.findings),
-        signatures: signatures(&bundles, chain.as_ref(), &mut gathered),
-        concerning: concerning(options, chain.as_ref(), &mut gathered),
+        signatures: signatures(&bundles, chain.as_ref(), &mut gathered.findings),
+        concerning: concerning(options, chain.as_ref(), &mut gathered.findings),
         chain,
         agreements,
         opened: bundles.iter().filter_map(Bundle::proven_own_log).map(|listed| listed.log).collect(),
@@ -215,7 +215,7 @@ fn replay_side(
     for (log, index, step) in std::mem::take(&mut gathered.statements.list) {
         gathered.journeys.about(&log, index, step);
     }
-    check_trust_anchors(request, &cx.scope, &replays, &mut gathered);
+    check_trust_anchors(request, &cx.scope, &replays, &mut gathered.findings);
     receipts::check(&cx, &mut replays, &mut gathered.findings);
     fetches::check(&cx, &mut replays, &mut gathered);
     let transfers = crossings::check(&cx, &mut replays, &mut partners, &mut gathered.findings);
@@ -260,37 +260,33 @@ fn not_replayed(request: &ReplayRequest<'_>, options: &ReplayOptions<'_>, gather
 fn signatures(
     bundles: &[Bundle<'_>],
     chain: Option<&RosterChain>,
-    gathered: &mut ReplayAccumulator,
+    findings: &mut Findings,
 ) -> BTreeMap<[u8; 32], VerifiedBundleSignature> {
     let mut verified = BTreeMap::new();
     let Some(chain) = chain else { return verified };
     for bundle in bundles {
         match VerifiedBundleSignature::verify(bundle, chain) {
             Ok(signed) => verified.extend(signed.map(|signed| (bundle.digest(), signed))),
-            Err(why) => gathered.findings.of_bundle(Verdict::Invalid, format!("invalid bundle signature: {why}")),
+            Err(why) => findings.of_bundle(Verdict::Invalid, format!("invalid bundle signature: {why}")),
         }
     }
     verified
 }
 
-fn concerning(
-    options: &ReplayOptions<'_>,
-    chain: Option<&RosterChain>,
-    gathered: &mut ReplayAccumulator,
-) -> Vec<HubId> {
+fn concerning(options: &ReplayOptions<'_>, chain: Option<&RosterChain>, findings: &mut Findings) -> Vec<HubId> {
     let found = chain.map_or(Ok(Vec::new()), |chain| HubNameTable::of(chain).find(&options.concerning));
     found.unwrap_or_else(|unknown| {
-        gathered.findings.of_bundle(Verdict::Incomplete, unknown);
+        findings.of_bundle(Verdict::Incomplete, unknown);
         Vec::new()
     })
 }
 
-/// `first` is the position of the first source.
+/// Opens the bundles and removes duplicates. An error gives the bundle's position, counted from `first`.
 fn open<'s>(
     sources: &[&'s dyn BundleSource],
     first: usize,
     options: &ReplayOptions<'_>,
-    gathered: &mut ReplayAccumulator,
+    findings: &mut Findings,
 ) -> Result<Vec<Bundle<'s>>, UnreadableBundle> {
     let mut bundles = Vec::new();
     let mut faults = BTreeSet::new();
@@ -303,7 +299,7 @@ fn open<'s>(
     }
     // The errors are sorted, so that the result does not depend on the order of the arguments.
     for (verdict, what) in faults {
-        gathered.findings.of_bundle(verdict, format!("{what}; nothing was replayed: get a fresh copy of the bundle"));
+        findings.of_bundle(verdict, format!("{what}; nothing was replayed: get a fresh copy of the bundle"));
     }
     // If a bundle was given twice, keep the signed copy.
     bundles.sort_by(|a, b| a.digest().cmp(&b.digest()).then_with(|| b.signature().cmp(&a.signature())));
@@ -312,34 +308,30 @@ fn open<'s>(
 }
 
 /// Returns the consortium id to verify against. A mismatch is UNANCHORED, since it suggests a typo or mix-up, not tampering.
-fn consortium(
-    request: &ReplayRequest<'_>,
-    bundles: &[Bundle<'_>],
-    gathered: &mut ReplayAccumulator,
-) -> Option<ConsortiumId> {
+fn consortium(request: &ReplayRequest<'_>, bundles: &[Bundle<'_>], findings: &mut Findings) -> Option<ConsortiumId> {
     let expected = request.consortium.or(bundles.first().map(|bundle| bundle.manifest().consortium))?;
     let others: BTreeSet<ConsortiumId> = bundles.iter().map(|bundle| bundle.manifest().consortium).collect();
     for found in others.into_iter().filter(|found| *found != expected) {
         let what = format!(
             "a bundle is of another consortium, {found}, not {expected}: check the id and the bundles that you named"
         );
-        gathered.findings.of_bundle(Verdict::Unanchored, what);
+        findings.of_bundle(Verdict::Unanchored, what);
     }
     Some(expected)
 }
 
 /// Returns the longest roster chain in the bundles, and reports chains that diverge.
-fn rosters(bundles: &[Bundle<'_>], consortium: &ConsortiumId, gathered: &mut ReplayAccumulator) -> Option<RosterChain> {
+fn rosters(bundles: &[Bundle<'_>], consortium: &ConsortiumId, findings: &mut Findings) -> Option<RosterChain> {
     let mut longest: Option<RosterChain> = None;
     for bundle in bundles {
-        let Some(chain) = membership::verify(bundle, consortium, &mut gathered.findings) else { continue };
+        let Some(chain) = membership::verify(bundle, consortium, findings) else { continue };
         if let Some(other) = &longest {
             // The shorter chain may end before a roster conflict was resolved, so it need only be a subset of the longer one.
             let (short, long) =
                 if chain.current().version() < other.current().version() { (&chain, other) } else { (other, &chain) };
             if let Some(twin) = short.iter().find(|roster| long.by_digest(&roster.digest()).is_none()) {
                 let what = format!("two rosters of version {}, both signed by a quorum", twin.version());
-                gathered.findings.of_bundle(Verdict::Diverged, what);
+                findings.of_bundle(Verdict::Diverged, what);
             }
         }
         let longer = longest.as_ref().is_none_or(|known| known.current().version() < chain.current().version());
@@ -350,7 +342,7 @@ fn rosters(bundles: &[Bundle<'_>], consortium: &ConsortiumId, gathered: &mut Rep
     longest
 }
 
-fn policies(bundles: &[Bundle<'_>], gathered: &mut ReplayAccumulator) -> BundleSet {
+fn policies(bundles: &[Bundle<'_>], findings: &mut Findings) -> BundleSet {
     let mut policies = BundleSet::with_baseline();
     for bundle in bundles {
         for path in bundle.below("policy/") {
@@ -360,10 +352,10 @@ fn policies(bundles: &[Bundle<'_>], gathered: &mut ReplayAccumulator) -> BundleS
                 Ok(policy) if policy_path(&policy.digest()) == path => {
                     policies.insert(policy);
                 }
-                Ok(_) => gathered
-                    .findings
-                    .of_bundle(Verdict::Invalid, format!("`{path}` does not match the digest in its name")),
-                Err(why) => gathered.findings.of_bundle(Verdict::Invalid, format!("`{path}`: {why}")),
+                Ok(_) => {
+                    findings.of_bundle(Verdict::Invalid, format!("`{path}` does not match the digest in its name"))
+                }
+                Err(why) => findings.of_bundle(Verdict::Invalid, format!("`{path}`: {why}")),
             }
         }
     }
@@ -374,8 +366,8 @@ fn policies(bundles: &[Bundle<'_>], gathered: &mut ReplayAccumulator) -> BundleS
 fn check_trust_anchors(
     request: &ReplayRequest<'_>,
     scope: &AuditScope,
-    replays: &BTreeMap<LogId, LogReplay>,
-    gathered: &mut ReplayAccumulator,
+    replays: &ReplaysByLog,
+    findings: &mut Findings,
 ) {
     for replay in replays.values() {
         let named = match &request.demand {
@@ -385,12 +377,12 @@ fn check_trust_anchors(
         let log = &replay.listed.log;
         match (named, request.consortium) {
             (Some(false), _) if replay.listed.own || scope.contains(log) => {
-                gathered.findings.of_log(Verdict::Unanchored, log, "the policy file does not list this log");
+                findings.of_log(Verdict::Unanchored, log, "the policy file does not list this log");
             }
             (Some(true), _) | (_, Some(_)) => {}
             _ => {
                 let what = "the auditor named neither the consortium nor this log: hint: `--consortium ID`";
-                gathered.findings.of_log(Verdict::Unanchored, log, what);
+                findings.of_log(Verdict::Unanchored, log, what);
             }
         }
     }

@@ -7,7 +7,7 @@ use cresset_protocol::log::bundle::BundledLog;
 
 use crate::bundle::Bundle;
 use crate::context::{ReplayAccumulator, ReplayContext};
-use crate::log::LogReplay;
+use crate::log::{LogReplay, ReplaysByLog};
 use crate::tiles::ReplayedTree;
 use crate::verdict::Verdict;
 
@@ -58,21 +58,15 @@ impl<'b> Replicas<'b> {
     }
 
     /// Replays every replica. Returns the result for each primary, merged with newer confirmations from the other replicas.
-    pub(crate) fn replay(
-        &self,
-        cx: &ReplayContext<'b>,
-        gathered: &mut ReplayAccumulator,
-    ) -> BTreeMap<LogId, LogReplay> {
+    pub(crate) fn replay(&self, cx: &ReplayContext<'b>, gathered: &mut ReplayAccumulator) -> ReplaysByLog {
         let mut replays = BTreeMap::new();
         for (log, replicas) in &self.0 {
             let Some((primary, others)) = replicas.split_first() else { continue };
             let mut counting = replay_one(cx, primary, gathered);
             for other in others {
                 // Discard the journeys and statements of secondary replicas, which would be duplicates.
-                let mut again = ReplayAccumulator {
-                    findings: std::mem::take(&mut gathered.findings),
-                    ..ReplayAccumulator::default()
-                };
+                let findings = std::mem::take(&mut gathered.findings);
+                let mut again = ReplayAccumulator { findings, ..ReplayAccumulator::default() };
                 let replay = replay_one(cx, other, &mut again);
                 gathered.findings = again.findings;
                 if let Some((counting, replay)) = counting.as_mut().zip(replay) {

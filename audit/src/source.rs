@@ -89,14 +89,16 @@ impl BundleSource for DirectoryBundle {
         }
         let file = std::fs::File::open(self.0.join(path)).map_err(|e| io(path, &e))?;
         let len = file.metadata().map_err(|e| io(path, &e))?.len();
-        if len > max as u64 {
-            return Err(SourceError::TooLarge { path: path.to_owned(), max });
-        }
+        check_size(path, len, max)?;
         let mut out = Vec::with_capacity(usize::try_from(len).unwrap_or(0));
         // The file may grow between the two calls.
         file.take(max as u64 + 1).read_to_end(&mut out).map_err(|e| io(path, &e))?;
-        if out.len() > max { Err(SourceError::TooLarge { path: path.to_owned(), max }) } else { Ok(out) }
+        check_size(path, out.len() as u64, max).map(|()| out)
     }
+}
+
+fn check_size(path: &str, len: u64, max: usize) -> Result<(), SourceError> {
+    if len > max as u64 { Err(SourceError::TooLarge { path: path.to_owned(), max }) } else { Ok(()) }
 }
 
 fn io(path: &str, error: &std::io::Error) -> SourceError {
@@ -130,14 +132,8 @@ impl BundleSource for InMemoryBundle {
     }
 
     fn read(&self, path: &str, max: usize) -> Result<Vec<u8>, SourceError> {
-        let content = self.0.get(path);
-        let content =
-            content.ok_or_else(|| SourceError::Io { path: path.to_owned(), kind: std::io::ErrorKind::NotFound })?;
-        if content.len() > max {
-            Err(SourceError::TooLarge { path: path.to_owned(), max })
-        } else {
-            Ok(content.clone())
-        }
+        let content = self.0.get(path).ok_or_else(|| io(path, &std::io::ErrorKind::NotFound.into()))?;
+        check_size(path, content.len() as u64, max).map(|()| content.clone())
     }
 }
 
@@ -156,8 +152,7 @@ impl BundleSource for AlteredBundle<'_> {
 
     fn read(&self, path: &str, max: usize) -> Result<Vec<u8>, SourceError> {
         match self.replaced.get(path) {
-            Some(content) if content.len() <= max => Ok(content.clone()),
-            Some(_) => Err(SourceError::TooLarge { path: path.to_owned(), max }),
+            Some(content) => check_size(path, content.len() as u64, max).map(|()| content.clone()),
             None => self.base.read(path, max),
         }
     }

@@ -79,7 +79,7 @@ fn compare(source: &dyn BundleSource, tile: TileId, hashes: &[NodeHash]) -> Resu
     Ok((width == TILE_WIDTH).then(|| root_over(hashes)))
 }
 
-/// A partial tile may have been replaced by the full one while the log was copied.
+/// Reads the first `width` items of a tile. Falls back to the full tile, which may have replaced the partial one during copying.
 fn read(
     source: &dyn BundleSource,
     path: impl Fn(u64) -> String,

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use cresset_protocol::membership::chain::RosterChain;
-use cresset_protocol::membership::roster::HubStatus;
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 
 use crate::words::plain;
@@ -43,12 +42,8 @@ pub(crate) fn terms(chain: &RosterChain) -> Vec<MembershipPeriod> {
         let mut before = std::mem::take(&mut open);
         for standing in member_listings(roster) {
             let at = before.remove(&standing).unwrap_or_else(|| {
-                terms.push(MembershipPeriod {
-                    standing: standing.clone(),
-                    roster: roster.version().0,
-                    since: issued,
-                    until: None,
-                });
+                let roster = roster.version().0;
+                terms.push(MembershipPeriod { standing: standing.clone(), roster, since: issued, until: None });
                 terms.len() - 1
             });
             open.insert(standing, at);
@@ -75,12 +70,7 @@ fn member_listings(roster: &VerifiedRoster) -> impl Iterator<Item = MemberListin
         roles,
     };
     let hubs = body.hubs.iter().map(move |hub| {
-        let status = match hub.status {
-            HubStatus::Active => "active",
-            HubStatus::Suspended => "suspended",
-            HubStatus::Removed => "removed",
-            HubStatus::Left => "left",
-        };
+        let status = hub.status.word();
         let roles: Vec<String> = hub.roles.iter().map(|role| plain(role)).collect();
         MemberListing { status, ..active(MemberKind::Hub, Some(hub.country.to_string()), &hub.domain, roles.join(" ")) }
     });

@@ -1,6 +1,7 @@
 //! Rebuilds a log's Merkle tree from its leaves, compares it with the stored tiles, and looks up hashes in those tiles.
 
 use std::cell::{OnceCell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use cresset_protocol::ids::{LeafIndex, LogId, NodeHash, TreeSize};
@@ -142,11 +143,8 @@ impl<'a> ReplayedTree<'a> {
     }
 
     /// The lowest index of each of these leaf hashes that is in the log.
-    pub(crate) fn find(
-        &self,
-        hashes: &std::collections::BTreeSet<NodeHash>,
-    ) -> std::collections::BTreeMap<NodeHash, u64> {
-        let mut found = std::collections::BTreeMap::new();
+    pub(crate) fn find(&self, hashes: &BTreeSet<NodeHash>) -> BTreeMap<NodeHash, u64> {
+        let mut found = BTreeMap::new();
         for number in 0..self.size.0.div_ceil(TILE_WIDTH) {
             let Some(tile) = self.tile(TileId { level: 0, index: number }) else { continue };
             for (position, hash) in (0u64..).zip(tile.hashes.iter().copied()) {

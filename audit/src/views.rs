@@ -41,7 +41,7 @@ impl PermittedView {
 /// A RELEASE whose PUBLISH leaves are still to come.
 pub(crate) struct OpenRelease {
     pub(crate) index: LeafIndex,
-    share: ReleaseShare,
+    pub(crate) share: ReleaseShare,
     /// `None` if the bundle lacks the decision table.
     views: Option<Vec<PermittedView>>,
     /// The number of views seen so far.
@@ -80,7 +80,7 @@ impl OpenRelease {
         }
     }
 
-    /// Counts a leaf without an opening as a view, if one of this kind is still expected. Returns the views that it could be.
+    /// Counts a leaf with hidden content as a PUBLISH, if one of this leaf kind is still due. Returns the views that it could be.
     pub(crate) fn unopened(&mut self, kind: LeafKind) -> Option<Vec<PermittedView>> {
         let views = self.views.as_ref().filter(|_| self.outstanding() > 0)?;
         let permitted: Vec<PermittedView> = views.iter().filter(|view| view.leaf_kind() == kind).cloned().collect();
@@ -89,10 +89,6 @@ impl OpenRelease {
             self.count(kind);
             permitted
         })
-    }
-
-    pub(crate) fn share(&self) -> &ReleaseShare {
-        &self.share
     }
 
     pub(crate) fn object(&self) -> (ObjectUuid, ObjectVersion) {

@@ -5,6 +5,7 @@ use clap::Args;
 use cresset_audit::questions::{AuditQuery, AuditQueryError, MatchFilter, QueryOutputFormat, ReleaseFilter};
 use cresset_audit::replay::RetainedData;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::object::marking::Tlp;
 
 use super::streams::print_with;
@@ -54,18 +55,6 @@ pub(super) struct MatchesArgs {
 }
 
 #[derive(Args)]
-pub(super) struct TransfersArgs {
-    #[command(flatten)]
-    asked: CommonQueryArgs,
-}
-
-#[derive(Args)]
-pub(super) struct MembersArgs {
-    #[command(flatten)]
-    asked: CommonQueryArgs,
-}
-
-#[derive(Args)]
 pub(super) struct PoliciesArgs {
     /// List the rules of each policy with their descriptions.
     #[arg(long)]
@@ -74,9 +63,9 @@ pub(super) struct PoliciesArgs {
     asked: CommonQueryArgs,
 }
 
-/// Options shared by all query commands.
+// Options shared by all query commands.
 #[derive(Args)]
-struct CommonQueryArgs {
+pub(super) struct CommonQueryArgs {
     #[command(flatten)]
     audit: AuditArgs,
     /// Print every column as CSV; the summary and the evidence go to standard error.
@@ -117,20 +106,6 @@ impl MatchesArgs {
     }
 }
 
-impl TransfersArgs {
-    pub(super) fn run(self, json: bool) -> Result<u8> {
-        let question = AuditQuery::Transfers(self.asked.audit.period());
-        self.asked.run(&question, json)
-    }
-}
-
-impl MembersArgs {
-    pub(super) fn run(self, json: bool) -> Result<u8> {
-        let question = AuditQuery::Members(self.asked.audit.period());
-        self.asked.run(&question, json)
-    }
-}
-
 impl PoliciesArgs {
     pub(super) fn run(self, json: bool) -> Result<u8> {
         let question = if self.rules { AuditQuery::Rules } else { AuditQuery::Policies };
@@ -140,6 +115,11 @@ impl PoliciesArgs {
 }
 
 impl CommonQueryArgs {
+    pub(super) fn run_for_period(self, query: fn(Period) -> AuditQuery, json: bool) -> Result<u8> {
+        let question = query(self.audit.period());
+        self.run(&question, json)
+    }
+
     fn run(mut self, question: &AuditQuery, json: bool) -> Result<u8> {
         let format = match (json, self.csv) {
             (true, true) => {

@@ -25,11 +25,8 @@ impl VerifyTilesArgs {
     pub(super) fn run(self, json: bool) -> Result<u8> {
         if !self.directory.join("checkpoint").is_file() {
             let cause = format!("`{}` contains no checkpoint", self.directory.display());
-            return Err(AuditUsageError::usage(
-                &cause,
-                "in a copy of a bucket, specify the directory DOMAIN/prov/GENERATION",
-            )
-            .into());
+            let hint = "in a copy of a bucket, specify the directory DOMAIN/prov/GENERATION";
+            return Err(AuditUsageError::usage(&cause, hint).into());
         }
         let result = static_log::verify(&DirectoryBundle::new(&self.directory), &self.rosters.chain()?);
         print(&match &result {

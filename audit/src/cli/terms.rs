@@ -110,13 +110,8 @@ impl AuditArgs {
         let examined = examine_across(&request, &options, &partners);
         bar.finish_and_clear();
         let examined = examined.map_err(|unreadable| {
-            let path = self
-                .bundles
-                .iter()
-                .chain(&self.partner_bundle)
-                .nth(unreadable.position)
-                .map_or(Path::new(""), PathBuf::as_path);
-            AuditUsageError::unreadable(path, &unreadable.fault)
+            let path = self.bundles.iter().chain(&self.partner_bundle).nth(unreadable.position);
+            AuditUsageError::unreadable(path.map_or(Path::new(""), PathBuf::as_path), &unreadable.fault)
         })?;
         if (1..self.bundles.len()).contains(&examined.report.bundles.len()) {
             eprintln!("note: the same bundle was named more than once, and counts once");
@@ -131,14 +126,8 @@ impl RequirementArgs {
             Some(path) => ConfirmationRequirement::Policy(WitnessPolicy::parse(&read_policy(path)?)?),
             None => ConfirmationRequirement::Fraction(self.confirmed_by),
         };
-        Ok(ReplayRequest {
-            sources,
-            consortium: self.consortium,
-            demand,
-            public_only: self.public_only,
-            until: self.until,
-            hubs: self.hub.clone(),
-        })
+        let Self { consortium, public_only, until, .. } = *self;
+        Ok(ReplayRequest { sources, consortium, demand, public_only, until, hubs: self.hub.clone() })
     }
 }
 

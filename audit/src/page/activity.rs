@@ -8,7 +8,7 @@ use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::object::marking::Tlp;
 
 use crate::facts::ReleaseFacts;
-use crate::history::{AuditHistory, RecipientCopy, RecipientCopyState};
+use crate::history::{AuditHistory, CopyState, RecipientCopy};
 
 pub(super) struct SharingActivity<'h> {
     pub(super) history: &'h AuditHistory,
@@ -36,7 +36,7 @@ pub(super) struct Withdrawal<'h> {
 
 /// What one recipient did about a withdrawal. Delays are in seconds, for its slowest copy.
 pub(super) struct WithdrawalCompliance<'h> {
-    pub(super) state: RecipientCopyState,
+    pub(super) state: CopyState,
     pub(super) stopped_after: Option<u64>,
     pub(super) destroyed_after: Option<u64>,
     pub(super) kept_on: Option<&'h str>,
@@ -81,19 +81,19 @@ impl<'h> SharingActivity<'h> {
     }
 
     /// The hubs whose response to any withdrawal is in this state.
-    pub(super) fn hubs_in(&self, state: RecipientCopyState) -> BTreeSet<&'h str> {
+    pub(super) fn hubs_in(&self, state: CopyState) -> BTreeSet<&'h str> {
         let hubs = self.withdrawals.iter().flat_map(|withdrawal| withdrawal.hubs_in(state));
         hubs.map(|hub| self.history.names.long(hub)).collect()
     }
 }
 
 impl<'h> Withdrawal<'h> {
-    pub(super) fn hubs_in(&self, state: RecipientCopyState) -> impl Iterator<Item = &HubId> {
+    pub(super) fn hubs_in(&self, state: CopyState) -> impl Iterator<Item = &HubId> {
         self.holders.iter().filter(move |(_, response)| response.state == state).map(|(hub, _)| hub)
     }
 
     fn note(&mut self, holding: &RecipientCopy<'h>, withdrawn: u64) {
-        if matches!(holding.state, RecipientCopyState::NoReceipt | RecipientCopyState::Refused) {
+        if matches!(holding.state, CopyState::NoReceipt | CopyState::Refused) {
             return;
         }
         let none =

@@ -4,7 +4,7 @@ use askama::Template;
 
 use super::activity::SharingActivity;
 use super::verdict::tone;
-use crate::history::RecipientCopyState;
+use crate::history::CopyState;
 use crate::report::Report;
 use crate::verdict::Verdict;
 use crate::words::{count, list};
@@ -95,13 +95,13 @@ fn of_activity(activity: &SharingActivity<'_>) -> Vec<FindingCard<'static>> {
     }
     let states = [
         (
-            RecipientCopyState::Unanswered,
+            CopyState::Unanswered,
             "open",
             "A withdrawal is not answered by",
             "Ask whether the material is still in use. A hub that was offline complies when it returns.",
         ),
         (
-            RecipientCopyState::Kept,
+            CopyState::Kept,
             "note",
             "Withdrawn material is kept on a legal ground by",
             "Ask whether that ground still applies.",

@@ -81,10 +81,8 @@ fn events(report: &Report, activity: &SharingActivity<'_>) -> Vec<(u64, String)>
     let mut alike: BTreeMap<(u64, String), BTreeSet<String>> = BTreeMap::new();
     for term in terms(&history.chain).into_iter().filter(|term| term.standing.kind == MemberKind::Hub) {
         let what = format!("Listed as {}", term.standing.status);
-        alike
-            .entry((term.since, what))
-            .or_default()
-            .insert(country(term.standing.country.as_deref(), &term.standing.name));
+        let hub = country(term.standing.country.as_deref(), &term.standing.name);
+        alike.entry((term.since, what)).or_default().insert(hub);
     }
     for log in report.logs.iter().filter(|log| log.in_scope) {
         for policy in log.policies.iter().skip(1) {
@@ -100,10 +98,8 @@ fn events(report: &Report, activity: &SharingActivity<'_>) -> Vec<(u64, String)>
     );
     for withdrawal in &activity.withdrawals {
         let owner = history.names.long(&withdrawal.owner);
-        events.push((
-            withdrawal.time,
-            format!("{owner} withdraws an item ({}).", ground(withdrawal.class).to_lowercase()),
-        ));
+        let reason = ground(withdrawal.class).to_lowercase();
+        events.push((withdrawal.time, format!("{owner} withdraws an item ({reason}).")));
     }
     events.retain(|(time, _)| activity.period.contains(UnixSeconds(*time)));
     let end = report.logs.iter().filter(|log| log.in_scope).filter_map(|log| log.newest).min();

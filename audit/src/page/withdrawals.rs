@@ -7,7 +7,7 @@ use cresset_protocol::log::leaf::WithdrawReason;
 
 use super::activity::{SharingActivity, Withdrawal, WithdrawalCompliance};
 use super::text::{self, within};
-use crate::history::RecipientCopyState;
+use crate::history::CopyState;
 use crate::names::HubNameTable;
 use crate::words::{count, list, thousands};
 
@@ -66,22 +66,19 @@ pub(super) fn render(activity: &SharingActivity<'_>) -> String {
         (_, Some(slowest)) => format!(", each within {}.", within(*slowest)),
         _ => ".".to_owned(),
     };
-    let unknown = responses().filter(|response| response.state == RecipientCopyState::Unknown).count() as u64;
+    let unknown = responses().filter(|response| response.state == CopyState::Unknown).count() as u64;
     if unknown > 0 {
         lead += &format!(" In {} the recipient's records are not available.", count(unknown, "case"));
     }
     withdrawals.sort_by_key(|withdrawal| {
-        (withdrawal.hubs_in(RecipientCopyState::Unanswered).next().is_none(), Reverse(withdrawal.time))
+        (withdrawal.hubs_in(CopyState::Unanswered).next().is_none(), Reverse(withdrawal.time))
     });
     let rows = withdrawals.iter().take(ROWS_MAX).map(|withdrawal| row(&activity.history.names, withdrawal)).collect();
     WithdrawalsSection { lead, rows, omitted: withdrawals.len().saturating_sub(ROWS_MAX) as u64 }.to_string()
 }
 
 fn has_stopped(response: &WithdrawalCompliance<'_>) -> bool {
-    matches!(
-        response.state,
-        RecipientCopyState::StoppedServing | RecipientCopyState::Kept | RecipientCopyState::Destroyed
-    )
+    matches!(response.state, CopyState::StoppedServing | CopyState::Kept | CopyState::Destroyed)
 }
 
 fn compliance(delays: &[Option<u64>]) -> Compliance {
@@ -91,24 +88,22 @@ fn compliance(delays: &[Option<u64>]) -> Compliance {
 fn row<'a>(names: &'a HubNameTable, withdrawal: &'a Withdrawal<'a>) -> WithdrawalRow<'a> {
     let responses = || withdrawal.holders.values();
     let stopped = responses().filter(|response| has_stopped(response)).map(|response| response.stopped_after);
-    let destroyed = responses()
-        .filter(|response| response.state == RecipientCopyState::Destroyed)
-        .map(|response| response.destroyed_after);
+    let destroyed =
+        responses().filter(|response| response.state == CopyState::Destroyed).map(|response| response.destroyed_after);
     let stopped = compliance(&Vec::from_iter(stopped));
     let destroyed = compliance(&Vec::from_iter(destroyed));
     let must_destroy = withdrawal.class != WithdrawReason::Error;
     let mut open = Vec::new();
     for (state, class, words) in
-        [(RecipientCopyState::Unanswered, "alert", "No response"), (RecipientCopyState::Unknown, "", "No evidence")]
+        [(CopyState::Unanswered, "alert", "No response"), (CopyState::Unknown, "", "No evidence")]
     {
         let hubs = list(withdrawal.hubs_in(state).map(|hub| names.short(hub)));
         open.extend((!hubs.is_empty()).then(|| (class, format!("{words}: {hubs}"))));
     }
-    for (hub, response) in withdrawal.holders.iter().filter(|(_, response)| response.state == RecipientCopyState::Kept)
-    {
+    for (hub, response) in withdrawal.holders.iter().filter(|(_, response)| response.state == CopyState::Kept) {
         open.push(("", format!("{} keeps it: {}", names.short(hub), response.kept_on.unwrap_or_default())));
     }
-    let waiting = list(withdrawal.hubs_in(RecipientCopyState::StoppedServing).map(|hub| names.short(hub)));
+    let waiting = list(withdrawal.hubs_in(CopyState::StoppedServing).map(|hub| names.short(hub)));
     if !waiting.is_empty() && must_destroy {
         open.push(("", format!("Not yet destroyed: {waiting}")));
     }

@@ -1,7 +1,5 @@
 //! Describes the evidence behind a query result: verdict, covered logs and limitations.
 
-use std::fmt::Write as _;
-
 use serde::Serialize;
 
 use crate::history::AuditHistory;
@@ -88,11 +86,7 @@ impl QueryEvidence {
             lines.push("Labels, named recipients, times and destruction are each hub's own signed claims.".to_owned());
         }
         lines.extend(self.titles.iter().cloned());
-        let mut text = format!("Evidence: {}, {}\n", self.verdict, self.meaning);
-        for line in lines {
-            // Writing to a String cannot fail.
-            let _ = writeln!(text, "  {line}");
-        }
-        text
+        lines.insert(0, format!("Evidence: {}, {}", self.verdict, self.meaning));
+        lines.join("\n  ") + "\n"
     }
 }

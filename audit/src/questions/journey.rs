@@ -8,7 +8,7 @@ use cresset_protocol::log::slot::ReceiptOutcome;
 
 use super::table::{AuditQueryError, QueryTable, listed, time};
 use crate::facts::{LeafEvent, LeafEventKind, ReleaseFacts};
-use crate::history::{AuditHistory, LogHistory, RecipientCopy, RecipientCopyState};
+use crate::history::{AuditHistory, CopyState, LogHistory, RecipientCopy};
 use crate::names::HubNameTable;
 use crate::report::Report;
 use crate::transfers::{ExportedItem, LogTransfers, TransferLedger};
@@ -19,7 +19,7 @@ const MAIN_COLUMNS: &[&str] = &["time", "hub", "version", "step", "detail"];
 
 /// The kind of a step. Steps within the same second are listed in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum JourneyRowKind {
+enum RowKind {
     Imported,
     Approved,
     Decided,
@@ -39,7 +39,7 @@ enum JourneyRowKind {
 
 struct JourneyRow {
     time: u64,
-    kind: JourneyRowKind,
+    kind: RowKind,
     /// The hub that logged the step, at index `leaf`.
     hub: HubId,
     leaf: u64,
@@ -56,7 +56,7 @@ struct ConsortiumJourney<'h> {
     partner: Option<&'h str>,
     releases: Vec<(&'h LogHistory, &'h ReleaseFacts)>,
     steps: Vec<JourneyRow>,
-    states: BTreeMap<&'h str, RecipientCopyState>,
+    states: BTreeMap<&'h str, CopyState>,
 }
 
 pub(super) fn table<'h>(
@@ -79,7 +79,7 @@ pub(super) fn table<'h>(
         )));
     }
     // List the sending consortium first, even if both sides' steps have the same time.
-    sides.sort_by_key(|side| !side.steps.iter().any(|step| step.kind == JourneyRowKind::Transferred));
+    sides.sort_by_key(|side| !side.steps.iter().any(|step| step.kind == RowKind::Transferred));
     let releases: Vec<_> = sides.iter().flat_map(|side| side.releases.iter().copied()).collect();
     let format = releases.iter().rev().find_map(|(_, release)| release.format.as_deref());
     let title = releases.iter().find_map(|(log, _)| report.titles.get(&log.id, object));
@@ -112,7 +112,7 @@ impl<'h> ConsortiumJourney<'h> {
         let mut releases = history.all_releases();
         releases.retain(|(_, release)| release.object == *object);
         let mut steps = crossings(&history.transfers, object);
-        let mut states: BTreeMap<&str, RecipientCopyState> = BTreeMap::new();
+        let mut states: BTreeMap<&str, CopyState> = BTreeMap::new();
         for (log, release) in &releases {
             let holdings = history.holdings(log, release);
             steps.extend(decision(names, log, release, &holdings));
@@ -126,8 +126,7 @@ impl<'h> ConsortiumJourney<'h> {
         // Remove duplicates: each view has its own withdrawal and erasure leaf, and a hub may repeat statements after a restore.
         let mut seen = BTreeSet::new();
         steps.retain(|step| {
-            step.kind <= JourneyRowKind::Withheld
-                || seen.insert((step.hub, step.version, step.kind, step.detail.clone()))
+            step.kind <= RowKind::Withheld || seen.insert((step.hub, step.version, step.kind, step.detail.clone()))
         });
         Self { history, partner, releases, steps, states }
     }
@@ -135,17 +134,17 @@ impl<'h> ConsortiumJourney<'h> {
     fn summary(&self) -> String {
         let names = &self.history.names;
         // Use the latest step for each hub and partner, because an object can be exported several times.
-        let latest = |kind: JourneyRowKind, verb: &str| {
+        let latest = |kind: RowKind, verb: &str| {
             let of_kind = self.steps.iter().filter(|step| step.kind == kind);
             let last = BTreeMap::from_iter(of_kind.map(|step| ((names.short(&step.hub), step.abroad), step)));
             Vec::from_iter(last.into_iter().map(|((hub, _), step)| format!("{hub} {verb} {}.", step.detail)))
         };
-        let mut lines = latest(JourneyRowKind::Imported, "imported it");
+        let mut lines = latest(RowKind::Imported, "imported it");
         if !self.releases.is_empty() {
             lines.push(summary(names, &self.releases, &self.steps, &self.states));
         }
-        lines.extend(latest(JourneyRowKind::Transferred, "transferred it"));
-        lines.extend(latest(JourneyRowKind::WithdrawalTransferred, "transferred its withdrawal"));
+        lines.extend(latest(RowKind::Transferred, "transferred it"));
+        lines.extend(latest(RowKind::WithdrawalTransferred, "transferred its withdrawal"));
         let place = self.partner.map(|partner| format!("In `{partner}`: ")).unwrap_or_default();
         format!("{place}{}", lines.join("\n"))
     }
@@ -158,20 +157,14 @@ fn crossings(ledger: &TransferLedger, object: &ObjectUuid) -> Vec<JourneyRow> {
         for export in records.exports.iter().filter(|export| export.object == *object) {
             let to = format!("to `{}` in file {}", ledger.name(&export.receiver.consortium), export.file);
             let (kind, detail) = match export.item {
-                ExportedItem::View { .. } => (JourneyRowKind::Transferred, to),
+                ExportedItem::View { .. } => (RowKind::Transferred, to),
                 ExportedItem::Withdrawal(class) => {
-                    (JourneyRowKind::WithdrawalTransferred, format!("{to}, as {}", class_name(class)))
+                    (RowKind::WithdrawalTransferred, format!("{to}, as {}", class_name(class)))
                 }
             };
-            steps.push(JourneyRow {
-                time: export.time,
-                kind,
-                hub: *hub,
-                leaf: export.leaf,
-                version: export.version.0,
-                detail,
-                abroad: Some(export.receiver.consortium),
-            });
+            let abroad = Some(export.receiver.consortium);
+            let version = export.version.0;
+            steps.push(JourneyRow { time: export.time, kind, hub: *hub, leaf: export.leaf, version, detail, abroad });
         }
         for ((_, version, _), import) in records.imports.iter().filter(|((uuid, ..), _)| uuid == object) {
             let origin = ledger.origin_of(import).map(|origin| format!("{origin} in ")).unwrap_or_default();
@@ -185,7 +178,7 @@ fn crossings(ledger: &TransferLedger, object: &ObjectUuid) -> Vec<JourneyRow> {
             let abroad = Some(import.partner);
             steps.push(JourneyRow {
                 time,
-                kind: JourneyRowKind::Imported,
+                kind: RowKind::Imported,
                 hub: *hub,
                 leaf,
                 version: version.0,
@@ -216,7 +209,7 @@ fn summary(
     names: &HubNameTable,
     releases: &[(&LogHistory, &ReleaseFacts)],
     steps: &[JourneyRow],
-    states: &BTreeMap<&str, RecipientCopyState>,
+    states: &BTreeMap<&str, CopyState>,
 ) -> String {
     let owners = list(releases.iter().map(|(log, _)| names.short(&log.hub)).collect::<BTreeSet<_>>());
     let recipients = if states.is_empty() { "nobody".to_owned() } else { list(states.keys()) };
@@ -240,12 +233,11 @@ fn summary(
         };
         steps.iter().rfind(by_owner).map(|last| (what, when(last.time)))
     };
-    sentences.extend(owners_did(JourneyRowKind::Withdrew).map(|(what, time)| format!("It withdrew {what} at {time}.")));
-    sentences
-        .extend(owners_did(JourneyRowKind::Destroyed).map(|(what, time)| format!("It destroyed {what} at {time}.")));
-    let mut by_state: BTreeMap<RecipientCopyState, Vec<&str>> = BTreeMap::new();
+    sentences.extend(owners_did(RowKind::Withdrew).map(|(what, time)| format!("It withdrew {what} at {time}.")));
+    sentences.extend(owners_did(RowKind::Destroyed).map(|(what, time)| format!("It destroyed {what} at {time}.")));
+    let mut by_state: BTreeMap<CopyState, Vec<&str>> = BTreeMap::new();
     states.iter().for_each(|(hub, state)| by_state.entry(*state).or_default().push(hub));
-    let destroyed = by_state.remove(&RecipientCopyState::Destroyed).map_or("none".to_owned(), list);
+    let destroyed = by_state.remove(&CopyState::Destroyed).map_or("none".to_owned(), list);
     let lines = by_state.into_iter().rev().map(|(state, hubs)| format!("\n  {}: {}", state.name(), list(hubs)));
     format!("{} The recipients' copies:\n  destroyed: {destroyed}{}", sentences.join(" "), lines.collect::<String>())
 }
@@ -257,37 +249,25 @@ fn decision(
     release: &ReleaseFacts,
     holdings: &[RecipientCopy<'_>],
 ) -> Vec<JourneyRow> {
-    let step = |kind, detail| JourneyRow {
-        time: release.time,
-        kind,
-        hub: log.hub,
-        leaf: release.leaf,
-        version: release.version.0,
-        detail,
-        abroad: None,
-    };
+    let ReleaseFacts { time, leaf, version, .. } = *release;
+    let step = |kind, detail| JourneyRow { time, kind, hub: log.hub, leaf, version: version.0, detail, abroad: None };
     let Some(reasons) = &release.reasons else { return Vec::new() };
     let mut steps = Vec::new();
     let mut decided = vec![count(release.units, "unit")];
     if let Some(approval) = &reasons.approval {
         decided.push(format!("published by user {}", approval.publisher));
-        let approvers = approval.approvers.iter();
-        steps.extend(
-            approvers.map(|by| JourneyRow {
-                time: by.at.0,
-                ..step(JourneyRowKind::Approved, format!("by user {}", by.user))
-            }),
-        );
+        for by in &approval.approvers {
+            steps.push(JourneyRow { time: by.at.0, ..step(RowKind::Approved, format!("by user {}", by.user)) });
+        }
     }
     decided.extend(reasons.overrides.map(|overrides| overrides.to_string()));
-    decided.push(
-        if reasons.is_confirmed { "the replay confirms every decision" } else { "NOT confirmed by the replay" }
-            .to_owned(),
-    );
-    steps.push(step(JourneyRowKind::Decided, decided.join("; ")));
+    let result =
+        if reasons.is_confirmed { "the replay confirms every decision" } else { "NOT confirmed by the replay" };
+    decided.push(result.to_owned());
+    steps.push(step(RowKind::Decided, decided.join("; ")));
 
     let rules = |hub: &HubId| reasons.withheld.get(hub).filter(|rules| !rules.is_empty()).map(list);
-    let mut alike: BTreeMap<(JourneyRowKind, String), Vec<&str>> = BTreeMap::new();
+    let mut alike: BTreeMap<(RowKind, String), Vec<&str>> = BTreeMap::new();
     for holding in holdings {
         let named = if holding.is_named { "named" } else { "not named" };
         let what = match (holding.units, rules(&holding.hub)) {
@@ -295,18 +275,16 @@ fn decision(
             (Some(units), None) => count(units, "unit"),
             (Some(units), Some(rules)) => format!("{}, the rest withheld by {rules}", count(units, "unit")),
         };
-        alike
-            .entry((JourneyRowKind::Gave, format!("({named}): {}, {what}", holding.tlp)))
-            .or_default()
-            .push(names.short(&holding.hub));
+        let detail = format!("({named}): {}, {what}", holding.tlp);
+        alike.entry((RowKind::Gave, detail)).or_default().push(names.short(&holding.hub));
     }
     for hub in reasons.withheld.keys().filter(|hub| holdings.iter().all(|holding| holding.hub != **hub)) {
         let why = rules(hub).map_or("(nothing was published)".to_owned(), |rules| format!("by {rules}"));
-        alike.entry((JourneyRowKind::Withheld, why)).or_default().push(names.short(hub));
+        alike.entry((RowKind::Withheld, why)).or_default().push(names.short(hub));
     }
     steps.extend(alike.into_iter().map(|((kind, what), mut hubs)| {
         hubs.sort_unstable();
-        step(kind, format!("{} {} {what}", if kind == JourneyRowKind::Gave { "to" } else { "from" }, list(hubs)))
+        step(kind, format!("{} {} {what}", if kind == RowKind::Gave { "to" } else { "from" }, list(hubs)))
     }));
     steps
 }
@@ -315,33 +293,26 @@ impl JourneyRow {
     fn of(names: &HubNameTable, event: &LeafEvent, release: &ReleaseFacts) -> Self {
         let text = |text: &Option<Box<str>>| text.as_deref().unwrap_or_default().to_owned();
         let (kind, detail) = match &event.kind {
-            LeafEventKind::Received(ReceiptOutcome::Admitted, _) => (JourneyRowKind::Received, String::new()),
-            LeafEventKind::Received(ReceiptOutcome::Held, reason) => (JourneyRowKind::Held, text(reason)),
+            LeafEventKind::Received(ReceiptOutcome::Admitted, _) => (RowKind::Received, String::new()),
+            LeafEventKind::Received(ReceiptOutcome::Held, reason) => (RowKind::Held, text(reason)),
             LeafEventKind::Received(ReceiptOutcome::RefusedByPolicy | ReceiptOutcome::RefusedInvalid, reason) => {
-                (JourneyRowKind::Refused, text(reason))
+                (RowKind::Refused, text(reason))
             }
-            LeafEventKind::Withdrawn(class, None) => (JourneyRowKind::Withdrew, class_name(*class).to_owned()),
+            LeafEventKind::Withdrawn(class, None) => (RowKind::Withdrew, class_name(*class).to_owned()),
             LeafEventKind::Withdrawn(class, Some(reason)) => {
-                (JourneyRowKind::Withdrew, format!("{}: {reason}", class_name(*class)))
+                (RowKind::Withdrew, format!("{}: {reason}", class_name(*class)))
             }
-            LeafEventKind::Served(hub) => (JourneyRowKind::Served, format!("the content to {}", names.short(hub))),
-            LeafEventKind::StoppedServing => (JourneyRowKind::Stopped, String::new()),
-            LeafEventKind::Kept(ground) => (JourneyRowKind::Kept, ground.to_string()),
-            LeafEventKind::Destroyed(cause) => (JourneyRowKind::Destroyed, cause_in_words(*cause).to_owned()),
+            LeafEventKind::Served(hub) => (RowKind::Served, format!("the content to {}", names.short(hub))),
+            LeafEventKind::StoppedServing => (RowKind::Stopped, String::new()),
+            LeafEventKind::Kept(ground) => (RowKind::Kept, ground.to_string()),
+            LeafEventKind::Destroyed(cause) => (RowKind::Destroyed, cause_in_words(*cause).to_owned()),
         };
-        Self {
-            time: event.time,
-            kind,
-            hub: event.by,
-            leaf: event.leaf,
-            version: release.version.0,
-            detail,
-            abroad: None,
-        }
+        let LeafEvent { time, by: hub, leaf, .. } = *event;
+        Self { time, kind, hub, leaf, version: release.version.0, detail, abroad: None }
     }
 }
 
-impl JourneyRowKind {
+impl RowKind {
     const fn name(self) -> &'static str {
         match self {
             Self::Imported => "imported",
@@ -351,14 +322,14 @@ impl JourneyRowKind {
             Self::Decided => "decided",
             Self::Gave => "gave",
             Self::Withheld => "withheld",
-            Self::Held => RecipientCopyState::Held.name(),
-            Self::Refused => RecipientCopyState::Refused.name(),
-            Self::Received => RecipientCopyState::Received.name(),
+            Self::Held => CopyState::Held.name(),
+            Self::Refused => CopyState::Refused.name(),
+            Self::Received => CopyState::Received.name(),
             Self::Served => "served",
             Self::Withdrew => "withdrew",
-            Self::Stopped => RecipientCopyState::StoppedServing.name(),
-            Self::Kept => RecipientCopyState::Kept.name(),
-            Self::Destroyed => RecipientCopyState::Destroyed.name(),
+            Self::Stopped => CopyState::StoppedServing.name(),
+            Self::Kept => CopyState::Kept.name(),
+            Self::Destroyed => CopyState::Destroyed.name(),
         }
     }
 }

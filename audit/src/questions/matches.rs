@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::log::bundle_signature::Period;
 
-use super::table::{AuditQueryError, QueryTable, Row, admits, listed, time};
+use super::table::{AuditQueryError, QueryTable, Row, RowGenerator, admits, listed, time};
 use crate::facts::ReleaseFacts;
 use crate::history::{AuditHistory, LogHistory};
-use crate::matching::{MatchMessageSummary, MatchSummaryKind};
+use crate::matching::{MatchKind, MatchSummary};
 use crate::names::HubNameTable;
 use crate::report::Report;
 use crate::words::{count, list, thousands, when};
@@ -34,9 +34,9 @@ pub struct MatchFilter {
 }
 
 /// A message between two hubs. An offer is a single row without `asker`, regardless of how many hubs receive it.
-struct MatchMessageRow<'h> {
+struct MatchRow<'h> {
     release: &'h ReleaseFacts,
-    message: MatchMessageSummary,
+    message: MatchSummary,
     asker: Option<HubId>,
     holder: HubId,
 }
@@ -64,10 +64,10 @@ pub(super) fn table<'h>(
     let holders = find(&filter.holders)?;
     let mut releases = history.all_releases();
     releases.retain(|(_, release)| filter.period.contains(UnixSeconds(release.time)));
-    let is_wanted = |line: &MatchMessageRow<'_>| {
+    let is_wanted = |line: &MatchRow<'_>| {
         admits(&holders, &line.holder) && line.asker.map_or(askers.is_empty(), |asker| admits(&askers, &asker))
     };
-    let lines: Vec<MatchMessageRow<'h>> =
+    let lines: Vec<MatchRow<'h>> =
         releases.into_iter().flat_map(|(log, release)| lines_of(log, release)).filter(is_wanted).collect();
     let totals = totals(names, &lines);
     let summary = summary(history, report, &lines, &totals);
@@ -75,28 +75,22 @@ pub(super) fn table<'h>(
         let rows = listed(totals.iter().map(|(key, total)| daily_row(*key, total)).collect());
         return Ok(QueryTable { summary, columns: DAILY_COLUMNS, main_columns: DAILY_COLUMNS, rows });
     }
-    Ok(QueryTable {
-        summary,
-        columns: COLUMNS,
-        main_columns: MAIN_COLUMNS,
-        rows: Box::new(move |sink| lines.iter().try_for_each(|line| sink(&row(names, line)))),
-    })
+    let rows: RowGenerator<'h> = Box::new(move |sink| lines.iter().try_for_each(|line| sink(&row(names, line))));
+    Ok(QueryTable { summary, columns: COLUMNS, main_columns: MAIN_COLUMNS, rows })
 }
 
-fn lines_of<'h>(log: &LogHistory, release: &'h ReleaseFacts) -> Vec<MatchMessageRow<'h>> {
+fn lines_of<'h>(log: &LogHistory, release: &'h ReleaseFacts) -> Vec<MatchRow<'h>> {
     let Some(message) = release.message else { return Vec::new() };
-    let line = |asker, holder| MatchMessageRow { release, message, asker, holder };
+    let line = |asker, holder| MatchRow { release, message, asker, holder };
     let recipients = release.portions.iter().flat_map(|portion| portion.hubs.iter().copied());
     match message.kind {
-        MatchSummaryKind::Offer => vec![line(None, log.hub)],
-        MatchSummaryKind::Query => recipients.map(|holder| line(Some(log.hub), holder)).collect(),
-        MatchSummaryKind::Answer | MatchSummaryKind::Refusal => {
-            recipients.map(|asker| line(Some(asker), log.hub)).collect()
-        }
+        MatchKind::Offer => vec![line(None, log.hub)],
+        MatchKind::Query => recipients.map(|holder| line(Some(log.hub), holder)).collect(),
+        MatchKind::Answer | MatchKind::Refusal => recipients.map(|asker| line(Some(asker), log.hub)).collect(),
     }
 }
 
-fn totals<'h>(names: &'h HubNameTable, lines: &[MatchMessageRow<'_>]) -> DailyMatchCounts<'h> {
+fn totals<'h>(names: &'h HubNameTable, lines: &[MatchRow<'_>]) -> DailyMatchCounts<'h> {
     let mut totals = DailyMatchCounts::new();
     for line in lines {
         let Some(asker) = &line.asker else { continue };
@@ -104,39 +98,34 @@ fn totals<'h>(names: &'h HubNameTable, lines: &[MatchMessageRow<'_>]) -> DailyMa
         let total = totals.entry(key).or_default();
         let size = line.message.size;
         match line.message.kind {
-            MatchSummaryKind::Query => (total.queries, total.asked) = (total.queries + 1, total.asked + size),
-            MatchSummaryKind::Answer => (total.answers, total.answered) = (total.answers + 1, total.answered + size),
-            MatchSummaryKind::Refusal => total.refusals += 1,
-            MatchSummaryKind::Offer => {}
+            MatchKind::Query => (total.queries, total.asked) = (total.queries + 1, total.asked + size),
+            MatchKind::Answer => (total.answers, total.answered) = (total.answers + 1, total.answered + size),
+            MatchKind::Refusal => total.refusals += 1,
+            MatchKind::Offer => {}
         }
     }
     totals
 }
 
-fn summary(
-    history: &AuditHistory,
-    report: &Report,
-    lines: &[MatchMessageRow<'_>],
-    totals: &DailyMatchCounts<'_>,
-) -> String {
+fn summary(history: &AuditHistory, report: &Report, lines: &[MatchRow<'_>], totals: &DailyMatchCounts<'_>) -> String {
     let senders: BTreeSet<&str> = history.senders().iter().map(|hub| history.names.short(hub)).collect();
     if senders.is_empty() {
         return "Unknown: no bundle has a hub's own records.".to_owned();
     }
-    let sent = |kind: MatchSummaryKind| {
+    let sent = |kind: MatchKind| {
         let of_kind = lines.iter().filter(|line| line.message.kind == kind);
         of_kind.map(|line| line.release.object).collect::<BTreeSet<_>>().len() as u64
     };
-    let queries = sent(MatchSummaryKind::Query);
+    let queries = sent(MatchKind::Query);
     let scope = report.narrowed_to().map(|scope| format!(" ({scope})")).unwrap_or_default();
     let mut text = format!(
         "{} sent {}, {} {}, {} and {}{scope}.",
         list(senders),
-        count(sent(MatchSummaryKind::Offer), "offer"),
+        count(sent(MatchKind::Offer), "offer"),
         thousands(queries),
         if queries == 1 { "query" } else { "queries" },
-        count(sent(MatchSummaryKind::Answer), "answer"),
-        count(sent(MatchSummaryKind::Refusal), "refusal"),
+        count(sent(MatchKind::Answer), "answer"),
+        count(sent(MatchKind::Refusal), "refusal"),
     );
     let busiest = totals.iter().filter(|(_, total)| total.answered > 0).max_by_key(|(_, total)| total.answered);
     if let Some(((day, asker, holder), total)) = busiest {
@@ -147,7 +136,7 @@ fn summary(
     text + "\nSizes include padding. The records hold neither the values nor whether any matched."
 }
 
-fn row(names: &HubNameTable, line: &MatchMessageRow<'_>) -> Row {
+fn row(names: &HubNameTable, line: &MatchRow<'_>) -> Row {
     vec![
         time(line.release.time),
         line.message.kind.name().into(),

@@ -16,16 +16,15 @@ pub(super) fn table<'h>(history: &AuditHistory, report: &Report, period: &Period
     let terms = terms(&history.chain).into_iter().filter(|term| overlaps(period, term.since, term.until));
     let mut rows: Vec<Row> = terms.map(row).collect();
     let suspensions = report.rosters.iter().flat_map(|rosters| &rosters.suspensions);
-    rows.extend(suspensions.filter(|suspension| overlaps(period, suspension.from, Some(suspension.until))).map(
-        |suspension| {
-            let country = roster.hub_by_domain(&suspension.hub).map(|hub| hub.country.to_string());
-            let name = suspension.hub.as_str();
-            let note = format!("by {}: {}", suspension.officer, suspension.reason);
-            let since = time(suspension.from);
-            let until = time(suspension.until);
-            vec!["hub".into(), country.into(), name.into(), "suspended".into(), since, until, Value::Null, note.into()]
-        },
-    ));
+    for suspension in suspensions.filter(|suspension| overlaps(period, suspension.from, Some(suspension.until))) {
+        let country = roster.hub_by_domain(&suspension.hub).map(|hub| hub.country.to_string());
+        let name = suspension.hub.as_str();
+        let note = format!("by {}: {}", suspension.officer, suspension.reason);
+        let since = time(suspension.from);
+        let until = time(suspension.until);
+        let status = "suspended".into();
+        rows.push(vec!["hub".into(), country.into(), name.into(), status, since, until, Value::Null, note.into()]);
+    }
     let body = roster.body();
     let summary = format!(
         "The newest roster of \"{}\" is version {} of {}: {}, {} and {}.",

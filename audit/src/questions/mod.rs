@@ -62,7 +62,7 @@ impl AuditQuery {
     /// Answers from a replay that retained the [needed data](Self::needs). With `unverified`, even failed bundles yield rows.
     ///
     /// # Errors
-    /// Returns a [`AuditQueryError`] for an unknown hub or object.
+    /// Returns an [`AuditQueryError`] for an unknown hub or object.
     pub fn answer<'e>(
         &'e self,
         examined: &'e ReplayOutput,
@@ -75,13 +75,8 @@ impl AuditQuery {
         let evidence = QueryEvidence::of(report, about_objects);
         let Some(history) = history.as_ref().filter(|_| is_sound || unverified) else {
             let remedy = if history.is_some() { " `--unverified` shows what the records claim." } else { "" };
-            let summary = format!("No answer: the verdict on these bundles is {verdict}.{remedy}");
-            return Ok(AuditQueryResult {
-                question: self.name(),
-                is_answered: false,
-                table: QueryTable::empty(summary),
-                evidence,
-            });
+            let table = QueryTable::empty(format!("No answer: the verdict on these bundles is {verdict}.{remedy}"));
+            return Ok(AuditQueryResult { question: self.name(), is_answered: false, table, evidence });
         };
         let mut table = match self {
             Self::Releases(filter) => releases::table(history, filter, report)?,

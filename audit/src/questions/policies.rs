@@ -52,17 +52,13 @@ pub(super) fn table<'h>(
     let terms = in_force(history, report, period, hubs)?;
     let row = |HubPolicyPeriod { hub, policy, until }: &HubPolicyPeriod<'_>| -> Row {
         let unknown = |digest: &str| format!("{} (text not available)", digest.get(..DIGITS_SHOWN).unwrap_or(digest));
-        let names: Vec<String> = policy
-            .bundles
-            .iter()
-            .map(|bundle| bundle.name.clone().unwrap_or_else(|| unknown(&bundle.digest)))
-            .collect();
+        let names = policy.bundles.iter().map(|bundle| bundle.name.clone().unwrap_or_else(|| unknown(&bundle.digest)));
         let digests: Vec<&str> = policy.bundles.iter().map(|bundle| bundle.digest.as_str()).collect();
         vec![
             history.names.short(hub).into(),
             time(policy.time),
             time(*until),
-            names.join(", ").into(),
+            Vec::from_iter(names).join(", ").into(),
             history.names.domain(hub).into(),
             digests.join(" ").into(),
             policy.engine.as_str().into(),
@@ -78,12 +74,8 @@ pub(super) fn table<'h>(
         count(bundles.len() as u64, "policy bundle"),
         omitted(report)
     );
-    Ok(QueryTable {
-        summary,
-        columns: COLUMNS,
-        main_columns: MAIN_COLUMNS,
-        rows: listed(terms.iter().map(row).collect()),
-    })
+    let rows = listed(terms.iter().map(row).collect());
+    Ok(QueryTable { summary, columns: COLUMNS, main_columns: MAIN_COLUMNS, rows })
 }
 
 pub(super) fn rules<'h>(
@@ -111,13 +103,8 @@ pub(super) fn rules<'h>(
             let rows = engine.rules().filter(|rule| rule.layer == layer).map(|rule| {
                 let clause = rule.clause.as_deref().map(plain);
                 let words = plain(&rule.words);
-                vec![
-                    bundle.name.clone().into(),
-                    plain(&rule.id).into(),
-                    clause.into(),
-                    words.into(),
-                    bundle.digest.as_str().into(),
-                ]
+                let digest = bundle.digest.as_str();
+                vec![bundle.name.clone().into(), plain(&rule.id).into(), clause.into(), words.into(), digest.into()]
             });
             rules.insert((at, &bundle.name, *digest), rows.collect());
         }

@@ -81,10 +81,8 @@ fn summary(history: &AuditHistory, report: &Report) -> String {
         let absent = partner.served_by.iter().filter(|hub| !senders.contains(hub));
         let absent = list(absent.map(|hub| history.names.short(hub)));
         if !absent.is_empty() {
-            lines.push(format!(
-                "Unknown: what {absent} exchanged with `{}`. Add the bundle of each such hub.",
-                partner.name
-            ));
+            let name = &partner.name;
+            lines.push(format!("Unknown: what {absent} exchanged with `{name}`. Add the bundle of each such hub."));
         }
     }
     lines.join("\n")

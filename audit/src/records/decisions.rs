@@ -11,30 +11,20 @@ use cresset_protocol::object::publish_share::PublishShare;
 
 use super::{IndexedLeaf, RecordChecker};
 use crate::attachments::FetchRecord;
-use crate::context::ReplayAccumulator;
 use crate::facts::CheckedDecisionTable;
-use crate::matching::MatchMessageSummary;
+use crate::matching::MatchSummary;
 use crate::release::judge;
 use crate::views::OpenRelease;
 use crate::words::{chain, format_name, plain};
 
 impl RecordChecker<'_, '_> {
-    pub(super) fn release(
-        &mut self,
-        at: &IndexedLeaf<'_>,
-        opening: &Opening,
-        audit: Option<&[u8]>,
-        gathered: &mut ReplayAccumulator,
-    ) {
-        let share = match ReleaseShare::decode(&opening.share) {
-            Ok(share) => share,
-            Err(error) => return self.invalid(at, gathered, chain(&error)),
-        };
+    pub(super) fn release(&mut self, at: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {
+        let Some(share) = self.or_invalid(at, ReleaseShare::decode(&opening.share)) else { return };
         if let Some(fault) = self.out.policies.fault(&share, self.cx.chain.as_ref(), &self.cx.policies) {
-            self.invalid(at, gathered, fault.to_owned());
+            self.invalid(at, fault);
         }
         if let Some(fault) = self.roster_order.check_release(share.roster_version, at.leaf.time) {
-            self.invalid(at, gathered, fault);
+            self.invalid(at, fault);
         }
         self.roster_order.note(share.roster_version, share.roster_digest, at.index, at.leaf.time);
         self.out.alerts.note_release(at.index, at.leaf.time.0, &share);
@@ -45,8 +35,8 @@ impl RecordChecker<'_, '_> {
         let judged = judge(LeafIndex(at.index), at.leaf, share, audit, origin.as_ref(), roster, policies);
         for (verdict, what) in judged.faults {
             match audit {
-                Some(_) => gathered.findings.of_leaf(verdict, &self.log, at.index, plain(&what)),
-                None => self.not_shown(at.index, gathered, &what),
+                Some(_) => self.gathered.findings.of_leaf(verdict, &self.log, at.index, plain(&what)),
+                None => self.not_shown(at.index, &what),
             }
         }
         match judged.decisions {
@@ -59,7 +49,7 @@ impl RecordChecker<'_, '_> {
         if let Some((audit, bytes)) = judged.table.as_ref().zip(audit) {
             self.note_container(audit);
             let table = CheckedDecisionTable { audit, bytes, is_confirmed: judged.decisions.is_some() };
-            self.out.facts.release((at.index, at.leaf.time.0), judged.open.share(), &table);
+            self.out.facts.release(at.index, at.leaf.time.0, &judged.open.share, &table);
         }
         let (left_out, decided) = &judged.left_out;
         let mut words = plain(&judged.words);
@@ -68,56 +58,44 @@ impl RecordChecker<'_, '_> {
             let name = name.unwrap_or_else(|| hub.to_string());
             words.push_str(&format!("; {name} left out, {}", self.cx.suspensions.reason(hub, *decided)));
         }
-        if let Some(imported) = audit.and_then(|table| self.kept_import(at, judged.open.share(), table, gathered)) {
+        if let Some(imported) = audit.and_then(|table| self.kept_import(at, &judged.open.share, table)) {
             words.push_str(&format!("; {imported}"));
         }
-        gathered.journeys.leaf(key, &self.by, at.index, at.leaf.time, words);
-        self.out.attachments.note_release((key.1, at.index), judged.open.share().views, judged.open.hubs());
+        self.gathered.journeys.leaf(key, &self.by, at.index, at.leaf.time, words);
+        self.out.attachments.note_release((key.1, at.index), judged.open.share.views, judged.open.hubs());
         self.releases.insert(at.leaf.commitment, judged.open);
         self.current_release = Some(at.leaf.commitment);
         self.close_if_complete(&at.leaf.commitment);
     }
 
-    pub(super) fn publish(
-        &mut self,
-        at: &IndexedLeaf<'_>,
-        opening: &Opening,
-        audit: Option<&[u8]>,
-        gathered: &mut ReplayAccumulator,
-    ) {
-        let share = match PublishShare::from_bytes(&opening.share) {
-            Ok(share) => share,
-            Err(error) => return self.invalid(at, gathered, chain(&error)),
-        };
+    pub(super) fn publish(&mut self, at: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {
+        let Some(share) = self.or_invalid(at, PublishShare::from_bytes(&opening.share)) else { return };
         let key = (self.log, share.uuid, share.version);
         let how = if at.leaf.kind == LeafKind::Publish { "to an audience" } else { "to named hubs only" };
         let marking = &share.marking;
         let format = format_name(&share.media_type);
-        let imported = self.import(at, &share, gathered).map(|words| format!("; {words}")).unwrap_or_default();
-        let message = MatchMessageSummary::of(&share);
+        let imported = self.import(at, &share).map(|words| format!("; {words}")).unwrap_or_default();
+        let message = MatchSummary::of(&share);
         // Omit private-matching messages: they go to every hub daily, and would crowd shared objects out of the report.
-        if message.is_some() && gathered.journeys.forget(&key) {
+        if message.is_some() && self.gathered.journeys.forget(&key) {
             self.out.counts.matching_views += 1;
         } else {
             let what = format!("view published {how}, {} {}, format {format}{imported}", marking.tlp, marking.pap);
-            gathered.journeys.leaf(key, &self.by, at.index, at.leaf.time, what);
+            self.gathered.journeys.leaf(key, &self.by, at.index, at.leaf.time, what);
         }
         self.audiences.note_view(at.index);
         let Some(audit) = audit else {
-            self.unopened_view(at, gathered);
+            self.unopened_view(at);
             let what = "the audit part of this PUBLISH, which names its RELEASE, is not shown";
-            return self.not_shown(at.index, gathered, what);
+            return self.not_shown(at.index, what);
         };
-        let audit = match PublishAudit::decode(audit) {
-            Ok(audit) => audit,
-            Err(error) => return self.invalid(at, gathered, chain(&error)),
-        };
+        let Some(audit) = self.or_invalid(at, PublishAudit::decode(audit)) else { return };
         let Some(release) = self.releases.get_mut(&audit.release) else {
             // If openings are missing, the RELEASE may be among them, so its absence does not prove a violation.
             return if self.is_all_shown() {
-                self.invalid(at, gathered, "no RELEASE before it permits this PUBLISH".to_owned())
+                self.invalid(at, "no RELEASE before it permits this PUBLISH")
             } else {
-                self.not_shown(at.index, gathered, "the RELEASE of this PUBLISH is not shown")
+                self.not_shown(at.index, "the RELEASE of this PUBLISH is not shown")
             };
         };
         self.out.facts.view(release.index.0, at.index, Some((marking.tlp, format.as_str())), message);
@@ -125,13 +103,13 @@ impl RecordChecker<'_, '_> {
         let permitted = release.publish(&share, &audit, at.leaf.kind);
         self.close_if_complete(&audit.release);
         match permitted {
-            Ok(permitted) => self.audiences.view(at.index, at.header, permitted, &mut gathered.findings),
-            Err(fault) => self.invalid(at, gathered, fault.to_owned()),
+            Ok(permitted) => self.audiences.view(at.index, at.header, permitted, &mut self.gathered.findings),
+            Err(fault) => self.invalid(at, fault),
         }
     }
 
-    /// Counts a leaf whose RELEASE is unknown as a view of the current RELEASE, if that still expects a view.
-    pub(super) fn unopened_view(&mut self, at: &IndexedLeaf<'_>, gathered: &mut ReplayAccumulator) {
+    /// Counts a leaf whose content the bundle hides as a PUBLISH of the preceding RELEASE, if that still lacks one.
+    pub(super) fn unopened_view(&mut self, at: &IndexedLeaf<'_>) {
         if at.leaf.kind == LeafKind::KeyGrant {
             return;
         }
@@ -142,10 +120,10 @@ impl RecordChecker<'_, '_> {
             return;
         };
         if let Some((uuid, version)) = self.releases.get(&commitment).map(OpenRelease::object)
-            && gathered.journeys.object_of(&self.log, at.index).is_none()
+            && self.gathered.journeys.object_of(&self.log, at.index).is_none()
         {
             let what = "view published, its opening is not shown".to_owned();
-            gathered.journeys.leaf((self.log, uuid, version), &self.by, at.index, at.leaf.time, what);
+            self.gathered.journeys.leaf((self.log, uuid, version), &self.by, at.index, at.leaf.time, what);
         }
         if let Some(release) = self.releases.get(&commitment) {
             self.out.facts.view(release.index.0, at.index, None, None);
@@ -153,21 +131,18 @@ impl RecordChecker<'_, '_> {
         }
         self.close_if_complete(&commitment);
         self.openings.note_view(at.index);
-        self.audiences.view(at.index, at.header, permitted, &mut gathered.findings);
+        self.audiences.view(at.index, at.header, permitted, &mut self.gathered.findings);
     }
 
-    pub(super) fn key_grant(&mut self, at: &IndexedLeaf<'_>, opening: &Opening, gathered: &mut ReplayAccumulator) {
-        match codec::decode(&opening.share, KeyGrantShare::BYTES_MAX) {
-            Ok(share) => self.audiences.grant(at.index, at.header, share, &mut gathered.findings),
-            Err(error) => self.invalid(at, gathered, chain(&error)),
-        }
+    pub(super) fn key_grant(&mut self, at: &IndexedLeaf<'_>, opening: &Opening) {
+        let Some(share) = self.or_invalid(at, codec::decode(&opening.share, KeyGrantShare::BYTES_MAX)) else { return };
+        self.audiences.grant(at.index, at.header, share, &mut self.gathered.findings);
     }
 
     /// Stores a Fetch record with the best earlier release in this log. [`crate::fetches`] checks it across log generations.
-    pub(super) fn fetch(&mut self, at: &IndexedLeaf<'_>, opening: &Opening, gathered: &mut ReplayAccumulator) {
-        let FetchShare { object, hub, .. } = match FetchShare::decode(&opening.share) {
-            Ok(share) => share,
-            Err(error) => return self.invalid(at, gathered, chain(&error)),
+    pub(super) fn fetch(&mut self, at: &IndexedLeaf<'_>, opening: &Opening) {
+        let Some(FetchShare { object, hub, .. }) = self.or_invalid(at, FetchShare::decode(&opening.share)) else {
+            return;
         };
         let leaf = at.index;
         let time = at.leaf.time.0;
@@ -182,9 +157,9 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Reports released views without a PUBLISH leaf, and checks views that precede their key grant.
-    pub(super) fn finish_views(&mut self, gathered: &mut ReplayAccumulator) {
+    pub(super) fn finish_views(&mut self) {
         (self.out.recipients, self.out.counts.audiences_confirmed) =
-            self.audiences.finish(&self.out.selection.period, &mut gathered.findings);
+            self.audiences.finish(&self.out.selection.period, &mut self.gathered.findings);
         if !self.shown {
             return;
         }
@@ -192,7 +167,7 @@ impl RecordChecker<'_, '_> {
         open.sort_unstable();
         for (index, outstanding) in open.into_iter().filter(|(_, outstanding)| *outstanding > 0) {
             let what = format!("{outstanding} released views have no PUBLISH leaf in the log");
-            self.not_shown(index, gathered, &what);
+            self.not_shown(index, &what);
         }
     }
 

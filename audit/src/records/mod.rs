@@ -113,10 +113,11 @@ fn is_zero(count: &u64) -> bool {
 
 pub(crate) struct RecordChecker<'a, 'c> {
     cx: &'c ReplayContext<'a>,
+    pub(crate) gathered: &'c mut ReplayAccumulator,
     bundle: &'a Bundle<'a>,
     log: LogId,
     size: u64,
-    /// Whether private openings are expected.
+    /// Whether the bundle must contain the log's private records: it is the owner's, and `--public-only` is not set.
     shown: bool,
     own: bool,
     /// Whether the bundle has any audit part of this log.
@@ -152,12 +153,13 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         cx: &'c ReplayContext<'a>,
         bundle: &'a Bundle<'a>,
         listed: &BundledLog,
-        by: String,
         owner: Option<LogOwner>,
         prologue: Option<PreviousGeneration>,
+        gathered: &'c mut ReplayAccumulator,
     ) -> Self {
         Self {
             cx,
+            gathered,
             bundle,
             log: listed.log,
             size: listed.size.0,
@@ -165,7 +167,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
             own: listed.own,
             has_audit: bundle.has_audit_parts(&listed.log),
             audiences: AudienceChecker::new(cx.consortium, listed.log, owner.as_ref().map(|owner| owner.hub)),
-            by,
+            by: owner.as_ref().map_or_else(|| listed.log.to_string(), |owner| owner.domain.clone()),
             owner,
             prologue,
             heads: HeadsTable::new(),
@@ -192,27 +194,23 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         leaf: &Leaf,
         item: Option<&SidecarItem>,
         tree: &TreeBuilder<'_>,
-        gathered: &mut ReplayAccumulator,
     ) -> Result<(), BundleReadError> {
         *self.out.counts.leaves.entry(leaf.kind.name()).or_default() += 1;
         let place = IndexedLeaf { index, leaf, header: item.and_then(|item| item.header.as_deref()) };
-        let invalid = |gathered: &mut ReplayAccumulator, what: String| {
-            gathered.findings.of_leaf(Verdict::Invalid, &self.log, index, what);
-        };
         if let Some(kind) = misplaced(index, leaf.kind, self.prologue.is_some()) {
-            invalid(gathered, format!("misplaced or missing {kind} at leaf {index}"));
+            self.invalid(&place, format!("misplaced or missing {kind} at leaf {index}"));
         }
         let public = leaf.kind.opening_is_public();
         if public || leaf.flags.header_follows || item.is_some() {
             let opening = item.and_then(|item| item.opening.clone()).filter(|_| public);
             let entry = Entry { leaf: *leaf, header: item.and_then(|item| item.header.clone()), opening };
             if let Err(error) = entry.check(&self.cx.consortium, &self.log) {
-                invalid(gathered, chain(&error));
+                self.invalid(&place, chain(&error));
                 return Ok(());
             }
         }
         if !leaf.kind.is_known() {
-            self.unknown(&place, gathered, &format!("leaf {}", leaf.kind));
+            self.unknown(&place, &format!("leaf {}", leaf.kind));
         }
         let opening = item.and_then(|item| item.opening.as_ref());
         let mut heartbeat = leaf.kind == LeafKind::Heads;
@@ -221,12 +219,12 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
                 if self.has_audit
                     && let Err(what) = self.audit_part(&place, opening)?
                 {
-                    self.invalid(&place, gathered, what);
+                    self.invalid(&place, what);
                 }
                 self.current_release = None;
-                self.public(&place, opening, tree, gathered);
+                self.public(&place, opening, tree);
             }
-            Some(opening) => heartbeat |= self.private(&place, opening, tree, gathered)? == Some(RecordKind::Slot),
+            Some(opening) => heartbeat |= self.private(&place, opening, tree)? == Some(RecordKind::Slot),
             None => {
                 let is_excused = self.out.selection.excuses(index);
                 if is_excused {
@@ -234,12 +232,12 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
                 } else {
                     self.openings.note_missing(index);
                 }
-                self.unopened_view(&place, gathered);
-                // Without openings, periodic slot leaves cannot be told apart from other PRIVATE leaves.
+                self.unopened_view(&place);
+                // A PRIVATE leaf whose content is legitimately absent may be a periodic slot, which needs no confirmation.
                 heartbeat |= leaf.kind == LeafKind::Private && (is_excused || !self.shown);
                 if self.has_audit && self.bundle.manifest().file(&LogPaths(self.log).audit(LeafIndex(index))).is_some()
                 {
-                    gathered.findings.of_leaf(Verdict::Invalid, &self.log, index, "the audit part has no opening");
+                    self.gathered.findings.of_leaf(Verdict::Invalid, &self.log, index, "the audit part has no opening");
                 }
             }
         }
@@ -259,51 +257,46 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
     }
 
     /// Runs the checks that need the whole log.
-    pub(crate) fn finish(mut self, gathered: &mut ReplayAccumulator) -> Result<RecordsReplay, BundleReadError> {
+    pub(crate) fn finish(mut self) -> Result<RecordsReplay, BundleReadError> {
         let log = self.log;
         if let Some(at) = self.closed_at {
             self.out.closed = true;
             if at + 1 != self.size {
-                gathered.findings.of_leaf(Verdict::Invalid, &log, at, "leaves follow the CLOSE of the log");
+                self.gathered.findings.of_leaf(Verdict::Invalid, &log, at, "leaves follow the CLOSE of the log");
             }
         }
-        self.account_for_openings(gathered);
-        self.finish_views(gathered);
-        self.finish_transfers(gathered);
-        self.out.departure = self.departure(gathered);
-        self.check_withdrawals(gathered);
-        self.check_evidence_files(gathered)?;
+        self.account_for_openings();
+        self.finish_views();
+        self.finish_transfers();
+        self.out.departure = self.departure();
+        self.check_withdrawals();
+        self.check_evidence_files()?;
         self.out.facts.truncate(self.out.signed_size);
         self.out.alerts.finish(self.out.signed_size);
         Ok(self.out)
     }
 
     /// Records an event about leaf `target` of `log`, if the bundle of that log's owner is available.
-    fn note_event(
-        &mut self,
-        at: &IndexedLeaf<'_>,
-        (log, target): (LogId, LeafIndex),
-        (kind, time): (LeafEventKind, u64),
-    ) {
+    fn note_event(&mut self, at: &IndexedLeaf<'_>, log: LogId, target: LeafIndex, (kind, time): (LeafEventKind, u64)) {
         if let Some(owner) = self.owner.as_ref().filter(|_| self.cx.opened.contains(&log)) {
             self.out.facts.event(log, LeafEvent { target: target.0, by: owner.hub, leaf: at.index, time, kind });
         }
     }
 
     /// Reports data from a newer version as INCOMPLETE: the log's signatures cover it, but its content cannot be checked.
-    fn unknown(&self, at: &IndexedLeaf<'_>, gathered: &mut ReplayAccumulator, what: &str) {
+    fn unknown(&mut self, at: &IndexedLeaf<'_>, what: &str) {
         let what = format!("{what} is not known to this auditor and was not replayed; use a newer cresset-audit");
-        gathered.findings.of_leaf(Verdict::Incomplete, &self.log, at.index, what);
+        self.gathered.findings.of_leaf(Verdict::Incomplete, &self.log, at.index, what);
     }
 
     /// Reports that a private record is missing, unless the leaf that needs it is outside the audited period.
-    fn not_shown(&self, index: u64, gathered: &mut ReplayAccumulator, what: &str) {
+    fn not_shown(&mut self, index: u64, what: &str) {
         if self.out.selection.period.contains(&index) {
-            gathered.findings.of_leaf(Verdict::Incomplete, &self.log, index, what);
+            self.gathered.findings.of_leaf(Verdict::Incomplete, &self.log, index, what);
         }
     }
 
-    fn account_for_openings(&mut self, gathered: &mut ReplayAccumulator) {
+    fn account_for_openings(&mut self) {
         let account = self.openings.account();
         self.out.counts.erased = account.erased;
         self.out.unopened_count = account.missing + account.erased + self.out.counts.openings_out_of_scope;
@@ -313,20 +306,20 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
                 let count = account.missing;
                 let leaves = &account.ranges;
                 let what = format!("{count} private openings are neither shown nor erased: leaves {leaves}");
-                gathered.findings.of_log(Verdict::Incomplete, &self.log, what);
+                self.gathered.findings.of_log(Verdict::Incomplete, &self.log, what);
                 if let Some(options) =
                     self.cx.signatures.get(&self.bundle.digest()).and_then(VerifiedBundleSignature::scope_options)
                 {
                     let what = format!(
                         "its hub exported only a part: ask for a whole bundle, or audit that part with `{options}`"
                     );
-                    gathered.findings.of_log(Verdict::Incomplete, &self.log, what);
+                    self.gathered.findings.of_log(Verdict::Incomplete, &self.log, what);
                 }
             }
             for index in account.unexcused {
                 let what = "its opening was erased, and it is not a view of a RELEASE in the bundle: the decision, key \
                             grant, withdrawal or receipts in it cannot be replayed";
-                gathered.findings.of_leaf(Verdict::Incomplete, &self.log, index, what);
+                self.gathered.findings.of_leaf(Verdict::Incomplete, &self.log, index, what);
             }
         }
         self.out.unopened = account.ranges;
@@ -337,34 +330,33 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         at: &IndexedLeaf<'_>,
         opening: &Opening,
         tree: &TreeBuilder<'_>,
-        gathered: &mut ReplayAccumulator,
     ) -> Result<Option<RecordKind>, BundleReadError> {
         if !self.own {
-            self.invalid(at, gathered, "unexpected private opening for another hub's log".to_owned());
+            self.invalid(at, "unexpected private opening for another hub's log");
             return Ok(None);
         }
         if let Err(error) = opening.check(&self.cx.consortium, &self.log, at.leaf) {
-            self.invalid(at, gathered, chain(&error));
+            self.invalid(at, chain(&error));
             return Ok(None);
         }
         let kind = RecordKind::of_share(&opening.share);
         if kind.is_none() || !at.leaf.kind.is_known() {
             if let Err(what) = self.audit_part(at, opening)? {
-                self.invalid(at, gathered, what);
+                self.invalid(at, what);
             } else if at.leaf.kind.is_known() {
-                self.unknown(at, gathered, "the kind of its record");
+                self.unknown(at, "the kind of its record");
             }
             return Ok(None);
         }
         let Some(kind) = kind.filter(|kind| kind.rule(at.leaf.kind).is_some()) else {
-            self.invalid(at, gathered, format!("this kind of record is not allowed in a {} leaf", at.leaf.kind));
+            self.invalid(at, format!("this kind of record is not allowed in a {} leaf", at.leaf.kind));
             return Ok(None);
         };
         *self.out.counts.private_openings.entry(format!("{kind:?}")).or_default() += 1;
         let audit = match self.audit_part(at, opening)? {
             Ok(audit) => audit,
             Err(what) => {
-                self.invalid(at, gathered, what);
+                self.invalid(at, what);
                 return Ok(Some(kind));
             }
         };
@@ -373,20 +365,20 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
             self.current_release = None;
         }
         match kind {
-            RecordKind::Publish => self.publish(at, opening, audit, gathered),
-            RecordKind::Release => self.release(at, opening, audit, gathered),
-            RecordKind::KeyGrant => self.key_grant(at, opening, gathered),
-            RecordKind::Withdraw => self.withdraw(at, opening, audit, tree, gathered),
-            RecordKind::Slot => self.slot(at, opening, audit, gathered),
+            RecordKind::Publish => self.publish(at, opening, audit),
+            RecordKind::Release => self.release(at, opening, audit),
+            RecordKind::KeyGrant => self.key_grant(at, opening),
+            RecordKind::Withdraw => self.withdraw(at, opening, audit, tree),
+            RecordKind::Slot => self.slot(at, opening, audit),
             RecordKind::AlertAck => self.out.alerts.note_step(at.index, at.leaf.time.0, &opening.share),
-            RecordKind::Transfer => self.transfer(at, opening, audit, gathered),
-            RecordKind::Fetch => self.fetch(at, opening, gathered),
+            RecordKind::Transfer => self.transfer(at, opening, audit),
+            RecordKind::Fetch => self.fetch(at, opening),
             _ => {}
         }
         // The handlers for Publish, Release and Slot report a missing audit part themselves.
         if audit.is_none() && !matches!(kind, RecordKind::Publish | RecordKind::Release | RecordKind::Slot) {
             let what = format!("the audit part of this {kind:?} record is not shown");
-            self.not_shown(at.index, gathered, &what);
+            self.not_shown(at.index, &what);
         }
         Ok(Some(kind))
     }
@@ -405,8 +397,13 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         }))
     }
 
-    fn invalid(&self, at: &IndexedLeaf<'_>, gathered: &mut ReplayAccumulator, what: String) {
-        gathered.findings.of_leaf(Verdict::Invalid, &self.log, at.index, plain(&what));
+    fn invalid(&mut self, at: &IndexedLeaf<'_>, what: impl AsRef<str>) {
+        self.gathered.findings.of_leaf(Verdict::Invalid, &self.log, at.index, plain(what.as_ref()));
+    }
+
+    /// Returns the value, or reports the error as an INVALID leaf.
+    fn or_invalid<T>(&mut self, at: &IndexedLeaf<'_>, result: Result<T, impl std::error::Error>) -> Option<T> {
+        result.inspect_err(|error| self.invalid(at, chain(error))).ok()
     }
 }
 

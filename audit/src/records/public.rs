@@ -10,85 +10,74 @@ use cresset_protocol::log::record::Opening;
 
 use super::{IndexedLeaf, RecordChecker};
 use crate::bundle::BundleReadError;
-use crate::context::ReplayAccumulator;
 use crate::tiles::TreeBuilder;
 use crate::verdict::Verdict;
 use crate::words::chain;
 
 impl RecordChecker<'_, '_> {
-    pub(super) fn public(
-        &mut self,
-        at: &IndexedLeaf<'_>,
-        opening: &Opening,
-        tree: &TreeBuilder<'_>,
-        gathered: &mut ReplayAccumulator,
-    ) {
+    pub(super) fn public(&mut self, at: &IndexedLeaf<'_>, opening: &Opening, tree: &TreeBuilder<'_>) {
         let share = match PublicShare::decode(at.leaf, &self.log, &opening.share) {
             Ok(share) => share,
             // The caller has already reported the unknown leaf kind.
             Err(_) if !at.leaf.kind.is_known() => return,
             Err(ShareError::Codec(kind, CodecError::UnknownContent)) => {
-                return self.unknown(at, gathered, &format!("a field of its {kind} record"));
+                return self.unknown(at, &format!("a field of its {kind} record"));
             }
-            Err(error) => return self.invalid(at, gathered, chain(&error)),
+            Err(error) => return self.invalid(at, chain(&error)),
         };
         match share {
             PublicShare::Genesis(share) if u64::from(share.copy) != at.index => {
-                self.invalid(at, gathered, "the GENESIS copy number does not match its leaf index".to_owned());
+                self.invalid(at, "the GENESIS copy number does not match its leaf index");
             }
             PublicShare::KeyEpoch(share) => {
-                self.roster(at, share.roster_version, share.roster_digest, gathered);
+                self.roster(at, share.roster_version, share.roster_digest);
                 let lists = |rosters| crate::membership::lists_epoch(rosters, &self.log, &share, at.leaf.time);
                 if self.cx.chain.as_ref().is_some_and(|rosters| !lists(rosters)) {
-                    self.invalid(
-                        at,
-                        gathered,
-                        "KEY_EPOCH names a key that its roster does not list for this time".to_owned(),
-                    );
+                    self.invalid(at, "KEY_EPOCH names a key that its roster does not list for this time");
                 }
             }
             PublicShare::Policy(share) => {
                 self.out.policies.take(at.index, at.leaf.time.0, share, &self.cx.policies);
             }
-            PublicShare::Roster(share) => self.roster(at, share.version, share.digest, gathered),
+            PublicShare::Roster(share) => self.roster(at, share.version, share.digest),
             PublicShare::Heads(share) => {
-                self.roster(at, share.roster_version, share.roster_digest, gathered);
+                self.roster(at, share.roster_version, share.roster_digest);
                 self.roster_order.note_heads();
-                self.heads(at, &share.heads, gathered);
+                self.heads(at, &share.heads);
             }
-            PublicShare::Evidence(share) => self.evidence(Some(at.index), &share, gathered),
+            PublicShare::Evidence(share) => self.evidence(Some(at.index), &share),
             PublicShare::Close(share) => (self.closed_at, self.left) = (Some(at.index), share.destruction),
             PublicShare::Continues(share) => {
-                self.roster(at, share.roster_version, share.roster_digest, gathered);
+                self.roster(at, share.roster_version, share.roster_digest);
                 let same = self.prologue.as_ref().is_some_and(|before| {
                     (before.log, before.size, before.root) == (share.log, share.size, share.root)
                         && before.origin == share.origin
                 });
                 if !same {
-                    self.invalid(at, gathered, "CONTINUES does not match the log's manifest".to_owned());
+                    self.invalid(at, "CONTINUES does not match the log's manifest");
                 }
-                self.predecessor(at, &share.log, share.size, share.root, gathered);
+                self.predecessor(at, &share.log, share.size, share.root);
             }
-            PublicShare::Erase(share) => self.erase(at, &share, tree, gathered),
+            PublicShare::Erase(share) => self.erase(at, &share, tree),
             _ => {}
         }
     }
 
-    fn heads(&mut self, at: &IndexedLeaf<'_>, heads: &[LogHead], gathered: &mut ReplayAccumulator) {
+    fn heads(&mut self, at: &IndexedLeaf<'_>, heads: &[LogHead]) {
         for head in heads {
             if self.heads.get(&head.log).is_some_and(|known| known.size > head.size) {
-                self.invalid(at, gathered, format!("HEADS reports a smaller size than before for log {}", head.log));
+                self.invalid(at, format!("HEADS reports a smaller size than before for log {}", head.log));
             }
             self.heads.advance(*head);
-            self.compare_head(at, head, gathered);
+            self.compare_head(at, head);
         }
         if self.heads.root() != at.leaf.binding {
-            self.invalid(at, gathered, "the HEADS record does not match its leaf".to_owned());
+            self.invalid(at, "the HEADS record does not match its leaf");
         }
     }
 
     /// Compares a head that this log confirms with the replica of the confirmed log.
-    fn compare_head(&mut self, at: &IndexedLeaf<'_>, head: &LogHead, gathered: &mut ReplayAccumulator) {
+    fn compare_head(&mut self, at: &IndexedLeaf<'_>, head: &LogHead) {
         self.out.named.insert(head.log, head.size.0);
         let Some(root) = self.cx.trees.get(&head.log).and_then(|tree| tree.root_at(head.size)) else {
             self.out.counts.heads_not_compared += 1;
@@ -100,75 +89,62 @@ impl RecordChecker<'_, '_> {
         } else {
             let what =
                 format!("leaf {} of {} confirms another root of this log at size {}", at.index, self.by, head.size);
-            gathered.findings.of_log(Verdict::Diverged, &head.log, what);
+            self.gathered.findings.of_log(Verdict::Diverged, &head.log, what);
         }
     }
 
-    fn roster(
-        &mut self,
-        at: &IndexedLeaf<'_>,
-        version: RosterVersion,
-        digest: RosterDigest,
-        gathered: &mut ReplayAccumulator,
-    ) {
+    fn roster(&mut self, at: &IndexedLeaf<'_>, version: RosterVersion, digest: RosterDigest) {
         let Some(rosters) = self.cx.chain.as_ref() else { return };
         self.roster_order.note(version, digest, at.index, at.leaf.time);
         if let Err((verdict, what)) = crate::membership::named(rosters, version, digest) {
-            gathered.findings.of_leaf(verdict, &self.log, at.index, what);
+            self.gathered.findings.of_leaf(verdict, &self.log, at.index, what);
         }
         // The newest roster determines who must confirm, so its absence matters even if this log is out of scope.
         if version > rosters.current().version() {
-            gathered.findings.weigh_in_any_scope(Verdict::Incomplete);
+            self.gathered.findings.weigh_in_any_scope(Verdict::Incomplete);
         }
     }
 
     /// Verifies fork evidence. Valid evidence marks the accused log as DIVERGED, whichever log contains it.
-    fn evidence(&mut self, index: Option<u64>, share: &EvidenceShare, gathered: &mut ReplayAccumulator) {
+    fn evidence(&mut self, index: Option<u64>, share: &EvidenceShare) {
         let rosters = self.cx.chain.as_ref().ok_or_else(|| "no roster is available to verify it".to_owned());
         match rosters.and_then(|rosters| crate::membership::judge(rosters, share)) {
             Ok(fork) => {
                 let a = fork.older.checkpoint.size;
                 let b = fork.newer.checkpoint.size;
                 let what = format!("evidence proves two histories, at sizes {a} and {b}");
-                gathered.findings.of_log(Verdict::Diverged, &share.log, what);
+                self.gathered.findings.of_log(Verdict::Diverged, &share.log, what);
             }
             Err(why) => {
                 let what = format!("invalid fork evidence: {why}");
                 match index {
-                    Some(index) => gathered.findings.of_leaf(Verdict::Invalid, &self.log, index, what),
-                    None => gathered.findings.of_log(Verdict::Invalid, &self.log, what),
+                    Some(index) => self.gathered.findings.of_leaf(Verdict::Invalid, &self.log, index, what),
+                    None => self.gathered.findings.of_log(Verdict::Invalid, &self.log, what),
                 }
             }
         }
     }
 
-    pub(super) fn check_evidence_files(&mut self, gathered: &mut ReplayAccumulator) -> Result<(), BundleReadError> {
+    pub(super) fn check_evidence_files(&mut self) -> Result<(), BundleReadError> {
         let prefix = format!("logs/{}/evidence/", self.log);
         for path in self.bundle.below(&prefix) {
             let bytes = self.bundle.require(path)?;
             match codec::decode::<EvidenceShare>(&bytes, SHARE_BYTES_MAX) {
-                Ok(share) => self.evidence(None, &share, gathered),
+                Ok(share) => self.evidence(None, &share),
                 Err(error) => {
                     let what = format!("`{path}` is not valid evidence: {}", chain(&error));
-                    gathered.findings.of_log(Verdict::Invalid, &self.log, what);
+                    self.gathered.findings.of_log(Verdict::Invalid, &self.log, what);
                 }
             }
         }
         Ok(())
     }
 
-    fn predecessor(
-        &mut self,
-        at: &IndexedLeaf<'_>,
-        log: &LogId,
-        size: TreeSize,
-        root: NodeHash,
-        gathered: &mut ReplayAccumulator,
-    ) {
+    fn predecessor(&mut self, at: &IndexedLeaf<'_>, log: &LogId, size: TreeSize, root: NodeHash) {
         let known = self.cx.trees.get(log).and_then(|tree| tree.root_at(size));
         if known.is_some_and(|known| known != root) {
             let what = format!("leaf {} of its successor continues another root at size {size}", at.index);
-            gathered.findings.of_log(Verdict::Diverged, log, what);
+            self.gathered.findings.of_log(Verdict::Diverged, log, what);
         }
     }
 }

@@ -8,12 +8,11 @@ use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::slot::{ReceiptOutcome, SlotAudit, SlotShare, SlotStatement};
 
 use super::{IndexedLeaf, RecordChecker};
-use crate::context::ReplayAccumulator;
 use crate::departure::DepartureDeclaration;
 use crate::facts::LeafEventKind;
 use crate::journey::JourneyStep;
 use crate::verdict::Verdict;
-use crate::words::{chain, plain};
+use crate::words::plain;
 
 /// A hub's statement that it decrypted a leaf of another log.
 pub(crate) struct Receipt {
@@ -28,36 +27,25 @@ pub(crate) struct Receipt {
 }
 
 impl RecordChecker<'_, '_> {
-    pub(super) fn slot(
-        &mut self,
-        at: &IndexedLeaf<'_>,
-        opening: &Opening,
-        audit: Option<&[u8]>,
-        gathered: &mut ReplayAccumulator,
-    ) {
-        let share: SlotShare = match codec::decode(&opening.share, SHARE_BYTES_MAX) {
-            Ok(share) => share,
-            Err(error) => return self.invalid(at, gathered, chain(&error)),
+    pub(super) fn slot(&mut self, at: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {
+        let Some(share) = self.or_invalid(at, codec::decode::<SlotShare>(&opening.share, SHARE_BYTES_MAX)) else {
+            return;
         };
         let Some(audit) = audit else {
-            let what = "the statements of this slot are not shown";
-            return self.not_shown(at.index, gathered, what);
+            return self.not_shown(at.index, "the statements of this slot are not shown");
         };
         let rebuilt = SlotAudit::decode(audit).and_then(|part| Ok((part.slot(share.start)?, part)));
-        let (slot, part) = match rebuilt {
-            Ok(rebuilt) => rebuilt,
-            Err(error) => return self.invalid(at, gathered, chain(&error)),
-        };
+        let Some((slot, part)) = self.or_invalid(at, rebuilt) else { return };
         if slot.share(share.suite) != share {
-            return self.invalid(at, gathered, "the statements do not match the slot's commitment".to_owned());
+            return self.invalid(at, "the statements do not match the slot's commitment");
         }
         for statement in &part.statements {
-            self.statement(at, statement, gathered);
+            self.statement(at, statement);
         }
     }
 
     /// Records a statement about a leaf of another log, and checks the leaf's hash if that log is available.
-    fn statement(&mut self, at: &IndexedLeaf<'_>, statement: &SlotStatement, gathered: &mut ReplayAccumulator) {
+    fn statement(&mut self, at: &IndexedLeaf<'_>, statement: &SlotStatement) {
         self.out.counts.statements += 1;
         self.accounts.note(statement);
         let target = *statement.target();
@@ -66,7 +54,7 @@ impl RecordChecker<'_, '_> {
         {
             let what =
                 format!("a hub's statement has a different hash for leaf {} than log {}", target.index.0, target.log);
-            gathered.findings.of_leaf(Verdict::Diverged, &target.log, target.index.0, what);
+            self.gathered.findings.of_leaf(Verdict::Diverged, &target.log, target.index.0, what);
         }
         if let SlotStatement::Receive { outcome, at: time, .. } = statement
             && (self.cx.scope.contains(&target.log) || self.cx.opened.contains(&target.log))
@@ -76,7 +64,7 @@ impl RecordChecker<'_, '_> {
             let index = target.index.0;
             self.out.receipts.push(Receipt { log, index, slot: at.index, time: *time, accepted });
         }
-        self.note_event(at, (target.log, target.index), LeafEventKind::of(statement));
+        self.note_event(at, target.log, target.index, LeafEventKind::of(statement));
         // Journeys exist only for logs whose owner's bundle is available.
         if !self.cx.opened.contains(&target.log) {
             return;
@@ -93,18 +81,17 @@ impl RecordChecker<'_, '_> {
             SlotStatement::Ack { at, .. } => ("acknowledged".to_owned(), at),
         };
         let step = JourneyStep { by: self.by.clone(), index: at.index, time: time.0, what };
-        gathered.statements.add(target.log, target.index.0, step);
+        self.gathered.statements.add(target.log, target.index.0, step);
     }
 
     /// Checks the declaration of a departing hub against its own statements.
-    pub(super) fn departure(&self, gathered: &mut ReplayAccumulator) -> Option<DepartureDeclaration> {
+    pub(super) fn departure(&mut self) -> Option<DepartureDeclaration> {
         let (index, declared) = self.closed_at.zip(self.left)?;
         let account = self.shown.then(|| {
-            let (account, faults) = self
-                .accounts
-                .judge(declared, self.out.counts.openings_missing + self.out.counts.openings_out_of_scope > 0);
+            let has_gaps = self.out.counts.openings_missing + self.out.counts.openings_out_of_scope > 0;
+            let (account, faults) = self.accounts.judge(declared, has_gaps);
             for (verdict, what) in faults {
-                gathered.findings.of_leaf(verdict, &self.log, index, what);
+                self.gathered.findings.of_leaf(verdict, &self.log, index, what);
             }
             account
         });

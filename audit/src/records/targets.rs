@@ -8,7 +8,6 @@ use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::slot::LeafRef;
 
 use super::{IndexedLeaf, RecordChecker};
-use crate::context::ReplayAccumulator;
 use crate::facts::LeafEventKind;
 use crate::journey::JourneyStep;
 use crate::membership::log_entry;
@@ -23,47 +22,37 @@ impl RecordChecker<'_, '_> {
         opening: &Opening,
         audit: Option<&[u8]>,
         tree: &TreeBuilder<'_>,
-        gathered: &mut ReplayAccumulator,
     ) {
-        let share = match WithdrawShare::decode(&opening.share) {
-            Ok(share) => share,
-            Err(error) => return self.invalid(at, gathered, chain(&error)),
-        };
+        let Some(share) = self.or_invalid(at, WithdrawShare::decode(&opening.share)) else { return };
         let shown = at.leaf.kind == LeafKind::Withdraw;
         if shown && (at.leaf.binding.0 != share.target_leaf.0 || at.leaf.flags.withdraw != Some(share.reason.0)) {
-            self.invalid(at, gathered, "WITHDRAW and its leaf name different targets or reasons".to_owned());
+            self.invalid(at, "WITHDRAW and its leaf name different targets or reasons");
         }
         let target = LeafRef { log: self.log, index: share.target, leaf: share.target_leaf };
-        if !self.target(at, &target, share.target_log, tree, gathered) {
+        if !self.target(at, &target, share.target_log, tree) {
             return;
         }
         let reason = audit.filter(|text| !text.is_empty()).map(|text| plain(&String::from_utf8_lossy(text)).into());
         let event = (LeafEventKind::Withdrawn(share.reason.0, reason), at.leaf.time.0);
-        self.note_event(at, (share.target_log.unwrap_or(self.log), share.target), event);
+        self.note_event(at, share.target_log.unwrap_or(self.log), share.target, event);
         if share.target_log.is_none() {
             self.out.attachments.note_withdrawal(share.target.0);
-            self.about_own(at, share.target.0, format!("withdrawn ({:?})", share.reason.0), gathered);
+            self.about_own(at, share.target.0, format!("withdrawn ({:?})", share.reason.0));
         }
     }
 
-    pub(super) fn erase(
-        &mut self,
-        at: &IndexedLeaf<'_>,
-        share: &EraseShare,
-        tree: &TreeBuilder<'_>,
-        gathered: &mut ReplayAccumulator,
-    ) {
+    pub(super) fn erase(&mut self, at: &IndexedLeaf<'_>, share: &EraseShare, tree: &TreeBuilder<'_>) {
         let target = LeafRef { log: self.log, index: share.target, leaf: NodeHash(at.leaf.binding.0) };
-        if !self.target(at, &target, share.target_log, tree, gathered) {
+        if !self.target(at, &target, share.target_log, tree) {
             return;
         }
         let event = (LeafEventKind::Destroyed(share.cause), share.erased.0);
-        self.note_event(at, (share.target_log.unwrap_or(self.log), share.target), event);
+        self.note_event(at, share.target_log.unwrap_or(self.log), share.target, event);
         if share.target_log.is_none() {
             if share.extent == ErasedExtent::PayloadAndOpening {
                 self.openings.note_erased(share.target.0);
             }
-            self.about_own(at, share.target.0, format!("erased ({:?}, {:?})", share.extent, share.cause), gathered);
+            self.about_own(at, share.target.0, format!("erased ({:?}, {:?})", share.extent, share.cause));
         }
     }
 
@@ -74,7 +63,6 @@ impl RecordChecker<'_, '_> {
         target: &LeafRef,
         elsewhere: Option<LogId>,
         tree: &TreeBuilder<'_>,
-        gathered: &mut ReplayAccumulator,
     ) -> bool {
         let fits = match elsewhere {
             None => target.index.0 < at.index && tree.earlier(target.index) == Some(target.leaf),
@@ -84,7 +72,7 @@ impl RecordChecker<'_, '_> {
             }
         };
         if !fits {
-            self.invalid(at, gathered, format!("its target is not leaf {} of this log", target.index.0));
+            self.invalid(at, format!("its target is not leaf {} of this log", target.index.0));
         }
         fits
     }
@@ -97,7 +85,7 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Checks that the public target hash of each WITHDRAW leaf belongs to an earlier leaf of the log.
-    pub(super) fn check_withdrawals(&mut self, gathered: &mut ReplayAccumulator) {
+    pub(super) fn check_withdrawals(&mut self) {
         // If the log continues an earlier generation, the target may be in that generation.
         if self.withdrawn.is_empty() || self.prologue.is_some() {
             return;
@@ -106,18 +94,14 @@ impl RecordChecker<'_, '_> {
         let found = tree.find(&self.withdrawn.keys().copied().collect());
         for (hash, index) in &self.withdrawn {
             if found.get(hash).is_none_or(|target| target >= index) {
-                gathered.findings.of_leaf(
-                    Verdict::Invalid,
-                    &self.log,
-                    *index,
-                    "the target of this WITHDRAW is not an earlier leaf",
-                );
+                let what = "the target of this WITHDRAW is not an earlier leaf";
+                self.gathered.findings.of_leaf(Verdict::Invalid, &self.log, *index, what);
             }
         }
     }
 
-    fn about_own(&self, at: &IndexedLeaf<'_>, target: u64, what: String, gathered: &mut ReplayAccumulator) {
+    fn about_own(&mut self, at: &IndexedLeaf<'_>, target: u64, what: String) {
         let step = JourneyStep { by: self.by.clone(), index: at.index, time: at.leaf.time.0, what };
-        gathered.journeys.about(&self.log, target, step);
+        self.gathered.journeys.about(&self.log, target, step);
     }
 }

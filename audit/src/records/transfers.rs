@@ -13,27 +13,20 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::publish_share::PublishShare;
 
 use super::{IndexedLeaf, RecordChecker};
-use crate::context::ReplayAccumulator;
 use crate::partners::{GRACE_SECONDS, TransferContext};
 use crate::transfers::{ExportedItem, LoggedExport, LoggedImport, OriginProofStatus};
 use crate::verdict::Verdict;
 use crate::words::{chain, count, format_name};
 
 impl RecordChecker<'_, '_> {
-    pub(super) fn transfer(
-        &mut self,
-        at: &IndexedLeaf<'_>,
-        opening: &Opening,
-        audit: Option<&[u8]>,
-        gathered: &mut ReplayAccumulator,
-    ) {
+    pub(super) fn transfer(&mut self, at: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {
         let share = match TransferShare::decode(&opening.share) {
             Ok(share) => share,
-            Err(error) => return self.invalid(at, gathered, error.to_string()),
+            Err(error) => return self.invalid(at, error.to_string()),
         };
         let items = match audit.map(|audit| TransferAudit::open(audit, &share)) {
             Some(Ok(audit)) => audit.items,
-            Some(Err(error)) => return self.invalid(at, gathered, error.to_string()),
+            Some(Err(error)) => return self.invalid(at, error.to_string()),
             // The caller reports the missing audit part.
             None => return,
         };
@@ -47,7 +40,7 @@ impl RecordChecker<'_, '_> {
         let ceiling = occasion.map_or(Ok(link.ceiling_max()), |occasion| self.ceiling(&occasion, &share));
         let ceiling = ceiling.unwrap_or_else(|why| {
             let partner = self.cx.agreements.name(&receiver.consortium);
-            self.invalid(at, gathered, format!("file {file} to `{partner}` has objects, but {why}"));
+            self.invalid(at, format!("file {file} to `{partner}` has objects, but {why}"));
             link.ceiling_max()
         });
         for item in items {
@@ -88,38 +81,23 @@ impl RecordChecker<'_, '_> {
         }
     }
 
-    /// Runs [`Self::import`] for a RELEASE without views. Its decision table may embed the `PublishShare` of the hub's own copy.
-    pub(super) fn kept_import(
-        &mut self,
-        at: &IndexedLeaf<'_>,
-        release: &ReleaseShare,
-        table: &[u8],
-        gathered: &mut ReplayAccumulator,
-    ) -> Option<String> {
+    /// Checks an import that the hub shared with nobody. It has no PUBLISH leaf, so its `PublishShare` is in the decision table.
+    pub(super) fn kept_import(&mut self, at: &IndexedLeaf<'_>, release: &ReleaseShare, table: &[u8]) -> Option<String> {
         let bytes = Some(table).filter(|_| release.views == 0).and_then(kept_share)?;
         let is_its_own = |share: &PublishShare| (share.uuid, share.version) == (release.uuid, release.version);
         let Some(share) = PublishShare::from_bytes(&bytes).ok().filter(is_its_own) else {
-            self.invalid(
-                at,
-                gathered,
-                "the import in its decision table is malformed or belongs to another object".to_owned(),
-            );
+            self.invalid(at, "the import in its decision table is malformed or belongs to another object");
             return None;
         };
-        self.import(at, &share, gathered)
+        self.import(at, &share)
     }
 
     /// Checks a view that has an origin proof, and describes where it is from.
-    pub(super) fn import(
-        &mut self,
-        at: &IndexedLeaf<'_>,
-        share: &PublishShare,
-        gathered: &mut ReplayAccumulator,
-    ) -> Option<String> {
+    pub(super) fn import(&mut self, at: &IndexedLeaf<'_>, share: &PublishShare) -> Option<String> {
         let proof = match OriginProof::of_share(share) {
             Ok(proof) => proof?,
             Err(error) => {
-                self.invalid(at, gathered, error.to_string());
+                self.invalid(at, error.to_string());
                 return None;
             }
         };
@@ -134,7 +112,7 @@ impl RecordChecker<'_, '_> {
         let above = entry.ok().filter(|entry| tlp > entry.ceiling);
         let above = above.map(|entry| format!("{tlp} is above the ceiling, {}", entry.ceiling));
         for fault in [entry.err().map(str::to_owned), above, verified.clone().err()].into_iter().flatten() {
-            self.invalid(at, gathered, format!("it was imported from `{name}`, but {fault}"));
+            self.invalid(at, format!("it was imported from `{name}`, but {fault}"));
         }
         let proof = verified.unwrap_or(OriginProofStatus::Invalid);
         let import = LoggedImport {
@@ -183,7 +161,7 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Adds one finding per partner with the number of imports whose origin could not be checked.
-    pub(super) fn finish_transfers(&mut self, gathered: &mut ReplayAccumulator) {
+    pub(super) fn finish_transfers(&mut self) {
         self.out.transfers.truncate(self.out.signed_size);
         let mut unchecked = BTreeMap::<ConsortiumId, u64>::new();
         for import in self.out.transfers.imports.values().filter(|import| import.proof == OriginProofStatus::NotChecked)
@@ -200,11 +178,11 @@ impl RecordChecker<'_, '_> {
                 count(imports, "import"),
                 self.cx.agreements.name(&partner),
             );
-            gathered.findings.of_log(Verdict::Incomplete, &self.log, what);
+            self.gathered.findings.of_log(Verdict::Incomplete, &self.log, what);
         }
     }
 
-    /// `None` for a log that no roster lists.
+    /// The hub, time and roster version of this leaf; `None` if no roster lists the log.
     fn occasion(&self, at: &IndexedLeaf<'_>) -> Option<TransferContext> {
         let hub = self.owner.as_ref()?.hub;
         let time = at.leaf.time.0;

@@ -85,10 +85,8 @@ fn remedy(demand: &ConfirmationRequirement, short: &[(&LogReport, &ConfirmationT
             // `None` sorts first, so no `--until` is suggested if any log has no confirmation at all.
             let until = short.iter().map(|(log, _)| log.confirmed_until).min().flatten();
             let earlier = until.map(|until| format!(", or end the audit with `--until {}`", when(until)));
-            format!(
-                "Hubs that are connected confirm within two minutes. Ask for a new export{}.",
-                earlier.unwrap_or_default()
-            )
+            let earlier = earlier.unwrap_or_default();
+            format!("Hubs that are connected confirm within two minutes. Ask for a new export{earlier}.")
         }
     }
 }

@@ -60,10 +60,8 @@ impl AuditLimitations {
         if request.public_only {
             list.push("Only public records were audited: decisions and receipts were not replayed.".to_owned());
         }
-        if logs
-            .iter()
-            .any(|log| log.confirmations.as_ref().is_some_and(|c| c.needed.is_none() && c.demand != "policy file"))
-        {
+        let mut tallies = logs.iter().filter_map(|log| log.confirmations.as_ref());
+        if tallies.any(|tally| tally.needed.is_none() && tally.demand != "policy file") {
             list.push(
                 "There are fewer than three other Member States with an active hub: no quorum can confirm.".to_owned(),
             );

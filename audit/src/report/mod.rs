@@ -350,9 +350,7 @@ impl Report {
     /// Renders the report as JSON. [`Self::digest`] hashes exactly these bytes.
     pub fn to_json(&self) -> String {
         // The output is deterministic, because all maps are ordered and there are no floats.
-        let mut text = serde_json::to_string_pretty(self).unwrap_or_default();
-        text.push('\n');
-        text
+        serde_json::to_string_pretty(self).unwrap_or_default() + "\n"
     }
 
     /// The SHA-256 digest of the JSON, which identifies the result.
