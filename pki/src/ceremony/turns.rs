@@ -116,7 +116,7 @@ mod tests {
         let seated = folder.seated().unwrap();
         let root = holder("root", "");
         let now = clock::now();
-        let key = authority_key(&root, ROOT_KEY).unwrap();
+        let key = AuthorityKey::open_or_create(root.store().unwrap(), ROOT_KEY).unwrap();
         let certificate = root_certificate(&key, "Test", now).unwrap();
 
         let draft = |certified: &P384PublicKey, change: &dyn Fn(&mut RosterBody)| {
