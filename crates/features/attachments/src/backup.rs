@@ -14,11 +14,11 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::{Store, StoreError};
 use parking_lot::Mutex;
 
-use crate::directory::{ContentFileState, files};
+use crate::directory::{FileStage, files};
 use crate::file;
 
 const FOLDER: &str = "attachments";
-/// Prefix of the cursors that name the backup directories.
+/// Key prefix under which the store records the path of each backup directory.
 const DIRECTORIES: &str = Dataset::AttachmentBackups.declaration().key;
 /// Serialises backups, which share temporary names. Copying onto another backup's new hard link would truncate the original.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
@@ -56,7 +56,7 @@ pub fn back_up(store: &Store, directory: &Path, backups: &Path) -> Result<Attach
     }
     // Delete after copying, because a manifest may be destroyed while its file is being copied.
     for id in own_files(&folder)? {
-        let path = ContentFileState::Own.path(&folder, &id);
+        let path = FileStage::Own.path(&folder, &id);
         if standing(store, &id)? == ManifestStatus::Destroyed {
             delete(&folder, &id).map_err(at(&path))?;
         } else if let Ok(metadata) = fs::metadata(&path) {
@@ -84,13 +84,13 @@ pub(crate) fn erase(storage: &GatewayStorage, id: &ObjectUuid) -> Result<(), Sto
 
 fn own_files(directory: &Path) -> Result<Vec<ObjectUuid>, StoreError> {
     let all = files(directory).map_err(at(directory))?;
-    Ok(all.into_iter().filter_map(|(id, kind)| (kind == ContentFileState::Own).then_some(id)).collect())
+    Ok(all.into_iter().filter_map(|(id, kind)| (kind == FileStage::Own).then_some(id)).collect())
 }
 
 /// Copies a file unless the target has it, and returns the bytes that were added.
 fn copy(from: &Path, to: &Path, id: &ObjectUuid) -> Result<u64, StoreError> {
-    let source = ContentFileState::Own.path(from, id);
-    let target = ContentFileState::Own.path(to, id);
+    let source = FileStage::Own.path(from, id);
+    let target = FileStage::Own.path(to, id);
     let bytes = match fs::metadata(&source) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
         metadata => metadata.map_err(at(&source))?.len(),
@@ -122,7 +122,7 @@ fn copy(from: &Path, to: &Path, id: &ObjectUuid) -> Result<u64, StoreError> {
 }
 
 fn delete(folder: &Path, id: &ObjectUuid) -> io::Result<()> {
-    let path = ContentFileState::Own.path(folder, id);
+    let path = FileStage::Own.path(folder, id);
     if file::remove(&path.with_extension("new"))? | file::remove(&path)? { file::sync_parent(&path) } else { Ok(()) }
 }
 

@@ -20,7 +20,7 @@ use cresset_provenance::postgres::PostgresError;
 
 use crate::chunks::ChunkLayout;
 use crate::config::AttachmentsConfig;
-use crate::directory::{AttachmentDirectory, ContentFileEntry, ContentFileState};
+use crate::directory::{AttachmentDirectory, FileEntry, FileStage};
 
 pub(crate) struct AttachmentContext {
     pub(crate) config: AttachmentsConfig,
@@ -68,12 +68,7 @@ impl AttachmentContext {
         Ok(self.withdrawals.legal_hold(id)?.is_some())
     }
 
-    pub(crate) fn reserve(
-        &self,
-        id: ObjectUuid,
-        kind: ContentFileState,
-        size: u64,
-    ) -> Result<ContentFileEntry, ServiceError> {
+    pub(crate) fn reserve(&self, id: ObjectUuid, kind: FileStage, size: u64) -> Result<FileEntry, ServiceError> {
         self.directory.reserve((id, kind), layout(size)?, &|copy| self.is_held(copy))
     }
 

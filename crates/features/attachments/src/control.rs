@@ -54,7 +54,7 @@ pub(crate) struct AttachmentList {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct UploadProgressResponse {
+pub(crate) struct UploadProgress {
     /// The upload's UUID, which the attachment keeps.
     pub(crate) id: String,
     pub(crate) size: u64,
@@ -64,7 +64,7 @@ pub(crate) struct UploadProgressResponse {
     pub(crate) expires: u64,
 }
 
-impl From<UploadStatus> for UploadProgressResponse {
+impl From<UploadStatus> for UploadProgress {
     fn from(upload: UploadStatus) -> Self {
         Self { id: upload.id.hyphenated(), size: upload.size, offset: upload.offset, expires: upload.expires.0 }
     }
@@ -107,6 +107,8 @@ struct AttachmentControlState {
     access: Arc<AccessService>,
 }
 
+type Service = State<AttachmentControlState>;
+
 pub(crate) fn routes(attachments: Arc<AttachmentService>, access: Arc<AccessService>) -> Router {
     Router::new()
         .route("/v1/attachments", get(list))
@@ -124,40 +126,32 @@ pub(crate) fn routes(attachments: Arc<AttachmentService>, access: Arc<AccessServ
         .with_state(AttachmentControlState { attachments, access })
 }
 
-async fn list(
-    State(service): State<AttachmentControlState>,
-    Params(query): Params<AttachmentQuery>,
-) -> ApiResult<AttachmentList> {
+async fn list(State(service): Service, Params(query): Params<AttachmentQuery>) -> ApiResult<AttachmentList> {
     let skip = query.offset.unwrap_or(0);
     let limit = query.limit.unwrap_or(LISTED);
-    let selection = AttachmentSelection {
-        about: query.about.as_deref().map(uuid).transpose()?,
-        skip,
-        limit: limit.saturating_add(1),
-    };
+    let about = query.about.as_deref().map(uuid).transpose()?;
+    let selection = AttachmentSelection { about, skip, limit: limit.saturating_add(1) };
     let listed = service.read(move |attachments, reader| {
         let all = attachments.list(reader, selection)?;
         let next = (all.len() > limit).then(|| skip.saturating_add(limit));
-        Ok(AttachmentList {
-            attachments: all.into_iter().take(limit).map(|one| attachments.summary(one)).collect(),
-            next,
-        })
+        let attachments = all.into_iter().take(limit).map(|one| attachments.summary(one)).collect();
+        Ok(AttachmentList { attachments, next })
     });
     Ok(Json(listed.await?))
 }
 
-async fn show(State(service): State<AttachmentControlState>, Path(id): Path<String>) -> ApiResult<AttachmentSummary> {
+async fn show(State(service): Service, Path(id): Path<String>) -> ApiResult<AttachmentSummary> {
     let id = uuid(&id)?;
     Ok(Json(service.read(move |attachments, reader| Ok(attachments.summary(attachments.status(reader, &id)?))).await?))
 }
 
-async fn fetch(State(service): State<AttachmentControlState>, Path(id): Path<String>) -> ApiResult<AttachmentSummary> {
+async fn fetch(State(service): Service, Path(id): Path<String>) -> ApiResult<AttachmentSummary> {
     let id = uuid(&id)?;
     Ok(Json(service.read(move |attachments, reader| Ok(attachments.summary(attachments.fetch(reader, &id)?))).await?))
 }
 
 async fn content(
-    State(service): State<AttachmentControlState>,
+    State(service): Service,
     Path(id): Path<String>,
     method: Method,
     headers: HeaderMap,
@@ -168,64 +162,47 @@ async fn content(
     Ok(download.await?.response().await?)
 }
 
-async fn drop_copy(
-    State(service): State<AttachmentControlState>,
-    Path(id): Path<String>,
-) -> ApiResult<DropContentResponse> {
+async fn drop_copy(State(service): Service, Path(id): Path<String>) -> ApiResult<DropContentResponse> {
     let id = uuid(&id)?;
     let dropped = service.read(move |attachments, reader| attachments.drop_copy(reader, &id)).await?;
     Ok(Json(DropContentResponse { id: id.hyphenated(), dropped }))
 }
 
-async fn begin(
-    State(service): State<AttachmentControlState>,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<UploadProgressResponse> {
+async fn begin(State(service): Service, caller: Caller, body: Body) -> ApiResult<UploadProgress> {
     let new: NewUpload = read_json(body, NEW_UPLOAD_BYTES_MAX).await?;
     Ok(Json(service.attachments.uploads().begin(Uploader::Operator(caller.uid), new).await?.into()))
 }
 
-async fn dry_run(
-    State(service): State<AttachmentControlState>,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<PublishResponse> {
+async fn dry_run(State(service): Service, caller: Caller, body: Body) -> ApiResult<PublishResponse> {
     let new: NewUpload = read_json(body, NEW_UPLOAD_BYTES_MAX).await?;
     Ok(Json(service.attachments.uploads().explain(Uploader::Operator(caller.uid), &new).await?))
 }
 
 async fn append(
-    State(service): State<AttachmentControlState>,
+    State(service): Service,
     caller: Caller,
     Path(id): Path<String>,
-    Params(query): Params<AppendQuery>,
+    Params(AppendQuery { offset }): Params<AppendQuery>,
     body: Body,
-) -> ApiResult<UploadProgressResponse> {
+) -> ApiResult<UploadProgress> {
     let by = Uploader::Operator(caller.uid);
     let id = uuid(&id)?;
-    let offset = query.offset;
     Ok(Json(service.attachments.uploads().append(by, &id, offset, body.into_data_stream()).await?.into()))
 }
 
-async fn plan(
-    State(service): State<AttachmentControlState>,
-    caller: Caller,
-    Path(id): Path<String>,
-) -> ApiResult<PublishResponse> {
+async fn plan(State(service): Service, caller: Caller, Path(id): Path<String>) -> ApiResult<PublishResponse> {
     let id = uuid(&id)?;
     Ok(Json(service.attachments.uploads().plan(Uploader::Operator(caller.uid), &id).await?))
 }
 
 /// Approves the plan file in the request body.
 async fn approve(
-    State(service): State<AttachmentControlState>,
+    State(service): Service,
     Extension(plans): Extension<PlanApprovalService>,
     caller: Caller,
-    Params(query): Params<ApprovalQuery>,
+    Params(ApprovalQuery { sha256, reason }): Params<ApprovalQuery>,
     body: Body,
 ) -> ApiResult<PlanResponse> {
-    let ApprovalQuery { sha256, reason } = query;
     let file = read(body, PLAN_FILE_BYTES_MAX).await?;
     let planned = block_in_place(|| plans.plan(&PlanQuery::default(), &file))?;
     let id = uuid(planned.objects.first().map_or("", |object| object.uuid.as_str()))?;
@@ -235,7 +212,7 @@ async fn approve(
 
 /// Finishes an upload. The request body is an approved plan file, or empty.
 async fn finish(
-    State(service): State<AttachmentControlState>,
+    State(service): Service,
     caller: Caller,
     Path(id): Path<String>,
     body: Body,
@@ -246,11 +223,7 @@ async fn finish(
     Ok(Json(service.attachments.uploads().finish(Uploader::Operator(caller.uid), &id, finish).await?))
 }
 
-async fn cancel(
-    State(service): State<AttachmentControlState>,
-    caller: Caller,
-    Path(id): Path<String>,
-) -> ApiResult<DropContentResponse> {
+async fn cancel(State(service): Service, caller: Caller, Path(id): Path<String>) -> ApiResult<DropContentResponse> {
     let id = uuid(&id)?;
     service.attachments.uploads().cancel(Uploader::Operator(caller.uid), &id).await?;
     Ok(Json(DropContentResponse { id: id.hyphenated(), dropped: true }))
@@ -265,10 +238,8 @@ impl AttachmentControlState {
         let request = Arc::new(());
         let waiting = Arc::downgrade(&request);
         let reading = blocking(move || {
-            work(
-                &self.attachments,
-                &self.access.reader(AlertAuthor::operator().principal(), OutputTarget::INTERACTIVE, waiting),
-            )
+            let reader = self.access.reader(AlertAuthor::operator().principal(), OutputTarget::INTERACTIVE, waiting);
+            work(&self.attachments, &reader)
         });
         reading.await.map_err(|error| match error.kind {
             ErrorKind::NotFound => {

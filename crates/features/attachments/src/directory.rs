@@ -23,9 +23,9 @@ use crate::file::{self, ContentFile};
 /// Extension of the file with the incomplete last chunk of an upload.
 const TAIL: &str = "tail";
 
-/// The state of a file. If two files have the same UUID, the later variant wins.
+/// The state of a file, shown by its extension. If one UUID has two files, such as `.part` and `.copy`, the greater state counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ContentFileState {
+pub(crate) enum FileStage {
     /// Being fetched.
     Partial,
     /// Fetched; it can be fetched again.
@@ -36,7 +36,7 @@ pub(crate) enum ContentFileState {
     Own,
 }
 
-impl ContentFileState {
+impl FileStage {
     const ALL: [Self; 4] = [Self::Partial, Self::Copy, Self::Upload, Self::Own];
 
     fn extension(self) -> &'static str {
@@ -46,6 +46,11 @@ impl ContentFileState {
             Self::Upload => "upload",
             Self::Own => "own",
         }
+    }
+
+    /// Whether the content was added at this hub, and not fetched.
+    pub(crate) fn is_own(self) -> bool {
+        matches!(self, Self::Upload | Self::Own)
     }
 
     pub(crate) fn is_complete(self) -> bool {
@@ -58,7 +63,7 @@ impl ContentFileState {
 }
 
 /// The attachments in a directory, which need not exist. Other files are ignored.
-pub(crate) fn files(directory: &Path) -> io::Result<Vec<(ObjectUuid, ContentFileState)>> {
+pub(crate) fn files(directory: &Path) -> io::Result<Vec<(ObjectUuid, FileStage)>> {
     let entries = match fs::read_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
@@ -66,7 +71,7 @@ pub(crate) fn files(directory: &Path) -> io::Result<Vec<(ObjectUuid, ContentFile
     let parse = |name: &str| {
         let (id, extension) = name.split_once('.')?;
         let id = ObjectUuid::parse_hyphenated(id).ok().filter(|uuid| uuid.hyphenated() == id)?;
-        Some((id, ContentFileState::ALL.into_iter().find(|it| it.extension() == extension)?))
+        Some((id, FileStage::ALL.into_iter().find(|it| it.extension() == extension)?))
     };
     let mut files = Vec::new();
     for entry in entries {
@@ -78,9 +83,9 @@ pub(crate) fn files(directory: &Path) -> io::Result<Vec<(ObjectUuid, ContentFile
 
 /// One file in the directory, with its reserved space.
 #[derive(Clone)]
-pub(crate) struct ContentFileEntry {
+pub(crate) struct FileEntry {
     pub(crate) id: ObjectUuid,
-    pub(crate) kind: ContentFileState,
+    pub(crate) kind: FileStage,
     /// Length of the complete file.
     pub(crate) room: u64,
     /// Plaintext bytes stored so far. The `Arc`'s identity distinguishes this file from a later one with the same name.
@@ -88,7 +93,7 @@ pub(crate) struct ContentFileEntry {
     used: SystemTime,
 }
 
-impl ContentFileEntry {
+impl FileEntry {
     pub(crate) fn stored(&self) -> u64 {
         self.stored.load(Ordering::Relaxed)
     }
@@ -102,7 +107,7 @@ impl ContentFileEntry {
     }
 
     /// Reads a file's header. If that is damaged, the file's actual length counts against the quota.
-    fn load(directory: &Path, id: ObjectUuid, kind: ContentFileState) -> io::Result<Self> {
+    fn load(directory: &Path, id: ObjectUuid, kind: FileStage) -> io::Result<Self> {
         let path = kind.path(directory, &id);
         let metadata = fs::metadata(&path)?;
         let header = ContentFile::open(&path, false).and_then(|file| Ok((file.layout, file.synced()?)));
@@ -114,7 +119,7 @@ impl ContentFileEntry {
     }
 }
 
-type ContentFileIndex = BTreeMap<ObjectUuid, ContentFileEntry>;
+type FileIndex = BTreeMap<ObjectUuid, FileEntry>;
 
 /// A callback that returns whether an attachment is under a legal hold.
 pub(crate) type LegalHoldCheck<'a> = &'a dyn Fn(&ObjectUuid) -> Result<bool, ServiceError>;
@@ -125,7 +130,7 @@ pub(crate) struct AttachmentDirectory {
     bytes_max: u64,
     free_bytes_min: u64,
     /// Loaded on first use.
-    index: Mutex<Option<ContentFileIndex>>,
+    index: Mutex<Option<FileIndex>>,
     /// The last result of [`Self::room`].
     room: Mutex<(u64, u64)>,
     deleter: GradualDeleter,
@@ -141,7 +146,7 @@ impl AttachmentDirectory {
     }
 
     pub(crate) fn tail_path(&self, id: &ObjectUuid) -> PathBuf {
-        ContentFileState::Upload.path(&self.path, id).with_extension(TAIL)
+        FileStage::Upload.path(&self.path, id).with_extension(TAIL)
     }
 
     pub(crate) fn error(&self, error: io::Error) -> ServiceError {
@@ -155,7 +160,7 @@ impl AttachmentDirectory {
         }
     }
 
-    pub(crate) fn items(&self) -> Result<Vec<ContentFileEntry>, ServiceError> {
+    pub(crate) fn items(&self) -> Result<Vec<FileEntry>, ServiceError> {
         self.with_index(|index| Ok(index.values().cloned().collect()))
     }
 
@@ -164,12 +169,8 @@ impl AttachmentDirectory {
         let mut room = self.room.lock();
         if let Some(index) = self.index.try_lock() {
             *room = (0, 0);
-            for item in index.iter().flat_map(ContentFileIndex::values) {
-                let sum = if matches!(item.kind, ContentFileState::Own | ContentFileState::Upload) {
-                    &mut room.0
-                } else {
-                    &mut room.1
-                };
+            for item in index.iter().flat_map(FileIndex::values) {
+                let sum = if item.kind.is_own() { &mut room.0 } else { &mut room.1 };
                 *sum += item.room;
             }
         }
@@ -177,29 +178,25 @@ impl AttachmentDirectory {
     }
 
     /// Finds an attachment's file. Detects files that an operator has deleted or restored from a backup.
-    pub(crate) fn find(&self, id: &ObjectUuid) -> Result<Option<ContentFileEntry>, ServiceError> {
+    pub(crate) fn find(&self, id: &ObjectUuid) -> Result<Option<FileEntry>, ServiceError> {
         self.with_index(|index| {
-            let exists =
-                |kind: ContentFileState| kind.path(&self.path, id).try_exists().map_err(|error| self.error(error));
+            let exists = |kind: FileStage| kind.path(&self.path, id).try_exists().map_err(|error| self.error(error));
             if let Some(item) = index.get(id)
                 && exists(item.kind)?
             {
                 return Ok(Some(item.clone()));
             }
             index.remove(id);
-            if exists(ContentFileState::Own)? {
-                index.insert(
-                    *id,
-                    ContentFileEntry::load(&self.path, *id, ContentFileState::Own)
-                        .map_err(|error| self.error(error))?,
-                );
+            if exists(FileStage::Own)? {
+                let restored = FileEntry::load(&self.path, *id, FileStage::Own);
+                index.insert(*id, restored.map_err(|error| self.error(error))?);
             }
             Ok(index.get(id).cloned())
         })
     }
 
-    /// Opens a file, unless it was deleted meanwhile. An incomplete one can be written.
-    pub(crate) fn open(&self, item: &ContentFileEntry) -> io::Result<ContentFile> {
+    /// Opens a file, for writing too if it is incomplete. Fails with `NotFound` if it was deleted or replaced meanwhile.
+    pub(crate) fn open(&self, item: &FileEntry) -> io::Result<ContentFile> {
         let index = self.index.lock();
         let current = index.as_ref().and_then(|index| index.get(&item.id)).filter(|current| current.is(item));
         let kind = current.ok_or(io::ErrorKind::NotFound)?.kind;
@@ -209,10 +206,10 @@ impl AttachmentDirectory {
     /// Creates the file for an upload or fetch, evicting the least recently used copies if that frees enough space.
     pub(crate) fn reserve(
         &self,
-        (id, kind): (ObjectUuid, ContentFileState),
+        (id, kind): (ObjectUuid, FileStage),
         layout: ChunkLayout,
         is_held: LegalHoldCheck<'_>,
-    ) -> Result<ContentFileEntry, ServiceError> {
+    ) -> Result<FileEntry, ServiceError> {
         self.with_index(|index| {
             let room = file::length(layout, layout.count());
             file::create_directory(&self.path).map_err(|error| self.error(error))?;
@@ -233,7 +230,7 @@ impl AttachmentDirectory {
                 let _ = file::remove(&path);
                 return Err(self.error(error));
             }
-            let item = ContentFileEntry { id, kind, room, stored: Arc::default(), used: SystemTime::now() };
+            let item = FileEntry { id, kind, room, stored: Arc::default(), used: SystemTime::now() };
             index.insert(id, item.clone());
             Ok(item)
         })
@@ -260,15 +257,11 @@ impl AttachmentDirectory {
     }
 
     /// Marks a synced file as complete: `Upload` becomes `Own`, and `Partial` becomes `Copy`.
-    pub(crate) fn complete(&self, item: &ContentFileEntry) -> Result<(), ServiceError> {
+    pub(crate) fn complete(&self, item: &FileEntry) -> Result<(), ServiceError> {
         self.with_index(|index| {
             let current = index.get_mut(&item.id).filter(|current| current.is(item));
             let current = current.ok_or_else(|| ServiceError::not_found("the content"))?;
-            let kind = if matches!(current.kind, ContentFileState::Upload | ContentFileState::Own) {
-                ContentFileState::Own
-            } else {
-                ContentFileState::Copy
-            };
+            let kind = if current.kind.is_own() { FileStage::Own } else { FileStage::Copy };
             let path = kind.path(&self.path, &item.id);
             fs::rename(current.kind.path(&self.path, &item.id), &path).map_err(|error| self.error(error))?;
             (current.kind, current.used) = (kind, SystemTime::now());
@@ -280,7 +273,7 @@ impl AttachmentDirectory {
     pub(crate) fn touch(&self, id: &ObjectUuid) {
         let mut index = self.index.lock();
         if let Some(item) =
-            index.as_mut().and_then(|index| index.get_mut(id)).filter(|item| item.kind == ContentFileState::Copy)
+            index.as_mut().and_then(|index| index.get_mut(id)).filter(|item| item.kind == FileStage::Copy)
         {
             item.used = SystemTime::now();
             // Best effort: the modification time only determines the eviction order after a restart.
@@ -293,10 +286,9 @@ impl AttachmentDirectory {
         self.with_index(|index| self.remove_from(index, id))
     }
 
-    fn remove_from(&self, index: &mut ContentFileIndex, id: &ObjectUuid) -> Result<bool, ServiceError> {
+    fn remove_from(&self, index: &mut FileIndex, id: &ObjectUuid) -> Result<bool, ServiceError> {
         // Delete the tail file first, because an orphaned one would never be cleaned up.
-        let paths =
-            std::iter::once(self.tail_path(id)).chain(ContentFileState::ALL.map(|kind| kind.path(&self.path, id)));
+        let paths = std::iter::once(self.tail_path(id)).chain(FileStage::ALL.map(|kind| kind.path(&self.path, id)));
         let mut is_removed = false;
         for path in paths {
             is_removed |= self.deleter.remove(&path).map_err(|error| self.error(error))?;
@@ -308,7 +300,7 @@ impl AttachmentDirectory {
         Ok(is_removed)
     }
 
-    fn evict(&self, index: &mut ContentFileIndex, copies: &[ObjectUuid]) -> Result<(), ServiceError> {
+    fn evict(&self, index: &mut FileIndex, copies: &[ObjectUuid]) -> Result<(), ServiceError> {
         for id in copies {
             self.remove_from(index, id)?;
             self.evicted.fetch_add(1, Ordering::Relaxed);
@@ -332,10 +324,8 @@ impl AttachmentDirectory {
 
     fn no_room(&self, room: u64, is_over_limit: bool) -> ServiceError {
         let (cause, hint) = if is_over_limit {
-            (
-                format!("attachments may take {} MiB", self.bytes_max >> 20),
-                "raise `bytes_max` in `[attachments]`, or end waiting fetches with `cresset attachment drop`",
-            )
+            let cause = format!("attachments may take {} MiB", self.bytes_max >> 20);
+            (cause, "raise `bytes_max` in `[attachments]`, or end waiting fetches with `cresset attachment drop`")
         } else {
             let cause = format!("{} MiB of the disk must stay free", self.free_bytes_min >> 20);
             (cause, "make room on the disk, or set another `directory` in `[attachments]`")
@@ -344,15 +334,12 @@ impl AttachmentDirectory {
         ServiceError::of(ErrorKind::DiskFull, &Problem::hinted(message, hint))
     }
 
-    fn with_index<T>(
-        &self,
-        work: impl FnOnce(&mut ContentFileIndex) -> Result<T, ServiceError>,
-    ) -> Result<T, ServiceError> {
+    fn with_index<T>(&self, work: impl FnOnce(&mut FileIndex) -> Result<T, ServiceError>) -> Result<T, ServiceError> {
         let mut index = self.index.lock();
         if index.is_none() {
-            let load = |(id, kind)| ContentFileEntry::load(&self.path, id, kind).map(|item| (id, item));
-            let loaded = files(&self.path)
-                .and_then(|files| files.into_iter().map(load).collect::<io::Result<ContentFileIndex>>());
+            let load = |(id, kind)| FileEntry::load(&self.path, id, kind).map(|item| (id, item));
+            let loaded =
+                files(&self.path).and_then(|files| files.into_iter().map(load).collect::<io::Result<FileIndex>>());
             *index = Some(loaded.map_err(|error| self.error(error))?);
         }
         work(index.get_or_insert_default())
@@ -361,11 +348,11 @@ impl AttachmentDirectory {
 
 /// Selects the least recently used copies to free `bytes`, skipping legal holds. Returns them and their total size.
 fn least_used(
-    index: &ContentFileIndex,
+    index: &FileIndex,
     bytes: u64,
     is_held: LegalHoldCheck<'_>,
 ) -> Result<(Vec<ObjectUuid>, u64), ServiceError> {
-    let mut copies = Vec::from_iter(index.values().filter(|item| bytes > 0 && item.kind == ContentFileState::Copy));
+    let mut copies = Vec::from_iter(index.values().filter(|item| bytes > 0 && item.kind == FileStage::Copy));
     copies.sort_by_key(|item| item.used);
     let mut chosen = Vec::new();
     let mut freed = 0;

@@ -11,7 +11,7 @@ use futures::stream::BoxStream;
 
 use crate::chunks::{self, CHUNK_BYTES, ChunkCipher, ChunkPosition};
 use crate::context::{AttachmentContext, layout};
-use crate::directory::{ContentFileEntry, ContentFileState};
+use crate::directory::{FileEntry, FileStage};
 use crate::file::{ContentFile, is_damage};
 
 /// Chunks buffered per download.
@@ -22,7 +22,7 @@ pub struct OpenedAttachment {
     /// The manifest, as far as the reader may see it.
     pub manifest: Manifest,
     context: Arc<AttachmentContext>,
-    kind: ContentFileState,
+    kind: FileStage,
     file: ContentFile,
     cipher: ChunkCipher,
 }
@@ -30,7 +30,7 @@ pub struct OpenedAttachment {
 impl OpenedAttachment {
     pub(crate) fn open(
         context: Arc<AttachmentContext>,
-        item: &ContentFileEntry,
+        item: &FileEntry,
         manifest: Manifest,
         key: &ContentKey,
     ) -> Result<Self, ServiceError> {
@@ -97,8 +97,8 @@ impl OpenedAttachment {
 }
 
 /// Builds the error for a damaged file. A copy is also deleted, so that it can be fetched again, unless it is under legal hold.
-fn damaged(context: &AttachmentContext, manifest: &Manifest, kind: ContentFileState, part: &str) -> ServiceError {
-    let is_free = kind == ContentFileState::Copy && context.is_held(&manifest.id) == Ok(false);
+fn damaged(context: &AttachmentContext, manifest: &Manifest, kind: FileStage, part: &str) -> ServiceError {
+    let is_free = kind == FileStage::Copy && context.is_held(&manifest.id) == Ok(false);
     let hint = if is_free && context.directory.remove(&manifest.id).is_ok() {
         "the damaged copy was deleted; fetch it again"
     } else {

@@ -65,11 +65,8 @@ pub fn rows(
     reader: &Reader<'_>,
     selection: AttachmentSelection,
 ) -> Result<Vec<AttachmentRow>, ServiceError> {
-    Ok(attachments
-        .list(reader, selection)?
-        .into_iter()
-        .map(|one| AttachmentRow { summary: attachments.summary(one) })
-        .collect())
+    let listed = attachments.list(reader, selection)?;
+    Ok(listed.into_iter().map(|one| AttachmentRow { summary: attachments.summary(one) }).collect())
 }
 
 async fn list(service: Service, viewer: Viewer, query: FormFields) -> PageResult {

@@ -18,7 +18,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 use crate::context::AttachmentContext;
-use crate::directory::ContentFileState;
+use crate::directory::FileStage;
 use crate::file::ContentFile;
 
 /// The `log_once` topic that deduplicates Fetch records.
@@ -43,7 +43,7 @@ impl AttachmentServer {
         Self { context, logged: Mutex::default(), next_turn: Mutex::new(Instant::now()) }
     }
 
-    /// Called for every piece, so that a withdrawal, suspension or emergency stop ends a transfer at once.
+    /// Checks that `hub` may fetch the file. Runs for every piece, so a withdrawal, suspension or emergency stop acts at once.
     fn authorise(&self, hub: HubId, id: ObjectUuid) -> Result<(), RequestRejection> {
         let AttachmentContext { log, publisher, .. } = &*self.context;
         // Wait for the start-up check: a restored disk may contain withdrawn content and lack newer content.
@@ -82,11 +82,10 @@ impl AttachmentServer {
         Ok(())
     }
 
-    /// The receiver checks every piece, so it is not hashed here.
+    /// Reads a piece for `hub` and logs the fetch. The piece is not hashed here, because the receiver verifies it.
     fn read(&self, hub: HubId, id: ObjectUuid, piece: AttachmentPiece) -> Result<Bytes, RequestRejection> {
         self.authorise(hub, id)?;
-        let file =
-            ContentFile::open(&ContentFileState::Own.path(&self.context.directory.path, &id), false).map_err(failed)?;
+        let file = ContentFile::open(&FileStage::Own.path(&self.context.directory.path, &id), false).map_err(failed)?;
         let bytes = match piece {
             AttachmentPiece::Digests => file.digests().map(Bytes::from),
             AttachmentPiece::Chunk(number) if number < file.layout.count() => file.into_uncached_chunk(number),

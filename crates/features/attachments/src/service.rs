@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::AttachmentsConfig;
 use crate::context::AttachmentContext;
-use crate::directory::ContentFileState;
+use crate::directory::FileStage;
 use crate::download::OpenedAttachment;
 use crate::fetch::FetchManager;
 use crate::serve::AttachmentServer;
@@ -130,16 +130,12 @@ impl AttachmentService {
             return Err(error.hint("use `cresset withdraw` to withdraw the attachment"));
         }
         let kind = self.context.directory.find(id)?.map(|item| item.kind);
-        if kind == Some(ContentFileState::Copy) && self.context.is_held(id)? {
+        if kind == Some(FileStage::Copy) && self.context.is_held(id)? {
             return Err(
                 ServiceError::usage("a legal hold keeps this copy").hint("`cresset legal-hold list` shows the holds")
             );
         }
-        if matches!(kind, Some(ContentFileState::Copy | ContentFileState::Partial)) {
-            self.fetches.discard(id)
-        } else {
-            Ok(false)
-        }
+        if kind.is_some_and(|kind| !kind.is_own()) { self.fetches.discard(id) } else { Ok(false) }
     }
 
     /// Verifies this hub's own attachments, and returns those whose file is missing or does not match its manifest.

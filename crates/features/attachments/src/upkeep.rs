@@ -16,7 +16,7 @@ use cresset_provenance::objects::ObjectRecord;
 use tokio::task::block_in_place;
 
 use crate::context::{AttachmentContext, StoredManifest};
-use crate::directory::ContentFileState;
+use crate::directory::FileStage;
 use crate::fetch::FetchManager;
 use crate::file::ContentFile;
 use crate::status::ContentDamage;
@@ -81,7 +81,7 @@ impl AttachmentMaintenance {
         let own = manifests.all()?.into_iter().filter(|record| record.origin == log.me);
         let mut found = Vec::new();
         for id in own.map(|record| record.object.uuid) {
-            let file = ContentFile::open(&ContentFileState::Own.path(&directory.path, &id), false);
+            let file = ContentFile::open(&FileStage::Own.path(&directory.path, &id), false);
             let is_missing = file.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
             // The manifest may have been destroyed since the scan.
             let stored = if is_missing || reads { self.context.stored(&id)? } else { None };
@@ -116,7 +116,7 @@ impl AttachmentMaintenance {
             ManifestStatus::Live | ManifestStatus::Unknown => {}
             // Complete content stays as long as its manifest does.
             ManifestStatus::Withdrawn => {
-                if self.context.directory.find(id)?.is_some_and(|item| item.kind == ContentFileState::Partial) {
+                if self.context.directory.find(id)?.is_some_and(|item| item.kind == FileStage::Partial) {
                     self.fetches.discard(id)?;
                 }
             }
@@ -144,9 +144,9 @@ impl AttachmentMaintenance {
                 continue;
             }
             match item.kind {
-                ContentFileState::Upload => {}
-                ContentFileState::Partial | ContentFileState::Copy => drop(self.fetches.discard(&item.id)?),
-                ContentFileState::Own => {
+                FileStage::Upload => {}
+                FileStage::Partial | FileStage::Copy => drop(self.fetches.discard(&item.id)?),
+                FileStage::Own => {
                     let name = item.id.to_string();
                     let now = log.now().0;
                     match orphaned_since.get(&name)?.and_then(|row| row.try_into().ok()).map(u64::from_be_bytes) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tokio::task::{JoinHandle, block_in_place, spawn_blocking};
 
-use crate::directory::{AttachmentDirectory, ContentFileEntry};
+use crate::directory::{AttachmentDirectory, FileEntry};
 use crate::file::ContentFile;
 use crate::workers::ChunkJob;
 
@@ -17,23 +17,18 @@ const CHUNKS_PER_SYNC_MIN: u32 = 4;
 /// Unsynced chunks at which writing waits for the running sync.
 const CHUNKS_PER_SYNC_MAX: u32 = 8;
 
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum WriteError {
-    /// The chunk with this number is not the one that the manifest commits to.
+    #[error("chunk {0} does not match the manifest")]
     BadChunk(u32),
-    Disk(io::Error),
-}
-
-impl From<io::Error> for WriteError {
-    fn from(error: io::Error) -> Self {
-        Self::Disk(error)
-    }
+    #[error(transparent)]
+    Disk(#[from] io::Error),
 }
 
 /// Always call [`ChunkWriter::finish`], even after an error: until then, background jobs may still write to the file.
 pub(crate) struct ChunkWriter {
     directory: Arc<AttachmentDirectory>,
-    item: ContentFileEntry,
+    item: FileEntry,
     file: Arc<ContentFile>,
     jobs: VecDeque<ChunkJob<Result<(), WriteError>>>,
     /// Chunks that are written without a gap, and how many of them the last sync covers.
@@ -46,20 +41,12 @@ pub(crate) struct ChunkWriter {
 impl ChunkWriter {
     pub(crate) fn new(
         directory: Arc<AttachmentDirectory>,
-        item: ContentFileEntry,
+        item: FileEntry,
         file: Arc<ContentFile>,
         chunks: u32,
     ) -> Self {
-        Self {
-            directory,
-            item,
-            file,
-            jobs: VecDeque::new(),
-            written: chunks,
-            synced: chunks,
-            has_gap: false,
-            syncing: None,
-        }
+        let jobs = VecDeque::new();
+        Self { directory, item, file, jobs, written: chunks, synced: chunks, has_gap: false, syncing: None }
     }
 
     /// Starts writing the next chunk. A returned error belongs to an earlier chunk.

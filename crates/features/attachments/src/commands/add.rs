@@ -24,7 +24,7 @@ use data_encoding::BASE64;
 use serde::de::IgnoredAny;
 
 use super::progress::{bar, note, note_resuming};
-use crate::control::{DropContentResponse, UploadProgressResponse};
+use crate::control::{DropContentResponse, UploadProgress};
 use crate::upload::NewUpload;
 
 const UPLOADS: &str = "/v1/attachment-uploads";
@@ -105,11 +105,8 @@ pub(super) fn run(client: &ControlClient, arguments: &AddArguments, output: Outp
     let at = |source| CommandError::file(path, source);
     // Check before opening, because opening a pipe blocks until it has a writer.
     if !fs::metadata(path).map_err(at)?.is_file() {
-        return Err(CommandError::input(
-            path,
-            "it is not a regular file",
-            "save a stream to a file, and pack a directory with tar",
-        ));
+        let hint = "save a stream to a file, and pack a directory with tar";
+        return Err(CommandError::input(path, "it is not a regular file", hint));
     }
     let file = File::open(path).map_err(at)?;
     let new = new_upload(arguments, &file.metadata().map_err(at)?)?;
@@ -118,38 +115,27 @@ pub(super) fn run(client: &ControlClient, arguments: &AddArguments, output: Outp
         return Ok(report(&client.post(&format!("{UPLOADS}/dry-run"), &new)?, output));
     }
     let plan = arguments.plan.as_ref().map(|plan| files::read(plan, PLAN_FILE_BYTES_MAX)).transpose()?;
-    let upload: UploadProgressResponse = client.post(UPLOADS, &new)?;
-    let target = format!("{UPLOADS}/{}", upload.id);
+    let upload: UploadProgress = client.post(UPLOADS, &new)?;
+    let id = &upload.id;
+    let target = format!("{UPLOADS}/{id}");
     if plan.is_some() && upload.offset == 0 {
         client.post::<DropContentResponse>(&format!("{target}/cancel"), &())?;
         let hint = "give the same file and options as with --plan-out, within a day";
         return Err(CommandError::input(path, "the hub has no upload of this file that matches the plan", hint));
     }
     note_resuming(output, upload.offset, upload.size);
-    let sent = send(client, path, &file, &upload).inspect_err(|_| {
-        let id = &upload.id;
-        note(
-            output,
-            &format!(
-                "Repeat the command within a day to resume it. `cresset attachment drop {id}` cancels the upload."
-            ),
-        );
-    })?;
+    let resume =
+        format!("Repeat the command within a day to resume it. `cresset attachment drop {id}` cancels the upload.");
+    let sent = send(client, path, &file, &upload).inspect_err(|_| note(output, &resume))?;
     if sent != new.size || Some(fingerprint(&file.metadata().map_err(at)?)) != new.fingerprint {
         client.post::<DropContentResponse>(&format!("{target}/cancel"), &())?;
         return Err(CommandError::input(path, "it changed while it was read", "add it again when it is complete"));
     }
     let Some(plan_out) = &arguments.plan_out else {
         let plan = Cursor::new(plan.unwrap_or_default());
-        let answer =
-            client.send(&format!("{target}/finish"), QueryStringBuilder::default(), plan).inspect_err(|_| {
-                let id = &upload.id;
-                note(
-                    output,
-                    &format!("The hub keeps the upload for a day. `cresset attachment drop {id}` deletes it."),
-                );
-            })?;
-        return Ok(report(&answer, output));
+        let answer = client.send(&format!("{target}/finish"), QueryStringBuilder::default(), plan);
+        let kept = format!("The hub keeps the upload for a day. `cresset attachment drop {id}` deletes it.");
+        return Ok(report(&answer.inspect_err(|_| note(output, &kept))?, output));
     };
     let answer: PublishResponse = client.send(&format!("{target}/plan"), QueryStringBuilder::default(), io::empty())?;
     let plan = answer.plan.as_ref().and_then(|plan| BASE64.decode(plan.file.as_bytes()).ok());
@@ -175,12 +161,7 @@ fn report(answer: &PublishResponse, output: Output) -> ExitCode {
 }
 
 /// Uploads the rest of the file, and returns the offset that the hub reached.
-fn send(
-    client: &ControlClient,
-    path: &Path,
-    file: &File,
-    upload: &UploadProgressResponse,
-) -> Result<u64, CommandError> {
+fn send(client: &ControlClient, path: &Path, file: &File, upload: &UploadProgress) -> Result<u64, CommandError> {
     let at = |source| CommandError::file(path, source);
     let mut offset = upload.offset;
     let size = upload.size;
@@ -190,7 +171,7 @@ fn send(
         let mut part = file.try_clone().map_err(at)?;
         part.seek(SeekFrom::Start(offset)).map_err(at)?;
         let part = bar.wrap_read(part.take(PART_BYTES.min(size - offset)));
-        let answer: UploadProgressResponse =
+        let answer: UploadProgress =
             match client.send(&target, QueryStringBuilder::default().with("offset", Some(offset)), part) {
                 // The error came from reading the local file, not from the hub.
                 Err(ClientError::Http(error)) if error.is_user() => return Err(at(io::Error::other(error))),
@@ -229,13 +210,8 @@ fn new_upload(arguments: &AddArguments, metadata: &Metadata) -> Result<NewUpload
         plan_out: arguments.plan_out.is_some() || arguments.plan.is_some(),
         ..PublishQuery::default()
     };
-    Ok(NewUpload {
-        description,
-        size: metadata.len(),
-        query,
-        fingerprint: Some(fingerprint(metadata)),
-        tus_metadata: None,
-    })
+    let fingerprint = Some(fingerprint(metadata));
+    Ok(NewUpload { description, size: metadata.len(), query, fingerprint, tus_metadata: None })
 }
 
 /// Identifies the file and detects writes to it from its metadata. Hashing it here as well would halve the upload speed.

@@ -53,11 +53,8 @@ pub(super) fn run(client: &ControlClient, arguments: &GetArguments, output: Outp
         && let Ok(found) = out.symlink_metadata()
     {
         if !found.is_file() {
-            return Err(CommandError::input(
-                out,
-                "it exists and is not a regular file",
-                "give --out the name of a new file",
-            ));
+            let hint = "give --out the name of a new file";
+            return Err(CommandError::input(out, "it exists and is not a regular file", hint));
         }
         if !arguments.force {
             return Err(CommandError::input(out, "the file exists", "choose another name, or replace it with --force"));

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::turn::FetchInterruption;
 use crate::context::{AttachmentContext, StoredManifest};
-use crate::directory::{ContentFileEntry, ContentFileState};
+use crate::directory::{FileEntry, FileStage};
 use crate::file;
 use crate::status::ContentAvailability;
 
@@ -37,7 +37,7 @@ const FAILED_KEPT_S: u64 = 86_400;
 const STALLED_KEPT_S: u64 = 7 * 86_400;
 
 struct AttachmentFetchState {
-    item: ContentFileEntry,
+    item: FileEntry,
     cancel: CancellationToken,
     is_started: bool,
     problem: Option<Problem>,
@@ -79,14 +79,14 @@ impl FetchManager {
     pub(crate) fn begin(&self, id: ObjectUuid, size: u64) -> Result<(), ServiceError> {
         let _changing = self.changing.lock();
         let item = match self.context.directory.find(&id)? {
-            Some(item) if item.kind != ContentFileState::Partial => return Ok(()),
+            Some(item) if item.kind != FileStage::Partial => return Ok(()),
             Some(_) if self.all.lock().get(&id).is_some_and(|fetch| fetch.failed_at.is_none()) => return Ok(()),
             Some(item) => item,
             None if self.all.lock().len() >= FETCHES_MAX => {
                 let error = ServiceError::not_yet(format!("{FETCHES_MAX} attachments are being fetched already"));
                 return Err(error.hint("wait for some to finish, or cancel them with `cresset attachment drop`"));
             }
-            None => self.context.reserve(id, ContentFileState::Partial, size)?,
+            None => self.context.reserve(id, FileStage::Partial, size)?,
         };
         self.queue(item);
         Ok(())
@@ -96,7 +96,7 @@ impl FetchManager {
     pub(crate) fn tidy(&self) -> Result<(), ServiceError> {
         let _changing = self.changing.lock();
         let now = self.context.log.now();
-        for item in self.context.directory.items()?.into_iter().filter(|item| item.kind == ContentFileState::Partial) {
+        for item in self.context.directory.items()?.into_iter().filter(|item| item.kind == FileStage::Partial) {
             let end = self.all.lock().get_mut(&item.id).map(|fetch| fetch.renew(now));
             match end {
                 None => self.queue(item),
@@ -113,7 +113,7 @@ impl FetchManager {
         self.remove(id)
     }
 
-    pub(crate) fn progress(&self, item: &ContentFileEntry) -> ContentAvailability {
+    pub(crate) fn progress(&self, item: &FileEntry) -> ContentAvailability {
         let all = self.all.lock();
         let bytes = item.stored();
         match all.get(&item.id) {
@@ -145,7 +145,7 @@ impl FetchManager {
         }
     }
 
-    fn queue(&self, item: ContentFileEntry) {
+    fn queue(&self, item: FileEntry) {
         let cancel = CancellationToken::new();
         let reached = (item.stored(), self.context.log.now());
         let fetch = AttachmentFetchState { item, cancel, is_started: false, problem: None, failed_at: None, reached };
@@ -155,7 +155,7 @@ impl FetchManager {
         self.queued.notify_one();
     }
 
-    fn take_queued(&self) -> Vec<(ContentFileEntry, CancellationToken)> {
+    fn take_queued(&self) -> Vec<(FileEntry, CancellationToken)> {
         let mut queued = Vec::new();
         for fetch in self.all.lock().values_mut().filter(|fetch| !fetch.is_started) {
             fetch.is_started = true;
@@ -172,13 +172,13 @@ impl FetchManager {
     }
 
     /// Updates a fetch's entry, unless a newer fetch has replaced it.
-    fn update(&self, item: &ContentFileEntry, change: impl FnOnce(&mut AttachmentFetchState)) {
+    fn update(&self, item: &FileEntry, change: impl FnOnce(&mut AttachmentFetchState)) {
         if let Some(fetch) = self.all.lock().get_mut(&item.id).filter(|fetch| fetch.item.is(item)) {
             change(fetch);
         }
     }
 
-    async fn fetch(self: Arc<Self>, item: ContentFileEntry) {
+    async fn fetch(self: Arc<Self>, item: FileEntry) {
         let outcome = self.persist(&item).await;
         let object = item.id.hyphenated();
         match outcome.and_then(|()| block_in_place(|| self.complete(&item))) {
@@ -191,7 +191,7 @@ impl FetchManager {
         }
     }
 
-    fn complete(&self, item: &ContentFileEntry) -> Result<(), Problem> {
+    fn complete(&self, item: &FileEntry) -> Result<(), Problem> {
         let _changing = self.changing.lock();
         self.context.directory.complete(item).map_err(|error| error.problem())?;
         self.all.lock().remove(&item.id);
@@ -199,7 +199,7 @@ impl FetchManager {
     }
 
     /// Keeps fetching until all chunks are stored or the fetch fails permanently.
-    async fn persist(&self, item: &ContentFileEntry) -> Result<(), Problem> {
+    async fn persist(&self, item: &FileEntry) -> Result<(), Problem> {
         let stored = block_in_place(|| self.context.stored(&item.id));
         let stored = stored.map_err(|error| ServiceError::from(error).problem())?;
         let stored = stored.ok_or_else(|| Problem::new("its manifest was withdrawn, or cannot be read"))?;
@@ -220,7 +220,7 @@ impl FetchManager {
         }
     }
 
-    async fn take_turn(&self, item: &ContentFileEntry, stored: &StoredManifest) -> Result<bool, FetchInterruption> {
+    async fn take_turn(&self, item: &FileEntry, stored: &StoredManifest) -> Result<bool, FetchInterruption> {
         let new = || Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX));
         let streams = self.streams.lock().entry(stored.origin).or_insert_with(new).clone();
         // Neither semaphore is ever closed.
@@ -313,7 +313,7 @@ mod tests {
         let kept_after = |seconds| {
             hub.pass(seconds);
             fetches.tidy().unwrap();
-            ids.map(|id| ContentFileState::Partial.path(&context.directory.path, &id).exists())
+            ids.map(|id| FileStage::Partial.path(&context.directory.path, &id).exists())
         };
 
         assert_eq!(kept_after(STALLED_KEPT_S - 1), [true, true]);

@@ -13,29 +13,21 @@ use tokio::task::block_in_place;
 
 use crate::chunks;
 use crate::context::{AttachmentContext, StoredManifest};
-use crate::directory::ContentFileEntry;
+use crate::directory::FileEntry;
 use crate::file::ContentFile;
 use crate::writer::{ChunkWriter, WriteError};
 
 /// After this time a fetch stops requesting chunks and queues again, so that a large file cannot starve a small one.
 const TURN: Duration = Duration::from_secs(30);
 
+#[derive(Debug, thiserror::Error)]
 pub(super) enum FetchInterruption {
-    Peer(RequestError),
+    #[error(transparent)]
+    Peer(#[from] RequestError),
+    #[error("a piece does not match the manifest")]
     Mismatch(AttachmentPiece),
-    Disk(io::Error),
-}
-
-impl From<RequestError> for FetchInterruption {
-    fn from(error: RequestError) -> Self {
-        Self::Peer(error)
-    }
-}
-
-impl From<io::Error> for FetchInterruption {
-    fn from(error: io::Error) -> Self {
-        Self::Disk(error)
-    }
+    #[error(transparent)]
+    Disk(#[from] io::Error),
 }
 
 impl From<WriteError> for FetchInterruption {
@@ -50,7 +42,7 @@ impl From<WriteError> for FetchInterruption {
 /// Fetches missing chunks, and returns whether the file is complete. Calls `on_answer` when the first chunk arrives.
 pub(super) async fn take(
     context: &AttachmentContext,
-    item: &ContentFileEntry,
+    item: &FileEntry,
     StoredManifest { manifest, origin, .. }: &StoredManifest,
     on_answer: &(dyn Fn() + Sync),
 ) -> Result<bool, FetchInterruption> {

@@ -25,17 +25,13 @@ pub(super) fn new_upload(header: &str, size: u64) -> Result<NewUpload, String> {
     let media_type = take("filetype").or(take("type"));
     let _ = take("relativePath");
     let name = name.ok_or("Upload-Metadata needs `filename`.")?;
+    let media_type = media_type.as_deref().and_then(|it| it.split(';').next()).unwrap_or("application/octet-stream");
     let kind = take("kind").as_deref().and_then(AttachmentKind::from_name);
     let geometry = take("geometry").map(|text| serde_json::from_str(&text)).transpose();
     let description = AttachmentDescription {
         title: take("title").unwrap_or_else(|| name.clone()),
         name,
-        media_type: media_type
-            .as_deref()
-            .and_then(|it| it.split(';').next())
-            .unwrap_or("application/octet-stream")
-            .trim()
-            .to_owned(),
+        media_type: media_type.trim().to_owned(),
         kind: kind.ok_or("Upload-Metadata needs `kind`: imagery, capture, sensor, sample or other.")?,
         about: take("about").map(|about| about.to_lowercase()),
         recorded_at: take("recorded").as_deref().map(seconds).transpose()?,

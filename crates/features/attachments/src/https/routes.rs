@@ -138,11 +138,8 @@ fn require_here(summary: &AttachmentSummary) -> Result<(), HttpError> {
 /// Builds the summary without the operator hint. Fetch problems reveal peer status, so constituents do not see them.
 fn summary(attachments: &AttachmentService, reader: &Reader<'_>, attachment: Attachment) -> AttachmentSummary {
     let summary = attachments.summary(attachment);
-    AttachmentSummary {
-        problem: summary.problem.filter(|_| reader.principal().client.kind.is_own()),
-        hint: None,
-        ..summary
-    }
+    let problem = summary.problem.filter(|_| reader.principal().client.kind.is_own());
+    AttachmentSummary { problem, hint: None, ..summary }
 }
 
 async fn read<T: Send + 'static>(
@@ -155,8 +152,7 @@ async fn read<T: Send + 'static>(
     let found =
         read_as(&routes.access, caller, OutputTarget::INTERACTIVE, move |reader| work(&attachments, reader)).await;
     // The response time must not distinguish a hidden attachment from an absent one.
-    let is_absent = found.as_ref().is_err_and(HttpError::is_not_found);
-    if is_absent {
+    if found.as_ref().is_err_and(HttpError::is_not_found) {
         pad_latency(started).await;
     }
     found

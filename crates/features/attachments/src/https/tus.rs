@@ -287,11 +287,7 @@ fn refusal(error: ServiceError) -> HttpError {
 
 fn versioned(reply: Reply) -> Reply {
     let version = HeaderValue::from_static(VERSION);
-    match reply {
-        Ok(mut response) => {
-            response.headers_mut().insert(RESUMABLE, version);
-            Ok(response)
-        }
-        Err(error) => Err(error.with_header(HeaderName::from_static(RESUMABLE), version)),
-    }
+    let mut response = reply.map_err(|error| error.with_header(HeaderName::from_static(RESUMABLE), version.clone()))?;
+    response.headers_mut().insert(RESUMABLE, version);
+    Ok(response)
 }

@@ -14,8 +14,8 @@ async fn a_withdrawal_ends_downloads_and_destruction_deletes_every_file() {
     receiver.get(&id).await;
     assert_eq!(backup::back_up(&pair.at.services.store, origin.directory(), backups.path()).unwrap().files, 1);
     assert_eq!(backup::back_up(pair.ee.log.store(), receiver.directory(), backups.path()).unwrap().new_bytes, 0);
-    let backed_up = ContentFileState::Own.path(&backups.path().join("attachments"), &id);
-    let files = [origin.path(ContentFileState::Own, &id), receiver.path(ContentFileState::Copy, &id), backed_up];
+    let backed_up = FileStage::Own.path(&backups.path().join("attachments"), &id);
+    let files = [origin.path(FileStage::Own, &id), receiver.path(FileStage::Copy, &id), backed_up];
     let mut download = receiver.open(&receiver.reader(), &id).unwrap().read(0..u64::MAX);
     download.next().await.unwrap().unwrap();
 
@@ -62,12 +62,10 @@ async fn a_withdrawal_ends_a_fetch() {
     let receiver = pair.receiver(&config());
     receiver.until_known(&id).await;
     receiver.fetch(&receiver.reader(), &id).unwrap();
-    assert!(receiver.path(ContentFileState::Partial, &id).exists());
+    assert!(receiver.path(FileStage::Partial, &id).exists());
     withdraw(&pair.at.services, id);
-    until("the fetch ends", || {
-        !receiver.path(ContentFileState::Partial, &id).exists() && receiver.figures().fetching == 0
-    })
-    .await;
+    until("the fetch ends", || !receiver.path(FileStage::Partial, &id).exists() && receiver.figures().fetching == 0)
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -82,7 +80,7 @@ async fn a_restore_brings_missing_content_back_and_destroyed_content_does_not_st
     let first = back_up();
     assert_eq!((first.files, first.new_bytes, back_up().new_bytes), (2, first.bytes, 0));
 
-    std::fs::remove_file(side.path(ContentFileState::Own, &kept)).unwrap();
+    std::fs::remove_file(side.path(FileStage::Own, &kept)).unwrap();
     assert_eq!(
         (side.state(&kept), side.verify().unwrap()),
         (Some(ContentAvailability::Missing), vec![(kept, ContentDamage::Missing)])
@@ -96,7 +94,7 @@ async fn a_restore_brings_missing_content_back_and_destroyed_content_does_not_st
     destroy(&hub.services, &doomed);
     assert_eq!(back_up().files, 1);
     side.upkeep.tidy(true).unwrap();
-    assert_eq!(cresset_test_support::files_under(side.directory()), [side.path(ContentFileState::Own, &kept)]);
+    assert_eq!(cresset_test_support::files_under(side.directory()), [side.path(FileStage::Own, &kept)]);
     assert_eq!(side.missing(), 0);
 }
 
@@ -110,7 +108,7 @@ async fn a_directory_that_was_remembered_before_its_content_is_erased_too() {
     let id = side.add(new_upload(5)).await;
     let folder = backups.path().join("attachments");
     std::fs::create_dir(&folder).unwrap();
-    std::fs::copy(side.path(ContentFileState::Own, &id), ContentFileState::Own.path(&folder, &id)).unwrap();
+    std::fs::copy(side.path(FileStage::Own, &id), FileStage::Own.path(&folder, &id)).unwrap();
     withdraw(&hub.services, id);
     destroy(&hub.services, &id);
     side.upkeep.tidy(true).unwrap();
@@ -128,8 +126,7 @@ async fn the_content_of_a_cancelled_hold_leaves_the_backups() {
     let id = side.add(new).await;
     assert_eq!(backup::back_up(&hub.services.store, side.directory(), backups.path()).unwrap().files, 1);
     cresset_hub::publish::hold::undo(publisher, publisher.held().unwrap()[0].0).unwrap();
-    let files =
-        [side.path(ContentFileState::Own, &id), ContentFileState::Own.path(&backups.path().join("attachments"), &id)];
+    let files = [side.path(FileStage::Own, &id), FileStage::Own.path(&backups.path().join("attachments"), &id)];
     side.upkeep.tidy(true).unwrap();
     assert!(files.iter().all(|file| file.exists()));
     hub.pass(7 * 86_400);

@@ -23,7 +23,7 @@ async fn a_fetch_waits_for_its_origin_and_goes_on_after_a_restart() {
     assert!(origin.figures().served_bytes > bytes.len() as u64 && receiver.figures().copy_bytes > bytes.len() as u64);
 
     // A copy that the disk has damaged gives no plaintext, and can be fetched again.
-    flip(&receiver.path(ContentFileState::Copy, &id), 20);
+    flip(&receiver.path(FileStage::Copy, &id), 20);
     assert_eq!(kind_of(receiver.read(&id, 9 * MIB as u64..u64::MAX).await), Some(ErrorKind::Integrity));
     assert_eq!(receiver.state(&id), Some(ContentAvailability::Absent));
     assert_eq!(kind_of(origin.drop_copy(&origin.reader(), &id)), Some(ErrorKind::Invalid));
@@ -35,7 +35,7 @@ async fn a_bad_chunk_is_fetched_three_more_times_and_the_chunks_before_it_stay()
     let origin = pair.origin();
     let receiver = pair.receiver(&config());
     let id = origin.add(new_upload(3 * MIB)).await;
-    flip(&origin.path(ContentFileState::Own, &id), 20);
+    flip(&origin.path(FileStage::Own, &id), 20);
     assert_eq!(origin.verify().unwrap(), [(id, ContentDamage::Wrong)]);
     receiver.until_known(&id).await;
     receiver.fetch(&receiver.reader(), &id).unwrap();
@@ -44,7 +44,7 @@ async fn a_bad_chunk_is_fetched_three_more_times_and_the_chunks_before_it_stay()
     assert!(problem.message.starts_with("chunk 2 from AT at.hub.example"), "{problem}");
     assert_eq!((bytes, receiver.figures().bad_chunks), (2 * MIB as u64, 4));
 
-    flip(&origin.path(ContentFileState::Own, &id), 20);
+    flip(&origin.path(FileStage::Own, &id), 20);
     let before = receiver.figures().fetched_bytes;
     receiver.get(&id).await;
     assert_eq!(receiver.figures().fetched_bytes - before, MIB as u64 + 28);
@@ -58,7 +58,7 @@ async fn digests_that_do_not_match_the_root_are_refused() {
     let receiver = pair.receiver(&config());
     let id = origin.add(new_upload(5)).await;
     // The digest precedes the only chunk, of 33 bytes.
-    flip(&origin.path(ContentFileState::Own, &id), 34);
+    flip(&origin.path(FileStage::Own, &id), 34);
     receiver.until_known(&id).await;
     receiver.fetch(&receiver.reader(), &id).unwrap();
     until("the fetch gives up", || matches!(receiver.state(&id), Some(ContentAvailability::Failed { bytes: 0, .. })))

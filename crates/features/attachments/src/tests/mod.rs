@@ -33,7 +33,7 @@ use futures::{Stream, TryStreamExt};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::directory::ContentFileState;
+use crate::directory::FileStage;
 use crate::*;
 
 const MIB: usize = 1 << 20;
@@ -156,7 +156,7 @@ impl Side {
         self.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&self.request))
     }
 
-    fn path(&self, kind: ContentFileState, id: &ObjectUuid) -> PathBuf {
+    fn path(&self, kind: FileStage, id: &ObjectUuid) -> PathBuf {
         kind.path(self.directory(), id)
     }
 

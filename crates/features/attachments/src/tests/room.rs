@@ -11,7 +11,7 @@ async fn the_least_recently_used_copy_makes_room_unless_it_is_held() {
     for bytes in [1_000, 1_001, 1_002, 2_000] {
         ids.push(origin.add(new_upload(bytes)).await);
     }
-    let here = || Vec::from_iter(ids.iter().map(|id| receiver.path(ContentFileState::Copy, id).exists()));
+    let here = || Vec::from_iter(ids.iter().map(|id| receiver.path(FileStage::Copy, id).exists()));
     receiver.get(&ids[0]).await;
     receiver.get(&ids[1]).await;
     receiver.read(&ids[0], 0..1).await.unwrap();

@@ -74,10 +74,10 @@ async fn content_on_hold_is_not_served_and_goes_some_time_after_the_hold_is_canc
     publisher.cancel_hold(publisher.held().unwrap()[0].0).unwrap();
     side.upkeep.tidy(true).unwrap();
     assert!(
-        side.path(ContentFileState::Own, &id).exists(),
+        side.path(FileStage::Own, &id).exists(),
         "it cannot be told from content whose manifest a restore has lost"
     );
     hub.pass(7 * 86_400);
     side.upkeep.tidy(true).unwrap();
-    assert!(!side.path(ContentFileState::Own, &id).exists());
+    assert!(!side.path(FileStage::Own, &id).exists());
 }

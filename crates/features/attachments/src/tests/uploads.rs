@@ -39,7 +39,7 @@ async fn pieces_of_any_size_survive_restarts_and_leave_no_plaintext() {
     let side = Side::of(&hub);
     let again = side.uploads().finish(OPERATOR, &id, FinishUploadOptions::default()).await.unwrap();
     assert_eq!(again.objects[0].release, answer.objects[0].release);
-    assert_eq!(cresset_test_support::files_under(side.directory()), [side.path(ContentFileState::Own, &id)]);
+    assert_eq!(cresset_test_support::files_under(side.directory()), [side.path(FileStage::Own, &id)]);
     for range in [0..bytes.len(), 5..6, MIB - 1..MIB + 1, 2 * MIB..bytes.len(), 7..7] {
         assert!(side.read(&id, range.start as u64..range.end as u64).await.unwrap() == bytes[range]);
     }
@@ -60,7 +60,7 @@ async fn what_a_crash_has_torn_is_sent_again() {
     assert_eq!(offset().await, 2 * MIB + 100);
 
     // As if no chunk had been synced, and the second were only half written.
-    let path = side.path(ContentFileState::Upload, &id);
+    let path = side.path(FileStage::Upload, &id);
     File::options().write(true).open(&path).unwrap().write_all_at(&[0; 8], 16).unwrap();
     flip(&path, 1);
     assert_eq!(offset().await, MIB);
@@ -168,7 +168,7 @@ async fn an_upload_is_found_by_its_fingerprint_until_it_expires() {
     let other = begin("two").await.id;
     assert_ne!(other, id);
     side.uploads().cancel(OPERATOR, &other).await.unwrap();
-    assert!(!side.path(ContentFileState::Upload, &other).exists());
+    assert!(!side.path(FileStage::Upload, &other).exists());
     hub.pass(86_400);
     assert_eq!(kind_of(side.uploads().resume(OPERATOR, &id).await), Some(ErrorKind::NotFound));
     side.upkeep.tidy(true).unwrap();

@@ -27,7 +27,7 @@ use self::register::{UploadRegistry, UploadSecret, UploadSlot};
 pub use self::request::{AppendError, FinishUploadOptions, NewUpload, UploadStatus, Uploader};
 use self::session::{AppendBody, UploadBodyEnd, UploadSession};
 use crate::context::AttachmentContext;
-use crate::directory::ContentFileState;
+use crate::directory::FileStage;
 
 /// Maximum number of unfinished uploads per uploader, and in total.
 const PER_UPLOADER_MAX: usize = 32;
@@ -109,7 +109,7 @@ impl UploadService {
         tokio::spawn(self.clone().receive(by, turn, offset, body)).await.map_err(ServiceError::internal)?
     }
 
-    /// The plan of a complete upload, with its file in `plan`, for a second person to approve.
+    /// Plans the release of a complete upload. The response contains the plan file for a second person to approve.
     pub async fn plan(self: &Arc<Self>, by: Uploader, id: &ObjectUuid) -> Result<PublishResponse, ServiceError> {
         self.with_turn(by, id, move |uploads, turn| {
             let (manifest, UploadSecret { key, upload }) = uploads.manifest(turn)?;
@@ -173,7 +173,7 @@ impl UploadService {
             }
         }
         let _changing = self.changing.lock();
-        for item in self.context.directory.items()?.into_iter().filter(|item| item.kind == ContentFileState::Upload) {
+        for item in self.context.directory.items()?.into_iter().filter(|item| item.kind == FileStage::Upload) {
             if self.register.get(&item.id)?.is_none() {
                 self.context.directory.remove(&item.id)?;
             }
@@ -185,7 +185,7 @@ impl UploadService {
     pub(crate) fn discard(&self, id: &ObjectUuid) -> Result<(), ServiceError> {
         let _changing = self.changing.lock();
         self.register.remove(id)?;
-        if self.context.directory.find(id)?.is_some_and(|item| item.kind == ContentFileState::Upload) {
+        if self.context.directory.find(id)?.is_some_and(|item| item.kind == FileStage::Upload) {
             self.context.directory.remove(id)?;
         }
         Ok(())
@@ -232,7 +232,7 @@ impl UploadService {
             return Err(ServiceError::not_yet(message).hint("finish or cancel some; they expire after a day"));
         }
         let secret = UploadSecret { key: random_bytes().map_err(ServiceError::internal)?, upload: new };
-        self.context.reserve(id, ContentFileState::Upload, secret.upload.size)?;
+        self.context.reserve(id, FileStage::Upload, secret.upload.size)?;
         if let Err(error) = self.register.add(id, uploader, &secret, now) {
             self.context.directory.remove(&id)?;
             return Err(error);
@@ -285,13 +285,8 @@ impl UploadService {
         let entry = turn.slot.entry();
         let is_finished = entry.answer.is_some();
         let offset = if is_finished { entry.size } else { self.session(turn)?.offset() };
-        Ok(UploadStatus {
-            id: turn.slot.id,
-            size: entry.size,
-            offset,
-            expires: UnixSeconds(entry.expires),
-            is_finished,
-        })
+        let expires = UnixSeconds(entry.expires);
+        Ok(UploadStatus { id: turn.slot.id, size: entry.size, offset, expires, is_finished })
     }
 
     async fn receive(
@@ -346,7 +341,7 @@ impl UploadService {
         Ok((manifest_of(id, &secret.upload, digests)?, secret))
     }
 
-    /// Can be repeated after a crash at any point: publishing the same manifest again changes nothing.
+    /// Publishes the manifest of a complete upload. Safe to repeat after a crash, because a second publication changes nothing.
     fn publish(
         &self,
         by: Uploader,

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::tail::PartialChunkFile;
 use crate::chunks::{self, ChunkCipher, ChunkPosition, NONCE_BYTES};
-use crate::directory::{AttachmentDirectory, ContentFileEntry};
+use crate::directory::{AttachmentDirectory, FileEntry};
 use crate::file::ContentFile;
 use crate::workers::ChunkJob;
 use crate::writer::{ChunkWriter, WriteError};
@@ -36,7 +36,7 @@ pub(super) enum UploadBodyEnd {
 /// An open upload. After an error it must be opened again.
 pub(super) struct UploadSession {
     directory: Arc<AttachmentDirectory>,
-    pub(super) item: ContentFileEntry,
+    pub(super) item: FileEntry,
     file: Arc<ContentFile>,
     cipher: Arc<ChunkCipher>,
     chunks: u32,
@@ -47,11 +47,7 @@ pub(super) struct UploadSession {
 
 impl UploadSession {
     /// Opens the upload and recovers its durable content. Blocks.
-    pub(super) fn open(
-        directory: Arc<AttachmentDirectory>,
-        item: ContentFileEntry,
-        key: &ContentKey,
-    ) -> io::Result<Self> {
+    pub(super) fn open(directory: Arc<AttachmentDirectory>, item: FileEntry, key: &ContentKey) -> io::Result<Self> {
         let file = Arc::new(directory.open(&item)?);
         let cipher = Arc::new(ChunkCipher::new(key, item.id, file.layout)?);
         let keep = |number, mut chunk: Vec<u8>| {
@@ -91,7 +87,7 @@ impl UploadSession {
         let flushed = if received.is_ok() { pipeline.flush().await } else { Ok(()) };
         let written = pipeline.writer.finish().await.map_err(disk_error);
         let (end, rest) = received?;
-        let () = flushed?;
+        flushed?;
         let chunks = written?;
         block_in_place(|| {
             if end == UploadBodyEnd::TooLong {
