@@ -48,11 +48,8 @@ impl MatchingService {
                 } else {
                     QueryDecision::Refused(MatchRejectionReason::Declined.name().to_owned())
                 };
-                matching.records.put(&ReceivedQueryRecord {
-                    decision,
-                    by: Some(by.clone()),
-                    ..waiting.ok_or_else(absent)?
-                })?;
+                let decided = ReceivedQueryRecord { decision, by: Some(by.clone()), ..waiting.ok_or_else(absent)? };
+                matching.records.put(&decided)?;
             }
             tracing::info!(query = %id.hyphenated(), by, approves, "an operator decided on a match query");
             // On failure the decision stays stored, and the background task retries the reply.

@@ -115,7 +115,7 @@ impl MatchingService {
         Ok(is_final)
     }
 
-    /// `None` if the answer comes too late.
+    /// Unblinds a hub's answer and looks up each value in that hub's offer. `None` if the query's secrets are already destroyed.
     fn outcome(
         &self,
         asked: &SentQuery,

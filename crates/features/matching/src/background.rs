@@ -97,12 +97,8 @@ impl GatewayData for MatchingService {
         for asked in self.records.all::<SentQuery>("")? {
             let Some(question) = self.question(&asked)? else { continue };
             let has_it = needle.is_in(&question.reason) || question.values.iter().any(|it| needle.is_in(&it.text));
-            let item = SubjectDataItem {
-                kind: "match query".to_owned(),
-                id: asked.id.clone(),
-                object: None,
-                keeps_rest: false,
-            };
+            let kind = "match query".to_owned();
+            let item = SubjectDataItem { kind, id: asked.id.clone(), object: None, keeps_rest: false };
             if has_it && visit(item)? {
                 let _asking = self.asking.lock();
                 self.forget(&asked)?;

@@ -60,10 +60,9 @@ async fn list(State(matching): Service, Params(query): Params<ListQuery>) -> Api
 async fn ask(
     State(matching): Service,
     caller: Caller,
-    Params(query): Params<WaitParams>,
+    Params(WaitParams { wait_s }): Params<WaitParams>,
     body: Body,
 ) -> ApiResult<QueryView> {
-    let WaitParams { wait_s } = query;
     let form = read_json(body, FORM_BYTES_MAX).await?;
     let id = matching.ask(name(caller), form).await?;
     Ok(Json(matching.show(id, wait_s).await?))
@@ -74,9 +73,7 @@ async fn show(
     Path(id): Path<String>,
     Params(query): Params<WaitParams>,
 ) -> ApiResult<QueryView> {
-    let id = uuid(&id)?;
-    let WaitParams { wait_s } = query;
-    Ok(Json(matching.show(id, wait_s).await?))
+    Ok(Json(matching.show(uuid(&id)?, query.wait_s).await?))
 }
 
 async fn reveal(State(matching): Service, Path(id): Path<String>, body: Body) -> ApiResult<RevealedValue> {

@@ -62,7 +62,7 @@ fn is_address_range(text: &str) -> bool {
     text.split_once('-').is_some_and(|(first, last)| is_address(first) && is_address(last))
 }
 
-/// Stricter for rows with several cells, because a comment cell may contain an asterisk.
+/// Whether a cell is a pattern such as `*.example.org`. In a row of several cells, a comment such as `see note *` is not one.
 fn is_wildcard(text: &str, is_alone: bool) -> bool {
     let is_pattern = is_alone || text.contains('.') && !text.contains(' ');
     is_pattern && text.contains('*')

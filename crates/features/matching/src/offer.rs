@@ -20,7 +20,7 @@ use crate::views::OwnOffer;
 
 /// How often the objects are compared with the offer.
 const SURVEY_EVERY_S: u64 = 300;
-/// Minimum age before a large offer is replaced to drop a value. With the next scan and the rebuild, that takes under an hour.
+/// A large offer with a withdrawn value is rebuilt at this age at the latest, so that the value stops matching within an hour.
 const CHANGE_PAUSE_S: u64 = 1_800;
 /// How long queries are answered without revalidating the offer. The three intervals add up to less than an hour.
 const UNTENDED_S_MAX: u64 = 900;

@@ -66,13 +66,8 @@ impl MatchingService {
             };
             let Some(holding) = holding(&self.access, self.hub.id(), reader, &about)? else { continue };
             let text = request.message.map(|message| message.text).unwrap_or_default();
-            revealed.push(IncomingReveal {
-                request: request.id,
-                from: request.from,
-                at: request.stored,
-                text,
-                holding,
-            });
+            let at = request.stored;
+            revealed.push(IncomingReveal { request: request.id, from: request.from, at, text, holding });
         }
         Ok(revealed)
     }

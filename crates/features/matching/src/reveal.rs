@@ -97,12 +97,8 @@ impl MatchingService {
         outgoing.recipients()?;
         asked.reveals.retain(|reveal| !is_it(reveal));
         self.release(outgoing)?;
-        asked.reveals.push(RevealRecord {
-            value: position,
-            hub: holder.clone(),
-            object: object.hyphenated(),
-            request: None,
-        });
+        let record = RevealRecord { value: position, hub: holder.clone(), object: object.hyphenated(), request: None };
+        asked.reveals.push(record);
         self.records.put(&asked)?;
         reader.record(AccessAction::Published, &object)?;
         Ok(revealed(object.hyphenated()))
@@ -135,7 +131,8 @@ pub fn holding(
     Ok(Some(LocalMatches { value, objects, more }))
 }
 
-/// `to_ids` is false because a question is not advice to block. The attacker tag repeats how the other hub offered the value.
+/// Builds the MISP event that carries a revealed value. `to_ids` is false, because a question is not advice to block. The value is
+/// tagged as an attacker's, as it was in the other hub's offer.
 fn event(id: &ObjectUuid, observable: &Observable, now: u64) -> Vec<u8> {
     let value = match observable {
         Observable::Service(host, port) => format!("{host}|{port}"),

@@ -31,10 +31,8 @@ impl MatchingService {
         drop(document);
         let order = order(MATCH_MEDIA_TYPE, to);
         let planned = plan_as_marked(&self.publisher, parsed, &order)?.pop();
-        Ok(OutgoingMatchObject {
-            planned: planned.ok_or_else(|| ServiceError::internal("a message has no plan"))?,
-            order,
-        })
+        let planned = planned.ok_or_else(|| ServiceError::internal("a message has no plan"))?;
+        Ok(OutgoingMatchObject { planned, order })
     }
 
     /// Plans an ordinary document, including the usual content checks.
@@ -48,11 +46,8 @@ impl MatchingService {
         Ok(OutgoingMatchObject { planned: self.publisher.plan_above(document, None, &order)?, order })
     }
 
-    pub(crate) fn release(
-        &self,
-        OutgoingMatchObject { planned, order }: OutgoingMatchObject,
-    ) -> Result<(), ServiceError> {
-        self.publisher.release_now(planned, &order)
+    pub(crate) fn release(&self, outgoing: OutgoingMatchObject) -> Result<(), ServiceError> {
+        self.publisher.release_now(outgoing.planned, &outgoing.order)
     }
 
     /// Fails if the hub cannot publish, for example during an emergency stop.

@@ -78,6 +78,7 @@ impl MatchingService {
         let hub = &context.hub;
         let storage = &context.storage;
         let offer_schedule = ConnectorSchedule::every(OFFER_EVERY_S).with_retry_max(OFFER_RETRY_S);
+        let message_schedule = ConnectorSchedule::every(MESSAGES_EVERY_S);
         Self {
             hub: hub.clone(),
             access: context.access.clone(),
@@ -94,13 +95,7 @@ impl MatchingService {
             asking: Mutex::default(),
             results: watch::Sender::new(()),
             offer_health: ConnectorHandle::new(hub, SECTION, "offer", ConnectorDirection::Push, offer_schedule),
-            message_health: ConnectorHandle::new(
-                hub,
-                SECTION,
-                "queries",
-                ConnectorDirection::Both,
-                ConnectorSchedule::every(MESSAGES_EVERY_S),
-            ),
+            message_health: ConnectorHandle::new(hub, SECTION, "queries", ConnectorDirection::Both, message_schedule),
             stop: CancellationToken::new(),
             alive: Arc::default(),
         }

@@ -71,7 +71,7 @@ impl MatchingService {
     ) -> Result<Vec<OfferSource>, ServiceError> {
         let me = self.hub.id();
         let now = self.now();
-        // Sightings and messages repeat the marking of their object, which may be another hub's.
+        // Skip sightings and messages: they inherit the matchable mark from the object they refer to, which may be another hub's.
         let is_matchable = |handle: &ObjectHandle| {
             handle.origin == me && handle.has_purpose(MATCHABLE_PURPOSE) && !handle.is_reference()
         };
@@ -122,7 +122,7 @@ impl MatchingService {
         for source in sources {
             let Some(opened) = reader.open_uncached(&source.handle)? else { continue };
             let view = opened.view();
-            // The object came by transfer, so this hub did not mark it as matchable itself.
+            // Skip objects imported from another consortium: this hub did not mark them as matchable itself.
             if view.share().origin_proof.is_some() {
                 continue;
             }

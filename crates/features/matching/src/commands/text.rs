@@ -10,7 +10,7 @@ use crate::views::{
     Verdict,
 };
 
-/// A longer query lists only the values that match, and those that may have been misread.
+/// Above this many values, only the matches are listed, and values of kind `text`, which may be mistyped indicators.
 const VALUES_LISTED_MAX: usize = 32;
 /// The kind of a value that is not an address, name, URL or hash.
 const PLAIN_TEXT: &str = "text";
@@ -63,12 +63,8 @@ pub(super) fn revealed(revealed: &RevealedValue) -> String {
 }
 
 pub(super) fn offer(offer: &OwnOffer) -> String {
-    let mut out = format!(
-        "Offer of {}: {}, sent to {}.\n",
-        time(offer.at),
-        counted(offer.values, "value"),
-        names(&offer.recipients)
-    );
+    let values = counted(offer.values, "value");
+    let mut out = format!("Offer of {}: {values}, sent to {}.\n", time(offer.at), names(&offer.recipients));
     if offer.held_back > 0 {
         out += &format!("Held back for their markings: {}.\n", counted(offer.held_back, "indicator"));
     }
@@ -97,12 +93,8 @@ pub(super) fn overview(overview: &MatchingOverview) -> String {
     for peer in &overview.hubs {
         let terms = peer.offer.map_or("no offer".to_owned(), |terms| {
             let approval = if terms.needs_approval { ", each query after approval" } else { "" };
-            format!(
-                "offer of {}, up to {} values; answers {} a day{approval}",
-                time(terms.at),
-                terms.size,
-                terms.per_day
-            )
+            let made = time(terms.at);
+            format!("offer of {made}, up to {} values; answers {} a day{approval}", terms.size, terms.per_day)
         });
         hubs.row([name(&peer.hub), &terms]);
     }
