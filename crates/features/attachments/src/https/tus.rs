@@ -55,7 +55,7 @@ async fn offer() -> Reply {
 
 /// Creates an attachment upload (tus 1.0.0).
 ///
-/// Requires `UploadStatus-Length`, and `filename`, `kind` and `label` in `UploadStatus-Metadata`. Optional keys are `title`, `filetype`, `to`,
+/// Requires `Upload-Length`, and `filename`, `kind` and `label` in `Upload-Metadata`. Optional keys are `title`, `filetype`, `to`,
 /// `group`, `only`, `about`, `recorded`, `licence`, `geometry`, `destroy_by` and `retention`. An attachment that could not be
 /// released is rejected before any content is sent.
 #[utoipa::path(post, path = "/attachments/uploads", tag = "Attachments",
@@ -71,7 +71,7 @@ async fn create(State(routes): Service, caller: Caller, headers: HeaderMap) -> R
 
 /// Returns the progress of an upload and, once it is published, its recipients.
 ///
-/// tus clients use `HEAD`. `UploadStatus-Metadata` is echoed until the upload is finished. This request interrupts a running `PATCH`, and
+/// tus clients use `HEAD`. `Upload-Metadata` is echoed until the upload is finished. This request interrupts a running `PATCH`, and
 /// publishes an upload that has all its bytes.
 #[utoipa::path(get, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
     responses((status = 200, description = "`offset`, `size` and `state`; at the end also `recipients` and `warnings`.", body = Object))
@@ -82,7 +82,7 @@ async fn progress(State(routes): Service, caller: Caller, Path(id): Path<String>
 
 /// Adds bytes to an upload. The last byte publishes the attachment.
 ///
-/// The body is `application/offset+octet-stream` of any length, and continues at `UploadStatus-Offset`. An upload expires a day after its last bytes.
+/// The body is `application/offset+octet-stream` of any length, and continues at `Upload-Offset`. An upload expires a day after its last bytes.
 #[utoipa::path(patch, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
     responses(
         (status = 204, description = "The bytes up to `Upload-Offset` are durable."),

@@ -51,7 +51,7 @@ pub struct NewUpload {
     pub query: PublishQuery,
     /// A client-chosen identifier of the file. Starting the same upload with the same fingerprint resumes the unfinished one.
     pub fingerprint: Option<String>,
-    /// The client's original `UploadStatus-Metadata` header, which tus requires the server to echo.
+    /// The client's original `Upload-Metadata` header, which tus requires the server to echo.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tus_metadata: Option<String>,
 }
