@@ -14,10 +14,8 @@ use crate::publish::hold::{self, HoldError};
 use crate::review::{self, ReviewQueueCase};
 
 pub(crate) async fn run(publisher: Arc<Publisher>) {
-    Follower::new(publisher.catalog.clone(), "cleanup")
-        .of_removals()
-        .changes(|changes| clear(&publisher, changes))
-        .await;
+    let follower = Follower::new(publisher.catalog.clone(), "cleanup").of_removals();
+    follower.changes(|changes| clear(&publisher, changes)).await;
 }
 
 fn clear(publisher: &Publisher, changes: &[Change]) -> Result<(), ServiceError> {

@@ -52,29 +52,25 @@ impl PublishParameters {
         Self { addressing, urgent: asked.lane == Lane::Urgent, amendments, ..Self::default() }
     }
 
-    /// The part that is stored.
+    /// The same options without any recipient, so that the object stays at this hub.
+    pub(crate) fn to_nobody(&self) -> Self {
+        Self { addressing: Addressing { only: true, ..Addressing::default() }, ..self.clone() }
+    }
+
+    /// The options as a review case stores them.
     pub(crate) fn without_amendments(&self) -> Self {
         let addressing = self.addressing.clone();
         let media_type = self.media_type.clone();
-        Self {
-            addressing,
-            media_type,
-            derived_from: self.derived_from.clone(),
-            amendments: EventAmendments::new(),
-            ..*self
-        }
+        let derived_from = self.derived_from.clone();
+        Self { addressing, media_type, derived_from, amendments: EventAmendments::new(), ..*self }
     }
 
     pub(crate) fn amendments_of(
         table: &ReleaseAudit,
         overrides: Option<Overrides>,
     ) -> impl Iterator<Item = ((ObjectUuid, ObjectVersion), EventAmendment)> {
-        let amended = EventAmendment {
-            overrides,
-            warning: None,
-            destroy_by: destroy_by_of(table),
-            matchable: is_matchable(table),
-        };
+        let destroy_by = destroy_by_of(table);
+        let amended = EventAmendment { overrides, warning: None, destroy_by, matchable: is_matchable(table) };
         let amended = Some(amended).filter(|amended| *amended != EventAmendment::default());
         amended.map(|amended| ((table.object, table.version), amended)).into_iter()
     }

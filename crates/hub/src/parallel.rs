@@ -1,8 +1,10 @@
 //! Spreads the work on a batch of objects over the cores, at a lower priority than everything else.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
+use cresset_protocol::ids::ObjectUuid;
 use rayon::prelude::*;
 use rayon::{ThreadPool, ThreadPoolBuilder};
 
@@ -43,6 +45,30 @@ impl LazyThreadPool {
             None => items.into_iter().map(function).collect(),
         }
     }
+}
+
+/// Splits objects into batches within the limits, with no UUID twice in a batch. An object above `bytes_max` gets its own batch.
+pub(crate) fn batches<T>(
+    objects: impl Iterator<Item = T>,
+    objects_max: usize,
+    bytes_max: u64,
+    uuid_and_bytes: impl Fn(&T) -> (ObjectUuid, u64),
+) -> impl Iterator<Item = Vec<T>> {
+    let mut objects = objects.peekable();
+    std::iter::from_fn(move || {
+        let mut batch = Vec::new();
+        let mut uuids = BTreeSet::new();
+        let mut total = 0;
+        while let Some(next) = objects.next_if(|object| {
+            let (uuid, bytes) = uuid_and_bytes(object);
+            total += bytes;
+            let fits = uuids.insert(uuid) && batch.len() < objects_max && total <= bytes_max;
+            fits || batch.is_empty()
+        }) {
+            batch.push(next);
+        }
+        (!batch.is_empty()).then_some(batch)
+    })
 }
 
 fn threads(name: &'static str) -> Option<ThreadPool> {

@@ -91,13 +91,10 @@ impl ObjectProfile {
         default_pap: Option<Pap>,
         imported_from: Option<Country>,
     ) -> Self {
-        let object = handle.object;
-        let is_draft = handle.is_draft();
-        let redaction = handle.redaction();
         Self {
-            object,
-            is_draft,
-            redaction,
+            object: handle.object,
+            is_draft: handle.is_draft(),
+            redaction: handle.redaction(),
             summary,
             kind,
             default_pap,

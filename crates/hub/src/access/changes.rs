@@ -100,13 +100,8 @@ impl Reader<'_> {
         expires.fetch_min(taken.0.saturating_add(age), Ordering::Relaxed);
         let forks: Vec<_> = log.store.logs.all_evidence()?.into_iter().map(|(log, size, _)| (log, size)).collect();
         let basis = codec::encode(&(self.policy_digest(), forks, log.store.unreadable().objects));
-        Ok(ReadCheckpoint {
-            feed: self.access.catalog.head()?,
-            sightings: log.store.sightings.sightings_position(),
-            basis,
-            taken,
-            expires,
-        })
+        let feed = self.access.catalog.head()?;
+        Ok(ReadCheckpoint { feed, sightings: log.store.sightings.sightings_position(), basis, taken, expires })
     }
 
     /// Returns a new checkpoint and the objects, including hidden ones, whose versions or sightings changed since `earlier`. The

@@ -15,9 +15,7 @@ impl Reader<'_> {
             return Ok(BTreeMap::new());
         }
         let held = self.access.log.store.contacts()?;
-        Ok(held
-            .iter()
-            .filter_map(|held| Some((held.hub, ContactCard::from_bytes(&held.card).ok()?.contacts)))
-            .collect())
+        let cards = held.iter().filter_map(|held| Some((held.hub, ContactCard::from_bytes(&held.card).ok()?.contacts)));
+        Ok(cards.collect())
     }
 }

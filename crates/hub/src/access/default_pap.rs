@@ -39,10 +39,8 @@ impl DefaultPap {
             return None;
         }
         let sources = [summary.source.as_deref().unwrap_or_default(), &summary.source_name, &country(), ANY];
-        sources
-            .iter()
-            .filter(|source| !source.is_empty())
-            .find_map(|source| self.0.get(&source.to_lowercase()).copied())
+        let mut stated = sources.iter().filter(|source| !source.is_empty());
+        stated.find_map(|source| self.0.get(&source.to_lowercase()).copied())
     }
 
     /// Each entry, for `cresset config check`.

@@ -11,6 +11,7 @@ use super::reader::{AuthorisedView, Reader};
 use crate::catalog::{CandidateOrder, Query, SearchTerm, TermMatcher, ValueMatches};
 
 /// An object that a principal sees.
+#[derive(Clone)]
 pub struct VisibleObject {
     /// Its current version.
     pub handle: ObjectHandle,
@@ -103,13 +104,8 @@ impl<'a> Reader<'a> {
             let handles = Vec::from_iter(covered.map(ObjectHandle::from));
             let mut results = Vec::new();
             for (handle, shown) in handles.iter().zip(self.open_small(&handles)?) {
-                let shown = match shown {
-                    Some(shown) => Some(shown),
-                    None => {
-                        self.visibility(handle)?.grant().map_or(Ok(None), |grant| self.open_granted(handle, grant))?
-                    }
-                };
-                let Some(shown) = shown else { continue };
+                let open = || self.visibility(handle)?.grant().map_or(Ok(None), |it| self.open_granted(handle, it));
+                let Some(shown) = (if shown.is_some() { shown } else { open()? }) else { continue };
                 let is_red = shown.grant().strictest_tlp() == Tlp::Red;
                 let matches = look(shown, matcher)?;
                 self.record_read_if(is_red && !matches.is_empty(), handle)?;

@@ -41,11 +41,7 @@ impl OutputTarget {
 
     /// For an AI assistant, and thus its model provider: like [outside](Self::outside), but nothing above TLP:AMBER and no raw
     /// telemetry. Policy must permit both the account's ordinary read and the export to an assistant.
-    pub const ASSISTANT: Self = Self {
-        surface: ExportSurface::Misp,
-        destination: OutputDestination::Assistant,
-        marks: CarriedMarkings::Exercise,
-    };
+    pub const ASSISTANT: Self = Self { destination: OutputDestination::Assistant, ..Self::INTERACTIVE };
 
     /// For staff of this hub's organisation, who may read embargoed data.
     pub const fn staff(surface: ExportSurface, marks: CarriedMarkings) -> Self {

@@ -238,10 +238,8 @@ impl Reader<'_> {
     ) -> Result<Option<Arc<T>>, StoreError> {
         // Assets are compared with the draft itself.
         if let Some(profile) = self.access.cache.get(handle).filter(|_| self.principal.assets.is_none()) {
-            return self
-                .decide(handle, profile, None)?
-                .grant()
-                .map_or(Ok(None), |grant| self.derive_granted(handle, &grant, load, make));
+            let Some(grant) = self.decide(handle, profile, None)?.grant() else { return Ok(None) };
+            return self.derive_granted(handle, &grant, load, make);
         }
         let Some(whole) = load()? else { return Ok(None) };
         let Some(grant) = self.draft_grant(handle, &whole) else { return Ok(None) };

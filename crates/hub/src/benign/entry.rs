@@ -75,15 +75,8 @@ impl BenignEntryOptions {
             return Err(ServiceError::usage("the entry would expire at once").hint("give a duration such as 90d"));
         }
         let expires = self.lifetime_s.map(|seconds| now.saturating_add(seconds));
-        Ok(BenignEntry {
-            kind,
-            value,
-            reason: reason.to_owned(),
-            by: self.by.clone(),
-            added: now,
-            expires,
-            sha256: None,
-        })
+        let reason = reason.to_owned();
+        Ok(BenignEntry { kind, value, reason, by: self.by.clone(), added: now, expires, sha256: None })
     }
 }
 

@@ -10,12 +10,8 @@ impl BenignValueService {
     /// The entries with the value in their own value or their reason, including expired ones that are still stored.
     pub(crate) fn entries_with(&self, needle: &SubjectValueMatcher) -> Vec<BenignEntry> {
         let stored = self.stored.read().clone();
-        stored
-            .entries
-            .iter()
-            .filter(|entry| needle.is_in(&entry.value) || needle.is_in(&entry.reason))
-            .cloned()
-            .collect()
+        let has_value = |entry: &&BenignEntry| needle.is_in(&entry.value) || needle.is_in(&entry.reason);
+        stored.entries.iter().filter(has_value).cloned().collect()
     }
 
     /// Deletes entries. If only an entry's reason contains the value, the reason is redacted and the entry stays in force.

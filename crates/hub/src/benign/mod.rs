@@ -128,28 +128,15 @@ impl BenignValueService {
         }
         let valid_until = in_force().filter_map(|entry| entry.expires).min().unwrap_or(u64::MAX);
         let guard = Arc::new(Guard::new(lists.clone(), &values));
-        *built = Some(CachedGuard {
-            guard: guard.clone(),
-            lists,
-            stored,
-            declarations,
-            membership,
-            constituents,
-            valid_until,
-        });
-        guard
+        let cached = CachedGuard { guard, lists, stored, declarations, membership, constituents, valid_until };
+        built.insert(cached).guard.clone()
     }
 
     /// The operators' entries that are in force: values in ascending order, then lists. Refusals are in [`Self::declared_sites`].
     pub fn entries(&self) -> Vec<BenignEntry> {
         let now = self.log.now().0;
-        self.stored
-            .read()
-            .entries
-            .iter()
-            .filter(|entry| entry.kind != BenignEntryKind::Refused && entry.is_in_force(now))
-            .cloned()
-            .collect()
+        let is_listed = |entry: &&BenignEntry| entry.kind != BenignEntryKind::Refused && entry.is_in_force(now);
+        self.stored.read().entries.iter().filter(is_listed).cloned().collect()
     }
 
     /// The lists of `[publish] warninglists`.

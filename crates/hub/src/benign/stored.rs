@@ -50,12 +50,10 @@ impl StoredBenignEntries {
         let mut lists = BTreeMap::new();
         for entry in &entries {
             let Some(sha256) = &entry.sha256 else { continue };
+            let parse = |json: Vec<u8>| Some((Arc::new(WarningList::parse(&json).ok()?), json.len()));
             let list = match known.lists.get(sha256) {
                 Some(list) => Some(list.clone()),
-                None => store
-                    .cursors
-                    .cursor(&format!("{LIST}{sha256}"))?
-                    .and_then(|json| Some((Arc::new(WarningList::parse(&json).ok()?), json.len()))),
+                None => store.cursors.cursor(&format!("{LIST}{sha256}"))?.and_then(parse),
             };
             if let Some(list) = list {
                 lists.insert(sha256.clone(), list);

@@ -9,16 +9,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use super::Catalog;
 
-const CACHED_MAX: u64 = 100_000;
-
-/// Caches, for a pair of versions, whether the second only removes values from the first.
-pub(super) struct VersionComparisonCache(moka::sync::Cache<(ObjectRef, ObjectRef), bool>);
-
-impl Default for VersionComparisonCache {
-    fn default() -> Self {
-        Self(moka::sync::Cache::new(CACHED_MAX))
-    }
-}
+pub(super) const CACHED_MAX: u64 = 100_000;
 
 impl Catalog {
     /// The version that first contained all of this version's content. That is an earlier version if a STIX document has only had
@@ -40,14 +31,14 @@ impl Catalog {
     }
 
     fn only_drops_values(&self, earlier: ObjectRef, later: ObjectRef) -> Result<bool, StoreError> {
-        if let Some(known) = self.additions.0.get(&(earlier, later)) {
+        if let Some(known) = self.only_removals.get(&(earlier, later)) {
             return Ok(known);
         }
         let Some((old, new)) = self.open_if_readable(&earlier)?.zip(self.open_if_readable(&later)?) else {
             return Ok(false);
         };
         let result = lacks_only_values(old.units(), new.units());
-        self.additions.0.insert((earlier, later), result);
+        self.only_removals.insert((earlier, later), result);
         Ok(result)
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 
 use super::{Catalog, Change, ChangeKind, Cursor};
 use crate::error::{ErrorKind, ServiceError};
@@ -114,17 +114,10 @@ impl Follower {
     /// Passes each withdrawal and erasure to `handle`, which may block. Runs until dropped. An error causes redelivery.
     pub async fn removals(&self, handle: impl Fn(&[RemovedVersion]) -> Result<(), ServiceError>) {
         let removal = |change: &Change| {
-            let object = change.record.object;
-            let origin = change.record.origin;
-            let live_since = self.catalog.current(&object.uuid)?.live().map(|record| record.stored);
+            let ObjectRecord { object: ObjectRef { uuid, version, .. }, origin, .. } = change.record;
+            let live_since = self.catalog.current(&uuid)?.live().map(|record| record.stored);
             let is_erased = change.kind == ChangeKind::Erased;
-            Ok::<_, ServiceError>(RemovedVersion {
-                uuid: object.uuid,
-                version: object.version,
-                origin,
-                is_erased,
-                live_since,
-            })
+            Ok::<_, ServiceError>(RemovedVersion { uuid, version, origin, is_erased, live_since })
         };
         let handle = |changes: &[Change]| {
             let removals = changes.iter().map(removal).collect::<Result<Vec<_>, _>>()?;

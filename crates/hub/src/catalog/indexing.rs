@@ -10,7 +10,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::proven::ViewDigest;
 use cresset_protocol::object::units::Units;
 use cresset_provenance::catalog::CatalogEntry;
-use cresset_provenance::objects::{NewObject, ObjectRecord};
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef};
 use cresset_provenance::{NewPayload, StoreError};
 
 use super::collector::{ObjectIdentity, TermCollector};
@@ -57,11 +57,8 @@ impl Catalog {
         let verified = verified
             .map(|digest| if is_small { VerificationRecord::Small } else { VerificationRecord::Digest(digest) });
         let (title, entry) = self.complete(&record, indexed, verified.as_ref());
-        NewObject {
-            record: ObjectRecord { title, ..record },
-            payload: payload.with_entry(entry),
-            observables: Vec::new(),
-        }
+        let record = ObjectRecord { title, ..record };
+        NewObject { record, payload: payload.with_entry(entry), observables: Vec::new() }
     }
 
     pub(crate) fn index_units(
@@ -79,13 +76,13 @@ impl Catalog {
         Ok(ObjectIndexData { title, summary, entry: terms.finish(), graph })
     }
 
-    pub(super) fn entry(
-        &self,
-        record: &ObjectRecord,
-        units: &Units,
-        verified: Option<&VerificationRecord>,
-    ) -> Result<(String, CatalogEntry), StoreError> {
-        Ok(self.complete(record, self.index_units(identity_of(record), units)?, verified))
+    /// Rebuilds the catalog entry of a stored version, unless the version is unreadable.
+    pub(super) fn reindex(&self, record: &ObjectRecord) -> Result<(), StoreError> {
+        let Some(view) = self.open_if_readable(&record.object)? else { return Ok(()) };
+        let verified = stored_view::recorded(self, &record.object);
+        let indexed = self.index_units(identity_of(record), view.units())?;
+        let (title, entry) = self.complete(record, indexed, verified.as_ref());
+        self.store.catalog.set_catalog_entry(&record.object, title, entry)
     }
 
     fn complete(
@@ -153,9 +150,7 @@ impl Catalog {
         if details.summary().is_some() && !self.store.catalog.is_unindexed(&record.object)? {
             return Ok(());
         }
-        let Some(view) = self.open_if_readable(&record.object)? else { return Ok(()) };
-        let (title, entry) = self.entry(record, view.units(), stored_view::recorded(self, &record.object).as_ref())?;
-        self.store.catalog.set_catalog_entry(&record.object, title, entry)
+        self.reindex(record)
     }
 }
 
@@ -164,10 +159,6 @@ pub(super) fn following(uuid: &ObjectUuid) -> Option<ObjectUuid> {
 }
 
 fn identity_of(record: &ObjectRecord) -> ObjectIdentity<'_> {
-    ObjectIdentity {
-        uuid: record.object.uuid,
-        version: record.object.version,
-        origin: record.origin,
-        format: &record.format,
-    }
+    let ObjectRef { uuid, version, .. } = record.object;
+    ObjectIdentity { uuid, version, origin: record.origin, format: &record.format }
 }

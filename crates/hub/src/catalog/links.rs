@@ -9,7 +9,7 @@ use cresset_provenance::catalog::{CatalogEntry, Term};
 use cresset_provenance::objects::ObjectRecord;
 use parking_lot::Mutex;
 
-use super::{Catalog, CatalogScan, ObjectIdentity, Query, stored_view};
+use super::{Catalog, CatalogScan, ObjectIdentity, Query};
 
 /// Key of the time since which links have been indexed. The row is written once older documents have been backfilled.
 const LINKED_SINCE: &str = "catalog/linked-since";
@@ -86,11 +86,7 @@ impl Catalog {
             return Ok(*cached.insert(since));
         }
         for record in self.scan(&Query { format: Some(STIX_MEDIA_TYPE.to_owned()), ..Query::default() }) {
-            let record = record?;
-            let Some(view) = self.open_if_readable(&record.object)? else { continue };
-            let verified = stored_view::recorded(self, &record.object);
-            let (title, entry) = self.entry(&record, view.units(), verified.as_ref())?;
-            self.store.catalog.set_catalog_entry(&record.object, title, entry)?;
+            self.reindex(&record?)?;
         }
         let rows = [(LINKED_SINCE, since.0.to_be_bytes().to_vec()), (HAS_VARIANTS, vec![1])];
         self.store.cursors.change_cursors(rows.map(|(name, value)| (name.to_owned(), Some(value))))?;

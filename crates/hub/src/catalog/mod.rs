@@ -60,6 +60,9 @@ pub use terms::{ELEMENT_PREFIX_BYTES, SearchTerm};
 pub use timeline::TimelineQuery;
 pub use words::{PREFIX_CHARS_INDEXED, PREFIX_CHARS_MIN};
 
+/// Increment for versions that this hub assigns. It leaves a number free for the "superseded" notice to hubs that miss the new one.
+pub(crate) const VERSION_STEP: u64 = 2;
+
 /// Which objects a scan yields. The default is all of them.
 pub type Query = cresset_provenance::catalog::CatalogQuery<SearchTerm>;
 
@@ -83,7 +86,8 @@ pub struct Catalog {
     has_words: AtomicBool,
     linked_since: links::LinkedSince,
     newest_graph: links::NewestGraph,
-    additions: additions::VersionComparisonCache,
+    /// For a pair of versions, whether the second only removes values from the first.
+    only_removals: moka::sync::Cache<(ObjectRef, ObjectRef), bool>,
     origins: origins::OriginCache,
     objects_opened: AtomicU64,
     summaries_read: AtomicU64,
@@ -117,7 +121,7 @@ impl Catalog {
             has_words: AtomicBool::new(is_empty),
             linked_since: links::LinkedSince::default(),
             newest_graph: links::NewestGraph::default(),
-            additions: additions::VersionComparisonCache::default(),
+            only_removals: moka::sync::Cache::new(additions::CACHED_MAX),
             origins: origins::OriginCache::default(),
             objects_opened: AtomicU64::new(0),
             summaries_read: AtomicU64::new(0),

@@ -12,11 +12,11 @@ use cresset_protocol::object::view::VerifiedView;
 use data_encoding::BASE64;
 use serde_json::{Map, Value};
 
+use super::VERSION_STEP;
+
 pub(crate) const MEDIA_TYPE: &str = "application/vnd.cresset.partner-rosters+json";
 const CONSORTIUM: &str = "consortium";
 const ROSTERS: &str = "rosters";
-/// Leaves one version number free for the supersession notice to hubs that do not receive the later version.
-const VERSION_STEP: u64 = 2;
 
 /// The format of partner roster objects, which only hubs create.
 pub(crate) struct PartnerRosters;

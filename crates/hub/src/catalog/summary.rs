@@ -175,11 +175,9 @@ impl CatalogSummary {
     pub(super) fn verified(bytes: &[u8]) -> Option<VerificationRecord> {
         let mut decoder = Decoder::new(bytes.strip_prefix(&[SUMMARY_VERSION])?);
         decoder.skip().ok()?;
-        let trailer = decoder.input().get(decoder.position()..)?;
-        if trailer == VERIFIED_SMALL {
-            Some(VerificationRecord::Small)
-        } else {
-            trailer.try_into().ok().map(VerificationRecord::Digest)
+        match decoder.input().get(decoder.position()..)? {
+            trailer if trailer == VERIFIED_SMALL => Some(VerificationRecord::Small),
+            digest => digest.try_into().ok().map(VerificationRecord::Digest),
         }
     }
 

@@ -113,13 +113,8 @@ impl ImportService {
                 is_repeat &= catalog.open_if_readable(&copy.object)?.is_none_or(|stored| includes(&sent, &stored));
             }
         }
-        Ok(ImportIdentity {
-            uuid: share.uuid,
-            version: share.version,
-            root: share.object_root,
-            origin: arrived.origin.hub,
-            is_repeat,
-        })
+        let origin = arrived.origin.hub;
+        Ok(ImportIdentity { uuid: share.uuid, version: share.version, root: share.object_root, origin, is_repeat })
     }
 
     /// Compares an object with its stored copies, and withdraws copies that reveal more than the partner now shares.

@@ -9,7 +9,7 @@ mod batch;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cresset_federation::TransferredObject;
@@ -23,6 +23,7 @@ use crate::catalog::partner_rosters;
 use crate::error::ServiceError;
 use crate::log::is_kept;
 use crate::order::PublishParameters;
+use crate::parallel;
 use crate::publish::{self, ExecutionOutcome, PublishError, Publisher};
 use crate::withdrawal::{Class, Withdrawals};
 
@@ -31,7 +32,7 @@ pub use crate::publish::imported::{ImportOutcome, ImportSource};
 /// Objects per batch. Each keeps several copies of a proof of about 6 kB in memory.
 const BATCH_OBJECTS: usize = 1_024;
 /// Total size of the views in a batch. A larger view forms its own batch.
-const BATCH_BYTES: usize = 4 << 20;
+const BATCH_BYTES: u64 = 4 << 20;
 
 /// Publishes and withdraws the objects of partners. Every method blocks.
 pub struct ImportService {
@@ -101,7 +102,8 @@ impl ImportService {
         objects: Vec<TransferredObject>,
     ) -> Result<Vec<ImportOutcome>, ServiceError> {
         let mut outcomes = Vec::with_capacity(objects.len());
-        for objects in batches(objects) {
+        let size = |arrived: &TransferredObject| (arrived.share.uuid, arrived.view.len() as u64);
+        for objects in parallel::batches(objects.into_iter(), BATCH_OBJECTS, BATCH_BYTES, size) {
             let _turn = self.turn.lock();
             self.check_ready()?;
             outcomes.extend(self.import_batch(source, objects)?);
@@ -129,38 +131,15 @@ impl ImportService {
     }
 
     fn check_ready(&self) -> Result<(), ServiceError> {
-        let publisher = &self.publisher;
         self.check_log_accepts_entries()?;
-        publisher.first_contact.check(publisher.log.now())?;
-        publisher.log.leaving.check()?;
-        publisher.check_disk_not_full()
+        self.publisher.check_may_publish()
     }
 
     /// Fails until the log accepts entries. Before that a publish is only queued, and the next call would not find its object.
     fn check_log_accepts_entries(&self) -> Result<(), ServiceError> {
-        match self.publisher.log.writer.status().gate_open {
-            true => Ok(()),
-            false => {
-                Err(ServiceError::not_yet("the log does not accept entries yet").hint("`cresset status` says why"))
-            }
+        if !self.publisher.log.writer.status().gate_open {
+            return Err(ServiceError::not_yet("the log does not accept entries yet").hint("`cresset status` says why"));
         }
+        Ok(())
     }
-}
-
-/// Cuts a file into batches that take little memory, and have each UUID once.
-fn batches(objects: Vec<TransferredObject>) -> impl Iterator<Item = Vec<TransferredObject>> {
-    let mut objects = objects.into_iter().peekable();
-    std::iter::from_fn(move || {
-        let mut batch = Vec::new();
-        let mut uuids = BTreeSet::new();
-        let mut bytes = 0;
-        while let Some(next) = objects.next_if(|arrived| {
-            bytes += arrived.view.len();
-            let fits = uuids.insert(arrived.share.uuid) && batch.len() < BATCH_OBJECTS && bytes <= BATCH_BYTES;
-            fits || batch.is_empty()
-        }) {
-            batch.push(next);
-        }
-        (!batch.is_empty()).then_some(batch)
-    })
 }

@@ -20,6 +20,7 @@ use super::open::{ErasedValues, OpenedView};
 use super::origin::{self, OriginCheckOutcome};
 use super::{IngestBatch, IngestOutcome, IngestService, ReceiveError, ReceivedEnvelope, checks};
 use crate::catalog::ownership;
+use crate::policy::principal_of;
 use crate::publish::redaction::has_value;
 use crate::review::not_taken::NotAcceptedReason;
 use crate::review::{ReceivedCase, ReviewQueueCase};
@@ -67,7 +68,11 @@ impl IngestBatch<'_> {
             self.settle()?;
             self.uuids.insert(share.uuid);
         }
-        let decision = match decide(self.ingest, origin, received, &view)? {
+        let decision = match contradiction(self.ingest, origin, &object.record.object, share.object_root)? {
+            Some((reason, words)) => AdmissionDecision::Hold(reason, words.to_owned()),
+            None => by_policy(self.ingest, origin, &received.leaf, &view),
+        };
+        let decision = match decision {
             _ if erased == ErasedValues::Inseparable => {
                 AdmissionDecision::Refuse(NotAcceptedReason::Policy, HAS_ERASED_VALUE.to_owned())
             }
@@ -152,20 +157,6 @@ pub fn contradiction(
     Ok(has_other.then_some((NotAcceptedReason::OtherContent, "this version is already stored with different content")))
 }
 
-fn decide(
-    ingest: &IngestService,
-    origin: HubId,
-    received: &ReceivedEnvelope,
-    view: &VerifiedView,
-) -> Result<AdmissionDecision, ReceiveError> {
-    let share = view.share();
-    let object = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
-    if let Some((reason, words)) = contradiction(ingest, origin, &object, share.object_root)? {
-        return Ok(AdmissionDecision::Hold(reason, words.to_owned()));
-    }
-    Ok(by_policy(ingest, origin, &received.leaf, view))
-}
-
 /// The reason, if the policy in force or an erasure now refuses an object that is held for review.
 pub fn refusal(ingest: &IngestService, origin: HubId, leaf: &Leaf, view: &VerifiedView) -> Option<String> {
     if has_value(&ingest.catalog.formats, view, &ingest.suppressions.erased_values()) {
@@ -180,21 +171,12 @@ pub fn refusal(ingest: &IngestService, origin: HubId, leaf: &Leaf, view: &Verifi
 fn by_policy(ingest: &IngestService, origin: HubId, leaf: &Leaf, view: &VerifiedView) -> AdmissionDecision {
     let snapshot = ingest.membership.snapshot();
     let (Some(hub), Some(own)) = (snapshot.roster.hub(&origin), snapshot.roster.hub(&ingest.me)) else {
-        return AdmissionDecision::Refuse(
-            NotAcceptedReason::UnknownOrigin,
-            "the origin is not in the roster".to_owned(),
-        );
+        return AdmissionDecision::Refuse(NotAcceptedReason::UnknownOrigin, "the origin is not in the roster".into());
     };
     let principal = HubPrincipal {
-        hub: hub.id,
-        country: hub.country,
-        jurisdiction: hub.jurisdiction,
-        status: hub.status,
-        roles: hub.roles.clone(),
         groups: snapshot.groups_of(hub),
-        named: false,
-        pq: hub.pq,
         refused_by: snapshot.groups_refusing(hub),
+        ..principal_of(hub)
     };
     let schema = ingest.catalog.formats.schema(&view.share().media_type);
     let situation = DecisionContext {
@@ -229,10 +211,8 @@ fn ask(
     for unit in units.iter() {
         classes.insert(MarkingClass::of_unit_in(schema, &unit, &unit.marking, &victims));
         if classes.len() > CLASSES_MAX {
-            return AdmissionDecision::Refuse(
-                NotAcceptedReason::Marking,
-                format!("more than {CLASSES_MAX} different markings"),
-            );
+            let words = format!("more than {CLASSES_MAX} different markings");
+            return AdmissionDecision::Refuse(NotAcceptedReason::Marking, words);
         }
     }
     let mut answer = AdmissionDecision::Admit;
@@ -259,7 +239,7 @@ fn check(ingest: &IngestService, share: &PublishShare, units: u64, format_fault:
     if let Some(fault) = checks::marking_fault(&share.marking, ingest.log.now()) {
         return AdmissionDecision::Hold(NotAcceptedReason::Marking, fault.to_owned());
     }
-    if units > ingest.review.terms.units_max {
+    if units > ingest.review.config.units_max {
         return AdmissionDecision::Hold(NotAcceptedReason::Size, format!("it has {units} units"));
     }
     format_fault.map_or(AdmissionDecision::Admit, |fault| AdmissionDecision::Hold(NotAcceptedReason::Format, fault))

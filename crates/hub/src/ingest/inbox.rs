@@ -169,6 +169,7 @@ enum InboxItemState {
 }
 
 fn look(ingest: &IngestService, log: &LogId, index: LeafIndex, entry: Entry) -> Result<InboxItemState, StoreError> {
+    let discard = || ingest.store.queues.remove_inbox(log, index).map(|()| InboxItemState::DealtWith);
     let header =
         entry.header.as_ref().and_then(|wire| EnvelopeHeader::from_wire(wire, &ingest.log.consortium, log).ok());
     let Some(header) = header else {
@@ -177,19 +178,15 @@ fn look(ingest: &IngestService, log: &LogId, index: LeafIndex, entry: Entry) -> 
                 .map(|()| InboxItemState::DealtWith);
         }
         tracing::warn!(%log, %index, error = %ReceiveError::NoHeader, "cannot process an envelope");
-        return ingest.store.queues.remove_inbox(log, index).map(|()| InboxItemState::DealtWith);
+        return discard();
     };
     let digest = HeaderDigest(entry.leaf.binding.0);
     match ingest.store.envelopes.status(&digest)?.map(|standing| standing.holding) {
         // A withdrawn or erased envelope is never fetched again.
-        Some(EnvelopeRetention::Erased) => {
-            return ingest.store.queues.remove_inbox(log, index).map(|()| InboxItemState::DealtWith);
-        }
+        Some(EnvelopeRetention::Erased) => return discard(),
         Some(_) => {}
         // The relay rule of a deferred leaf may not have been readable when it was mirrored.
-        None if *log != ingest.log.id && !may_fetch(&ingest.log, header.terms().relay) => {
-            return ingest.store.queues.remove_inbox(log, index).map(|()| InboxItemState::DealtWith);
-        }
+        None if *log != ingest.log.id && !may_fetch(&ingest.log, header.terms().relay) => return discard(),
         None => return Ok(InboxItemState::Missing(Box::new(header))),
     }
     // Not worth reading the envelope before its key is here.
@@ -204,11 +201,8 @@ fn look(ingest: &IngestService, log: &LogId, index: LeafIndex, entry: Entry) -> 
         return Ok(InboxItemState::AwaitsKey);
     }
     // After disk damage the status may remain without the envelope.
-    Ok(if ingest.store.envelopes.holds_envelope(&digest)? {
-        InboxItemState::Stored
-    } else {
-        InboxItemState::Missing(Box::new(header))
-    })
+    let is_stored = ingest.store.envelopes.holds_envelope(&digest)?;
+    Ok(if is_stored { InboxItemState::Stored } else { InboxItemState::Missing(Box::new(header)) })
 }
 
 pub(super) fn postponed(

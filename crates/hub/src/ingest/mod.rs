@@ -196,10 +196,9 @@ pub struct IngestBatch<'a> {
 impl<'a> IngestBatch<'a> {
     /// Acquires the ingest lock.
     pub fn new(ingest: &'a IngestService) -> Self {
-        let _turn = ingest.intake.lock();
         Self {
             ingest,
-            _turn,
+            _turn: ingest.intake.lock(),
             pending: Vec::new(),
             pending_bytes: 0,
             uuids: BTreeSet::new(),
@@ -285,11 +284,8 @@ impl<'a> IngestBatch<'a> {
             }
             // No receipt yet: the owner gets one when the object becomes readable.
             DecryptionOutcome::Unreadable(reason) => {
-                let retry = if received.arrival == ArrivalRoute::Delivered {
-                    DeferredRetry::Delivery
-                } else {
-                    DeferredRetry::Inbox
-                };
+                let is_direct = received.arrival == ArrivalRoute::Delivered;
+                let retry = if is_direct { DeferredRetry::Delivery } else { DeferredRetry::Inbox };
                 defer(self.ingest, &received.log, received.index, retry, &reason)?;
                 IngestOutcome::Deferred
             }
@@ -344,11 +340,8 @@ impl<'a> IngestBatch<'a> {
             return Ok(());
         }
         let objects = pending.iter().filter(|reception| reception.object.is_some()).count() as u64;
-        let granting: BTreeSet<LogId> = pending
-            .iter()
-            .filter(|reception| reception.audience_key.is_some())
-            .map(|reception| reception.log)
-            .collect();
+        let grants = pending.iter().filter(|reception| reception.audience_key.is_some());
+        let granting: BTreeSet<LogId> = grants.map(|reception| reception.log).collect();
         // Store sightings first. Otherwise a crash in between would lose them, because their objects would count as known.
         sightings::add(&self.ingest.store, &std::mem::take(&mut self.sightings))?;
         self.ingest.store.receive(pending)?;

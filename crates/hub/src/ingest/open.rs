@@ -284,14 +284,8 @@ fn verified(
                 None => stored.finish()?,
             };
             let object = indexed(ingest, received, &view, payload, digest);
-            DecryptionOutcome::View(Box::new(OpenedView {
-                view,
-                object,
-                opening,
-                format_fault,
-                classified,
-                erased: ErasedValues::Absent,
-            }))
+            let opened = OpenedView { view, object, opening, format_fault, classified, erased: ErasedValues::Absent };
+            DecryptionOutcome::View(Box::new(opened))
         }
         Err(ReadError::View(ViewError::Codec(error))) if error.is_unknown_content() => unreadable("view"),
         Err(ReadError::View(error)) => DecryptionOutcome::Invalid(format!("does not verify: {error}"), opening),
@@ -402,14 +396,11 @@ fn is_contacts(leaf: &Leaf, opening: &Opening) -> bool {
 
 /// Parses a contact card. Errors never quote its content.
 fn contacts(opened: OpenedEnvelope<impl Read>) -> Result<DecryptionOutcome, ReceiveError> {
-    if opened.payload.len() > CONTACTS_BYTES_MAX as u64 {
-        return Ok(DecryptionOutcome::Invalid(
-            format!("contacts of more than {CONTACTS_BYTES_MAX} bytes"),
-            opened.opening,
-        ));
+    let OpenedEnvelope { opening, payload } = opened;
+    if payload.len() > CONTACTS_BYTES_MAX as u64 {
+        return Ok(DecryptionOutcome::Invalid(format!("contacts of more than {CONTACTS_BYTES_MAX} bytes"), opening));
     }
-    let opening = opened.opening;
-    let card = opened.payload.into_vec()?;
+    let card = payload.into_vec()?;
     let share = codec::decode::<ContactsShare>(&opening.share, SHARE_BYTES_MAX).map_err(ContactError::from);
     Ok(match share.and_then(|share| ContactCard::from_bytes(&card).map(|_| share.issued)) {
         Ok(issued) => DecryptionOutcome::Contacts(issued, card, opening),

@@ -24,9 +24,6 @@ pub fn log_waiting_statements(lifecycle: &LifecycleService) -> Result<(), Heartb
 }
 
 /// Signs a bundle with the keys that the roster lists for the statement's log at the bundle's time.
-///
-/// # Errors
-/// A [`SigningError`].
 pub fn sign(
     lifecycle: &LifecycleService,
     statement: &ExportStatement,

@@ -97,14 +97,8 @@ async fn pass(
                 continue;
             }
             let body = ReceivedBody::Kept(header.digest(), header.terms().layout().body_bytes());
-            let received = ReceivedEnvelope {
-                log: lifecycle.log.id,
-                index,
-                leaf: entry.leaf,
-                header,
-                body,
-                arrival: ArrivalRoute::Stored,
-            };
+            let arrival = ArrivalRoute::Stored;
+            let received = ReceivedEnvelope { log: lifecycle.log.id, index, leaf: entry.leaf, header, body, arrival };
             match tokio::task::block_in_place(|| ingest::take(&lifecycle.sync.ingest, received)) {
                 Err(error) if error.is_damaged_copy() => {
                     tracing::warn!(%index, %error, "an envelope of this log is damaged here");

@@ -202,13 +202,8 @@ async fn fetch(lifecycle: &Arc<LifecycleService>, hub: HubId, head: &SignedCheck
         if from >= head.checkpoint.size {
             return Ok(());
         }
-        let to = head.checkpoint.size.0.min(from.0.saturating_add(ENTRIES_REQUEST_LEAVES_MAX));
-        let request = EntriesRequest {
-            log: lifecycle.log.id,
-            from: LeafIndex(from.0),
-            to: LeafIndex(to),
-            head: head.checkpoint.size,
-        };
+        let to = LeafIndex(head.checkpoint.size.0.min(from.0.saturating_add(ENTRIES_REQUEST_LEAVES_MAX)));
+        let request = EntriesRequest { log: lifecycle.log.id, from: LeafIndex(from.0), to, head: head.checkpoint.size };
         let mut packages = lifecycle.network.fetch_entries(hub, request).await?;
         let given = async {
             while let Some(bytes) = packages.next().await? {

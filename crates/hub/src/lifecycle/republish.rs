@@ -54,9 +54,7 @@ fn pass(lifecycle: &LifecycleService) -> Result<usize, StoreError> {
         });
         match closed.and_then(|closed| again(lifecycle, &closed)) {
             Ok(()) => {}
-            Err(RepublishError::ForGood(reason)) => {
-                tracing::error!(%reason, "giving up on republishing an object");
-            }
+            Err(RepublishError::ForGood(reason)) => tracing::error!(%reason, "giving up on republishing an object"),
             Err(RepublishError::ForNow(reason)) => {
                 tracing::info!(%reason, "cannot republish an object yet");
                 left += 1;

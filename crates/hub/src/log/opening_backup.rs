@@ -108,11 +108,9 @@ fn collect(local: &LocalLog) -> Result<(Backup, bool), StoreError> {
         let _prefetch = local.store.prefetch_openings(&local.id, at..at + entries.len() as u64);
         for entry in entries {
             let index = LeafIndex(at);
-            let opening = match entry.leaf.kind.opening_is_public() {
-                true => None,
-                false => local.store.logs.opening(&local.id, index)?,
-            };
-            if let Some(opening) = opening {
+            if !entry.leaf.kind.opening_is_public()
+                && let Some(opening) = local.store.logs.opening(&local.id, index)?
+            {
                 let leaf = BackedUpLeaf { index, opening, audit: local.store.logs.audit_part(&local.id, index)? };
                 let needed = codec::encode(&leaf).len();
                 if needed > room || leaves.len() == BACKUP_LEAVES_MAX {

@@ -33,6 +33,12 @@ pub struct BlindedRecord {
     pub audit: AuditPart,
 }
 
+impl BlindedRecord {
+    fn into_leaf(self, entry: Entry) -> NewLeaf {
+        NewLeaf { opening: Some(self.opening), audit: Some(self.audit), ..NewLeaf::bare(entry) }
+    }
+}
+
 /// Blinds a share and an audit part (empty for none).
 pub fn record(share: Vec<u8>, audit: Vec<u8>) -> Result<BlindedRecord, RandomnessError> {
     let audit = AuditPart { r2: Blinding::new(random_bytes()?), audit };
@@ -63,18 +69,13 @@ impl<'a> LeafMaker<'a> {
     ) -> NewLeaf {
         let leaf = self.leaf(kind, &record.opening, Binding(header.digest().0), None);
         let entry = Entry { leaf, header: Some(header.to_wire()), opening: None };
-        NewLeaf {
-            opening: Some(record.opening),
-            audit: Some(record.audit),
-            envelope: Some(body.into()),
-            ..NewLeaf::bare(entry)
-        }
+        NewLeaf { envelope: Some(body.into()), ..record.into_leaf(entry) }
     }
 
     /// A PRIVATE leaf. `binding` is the header digest of a directly delivered envelope, or random bytes.
     pub fn private(&self, record: BlindedRecord, binding: Binding) -> NewLeaf {
         let leaf = self.leaf(LeafKind::Private, &record.opening, binding, None);
-        NewLeaf { opening: Some(record.opening), audit: Some(record.audit), ..NewLeaf::bare(Entry::bare(leaf)) }
+        record.into_leaf(Entry::bare(leaf))
     }
 
     /// A PRIVATE leaf whose envelope is delivered to these hubs.
@@ -93,7 +94,7 @@ impl<'a> LeafMaker<'a> {
 
     pub(crate) fn withdraw(&self, record: BlindedRecord, target: NodeHash, reason: WithdrawReason) -> NewLeaf {
         let leaf = self.leaf(LeafKind::Withdraw, &record.opening, Binding(target.0), Some(reason));
-        NewLeaf { opening: Some(record.opening), audit: Some(record.audit), ..NewLeaf::bare(Entry::bare(leaf)) }
+        record.into_leaf(Entry::bare(leaf))
     }
 
     fn leaf(&self, kind: LeafKind, opening: &Opening, binding: Binding, withdraw: Option<WithdrawReason>) -> Leaf {

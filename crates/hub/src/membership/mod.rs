@@ -93,18 +93,9 @@ impl Membership {
         let keys = RwLock::new(keys);
         let state = Mutex::new(state);
         let agreeing = Mutex::default();
-        Ok(Self {
-            me,
-            data_dir,
-            root,
-            keys,
-            state,
-            snapshot,
-            transport,
-            agreeing,
-            unsupported: Mutex::default(),
-            importing: Mutex::default(),
-        })
+        let unsupported = Mutex::default();
+        let importing = Mutex::default();
+        Ok(Self { me, data_dir, root, keys, state, snapshot, transport, agreeing, unsupported, importing })
     }
 
     /// The newest snapshot.

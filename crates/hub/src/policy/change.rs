@@ -130,10 +130,6 @@ fn append(policy: &PolicyService, engine: &Engine, at: UnixSeconds) -> Result<Ap
 
 /// The share of a POLICY leaf for an engine.
 pub fn share(engine: &Engine) -> PolicyShare {
-    PolicyShare {
-        kind: KindTag,
-        suite: Suite::Hybrid2026,
-        bundles: engine.bundles().to_vec(),
-        engine: ENGINE_VERSION.to_owned(),
-    }
+    let bundles = engine.bundles().to_vec();
+    PolicyShare { kind: KindTag, suite: Suite::Hybrid2026, bundles, engine: ENGINE_VERSION.to_owned() }
 }

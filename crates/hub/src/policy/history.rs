@@ -142,10 +142,8 @@ pub(super) fn logged(store: &Store, log: &LogId) -> Result<Vec<LoggedPolicyChang
     let name = format!("policy/history/{log}");
     let size = store.logs.log_size(log)?;
     let tree = store.logs.tree(log)?;
-    let known = store
-        .cursors
-        .cursor(&name)?
-        .and_then(|bytes| codec::decode::<CachedPolicyHistory>(&bytes, HISTORY_BYTES_MAX).ok());
+    let row = store.cursors.cursor(&name)?;
+    let known = row.and_then(|bytes| codec::decode::<CachedPolicyHistory>(&bytes, HISTORY_BYTES_MAX).ok());
     let root_at = |size| tree.frontier_at(size).map(|frontier| frontier.root());
     let known = known.filter(|known| known.size <= size && root_at(known.size).is_ok_and(|root| root == known.root));
     let (mut at, mut changes) = known.map_or((0, Vec::new()), |known| (known.size.0, known.changes));

@@ -17,8 +17,9 @@ mod selection;
 
 use std::sync::Arc;
 
-use cresset_policy::{Engine, EngineError};
+use cresset_policy::{Engine, EngineError, HubPrincipal};
 use cresset_protocol::ids::{PolicyDigest, TreeSize};
+use cresset_protocol::membership::roster::HubEntry;
 use cresset_provenance::Store;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -143,6 +144,21 @@ impl PolicyService {
     /// Keeps the policy from changing until the guard is dropped.
     pub fn turn(&self) -> PolicyReadGuard<'_> {
         PolicyReadGuard { policy: self, _held: self.turn.read() }
+    }
+}
+
+/// A hub as the `admit` policy sees it, without its sharing groups.
+pub(crate) fn principal_of(entry: &HubEntry) -> HubPrincipal {
+    HubPrincipal {
+        hub: entry.id,
+        country: entry.country,
+        jurisdiction: entry.jurisdiction,
+        status: entry.status,
+        roles: entry.roles.clone(),
+        groups: Default::default(),
+        named: false,
+        pq: entry.pq,
+        refused_by: Default::default(),
     }
 }
 

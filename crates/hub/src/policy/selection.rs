@@ -47,10 +47,8 @@ pub(super) fn wanted(
     log: &LogId,
     membership: &Membership,
 ) -> Result<PolicyBundleSelection, PolicyError> {
-    Ok(PolicyBundleSelection {
-        consortium: consortium(store, membership)?,
-        national: national(store, log, membership)?,
-    })
+    let consortium = consortium(store, membership)?;
+    Ok(PolicyBundleSelection { consortium, national: national(store, log, membership)? })
 }
 
 /// Whether the log names this engine as the one in force.
@@ -98,14 +96,11 @@ pub(super) fn last_change(store: &Store, log: &LogId) -> Result<Option<LoggedPol
 pub(super) fn last_usable(store: &Store, log: &LogId) -> Result<(Engine, Option<PolicyDigest>), EngineError> {
     let changes = history::changes(store, log).unwrap_or_default();
     let digests = changes.last().map(|change| change.bundles.as_slice()).unwrap_or_default();
-    let above = digests.iter().skip(1).filter_map(|digest| stored(store, digest).ok().flatten());
+    let load = |digest: &PolicyDigest| stored(store, digest).ok().flatten();
+    let above = digests.iter().skip(1).filter_map(load);
     let mut bundles: Vec<PolicyBundle> = std::iter::once(PolicyBundle::baseline()).chain(above).collect();
     // If the newest national bundle was lost with the disk, the one before it restricts readers more than none does.
-    let highest = changes
-        .iter()
-        .rev()
-        .map_while(LoggedPolicyChange::highest)
-        .find_map(|digest| stored(store, digest).ok().flatten());
+    let highest = changes.iter().rev().map_while(LoggedPolicyChange::highest).find_map(load);
     let earlier = highest.filter(|bundle| bundle.layer == Layer::National && !bundles.contains(bundle));
     bundles.extend(earlier);
     let consortium = bundles.iter().find(|bundle| bundle.layer == Layer::Consortium).map(PolicyBundle::digest);

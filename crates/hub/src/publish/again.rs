@@ -74,11 +74,8 @@ fn replan(
     let ApprovedPlan { file, publisher, approvers } = approved;
     let first = file.objects.first().ok_or(StalePlanError::Document)?;
     let mut order = PublishParameters::of(&first.table, first.overrides);
-    order.amendments = file
-        .objects
-        .iter()
-        .flat_map(|object| PublishParameters::amendments_of(&object.table, object.overrides))
-        .collect();
+    order.amendments =
+        file.objects.iter().flat_map(|it| PublishParameters::amendments_of(&it.table, it.overrides)).collect();
     order.media_type.clone_from(&file.media_type);
     order.derived_from = DerivationInputs::of_plan(file).map(Box::new);
     let mut plans = plan(service, native, &order)?;

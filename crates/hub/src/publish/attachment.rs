@@ -14,7 +14,6 @@ use cresset_provenance::objects::ObjectRecord;
 
 use super::dispatch::{self, PublishMode, ReleaseRequest};
 use super::hold;
-use super::limits::HOLD_SECONDS_MAX;
 use super::report::{hold_answer, planned_answer};
 use super::request::PublishQuery;
 use super::response::PublishResponse;
@@ -47,7 +46,7 @@ impl Publisher {
         if !query.dry_run {
             self.check_release(&planned, query, query.plan_out)?;
         }
-        let mut object = planned_answer(self, &planned, Vec::new(), None);
+        let mut object = planned_answer(self, &planned);
         object.warnings.extend(keyless(&planned));
         let plan = query.plan_out.then(|| submit::write_down(self, &[planned], &order)).transpose()?;
         Ok(PublishResponse { objects: vec![object], plan, hold: None })
@@ -68,7 +67,7 @@ impl Publisher {
         let id = planned.plan.object;
         let is_it = |held: &hold::HeldPublish| held.refused.is_none() && held.objects.iter().any(|(it, _)| *it == id);
         if let Some((number, held)) = hold::list(self)?.into_iter().find(|(_, held)| is_it(held)) {
-            let objects = vec![planned_answer(self, &planned, Vec::new(), None)];
+            let objects = vec![planned_answer(self, &planned)];
             return Ok(PublishResponse { objects, plan: None, hold: Some(hold_answer(self, number, &held)) });
         }
         self.check_release(&planned, query, plan.is_some())?;
@@ -77,13 +76,8 @@ impl Publisher {
             None => PublishMode::Order(order),
         };
         prepare()?;
-        let request = ReleaseRequest {
-            native: document.into(),
-            terms,
-            publisher: user,
-            hold_s: query.hold_s,
-            keep_at_home: false,
-        };
+        let native = document.into();
+        let request = ReleaseRequest { native, terms, publisher: user, hold_s: query.hold_s, keep_at_home: false };
         let mut answer = dispatch::release(self, &request)?;
         answer.objects.iter_mut().for_each(|object| object.warnings.extend(keyless(&planned)));
         Ok(answer)
@@ -105,9 +99,8 @@ impl Publisher {
         for index in (object.index.0.saturating_sub(VIEW_DISTANCE_MAX)..=object.index.0).rev().map(LeafIndex) {
             let share = logs.opening(&object.log, index)?.and_then(|opening| ReleaseShare::decode(&opening.share).ok());
             if share.is_some_and(|share| (share.uuid, share.version) == (object.uuid, object.version)) {
-                return Ok(logs
-                    .audit_part(&object.log, index)?
-                    .and_then(|part| ReleaseAudit::from_bytes(&part.audit).ok()));
+                let audit = logs.audit_part(&object.log, index)?;
+                return Ok(audit.and_then(|part| ReleaseAudit::from_bytes(&part.audit).ok()));
             }
         }
         Ok(None)
@@ -139,16 +132,9 @@ impl Publisher {
         query: &PublishQuery,
         has_plan: bool,
     ) -> Result<(), ServiceError> {
-        self.first_contact.check(self.log.now())?;
-        self.log.leaving.check()?;
-        self.check_disk_not_full()?;
+        self.check_may_publish()?;
         self.log.may_log_release().map_err(PublishError::Halted)?;
-        if query.hold_s > Some(HOLD_SECONDS_MAX) {
-            return Err(ServiceError::usage(format!(
-                "the hold time must not exceed {} days",
-                HOLD_SECONDS_MAX / 86_400
-            )));
-        }
+        query.hold_s.map_or(Ok(()), dispatch::check_hold_time)?;
         // Attachments cannot be reviewed: the queue would hold another copy of the key, and a reviewer could not see the content.
         if let Some(open) = planned.plan.unclear().first() {
             let error = ServiceError::usage(format!("the attachment would be held for review: {}", open.rule.words));

@@ -13,7 +13,7 @@ use super::{ApprovedPlan, PlannedPublish, PublishDocument, Publisher, derived, h
 use crate::error::ServiceError;
 use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
-use crate::{parallel, publish, review};
+use crate::{parallel, publish};
 
 /// Maximum planning attempts if the membership keeps changing.
 const ATTEMPTS: usize = 3;
@@ -49,6 +49,11 @@ pub(super) enum PublishCaller {
 }
 
 impl ReleaseRequest {
+    /// A request without a hold window, for a version that this hub has made from a stored one.
+    pub(super) fn revision(native: PublishDocument, order: PublishParameters, publisher: Option<u32>) -> Self {
+        Self { native, terms: PublishMode::Order(order), publisher, hold_s: Some(0), keep_at_home: true }
+    }
+
     pub(super) fn format<'s>(&self, service: &'s Publisher) -> &'s dyn Format {
         service.format(match &self.terms {
             PublishMode::Order(order) => order.media_type.as_deref(),
@@ -103,9 +108,7 @@ pub(super) fn release_for(
     request: &ReleaseRequest,
     sender: PublishCaller,
 ) -> Result<PublishResponse, ServiceError> {
-    service.first_contact.check(service.log.now())?;
-    service.log.leaving.check()?;
-    service.check_disk_not_full()?;
+    service.check_may_publish()?;
     if related::applies_to(request.format(service)) {
         related::note_self_marked(&service.store, &request.native.bytes())?;
     }
@@ -141,6 +144,13 @@ pub(super) fn carry_out(
     hold_or_release(service, request, draft)
 }
 
+pub(super) fn check_hold_time(seconds: u64) -> Result<(), ServiceError> {
+    if seconds > HOLD_SECONDS_MAX {
+        return Err(ServiceError::usage(format!("the hold time must not exceed {} days", HOLD_SECONDS_MAX / 86_400)));
+    }
+    Ok(())
+}
+
 fn hold_or_release(
     service: &Publisher,
     request: &ReleaseRequest,
@@ -152,9 +162,7 @@ fn hold_or_release(
         None if order.urgent => 0,
         None => service.checks.window_s(plans.iter().map(|planned| &planned.quality)),
     };
-    if window_s > HOLD_SECONDS_MAX {
-        return Err(ServiceError::usage(format!("the hold time must not exceed {} days", HOLD_SECONDS_MAX / 86_400)));
-    }
+    check_hold_time(window_s)?;
     if window_s == 0 || plans.iter().all(|planned| planned.plan.releases_nothing()) {
         return at_once(service, request, plans, &order);
     }
@@ -164,7 +172,7 @@ fn hold_or_release(
         publish::check_second_person(service, planned)?;
         publish::check_quality(service, planned)
     })?;
-    let objects = plans.iter().map(|planned| planned_answer(service, planned, Vec::new(), None)).collect();
+    let objects = plans.iter().map(|planned| planned_answer(service, planned)).collect();
     let plan = match &request.terms {
         PublishMode::Plan(approved) => ApprovedPlan::clone(approved),
         PublishMode::Order(_) => ApprovedPlan {
@@ -187,14 +195,7 @@ fn at_once(
     order: &PublishParameters,
 ) -> Result<PublishResponse, ServiceError> {
     // Store the review cases first, so that a crash loses none.
-    let settled = review::note(
-        &service.review,
-        &request.native.bytes(),
-        &publish::decided(service, &plans),
-        order,
-        request.publisher,
-    )
-    .map_err(publish::PublishError::from)?;
+    let settled = publish::open_review_cases(service, &request.native.bytes(), &plans, order, request.publisher)?;
     if plans.iter().any(|planned| planned.plan.releases_nothing()) {
         // Store the stricter version if an earlier one is on hold, so that the earlier one is rejected when it becomes due.
         let holds = hold::list(service).map_err(ServiceError::internal)?;

@@ -126,18 +126,13 @@ impl Publisher {
         let title = query.title.take();
         let columns = query.columns.take();
         let encoding = query.encoding.take();
-        match (&query.media_type, format.is_some() || title.is_some()) {
-            (Some(_), _) if columns.is_some() => {
-                return Err(ServiceError::usage("`media_type` cannot be combined with `columns`"));
-            }
-            (Some(_), _) if encoding.is_some() => {
-                return Err(ServiceError::usage("`media_type` cannot be combined with `encoding`"));
-            }
-            (Some(_), true) => {
-                return Err(ServiceError::usage("`media_type` cannot be combined with `format` or `title`"));
-            }
-            (Some(_), false) => return Ok((file, Vec::new(), None)),
-            (None, _) => {}
+        let conflict = |what: &str| ServiceError::usage(format!("`media_type` cannot be combined with {what}"));
+        match &query.media_type {
+            Some(_) if columns.is_some() => return Err(conflict("`columns`")),
+            Some(_) if encoding.is_some() => return Err(conflict("`encoding`")),
+            Some(_) if format.is_some() || title.is_some() => return Err(conflict("`format` or `title`")),
+            Some(_) => return Ok((file, Vec::new(), None)),
+            None => {}
         }
         let imported = self.blocking(move |service| {
             let about = FileImportOptions { format: format.as_deref(), title: title.as_deref(), file_name: None };

@@ -31,9 +31,7 @@ impl Publisher {
 
     /// Releases a plan and waits for the log, unless it has something that is on the suppression list. It blocks.
     pub fn release_now(&self, mut planned: PlannedPublish, order: &PublishParameters) -> Result<(), ServiceError> {
-        self.first_contact.check(self.log.now())?;
-        self.log.leaving.check()?;
-        self.check_disk_not_full()?;
+        self.check_may_publish()?;
         returning::screen_release(self, std::slice::from_mut(&mut planned), None)?;
         let mut outcomes = execute(self, vec![planned], order).into_iter();
         outcomes.try_for_each(|outcome| outcome_answer(self, outcome).map(drop).map_err(|(_, error)| error))

@@ -55,18 +55,11 @@ impl PublishedVersion {
         }
         let view = stored_view::open(&service.catalog, &newest)?
             .ok_or_else(|| ServiceError::not_found("the object's content"))?;
-        let native_digest = match view.share().origin_proof {
-            Some(_) => None,
-            None => {
-                Some(*view.native_digest().ok_or_else(|| ServiceError::integrity("the stored object is incomplete"))?)
-            }
-        };
-        Ok(Self {
-            units: in_planned_order(view.units()),
-            media_type: view.share().media_type.clone(),
-            native_digest,
-            releases,
-        })
+        let incomplete = || ServiceError::integrity("the stored object is incomplete");
+        let is_imported = view.share().origin_proof.is_some();
+        let native_digest = if is_imported { None } else { Some(*view.native_digest().ok_or_else(incomplete)?) };
+        let media_type = view.share().media_type.clone();
+        Ok(Self { units: in_planned_order(view.units()), media_type, native_digest, releases })
     }
 
     /// The object with its released markings, and its last addressing.
@@ -88,7 +81,7 @@ impl PublishedVersion {
     }
 }
 
-fn no_record() -> ServiceError {
+pub(crate) fn no_record() -> ServiceError {
     ServiceError::not_found("the record of its release").hint("`cresset recover` restores lost records")
 }
 
@@ -128,8 +121,6 @@ pub(super) fn current(service: &Publisher, uuid: &ObjectUuid) -> Result<(CtiObje
     let media_type = Some(parsed.object.media_type.clone());
     let destroy_by = parsed.object.marking.destroy_by;
     let matchable = parsed.object.marking.purposes.contains(MATCHABLE_PURPOSE);
-    Ok((
-        parsed.object,
-        PublishParameters { addressing, urgent, media_type, destroy_by, matchable, ..PublishParameters::default() },
-    ))
+    let order = PublishParameters { addressing, urgent, media_type, destroy_by, matchable, ..Default::default() };
+    Ok((parsed.object, order))
 }

@@ -23,7 +23,6 @@ use super::limits::HOLDS_MAX;
 use super::{ApprovedPlan, ExecutionOutcome, PublishError, Publisher, execute};
 use crate::error::ServiceError;
 use crate::log::is_kept;
-use crate::review;
 
 /// Size limit for a queue entry, which is always smaller than its plan.
 const ENTRY_BYTES_MAX: usize = 32 << 20;
@@ -261,8 +260,7 @@ fn execute_held(service: &Publisher, number: QueueNumber, held: &HeldPublish) ->
     let (mut plans, order) = plan_held(service, native, &approved).map_err(fault)?;
     super::returning::screen_release(service, &mut plans, held.publisher).map_err(fault)?;
     // Update review cases only at release, because a cancelled publish must not open or close any.
-    let settled = review::note(&service.review, native, &super::decided(service, &plans), &order, held.publisher)
-        .map_err(|error| fault(error.into()))?;
+    let settled = super::open_review_cases(service, native, &plans, &order, held.publisher).map_err(fault)?;
     for outcome in execute(service, plans, &order) {
         match outcome {
             ExecutionOutcome::Published(published) if is_kept(&published.answer) => {}
@@ -280,11 +278,8 @@ fn execute_held(service: &Publisher, number: QueueNumber, held: &HeldPublish) ->
 }
 
 fn fault(error: PublishError) -> HeldReleaseError {
-    if error.is_passing() {
-        HeldReleaseError::ForNow(error.to_string())
-    } else {
-        HeldReleaseError::ForGood(error.to_string())
-    }
+    let reason = error.to_string();
+    if error.is_passing() { HeldReleaseError::ForNow(reason) } else { HeldReleaseError::ForGood(reason) }
 }
 
 /// Why the publishes on hold cannot be read or changed.
@@ -308,9 +303,7 @@ impl From<HoldError> for ServiceError {
     fn from(error: HoldError) -> Self {
         match error {
             HoldError::Store(error) => error.into(),
-            HoldError::GoingOut => {
-                Self::not_yet(error.to_string()).hint("look at `cresset publish waiting` in a moment")
-            }
+            HoldError::GoingOut => Self::not_yet(error).hint("look at `cresset publish waiting` in a moment"),
             HoldError::Gone(_) => Self::not_found_text(error.to_string())
                 .hint("`cresset publish waiting` lists held publishes; a completed release cannot be cancelled"),
             HoldError::Codec(_) => Self::integrity(error.to_string()),

@@ -13,10 +13,10 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::{codec, domain};
 use parking_lot::Mutex;
 
-use super::numbering::{VERSION_STEP, numbered, numbered_key};
+use super::numbering::{numbered, numbered_key};
 use super::{PublishError, Publisher, related};
-use crate::catalog::has_purpose;
 use crate::catalog::ownership::own_versions;
+use crate::catalog::{VERSION_STEP, has_purpose};
 use crate::order::{EventAmendment, EventAmendments, is_matchable};
 
 /// Maximum document size after decompression.
@@ -85,24 +85,16 @@ fn amend(
         let wanted = Overrides { label, distribution: event.distribution.zip(level), ..Overrides::default() };
         let is_overridden = wanted != Overrides::default();
         let stated = event.timestamp.map(ObjectVersion);
+        let content = event.digest.unwrap_or_default();
         let version = match stated {
             Some(stated) if is_overridden => version_with(service, &uuid, stated, &wanted)?,
             Some(stated) => stated,
-            None => version_of_content(
-                service,
-                &uuid,
-                &secret,
-                event.digest.unwrap_or_default(),
-                &wanted,
-                options.matchable,
-            )?,
+            None => version_of_content(service, &uuid, &secret, content, &wanted, options.matchable)?,
         };
         let stated_version = stated.filter(|stated| *stated != version);
         let overrides = is_overridden.then_some(Overrides { stated_version, user, ..wanted });
-        amendments.insert(
-            (uuid, version),
-            EventAmendment { overrides, warning: unapplied(&event, options), ..EventAmendment::default() },
-        );
+        let warning = unapplied(&event, options);
+        amendments.insert((uuid, version), EventAmendment { overrides, warning, ..EventAmendment::default() });
         edits.push(Amendment { label, distribution: level, timestamp: Some(version.0) });
     }
     Ok((format.amend(normalised.document, &edits)?, amendments))

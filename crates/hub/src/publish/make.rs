@@ -120,30 +120,25 @@ fn content_of<'p>(
     planned: &'p PlannedPublish,
     has_versions: bool,
 ) -> Result<ViewSource<'p>, PublishError> {
-    let Some(foreign) = planned.foreign.as_deref() else {
-        return Ok(ViewSource::Tree(Box::new(tree_of(service, planned, has_versions)?)));
+    let object = &planned.parsed.object;
+    if has_versions {
+        refuse_foreign_version(service, object)?;
+    }
+    let (root, source) = if let Some(foreign) = planned.foreign.as_deref() {
+        (foreign.view.share().object_root, ViewSource::Foreign(foreign))
+    } else {
+        let seed = match planned.seed.clone() {
+            Some(seed) => seed,
+            None if has_versions => seed_of(service, object)?,
+            None => AttributeSeed::new(random_bytes()?),
+        };
+        let tree = AttributeTree::build(object, seed)?;
+        (tree.object_root(), ViewSource::Tree(Box::new(tree)))
     };
     if has_versions {
-        refuse_foreign_version(service, &planned.parsed.object)?;
-        refuse_other_content(service, &planned.parsed.object, foreign.view.share().object_root)?;
+        refuse_other_content(service, object, root)?;
     }
-    Ok(ViewSource::Foreign(foreign))
-}
-
-fn tree_of<'p>(
-    service: &Publisher,
-    planned: &'p PlannedPublish,
-    has_versions: bool,
-) -> Result<AttributeTree<'p>, PublishError> {
-    let object = &planned.parsed.object;
-    let seed = planned.seed.clone();
-    if !has_versions {
-        return Ok(AttributeTree::build(object, seed.map_or_else(|| random_bytes().map(AttributeSeed::new), Ok)?)?);
-    }
-    refuse_foreign_version(service, object)?;
-    let tree = AttributeTree::build(object, seed.map_or_else(|| seed_of(service, object), Ok)?)?;
-    refuse_other_content(service, object, tree.object_root())?;
-    Ok(tree)
+    Ok(source)
 }
 
 /// Adds the leaves of a supersession notice. No local copy is stored, because this hub serves the real version.

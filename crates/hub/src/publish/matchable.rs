@@ -42,8 +42,6 @@ pub(super) fn unmark(object: &mut CtiObject) -> Result<(), PublishError> {
 
 fn without(marking: &Marking) -> Result<Marking, MarkingError> {
     Marking::stated(HandlingRules {
-        tlp: marking.tlp,
-        pap: marking.pap,
         releasable_to: marking.releasable_to.clone(),
         not_releasable_to: marking.not_releasable_to.clone(),
         not_releasable_to_hubs: marking.not_releasable_to_hubs.clone(),
@@ -51,16 +49,10 @@ fn without(marking: &Marking) -> Result<Marking, MarkingError> {
         purposes: marking.purposes.iter().filter(|purpose| *purpose != MATCHABLE_PURPOSE).cloned().collect(),
         lawful_bases: marking.lawful_bases.clone(),
         classifications: marking.classifications.clone(),
-        exercise: marking.exercise,
-        not_before: marking.not_before,
-        destroy_by: marking.destroy_by,
         licences: marking.licences.clone(),
-        strip_attribution: marking.strip_attribution,
         languages: marking.languages.clone(),
-        identifier_role: marking.identifier_role,
-        tlp_is_default: marking.tlp_is_default,
-        held: marking.held,
         releasable_to_hubs: marking.releasable_to_hubs.clone(),
+        ..**marking
     })
 }
 

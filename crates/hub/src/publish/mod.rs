@@ -65,12 +65,12 @@ use crate::log::LocalLog;
 use crate::membership::first_contact::FirstContactCheck;
 use crate::membership::{Membership, MembershipSnapshot};
 use crate::order::PublishParameters;
-use crate::parallel;
 use crate::policy::PolicyService;
 use crate::review::quality::QualityChecks;
 use crate::review::quality::report::QualityFindings;
 use crate::review::{RememberedAnswers, ReviewCandidate, ReviewQueue};
 use crate::suppression::{SuppressionMatch, SuppressionService};
+use crate::{parallel, review};
 
 pub(crate) use again::write_down;
 pub use again::{ApprovedPlan, plan_again};
@@ -367,13 +367,8 @@ impl<'a> Planner<'a> {
         }
         let lane = if order.urgent { Lane::Urgent } else { Lane::Normal };
         let origin = ReleaseOrigin { hub: service.me, country: own.country, now: service.log.now(), lane };
-        Ok(Self {
-            service,
-            engine,
-            roster: snapshot.roster.digest(),
-            recipients: recipients(snapshot, &service.me),
-            origin,
-        })
+        let recipients = recipients(snapshot, &service.me);
+        Ok(Self { service, engine, roster: snapshot.roster.digest(), recipients, origin })
     }
 
     fn plan(&self, mut parsed: ParsedObject, order: &PublishParameters) -> Result<PlannedPublish, PublishError> {
@@ -417,17 +412,21 @@ pub fn recipients(snapshot: &MembershipSnapshot, me: &HubId) -> Vec<Recipient> {
         .collect()
 }
 
-fn decided<'a>(service: &'a Publisher, plans: &'a [PlannedPublish]) -> Vec<ReviewCandidate<'a>> {
-    plans
-        .iter()
-        // The queue must not keep what was erased or withdrawn.
-        .filter(|planned| returning::check(planned).is_ok())
-        .map(|planned| ReviewCandidate {
-            format: service.format(Some(&planned.parsed.object.media_type)),
-            object: &planned.parsed.object,
-            plan: &planned.plan,
-            overrides: planned.overrides,
-            distribution: planned.obstacle.as_ref().and_then(|obstacle| obstacle.distribution),
-        })
-        .collect()
+/// Opens review cases for the plans with open questions. Returns the cases to close once the publish has succeeded.
+fn open_review_cases(
+    service: &Publisher,
+    native: &[u8],
+    plans: &[PlannedPublish],
+    order: &PublishParameters,
+    user: Option<u32>,
+) -> Result<review::ResolvedCases, PublishError> {
+    // The queue must not keep what was erased or withdrawn.
+    let candidates = plans.iter().filter(|planned| returning::check(planned).is_ok()).map(|planned| ReviewCandidate {
+        format: service.format(Some(&planned.parsed.object.media_type)),
+        object: &planned.parsed.object,
+        plan: &planned.plan,
+        overrides: planned.overrides,
+        distribution: planned.obstacle.as_ref().and_then(|obstacle| obstacle.distribution),
+    });
+    Ok(review::note(&service.review, native, &Vec::from_iter(candidates), order, user)?)
 }

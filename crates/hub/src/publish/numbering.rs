@@ -5,9 +5,6 @@ use cresset_provenance::StoreError;
 
 use super::Publisher;
 
-/// Increment for hub-assigned versions. It leaves one number free for the supersession notice to hubs that miss the later version.
-pub(super) const VERSION_STEP: u64 = 2;
-
 /// Whether this hub gave an object its version, because the document had none.
 pub(super) fn is_numbered_here(
     service: &Publisher,

@@ -25,13 +25,8 @@ use crate::publish::response::{
 use crate::publish::{ExecutionOutcome, PlannedPublish, SubmittedPublish};
 use crate::review;
 
-pub(crate) fn planned_answer(
-    service: &Publisher,
-    planned: &PlannedPublish,
-    views: Vec<PublishedView>,
-    release: Option<LeafPosition>,
-) -> PublishedObject {
-    let mut answer = PublishedObject { views, release, ..plan_answer(&service.policy.current(), planned) };
+pub(crate) fn planned_answer(service: &Publisher, planned: &PlannedPublish) -> PublishedObject {
+    let mut answer = plan_answer(&service.policy.current(), planned);
     let command = answer.not_released.as_mut().and_then(|why| why.command.as_mut());
     if let Some(command) = command.filter(|command| command.contains(" ID "))
         && let Ok(Some(number)) = review::open_number(&service.review, &planned.plan.object)
@@ -90,10 +85,8 @@ pub fn saved_plan_response(service: &Publisher, object: &PlannedObject) -> Publi
     let engine = service.policy.current();
     let snapshot = service.membership.snapshot();
     let table = &object.table;
-    let tlps: Vec<Tlp> = table
-        .unit_classes()
-        .map(|class| table.classes.get(class as usize).map_or(Tlp::Red, |class| class.tlp))
-        .collect();
+    let classes = table.unit_classes().map(|class| table.classes.get(class as usize));
+    let tlps: Vec<Tlp> = classes.map(|class| class.map_or(Tlp::Red, |class| class.tlp)).collect();
     let names: Vec<_> = object.unit_names().collect();
     let label = |index: u32| match (names.get(index as usize), tlps.get(index as usize)) {
         (Some(name), Some(tlp)) => label(index, name.kind, &name.type_name, *tlp),
@@ -173,14 +166,14 @@ pub(crate) fn outcome_answer(
     outcome: ExecutionOutcome,
 ) -> Result<PublishedObject, (Box<PublishedObject>, ServiceError)> {
     let (planned, error) = match outcome {
-        ExecutionOutcome::Unreleased(planned) => return Ok(planned_answer(service, &planned, Vec::new(), None)),
+        ExecutionOutcome::Unreleased(planned) => return Ok(planned_answer(service, &planned)),
         ExecutionOutcome::Refused(planned, error) => (planned, error.into()),
         ExecutionOutcome::Published(published) => match published_answer(service, &published) {
             Ok(answer) => return Ok(answer),
             Err(error) => (Box::new(published.planned), error),
         },
     };
-    Err((Box::new(planned_answer(service, &planned, Vec::new(), None)), error))
+    Err((Box::new(planned_answer(service, &planned)), error))
 }
 
 fn published_answer(service: &Publisher, published: &SubmittedPublish) -> Result<PublishedObject, ServiceError> {
@@ -213,20 +206,16 @@ fn published_answer(service: &Publisher, published: &SubmittedPublish) -> Result
         leaf_hash: published.leaf_hashes.get(offset).filter(|_| !repeated).cloned(),
     };
     let snapshot = service.membership.snapshot();
-    let views = published
-        .views
-        .iter()
-        .filter_map(|leaf| Some((leaf, published.planned.plan.views.get(leaf.view)?)))
-        .map(|(leaf, view)| PublishedView {
-            recipients: countries(&snapshot, &view.hubs),
-            units: view.units.len(),
-            bytes: leaf.bytes,
-            direct: view.carriage == DeliveryMode::Direct,
-            leaf: position(leaf.position),
-        })
-        .collect();
-    let release = position(published.release);
-    Ok(planned_answer(service, &published.planned, views, Some(release)))
+    let views = published.views.iter().filter_map(|leaf| Some((leaf, published.planned.plan.views.get(leaf.view)?)));
+    let views = views.map(|(leaf, view)| PublishedView {
+        recipients: countries(&snapshot, &view.hubs),
+        units: view.units.len(),
+        bytes: leaf.bytes,
+        direct: view.carriage == DeliveryMode::Direct,
+        leaf: position(leaf.position),
+    });
+    let release = Some(position(published.release));
+    Ok(PublishedObject { views: views.collect(), release, ..planned_answer(service, &published.planned) })
 }
 
 /// The response for a publish on hold.

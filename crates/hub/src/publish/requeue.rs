@@ -8,11 +8,11 @@ use cresset_provenance::queues::{Queue, QueueNumber};
 use super::dispatch::{self, PublishMode, ReleaseRequest};
 use super::hold::HeldPublish;
 use super::intake::{self, IntakeOptions};
-use super::{PublishError, Publisher, decided, plan};
+use super::{PublishError, Publisher, plan};
 use crate::error::ServiceError;
 use crate::inputs::DerivationInputs;
 use crate::order::{PublishParameters, destroy_by_of};
-use crate::review::{self, LocalReviewCase};
+use crate::review::LocalReviewCase;
 
 /// Puts a document on hold with the options of the publish that it replaces.
 pub(crate) fn hold(
@@ -29,14 +29,9 @@ pub(crate) fn hold(
     let options = IntakeOptions::of_plan(plan);
     let (native, amendments) = intake::take_in(service, format, document, options, held.publisher)?;
     let derived_from = DerivationInputs::of_plan(plan).map(Box::new);
-    let terms = PublishMode::Order(PublishParameters {
-        media_type,
-        destroy_by,
-        derived_from,
-        matchable: options.matchable,
-        amendments,
-        ..order
-    });
+    let matchable = options.matchable;
+    let order = PublishParameters { media_type, destroy_by, derived_from, matchable, amendments, ..order };
+    let terms = PublishMode::Order(order);
     let hold_s = Some(held.due.0.saturating_sub(service.log.now().0).max(1));
     let request =
         ReleaseRequest { native: native.into(), terms, publisher: held.publisher, hold_s, keep_at_home: false };
@@ -62,8 +57,8 @@ pub(crate) fn review_case(
     let plans = plan(service, &native, &order)?;
     // Distribution questions are raised only for files from an operator; the user id is irrelevant.
     let operator = case.asks_distribution().then(|| overrides.user.unwrap_or_default());
-    // Remove the old case after all checks, but before `note`, which would treat the new case as a duplicate.
+    // Remove the old case after all checks, but before the new one is opened, which would otherwise count as a duplicate.
     service.store.queues.remove(Queue::Review, &[number])?;
-    let settled = review::note(&service.review, &native, &decided(service, &plans), &order, operator)?;
+    let settled = super::open_review_cases(service, &native, &plans, &order, operator)?;
     Ok(settled.clear(&service.review, &BTreeSet::new())?)
 }

@@ -42,11 +42,9 @@ pub(super) fn screen_except(
             true => Ok(is_exempt(uuid, version)? || service.catalog.may_return(uuid, version)?),
             false => Ok(false),
         };
-        let arrival = ScreeningContext {
-            by_operator: user.is_some(),
-            has_stated_version: &has_stated_version,
-            may_return: &may_return,
-        };
+        let by_operator = user.is_some();
+        let arrival =
+            ScreeningContext { by_operator, has_stated_version: &has_stated_version, may_return: &may_return };
         planned.suppressed = screening.check(object, arrival)?;
     }
     Ok(())

@@ -17,15 +17,15 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::suite::Suite;
 use jiff::Timestamp;
 
-use super::dispatch::{self, PublishMode, ReleaseRequest};
+use super::dispatch::{self, ReleaseRequest};
 use super::eraser::UnitEdit;
 use super::history::{ReleaseRecord, current};
 use super::intake::{self, IntakeOptions};
-use super::numbering::{self, VERSION_STEP};
+use super::numbering;
 use super::response::PublishedObject;
 use super::{PublishError, Publisher, related};
-use crate::catalog::lineage;
 use crate::catalog::ownership::own_versions;
+use crate::catalog::{VERSION_STEP, lineage};
 use crate::error::ServiceError;
 use crate::inputs::{DerivationInput, DerivationInputs};
 use crate::order::PublishParameters;
@@ -66,10 +66,8 @@ pub(crate) fn prepare(
     let (mut object, order) = current(service, uuid)?;
     let format = service.format(Some(&object.media_type));
     let version = object.version;
-    let next = VersionAdvance {
-        now: service.log.now(),
-        is_numbered_here: numbering::is_numbered_here(service, uuid, version)?,
-    };
+    let is_numbered_here = numbering::is_numbered_here(service, uuid, version)?;
+    let next = VersionAdvance { now: service.log.now(), is_numbered_here };
     let edited = apply(format.schema(), &mut object, edit, Some(next))?;
     // An excerpt is rebuilt with the version of its share.
     object.version = ObjectVersion(version.0.saturating_add(VERSION_STEP));
@@ -172,9 +170,7 @@ impl MinimumMarkings {
 impl RevisedDocument {
     /// Publishes it at once. A format that derives the UUID from the content gives it a new one.
     pub(crate) fn publish(self, service: &Publisher, user: Option<u32>) -> Result<PublishedObject, ServiceError> {
-        let native = self.document.into();
-        let terms = PublishMode::Order(self.order);
-        let request = ReleaseRequest { native, terms, publisher: user, hold_s: Some(0), keep_at_home: true };
+        let request = ReleaseRequest::revision(self.document.into(), self.order, user);
         let published = dispatch::release(service, &request)?.objects.into_iter().next();
         let mut published = published.ok_or_else(|| ServiceError::usage("nothing is left of it"))?;
         published.refused.take().map_or(Ok(published), |reason| Err(ServiceError::usage(reason)))

@@ -38,7 +38,8 @@ pub fn execute(service: &Publisher, plans: Vec<PlannedPublish>, order: &PublishP
     let _passage = service.under_way.enter(plans.iter().map(|planned| planned.plan.object).collect());
     let mut rounds =
         AppendPipeline::new(service, lane(order.urgent, plans.len(), service.log.writer.status().outstanding));
-    for batch in batches(plans) {
+    let size = |(_, planned): &(usize, PlannedPublish)| (planned.plan.object, planned.parsed.object.units.octets());
+    for batch in parallel::batches(plans.into_iter().enumerate(), BATCH_OBJECTS, BATCH_BYTES, size) {
         if batch.iter().any(|(_, planned)| rounds.uuids.contains(&planned.plan.object)) {
             // Wait for the object's pending append, because the seed of its attribute tree may come from the stored copy.
             rounds.wait_for_all();
@@ -61,24 +62,6 @@ pub fn execute(service: &Publisher, plans: Vec<PlannedPublish>, order: &PublishP
 fn lane(is_alert: bool, objects: usize, outstanding: usize) -> Lane {
     let has_room = outstanding < WRITER_OUTSTANDING_MAX - WRITER_URGENT_RESERVE;
     if is_alert || (objects == 1 && has_room) { Lane::Urgent } else { Lane::Normal }
-}
-
-/// Splits plans into batches that can be prepared in parallel: no UUID twice, and within the memory limit.
-fn batches(plans: Vec<PlannedPublish>) -> impl Iterator<Item = Vec<(usize, PlannedPublish)>> {
-    let mut plans = plans.into_iter().enumerate().peekable();
-    std::iter::from_fn(move || {
-        let mut batch = Vec::new();
-        let mut uuids = BTreeSet::new();
-        let mut bytes = 0;
-        while let Some(next) = plans.next_if(|(_, planned)| {
-            bytes += planned.parsed.object.units.octets();
-            let fits = uuids.insert(planned.plan.object) && batch.len() < BATCH_OBJECTS && bytes <= BATCH_BYTES;
-            fits || batch.is_empty()
-        }) {
-            batch.push(next);
-        }
-        (!batch.is_empty()).then_some(batch)
-    })
 }
 
 fn prefetch(service: &Publisher, batch: &[(usize, PlannedPublish)]) -> Prefetch {
@@ -181,9 +164,8 @@ fn prepare<'a>(
             // Inputs that were forgotten can be added by publishing the same version again.
             derived::record(service, planned)?;
         }
-        return Ok(before
-            .or(planned.keep_at_home.then_some(None))
-            .map_or(PrepareOutcome::Nothing, PrepareOutcome::Before));
+        let first = before.or(planned.keep_at_home.then_some(None));
+        return Ok(first.map_or(PrepareOutcome::Nothing, PrepareOutcome::Before));
     }
     if is_new && !releases_nothing {
         check_second_person(service, planned)?;

@@ -41,27 +41,20 @@ impl Publisher {
             let (native, order) = self.take_in(body, options, user, self.order(&query)?).await?;
             return self.try_out(policies, native, order).await;
         }
+        let conflict = |what: &str| ServiceError::usage(format!("a saved plan cannot be combined with {what}"));
         let (native, terms) = match query.plan_bytes {
             None => {
                 let (native, order) = self.take_in(body, options, user, self.order(&query)?).await?;
                 (native, PublishMode::Order(order))
             }
             Some(_) if query.is_addressed() || query.dry_run || options != IntakeOptions::default() => {
-                return Err(ServiceError::usage(
-                    "a saved plan cannot be combined with recipients, a lane, a label, a distribution or a dry run",
-                ));
+                return Err(conflict("recipients, a lane, a label, a distribution or a dry run"));
             }
             Some(_) if query.destroy_by.is_some() || query.retention.is_some() => {
-                return Err(ServiceError::usage(
-                    "a saved plan cannot be combined with a destroy-by time or retention class",
-                ));
+                return Err(conflict("a destroy-by time or retention class"));
             }
-            Some(_) if query.matchable => {
-                return Err(ServiceError::usage("a saved plan cannot be combined with `matchable`"));
-            }
-            Some(_) if query.derived_from.is_some() => {
-                return Err(ServiceError::usage("a saved plan cannot be combined with a list of inputs"));
-            }
+            Some(_) if query.matchable => return Err(conflict("`matchable`")),
+            Some(_) if query.derived_from.is_some() => return Err(conflict("a list of inputs")),
             Some(length) => {
                 let plan = self.approved(user, &take_front(&mut body, length)?)?;
                 let options = IntakeOptions::of_plan(&plan.file);
@@ -130,7 +123,7 @@ impl Publisher {
                 let itself = Some(affected::describe(service, planned, RepublishEffect::Replaced)?);
                 let itself = itself.filter(|it| !it.withdrawn_from.is_empty() || !it.derived.is_empty());
                 let affected = itself.into_iter().chain(others.next().unwrap_or_default()).collect();
-                objects.push(PublishedObject { affected, ..planned_answer(service, planned, Vec::new(), None) });
+                objects.push(PublishedObject { affected, ..planned_answer(service, planned) });
             }
             let plan = if plan_out { Some(write_down(service, &plans, &order)?) } else { None };
             Ok(PublishResponse { objects, plan, hold: None })
@@ -192,27 +185,24 @@ impl Publisher {
             })?;
             addressing.groups.insert(group.id);
         }
-        let media_type = query.media_type.clone();
         let time = |text| destroy_by::parse_time(text, self.log.now());
         let period = |class| destroy_by::period_of(&self.retention_classes, class);
-        let destroy_by = query.destroy_by.as_deref().map(time).transpose()?;
-        let retain_s = query.retention.as_deref().map(period).transpose()?;
-        let urgent = query.lane == Lane::Urgent;
-        let derived_from = query.derived_from.clone().map(Box::new);
         Ok(PublishParameters {
             addressing,
-            urgent,
-            media_type,
-            destroy_by,
-            retain_s,
-            derived_from,
+            urgent: query.lane == Lane::Urgent,
+            media_type: query.media_type.clone(),
+            destroy_by: query.destroy_by.as_deref().map(time).transpose()?,
+            retain_s: query.retention.as_deref().map(period).transpose()?,
+            derived_from: query.derived_from.clone().map(Box::new),
             matchable: query.matchable,
             ..PublishParameters::default()
         })
     }
 
-    /// Fails at once if the disk is full, and not after a timeout.
-    pub(crate) fn check_disk_not_full(&self) -> Result<(), ServiceError> {
+    /// Fails if the first roster is unconfirmed, the hub is leaving, or the disk is full (at once, and not after a timeout).
+    pub(crate) fn check_may_publish(&self) -> Result<(), ServiceError> {
+        self.first_contact.check(self.log.now())?;
+        self.log.leaving.check()?;
         match self.store.trouble() {
             Some(StorageProblem::Full) => Err(StoreError::DiskFull { path: self.store.path().to_owned() }.into()),
             _ => Ok(()),
@@ -237,11 +227,8 @@ pub fn options(label: Option<&str>, distribution: Option<&str>) -> Result<Intake
         "all" | "3" => Ok(3),
         _ => Err(ServiceError::usage("invalid distribution: expected `connected` (2) or `all` (3)")),
     });
-    Ok(IntakeOptions {
-        label: label.map(colour).transpose()?,
-        distribution: distribution.transpose()?,
-        matchable: false,
-    })
+    let label = label.map(colour).transpose()?;
+    Ok(IntakeOptions { label, distribution: distribution.transpose()?, matchable: false })
 }
 
 fn colour(text: &str) -> Result<Tlp, ServiceError> {

@@ -61,10 +61,8 @@ pub(super) fn examine(
 ) -> Result<SupersessionPlan, PublishError> {
     if let Some(foreign) = &planned.foreign {
         // A notice is a new version, which only the origin can create.
-        return Ok(SupersessionPlan {
-            keep: planned.plan.releases_nothing() && !foreign.is_stored,
-            ..SupersessionPlan::default()
-        });
+        let keep = planned.plan.releases_nothing() && !foreign.is_stored;
+        return Ok(SupersessionPlan { keep, ..SupersessionPlan::default() });
     }
     let uuid = planned.plan.object;
     let version = planned.plan.version;
@@ -126,13 +124,9 @@ impl SupersessionPlan {
         let may_go = !plan.audit.needs_second_person() && service.log.may_log_release().is_ok();
         let is_reached = |hub: &HubId| (is_sent || may_go) && plan.views.iter().any(|view| view.hubs.contains(hub));
         let (reached, missed): (Vec<HubId>, Vec<HubId>) = hubs.into_iter().partition(is_reached);
-        let groups = [(reached, true), (missed, false)].into_iter().filter(|(hubs, _)| !hubs.is_empty());
-        self.holders.extend(groups.map(|(hubs, notified)| EarlierVersionHolders {
-            version: notice.held,
-            tlp,
-            hubs,
-            notified,
-        }));
+        for (hubs, notified) in [(reached, true), (missed, false)].into_iter().filter(|(hubs, _)| !hubs.is_empty()) {
+            self.holders.push(EarlierVersionHolders { version: notice.held, tlp, hubs, notified });
+        }
         if may_go && !is_sent && !plan.views.is_empty() {
             self.notices.push(notice);
         }

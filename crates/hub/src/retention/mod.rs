@@ -188,9 +188,8 @@ impl RetentionService {
         if !own_versions(&publisher.catalog, uuid)?.iter().any(outlives) {
             return Ok(false);
         }
-        let reason = "its destroy-by time has passed".to_owned();
-        let by = "retention".to_owned();
-        let order = LocalWithdrawalRequest { uuid: *uuid, class: Class::SourceProtection, reason, by };
+        let reason = "its destroy-by time has passed";
+        let order = LocalWithdrawalRequest::new(*uuid, Class::SourceProtection, reason, "retention");
         self.withdrawals.withdraw_up_to(&order, current.object.version)?;
         Ok(true)
     }

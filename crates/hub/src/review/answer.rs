@@ -14,11 +14,9 @@ use thiserror::Error;
 
 use super::remembered::{RememberedAnswer, RememberedAnswers};
 use super::{LocalReviewCase, ReviewQueue};
+use crate::catalog::VERSION_STEP;
 use crate::catalog::ownership::accepted_versions;
 use crate::error::ServiceError;
-
-/// Leaves one version number free for the supersession notice to hubs that do not receive the later version.
-const VERSION_STEP: u64 = 2;
 
 /// The analyst's answer.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -17,12 +17,13 @@ use cresset_provenance::queues::{Queue, QueueNumber};
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
+use crate::config::ReviewConfig;
 use crate::log::LocalLog;
 use crate::review::not_taken::NotAcceptedReason;
 
 pub use answer::{AnswerError, AppliedAnswer, ReviewerAnswer, answer, open_signs};
 pub use own::{LocalReviewCase, OpenCaseError, ReviewCandidate, note, settle};
-pub(crate) use own::{is_settled, open_number};
+pub(crate) use own::{ResolvedCases, is_settled, open_number};
 pub use remembered::RememberedAnswers;
 pub use report::{HeldByRule, HeldSource, by_source};
 
@@ -39,15 +40,9 @@ pub struct ReviewQueue {
     /// The local log.
     pub log: Arc<LocalLog>,
     /// Deadline and size limit.
-    pub terms: ReviewLimits,
+    pub config: ReviewConfig,
     /// Drafts of gateway accounts.
     pub drafts: Arc<dyn GatewayDrafts>,
-}
-
-impl ReviewQueue {
-    pub(crate) fn new(log: Arc<LocalLog>, terms: ReviewLimits, drafts: Arc<dyn GatewayDrafts>) -> Self {
-        Self { me: log.me, store: log.store.clone(), log, terms, drafts }
-    }
 }
 
 /// A review case.
@@ -161,16 +156,7 @@ pub fn waiting(queue: &ReviewQueue) -> Result<ReviewBacklog, StoreError> {
 
 /// The deadline of a case.
 pub fn due(queue: &ReviewQueue, case: &ReviewQueueCase) -> UnixSeconds {
-    UnixSeconds(case.since().0.saturating_add(queue.terms.due_s))
-}
-
-/// Settings of the review queue.
-#[derive(Clone, Copy, Debug)]
-pub struct ReviewLimits {
-    /// Seconds after which a case is overdue.
-    pub(crate) due_s: u64,
-    /// Objects of other hubs with more units are held.
-    pub units_max: u64,
+    UnixSeconds(case.since().0.saturating_add(queue.config.due))
 }
 
 /// Objects that gateway accounts are editing. Their authors choose the distribution, so it raises no review question.

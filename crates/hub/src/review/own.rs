@@ -80,10 +80,8 @@ impl LocalReviewCase {
     /// The units with an unknown identifier role.
     pub fn units_of_unknown_role(&self, object: &CtiObject) -> BTreeSet<u32> {
         let asked = self.units();
-        let open = object
-            .units
-            .numbered(&asked)
-            .filter(|(_, unit)| unit.marking.identifier_role == Some(IdentifierRole::Unknown));
+        let unknown = Some(IdentifierRole::Unknown);
+        let open = object.units.numbered(&asked).filter(|(_, unit)| unit.marking.identifier_role == unknown);
         open.map(|(position, _)| position).collect()
     }
 }
@@ -229,17 +227,13 @@ fn case(
     distribution: Option<u8>,
     since: Option<UnixSeconds>,
 ) -> Option<LocalReviewCase> {
-    let mut questions: Vec<RuleQuestion> = planned
-        .plan
-        .unclear()
-        .into_iter()
-        .map(|open| RuleQuestion { rule: open.rule.id.clone(), words: open.rule.words.clone(), units: open.units })
-        .collect();
-    questions.extend(distribution.map(|level| RuleQuestion {
-        rule: DISTRIBUTION.to_owned(),
-        words: distribution_words(level),
-        units: vec![0],
-    }));
+    let mut questions = Vec::new();
+    for open in planned.plan.unclear() {
+        questions.push(RuleQuestion { rule: open.rule.id.clone(), words: open.rule.words.clone(), units: open.units });
+    }
+    if let Some(words) = distribution.map(distribution_words) {
+        questions.push(RuleQuestion { rule: DISTRIBUTION.to_owned(), words, units: vec![0] });
+    }
     let object = planned.object;
     // Classified content is never copied, not even into the review queue.
     let is_classified =

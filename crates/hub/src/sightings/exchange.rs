@@ -171,14 +171,11 @@ impl SightingRoutes {
     /// For this hub's own event, sightings go to every hub that received the attribute.
     fn of_own(service: &SightingService, event: &ObjectUuid) -> Result<Self, ServiceError> {
         let published = PublishedVersion::find(&service.publisher, event)?;
-        let given: Vec<(HubId, BTreeSet<u32>)> = published
-            .releases
-            .iter()
-            .flat_map(|release| {
-                let recipients = release.table.recipients.iter().enumerate();
-                recipients.map(|(at, recipient)| (recipient.hub, release.given(at)))
-            })
-            .collect();
+        let mut given: Vec<(HubId, BTreeSet<u32>)> = Vec::new();
+        for release in &published.releases {
+            let recipients = release.table.recipients.iter().enumerate();
+            given.extend(recipients.map(|(at, recipient)| (recipient.hub, release.given(at))));
+        }
         let with = |unit: u32| given.iter().filter(|(_, units)| units.contains(&unit)).map(|(hub, _)| *hub).collect();
         Ok(Self { is_own: true, attributes: attributes(&published.units, with) })
     }

@@ -100,16 +100,8 @@ impl ReportedSighting {
         let Sighting { uuid, event, attribute, seen, kind } = self.sighting;
         let stored = self.stored;
         let reporter = self.reporter.clone();
-        let row = StoredSightingRow {
-            uuid,
-            event,
-            attribute,
-            seen,
-            kind: kind.number(),
-            stored,
-            reporter,
-            authority: Some(self.authority),
-        };
+        let authority = Some(self.authority);
+        let row = StoredSightingRow { uuid, event, attribute, seen, kind: kind.number(), stored, reporter, authority };
         let reporter = match &self.reporter {
             // False positives and expiries get a separate quota, so that an organisation's sensors cannot evict them.
             SightingReporter::Account { organisation, .. } if kind != SightingKind::Seen => {

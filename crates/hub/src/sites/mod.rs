@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::task::block_in_place;
 
 use crate::benign::{declaration, parse_site};
+use crate::catalog::VERSION_STEP;
 use crate::error::ServiceError;
 use crate::log::is_kept;
 use crate::order::PublishParameters;
@@ -22,8 +23,6 @@ use crate::publish::history::PublishedVersion;
 use crate::publish::{self, ExecutionOutcome, PublishError, Publisher};
 use crate::suppression::SubjectValueMatcher;
 
-/// Leaves one version number free for the notice to hubs that do not get the later version.
-const VERSION_STEP: u64 = 2;
 /// Coalesces a burst of new objects into one reload.
 const RELOAD_PAUSE: Duration = Duration::from_millis(500);
 const RESEND_PERIOD: Duration = Duration::from_secs(30);

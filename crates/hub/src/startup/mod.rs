@@ -46,7 +46,7 @@ use crate::policy::{self, PolicyService};
 use crate::publish::{Publisher, embargo, hold};
 use crate::retention::RetentionService;
 use crate::review::quality::QualityChecks;
-use crate::review::{GatewayDrafts, ReviewLimits, ReviewQueue};
+use crate::review::{GatewayDrafts, ReviewQueue};
 use crate::sightings::{self, SightingService};
 use crate::sites::SiteDeclarationService;
 use crate::state::backend::StorageBackend;
@@ -219,10 +219,8 @@ impl HubServices {
         tasks.restarting("receipts", on(sync, withdrawals::collect_receipts));
         tasks.restarting("destruction", on(recalls, withdrawal::destroy_when_due));
         tasks.restarting("clean-up", on(publisher, cleanup::run));
-        tasks.restarting(
-            "retention",
-            on(&Arc::new(RetentionService::new(publisher.clone(), recalls.clone())), RetentionService::run),
-        );
+        let retention = Arc::new(RetentionService::new(publisher.clone(), recalls.clone()));
+        tasks.restarting("retention", on(&retention, RetentionService::run));
         tasks.restarting("erasures", on(subjects, DataSubjectService::enforce));
         tasks.restarting("stricter versions", on(recalls, withdrawal::withdraw_too_wide));
         tasks.restarting("derived objects", on(recalls, withdrawal::withdraw_derived));
@@ -238,16 +236,12 @@ impl HubServices {
         tasks.restarting("republishing", on(lifecycle, republish::run));
         tasks.restarting("repair", on(lifecycle, repair::run));
         tasks.restarting("key renewal", on(lifecycle, renewal::run));
-        tasks.restarting(
-            "certificate",
-            on(lifecycle, move |service| renewal::certificate::run(service, issuer.clone())),
-        );
+        let renew_certificate = move |service| renewal::certificate::run(service, issuer.clone());
+        tasks.restarting("certificate", on(lifecycle, renew_certificate));
         tasks.job("search index", on(catalog, Catalog::index_remaining));
         tasks.job("earlier refusals", on(ingest, ingest::revisit_refusals));
-        tasks.job(
-            "journaled withdrawals",
-            on(recalls, move |service| withdrawal::finish_unapplied(service, unapplied.clone())),
-        );
+        let finish_unapplied = move |service| withdrawal::finish_unapplied(service, unapplied.clone());
+        tasks.job("journaled withdrawals", on(recalls, finish_unapplied));
         tasks.job("log recovery", on(lifecycle, pull::run));
         tasks.job("leaving", on(lifecycle, leaving::run));
         if let Some(shared_keys) = shared_keys {
@@ -307,8 +301,9 @@ impl HubServices {
         let first_contact = FirstContactCheck::new(membership.clone(), peers.clone());
         let policy = Arc::new(PolicyService::open(log.clone(), config.policy.second_person)?);
         let catalog = Arc::new(Catalog::new(me, store.clone(), formats));
-        let terms = ReviewLimits { due_s: config.review.due, units_max: config.review.units_max };
-        let review = Arc::new(ReviewQueue::new(log.clone(), terms, drafts));
+        let review =
+            Arc::new(ReviewQueue { me, store: store.clone(), log: log.clone(), config: config.review.clone(), drafts });
+        let benign = BenignValueService::open(log.clone(), catalog.clone(), checks.lists().clone(), &config.policy)?;
         let key = SuppressionKey::derive(secret.secret_bytes());
         let publisher = Arc::new(Publisher {
             me,
@@ -318,12 +313,7 @@ impl HubServices {
             policy: policy.clone(),
             catalog: catalog.clone(),
             review: review.clone(),
-            benign: Arc::new(BenignValueService::open(
-                log.clone(),
-                catalog.clone(),
-                checks.lists().clone(),
-                &config.policy,
-            )?),
+            benign: Arc::new(benign),
             suppressions: Arc::new(SuppressionService::new(log.clone(), catalog.clone(), key, &config.fence_dir())),
             first_contact: first_contact.clone(),
             detectors,

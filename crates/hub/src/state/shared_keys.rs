@@ -43,10 +43,9 @@ impl SharedKeys {
     /// Deletes the snapshot because this disk has or will get newer keys. If the snapshot is newer, its keys are restored first.
     pub fn discard(backend: &StorageBackend, config: &HubConfig) -> Result<(), DataDirError> {
         let Some(folder) = backend.lease().map(|_| folder(backend, config)) else { return Ok(()) };
-        folder
-            .decode::<KeySnapshot>(FILE, FILE_BYTES_MAX)?
-            .map(|snapshot| SoftwareKeys::new(config).restore(&snapshot))
-            .transpose()?;
+        if let Some(snapshot) = folder.decode::<KeySnapshot>(FILE, FILE_BYTES_MAX)? {
+            SoftwareKeys::new(config).restore(&snapshot)?;
+        }
         folder.remove(FILE)
     }
 

@@ -22,11 +22,8 @@ const CHANGES_PAGE: usize = 1_024;
 impl DataSubjectService {
     pub(crate) async fn enforce(self: Arc<Self>) {
         let arrivals = Follower::new(self.publisher.catalog.clone(), "erased-values");
-        tokio::join!(
-            self.follow_ledger(),
-            arrivals.changes(|changes| self.erase_arrivals(changes)),
-            self.follow_refusals()
-        );
+        let erase_arrivals = arrivals.changes(|changes| self.erase_arrivals(changes));
+        tokio::join!(self.follow_ledger(), erase_arrivals, self.follow_refusals());
     }
 
     /// Erases listed versions that arrive again, or whose legal hold has ended.
@@ -83,13 +80,8 @@ impl DataSubjectService {
         let store = &self.publisher.store;
         for (name, version) in store.cursors.cursors_from(OUTDATED, "", usize::MAX)? {
             if let (Ok(uuid), Ok(version)) = (ObjectUuid::parse_hyphenated(&name), version.try_into()) {
-                let reason = "a later version has a stricter marking, and cannot be published".to_owned();
-                let order = LocalWithdrawalRequest {
-                    uuid,
-                    class: Class::SourceProtection,
-                    reason,
-                    by: "a stricter version".to_owned(),
-                };
+                let reason = "a later version has a stricter marking, and cannot be published";
+                let order = LocalWithdrawalRequest::new(uuid, Class::SourceProtection, reason, "a stricter version");
                 match self.withdrawals.withdraw_up_to(&order, ObjectVersion(u64::from_be_bytes(version))) {
                     Err(error) if error.kind != ErrorKind::NotFound => return Err(error),
                     _ => tracing::warn!(

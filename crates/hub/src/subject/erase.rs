@@ -109,12 +109,8 @@ impl DataSubjectService {
                 // A failed correction must not destroy the object.
                 return Ok(erased);
             }
-            let reason = request.reason.clone();
-            let by = format!("user {by}");
-            self.withdrawals.withdraw_up_to(
-                &LocalWithdrawalRequest { uuid: *uuid, class: Class::PersonalData, reason, by },
-                newest,
-            )?;
+            let order = LocalWithdrawalRequest::new(*uuid, Class::PersonalData, &request.reason, &format!("user {by}"));
+            self.withdrawals.withdraw_up_to(&order, newest)?;
             erased.withdrawn = true;
             let mut doomed = publisher.store.catalog.object_records(uuid)?;
             doomed.retain(|it| it.origin == publisher.me && it.object.version <= newest && it.data_key.is_some());

@@ -124,10 +124,8 @@ impl SuppressionService {
 
     /// Whether an operator allowed the content of a withdrawn version.
     pub(crate) fn is_allowed(&self, object: &ObjectUuid, version: ObjectVersion) -> bool {
-        self.list
-            .read()
-            .get(&name_of_version(object, version))
-            .is_some_and(|entry| entry.content == SuppressedContent::Allowed)
+        let name = name_of_version(object, version);
+        self.list.read().get(&name).is_some_and(|entry| entry.content == SuppressedContent::Allowed)
     }
 
     pub(crate) fn erased_values(&self) -> Arc<SubjectValueMatcher> {

@@ -237,9 +237,7 @@ pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<Deli
     if mirrored.leaf != head.leaf {
         return Err(RequestRejection::DoesNotVerify);
     }
-    let log = head.log;
-    let index = head.index;
-    let leaf = head.leaf;
+    let DeliveryHead { log, index, leaf, .. } = head;
     let Some(header) = header else {
         ingest::defer(&sync.ingest, &log, index, DeferredRetry::Delivery, "unknown envelope header")
             .map_err(|_| RequestRejection::Failed)?;
@@ -250,10 +248,8 @@ pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<Deli
         && opening_backup::keepers_of(&sync.log, &log).contains(&sync.me))
     .then(|| (header.digest(), opening_backup::to_kept(&header, &delivery.envelope)));
     let body = delivery.envelope.into();
-    match ingest::take(
-        &sync.ingest,
-        ReceivedEnvelope { log, index, leaf, header, body, arrival: ArrivalRoute::Delivered },
-    ) {
+    let received = ReceivedEnvelope { log, index, leaf, header, body, arrival: ArrivalRoute::Delivered };
+    match ingest::take(&sync.ingest, received) {
         Ok(IngestOutcome::Known) => Ok(DeliveryAck::Known),
         // Not acknowledged: the sender keeps it and tries again, so that it arrives after an upgrade.
         Ok(IngestOutcome::Deferred) => Err(RequestRejection::Busy),

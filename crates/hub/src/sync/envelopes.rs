@@ -123,14 +123,8 @@ impl EnvelopeFetcher {
             let wire = entry.header.as_deref().unwrap_or_default();
             if let Ok(header) = EnvelopeHeader::from_wire(wire, &sync.log.consortium, &log) {
                 let body = ReceivedBody::Brought(body);
-                batch.push(ReceivedEnvelope {
-                    log,
-                    index,
-                    leaf: entry.leaf,
-                    header,
-                    body,
-                    arrival: ArrivalRoute::Fetched,
-                });
+                let leaf = entry.leaf;
+                batch.push(ReceivedEnvelope { log, index, leaf, header, body, arrival: ArrivalRoute::Fetched });
             }
         }
         let refused = take(&sync.ingest, batch, !self.has_inbox)?;
@@ -174,8 +168,7 @@ impl EnvelopeFetcher {
         let turn = |received: &ReceivedEnvelope| (Some(received.log) <= last, received.log);
         let Some(received) = large.into_iter().min_by_key(turn) else { return };
         let sync = self.sync.clone();
-        let log = received.log;
-        let index = received.index;
+        let ReceivedEnvelope { log, index, .. } = received;
         let open = move || {
             if let Err(error) = ingest::take_large(&sync.ingest, received) {
                 tracing::warn!(%log, %index, %error, "cannot process an envelope");

@@ -24,6 +24,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::Replicator;
+use crate::log::is_durable;
 use crate::log::opening_backup::{self, OpeningBackupError};
 use crate::log::records::record;
 use crate::sync::gate;
@@ -201,7 +202,7 @@ impl HeartbeatWriter {
     fn append(&self, leaf: NewLeaf) -> Result<(), HeartbeatError> {
         match self.sync.log.writer.append_and_wait(vec![leaf], Lane::Urgent) {
             // A queued leaf will be written after the current flush.
-            AppendResponse::Signed { .. } | AppendResponse::Pending { .. } | AppendResponse::Queued => Ok(()),
+            answer if is_durable(&answer) => Ok(()),
             answer => Err(HeartbeatError::NotWritten(format!("{answer:?}"))),
         }
     }

@@ -149,8 +149,7 @@ impl Withdrawals {
             }
         }
         let Some((input, class, reason)) = cause else { return Ok(()) };
-        let order =
-            LocalWithdrawalRequest { uuid: object.uuid, class, reason: reason.to_owned(), by: "an input".to_owned() };
+        let order = LocalWithdrawalRequest::new(object.uuid, class, reason, "an input");
         self.withdraw_up_to(&order, object.version)?;
         tracing::warn!(object = %object.uuid.hyphenated(), input = %input.hyphenated(), reason, "a derived object is withdrawn");
         Ok(())

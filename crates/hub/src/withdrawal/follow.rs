@@ -254,8 +254,7 @@ impl Withdrawals {
     }
 
     pub(super) fn leaf_of(&self, record: &ObjectRecord) -> Result<LeafRef, StoreError> {
-        let log = record.object.log;
-        let index = record.object.index;
+        let ObjectRef { log, index, .. } = record.object;
         Ok(LeafRef { log, index, leaf: self.store.logs.entry(&log, index)?.leaf.hash() })
     }
 

@@ -22,10 +22,6 @@ const fn allows_reimport(class: Class) -> bool {
     matches!(class, Class::Error | Class::SourceProtection)
 }
 
-fn order(uuid: &ObjectUuid, class: Class, reason: &str) -> LocalWithdrawalRequest {
-    LocalWithdrawalRequest { uuid: *uuid, class, reason: reason.to_owned(), by: BY_TRANSFER.to_owned() }
-}
-
 impl Withdrawals {
     /// Whether a withdrawn object is an import whose last withdrawal is not known to have been requested locally.
     pub(crate) fn is_withdrawn_by_partner(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
@@ -41,7 +37,8 @@ impl Withdrawals {
         class: Class,
         reason: &str,
     ) -> Result<bool, ServiceError> {
-        Ok(!self.withdraw_copies(&order(uuid, class, reason), last, allows_reimport(class))?.is_repeated)
+        let order = LocalWithdrawalRequest::new(*uuid, class, reason, BY_TRANSFER);
+        Ok(!self.withdraw_copies(&order, last, allows_reimport(class))?.is_repeated)
     }
 
     /// Withdraws earlier versions from the hubs that miss the new one, since an importer cannot create a supersession notice.
@@ -58,7 +55,8 @@ impl Withdrawals {
         if views.is_empty() {
             return Ok(());
         }
-        let order = order(uuid, Class::Error, "a later version does not go to all who have this one");
+        let reason = "a later version does not go to all who have this one";
+        let order = LocalWithdrawalRequest::new(*uuid, Class::Error, reason, BY_TRANSFER);
         self.withdraw_views(&order, &views, &[]).map(drop)
     }
 }

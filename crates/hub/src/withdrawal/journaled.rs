@@ -46,12 +46,7 @@ struct JournaledWithdrawal {
 
 impl JournaledWithdrawal {
     fn order(&self) -> LocalWithdrawalRequest {
-        LocalWithdrawalRequest {
-            uuid: self.uuid,
-            class: self.class.0,
-            reason: self.reason.clone(),
-            by: self.by.clone(),
-        }
+        LocalWithdrawalRequest::new(self.uuid, self.class.0, &self.reason, &self.by)
     }
 }
 

@@ -49,10 +49,8 @@ impl Withdrawals {
             return Err(ServiceError::not_found_text(message));
         }
         let hold = LegalHold { uuid, ground: ground.to_owned(), since: self.log.now() };
-        self.store.update(WithdrawalBatch {
-            cursors: vec![rows::put(format!("{HOLD}{uuid}"), &hold)],
-            ..WithdrawalBatch::default()
-        })?;
+        let cursors = vec![rows::put(format!("{HOLD}{uuid}"), &hold)];
+        self.store.update(WithdrawalBatch { cursors, ..WithdrawalBatch::default() })?;
         self.due.notify_one();
         Ok(hold)
     }

@@ -22,6 +22,7 @@ use crate::error::ServiceError;
 use crate::log::erasures::version_at;
 use crate::log::is_kept;
 use crate::log::records::record;
+use crate::publish::history::no_record;
 use crate::publish::hold;
 
 pub(super) const LEAVES_PER_APPEND: usize = 512;
@@ -40,6 +41,12 @@ pub struct LocalWithdrawalRequest {
     pub reason: String,
     /// The requester: a user, an account or a connector.
     pub by: String,
+}
+
+impl LocalWithdrawalRequest {
+    pub(crate) fn new(uuid: ObjectUuid, class: Class, reason: &str, by: &str) -> Self {
+        Self { uuid, class, reason: reason.to_owned(), by: by.to_owned() }
+    }
 }
 
 /// The result of a withdrawal.
@@ -181,9 +188,7 @@ impl Withdrawals {
         };
         let record = record(share.to_bytes(), order.reason.clone().into_bytes()).map_err(ServiceError::internal)?;
         let leaf = if view.is_direct {
-            let opening = self.store.logs.opening(&target.log, target.index)?.ok_or_else(|| {
-                ServiceError::not_found("the record of its release").hint("`cresset recover` restores lost records")
-            })?;
+            let opening = self.store.logs.opening(&target.log, target.index)?.ok_or_else(no_record)?;
             self.log.maker(true).private(record, withdrawal_binding(&opening.r, order.class))
         } else {
             self.log.maker(true).withdraw(record, target.leaf, order.class)

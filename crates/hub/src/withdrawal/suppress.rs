@@ -1,7 +1,7 @@
 //! Keeps withdrawn content from returning.
 
 use cresset_protocol::ids::ObjectUuid;
-use cresset_provenance::objects::NewObject;
+use cresset_provenance::objects::{NewObject, ObjectRef};
 use cresset_provenance::{ProcessedLeaf, StoreError};
 
 use super::{Withdrawals, is_withdrawn};
@@ -20,14 +20,12 @@ impl Withdrawals {
     pub(crate) fn store_unless_withdrawn(&self, copy: NewObject) -> Result<bool, StoreError> {
         // Prevent a withdrawal from being applied between the check and the write.
         let _following = self.following.lock();
-        let log = copy.record.object.log;
-        let index = copy.record.object.index;
+        let ObjectRef { log, index, .. } = copy.record.object;
         if is_withdrawn(&self.store, &log, index)? {
             return Ok(false);
         }
-        self.store
-            .receive(vec![ProcessedLeaf { object: Some(copy), ..ProcessedLeaf::nothing(log, index) }])
-            .map(|()| true)
+        self.store.receive(vec![ProcessedLeaf { object: Some(copy), ..ProcessedLeaf::nothing(log, index) }])?;
+        Ok(true)
     }
 
     /// Backfills the suppression list with copies that an earlier release withdrew but did not destroy.

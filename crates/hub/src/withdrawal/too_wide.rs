@@ -113,12 +113,7 @@ impl Withdrawals {
             return Ok(());
         }
         let reason = format!("version {version} has a stricter marking");
-        let order = LocalWithdrawalRequest {
-            uuid,
-            class: Class::SourceProtection,
-            reason,
-            by: "a stricter version".to_owned(),
-        };
+        let order = LocalWithdrawalRequest::new(uuid, Class::SourceProtection, &reason, "a stricter version");
         self.withdraw_views(&order, &views, &[])?;
         settle()
     }

@@ -116,12 +116,9 @@ impl Reader<'_> {
         let newest = |holder: &FeatureHolder| (holder.object.handle.stored, holder.object.handle.object.uuid);
         ranked.sort_by(|one, other| other.0.total_cmp(&one.0).then_with(|| newest(other.1).cmp(&newest(one.1))));
         let total = ranked.len();
+        ranked.truncate(RELATED_MAX);
         Ok(Correlation {
-            hits: ranked
-                .into_iter()
-                .take(RELATED_MAX)
-                .map(|(score, holder, shared)| hit(score, holder, shared))
-                .collect(),
+            hits: ranked.into_iter().map(|(score, holder, shared)| hit(score, holder, shared)).collect(),
             total,
             features: own.counts.values + own.counts.techniques,
             looked_up: sought.len(),
@@ -134,13 +131,8 @@ impl Reader<'_> {
 
 fn hit(score: f64, holder: &FeatureHolder, mut shared: Vec<(usize, &CorrelationFeature)>) -> CorrelationHit {
     shared.sort_unstable();
-    let VisibleObject { handle, grant } = &holder.object;
     let shared = shared.into_iter().map(|(objects, feature)| SharedFeature { feature: feature.clone(), objects });
-    CorrelationHit {
-        object: VisibleObject { handle: handle.clone(), grant: grant.clone() },
-        score,
-        shared: shared.collect(),
-    }
+    CorrelationHit { object: holder.object.clone(), score, shared: shared.collect() }
 }
 
 fn score(one: FeatureCounts, other: FeatureCounts, shared: &[(usize, &CorrelationFeature)]) -> f64 {

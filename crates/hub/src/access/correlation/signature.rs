@@ -51,10 +51,8 @@ impl FeatureFingerprint {
         let (is_muted, is_exercise) = container.map_or((false, false), |it| (is_exempt(&it), it.marking.exercise));
         let mut keys = Vec::new();
         for (feature, bearing) in view.units().iter().flat_map(|unit| features(schema, &unit)) {
-            let key = FeatureKey {
-                hash: HASHER.hash_one(&feature),
-                is_value: matches!(feature, CorrelationFeature::Value(_)),
-            };
+            let is_value = matches!(feature, CorrelationFeature::Value(_));
+            let key = FeatureKey { hash: HASHER.hash_one(&feature), is_value };
             let bearing = if is_muted { CorrelationEffect::Counts } else { bearing };
             keys.push((key, bearing));
             if bearing == CorrelationEffect::Relates {
@@ -64,12 +62,9 @@ impl FeatureFingerprint {
         // `CorrelationEffect::Relates` sorts first, so it survives deduplication.
         keys.sort_unstable();
         keys.dedup_by_key(|(key, _)| *key);
-        let count = |is_value: bool| {
-            keys.iter()
-                .filter(|(key, bearing)| key.is_value == is_value && *bearing == CorrelationEffect::Relates)
-                .count()
-        };
-        let counts = FeatureCounts { values: count(true), techniques: count(false) };
+        let relating = || keys.iter().filter(|(_, bearing)| *bearing == CorrelationEffect::Relates);
+        let values = relating().filter(|(key, _)| key.is_value).count();
+        let counts = FeatureCounts { values, techniques: relating().count() - values };
         Self { keys: keys.into(), counts, is_exercise }
     }
 

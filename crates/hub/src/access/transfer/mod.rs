@@ -14,6 +14,7 @@ use super::boundary::TransferBoundary;
 use super::decision::{ReadGrant, Visibility};
 use super::handle::ObjectHandle;
 use super::reader::Reader;
+use crate::catalog::ownership::accepted_versions;
 use crate::withdrawal::Class;
 
 pub use delivered::{DeliveredVersions, TransferDisclosure};
@@ -64,12 +65,10 @@ impl TransferReader<'_> {
         if let Some(handle) = self.reader.current(uuid)? {
             let (visibility, again_at) = self.decide(&handle)?;
             (is_hidden, examined.again_at) = (matches!(visibility, Visibility::Hidden), again_at);
-            let offer = |grant: ReadGrant| TransferOffer {
-                disclosure: TransferDisclosure::of(&handle, &grant),
-                handle: handle.clone(),
-                grant,
-            };
-            examined.offer = visibility.grant().map(offer);
+            if let Some(grant) = visibility.grant() {
+                let disclosure = TransferDisclosure::of(&handle, &grant);
+                examined.offer = Some(TransferOffer { handle, disclosure, grant });
+            }
         }
         examined.withdrawals = self.retractions(uuid, delivered, examined.offer.as_ref(), is_hidden)?;
         Ok(examined)
@@ -84,8 +83,7 @@ impl TransferReader<'_> {
         until: UnixSeconds,
     ) -> Result<Option<TransferDisclosure>, StoreError> {
         let store = &self.reader.access.log.store;
-        let mut records = store.catalog.object_records(uuid)?;
-        records.retain(|record| !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped));
+        let mut records = accepted_versions(store, uuid)?;
         let current = records.iter().map(|record| record.object.version).max();
         records.retain(|record| {
             let version = Some(record.object.version);

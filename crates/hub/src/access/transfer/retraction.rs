@@ -113,11 +113,8 @@ impl TransferReader<'_> {
         let mut withheld = HashSet::new();
         let mut shown = HashSet::new();
         self.visit_fields(&later.handle, &later.grant, &hasher, |field, is_shown| {
-            if is_shown {
-                shown.insert(field)
-            } else {
-                withheld.insert(field)
-            };
+            let fields = if is_shown { &mut shown } else { &mut withheld };
+            fields.insert(field);
         })?;
         let mut is_narrower = false;
         self.visit_fields(earlier, grant, &hasher, |field, was_shown| {

@@ -103,9 +103,7 @@ fn check_certificates(
     let [leaf, issuing, root] = certificates else {
         return Err(EnrolError::CertificateCount(certificates.len()));
     };
-    let leaf = der(leaf);
-    let issuing = der(issuing);
-    let root = der(root);
+    let [leaf, issuing, root] = [leaf, issuing, root].map(der);
     if !transport::spki_digest(&leaf).is_ok_and(|key| entry.tls_keys.contains(&key)) {
         return Err(EnrolError::Mismatch("TLS key in the certificate"));
     }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use cresset_network::transport::{Identity, TlsIdentity, spki_digest};
-use cresset_protocol::ids::HubId;
+use cresset_protocol::ids::{HubId, RosterVersion};
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::signing::{MlDsa65PublicKey, P384PublicKey};
@@ -44,10 +44,7 @@ impl ConnectionKeys {
         let in_use = held.iter().find(is_certified);
         let tls = in_use.filter(is_listed).or_else(|| held.iter().find(is_listed)).or(in_use);
         let tls = tls.cloned().ok_or(RenewalError::KeyMissing("the certificate's TLS key"))?;
-        let since = |key: &P384PublicKey| {
-            let digest = p384_spki_digest(key);
-            lifecycle.membership.listed_since(|hub| hub.tls_keys.contains(&digest))
-        };
+        let since = |key: &P384PublicKey| tls_listed_since(lifecycle, key);
         let follows = |key: &P384PublicKey| hub.tls_keys.contains(&p384_spki_digest(key)) && since(key) > since(&tls.1);
         let next_tls = held.iter().find(|(name, key)| *name != tls.0 && follows(key)).cloned();
         let authentication = authentication_keys(&*lifecycle.keys)?;
@@ -55,6 +52,11 @@ impl ConnectionKeys {
         let authentication = listed.ok_or(RenewalError::KeyMissing("the roster's authentication key"))?;
         Ok(Self { is_certified: is_certified(&&tls), tls, next_tls, authentication })
     }
+}
+
+fn tls_listed_since(lifecycle: &LifecycleService, key: &P384PublicKey) -> Option<RosterVersion> {
+    let digest = p384_spki_digest(key);
+    lifecycle.membership.listed_since(|hub| hub.tls_keys.contains(&digest))
 }
 
 /// The TLS keys in the key store.
@@ -101,10 +103,7 @@ pub(super) fn next_tls_key(
     if let Some(waiting) = &now.next_tls {
         return Ok(waiting.clone());
     }
-    let was_listed = |key: &P384PublicKey| {
-        let digest = p384_spki_digest(key);
-        lifecycle.membership.listed_since(|hub| hub.tls_keys.contains(&digest)).is_some()
-    };
+    let was_listed = |key: &P384PublicKey| tls_listed_since(lifecycle, key).is_some();
     let snapshot = lifecycle.membership.snapshot();
     let is_listed = |key: &P384PublicKey| snapshot.roster.hub_by_spki(&p384_spki_digest(key)).is_some();
     let keys = &*lifecycle.keys;

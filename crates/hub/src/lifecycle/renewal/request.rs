@@ -111,10 +111,7 @@ pub fn make(lifecycle: &LifecycleService, order: &RenewalOptions) -> Result<Prep
     let log = if order.log { next_log_keys(lifecycle, hub)? } else { None };
     let encryption = if order.encryption { encryption_keys(lifecycle, hub, order.at_once)? } else { Vec::new() };
     // A key that waits for its certificate stays listed, whatever else is asked for.
-    let next_tls = match order.tls {
-        true => Some(next_tls_key(lifecycle, &current)?),
-        false => current.next_tls.clone(),
-    };
+    let next_tls = if order.tls { Some(next_tls_key(lifecycle, &current)?) } else { current.next_tls.clone() };
     let next_authentication = order.authentication.then(|| next_authentication_key(lifecycle, &current)).transpose()?;
     lifecycle.renewal.note_key_change();
     let entry = |(key, pair): &(EncryptionKeyEntry, Arc<EncryptionKeyPair>)| (key.period, pair.clone());

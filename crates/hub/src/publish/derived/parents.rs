@@ -57,10 +57,8 @@ fn leaves_of(service: &Publisher, source: &LineageSource) -> Result<Vec<Delivere
             _ if LineageSource::of(&record) != *source => {}
             ObjectStatus::Own => {
                 for view in service.catalog.views_of(&record)? {
-                    leaves.push(DeliveredLeaf {
-                        leaf: ParentRef { log: view.leaf.log, leaf: view.leaf.leaf },
-                        hubs: view.hubs,
-                    });
+                    let leaf = ParentRef { log: view.leaf.log, leaf: view.leaf.leaf };
+                    leaves.push(DeliveredLeaf { leaf, hubs: view.hubs });
                 }
             }
             ObjectStatus::Admitted => leaves.extend(received_leaf(service, &record)?),

@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use cresset_federation::{Partner, TransferredObject};
 use cresset_interop::ParsedObject;
-use cresset_policy::Addressing;
 use cresset_protocol::ids::{GroupId, HubId};
 use cresset_protocol::membership::RosterChain;
 
@@ -86,8 +85,7 @@ pub(crate) fn plan_all(
     let snapshot = service.membership.snapshot();
     let engine = service.policy.for_release(&snapshot)?;
     let planner = Planner::new(service, &snapshot, &engine, order)?;
-    let to_nobody =
-        PublishParameters { addressing: Addressing { only: true, ..Addressing::default() }, ..order.clone() };
+    let to_nobody = order.to_nobody();
     let plan = |foreign: ForeignView| -> Result<PlannedPublish, PublishError> {
         let parsed = ParsedObject { object: foreign.object(service)?, warnings: Vec::new() };
         let mut planned = planner.plan(parsed, order)?;

@@ -16,6 +16,7 @@ use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, 
 
 use super::{ForeignView, ImportSource};
 use crate::catalog::UnitClassification;
+use crate::policy::principal_of;
 use crate::publish::{PublishError, Publisher};
 
 /// Why an imported object is rejected entirely.
@@ -114,21 +115,9 @@ impl<'a> ImportFilter<'a> {
         object: &CtiObject,
         origin: &VerifiedOrigin,
     ) -> Result<Vec<bool>, ImportRejection> {
-        let hub = self
-            .roster
-            .hub(&origin.hub)
-            .ok_or_else(|| unusable("the partner's roster does not list the origin hub"))?;
-        let principal = HubPrincipal {
-            hub: hub.id,
-            country: hub.country,
-            jurisdiction: hub.jurisdiction,
-            status: hub.status,
-            roles: hub.roles.clone(),
-            groups: BTreeSet::new(),
-            named: false,
-            pq: hub.pq,
-            refused_by: BTreeSet::new(),
-        };
+        let unlisted = || unusable("the partner's roster does not list the origin hub");
+        let hub = self.roster.hub(&origin.hub).ok_or_else(unlisted)?;
+        let principal = principal_of(hub);
         let situation = DecisionContext {
             owner: true,
             own_hub: Some(if self.is_bridge() { self.service.me } else { self.source.sender }),

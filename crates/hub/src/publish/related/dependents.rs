@@ -80,11 +80,8 @@ pub(crate) fn of(
             *counts.entry(link).or_default() +=
                 usize::from(!is_own_id && !nodes.iter().any(|node| node.may_restrict(link)));
         }
-        if counts.get(&link).is_some_and(|count| *count >= NAMED_COPIES_MAX) {
-            VisitControl::Stop
-        } else {
-            VisitControl::Next
-        }
+        let has_enough = counts.get(&link).is_some_and(|count| *count >= NAMED_COPIES_MAX);
+        if has_enough { VisitControl::Stop } else { VisitControl::Next }
     })?;
     let mut affected = BTreeSet::new();
     found.retain(|document, _| !is_done(document));
@@ -148,18 +145,15 @@ fn known_objects(
     }
     let mut found = LinkedDocuments::new();
     let mut counts = HashMap::<Link, usize>::new();
-    lookup.each_holder(
-        &BTreeSet::from_iter(by_id.keys().copied().flat_map(Link::to_versions)),
-        &uuid,
-        |link, holder| {
-            let count = counts.entry(link).or_default();
-            if holder.owner == owner && holder.since < since {
-                note(&mut found, link, holder);
-                *count += 1;
-            }
-            if *count >= COMPARED_MAX { VisitControl::Stop } else { VisitControl::Next }
-        },
-    )?;
+    let links = BTreeSet::from_iter(by_id.keys().copied().flat_map(Link::to_versions));
+    lookup.each_holder(&links, &uuid, |link, holder| {
+        let count = counts.entry(link).or_default();
+        if holder.owner == owner && holder.since < since {
+            note(&mut found, link, holder);
+            *count += 1;
+        }
+        if *count >= COMPARED_MAX { VisitControl::Stop } else { VisitControl::Next }
+    })?;
     for (holder, links) in found.into_values() {
         let Some(old) = lookup.open(&holder)? else { continue };
         links.iter().for_each(|link| compare(&old, &link.id, false));

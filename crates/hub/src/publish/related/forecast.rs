@@ -57,10 +57,8 @@ pub(in crate::publish) fn forecast(
             _ => continue,
         };
         let content = content_of(&next.native, &next.planned);
-        if contents
-            .get(&uuid)
-            .is_some_and(|before| graph::compare(&before.units, &content.units) == MarkingChange::None)
-        {
+        let change = contents.get(&uuid).map(|before| graph::compare(&before.units, &content.units));
+        if change == Some(MarkingChange::None) {
             continue;
         }
         clock += 1;

@@ -109,9 +109,7 @@ impl ContextCollector<'_, '_, '_> {
         let mut note = |link: Link, holder: &Rc<StixDocumentHandle>| {
             found.entry(holder.uuid).or_insert_with(|| (holder.clone(), BTreeSet::new())).1.insert(link);
         };
-        let owner = self.owner;
-        let graph = self.graph;
-        let is_reassessed = self.is_reassessed;
+        let Self { owner, graph, is_reassessed, .. } = *self;
         let service = self.lookup.service;
         let mut visit = |counts: &mut VisitCounts, link: Link, holder: &Rc<StixDocumentHandle>| {
             let is_trusted = holder.owner.may_change(owner);
@@ -136,11 +134,8 @@ impl ContextCollector<'_, '_, '_> {
             if *count <= most {
                 note(link, holder);
             }
-            if *count >= most && !is_local && (is_trusted || link.relation == Relation::Received) {
-                VisitControl::Stop
-            } else {
-                VisitControl::Next
-            }
+            let has_enough = *count >= most && !is_local && (is_trusted || link.relation == Relation::Received);
+            if has_enough { VisitControl::Stop } else { VisitControl::Next }
         };
         let mut by_link = BTreeMap::<Link, VisitCounts>::new();
         self.lookup
@@ -156,10 +151,8 @@ impl ContextCollector<'_, '_, '_> {
         if let Some(cause) = &self.cause
             && let Some(content) = self.lookup.open(cause)?
         {
-            links
-                .iter()
-                .filter(|link| content.graph.linked(**link).next().is_some())
-                .for_each(|link| note(*link, cause));
+            let shared = links.iter().filter(|link| content.graph.linked(**link).next().is_some());
+            shared.for_each(|link| note(*link, cause));
         }
         Ok(())
     }

@@ -158,12 +158,14 @@ impl<'s> StixLookup<'s> {
                 Rc::make_mut(self.unstored_variants.entry(link).or_default().entry(variant).or_default()).insert(uuid);
             }
         }
-        let (owner, since) = self.standing(&uuid)?;
-        self.holders.insert(
-            uuid,
-            Some(Rc::new(StixDocumentHandle { uuid, owner, since, source: StixDocumentSource::Request(content) })),
-        );
+        let holder = self.new_handle(uuid, StixDocumentSource::Request(content))?;
+        self.holders.insert(uuid, Some(holder));
         Ok(())
+    }
+
+    fn new_handle(&self, uuid: ObjectUuid, source: StixDocumentSource) -> Result<Rc<StixDocumentHandle>, StoreError> {
+        let (owner, since) = self.standing(&uuid)?;
+        Ok(Rc::new(StixDocumentHandle { uuid, owner, since, source }))
     }
 
     /// The owner and age of a document. One that is not stored yet is the youngest.
@@ -177,16 +179,8 @@ impl<'s> StixLookup<'s> {
         if let Some(known) = self.holders.get(uuid) {
             return Ok(known.clone());
         }
-        let mut holder = None;
-        if let Some(record) = self.service.catalog.current(uuid)?.live().filter(|it| it.format == STIX_MEDIA_TYPE) {
-            let (owner, since) = self.standing(uuid)?;
-            holder = Some(Rc::new(StixDocumentHandle {
-                uuid: *uuid,
-                owner,
-                since,
-                source: StixDocumentSource::Stored(Box::new(record)),
-            }));
-        }
+        let record = self.service.catalog.current(uuid)?.live().filter(|it| it.format == STIX_MEDIA_TYPE);
+        let holder = record.map(|it| self.new_handle(*uuid, StixDocumentSource::Stored(Box::new(it)))).transpose()?;
         self.holders.insert(*uuid, holder.clone());
         Ok(holder)
     }

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use cresset_interop::stix::graph::{self, Graph, MarkingChange};
-use cresset_policy::{Addressing, Overrides};
+use cresset_policy::Overrides;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
 use super::lookup::{OpenedStixDocument, StixLookup, is_own_stix, open};
+use crate::catalog::VERSION_STEP;
 use crate::error::{ErrorKind, ServiceError};
 use crate::order::{EventAmendment, PublishParameters};
 use crate::publish::history::{self, PublishedVersion};
-use crate::publish::numbering::VERSION_STEP;
 use crate::publish::response::{AffectedObject, RepublishEffect};
 use crate::publish::{PlannedPublish, PublishError, Publisher, affected, plan_as_marked, plan_objects, preview};
 use crate::review;
@@ -75,7 +75,7 @@ impl NextVersion {
         };
         let mut recalled = match effect {
             RepublishEffect::Recalled => {
-                plan_as_marked(service, self.planned.parsed.clone(), &to_nobody(&self.order))?.pop()
+                plan_as_marked(service, self.planned.parsed.clone(), &self.order.to_nobody())?.pop()
             }
             _ => None,
         };
@@ -84,10 +84,6 @@ impl NextVersion {
         let objects = Graph::of(&planned.parsed.object.units).changed_ids(&self.stored.graph).into_iter().collect();
         Ok(AffectedObject { objects, ..affected::describe(service, planned, effect)? })
     }
-}
-
-pub(crate) fn to_nobody(order: &PublishParameters) -> PublishParameters {
-    PublishParameters { addressing: Addressing { only: true, ..Addressing::default() }, ..order.clone() }
 }
 
 /// Whether an error is caused by the document itself, so that retrying would not help.

@@ -8,8 +8,9 @@ use cresset_protocol::object::units::Units;
 use cresset_provenance::objects::ObjectStatus;
 
 use super::lookup::open;
+use crate::catalog::VERSION_STEP;
 use crate::order::EventAmendments;
-use crate::publish::numbering::{VERSION_STEP, is_numbered_here};
+use crate::publish::numbering::is_numbered_here;
 use crate::publish::{PublishError, Publisher, matchable};
 use crate::review;
 

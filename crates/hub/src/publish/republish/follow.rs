@@ -14,7 +14,7 @@ use crate::catalog::{self, ChangeKind, Cursor, Follower};
 use crate::error::{ErrorKind, ServiceError};
 use crate::order::PublishParameters;
 use crate::publish::Publisher;
-use crate::publish::dispatch::{self, PublishMode, ReleaseRequest};
+use crate::publish::dispatch::{self, ReleaseRequest};
 use crate::publish::related::dependents::{self, ChangedDocument};
 use crate::publish::related::lookup::{StixLookup, VisitControl, is_own_stix};
 use crate::publish::related::next::{self, NextVersion};
@@ -215,18 +215,12 @@ fn mark_again(
     }
     let native = Arc::new(native);
     let release = |order: PublishParameters, hold_s| {
-        let request = ReleaseRequest {
-            native: native.clone().into(),
-            terms: PublishMode::Order(order),
-            publisher: None,
-            hold_s,
-            keep_at_home: true,
-        };
-        dispatch::release(service, &request)
+        let request = ReleaseRequest::revision(native.clone().into(), order, None);
+        dispatch::release(service, &ReleaseRequest { hold_s, ..request })
     };
     let recall_whole = |cause: &dyn std::fmt::Display| {
         tracing::warn!(object = %uuid.hyphenated(), %cause, "a STIX document is withdrawn from all hubs; publish it again");
-        release(next::to_nobody(&order), Some(0))
+        release(order.to_nobody(), Some(0))
     };
     // The reviewer's decision also holds for the version that is made here.
     if is_kept {

@@ -8,7 +8,7 @@ use cresset_protocol::ids::ObjectUuid;
 use crate::catalog::Query;
 use crate::error::ServiceError;
 use crate::publish::Publisher;
-use crate::publish::dispatch::{self, PublishMode, ReleaseRequest};
+use crate::publish::dispatch::{self, ReleaseRequest};
 use crate::publish::related::lookup::StixLookup;
 use crate::publish::related::next::{self, NextVersion};
 use crate::publish::response::{AffectedObject, Reassessment};
@@ -67,14 +67,7 @@ impl Publisher {
         }
         let object = next.describe(self)?;
         if !dry_run {
-            let request = ReleaseRequest {
-                native: next.native.into(),
-                terms: PublishMode::Order(next.order),
-                publisher: Some(user),
-                hold_s: Some(0),
-                keep_at_home: true,
-            };
-            dispatch::release(self, &request)?;
+            dispatch::release(self, &ReleaseRequest::revision(next.native.into(), next.order, Some(user)))?;
         }
         Ok(Some(object))
     }

@@ -39,11 +39,9 @@ impl QualityRequirements {
 fn title(schema: &dyn Schema, units: &Units) -> Option<QualityGap> {
     let title = fields::of_object(schema, units, FieldRoles::TITLE).unwrap_or_default();
     let field = schema.field_name(FieldRoles::TITLE).map_or("its title".to_owned(), |name| format!("`{name}`"));
-    title.chars().all(|c| c.is_whitespace() || c.is_control()).then(|| QualityGap {
-        what: "a title".to_owned(),
-        advice: format!("say in {field} what it is about"),
-        units: Vec::new(),
-    })
+    let is_blank = title.chars().all(|c| c.is_whitespace() || c.is_control());
+    let advice = format!("say in {field} what it is about");
+    is_blank.then(|| QualityGap { what: "a title".to_owned(), advice, units: Vec::new() })
 }
 
 fn label(choice: &str, labels: &BTreeSet<String>) -> Option<QualityGap> {
@@ -55,11 +53,8 @@ fn label(choice: &str, labels: &BTreeSet<String>) -> Option<QualityGap> {
         return None;
     }
     let names = choice.split('|').map(|taxonomy| format!("`{}`", taxonomy.trim())).collect::<Vec<_>>().join(" or ");
-    Some(QualityGap {
-        what: format!("a label of {names}"),
-        advice: format!("add a tag of {names} to the event"),
-        units: Vec::new(),
-    })
+    let advice = format!("add a tag of {names} to the event");
+    Some(QualityGap { what: format!("a label of {names}"), advice, units: Vec::new() })
 }
 
 /// Finds indicators that have no first-seen and last-seen times, either themselves or on their enclosing object.
@@ -71,11 +66,8 @@ fn seen(schema: &dyn Schema, units: &Units) -> Option<QualityGap> {
         let object = place(unit).and_then(|path| path.get(..path.len().checked_sub(2)?));
         object.is_some_and(|object| dated.contains(object))
     };
-    let undated = units
-        .iter()
-        .enumerate()
-        .filter(|(_, unit)| schema.is_for_detection(unit) && !is_dated(schema, unit) && !is_in_dated(unit));
-    let undated: Vec<usize> = undated.map(|(position, _)| position).collect();
+    let is_undated = |unit: &Unit| schema.is_for_detection(unit) && !is_dated(schema, unit) && !is_in_dated(unit);
+    let undated = Vec::from_iter(units.iter().enumerate().filter_map(|(at, unit)| is_undated(&unit).then_some(at)));
     let names = schema.field_name(FieldRoles::FIRST_SEEN).zip(schema.field_name(FieldRoles::LAST_SEEN));
     let times = names.map_or("the times".to_owned(), |(first, last)| format!("`{first}` and `{last}`"));
     (!undated.is_empty()).then(|| QualityGap {

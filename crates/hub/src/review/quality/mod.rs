@@ -33,13 +33,9 @@ pub struct QualityChecks {
 impl QualityChecks {
     /// Reads the warning lists.
     pub fn load(settings: &PublishConfig) -> Result<Self, LoadWarningListsError> {
-        let lists = settings.warninglists.as_deref().map(lists::read).transpose()?;
-        Ok(Self {
-            lists: lists.unwrap_or_default(),
-            hold_s: settings.hold,
-            hold_listed_s: settings.hold_listed,
-            demands: settings.quality.clone(),
-        })
+        let lists = settings.warninglists.as_deref().map(lists::read).transpose()?.unwrap_or_default();
+        let demands = settings.quality.clone();
+        Ok(Self { lists, hold_s: settings.hold, hold_listed_s: settings.hold_listed, demands })
     }
 
     /// The warning lists of the configuration. The guard also has the imported ones.
@@ -88,11 +84,8 @@ impl QualityChecks {
 
     /// The hold window in seconds. Warning list matches extend it; the built-in guard does not, since every hub applies it.
     pub(crate) fn window_s<'a>(&self, mut objects: impl Iterator<Item = &'a QualityFindings>) -> u64 {
-        if objects.any(|quality| !quality.listed.is_empty()) {
-            self.hold_s.max(self.hold_listed_s)
-        } else {
-            self.hold_s
-        }
+        let is_listed = objects.any(|quality| !quality.listed.is_empty());
+        if is_listed { self.hold_s.max(self.hold_listed_s) } else { self.hold_s }
     }
 }
 

@@ -194,10 +194,9 @@ impl Journal {
     fn open(&self, id: &str) -> Result<DecryptedJournalEntry, DataDirError> {
         let SealedEntry { revision, ciphertext } = self.directory.read(id)?;
         let plaintext = self.key.decrypt(&revision.to_be_bytes(), &ciphertext).ok();
-        let (item, mut value) =
-            plaintext.and_then(|plaintext| minicbor::decode::<(String, Vec<ByteVec>)>(&plaintext).ok()).ok_or_else(
-                || DataDirError::Damaged { path: self.directory.path(id), what: "an entry for this hub's key" },
-            )?;
+        let entry = plaintext.and_then(|plaintext| minicbor::decode::<(String, Vec<ByteVec>)>(&plaintext).ok());
+        let damaged = || DataDirError::Damaged { path: self.directory.path(id), what: "an entry for this hub's key" };
+        let (item, mut value) = entry.ok_or_else(damaged)?;
         Ok(DecryptedJournalEntry { revision, item, value: value.pop().map(Vec::from) })
     }
 
