@@ -59,7 +59,7 @@ impl TransferBoundary {
         client: &Client,
         situation: &DecisionContext,
     ) -> bool {
-        // The proof reveals the origin. Allow that only within our organisation, if the marking tells the receiver to hide it.
+        // The proof names the publishing hub. Anonymous data may go only to our own organisation, and only if marked anonymous.
         let names_origin = obligations.contains(&Obligation::StripAttribution)
             && !(class.strip_attribution && self.stays_within_organisation(client));
         let is_within_ceiling = self.ceiling().is_some_and(|ceiling| class.tlp <= ceiling);

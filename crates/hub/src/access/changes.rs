@@ -157,7 +157,7 @@ impl Reader<'_> {
         let handle = ObjectHandle::from(change.record.clone());
         let versions = self.versions(&object.uuid)?;
         let is_newest = versions.last().is_some_and(|newest| newest.object == object);
-        // A later row reports the object as it is now.
+        // Skip outdated changes: a later entry in the feed reports the object's current state.
         if !is_newest || handle.is_withdrawn || change.kind != ChangeKind::Stored {
             return Ok(None);
         }

@@ -44,7 +44,7 @@ pub enum Visibility {
 pub struct ReadGrant {
     pub(super) profile: Arc<ObjectProfile>,
     pub(super) verdict: ClassVerdicts,
-    /// `None` unless the principal's assets hide some of the victims that policy shows.
+    /// Hides victims outside the principal's own networks and domains; `None` if there are no such victims.
     narrowing: Option<Arc<VictimFilter>>,
 }
 
@@ -67,7 +67,7 @@ pub(crate) struct AccessDecider<'a> {
 }
 
 impl Visibility {
-    /// `None` unless it is visible.
+    /// The permission to read, if the object is visible.
     pub fn grant(self) -> Option<ReadGrant> {
         match self {
             Self::Visible(grant) => Some(grant),
@@ -229,7 +229,7 @@ impl ReadGrant {
         self.narrowing.as_ref().map(|narrowing| narrowing.digest)
     }
 
-    /// `None` if the view has other classes than those that policy was asked about.
+    /// The index of each unit's marking class. `None` if a unit has a class that policy was not asked about.
     fn classes_by_unit(&self, view: &VerifiedView, schema: &dyn Schema) -> Option<Vec<usize>> {
         let found = UnitClassification::of(view.units(), schema)?;
         let asked: HashMap<&MarkingClass, usize> = self.profile.summary.classes.iter().zip(0..).collect();
@@ -243,7 +243,7 @@ impl ReadGrant {
 }
 
 impl AccessDecider<'_> {
-    /// `None` if the principal may not see the container unit, which hides the whole object.
+    /// Asks policy about each marking in an object. `None` if the object's top-level unit, and so all of it, is hidden.
     pub(super) fn grant(&self, handle: &ObjectHandle, profile: Arc<ObjectProfile>) -> Option<ReadGrant> {
         let mut situation = self.situation(&handle.origin, handle.stored)?;
         if let Some(country) = profile.imported_from {
@@ -370,7 +370,7 @@ fn keeps_times(class: &MarkingClass, obligations: &BTreeSet<Obligation>) -> bool
     !obligations.iter().any(|one| *one == Obligation::DropTimes || (is_personal(class) && one.forms().is_some()))
 }
 
-/// Whether its units may identify somebody other than an attacker.
+/// Whether units of this class may identify somebody other than an attacker, such as a victim.
 fn is_personal(class: &MarkingClass) -> bool {
     class.identifier_role > IdentifierRole::Attacker
 }

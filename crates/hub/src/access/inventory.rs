@@ -98,7 +98,7 @@ impl AccessService {
         self.catalog.store.prefetch_current(ids)
     }
 
-    /// `None` if the object is absent or withdrawn.
+    /// The current version of an object; `None` if the object is absent or withdrawn.
     pub fn live_version(&self, id: &ObjectUuid) -> Result<Option<LiveVersion>, StoreError> {
         let Some(record) = self.catalog.current(id)?.live() else { return Ok(None) };
         // The record has the strictest marking. Without an embargo in it, the summary need not be decrypted.

@@ -48,7 +48,7 @@ impl VictimIndex {
 }
 
 impl VictimFilter {
-    /// `None` if the assets cover every victim.
+    /// Selects the victims that `assets` cover. `None` if they cover all, so that nothing needs hiding.
     pub(super) fn new(index: Arc<VictimIndex>, assets: &Assets) -> Option<Self> {
         let exposures = index.victims.select(assets);
         if exposures.iter().all(|exposure| *exposure == UnitVisibility::Whole) {

@@ -218,8 +218,8 @@ impl Reader<'_> {
         self.decide(handle, self.access.draft_profile(handle, whole)?, Some(whole)).ok()?.grant()
     }
 
-    /// What `make` derives from the visible part of an object, such as its line in a list; memoised, so that the object is opened once.
-    /// `make` should use the container only: the read is logged only if that is TLP:RED.
+    /// Computes and caches a value from the visible part of an object, such as its line in a list. `make` should read only
+    /// top-level fields such as the title, because the read is logged only if those are TLP:RED.
     pub fn derive<T: Memo>(
         &self,
         handle: &ObjectHandle,
@@ -236,7 +236,7 @@ impl Reader<'_> {
         load: impl FnOnce() -> Result<Option<VerifiedView>, StoreError>,
         make: impl FnOnce(AuthorisedView) -> Option<T>,
     ) -> Result<Option<Arc<T>>, StoreError> {
-        // Assets are compared with the draft itself.
+        // A cached summary is enough, unless the draft's values must be compared with the principal's assets.
         if let Some(profile) = self.access.cache.get(handle).filter(|_| self.principal.assets.is_none()) {
             let Some(grant) = self.decide(handle, profile, None)?.grant() else { return Ok(None) };
             return self.derive_granted(handle, &grant, load, make);
@@ -279,7 +279,7 @@ impl Reader<'_> {
         self.access.log.store.policies.put_access(&serde_json::to_vec(&record).unwrap_or_default())
     }
 
-    /// `None` if the object is hidden or unreadable.
+    /// The attributes whose sighting times the principal may see. `None` if the object is hidden or unreadable.
     pub(crate) fn timed_attributes(&self, handle: &ObjectHandle) -> Result<Option<Arc<TimedAttributes>>, StoreError> {
         let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
         if let Some(memo) = grant.memo() {
@@ -306,7 +306,7 @@ impl Reader<'_> {
         profile: Arc<ObjectProfile>,
         draft: Option<&VerifiedView>,
     ) -> Result<Visibility, StoreError> {
-        // Handles also come from the change feed, which has every format.
+        // A handle from the change feed may refer to an internal object, such as a partner's roster. Hide those.
         if handle.record.as_deref().is_some_and(|record| !self.covers(record) && self.is_internal(record)) {
             return Ok(Visibility::Hidden);
         }

@@ -141,7 +141,7 @@ impl AccessService {
         }
     }
 
-    /// Whether there are more changes.
+    /// Evicts the objects removed in one page of the change feed, and returns whether more pages follow.
     fn evict_page(&self, after: &mut Cursor) -> Result<bool, StoreError> {
         let head = self.catalog.head()?;
         // An empty cache, as at start-up, has nothing to evict, so skip to the end of the feed.

@@ -46,7 +46,7 @@ impl SiteDeclaration {
     }
 }
 
-/// Returns `None` unless the sites are public, because every account can see why a value is treated as benign.
+/// The declared sites as text. `None` unless they are public, because every account can see why a value is treated as benign.
 fn sites_field(view: &VerifiedView) -> Option<String> {
     let marking = &view.share().marking;
     if marking.tlp != Tlp::Clear || marking.exercise || marking.not_before.is_some() {

@@ -89,7 +89,7 @@ impl BenignValueService {
         *self.constituents.write() = Box::new(names);
     }
 
-    /// The guard as it is now. The first call after a change builds it, which takes seconds for lists of a million names.
+    /// The current allowlist. The first call after a change rebuilds it, which takes seconds for a million names.
     pub fn guard(&self) -> Arc<Guard> {
         let mut built = self.built.lock();
         let now = self.log.now().0;

@@ -45,7 +45,7 @@ impl Follower {
         Self::with_key(catalog, &format!("follower/{name}"))
     }
 
-    /// For a position that earlier releases stored outside `follower/`.
+    /// Like [`Self::new`], with the full row key, for positions that earlier releases stored outside `follower/`.
     pub(crate) fn with_key(catalog: Arc<Catalog>, key: &str) -> Self {
         Self { catalog, key: key.to_owned(), skips_stored: false }
     }

@@ -30,8 +30,7 @@ pub(crate) struct ObjectIndexData {
 }
 
 impl Catalog {
-    /// An object ready for the store, with its title, summary and index terms. With the digest of its payload, later
-    /// reads need not rebuild the attribute tree.
+    /// Prepares an object for the store, with title, summary and index terms. `verified` lets later reads skip verification.
     ///
     /// # Errors
     /// [`StoreError::DataKeys`] without data keys.
@@ -144,7 +143,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// A version that cannot be opened stays unindexed, because its key or content may be restored later.
+    /// Indexes a version if needed. An unreadable one stays unindexed, because its key or content may be restored later.
     fn index(&self, record: &ObjectRecord) -> Result<(), StoreError> {
         let Some(details) = self.store.catalog.details(record)? else { return Ok(()) };
         if details.summary().is_some() && !self.store.catalog.is_unindexed(&record.object)? {

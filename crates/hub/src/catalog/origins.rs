@@ -136,7 +136,7 @@ impl Catalog {
             share => share,
         };
         let Some(share) = share else { return Ok(None) };
-        // The copy can have units that the logged view lacks.
+        // Use the stored copy's marking: it may demand anonymity for units that were never sent to other hubs.
         let marking = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).ok();
         let is_anonymous = marking.is_none_or(|marking| marking.strip_attribution);
         let Some(from) = self.transferred(&membership.roster, &record.origin, &share)? else { return Ok(None) };

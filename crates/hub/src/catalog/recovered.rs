@@ -17,7 +17,7 @@ const ENTRIES_PER_READ: u64 = 1_024;
 /// A RELEASE is followed by at most one view and one grant for each hub.
 const RELEASE_LEAVES_MAX: u64 = 2 * HUBS_MAX as u64;
 
-/// The record of a recovered view, relocated to its RELEASE leaf, if that leaf's opening has also been recovered.
+/// Points a copy that was fetched back from a peer at its RELEASE log entry. `None` if that entry's private part is still lost.
 pub(super) fn at_release(store: &Store, record: &ObjectRecord) -> Result<Option<ObjectRecord>, StoreError> {
     let ObjectRef { uuid, version, log, index: view } = record.object;
     for index in (view.0.saturating_sub(RELEASE_LEAVES_MAX)..view.0).rev().map(LeafIndex) {

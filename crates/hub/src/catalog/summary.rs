@@ -123,7 +123,7 @@ pub struct SummaryTag {
 }
 
 impl CatalogSummary {
-    /// `None` for a view without its container.
+    /// Summarises an object. `None` if its top-level (container) unit is missing.
     pub(crate) fn of(units: &Units, schema: &dyn Schema) -> Option<Self> {
         let mut tags = BTreeSet::new();
         let mut more_tags = false;
@@ -181,7 +181,7 @@ impl CatalogSummary {
         }
     }
 
-    /// `None` if the bytes have a different summary version.
+    /// Decodes a stored summary. `None` if it was written with a different [`SUMMARY_VERSION`].
     pub(super) fn from_bytes(title: String, bytes: &[u8]) -> Option<Self> {
         let summary: Self = minicbor::decode(bytes.strip_prefix(&[SUMMARY_VERSION])?).ok()?;
         Some(Self { title, ..summary })

@@ -110,7 +110,7 @@ impl IndexHasher<'_> {
         self.0.nested(LINK, &[(id.0.as_slice(), 5), (both.as_slice(), 2)])
     }
 
-    /// Without a variant it matches all variants of the link.
+    /// The index term for one variant of a link, or for all its variants if `variant` is `None`.
     pub(super) fn link_variant(self, Link { id, relation }: Link, variant: Option<&LinkVariant>) -> Hashed {
         let link = [id.0.as_slice(), [relation.number()].as_slice()].concat();
         match variant {

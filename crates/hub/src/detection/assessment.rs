@@ -12,7 +12,7 @@ use crate::text;
 pub enum ExclusionReason {
     /// The value is only context, or belongs to a victim.
     NotForDetection,
-    /// The guard knows it as benign.
+    /// The value is on the allowlist of benign values.
     Benign,
     /// Its validity starts at this time.
     NotYetValid(u64),
@@ -105,7 +105,7 @@ pub fn assess<H: Copy + Eq>(
     it
 }
 
-/// Allocates nothing for a single hub, which is what most of a million values have.
+/// Counts distinct hubs. Allocates nothing for a single hub, the usual case.
 fn count_distinct<H: Copy + Eq>(mut hubs: impl Iterator<Item = H>) -> u8 {
     let Some(first) = hubs.next() else { return 0 };
     let mut others = Vec::new();

@@ -20,7 +20,7 @@ use crate::sightings::{LatestSightingTimes, SightingService};
 
 /// Indicators whose values are looked up in the index together.
 const LOOKUP_BATCH: usize = 1_024;
-/// Limits of a detector's two caches. A cache that exceeds its limit is cleared.
+/// Limits of an assessor's two caches. A cache that exceeds its limit is cleared.
 const CACHED_VALUES_MAX: usize = 200_000;
 const CACHED_REPORTS_MAX: usize = 1_000_000;
 
@@ -85,7 +85,7 @@ struct SourceCache {
 }
 
 impl<'a> IndicatorAssessor<'a> {
-    /// A detector without a minimum score.
+    /// Creates an assessor without a minimum score.
     pub fn new(reader: &Reader<'a>, sightings: &'a SightingService) -> Result<Self, StoreError> {
         let mut detector = Self {
             reader: reader.of_all_formats(),
@@ -246,7 +246,7 @@ impl<'a> IndicatorAssessor<'a> {
         Ok((!reports.is_empty()).then(|| assess(reports.iter().copied(), self.now)))
     }
 
-    /// `None` if the object is absent or hidden.
+    /// An object's indicators and sightings, cached. `None` if the object is absent or hidden.
     fn source(&self, object: &ObjectUuid) -> Result<Option<Rc<ReportSource>>, StoreError> {
         let mut cache = self.sources.borrow_mut();
         if let Some(known) = cache.sources.get(object) {

@@ -36,7 +36,7 @@ pub(super) enum SightingVerdict {
 impl IndicatorReport {
     /// The report of an indicator in a version that was stored at a time, without sightings.
     pub fn of(indicator: &Indicator, stored: UnixSeconds) -> Self {
-        // STIX's `valid_from` is read as the first sighting, and nothing else can have one in the future.
+        // `first_seen` also holds STIX's `valid_from`, so a date in the future means "not valid yet".
         let from = indicator.first_seen.unwrap_or(0);
         // A date in the future must not stop a value from ageing.
         let seen = indicator.last_seen.unwrap_or(indicator.modified).min(stored.0).max(from);
@@ -63,7 +63,7 @@ impl IndicatorReport {
         (self.from..self.until).contains(&compact(now))
     }
 
-    /// When it was stored, or when it was last seen if it says that this was earlier.
+    /// The time at which the indicator was stored, or its stated last-seen time if that is earlier.
     pub(super) fn recent(&self) -> u32 {
         if self.states_last_seen { self.stored.min(self.seen) } else { self.stored }
     }

@@ -148,7 +148,7 @@ impl ImportService {
         let is_live = |record: &ObjectRecord| record.standing == ObjectStatus::Own;
         let mut foreign = match sifted {
             Ok(foreign) => foreign,
-            // An admission is not decided again under a later roster or policy.
+            // This version was accepted before, and stays even if the current roster or policy would reject it.
             Err(_) if is_repeat => return Ok(ImportDecision::Done(ImportOutcome::Unchanged)),
             Err(ImportRejection::Forbidden(cause)) if own.iter().any(is_live) => {
                 self.withdraw_too_wide(name, "what the partner has sent of it since may not be imported")?;

@@ -277,7 +277,7 @@ impl<'a> IngestBatch<'a> {
         Ok(match opened {
             DecryptionOutcome::View(opened) => self.admit(received, *opened, reception)?,
             DecryptionOutcome::Invalid(reason, opening) => {
-                // The opening marks the envelope as handled, so a repeated delivery makes no second statement.
+                // Storing the leaf's opening marks it as handled, so that a repeated delivery does not log a second receipt.
                 reception.opening = Some(opening);
                 let reason = (NotAcceptedReason::NotVerified, reason);
                 admit::refuse(self.ingest, received, ReceiptOutcome::RefusedInvalid, reason, reception)

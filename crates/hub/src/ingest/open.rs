@@ -43,7 +43,7 @@ pub(super) enum DecryptionOutcome {
     Contacts(UnixSeconds, Zeroizing<Vec<u8>>, Opening),
     /// An audience key for this hub.
     Grant(NewAudienceKey, Opening),
-    /// A grant that leaves this hub out.
+    /// A new audience key that is not shared with this hub.
     Outside(AudienceId),
     /// Addressed to other hubs.
     NotForUs,

@@ -43,7 +43,7 @@ pub(super) async fn agrees(
     if size == TreeSize(0) || size == checkpoint.size {
         return Ok(size == TreeSize(0) || here.root() == checkpoint.root);
     }
-    // The inclusion path of the next leaf gives the frontier before it.
+    // The inclusion proof of leaf `size` contains the hashes of the peer's tree over all earlier leaves.
     let index = LeafIndex(size.0);
     let request = PathRequest { log: lifecycle.log.id, index, size: checkpoint.size, root: checkpoint.root };
     let path = lifecycle.network.request_path(hub, request).await.map_err(|_| CommonPrefixError::NoAnswer(hub))?;

@@ -100,7 +100,7 @@ fn erase_objects(local: &LocalLog, target: LeafIndex) -> Result<(), StoreError> 
     Ok(())
 }
 
-/// Whether a copy may belong to a later release, which has ERASE leaves of its own: an imported version can follow its own withdrawal.
+/// Whether a copy may have been published again after `target`, as an imported version can be. Such a copy is erased separately.
 fn is_later_release(local: &LocalLog, record: &ObjectRecord, target: LeafIndex) -> Result<bool, StoreError> {
     if record.object.index <= target {
         return Ok(false);

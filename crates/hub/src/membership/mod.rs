@@ -151,7 +151,7 @@ impl Membership {
         self.transport.send_replace(Arc::new(transport));
     }
 
-    /// The first version with a matching entry, which shows which of two keys is newer.
+    /// The first roster version with a hub entry that satisfies `is_it`. Used to tell which of two keys is newer.
     pub(crate) fn listed_since(&self, is_it: impl Fn(&HubEntry) -> bool) -> Option<RosterVersion> {
         let chain = &self.state.lock().chain;
         chain.in_force().into_iter().find(|roster| roster.hubs().iter().any(&is_it)).map(|roster| roster.version())

@@ -150,7 +150,7 @@ fn importers(chain: &RosterChain) -> BTreeSet<HubId> {
     partners.flat_map(|partners| Vec::from_iter(partners.all().iter().map(|partner| partner.hub))).collect()
 }
 
-/// `None` if this hub is not a member, or has no key for the time at which the document was encrypted.
+/// Decrypts a sharing group's document. `None` if this hub is not a member, or no longer has the key.
 fn open(
     me: &HubId,
     keys: &EncryptionKeys,

@@ -276,7 +276,7 @@ fn release_leaf(
 ) -> Result<NewLeaf, PublishError> {
     let plan = &planned.plan;
     let mut audit = plan.audit.to_record(planned.interventions())?;
-    // Without a view, nothing else in the log would say that the object is an import.
+    // If the import goes to no other hub, it gets no PUBLISH entry, so record its origin here.
     let kept = planned.foreign.as_deref().filter(|_| plan.views.is_empty());
     if let Some(foreign) = kept.filter(|_| audit.len() + 2 * SHARE_BYTES_MAX <= RELEASE_AUDIT_BYTES_MAX) {
         cresset_federation::add_kept_share(&mut audit, foreign.view.share());

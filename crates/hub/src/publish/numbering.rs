@@ -14,7 +14,7 @@ pub(super) fn is_numbered_here(
     Ok(numbered(service, uuid)?.is_some_and(|(numbered, _)| numbered == version.0))
 }
 
-/// The last version that this hub gave an object, and the digest of that content.
+/// The last version number that this hub assigned to an object, and the digest of that version's content.
 pub(super) fn numbered(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<(u64, Vec<u8>)>, StoreError> {
     Ok(service.store.cursors.cursor(&numbered_key(uuid))?.and_then(|row| {
         let (version, digest) = row.split_first_chunk()?;

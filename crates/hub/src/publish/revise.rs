@@ -47,7 +47,7 @@ struct AppliedEdits {
 #[derive(Clone, Copy)]
 struct VersionAdvance {
     now: UnixSeconds,
-    /// No element carries the version, so those that are not edited keep their time.
+    /// The hub assigned the version number, so unedited elements can keep their modification times.
     is_numbered_here: bool,
 }
 
@@ -69,10 +69,10 @@ pub(crate) fn prepare(
     let is_numbered_here = numbering::is_numbered_here(service, uuid, version)?;
     let next = VersionAdvance { now: service.log.now(), is_numbered_here };
     let edited = apply(format.schema(), &mut object, edit, Some(next))?;
-    // An excerpt is rebuilt with the version of its share.
+    // The rebuilt document takes its version from the object, so advance that first.
     object.version = ObjectVersion(version.0.saturating_add(VERSION_STEP));
     let (document, floors) = rebuild(format, object, &edited)?;
-    // If the edit has removed the report that they inherit from, STIX objects need their markings written out.
+    // Try STIX without inherited markings first. If that fails (say, their report was removed), keep them explicit.
     let inheriting = related::without_inherited(service, uuid, &document)?;
     let revised =
         inheriting.and_then(|document| checked(service, (uuid, version), document, order.clone(), &floors).ok());
@@ -104,7 +104,7 @@ fn checked(
         if next.uuid != *uuid
             && let Some(sources) = lineage::sources(&service.store, uuid, version)?
         {
-            // Under a new UUID it inherits no inputs.
+            // A revision with a new UUID would lose the list of objects that it is derived from, so copy that list.
             let inputs =
                 sources.iter().map(|source| DerivationInput { uuid: source.uuid, version: Some(source.version) });
             order.derived_from = Some(Box::new(inputs.collect::<DerivationInputs>()));

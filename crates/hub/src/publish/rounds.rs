@@ -111,7 +111,7 @@ fn submit<'a>(
 
 enum PrepareOutcome {
     Nothing,
-    /// It was published before, at this index.
+    /// The same version already went to the same hubs, at this log index if known.
     Before(Option<LeafIndex>),
     Now(ObjectLeaves),
     /// An audience has no key yet, and the caller did not allow a grant.

@@ -36,7 +36,7 @@ pub enum ReviewerAnswer {
 
 /// The result of applying an answer to a review case.
 pub struct AppliedAnswer {
-    /// The document to publish. There is nothing to change at the source if the hub remembers all of the answer.
+    /// The document to publish, with advice on what to fix at its source. The advice is empty if the document needed no fix.
     pub corrected: CorrectedDocument,
     /// The version that it will have.
     pub version: ObjectVersion,
@@ -44,7 +44,7 @@ pub struct AppliedAnswer {
     pub remembered: Option<(RememberedAnswers, RememberedAnswers)>,
 }
 
-/// The signs of restriction in an object that wait for an answer.
+/// The fingerprints of text that may restrict sharing, such as "do not forward", and awaits a reviewer's decision.
 pub fn open_signs(parsed: &ParsedObject) -> &[Fingerprint] {
     let open = parsed.warnings.iter().find_map(|warning| match warning {
         Warning::OpenSigns(units) => Some(units.as_slice()),

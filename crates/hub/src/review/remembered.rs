@@ -23,7 +23,7 @@ pub(super) struct RememberedAnswer {
     /// The first version that it applies to. Earlier versions are immutable.
     #[n(0)]
     pub(super) version: u64,
-    /// The version that the document states instead, if its format cannot be given a new one.
+    /// The version in the document itself, if the format does not allow rewriting it to `version`.
     #[n(1)]
     pub(super) stated_version: Option<u64>,
     /// The suspected restrictions that it resolves.

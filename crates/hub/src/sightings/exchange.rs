@@ -150,7 +150,7 @@ struct SightingRoutes {
 }
 
 impl SightingRoutes {
-    /// Empty for a missing or damaged event.
+    /// Finds the hubs that may be told of an event's sightings; none if the event is missing or damaged.
     fn of(service: &SightingService, event: &ObjectUuid) -> Result<Self, ServiceError> {
         let newest =
             service.store.catalog.current(event)?.live().filter(|record| record.format != SIGHTINGS_MEDIA_TYPE);
@@ -196,7 +196,7 @@ impl SightingRoutes {
         let (marking, hubs) = self.attributes.get(&reported.sighting.attribute)?;
         let (marking, limit, is_passed_on) = match &reported.reporter {
             SightingReporter::Account { .. } => (marking.clone(), Tlp::Amber, false),
-            // Another hub's TLP:AMBER sighting is not passed on, nor one of an attribute that it was never given.
+            // Forward another hub's sighting only up to TLP:GREEN, and only if that hub was sent the attribute.
             SightingReporter::Hub { hub, marking: stated, .. } if self.is_own && hubs.contains(hub) => {
                 (marking.merge(stated), Tlp::Green, true)
             }

@@ -58,7 +58,7 @@ impl SoftwareKeys {
         self.0.iter().map(|(name, directory)| (*name, directory.as_path()))
     }
 
-    /// `None` if there is no key file.
+    /// Reads all key files; `None` if there are none.
     pub fn snapshot(&self, taken: UnixSeconds) -> Result<Option<KeySnapshot>, DataDirError> {
         let mut files = Vec::new();
         for (folder, directory) in self.folders() {

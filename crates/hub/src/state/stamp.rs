@@ -26,7 +26,7 @@ pub(crate) struct RestoreDetector {
 }
 
 impl RestoreDetector {
-    /// `None` if the process is not a writer on PostgreSQL.
+    /// Creates the detector; `None` unless this process is the writer on PostgreSQL.
     pub(crate) fn of(backend: &StorageBackend, config: &HubConfig) -> Option<Self> {
         backend.lease().map(|_| Self { database: backend.fence(config), disk: StorageBackend::Embedded.fence(config) })
     }

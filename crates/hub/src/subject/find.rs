@@ -146,7 +146,7 @@ impl DataSubjectService {
             legal_hold: self.withdrawals.legal_hold(&uuid)?.map(|hold| hold.ground),
             ..SubjectObjectMatch::default()
         };
-        // The record of an import numbers the units in another order than its stored view.
+        // For an import, the log and the stored copy number the units differently, so they cannot be matched.
         let is_imported = found.own && publisher.catalog.is_imported(&uuid)?;
         for hit in own() {
             let hubs = match ReleaseRecord::read(publisher, &hit.record.object)?.filter(|_| !is_imported) {

@@ -95,7 +95,7 @@ impl DataSubjectService {
         }
     }
 
-    /// Returns whether the version is here, and erased.
+    /// Repeats the erasure of a version. Returns `false` if it must be retried, because it is missing or under a legal hold.
     fn erase_again(&self, object: &ObjectRef) -> Result<bool, ServiceError> {
         let stored = || {
             let records = self.publisher.store.catalog.object_records(&object.uuid)?;

@@ -22,7 +22,7 @@ pub(super) fn search(
         if !readable(store.queues.document(Queue::Hold, number))?.is_some_and(|packed| needle.is_in_document(&packed)) {
             continue;
         }
-        // An approval is for one exact document.
+        // An approved publish cannot be redacted and requeued, because the approval covers the exact document.
         let planned = hold::planned(publisher, number)?.filter(|_| held.refused.is_none() && held.approvers.is_empty());
         let rest = planned.and_then(|(plan, document)| {
             rest_of(publisher, plan.media_type.as_deref(), &document, needle).map(|rest| (plan, rest))
@@ -35,7 +35,7 @@ pub(super) fn search(
         }
     }
     for (number, case) in review::cases(&publisher.review)? {
-        // The object of a received case is in the store.
+        // Other hubs' objects under review are stored like any object, so the main search covers them.
         let ReviewQueueCase::Own(case) = case else { continue };
         let document = readable(store.queues.document(Queue::Review, number))?.filter(|it| needle.is_in_document(it));
         if document.is_none() && !needle.is_in(&case.title) {

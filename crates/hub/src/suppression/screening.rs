@@ -45,7 +45,7 @@ pub enum SuppressionCause {
         /// Its version.
         version: ObjectVersion,
     },
-    /// Like `WithdrawnVersionDigests`, for an API client, which may not know of the withdrawn object. The service log names it.
+    /// Like `Withdrawn`, for an API client that must not learn the withdrawn object's UUID. The service log names it.
     #[error("an object was withdrawn, and this has its content again")]
     WithdrawnUnnamed,
 }
@@ -255,7 +255,7 @@ impl SuppressionScreener<'_> {
         is_correction: bool,
     ) -> Result<Option<&'h DigestMatch>, StoreError> {
         let next = self.service.catalog.current(&withdrawn.object)?.live();
-        // The notice that an object is superseded has one unit.
+        // A version with a single unit is only a "superseded" notice, and does not count as a correction.
         let has_successor = next.is_some_and(|next| next.object.version > withdrawn.version && next.units > 1);
         for (digest, hit) in hits {
             let is_identity = !is_correction && withdrawn.identities.binary_search(digest).is_ok();

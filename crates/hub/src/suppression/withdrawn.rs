@@ -61,7 +61,7 @@ impl SuppressionService {
             for (object, class, is_newest) in rows.iter().filter_map(|(_, row)| minicbor::decode(row).ok()) {
                 let entry = self.entry_of(&object, class, is_newest)?;
                 let name = name_of_version(&object.uuid, object.version);
-                // Rows are ordered by class, and personal data comes directly after error.
+                // If a version was withdrawn twice, keep the first class other than `error`. Personal data sorts first of those.
                 if !matches!(changes.get(&name), Some(SuppressedContent::Withdrawn(it)) if it.class.0 != WithdrawReason::Error)
                 {
                     changes.extend(entry.map(|entry| (name, SuppressedContent::Withdrawn(entry))));
@@ -73,7 +73,7 @@ impl SuppressionService {
         work().inspect_err(|_: &StoreError| self.notice_pending())
     }
 
-    /// `None` if the version cannot be read, or its entry stays as it is.
+    /// Computes the digests of a withdrawn version. `None` if it is unreadable, or its existing entry needs no update.
     fn entry_of(
         &self,
         object: &ObjectRef,

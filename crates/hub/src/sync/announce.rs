@@ -71,7 +71,7 @@ pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<Writer
     }
 }
 
-/// `None` if the roster does not name the keys any more: nobody could verify it.
+/// Builds the gossip message for newly signed entries. `None` if the roster no longer lists the signing keys.
 fn announcement(sync: &Replicator, flush: FlushSigned) -> Option<Announcement> {
     let directory = sync.membership.snapshot().directory.clone();
     let is_known = directory.log(&sync.log.id)?.parse_note(&flush.note).is_ok();

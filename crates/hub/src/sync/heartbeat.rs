@@ -80,8 +80,7 @@ impl LoggedHeads {
 }
 
 impl HeartbeatWriter {
-    /// The earlier HEADS leaves are read only when the first is due: that needs the whole log, which may have gaps
-    /// after damage.
+    /// Creates the writer. Earlier HEADS leaves are read on first use, because a damaged log may still have gaps at start-up.
     pub(crate) fn resume(sync: Arc<Replicator>) -> Self {
         Self { sync, named: Mutex::default() }
     }
@@ -145,7 +144,7 @@ impl HeartbeatWriter {
         if named.read_page(&self.sync)? {
             return Ok(true);
         }
-        // The binding covers what logged HEADS leaves name, so the table advances only with the log.
+        // Work on a copy: the cached table must reflect only HEADS leaves that are already in the log.
         let mut table = named.table.clone();
         let mut heads = Vec::new();
         for record in self.sync.store.logs.logs()?.into_iter().filter(|record| record.id != self.sync.log.id) {

@@ -31,7 +31,7 @@ pub(crate) struct FetchLanes {
 enum FetchRoute {
     Urgent,
     Bulk,
-    /// A grant has to precede the envelopes of either lane.
+    /// A key grant is fetched by both tasks, since either may need the key to decrypt what follows.
     Both,
 }
 

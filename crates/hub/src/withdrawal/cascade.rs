@@ -88,7 +88,7 @@ impl Withdrawals {
         fault.map_or(Ok(!names.is_empty()), Err)
     }
 
-    /// A new version may restrict an input, or be a derived object that was waiting to be signed when its input was withdrawn.
+    /// Checks new versions: each may restrict objects derived from it, or have an input that was withdrawn before it was signed.
     fn examine_stored(&self) -> Result<bool, ServiceError> {
         let catalog = &self.publisher.catalog;
         let follower = Follower::with_key(catalog.clone(), FEED);

@@ -99,7 +99,7 @@ impl Withdrawals {
         if let Some(case) = WithdrawalCase::get(&self.store, log, index)? {
             return self.state(&case);
         }
-        // A hub that never opened a direct view cannot recognise its withdrawal, and has nothing to do.
+        // A hub that never received a TLP:RED delivery cannot recognise its withdrawal, and has nothing to delete.
         let is_direct = self.store.logs.entry(log, index).is_ok_and(|entry| entry.header.is_none());
         Ok(if is_direct && self.copy_at(log, index)?.is_none() { Receipt::NoCopy } else { Receipt::Unaware })
     }

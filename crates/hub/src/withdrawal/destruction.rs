@@ -73,7 +73,7 @@ impl Withdrawals {
         Ok(outcomes)
     }
 
-    /// If `is_due` is false, only logs legal holds. A hold may end concurrently, which alone must not trigger destruction.
+    /// Destroys one batch. If `is_due` is false, only logs legal holds: the end of a hold alone must not trigger destruction.
     fn destroy_some(
         &self,
         records: &[ObjectRecord],

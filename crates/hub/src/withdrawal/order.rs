@@ -91,7 +91,7 @@ impl Withdrawals {
         self.withdraw_copies(order, last, false)
     }
 
-    /// With `may_return`, the partner may send the versions of an imported object again.
+    /// Withdraws the versions up to `last`. With `may_return`, a partner may send these versions of an imported object again.
     pub(super) fn withdraw_copies(
         &self,
         order: &LocalWithdrawalRequest,

@@ -47,7 +47,7 @@ pub(super) fn targets<'l>(
     Ok(found)
 }
 
-/// The releases without views that one of these sorted bindings withdraws.
+/// Finds the never-shared versions that were withdrawn, by computing their possible bindings. `bindings` must be sorted.
 fn scan(store: &Store, log: LogId, bindings: &[Binding]) -> Result<Vec<(Binding, WithdrawnLeaf)>, StoreError> {
     let mut found = Vec::new();
     let mut from = LeafIndex(0);

@@ -65,7 +65,7 @@ impl TransferDisclosure {
         Self { version, ..Self::default() }
     }
 
-    /// Whether it may lack something that an earlier disclosure of the same version had.
+    /// Whether this disclosure may omit data that `earlier`, a disclosure of the same version, included.
     pub(super) fn is_narrower_than(&self, earlier: &Self) -> bool {
         let stays = |(class, before): &(u64, u32)| {
             let position = self.classes.binary_search_by_key(class, |(class, _)| *class).ok();

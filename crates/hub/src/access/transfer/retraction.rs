@@ -19,7 +19,7 @@ const HIDDEN: Class = Class::Error;
 const STRICTER: Class = Class::SourceProtection;
 
 impl TransferReader<'_> {
-    /// `is_hidden` means that a current version exists but may not be transferred.
+    /// The delivered versions to withdraw, by class. `is_hidden` means that the current version may not be transferred.
     pub(super) fn retractions(
         &self,
         uuid: &ObjectUuid,

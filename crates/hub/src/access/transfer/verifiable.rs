@@ -87,7 +87,7 @@ impl TransferReader<'_> {
             let Some((tlp, found)) = self.publication(&share, &marking)? else {
                 return Ok(OpenOfferOutcome::Unreadable);
             };
-            // The opening would reveal a direct delivery, and that part of the object is TLP:RED.
+            // The origin's log record would tell the receiver that the object has a TLP:RED part.
             if tlp == Tlp::Red && !self.boundary.stays_within_organisation(&self.reader.decider.client) {
                 return Ok(OpenOfferOutcome::Withheld);
             }
@@ -136,7 +136,7 @@ impl TransferReader<'_> {
         Some((payload, marking))
     }
 
-    /// Of a version's received views (all with one root), selects the least revealing that is at least as strict as `marking`.
+    /// Picks the origin's log record to send as proof: the one with the lowest TLP that is at least as strict as `marking`.
     fn publication(
         &self,
         stored: &PublishShare,

@@ -124,7 +124,7 @@ pub(super) fn next_authentication_key(
     next(keys, &standard, authentication_keys(keys)?, in_use, was_listed, |name| keys.generate_ml_dsa_65(name))
 }
 
-/// The key that waits to be listed, or a new one under a free name or that of a retired key.
+/// Reuses a key that no roster has listed yet, or generates one. If all three names are taken, destroys a retired key first.
 fn next<K>(
     keys: &dyn KeyStore,
     standard: &KeyName,

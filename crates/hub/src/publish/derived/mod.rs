@@ -42,7 +42,7 @@ struct ValidatedSources {
 }
 
 impl Derivation {
-    /// `None` unless it is a derived object that may be published.
+    /// The object's validated inputs; `None` if it is not derived, or was rejected.
     pub(super) fn sources(&self) -> Option<&BTreeSet<LineageSource>> {
         match self {
             Self::From(sources) => Some(sources.as_ref()),

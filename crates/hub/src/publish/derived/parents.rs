@@ -68,7 +68,7 @@ fn leaves_of(service: &Publisher, source: &LineageSource) -> Result<Vec<Delivere
     Ok(leaves)
 }
 
-/// Besides its origin, only the members of its audience are known to have another hub's view.
+/// The log entry of a received input, and the hubs known to have it: its publisher, and those that share its encryption key.
 fn received_leaf(service: &Publisher, record: &ObjectRecord) -> Result<Option<DeliveredLeaf>, StoreError> {
     let log = record.object.log;
     let entry = match service.store.logs.entry(&log, record.object.index) {

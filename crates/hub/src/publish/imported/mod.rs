@@ -1,7 +1,7 @@
 //! Plans imported objects (`protocol-spec/18-transfers.md`). They keep their UUID, version and root, so this hub can only redact
 //! them and needs no seed.
 //!
-//! The entry point is the `Imports` service in `src/imports/mod.rs`, which also documents the caller's duties.
+//! The entry point is `ImportService` in `src/imports/mod.rs`, which also documents the caller's duties.
 
 mod foreign;
 mod sift;

@@ -70,7 +70,7 @@ impl<'a> ImportFilter<'a> {
         let service = self.service;
         let proof = arrived.origin_proof();
         let TransferredObject { share, view, origin, barred, .. } = arrived;
-        // Checking the share is enough, because no unit of a valid view is marked more strictly.
+        // Checking the object's overall marking is enough, because no part of it can be marked more strictly.
         match barred.or_else(|| self.source.partner.bars(&share.marking, service.log.now())) {
             Some(barred @ (TransferDenial::AboveCeiling { .. } | TransferDenial::NamesMembers)) => {
                 return Err(forbidden(barred));

@@ -108,9 +108,9 @@ fn note(found: &mut LinkedDocuments, link: Link, holder: &Rc<StixDocumentHandle>
 #[derive(Clone, Copy, Default)]
 struct EarlierCopyComparison {
     is_copy: bool,
-    /// The previous version of the document marks it differently, and may have been its widest copy.
+    /// The document's previous version marked this object differently, and may have been its least restricted copy.
     is_marked_anew: bool,
-    /// `None` if the id is new.
+    /// Whether all earlier copies have the same marking; `None` if there is no earlier copy.
     has_same_marking: Option<bool>,
 }
 

@@ -53,7 +53,7 @@ struct ContextCollector<'a, 's, 'g> {
     definitions: BTreeSet<ObjectUuid>,
 }
 
-/// The context of a document. `cause` is set if a stored one is marked again.
+/// Collects the stored STIX objects that affect a document's markings. `cause` is the document that triggered a re-marking.
 pub(super) fn context<'g>(
     lookup: &mut StixLookup<'_>,
     uuid: ObjectUuid,
@@ -84,7 +84,7 @@ pub(super) fn context<'g>(
     let links = graph.dependencies();
     let mut found = DependencyDocuments::new();
     gathering.find(&links, &mut found)?;
-    // A restricted version may not be the newest one.
+    // Also load the other versions of each object found, since a newer one may have different markings.
     let versions = found.values().flat_map(|(_, links)| links).filter(|link| is_to_version(link));
     let others: BTreeSet<Link> =
         versions.flat_map(|link| Link::to_versions(link.id)).filter(|link| !links.contains(link)).collect();
@@ -115,7 +115,7 @@ impl ContextCollector<'_, '_, '_> {
             let is_trusted = holder.owner.may_change(owner);
             let most = documents_max(&link);
             let is_in = |set| graph.may_be_tightened_by(link) && holder.has(service, set, &link.id);
-            // Only the explicit marking of such a copy may count, so it must not displace the version that restricted it.
+            // This copy only inherited its restriction. Exempt it from the limit, or it could displace the restriction's source.
             if is_to_version(&link)
                 && (is_reassessed || graph.independent_ids().contains(&link.id))
                 && is_in(IdSet::Raised)
@@ -188,7 +188,7 @@ impl ContextCollector<'_, '_, '_> {
             });
             let Some(content) = (if links.is_empty() { None } else { self.lookup.open(&holder)? }) else { continue };
             let mut seen = BTreeSet::new();
-            // A report is found by each of its members.
+            // A STIX report is linked to every object that it lists, so it may be found many times. Add it once.
             let mut added = HashSet::new();
             for link in links.into_iter().filter(|link| !is_to_version(link) || seen.insert(link.id)) {
                 let mut counts = HashMap::<LinkVariant, usize>::new();

@@ -39,7 +39,7 @@ pub(in crate::publish) fn separate_reused_ids(
     if has_changed { graph::renamed(&native, &uuids).map_err(PublishError::Parse) } else { Ok(native) }
 }
 
-/// Requires half of the smaller set to be in both: versions grow and shrink, and unrelated bundles may share a few objects.
+/// Whether two bundles are versions of each other: half of the smaller one's ids are in both. Unrelated bundles may share a few.
 fn is_version_of(new: &BTreeSet<ObjectUuid>, old: &BTreeSet<ObjectUuid>) -> bool {
     let common = new.intersection(old).count();
     new == old || (common > 0 && 2 * common >= new.len().min(old.len()))

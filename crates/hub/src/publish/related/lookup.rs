@@ -114,7 +114,7 @@ enum StixDocumentSource {
     Request(Arc<OpenedStixDocument>),
 }
 
-/// Shared, so that they can be visited without a copy.
+/// Document UUIDs, reference-counted so that a lookup can iterate over them without copying.
 type SharedDocumentIds = Rc<BTreeSet<ObjectUuid>>;
 
 /// Looks up STIX documents, and caches the results for one request.
@@ -288,7 +288,7 @@ pub(crate) fn open(service: &Publisher, record: &ObjectRecord) -> Result<Option<
     Ok(Some(content))
 }
 
-/// Notes in the graph of a stored version which objects have the publisher's label.
+/// Records in `graph` which STIX objects got their TLP from the operator's `--label` instead of from the document.
 pub(crate) fn with_label(service: &Publisher, record: &ObjectRecord, graph: Graph) -> Result<Graph, StoreError> {
     if record.origin != service.me {
         return Ok(graph);

@@ -27,7 +27,8 @@ pub(crate) struct NextVersion {
 }
 
 impl NextVersion {
-    /// `None` unless it is a live STIX document of this hub. With a `cause`, what the stored version restricts stays restricted.
+    /// Recomputes a document's markings and plans its next version; `None` if it is withdrawn, imported or not this hub's STIX.
+    /// `cause` is the document that triggered this. If it is given, existing restrictions are kept.
     pub(crate) fn plan(
         lookup: &mut StixLookup<'_>,
         uuid: &ObjectUuid,

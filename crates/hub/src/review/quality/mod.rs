@@ -38,7 +38,7 @@ impl QualityChecks {
         Ok(Self { lists, hold_s: settings.hold, hold_listed_s: settings.hold_listed, demands })
     }
 
-    /// The warning lists of the configuration. The guard also has the imported ones.
+    /// The warning lists named in the configuration, without those added by `cresset benign import`.
     pub fn lists(&self) -> &WarningLists {
         &self.lists
     }
@@ -82,7 +82,7 @@ impl QualityChecks {
         (self.demands.are_required() && !lacks.is_empty()).then(|| lacks.join("; "))
     }
 
-    /// The hold window in seconds. Warning list matches extend it; the built-in guard does not, since every hub applies it.
+    /// The hold window in seconds. A warning list match extends it. Built-in benign values do not: every hub filters those.
     pub(crate) fn window_s<'a>(&self, mut objects: impl Iterator<Item = &'a QualityFindings>) -> u64 {
         let is_listed = objects.any(|quality| !quality.listed.is_empty());
         if is_listed { self.hold_s.max(self.hold_listed_s) } else { self.hold_s }
