@@ -119,7 +119,7 @@ async fn erasure_and_retention_destroy_an_imported_object_and_publish_no_rest() 
         rest: RemainderAction::Republish,
         reason: "request 7".to_owned(),
         objects: vec![id(1).hyphenated()],
-        items: BTreeSet::new(),
+        items: Default::default(),
     };
     let erasure = hub.subjects.erase(&request, 1_001).unwrap();
     assert!(erasure.objects[0].obstacle.as_ref().is_some_and(|obstacle| obstacle.contains("came by transfer")));
