@@ -12,7 +12,7 @@ use crate::author::AlertAuthor;
 use crate::compose::new_id;
 use crate::error::{AlertError, no_alert};
 use crate::index::AlertRow;
-use crate::release::{PlannedAlertRelease, only, urgent};
+use crate::release::{AlertRelease, only, urgent};
 use crate::service::AlertService;
 use crate::views::AlertEntry;
 
@@ -58,13 +58,13 @@ impl AlertService {
 
     /// Plans a reply under the alert's TLP label, because the reply reveals that the alert exists. If that label needs a second
     /// person's approval, TLP:AMBER is used instead: a reply has no other content and cannot wait for approval.
-    fn plan_reply(&self, row: &AlertRow, kind: MessageKind) -> Result<PlannedAlertRelease, ServiceError> {
+    fn plan_reply(&self, row: &AlertRow, kind: MessageKind) -> Result<AlertRelease, ServiceError> {
         let release = self.plan_reply_as(row.tlp, row, kind)?;
         let needs_approval = release.planned.plan.audit.needs_second_person();
         if needs_approval && row.tlp > Tlp::Amber { self.plan_reply_as(Tlp::Amber, row, kind) } else { Ok(release) }
     }
 
-    fn plan_reply_as(&self, tlp: Tlp, row: &AlertRow, kind: MessageKind) -> Result<PlannedAlertRelease, ServiceError> {
+    fn plan_reply_as(&self, tlp: Tlp, row: &AlertRow, kind: MessageKind) -> Result<AlertRelease, ServiceError> {
         let message = Message {
             id: new_id().hyphenated(),
             kind,
@@ -79,8 +79,8 @@ impl AlertService {
         };
         let sender = Some(row.handle.origin).filter(|_| !self.is_published_here(&row.handle));
         let order = || urgent(MESSAGE_MEDIA_TYPE, only(sender));
-        // Every member sees the urgent flag of a leaf, and could tell from it who got an alert. A single object is signed at once
-        // anyway, so the flag is needed only where a contribution tier would withhold the reply.
+        // Avoid the urgent flag: it is visible in the log, and would tell every member which hubs got an alert. A single object is
+        // signed at once anyway. Set the flag only if a contribution tier would otherwise withhold the reply.
         let quiet = self.plan(&message, None, PublishParameters { urgent: false, ..order() })?;
         if quiet.recipients().next().is_some() { Ok(quiet) } else { self.plan(&message, None, order()) }
     }

@@ -24,9 +24,8 @@ pub struct AlertAuthor {
 impl AlertAuthor {
     /// Creates an author with the permissions of `account`.
     pub fn of(account: &Account) -> Self {
-        let publishes = account.publishes;
         let handles_alerts = account.handles_alerts();
-        Self { principal: account.principal(), publishes, handles_alerts, is_operator: false }
+        Self { principal: account.principal(), publishes: account.publishes, handles_alerts, is_operator: false }
     }
 
     /// Creates an author for a console session. In the console, a person who may publish counts as an operator.

@@ -74,37 +74,31 @@ async fn show(State(alerts): Service, Path(id): Path<String>) -> Reply<AlertDeta
 }
 
 async fn send(State(alerts): Service, body: Body) -> Reply<AlertSendResult> {
-    let form = form(body).await?;
-    Ok(Json(alerts.send(&AlertAuthor::operator(), form).await?))
+    Ok(Json(alerts.send(&AlertAuthor::operator(), form(body).await?).await?))
 }
 
 async fn update(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<AlertSendResult> {
     let id = uuid(&id)?;
-    let form = form(body).await;
-    Ok(Json(alerts.update(&AlertAuthor::operator(), id, form?).await?))
+    Ok(Json(alerts.update(&AlertAuthor::operator(), id, form(body).await?).await?))
 }
 
 async fn clear(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<AlertSendResult> {
     let id = uuid(&id)?;
-    let form = form::<ClearForm>(body).await;
-    Ok(Json(alerts.clear(&AlertAuthor::operator(), id, form?.note).await?))
+    Ok(Json(alerts.clear(&AlertAuthor::operator(), id, form::<ClearForm>(body).await?.note).await?))
 }
 
 async fn acknowledge(State(alerts): Service, Path(id): Path<String>) -> Reply<AlertEntry> {
-    let id = uuid(&id)?;
-    Ok(Json(alerts.acknowledge(&AlertAuthor::operator(), id).await?))
+    Ok(Json(alerts.acknowledge(&AlertAuthor::operator(), uuid(&id)?).await?))
 }
 
 async fn early_warning(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<AlertSendResult> {
     let id = uuid(&id)?;
-    let form = form(body).await;
-    Ok(Json(alerts.send_early_warning(&AlertAuthor::operator(), id, form?).await?))
+    Ok(Json(alerts.send_early_warning(&AlertAuthor::operator(), id, form(body).await?).await?))
 }
 
 async fn draft(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<EarlyWarningDraft> {
     let id = uuid(&id)?;
-    let form = form(body).await;
-    Ok(Json(alerts.prepare_early_warning(&AlertAuthor::operator(), id, form?).await?))
+    Ok(Json(alerts.prepare_early_warning(&AlertAuthor::operator(), id, form(body).await?).await?))
 }
 
 async fn messages(State(alerts): Service, Params(filter): Params<AlertFilter>) -> Reply<MessageList> {
@@ -117,8 +111,7 @@ async fn thread(State(alerts): Service, Path(id): Path<String>) -> Reply<Message
 }
 
 async fn send_message(State(alerts): Service, body: Body) -> Reply<AlertSendResult> {
-    let form = form(body).await?;
-    Ok(Json(alerts.send_message(&AlertAuthor::operator(), form).await?))
+    Ok(Json(alerts.send_message(&AlertAuthor::operator(), form(body).await?).await?))
 }
 
 async fn reading<T: Send + 'static>(

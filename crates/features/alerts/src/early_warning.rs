@@ -14,9 +14,9 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 
 use crate::author::AlertAuthor;
 use crate::compose::{default_deadline, new_id, stated};
-use crate::error::{AlertError, no_alert};
+use crate::error::{AlertError, no_alert, not_sent};
 use crate::forms::EarlyWarningForm;
-use crate::release::{PlannedAlertRelease, only, urgent};
+use crate::release::{AlertRelease, only, urgent};
 use crate::service::AlertService;
 use crate::views::{AlertSendResult, EarlyWarningChannel, EarlyWarningDraft};
 
@@ -65,7 +65,7 @@ impl AlertService {
             let _writing = alerts.writing.lock();
             let (draft, release) = alerts.draft(&by, &alert, &form)?;
             if let Some(obstacle) = draft.obstacle {
-                return Err(ServiceError::usage(format!("nothing was sent: {obstacle}")).into());
+                return Err(not_sent(obstacle).into());
             }
             Ok(AlertSendResult { warnings: draft.withheld, ..alerts.release_new(&by, release)? })
         })
@@ -77,7 +77,7 @@ impl AlertService {
         by: &AlertAuthor,
         id: &ObjectUuid,
         form: &EarlyWarningForm,
-    ) -> Result<(EarlyWarningDraft, PlannedAlertRelease), AlertError> {
+    ) -> Result<(EarlyWarningDraft, AlertRelease), AlertError> {
         let opened = self.reader(by).get(id).map_err(ServiceError::from)?.ok_or_else(no_alert)?;
         let source = Alert::from_view(opened.view()).ok_or_else(no_alert)?;
         let floor = opened.view().units().first().ok_or_else(no_alert)?.marking.clone();
@@ -110,13 +110,8 @@ impl AlertService {
         }
         let release = plan(&warning)?;
         withheld.extend(self.withheld(&release));
-        let is_permitted = self
-            .reader(&AlertAuthor::outside())
-            .visibility(opened.handle())
-            .map_err(ServiceError::from)?
-            .grant()
-            .is_some();
-        let channels = self.open_channels(warning.tlp, is_permitted, &mut withheld);
+        let outside = self.reader(&AlertAuthor::outside()).visibility(opened.handle()).map_err(ServiceError::from)?;
+        let channels = self.open_channels(warning.tlp, outside.grant().is_some(), &mut withheld);
         let hubs = self.names_of(release.recipients());
         let obstacle = if let Some(field) = identifying_fields(&release).first() {
             Some(format!("`{field}` may identify a victim or a person; word it differently"))
@@ -150,17 +145,15 @@ impl AlertService {
             let at = time(sent.handle.stored.0);
             Some(format!("early warning {id} was sent at {at}; update that one"))
         } else if !is_own && source.tlp > Tlp::Green {
-            Some(format!(
-                "another hub's {} alert must not be passed on; ask that hub to send the early warning",
-                source.tlp
-            ))
+            let tlp = source.tlp;
+            Some(format!("another hub's {tlp} alert must not be passed on; ask that hub to send the early warning"))
         } else {
             self.publisher.check_ready().err()
         })
     }
 
-    /// Whether releasing the warning to any hub would need a second person's approval. Channels are not part of a release plan, and
-    /// must not bypass that rule.
+    /// Whether policy requires a second person's approval to send this warning to any hub. Policy does not see mail and webhook
+    /// channels, so without this check a warning that goes only to channels would need no approval.
     pub(crate) fn needs_second_person(&self, warning: &Alert, floor: Option<&Marking>) -> Result<bool, ServiceError> {
         let others = self.hub.membership().active().into_iter().map(|hub| hub.id).collect::<Vec<_>>();
         let everybody = only(others.into_iter().filter(|hub| *hub != self.hub.id()));
@@ -194,24 +187,24 @@ impl AlertService {
     fn open_channels(&self, tlp: Tlp, is_permitted: bool, withheld: &mut Vec<String>) -> Vec<String> {
         let mut open = Vec::new();
         for EarlyWarningChannel { name, ceiling } in self.channels.lock().iter() {
-            if tlp == Tlp::Red {
-                withheld.push(format!("channel `{name}` gets no content: TLP:RED goes to members only"));
+            let outcome = if tlp == Tlp::Red {
+                "no content: TLP:RED goes to members only".to_owned()
             } else if tlp > *ceiling {
-                withheld.push(format!("channel `{name}` gets no content: its ceiling is {ceiling}"));
+                format!("no content: its ceiling is {ceiling}")
             } else if !is_permitted {
-                withheld.push(format!(
-                    "channel `{name}` gets nothing: policy keeps this from constituents without a sector"
-                ));
+                "nothing: policy keeps this from constituents without a sector".to_owned()
             } else {
                 open.push(name.clone());
-            }
+                continue;
+            };
+            withheld.push(format!("channel `{name}` gets {outcome}"));
         }
         open
     }
 }
 
 /// Returns the fields in which the detectors identified someone other than an attacker.
-pub(crate) fn identifying_fields(release: &PlannedAlertRelease) -> Vec<String> {
+pub(crate) fn identifying_fields(release: &AlertRelease) -> Vec<String> {
     let units = release.planned.plan.units.iter();
     let found = units.filter(|unit| unit.marking.identifier_role > Some(IdentifierRole::Attacker));
     found.map(|unit| unit.type_name.to_string()).collect()
@@ -228,7 +221,8 @@ fn remove(warning: &mut Alert, field: &str) -> bool {
     true
 }
 
-fn is_limited(marking: &Marking) -> bool {
+/// Whether the marking limits release to certain sharing groups, countries or hubs.
+pub fn is_limited(marking: &Marking) -> bool {
     marking.groups.is_some()
         || marking.releasable_to.is_some()
         || marking.releasable_to_hubs.is_some()

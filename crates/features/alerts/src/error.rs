@@ -37,6 +37,10 @@ impl From<AlertError> for HttpError {
     }
 }
 
+pub(crate) fn not_sent(reason: impl std::fmt::Display) -> ServiceError {
+    ServiceError::usage(format!("nothing was sent: {reason}"))
+}
+
 pub(crate) fn no_alert() -> ServiceError {
     ServiceError::not_found_text("there is no such alert").hint("`cresset alert list` shows the alerts")
 }

@@ -29,9 +29,8 @@ impl AlertService {
         let name = format!("{warning}/{channel}");
         if self.deliveries.get(&name)?.is_none() {
             let channel = Some(channel.chars().take(CHANNEL_CHARS_MAX).collect());
-            self.publisher
-                .log
-                .log_once(TOPIC, [AlertShare { channel, ..share(&row, AlertStep::Delivered) }.to_bytes()])?;
+            let step = AlertShare { channel, ..share(&row, AlertStep::Delivered) };
+            self.publisher.log.log_once(TOPIC, [step.to_bytes()])?;
             self.deliveries.set(&name, &self.now().to_be_bytes())?;
             self.changed.send_replace(());
         }
@@ -53,10 +52,8 @@ impl AlertService {
         let rows = ids.iter().filter_map(|id| index.alerts.get(id));
         let steps: Vec<AlertShare> = rows.flat_map(|row| self.steps(&index, row)).collect();
         drop(index);
-        self.publisher
-            .log
-            .log_once(TOPIC, steps.iter().map(AlertShare::to_bytes))
-            .inspect_err(|_| self.index.lock().unlogged.extend(ids))
+        let logged = self.publisher.log.log_once(TOPIC, steps.iter().map(AlertShare::to_bytes));
+        logged.inspect_err(|_| self.index.lock().unlogged.extend(ids))
     }
 
     fn steps(&self, index: &AlertIndex, row: &AlertRow) -> Vec<AlertShare> {

@@ -215,9 +215,9 @@ impl AlertService {
                 }
             }
         }
-        // The author cannot quote parts that are hidden from them, and must not learn of those from the label.
+        // Cap each label at the strictest one that the author can see, or the message's label would reveal that hidden parts exist.
         holders.values_mut().for_each(|tlp| *tlp = opened.grant().strictest_tlp().min(*tlp));
-        // The text may quote any part of the object, unless it is about one unit.
+        // A message about the whole object may quote any part, so it goes only to the hubs that received the strictest part.
         let strictest = holders.values().copied().max().filter(|_| unit.is_none());
         let audience: BTreeSet<HubId> =
             holders.into_iter().filter(|(_, tlp)| strictest <= Some(*tlp)).map(|(hub, _)| hub).collect();

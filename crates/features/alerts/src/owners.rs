@@ -6,17 +6,13 @@ use cresset_protocol::ids::ObjectUuid;
 
 use crate::author::AlertAuthor;
 use crate::error::AlertError;
-use crate::release::PlannedAlertRelease;
+use crate::release::AlertRelease;
 use crate::service::AlertService;
 use crate::views::AlertSendResult;
 
 impl AlertService {
     /// Releases a new alert, early warning or message, which then belongs to its author's organisation.
-    pub(crate) fn release_new(
-        &self,
-        by: &AlertAuthor,
-        release: PlannedAlertRelease,
-    ) -> Result<AlertSendResult, ServiceError> {
+    pub(crate) fn release_new(&self, by: &AlertAuthor, release: AlertRelease) -> Result<AlertSendResult, ServiceError> {
         if let Some(organisation) = by.organisation() {
             let new = &release.planned.parsed.object;
             let object = new.uuid;
@@ -27,7 +23,7 @@ impl AlertService {
         self.release(by, release)
     }
 
-    /// Fails unless the author has sent this alert, or has the alert role for its owner.
+    /// Checks that `by` may change an alert: `by` must have sent it, or have the alert role in the organisation that owns it.
     pub(crate) fn check_changes(&self, by: &AlertAuthor, id: &ObjectUuid) -> Result<(), AlertError> {
         let owner = self.publisher.owner(id).map_err(ServiceError::from)?;
         let sender = self.senders.get(&id.hyphenated()).map_err(ServiceError::from)?;

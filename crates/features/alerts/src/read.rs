@@ -100,13 +100,12 @@ impl AlertService {
             _ => reader.derive(&row.handle, |opened| Alert::from_view(opened.view()).map(CachedAlert))?,
         };
         let index = self.index.lock();
-        let own = row.own;
         let acknowledgement = index.acknowledgement(row, &self.hub.id()).filter(|_| is_staff(reader));
         Ok(Some(AlertEntry {
             id: row.id().hyphenated(),
             version: row.handle.object.version.0,
             from: self.sender(&row.handle, &grant),
-            own,
+            own: row.own,
             tlp: alert.as_ref().map_or(row.tlp, |content| content.0.tlp),
             exercise: row.exercise,
             early_warning: row.warns_of.is_some(),
@@ -123,7 +122,7 @@ impl AlertService {
         if grant.is_anonymous() { HubName::default() } else { self.name_of(&handle.origin) }
     }
 
-    /// The hubs whose acknowledgements this hub learns of.
+    /// The hubs whose acknowledgements are tracked here: all recipients if this hub sent the alert, otherwise only this hub.
     pub(crate) fn acknowledgers(&self, row: &AlertRow) -> Vec<HubId> {
         if row.own { row.recipients.iter().copied().collect() } else { vec![self.hub.id()] }
     }

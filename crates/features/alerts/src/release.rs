@@ -17,23 +17,20 @@ use serde::Serialize;
 
 use crate::author::AlertAuthor;
 use crate::compose::words;
+use crate::error::not_sent;
 use crate::service::AlertService;
 use crate::views::AlertSendResult;
 
 /// A document that is planned but not yet released.
-pub(crate) struct PlannedAlertRelease {
+pub(crate) struct AlertRelease {
     pub(crate) planned: PlannedPublish,
     order: PublishParameters,
 }
 
-/// Builds a publish request for the urgent lane, where contribution tiers do not withhold anything.
+/// Builds an urgent publish request. Urgent objects also reach hubs whose low contribution tier would otherwise exclude them.
 pub(crate) fn urgent(media_type: &str, addressing: Addressing) -> PublishParameters {
-    PublishParameters {
-        addressing,
-        urgent: true,
-        media_type: Some(media_type.to_owned()),
-        ..PublishParameters::default()
-    }
+    let media_type = Some(media_type.to_owned());
+    PublishParameters { addressing, urgent: true, media_type, ..PublishParameters::default() }
 }
 
 pub(crate) fn only(to: impl IntoIterator<Item = HubId>) -> Addressing {
@@ -61,38 +58,33 @@ impl AlertService {
         document: &impl Serialize,
         floor: Option<&Marking>,
         order: PublishParameters,
-    ) -> Result<PlannedAlertRelease, ServiceError> {
+    ) -> Result<AlertRelease, ServiceError> {
         let document = serde_json::to_vec(document).map_err(ServiceError::internal)?;
         let planned = self.publisher.plan_above(&document, floor, &order)?;
         // Alerts have no review queue, so the author gets an error and can correct the text.
         let mut warnings = planned.parsed.warnings.iter().filter(|_| planned.plan.releases_nothing());
         if let Some(Warning::Sign { place, sign, .. }) = warnings.find(|it| matches!(it, Warning::Sign { .. })) {
-            return Err(ServiceError::usage(format!("nothing was sent: {place} {sign}"))
+            return Err(not_sent(format!("{place} {sign}"))
                 .hint("send it with the label that the text asks for, or reword the text"));
         }
-        Ok(PlannedAlertRelease { planned, order })
+        Ok(AlertRelease { planned, order })
     }
 
-    pub(crate) fn check_reaches(&self, release: &PlannedAlertRelease) -> Result<(), ServiceError> {
+    pub(crate) fn check_reaches(&self, release: &AlertRelease) -> Result<(), ServiceError> {
         if !release.planned.plan.releases_nothing() {
             return Ok(());
         }
         let reasons = self.withheld(release);
-        let reason = if reasons.is_empty() { "no other hub may get it".to_owned() } else { reasons.join("; ") };
-        Err(ServiceError::usage(format!("nothing was sent: {reason}")))
+        Err(not_sent(if reasons.is_empty() { "no other hub may get it".to_owned() } else { reasons.join("; ") }))
     }
 
     /// Publishes the release. Units that no other hub may receive are still stored locally.
-    pub(crate) fn release(
-        &self,
-        by: &AlertAuthor,
-        release: PlannedAlertRelease,
-    ) -> Result<AlertSendResult, ServiceError> {
+    pub(crate) fn release(&self, by: &AlertAuthor, release: AlertRelease) -> Result<AlertSendResult, ServiceError> {
         let id = release.planned.plan.object;
         let version = release.planned.plan.version.0;
         let recipients = self.names_of(release.recipients());
         let warnings = self.withheld(&release);
-        let PlannedAlertRelease { mut planned, order } = release;
+        let AlertRelease { mut planned, order } = release;
         planned.keep_at_home = true;
         self.publisher.release_now(planned, &order)?;
         // The alert is already sent, so do not return an error. The background task logs any missing steps.
@@ -104,7 +96,7 @@ impl AlertService {
     }
 
     /// Describes what is withheld from the intended recipients and why, with one sentence per field and reason.
-    pub(crate) fn withheld(&self, release: &PlannedAlertRelease) -> Vec<String> {
+    pub(crate) fn withheld(&self, release: &AlertRelease) -> Vec<String> {
         let plan = &release.planned.plan;
         let addressing = &release.order.addressing;
         let snapshot = self.hub.membership();
@@ -131,7 +123,7 @@ impl AlertService {
     }
 }
 
-impl PlannedAlertRelease {
+impl AlertRelease {
     pub(crate) fn recipients(&self) -> impl Iterator<Item = &HubId> {
         self.planned.plan.views.iter().flat_map(|view| &view.hubs)
     }

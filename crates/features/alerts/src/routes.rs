@@ -34,6 +34,7 @@ use crate::views::AlertFilter;
 
 type Service = State<Arc<AlertService>>;
 type Reply = Result<Response, HttpError>;
+type FilterQuery = Result<Query<AlertFilter>, QueryRejection>;
 
 impl AlertService {
     /// Returns the OpenAPI description of the routes. Needs no running hub.
@@ -82,11 +83,7 @@ fn router() -> OpenApiRouter<Arc<AlertService>> {
     ),
     responses((status = 200, description = "The alerts, each with its state and content.", body = Vec<Object>))
 )]
-async fn list_alerts(
-    State(alerts): Service,
-    caller: Caller,
-    query: Result<Query<AlertFilter>, QueryRejection>,
-) -> Reply {
+async fn list_alerts(State(alerts): Service, caller: Caller, query: FilterQuery) -> Reply {
     let filter = filter(query)?;
     read(alerts, caller, move |alerts, reader| alerts.list(reader, &filter)).await
 }
@@ -174,11 +171,7 @@ async fn send_early_warning(State(alerts): Service, caller: Caller, Path(id): Pa
     ),
     responses((status = 200, description = "The messages. Empty for callers outside the hub's own organisation.", body = Vec<Object>))
 )]
-async fn list_messages(
-    State(alerts): Service,
-    caller: Caller,
-    query: Result<Query<AlertFilter>, QueryRejection>,
-) -> Reply {
+async fn list_messages(State(alerts): Service, caller: Caller, query: FilterQuery) -> Reply {
     let filter = filter(query)?;
     read(alerts, caller, move |alerts, reader| alerts.messages(reader, &filter)).await
 }
@@ -221,11 +214,10 @@ where
 {
     let form = form_from_json(&read_body(body, FORM_BYTES_MAX).await?);
     let started = Instant::now();
-    let result = match form {
-        Ok(form) => work(form).await,
-        Err(faults) => Err(faults.into()),
-    };
-    respond(started, result).await
+    match form {
+        Ok(form) => respond(started, work(form).await).await,
+        Err(faults) => respond::<T>(started, Err(faults.into())).await,
+    }
 }
 
 async fn respond<T: Serialize>(started: Instant, result: Result<T, AlertError>) -> Reply {
@@ -239,7 +231,7 @@ async fn respond<T: Serialize>(started: Instant, result: Result<T, AlertError>) 
     Err(HttpError::bad_request(faults.to_string()).with_fields(json!(faults.0)))
 }
 
-fn filter(query: Result<Query<AlertFilter>, QueryRejection>) -> Result<AlertFilter, HttpError> {
+fn filter(query: FilterQuery) -> Result<AlertFilter, HttpError> {
     query.map(|Query(filter)| filter).map_err(|rejection| HttpError::bad_request(rejection.body_text()))
 }
 

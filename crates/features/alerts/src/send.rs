@@ -11,7 +11,7 @@ use cresset_protocol::object::marking::Tlp;
 use crate::author::AlertAuthor;
 use crate::compose::AlertFormParser;
 use crate::early_warning::{NEEDS_SECOND_PERSON, identifying_fields};
-use crate::error::{AlertError, no_alert};
+use crate::error::{AlertError, no_alert, not_sent};
 use crate::forms::{AlertForm, UpdateForm};
 use crate::release::urgent;
 use crate::service::AlertService;
@@ -85,12 +85,8 @@ impl AlertService {
         let row = self.row(id)?.filter(|row| row.own).ok_or_else(taken)?;
         let entry = self.entry_of(&self.reader(by), &row)?.ok_or_else(taken)?;
         let warnings = vec!["an alert with this id was sent before; nothing was sent again".to_owned()];
-        Ok(AlertSendResult {
-            id: entry.id,
-            version: entry.version,
-            recipients: self.names_of(&row.recipients),
-            warnings,
-        })
+        let recipients = self.names_of(&row.recipients);
+        Ok(AlertSendResult { id: entry.id, version: entry.version, recipients, warnings })
     }
 
     fn send_next(
@@ -107,9 +103,8 @@ impl AlertService {
         }
         self.check_changes(by, id)?;
         if entry.cleared {
-            return Err(ServiceError::usage("the all-clear has already been given for this alert")
-                .hint("send a new alert")
-                .into());
+            let error = ServiceError::usage("the all-clear has already been given for this alert");
+            return Err(error.hint("send a new alert").into());
         }
         let view = self.publisher.local_version(id).map_err(ServiceError::from)?.and_then(|(_, view)| view);
         let before = view.as_ref().and_then(Alert::from_view).ok_or_else(no_alert)?;
@@ -118,11 +113,9 @@ impl AlertService {
         let alert = next(&mut composer, before);
         composer.faults.into_result()?;
         if entry.early_warning {
-            self.publisher
-                .check_ready()
-                .map_err(|reason| ServiceError::usage(format!("nothing was sent: {reason}")))?;
+            self.publisher.check_ready().map_err(not_sent)?;
             if self.needs_second_person(&alert, floor.as_ref())? {
-                return Err(ServiceError::usage(format!("nothing was sent: {NEEDS_SECOND_PERSON}")).into());
+                return Err(not_sent(NEEDS_SECOND_PERSON).into());
             }
         }
         let mut addressing = self.publisher.last_order(id)?.addressing;
@@ -130,9 +123,8 @@ impl AlertService {
         addressing.to.retain(|hub| snapshot.roster.hub(hub).is_some());
         let release = self.plan(&alert, floor.as_ref(), urgent(ALERT_MEDIA_TYPE, addressing))?;
         if let Some(field) = identifying_fields(&release).first().filter(|_| entry.early_warning) {
-            return Err(
-                FieldErrors::of(field, "may identify a victim or a person, which an early warning must not").into()
-            );
+            let reason = "may identify a victim or a person, which an early warning must not";
+            return Err(FieldErrors::of(field, reason).into());
         }
         Ok(self.release(by, release)?)
     }

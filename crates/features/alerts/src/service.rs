@@ -192,7 +192,7 @@ impl AlertService {
 
     fn recipients(&self, handle: &ObjectHandle) -> Result<BTreeSet<HubId>, ServiceError> {
         match self.publisher.holders(&handle.object.uuid, None) {
-            // A recovered hub may have only a part of its own object.
+            // A hub that recovered its data from peers may have only part of its own alert, and then cannot tell the recipients.
             Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Integrity) => Ok(BTreeSet::new()),
             holders => Ok(holders?.into_keys().collect()),
         }

@@ -4,7 +4,7 @@ mod arguments;
 mod text;
 
 use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
-use cresset_api::{CommandError, CommandResult, ExitCode, Output, files};
+use cresset_api::{CommandError, CommandResult, Output, files};
 use cresset_interop::alert::MessageKind;
 use serde_json::Value;
 
@@ -35,50 +35,46 @@ pub const EXAMPLES: &[&str] = &[
 pub fn run(client: &ControlClient, command: &AlertCommand, output: Output) -> CommandResult {
     let filter =
         |open: bool, limit: usize| QueryStringBuilder::default().with("open", Some(open)).with("limit", Some(limit));
-    let message = |kind, about: Option<&String>, arguments| {
+    let post = |kind, about: Option<&String>, arguments| {
         let sent = client.post(MESSAGES, &message_form(kind, about, arguments))?;
-        output.print(&sent, |sent| text::sent(text::message_name(kind), sent));
-        Ok::<_, CommandError>(())
+        output.finish(&sent, |sent| text::sent(text::message_name(kind), sent))
     };
     match command {
         AlertCommand::Send(arguments) => {
-            output.print(&client.post(ALERTS, &alert_form(arguments)?)?, |sent| text::sent("Alert", sent));
+            output.finish(&client.post(ALERTS, &alert_form(arguments)?)?, |sent| text::sent("Alert", sent))
         }
         AlertCommand::List { open, limit } => {
-            output.print(&client.get_with(ALERTS, filter(*open, *limit))?, text::list)
+            output.finish(&client.get_with(ALERTS, filter(*open, *limit))?, text::list)
         }
-        AlertCommand::Show { id } => output.print(&client.get(&path(id, ""))?, text::detail),
-        AlertCommand::Ack { id } => output.print(&client.post(&path(id, "/acknowledge"), &())?, text::acknowledged),
+        AlertCommand::Show { id } => output.finish(&client.get(&path(id, ""))?, text::detail),
+        AlertCommand::Ack { id } => output.finish(&client.post(&path(id, "/acknowledge"), &())?, text::acknowledged),
         AlertCommand::Update(arguments) => {
             let sent = client.post(&path(&arguments.id, "/update"), &update_form(arguments)?)?;
-            output.print(&sent, |sent| text::sent("Update of alert", sent));
+            output.finish(&sent, |sent| text::sent("Update of alert", sent))
         }
         AlertCommand::Clear { id, note } => {
             let sent = client.post(&path(id, "/clear"), &ClearForm { note: stated(note) })?;
-            output.print(&sent, |sent| text::sent("All-clear for alert", sent));
+            output.finish(&sent, |sent| text::sent("All-clear for alert", sent))
         }
         AlertCommand::EarlyWarning { id, send, title, description, note } => {
             let form = EarlyWarningForm { title: stated(title), description: stated(description), note: stated(note) };
             if *send {
-                output.print(&client.post(&path(id, "/early-warning"), &form)?, text::warned);
+                output.finish(&client.post(&path(id, "/early-warning"), &form)?, text::warned)
             } else {
-                output.print(&client.post(&path(id, "/early-warning/draft"), &form)?, text::draft);
+                output.finish(&client.post(&path(id, "/early-warning/draft"), &form)?, text::draft)
             }
         }
-        AlertCommand::Ask { about, message: text } => message(MessageKind::Request, about.as_ref(), text)?,
-        AlertCommand::Answer { request, message: text } => message(MessageKind::Answer, Some(request), text)?,
-        AlertCommand::FalsePositive { object, message: text } => {
-            message(MessageKind::FalsePositive, Some(object), text)?
-        }
+        AlertCommand::Ask { about, message } => post(MessageKind::Request, about.as_ref(), message),
+        AlertCommand::Answer { request, message } => post(MessageKind::Answer, Some(request), message),
+        AlertCommand::FalsePositive { object, message } => post(MessageKind::FalsePositive, Some(object), message),
         AlertCommand::Messages { about, open, limit } => {
             let (path, query) = match about {
                 Some(about) => (format!("{MESSAGES}/{}", percent_encode(about)), QueryStringBuilder::default()),
                 None => (MESSAGES.to_owned(), filter(*open, *limit)),
             };
-            output.print(&client.get_with(&path, query)?, text::messages);
+            output.finish(&client.get_with(&path, query)?, text::messages)
         }
     }
-    Ok(ExitCode::Ok)
 }
 
 fn path(id: &str, action: &str) -> String {
@@ -130,9 +126,8 @@ fn sensor_form(details: &AlertDetailArguments) -> Result<Option<SensorForm>, Com
     let Some(file) = &details.geometry else { return Ok(None) };
     // Send invalid JSON as `false`, so that the hub's validation error describes the expected geometry.
     let geometry = serde_json::from_slice(&files::read(file, FORM_BYTES_MAX / 2)?).unwrap_or(Value::Bool(false));
-    let kind = stated(&details.sensor);
-    let asset = stated(&details.asset);
-    Ok(Some(SensorForm { kind, asset, geometry, imagery: details.imagery.clone() }))
+    let imagery = details.imagery.clone();
+    Ok(Some(SensorForm { kind: stated(&details.sensor), asset: stated(&details.asset), geometry, imagery }))
 }
 
 fn message_form(kind: MessageKind, about: Option<&String>, arguments: &MessageArguments) -> MessageForm {

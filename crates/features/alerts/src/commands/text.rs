@@ -38,14 +38,9 @@ pub(super) fn list(list: &AlertList) -> String {
     let mut out = String::new();
     for entry in &list.alerts {
         let severity = entry.alert.as_ref().map(|alert| format!("{}  ", alert.severity)).unwrap_or_default();
-        out += &format!(
-            "{}  {}  from {}  {severity}{}  {}\n",
-            entry.id,
-            time(entry.stored),
-            country(&entry.from),
-            entry.tlp,
-            state(entry)
-        );
+        let from = country(&entry.from);
+        let stored = time(entry.stored);
+        out += &format!("{}  {stored}  from {from}  {severity}{}  {}\n", entry.id, entry.tlp, state(entry));
         out += &paragraph(&title(entry), 2);
     }
     out + &list.escalations.iter().map(escalation).collect::<String>()
@@ -59,8 +54,8 @@ pub(super) fn detail(detail: &AlertDetail) -> String {
     facts.row(["state", state(entry)]);
     entry.acknowledged.iter().for_each(|at| facts.row(["acknowledged", &time(*at)]));
     for warning in early_warnings {
-        facts
-            .row(["early warning", &format!("{} by {}, {}", warning.id, country(&warning.from), time(warning.stored))]);
+        let from = country(&warning.from);
+        facts.row(["early warning", &format!("{} by {from}, {}", warning.id, time(warning.stored))]);
     }
     deliveries
         .iter()
@@ -70,11 +65,8 @@ pub(super) fn detail(detail: &AlertDetail) -> String {
         let mut table = Table::headed(0, &["hub", "received", "acknowledged"]);
         for AlertRecipientStatus { hub, received, acknowledged, overdue, .. } in receipts {
             let when = |at: &Option<u64>, otherwise: &str| at.map_or(otherwise.to_owned(), time);
-            table.row([
-                country(hub),
-                &when(received, "not yet"),
-                &when(acknowledged, if *overdue { "OVERDUE" } else { "not yet" }),
-            ]);
+            let missing = if *overdue { "OVERDUE" } else { "not yet" };
+            table.row([country(hub), &when(received, "not yet"), &when(acknowledged, missing)]);
         }
         out +=
             &format!("\n{}{}", table.render(), receipts.iter().filter(|it| it.overdue).map(call).collect::<String>());
@@ -119,11 +111,8 @@ fn message(entry: &MessageEntry) -> String {
     let mut out = format!("{exercise}{name} {} from {from}, {}, {}\n", entry.id, time(entry.stored), entry.tlp);
     out.extend(entry.about.as_ref().map(|about| format!("  about {about}\n")));
     out.extend(entry.message.as_ref().and_then(|it| it.unit.as_ref()).map(|unit| format!("  unit {}\n", clean(unit))));
-    let text = entry
-        .message
-        .as_ref()
-        .map_or(format!("(open it with `cresset alert messages {}`)", entry.id), |it| it.text.clone());
-    out + &paragraph(&text, 4)
+    let unopened = format!("(open it with `cresset alert messages {}`)", entry.id);
+    out + &paragraph(entry.message.as_ref().map_or(unopened.as_str(), |it| it.text.as_str()), 4)
 }
 
 fn content(alert: &Alert, mut facts: Table) -> String {
@@ -140,13 +129,11 @@ fn content(alert: &Alert, mut facts: Table) -> String {
     row("related", alert.related.join(", "));
     row("passes on", alert.warns_of.clone().unwrap_or_default());
     if let Some(sensor) = &alert.sensor {
-        let centre = sensor.geometry.as_ref().and_then(|geometry| geometry.centre());
         row("sensor", sensor.kind.clone());
         row("asset", sensor.asset.clone());
-        row(
-            "position",
-            centre.map(|(east, north)| format!("latitude {north:.4}, longitude {east:.4}")).unwrap_or_default(),
-        );
+        if let Some((east, north)) = sensor.geometry.as_ref().and_then(|geometry| geometry.centre()) {
+            row("position", format!("latitude {north:.4}, longitude {east:.4}"));
+        }
         row("imagery", sensor.imagery.join(", "));
     }
     let banner = if alert.exercise { BANNER } else { "" };
@@ -167,10 +154,8 @@ fn escalation(Escalation { entry, missing }: &Escalation) -> String {
 fn call(receipt: &AlertRecipientStatus) -> String {
     let hub = country(&receipt.hub);
     let line = |DutyContact { role, name, phones, emails, hours }: &DutyContact| {
-        format!(
-            "  Call {hub}: {}\n",
-            clean(&format!("{name} ({role}, {hours}) {}", [phones.as_slice(), emails].concat().join(", ")))
-        )
+        let addresses = [phones.as_slice(), emails].concat().join(", ");
+        format!("  Call {hub}: {}\n", clean(&format!("{name} ({role}, {hours}) {addresses}")))
     };
     if receipt.contacts.is_empty() {
         format!("  Call {hub}: it has published no duty contacts\n")
