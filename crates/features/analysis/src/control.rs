@@ -41,8 +41,7 @@ pub(crate) fn routes(context: GatewayContext) -> Router {
 }
 
 async fn objects(State(context): State<GatewayContext>, body: Body) -> ApiResult<SearchPage> {
-    let AccountScopedRequest { account, request } =
-        read_json::<AccountScopedRequest<SearchRequest>>(body, REQUEST_BYTES_MAX).await?;
+    let AccountScopedRequest::<SearchRequest> { account, request } = read_json(body, REQUEST_BYTES_MAX).await?;
     let page = read_as_account(&context, account.as_deref(), output(request.export), move |context, reader| {
         Ok(search(context, reader, &request)?)
     });
@@ -51,8 +50,7 @@ async fn objects(State(context): State<GatewayContext>, body: Body) -> ApiResult
 
 async fn values(State(context): State<GatewayContext>, body: Body) -> ApiResult<LookupTable> {
     // Allow twice the size, because JSON escapes a line break or backslash as two bytes.
-    let AccountScopedRequest { account, request } =
-        read_json::<AccountScopedRequest<LookupRequest>>(body, 2 * LIST_BYTES_MAX).await?;
+    let AccountScopedRequest::<LookupRequest> { account, request } = read_json(body, 2 * LIST_BYTES_MAX).await?;
     let table = read_as_account(&context, account.as_deref(), output(request.export), move |context, reader| {
         Ok(look_up(context, reader, &request)?)
     });
@@ -60,8 +58,7 @@ async fn values(State(context): State<GatewayContext>, body: Body) -> ApiResult<
 }
 
 async fn related(State(context): State<GatewayContext>, body: Body) -> ApiResult<RelatedObjects> {
-    let AccountScopedRequest { account, request } =
-        read_json::<AccountScopedRequest<RelatedRequest>>(body, REQUEST_BYTES_MAX).await?;
+    let AccountScopedRequest::<RelatedRequest> { account, request } = read_json(body, REQUEST_BYTES_MAX).await?;
     let found = read_as_account(&context, account.as_deref(), OutputTarget::INTERACTIVE, move |context, reader| {
         Ok(crate::related::related(context, reader, &request.uuid)?)
     });
@@ -70,8 +67,7 @@ async fn related(State(context): State<GatewayContext>, body: Body) -> ApiResult
 }
 
 async fn profile(State(context): State<GatewayContext>, body: Body) -> ApiResult<SubjectProfile> {
-    let AccountScopedRequest { account, request } =
-        read_json::<AccountScopedRequest<ProfileRequest>>(body, REQUEST_BYTES_MAX).await?;
+    let AccountScopedRequest::<ProfileRequest> { account, request } = read_json(body, REQUEST_BYTES_MAX).await?;
     let found = read_as_account(&context, account.as_deref(), OutputTarget::INTERACTIVE, move |context, reader| {
         Ok(crate::profile::profile(context, reader, &request)?)
     });

@@ -1,6 +1,6 @@
 //! Errors of analysis queries.
 
-use std::fmt::{self, Display, Formatter};
+use std::fmt::Display;
 
 use cresset_gateway::HttpError;
 use cresset_hub::error::ServiceError;
@@ -24,7 +24,8 @@ pub enum AnalysisError {
 }
 
 /// An invalid field in a request.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("invalid `{field}`{}: {reason}", self.position.map(|at| format!(" at character {at}")).unwrap_or_default())]
 pub struct QueryError {
     /// The name of the field.
     pub field: &'static str,
@@ -45,15 +46,6 @@ impl QueryError {
         Self::new(field, format!("expected {expected}, not {}", quoted(value)))
     }
 }
-
-impl Display for QueryError {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let position = self.position.map(|position| format!(" at character {position}")).unwrap_or_default();
-        write!(f, "invalid `{}`{position}: {}", self.field, self.reason)
-    }
-}
-
-impl std::error::Error for QueryError {}
 
 /// Truncates, escapes and quotes user input for an error message.
 pub(crate) fn quoted(text: &str) -> String {

@@ -102,17 +102,12 @@ pub fn look_up(
     for (((value, kind), terms), ValueMatches { results, more }) in values.into_iter().zip(kinds).zip(terms).zip(found)
     {
         let times = results.iter().map(|(_, _, stored)| *stored);
-        let (first_report, last_report) = match more {
-            true => (
-                first(&reader, &terms, ScanDirection::OldestFirst)?,
-                first(&reader, &terms, ScanDirection::NewestFirst)?,
-            ),
-            false => (times.clone().min(), times.max()),
-        };
+        let first_report = if more { first(&reader, &terms, ScanDirection::OldestFirst)? } else { times.clone().min() };
+        let last_report = if more { first(&reader, &terms, ScanDirection::NewestFirst)? } else { times.max() };
         let countries = BTreeSet::from_iter(results.iter().filter_map(|(country, ..)| *country));
         let origins = BTreeSet::from_iter(results.iter().filter_map(|(_, origin, _)| origin.as_ref()));
         let reason = parse_value(&value).ok().and_then(|value| guard.check(&value));
-        // Hide the `Own` reason from constituents, because it would reveal who the other constituents are.
+        // Tell only the hub's own staff that a value is a constituent's asset. Otherwise constituents could discover each other.
         let reason = reason.filter(|reason| is_own || reason.category != BenignCategory::Own);
         rows.push(LookupRow {
             value,
@@ -181,18 +176,8 @@ impl LookupTable {
     /// Renders the table as CSV with a header row.
     pub fn to_csv(&self) -> String {
         let yes_or_no = |flag: bool| if flag { "yes" } else { "no" };
-        let mut csv = csv_row([
-            "value",
-            "kind",
-            "known",
-            "objects",
-            "more",
-            "countries",
-            "first_report",
-            "last_report",
-            "benign",
-            "imported_from",
-        ]);
+        let mut csv =
+            "value,kind,known,objects,more,countries,first_report,last_report,benign,imported_from\r\n".to_owned();
         for row in &self.values {
             csv += &csv_row([
                 &row.value,

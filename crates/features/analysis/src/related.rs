@@ -1,5 +1,6 @@
 //! Lists the objects related to a given object, with reasons. [`Reader::related`] finds and ranks them.
 
+use cresset_api::output::counted;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, COMMON_ABOVE, Correlation, CorrelationHit, FEATURES_MAX, Reader};
 use cresset_interop::feature::CorrelationFeature;
@@ -70,7 +71,7 @@ pub fn related(
     Ok(reader.get(&id)?.map(|shown| related_to(context, &reader, &shown)).transpose()?)
 }
 
-/// Finds the objects related to an already opened view, which may include TLP:RED.
+/// Like [`related`], for an object that the caller has already opened. That object may be TLP:RED; the related ones never are.
 pub fn related_to(
     context: &GatewayContext,
     reader: &Reader<'_>,
@@ -102,13 +103,9 @@ pub fn related_to(
 impl RelatedObject {
     /// Describes the overlap, such as `2 values and 1 technique`.
     pub fn in_common(&self) -> String {
-        let counted = |(count, noun): (usize, &str)| match count {
-            0 => None,
-            1 => Some(format!("1 {noun}")),
-            _ => Some(format!("{count} {noun}s")),
-        };
         let counts = [(self.shared_values, "value"), (self.shared_techniques, "technique")];
-        Vec::from_iter(counts.into_iter().filter_map(counted)).join(" and ")
+        let shared = counts.into_iter().filter(|(count, _)| *count > 0);
+        Vec::from_iter(shared.map(|(count, noun)| counted(count, noun))).join(" and ")
     }
 }
 

@@ -11,7 +11,7 @@ use axum::{Json, Router};
 use cresset_gateway::body::read_body;
 use cresset_gateway::limits::{pad_latency, pad_search};
 use cresset_gateway::{Caller, GatewayContext, HttpError, HubFeature, NavEntry, RESULT_COUNT, read_as};
-use cresset_hub::access::OutputTarget;
+use cresset_hub::access::{OutputTarget, Reader};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
@@ -19,6 +19,7 @@ use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use crate::error::AnalysisError;
 use crate::export::{ResultExportFormat, output};
 use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up};
 use crate::profile::{ProfileRequest, SubjectProfile, profile};
@@ -28,6 +29,9 @@ use crate::{control, pages};
 
 /// Maximum size of a request other than a bulk look-up.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
+
+type Context = State<GatewayContext>;
+type Reply<T> = Result<Json<T>, HttpError>;
 
 /// The analysis feature's routes and pages.
 pub struct AnalysisGateway {
@@ -87,14 +91,10 @@ fn routes() -> OpenApiRouter<GatewayContext> {
     responses((status = 200, description = "A page of hits.", content((SearchPage = "application/json"), (String = "text/csv")))),
     extensions(("x-only-reads" = json!(true)))
 )]
-async fn objects(State(context): State<GatewayContext>, caller: Caller, body: Body) -> Result<Response, HttpError> {
+async fn objects(State(context): Context, caller: Caller, body: Body) -> Result<Response, HttpError> {
     let request: SearchRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let access = context.access.clone();
     let export = request.export;
-    let started = Instant::now();
-    let page = read_as(&access, caller, output(export), move |reader| Ok(search(&context, reader, &request)?)).await?;
-    // Pad the response time, which would otherwise reveal that hidden objects matched.
-    pad_search(started).await;
+    let page = run(context, caller, output(export), request, search).await?;
     let mut response = respond(&page, export, SearchPage::to_csv);
     response.headers_mut().insert(RESULT_COUNT, page.hits.len().into());
     if let Some(next) = page.next.as_deref().and_then(|next| HeaderValue::from_str(next).ok()) {
@@ -112,15 +112,11 @@ async fn objects(State(context): State<GatewayContext>, caller: Caller, body: Bo
     responses((status = 200, description = "A row for each value.", content((LookupTable = "application/json"), (String = "text/csv")))),
     extensions(("x-only-reads" = json!(true)))
 )]
-async fn values(State(context): State<GatewayContext>, caller: Caller, body: Body) -> Result<Response, HttpError> {
+async fn values(State(context): Context, caller: Caller, body: Body) -> Result<Response, HttpError> {
     // Allow twice the size, because JSON escapes a line break or backslash as two bytes.
     let request: LookupRequest = read_json(body, 2 * LIST_BYTES_MAX).await?;
-    let access = context.access.clone();
     let export = request.export;
-    let started = Instant::now();
-    let table =
-        read_as(&access, caller, output(export), move |reader| Ok(look_up(&context, reader, &request)?)).await?;
-    pad_search(started).await;
+    let table = run(context, caller, output(export), request, look_up).await?;
     Ok(respond(&table, export, LookupTable::to_csv))
 }
 
@@ -133,19 +129,9 @@ async fn values(State(context): State<GatewayContext>, caller: Caller, body: Bod
     responses((status = 200, description = "The profile. It is also returned if no object matches.", body = SubjectProfile)),
     extensions(("x-only-reads" = json!(true)))
 )]
-async fn subject_profile(
-    State(context): State<GatewayContext>,
-    caller: Caller,
-    body: Body,
-) -> Result<Json<SubjectProfile>, HttpError> {
+async fn subject_profile(State(context): Context, caller: Caller, body: Body) -> Reply<SubjectProfile> {
     let request: ProfileRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let access = context.access.clone();
-    let started = Instant::now();
-    let found =
-        read_as(&access, caller, OutputTarget::INTERACTIVE, move |reader| Ok(profile(&context, reader, &request)?))
-            .await?;
-    pad_search(started).await;
-    Ok(Json(found))
+    Ok(Json(run(context, caller, OutputTarget::INTERACTIVE, request, profile).await?))
 }
 
 /// Finds the objects that share rare values or ATT&CK techniques with the given object, with the reasons for each.
@@ -156,17 +142,11 @@ async fn subject_profile(
     params(("uuid" = String, Path, description = "UUID of the object")),
     responses((status = 200, description = "The 20 highest-scoring related objects.", body = RelatedObjects))
 )]
-async fn related_objects(
-    State(context): State<GatewayContext>,
-    caller: Caller,
-    Path(uuid): Path<String>,
-) -> Result<Json<RelatedObjects>, HttpError> {
+async fn related_objects(State(context): Context, caller: Caller, Path(uuid): Path<String>) -> Reply<RelatedObjects> {
     let access = context.access.clone();
     let started = Instant::now();
-    let found =
-        read_as(&access, caller, OutputTarget::INTERACTIVE, move |reader| Ok(related(&context, reader, &uuid)?))
-            .await?;
-    let Some(found) = found else {
+    let read = move |reader: &Reader<'_>| Ok(related(&context, reader, &uuid)?);
+    let Some(found) = read_as(&access, caller, OutputTarget::INTERACTIVE, read).await? else {
         pad_latency(started).await;
         return Err(HttpError::new(StatusCode::NOT_FOUND, "There is no such object."));
     };
@@ -174,9 +154,23 @@ async fn related_objects(
     Ok(Json(found))
 }
 
+/// Runs a query as the caller. Pads the response time, which would otherwise reveal that hidden objects matched.
+async fn run<R: Send + 'static, T: Send + 'static>(
+    context: GatewayContext,
+    caller: Caller,
+    target: OutputTarget,
+    request: R,
+    query: fn(&GatewayContext, &Reader<'_>, &R) -> Result<T, AnalysisError>,
+) -> Result<T, HttpError> {
+    let access = context.access.clone();
+    let started = Instant::now();
+    let found = read_as(&access, caller, target, move |reader| Ok(query(&context, reader, &request)?)).await?;
+    pad_search(started).await;
+    Ok(found)
+}
+
 async fn read_json<T: DeserializeOwned>(body: Body, bytes_max: usize) -> Result<T, HttpError> {
-    let body = read_body(body, bytes_max).await?;
-    serde_json::from_slice(&body)
+    serde_json::from_slice(&read_body(body, bytes_max).await?)
         .map_err(|error| HttpError::bad_request(format!("The request cannot be read: {error}.")))
 }
 

@@ -2,6 +2,7 @@
 
 use clap::{ArgGroup, Args};
 use cresset_api::client::ControlClient;
+use cresset_api::output::counted;
 use cresset_api::reading::AccountScopedRequest;
 use cresset_api::{CommandResult, ExitCode, Output, Table};
 use cresset_hub::text::{clean, time};
@@ -12,7 +13,7 @@ use crate::lookup::is_text;
 use crate::profile::{ProfileRequest, ProfileVerdict, SubjectProfile};
 
 /// The arguments of `cresset lookup`.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(group(ArgGroup::new("subject").required(true).args(["value", "tag", "topic", "name"])))]
 pub struct LookupArguments {
     /// An address, network, domain, URL, hash, CVE id or ATT&CK id, defanged or not.
@@ -36,18 +37,11 @@ pub struct LookupArguments {
 
 /// Runs `cresset lookup`.
 pub fn run(client: &ControlClient, arguments: &LookupArguments, output: Output) -> CommandResult {
-    let LookupArguments { value, tag, topic, name, limit, account } = arguments;
-    let request = ProfileRequest {
-        value: value.clone(),
-        tag: tag.clone(),
-        topic: topic.clone(),
-        name: name.clone(),
-        limit: *limit,
-    };
-    let profile: SubjectProfile =
-        client.post(PROFILE_ROUTE, &AccountScopedRequest { account: account.clone(), request })?;
-    output.print(&profile, text);
+    let LookupArguments { value, tag, topic, name, limit, account } = arguments.clone();
     let is_name = topic.is_some() || value.as_deref().is_some_and(is_text);
+    let request = ProfileRequest { value, tag, topic, name, limit };
+    let profile: SubjectProfile = client.post(PROFILE_ROUTE, &AccountScopedRequest { account, request })?;
+    output.print(&profile, text);
     if is_name && profile.verdict == ProfileVerdict::Unknown && !output.json {
         eprintln!("hint: to find a name in titles, texts and synonyms, use `cresset lookup --name WORDS`");
     }
@@ -61,11 +55,10 @@ pub fn run(client: &ControlClient, arguments: &LookupArguments, output: Output) 
 fn text(profile: &SubjectProfile) -> String {
     let mut reporters = Table::new(4);
     for one in &profile.reporters {
-        let objects = if one.objects == 1 { "1 object".to_owned() } else { format!("{} objects", one.objects) };
         let times =
             if one.first == one.last { time(one.first) } else { format!("{} to {}", time(one.first), time(one.last)) };
         let from = reporter(one.country.as_deref(), one.imported_from.as_deref(), one.organisation.as_deref());
-        reporters.row([&objects, &times, &from]);
+        reporters.row([&counted(one.objects, "object"), &times, &from]);
     }
     let mut sightings = Table::new(4);
     for one in &profile.sightings {

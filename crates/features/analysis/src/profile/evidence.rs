@@ -44,9 +44,7 @@ impl ProfileEvidence {
         if let ProfileSubject::Value { sought, itself, .. } = subject {
             let is_sought =
                 |value: &Observable| sought.accepts(value) || value.parts().iter().any(|it| sought.accepts(it));
-            let found = Vec::from_iter(
-                indicators(schema, view).filter(|indicator| indicator.observables.iter().any(is_sought)),
-            );
+            let found = Vec::from_iter(indicators(schema, view).filter(|it| it.observables.iter().any(is_sought)));
             let attributes = HashSet::<ObjectUuid>::from_iter(found.iter().map(|indicator| indicator.uuid));
             visible.retain(|one| attributes.contains(&one.reported.sighting.attribute));
 
@@ -54,10 +52,8 @@ impl ProfileEvidence {
             let sightable = view.units().of_kind(UnitKind::Attribute).take_while(|_| self.sighting_target.is_none());
             let sightable = HashSet::<ObjectUuid>::from_iter(sightable.filter_map(|unit| unit.uuid));
             for indicator in found {
-                let Some(value) = indicator.observables.iter().find(|it| stands_for(subject, itself, it)).cloned()
-                else {
-                    continue;
-                };
+                let covering = indicator.observables.iter().find(|it| stands_for(subject, itself, it));
+                let Some(value) = covering.cloned() else { continue };
                 // Do not record a sighting on an enclosing network, which would refresh the score of all its addresses.
                 let is_wider = matches!(value, Observable::Network(_)) && !subject.is(&value);
                 if self.sighting_target.is_none() && !is_wider && sightable.contains(&indicator.uuid) {

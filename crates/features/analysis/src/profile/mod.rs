@@ -153,9 +153,8 @@ fn judged(assessment: &ValueAssessment, reported: &str) -> (ProfileVerdict, Stri
 }
 
 fn reported(coverage: ProfileCoverage, reporters: &[ReporterTally]) -> String {
-    let countries = BTreeSet::from_iter(
-        reporters.iter().filter_map(|reporter| reporter.imported_from.as_deref().or(reporter.country.as_deref())),
-    );
+    let countries = reporters.iter().filter_map(|it| it.imported_from.as_deref().or(it.country.as_deref()));
+    let countries = BTreeSet::from_iter(countries);
     let from = if countries.is_empty() { "" } else { " from " };
     let countries = Vec::from_iter(countries).join(", ");
     match (coverage.objects, coverage.more) {

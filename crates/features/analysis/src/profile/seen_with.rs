@@ -30,7 +30,7 @@ pub(super) struct Cooccurrences {
     units: usize,
     /// The number of objects read.
     pub(super) objects: usize,
-    /// The subject as its newest object spells it, if it is a topic.
+    /// For a topic, its spelling in the newest object: `APT28`, even if the user typed `apt28`.
     pub(super) spelling: Option<String>,
 }
 

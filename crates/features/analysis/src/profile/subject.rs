@@ -31,7 +31,7 @@ pub struct ProfileRequest {
 #[derive(Clone, Debug)]
 pub(super) enum ProfileSubject {
     Value {
-        /// The canonical form, unless the input matches several values.
+        /// The display name: the canonical form of the value, or the input as typed if it is free text or a pattern.
         name: String,
         sought: SearchValue,
         itself: Observable,

@@ -77,19 +77,8 @@ pub fn search(
 impl SearchPage {
     /// Renders the hits as CSV with a header row.
     pub fn to_csv(&self) -> String {
-        let mut csv = csv_row([
-            "uuid",
-            "title",
-            "format",
-            "tlp",
-            "country",
-            "organisation",
-            "stored_at",
-            "tags",
-            "field",
-            "match",
-            "imported_from",
-        ]);
+        let mut csv =
+            "uuid,title,format,tlp,country,organisation,stored_at,tags,field,match,imported_from\r\n".to_owned();
         for ObjectSearchHit { object, snippet } in &self.hits {
             csv += &csv_row([
                 &object.uuid,
@@ -117,47 +106,36 @@ struct PreparedObjectSearch<'s, 'a> {
     limit: usize,
 }
 
+#[derive(Default)]
 struct OrderedHits {
     found: Vec<(VisibleObject, ObjectSearchHit)>,
     more: bool,
+    /// The number of hits on all pages, if known.
+    total: Option<usize>,
 }
 
 impl PreparedObjectSearch<'_, '_> {
     fn page(&self, after: Option<TimePosition>, as_prefixes: bool) -> Result<SearchPage, AnalysisError> {
         let timeline = self.request.timeline(self.context, self.terms(as_prefixes.then_some(usize::MAX)))?;
-        let (OrderedHits { found, more }, total) = if self.request.sort == SearchSortOrder::Title {
+        let OrderedHits { found, more, total } = if self.request.sort == SearchSortOrder::Title {
             self.by_title(&timeline, after)?
         } else {
             let hits = self.hits(&TimelineQuery { after, ..timeline }, self.limit)?;
-            let total = (after.is_none() && !hits.more).then_some(hits.found.len());
-            (hits, total)
+            OrderedHits { total: (after.is_none() && !hits.more).then_some(hits.found.len()), ..hits }
         };
-        let next = found
-            .last()
-            .filter(|_| more)
-            .map(|(last, _)| ObjectSearchCursor { after: last.handle.position(), as_prefixes }.encode());
+        let last = found.last().filter(|_| more);
+        let next = last.map(|(last, _)| ObjectSearchCursor { after: last.handle.position(), as_prefixes }.encode());
         let mut hits = Vec::with_capacity(found.len());
-        let access = &self.context.access;
         for (VisibleObject { handle, grant }, ObjectSearchHit { object, snippet }) in found {
             hits.push(ObjectSearchHit { object: object.with_origin(&self.reader, &handle, &grant)?, snippet });
         }
-        Ok(SearchPage {
-            hits,
-            next,
-            total,
-            as_prefixes,
-            indexing: access.is_indexing(),
-            incomplete: access.is_incomplete(),
-        })
+        let indexing = self.context.access.is_indexing();
+        Ok(SearchPage { hits, next, total, as_prefixes, indexing, incomplete: self.context.access.is_incomplete() })
     }
 
     /// Titles are encrypted and have no sorted index, so every page reads all hits.
-    fn by_title(
-        &self,
-        timeline: &TimelineQuery,
-        after: Option<TimePosition>,
-    ) -> Result<(OrderedHits, Option<usize>), AnalysisError> {
-        let OrderedHits { mut found, more } = self.hits(timeline, HITS_MAX)?;
+    fn by_title(&self, timeline: &TimelineQuery, after: Option<TimePosition>) -> Result<OrderedHits, AnalysisError> {
+        let OrderedHits { mut found, more, .. } = self.hits(timeline, HITS_MAX)?;
         if more {
             let reason = format!("more than {HITS_MAX} objects match; narrow the search, or sort by time");
             return Err(QueryError::new("sort", reason).into());
@@ -173,12 +151,12 @@ impl PreparedObjectSearch<'_, '_> {
         }
         let more = found.len() > self.limit;
         found.truncate(self.limit);
-        Ok((OrderedHits { found, more }, Some(total)))
+        Ok(OrderedHits { found, more, total: Some(total) })
     }
 
     fn hits(&self, timeline: &TimelineQuery, limit: usize) -> Result<OrderedHits, StoreError> {
         let context = self.context;
-        let mut hits = OrderedHits { found: Vec::new(), more: false };
+        let mut hits = OrderedHits::default();
         self.reader.timeline(timeline, limit + 1, |listed, shown| {
             if hits.found.len() == limit {
                 hits.more = true;
@@ -201,8 +179,8 @@ impl PreparedObjectSearch<'_, '_> {
 
     /// Whether any object matches when the plain words are treated as prefixes.
     ///
-    /// The index stores only the first characters of a prefix, so a misspelled common word would open every object with the correct
-    /// spelling. Querying just those characters makes each candidate a visible match, which can safely count towards a limit.
+    /// The index has only the first letters of a prefix, so the typo `ransomwre` would open every object with `ransomware`.
+    /// So this searches for those first letters, and tries the whole prefix on at most [`SIMILAR_MAX`] visible hits.
     fn finds_prefixes(&self) -> Result<bool, AnalysisError> {
         if !self.conditions.iter().any(|condition| matches!(condition, SearchTextCondition::Plain(_))) {
             return Ok(false);

@@ -1,4 +1,4 @@
-//! The search request, and its translation into a `TimelineQuery` query.
+//! The search request, and its translation into a `TimelineQuery`.
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -70,26 +70,16 @@ pub enum SearchSortOrder {
     Title,
 }
 
-impl SearchSortOrder {
-    /// All sort orders.
-    pub const ALL: [Self; 3] = [Self::Newest, Self::Oldest, Self::Title];
-
-    /// Its name in requests.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Newest => "newest",
-            Self::Oldest => "oldest",
-            Self::Title => "title",
-        }
-    }
-}
-
 impl FromStr for SearchSortOrder {
     type Err = QueryError;
 
     fn from_str(name: &str) -> Result<Self, QueryError> {
-        let found = Self::ALL.into_iter().find(|sort| sort.name() == name);
-        found.ok_or_else(|| QueryError::expected("sort", name, "newest, oldest or title"))
+        match name {
+            "newest" => Ok(Self::Newest),
+            "oldest" => Ok(Self::Oldest),
+            "title" => Ok(Self::Title),
+            _ => Err(QueryError::expected("sort", name, "newest, oldest or title")),
+        }
     }
 }
 
@@ -114,10 +104,9 @@ impl SearchRequest {
             query: Query { terms, origins, stored: since..=until, ..Query::default() },
             formats: each("formats", &self.formats, |name| media_type(context, name))?,
             tlps: each("tlp", &self.tlp, tlp)?,
-            direction: if self.sort == SearchSortOrder::Oldest {
-                ScanDirection::OldestFirst
-            } else {
-                ScanDirection::NewestFirst
+            direction: match self.sort {
+                SearchSortOrder::Oldest => ScanDirection::OldestFirst,
+                SearchSortOrder::Newest | SearchSortOrder::Title => ScanDirection::NewestFirst,
             },
             after: None,
         })

@@ -44,9 +44,8 @@ impl Snippet {
     }
 
     fn of_passage(schema: &dyn Schema, units: &Units, terms: &[&SearchTerm]) -> Option<Self> {
-        let terms = Vec::from_iter(
-            terms.iter().copied().filter(|it| matches!(it, SearchTerm::Words(_) | SearchTerm::Topic(_))),
-        );
+        let mut terms = terms.to_vec();
+        terms.retain(|it| matches!(it, SearchTerm::Words(_) | SearchTerm::Topic(_)));
         let mut best = None;
         let mut most = 0;
         let mut seen = BTreeSet::new();
@@ -113,13 +112,7 @@ fn range_in(text: &str, term: &SearchTerm) -> Range<usize> {
 
 /// Collapses each run of whitespace and control characters into one space.
 fn on_one_line(text: &str) -> String {
-    let mut line = String::with_capacity(text.len());
-    for character in text.chars() {
-        if !character.is_whitespace() && !character.is_control() {
-            line.push(character);
-        } else if !line.ends_with(' ') {
-            line.push(' ');
-        }
-    }
-    line
+    let mut line = Vec::from_iter(text.chars().map(|it| if it.is_whitespace() || it.is_control() { ' ' } else { it }));
+    line.dedup_by(|one, other| *one == ' ' && *other == ' ');
+    String::from_iter(line)
 }

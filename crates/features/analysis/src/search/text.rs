@@ -26,7 +26,7 @@ pub(super) enum SearchTextCondition {
 }
 
 impl SearchTextCondition {
-    /// With `prefix_chars`, a plain word is a prefix of at most that length.
+    /// Returns the terms to search for. With `prefix_chars`, a plain word becomes a prefix: 4 turns `ransom` into `rans*`.
     pub(super) fn terms(&self, prefix_chars: Option<usize>) -> Vec<SearchTerm> {
         match (self, prefix_chars) {
             (Self::Plain(phrase), Some(chars)) => vec![SearchTerm::Words(phrase.to_prefix(chars))],

@@ -12,10 +12,8 @@ use crate::error::{AnalysisError, QueryError};
 use crate::export::{ResultExportFormat, output};
 
 pub(super) fn export(form: &FormFields) -> Option<ResultExportFormat> {
-    [("csv", ResultExportFormat::Csv), ("json", ResultExportFormat::Json)]
-        .into_iter()
-        .find(|it| form.has("export", it.0))
-        .map(|it| it.1)
+    let formats = [("csv", ResultExportFormat::Csv), ("json", ResultExportFormat::Json)];
+    formats.into_iter().find_map(|(name, format)| form.has("export", name).then_some(format))
 }
 
 /// Runs a query as the viewer, including TLP:RED only if the form requests it. An invalid query is the inner error.

@@ -42,7 +42,7 @@ struct TextSearchPage {
     formats: DropdownOptions,
     labels: DropdownOptions,
     answer: Option<TextSearchResults>,
-    /// UUID and arrival of the newest objects with TLP:RED, which the hits leave out.
+    /// The UUID and arrival time of the newest TLP:RED objects. They are linked separately, because search results omit them.
     closed: Vec<(String, UnixSeconds)>,
 }
 
@@ -95,14 +95,11 @@ pub(super) async fn find(viewer: Viewer, mut form: FormFields) -> PageResult {
 /// Lists the newest TLP:RED objects without opening them, so no read is logged.
 fn newest_red(reader: &Reader<'_>) -> Result<Vec<(String, UnixSeconds)>, StoreError> {
     let mut found = Vec::new();
-    reader.timeline(
-        &TimelineQuery { tlps: vec![Tlp::Red], ..TimelineQuery::default() },
-        CLOSED_ROWS,
-        |listed, _| {
-            found.push((listed.handle.object.uuid.hyphenated(), listed.handle.stored));
-            Ok(if found.len() < CLOSED_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
-        },
-    )?;
+    let red = TimelineQuery { tlps: vec![Tlp::Red], ..TimelineQuery::default() };
+    reader.timeline(&red, CLOSED_ROWS, |listed, _| {
+        found.push((listed.handle.object.uuid.hyphenated(), listed.handle.stored));
+        Ok(if found.len() < CLOSED_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+    })?;
     Ok(found)
 }
 
